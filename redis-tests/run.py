@@ -5,6 +5,7 @@ import argparse
 import fnmatch
 import importlib
 import os
+import pkgutil
 import random
 import shutil
 import signal
@@ -20,42 +21,7 @@ from cluster import Cluster  # noqa: E402
 from entry_tree import Tree  # noqa: E402
 from harness import Server, Skip, is_redis  # noqa: E402
 
-SUITES = [
-    "selfcheck",
-    "compare",
-    "differential",
-    "differential_sorted_sets",
-    "differential_collections",
-    "consistency",
-    "once",
-    "topology",
-    "clients",
-    "pubsub",
-    "notifications",
-    "blocking",
-    "concurrency",
-    "sharded",
-    "durability",
-    "linearizable",
-    "cluster_network",
-    "cluster",
-    "cluster_differential",
-    "cluster_partitions",
-    "cluster_clients",
-    "cluster_histories",
-    "cluster_recency",
-    "cluster_local_writes",
-    "cluster_transfer",
-    "cluster_blocking",
-    "cluster_rebuild",
-    "cluster_placement",
-    "cluster_tls",
-    "malformed",
-    "lifecycle",
-    "entry",
-    "faults",
-    "scale",
-]
+SUITES = sorted(module.name for module in pkgutil.iter_modules([os.path.join(HERE, "suites")]))
 
 MAX_DETAIL = 6000  # characters of a failure that are printed
 TEST_DEADLINE_S = {False: 900, True: 3600}  # by --deep; a test that hangs is a test that fails
