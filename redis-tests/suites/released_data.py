@@ -1,0 +1,68 @@
+"""Data directories written by released servers open whole and take writes. ../released_data.py made them."""
+
+import functools
+import json
+import os
+import tarfile
+import tempfile
+
+from cluster import wait_until_right
+from released_data import (
+    ARCHIVES, IDEMPOTENT_INCREMENT, SCENARIOS, changes, creations, describe, differences, directives, write,
+)
+
+PREFIXES = ("strong:", "local:")
+
+
+def tests(context):
+    for release in sorted(os.listdir(ARCHIVES)):
+        for scenario in SCENARIOS:
+            yield "%s_%s" % (release, scenario), functools.partial(opens_and_takes_writes, release, scenario)
+
+
+def unpack(release, scenario, nodes):
+    """Gives the nodes their directories and returns the expected description of the keys."""
+    with tempfile.TemporaryDirectory() as staging:
+        with tarfile.open(os.path.join(ARCHIVES, release, scenario + ".tar.xz")) as archive:
+            archive.extractall(staging)
+        for number, node in enumerate(nodes, 1):
+            os.rename("%s/n%d" % (staging, number), node.directory)
+        with open(os.path.join(staging, "expected.json"), encoding="ascii") as file:
+            return json.load(file)
+
+
+def wait_until_holds(nodes, level, expected):
+    for node in nodes:
+        wait_until_right(lambda: differences(describe(node, level), expected), "%s holds all at %s" % (node, level))
+
+
+def after_changes(context):
+    """What redis-server holds after the released server's commands and this suite's."""
+    redis = context.reference_server()
+    with redis.connect() as client:
+        for prefix in PREFIXES:
+            client.pipeline([*creations(prefix), *changes(prefix, "released"), *changes(prefix, "today")])
+            client.call("DEL", prefix + "expired")
+    return describe(redis)
+
+
+def opens_and_takes_writes(release, scenario, context):
+    context.require_capstan()
+    count, shards, _ = SCENARIOS[scenario]
+    system = (context.cluster if count > 1 else context.server)(directives=directives(shards), start=False)
+    nodes = system.nodes if count > 1 else [system]
+    expected = unpack(release, scenario, nodes)
+    system.start()
+    wait_until_holds(nodes, "LOCAL", expected)
+    wait_until_holds(nodes[:1], "STRONG", expected)
+
+    assert nodes[-1].call(*IDEMPOTENT_INCREMENT).value == 5, "a repeated request ID was executed again"
+    write(nodes[-1], "LOCAL", changes("strong:", "today"))
+    write(nodes[0], "STRONG", changes("local:", "today"))
+    expected.update(after_changes(context))
+    wait_until_holds(nodes, "LOCAL", expected)
+
+    for node in nodes:
+        node.kill()
+    system.start()
+    wait_until_holds(nodes, "LOCAL", expected)
