@@ -13,6 +13,7 @@ if(NOT CMAKE_BUILD_TYPE)
 endif()
 
 option(CAPSTAN_TESTS "build the unit tests" ON)
+option(CAPSTAN_WERROR "treat warnings as errors" OFF)
 set(CAPSTAN_SANITIZE "" CACHE STRING "sanitizers to build with: address,undefined or thread; empty for none")
 
 find_program(CCACHE ccache)
@@ -22,8 +23,15 @@ endif()
 
 # CHECK stays on in every build; NDEBUG only silences the libraries' own asserts.
 set(CMAKE_CXX_FLAGS_RELEASE "-O3 -g1 -DNDEBUG")
-add_compile_options(-Wall -Wextra -Werror -Wshadow -Wnon-virtual-dtor -Wno-missing-field-initializers
-                    -fno-omit-frame-pointer)
+add_compile_options(-Wall -Wextra -Wshadow -Wnon-virtual-dtor -Wno-missing-field-initializers -fno-omit-frame-pointer)
+if(CAPSTAN_WERROR)
+  add_compile_options(-Werror)
+endif()
+include(CheckLinkerFlag)
+check_linker_flag(CXX -fuse-ld=mold HAVE_MOLD)
+if(HAVE_MOLD AND NOT CAPSTAN_SANITIZE)
+  add_link_options(-fuse-ld=mold)
+endif()
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   add_compile_options(-Wzero-as-null-pointer-constant)
   # It copies views that were just written with loads that wait for both stores: some 5 % of a command.
@@ -35,9 +43,11 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   # False alarms of g++ 12 in inlined strings and vectors, under sanitizers and with precompiled headers.
   add_compile_options(-Wno-maybe-uninitialized -Wno-array-bounds -Wno-stringop-overflow -Wno-stringop-overread
                       -Wno-restrict)
+  add_compile_options(-Wno-subobject-linkage)  # it takes the files of a unity batch for headers
 endif()
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   add_compile_options(-fsized-deallocation)  # as GCC does by default
+  add_compile_options("SHELL:-Xclang -fno-pch-timestamp")  # for ccache
 endif()
 if(CAPSTAN_SANITIZE)
   add_compile_options(-fsanitize=${CAPSTAN_SANITIZE} -fno-sanitize-recover=all)
@@ -55,6 +65,41 @@ if(CAPSTAN_TESTS)
   find_package(Boost REQUIRED COMPONENTS unit_test_framework)
 endif()
 
+# Only third-party headers are precompiled, so editing a project header rebuilds just the files that include it.
+set(THIRD_PARTY_HEADERS <algorithm> <array> <atomic> <charconv> <cmath> <condition_variable> <deque> <functional> <map>
+    <memory> <mutex> <optional> <set> <span> <string> <string_view> <thread> <variant> <vector>
+    <absl/container/btree_set.h> <absl/container/flat_hash_map.h> <absl/container/flat_hash_set.h>
+    <absl/container/inlined_vector.h> <absl/functional/any_invocable.h> <absl/functional/function_ref.h>)
+file(CONFIGURE OUTPUT empty.cc CONTENT "")
+add_library(precompiled OBJECT ${CMAKE_BINARY_DIR}/empty.cc)
+target_precompile_headers(precompiled PRIVATE ${THIRD_PARTY_HEADERS})
+
+# capstan_batch(target batch a.cc b.cc …): adds sources that compile as one unity batch, so their file-local names must
+# differ. Without precompiled headers (clang-tidy's configuration) every file compiles alone.
+function(capstan_batch target batch)
+  target_sources(${target} PRIVATE ${ARGN})
+  if(NOT CMAKE_DISABLE_PRECOMPILE_HEADERS)
+    set_target_properties(${target} PROPERTIES UNITY_BUILD ON UNITY_BUILD_MODE GROUP)
+    set_source_files_properties(${ARGN} PROPERTIES UNITY_GROUP ${batch})
+  endif()
+endfunction()
+
+if(CAPSTAN_TESTS)
+  add_library(test-options INTERFACE)
+  target_link_libraries(test-options INTERFACE Boost::unit_test_framework)
+  target_compile_definitions(test-options INTERFACE BOOST_TEST_DYN_LINK CAPSTAN_TESTING)
+  # Optimising what BOOST_TEST expands to takes most of the build.
+  if(CAPSTAN_SANITIZE)
+    target_compile_definitions(test-options INTERFACE CAPSTAN_SANITIZED)  # long runs are shorter
+    target_compile_options(test-options INTERFACE -O0)
+  else()
+    target_compile_options(test-options INTERFACE $<$<CONFIG:Release>:-O1>)
+  endif()
+  add_library(precompiled-for-tests OBJECT ${CMAKE_BINARY_DIR}/empty.cc)
+  target_precompile_headers(precompiled-for-tests PRIVATE ${THIRD_PARTY_HEADERS} <boost/test/unit_test.hpp>)
+  target_link_libraries(precompiled-for-tests PRIVATE test-options)
+endif()
+
 # capstan_tests(library x_test.cc …): one Boost.Test executable per library, one CTest entry folder/x_test per test file.
 add_custom_target(unit-tests)
 function(capstan_tests library)
@@ -66,17 +111,9 @@ function(capstan_tests library)
   file(CONFIGURE OUTPUT test_main.cc CONTENT  # not written again if it is the same
        "#define BOOST_TEST_MODULE ${folder}\n#include <boost/test/unit_test.hpp>\n")
   add_executable(${target} ${CMAKE_CURRENT_BINARY_DIR}/test_main.cc ${ARGN})
-  target_compile_definitions(${target} PRIVATE BOOST_TEST_DYN_LINK CAPSTAN_TESTING)
-  target_precompile_headers(${target} PRIVATE <boost/test/unit_test.hpp>)
+  target_precompile_headers(${target} REUSE_FROM precompiled-for-tests)
   set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/test_main.cc PROPERTIES SKIP_PRECOMPILE_HEADERS ON)
-  target_link_libraries(${target} PRIVATE capstan-${library} Boost::unit_test_framework)
-  # Optimising what BOOST_TEST expands to takes most of the build.
-  if(CAPSTAN_SANITIZE)
-    target_compile_definitions(${target} PRIVATE CAPSTAN_SANITIZED)  # long runs are shorter
-    target_compile_options(${target} PRIVATE -O0)
-  else()
-    target_compile_options(${target} PRIVATE -O1)
-  endif()
+  target_link_libraries(${target} PRIVATE capstan-${library} test-options)
   # There are no threads in these, and ThreadSanitizer is slow. It watches the server's threads in whole servers.
   set(left_out FALSE)
   if(CAPSTAN_SANITIZE STREQUAL thread AND folder MATCHES "^(resp|consensus|quorum|server)$")
@@ -95,5 +132,10 @@ endfunction()
 foreach(folder base resp consensus quorum lmdb-store cluster server bench redis-tests)
   if(EXISTS ${CMAKE_SOURCE_DIR}/${folder}/CMakeLists.txt)
     add_subdirectory(${folder})
+  endif()
+endforeach()
+foreach(library consensus consensus-testing quorum quorum-testing lmdb-store cluster server server-admin)
+  if(TARGET capstan-${library})
+    target_precompile_headers(capstan-${library} REUSE_FROM precompiled)
   endif()
 endforeach()

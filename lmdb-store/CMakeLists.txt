@@ -1,12 +1,14 @@
 pkg_check_modules(LMDB REQUIRED IMPORTED_TARGET lmdb)
-add_library(capstan-lmdb-store
-    file.cc
-    journal.cc journal_batch.cc journal_format.cc journal_old.cc journal_reader.cc journal_recovery.cc journal_sync.cc
-    segment.cc
-    lmdb_environment.cc lmdb_transactions.cc memory_store.cc read_pool.cc row_key.cc
-    dirty_set.cc flush.cc flush_thread.cc keyspace.cc keyspace_chunks.cc keyspace_collections.cc keyspace_flush.cc keyspace_join.cc keyspace_scan.cc
-    row_table.cc
-    collection.cc collection_form.cc collection_join.cc element_codec.cc inline_elements.cc inner_page.cc page.cc page_store.cc sequence.cc sequence_change.cc sequence_memory.cc)
+add_library(capstan-lmdb-store)
+capstan_batch(capstan-lmdb-store journal file.cc journal.cc journal_batch.cc journal_format.cc journal_old.cc
+    journal_reader.cc journal_recovery.cc journal_sync.cc segment.cc)
+capstan_batch(capstan-lmdb-store backend lmdb_environment.cc lmdb_transactions.cc read_pool.cc)
+capstan_batch(capstan-lmdb-store keyspace dirty_set.cc flush.cc flush_thread.cc keyspace.cc keyspace_chunks.cc
+    keyspace_collections.cc keyspace_flush.cc keyspace_join.cc keyspace_scan.cc)
+capstan_batch(capstan-lmdb-store collections collection.cc collection_form.cc collection_join.cc element_codec.cc
+    inline_elements.cc inner_page.cc memory_store.cc row_table.cc)
+capstan_batch(capstan-lmdb-store pages page.cc page_store.cc row_key.cc sequence.cc sequence_change.cc
+    sequence_memory.cc)
 target_link_libraries(capstan-lmdb-store PUBLIC capstan-base capstan-quorum absl::any_invocable absl::btree absl::flat_hash_map absl::flat_hash_set Threads::Threads PRIVATE PkgConfig::LMDB)
 find_package(fmt REQUIRED)
 add_executable(capstan-inspect inspect.cc)

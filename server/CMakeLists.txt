@@ -1,30 +1,61 @@
 pkg_check_modules(LIBEVENT REQUIRED IMPORTED_TARGET libevent_core)
 pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc)
 find_package(spdlog REQUIRED)
-add_library(capstan-server
-    batch.cc changed_collection.cc command_info.cc command_table.cc compatibility.cc config.cc connection.cc connection_info.cc
-    descriptor_limit.cc directive_values.cc directives.cc directives_of_redis.cc dispatcher.cc
-    dispatcher_checks.cc evaluation.cc evaluation_elements.cc evaluation_scan.cc event.cc executor.cc executor_cluster.cc
-    executor_events.cc forwarding.cc
-    gather.cc group_contexts.cc group_member.cc info_cluster.cc info_process.cc info_sections.cc info_storage.cc level.cc log.cc
-    machine_memory.cc memory_use.cc monitor.cc node.cc node_report.cc once.cc overlay_elements.cc peers.cc pending.cc raft_journal.cc record_logs.cc key_positions.cc
-    rebuild.cc replica.cc session.cc shard.cc shard_flush.cc shard_start.cc slow_log.cc state_elements.cc subscriptions.cc
-    syntax.cc token.cc topology.cc value_text.cc worker.cc worker_cluster.cc worker_messages.cc
-    worker_publications.cc writer_ends.cc writer_logs.cc
-    commands/arguments.cc commands/bitfield.cc commands/bitfields.cc commands/bitmaps.cc commands/bits.cc
-    commands/hyperloglog.cc commands/hyperloglogs.cc commands/sets.cc
-    commands/sorted_set.cc commands/sorted_set_combinations.cc commands/sorted_set_moves.cc commands/sorted_set_ranges.cc commands/sorted_sets.cc commands/collection_scan.cc commands/hashes.cc commands/random_elements.cc commands/list_ends.cc commands/multiple_pop.cc commands/lists.cc commands/long_read.cc blocked_client.cc blocked_tasks.cc executor_blocking.cc commands/blocking.cc commands/geo.cc commands/geo_search.cc commands/geohash.cc
-    commands/capstan.cc commands/client.cc commands/cluster.cc commands/command.cc commands/command_docs.cc
-    commands/config.cc commands/connection.cc commands/consistency.cc commands/debug.cc
-    commands/expire_options.cc commands/expiry.cc commands/expiry_time.cc commands/increments.cc
-    commands/info.cc commands/key_walk.cc commands/keys.cc commands/keyspace.cc commands/latency.cc
-    commands/lcs.cc commands/memory.cc commands/object.cc commands/pubsub.cc commands/saving.cc
-    commands/scan_options.cc commands/server.cc commands/set_options.cc commands/slot_walk.cc
-    commands/slowlog.cc commands/sort.cc commands/strings.cc commands/substrings.cc commands/topology_reply.cc
+add_library(capstan-server log.cc)
+capstan_batch(capstan-server evaluation changed_collection.cc evaluation.cc evaluation_elements.cc evaluation_scan.cc
+    event.cc overlay_elements.cc pending.cc state_elements.cc)
+capstan_batch(capstan-server requests batch.cc command_table.cc gather.cc key_positions.cc level.cc once.cc slow_log.cc
+    subscriptions.cc)
+capstan_batch(capstan-server raft group_contexts.cc group_member.cc raft_journal.cc replica.cc)
+capstan_batch(capstan-server writers record_logs.cc writer_ends.cc writer_logs.cc)
+capstan_batch(capstan-server rebuild rebuild.cc)
+capstan_batch(capstan-server shard shard.cc shard_flush.cc shard_start.cc token.cc)
+capstan_batch(capstan-server execution blocked_tasks.cc executor.cc executor_blocking.cc executor_cluster.cc
+    executor_events.cc forwarding.cc)
+capstan_batch(capstan-server client blocked_client.cc connection.cc dispatcher.cc dispatcher_checks.cc monitor.cc
+    session.cc)
+capstan_batch(capstan-server worker peers.cc
+    worker.cc worker_cluster.cc worker_messages.cc worker_publications.cc)
+capstan_batch(capstan-server session_commands commands/connection.cc commands/consistency.cc commands/pubsub.cc
     commands/transactions.cc commands/waiting.cc)
-target_link_libraries(capstan-server PUBLIC capstan-lmdb-store capstan-cluster capstan-consensus capstan-quorum
-    capstan-resp capstan-base absl::btree absl::flat_hash_map absl::any_invocable PkgConfig::LIBEVENT spdlog::spdlog Threads::Threads)
-target_precompile_headers(capstan-server PRIVATE worker.h)
+capstan_batch(capstan-server string_commands commands/arguments.cc commands/bitfield.cc commands/bitfields.cc
+    commands/bitmaps.cc commands/bits.cc commands/hyperloglog.cc commands/hyperloglogs.cc commands/increments.cc
+    commands/lcs.cc commands/set_options.cc commands/strings.cc commands/substrings.cc commands/sorted_set.cc)
+capstan_batch(capstan-server key_commands commands/expire_options.cc commands/expiry.cc commands/expiry_time.cc
+    commands/key_walk.cc commands/keys.cc commands/keyspace.cc commands/object.cc commands/scan_options.cc
+    commands/slot_walk.cc commands/sort.cc commands/geo.cc commands/geohash.cc commands/list_ends.cc)
+capstan_batch(capstan-server collection_commands commands/blocking.cc commands/collection_scan.cc commands/hashes.cc
+    commands/lists.cc commands/long_read.cc commands/multiple_pop.cc commands/random_elements.cc commands/sets.cc
+    commands/geo_search.cc)
+capstan_batch(capstan-server sorted_set_commands commands/sorted_set_ranges.cc commands/sorted_sets.cc)
+capstan_batch(capstan-server sorted_set_algebra commands/sorted_set_combinations.cc commands/sorted_set_moves.cc)
+
+# Configuration, reports and administration are on no hot path, and compile faster with less optimisation.
+add_library(capstan-server-admin OBJECT)
+target_compile_options(capstan-server-admin PRIVATE $<$<CONFIG:Release>:-O1>)
+capstan_batch(capstan-server-admin info command_info.cc compatibility.cc config.cc connection_info.cc
+    descriptor_limit.cc info_cluster.cc info_process.cc info_sections.cc info_storage.cc machine_memory.cc memory_use.cc
+    node_report.cc commands/info.cc)
+capstan_batch(capstan-server-admin client_admin commands/client.cc commands/memory.cc commands/slowlog.cc
+    directive_values.cc syntax.cc value_text.cc)
+capstan_batch(capstan-server-admin cluster_admin commands/cluster.cc commands/latency.cc commands/saving.cc
+    commands/server.cc commands/topology_reply.cc directives.cc topology.cc)
+capstan_batch(capstan-server-admin server_admin commands/capstan.cc commands/command.cc commands/command_docs.cc
+    commands/config.cc commands/debug.cc directives_of_redis.cc node.cc)
+target_sources(capstan-server PRIVATE $<TARGET_OBJECTS:capstan-server-admin>)
+
+# Every command family uses the same names for its table. In a unity batch each file gets its own suffix.
+set(per_file_names "#include \"server/command.h\"\n#define PASTE(a, b) a##b\n#define SUFFIXED(a, b) PASTE(a, b)\n")
+foreach(name help kCommands kFirst kFlags kGatherTips kOneKey kSubcommands kTips)
+  string(APPEND per_file_names "#define ${name} SUFFIXED(${name}_, UNITY_FILE)\n")
+endforeach()
+foreach(target capstan-server capstan-server-admin)
+  set_target_properties(${target} PROPERTIES UNITY_BUILD_UNIQUE_ID UNITY_FILE
+      UNITY_BUILD_CODE_BEFORE_INCLUDE "${per_file_names}")
+  target_link_libraries(${target} PUBLIC capstan-lmdb-store capstan-cluster capstan-consensus capstan-quorum capstan-resp
+      capstan-base absl::btree absl::flat_hash_map absl::any_invocable PkgConfig::LIBEVENT spdlog::spdlog Threads::Threads)
+endforeach()
+
 add_executable(capstan-server-bin main.cc)
 set_target_properties(capstan-server-bin PROPERTIES OUTPUT_NAME capstan-server)
 target_link_libraries(capstan-server-bin PRIVATE capstan-server)
