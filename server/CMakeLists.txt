@@ -14,7 +14,7 @@ capstan_batch(capstan-server execution blocked_tasks.cc executor.cc executor_blo
     executor_events.cc forwarding.cc)
 capstan_batch(capstan-server client blocked_client.cc connection.cc dispatcher.cc dispatcher_checks.cc monitor.cc
     session.cc)
-capstan_batch(capstan-server worker peers.cc
+capstan_batch(capstan-server worker peer_compatibility.cc peers.cc small_files.cc
     worker.cc worker_cluster.cc worker_messages.cc worker_publications.cc)
 capstan_batch(capstan-server session_commands commands/connection.cc commands/consistency.cc commands/pubsub.cc
     commands/transactions.cc commands/waiting.cc)

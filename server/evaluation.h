@@ -22,6 +22,7 @@
 
 #include "base/hash.h"
 #include "base/ids.h"
+#include "base/protocol_version.h"
 #include "lmdb-store/inline_elements.h"
 #include "lmdb-store/keyspace.h"
 #include "quorum/effects.h"
@@ -83,6 +84,10 @@ class Evaluation {
     pending_keys_ = pending;
     unsettled_keys_ = unsettled;
   }
+
+  // The protocol version that all nodes support. Newer messages and record kinds are accepted, but not produced.
+  ProtocolVersion protocol_version() const { return protocol_version_; }
+  void set_protocol_version(ProtocolVersion version) { protocol_version_ = version; }
 
   // Starts a record. strong: expired keys that are met are removed by the record. now_ms: the later of the node's own
   // clock and the record's stamp. head: dot, stamp and context that the record will have if it has an effect.
@@ -353,6 +358,7 @@ class Evaluation {
   std::string& scratch() { return scratch_.emplace_back(); }
 
   lmdb_store::Keyspace& keyspace_;
+  ProtocolVersion protocol_version_ = kNewestProtocol;
   PendingKeys* pending_keys_ = nullptr;
   PendingKeys* pending_ = nullptr;  // of this record
   bool saw_pending_ = false;

@@ -150,6 +150,13 @@ std::vector<PeerId> GroupMember::peers_on(std::string_view node) const {
   return peers;
 }
 
+void GroupMember::send_committed(std::string_view node, Index index) {
+  for (const PeerId peer : peers_on(node)) {
+    const Message prefix = group().committed_after(peer, index);
+    if (!prefix.entries.empty()) services_.send(prefix);
+  }
+}
+
 void GroupMember::peer_connected(std::string_view node, Time now) {
   for (const PeerId peer : peers_on(node)) group().peer_connected(peer, now);
   writers_.peer_connected(node);

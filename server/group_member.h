@@ -21,6 +21,7 @@
 
 #include "base/hlc.h"
 #include "base/ids.h"
+#include "base/protocol_version.h"
 #include "lmdb-store/journal.h"
 #include "lmdb-store/keyspace.h"
 #include "quorum/record.h"
@@ -120,6 +121,10 @@ class GroupMember {
   // The name of the node that leads; empty: none is known. It may be this one.
   std::string_view leader() const;
 
+  // The protocol version that all nodes support. Newer messages and record kinds are accepted, but not produced.
+  ProtocolVersion protocol_version() const { return protocol_version_; }
+  void set_protocol_version(ProtocolVersion version) { protocol_version_ = version; }
+
   // --- leading
   // It leads, and what it inherited is applied: commands can be evaluated on applied and pending state.
   bool serves() const;
@@ -161,6 +166,15 @@ class GroupMember {
   // WriterLogs::write().
   Result<> write(const Record& record);
   const WriterLogs& writers() const { return writers_; }
+  WriterLogs& writers() { return writers_; }
+  // The applied clock as other nodes and clients get it, without retired writers.
+  Clock wire_clock() const { return retired_writers_.shorten(services_.keyspace.applied()); }
+  // Whether every record of a clock from another node or a client is applied here, or is lost for good.
+  bool has_applied(const Clock& clock) const {
+    return services_.keyspace.applied().covers(retired_writers_.read(clock));
+  }
+  // Sends the node's replica committed Raft entries that follow `index`. This needs no leader.
+  void send_committed(std::string_view node, consensus::Index index);
   // kInvalid: malformed.
   Result<> receive_writers(std::string_view node, std::span<const std::string_view> words, consensus::Time now);
   // Writers that are gone for good, by what is applied: what their logs have no more, nobody waits for.
@@ -252,6 +266,7 @@ class GroupMember {
   const LogId log_;
   const Options options_;
   const Services services_;
+  ProtocolVersion protocol_version_ = kNewestProtocol;
   RetiredWriters retired_writers_;
   WriterLogs writers_;
   UnsettledKeys unsettled_;

@@ -65,6 +65,10 @@ void write_replication(InfoText& text, const InfoContext& context) {
 
 void write_cluster(InfoText& text, const InfoContext& context) {
   text.field("cluster_enabled", context.topology.clustered() ? 1 : 0);
+  const Peers* const peers = context.node.peers();
+  if (peers == nullptr) return;
+  text.field("cluster_protocol_version", peers->compatibility().version());
+  text.field("cluster_resolve_policy_mismatch", peers->compatibility().nodes_with_other_policies());
 }
 
 // Nothing of a single node, which has no groups.

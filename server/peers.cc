@@ -8,10 +8,10 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "cluster/message_codec.h"
-#include "lmdb-store/file.h"
 #include "server/log.h"
 #include "server/node.h"
 #include "server/owned_arguments.h"
+#include "server/small_files.h"
 #include "server/words.h"
 
 namespace capstan {
@@ -26,38 +26,6 @@ constexpr std::string_view kIdentityFile = "identity";
 uint64_t random_word() {
   std::random_device source;
   return uint64_t{source()} << 32 | source();
-}
-
-// Whole and durable, or not at all.
-Result<> replace_file(const std::string& directory, std::string_view name, const std::string& text) {
-  lmdb_store::FileSystem& files = lmdb_store::posix_file_system();
-  const std::string path = directory + "/" + std::string(name);
-  {
-    Result<std::unique_ptr<lmdb_store::File>> file = files.open(path + ".new", lmdb_store::FileSystem::Open::kCreate);
-    if (!file) return file.error();
-    if (Result<> written = (*file)->pwrite(text, 0); !written) return written;
-    if (Result<> synced = (*file)->datasync(); !synced) return synced;
-  }
-  if (Result<> renamed = files.rename(path + ".new", path); !renamed) return renamed;
-  return files.sync_directory(directory);
-}
-
-// nullopt: there is none.
-Result<std::optional<std::string>> read_file(const std::string& directory, std::string_view name) {
-  const Result<std::vector<std::string>> names = lmdb_store::posix_file_system().list(directory);
-  if (!names) return names.error();
-  if (std::find(names->begin(), names->end(), name) == names->end()) return std::optional<std::string>();
-  const std::string path = directory + "/" + std::string(name);
-  Result<std::unique_ptr<lmdb_store::File>> file =
-      lmdb_store::posix_file_system().open(path, lmdb_store::FileSystem::Open::kExisting);
-  if (!file) return file.error();
-  Result<uint64_t> size = (*file)->size();
-  if (!size) return size.error();
-  std::string text(std::min<uint64_t>(*size, 1 << 20), '\0');
-  Result<size_t> bytes = (*file)->pread(text.data(), text.size(), 0);
-  if (!bytes) return bytes.error();
-  text.resize(*bytes);
-  return std::optional(std::move(text));
 }
 
 Result<> save_identity(const std::string& directory, const Identity& identity) {
@@ -113,16 +81,21 @@ Result<std::unique_ptr<Peers>> Peers::open(Node& node, const cluster::Nodes& nod
     identity.life = std::max<cluster::LifeId>(random_word(), 1);
     if (Result<> saved = save_identity(directory, identity); !saved) return saved.error();
   }
-  return std::unique_ptr<Peers>(new Peers(node, nodes, std::move(*options), std::move(directory), std::move(identity)));
+  const Result<ProtocolVersion> version = PeerCompatibility::load_version(directory);
+  if (!version) return version.error();
+  return std::unique_ptr<Peers>(
+      new Peers(node, nodes, std::move(*options), std::move(directory), std::move(identity), *version));
 }
 
 Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, std::string directory,
-             cluster::Identity identity)
+             cluster::Identity identity, ProtocolVersion version)
     : node_(node),
       nodes_(std::move(nodes)),
       directory_(std::move(directory)),
       founding_(nodes_, std::move(identity)),
       state_(founding_.state()),
+      compatibility_(nodes_, directory_, version),
+      version_known_(nodes_.all.size()),
       connected_(nodes_.all.size()),
       crowded_(nodes_.all.size()),
       lives_(nodes_.all.size(), consensus::kNoPeer),
@@ -147,6 +120,8 @@ std::optional<unsigned> Peers::find(std::string_view name) const {
 Result<> Peers::start() {
   if (Result<> whole = check_shards(); !whole) return whole;
   if (founding_.state() != Founding::State::kNewborn) found_shards();
+  compatibility_.refresh(*node_.settings());
+  node_.for_each_shard([this](Shard& shard) { shard.set_protocol_version(compatibility_.version()); });
   if (Result<> started = links_.start(node_.worker(0).base()); !started) return started;
   advance_founding();
   return {};
@@ -240,6 +215,7 @@ void Peers::advance_founding() {
 // ---- links
 
 void Peers::send(unsigned node, std::string_view messages, cluster::Link::Lane lane) {
+  if (!connected(node)) return;
   resp::OutputBuffer* const out = links_.begin(nodes_.all[node].name, lane);
   if (out != nullptr) out->append(messages);
 }
@@ -252,7 +228,39 @@ void Peers::look_at_backlogs() {
   }
 }
 
+void Peers::announce_to(const std::string& name) {
+  resp::OutputBuffer* const out = links_.begin(name, cluster::Link::Lane::kUrgent);
+  if (out != nullptr) out->append(compatibility_.announcement());
+}
+
+void Peers::refresh_compatibility() {
+  if (!compatibility_.refresh(node_.worker(0).settings())) return;
+  for (const std::string& name : names_) {
+    if (name != nodes_.me) announce_to(name);
+  }
+  for (unsigned i = 0; i < node_.workers(); ++i) {
+    node_.worker(0).post(i, [version = compatibility_.version()](Worker& worker) {
+      for (const auto& shard : worker.executor().shards()) shard->set_protocol_version(version);
+    });
+  }
+}
+
+// Once newer messages are in use, the peer gets none until it has stated its version.
 void Peers::on_up(unsigned node) {
+  version_known_[node] = false;
+  announce_to(names_[node]);
+  if (compatibility_.version() == kReleasedProtocol) accept_peer(node);
+}
+
+Result<> Peers::take_version(unsigned node, std::span<const std::string_view> words) {
+  if (Result<> compatible = compatibility_.receive_version(node, words); !compatible) return compatible;
+  version_known_[node] = true;
+  refresh_compatibility();
+  if (!connected(node)) accept_peer(node);
+  return {};
+}
+
+void Peers::accept_peer(unsigned node) {
   connected_[node].store(true, std::memory_order_relaxed);
   log_info("cluster: connected to " + nodes_.all[node].name);
   founding_.up(nodes_.all[node].name);
@@ -263,6 +271,8 @@ void Peers::on_up(unsigned node) {
 }
 
 void Peers::on_down(unsigned node) {
+  if (!connected(node)) return;
+  compatibility_.peer_lost(node);
   connected_[node].store(false, std::memory_order_relaxed);
   log_info("cluster: lost the connection to " + nodes_.all[node].name);
   founding_.down(nodes_.all[node].name);
@@ -273,6 +283,12 @@ void Peers::on_down(unsigned node) {
 }
 
 void Peers::on_message(unsigned node, std::span<const std::string_view> words) {
+  const bool states_version = !words.empty() && words[0] == cluster::kVersionMessage;
+  if (states_version || !version_known_[node]) {
+    if (const Result<> taken = take_version(node, words); !taken)
+      return links_.reset(names_[node], taken.error().message);
+    if (states_version) return;
+  }
   const Result<> taken = take_message(node, words);
   // kNotFound: of a newer version; it is ignored.
   if (taken || taken.error().code == ErrorCode::kNotFound) return;
@@ -291,6 +307,7 @@ Result<> Peers::take_message(unsigned node, std::span<const std::string_view> wo
   if (words[0] == kCallMessage) return take_call(node, words);
   if (words[0] == kAnswerMessage) return take_answer(node, words);
   if (words[0] == kUnblockMessage) return take_unblock(node, words);
+  if (words[0] == kPoliciesMessage) return compatibility_.receive_policies(node, words);
   if (words[0] != Founding::kFoundingMessage) return Error{ErrorCode::kNotFound, "an unknown message"};
   if (Result<> received = founding_.receive(nodes_.all[node].name, words); !received) return received;
   advance_founding();

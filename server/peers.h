@@ -21,6 +21,7 @@
 #include "cluster/links.h"
 #include "cluster/nodes.h"
 #include "cluster/replica_placement.h"
+#include "server/peer_compatibility.h"
 
 namespace capstan {
 
@@ -52,6 +53,7 @@ class Peers {
   bool crowded(unsigned node) const { return crowded_[node].load(std::memory_order_relaxed); }
   // By node, in the order of their names; never to itself.
   std::vector<bool> connections() const { return {connected_.begin(), connected_.end()}; }
+  const PeerCompatibility& compatibility() const { return compatibility_; }
 
   // --- worker 0
   // Whole messages; lost if the node is not connected.
@@ -60,15 +62,19 @@ class Peers {
   void flush() { links_.flush(); }
   // A few times per second.
   void look_at_backlogs();
+  void refresh_compatibility();
   cluster::Founding::State state() const { return founding_.state(); }
   // This node votes in the groups of a worker's shards. If it is no founder, that makes it one of the cluster's.
   void admitted();
 
  private:
   Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, std::string directory,
-        cluster::Identity identity);
+        cluster::Identity identity, ProtocolVersion version);
 
   void on_up(unsigned node);
+  void announce_to(const std::string& name);
+  Result<> take_version(unsigned node, std::span<const std::string_view> words);
+  void accept_peer(unsigned node);
   void on_down(unsigned node);
   void on_message(unsigned node, std::span<const std::string_view> words);
   Result<> take_message(unsigned node, std::span<const std::string_view> words);
@@ -92,6 +98,8 @@ class Peers {
   const std::string directory_;
   cluster::Founding founding_;
   cluster::Founding::State state_;  // as it was last acted on
+  PeerCompatibility compatibility_;
+  std::vector<bool> version_known_;  // by node, since its link came up
   std::vector<std::atomic<bool>> connected_;
   std::vector<std::atomic<bool>> crowded_;
   std::vector<consensus::PeerId> lives_;  // as the workers were told

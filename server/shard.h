@@ -134,6 +134,8 @@ class Shard {
 
   // --- in a cluster
   bool clustered() const { return clustered_; }
+  // The protocol version that all nodes support.
+  void set_protocol_version(ProtocolVersion version);
   // The peer that this replica is, durably; nullopt: its group has not been founded here.
   std::optional<consensus::PeerId> founded_as() const;
   // Founds the group: this is one of its first replicas. Durable when it returns. After start(); once in the life of

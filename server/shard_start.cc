@@ -162,6 +162,7 @@ void Shard::Impl::join_group(consensus::Recovered recovered, WriterRecovery of_w
   member =
       std::make_unique<GroupMember>(id, *stored_group, of_member, std::move(services_of_member), std::move(recovered),
                                     std::move(of_writers), first_unapplied, random_word(), boot_ns());
+  member->set_protocol_version(evaluation.protocol_version());
   evaluation.set_pending(&member->pending(), &member->unsettled());
 }
 
@@ -199,6 +200,10 @@ std::optional<consensus::PeerId> Shard::founded_as() const {
 void Shard::set_log(LogId log) {
   CHECK(clustered_ && !impl_->stored_group);
   impl_->log = log;
+}
+void Shard::set_protocol_version(ProtocolVersion version) {
+  impl_->evaluation.set_protocol_version(version);
+  if (impl_->member) impl_->member->set_protocol_version(version);
 }
 LogId Shard::log() const { return impl_->log; }
 GroupMember* Shard::member() { return impl_->member.get(); }

@@ -171,7 +171,10 @@ void Worker::tick() {
   if (node_.peers() != nullptr) {
     executor_.check_deadlines(now);
     mend_groups();
-    if (index_ == 0) node_.peers()->look_at_backlogs();
+    if (index_ == 0) {
+      node_.peers()->look_at_backlogs();
+      node_.peers()->refresh_compatibility();
+    }
   }
   rates_.sample(now, counters_.commands.get(), counters_.net_input_bytes.get(), counters_.net_output_bytes.get());
   if (now - last_check_ms_ < 1000) return;

@@ -2,8 +2,6 @@
 // holds the shard is asked to take no more of it than the leader has. When all have promised that, they are asked once
 // more: who has kept the promise since says so, so there was a moment in which all held it together, and nobody had
 // more. A promise is only in memory: who forgot it in a restart says that, too, and another round begins.
-//
-// Nodes that do not hold the shard have nothing of its writers.
 #include <algorithm>
 #include <utility>
 
@@ -47,7 +45,7 @@ std::optional<Dot> WriterLogs::find_gone_writer() const {
   for (const Dot& last : known) {
     const Dot end{last.log, held()[last.log]};
     const bool gone = end.log != identity_.log && node_of(end.log).empty() && !services_.retired.contains(end.log);
-    if (gone && services_.keyspace.applied().covers(end)) return end;
+    if (gone && services_.keyspace.applied().covers(end) && may_retire_(end.log)) return end;
   }
   return std::nullopt;
 }

@@ -351,6 +351,18 @@ void WriterLogs::peer_connected(std::string_view node) {
   announced_.reset();
 }
 
+uint64_t WriterLogs::read_records(LogId log, uint64_t first, uint64_t max_bytes,
+                                  absl::FunctionRef<void(std::string_view)> visit) {
+  const auto found = logs_.logs().find(log);
+  if (found == logs_.logs().end() || first <= found->second.base) return 0;
+  uint64_t next = first;
+  for (uint64_t bytes = 0; next <= found->second.last() && bytes < max_bytes; ++next) {
+    bytes += found->second.at(next).size();
+    visit(found->second.at(next));
+  }
+  return next - first;
+}
+
 Clock WriterLogs::held_by(std::string_view node) const {
   const auto peer = peers_.find(node);
   return peer == peers_.end() ? Clock() : peer->second.holds;

@@ -162,6 +162,11 @@ class WriterLogs {
   // Once per turn, when the journal was written: what is new leaves. needed: somebody is being rebuilt from this node,
   // and will need all above that.
   void spread(std::string_view leader, const std::optional<Clock>& needed, Time now);
+  // Asks the node, at the end of this turn, for the records that this replica lacks.
+  void request_missing(std::string_view node) { hurry_.emplace_back(node); }
+  // Visits a log's encoded records from number `first` on, until they reach max_bytes. Returns how many were visited:
+  // 0 if `first` is not retained. Unsettled records are always retained.
+  uint64_t read_records(LogId log, uint64_t first, uint64_t max_bytes, absl::FunctionRef<void(std::string_view)> visit);
   // What another node holds, as far as it has said.
   Clock held_by(std::string_view node) const;
   // The leader has cut what this replica lacks.
@@ -171,6 +176,9 @@ class WriterLogs {
   // On the leader: where a writer's log has come to its end, if that is known of one. There was a moment then in which
   // all held exactly so much of it and took nothing more. Asks the others, some times per second.
   std::optional<Dot> find_end(Time now);
+  // Nodes without a replica may hold hints of a log, or write it. The leader polls this check for each log that no
+  // replica writes any more, and retires the log only after it returned true.
+  void set_retirement_check(std::function<bool(LogId)> may_retire) { may_retire_ = std::move(may_retire); }
 
   // --- reports, and what has to be kept
   // Below it in the journals lies nothing that is not applied and settled. UINT64_MAX: nothing at all.
@@ -273,6 +281,7 @@ class WriterLogs {
   Clock recent_;  // what was held at the last look
   Clock older_;   // and at the one before: what was on its way to others then has come
 
+  std::function<bool(LogId)> may_retire_ = [](LogId) { return true; };
   std::map<LogId, Promise> promises_;
   std::optional<Ending> ending_;
   Time next_question_ = 0;

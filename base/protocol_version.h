@@ -1,0 +1,15 @@
+// Versions of the protocol between nodes. A node accepts every version up to its own, but sends the messages and writes
+// the record kinds of a version only once all nodes of the cluster support it (cluster/version_negotiation.h).
+#pragma once
+
+#include <cstdint>
+
+namespace capstan {
+
+using ProtocolVersion = uint32_t;
+
+inline constexpr ProtocolVersion kReleasedProtocol = 1;  // Raft, forwarding, LOCAL writes, full state transfer
+inline constexpr ProtocolVersion kQuorumProtocol = 2;    // quorums, hints, sibling resolution, Merkle repair
+inline constexpr ProtocolVersion kNewestProtocol = kQuorumProtocol;
+
+}  // namespace capstan

@@ -1,0 +1,38 @@
+// Decides which protocol version the cluster uses: the newest that every node supports. The active version never goes
+// down, because stored records may depend on it; a node that does not support it is refused as a peer.
+//
+// A node sends this as its first message on a link, and again when its active version rises:
+//   version <newest supported> <active>
+// A node whose first message is anything else supports only version 1.
+//
+// A state machine without I/O.
+#pragma once
+
+#include <string_view>
+#include <vector>
+
+#include "base/protocol_version.h"
+
+namespace capstan::cluster {
+
+inline constexpr std::string_view kVersionMessage = "version";
+
+class VersionNegotiation {
+ public:
+  // Nodes are numbered from 0. `active` is the version that this node stored last.
+  VersionNegotiation(size_t nodes, unsigned self, ProtocolVersion supported, ProtocolVersion active);
+
+  // The caller stores a new value durably before it acts on it.
+  ProtocolVersion active() const { return active_; }
+  // Records a peer's versions. Returns false if the two nodes cannot work together.
+  [[nodiscard]] bool receive(unsigned node, ProtocolVersion supported, ProtocolVersion active);
+
+ private:
+  void raise_to_common_version();
+
+  const unsigned self_;
+  std::vector<ProtocolVersion> supported_;  // by node; 0: not heard from yet
+  ProtocolVersion active_;
+};
+
+}  // namespace capstan::cluster
