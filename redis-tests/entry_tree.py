@@ -17,7 +17,7 @@ NODES = ("n1", "n2", "n3")
 
 
 class Tree:
-    """What the script needs and no more: itself, conf/, a built server, and a cmake that finds nothing to do."""
+    """What the script needs and no more: itself, conf/, deploy/, a built server, and a cmake that finds nothing to do."""
 
     def __init__(self, program):
         self.root = os.path.realpath(tempfile.mkdtemp(prefix="redis-tests."))
@@ -25,7 +25,8 @@ class Tree:
         os.makedirs(os.path.dirname(self.server))
         shutil.copy(program, self.server)
         shutil.copy(os.path.join(ROOT, "capstan"), self.root)
-        shutil.copytree(os.path.join(ROOT, "conf"), self.path("conf"))
+        for folder in ("conf", "deploy"):
+            shutil.copytree(os.path.join(ROOT, folder), self.path(folder))
         self.ports = {name: free_port() for name in NODES}
         self.peer_ports = {name: free_port() for name in NODES}
         for name in NODES:

@@ -1,0 +1,247 @@
+# shellcheck shell=bash
+# Runs nodes on this machine: up, down, status, kill, pause and start. Sourced by ./capstan.
+
+# A node is its folder: data/n1 to data/n3, or data itself with --single. There lie its data, its log, its configuration
+# (of the three), and capstan.pid with "pid port" of its latest start.
+server=$PWD/$release/bin/capstan-server
+nodes=(data/n1 data/n2 data/n3)
+[[ ! -d data/shards ]] || nodes=(data)
+started=()
+
+# Prints "pid port" of a node that runs, paused or not. Its number alone may long belong to another process.
+running() {  # folder
+  local pid port
+  [[ -r $1/capstan.pid ]] && read -r pid port <"$1/capstan.pid" || return 1
+  [[ $(readlink "/proc/$pid/exe" 2>/dev/null) == "$server"* ]] || return 1
+  grep -qzxF -- "$1" "/proc/$pid/cmdline" 2>/dev/null || return 1
+  printf '%s %s\n' "$pid" "$port"
+}
+
+# The letter that /proc/PID/stat has for a process; nothing if there is none.
+process_state() {  # pid
+  sed -n 's/.*) \(.\) .*/\1/p' "/proc/$1/stat" 2>/dev/null || true
+}
+
+state() {  # folder
+  local pid
+  if ! read -r pid _ < <(running "$1"); then
+    echo down
+  elif [[ $(process_state "$pid") == T ]]; then
+    echo paused
+  else
+    echo running
+  fi
+}
+
+states() {
+  local folder
+  for folder in "${nodes[@]}"; do state "$folder"; done | sort -u
+}
+
+is_paused() { [[ $(state "$1") == paused ]]; }
+is_gone() { [[ $(process_state "$1") == @(|Z|X) ]]; }  # not before have its ports and its folder been let go
+in_use() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
+
+wait_until() {  # seconds, command…
+  local deadline=$((SECONDS + $1))
+  until "${@:2}"; do
+    ((SECONDS < deadline)) || return 1
+    sleep 0.05
+  done
+}
+
+# A server's answer, if it has one within a second.
+ask() {  # port, command…
+  timeout 1 redis-cli -p "$1" "${@:2}" 2>/dev/null || true
+}
+
+# Whether a node gives the answer that is expected (which is left in `answer`), or has ended. Who set a password says it
+# in REDISCLI_AUTH, or is content with what can be seen from outside.
+answers_or_ended() {  # folder, pattern, command…
+  local port
+  read -r _ port < <(running "$1") || return 0
+  answer=$(ask "$port" "${@:3}")
+  # shellcheck disable=SC2053  # it is a pattern
+  [[ $answer == $2 || $answer == NOAUTH* ]]
+}
+
+await() {  # folder, seconds, pattern, command…
+  local answer=''
+  wait_until "$2" answers_or_ended "$1" "${@:3}" ||
+    die "node ${1##*/} does not work: ${*:4} is answered with \"$answer\"; its log is $1/capstan.log"
+  running "$1" >/dev/null || {
+    tail -n 20 "$1/capstan.log" >&2
+    die "node ${1##*/} did not start; the above is the end of $1/capstan.log"
+  }
+}
+
+# Prints the ports that the configuration of one of the three nodes names: for clients, and for the other nodes.
+ports() {  # folder
+  local port peers
+  port=$(sed -n 's/^port //p' "$1/capstan.conf")
+  peers=$(sed -n "s/^cluster node ${1##*/} .*cluster-port \([0-9]*\).*/\1/p" "$1/capstan.conf")
+  echo "$port ${peers:-$((port + 10000))}"
+}
+
+# Gives a node that is down what it needs before it can start.
+prepare() {  # folder
+  local port
+  mkdir -p "$1"
+  [[ $1 != data && $(state "$1") == down ]] || return 0
+  [[ -e $1/capstan.conf ]] || cp "conf/three-nodes/${1##*/}.conf" "$1/capstan.conf"
+  for port in $(ports "$1"); do
+    ! in_use "$port" ||
+      die "port $port of node ${1##*/} is taken; free it, or name another one in data/n*/capstan.conf"
+  done
+}
+
+launch() {  # folder
+  local port=6379 words=("$1/capstan.conf")
+  if [[ $1 == data ]]; then
+    while in_use "$port"; do port=$((port + 1)); done
+    words=(--port "$port" --bind 127.0.0.1)
+  else
+    read -r port _ < <(ports "$1")
+  fi
+  setsid "$server" "${words[@]}" --dir "$1" </dev/null >>"$1/capstan.log" 2>&1 &
+  echo "$! $port" >"$1/capstan.pid"
+  started+=("$1")
+  # The process is a shell and `setsid` before it is a server.
+  while kill -0 $! 2>/dev/null && ! running "$1" >/dev/null; do sleep 0.01; done
+}
+
+wake() {  # folder
+  local pid
+  case $(state "$1") in
+    down) launch "$1" ;;
+    paused) read -r pid _ < <(running "$1") && kill -s CONT "$pid" ;;
+  esac
+}
+
+stop() {  # signal, folders…
+  local folder pid pids=()
+  for folder in "${@:2}"; do
+    read -r pid _ < <(running "$folder") || continue
+    kill -s CONT "$pid"
+    kill -s "$1" "$pid"
+    pids+=("$pid")
+  done
+  for pid in "${pids[@]}"; do
+    wait_until 300 is_gone "$pid" || die "process $pid has not stopped yet; see the logs in ./data"
+  done
+}
+
+# What a node leads, as it says itself. The answer is a list of names and values, one a line.
+role() {  # port
+  local answer name='' value led=0 shards=0
+  answer=$(ask "$1" CAPSTAN SHARDS)
+  while read -r value; do
+    if [[ $name == leads ]]; then
+      shards=$((shards + 1)) led=$((led + value))
+    fi
+    name=$value
+  done <<<"$answer"
+  if ((shards > 0)); then
+    echo "leads $led of $shards"
+  else
+    echo "${answer:-no answer}"
+  fi
+}
+
+status() {
+  local folder pid port state role address row='%-6s%-17s%-9s%-9s%s\n'
+  # shellcheck disable=SC2059  # the format is ours
+  printf "$row" node address process state shards
+  for folder in "${nodes[@]}"; do
+    pid=- address=- role=- state=$(state "$folder")
+    [[ ! -r $folder/capstan.pid ]] || { read -r pid port <"$folder/capstan.pid" && address=127.0.0.1:$port; }
+    case $state in
+      running) role=$(role "$port") ;;
+      down) pid=- ;;
+    esac
+    # shellcheck disable=SC2059
+    printf "$row" "${folder##*/}" "$address" "$pid" "$state" "$role"
+  done
+}
+
+how_to() {
+  local pid port
+  read -r pid port < <(running "${nodes[0]}")
+  if ((${#nodes[@]} == 1)); then
+    echo "Capstan runs on 127.0.0.1:$port (process $pid, data and log in $PWD/data)."
+  else
+    status
+    echo "Capstan runs on three nodes (configuration, data and log of each in $PWD/data)."
+    echo "  lose one: ./capstan kill 1, or pause 1; then status, and start 1"
+  fi
+  echo "  connect:  redis-cli -p $port"
+  echo "  stop:     ./capstan down"
+}
+
+up() {
+  local folder others
+  case ${1-} in
+    '') others=(data/shards 'a single node' 'up --single') ;;
+    --single) others=('data/n[123]/shards' 'three nodes' up) nodes=(data) ;;
+    *) die "up takes --single, or nothing" ;;
+  esac
+  ! compgen -G "${others[0]}" >/dev/null ||
+    die "./data holds what ${others[1]} wrote: \`./capstan ${others[2]}\` goes on with it; else move it away," \
+      "\`./capstan down\` and then \`mv data data.old\`"
+  if [[ $(states) == running ]]; then
+    say "already running"
+    how_to
+    return
+  fi
+  for folder in "${nodes[@]}"; do prepare "$folder"; done
+  install_build_packages
+  build >&2
+  trap 'stop TERM "${started[@]}"' EXIT  # if it comes to nothing
+  for folder in "${nodes[@]}"; do wake "$folder"; done
+  # The journal may take a while to read. Then a STRONG read is answered as soon as a majority has agreed.
+  for folder in "${nodes[@]}"; do await "$folder" 300 PONG PING; done
+  for folder in "${nodes[@]}"; do await "$folder" 60 '[01]' CONSISTENCY STRONG TIMEOUT 500 EXISTS capstan; done
+  trap - EXIT
+  how_to
+}
+
+down() {
+  [[ $(states) != down ]] || die "no server of \`./capstan up\` is running"
+  stop TERM "${nodes[@]}"
+  say "stopped; the data are in ./data"
+}
+
+# Prints the folder of a node, which must be in one of the states.
+chosen() {  # number, states…
+  local number=${1#n} state
+  [[ $number == [123] ]] || die "$command takes the number of a node: 1, 2 or 3"
+  [[ -r data/n$number/capstan.conf ]] || die "there is no node n$number; \`./capstan up\` makes three"
+  state=$(state "data/n$number")
+  [[ " ${*:2} " == *" $state "* ]] || die "node n$number is $state"
+  echo "data/n$number"
+}
+
+kill_node() {
+  local folder
+  folder=$(chosen "${1-}" running paused)
+  stop KILL "$folder"
+  say "node ${folder##*/} is killed"
+}
+
+pause_node() {
+  local folder pid
+  folder=$(chosen "${1-}" running)
+  read -r pid _ < <(running "$folder")
+  kill -s STOP "$pid"
+  wait_until 10 is_paused "$folder" || die "process $pid does not stop"
+  say "node ${folder##*/} is paused"
+}
+
+start_node() {
+  local folder
+  folder=$(chosen "${1-}" down paused)
+  prepare "$folder"
+  wake "$folder"
+  await "$folder" 300 PONG PING
+  say "node ${folder##*/} is running"
+}
