@@ -14,6 +14,7 @@ import subprocess
 import sys
 
 import cpp
+import linters
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 
@@ -274,21 +275,28 @@ def formatted(tree):
             yield f"clang-format: {result.stderr.strip()}"
 
 
+def linters_pass(tree):
+    yield from linters.findings(ROOT, linters.checked_files(tree.files))
+
+
 def clang_tidy_is_content(tree):
-    sources = [path for path in tree.cpp() if path.endswith(".cc") and not is_test(path)]
+    checked = linters.checked_files(tree.files)
+    sources = [path for path in tree.cpp() if path.endswith(".cc") and (path in checked or not is_test(path))]
     # A configuration of its own: clang's options, and each file sees what it includes itself and nothing else.
     build = ROOT / "build/tidy"
     configured = subprocess.run(["cmake", "-S", ROOT, "-B", build, "-G", "Ninja", "-DCMAKE_CXX_COMPILER=clang++",
-                                 "-DCMAKE_DISABLE_PRECOMPILE_HEADERS=ON"], capture_output=True, text=True)
+                                 "-DCMAKE_DISABLE_PRECOMPILE_HEADERS=ON", "-DCAPSTAN_WERROR=ON"],
+                                capture_output=True, text=True)
     if configured.returncode != 0:
         yield f"clang-tidy: cmake failed: {configured.stderr[-2000:]}"
         return
     result = subprocess.run(["xargs", "-P2", "-n4", "clang-tidy", "-p", build, "--quiet"], cwd=ROOT,
                             input="\n".join(sources), capture_output=True, text=True)
+    exempt = tuple(f"{ROOT}/{path}:" for path in tree.cpp() if is_test(path) and path not in checked)
     # What cannot be compiled counts wherever it stands: a template of a library, say, that our code fills in.
     found = [(place.removeprefix(f"{ROOT}/"), message) for place, kind, message in
              re.findall(r"^(\S+): (warning|error): (.*)$", result.stdout, re.MULTILINE)
-             if kind == "error" or place.startswith(f"{ROOT}/")]
+             if kind == "error" or (place.startswith(f"{ROOT}/") and not place.startswith(exempt))]
     yield from (f"{place}: {message}" for place, message in sorted(set(found)))
     if result.returncode != 0 and not found:
         yield f"clang-tidy: exit status {result.returncode}: {result.stdout[-500:]} {result.stderr[-500:]}"
@@ -320,11 +328,12 @@ def check(rule, tree):
 
 
 def main():
+    import linters_test
     import tidy_test
     tree = project()
-    rules = [tidy_test.every_rule_bites] + RULES + [formatted]
+    rules = [tidy_test.every_rule_bites] + RULES + [formatted, linters_pass]
     if "--deep" in sys.argv[1:]:
-        rules.append(clang_tidy_is_content)
+        rules += [linters_test.exemptions_follow_moves, linters_test.every_linter_bites, clang_tidy_is_content]
     results = [check(rule, tree) for rule in rules]
     print(f"{results.count(True)} passed, {results.count(False)} failed")
     return 0 if all(results) else 1
