@@ -1,12 +1,28 @@
 # shellcheck shell=bash
 # Runs nodes on this machine: up, down, status, kill, pause and start. Sourced by ./capstan.
 
-# A node is its folder: data/n1 to data/n3, or data itself with --single. There lie its data, its log, its configuration
-# (of the three), and capstan.pid with "pid port" of its latest start.
-server=$PWD/$release/bin/capstan-server
-nodes=(data/n1 data/n2 data/n3)
-[[ ! -d data/shards ]] || nodes=(data)
+# Each node has a folder: data/n1, data/n2 and so on, or data itself with --single. The folder holds the node's data, its
+# log, its configuration (in a cluster), and capstan.pid with "pid port" of its latest start.
+server=$PWD/${release:?}/bin/capstan-server
+max_nodes=64 # processes on one machine
+max_shards=16384
 started=()
+
+set_node_count() { mapfile -t nodes < <(seq -f 'data/n%g' "$1"); }
+
+# Sets `nodes` and `shards` to those of ./data, or to the defaults if it is empty.
+read_layout() {
+  local configurations=(data/n*/capstan.conf) shard_folders=(data/shards/[0-9]*) count
+  set_node_count 3
+  shards=3
+  if [[ -d data/shards ]]; then
+    nodes=(data) shards=${#shard_folders[@]}
+  elif [[ -r ${configurations[0]} ]]; then
+    if count=$(grep -c '^cluster node n[0-9]* ' "${configurations[0]}"); then set_node_count "$count"; fi
+    shards=$(awk 'BEGIN { n = 1 } $1 == "shards" { n = $2 } END { print n }' "${configurations[0]}")
+  fi
+}
+read_layout
 
 # Prints "pid port" of a node that runs, paused or not. Its number alone may long belong to another process.
 running() {  # folder
@@ -75,7 +91,7 @@ await() {  # folder, seconds, pattern, command…
   }
 }
 
-# Prints the ports that the configuration of one of the three nodes names: for clients, and for the other nodes.
+# Prints the ports that the configuration of a cluster node names: for clients, and for the other nodes.
 ports() {  # folder
   local port peers
   port=$(sed -n 's/^port //p' "$1/capstan.conf")
@@ -83,12 +99,28 @@ ports() {  # folder
   echo "$port ${peers:-$((port + 10000))}"
 }
 
+# Prints a new node's configuration. Three nodes get conf/three-nodes; any other number gets consecutive ports that
+# begin with the port of its first node.
+configuration() {  # name
+  local first number
+  if ((${#nodes[@]} == 3)); then
+    sed "s/^shards .*/shards $shards/" "conf/three-nodes/$1.conf"
+    return
+  fi
+  first=$(sed -n 's/^port //p' conf/three-nodes/n1.conf)
+  printf '%s\n' "# Node $1 of ${#nodes[@]} on one machine; conf/three-nodes/n1.conf explains these lines." '' \
+    "port $((first + ${1#n} - 1))" 'bind 127.0.0.1' "dir data/$1" "shards $shards" '' "cluster me $1"
+  for ((number = 1; number <= ${#nodes[@]}; number++)); do
+    echo "cluster node n$number 127.0.0.1:$((first + number - 1))"
+  done
+}
+
 # Gives a node that is down what it needs before it can start.
 prepare() {  # folder
   local port
   mkdir -p "$1"
   [[ $1 != data && $(state "$1") == down ]] || return 0
-  [[ -e $1/capstan.conf ]] || cp "conf/three-nodes/${1##*/}.conf" "$1/capstan.conf"
+  [[ -e $1/capstan.conf ]] || configuration "${1##*/}" >"$1/capstan.conf"
   for port in $(ports "$1"); do
     ! in_use "$port" ||
       die "port $port of node ${1##*/} is taken; free it, or name another one in data/n*/capstan.conf"
@@ -99,7 +131,7 @@ launch() {  # folder
   local port=6379 words=("$1/capstan.conf")
   if [[ $1 == data ]]; then
     while in_use "$port"; do port=$((port + 1)); done
-    words=(--port "$port" --bind 127.0.0.1)
+    words=(--port "$port" --bind 127.0.0.1 --shards "$shards")
   else
     read -r port _ < <(ports "$1")
   fi
@@ -167,27 +199,62 @@ status() {
 how_to() {
   local pid port
   read -r pid port < <(running "${nodes[0]}")
-  if ((${#nodes[@]} == 1)); then
+  if [[ ${nodes[0]} == data ]]; then
     echo "Capstan runs on 127.0.0.1:$port (process $pid, data and log in $PWD/data)."
   else
     status
-    echo "Capstan runs on three nodes (configuration, data and log of each in $PWD/data)."
+    echo "Capstan runs as a cluster of ${#nodes[@]} (configuration, data and log of each in $PWD/data)."
     echo "  lose one: ./capstan kill 1, or pause 1; then status, and start 1"
   fi
   echo "  connect:  redis-cli -p $port"
   echo "  stop:     ./capstan down"
 }
 
+check_count() {  # option, value, maximum
+  [[ $2 =~ ^[1-9][0-9]{0,5}$ && $2 -le $3 ]] || die "$1 takes a number from 1 to $3, not \"$2\""
+}
+
+refuse_layout() {  # description of ./data
+  local again=up
+  [[ ! -d data/shards ]] || again='up --single'
+  die "./data holds $1: \`./capstan $again\` goes on with it. To start afresh, run \`./capstan down\` and then" \
+    "\`mv data data.old\`"
+}
+
+exists() { compgen -G "$1" >/dev/null; }
+
+# Applies the options of `up` to `nodes` and `shards`, unless they contradict ./data.
+choose_layout() {
+  local single='' node_count='' shard_count=''
+  while (($#)); do
+    case $1 in
+      --single) single=yes ;;
+      --nodes) check_count "$1" "${2-}" $max_nodes && node_count=$2 && shift ;;
+      --shards) check_count "$1" "${2-}" $max_shards && shard_count=$2 && shift ;;
+      *) die "up takes --shards N, --nodes N and --single, not \"$1\"" ;;
+    esac
+    shift
+  done
+  if [[ $single ]]; then
+    [[ ! $node_count ]] || die "--single and --nodes cannot be combined"
+    ! exists 'data/n*/shards' || refuse_layout "a cluster"
+    [[ -d data/shards ]] || nodes=(data) shards=1
+  elif [[ -d data/shards ]]; then
+    refuse_layout "a single node"
+  elif [[ $node_count && $node_count != "${#nodes[@]}" ]]; then
+    ! exists 'data/n*/capstan.conf' || refuse_layout "a cluster with --nodes ${#nodes[@]}"
+    set_node_count "$node_count"
+  fi
+  [[ $shard_count && $shard_count != "$shards" ]] || return 0
+  if exists data/shards || exists 'data/n*/shards'; then refuse_layout "data with --shards $shards"; fi
+  shards=$shard_count
+  # An `up` that was interrupted before its nodes started leaves configurations without data.
+  ! exists 'data/n*/capstan.conf' || sed -i "s/^shards .*/shards $shards/" data/n*/capstan.conf
+}
+
 up() {
-  local folder others
-  case ${1-} in
-    '') others=(data/shards 'a single node' 'up --single') ;;
-    --single) others=('data/n[123]/shards' 'three nodes' up) nodes=(data) ;;
-    *) die "up takes --single, or nothing" ;;
-  esac
-  ! compgen -G "${others[0]}" >/dev/null ||
-    die "./data holds what ${others[1]} wrote: \`./capstan ${others[2]}\` goes on with it; else move it away," \
-      "\`./capstan down\` and then \`mv data data.old\`"
+  local folder
+  choose_layout "$@"
   if [[ $(states) == running ]]; then
     say "already running"
     how_to
@@ -214,8 +281,8 @@ down() {
 # Prints the folder of a node, which must be in one of the states.
 chosen() {  # number, states…
   local number=${1#n} state
-  [[ $number == [123] ]] || die "$command takes the number of a node: 1, 2 or 3"
-  [[ -r data/n$number/capstan.conf ]] || die "there is no node n$number; \`./capstan up\` makes three"
+  exists 'data/n*/capstan.conf' || die "there is no cluster in ./data; \`./capstan up\` starts one"
+  check_count "${command:?}" "$number" ${#nodes[@]}
   state=$(state "data/n$number")
   [[ " ${*:2} " == *" $state "* ]] || die "node n$number is $state"
   echo "data/n$number"

@@ -3,9 +3,10 @@
 
 # Every Debian package the project needs. To build and to talk to a server:
 build_packages=(g++ cmake ninja-build pkg-config ccache python3 libevent-dev liblmdb-dev libxxhash-dev libspdlog-dev
-  libfmt-dev libboost-test-dev libhiredis-dev libabsl-dev libjemalloc-dev libssl-dev redis-tools)
+  libfmt-dev libboost-test-dev libhiredis-dev libabsl-dev libjemalloc-dev libssl-dev redis-tools mold)
 # To test and to compare (nodejs and npm besides, unless `node` and `npm` are there already):
-test_packages=(redis-server python3-redis clang libclang-rt-dev clang-format clang-tidy iproute2 openssl)
+test_packages=(redis-server python3-redis clang libclang-rt-dev clang-format clang-tidy iproute2 openssl flake8 mypy
+  shellcheck)
 
 as_root() {
   if ((EUID == 0)); then "$@"; else sudo "$@"; fi
@@ -18,14 +19,38 @@ missing() {
   done
 }
 
+has_program() { command -v "$1" >/dev/null; }
+has_library() { pkg-config --exists "$1" 2>/dev/null; }
+has_header() { printf '#if !__has_include(<%s>)\n#error\n#endif\n' "$1" | "${CXX:-c++}" -E -x c++ - &>/dev/null; }
+
+# Succeeds if a package is optional, or if its contents are present, however they were installed.
+can_do_without() {  # package
+  case $1 in
+    ccache | mold | iproute2 | libclang-rt-dev | etcd-*) ;;
+    g++) has_program "${CXX:-c++}" ;;
+    ninja-build) has_program ninja ;;
+    redis-tools) has_program redis-cli ;;
+    nodejs) has_program node ;;
+    python3-*) "${python:?}" -c "import ${1#python3-}" 2>/dev/null ;;
+    libboost-test-dev) has_header boost/test/unit_test.hpp ;;
+    libabsl-dev) has_library absl_base ;;
+    lib*-dev) has_library "${1%-dev}" || has_library "${1:3:-4}" ;;
+    *) has_program "$1" ;;
+  esac
+}
+
 # Installs those of the named packages that are not there; while another apt-get installs (a fresh machine updates
 # itself), it waits. Services they bring are neither started nor enabled.
 install_packages() {
-  local wanted policy=/usr/sbin/policy-rc.d status=0
+  local wanted package required=() policy=/usr/sbin/policy-rc.d status=0
   mapfile -t wanted < <(missing "$@")
   ((${#wanted[@]})) || return 0
-  command -v apt-get >/dev/null || die "needs these Debian packages, and finds no apt-get: ${wanted[*]}"
-  ((EUID == 0)) || command -v sudo >/dev/null || die "run once as root: apt-get install ${wanted[*]}"
+  if ((EUID != 0)) || ! has_program apt-get; then
+    for package in "${wanted[@]}"; do can_do_without "$package" || required+=("$package"); done
+    ((${#required[@]})) || return 0
+    has_program apt-get || die "there is no apt-get; install the equivalents of these Debian packages: ${required[*]}"
+    has_program sudo || die "run once as root: apt-get install ${wanted[*]}"
+  fi
   say "installing Debian packages: ${wanted[*]}"
   if [[ ! -e $policy ]]; then
     printf '#!/bin/sh\nexit 101\n' | as_root tee "$policy" >/dev/null

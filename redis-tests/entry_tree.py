@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import tempfile
 
@@ -14,6 +15,15 @@ from resp import Closed, Connection
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 NODES = ("n1", "n2", "n3")
+
+
+def can_bind(port):
+    with socket.socket() as probe:
+        try:
+            probe.bind(("127.0.0.1", port))
+        except (OSError, OverflowError):
+            return False
+    return True
 
 
 class Tree:
@@ -31,6 +41,7 @@ class Tree:
         self.peer_ports = {name: free_port() for name in NODES}
         for name in NODES:
             self.edit("conf/three-nodes/%s.conf" % name, self.moved)
+        self.search_path = os.environ["PATH"]
         self.program("cmake", "exit 0")
         self.program("dpkg-query", "echo installed")
 
@@ -59,6 +70,25 @@ class Tree:
             )
         return text
 
+    def use_consecutive_ports(self, count):
+        """For `up --nodes`, which counts up from the port of n1 and adds 10000 for the cluster ports."""
+        offsets = [base + number for base in (0, 10000) for number in range(count)]
+        candidates = (free_port() for _ in range(1000))
+        first = next(port for port in candidates if port < 22000 and all(can_bind(port + n) for n in offsets))
+        self.edit("conf/three-nodes/n1.conf", lambda text: re.sub(r"(?m)^port \d+", "port %d" % first, text))
+        self.ports = {"n%d" % (number + 1): first + number for number in range(count)}
+
+    def hide_programs(self, *names):
+        """Replaces the search path with a folder of links to all other programs."""
+        folders = reversed(self.search_path.split(":"))
+        programs = {os.path.basename(path): path for folder in folders for path in glob.glob(folder + "/*")}
+        self.search_path = tempfile.mkdtemp(dir=self.root)
+        for name in programs.keys() - set(names):
+            os.symlink(programs[name], os.path.join(self.search_path, name))
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):
+                os.remove(self.path("stubs/" + name))
+
     def program(self, name, line):
         os.makedirs(self.path("stubs"), exist_ok=True)
         with open(self.path("stubs/" + name), "w", encoding="ascii") as file:
@@ -83,7 +113,7 @@ class Tree:
 
     def run(self, *words):
         """The command's exit status and what it says, to both streams."""
-        environment = {**os.environ, "PATH": self.path("stubs") + ":" + os.environ["PATH"]}
+        environment = {**os.environ, "PATH": self.path("stubs") + ":" + self.search_path}
         # A file and no pipe: nothing waits for servers that might keep it open.
         with open(self.path("said"), "w+", encoding="utf-8") as said:
             command = [self.path("capstan"), *words]

@@ -7,6 +7,7 @@ import importlib
 import os
 import pkgutil
 import random
+import re
 import shutil
 import signal
 import sys
@@ -123,18 +124,30 @@ class Runner:
             return False
         return not patterns or any(fnmatch.fnmatchcase(name, pattern + "*") for pattern in patterns)
 
+    def selected_tests(self, suite):
+        """The suite's module and its selected tests. Listing them starts no server."""
+        module = importlib.import_module("suites." + suite)
+        tests = [(suite + "/" + name, function) for name, function in tests_of(module, self.context)]
+        return module, [(name, function) for name, function in tests if self.selected(name)]
+
+    def suites(self):
+        """Those in which --only may select a test."""
+        starts = [re.split(r"[*?[]", pattern)[0] for pattern in self.options.only] or [""]
+        return [suite for suite in SUITES if any(s.startswith(suite + "/") or suite.startswith(s) for s in starts)]
+
+    def list_tests(self):
+        for suite in self.suites():
+            for name, _ in self.selected_tests(suite)[1]:
+                print(name)
+
     def run_suite(self, suite):
         prefix = suite + "/"
-        relevant = [p for p in self.options.only if p.startswith(prefix) or prefix.startswith(p) or "*" in p]
-        if self.options.only and not relevant:
-            return
-        module = importlib.import_module("suites." + suite)
         try:
-            if hasattr(module, "setup"):
+            module, tests = self.selected_tests(suite)
+            if tests and hasattr(module, "setup"):
                 module.setup(self.context)
-            for name, function in tests_of(module, self.context):
-                if self.selected(prefix + name):
-                    self.run_test(prefix + name, function)
+            for name, function in tests:
+                self.run_test(name, function)
         except Exception:  # a suite that cannot start is a failure of its own
             self.report("FAIL", prefix + "setup", 0, traceback.format_exc())
             self.failed.append(prefix + "setup")
@@ -179,7 +192,7 @@ class Runner:
     def run(self):
         print("server %s, reference %s, seed %d" % (self.options.server, self.options.reference, self.options.seed))
         started = time.monotonic()
-        for suite in SUITES:
+        for suite in self.suites():
             self.run_suite(suite)
         for note in self.context.notes:
             print("note " + note)
@@ -201,6 +214,7 @@ def main():
     parser.add_argument("--reference", default="redis-server", help="the redis-server to compare with")
     parser.add_argument("--only", action="append", default=[], metavar="NAME", help="suite, suite/test, prefix or glob")
     parser.add_argument("--skip", action="append", default=[], metavar="NAME", help="the same, left out")
+    parser.add_argument("--list", action="store_true", help="print the names of the selected tests, and run none")
     parser.add_argument("--deep", action="store_true", help="longer random runs")
     # The ordinary run is the same every time; --deep draws a new seed.
     parser.add_argument("--seed", type=int)
@@ -211,6 +225,9 @@ def main():
     if os.sep in options.server:
         options.server = os.path.abspath(options.server)
     options.build = os.path.abspath(options.build)
+    if options.list:
+        Runner(options).list_tests()
+        return
     sys.setswitchinterval(0.0005)  # several clients are threads of this process; none may starve
     for program in (options.server, options.reference):
         if not shutil.which(program):

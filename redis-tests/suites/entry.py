@@ -3,9 +3,10 @@
 import contextlib
 import os
 import re
+import shutil
 import socket
 
-from entry_tree import NODES
+from entry_tree import NODES, ROOT
 from harness import wait_for
 from resp import Connection
 
@@ -138,3 +139,84 @@ def test_paused_nodes_stop_and_come_up_with_the_others(context):
     here.succeeds("pause", "2")
     here.succeeds("down")
     assert here.pids() == []
+
+
+def test_bad_options_of_up_change_nothing(context):
+    here = context.tree()
+    for option in ("--nodes", "--shards"):
+        for value in ([], [""], ["0"], ["-1"], ["x"], ["1.5"], ["08"], ["16385"], ["9" * 30]):
+            assert option + " takes a number from 1 to" in here.refuses("up", option, *value)
+    assert "cannot be combined" in here.refuses("up", "--single", "--nodes", "3")
+    assert not os.path.exists(here.path("data"))
+
+
+def test_one_shard_after_an_interrupted_up(context):
+    here = context.tree()
+    with listening(here.ports["n2"]):
+        here.refuses("up")
+    here.succeeds("up", "--shards", "1")
+    assert here.call("n1", "MSETNX", *(word for key in KEYS for word in (key, "v"))).value == 1
+    assert here.call("n1", "CONFIG", "REWRITE").raw == b"+OK\r\n"
+    assert "already running" in here.succeeds("up", "--shards", "1", "--nodes", "3")
+    assert "--shards 1" in here.refuses("up", "--shards", "3")
+    assert "--nodes 3" in here.refuses("up", "--nodes", "5")
+
+
+def test_five_nodes(context):
+    here = context.tree()
+    here.use_consecutive_ports(5)
+    here.succeeds("up", "--nodes", "5", "--shards", "2")
+    wait_for(lambda: here.accepts("n5", "SET", "k", "v"), "n5 takes a write", 30.0)
+    here.succeeds("kill", "5")
+    here.succeeds("pause", "4")
+    assert [row[2] for row in here.nodes().values()] == ["running"] * 3 + ["paused", "down"]
+    assert "from 1 to 5" in here.refuses("kill", "6")
+    here.succeeds("start", "5")
+    here.succeeds("down")
+    assert here.pids() == []
+    os.remove(here.path("data/n1/capstan.conf"))
+    here.succeeds("up")
+    assert len(here.pids()) == 5
+    assert here.call("n1", "CONFIG", "GET", "shards").plain() == [b"shards", b"2"]
+    wait_for(lambda: here.call("n4", "GET", "k").value == b"v", "the data are still there", 30.0)
+
+
+def test_a_cluster_of_one(context):
+    here = context.tree()
+    here.use_consecutive_ports(1)
+    here.succeeds("up", "--nodes", "1")
+    assert list(here.nodes()) == ["n1"]
+    assert here.accepts("n1", "SET", "k", "v")
+
+
+def test_a_single_node_keeps_its_shards(context):
+    here = context.tree()
+    here.succeeds("up", "--single", "--shards", "2")
+    here.succeeds("down")
+    assert "--shards 2" in here.refuses("up", "--single", "--shards", "1")
+    here.succeeds("up", "--single")
+    assert here.nodes()["data"][3] == "leads 2 of 2"
+
+
+def test_building_without_apt(context):
+    here = context.tree()
+    here.hide_programs("apt-get", "dpkg-query", "mold", "ccache")
+    here.program("cmake", 'echo "cmake $*"')
+    assert "cmake --build" in here.succeeds("build")
+    here.program("pkg-config", 'case "$*" in *lmdb) exit 1;; esac; exec %s "$@"' % shutil.which("pkg-config"))
+    here.hide_programs("ninja")
+    said = here.refuses("build")
+    assert said.endswith("packages: ninja-build liblmdb-dev\n"), said
+
+
+def test_a_pattern_selects_tests(context):
+    here = context.tree()
+    os.symlink(os.path.join(ROOT, "redis-tests"), here.path("redis-tests"))
+    with open(here.path("build/release/CTestTestfile.cmake"), "w", encoding="ascii") as file:
+        for name, program in (("sample/good_test", "true"), ("sample/bad_test", "false")):
+            file.write('add_test([=[%s]=] "%s")\n' % (name, shutil.which(program)))
+    said = here.succeeds("test", "sample/good", "bad_options_*_up")
+    assert "ok   entry/bad_options_of_up" in said and said.endswith("\n2 passed, 0 failed\n"), said
+    assert here.refuses("test", "sample/").endswith("\n1 passed, 1 failed\n")
+    assert 'no test has "misspelt"' in here.refuses("test", "misspelt")
+    assert "--deep" in here.refuses("test", "--fast")
