@@ -145,7 +145,7 @@ def parse():
     parser.add_argument("--keys", type=int, default=1_000_000)
     parser.add_argument("--writes", type=int, default=1_000_000)
     parser.add_argument("--seconds", type=int, default=5, help="of load before and after")
-    parser.add_argument("--out", type=pathlib.Path, default=servers.ROOT / "bench/results")
+    parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     return parser.parse_args()
 
 

@@ -250,7 +250,7 @@ def main():
     parser.add_argument("--seconds", type=float, default=1.5, help="that one test takes on the fastest server")
     parser.add_argument("-n", "--requests", type=int, help="per test, instead of --seconds")
     parser.add_argument("--size", type=int, default=1_000_000, help="of the large collections")
-    parser.add_argument("--out", type=pathlib.Path, default=servers.ROOT / "bench/results")
+    parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     options = parser.parse_args()
     options.out.mkdir(parents=True, exist_ok=True)
     contestants = [servers.redis("everysec"), servers.capstan("everysec", "--io-threads", "1")]

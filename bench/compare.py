@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Throughput, latency, CPU and memory of capstan-server beside redis-server, both driven by redis-benchmark.
 
-usage: compare.py [options]     (`./capstan bench` builds first and calls this)
+usage: compare.py [options]     (`./capstan bench compare` builds first and calls this)
 
 For every durability, pipeline and command, the servers take turns in one run: redis-server, capstan-server with one I/O
 thread and, where that is another number, capstan-server with its default; who begins rotates from round to round. Both
@@ -172,7 +172,7 @@ def parse():
                         help=f"with commas: redis-benchmark's names, and {', '.join(FURTHER_TESTS)}; or all")
     parser.add_argument("--durabilities", default=",".join(DURABILITIES))
     parser.add_argument("--pipelines", default="1,16")
-    parser.add_argument("--out", type=pathlib.Path, default=servers.ROOT / "bench/results")
+    parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     options = parser.parse_args()
     options.tests = list(TESTS) if options.tests == "all" else options.tests.split(",")
     options.durabilities = options.durabilities.split(",")

@@ -176,7 +176,7 @@ def parse():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--times", type=int, default=20)
     parser.add_argument("--restarts", type=int, default=5, help="of every node")
-    parser.add_argument("--out", type=pathlib.Path, default=servers.ROOT / "bench/results")
+    parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     return parser.parse_args()
 
 

@@ -109,7 +109,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--keys", type=int, default=1_000_000)
     parser.add_argument("--value-size", type=int, default=64)
-    parser.add_argument("--out", type=pathlib.Path, default=servers.ROOT / "bench/results")
+    parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     options = parser.parse_args()
     options.out.mkdir(parents=True, exist_ok=True)
     results = {"redis": measure(lambda: servers.redis("everysec"), options),

@@ -20,6 +20,7 @@ BIN = pathlib.Path(os.environ.get("CAPSTAN_BIN", ROOT / "build/release/bin"))
 CAPSTAN = BIN / "capstan-server"
 CAPSTAN_BENCH = BIN / "capstan-bench"
 SCRATCH = ROOT / f"build/bench-{os.getpid()}"
+RESULTS = ROOT / "build/bench-results"
 TICKS = os.sysconf("SC_CLK_TCK")
 MIB = 1 << 20
 
@@ -252,14 +253,14 @@ def redis_replicated(durability, replicas, label="redis"):
     return group
 
 
-def capstan_cluster(nodes=3, *arguments, label="capstan"):
+def capstan_cluster(nodes=3, *arguments, label="capstan", binary=CAPSTAN):
     """A cluster, its leader (of all shards, or of the first) at the front; commits are on the disks of a majority. Leaders
     have moved to where they belong, which they do some five seconds after the nodes have met."""
     ports = [(free_port(), free_port()) for _ in range(nodes)]
     topology = []
     for number, (port, peers) in enumerate(ports, 1):
         topology += ["--cluster", f"node n{number} 127.0.0.1:{port} cluster-port {peers}"]
-    group = Group(label, [Server(f"{label} n{number}", CAPSTAN, ["--cluster", f"me n{number}", *topology, *arguments], port=port)
+    group = Group(label, [Server(f"{label} n{number}", binary, ["--cluster", f"me n{number}", *topology, *arguments], port=port)
                           for number, (port, _) in enumerate(ports, 1)])
     wait_until(lambda: all(serves(member) for member in group.members), 60, "every node takes STRONG writes")
     leaders, since = None, time.monotonic()

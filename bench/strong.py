@@ -239,7 +239,7 @@ def parse():
     parser.add_argument("--etcd", type=int, default=3, help="runs of etcdctl check perf; 0: none")
     parser.add_argument("--shards", type=numbers, default=[1, 4, 16, 64])
     parser.add_argument("--nodes", type=numbers, default=[3, 5])
-    parser.add_argument("--out", type=pathlib.Path, default=servers.ROOT / "bench/results")
+    parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     options = parser.parse_args()
     options.operations = options.operations.split(",")
     return options

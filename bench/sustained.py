@@ -199,7 +199,7 @@ def main():
     parser.add_argument("--pipeline", type=int, default=16)
     parser.add_argument("--memory-fraction", type=float, help="of the data, as the limit of Capstan's memory")
     parser.add_argument("--cache-memory", help="with --memory-fraction: instead of half of the limit")
-    parser.add_argument("--out", type=pathlib.Path, default=servers.ROOT / "bench/results")
+    parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     options = parser.parse_args()
     if options.seconds // options.slices < 2:
         parser.error("a turn needs at least 2 seconds")

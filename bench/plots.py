@@ -1,0 +1,67 @@
+#!/usr/bin/env python3
+"""Draws docs/plots/*.svg from the tables of docs/performance.md, so that each figure is recorded in one place."""
+import argparse
+import dataclasses
+import pathlib
+
+import matplotlib
+from matplotlib.figure import Figure
+
+DOCS = pathlib.Path(__file__).resolve().parent.parent / "docs"
+CAPSTAN = {"Capstan": "#1f5f9f"}
+FOLLOWER = {"Capstan through a follower": "#8fb8de"}
+REDIS = {"Redis": "#d9822b"}
+
+
+@dataclasses.dataclass
+class Plot:
+    """A bar chart of the column "thousand/s" in the table under a heading."""
+
+    name: str
+    heading: str
+    label: str  # of a row; column names in braces are filled in
+    series: dict[str, str]  # name and colour of each figure in a cell
+
+
+PLOTS = [
+    Plot("strong", "STRONG, pipeline 1", "{command}, clients: {clients}", CAPSTAN | FOLLOWER | REDIS),
+    Plot("one-node", "One node, pipeline 16", "{command}", CAPSTAN | REDIS),
+]
+
+
+def table(page: str, heading: str) -> list[dict[str, str]]:
+    section = page.partition(f"# {heading}\n")[2].partition("\n#")[0]
+    rows = [[cell.strip() for cell in line.split("|")[1:-1]] for line in section.splitlines() if line.startswith("|")]
+    if not rows:
+        raise SystemExit(f'performance.md has no table under "{heading}"')
+    return [dict(zip(rows[0], row)) for row in rows[2:]]
+
+
+def draw(plot: Plot, rows: list[dict[str, str]]) -> Figure:
+    figure = Figure(figsize=(8, 5), layout="constrained")
+    axes = figure.subplots()
+    height = 0.8 / len(plot.series)
+    for index, (name, colour) in enumerate(plot.series.items()):
+        rates = [float(row["thousand/s"].split("/")[index]) for row in rows]
+        positions = [number - 0.4 + index * height for number in range(len(rows))]
+        axes.barh(positions, rates, height, align="edge", label=name, color=colour)
+    axes.set_yticks(range(len(rows)), [plot.label.format_map(row) for row in rows])
+    axes.invert_yaxis()
+    axes.set(title=plot.heading, xlabel="thousand commands per second")
+    axes.spines[["top", "right"]].set_visible(False)
+    axes.legend(frameon=False, ncol=len(plot.series), loc="upper center", bbox_to_anchor=(0.5, -0.12))
+    return figure
+
+
+def main() -> None:
+    argparse.ArgumentParser(description=__doc__).parse_args()
+    matplotlib.rcParams.update({"svg.fonttype": "none", "svg.hashsalt": "capstan"})  # small, reproducible files
+    page = (DOCS / "performance.md").read_text()
+    for plot in PLOTS:
+        path = DOCS / "plots" / f"{plot.name}.svg"
+        draw(plot, table(page, plot.heading)).savefig(path, metadata={"Date": None})
+        print(path)
+
+
+if __name__ == "__main__":
+    main()
