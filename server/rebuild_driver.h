@@ -1,0 +1,71 @@
+// Runs the state transfers (rebuild.h) of one replica: starts a transfer when the replica needs compacted records,
+// restarts it after a failure, makes its result durable, and serves the transfers of other replicas.
+//
+// Belongs to the shard's worker.
+#pragma once
+
+#include <functional>
+#include <optional>
+#include <span>
+#include <string_view>
+
+#include "server/rebuild.h"
+#include "server/replica.h"
+#include "server/writer_logs.h"
+
+namespace capstan {
+
+class RebuildDriver {
+ public:
+  using Time = consensus::Time;
+  struct Services {
+    lmdb_store::Keyspace& keyspace;
+    Replica& replica;
+    WriterLogs& writers;
+    RetiredWriters& retired;
+    // The buffer for messages to a node; nullptr if it is not connected.
+    std::function<resp::OutputBuffer*(std::string_view node)> to_node;
+    // The leader's node; empty if none is known.
+    std::function<std::string_view()> leader;
+    // Whether this replica's state is complete, so that it can be a source.
+    std::function<bool()> whole;
+    // Makes the keyspace durable together with finished(). False: try again later.
+    std::function<bool()> store;
+  };
+
+  RebuildDriver(ShardId shard, LogId log, Services services, uint64_t seed);
+
+  // Handles a `rebuild` message. kInvalid: malformed.
+  Result<> receive(std::string_view node, std::span<const std::string_view> words, Time now);
+  void peer_lost(std::string_view node);
+  // Called once per loop iteration.
+  void drive(Time now);
+  // The earlier of `deadline` and the time of the next request.
+  Time next_deadline(Time deadline) const;
+
+  // Transfers to other replicas still need the records above this clock.
+  std::optional<Clock> needed(Time now) const;
+  // The result of a transfer that is complete but not yet durable.
+  const std::optional<Rebuild::Outcome>& finished() const { return finished_; }
+  // The number of keys that the current transfer has installed.
+  uint64_t keys() const { return rebuild_ ? rebuild_->keys() : 0; }
+
+ private:
+  consensus::Group& group() const { return services_.replica.group(); }
+  bool wanted() const;
+  void start(Time now);
+  void advance(Time now);
+  void finish(Time now);
+
+  const ShardId shard_;
+  const LogId log_;
+  const Services services_;
+  RebuildSource source_;
+  std::optional<Rebuild> rebuild_;
+  std::optional<Rebuild::Outcome> finished_;
+  uint64_t last_id_;
+  Time retry_at_ = 0;
+  unsigned failures_ = 0;  // since the last complete transfer
+};
+
+}  // namespace capstan
