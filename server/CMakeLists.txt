@@ -8,7 +8,7 @@ capstan_batch(capstan-server requests batch.cc command_table.cc gather.cc key_po
     subscriptions.cc)
 capstan_batch(capstan-server raft group_contexts.cc group_member.cc raft_journal.cc replica.cc)
 capstan_batch(capstan-server writers record_logs.cc writer_ends.cc writer_logs.cc)
-capstan_batch(capstan-server rebuild rebuild.cc)
+capstan_batch(capstan-server rebuild rebuild.cc rebuild_driver.cc)
 capstan_batch(capstan-server shard shard.cc shard_flush.cc shard_start.cc token.cc)
 capstan_batch(capstan-server execution blocked_tasks.cc executor.cc executor_blocking.cc executor_cluster.cc
     executor_events.cc forwarding.cc)

@@ -103,8 +103,6 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                {options.boot, options.log_bytes, options.record_bytes, options.pinned_bytes}, std::move(writers),
                ~seed),
       pending_(services_.keyspace),
-      source_(shard, stored.log, services_.keyspace),
-      rebuilds_(seed),
       replica_(shard, options.group,
                Replica::Services{
                    services_.journal,
@@ -114,7 +112,8 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    [this](Index, std::string_view record) { return holds_context_of(record); },
                    options.pinned_bytes,
                },
-               std::move(recovered), first_unapplied, seed, now) {
+               std::move(recovered), first_unapplied, seed, now),
+      rebuilds_(shard, stored.log, rebuild_services(), seed) {
   observe(services_.keyspace.last_stamp());
 }
 
@@ -164,7 +163,7 @@ void GroupMember::peer_connected(std::string_view node, Time now) {
 
 void GroupMember::peer_lost(std::string_view node, Time now) {
   for (const PeerId peer : peers_on(node)) group().peer_lost(peer, now);
-  if (rebuild_ && rebuild_->source() == node) rebuild_->give_up();
+  rebuilds_.peer_lost(node);
 }
 
 std::string_view GroupMember::leader() const { return node_of(group().leader()); }
@@ -303,7 +302,7 @@ void GroupMember::end_turn(Time now) {
     writers_.written();
   }
   notice_leadership(now);  // before what others have proposed is applied
-  drive_rebuild(now);
+  rebuilds_.drive(now);
   replica_.end_turn(now);
   notice_leadership(now);
   if (!services_.keyspace.rebuilding()) join_writers();
@@ -314,7 +313,7 @@ void GroupMember::end_turn(Time now) {
 void GroupMember::journal_advanced(Time now) {
   replica_.journal_advanced(now);
   retire_writers(now);
-  writers_.spread(leader(), source_.needed(group().log().base(), now / consensus::kMillisecond), now);
+  writers_.spread(leader(), rebuilds_.needed(now), now);
 }
 
 void GroupMember::apply(Index index, const Entry& entry) {
@@ -338,7 +337,7 @@ void GroupMember::cut_log(Time now) {
   Index to = entries.base();
   Index most = std::min(replica_.applied(), group().durable_index());
   std::optional<Clock> needed;
-  if (!overloaded()) needed = source_.needed(entries.base(), now / consensus::kMillisecond);
+  if (!overloaded()) needed = rebuilds_.needed(now);
   // Who has only been away for a moment shall not have to be rebuilt, and who was rebuilt not again.
   constexpr Time kMoment = 1000 * consensus::kMillisecond;
   constexpr uint64_t kLogsOfAMoment = 8;
@@ -360,95 +359,22 @@ void GroupMember::cut_log(Time now) {
 
 // ---- rebuilding
 
+RebuildDriver::Services GroupMember::rebuild_services() {
+  return {.keyspace = services_.keyspace,
+          .replica = replica_,
+          .writers = writers_,
+          .retired = retired_writers_,
+          .to_node = services_.to_node,
+          .leader = [this] { return leader(); },
+          .whole = [this] { return whole(); },
+          .store = [this] { return services_.store(rebuilt_state()); }};
+}
+
 Result<> GroupMember::receive_rebuild(std::string_view node, std::span<const std::string_view> words, Time now) {
-  resp::OutputBuffer* const out = services_.to_node(node);
-  if (out == nullptr) return {};
-  const int64_t now_ms = now / consensus::kMillisecond;
-  const bool question = words.size() > 3 && words[3].starts_with("ask");
-  if (question) {
-    return source_.answer(words, whole(),
-                          {group().log(), writers_.logs(), writers_.settled(), retired_writers_, group().term()},
-                          now_ms, *out);
-  }
-  if (!lacks_entries()) rebuild_.reset();  // entries have come before the answer, and made it needless
-  if (!rebuild_ || rebuild_->source() != node || group().leads()) return {};
-  const bool begun = rebuild_->begun();
-  Result<> taken = rebuild_->receive(words, now_ms);
-  if (!begun && rebuild_->begun()) {
-    log_info("shard " + std::to_string(shard_) + ": rebuilding this replica from " + std::string(node));
-    if (!rebuilding()) group().begin_rebuild(now);
-  }
-  return taken;
+  return rebuilds_.receive(node, words, now);
 }
 
-namespace {
-constexpr Time kPause = 100 * consensus::kMillisecond;
-constexpr int64_t kPatienceMs = 60'000;
-constexpr int64_t kPatienceWithAnotherMs = 5'000;
-}  // namespace
-
-void GroupMember::drive_rebuild(Time now) {
-  const int64_t now_ms = now / consensus::kMillisecond;
-  if (rebuild_ && rebuild_->state() == Rebuild::State::kDone) return finish_rebuild(now);
-  const bool wanted = lacks_entries();
-  if (rebuild_ && !wanted) rebuild_.reset();  // not begun, and another leader has what it lacks
-  if (rebuild_) {
-    // A source that hangs keeps its connection. As long as it leads it is waited for: it may be busy with a command for
-    // seconds, and one key may take long on its way.
-    const bool another = !leader().empty() && leader() != rebuild_->source();
-    const bool hangs = rebuild_->waiting_ms(now_ms) > (another ? kPatienceWithAnotherMs : kPatienceMs);
-    resp::OutputBuffer* const to_source = services_.to_node(rebuild_->source());
-    if (to_source != nullptr && !hangs && rebuild_->state() != Rebuild::State::kFailed) {
-      return rebuild_->go_on(now_ms, *to_source);
-    }
-    if (rebuild_->begun()) {
-      log_warning("shard " + std::to_string(shard_) + ": the rebuild from " + rebuild_->source() + " starts over");
-      ++failed_rebuilds_;
-    }
-    rebuild_.reset();
-    next_rebuild_ = now + (kPause << std::min(failed_rebuilds_, 10u));
-  }
-  if (!wanted || now < next_rebuild_) return;
-  const std::string_view source = leader();
-  if (group().leads() || source.empty() || services_.to_node(source) == nullptr) return;
-  if (!replica_.make_room()) {
-    next_rebuild_ = now + kPause;  // on a full disk it could not end, so what is there stays, for those who read
-    return;
-  }
-  begin_rebuild(source, now);
-}
-
-void GroupMember::begin_rebuild(std::string_view source, Time now) {
-  rebuild_.emplace(shard_, log_, ++rebuilds_, std::string(source), services_.keyspace, failed_rebuilds_ > 0);
-  drive_rebuild(now);
-}
-
-// First the state is durable, then the journal gets the log that goes with it. A crash in between leaves what a replica
-// has that lags: the log that it had before, if it leads to the new state, else none; the rest comes from the leader.
-void GroupMember::finish_rebuild(Time now) {
-  if (now < next_rebuild_) return;
-  next_rebuild_ = now + kPause;  // a full disk is not asked in every turn
-  if (!replica_.make_room() || !writers_.adopt(rebuild_->records())) return;
-  if (!finished_) {
-    finished_ = rebuild_->finish();
-    // From now on any flush may store the state, and records are joined. Their contexts leave out who had retired.
-    retired_writers_ = std::move(finished_->retired);
-  }
-  if (!services_.store(rebuilt_state())) return;
-  next_rebuild_ = now;
-  failed_rebuilds_ = 0;
-  group().rebuilt(finished_->base, {}, finished_->source_term, now);
-  replica_.rebuilt(finished_->base.index);
-  log_info("shard " + std::to_string(shard_) + ": rebuilt, " + std::to_string(rebuild_->keys()) + " keys");
-  finished_.reset();
-  rebuild_.reset();
-}
-
-Time GroupMember::next_deadline() const {
-  const int64_t question_ms = rebuild_ ? rebuild_->next_question_ms() : INT64_MAX;
-  const Time next = group().next_deadline();
-  return question_ms == INT64_MAX ? next : std::min(next, question_ms * consensus::kMillisecond);
-}
+Time GroupMember::next_deadline() const { return rebuilds_.next_deadline(group().next_deadline()); }
 
 // ---- members
 
@@ -530,15 +456,16 @@ StoredGroup GroupMember::state_at(consensus::Log::Base base) const {
 }
 
 StoredGroup GroupMember::rebuilt_state() const {
-  StoredGroup stored = state_at(finished_->base);
+  const Rebuild::Outcome& finished = *rebuilds_.finished();
+  StoredGroup stored = state_at(finished.base);
   stored.rebuilt = true;
-  if (finished_->source_term > group().term()) stored.hard_state = {finished_->source_term, consensus::kNoPeer};
+  if (finished.source_term > group().term()) stored.hard_state = {finished.source_term, consensus::kNoPeer};
   return stored;
 }
 
 std::string GroupMember::stored_state() const {
   // Any flush may be the one that stores it, if the first could not for want of space.
-  if (finished_) return rebuilt_state().encode();
+  if (rebuilds_.finished()) return rebuilt_state().encode();
   const consensus::Log& entries = group().log();
   const Index applied = replica_.applied();
   return state_at({applied, entries.term_at(applied), entries.configuration_at(applied)}).encode();
@@ -556,7 +483,7 @@ void GroupMember::describe(ShardStatus& status, Time now) const {
   status.last = its.log().last();
   status.first = its.log().first();
   status.log_bytes = its.log().bytes();
-  if (rebuilding()) status.rebuilt_keys = rebuild_ ? rebuild_->keys() : 0;
+  if (rebuilding()) status.rebuilt_keys = rebuilds_.keys();
   for (const Member& member : its.configuration().members()) {
     ReplicaStatus& replica = status.replicas.emplace_back();
     replica.node = member.node;

@@ -29,7 +29,7 @@
 #include "server/forwarding.h"
 #include "server/pending.h"
 #include "server/raft_journal.h"
-#include "server/rebuild.h"
+#include "server/rebuild_driver.h"
 #include "server/replica.h"
 #include "server/shard_status.h"
 #include "server/unsettled_keys.h"
@@ -253,12 +253,7 @@ class GroupMember {
   // False: it is refused now.
   bool change_members(std::vector<consensus::Member> voters, std::vector<consensus::Member> learners,
                       consensus::Time now);
-  void drive_rebuild(consensus::Time now);
-  void begin_rebuild(std::string_view source, consensus::Time now);
-  void finish_rebuild(consensus::Time now);
-  bool lacks_entries() const {
-    return group().needs_rebuild() || rebuilding() || (writers_.lacks_what_was_cut() && !group().leads());
-  }
+  RebuildDriver::Services rebuild_services();
   StoredGroup state_at(consensus::Log::Base base) const;
   StoredGroup rebuilt_state() const;
 
@@ -282,15 +277,10 @@ class GroupMember {
   std::string last_leader_;                                        // its node's name
   consensus::Index inherited_ = 0;                                 // the last entry that it had when it began to lead
   absl::flat_hash_map<consensus::PeerId, std::string> strangers_;  // peers that the configuration does not name yet
-  RebuildSource source_;
-  std::optional<Rebuild> rebuild_;
-  std::optional<Rebuild::Outcome> finished_;  // of rebuild_, until it is durable
-  uint64_t rebuilds_;
-  consensus::Time next_rebuild_ = 0;  // not before then, if one came to nothing, or could not be stored
-  unsigned failed_rebuilds_ = 0;      // since the last one that came to its end
-  consensus::Time next_move_ = 0;     // of the leadership, by preference
-  unsigned moves_ = 0;                // tried in this term
+  consensus::Time next_move_ = 0;                                  // of the leadership, by preference
+  unsigned moves_ = 0;                                             // tried in this term
   Replica replica_;
+  RebuildDriver rebuilds_;
 };
 
 }  // namespace capstan
