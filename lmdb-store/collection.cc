@@ -42,7 +42,8 @@ Collection::Collection(Store& store, const CollectionForm& form, size_t bucket)
       pages_(store, form.generation),
       by_id_(pages_, LeafForm::kElements, {form.by_id.level, form.by_id.page, form.count}),
       named_(true),
-      orphans_from_(form.next_page) {
+      orphans_from_(form.next_page),
+      contested_complete_(!form.may_have_contested_scores()) {
   pages_.set_next_page(form.next_page);
   if (form.ordered_by_score()) {
     by_score_ = std::make_unique<Sequence>(pages_, LeafForm::kPlaces,
@@ -60,7 +61,21 @@ void Collection::describe(CollectionForm& form) const {
   form.generation = generation_;
   form.next_page = pages_.next_page();
   form.by_id = tree(by_id_);
-  if (by_score_) form.by_score = tree(*by_score_);
+  if (!by_score_) return;
+  form.by_score = tree(*by_score_);
+  if (!contested_complete_) return;
+  form.met =
+      static_cast<uint8_t>((form.met & ~kMetSiblings) | kMetSiblingsTracked | (contested_.empty() ? 0 : kMetSiblings));
+}
+
+void Collection::contested_members(std::vector<std::string>& out) {
+  if (!contested_complete_) {
+    std::vector<std::string> found;
+    ElementsReader::contested_members(found);
+    contested_.insert(found.begin(), found.end());
+    contested_complete_ = true;
+  }
+  out.insert(out.end(), contested_.begin(), contested_.end());
 }
 
 void Collection::complete(ElementView& element) {
@@ -83,6 +98,11 @@ void Collection::put(const ElementView& element, const ElementView* old) {
   placed.place = place_of(id);
   by_id_.put(placed);
   if (!by_score_) return;
+  if (element.general && has_contested_score(element)) {
+    contested_.emplace(id);
+  } else if (!contested_.empty()) {
+    contested_.erase(std::string(id));
+  }
   const double score = score_in(element);
   if (old != nullptr && ordered_score(score_) == ordered_score(score)) return;
   if (old != nullptr) by_score_->erase(place_by_score(score_, id));
@@ -94,6 +114,7 @@ void Collection::put(const ElementView& element, const ElementView* old) {
 void Collection::erase(const ElementView& old) {
   // Its id is that of find()'s caller.
   const std::string_view id = old.place.id;
+  if (!contested_.empty()) contested_.erase(std::string(id));
   by_id_.erase(place_of(id));
   if (by_score_) by_score_->erase(place_by_score(score_, id));
 }

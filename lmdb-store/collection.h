@@ -4,6 +4,8 @@
 // The shard's worker's; while a flush job has its pages, page_store.h says who may do what.
 #pragma once
 
+#include <absl/container/flat_hash_set.h>
+
 #include <memory>
 #include <string>
 #include <vector>
@@ -51,12 +53,15 @@ class Collection final : public Elements {
   void walk(uint64_t rank, bool backwards, Visitor f) override;
   uint64_t rank(const Place& place) override;
   void scan(uint64_t word, Visitor f) override { visit_from({word, {}}, f); }
+  // Reads all members once if the collection was loaded with contested scores.
+  void contested_members(std::vector<std::string>& out) override;
   // In the order of place_by_id(), from the first at or behind that place on.
   void visit_from(const Place& place, Visitor f);
 
   // With what it takes itself: many have but one small page.
   uint64_t memory_bytes() const {
-    return sizeof(Collection) + (by_score_ ? sizeof(Sequence) : 0) + pages_.memory_bytes();
+    return sizeof(Collection) + (by_score_ ? sizeof(Sequence) : 0) + pages_.memory_bytes() +
+           contested_.capacity() * sizeof(std::string);
   }
   void set_most_bytes(uint64_t bytes) { pages_.set_most_bytes(bytes); }
   uint64_t dirty_bytes() const { return pages_.dirty_bytes(); }
@@ -100,6 +105,8 @@ class Collection final : public Elements {
   bool named_;
   uint64_t orphans_from_ = 0;
   bool flushing_ = false;
+  absl::flat_hash_set<std::string> contested_;  // members with a contested score
+  bool contested_complete_ = true;
   std::string id_;                    // a position that was put together
   double score_ = 0;                  // of what find() found last
   char score_bytes_[sizeof(double)];  // of what walk() shows

@@ -20,6 +20,9 @@ enum Met : uint8_t {
   kMetMany = 2,      // more than kMaxInline elements
   kMetVeryMany = 4,  // more than kMaxPacked elements
   kMetText = 8,      // of a set: a member that is no integer
+  // Sorted sets only; see may_have_contested_scores().
+  kMetSiblings = 16,         // a member with several versions
+  kMetSiblingsTracked = 32,  // kMetSiblings is reliable; older releases did not set it
 };
 inline constexpr uint64_t kMaxInline = 128;
 inline constexpr size_t kMaxInlineBytes = 64;
@@ -52,6 +55,11 @@ struct CollectionForm {
   std::string_view elements;
 
   bool ordered_by_score() const { return kind == ElementKind::kScore; }
+  // False guarantees that no member's score is contested (quorum/resolve.h).
+  bool may_have_contested_scores() const {
+    return ordered_by_score() &&
+           ((met & kMetSiblings) != 0 || ((met & kMetSiblingsTracked) == 0 && touched.size() > 1));
+  }
   void touch(LogNumber record);
   // Every record that has left anything here.
   bool covered_by(const Clock& context, const LogDictionary& logs) const;

@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/number_text.h"
 #include "quorum/element_value.h"
+#include "quorum/resolve.h"
 #include "quorum/version.h"
 
 namespace capstan::lmdb_store {
@@ -26,6 +27,16 @@ Versions decoded(std::string_view bytes) {
 
 }  // namespace
 
+bool has_contested_score(const ElementView& element) {
+  return element.has_several_versions() && is_contested_score(decoded(element.value));
+}
+
+void ElementsReader::contested_members(std::vector<std::string>& out) {
+  visit([&](const ElementView& element) {
+    if (has_contested_score(element)) out.emplace_back(element.place.id);
+  });
+}
+
 Versions versions_of(const ElementView& element, const LogDictionary& logs) {
   if (element.general) return decoded(element.value);
   Versions versions(1);
@@ -33,6 +44,7 @@ Versions versions_of(const ElementView& element, const LogDictionary& logs) {
   version.dot = {logs.at(element.dot.log), element.dot.number};
   version.hlc = element.hlc;
   version.additive = element.additive;
+  if (element.counter) version.origin = Origin::kCounter;
   version.value = element.value;
   if (element.amended_last != 0) version.amendments.push_back({version.dot.log, element.amended_last, {}});
   return versions;
@@ -43,9 +55,9 @@ ElementView view_of(std::string_view id, const Versions& versions, LogDictionary
   element.place.id = id;
   const Version& version = versions[0];
   const bool unamended = version.amendments.empty();
-  const bool plain =
-      versions.size() == 1 && (unamended || (version.amendments.size() == 1 && version.dot.log.agreed() &&
-                                             version.amendments[0].log == version.dot.log));
+  const bool plain = versions.size() == 1 && version.bound.empty() &&
+                     (unamended || (version.amendments.size() == 1 && version.dot.log.agreed() &&
+                                    version.amendments[0].log == version.dot.log));
   const auto log = plain ? logs.index_of(version.dot.log) : std::nullopt;
   bytes.clear();
   if (!log) {
@@ -57,6 +69,7 @@ ElementView view_of(std::string_view id, const Versions& versions, LogDictionary
     element.dot = {*log, version.dot.number};
     element.hlc = version.hlc;
     element.additive = version.additive;
+    element.counter = version.origin == Origin::kCounter;
     if (!unamended) element.amended_last = version.amendments[0].last;
   }
   element.value = bytes;
@@ -159,7 +172,7 @@ void CollectionJoin::touch(const Dot& dot) {
 // that removed it again would bring it back; so all are taken for contained, as they are.
 void CollectionJoin::begin_life() {
   form_.count = form_.digest = 0;
-  form_.met = 0;
+  form_.met = form_.ordered_by_score() ? kMetSiblingsTracked : 0;
   form_.latest = {};
   form_.has_ttl = false;
   form_.touched.clear();
@@ -252,6 +265,7 @@ CollectionJoin::Joined CollectionJoin::join(const ElementView* old, const Elemen
       joined.element.dot = {*log, head.dot.number};
       joined.element.hlc = effect.stamp.value_or(head.hlc);
       joined.element.additive = effect.additive;
+      joined.element.counter = effect.origin == Origin::kCounter;
       return joined;
     }
   }
@@ -263,8 +277,8 @@ CollectionJoin::Joined CollectionJoin::join(const ElementView* old, const Elemen
 bool CollectionJoin::add(const ElementView& old, const ElementEffect& effect, const RecordHead& head, Replay replay,
                          Joined& joined) {
   const LogId log = head.dot.log;
-  if (effect.action != Action::kAdd || old.general || !log.agreed() || logs_.at(old.dot.log) != log ||
-      effect.anchor != Dot{log, old.dot.number}) {
+  if (effect.action != Action::kAdd || effect.has_over || old.general || !log.agreed() ||
+      logs_.at(old.dot.log) != log || effect.anchor != Dot{log, old.dot.number}) {
     return false;
   }
   joined.exists = true;
@@ -315,6 +329,7 @@ void CollectionJoin::meet(const ElementView& element) {
   if (!element.general) {
     form_.latest = std::max(form_.latest, element.hlc);
   } else {
+    if (form_.ordered_by_score() && element.has_several_versions()) form_.met |= kMetSiblings;
     for (const Version& version : decoded(element.value)) form_.latest = std::max(form_.latest, version.hlc);
   }
 }

@@ -10,6 +10,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "lmdb-store/collection_form.h"
 #include "quorum/join.h"
@@ -38,6 +39,8 @@ class ElementsReader {
   virtual uint64_t rank(const Place& place) = 0;
   // Of hashes, sets and sorted sets: in the order of place_by_id(), from that word on; place is that place.
   virtual void scan(uint64_t word, Visitor f) = 0;
+  // Of sorted sets: appends the members with a contested score (quorum/resolve.h). It may append other ids too.
+  virtual void contested_members(std::vector<std::string>& out);
 };
 
 class Elements : public ElementsReader {
@@ -115,6 +118,7 @@ ElementView view_of(std::string_view id, const Versions& versions, LogDictionary
 std::string_view value_in(const ElementView& element, ElementKind kind, std::string& scratch);
 // A sorted set's element's score.
 double score_in(const ElementView& element);
+bool has_contested_score(const ElementView& element);
 // What a collection meets (Met) when the element becomes one of `count`.
 uint8_t met_by(ElementKind kind, const ElementView& element, uint64_t count);
 // The key, decoded.

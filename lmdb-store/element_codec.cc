@@ -12,15 +12,16 @@ namespace capstan::lmdb_store {
 
 namespace {
 
-enum ElementBit : uint8_t { kAdditive = 1, kAmended = 2, kGeneral = 4, kOtherLog = 8, kAllBits = 15 };
+enum ElementBit : uint8_t { kAdditive = 1, kAmended = 2, kGeneral = 4, kOtherLog = 8, kCounterBit = 16, kAllBits = 31 };
 
 constexpr size_t kWordBytes = sizeof(uint64_t);
 constexpr uint64_t kSignBit = uint64_t{1} << 63;
 
 uint8_t bits_of(const ElementView& element, const ElementBase& base) {
   if (element.general) return kGeneral;
-  return static_cast<uint8_t>((element.additive ? kAdditive : 0) | (element.amended_last != 0 ? kAmended : 0) |
-                              (element.dot.log != base.dot.log ? kOtherLog : 0));
+  return static_cast<uint8_t>(
+      (element.additive ? kAdditive : 0) | (element.additive && element.counter ? kCounterBit : 0) |
+      (element.amended_last != 0 ? kAmended : 0) | (element.dot.log != base.dot.log ? kOtherLog : 0));
 }
 
 // Differences of unsigned numbers wrap, so that any two have one.
@@ -125,6 +126,7 @@ ElementView read_element(const char* at, uint64_t word, const ElementBase& base)
   element.general = (bits & kGeneral) != 0;
   if (!element.general) {
     element.additive = (bits & kAdditive) != 0;
+    element.counter = (bits & kCounterBit) != 0;
     element.dot = {base.dot.log, base.dot.number + static_cast<uint64_t>(unzigzag(load_varint(at)))};
     element.hlc = Hlc{base.hlc.value + static_cast<uint64_t>(unzigzag(load_varint(at)))};
     if ((bits & kOtherLog) != 0) {

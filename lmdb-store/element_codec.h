@@ -50,6 +50,10 @@ struct ElementView {
   Hlc hlc;
   uint64_t amended_last = 0;  // number in the dot's log; 0: unamended
   bool additive = false;
+  bool counter = false;  // additive, with Origin::kCounter
+
+  // Encoded versions begin with their count.
+  bool has_several_versions() const { return general && !value.starts_with('\1'); }
 };
 
 // Bytes that write_element() will write.

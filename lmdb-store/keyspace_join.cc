@@ -119,7 +119,7 @@ bool Keyspace::join_string(Target& target, const KeyEffect& effect, const Record
   std::optional<std::string_view> chunk_splice;
   uint64_t splice_offset = 0;
   for (const ElementEffect& element : effect.elements) {
-    if (element.has_over || (element.kind == ElementKind::kTtl && element.additive)) return false;
+    if (element.has_over || element.origin == Origin::kBitmap) return false;
     const auto log = logs_.index_of(head.dot.log);
     if (!log) return false;
     const bool is_string = element.kind == ElementKind::kString;
@@ -129,7 +129,7 @@ bool Keyspace::join_string(Target& target, const KeyEffect& effect, const Record
       form.ttl_hlc = element.stamp.value_or(head.hlc);
       form.expire_at_ms = time_in(element.value);
     } else if (is_string && element.action == Action::kPut) {
-      form.shape = static_cast<uint8_t>((form.shape & kShapeTtl) | (element.additive ? kShapeAdditive : 0));
+      form.shape = static_cast<uint8_t>((form.shape & kShapeTtl) | version_shape(element.additive, element.origin));
       form.dot = {*log, head.dot.number};
       form.hlc = element.stamp.value_or(head.hlc);
       form.amended_last = 0;
@@ -146,7 +146,7 @@ bool Keyspace::join_string(Target& target, const KeyEffect& effect, const Record
       return false;
     }
   }
-  if (!exists && form.has(kShapeTtl)) return false;
+  if (form.has(kShapeTtl) && (!exists || form.hides_ttl())) return false;
   if (present && old.has(kShapeChunked) && !(form.has(kShapeChunked) && form.generation == old.generation)) {
     drop_chunks(old, DirtySet::bucket_of(target.row->sort_key));
   }
@@ -275,8 +275,9 @@ bool Keyspace::compact(const KeyState& state, StringForm& form) {
     const Versions& versions = element.versions;
     if (versions.size() != 1 || versions[0].amendments.size() > 1) return false;
     const Version& version = versions[0];
+    if (version.origin == Origin::kBitmap || !version.bound.empty()) return false;
     return version.amendments.empty() || (version.amendments[0].log == version.dot.log && version.dot.log.agreed() &&
-                                          !version.amendments[0].sum.is_real());
+                                          !version.amendments[0].sum.is_real() && version.amendments[0].bits.empty());
   };
   const ElementState* text = state.find(ElementKind::kString);
   const ElementState* ttl = state.find(ElementKind::kTtl);
@@ -287,7 +288,7 @@ bool Keyspace::compact(const KeyState& state, StringForm& form) {
   const Version& version = text->versions[0];
   const auto log = logs_.index_of(version.dot.log);
   if (!log) return false;
-  form.shape = static_cast<uint8_t>((version.additive ? kShapeAdditive : 0) |
+  form.shape = static_cast<uint8_t>(version_shape(version.additive, version.origin) |
                                     (version.amendments.empty() ? 0 : kShapeAmended) | (ttl ? kShapeTtl : 0));
   form.dot = {*log, version.dot.number};
   form.hlc = version.hlc;
@@ -300,7 +301,7 @@ bool Keyspace::compact(const KeyState& state, StringForm& form) {
   form.ttl_dot = {*ttl_log, ttl->versions[0].dot.number};
   form.ttl_hlc = ttl->versions[0].hlc;
   form.expire_at_ms = time_in(ttl->versions[0].value);
-  return true;
+  return !form.hides_ttl();
 }
 
 // --- clear(db)

@@ -19,6 +19,7 @@ enum ShapeBit : uint8_t {
   kShapeTtl = 4,      // a version of the ttl element follows
   kShapeChunked = 8,  // the value lies in element rows: generation and size follow
   kShapeInline = 16,  // a collection whose elements lie here (collection_form.h)
+  kShapeMarked = 32,  // the version's Origin is kCounter if it is additive, else kSet
   kShapeLarge = 64,   // a collection whose elements lie in pages
   kShapeGeneral = 128,
   kNoString = kShapeInline | kShapeLarge | kShapeGeneral,
@@ -45,7 +46,18 @@ struct StringForm {
   std::string_view value;   // unless chunked
 
   bool has(ShapeBit bit) const { return (shape & bit) != 0; }
+  Origin origin() const {
+    if (!has(kShapeMarked)) return Origin::kUnmarked;
+    return has(kShapeAdditive) ? Origin::kCounter : Origin::kSet;
+  }
+  // The SET outranks the TTL beside it. Such a key is stored in the general form, so readers need not check.
+  bool hides_ttl() const { return has(kShapeTtl) && origin() == Origin::kSet && ttl_hlc < hlc; }
 };
+
+// The shape bits of a new version. Precondition: the origin is not kBitmap.
+inline uint8_t version_shape(bool additive, Origin origin) {
+  return static_cast<uint8_t>((additive ? kShapeAdditive : 0) | (origin == Origin::kUnmarked ? 0 : kShapeMarked));
+}
 
 inline constexpr size_t kPlainHeadBytes = 1 + 2 + 8 + 8;
 inline constexpr size_t kAmendedBytes = 8;

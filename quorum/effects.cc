@@ -4,6 +4,7 @@
 #include <cstring>
 
 #include "base/check.h"
+#include "quorum/bit_patch.h"
 #include "quorum/element_value.h"
 #include "quorum/join.h"
 #include "quorum/mutant.h"
@@ -17,16 +18,23 @@ using Action = ElementEffect::Action;
 // What the builder keeps between commands: more than this is given back.
 constexpr size_t kKeptKeys = 1024;
 
-bool is_amend(const ElementEffect& effect) { return effect.action == Action::kAdd || effect.action == Action::kSplice; }
+bool only_removes_by_dot(const ElementEffect& effect) { return effect.action == Action::kRemove && effect.has_over; }
 
 uint64_t splice_end(const ElementEffect& splice) { return splice.offset + splice.value.size(); }
 
 // As the builder keeps it: in normal form, and with a value that is nobody's yet.
 void make_own(ElementEffect& effect) {
   effect.amended = 0;
-  if (!effect.has_over) return;
-  std::sort(effect.over.begin(), effect.over.end());
-  effect.over.erase(std::unique(effect.over.begin(), effect.over.end()), effect.over.end());
+  if (effect.has_over) add_dots(effect.over, {});
+}
+
+// Gives `earlier` another action, and keeps what it removes and binds.
+void replace_action(ElementEffect& earlier, ElementEffect effect) {
+  effect.amended = 0;
+  effect.has_over = earlier.has_over;
+  effect.over = std::move(earlier.over);
+  effect.binds = std::move(earlier.binds);
+  earlier = std::move(effect);
 }
 
 bool overlap_or_touch(const ElementEffect& a, const ElementEffect& b) {
@@ -81,13 +89,29 @@ void Effects::element(Database database, std::string_view name, const ElementEff
   }
 }
 
+void Effects::extend_by_dot(ElementEffect& earlier, const ElementEffect& effect) const {
+  CHECK(!effect.amends(), "removal by dot and amend are passed separately");
+  const bool removed_all = !earlier.amends() && !earlier.has_over;
+  if (!removed_all) {
+    earlier.has_over = true;
+    add_dots(earlier.over, effect.over);
+    if (!effect.binds.empty()) earlier.binds = effect.binds;
+  }
+  const bool removes_own_put = std::erase(earlier.over, record_.dot) != 0;
+  if (effect.action != Action::kPut && !removes_own_put) return;
+  std::erase(earlier.binds, record_.dot);
+  replace_action(earlier, effect);
+}
+
 void Effects::extend(ElementEffect& earlier, const ElementEffect& effect) {
-  if (!is_amend(effect)) {
+  if (effect.has_over) return extend_by_dot(earlier, effect);
+  if (!effect.amends()) {
     earlier = effect;
     make_own(earlier);
     return;
   }
   CHECK(extends(earlier, effect), "an amend that may_amend() refuses");
+  if (only_removes_by_dot(earlier)) return replace_action(earlier, effect);
   if (effect.action == Action::kAdd) {
     if (earlier.action == Action::kAdd) {
       earlier.addend = earlier.addend + effect.addend;
@@ -100,7 +124,9 @@ void Effects::extend(ElementEffect& earlier, const ElementEffect& effect) {
   }
   std::string& value = own_value(earlier);
   const uint64_t from = earlier.action == Action::kSplice ? earlier.offset : 0;
-  if (effect.offset < from) {
+  if (effect.action == Action::kBits) {
+    add_bit_patch(value, effect.value);
+  } else if (effect.offset < from) {
     // Both touch, so what the later one does not cover is the earlier one's end.
     const uint64_t covered = splice_end(effect) - from;
     value.replace(0, std::min<size_t>(covered, value.size()), effect.value);
@@ -118,10 +144,13 @@ bool Effects::may_amend(Database database, std::string_view name, const ElementE
 }
 
 bool Effects::extends(const ElementEffect& earlier, const ElementEffect& amend) const {
-  if (earlier.action == Action::kPut) return amend.anchor == record_.dot;
+  if (only_removes_by_dot(earlier)) return true;
+  if (earlier.action == Action::kPut) {
+    return amend.anchor == record_.dot && (amend.action == Action::kBits) == (earlier.origin == Origin::kBitmap);
+  }
   if (earlier.action != amend.action || earlier.anchor != amend.anchor) return false;
   if (amend.action == Action::kSplice) return overlap_or_touch(earlier, amend);
-  return may_sum(earlier.addend, amend.addend, record_.dot.log);
+  return amend.action == Action::kBits || may_sum(earlier.addend, amend.addend, record_.dot.log);
 }
 
 const ElementEffect* Effects::find(Database database, std::string_view name, ElementKind kind,

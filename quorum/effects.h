@@ -27,6 +27,8 @@ class Effects {
   // this record put itself changes the put's value; add after add sums; splice after splice stays one splice where both
   // touch or overlap. Remove of an element that this record put: a remove. Precondition: an amend passes may_amend();
   // the effect is not one that find() returned, which may move meanwhile.
+  // A put or remove with `over` adds to what the record has removed so far. Such a put also replaces the record's own
+  // put or amend of the element.
   void element(Database database, std::string_view key, const ElementEffect& effect);
   // Whether element() can take this add or splice besides what the record does to that element so far; else the caller
   // puts the whole value. No single mutation are: a splice beyond kMaxValueBytes; a splice and an add; two splices with
@@ -61,6 +63,7 @@ class Effects {
   void index_elements(size_t key);
   void drop_elements(size_t key);
   void extend(ElementEffect& earlier, const ElementEffect& effect);
+  void extend_by_dot(ElementEffect& earlier, const ElementEffect& effect) const;
   bool extends(const ElementEffect& earlier, const ElementEffect& amend) const;
   std::string& own_value(ElementEffect& effect);
 

@@ -4,6 +4,7 @@
 #include <cmath>
 
 #include "base/check.h"
+#include "quorum/bit_patch.h"
 
 namespace capstan {
 
@@ -38,6 +39,12 @@ bool is_value_of(ElementKind kind, std::string_view value) {
     default:
       return true;
   }
+}
+
+bool fits_origin(Origin origin, ElementKind kind, bool additive, std::string_view value) {
+  if (origin == Origin::kUnmarked) return true;
+  if (origin == Origin::kCounter) return additive;
+  return kind == ElementKind::kString && !additive && (origin == Origin::kSet || is_bit_patch(value));
 }
 
 std::optional<Number> number_in(ElementKind kind, std::string_view value) {

@@ -19,6 +19,8 @@ int64_t time_in(std::string_view value);
 // Whether an element of that kind can have that value (a score or a time has 8 bytes, a score is no NaN, a set's member
 // has none).
 bool is_value_of(ElementKind kind, std::string_view value);
+// Whether a version of that kind can have that origin.
+bool fits_origin(Origin origin, ElementKind kind, bool additive, std::string_view value);
 // Nullopt if the value is no number.
 std::optional<Number> number_in(ElementKind kind, std::string_view value);
 void append_number(ElementKind kind, const Number& number, std::string& out);

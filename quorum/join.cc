@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "quorum/bit_patch.h"
 #include "quorum/element_value.h"
 #include "quorum/mutant.h"
 
@@ -16,6 +17,39 @@ constexpr auto kByLog = [](const Amendment& amendment, LogId log) { return amend
 Version* find_version(Versions& versions, const Dot& dot) {
   auto at = std::lower_bound(versions.begin(), versions.end(), dot, kByDot);
   return at != versions.end() && at->dot == dot ? &*at : nullptr;
+}
+
+// Removes the versions that are bound to one that is gone.
+void remove_broken_bindings(Versions& versions) {
+  const auto is_gone = [&](const Dot& dot) { return find_version(versions, dot) == nullptr; };
+  const auto is_broken = [&](const Version& version) {
+    return std::any_of(version.bound.begin(), version.bound.end(), is_gone);
+  };
+  while (true) {
+    const auto* const broken = std::find_if(versions.begin(), versions.end(), is_broken);
+    if (broken == versions.end()) return;
+    versions.erase(broken);
+  }
+}
+
+bool bind_versions(Versions& versions, const std::vector<Dot>& dots) {
+  bool changed = false;
+  for (const Dot& dot : dots) {
+    Version* const version = find_version(versions, dot);
+    if (version == nullptr) continue;
+    const size_t before = version->bound.size();
+    add_dots(version->bound, dots);
+    changed |= version->bound.size() != before;
+  }
+  return changed;
+}
+
+bool remove_by_dot(Versions& versions, const std::vector<Dot>& dots) {
+  const size_t before = versions.size();
+  for (const Dot& dot : dots) {
+    if (const Version* const version = find_version(versions, dot)) versions.erase(version);
+  }
+  return versions.size() != before;
 }
 
 // Rule 2, first half: does this put take that version away?
@@ -34,6 +68,8 @@ void become_put(Version& version, const ElementEffect& put, const RecordHead& he
   version.additive = put.additive;
   version.value.assign(put.value);
   version.amendments.clear();
+  version.origin = put.origin;
+  version.bound.clear();
 }
 
 bool join_put(Versions& versions, const ElementEffect& put, const RecordHead& head) {
@@ -66,6 +102,11 @@ bool join_amend(Versions& versions, const ElementEffect& amend, const RecordHead
     return false;
   }
   at->last = head.dot.number;
+  if (amend.action == ElementEffect::Action::kBits) {
+    add_bit_patch(at->bits, amend.value);
+    return true;
+  }
+  if (version->origin == Origin::kBitmap) return true;  // its value is a patch, which nothing changes in place
   const bool agreed = head.dot.log.agreed();
   if (amend.action == ElementEffect::Action::kSplice) {
     CHECK(agreed, "a splice of a writer's log");
@@ -80,6 +121,7 @@ bool join_amend(Versions& versions, const ElementEffect& amend, const RecordHead
 // Both have a version of this dot: of each log's amendments the later, and the value that R amended last.
 Version join_amendments(const Version& a, const Version& b) {
   Version out = a;
+  add_dots(out.bound, b.bound);
   bool newer_value = false;
   for (const Amendment& theirs : b.amendments) {
     auto at = std::lower_bound(out.amendments.begin(), out.amendments.end(), theirs.log, kByLog);
@@ -99,16 +141,13 @@ Version join_amendments(const Version& a, const Version& b) {
 }  // namespace
 
 bool join_element(Versions& versions, const ElementEffect& effect, const RecordHead& head, Replay replay) {
-  switch (effect.action) {
-    case ElementEffect::Action::kPut:
-      return join_put(versions, effect, head);
-    case ElementEffect::Action::kRemove:
-      return join_removal(versions, head.context);
-    case ElementEffect::Action::kAdd:
-    case ElementEffect::Action::kSplice:
-      return join_amend(versions, effect, head, replay);
-  }
-  CHECK(false, "an effect of no kind");
+  if (effect.action == ElementEffect::Action::kRemove && !effect.has_over) return join_removal(versions, head.context);
+  const bool puts = effect.action == ElementEffect::Action::kPut;
+  bool changed = puts ? join_put(versions, effect, head) : remove_by_dot(versions, effect.over);
+  if (effect.amends()) changed |= join_amend(versions, effect, head, replay);
+  changed |= bind_versions(versions, effect.binds);
+  remove_broken_bindings(versions);
+  return changed;
 }
 
 bool join_removal(Versions& versions, const Clock& context) {
@@ -117,6 +156,7 @@ bool join_removal(Versions& versions, const Clock& context) {
   });
   const bool changed = gone != versions.end();
   versions.erase(gone, versions.end());
+  remove_broken_bindings(versions);
   return changed;
 }
 
@@ -135,7 +175,14 @@ Versions join_answers(const Versions& a, const Clock& a_clock, const Versions& b
       out.push_back(join_amendments(*x++, *y++));
     }
   }
+  remove_broken_bindings(out);
   return out;
+}
+
+void add_dots(std::vector<Dot>& dots, const std::vector<Dot>& more) {
+  dots.insert(dots.end(), more.begin(), more.end());
+  std::sort(dots.begin(), dots.end());
+  dots.erase(std::unique(dots.begin(), dots.end()), dots.end());
 }
 
 void splice(std::string& value, uint64_t offset, std::string_view bytes) {

@@ -19,7 +19,7 @@ struct RecordHead {
   const Clock& context;
 };
 
-// put, remove, add or splice. True if versions changed.
+// Joins one mutation of any kind. True if versions changed.
 bool join_element(Versions& versions, const ElementEffect& effect, const RecordHead& head, Replay replay);
 // remove(key) and clear(db), for each element of the key: drops what the context covers. True if versions changed.
 bool join_removal(Versions& versions, const Clock& context);
@@ -28,6 +28,9 @@ bool join_removal(Versions& versions, const Clock& context);
 // stored. A version in only one is kept exactly when the other's clock does not cover its dot; of one log's
 // contribution the later is kept.
 Versions join_answers(const Versions& a, const Clock& a_clock, const Versions& b, const Clock& b_clock);
+
+// Adds dots to a list, which ends up ascending and without duplicates.
+void add_dots(std::vector<Dot>& dots, const std::vector<Dot>& more);
 
 // splice: value with bytes written at offset, padded with zero bytes up to there.
 void splice(std::string& value, uint64_t offset, std::string_view bytes);

@@ -1,5 +1,6 @@
 #include "quorum/key_state.h"
 
+#include <absl/container/flat_hash_map.h>
 #include <absl/container/flat_hash_set.h>
 
 #include <algorithm>
@@ -25,7 +26,12 @@ bool is_element(const ElementState& element) {
   if (element.versions.empty() || (!has_id(element.kind) && !element.id.empty())) return false;
   return std::all_of(element.versions.begin(), element.versions.end(), [&](const Version& version) {
     const bool is_number = version.additive || !version.amendments.empty();
-    return is_value_of(element.kind, version.value) && (!is_number || holds_numbers(element.kind));
+    const auto patched = [](const Amendment& amendment) { return !amendment.bits.empty(); };
+    if (element.kind != ElementKind::kString &&
+        std::any_of(version.amendments.begin(), version.amendments.end(), patched))
+      return false;
+    return is_value_of(element.kind, version.value) && (!is_number || holds_numbers(element.kind)) &&
+           fits_origin(version.origin, element.kind, version.additive, version.value);
   });
 }
 
@@ -44,6 +50,24 @@ bool names_an_element_twice(const std::vector<ElementState>& elements) {
                      [&](const ElementState& e) { return !seen.emplace(e.kind, e.id).second; });
 }
 
+// The SET that wrote this version of the TTL in the same record, or nullptr.
+const Version* set_that_wrote(const Version& ttl, const Versions& strings) {
+  const auto wrote = [&](const Version& text) { return text.origin == Origin::kSet && text.dot == ttl.dot; };
+  const auto* const found = std::find_if(strings.begin(), strings.end(), wrote);
+  return found == strings.end() ? nullptr : found;
+}
+
+// Equal timestamps of two SETs are ordered by dot, like their values. Any other TTL wins a tie: it may repeat the
+// SET's own.
+bool set_clears(const Version& set, const Version& ttl, const Versions& strings) {
+  if (set.hlc != ttl.hlc) return set.hlc > ttl.hlc;
+  return set.dot > ttl.dot && set_that_wrote(ttl, strings) != nullptr;
+}
+
+void keep_newest(const Version*& newest, const Version& version) {
+  if (newest == nullptr || std::tie(version.hlc, version.dot) > std::tie(newest->hlc, newest->dot)) newest = &version;
+}
+
 }  // namespace
 
 const ElementState* KeyState::find(ElementKind kind, std::string_view id) const {
@@ -51,7 +75,9 @@ const ElementState* KeyState::find(ElementKind kind, std::string_view id) const 
 }
 
 void KeyState::apply(const KeyEffect& effect, const RecordHead& head, Replay replay) {
+  constexpr size_t kSearchedLinearly = 16;
   if (effect.remove) apply_clear(head.context);
+  if (effect.elements.size() > kSearchedLinearly) return apply_many(effect, head, replay);
   for (const ElementEffect& part : effect.elements) {
     ElementState* element = find_element(elements_, part.kind, part.id);
     if (element != nullptr) {
@@ -64,6 +90,19 @@ void KeyState::apply(const KeyEffect& effect, const RecordHead& head, Replay rep
       join_element(created.versions, part, head, replay);
     }
   }
+}
+
+// Takes linear time, also when a record removes a large collection that lost a type conflict.
+void KeyState::apply_many(const KeyEffect& effect, const RecordHead& head, Replay replay) {
+  elements_.reserve(elements_.size() + effect.elements.size());  // the index points into it
+  absl::flat_hash_map<std::pair<ElementKind, std::string_view>, ElementState*> index;
+  for (ElementState& element : elements_) index[{element.kind, element.id}] = &element;
+  for (const ElementEffect& part : effect.elements) {
+    ElementState*& element = index[{part.kind, part.id}];
+    if (element == nullptr) element = &elements_.emplace_back(ElementState{part.kind, std::string(part.id), {}});
+    join_element(element->versions, part, head, replay);
+  }
+  std::erase_if(elements_, [](const ElementState& element) { return element.versions.empty(); });
 }
 
 void KeyState::splice_more(const Dot& version, uint64_t offset, std::string_view bytes) {
@@ -104,10 +143,36 @@ ElementKind KeyState::visible_kind() const {
   return newest->kind;
 }
 
+bool KeyState::has_type_conflict() const {
+  unsigned kinds = 0;
+  for (const ElementState& element : elements_) {
+    if (element.kind != ElementKind::kTtl) kinds |= 1U << static_cast<unsigned>(element.kind);
+  }
+  return (kinds & (kinds - 1)) != 0;
+}
+
+std::optional<TtlWrite> KeyState::ttl() const {
+  static const Versions kNone;
+  const ElementState* const text = mutant(Mutant::kSetKeepsConcurrentTtl) ? nullptr : find(ElementKind::kString);
+  const ElementState* const times = find(ElementKind::kTtl);
+  const Versions& strings = text != nullptr ? text->versions : kNone;
+  // A SET that lost a type conflict neither sets nor clears the TTL.
+  const bool is_string = text != nullptr && visible_kind() == ElementKind::kString;
+  const Version* time = nullptr;
+  for (const Version& version : times != nullptr ? times->versions : kNone) {
+    if (is_string || set_that_wrote(version, strings) == nullptr) keep_newest(time, version);
+  }
+  const Version* set = nullptr;
+  for (const Version& version : strings) {
+    if (is_string && version.origin == Origin::kSet) keep_newest(set, version);
+  }
+  if (set != nullptr && (time == nullptr || set_clears(*set, *time, strings))) return TtlWrite{kNeverExpires, set->hlc};
+  if (time == nullptr) return std::nullopt;
+  return TtlWrite{time_in(time->value), time->hlc};
+}
+
 int64_t KeyState::expire_at_ms() const {
-  const ElementState* const ttl = find(ElementKind::kTtl);
-  if (ttl == nullptr) return kNeverExpires;
-  return time_in(ttl->versions[winner(ttl->versions)].value);
+  return find(ElementKind::kTtl) == nullptr ? kNeverExpires : ttl().value_or(TtlWrite{}).expire_at_ms;
 }
 
 bool KeyState::expired(int64_t now_ms) const {

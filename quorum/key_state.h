@@ -3,6 +3,7 @@
 // replicas, and for the tests' reference state. Pure; owned by whoever holds it.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -16,6 +17,11 @@ struct ElementState {
   std::string id;
   Versions versions;  // never empty while it is part of a KeyState
   bool operator==(const ElementState&) const = default;
+};
+
+struct TtlWrite {
+  int64_t expire_at_ms = kNeverExpires;
+  Hlc hlc;
 };
 
 class KeyState {
@@ -39,7 +45,11 @@ class KeyState {
   // Concurrent writes of different types: the kind of the version with the highest stamp (then dot) is visible. Ttl is
   // none. Precondition: exists().
   ElementKind visible_kind() const;
-  // The time the ttl element shows, or kNeverExpires.
+  // Whether the key has elements of several types.
+  bool has_type_conflict() const;
+  // The newest write of the TTL: a version of the ttl element, or a SET (Origin::kSet). Nullopt if there is none.
+  std::optional<TtlWrite> ttl() const;
+  // The time that ttl() shows, or kNeverExpires.
   int64_t expire_at_ms() const;
   // A TTL that had passed before some version of the key was stamped does not count: the key has a new life.
   bool expired(int64_t now_ms) const;
@@ -53,6 +63,8 @@ class KeyState {
   static bool decode(Decoder& in, KeyState& out);
 
  private:
+  void apply_many(const KeyEffect& effect, const RecordHead& head, Replay replay);
+
   std::vector<ElementState> elements_;
 };
 

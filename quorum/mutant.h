@@ -17,6 +17,15 @@ enum class Mutant {
   kOlderAdditiveCounts,      // an additive version older than the plain winner is added to it
   kDigestWithoutAmendments,  // a key's digest forgets its versions' amendments
   kOverAsContext,            // put … over removes what the context covers
+  // Conflict resolution (conflict_model_test.cc).
+  kStrongReadKeepsLosers,       // a STRONG read does not fix the winner
+  kStrongReadLeavesSumUnbound,  // a STRONG read does not bind the parts of a sum
+  kCounterAddsToWeakSet,        // a new counter is added to a concurrent weak SET
+  kSetKeepsConcurrentTtl,       // a SET clears only the TTL that it has seen
+  kHyperLogLogsCompete,         // concurrent HyperLogLogs are ordinary siblings
+  kWeakPfaddReplacesAll,        // a weak PFADD replaces the version that STRONG changes in place
+  kBitmapsCompete,              // concurrently created bitmaps do not merge
+  kLastBitPatchWins,            // only one log's SETBITs count
   // Rules that belong to those who use the library; the tests' world stands in for them.
   kSingleKeyRepair,      // the joined answer of an R-read is stored
   kReuseWriterIdentity,  // a writer that lost its tail goes on under its identity

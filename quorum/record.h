@@ -43,32 +43,47 @@ constexpr bool holds_numbers(ElementKind kind) {
 // No value grows beyond it, as no string of Redis does; a splice that would is malformed.
 inline constexpr uint64_t kMaxValueBytes = uint64_t{512} << 20;
 
-// A mutation of one element: put, remove or amend (which is add or splice).
+// The kind of write that created a version, where it matters to concurrent writes. The numbers are stored. Only
+// replicated shards at kQuorumProtocol or later write anything but kUnmarked.
+enum class Origin : uint8_t {
+  kUnmarked = 0,
+  kSet = 1,      // a string that also counts as writing `ttl = never`, with the same timestamp
+  kCounter = 2,  // an additive version that is not added to a concurrent weak assignment
+  kBitmap = 3,   // a weak SETBIT on a missing key; the value is a bit patch (bit_patch.h)
+};
+
+// A mutation of one element: put, remove or amend (which is add, splice or bits).
 struct ElementEffect {
-  enum class Action : uint8_t { kPut = 0, kRemove = 1, kAdd = 2, kSplice = 3 };
+  enum class Action : uint8_t { kPut = 0, kRemove = 1, kAdd = 2, kSplice = 3, kBits = 4 };
 
   Action action = Action::kPut;
   ElementKind kind = ElementKind::kString;
+  Origin origin = Origin::kUnmarked;  // put
   // The record's builder's (effects.h): which of its strings holds `value`; 0 for none.
   uint32_t amended = 0;
   std::string_view id;
   // put: the new value. splice: the bytes written at `offset` (the value is padded with zero bytes up to there).
+  // bits: the bit patch to add; only strings.
   std::string_view value;
   // put: an increment of an absent element made it. Only kinds that hold numbers.
   bool additive = false;
   // put: the stamp of the version that it repeats (a TTL put again with its key, model "Expiry"); else the record's.
   std::optional<Hlc> stamp;
-  // put: removes exactly these dots instead of what the context covers (RESOLVE). Empty with has_over is legal.
-  // Ascending, each once.
+  // put, remove: removes exactly these dots instead of those that the context covers. amend: also removes these dots.
+  // Ascending, each once; empty with has_over is legal.
   bool has_over = false;
   std::vector<Dot> over;
-  // add, splice: the dot of the version that is changed.
+  // With has_over: binds these versions, so that removing one removes all (Version::bound). Ascending, each once.
+  std::vector<Dot> binds = {};
+  // amend: the dot of the version that is changed.
   Dot anchor;
   // add: what is added. Only kinds that hold numbers. From R the value changes in place, from a writer its log's
   // contribution grows.
   Number addend;
   // splice: byte offset. Only strings, only in R; offset + size ≤ kMaxValueBytes.
   uint64_t offset = 0;
+
+  bool amends() const { return action != Action::kPut && action != Action::kRemove; }
 };
 
 // All mutations of one key, in this order: remove(key) if set, then at most one effect per element.
@@ -100,6 +115,9 @@ struct Record {
 // context: in place of its own, the same in another form (RetiredWriters::shorten).
 void encode_record(const Record& record, const Clock& context, Encoder& out);
 inline void encode_record(const Record& record, Encoder& out) { encode_record(record, record.context, out); }
+// A list of dots, ascending and each once. Any other list fails the decoder.
+void encode_dots(const std::vector<Dot>& dots, Encoder& out);
+void decode_dots(Decoder& in, std::vector<Dot>& out);
 // Views in the result point into the decoder's input. Malformed input: kCorrupt.
 Result<Record> decode_record(LogId log, Decoder& in);
 // The same into a record that is reused, so that replaying millions of them allocates nothing. False if malformed.

@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "quorum/bit_patch.h"
 #include "quorum/element_value.h"
 #include "quorum/record.h"
 
@@ -26,6 +27,11 @@ constexpr uint8_t kAdditive = 0x20;
 constexpr uint8_t kStamped = 0x40;
 constexpr uint8_t kOver = 0x80;
 constexpr uint8_t kOwnAnchor = 0x20;
+// Two first bytes with the unused kind 7: the put of a plain SET, and a prefix for everything that an element's first
+// byte has no room for. The prefix is followed by a byte of ExtensionFlags.
+constexpr uint8_t kPlainSetHead = 7 << kKindShift;
+constexpr uint8_t kExtensionHead = kPlainSetHead | 1;
+enum ExtensionFlag : uint8_t { kExtensionOrigin = 3, kExtensionOver = 4, kExtensionBinds = 8, kExtensionBits = 16 };
 
 bool names_a_record(const Dot& dot) { return dot.log != LogId() && dot.number != 0; }
 
@@ -34,12 +40,14 @@ bool may_retire(LogId by, LogId writer) { return by.agreed() && !writer.agreed()
 
 // What the joins rely on, whoever made the effect: checked before it is written and after it was read.
 bool is_put(const ElementEffect& effect) {
-  return is_value_of(effect.kind, effect.value) && (!effect.additive || holds_numbers(effect.kind));
+  return is_value_of(effect.kind, effect.value) && (!effect.additive || holds_numbers(effect.kind)) &&
+         fits_origin(effect.origin, effect.kind, effect.additive, effect.value);
 }
 
 bool is_amend(const ElementEffect& effect, LogId log) {
   if (!names_a_record(effect.anchor)) return false;
   if (effect.action == Action::kAdd) return holds_numbers(effect.kind);
+  if (effect.action == Action::kBits) return effect.kind == ElementKind::kString && is_bit_patch(effect.value);
   const bool fits = effect.offset <= kMaxValueBytes && effect.value.size() <= kMaxValueBytes - effect.offset;
   return fits && log.agreed() && effect.kind == ElementKind::kString;
 }
@@ -105,13 +113,8 @@ void encode_put(const ElementEffect& effect, Writer& out) {
   CHECK(is_put(effect));
   if (effect.stamp) out.u64(effect.stamp->value);
   if (effect.has_over) {
-    out.varint(effect.over.size());
-    Dot before;
-    for (const Dot& dot : effect.over) {
-      CHECK(before < dot);
-      encode_dot(dot, out);
-      before = dot;
-    }
+    Encoder dots = out.encoder();
+    encode_dots(effect.over, dots);
   }
   out.bytes(effect.value);
 }
@@ -125,15 +128,40 @@ void encode_amend(const ElementEffect& effect, bool own_anchor, Writer& out) {
   if (effect.action == Action::kAdd) {
     effect.addend.encode(out);
   } else {
-    out.varint(effect.offset);
+    if (effect.action == Action::kSplice) out.varint(effect.offset);
     out.bytes(effect.value);
   }
 }
 
+bool is_plain_set(const ElementEffect& effect) {
+  return effect.origin == Origin::kSet && effect.action == Action::kPut && !effect.stamp && !effect.has_over;
+}
+
+uint8_t extension_flags(const ElementEffect& effect) {
+  const int binds = effect.has_over && !effect.binds.empty() ? kExtensionBinds : 0;
+  if (effect.action == Action::kPut) return static_cast<uint8_t>(binds | static_cast<int>(effect.origin));
+  return static_cast<uint8_t>(binds | (effect.has_over ? kExtensionOver : 0) |
+                              (effect.action == Action::kBits ? kExtensionBits : 0));
+}
+
+void encode_extension(const ElementEffect& effect, uint8_t flags, Writer& out) {
+  out.u8(kExtensionHead);
+  out.u8(flags);
+  Encoder dots = out.encoder();
+  if ((flags & kExtensionOver) != 0) encode_dots(effect.over, dots);
+  if ((flags & kExtensionBinds) != 0) encode_dots(effect.binds, dots);
+}
+
 void encode_element(const ElementEffect& effect, LogId log, Writer& out) {
-  const bool amend = effect.action == Action::kAdd || effect.action == Action::kSplice;
+  if (is_plain_set(effect)) {
+    out.u8(kPlainSetHead);
+    return out.bytes(effect.value);
+  }
+  if (const uint8_t flags = extension_flags(effect); flags != 0) encode_extension(effect, flags, out);
+  const Action action = effect.action == Action::kBits ? Action::kSplice : effect.action;
+  const bool amend = effect.amends();
   const bool own_anchor = amend && effect.anchor.log == log;
-  uint8_t head = static_cast<uint8_t>(effect.action) | static_cast<uint8_t>(effect.kind) << kKindShift;
+  uint8_t head = static_cast<uint8_t>(action) | static_cast<uint8_t>(effect.kind) << kKindShift;
   if (effect.action == Action::kPut) {
     head |= (effect.additive ? kAdditive : 0) | (effect.stamp ? kStamped : 0) | (effect.has_over ? kOver : 0);
   } else if (own_anchor) {
@@ -178,13 +206,7 @@ void decode_put(Decoder& in, uint8_t head, ElementEffect& effect) {
   effect.additive = (head & kAdditive) != 0;
   if ((head & kStamped) != 0) effect.stamp = Hlc{in.u64()};
   effect.has_over = (head & kOver) != 0;
-  if (effect.has_over) {
-    for (uint64_t left = in.varint(); left != 0 && in.ok(); --left) {
-      const Dot dot = decode_dot(in);
-      if (!effect.over.empty() && dot <= effect.over.back()) in.fail();
-      effect.over.push_back(dot);
-    }
-  }
+  if (effect.has_over) decode_dots(in, effect.over);
   effect.value = in.bytes();
   if (!is_put(effect)) in.fail();
 }
@@ -199,16 +221,16 @@ void decode_amend(Decoder& in, uint8_t head, LogId log, ElementEffect& effect) {
   if (effect.action == Action::kAdd) {
     effect.addend = Number::decode(in);
   } else {
-    effect.offset = in.varint();
+    if (effect.action == Action::kSplice) effect.offset = in.varint();
     effect.value = in.bytes();
   }
   if (!is_amend(effect, log)) in.fail();
 }
 
-void decode_element(Decoder& in, LogId log, ElementEffect& effect) {
-  const uint8_t head = in.u8();
+void decode_mutation(Decoder& in, uint8_t head, uint8_t extension, LogId log, ElementEffect& effect) {
   const uint8_t kind = head >> kKindShift & 7;
   effect.action = static_cast<Action>(head & 3);
+  if ((extension & kExtensionBits) != 0 && effect.action == Action::kSplice) effect.action = Action::kBits;
   if (kind >= kElementKinds) in.fail();
   effect.kind = static_cast<ElementKind>(kind);
   if (has_id(effect.kind)) effect.id = in.bytes();
@@ -220,6 +242,23 @@ void decode_element(Decoder& in, LogId log, ElementEffect& effect) {
   const bool amend = effect.action != Action::kRemove;
   if ((flags & ~(amend ? kOwnAnchor : 0)) != 0) in.fail();
   if (amend) decode_amend(in, head, log, effect);
+}
+
+void decode_element(Decoder& in, LogId log, ElementEffect& effect) {
+  const uint8_t head = in.u8();
+  if (head == kPlainSetHead) {
+    effect.origin = Origin::kSet;
+    effect.value = in.bytes();
+    return;
+  }
+  if (head != kExtensionHead) return decode_mutation(in, head, 0, log, effect);
+  const uint8_t flags = in.u8();
+  effect.origin = static_cast<Origin>(flags & kExtensionOrigin);
+  effect.has_over = (flags & kExtensionOver) != 0;
+  if (effect.has_over) decode_dots(in, effect.over);
+  if ((flags & kExtensionBinds) != 0) decode_dots(in, effect.binds);
+  decode_mutation(in, in.u8(), flags, log, effect);
+  if (flags == 0 || flags != extension_flags(effect) || is_plain_set(effect)) in.fail();
 }
 
 void decode_key(Decoder& in, LogId log, KeyEffect& key) {
@@ -264,6 +303,25 @@ void decode_retires(Decoder& in, Record& out) {
 }
 
 }  // namespace
+
+void encode_dots(const std::vector<Dot>& dots, Encoder& out) {
+  Writer writer(out.out());
+  writer.varint(dots.size());
+  Dot before;
+  for (const Dot& dot : dots) {
+    CHECK(before < dot);
+    encode_dot(dot, writer);
+    before = dot;
+  }
+}
+
+void decode_dots(Decoder& in, std::vector<Dot>& out) {
+  for (uint64_t left = in.varint(); left != 0 && in.ok(); --left) {
+    const Dot dot = decode_dot(in);
+    if (!out.empty() && dot <= out.back()) in.fail();
+    out.push_back(dot);
+  }
+}
 
 void encode_record(const Record& record, const Clock& context, Encoder& encoder) {
   CHECK(names_a_record(record.dot));

@@ -7,34 +7,54 @@
 #include <utility>
 #include <vector>
 
+#include "base/check.h"
 #include "quorum/element_value.h"
+#include "quorum/hyperloglog.h"
+#include "quorum/mutant.h"
 
 namespace capstan {
 
 namespace {
 
-struct Sibling {
-  size_t index;       // in the versions
-  std::string value;  // with its contributions
-};
-
-// The plain versions, oldest first.
-std::vector<Sibling> plain_siblings(const Versions& versions, ElementKind kind) {
-  std::vector<Sibling> out;
-  for (size_t i = 0; i < versions.size(); ++i) {
-    if (versions[i].additive) continue;
-    std::string scratch;
-    const Versions alone{versions[i]};
-    out.push_back({i, std::string(value_with(alone, 0, scratch, kind))});
+Sibling sibling_around(const Versions& versions, size_t base, ElementKind kind) {
+  std::string scratch;
+  Sibling sibling{std::string(value_with(versions, base, scratch, kind)), versions[base].dot, versions[base].hlc, {}};
+  for (const Version& version : versions) {
+    if (version.dot == sibling.dot || merges_into(version, versions[base], kind)) sibling.parts.push_back(version.dot);
   }
-  const auto stamp = [&](const Sibling& sibling) {
-    return std::tuple(versions[sibling.index].hlc, versions[sibling.index].dot);
-  };
-  std::sort(out.begin(), out.end(), [&](const Sibling& a, const Sibling& b) { return stamp(a) < stamp(b); });
-  return out;
+  return sibling;
 }
 
-// Index of the version with the highest (or lowest) value; among equals the newest.
+bool has_part(const Sibling& sibling, const Dot& dot) {
+  return std::binary_search(sibling.parts.begin(), sibling.parts.end(), dot);
+}
+
+// Replaces the HyperLogLogs by their register-wise maximum, at the place of the newest.
+void merge_hyperloglogs(std::vector<Sibling>& siblings) {
+  const auto has_header = [](const Sibling& sibling) { return hyperloglog::is_value(sibling.value); };
+  if (std::count_if(siblings.begin(), siblings.end(), has_header) < 2 || mutant(Mutant::kHyperLogLogsCompete)) return;
+  hyperloglog::Registers all{};
+  std::optional<size_t> newest;
+  for (size_t i = siblings.size(); i-- > 0;) {
+    hyperloglog::Registers own{};
+    if (!has_header(siblings[i]) || !hyperloglog::merge(siblings[i].value, own)) continue;
+    const hyperloglog::Registers before = all;
+    std::transform(own.begin(), own.end(), all.begin(), all.begin(),
+                   [](uint8_t a, uint8_t b) { return std::max(a, b); });
+    if (!newest) {
+      newest = i;
+      continue;
+    }
+    if (Sibling& merged = siblings[*newest]; all != before) {
+      merged.value = hyperloglog::encode(all, !hyperloglog::is_dense(merged.value));
+      merged.parts.clear();
+    }
+    siblings.erase(siblings.begin() + static_cast<ptrdiff_t>(i));
+    --*newest;
+  }
+}
+
+// Index of the sibling with the highest (or lowest) value; among equals the newest.
 size_t extreme(const std::vector<Sibling>& siblings, Policy policy, ElementKind kind) {
   const bool numbers = std::all_of(siblings.begin(), siblings.end(),
                                    [&](const Sibling& sibling) { return number_in(kind, sibling.value).has_value(); });
@@ -49,7 +69,7 @@ size_t extreme(const std::vector<Sibling>& siblings, Policy policy, ElementKind 
     const bool worse = policy == Policy::kMax ? below(siblings[i], siblings[best]) : below(siblings[best], siblings[i]);
     if (!worse) best = i;
   }
-  return siblings[best].index;
+  return best;
 }
 
 void unite(const std::vector<Sibling>& siblings, std::string& out) {
@@ -67,14 +87,25 @@ void unite(const std::vector<Sibling>& siblings, std::string& out) {
   }
 }
 
+Sibling combine_siblings(const std::vector<Sibling>& siblings, Policy policy) {
+  Sibling combined{{}, siblings.back().dot, siblings.back().hlc, {}};
+  if (policy == Policy::kUnion) {
+    unite(siblings, combined.value);
+  } else {
+    for (const Sibling& sibling : siblings) combined.value += sibling.value;
+  }
+  return combined;
+}
+
 }  // namespace
 
 std::optional<Policy> parse_policy(std::string_view name) {
-  static constexpr std::array<std::pair<std::string_view, Policy>, 6> kPolicies{{{"lww", Policy::kLww},
+  static constexpr std::array<std::pair<std::string_view, Policy>, 7> kPolicies{{{"lww", Policy::kLww},
                                                                                  {"max", Policy::kMax},
                                                                                  {"min", Policy::kMin},
                                                                                  {"union", Policy::kUnion},
                                                                                  {"concat", Policy::kConcat},
+                                                                                 {"manual", Policy::kManual},
                                                                                  {"lua", Policy::kLua}}};
   const auto lower = [](char c) { return c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c; };
   for (const auto& [word, policy] : kPolicies) {
@@ -85,23 +116,89 @@ std::optional<Policy> parse_policy(std::string_view name) {
   return std::nullopt;
 }
 
-Result<std::optional<std::string_view>> resolve(Policy policy, const Versions& versions, std::string& scratch,
-                                                ElementKind kind) {
-  using Value = std::optional<std::string_view>;
-  if (policy == Policy::kLua) return Error{ErrorCode::kInvalid, "the policy lua is not available; use another one"};
-  if (versions.size() < 2 || policy == Policy::kLww) return value_of(versions, scratch, kind);
-  const std::vector<Sibling> siblings = plain_siblings(versions, kind);
-  if (siblings.empty()) return value_of(versions, scratch, kind);
+std::vector<Sibling> siblings_of(const Versions& versions, ElementKind kind) {
+  std::vector<Sibling> siblings;
+  for (size_t i = 0; i < versions.size(); ++i) {
+    if (!is_delta(versions[i])) siblings.push_back(sibling_around(versions, i, kind));
+  }
+  Versions counters;
+  Versions bitmaps;
+  for (const Version& version : versions) {
+    const auto includes = [&](const Sibling& sibling) { return has_part(sibling, version.dot); };
+    if (std::none_of(siblings.begin(), siblings.end(), includes))
+      (version.additive ? counters : bitmaps).push_back(version);
+  }
+  if (!bitmaps.empty()) siblings.push_back(sibling_around(bitmaps, winner(bitmaps), kind));
+  std::sort(siblings.begin(), siblings.end(),
+            [](const Sibling& a, const Sibling& b) { return std::tie(a.hlc, a.dot) < std::tie(b.hlc, b.dot); });
+  // A counter loses to every assignment, whatever their timestamps.
+  if (!counters.empty()) siblings.insert(siblings.begin(), sibling_around(counters, winner(counters), kind));
+  if (kind == ElementKind::kString) merge_hyperloglogs(siblings);
+  return siblings;
+}
+
+Resolution resolve(Policy policy, const Versions& versions, ElementKind kind) {
+  CHECK(policy != Policy::kLua && !versions.empty());
+  std::vector<Sibling> siblings = siblings_of(versions, kind);
+  const auto same_value = [&](const Sibling& sibling) { return sibling.value == siblings.back().value; };
+  const bool agree = std::all_of(siblings.begin(), siblings.end(), same_value);
+  if (agree || !holds_numbers(kind)) policy = Policy::kLww;
+  Resolution resolution;
+  resolution.all_equal = agree && siblings.size() == versions.size();
+  resolution.refused = policy == Policy::kManual;
   if (policy == Policy::kMax || policy == Policy::kMin) {
-    return Value(value_with(versions, extreme(siblings, policy, kind), scratch, kind));
-  }
-  scratch.clear();
-  if (policy == Policy::kUnion) {
-    unite(siblings, scratch);
+    resolution.chosen = std::move(siblings[extreme(siblings, policy, kind)]);
+  } else if ((policy == Policy::kUnion || policy == Policy::kConcat) && kind != ElementKind::kScore) {
+    resolution.chosen = combine_siblings(siblings, policy);
   } else {
-    for (const Sibling& sibling : siblings) scratch += sibling.value;
+    resolution.chosen = std::move(siblings.back());
   }
-  return Value(scratch);
+  return resolution;
+}
+
+std::optional<ElementEffect> fix_winner(const Versions& versions, const Sibling& chosen, bool by_dot) {
+  if (mutant(Mutant::kStrongReadKeepsLosers)) return std::nullopt;
+  ElementEffect fix;
+  if (chosen.computed() || (!by_dot && chosen.parts.size() < versions.size())) {
+    fix.value = chosen.value;
+    fix.stamp = chosen.hlc;  // a read must not outrank a later concurrent write
+    return fix;
+  }
+  fix.action = ElementEffect::Action::kRemove;
+  fix.has_over = true;
+  const bool binds = by_dot && chosen.parts.size() > 1 && !mutant(Mutant::kStrongReadLeavesSumUnbound);
+  for (const Version& version : versions) {
+    if (!has_part(chosen, version.dot)) {
+      fix.over.push_back(version.dot);
+    } else if (binds && version.bound != chosen.parts) {
+      fix.binds = chosen.parts;
+    }
+  }
+  if (fix.over.empty() && fix.binds.empty()) return std::nullopt;
+  return fix;
+}
+
+bool is_contested_score(const Versions& versions) {
+  if (versions.size() < 2) return false;
+  const Resolution resolution = resolve(Policy::kLww, versions, ElementKind::kScore);
+  return !resolution.all_equal && fix_winner(versions, resolution.chosen).has_value();
+}
+
+Versions parts_of(const Versions& versions, const Sibling& sibling) {
+  Versions parts;
+  for (const Version& version : versions) {
+    if (has_part(sibling, version.dot)) parts.push_back(version);
+  }
+  return parts;
+}
+
+std::vector<Dot> replaced_by_weak_pfadd(const Versions& versions) {
+  std::vector<Dot> replaced;
+  for (const Version& version : versions) {
+    const bool dense = hyperloglog::is_value(version.value) && hyperloglog::is_dense(version.value);
+    if (!dense || !version.dot.log.agreed() || mutant(Mutant::kWeakPfaddReplacesAll)) replaced.push_back(version.dot);
+  }
+  return replaced;
 }
 
 }  // namespace capstan

@@ -1,33 +1,64 @@
-// Resolution: the single value that siblings are read as (model, "Resolution"). Pure functions of the set of siblings,
-// so every replica answers alike; nothing is stored.
+// Conflict resolution: which values an element's versions stand for, which one a read returns, and how a STRONG read
+// makes that choice permanent (docs/model.md, "Resolution"). Pure functions, so every replica answers alike.
 #pragma once
 
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
-#include "base/result.h"
 #include "quorum/version.h"
 
 namespace capstan {
 
 enum class Policy : uint8_t {
-  kLww,     // the winner: highest stamp, then highest log identity
+  kLww,     // the highest timestamp, then the highest dot
   kMax,     // the highest number, if all are numbers; else the last in byte order
   kMin,     // the lowest number, if all are numbers; else the first in byte order
   kUnion,   // values are lists of items with commas between them: every item once, in byte order
-  kConcat,  // all values in order of stamp, then log identity, one after the other
-  kLua,     // a script
+  kConcat,  // all values, oldest first
+  kLua,     // a script; the configuration rejects it
+  kManual,  // reads fail until a client resolves the conflict
 };
 
-// "lww", "max", "min", "union", "concat", "lua", in any case. Nullopt: no such policy.
+// Accepts any letter case. Nullopt: no such policy.
 std::optional<Policy> parse_policy(std::string_view name);
 
-// The value that versions are read as. Contributions belong to their version. Additive versions are no values of their
-// own beside plain ones: lww, max and min add those that are newer than the version they choose, union and concat leave
-// them out; additive versions alone are one value, their sum. A view into versions or scratch; empty optional if there
-// are no versions. Errors: kInvalid for lua, which is not available.
-Result<std::optional<std::string_view>> resolve(Policy policy, const Versions& versions, std::string& scratch,
-                                                ElementKind kind = ElementKind::kString);
+// One of an element's competing values. Versions that merge (counters, bitmaps, HyperLogLogs) form a single sibling.
+struct Sibling {
+  std::string value;
+  Dot dot;  // the version that increments amend
+  Hlc hlc;
+  std::vector<Dot> parts;  // the versions that add up to the value, ascending; empty if a merge function computed it
+
+  bool computed() const { return parts.empty(); }
+};
+
+// In last-writer-wins order: the winner comes last.
+std::vector<Sibling> siblings_of(const Versions& versions, ElementKind kind);
+
+struct Resolution {
+  Sibling chosen;
+  bool all_equal = false;  // every version alone reads as the chosen value
+  bool refused = false;    // the policy is manual and the siblings differ
+};
+
+// List elements always use lww, and so do scores under union and concat. Precondition: there is a version.
+Resolution resolve(Policy policy, const Versions& versions, ElementKind kind);
+
+// Returns the mutation after which no other sibling can surface, or nullopt if none is needed. It removes the losers by
+// dot and binds the winner's parts. It overwrites all versions instead, with a view of `chosen.value`, if that value is
+// computed or if peers do not support removal by dot. The caller sets the kind and the id.
+std::optional<ElementEffect> fix_winner(const Versions& versions, const Sibling& chosen, bool by_dot = true);
+
+// Whether a score depends on the policy, or a STRONG read of it needs fix_winner().
+bool is_contested_score(const Versions& versions);
+
+// Returns copies of the versions that `sibling` consists of.
+Versions parts_of(const Versions& versions, const Sibling& sibling);
+
+// Returns the versions that a weak PFADD replaces. It keeps a dense HyperLogLog from the Raft log, because a concurrent
+// STRONG PFADD changes that version in place.
+std::vector<Dot> replaced_by_weak_pfadd(const Versions& versions);
 
 }  // namespace capstan

@@ -29,10 +29,7 @@ Version additive(Dot dot, uint64_t hlc, std::string value) {
 }
 
 std::string read(Policy policy, const Versions& versions) {
-  std::string scratch;
-  const auto result = resolve(policy, versions, scratch);
-  BOOST_REQUIRE(result.ok());
-  return std::string(result.value().value_or("nothing"));
+  return resolve(policy, versions, ElementKind::kString).chosen.value;
 }
 
 }  // namespace
@@ -52,7 +49,7 @@ BOOST_AUTO_TEST_CASE(policies_have_names) {
 BOOST_AUTO_TEST_CASE(one_version_is_its_value_under_every_policy) {
   for (const Policy policy : {Policy::kLww, Policy::kMax, Policy::kMin, Policy::kUnion, Policy::kConcat}) {
     BOOST_TEST(read(policy, siblings({"b,a,a"})) == "b,a,a");
-    BOOST_TEST(read(policy, {}) == "nothing");
+    BOOST_TEST(read(policy, siblings({"b,a,a", "b,a,a"})) == "b,a,a");
   }
 }
 
@@ -102,9 +99,20 @@ BOOST_AUTO_TEST_CASE(the_answer_depends_on_the_set_alone) {
   BOOST_TEST(read(Policy::kMin, versions) == "9");
 }
 
-BOOST_AUTO_TEST_CASE(lua_is_an_error) {
-  std::string scratch;
-  BOOST_TEST(!resolve(Policy::kLua, siblings({"1"}), scratch).ok());
+BOOST_AUTO_TEST_CASE(manual_refuses_only_different_values) {
+  BOOST_TEST(resolve(Policy::kManual, siblings({"a", "b"}), ElementKind::kString).refused);
+  BOOST_TEST(!resolve(Policy::kManual, siblings({"a", "a"}), ElementKind::kString).refused);
+  BOOST_TEST(!resolve(Policy::kManual, siblings({"a", "b"}), ElementKind::kPosition).refused);
+  const Versions counters{additive({kB, 1}, 1, "1"), additive({kC, 1}, 2, "2")};
+  BOOST_TEST(!resolve(Policy::kManual, counters, ElementKind::kString).refused);
+}
+
+BOOST_AUTO_TEST_CASE(older_peers_get_a_put_instead_of_a_removal_by_dot) {
+  const Versions versions = siblings({"a", "b"});
+  const Sibling chosen = siblings_of(versions, ElementKind::kString).back();
+  const ElementEffect fix = fix_winner(versions, chosen, false).value();
+  BOOST_TEST((fix.action == ElementEffect::Action::kPut && !fix.has_over && fix.stamp == versions[0].hlc));
+  BOOST_TEST(fix.value == "a");
 }
 
 BOOST_AUTO_TEST_SUITE_END()

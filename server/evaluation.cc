@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "quorum/element_value.h"
 #include "quorum/position.h"
 #include "quorum/version.h"
 
@@ -20,6 +21,7 @@ void Evaluation::begin(bool strong, int64_t now_ms, const RecordHead& head) {
   stamp_ = head.hlc;
   context_ = &head.context;
   strong_ = strong;
+  conflicts_.begin_record(strong, protocol_version_ >= kQuorumProtocol);
   pending_ = strong && pending_keys_ != nullptr && !pending_keys_->empty() ? pending_keys_ : nullptr;
   saw_pending_ = false;
   unsettled_ = strong && unsettled_keys_ != nullptr && !unsettled_keys_->empty() ? unsettled_keys_ : nullptr;
@@ -52,6 +54,7 @@ const Evaluation::Sight& Evaluation::see(const KeyRef& key) {
   look_for_unsettled(key);
   sight_.resident = true;
   sight_.exists = sight_.whole = sight_.collection = sight_.shown = sight_.lingers = sight_.leftover = false;
+  sight_.undecided = sight_.ordered = false;
   sight_.changed = nullptr;
   sight_.kind = ElementKind::kString;
   sight_.expire_at_ms = kNeverExpires;
@@ -147,10 +150,12 @@ std::unique_ptr<ChangedCollection> Evaluation::changed_collection(const KeyRef& 
 }
 
 void Evaluation::add_effect(const KeyRef& key, const ElementEffect& effect) {
+  if (conflicts_.refused()) return;
   touch(key);
   const auto found = changed_.empty() ? changed_.end() : changed_.find({key.database, key.name});
   if (found == changed_.end()) return effects_.element(key.database, key.name, effect);
-  const bool again = effects_.find(key.database, key.name, effect.kind, effect.id) != nullptr;
+  const ElementEffect* const earlier = effects_.find(key.database, key.name, effect.kind, effect.id);
+  const bool again = earlier != nullptr && earlier->action != ElementEffect::Action::kRemove;
   effects_.element(key.database, key.name, effect);
   const ElementEffect& now = *effects_.find(key.database, key.name, effect.kind, effect.id);
   ChangedCollection* const collection = found->second.collection.get();
@@ -163,7 +168,7 @@ void Evaluation::add_effect(const KeyRef& key, const ElementEffect& effect) {
 // has to be joined anew, which is cheap for numbers.
 bool Evaluation::change_state(KeyState& state, const ElementEffect& effect, bool again) const {
   if (effect.kind != ElementKind::kString && effect.kind != ElementKind::kTtl) return false;
-  if (again && effect.action == ElementEffect::Action::kAdd) return false;
+  if (effect.has_over || (again && effect.amends() && effect.action != ElementEffect::Action::kSplice)) return false;
   if (again && effect.action == ElementEffect::Action::kSplice) {
     state.splice_more(effect.anchor, effect.offset, effect.value);
     return true;
@@ -178,6 +183,7 @@ bool Evaluation::change_state(KeyState& state, const ElementEffect& effect, bool
 }
 
 void Evaluation::remove_whole(const KeyRef& key) {
+  if (conflicts_.refused()) return;
   touch(key);
   effects_.remove(key.database, key.name);
   if (!changed_.empty()) changed_.erase({key.database, key.name});
@@ -209,6 +215,7 @@ void Evaluation::see_state(const KeyRef& key, const KeyState& state) {
 // "EVENTUAL and LOCAL hide what has expired"; at STRONG the record removes it.
 void Evaluation::hide_if_expired(const KeyRef& key, bool expired) {
   if (!expired) {
+    sight_.undecided = sight_.whole ? sight_.exists : sight_.collection && sight_.collection_form.has_ttl;
     // One that had passed before the value was stamped does not count: the key has a new life.
     if (sight_.expire_at_ms < now_ms_) sight_.expire_at_ms = kNeverExpires;
     return;
@@ -216,6 +223,21 @@ void Evaluation::hide_if_expired(const KeyRef& key, bool expired) {
   sight_.exists = false;
   sight_.lingers = !strong_;
   if (strong_) remove_expired(key);
+}
+
+void Evaluation::decide_type_and_ttl(const KeyRef& key) {
+  sight_.undecided = false;
+  if (sight_.collection) {
+    // A single version loses too, if it had passed before the key's last write.
+    const lmdb_store::ElementView& ttl = sight_.collection_form.ttl;
+    if (!ttl.general && time_in(ttl.value) == sight_.expire_at_ms) return;
+    return conflicts_.read_ttl(key, lmdb_store::versions_of(ttl, keyspace_.logs()), sight_.expire_at_ms);
+  }
+  conflicts_.read_type(key, *sight_.state);
+  // A string's TTL is decided together with its value: ConflictResolver::read_string().
+  const ElementState* const ttl = sight_.state->find(ElementKind::kTtl);
+  if (ttl != nullptr && sight_.kind != ElementKind::kString)
+    conflicts_.read_ttl(key, ttl->versions, sight_.expire_at_ms);
 }
 
 // The key may be one that a walk met, whose name is gone before the record is.
@@ -246,13 +268,18 @@ bool Evaluation::read_chunks(const lmdb_store::StringForm& form, uint64_t offset
 bool Evaluation::resident(const KeyRef& key) { return see(key).resident; }
 
 std::optional<ElementKind> Evaluation::kind(const KeyRef& key) {
-  const Sight& sight = see(key);
+  const Sight& sight = observe(key);
   if (!sight.exists) return std::nullopt;
   return sight.kind;
 }
 
 int64_t Evaluation::expire_at_ms(const KeyRef& key) {
-  const Sight& sight = see(key);
+  const Sight& sight = observe(key);
+  // The TTL of a string tells which of its SETs has won.
+  if (sight.exists && sight.whole && sight.kind == ElementKind::kString &&
+      sight.state->find(ElementKind::kTtl) != nullptr) {
+    conflicts_.read_string(key, *sight.state, sight.expire_at_ms, joined_);
+  }
   return sight.exists ? sight.expire_at_ms : kNeverExpires;
 }
 
@@ -291,10 +318,13 @@ bool Evaluation::remove(const KeyRef& key) {
 
 void Evaluation::set_expiry(const KeyRef& key, int64_t expire_at_ms) {
   const ElementEffect* const text = effects_.find(key.database, key.name, ElementKind::kString, {});
-  const bool written_now = text != nullptr && text->action == ElementEffect::Action::kPut;
-  // Another node whose clock is ahead may have written the value: what ends before that would not count.
-  if (expire_at_ms != kNeverExpires && !written_now) expire_at_ms = std::max(expire_at_ms, youngest(see(key)).ms());
-  put_expiry(key, expire_at_ms, std::nullopt);
+  const bool written_now =
+      text != nullptr && text->action == ElementEffect::Action::kPut && !text->has_over && !text->stamp;
+  // A node whose clock is ahead may have written the value. A TTL that ends before that write, or has an older
+  // timestamp, would not count.
+  const Hlc written = written_now ? Hlc() : youngest(see(key));
+  if (expire_at_ms != kNeverExpires) expire_at_ms = std::max(expire_at_ms, written.ms());
+  put_expiry(key, expire_at_ms, written > stamp_ ? std::optional(written) : std::nullopt);
   forget();
 }
 
@@ -323,18 +353,29 @@ void Evaluation::put_expiry(const KeyRef& key, int64_t expire_at_ms, std::option
 
 // "A record that puts into a key that has a TTL puts the TTL again, with the stamp of the version that it repeats."
 void Evaluation::repeat_expiry(const KeyRef& key, const Sight& sight) {
-  if (sight.expire_at_ms == kNeverExpires) return;
-  if (effects_.find(key.database, key.name, ElementKind::kTtl, {})) return;
-  put_expiry(key, sight.expire_at_ms, expiry_stamp(sight));
+  const std::optional<TtlWrite> ttl = ttl_to_repeat(sight);
+  if (!ttl) return;
+  const ElementEffect* const earlier = effects_.find(key.database, key.name, ElementKind::kTtl, {});
+  if (earlier == nullptr || earlier->action != ElementEffect::Action::kPut)
+    put_expiry(key, ttl->expire_at_ms, ttl->hlc);
 }
 
-// Of the TTL's version that is shown. Precondition: there is one.
-Hlc Evaluation::expiry_stamp(const Sight& sight) const {
-  if (!sight.whole && !sight.collection) return sight.form.ttl_hlc;
-  if (sight.collection && !sight.collection_form.ttl.general) return sight.collection_form.ttl.hlc;
-  const Versions versions = sight.whole ? sight.state->find(ElementKind::kTtl)->versions
-                                        : lmdb_store::versions_of(sight.collection_form.ttl, keyspace_.logs());
-  return versions[winner(versions)].hlc;
+// A string repeats "never" too, because the put replaces the SET that stood for it.
+std::optional<TtlWrite> Evaluation::ttl_to_repeat(const Sight& sight) const {
+  const bool repeats_never = sight.kind == ElementKind::kString && replicated();
+  if (!sight.exists || (sight.expire_at_ms == kNeverExpires && !repeats_never)) return std::nullopt;
+  const auto written_at = [&](Hlc hlc) { return std::optional(TtlWrite{sight.expire_at_ms, hlc}); };
+  if (sight.whole) {
+    const std::optional<TtlWrite> ttl = sight.state->ttl();
+    return ttl ? written_at(ttl->hlc) : std::nullopt;
+  }
+  if (!sight.collection) {
+    if (sight.form.has(lmdb_store::kShapeTtl)) return written_at(sight.form.ttl_hlc);
+    return sight.form.origin() == Origin::kSet ? written_at(sight.form.hlc) : std::nullopt;
+  }
+  if (!sight.collection_form.ttl.general) return written_at(sight.collection_form.ttl.hlc);
+  const Versions versions = lmdb_store::versions_of(sight.collection_form.ttl, keyspace_.logs());
+  return written_at(versions[winner(versions)].hlc);
 }
 
 // "A record that creates a key where an expired one lingers begins with remove(key)", or where only a TTL is left: it
@@ -352,38 +393,37 @@ void Evaluation::notice_replacement(const KeyRef& key) {
 }
 
 Lookup Evaluation::copy(const KeyRef& from, const KeyRef& to) {
-  const Sight& sight = see(from);
+  const Sight& sight = observe(from);
   if (!sight.resident) return Lookup::kNotResident;
   const ElementKind kind = sight.kind;
+  const int64_t expiry = expire_at_ms(from);
   KeyState state;
   if (sight.whole || sight.changed != nullptr) {
     state = sight.whole ? *sight.state : sight.changed->state();
   } else if (!read(*sight.row, state)) {
     return Lookup::kNotResident;
   }
+  std::vector<Element> copies;
+  for (const ElementState& element : state.elements()) {
+    // What a concurrent write of another type has hidden stays behind: nothing would say any more which is the later.
+    if (element.kind != kind) continue;
+    // The row that it came from may be gone when the record is joined (RENAME).
+    copies.push_back(
+        {keep(element.id), keep(conflicts_.read_value(from, kind, element.id, element.versions, joined_))});
+  }
   // To Redis it is another key, also where it takes one's place.
   if (wanted_events_ != 0) begin_life(to, see(to));
   remove_whole(to);
-  std::vector<const ElementState*> elements;
-  for (const ElementState& element : state.elements()) {
-    // What a concurrent write of another type has hidden stays behind: nothing would say any more which is the later.
-    if (element.kind == kind || element.kind == ElementKind::kTtl) elements.push_back(&element);
-  }
-  std::string position;
-  if (kind == ElementKind::kPosition) {
-    std::sort(elements.begin(), elements.end(), [](const auto* a, const auto* b) { return a->id < b->id; });
-  }
-  for (const ElementState* const element : elements) {
-    if (element->kind == ElementKind::kPosition) {  // another log may be pushing to that key
-      position = position_of(dot_.log, position.empty() ? first_position() : position_after(position));
+  if (kind == ElementKind::kPosition) {  // another log may be pushing to that key
+    std::sort(copies.begin(), copies.end(), [](const Element& a, const Element& b) { return a.id < b.id; });
+    std::string_view position;
+    for (Element& element : copies) {
+      element.id = position =
+          keep(position_of(dot_.log, position.empty() ? first_position() : position_after(position)));
     }
-    ElementEffect effect;
-    effect.kind = element->kind;
-    effect.id = effects_.keep(element->kind == ElementKind::kPosition ? position : element->id);
-    // The row that it came from may be gone when the record is joined (RENAME).
-    effect.value = effects_.keep(*value_of(element->versions, joined_, element->kind));
-    add_effect(to, effect);
   }
+  kind == ElementKind::kString ? put_string(to, copies[0].value, Origin::kSet) : put_collection(to, kind, copies);
+  if (expiry != kNeverExpires) put_expiry(to, expiry, std::nullopt);
   forget();
   return Lookup::kFound;
 }
@@ -402,23 +442,23 @@ void Evaluation::clear(Database database) {
 StringRead Evaluation::string(const KeyRef& key) { return string_range(key, 0, UINT64_MAX); }
 
 Lookup Evaluation::string_size(const KeyRef& key, uint64_t& size) {
-  const Sight& sight = see(key);
+  const Sight& sight = observe(key);
   size = 0;
   if (!sight.resident) return Lookup::kNotResident;
   if (!sight.exists) return Lookup::kMissing;
   if (sight.kind != ElementKind::kString) return Lookup::kWrongType;
-  size = sight.whole ? value_of(text(sight)->versions, joined_)->size() : sight.form.size;
+  size = sight.whole ? conflicts_.read_string(key, *sight.state, sight.expire_at_ms, joined_).size() : sight.form.size;
   return Lookup::kFound;
 }
 
 StringRead Evaluation::string_range(const KeyRef& key, uint64_t offset, uint64_t size) {
-  const Sight& sight = see(key);
+  const Sight& sight = observe(key);
   if (!sight.resident) return {Lookup::kNotResident, {}};
   if (!sight.exists) return {Lookup::kMissing, {}};
   if (sight.kind != ElementKind::kString) return {Lookup::kWrongType, {}};
   std::string_view all = sight.form.value;
   if (sight.whole) {
-    all = *value_of(text(sight)->versions, joined_);
+    all = conflicts_.read_string(key, *sight.state, sight.expire_at_ms, joined_);
   } else if (sight.form.has(lmdb_store::kShapeChunked)) {
     std::string& out = scratch();
     if (!read_chunks(sight.form, offset, size, out)) return {Lookup::kNotResident, {}};
@@ -427,15 +467,17 @@ StringRead Evaluation::string_range(const KeyRef& key, uint64_t offset, uint64_t
   all = offset < all.size() ? all.substr(offset, size) : std::string_view();
   // What the next look overwrites is copied, and short strings, which lie in the state itself and move with it.
   constexpr size_t kShortBytes = 8192;  // a number's text is shorter, too
-  const bool stays = !sight.whole || (all.size() > kShortBytes && sight.state != &sight.decoded);
+  const bool stays =
+      !sight.whole || (all.size() > kShortBytes && sight.state != &sight.decoded && is_simple(text(sight)->versions));
   if (!stays) all = scratch().assign(all);
   return {Lookup::kFound, all};
 }
 
-void Evaluation::put_string(const KeyRef& key, std::string_view value, bool additive) {
+void Evaluation::put_string(const KeyRef& key, std::string_view value, Origin written_by) {
   ElementEffect effect;
   effect.value = value;
-  effect.additive = additive;
+  effect.additive = written_by == Origin::kCounter;
+  effect.origin = origin(written_by);
   add_effect(key, effect);
 }
 
@@ -443,22 +485,14 @@ void Evaluation::set_string(const KeyRef& key, std::string_view value, bool keep
   if (wanted_events_ != 0) notice_replacement(key);
   if (!keep_ttl) {
     remove_whole(key);
-    put_string(key, value, false);
+    put_string(key, value, Origin::kSet);
     return forget();
   }
-  const Sight& sight = see(key);
-  const bool had_ttl = sight.exists && sight.expire_at_ms != kNeverExpires;
-  if (had_ttl) {
-    // Before the removal, which would take back what this record itself set.
-    const int64_t expire_at_ms = sight.expire_at_ms;
-    const Hlc stamp = expiry_stamp(sight);
-    remove_whole(key);
-    put_string(key, value, false);
-    put_expiry(key, expire_at_ms, stamp);
-  } else {
-    remove_whole(key);
-    put_string(key, value, false);
-  }
+  // Before the removal, which would take back what this record itself set.
+  const std::optional<TtlWrite> ttl = ttl_to_repeat(see(key));
+  remove_whole(key);
+  put_string(key, value);
+  if (ttl) put_expiry(key, ttl->expire_at_ms, ttl->hlc);
   forget();
 }
 
@@ -501,7 +535,7 @@ Lookup Evaluation::splice(const KeyRef& key, uint64_t offset, std::string_view b
   value.assign(now.value);
   capstan::splice(value, offset, bytes);
   sight.exists ? repeat_expiry(key, sight) : begin_life(key, sight);
-  put_string(key, value, false);
+  put_string(key, value);
   forget();
   return Lookup::kFound;
 }
@@ -511,7 +545,7 @@ Lookup Evaluation::add(const KeyRef& key, const Number& addend, std::string_view
   if (!sight.resident) return Lookup::kNotResident;
   if (!sight.exists) {
     begin_life(key, sight);
-    put_string(key, effects_.keep(sum), true);
+    put_string(key, effects_.keep(sum), Origin::kCounter);
     forget();
     return Lookup::kFound;
   }
@@ -519,12 +553,12 @@ Lookup Evaluation::add(const KeyRef& key, const Number& addend, std::string_view
   effect.action = ElementEffect::Action::kAdd;
   effect.addend = addend;
   effect.anchor = anchor(sight, false);
-  const bool exact = !sight.whole || adds_exactly(text(sight)->versions, dot_.log, addend);
+  const bool exact = !sight.whole || conflicts_.anchor(key, text(sight)->versions, dot_.log, effect);
   if (exact && effects_.may_amend(key.database, key.name, effect)) {
     add_effect(key, effect);
   } else {
     repeat_expiry(key, sight);
-    put_string(key, effects_.keep(sum), false);
+    put_string(key, effects_.keep(sum));
   }
   forget();
   return Lookup::kFound;

@@ -28,7 +28,9 @@
 #include "quorum/effects.h"
 #include "quorum/number.h"
 #include "quorum/record.h"
+#include "server/conflict_resolver.h"
 #include "server/event.h"
+#include "server/key_ref.h"
 #include "server/pending.h"
 #include "server/state_elements.h"
 #include "server/unsettled_keys.h"
@@ -36,13 +38,6 @@
 namespace capstan {
 
 struct CommandSpec;
-
-struct KeyRef {
-  KeyRef(Database in, std::string_view key) : database(in), name(key), hash(hash64(key)) {}
-  Database database;
-  std::string_view name;
-  uint64_t hash;  // hash64(name)
-};
 
 enum class Lookup {
   kMissing,  // no such key
@@ -61,6 +56,12 @@ struct Scanned {
 struct Element {
   std::string_view id;
   std::string_view value;
+};
+
+// An element, without a choice among its siblings.
+struct ElementPeek {
+  bool exists = false;
+  std::optional<std::string_view> value;  // nullopt also if it has several versions
 };
 
 struct CollectionRead {
@@ -102,7 +103,7 @@ class Evaluation {
   // False: the key's row is not in memory, return kFetch. Only for keys that the command's KeyPositions do not name (in
   // another database); the rows of the others are there.
   bool resident(const KeyRef& key);
-  bool exists(const KeyRef& key) { return kind(key).has_value(); }
+  bool exists(const KeyRef& key) { return see(key).exists; }
   // The visible type; nullopt if there is no such key.
   std::optional<ElementKind> kind(const KeyRef& key);
   // Unix time in ms, or kNeverExpires (also for a missing key).
@@ -165,6 +166,8 @@ class Evaluation {
   // the next call; keep() what is needed longer. Ranks count from 0. Lists are in the order of their positions, sorted
   // sets in that of scores, then members; hashes and sets in one that lasts until the next change.
   std::optional<std::string_view> element(const KeyRef& key, std::string_view id);
+  // For commands that test for an element, overwrite it or remove it.
+  ElementPeek peek_element(const KeyRef& key, std::string_view id);
   // Precondition: there are as many.
   Element element_at(const KeyRef& key, uint64_t rank);
   void for_each_element(const KeyRef& key, absl::FunctionRef<void(const Element&)> f);
@@ -232,7 +235,7 @@ class Evaluation {
   // What the command did to the key; published when its reply may leave. The name is a literal. "expired" and "new" are
   // said here, where a record removes an expired key or makes one.
   void notify(EventClass event_class, std::string_view event, const KeyRef& key) {
-    if (!wants(event_class) || key.database >= kUserDatabases) return;
+    if (!wants(event_class) || key.database >= kUserDatabases || conflicts_.refused()) return;
     events_.push_back({event_class, key.database, event, std::string(key.name)});
   }
   // "keymiss", if the key is not there: for a command that writes and has looked for this key to read it. Of commands
@@ -261,6 +264,7 @@ class Evaluation {
   void see_unsettled() {
     if (unsettled_ != nullptr) settle();
   }
+  ConflictResolver& conflicts() { return conflicts_; }
   Effects& effects() { return effects_; }
   lmdb_store::Keyspace& keyspace() { return keyspace_; }
   // Rows that reads met and that are not in memory; filled when a command returns kFetch.
@@ -269,6 +273,8 @@ class Evaluation {
   void read_at_once(bool yes) { at_once_ = yes; }
 
  private:
+  friend class VersionEditor;
+
   // What is known of one key; reads of the same key come in rows (exists, kind, string).
   struct Sight {
     const char* name = nullptr;  // of the key it is valid for
@@ -280,6 +286,8 @@ class Evaluation {
     bool leftover = false;  // it does not exist, but something of it does: a TTL
     bool whole = false;     // state is what counts, else form, or collection_form
     bool collection = false;
+    bool undecided = false;                // the type or the TTL may be a choice that conflicts_ has not been told of
+    bool ordered = false;                  // reordered_ belongs to this key
     bool shown = false;                    // states
     ChangedCollection* changed = nullptr;  // a collection as pending records or this one leave it: its form, copied
     ElementKind kind = ElementKind::kString;
@@ -311,10 +319,21 @@ class Evaluation {
   };
 
   lmdb_store::ElementsReader& elements(Sight& sight);
-  std::string_view value(const lmdb_store::ElementView& element, ElementKind kind);
-  bool anchor_element(const Sight& sight, const lmdb_store::ElementView& found, const Number& addend,
-                      ElementEffect& effect) const;
-  Hlc expiry_stamp(const Sight& sight) const;
+  lmdb_store::ElementsReader& ordered_elements(const KeyRef& key);
+  std::string_view value(const KeyRef& key, const lmdb_store::ElementView& element, ElementKind kind);
+  bool anchor_element(const KeyRef& key, const lmdb_store::ElementView& found, const Number& addend,
+                      ElementEffect& effect);
+  std::optional<TtlWrite> ttl_to_repeat(const Sight& sight) const;
+  bool replicated() const { return pending_keys_ != nullptr; }
+  bool marks_origins() const { return replicated() && protocol_version_ >= kQuorumProtocol; }
+  Origin origin(Origin wanted) const { return marks_origins() ? wanted : Origin::kUnmarked; }
+  // As see(), for a command that depends on the key's type.
+  const Sight& observe(const KeyRef& key) {
+    if (see(key).undecided) [[unlikely]]
+      decide_type_and_ttl(key);
+    return sight_;
+  }
+  void decide_type_and_ttl(const KeyRef& key);
   static Hlc youngest(const Sight& sight);
   const Sight& see(const KeyRef& key);
   void see_row(const KeyRef& key);
@@ -348,7 +367,8 @@ class Evaluation {
   const ElementState* text(const Sight& sight) const { return sight.state->find(ElementKind::kString); }
   RecordHead head() const { return {dot_, stamp_, *context_}; }
   void forget() { sight_.name = nullptr; }
-  void put_string(const KeyRef& key, std::string_view value, bool additive);
+  void put_string(const KeyRef& key, std::string_view value, Origin written_by = Origin::kUnmarked);
+  void put_collection(const KeyRef& key, ElementKind kind, std::span<const Element> elements);
   void put_expiry(const KeyRef& key, int64_t expire_at_ms, std::optional<Hlc> stamp);
   void repeat_expiry(const KeyRef& key, const Sight& sight);
   void begin_life(const KeyRef& key, const Sight& sight);
@@ -377,6 +397,8 @@ class Evaluation {
   int64_t now_ms_ = 0;
   uint64_t draws_ = 0;
   Sight sight_;
+  ConflictResolver conflicts_;
+  std::optional<OverlayElements> reordered_;  // a sorted set with the scores that its policy chooses
   Lookups lookups_;
   uint32_t wanted_events_ = 0;
   std::vector<Event> events_;

@@ -25,8 +25,21 @@ ElementsReader& Evaluation::elements(Sight& sight) {
   return sight.small.emplace(sight.collection_form);
 }
 
+// As elements(), for a command that depends on their order. Precondition: sight_ shows the key, which exists.
+ElementsReader& Evaluation::ordered_elements(const KeyRef& key) {
+  ElementsReader& stored = elements(sight_);
+  if (sight_.whole ? sight_.kind != ElementKind::kScore : !sight_.collection_form.may_have_contested_scores())
+    return stored;
+  if (!std::exchange(sight_.ordered, true) || !reordered_) {
+    conflicts_.read_order(key, stored, keyspace_.logs(), reordered_.emplace(ElementKind::kScore));
+  }
+  if (reordered_->plain()) return stored;
+  reordered_->lay_over(&stored, collection(key, ElementKind::kScore).size);
+  return *reordered_;
+}
+
 CollectionRead Evaluation::collection(const KeyRef& key, ElementKind kind) {
-  const Sight& sight = see(key);
+  const Sight& sight = observe(key);
   if (!sight.resident) return {Lookup::kNotResident};
   if (!sight.exists) return {Lookup::kMissing};
   if (sight.kind != kind) return {Lookup::kWrongType};
@@ -36,15 +49,25 @@ CollectionRead Evaluation::collection(const KeyRef& key, ElementKind kind) {
   return {Lookup::kFound, static_cast<uint64_t>(std::count_if(all.begin(), all.end(), of_kind))};
 }
 
-std::string_view Evaluation::value(const ElementView& element, ElementKind kind) {
-  return element.general ? lmdb_store::value_in(element, kind, scratch()) : element.value;
+std::string_view Evaluation::value(const KeyRef& key, const ElementView& element, ElementKind kind) {
+  if (!element.general) return element.value;
+  if (kind == ElementKind::kMember) return "";
+  const Versions versions = lmdb_store::versions_of(element, keyspace_.logs());
+  return scratch().assign(conflicts_.read_value(key, kind, element.place.id, versions, joined_));
+}
+
+ElementPeek Evaluation::peek_element(const KeyRef& key, std::string_view id) {
+  ElementView found;
+  if (!see(key).exists || !elements(sight_).find(id, found)) return {};
+  if (found.has_several_versions()) return {true, std::nullopt};
+  return {true, value(key, found, sight_.kind)};
 }
 
 std::optional<std::string_view> Evaluation::element(const KeyRef& key, std::string_view id) {
   see(key);
   ElementView found;
   if (!sight_.exists || !elements(sight_).find(id, found)) return std::nullopt;
-  return value(found, sight_.kind);
+  return value(key, found, sight_.kind);
 }
 
 Element Evaluation::element_at(const KeyRef& key, uint64_t rank) {
@@ -69,14 +92,14 @@ void Evaluation::walk_elements(const KeyRef& key, uint64_t rank, bool backwards,
   see(key);
   if (!sight_.exists) return;
   const ElementKind kind = sight_.kind;
-  elements(sight_).walk(rank, backwards, [&](const ElementView& element) {
-    return f({element.place.id, value(element, kind)});
+  ordered_elements(key).walk(rank, backwards, [&](const ElementView& element) {
+    return f({element.place.id, value(key, element, kind)});
   });
 }
 
 uint64_t Evaluation::rank(const KeyRef& key, const lmdb_store::Place& place) {
   see(key);
-  return sight_.exists ? elements(sight_).rank(place) : 0;
+  return sight_.exists ? ordered_elements(key).rank(place) : 0;
 }
 
 uint64_t Evaluation::scan_elements(const KeyRef& key, uint64_t cursor, uint64_t count,
@@ -100,7 +123,7 @@ uint64_t Evaluation::scan_elements(const KeyRef& key, uint64_t cursor, uint64_t 
     }
     last = at;
     ++shown;
-    f({element.place.id, value(element, kind)});
+    f({element.place.id, value(key, element, kind)});
     return true;
   });
   return next;
@@ -161,6 +184,11 @@ uint64_t Evaluation::put_elements(const KeyRef& key, ElementKind kind, std::span
 void Evaluation::set_elements(const KeyRef& key, ElementKind kind, std::span<const Element> elements) {
   if (wanted_events_ != 0) notice_replacement(key);
   remove_whole(key);
+  put_collection(key, kind, elements);
+}
+
+// Fills a key that the record has just removed. Like a SET, that overrides an earlier concurrent TTL.
+void Evaluation::put_collection(const KeyRef& key, ElementKind kind, std::span<const Element> elements) {
   ElementEffect effect;
   effect.kind = kind;
   for (const Element& element : elements) {
@@ -168,6 +196,7 @@ void Evaluation::set_elements(const KeyRef& key, ElementKind kind, std::span<con
     effect.value = element.value;
     add_effect(key, effect);
   }
+  if (replicated()) put_expiry(key, kNeverExpires, std::nullopt);
   forget();
 }
 
@@ -206,8 +235,9 @@ void Evaluation::replace_element(const KeyRef& key, ElementKind kind, std::strin
 }
 
 // Makes the effect an addition to the element's version. False: a sum has to be put instead.
-bool Evaluation::anchor_element(const Sight& sight, const ElementView& found, const Number& addend,
-                                ElementEffect& effect) const {
+bool Evaluation::anchor_element(const KeyRef& key, const ElementView& found, const Number& addend,
+                                ElementEffect& effect) {
+  const Sight& sight = sight_;
   effect.action = ElementEffect::Action::kAdd;
   effect.addend = addend;
   if (!sight.whole && !found.general) {
@@ -216,8 +246,7 @@ bool Evaluation::anchor_element(const Sight& sight, const ElementView& found, co
   }
   const Versions versions = sight.whole ? sight.state->find(effect.kind, effect.id)->versions
                                         : lmdb_store::versions_of(found, keyspace_.logs());
-  effect.anchor = versions[winner(versions)].dot;
-  return adds_exactly(versions, dot_.log, addend, effect.kind);
+  return conflicts_.anchor(key, versions, dot_.log, effect);
 }
 
 void Evaluation::add_to_element(const KeyRef& key, ElementKind kind, std::string_view id, const Number& addend,
@@ -228,7 +257,7 @@ void Evaluation::add_to_element(const KeyRef& key, ElementKind kind, std::string
   ElementEffect amend;
   amend.kind = kind;
   amend.id = id;
-  if (there && anchor_element(sight, found, addend, amend) && effects_.may_amend(key.database, key.name, amend)) {
+  if (there && anchor_element(key, found, addend, amend) && effects_.may_amend(key.database, key.name, amend)) {
     add_effect(key, amend);
     return forget();
   }
@@ -238,6 +267,7 @@ void Evaluation::add_to_element(const KeyRef& key, ElementKind kind, std::string
   put.id = id;
   put.value = effects_.keep(sum);
   put.additive = !there;
+  if (!there) put.origin = origin(Origin::kCounter);
   add_effect(key, put);
   forget();
 }

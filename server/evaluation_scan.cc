@@ -99,8 +99,8 @@ Lookup Evaluation::scan(Database database, uint64_t& cursor, size_t count, std::
              (next != 0 && position_of(database, key.name) >= next);
     });
     for (PlacedKey& key : touched) {
-      const auto kind_now = kind(KeyRef(database, key.name));
-      if (kind_now) scanned_.push_back({std::move(key.name), *kind_now});
+      const Sight& sight = see(KeyRef(database, key.name));
+      if (sight.exists) scanned_.push_back({std::move(key.name), sight.kind});
       forget();  // names of different scans may lie in the same place
     }
   }

@@ -63,6 +63,13 @@ void OverlayElements::settle(std::string_view id, uint64_t number) {
   if (found != changes_.end() && found->second.record <= number) changes_.erase(found);
 }
 
+void OverlayElements::contested_members(std::vector<std::string>& out) {
+  if (base_ != nullptr) base_->contested_members(out);
+  for (const auto& [id, changed] : changes_) {
+    if (changed.exists && changed.element.has_several_versions()) out.push_back(id);
+  }
+}
+
 // --- the order
 
 Place OverlayElements::place(const Change& change, uint64_t word) const {

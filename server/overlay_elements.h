@@ -40,6 +40,7 @@ class OverlayElements final : public lmdb_store::Elements {
   void walk(uint64_t rank, bool backwards, Visitor f) override;
   uint64_t rank(const lmdb_store::Place& place) override;
   void scan(uint64_t word, Visitor f) override;
+  void contested_members(std::vector<std::string>& out) override;
   void put(const lmdb_store::ElementView& element, const lmdb_store::ElementView* old) override;
   void erase(const lmdb_store::ElementView& old) override;
 

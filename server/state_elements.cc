@@ -21,13 +21,23 @@ void StateElements::show(const KeyState& state, ElementKind kind) {
 }
 
 lmdb_store::Place StateElements::place_of(const ElementState& element) {
-  return kind_ == ElementKind::kScore ? lmdb_store::place_by_score(lmdb_store::score_in(view(element)), element.id)
-                                      : lmdb_store::place_by_id(kind_, element.id);
+  if (kind_ != ElementKind::kScore) return lmdb_store::place_by_id(kind_, element.id);
+  std::string joined;
+  ElementView score;
+  score.value = value_with(element.versions, winner(element.versions), joined, kind_);
+  return lmdb_store::place_by_score(lmdb_store::score_in(score), element.id);
 }
 
 ElementView StateElements::view(const ElementState& element) {
   ElementView out;
   out.place.id = element.id;
+  if (element.versions.size() > 1) {
+    Encoder encoded(scratch_.emplace_back());
+    encode_versions(element.versions, encoded);
+    out.general = true;
+    out.value = scratch_.back();
+    return out;
+  }
   std::string joined;
   out.value = *value_of(element.versions, joined, kind_);
   if (!joined.empty() && out.value.data() == joined.data()) out.value = scratch_.emplace_back(joined);

@@ -11,7 +11,7 @@
 
 namespace capstan {
 
-// Element values are those that are read, not versions.
+// An element with several versions shows them all; any other shows only its value.
 class StateElements final : public lmdb_store::ElementsReader {
  public:
   // The elements of that kind. The state outlives it.

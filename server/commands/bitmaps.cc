@@ -8,6 +8,7 @@
 #include "server/commands/arguments.h"
 #include "server/commands/bits.h"
 #include "server/commands/string_reply.h"
+#include "server/version_editor.h"
 
 namespace capstan {
 namespace {
@@ -27,7 +28,7 @@ Outcome setbit(Call& call) {
   // A bit that has its value already is no write: WATCH does not see it.
   if (read.value.empty() || old != uint64_t{bit == "1"}) {
     store_bits(&byte, *offset % 8, 1, bit == "1");
-    const Lookup spliced = call.eval().splice(key, *offset / 8, call.eval().keep({&byte, 1}));
+    const Lookup spliced = VersionEditor(call.eval()).set_bit(key, *offset, bit == "1", byte);
     if (spliced == Lookup::kNotResident) return refuse(call, spliced);
     call.eval().notify(EventClass::kString, "setbit", key);
   }

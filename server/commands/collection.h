@@ -38,7 +38,7 @@ inline Outcome reply_size(Call& call, const KeyRef& /*key*/, uint64_t size) {
 
 // Whether args[2] is one of the elements (SISMEMBER, HEXISTS).
 inline Outcome reply_whether_there(Call& call, const KeyRef& key, uint64_t /*size*/) {
-  call.reply().integer(call.eval().element(key, call.args[2]).has_value());
+  call.reply().integer(call.eval().peek_element(key, call.args[2]).exists);
   return Outcome::kDone;
 }
 
@@ -47,7 +47,7 @@ inline Outcome take_named_elements(Call& call, const KeyRef& key, ElementKind ki
   absl::InlinedVector<std::string_view, 8> gone;
   absl::flat_hash_set<std::string_view> seen;
   for (const std::string_view id : call.args.subspan(2)) {
-    if (!call.eval().element(key, id)) continue;
+    if (!call.eval().peek_element(key, id).exists) continue;
     if (call.args.size() == 3 || seen.insert(id).second) gone.push_back(id);
   }
   if (!gone.empty()) take_elements(call, key, kind, gone, event);

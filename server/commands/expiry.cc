@@ -28,7 +28,8 @@ Outcome expire_in_form(Call& call, TimeForm form) {
   const std::optional<int64_t> at_ms = expiry_at_ms(*amount, form, call.eval().now_ms());
   if (!at_ms) return reply_invalid_expiry(call);
   const KeyRef key = call.key(1);
-  const bool sets = call.eval().exists(key) && options.allow(call.eval().expire_at_ms(key), *at_ms);
+  const bool unconditional = call.args.size() == 3;
+  const bool sets = call.eval().exists(key) && (unconditional || options.allow(call.eval().expire_at_ms(key), *at_ms));
   if (sets) expire_at(call, key, *at_ms);
   call.reply().integer(sets);
   return Outcome::kDone;

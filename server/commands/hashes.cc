@@ -24,7 +24,7 @@ uint64_t put_fields(Call& call, const KeyRef& key) {
   absl::InlinedVector<Element, 4> known, fresh;
   for (size_t i = 2; i < call.args.size(); i += 2) {
     const Element element{call.args[i], call.args[i + 1]};
-    (call.eval().element(key, element.id) ? known : fresh).push_back(element);
+    (call.eval().peek_element(key, element.id).exists ? known : fresh).push_back(element);
   }
   if (!known.empty()) call.eval().put_elements(key, kField, known);
   const uint64_t added = fresh.empty() ? 0 : call.eval().put_elements(key, kField, fresh);
@@ -50,7 +50,7 @@ Outcome on_pairs(Call& call) {
 }
 
 Outcome hsetnx(Call& call, const KeyRef& key, uint64_t /*size*/) {
-  const bool there = call.eval().element(key, call.args[2]).has_value();
+  const bool there = call.eval().peek_element(key, call.args[2]).exists;
   if (!there) put_fields(call, key);
   call.reply().integer(!there);
   return Outcome::kDone;
@@ -131,6 +131,7 @@ Outcome hstrlen(Call& call, const KeyRef& key, uint64_t /*size*/) {
 }
 
 Outcome hkeys(Call& call, const KeyRef& key, uint64_t size) {
+  call.eval().conflicts().ignore_values();
   const auto head = [&] { call.reply().array(size); };
   return reply_elements(call, key, {.count = size}, head,
                         [&](const Element& element) { call.reply().bulk(element.id); });
@@ -151,6 +152,7 @@ Outcome hgetall(Call& call, const KeyRef& key, uint64_t size) {
 }
 
 Outcome hrandfield(Call& call) {
+  if (call.args.size() < 4) call.eval().conflicts().ignore_values();
   if (call.args.size() == 2) return on_collection<kField, reply_drawn_element>(call);
   const std::optional<int64_t> count = draw_count_argument(call);
   if (!count) return Outcome::kDone;

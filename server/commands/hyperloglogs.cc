@@ -1,9 +1,10 @@
-// PFADD, PFCOUNT, PFMERGE: strings as HyperLogLogs (hyperloglog.h).
+// PFADD, PFCOUNT, PFMERGE: strings as HyperLogLogs (quorum/hyperloglog.h).
 #include <string>
 
+#include "quorum/hyperloglog.h"
 #include "server/commands/arguments.h"
-#include "server/commands/hyperloglog.h"
 #include "server/commands/string_reply.h"
+#include "server/version_editor.h"
 
 namespace capstan {
 namespace {
@@ -37,17 +38,19 @@ Outcome add_to_sparse(Call& call, const KeyRef& key, const StringRead& read) {
       const hyperloglog::Place place = hyperloglog::place_of(call.args[i]);
       registers[place.index] = std::max(registers[place.index], place.rank);
     }
-    call.eval().set_string(key, call.eval().keep(hyperloglog::encode(registers, true)), true);
+    VersionEditor(call.eval()).store_hyperloglog(key, call.eval().keep(hyperloglog::encode(registers, true)));
   }
   return reply_changes(call, key, changes);
 }
 
-// In place: a register costs the bytes that it lies in.
+// In place where possible: a register costs the bytes that it lies in.
 Outcome add_to_dense(Call& call, const KeyRef& key, std::string_view value) {
   std::string changed(value);
+  VersionEditor editor(call.eval());
+  const bool in_place = editor.may_splice_registers(key);
   const auto write = [&](size_t offset, std::string_view bytes) {
     changed.replace(offset, bytes.size(), bytes);
-    return call.eval().splice(key, offset, call.eval().keep(bytes)) != Lookup::kNotResident;
+    return !in_place || call.eval().splice(key, offset, call.eval().keep(bytes)) != Lookup::kNotResident;
   };
   bool changes = false;
   for (size_t i = 2; i < call.args.size(); ++i) {
@@ -59,6 +62,7 @@ Outcome add_to_dense(Call& call, const KeyRef& key, std::string_view value) {
   }
   const bool was_current = (changed[hyperloglog::kStaleOffset] & hyperloglog::kStale) == 0;
   if (changes && was_current && !write(hyperloglog::kStaleOffset, {&hyperloglog::kStale, 1})) return Outcome::kFetch;
+  if (changes && !in_place) editor.store_hyperloglog(key, call.eval().keep(changed));
   return reply_changes(call, key, changes);
 }
 
@@ -98,7 +102,7 @@ Outcome pfmerge(Call& call) {
   if (const std::optional<Outcome> failed = merge_keys(call, 1, registers, any_dense)) return *failed;
   for (size_t i = 1; i < call.args.size(); ++i) call.eval().notify_if_missing(call.key(i));
   const KeyRef key = call.key(1);
-  call.eval().set_string(key, call.eval().keep(hyperloglog::encode(registers, !any_dense)), true);
+  VersionEditor(call.eval()).store_hyperloglog(key, call.eval().keep(hyperloglog::encode(registers, !any_dense)));
   call.eval().notify(EventClass::kString, "pfadd", key);
   call.reply().ok();
   return Outcome::kDone;

@@ -17,6 +17,7 @@ struct LongRead final : CommandState {
   uint64_t digest = 0;       // of the key that it is about
   uint64_t done = 0;         // elements
   unsigned beginnings = 0;
+  ConflictResolver::Fixes fixes;  // for the elements so far; only the last piece makes a record
 };
 
 void write_elements(Call& call, const KeyRef& key, const ElementRun& run,
@@ -27,6 +28,14 @@ void write_elements(Call& call, const KeyRef& key, const ElementRun& run,
     write(element);
     return --left > 0;
   });
+}
+
+void move_reply(resp::OutputBuffer& reply, resp::OutputBuffer& out) {
+  if (out.empty()) {
+    out = std::move(reply);  // there may be much of it
+  } else {
+    out.append(reply.view());
+  }
 }
 
 // nullptr: somebody waits to write to the key.
@@ -62,6 +71,7 @@ Outcome reply_elements(Call& call, const KeyRef& key, const ElementRun& run, abs
     read->digest = digest;
     read->reply.clear();
     read->done = 0;
+    read->fixes.clear();
     write_head();
   }
   const uint64_t left = run.count - read->done;
@@ -75,12 +85,12 @@ Outcome reply_elements(Call& call, const KeyRef& key, const ElementRun& run, abs
   }
   read->reply.append(out.view().substr(before));
   out.truncate(before);
-  if (count < left) return Outcome::kAgain;
-  if (out.empty()) {
-    out = std::move(read->reply);  // there may be much of it
-  } else {
-    out.append(read->reply.view());
+  call.eval().conflicts().restore_fixes(std::move(read->fixes));
+  if (count < left) {
+    read->fixes = call.eval().conflicts().take_fixes();
+    return Outcome::kAgain;
   }
+  move_reply(read->reply, out);
   return Outcome::kDone;
 }
 

@@ -2,6 +2,7 @@
 
 #include <absl/container/flat_hash_map.h>
 
+#include <limits>
 #include <vector>
 
 #include "server/commands/arguments.h"
@@ -15,6 +16,17 @@ bool puts(const AddOptions& options, std::optional<double> before, double score)
   if (!before) return !options.present_only;
   return score != *before && !options.absent_only && (!options.greater_only || score > *before) &&
          (!options.less_only || score < *before);
+}
+
+// Where only the member's presence matters, a score with siblings reads as NaN: it differs from every new score, so
+// ZADD overwrites the siblings instead of choosing among them.
+std::optional<double> score_before_add(Call& call, const KeyRef& key, std::string_view member,
+                                       const AddOptions& options) {
+  if (options.greater_only || options.less_only || (options.count_changed && !options.absent_only))
+    return score_of(call, key, member);
+  const ElementPeek peek = call.eval().peek_element(key, member);
+  if (!peek.exists) return std::nullopt;
+  return peek.value ? score_of(Element{member, *peek.value}) : std::numeric_limits<double>::quiet_NaN();
 }
 
 }  // namespace
@@ -42,7 +54,8 @@ Outcome add_members(Call& call, const KeyRef& key, std::span<const ScoredMember>
   int64_t added = 0, changed = 0;
   for (const auto& [member, score] : members) {
     const auto repeated = earlier.find(member);
-    const std::optional<double> before = repeated != earlier.end() ? repeated->second : score_of(call, key, member);
+    const std::optional<double> before =
+        repeated != earlier.end() ? repeated->second : score_before_add(call, key, member, options);
     if (!puts(options, before, score)) continue;
     ++(before ? changed : added);
     elements.push_back({member, keep_score(call, score)});

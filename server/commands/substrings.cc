@@ -22,7 +22,7 @@ Outcome append(Call& call) {
   if (!is_usable(lookup)) return refuse(call, lookup);
   if (!is_allowed_size(call, size, bytes.size())) return reply_too_long(call);
   if (lookup == Lookup::kMissing) {
-    call.eval().set_string(key, bytes);
+    call.eval().set_string(key, bytes, true);
   } else if (!bytes.empty()) {
     const Lookup spliced = call.eval().splice(key, size, bytes);
     if (spliced == Lookup::kNotResident) return refuse(call, spliced);

@@ -1,4 +1,4 @@
-#include "server/commands/hyperloglog.h"
+#include "quorum/hyperloglog.h"
 
 #include <algorithm>
 #include <bit>
