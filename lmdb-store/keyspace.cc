@@ -264,6 +264,7 @@ bool Keyspace::decode(const TableRow& row, KeyState& out, std::vector<WantedRow>
   version.dot = Dot{logs_.at(form.dot.log), form.dot.number};
   version.hlc = form.hlc;
   version.additive = form.has(kShapeAdditive);
+  version.origin = form.origin();
   version.value = form.value;
   if (form.has(kShapeAmended)) version.amendments.push_back(Amendment{version.dot.log, form.amended_last, {}});
   if (form.has(kShapeChunked) && !read_chunks(form, 0, form.size, version.value, missing)) return false;

@@ -1,9 +1,10 @@
 set(QUORUM_SOURCES clock.cc number.cc element_value.cc record_codec.cc version.cc version_codec.cc join.cc key_state.cc
     effects.cc position.cc resolve.cc retired_writers.cc state.cc)
+list(APPEND QUORUM_SOURCES bit_patch.cc hyperloglog.cc)
 add_library(capstan-quorum ${QUORUM_SOURCES})
 target_link_libraries(capstan-quorum PUBLIC capstan-base absl::inlined_vector absl::flat_hash_map absl::flat_hash_set)
 capstan_tests(quorum clock_test.cc number_test.cc record_test.cc version_test.cc join_test.cc key_state_test.cc
-              effects_test.cc position_test.cc resolve_test.cc state_test.cc allocation_test.cc)
+              effects_test.cc position_test.cc resolve_test.cc state_test.cc allocation_test.cc hyperloglog_test.cc)
 
 # The same sources with the mutants' switch (mutant.h), and the world that the model's properties are tested in.
 if(CAPSTAN_TESTS)
@@ -11,5 +12,5 @@ if(CAPSTAN_TESTS)
               model_world.cc model_spread.cc model_failures.cc model_checks.cc)
   target_compile_definitions(capstan-quorum-testing PUBLIC CAPSTAN_TESTING)
   target_link_libraries(capstan-quorum-testing PUBLIC capstan-base absl::inlined_vector absl::flat_hash_map absl::flat_hash_set)
-  capstan_tests(quorum-testing model_test.cc)
+  capstan_tests(quorum-testing model_test.cc conflict_model_test.cc)
 endif()

@@ -9,3 +9,8 @@ if(NOT CAPSTAN_SANITIZE)  # a preloaded library would come before the sanitizer'
   add_library(redis-tests-fsync-faults SHARED fsync_faults.cc)
   set_target_properties(redis-tests-fsync-faults PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
 endif()
+
+if(NOT CAPSTAN_SANITIZE)
+  add_library(redis-tests-clock-skew SHARED clock_skew.cc)
+  set_target_properties(redis-tests-clock-skew PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
+endif()

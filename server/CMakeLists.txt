@@ -3,7 +3,7 @@ pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc)
 find_package(spdlog REQUIRED)
 add_library(capstan-server log.cc)
 capstan_batch(capstan-server evaluation changed_collection.cc evaluation.cc evaluation_elements.cc evaluation_scan.cc
-    event.cc overlay_elements.cc pending.cc state_elements.cc)
+    event.cc overlay_elements.cc pending.cc state_elements.cc conflict_resolver.cc version_editor.cc)
 capstan_batch(capstan-server requests batch.cc command_table.cc gather.cc key_positions.cc level.cc once.cc slow_log.cc
     subscriptions.cc)
 capstan_batch(capstan-server raft group_contexts.cc group_member.cc raft_journal.cc replica.cc)
@@ -19,7 +19,7 @@ capstan_batch(capstan-server worker peer_compatibility.cc peers.cc small_files.c
 capstan_batch(capstan-server session_commands commands/connection.cc commands/consistency.cc commands/pubsub.cc
     commands/transactions.cc commands/waiting.cc)
 capstan_batch(capstan-server string_commands commands/arguments.cc commands/bitfield.cc commands/bitfields.cc
-    commands/bitmaps.cc commands/bits.cc commands/hyperloglog.cc commands/hyperloglogs.cc commands/increments.cc
+    commands/bitmaps.cc commands/bits.cc commands/hyperloglogs.cc commands/increments.cc
     commands/lcs.cc commands/set_options.cc commands/strings.cc commands/substrings.cc commands/sorted_set.cc)
 capstan_batch(capstan-server key_commands commands/expire_options.cc commands/expiry.cc commands/expiry_time.cc
     commands/key_walk.cc commands/keys.cc commands/keyspace.cc commands/object.cc commands/scan_options.cc
@@ -28,7 +28,8 @@ capstan_batch(capstan-server collection_commands commands/blocking.cc commands/c
     commands/lists.cc commands/long_read.cc commands/multiple_pop.cc commands/random_elements.cc commands/sets.cc
     commands/geo_search.cc)
 capstan_batch(capstan-server sorted_set_commands commands/sorted_set_ranges.cc commands/sorted_sets.cc)
-capstan_batch(capstan-server sorted_set_algebra commands/sorted_set_combinations.cc commands/sorted_set_moves.cc)
+capstan_batch(capstan-server sorted_set_algebra commands/sorted_set_combinations.cc commands/sorted_set_moves.cc
+    commands/sibling_context.cc commands/siblings.cc)
 
 # Configuration, reports and administration are on no hot path, and compile faster with less optimisation.
 add_library(capstan-server-admin OBJECT)
@@ -69,7 +70,7 @@ capstan_tests(server
     batch_test.cc compatibility_test.cc config_test.cc directives_test.cc evaluation_test.cc forwarding_test.cc gather_test.cc
     group_simulation_test.cc info_cluster_test.cc level_test.cc machine_memory_test.cc once_test.cc pending_test.cc raft_journal_test.cc key_positions_test.cc event_test.cc blocked_tasks_test.cc
     rebuild_test.cc replica_test.cc shard_test.cc subscriptions_test.cc syntax_test.cc token_test.cc
-    topology_test.cc unsettled_keys_test.cc writer_logs_test.cc commands/arguments_test.cc commands/bitfield_test.cc commands/bits_test.cc commands/hyperloglog_test.cc
+    topology_test.cc unsettled_keys_test.cc writer_logs_test.cc commands/arguments_test.cc commands/bitfield_test.cc commands/bits_test.cc
     commands/geohash_test.cc
     commands/expire_options_test.cc commands/expiry_time_test.cc commands/lcs_test.cc
     commands/scan_options_test.cc commands/set_options_test.cc commands/slot_walk_test.cc

@@ -149,6 +149,8 @@ struct Call {
   std::unique_ptr<CommandState>* state = nullptr;
   // CONSISTENCY STRONG ID: the shard's matter (once.h).
   const RequestId* once = nullptr;
+  // The `resolve` directives; nullptr: none.
+  const ResolveRules* resolve_rules = nullptr;
 
   resp::Writer& reply() { return *writer; }
   Evaluation& eval() { return *evaluation; }
@@ -225,6 +227,7 @@ std::span<const CommandSpec> hash_commands();
 std::span<const CommandSpec> list_commands();      // lists as a whole
 std::span<const CommandSpec> list_end_commands();  // pushing, popping, moving
 std::span<const CommandSpec> sort_commands();
+std::span<const CommandSpec> sibling_commands();
 std::span<const CommandSpec> blocking_commands();    // what waits for elements
 std::span<const CommandSpec> key_commands();         // keys by name
 std::span<const CommandSpec> expiry_commands();      // their TTLs

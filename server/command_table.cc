@@ -55,6 +55,7 @@ constexpr Family kFamilies[] = {
     list_commands,
     list_end_commands,
     sort_commands,
+    sibling_commands,
     blocking_commands,
     geo_commands,
     geo_search_commands,

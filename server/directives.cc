@@ -138,7 +138,7 @@ Result<std::string> parse_resolutions(Words words, const std::string& old) {
   return parse_rules(words, old, [](Words rule) -> Result<> {
     if (rule.size() != 2) return wrong("a pattern and a policy are needed");
     const std::optional<Policy> policy = parse_policy(rule[1]);
-    if (!policy) return wrong("the policy must be one of the following: lww, max, min, union, concat");
+    if (!policy) return wrong("the policy must be one of the following: lww, max, min, union, concat, manual");
     if (*policy == Policy::kLua) return wrong("scripts are not supported");
     return {};
   });

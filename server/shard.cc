@@ -7,6 +7,7 @@
 #include "base/hash.h"
 #include "resp/output_buffer.h"
 #include "server/key_positions.h"
+#include "server/run_command.h"
 #include "server/shard_impl.h"
 
 namespace capstan {
@@ -189,7 +190,7 @@ Outcome Shard::Impl::run(const CommandSpec& spec, Call& call, Level level, bool 
   if (call.once != nullptr) [[unlikely]] {
     if (const std::optional<Outcome> repeated = repeat(call, level)) return *repeated;
   }
-  const Outcome outcome = spec.run(call);
+  const Outcome outcome = run_data_command(spec, call);
   if (outcome == Outcome::kFetch) wanted = std::move(evaluation.missing_rows());
   if (outcome != Outcome::kDone) {
     evaluation.take_lookups();
@@ -236,7 +237,7 @@ Result<> Shard::begin_transaction(Level level, int64_t now_ms, bool writes) {
 
 Outcome Shard::run_in_transaction(const CommandSpec& spec, Call& call) {
   call.evaluation = &impl_->evaluation;
-  const Outcome outcome = spec.run(call);
+  const Outcome outcome = run_data_command(spec, call);
   impl_->count_lookups(spec, call);
   return outcome;
 }

@@ -108,6 +108,7 @@ class Worker {
     call.max_string_bytes = limits_.max_bulk_bytes;
     call.shards = dispatcher_.shard_map().shards();
     call.state = state;
+    call.resolve_rules = &settings_->resolutions;
     return call;
   }
 

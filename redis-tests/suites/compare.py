@@ -15,6 +15,8 @@ DIRECTIVES = {"enable-debug-command": "yes", "slowlog-log-slower-than": "-1", "p
 COVERED_ELSEWHERE = {
     "consistency": "consistency",
     "version": "consistency",
+    "siblings": "cluster_conflicts",
+    "resolve": "cluster_conflicts",
     "waitaof": "consistency",
     "capstan": "topology",
     "capstan|help": "topology",
