@@ -18,6 +18,7 @@ struct Node {
   uint16_t port = 0;  // for clients
   uint16_t cluster_port = 0;
   std::string zone;  // "dc1" or "dc1/rack2"; empty: not said
+  std::string_view data_centre() const { return std::string_view(zone).substr(0, zone.find('/')); }
   bool operator==(const Node&) const = default;
 };
 

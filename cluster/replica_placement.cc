@@ -25,6 +25,8 @@ ReplicaPlacement::ReplicaPlacement(const Document& document, uint32_t shards) {
                                          [&leads](const auto& a, const auto& b) { return leads[a] < leads[b]; });
     ++leads[*leader];
     std::rotate(list.begin(), leader, leader + 1);
+    std::erase_if(fallbacks_.emplace_back(ring.preference_list(shard, shards, nodes.size())),
+                  [&](const std::string& node) { return holds(node, shard); });
   }
 }
 

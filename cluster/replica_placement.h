@@ -23,9 +23,12 @@ class ReplicaPlacement {
   // The names of the nodes that hold the shard, each once: the one that should lead it first.
   const std::vector<std::string>& replicas(ShardId shard) const { return replicas_[shard]; }
   bool holds(std::string_view node, ShardId shard) const;
+  // All other nodes, in ring order. They store hints while replicas are away.
+  const std::vector<std::string>& fallbacks(ShardId shard) const { return fallbacks_[shard]; }
 
  private:
-  std::vector<std::vector<std::string>> replicas_;  // by shard
+  std::vector<std::vector<std::string>> replicas_;   // by shard
+  std::vector<std::vector<std::string>> fallbacks_;  // by shard
 };
 
 }  // namespace capstan::cluster

@@ -2,6 +2,8 @@ set(QUORUM_SOURCES clock.cc number.cc element_value.cc record_codec.cc version.c
     effects.cc position.cc resolve.cc retired_writers.cc state.cc)
 list(APPEND QUORUM_SOURCES bit_patch.cc hyperloglog.cc)
 add_library(capstan-quorum ${QUORUM_SOURCES})
+capstan_batch(capstan-quorum protocol coordinator.cc hint_delivery.cc hint_messages.cc hint_sender.cc preference_list.cc
+    probe.cc responder.cc retirement_poll.cc)
 target_link_libraries(capstan-quorum PUBLIC capstan-base absl::inlined_vector absl::flat_hash_map absl::flat_hash_set)
 capstan_tests(quorum clock_test.cc number_test.cc record_test.cc version_test.cc join_test.cc key_state_test.cc
               effects_test.cc position_test.cc resolve_test.cc state_test.cc allocation_test.cc hyperloglog_test.cc)

@@ -1,0 +1,78 @@
+// A shard's preference list as one node sees it: the home replicas, then the fallback nodes in ring order, and which of
+// them are connected. It also counts quorums. No I/O.
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace capstan {
+
+// W or R: how many replicas have to answer.
+struct Quorum {
+  enum class Kind : uint8_t { kDefault, kNumber, kQuorum, kAll, kLocalQuorum, kEachQuorum };
+  Kind kind = Kind::kDefault;
+  uint32_t number = 0;  // of kNumber
+
+  bool is_set() const { return kind != Kind::kDefault; }
+  bool per_data_centre() const { return kind == Kind::kLocalQuorum || kind == Kind::kEachQuorum; }
+  // Of so many home replicas in one data centre; kDefault counts as QUORUM.
+  uint32_t needed(uint32_t replicas) const;
+  bool operator==(const Quorum&) const = default;
+};
+
+struct QuorumTally {
+  uint32_t count = 0;
+  uint32_t needed = 0;
+  bool met() const { return count >= needed; }
+};
+
+// A position in the preference list.
+using NodeIndex = uint32_t;
+
+class PreferenceList {
+ public:
+  struct Member {
+    std::string name;
+    std::string data_centre;
+  };
+
+  // The first `homes` members are the home replicas. Precondition: `self` is a member.
+  PreferenceList(std::vector<Member> members, uint32_t homes, std::string_view self);
+
+  uint32_t size() const { return static_cast<uint32_t>(members_.size()); }
+  uint32_t homes() const { return homes_; }
+  NodeIndex self() const { return self_; }
+  bool is_home(NodeIndex node) const { return node < homes_; }
+  const std::string& name(NodeIndex node) const { return members_[node].name; }
+  std::optional<NodeIndex> find(std::string_view node_name) const;
+
+  // A node is neither connected nor down right after this node's start, while its link is being made. This node itself
+  // is always neither.
+  bool connected(NodeIndex node) const { return links_[node] == Link::kUp; }
+  bool down(NodeIndex node) const { return links_[node] == Link::kDown; }
+  uint32_t homes_down() const;
+  void set_connected(NodeIndex node, bool up) { links_[node] = up ? Link::kUp : Link::kDown; }
+  // Marks the nodes that have not connected since the start as down.
+  void end_startup();
+
+  // Counts the home replicas for which `counts` is true towards the quorum.
+  QuorumTally tally(const Quorum& quorum, absl::FunctionRef<bool(NodeIndex)> counts) const;
+
+ private:
+  enum class Link : uint8_t { kUnknown, kUp, kDown };
+
+  QuorumTally tally_in(const std::string& data_centre, absl::FunctionRef<bool(NodeIndex)> counts) const;
+
+  std::vector<Member> members_;
+  uint32_t homes_;
+  NodeIndex self_;
+  std::vector<Link> links_;
+  std::vector<std::string> data_centres_;  // of the home replicas, each once
+};
+
+}  // namespace capstan
