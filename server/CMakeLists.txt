@@ -9,9 +9,11 @@ capstan_batch(capstan-server requests batch.cc command_table.cc gather.cc key_po
 capstan_batch(capstan-server raft group_contexts.cc group_member.cc raft_journal.cc replica.cc)
 capstan_batch(capstan-server writers record_logs.cc writer_ends.cc writer_logs.cc)
 capstan_batch(capstan-server rebuild rebuild.cc rebuild_driver.cc)
-capstan_batch(capstan-server shard shard.cc shard_flush.cc shard_start.cc token.cc)
-capstan_batch(capstan-server execution blocked_tasks.cc executor.cc executor_blocking.cc executor_cluster.cc
-    executor_events.cc forwarding.cc)
+capstan_batch(capstan-server shard replication_log.cc shard.cc shard_flush.cc shard_start.cc token.cc)
+capstan_batch(capstan-server quorums blind_writer.cc fallback_node.cc hint_store.cc home_replica.cc shard_quorums.cc)
+capstan_batch(capstan-server execution admission.cc blocked_tasks.cc blocking_queue.cc client_queues.cc executor.cc
+    forwarder.cc forwarding.cc pending_replies.cc router.cc session_tracker.cc shard_set.cc task_replies.cc
+    task_runner.cc transaction_runner.cc)
 capstan_batch(capstan-server client blocked_client.cc connection.cc dispatcher.cc dispatcher_checks.cc monitor.cc
     session.cc)
 capstan_batch(capstan-server worker peer_compatibility.cc peers.cc small_files.cc

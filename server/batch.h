@@ -23,15 +23,11 @@ class Worker;
 using Action = absl::AnyInvocable<void(Worker&)>;
 
 // A command for a shard of the receiver. Its arguments lie in the batch's bytes.
-struct ForwardedCommand {
-  ReplyAddress reply_to;
+struct ForwardedCommand : RequestOrigin {
   const CommandSpec* spec = nullptr;
   ShardId shard = 0;
   uint32_t arguments = 0;
-  Database database = 0;
-  Level level = Level::kStrong;
-  resp::Protocol protocol = resp::Protocol::kResp2;
-  int64_t timeout_ms = 0;
+  BasicConsistency consistency;
 };
 
 struct ForwardedReply {

@@ -10,8 +10,6 @@
 namespace capstan {
 namespace {
 
-constexpr std::string_view kUnblocked = "-UNBLOCKED client unblocked via CLIENT UNBLOCK";
-
 void end_at_shard(Worker& worker, uint64_t client, ShardId shard, Unblock how) {
   worker.post(worker.dispatcher().owner(shard),
               [client, shard, how](Worker& owner) { owner.executor().unblock(client, shard, how); });
@@ -29,7 +27,7 @@ class WaitingAtShard : public BlockedCommand {
   }
 
   void answered(std::string_view reply) {
-    tell(reply == "*-1\r\n" || reply == "_\r\n" || reply.starts_with(kUnblocked));
+    tell(reply == "*-1\r\n" || reply == "_\r\n" || reply.starts_with(kUnblockedReply));
   }
 
  private:
@@ -59,15 +57,6 @@ void answer_blocking(Worker& worker, Task& task, std::string_view reply) {
   const std::unique_ptr<BlockedCommand> blocked = std::move(connection->session.blocked);
   worker.deliver(task.reply_to, reply, 0);
   if (blocked) static_cast<WaitingAtShard&>(*blocked).answered(reply);
-}
-
-void write_unblocked(Unblock how, resp::Protocol protocol, resp::OutputBuffer& out) {
-  resp::Writer writer(out, protocol);
-  if (how == Unblock::kWithError) {
-    writer.error(kUnblocked.substr(1));
-  } else {
-    writer.null_array();
-  }
 }
 
 }  // namespace capstan

@@ -1,4 +1,4 @@
-// What a connection knows of its command that waits at a shard for elements (executor_blocking.cc): that it does, and
+// What a connection knows of its command that waits at a shard for elements (blocking_queue.h): that it does, and
 // how to end it. On the connection's worker.
 #pragma once
 
@@ -17,8 +17,5 @@ void client_blocks(Worker& worker, uint64_t client, ShardId shard);
 
 // Task::on_done of every blocking command.
 void answer_blocking(Worker& worker, Task& task, std::string_view reply);
-
-// The reply of a command that was ended before it got anything; kNo: its time was up.
-void write_unblocked(Unblock how, resp::Protocol protocol, resp::OutputBuffer& out);
 
 }  // namespace capstan

@@ -28,7 +28,7 @@ BlockedTasks::Caller BlockedTasks::caller(const Task& task) {
 
 std::vector<BlockedTasks::Key> BlockedTasks::keys(const Task& task) {
   std::vector<Key> keys;
-  for (const std::string_view name : task.arguments.words().subspan(awaited(task).first_key, awaited(task).keys)) {
+  for (const std::string_view name : task.words().subspan(awaited(task).first_key, awaited(task).keys)) {
     keys.push_back({task.database, std::string(name), awaited_kind(task)});
   }
   return keys;

@@ -1,6 +1,6 @@
 // Tasks of blocking commands that have found nothing (Outcome::kBlock) and wait for keys to get elements: in the order
 // in which they came, also where they waited on another node before. Bookkeeping alone: who runs them again is
-// executor_blocking.cc.
+// blocking_queue.h.
 #pragma once
 
 #include <absl/container/btree_map.h>

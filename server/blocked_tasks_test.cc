@@ -17,7 +17,7 @@ std::unique_ptr<Task> task(uint64_t client, std::vector<std::string_view> keys, 
   awaited->timeout_ms = timeout_ms;
   made->state = std::move(awaited);
   keys.insert(keys.begin(), command);
-  made->arguments = OwnedArguments(keys);
+  made->payload = OwnedArguments(keys);
   return made;
 }
 

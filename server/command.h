@@ -74,7 +74,7 @@ enum CommandFlag : uint32_t {
   kSomeSecret = 1u << 28,
   // Never waits in MULTI's queue (EXEC, DISCARD, WATCH, MULTI, QUIT, RESET).
   kNotQueued = 1u << 25,
-  // Takes trailing `CONSISTENCY …` words (fixed arity, so Redis would have refused them).
+  // Takes trailing `CONSISTENCY …` words, which Redis would refuse. Every command of fixed arity gets it.
   kTrailingLevel = 1u << 26,
   // A subscriber may send it in RESP2 as well, where a message and a reply look the same.
   kWhileSubscribed = 1u << 29,
@@ -103,7 +103,7 @@ enum class Outcome : uint8_t {
   kFetch,  // nothing replied, no effect: rows are missing (Evaluation::missing_rows); run again when they are in memory
   kAgain,  // nothing replied yet: more work, in the next turn (Call::state keeps what is needed)
   kLater,  // nothing replied: somebody else will (LaterReply)
-  kHeld,   // of a shard, not of commands: replied, but the reply may not leave yet (Shard::reply_gate)
+  kHeld,   // of a shard, not of commands: replied, but the reply may not leave yet (Shard::completion)
   kWait,   // of an executor, not of commands: nothing replied, no leader; run again when the shard has one
   kBlock,  // nothing replied, no effect: it waits for its keys (Call::state is an Awaited) and is run again when one of
            // them gets elements

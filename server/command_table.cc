@@ -76,7 +76,8 @@ class CommandTable {
     rows_ = top;
     containers_.resize(count, nullptr);
     for (size_t i = 0; i < top.size(); ++i) adopt_subcommands(i);
-    for (const CommandSpec& row : rows_) {
+    for (CommandSpec& row : rows_) {
+      if (row.arity > 0) row.flags |= kTrailingLevel;
       const bool movable = row.keys.numkeys != 0 || !row.key_options.empty();
       CHECK(!movable || (row.flags & kMovableKeys) != 0, row.name);
     }

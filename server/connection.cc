@@ -153,8 +153,6 @@ void Connection::gather_at(uint64_t number, std::unique_ptr<Gather> gather) {
   place(number).gather = std::move(gather);
 }
 
-void Connection::override_at(uint64_t number, std::string reply) { place(number).override_reply = std::move(reply); }
-
 void Connection::account_at(uint64_t number, Unaccounted command) {
   place(number).unaccounted = std::make_unique<Unaccounted>(std::move(command));
 }
@@ -181,7 +179,6 @@ void Connection::deliver(uint64_t number, uint32_t part, std::string_view reply,
 void Connection::fill(uint64_t number, std::string_view reply) {
   Place& target = place(number);
   CHECK(!target.ready);
-  if (!target.override_reply.empty() && !reply.starts_with('-')) reply = target.override_reply;
   if (const Unaccounted* const command = target.unaccounted.get()) {
     worker_.account(*command->spec, command->arguments.words(), command->elapsed_ns, reply, session.id,
                     worker_.index());

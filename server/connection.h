@@ -61,8 +61,6 @@ class Connection {
   uint64_t open_place();
   // The place waits for several parts.
   void gather_at(uint64_t place, std::unique_ptr<Gather> gather);
-  // Sent instead of a reply that is no error (a write that too few replicas have).
-  void override_at(uint64_t place, std::string reply);
   // The place's command is counted when its reply is there.
   struct Unaccounted {
     const CommandSpec* spec = nullptr;
@@ -129,7 +127,6 @@ class Connection {
     bool discard = false;  // CLIENT REPLY OFF or SKIP
     resp::OutputBuffer bytes;
     std::string pushed;  // sent behind it
-    std::string override_reply;
     std::unique_ptr<Gather> gather;
     std::unique_ptr<FinishingTransaction> finishing;
     std::unique_ptr<Unaccounted> unaccounted;

@@ -121,6 +121,13 @@ void store_consistency_rules(Settings& settings, std::string_view value) {
   }
 }
 
+Result<std::string> parse_default_quorum(Words words, const std::string&) {
+  if (words.size() != 1) return wrong(kWrongCount);
+  const std::optional<Quorum> quorum = parse_quorum(words[0]);
+  if (!quorum) return wrong("argument must be a number from 1, QUORUM, ALL, LOCAL_QUORUM or EACH_QUORUM");
+  return quorum_text(*quorum);
+}
+
 // The lines are read together (make_settings).
 Result<std::string> parse_cluster(Words words, const std::string& old) {
   return parse_rules(words, old, [](Words) -> Result<> { return {}; });
@@ -234,7 +241,12 @@ constexpr Directive kDirectives[] = {
     with(integer("election-timeout", "150", 20, 60'000,
                  [](S& s, V v) { s.election_timeout_ms = number_of<int64_t>(v); }),
          kFixed),
+    own("eventual-read-quorum", "QUORUM", parse_default_quorum,
+        [](S& s, V v) { s.eventual_read_quorum = parse_quorum(v).value(); }),
+    own("eventual-write-quorum", "QUORUM", parse_default_quorum,
+        [](S& s, V v) { s.eventual_write_quorum = parse_quorum(v).value(); }),
     with(integer("heartbeat", "20", 1, 10'000, [](S& s, V v) { s.heartbeat_ms = number_of<int64_t>(v); }), kFixed),
+    memory("hint-limit", "1073741824", 0, kMaxLong, [](S& s, V v) { s.hint_limit = number_of<uint64_t>(v); }),
     with(integer("io-threads", "", 1, 128, [](S& s, V v) { s.io_threads = number_of<unsigned>(v); }), kFixed),
     with(choice("journal-damage", "stop", "stop truncate",
                 [](S& s, V v) {
@@ -268,6 +280,7 @@ constexpr Directive kDirectives[] = {
     with(text("requirepass", "", [](S& s, V v) { s.require_pass = v; }), kSecret),
     with(own("resolve", "", parse_resolutions, store_resolutions), kListed | kRepeated),
     with(integer("shards", "1", 1, kSlots, [](S& s, V v) { s.shards = number_of<uint32_t>(v); }), kFixed),
+    yes_no("sloppy", "yes", [](S& s, V v) { s.sloppy = v == "yes"; }),
     integer("slowlog-log-slower-than", "10000", -1, kMaxLong,
             [](S& s, V v) { s.slowlog_slower_than_us = number_of<int64_t>(v); }),
     integer("slowlog-max-len", "128", 0, kMaxLong, [](S& s, V v) { s.slowlog_max_len = number_of<uint64_t>(v); }),

@@ -59,7 +59,8 @@ std::string_view named_element(const CommandSpec& spec, std::span<const std::str
 
 }  // namespace
 
-Dispatcher::Dispatcher(Worker& worker, uint32_t shards) : worker_(worker), shard_map_(shards) {}
+Dispatcher::Dispatcher(Worker& worker, uint32_t shards)
+    : worker_(worker), router_(worker.turn(), worker.executor().shards(), shards) {}
 
 unsigned Dispatcher::owner(ShardId shard) const { return shard % worker_.node().workers(); }
 
@@ -114,7 +115,7 @@ bool Dispatcher::take_batch(Connection& connection, std::string_view input, size
 
 void Dispatcher::prefetch(std::span<const Received> received) {
   Shard* const shard = worker_.executor().first_shard();
-  if (shard == nullptr || shard_map_.shards() > 1) return;
+  if (shard == nullptr || shard_map().shards() > 1) return;
   hashes_.clear();
   for (const Received& one : received) {
     const std::string_view key = second_word(one.bytes);
@@ -134,7 +135,8 @@ void Dispatcher::look_ahead(size_t commands) {
     parsed.fast = parsed.spec != nullptr && plainly_fits(*parsed.spec, parsed.words.size());
     if (!parsed.fast) continue;
     if (parsed.spec->scope == Scope::kConnection) {
-      parsed.fast = (parsed.spec->flags & (kFast | kAfterOthers)) == kFast && parsed.spec->subcommands.empty();
+      parsed.fast = (parsed.spec->flags & (kFast | kAfterOthers)) == kFast && parsed.spec->subcommands.empty() &&
+                    parsed.spec->keys.first == 0;  // keys need a level
       continue;
     }
     if (parsed.spec->scope == Scope::kShard || parsed.spec->scope == Scope::kSplit) {
@@ -155,9 +157,17 @@ void Dispatcher::look_ahead(size_t commands) {
 void Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   connection.session.last_command = parsed.spec;
   if (parsed.shard == nullptr) return run_connection_command(connection, *parsed.spec, parsed.words);
-  const Level level = worker_.settings().levels.fallback().level;
-  note_write(connection.session, *parsed.spec, level);
-  run_here(connection, *parsed.spec, parsed.words, *parsed.shard, level, -1);
+  BasicConsistency consistency = worker_.settings().levels.fallback();
+  router_.complete(consistency, parsed.spec->flags);
+  note_write(connection.session, *parsed.spec, consistency.level);
+  if (worker_.executor().runs_at_once(*parsed.shard, *parsed.spec, consistency, connection.session.id) &&
+      !consistency.read.is_set()) [[likely]] {
+    return run_here(connection, *parsed.spec, parsed.words, *parsed.shard, consistency);
+  }
+  if (const Result<> possible = router_.check_read_quorum(consistency); !possible)
+    return reject(connection, possible.error().message, parsed.spec);
+  const Request request{parsed.words, parsed.spec, false, {consistency}};
+  send_part(connection, request, parsed.shard->id(), parsed.words, connection.session.origin(connection.open_place()));
 }
 
 const CommandSpec* Dispatcher::look_up(std::string_view name) {
@@ -174,82 +184,48 @@ const CommandSpec* Dispatcher::look_up(std::string_view name) {
 }
 
 Shard* Dispatcher::local_shard(const CommandSpec& spec, std::span<const std::string_view> words) {
-  if (shard_map_.shards() == 1) return worker_.executor().shard(0);
-  const Placement placement = place(shard_map_, spec, words);
+  if (shard_map().shards() == 1) return worker_.executor().shard(0);
+  const Placement placement = place(shard_map(), spec, words);
   return placement.several ? nullptr : worker_.executor().shard(placement.shard);
 }
 
+// Precondition: Executor::runs_at_once().
 void Dispatcher::run_here(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words,
-                          Shard& shard, Level level, int64_t timeout_ms) {
+                          Shard& shard, const BasicConsistency& consistency) {
   Session& session = connection.session;
   std::unique_ptr<CommandState> state;
-  Outcome outcome = Outcome::kAgain;
-  if (!worker_.executor().waits(session.id, shard.id())) {
-    resp::OutputBuffer& out = connection.begin_reply();
-    resp::Writer writer(out, session.protocol);
-    Call call = worker_.make_call(spec, words, session.database, writer, &state);
-    const size_t before = out.size();
-    outcome = worker_.executor().run(shard, spec, call, level, session.id);
-    if (outcome == Outcome::kDone) [[likely]] {
-      worker_.account(spec, words, watch_.lap_ns(), out.view().substr(before), session.id, worker_.index());
-      return connection.end_reply(out);
-    }
-    if (outcome == Outcome::kHeld) {
-      const std::string_view reply = out.view().substr(before);
-      worker_.account(spec, words, watch_.lap_ns(), reply, session.id, worker_.index());
-      // Places come later than this; nothing of them is in the buffer yet.
-      worker_.executor().hold(shard, {worker_.index(), 0, session.id, connection.next_place()}, session.database,
-                              session.protocol, timeout_of(timeout_ms), reply);
-      out.truncate(before);
-      connection.end_reply(out);
-      connection.open_place();
-      return;
-    }
+  resp::OutputBuffer& out = connection.begin_reply();
+  resp::Writer writer(out, session.protocol);
+  Call call = worker_.turn().make_call(spec, words, session.database, writer, &state);
+  const size_t before = out.size();
+  const Outcome outcome = worker_.executor().run(shard, call, consistency);
+  if (outcome != Outcome::kDone && outcome != Outcome::kHeld) [[unlikely]] {
+    const Request request{words, &spec, false, {consistency}};
+    std::unique_ptr<Task> task =
+        begin_task(connection, request, shard.id(), words, session.origin(connection.open_place()));
+    task->state = std::move(state);
+    return worker_.executor().proceed(std::move(task), outcome, {});
   }
-  Request request;
-  request.spec = &spec;
-  request.consistency.level = level;
-  request.consistency.timeout_ms = timeout_ms;
-  const ReplyAddress reply_to{worker_.index(), 0, session.id, connection.open_place()};
-  std::unique_ptr<Task> task = make_task(session, request, shard.id(), words, reply_to);
-  task->state = std::move(state);
-  if (blocks(spec)) session.set(kStalled);
-  connection.add_outstanding_bytes(task->arguments.bytes());
-  worker_.executor().park(std::move(task), outcome);
+  const std::string_view reply = out.view().substr(before);
+  worker_.account(spec, words, watch_.lap_ns(), reply, session.id, worker_.index());
+  if (outcome == Outcome::kDone) [[likely]]
+    return connection.end_reply(out);
+  // Places come later than this; nothing of them is in the buffer yet.
+  worker_.executor().hold(shard, session.origin(connection.next_place()), consistency, reply);
+  out.truncate(before);
+  connection.end_reply(out);
+  connection.open_place();
 }
 
-int64_t Dispatcher::timeout_of(int64_t asked_ms) const {
-  return asked_ms >= 0 ? asked_ms : worker_.settings().strong_timeout_ms;
-}
-
-void Dispatcher::set_level(Task& task, const Consistency& consistency) const {
-  task.level = consistency.level;
-  task.after = consistency.after;
-  task.max_age_ms = consistency.max_age_ms;
-  task.session = consistency.session;
-  if (consistency.has_id) {
-    task.once = std::make_unique<RequestId>(RequestId{consistency.id_client, consistency.id_serial});
+std::unique_ptr<Task> Dispatcher::begin_task(Connection& connection, const Request& request, ShardId shard,
+                                             std::span<const std::string_view> words, const RequestOrigin& origin) {
+  OwnedArguments arguments(words);
+  connection.add_outstanding_bytes(arguments.bytes());
+  std::unique_ptr<Task> task = make_task(origin, shard, request.consistency, *request.spec, std::move(arguments));
+  if (blocks(*request.spec)) {
+    connection.session.set(kStalled);
+    task->on_done = answer_blocking;
   }
-  task.timeout_ms = timeout_of(consistency.timeout_ms);
-}
-
-// More is asked than a message between workers, or a command that runs at once, can say.
-bool Dispatcher::as_task(const Consistency& consistency) {
-  return !consistency.after.empty() || consistency.max_age_ms >= 0 || consistency.session || consistency.has_id;
-}
-
-std::unique_ptr<Task> Dispatcher::make_task(const Session& session, const Request& request, ShardId shard,
-                                            std::span<const std::string_view> words,
-                                            const ReplyAddress& reply_to) const {
-  auto task = std::make_unique<Task>();
-  task->reply_to = reply_to;
-  task->shard = shard;
-  task->protocol = session.protocol;
-  set_level(*task, request.consistency);
-  task->spec = request.spec;
-  task->database = session.database;
-  task->arguments = OwnedArguments(words);
-  if (blocks(*request.spec)) task->on_done = answer_blocking;
   return task;
 }
 
@@ -286,47 +262,23 @@ bool Dispatcher::run_slowly(Connection& connection) {
   return true;
 }
 
-void Dispatcher::route(Connection& connection, const Request& given) {
-  Request request = given;
+void Dispatcher::route(Connection& connection, Request& request) {
+  Session& session = connection.session;
   const CommandSpec& spec = *request.spec;
-  choose_level(connection, request);
-  note_write(connection.session, spec, request.consistency.level);
-  if (check_replicas(connection, request) == Next::kAnswered) return;
+  request.consistency = spec.name == "exec" ? level_of_transaction(session, request) : level_of(session, request);
+  const bool reads_digests = spec.name == "watch" || (spec.name == "exec" && !session.watched.empty());
+  router_.complete(request.consistency, flags_of(session, spec) | (reads_digests ? uint32_t{kReadonly} : 0));
+  note_write(session, spec, request.consistency.level);
+  if (const Result<> possible = router_.check_read_quorum(request.consistency); !possible)
+    return reject(connection, possible.error().message, &spec);
   if (spec.scope == Scope::kConnection) {
-    connection.session.effective = request.consistency;
+    session.effective = request.consistency;
     return run_connection_command(connection, spec, request.words);
   }
-  feed_monitors(connection.session, spec, connection.session.database, arguments_);
-  if (spec.scope == Scope::kEveryShard && shard_map_.shards() > 1) {
-    std::vector<Part> parts;
-    if (spec.join == Join::kCursor) {
-      parts.push_back({shard_of_cursor(shard_map_, request.words[1]), {}, {}});
-    } else {
-      for (ShardId shard = 0; shard < shard_map_.shards(); ++shard) parts.push_back({shard, {}, {}});
-    }
-    for (Part& part : parts) part.arguments.assign(request.words.begin(), request.words.end());
-    return scatter(connection, request, parts);
-  }
-  const Placement placement = place(shard_map_, spec, request.words);
-  if (!placement.several) return send_to_shard(connection, request, placement.shard);
-  if (spec.scope == Scope::kSplit) {
-    // Every part is checked for itself: all but the last one would be executed.
-    if ((request.words.size() - static_cast<size_t>(spec.keys.first)) % static_cast<size_t>(spec.keys.step) != 0) {
-      return reject(connection, wrong_arity(spec), &spec);
-    }
-    return scatter(connection, request, split(shard_map_, spec, request.words));
-  }
-  reject(connection, "CROSSSLOT Keys in request don't hash to the same slot", &spec);
-}
-
-Dispatcher::Next Dispatcher::check_replicas(Connection& connection, const Request& request) {
-  const Consistency& consistency = request.consistency;
-  const uint32_t wanted = consistency.read.needed(kReplicas);
-  if (wanted <= kReplicas || !involves(connection.session, *request.spec, kReadonly)) return Next::kGoOn;
-  reject(connection,
-         "NOREPLICAS " + std::to_string(kReplicas) + " of " + std::to_string(wanted) + " replicas can answer the read",
-         request.spec);
-  return Next::kAnswered;
+  feed_monitors(session, spec, session.database, arguments_);
+  const Result<Router::Route> found = router_.route(spec, request.words);
+  if (!found) return reject(connection, found.error().message, &spec);
+  found->parts.empty() ? send_to_shard(connection, request, found->shard) : scatter(connection, request, found->parts);
 }
 
 void Dispatcher::run_connection_command(Connection& connection, const CommandSpec& spec,
@@ -356,7 +308,7 @@ Outcome Dispatcher::run_on_connection(Connection& connection, const CommandSpec&
   Session& session = connection.session;
   session.reply_address = {worker_.index(), 0, session.id, place};
   resp::Writer writer(out, session.protocol);
-  Call call = worker_.make_call(spec, words, session.database, writer, nullptr);
+  Call call = worker_.turn().make_call(spec, words, session.database, writer, nullptr);
   call.session = &session;
   call.node = &worker_.node();
   const Outcome outcome = spec.run(call);
@@ -364,10 +316,11 @@ Outcome Dispatcher::run_on_connection(Connection& connection, const CommandSpec&
   return outcome;
 }
 
-bool Dispatcher::involves(const Session& session, const CommandSpec& spec, uint32_t flags) {
-  if ((spec.flags & flags) != 0) return true;
-  return spec.name == "exec" && std::any_of(session.queue.begin(), session.queue.end(),
-                                            [flags](const auto& queued) { return (queued.spec->flags & flags) != 0; });
+uint32_t Dispatcher::flags_of(const Session& session, const CommandSpec& spec) {
+  uint32_t flags = spec.flags;
+  if (session.queue.empty() || spec.name != "exec") return flags;
+  for (const TransactionCommand& queued : session.queue) flags |= queued.spec->flags;
+  return flags;
 }
 
 void Dispatcher::note_write(Session& session, const CommandSpec& spec, Level level) {
@@ -375,62 +328,33 @@ void Dispatcher::note_write(Session& session, const CommandSpec& spec, Level lev
     session.wrote_alone = true;
 }
 
-std::string Dispatcher::refusal(const Consistency& consistency, bool writes) {
-  const uint32_t wanted = consistency.write.needed(kReplicas);
-  if (!writes || wanted <= kReplicas) return {};
-  return "-NOREPLICAS " + std::to_string(kReplicas) + " of " + std::to_string(wanted) +
-         " replicas acknowledged; the write is kept and will spread\r\n";
-}
-
 void Dispatcher::send_to_shard(Connection& connection, const Request& request, ShardId id) {
   Shard* const shard = worker_.executor().shard(id);
-  std::string instead = refusal(request.consistency, (request.spec->flags & kWrite) != 0);
-  if (shard != nullptr && !as_task(request.consistency) && instead.empty()) {
-    return run_here(connection, *request.spec, request.words, *shard, request.consistency.level,
-                    request.consistency.timeout_ms);
+  if (shard != nullptr && request.consistency.is_basic() &&
+      worker_.executor().runs_at_once(*shard, *request.spec, request.consistency, connection.session.id)) {
+    return run_here(connection, *request.spec, request.words, *shard, request.consistency);
   }
-  const uint64_t place = connection.open_place();
-  connection.override_at(place, std::move(instead));
-  send_part(connection, request, id, request.words, {worker_.index(), 0, connection.session.id, place});
+  send_part(connection, request, id, request.words, connection.session.origin(connection.open_place()));
 }
 
 void Dispatcher::scatter(Connection& connection, const Request& request, const std::vector<Part>& parts) {
   const uint64_t place = connection.open_place();
   auto gather = std::make_unique<Gather>(request.spec->join, parts.size(), worker_.random());
   for (uint32_t i = 0; i < parts.size(); ++i) gather->set_keys(i, parts[i].keys);
-  if (request.spec->join == Join::kCursor) gather->set_cursor(shard_map_, parts[0].shard);
+  if (request.spec->join == Join::kCursor) gather->set_cursor(shard_map(), parts[0].shard);
   connection.gather_at(place, std::move(gather));
-  connection.override_at(place, refusal(request.consistency, (request.spec->flags & kWrite) != 0));
   for (uint32_t i = 0; i < parts.size(); ++i) {
-    send_part(connection, request, parts[i].shard, parts[i].arguments,
-              {worker_.index(), i, connection.session.id, place});
+    send_part(connection, request, parts[i].shard, parts[i].arguments, connection.session.origin(place, i));
   }
 }
 
 // To a place that is open already. To other workers as a message in the batch, where that can say everything.
 void Dispatcher::send_part(Connection& connection, const Request& request, ShardId shard,
-                           std::span<const std::string_view> words, const ReplyAddress& reply_to) {
-  if (blocks(*request.spec)) {
-    connection.session.set(kStalled);
-  } else if (worker_.executor().shard(shard) == nullptr && !as_task(request.consistency)) {
-    return forward(connection, request, shard, words, reply_to);
+                           std::span<const std::string_view> words, const RequestOrigin& origin) {
+  if (blocks(*request.spec) || worker_.executor().shard(shard) != nullptr || !request.consistency.is_basic()) {
+    return worker_.submit(owner(shard), begin_task(connection, request, shard, words, origin));
   }
-  std::unique_ptr<Task> task = make_task(connection.session, request, shard, words, reply_to);
-  connection.add_outstanding_bytes(task->arguments.bytes());  // first: it may be answered at once
-  worker_.submit(owner(shard), std::move(task));
-}
-
-void Dispatcher::forward(Connection& connection, const Request& request, ShardId shard,
-                         std::span<const std::string_view> words, const ReplyAddress& reply_to) {
-  ForwardedCommand command;
-  command.reply_to = reply_to;
-  command.spec = request.spec;
-  command.shard = shard;
-  command.database = connection.session.database;
-  command.level = request.consistency.level;
-  command.protocol = connection.session.protocol;
-  command.timeout_ms = timeout_of(request.consistency.timeout_ms);
-  worker_.forward(owner(shard), command, words);
+  worker_.forward(owner(shard), {origin, request.spec, shard, 0, request.consistency}, words);
   worker_.counters().forwarded_commands.add();
   size_t bytes = 0;
   for (const std::string_view word : words) bytes += word.size();

@@ -12,6 +12,7 @@
 #include "server/connection.h"
 #include "server/gather.h"
 #include "server/level.h"
+#include "server/router.h"
 #include "server/shard.h"
 #include "server/stopwatch.h"
 
@@ -27,9 +28,6 @@ struct Received {
 
 class Dispatcher {
  public:
-  // Home replicas of a shard: this node.
-  static constexpr uint32_t kReplicas = 1;
-
   Dispatcher(Worker& worker, uint32_t shards);
 
   // Takes commands off the front of `input` as long as the connection takes any; returns how many bytes are done with.
@@ -39,21 +37,14 @@ class Dispatcher {
   // then wait for memory together, too.
   void prefetch(std::span<const Received> received);
 
-  const ShardMap& shard_map() const { return shard_map_; }
+  const Router& router() const { return router_; }
+  const ShardMap& shard_map() const { return router_.shard_map(); }
   // The worker that owns a shard.
   unsigned owner(ShardId shard) const;
 
   // Shows a command that has run, or is on its way to its shard, to those who MONITOR.
   void feed_monitors(const Session& session, const CommandSpec& spec, Database database,
                      std::span<const std::string_view> words);
-
-  // Replied instead of what a write replied where fewer replicas have it than it asks for; empty where enough have.
-  static std::string refusal(const Consistency& consistency, bool writes);
-
-  // How long a command with these options waits for its shard's leader, and for that one's answer, in ms.
-  int64_t timeout_of(int64_t asked_ms) const;
-  // Gives the task its level with all options.
-  void set_level(Task& task, const Consistency& consistency) const;
 
   // Runs a command of scope kConnection; its reply to `out`, or on kLater later to the place.
   Outcome run_on_connection(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words,
@@ -94,24 +85,24 @@ class Dispatcher {
   Next check(Connection& connection, Request& request);
   Next queue(Connection& connection, const Request& request);
   static void note_write(Session& session, const CommandSpec& spec, Level level);
-  // The command has one of the flags, or is EXEC and one that waits for it has.
-  static bool involves(const Session& session, const CommandSpec& spec, uint32_t flags);
+  // The command's flags; of EXEC, together with those of the queued commands.
+  static uint32_t flags_of(const Session& session, const CommandSpec& spec);
+  static bool involves(const Session& session, const CommandSpec& spec, uint32_t flags) {
+    return (flags_of(session, spec) & flags) != 0;
+  }
   bool postponed(const Connection& connection, const CommandSpec& spec) const;
-  void choose_level(Connection& connection, Request& request) const;
-  void route(Connection& connection, const Request& request);
-  Next check_replicas(Connection& connection, const Request& request);
+  Consistency level_of(const Session& session, const Request& request) const;
+  Consistency level_of_transaction(const Session& session, const Request& exec) const;
+  void route(Connection& connection, Request& request);
   void run_connection_command(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
   void send_to_shard(Connection& connection, const Request& request, ShardId shard);
   void scatter(Connection& connection, const Request& request, const std::vector<Part>& parts);
   void run_here(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words, Shard& shard,
-                Level level, int64_t timeout_ms);
+                const BasicConsistency& consistency);
   void send_part(Connection& connection, const Request& request, ShardId shard, std::span<const std::string_view> words,
-                 const ReplyAddress& reply_to);
-  static bool as_task(const Consistency& consistency);
-  std::unique_ptr<Task> make_task(const Session& session, const Request& request, ShardId shard,
-                                  std::span<const std::string_view> words, const ReplyAddress& reply_to) const;
-  void forward(Connection& connection, const Request& request, ShardId shard, std::span<const std::string_view> words,
-               const ReplyAddress& reply_to);
+                 const RequestOrigin& origin);
+  static std::unique_ptr<Task> begin_task(Connection& connection, const Request& request, ShardId shard,
+                                          std::span<const std::string_view> words, const RequestOrigin& origin);
   void reject(Connection& connection, std::string_view message, const CommandSpec* spec = nullptr);
   void reply_protocol_error(Connection& connection);
   Shard* local_shard(const CommandSpec& spec, std::span<const std::string_view> words);
@@ -125,7 +116,7 @@ class Dispatcher {
   };
 
   Worker& worker_;
-  const ShardMap shard_map_;
+  const Router router_;
   std::array<Parsed, kAhead> ahead_;
   std::vector<uint64_t> hashes_;                              // of the keys of ahead_
   std::vector<lmdb_store::Keyspace::ElementAhead> elements_;  // that these commands name

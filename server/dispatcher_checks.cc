@@ -4,7 +4,6 @@
 
 #include "server/arity.h"
 #include "server/dispatcher.h"
-#include "server/key_positions.h"
 #include "server/node.h"
 #include "server/text.h"
 #include "server/token.h"
@@ -27,13 +26,6 @@ std::string unknown_command(std::span<const std::string_view> words) {
   }
   const std::string_view name = up_to_nul(words[0]).substr(0, kMaxQuoted);
   return "ERR unknown command '" + std::string(name) + "', with args beginning with: " + rest;
-}
-
-bool stricter(const Consistency& a, const Consistency& b) {
-  const auto rank = [](const Consistency& c) {
-    return std::pair(c.write.needed(Dispatcher::kReplicas), c.read.needed(Dispatcher::kReplicas));
-  };
-  return a.level != b.level ? a.level < b.level : rank(a) > rank(b);
 }
 
 // To a client of RESP2 a message is an array like any reply's.
@@ -124,11 +116,11 @@ Dispatcher::Next Dispatcher::check(Connection& connection, Request& request) {
     error = "ERR Replica can't interact with the keyspace";  // as Redis calls a connection that runs MONITOR
   } else if (session.has(kInMulti) && (spec.flags & kNoMulti) != 0) {
     error = "ERR Command not allowed inside a transaction";
-  } else if (request.own_level && session.has(kInMulti) && (spec.flags & kNotQueued) == 0) {
-    error = "ERR in MULTI the level of EXEC counts for all commands";
+  } else if (request.consistency.id && session.has(kInMulti) && (spec.flags & kNotQueued) == 0) {
+    error = "ERR in MULTI, ID belongs to EXEC";
   } else if (!request.consistency.after.empty() && !decode_token(request.consistency.after)) {
     error = "ERR AFTER needs a token of CONSISTENCY TOKEN";
-  } else if (request.consistency.has_id && spec.scope == Scope::kConnection && spec.name != "exec") {
+  } else if (request.consistency.id && spec.scope == Scope::kConnection && spec.name != "exec") {
     error = "ERR ID is for commands that need a shard, and for EXEC";
   }
   if (error.empty()) return Next::kGoOn;
@@ -145,6 +137,12 @@ bool Dispatcher::postponed(const Connection& connection, const CommandSpec& spec
 Dispatcher::Next Dispatcher::queue(Connection& connection, const Request& request) {
   Session& session = connection.session;
   if (!session.has(kInMulti) || (request.spec->flags & kNotQueued) != 0) return Next::kGoOn;
+  if (request.own_level || request.spec->scope != Scope::kConnection) {
+    std::optional<Consistency>& strongest = request.own_level ? session.queue_named_level : session.queue_default_level;
+    const Consistency level = level_of(session, request);
+    if (!strongest) strongest = level;
+    if (*strongest != level) router_.strengthen(*strongest, level);
+  }
   session.queue.push_back({request.spec, session.database, OwnedArguments(request.words)});
   session.queue_bytes += sizeof(TransactionCommand) + session.queue.back().arguments.bytes();
   // As in newer versions of Redis.
@@ -159,28 +157,23 @@ Dispatcher::Next Dispatcher::queue(Connection& connection, const Request& reques
   return Next::kAnswered;
 }
 
-void Dispatcher::choose_level(Connection& connection, Request& request) const {
-  const Session& session = connection.session;
-  const LevelPolicy& policy = worker_.settings().levels;
-  if (request.own_level) return;
-  if (session.has(kOwnLevel)) {
-    request.consistency = session.consistency;
-    return;
-  }
-  if (session.has(kLocalReads) && (request.spec->flags & kReadonly) != 0) {
-    request.consistency.level = Level::kLocal;
-    return;
-  }
-  const Consistency* chosen = nullptr;
-  if (policy.has_patterns()) {
-    // Of several keys the strictest.
-    for_each_key(*request.spec, request.words, [&](size_t key) {
-      const Consistency* const match = policy.match(request.words[key]);
-      const Consistency* const own = match != nullptr ? match : &policy.fallback();
-      if (chosen == nullptr || stricter(*own, *chosen)) chosen = own;
-    });
-  }
-  request.consistency = chosen != nullptr ? *chosen : policy.fallback();
+Consistency Dispatcher::level_of(const Session& session, const Request& request) const {
+  if (request.own_level) return request.consistency;
+  if (session.has(kOwnLevel)) return session.consistency;
+  if (session.has(kLocalReads) && (request.spec->flags & kReadonly) != 0) return {{Level::kLocal}};
+  return router_.configured_level(*request.spec, request.words);
+}
+
+// The strongest level among the commands. A level on EXEC stands in for the commands that name none. With watched keys
+// EXEC counts as a command, so that no key pattern weakens a compare-and-set.
+Consistency Dispatcher::level_of_transaction(const Session& session, const Request& exec) const {
+  const std::optional<Consistency>& named = session.queue_named_level;
+  const std::optional<Consistency>& by_default = session.queue_default_level;
+  const bool exec_counts = exec.own_level || !session.watched.empty() || (!named && !by_default);
+  Consistency level = exec_counts ? level_of(session, exec) : named ? *named : *by_default;
+  if (named) router_.strengthen(level, *named);
+  if (by_default && !exec.own_level) router_.strengthen(level, *by_default);
+  return level;
 }
 
 void Dispatcher::reject(Connection& connection, std::string_view message, const CommandSpec* spec) {

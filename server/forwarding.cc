@@ -18,6 +18,9 @@ constexpr std::string_view kOnce = "once";
 constexpr std::string_view kAfter = "after";
 constexpr std::string_view kMaxAge = "maxage";
 constexpr std::string_view kSeen = "seen";
+constexpr std::string_view kWriteQuorum = "w";
+constexpr std::string_view kReadQuorum = "r";
+constexpr std::string_view kInstead = "instead";
 constexpr std::string_view kDone = "done";
 constexpr std::string_view kRefused = "refused";
 constexpr std::string_view kBlocked = "blocked";
@@ -45,18 +48,24 @@ void write_transaction(MessageWriter& message, const Transaction& transaction) {
 
 // What is asked besides the command.
 void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
-  if (task.once) {
+  if (task.consistency.id) {
     message.word(kOnce);
-    message.word(task.once->client);
-    message.number(task.once->serial);
+    message.word(task.consistency.id->client);
+    message.number(task.consistency.id->serial);
   }
-  if (!task.after.empty()) {
+  if (!task.consistency.after.empty()) {
     message.word(kAfter);
-    message.word(task.after);
+    message.word(task.consistency.after);
   }
-  if (task.max_age_ms >= 0) {
+  if (task.consistency.max_age_ms >= 0) {
     message.word(kMaxAge);
-    message.number(static_cast<uint64_t>(task.max_age_ms));
+    message.number(static_cast<uint64_t>(task.consistency.max_age_ms));
+  }
+  for (const auto& [name, quorum] :
+       {std::pair(kWriteQuorum, task.consistency.write), {kReadQuorum, task.consistency.read}}) {
+    if (!quorum.is_set()) continue;
+    message.word(name);
+    message.word(quorum_text(quorum));
   }
   if (task.seen) {
     message.word(kSeen);
@@ -79,22 +88,22 @@ const CommandSpec* find_for_shard(std::string_view name, size_t words) {
 bool read_command(WordReader& words, Task& task) {
   task.database = words.number<Database>();
   const std::string_view name = words.next();
-  task.arguments = OwnedArguments(words.rest());
-  task.spec = find_for_shard(name, task.arguments.words().size());
+  task.payload = OwnedArguments(words.rest());
+  task.spec = find_for_shard(name, task.words().size());
   return task.spec != nullptr && valid_database(task.database);
 }
 
 bool read_transaction(WordReader& words, Task& task) {
-  task.transaction = std::make_unique<Transaction>();
+  task.payload = Transaction();
   for (auto watched = words.number<uint32_t>(); watched > 0 && words.ok(); --watched) {
-    WatchedKey& key = task.transaction->watched.emplace_back();
+    WatchedKey& key = task.as<Transaction>()->watched.emplace_back();
     key.database = words.number<Database>();
     key.name = words.next();
     key.digest = words.number<uint64_t>();
     if (!valid_database(key.database)) return false;
   }
   while (words.more()) {
-    TransactionCommand& command = task.transaction->commands.emplace_back();
+    TransactionCommand& command = task.as<Transaction>()->commands.emplace_back();
     command.database = words.number<Database>();
     const std::string_view name = words.next();
     command.arguments = OwnedArguments(words.take(words.number<uint32_t>()));
@@ -106,9 +115,9 @@ bool read_transaction(WordReader& words, Task& task) {
 }
 
 bool read_watch(WordReader& words, Task& task) {
-  task.digests = std::make_unique<DigestRequest>();
+  task.payload = DigestRequest();
   while (words.more()) {
-    WatchedKey& key = task.digests->keys.emplace_back();
+    WatchedKey& key = task.as<DigestRequest>()->keys.emplace_back();
     key.database = words.number<Database>();
     key.name = words.next();
     if (!valid_database(key.database)) return false;
@@ -117,8 +126,8 @@ bool read_watch(WordReader& words, Task& task) {
 }
 
 bool read_holders(WordReader& words, Task& task) {
-  task.holders = std::make_unique<HoldersRequest>();
-  task.holders->index = words.number<uint64_t>();
+  task.payload = HoldersRequest();
+  task.as<HoldersRequest>()->index = words.number<uint64_t>();
   task.spec = find_by_full_name("wait");
   return true;
 }
@@ -126,13 +135,17 @@ bool read_holders(WordReader& words, Task& task) {
 // The same. False: `kind` is no such thing.
 bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task& task) {
   if (kind == kOnce) {
-    task.once = std::make_unique<RequestId>();
-    task.once->client = words.next();
-    task.once->serial = words.number<uint64_t>();
+    task.consistency.id.emplace();
+    task.consistency.id->client = words.next();
+    task.consistency.id->serial = words.number<uint64_t>();
   } else if (kind == kAfter) {
-    task.after = words.next();
+    task.consistency.after = words.next();
   } else if (kind == kMaxAge) {
-    task.max_age_ms = words.number<int64_t>();
+    task.consistency.max_age_ms = words.number<int64_t>();
+  } else if (kind == kWriteQuorum || kind == kReadQuorum) {
+    const std::optional<Quorum> quorum = parse_quorum(words.next());
+    if (!quorum) return false;
+    (kind == kWriteQuorum ? task.consistency.write : task.consistency.read) = *quorum;
   } else if (kind == kSeen) {
     task.seen = words.value<Clock>();
   } else if (kind == kBlocked) {
@@ -157,12 +170,14 @@ uint64_t forwarded_bytes(const Task& task) {
     for (const WatchedKey& key : keys) bytes += key.name.size() + kPerPart;
     return bytes;
   };
-  uint64_t bytes = bytes_of(task.arguments) + task.after.size();
-  if (task.once) bytes += task.once->client.size();
-  if (task.digests) bytes += bytes_of_keys(task.digests->keys);
-  if (!task.transaction) return bytes;
-  for (const TransactionCommand& command : task.transaction->commands) bytes += bytes_of(command.arguments) + kPerPart;
-  return bytes + bytes_of_keys(task.transaction->watched);
+  uint64_t bytes = task.consistency.after.size();
+  if (task.as<OwnedArguments>()) bytes += bytes_of(*task.as<OwnedArguments>());
+  if (task.consistency.id) bytes += task.consistency.id->client.size();
+  if (task.as<DigestRequest>()) bytes += bytes_of_keys(task.as<DigestRequest>()->keys);
+  if (!task.as<Transaction>()) return bytes;
+  for (const TransactionCommand& command : task.as<Transaction>()->commands)
+    bytes += bytes_of(command.arguments) + kPerPart;
+  return bytes + bytes_of_keys(task.as<Transaction>()->watched);
 }
 
 void encode_call(uint64_t id, const Task& task, int64_t now_ms, resp::OutputBuffer& out) {
@@ -172,28 +187,28 @@ void encode_call(uint64_t id, const Task& task, int64_t now_ms, resp::OutputBuff
   message.number(id);
   message.number(task.reply_to.client);
   message.number(task.shard);
-  message.word(level_name(task.level));
+  message.word(level_name(task.consistency.level));
   message.number(static_cast<uint64_t>(task.protocol));
-  message.number(static_cast<uint64_t>(task.timeout_ms));
+  message.number(static_cast<uint64_t>(task.consistency.timeout_ms));
   write_options(message, task, now_ms);
-  if (task.transaction) return write_transaction(message, *task.transaction);
-  if (task.digests) {
+  if (task.as<Transaction>()) return write_transaction(message, *task.as<Transaction>());
+  if (task.as<DigestRequest>()) {
     message.word(kWatch);
-    for (const WatchedKey& key : task.digests->keys) {
+    for (const WatchedKey& key : task.as<DigestRequest>()->keys) {
       message.number(key.database);
       message.word(key.name);
     }
     return;
   }
-  if (task.holders) {
+  if (task.as<HoldersRequest>()) {
     message.word(kHolders);
-    message.number(task.holders->index);
+    message.number(task.as<HoldersRequest>()->index);
     return;
   }
   message.word(kCommand);
   message.number(task.database);
   message.word(command_full_name(*task.spec));
-  for (const std::string_view word : task.arguments.words()) message.word(word);
+  for (const std::string_view word : task.words()) message.word(word);
 }
 
 Result<std::unique_ptr<Task>> decode_call(std::span<const std::string_view> given, int64_t now_ms) {
@@ -206,9 +221,9 @@ Result<std::unique_ptr<Task>> decode_call(std::span<const std::string_view> give
   task->shard = words.number<ShardId>();
   const std::optional<Level> level = parse_level(words.next());
   const auto protocol = words.number<unsigned>();
-  task->timeout_ms = words.number<int64_t>();
+  task->consistency.timeout_ms = words.number<int64_t>();
   if (!words.ok() || !level || (protocol != 2 && protocol != 3)) return malformed("call: its head");
-  task->level = *level;
+  task->consistency.level = *level;
   task->protocol = static_cast<resp::Protocol>(protocol);
   std::string_view kind = words.next();
   while (read_option(words, kind, now_ms, *task)) kind = words.next();
@@ -232,17 +247,21 @@ void encode_answer(const Task& task, std::string_view reply, uint64_t weight, co
   message.number(weight);
   message.value(seen);
   message.word(reply);
-  if (task.digests) {
-    for (const WatchedKey& key : task.digests->keys) message.number(key.digest);
+  if (task.as<DigestRequest>()) {
+    for (const WatchedKey& key : task.as<DigestRequest>()->keys) message.number(key.digest);
   }
-  if (task.holders) {
-    message.number(task.holders->index);
-    message.number(task.holders->holders);
+  if (task.as<HoldersRequest>()) {
+    message.number(task.as<HoldersRequest>()->index);
+    message.number(task.as<HoldersRequest>()->holders);
   }
-  if (!task.transaction) return;
-  if (task.transaction->aborted) return message.word(kAborted);
-  if (task.transaction->refused) return message.word(kRefused);
-  for (const size_t end : task.transaction->reply_ends) message.number(end);
+  if (!task.as<Transaction>()) return;
+  if (task.as<Transaction>()->aborted) return message.word(kAborted);
+  if (task.as<Transaction>()->refused) return message.word(kRefused);
+  if (!task.as<Transaction>()->instead.empty()) {
+    message.word(kInstead);
+    message.word(task.as<Transaction>()->instead);
+  }
+  for (const size_t end : task.as<Transaction>()->reply_ends) message.number(end);
 }
 
 namespace {
@@ -301,20 +320,21 @@ Result<Answer> decode_answer(std::span<const std::string_view> given) {
 
 bool take_answer(const Answer& answer, Task& task) {
   WordReader words(answer.more);
-  if (task.digests) {
-    for (WatchedKey& key : task.digests->keys) key.digest = words.number<uint64_t>();
+  if (task.as<DigestRequest>()) {
+    for (WatchedKey& key : task.as<DigestRequest>()->keys) key.digest = words.number<uint64_t>();
     return words.ok() && !words.more();
   }
-  if (task.holders) {
-    task.holders->index = words.number<uint64_t>();
-    task.holders->holders = words.number<uint32_t>();
+  if (task.as<HoldersRequest>()) {
+    task.as<HoldersRequest>()->index = words.number<uint64_t>();
+    task.as<HoldersRequest>()->holders = words.number<uint32_t>();
     return words.ok() && !words.more();
   }
-  if (!task.transaction) return true;
-  Transaction& transaction = *task.transaction;
+  if (!task.as<Transaction>()) return true;
+  Transaction& transaction = *task.as<Transaction>();
   transaction.aborted = answer.more.size() == 1 && answer.more[0] == kAborted;
   transaction.refused = answer.more.size() == 1 && answer.more[0] == kRefused;
   if (transaction.aborted || transaction.refused) return true;
+  if (answer.more.size() >= 2 && answer.more[0] == kInstead) transaction.instead = words.take(2)[1];
   while (words.more()) transaction.reply_ends.push_back(words.number<size_t>());
   if (!words.ok() || transaction.reply_ends.size() != transaction.commands.size()) return false;
   size_t before = 0;

@@ -2,14 +2,14 @@
 // links between nodes (cluster/links.h). RESP arrays of bulk strings; numbers are decimal:
 //
 //   call 1 <id> <client> <shard> <level> <protocol> <timeout ms> [once <client's own id> <serial>]
-//                                                [after <token>] [maxage <ms>] [seen <clock>]
+//                                                [after <token>] [maxage <ms>] [w <quorum>] [r <quorum>] [seen <clock>]
 //                                                [blocked <ms that it has waited for elements>] then one of
 //                                                command <database> <name> <word>…
 //                                                exec <n> (<database> <key> <digest>)ⁿ (<database> <name> <m> <word>ᵐ)…
 //                                                watch (<database> <key>)…
 //                                                holders <index>
 //   answer 1 <id> done <weight> <seen> <reply>                     of a command
-//   answer 1 <id> done <weight> <seen> <replies> aborted|refused   of EXEC; or <end of the command's reply>…
+//   answer 1 <id> done <weight> <seen> <replies> aborted|refused   of EXEC; or [instead <error>] <end of a reply>…
 //   answer 1 <id> done <weight> <seen> <reply> <digest>…           of WATCH
 //   answer 1 <id> done <weight> <seen> <reply> <index> <holders>   of WAIT
 //   answer 1 <id> refused                                          does not lead; the task was not accepted

@@ -34,10 +34,10 @@ Task command(std::vector<std::string_view> words) {
   task.reply_to = {3, 0, 77, 9};
   task.shard = 5;
   task.protocol = resp::Protocol::kResp3;
-  task.timeout_ms = 1234;
+  task.consistency.timeout_ms = 1234;
   task.database = 7;
   task.spec = find_by_full_name(words[0]);
-  task.arguments = arguments(std::move(words));
+  task.payload = arguments(std::move(words));
   return task;
 }
 
@@ -62,30 +62,31 @@ BOOST_AUTO_TEST_CASE(a_command_arrives_as_it_was_sent) {
   BOOST_TEST(task->reply_to.place == 41u);
   BOOST_TEST(task->reply_to.client == 77u);
   BOOST_TEST(task->shard == 5u);
-  BOOST_TEST((task->level == Level::kStrong));
+  BOOST_TEST((task->consistency.level == Level::kStrong));
   BOOST_TEST((task->protocol == resp::Protocol::kResp3));
-  BOOST_TEST(task->timeout_ms == 1234);
+  BOOST_TEST(task->consistency.timeout_ms == 1234);
   BOOST_TEST(task->database == 7);
   BOOST_TEST(task->spec == find_by_full_name("set"));
-  BOOST_TEST(strings(task->arguments) == (std::vector<std::string>{"set", "key", binary}),
+  BOOST_TEST(strings(*task->as<OwnedArguments>()) == (std::vector<std::string>{"set", "key", binary}),
              boost::test_tools::per_element());
 }
 
 BOOST_AUTO_TEST_CASE(what_its_level_asks_for_goes_along) {
   Task task = command({"incr", "key"});
-  task.once = std::make_unique<RequestId>(RequestId{"me", 12});
-  task.after = "c0ffee";
-  task.max_age_ms = 250;
+  task.consistency.id = RequestId{"me", 12};
+  task.consistency.after = "c0ffee";
+  task.consistency.max_age_ms = 250;
   task.seen = Clock{{LogId{5}, 17}};
   const auto read = decoded(1, task);
-  BOOST_REQUIRE(read->once);
-  BOOST_TEST(read->once->client == "me");
-  BOOST_TEST(read->once->serial == 12u);
-  BOOST_TEST(read->after == "c0ffee");
-  BOOST_TEST(read->max_age_ms == 250);
+  BOOST_REQUIRE(read->consistency.id);
+  BOOST_TEST(read->consistency.id->client == "me");
+  BOOST_TEST(read->consistency.id->serial == 12u);
+  BOOST_TEST(read->consistency.after == "c0ffee");
+  BOOST_TEST(read->consistency.max_age_ms == 250);
   BOOST_TEST((read->seen == task.seen));
-  BOOST_TEST(strings(read->arguments) == (std::vector<std::string>{"incr", "key"}), boost::test_tools::per_element());
-  BOOST_TEST(!decoded(1, command({"incr", "key"}))->once);
+  BOOST_TEST(strings(*read->as<OwnedArguments>()) == (std::vector<std::string>{"incr", "key"}),
+             boost::test_tools::per_element());
+  BOOST_TEST(!decoded(1, command({"incr", "key"}))->consistency.id);
 }
 
 // A message that is larger than its receiver takes breaks the link, and with it what others have under way.
@@ -96,17 +97,17 @@ BOOST_AUTO_TEST_CASE(no_message_is_larger_than_it_was_estimated) {
   std::vector<Task> tasks;
   tasks.push_back(command({"set", name, ""}));
   tasks.push_back(command({"incr", "key"}));
-  tasks.back().once = std::make_unique<RequestId>(RequestId{name, most});
+  tasks.back().consistency.id = RequestId{name, most};
   tasks.push_back(command({"incr", "key"}));
-  tasks.back().after = name;
+  tasks.back().consistency.after = name;
   tasks.push_back(command({"watch"}));
-  tasks.back().digests = std::make_unique<DigestRequest>();
-  for (size_t i = 0; i < 1000; ++i) tasks.back().digests->keys.push_back({15, name.substr(i), most});
+  tasks.back().payload = DigestRequest();
+  for (size_t i = 0; i < 1000; ++i) tasks.back().as<DigestRequest>()->keys.push_back({15, name.substr(i), most});
   tasks.push_back(command({"exec"}));
-  tasks.back().transaction = std::make_unique<Transaction>();
+  tasks.back().payload = Transaction();
   for (size_t i = 0; i < 1000; ++i) {
-    tasks.back().transaction->watched.push_back({15, name.substr(i), most});
-    tasks.back().transaction->commands.push_back({find_by_full_name("get"), 15, arguments({"get", ""})});
+    tasks.back().as<Transaction>()->watched.push_back({15, name.substr(i), most});
+    tasks.back().as<Transaction>()->commands.push_back({find_by_full_name("get"), 15, arguments({"get", ""})});
   }
   for (const Task& task : tasks) {
     resp::OutputBuffer out;
@@ -117,22 +118,22 @@ BOOST_AUTO_TEST_CASE(no_message_is_larger_than_it_was_estimated) {
 
 BOOST_AUTO_TEST_CASE(a_transaction_arrives_with_its_watched_keys) {
   Task task = command({"exec"});
-  task.transaction = std::make_unique<Transaction>();
-  task.transaction->watched.push_back({2, "watched", 0xffffffffffffffffu});
-  task.transaction->commands.push_back({find_by_full_name("set"), 1, arguments({"SET", "a", "1"})});
-  task.transaction->commands.push_back({find_by_full_name("get"), 3, arguments({"get", "a"})});
+  task.payload = Transaction();
+  task.as<Transaction>()->watched.push_back({2, "watched", 0xffffffffffffffffu});
+  task.as<Transaction>()->commands.push_back({find_by_full_name("set"), 1, arguments({"SET", "a", "1"})});
+  task.as<Transaction>()->commands.push_back({find_by_full_name("get"), 3, arguments({"get", "a"})});
   const auto read = decoded(1, task);
-  BOOST_REQUIRE(read->transaction);
+  BOOST_REQUIRE(read->as<Transaction>());
   BOOST_TEST(read->spec == find_by_full_name("exec"));
-  BOOST_REQUIRE_EQUAL(read->transaction->watched.size(), 1u);
-  BOOST_TEST(read->transaction->watched[0].name == "watched");
-  BOOST_TEST(read->transaction->watched[0].digest == 0xffffffffffffffffu);
-  BOOST_REQUIRE_EQUAL(read->transaction->commands.size(), 2u);
-  BOOST_TEST(strings(read->transaction->commands[0].arguments) == (std::vector<std::string>{"SET", "a", "1"}),
+  BOOST_REQUIRE_EQUAL(read->as<Transaction>()->watched.size(), 1u);
+  BOOST_TEST(read->as<Transaction>()->watched[0].name == "watched");
+  BOOST_TEST(read->as<Transaction>()->watched[0].digest == 0xffffffffffffffffu);
+  BOOST_REQUIRE_EQUAL(read->as<Transaction>()->commands.size(), 2u);
+  BOOST_TEST(strings(read->as<Transaction>()->commands[0].arguments) == (std::vector<std::string>{"SET", "a", "1"}),
              boost::test_tools::per_element());
-  BOOST_TEST(read->transaction->commands[1].database == 3);
+  BOOST_TEST(read->as<Transaction>()->commands[1].database == 3);
   // Its outcome finds its way back.
-  read->transaction->reply_ends = {5, 12};
+  read->as<Transaction>()->reply_ends = {5, 12};
   resp::OutputBuffer out;
   encode_answer(*read, "+OK\r\n$1\r\n1\r\n", 8, Clock{{LogId{5}, 1000}}, out);
   const Message message(out);
@@ -142,50 +143,50 @@ BOOST_AUTO_TEST_CASE(a_transaction_arrives_with_its_watched_keys) {
   BOOST_TEST(answer->weight == 8u);
   BOOST_TEST((answer->seen == Clock{{LogId{5}, 1000}}));
   BOOST_REQUIRE(take_answer(*answer, task));
-  BOOST_TEST(task.transaction->reply_ends == (std::vector<size_t>{5, 12}), boost::test_tools::per_element());
+  BOOST_TEST(task.as<Transaction>()->reply_ends == (std::vector<size_t>{5, 12}), boost::test_tools::per_element());
 }
 
 BOOST_AUTO_TEST_CASE(an_aborted_transaction_is_told_from_one_that_ran) {
   Task task = command({"exec"});
-  task.transaction = std::make_unique<Transaction>();
-  task.transaction->aborted = true;
+  task.payload = Transaction();
+  task.as<Transaction>()->aborted = true;
   resp::OutputBuffer out;
   encode_answer(task, {}, 0, {}, out);
   const Message message(out);
   Task asked = command({"exec"});
-  asked.transaction = std::make_unique<Transaction>();
+  asked.payload = Transaction();
   BOOST_REQUIRE(take_answer(decode_answer(message.view()).value(), asked));
-  BOOST_TEST(asked.transaction->aborted);
+  BOOST_TEST(asked.as<Transaction>()->aborted);
 }
 
 BOOST_AUTO_TEST_CASE(watched_keys_come_back_with_their_digests) {
   Task task = command({"get", "x"});
-  task.digests = std::make_unique<DigestRequest>();
-  task.digests->keys.push_back({1, "a", 0});
-  task.digests->keys.push_back({2, "b", 0});
+  task.payload = DigestRequest();
+  task.as<DigestRequest>()->keys.push_back({1, "a", 0});
+  task.as<DigestRequest>()->keys.push_back({2, "b", 0});
   const auto read = decoded(3, task);
-  BOOST_REQUIRE(read->digests && read->digests->keys.size() == 2);
-  read->digests->keys[0].digest = 11;
-  read->digests->keys[1].digest = 22;
+  BOOST_REQUIRE(read->as<DigestRequest>() && read->as<DigestRequest>()->keys.size() == 2);
+  read->as<DigestRequest>()->keys[0].digest = 11;
+  read->as<DigestRequest>()->keys[1].digest = 22;
   resp::OutputBuffer out;
   encode_answer(*read, {}, 0, {}, out);
   const Message message(out);
   BOOST_REQUIRE(take_answer(decode_answer(message.view()).value(), task));
-  BOOST_TEST(task.digests->keys[1].digest == 22u);
+  BOOST_TEST(task.as<DigestRequest>()->keys[1].digest == 22u);
 }
 
 BOOST_AUTO_TEST_CASE(how_many_hold_it_comes_back) {
   Task task = command({"wait", "1", "0"});
-  task.holders = std::make_unique<HoldersRequest>(HoldersRequest{77, 0});
+  task.payload = HoldersRequest{77, 0};
   const auto read = decoded(3, task);
-  BOOST_REQUIRE(read->holders);
-  BOOST_TEST(read->holders->index == 77u);
-  read->holders->holders = 2;
+  BOOST_REQUIRE(read->as<HoldersRequest>());
+  BOOST_TEST(read->as<HoldersRequest>()->index == 77u);
+  read->as<HoldersRequest>()->holders = 2;
   resp::OutputBuffer out;
   encode_answer(*read, {}, 0, {}, out);
   const Message message(out);
   BOOST_REQUIRE(take_answer(decode_answer(message.view()).value(), task));
-  BOOST_TEST(task.holders->holders == 2u);
+  BOOST_TEST(task.as<HoldersRequest>()->holders == 2u);
 }
 
 BOOST_AUTO_TEST_CASE(a_refusal_says_that_the_task_was_not_accepted) {
@@ -266,11 +267,11 @@ BOOST_AUTO_TEST_CASE(what_is_malformed_is_refused) {
 BOOST_AUTO_TEST_CASE(an_answer_that_does_not_fit_its_task_is_refused) {
   using Words = std::vector<std::string_view>;
   Task task = command({"exec"});
-  task.transaction = std::make_unique<Transaction>();
-  task.transaction->commands.push_back({find_by_full_name("get"), 0, arguments({"get", "a"})});
+  task.payload = Transaction();
+  task.as<Transaction>()->commands.push_back({find_by_full_name("get"), 0, arguments({"get", "a"})});
   const std::string_view nothing("\0", 1);  // a clock
   const auto fits = [&task](const Words& words) {
-    task.transaction->reply_ends.clear();
+    task.as<Transaction>()->reply_ends.clear();
     return take_answer(decode_answer(words).value(), task);
   };
   BOOST_TEST(fits({"answer", "1", "1", "done", "0", nothing, "+OK\r\n", "5"}));

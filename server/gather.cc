@@ -119,7 +119,9 @@ void Gather::write(resp::OutputBuffer& out) const {
   const PartReply* error = nullptr;
   for (const PartReply& reply : replies_) {
     if (reply.bytes[0] != '-') continue;
-    if (error == nullptr || reply.bytes.starts_with("-UNCERTAIN")) error = &reply;
+    const bool kept =
+        reply.bytes.starts_with("-NOREPLICAS") && !(error != nullptr && error->bytes.starts_with("-UNCERTAIN"));
+    if (error == nullptr || kept || reply.bytes.starts_with("-UNCERTAIN")) error = &reply;
   }
   if (error != nullptr) return out.append(error->bytes);
   switch (join_) {

@@ -426,7 +426,7 @@ void GroupSimulator::issue(size_t client) {
   auto task = std::make_unique<Task>();
   task->reply_to.client = operation;
   task->spec = find_command(words[0]);
-  task->arguments = OwnedArguments(std::vector<std::string_view>(words.begin(), words.end()));
+  task->payload = OwnedArguments(std::vector<std::string_view>(words.begin(), words.end()));
   task->blocked_since_ms = steady_ms();
   run_or_block(*node, std::move(task));
 }

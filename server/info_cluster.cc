@@ -71,6 +71,22 @@ void write_cluster(InfoText& text, const InfoContext& context) {
   text.field("cluster_resolve_policy_mismatch", peers->compatibility().nodes_with_other_policies());
 }
 
+void write_quorum(InfoText& text, const InfoContext& context) {
+  if (!context.topology.clustered()) return;
+  const auto total = [&](std::string_view name, auto QuorumReport::*field) {
+    uint64_t sum = 0;
+    for (const ShardStatus& shard : context.topology.shards()) sum += shard.quorums.*field;
+    text.field(name, sum);
+  };
+  total("quorum_reads", &QuorumReport::reads);
+  total("quorum_writes", &QuorumReport::writes);
+  total("quorum_failures", &QuorumReport::failures);
+  total("read_repairs", &QuorumReport::read_repairs);
+  total("recovering_shards", &QuorumReport::recovering);
+  total("hints", &QuorumReport::hints);
+  total("hint_bytes", &QuorumReport::hint_bytes);
+}
+
 // Nothing of a single node, which has no groups.
 void write_raft(InfoText& text, const Topology& topology) {
   if (!topology.clustered()) return;

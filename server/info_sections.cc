@@ -170,6 +170,7 @@ constexpr InfoSection kSections[] = {
     {"errorstats", "Errorstats", true, write_errorstats},
     {"latencystats", "Latencystats", false, write_latencystats},
     {"cluster", "Cluster", true, write_cluster},
+    {"quorum", "Quorum", true, write_quorum},
     {"raft", "Raft", true, write_raft},
     {"journal", "Journal", true, write_journal},
     {"lmdb", "LMDB", true, write_lmdb},

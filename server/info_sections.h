@@ -67,6 +67,7 @@ void write_cpu(InfoText& text, const InfoContext& context);
 // info_cluster.cc: the shards' groups, and what of them Redis has words for.
 void write_replication(InfoText& text, const InfoContext& context);
 void write_replication(InfoText& text, const Topology& topology, std::string_view run_id);
+void write_quorum(InfoText& text, const InfoContext& context);
 void write_cluster(InfoText& text, const InfoContext& context);
 void write_raft(InfoText& text, const InfoContext& context);
 void write_raft(InfoText& text, const Topology& topology);

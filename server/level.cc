@@ -18,23 +18,6 @@ constexpr std::pair<std::string_view, Quorum::Kind> kQuorumNames[] = {
 
 Error invalid(std::string message) { return Error{ErrorCode::kInvalid, "ERR " + std::move(message)}; }
 
-std::optional<Quorum> parse_quorum(std::string_view word) {
-  for (const auto& [name, kind] : kQuorumNames) {
-    if (same_word(word, name)) return Quorum{kind, 0};
-  }
-  const std::optional<int64_t> number = resp::parse_integer(word);
-  if (!number || *number < 1 || *number > UINT32_MAX) return std::nullopt;
-  return Quorum{Quorum::Kind::kNumber, static_cast<uint32_t>(*number)};
-}
-
-std::string quorum_text(const Quorum& quorum) {
-  if (quorum.kind == Quorum::Kind::kNumber) return std::to_string(quorum.number);
-  for (const auto& [name, kind] : kQuorumNames) {
-    if (kind == quorum.kind) return std::string(name);
-  }
-  return {};
-}
-
 enum class Option { kNone, kWrite, kRead, kTimeout, kMaxAge, kAfter, kSession, kId };
 
 // How many values follow the option's word.
@@ -95,9 +78,7 @@ Result<> set_option(Consistency& to, const OptionSpec& spec, std::span<const std
     case Option::kId: {
       const std::optional<int64_t> serial = resp::parse_integer(values[1]);
       if (values[0].empty() || !serial || *serial < 0) return invalid("ID needs a client and a serial number");
-      to.has_id = true;
-      to.id_client = values[0];
-      to.id_serial = static_cast<uint64_t>(*serial);
+      to.id = RequestId{std::string(values[0]), static_cast<uint64_t>(*serial)};
       return {};
     }
     case Option::kNone:
@@ -108,13 +89,30 @@ Result<> set_option(Consistency& to, const OptionSpec& spec, std::span<const std
 
 // What only makes sense at some levels is refused, not ignored.
 Result<> check_options(const Consistency& consistency) {
-  if (consistency.has_id && consistency.level != Level::kStrong) return invalid("ID needs the level STRONG");
+  if (consistency.id && consistency.level != Level::kStrong) return invalid("ID needs the level STRONG");
   return {};
 }
 
 std::string quoted(std::string_view word) { return "'" + std::string(word.substr(0, 128)) + "'"; }
 
 }  // namespace
+
+std::optional<Quorum> parse_quorum(std::string_view word) {
+  for (const auto& [name, kind] : kQuorumNames) {
+    if (same_word(word, name)) return Quorum{kind, 0};
+  }
+  const std::optional<int64_t> number = resp::parse_integer(word);
+  if (!number || *number < 1 || *number > UINT32_MAX) return std::nullopt;
+  return Quorum{Quorum::Kind::kNumber, static_cast<uint32_t>(*number)};
+}
+
+std::string quorum_text(const Quorum& quorum) {
+  if (quorum.kind == Quorum::Kind::kNumber) return std::to_string(quorum.number);
+  for (const auto& [name, kind] : kQuorumNames) {
+    if (kind == quorum.kind) return std::string(name);
+  }
+  return {};
+}
 
 std::string_view level_name(Level level) {
   switch (level) {
@@ -135,17 +133,6 @@ std::optional<Level> parse_level(std::string_view word) {
   return std::nullopt;
 }
 
-uint32_t Quorum::needed(uint32_t replicas) const {
-  switch (kind) {
-    case Kind::kNumber:
-      return number;
-    case Kind::kAll:
-      return replicas;
-    default:
-      return replicas / 2 + 1;
-  }
-}
-
 bool Consistency::plain() const {
   Consistency bare;
   bare.level = level;
@@ -160,7 +147,7 @@ std::string Consistency::to_string() const {
   if (max_age_ms >= 0) text += " MAXAGE " + std::to_string(max_age_ms);
   if (!after.empty()) text += " AFTER " + after;
   if (session) text += " SESSION";
-  if (has_id) text += " ID " + id_client + " " + std::to_string(id_serial);
+  if (id) text += " ID " + id->client + " " + std::to_string(id->serial);
   return text;
 }
 
@@ -209,7 +196,7 @@ Result<> LevelPolicy::add(std::span<const std::string_view> words) {
   if (parsed.value().used != split.size())
     return invalid("unknown consistency option " + quoted(split[parsed.value().used]));
   const Consistency& consistency = parsed.value().consistency;
-  if (consistency.has_id || !consistency.after.empty()) return invalid("ID and AFTER belong to one command");
+  if (consistency.id || !consistency.after.empty()) return invalid("ID and AFTER belong to one command");
   if (!has_pattern) {
     fallback_ = consistency;
   } else {

@@ -11,6 +11,8 @@
 #include <vector>
 
 #include "base/result.h"
+#include "quorum/preference_list.h"
+#include "server/once.h"
 
 namespace capstan {
 
@@ -19,30 +21,27 @@ enum class Level : uint8_t { kStrong, kEventual, kLocal };
 std::string_view level_name(Level level);  // upper case
 std::optional<Level> parse_level(std::string_view word);
 
-// W or R: how many replicas have to answer.
-struct Quorum {
-  enum class Kind : uint8_t { kDefault, kNumber, kQuorum, kAll, kLocalQuorum, kEachQuorum };
-  Kind kind = Kind::kDefault;
-  uint32_t number = 0;  // of kNumber
+// "2", "QUORUM", "ALL", …, in any case. nullopt: the word is none of these.
+std::optional<Quorum> parse_quorum(std::string_view word);
+std::string quorum_text(const Quorum& quorum);
 
-  // Of so many home replicas in one data centre; kDefault counts as QUORUM.
-  uint32_t needed(uint32_t replicas) const;
-  bool operator==(const Quorum&) const = default;
-};
-
-// A level with its options.
-struct Consistency {
+// A level with the options that a command can carry without a Task.
+struct BasicConsistency {
   Level level = Level::kStrong;
   Quorum write;
   Quorum read;
   int64_t timeout_ms = -1;  // -1: the server's
+  bool operator==(const BasicConsistency&) const = default;
+};
+
+// A level with all its options.
+struct Consistency : BasicConsistency {
   int64_t max_age_ms = -1;  // -1: any age
   bool session = false;
   std::string after;  // a token; empty: none
-  bool has_id = false;
-  std::string id_client;
-  uint64_t id_serial = 0;
+  std::optional<RequestId> id;
 
+  bool is_basic() const { return max_age_ms < 0 && !session && after.empty() && !id; }
   // Nothing but the level is asked for.
   bool plain() const;
   // As a client would type it: "EVENTUAL W 2 TIMEOUT 100".

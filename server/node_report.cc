@@ -14,7 +14,7 @@ ShardReport report_shard(const Executor& executor, Shard& shard) {
   const lmdb_store::Keyspace& keyspace = shard.keyspace();
   ShardReport report;
   report.id = shard.id();
-  report.status = executor.status(shard);
+  report.status = executor.shards().status(shard);
   for (Database database = 0; database < kUserDatabases; ++database) {
     report.keys[database] = keyspace.keys(database);
     report.expiring_keys[database] = keyspace.expiring_keys(database);

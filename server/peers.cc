@@ -11,6 +11,7 @@
 #include "server/log.h"
 #include "server/node.h"
 #include "server/owned_arguments.h"
+#include "server/quorum_links.h"
 #include "server/small_files.h"
 #include "server/words.h"
 
@@ -158,7 +159,6 @@ void Peers::found_shards() {
   const auto placed = std::make_shared<const cluster::ReplicaPlacement>(placement());
   for (unsigned i = 0; i < node_.workers(); ++i) {
     node_.worker(0).post(i, [document, placed, self = founding_.own(), this](Worker& worker) {
-      worker.executor().set_placement(placed);
       for (const auto& shard : worker.executor().shards()) {
         if (shard->founded_as()) continue;
         const LogId log = log_of(nodes_, *document, shard->id());
@@ -169,6 +169,8 @@ void Peers::found_shards() {
         const Result<> founded = shard->found(self, log, first_voters(*document, placed->replicas(shard->id())));
         CHECK(founded.ok(), "the shards' groups can be written");
       }
+      const Result<> started = worker.executor().shards().set_placement(placed);
+      CHECK(started.ok(), started.error().message);
     });
   }
 }
@@ -266,7 +268,7 @@ void Peers::accept_peer(unsigned node) {
   founding_.up(nodes_.all[node].name);
   advance_founding();
   for (unsigned i = 0; i < node_.workers(); ++i) {
-    node_.worker(0).post(i, [node](Worker& worker) { worker.peer_connected(node); });
+    node_.worker(0).post(i, [node](Worker& worker) { worker.executor().on_peer_connected(node); });
   }
 }
 
@@ -278,7 +280,7 @@ void Peers::on_down(unsigned node) {
   founding_.down(nodes_.all[node].name);
   advance_founding();
   for (unsigned i = 0; i < node_.workers(); ++i) {
-    node_.worker(0).post(i, [node](Worker& worker) { worker.peer_lost(node); });
+    node_.worker(0).post(i, [node](Worker& worker) { worker.executor().on_peer_lost(node); });
   }
 }
 
@@ -301,6 +303,7 @@ Result<> Peers::take_message(unsigned node, std::span<const std::string_view> wo
   if (words[0] == cluster::kRaftMessage) return take_raft(node, words);
   if (words[0] == kRebuildMessage) return take_for_replica(node, kRebuildVersion, words);
   if (words[0] == kWritersMessage) return take_for_replica(node, kWritersVersion, words);
+  if (words[0] == kQuorumMessage) return take_for_replica(node, kQuorumMessageVersion, words);
   if (words[0] == kPublishMessage) return take_publication(words);
   if (words[0] == kTransferMessage) return take_transfer(words);
   if (words[0] == kLeadsMessage) return take_leads(node, words);
@@ -404,7 +407,7 @@ Result<> Peers::take_call(unsigned node, std::span<const std::string_view> words
 Result<> Peers::take_answer(unsigned node, std::span<const std::string_view> words) {
   Result<Answer> answer = decode_answer(words);
   if (!answer) return answer.error();
-  const unsigned caller = Executor::caller(answer->id);
+  const unsigned caller = Forwarder::caller(answer->id);
   if (caller >= node_.workers()) return Error{ErrorCode::kInvalid, "an answer to a call that nobody made"};
   if (caller == 0) {
     node_.worker(0).executor().on_answer(node, *answer);

@@ -31,8 +31,6 @@ class Node;
 inline constexpr std::string_view kPublishMessage = "publish";
 // Of CAPSTAN TRANSFER, to the leader: transfer 1 <shard> <node>.
 inline constexpr std::string_view kTransferMessage = "transfer";
-// Of a shard's leader to the nodes that hold no replica of it: leads 1 <shard> <term>.
-inline constexpr std::string_view kLeadsMessage = "leads";
 
 class Peers {
  public:

@@ -70,6 +70,7 @@ class Session {
   resp::Protocol protocol = resp::Protocol::kResp2;
   // Where the reply of the command that runs goes if it returns Outcome::kLater.
   ReplyAddress reply_address;
+  RequestOrigin origin(uint64_t place, uint32_t part = 0) const;
 
   std::unique_ptr<BlockedCommand> blocked;
 
@@ -97,8 +98,13 @@ class Session {
   size_t exec_commands = 0;   // the command that runs is one of so many of an EXEC; 0: it is not part of any
   bool queue_failed = false;  // a command was refused: EXEC answers EXECABORT
   std::vector<WatchedKey> watched;
+  // The strongest level of the queued commands that name one, and of the others.
+  std::optional<Consistency> queue_named_level;
+  std::optional<Consistency> queue_default_level;
   void leave_multi() {
     queue.clear();
+    queue_named_level.reset();
+    queue_default_level.reset();
     queue_bytes = 0;
     queue_failed = false;
     set(kInMulti, false);

@@ -86,7 +86,11 @@ struct Settings {
   int64_t max_clock_skew_ms = 500;
   int64_t strong_timeout_ms = 5000;     // how long a STRONG command waits for a leader, and for its answer
   int64_t overload_timeout_ms = 10000;  // after which a parked write is answered -OVERLOADED
-  LevelPolicy levels;                   // `consistency …` directives
+  Quorum eventual_write_quorum = {Quorum::Kind::kQuorum};
+  Quorum eventual_read_quorum = {Quorum::Kind::kQuorum};
+  bool sloppy = true;                // fallback nodes store hints, which count towards W
+  uint64_t hint_limit = 1ull << 30;  // bytes, of all shards together
+  LevelPolicy levels;                // `consistency …` directives
 
   // What CONFIG GET shows, by directive_number(); empty in settings that no configuration made.
   std::vector<std::string> values;

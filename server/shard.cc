@@ -12,7 +12,6 @@
 
 namespace capstan {
 
-using lmdb_store::AgreedLog;
 using lmdb_store::Keyspace;
 using lmdb_store::WantedRow;
 
@@ -40,73 +39,35 @@ void Shard::Impl::begin(Level level, int64_t now_ms, bool writes) {
   // Taken over by propose() if there is an effect.
   const int64_t time_ms = clock.time(now_ms);
   const Hlc stamp = std::max(Hlc{clock.last().value + 1}, Hlc::at_ms(time_ms));
-  const bool agreed = !member || level == Level::kStrong;  // a record of log R, else one of this node's own log
-  Dot dot{log, member ? member->next_number() : next_number};
-  if (!agreed) dot = writes ? member->next_write() : Dot{};
+  command_log = (level == Level::kStrong ? strong_log : weak_log).get();
+  wrote = false;
+  const Dot dot = command_log->next_dot(writes);
   Record& record = evaluation.effects().record();
   // Empties the record; its head is set behind that.
   evaluation.begin(level == Level::kStrong, std::max(time_ms, stamp.ms()), {dot, stamp, record.context});
   record.dot = dot;
   record.hlc = stamp;
-  record.context = member && agreed ? member->next_context() : keyspace->applied();
+  record.context = command_log->next_context();
 }
 
-// Appends what was evaluated to the journal's batch and joins it. One voter: the record is committed with that batch.
 Result<> Shard::Impl::propose() {
-  Effects& effects = evaluation.effects();
-  if (effects.empty()) return {};
-  if (member) return propose_to_group();
-  if (!promised()) [[unlikely]] {
-    if (Result<> done = promise(); !done) return done;
-  }
-  const Record& record = effects.record();
-  Encoder out(journal->begin_entry(kRecordEntry, id));
-  encode_record(record, out);
-  if (Result<lmdb_store::Position> position = journal->end_entry(); !position) return position.error();
-  clock.advance_to(record.hlc);
-  ++next_number;
-  keyspace->apply(record, Replay::kNo);
+  if (evaluation.effects().empty()) return {};
+  if (Result<> done = command_log->commit(evaluation.effects().record()); !done) return done;
+  wrote = true;
   ++stats.records;
   return {};
 }
 
-Result<> Shard::Impl::propose_to_group() {
-  if (const Record& record = evaluation.effects().record(); !record.dot.log.agreed()) {
-    if (Result<> done = member->write(record); !done) return done;
-    ++stats.records;
-    return {};
-  }
-  if (Result<> done = member->propose(evaluation.effects().record(), boot_ns()); !done) return done;
-  gate.wrote = true;
-  ++stats.records;
-  return {};
+Outcome Shard::Impl::finish(GroupMember::Saw saw) {
+  if (!member) return Outcome::kDone;  // spares a single node's fast path the call
+  completion = command_log->completion(wrote, saw);
+  return fate(completion) == ReplyFate::kTrue ? Outcome::kDone : Outcome::kHeld;
 }
 
-bool Shard::Impl::gated(Level level) {
-  if (!member || level != Level::kStrong) return false;
-  gate = member->reply_gate(gate.wrote, {evaluation.saw_pending(), evaluation.saw_unsettled()}, boot_ns());
-  return member->fate(gate) != ReplyFate::kTrue;
-}
-
-// Whether a later start will know, whatever happens, that records of this start may be lost.
-bool Shard::Impl::promised() const {
-  const AgreedLog& last = keyspace->agreed_log();
-  return last.boot == boot && last.tail_may_be_lost >= tail_may_be_lost;
-}
-
-// Durable before the first record that it is about: were both lost, the next start would name others like the lost
-// ones. So the turn waits for the disk here, once per start.
-Result<> Shard::Impl::promise() {
-  const AgreedLog next{log, boot, tail_may_be_lost};
-  Encoder out(journal->begin_entry(kIdentityEntry, id));
-  out.u64(next.id.value);
-  out.bytes(next.boot);
-  out.u8(next.tail_may_be_lost);
-  if (Result<lmdb_store::Position> position = journal->end_entry(); !position) return position.error();
-  if (Result<lmdb_store::Position> written = journal->write(); !written) return written.error();
-  if (Result<> synced = journal->sync(); !synced) return synced;
-  keyspace->set_agreed_log(next);
-  return {};
+ReplyFate Shard::Impl::fate(const Completion& of) const {
+  if (of.kind == Completion::Kind::kRaft) return member->fate(of.gate);
+  return of.kind == Completion::Kind::kNothing || journal->synced() >= of.position ? ReplyFate::kTrue
+                                                                                   : ReplyFate::kOpen;
 }
 
 void Shard::Impl::count_lookups(const CommandSpec& spec, const Call& call) {
@@ -137,7 +98,7 @@ void Shard::Impl::collect(const CommandSpec& spec, const Call& call, Level level
 }
 
 // Outcome: it is not to be executed, or not now.
-std::optional<Outcome> Shard::Impl::repeat(Call& call, Level level) {
+std::optional<Outcome> Shard::Impl::repeat(Call& call) {
   const StringRead read = evaluation.string(KeyRef(kSessionDatabase, call.once->client));
   evaluation.take_lookups();  // no user's key
   if (read.lookup == Lookup::kMissing) return std::nullopt;
@@ -155,7 +116,7 @@ std::optional<Outcome> Shard::Impl::repeat(Call& call, Level level) {
   } else {
     call.reply().error(*error);
   }
-  return gated(level) ? Outcome::kHeld : Outcome::kDone;
+  return finish();
 }
 
 void Shard::Impl::remember(const RequestId& request, const Remembered& result) {
@@ -178,17 +139,17 @@ Outcome Shard::Impl::run(const CommandSpec& spec, Call& call, Level level, bool 
   const size_t before = out.size();
   if (!may_write(spec)) [[unlikely]] {
     evaluation.effects().reset();
+    completion = {};
     call.reply().error(kNoRoom);
     return Outcome::kDone;
   }
   if ((spec.flags & kWrite) != 0 && !at_once && evaluation.waits_for_reader(spec, call.args, call.database))
       [[unlikely]]
     return Outcome::kAgain;
-  gate = {};
   begin(level, call.now_ms, (spec.flags & kWrite) != 0);
   call.evaluation = &evaluation;
   if (call.once != nullptr) [[unlikely]] {
-    if (const std::optional<Outcome> repeated = repeat(call, level)) return *repeated;
+    if (const std::optional<Outcome> repeated = repeat(call)) return *repeated;
   }
   const Outcome outcome = run_data_command(spec, call);
   if (outcome == Outcome::kFetch) wanted = std::move(evaluation.missing_rows());
@@ -209,7 +170,7 @@ Outcome Shard::Impl::run(const CommandSpec& spec, Call& call, Level level, bool 
       call.reply().error(refusal(proposed.error()));
     }
   }
-  return gated(level) ? Outcome::kHeld : Outcome::kDone;
+  return finish();
 }
 
 bool Shard::resident(const CommandSpec& spec, const Call& call, Level level) {
@@ -229,7 +190,6 @@ bool Shard::waits_for_reader(const CommandSpec& spec, const Call& call) {
 Result<> Shard::begin_transaction(Level level, int64_t now_ms, bool writes) {
   if (writes && !impl_->room()) return Error{ErrorCode::kFull, std::string(kNoRoom)};
   impl_->transaction_is_kept = writes || impl_->member != nullptr;
-  impl_->gate = {};
   impl_->begin(level, now_ms, writes);
   impl_->evaluation.read_at_once(true);
   return {};
@@ -253,26 +213,38 @@ std::optional<Remembered> Shard::recall(const RequestId& id) {
 
 void Shard::remember(const RequestId& id, const Remembered& result) { impl_->remember(id, result); }
 
-Result<Outcome> Shard::end_transaction(Level level) {
+Result<Outcome> Shard::end_transaction() {
   impl_->evaluation.read_at_once(false);
   if (Result<> proposed = impl_->propose(); !proposed) {
     impl_->evaluation.events().clear();
     if (impl_->transaction_is_kept) return Error{ErrorCode::kFull, std::string(refusal(proposed.error()))};
   }
-  return impl_->gated(level) ? Outcome::kHeld : Outcome::kDone;
+  return impl_->finish();
 }
 
 const Record& Shard::last_record() const { return impl_->evaluation.effects().record(); }
 
 Outcome Shard::confirm(Level level) {
-  impl_->gate = {};
+  impl_->completion = {};
   if (!impl_->member || level != Level::kStrong) return Outcome::kDone;
+  impl_->command_log = impl_->strong_log.get();
+  impl_->wrote = false;
   // What was found may have been pending.
-  impl_->gate = impl_->member->reply_gate(false, {true, !impl_->member->unsettled().empty()}, boot_ns());
-  return impl_->member->fate(impl_->gate) == ReplyFate::kTrue ? Outcome::kDone : Outcome::kHeld;
+  return impl_->finish({true, !impl_->member->unsettled().empty()});
 }
 
-const ReplyGate& Shard::reply_gate() const { return impl_->gate; }
+const Completion& Shard::completion() const { return impl_->completion; }
+ReplyFate Shard::fate(const Completion& completion) const { return impl_->fate(completion); }
+
+bool Shard::serves(Level level) const {
+  if (!clustered_) return true;
+  const GroupMember* const member = impl_->member.get();
+  return member != nullptr && (level == Level::kStrong ? member->serves() : member->whole());
+}
+
+bool Shard::has_applied(const Clock& clock) const {
+  return impl_->member ? impl_->member->has_applied(clock) : impl_->keyspace->applied().covers(clock);
+}
 
 void Shard::fetch(std::function<void()> ready) {
   std::vector<WantedRow> wanted = std::move(impl_->wanted);
@@ -296,6 +268,12 @@ std::optional<uint64_t> Shard::digest(const KeyRef& key, Level level, int64_t no
   if (!found.row) return 0;
   const Keyspace::KeyInfo info = impl_->keyspace->info(*found.row, now_ms);
   return info.exists && !info.expired ? impl_->keyspace->digest(*found.row, key.hash) : 0;
+}
+
+std::optional<uint64_t> Shard::applied_digest(const KeyRef& key) {
+  const Keyspace::Found found = impl_->keyspace->find(key.database, key.name, key.hash);
+  if (found.presence == Keyspace::Presence::kUnknown) return std::nullopt;
+  return found.row ? impl_->keyspace->digest(*found.row, key.hash) : 0;
 }
 
 bool Shard::overloaded() const {

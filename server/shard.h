@@ -26,9 +26,12 @@
 #include "server/group_member.h"
 #include "server/level.h"
 #include "server/once.h"
+#include "server/replication_log.h"
 #include "server/shard_status.h"
 
 namespace capstan {
+
+class ShardQuorums;
 
 class Shard {
  public:
@@ -79,10 +82,9 @@ class Shard {
   // Evaluates one command as one record. Before anything else it makes sure that the rows of its keys are in memory:
   // kFetch if not. On kDone the reply is written (to be released after the journal's write of this turn) and the effect
   // is appended and joined. A write that the journal or memory has no room for answers -MISCONF or -OVERLOADED.
-  // kHeld: as kDone, but the reply has to be taken back from the connection and held until member()->fate(reply_gate())
-  // is known.
+  // kHeld: as kDone, but the reply has to be taken back from the connection and held until fate(completion()) is known.
   // With call.once a repetition is answered with what is remembered, instead.
-  // Precondition of a STRONG command in a cluster: member()->serves().
+  // Precondition: serves(level).
   Outcome run(const CommandSpec& spec, Call& call, Level level);
   // The same for a command that cannot wait for rows: what is not in memory is read at once. Never kFetch.
   Outcome run_at_once(const CommandSpec& spec, Call& call, Level level);
@@ -100,7 +102,7 @@ class Shard {
   std::optional<Remembered> recall(const RequestId& id);
   void remember(const RequestId& id, const Remembered& result);
   // kDone or kHeld. An error (it writes, and the journal has no room): nothing of the transaction took effect.
-  Result<Outcome> end_transaction(Level level);
+  Result<Outcome> end_transaction();
 
   // The effect of the command or transaction that was evaluated last. Valid as long as its arguments, and until the
   // next one begins.
@@ -109,8 +111,14 @@ class Shard {
   // Before a reply that says that a command has found nothing up to now: kDone, or kHeld as of a command.
   Outcome confirm(Level level);
 
-  // Of the command or transaction that was evaluated last, if it gave kHeld.
-  const ReplyGate& reply_gate() const;
+  // What the reply of the last command or transaction waits for, and whether that has happened.
+  const Completion& completion() const;
+  ReplyFate fate(const Completion& completion) const;
+
+  // Whether commands of that level can be evaluated here now.
+  bool serves(Level level) const;
+  // Whether every record of a clock from a client or another node is applied here, or is lost for good.
+  bool has_applied(const Clock& clock) const;
 
   // After kFetch, or resident() == false: reads the missing rows (inline or by the pool) and then calls ready, on this
   // thread, perhaps before it returns.
@@ -118,6 +126,8 @@ class Shard {
 
   // The key's digest as WATCH remembers it (0 for a missing or expired key); nullopt: fetch() first.
   std::optional<uint64_t> digest(const KeyRef& key, Level level, int64_t now_ms);
+  // The digest of the key's applied state, also if it has expired; nullopt: its row is not in memory.
+  std::optional<uint64_t> applied_digest(const KeyRef& key);
 
   // Called once per loop turn after the batch was written: bounded slices of background work (expiry, eviction, marking
   // flushed rows, starting a flush). True if there is more to do soon (the worker then does not sleep long).
@@ -136,6 +146,7 @@ class Shard {
   bool clustered() const { return clustered_; }
   // The protocol version that all nodes support.
   void set_protocol_version(ProtocolVersion version);
+  ProtocolVersion protocol_version() const;
   // The peer that this replica is, durably; nullopt: its group has not been founded here.
   std::optional<consensus::PeerId> founded_as() const;
   // Founds the group: this is one of its first replicas. Durable when it returns. After start(); once in the life of
@@ -147,6 +158,10 @@ class Shard {
   LogId log() const;
   // nullptr: one voter, or not founded, or other nodes hold the shard.
   GroupMember* member();
+  // Call it once the placement is known, after found() or set_log().
+  Result<> start_quorums(PreferenceList nodes);
+  // nullptr until then.
+  ShardQuorums* quorums();
   ShardStatus status() const;
 
   // --- keyspace notifications

@@ -53,12 +53,11 @@ bool Shard::Impl::expire(int64_t now_ms) {
   if (!active_expiry || (time_ms < next_expiry_ms && !expiry_slice_was_full) || !room()) return false;
   if (options.group && !(member && member->serves())) return false;
   // Until the last slice is removed it would be found again.
-  if (member && member->fate(last_expiry) == ReplyFate::kOpen) return false;
+  if (fate(last_expiry) == ReplyFate::kOpen) return false;
   next_expiry_ms = time_ms + kExpiryInterval_ms;
   std::vector<std::pair<Database, std::string>> keys;
   expiry_slice_was_full = keyspace->expired_keys(time_ms, kExpirySlice, keys);
   if (keys.empty()) return expiry_slice_was_full;
-  gate = {};
   begin(Level::kStrong, now_ms, true);
   evaluation.see_unsettled();
   size_t removed = 0;
@@ -71,8 +70,8 @@ bool Shard::Impl::expire(int64_t now_ms) {
   }
   if (propose()) {
     stats.expired_keys += removed;
-    gated(Level::kStrong);  // what happened to them is published when the record has committed
-    last_expiry = gate;
+    finish();  // what happened to them is published when the record has committed
+    last_expiry = completion;
   } else {
     evaluation.events().clear();  // without room they expire later; readers do not see them
   }
@@ -192,6 +191,7 @@ Result<> Shard::close(bool flush) {
     if (Result<lmdb_store::Position> written = shard.journal->write(); !written) return written.error();
     if (Result<> synced = shard.journal->sync(); !synced) return synced;
   }
+  if (shard.quorums) shard.quorums->close();
   for (; shard.job; std::this_thread::yield()) shard.continue_flush(wall_ms());
   if (!flush || !shard.journal) return {};
   if (shard.member) {

@@ -11,12 +11,9 @@
 #include "lmdb-store/lmdb_environment.h"
 #include "server/group_member.h"
 #include "server/shard.h"
+#include "server/shard_quorums.h"
 
 namespace capstan {
-
-// Types of journal entries (FORMAT.md, "Journal entries"); raft_journal.h has the others.
-inline constexpr uint8_t kIdentityEntry = 1;  // log R's identity from here on, and what a crash of the system may take
-inline constexpr uint8_t kRecordEntry = 2;    // a record of log R
 
 inline constexpr size_t kEvictionSlice = 2'000;
 // Room in the journal that a write command must find before it is evaluated; what large values need on top is seen when
@@ -51,24 +48,31 @@ class Shard::Impl {
   lmdb_store::Journal* journal = nullptr;
   HybridClock clock;
   LogId log;  // R
-  uint64_t next_number = 1;
+  std::string directory;
+  // By level. In a cluster both are null while this node has no replica.
+  std::shared_ptr<ReplicationLog> strong_log;
+  std::shared_ptr<ReplicationLog> weak_log;
   std::string boot;  // of the system that runs now
   bool tail_may_be_lost;
   uint64_t replay_flush_bytes;  // dirty rows from which replay() flushes
   Stats stats;
   std::vector<lmdb_store::WantedRow> wanted;
   bool transaction_is_kept = false;
-  ReplyGate gate;  // of the last command
+  // Of the last command.
+  ReplicationLog* command_log = nullptr;
+  bool wrote = false;
+  Completion completion;
 
   // --- where several nodes agree on log R
   std::optional<StoredGroup> stored_group;  // what LMDB had at the start
   std::optional<RaftRecovery> recovery;     // until start()
   std::optional<WriterRecovery> writers;    // the same
   std::unique_ptr<GroupMember> member;      // nullptr: one voter, or the cluster is not founded yet
+  std::unique_ptr<ShardQuorums> quorums;
   bool active_expiry = true;
   int64_t next_expiry_ms = 0;
   bool expiry_slice_was_full = false;
-  ReplyGate last_expiry;  // of the record that removed expired keys
+  Completion last_expiry;  // of the record that removed expired keys
 
   // --- flushing
   std::shared_ptr<lmdb_store::FlushJob> job;  // until its rows are marked clean
@@ -87,16 +91,15 @@ class Shard::Impl {
 
   // writes: the command may, or the transaction.
   void begin(Level level, int64_t now_ms, bool writes);
-  std::optional<Outcome> repeat(Call& call, Level level);
+  std::optional<Outcome> repeat(Call& call);
   void remember(const RequestId& request, const Remembered& result);
   // Makes a record of what was evaluated.
   Result<> propose();
-  Result<> propose_to_group();
-  // Of a command that was just evaluated. True if its reply has to wait for `gate`.
-  bool gated(Level level);
+  // Ends the command that was just evaluated: kHeld if its reply has to wait for `completion`, else kDone.
+  Outcome finish() { return finish({evaluation.saw_pending(), evaluation.saw_unsettled()}); }
+  Outcome finish(GroupMember::Saw saw);
+  ReplyFate fate(const Completion& of) const;
   Outcome run(const CommandSpec& spec, Call& call, Level level, bool at_once);
-  bool promised() const;
-  Result<> promise();
   // While the disk has space, an append that meets no prepared segment waits for one.
   bool room() const { return journal->room() >= kMinimalRoom || !journal->full(); }
   bool may_write(const CommandSpec& spec) const { return (spec.flags & kWrite) == 0 || room(); }

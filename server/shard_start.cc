@@ -34,6 +34,7 @@ Result<std::unique_ptr<Shard>> Shard::open(ShardId id, const std::string& direct
   auto keyspace = Keyspace::open(**environment, options.keyspace);
   if (!keyspace) return keyspace.error();
   auto impl = std::make_unique<Impl>(id, std::move(services), options, std::move(*environment), std::move(*keyspace));
+  impl->directory = directory;
   impl->log = impl->keyspace->agreed_log().id;
   if (!impl->keyspace->group_state().empty()) {
     Result<StoredGroup> stored = StoredGroup::decode(impl->keyspace->group_state());
@@ -139,7 +140,8 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
     shard.keyspace->accept_newer_rows();
     if (Result<> flushed = shard.flush_now(journal.end()); !flushed) return flushed;
   }
-  shard.next_number = shard.keyspace->applied()[shard.log] + 1;
+  shard.strong_log = shard.weak_log = std::make_shared<SingleNodeLog>(shard.id, shard.log, journal, *shard.keyspace,
+                                                                      shard.clock, shard.boot, shard.tail_may_be_lost);
   shard.clock.advance_to(shard.keyspace->last_stamp());
   shard.flush_soon |= shard.keyspace->needs_flush();
   journal.release(shard.id, shard.keyspace->flushed_position());
@@ -162,6 +164,8 @@ void Shard::Impl::join_group(consensus::Recovered recovered, WriterRecovery of_w
   member =
       std::make_unique<GroupMember>(id, *stored_group, of_member, std::move(services_of_member), std::move(recovered),
                                     std::move(of_writers), first_unapplied, random_word(), boot_ns());
+  strong_log = std::make_shared<RaftLog>(*member);
+  weak_log = std::make_shared<OwnWriterLog>(*member, *journal, *keyspace, tail_may_be_lost);
   member->set_protocol_version(evaluation.protocol_version());
   evaluation.set_pending(&member->pending(), &member->unsettled());
 }
@@ -183,6 +187,10 @@ bool Shard::Impl::store_group(const StoredGroup& stored) {
 Result<> Shard::found(consensus::PeerId self, LogId log, const consensus::Configuration& configuration) {
   Impl& shard = *impl_;
   CHECK(shard.options.group && !shard.stored_group && shard.journal && log.agreed());
+  // A new disk has lost all writes that its predecessor acknowledged.
+  if (!configuration.is_member(self)) {
+    if (Result<> marked = LossMarker(shard.directory).set(); !marked) return marked;
+  }
   consensus::Recovered nothing{{}, consensus::Log({0, 0, configuration}), 0, false, false};
   shard.log = log;
   shard.stored_group = StoredGroup{self, log, {0, 0, configuration}, {}};
@@ -193,6 +201,18 @@ Result<> Shard::found(consensus::PeerId self, LogId log, const consensus::Config
   return {};
 }
 
+Result<> Shard::start_quorums(PreferenceList nodes) {
+  Impl& shard = *impl_;
+  Result<std::unique_ptr<HintStore>> hints = HintStore::open(shard.directory + "/hints");
+  if (!hints) return hints.error();
+  ShardQuorums::Services services{*this, *shard.journal, shard.services.to_node, shard.directory, random_word()};
+  shard.quorums = std::make_unique<ShardQuorums>(std::move(services), std::move(nodes), std::move(*hints),
+                                                 boot_ns() / consensus::kMillisecond);
+  return {};
+}
+
+ShardQuorums* Shard::quorums() { return impl_->quorums.get(); }
+
 std::optional<consensus::PeerId> Shard::founded_as() const {
   if (!impl_->stored_group) return std::nullopt;
   return impl_->stored_group->self;
@@ -201,6 +221,7 @@ void Shard::set_log(LogId log) {
   CHECK(clustered_ && !impl_->stored_group);
   impl_->log = log;
 }
+ProtocolVersion Shard::protocol_version() const { return impl_->evaluation.protocol_version(); }
 void Shard::set_protocol_version(ProtocolVersion version) {
   impl_->evaluation.set_protocol_version(version);
   if (impl_->member) impl_->member->set_protocol_version(version);
@@ -213,6 +234,7 @@ ShardStatus Shard::status() const {
   status.id = impl_->id;
   status.leads = status.serves = !impl_->options.group;
   if (impl_->member) impl_->member->describe(status, boot_ns());
+  if (impl_->quorums) status.quorums = impl_->quorums->report();
   return status;
 }
 

@@ -30,6 +30,18 @@ struct WriterStatus {
   bool retired = false;  // it is gone for good
 };
 
+// Quorum reads and writes that this node coordinated since its start, and the hints that it stores.
+struct QuorumReport {
+  uint64_t reads = 0;
+  uint64_t writes = 0;
+  uint64_t failures = 0;
+  uint64_t read_repairs = 0;
+  bool recovering = false;
+  uint64_t hints = 0;
+  uint64_t hint_bytes = 0;
+  std::vector<std::string> hints_wait_for;  // home replicas that are not known to have them all
+};
+
 struct ShardStatus {
   ShardId id = 0;
   std::string leader;       // the node's name; empty: none is known. Of a single node empty, too
@@ -45,6 +57,7 @@ struct ShardStatus {
   std::optional<uint64_t> rebuilt_keys;  // while this replica is rebuilt: how many keys have come
   std::vector<ReplicaStatus> replicas;   // in order of their peers; of a single node empty
   std::vector<WriterStatus> writers;     // in order of their logs
+  QuorumReport quorums;
 };
 
 }  // namespace capstan

@@ -7,9 +7,11 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <variant>
 #include <vector>
 
 #include "quorum/clock.h"
+#include "quorum/coordinator.h"
 #include "resp/writer.h"
 #include "server/command.h"
 #include "server/level.h"
@@ -26,6 +28,13 @@ struct ReplyAddress {
   uint32_t part = 0;
   uint64_t client = 0;
   uint64_t place = 0;
+};
+
+// Who sent a request, and how to answer it.
+struct RequestOrigin {
+  ReplyAddress reply_to;
+  Database database = 0;
+  resp::Protocol protocol = resp::Protocol::kResp2;
 };
 
 // One command of a transaction's shard part.
@@ -66,23 +75,13 @@ struct HoldersRequest {
 // How a command that waits for elements is ended before its time.
 enum class Unblock : uint8_t { kNo, kAsTimeout, kWithError };
 
-struct Task {
-  ReplyAddress reply_to;
+struct Task : RequestOrigin {
+  using Payload = std::variant<OwnedArguments, Transaction, DigestRequest, HoldersRequest>;
+
   ShardId shard = 0;
-  resp::Protocol protocol = resp::Protocol::kResp2;
-  Level level = Level::kStrong;
+  Consistency consistency;            // with the defaults filled in (Router::complete)
   const CommandSpec* spec = nullptr;  // of a transaction: EXEC's
-  Database database = 0;
-  OwnedArguments arguments;
-  std::string after;                // CONSISTENCY … AFTER; empty: none
-  int64_t max_age_ms = -1;          // … MAXAGE; -1: any
-  int64_t current_since_ns = -1;    // … as of the first attempt; -1: not yet
-  bool session = false;             // … SESSION
-  std::unique_ptr<RequestId> once;  // … ID; nullptr: none
-  int64_t timeout_ms = 0;           // how long it waits for a leader, and for its answer
-  std::unique_ptr<Transaction> transaction;
-  std::unique_ptr<DigestRequest> digests;
-  std::unique_ptr<HoldersRequest> holders;
+  Payload payload;
   // What to do with the outcome, on the worker of reply_to, instead of delivering the reply there.
   absl::AnyInvocable<void(Worker&, Task&, std::string_view reply)> on_done;
 
@@ -100,6 +99,64 @@ struct Task {
   Unblock unblock = Unblock::kNo;
   size_t argument_bytes = 0;
   int64_t elapsed_ns = 0;
+  int64_t current_since_ns = -1;  // MAXAGE as a time, fixed at the first attempt; -1: not yet
+  ReadTicket read_ticket;
+  bool forwarded = false;      // it was sent to another node before
+  std::optional<Clock> shown;  // of another node's weak write: the applied clock right after its evaluation
+
+  Level level() const { return consistency.level; }
+  // Returns nullptr if the payload is of another kind.
+  template <typename Kind>
+  Kind* as() {
+    return std::get_if<Kind>(&payload);
+  }
+  template <typename Kind>
+  const Kind* as() const {
+    return std::get_if<Kind>(&payload);
+  }
+  // Precondition: the payload is a single command.
+  std::span<const std::string_view> words() const { return as<OwnedArguments>()->words(); }
+
+  // Calls f(spec, database, words) for the command, or for each command of the transaction.
+  template <typename F>
+  void for_each_command(F f) const {
+    if (as<OwnedArguments>()) return f(*spec, database, words());
+    if (!as<Transaction>()) return;
+    for (const TransactionCommand& command : as<Transaction>()->commands)
+      f(*command.spec, command.database, command.arguments.words());
+  }
+  // The flags of all its commands together. No command blocks inside a transaction.
+  uint32_t flags() const {
+    uint32_t all = as<DigestRequest>() ? uint32_t{kReadonly} : 0;
+    for_each_command([&all](const CommandSpec& command, Database, auto) { all |= command.flags; });
+    return as<Transaction>() ? all & ~kBlocking : all;
+  }
+  bool writes() const { return (flags() & kWrite) != 0; }
+};
+
+inline std::unique_ptr<Task> make_task(const RequestOrigin& origin, ShardId shard, Consistency consistency,
+                                       const CommandSpec& spec, Task::Payload payload) {
+  auto task = std::make_unique_for_overwrite<Task>();
+  static_cast<RequestOrigin&>(*task) = origin;
+  task->shard = shard;
+  task->consistency = std::move(consistency);
+  task->spec = &spec;
+  task->payload = std::move(payload);
+  return task;
+}
+
+// The commands of one client for one shard take effect in order.
+struct ClientShard {
+  ClientShard(uint64_t its_client, ShardId its_shard) : client(its_client), shard(its_shard) {}
+  explicit ClientShard(const Task& task) : client(task.reply_to.client), shard(task.shard) {}
+  bool operator==(const ClientShard&) const = default;
+  template <typename H>
+  friend H AbslHashValue(H h, const ClientShard& key) {
+    return H::combine(std::move(h), key.client, key.shard);
+  }
+
+  uint64_t client;
+  ShardId shard;
 };
 
 }  // namespace capstan

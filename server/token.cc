@@ -1,5 +1,7 @@
 #include "server/token.h"
 
+#include <map>
+
 #include "base/bytes.h"
 
 namespace capstan {
@@ -61,13 +63,24 @@ std::optional<Token> decode_token(std::string_view word) {
   return token;
 }
 
-bool token_is_covered(std::string_view word, ShardId shard, const Clock& applied) {
+std::optional<Clock> token_clock(std::string_view word, ShardId shard) {
   const std::optional<Token> token = decode_token(word);
-  if (!token) return false;
+  if (!token) return std::nullopt;
+  Clock merged;
   for (const auto& [named, clock] : *token) {
-    if (named == shard && !applied.covers(clock)) return false;
+    if (named == shard) merged.merge(clock);
   }
-  return true;
+  return merged;
+}
+
+std::string merge_tokens(std::string_view a, std::string_view b) {
+  if (a.empty() || b.empty() || a == b) return std::string(a.empty() ? b : a);
+  std::map<ShardId, Clock> merged;
+  for (const std::string_view word : {a, b}) {
+    const Token token = decode_token(word).value();
+    for (const auto& [shard, clock] : token) merged[shard].merge(clock);
+  }
+  return encode_token({merged.begin(), merged.end()});
 }
 
 }  // namespace capstan

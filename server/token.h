@@ -17,7 +17,9 @@ using Token = std::vector<std::pair<ShardId, Clock>>;
 std::string encode_token(const Token& token);
 // nullopt: this is no token.
 std::optional<Token> decode_token(std::string_view word);
-// Whether a replica of the shard that has applied `applied` has all that the token names of it. False for no token.
-bool token_is_covered(std::string_view word, ShardId shard, const Clock& applied);
+// Returns the token's clock for one shard; nullopt if the word is no token.
+std::optional<Clock> token_clock(std::string_view word, ShardId shard);
+// Returns a token that covers both. An empty word stands for none. Precondition: other words are tokens.
+std::string merge_tokens(std::string_view a, std::string_view b);
 
 }  // namespace capstan

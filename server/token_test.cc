@@ -4,6 +4,11 @@
 
 BOOST_AUTO_TEST_SUITE(token_test)
 
+static bool token_is_covered(std::string_view word, ShardId shard, const Clock& applied) {
+  const std::optional<Clock> clock = token_clock(word, shard);
+  return clock && applied.covers(*clock);
+}
+
 using namespace capstan;
 
 namespace {

@@ -30,7 +30,7 @@ Worker::Worker(Node& node, unsigned index, SettingsSnapshot settings)
       index_(index),
       random_(static_cast<uint64_t>(monotonic_ns()) + index),
       completions_([this] { wake(); }),
-      executor_(*this),
+      executor_({turn_, *this, *this}, random_.next()),
       dispatcher_(*this, settings->shards),
       receive_buffer_(kReceiveBytes) {
   counters_.by_command = std::vector<CommandCounters>(command_count());
@@ -95,17 +95,10 @@ void Worker::run() {
     }
     event_base_loop(base_, wait ? EVLOOP_ONCE : EVLOOP_ONCE | EVLOOP_NONBLOCK);
     asleep_.store(false, std::memory_order_relaxed);
-    if (!in_turn_) begin_turn();
     end_turn();
   }
   close_shards();
   release_held();
-}
-
-void Worker::begin_turn() {
-  in_turn_ = true;
-  now_ms_ = wall_ms();
-  monotonic_now_ms_ = monotonic_ms();
 }
 
 void Worker::end_turn() {
@@ -123,13 +116,13 @@ void Worker::end_turn() {
   release_held();
   send_replies(durable);
   send_batches(durable);
-  more_to_do_ |= executor_.turn(now_ms_);
+  more_to_do_ |= executor_.turn(now_ms());
   more_to_do_ |= !posted_.empty() || !resumable_.empty() || !with_output_.empty() || batches_to_send();
   // What background work has to say to other workers leaves in the next turn.
   more_to_do_ |= std::any_of(outgoing_.begin(), outgoing_.end(), [](const auto& b) { return b && !b->empty(); });
   free_retired();
   arm_timer();
-  in_turn_ = false;
+  turn_.end();
 }
 
 // For what has to be done at its time. A worker with groups turns at least once per heartbeat: a group that was not
@@ -137,7 +130,8 @@ void Worker::end_turn() {
 void Worker::arm_timer() {
   int64_t wait_us = kTickMs * 1000;
   if (node_.peers() != nullptr) {
-    wait_us = std::min({wait_us, settings_->heartbeat_ms * 1000, (executor_.next_deadline() - boot_ns()) / 1000});
+    wait_us =
+        std::min({wait_us, settings_->heartbeat_ms * 1000, (executor_.shards().next_deadline() - boot_ns()) / 1000});
   } else if (executor_.next_timeout_ms() == INT64_MAX) {
     return;
   }
@@ -207,15 +201,15 @@ bool Worker::make_durable() {
   if (!written) fail_stop(written.error());
   if (journal_->failed()) fail_stop(journal_->failure());
   if (journal_->synced() >= *written) return true;
-  // In a cluster it is the groups that know what replies wait for.
+  // In a cluster each reply has its own condition (PendingReplies).
   if (node_.peers() != nullptr) {
     // A leader's commits mostly do not wait for its own disk, so it goes on meanwhile; its followers' do for theirs.
-    if (executor_.awaits_sync(Executor::Of::kFollowers)) {
+    if (executor_.sync_is_urgent()) {
       sync_now_or_soon(before);
-    } else if (executor_.awaits_sync(Executor::Of::kAll)) {
+    } else if (executor_.shards().awaits_sync(ShardSet::Role::kAny)) {
       sync_soon();
     }
-    if (!executor_.take_own_writes()) return true;
+    return true;
   }
   return settings_->append_fsync != Fsync::kAlways || journal_->synced() >= *written || sync_now_or_soon(before);
 }
@@ -333,6 +327,9 @@ void Worker::retire(Connection& connection) {
   // At once: clients that come in this turn may have its place.
   node_.dismiss_client();
   retired_.push_back(connection.session.id);
+  for (unsigned i = 0; node_.peers() != nullptr && i < std::min(node_.workers(), node_.shards()); ++i) {
+    post(i, [client = connection.session.id](Worker& owner) { owner.executor().sessions().client_closed(client); });
+  }
 }
 
 void Worker::free_retired() {
@@ -354,11 +351,13 @@ void Worker::set_flag(WorkerFlag flag, bool on) { flags_ = on ? flags_ | flag : 
 
 void Worker::adopt_settings(SettingsSnapshot settings) {
   settings_ = std::move(settings);
+  turn_.set_settings(*settings_);
+  executor_.shards().configure_quorums();
   limits_.max_bulk_bytes = settings_->proto_max_bulk_bytes;
   limits_.max_inline_bytes = settings_->proto_inline_max_bytes;
   const auto bound = [](const OutputLimit& limit) { return limit.hard_bytes == 0 ? SIZE_MAX : limit.hard_bytes; };
   hard_output_bytes_ = {bound(settings_->output_limit_normal), bound(settings_->output_limit_pubsub)};
-  set_flag(kLevelRules, settings_->levels.has_patterns() || !settings_->levels.fallback().plain());
+  set_flag(kLevelRules, settings_->levels.has_patterns() || !settings_->levels.fallback().is_basic());
   executor_.want_events(wanted_events(settings_->notify_events));
   slow_log_.trim(settings_->slowlog_max_len);
   constexpr int64_t kMaxMicroseconds = INT64_MAX / 1000;

@@ -50,7 +50,7 @@ enum WorkerFlag : uint32_t {
   kShuttingDown = 1u << 4,
 };
 
-class Worker {
+class Worker final : public ReplySink, public PeerTransport {
  public:
   static constexpr int64_t kTickMs = 100;
 
@@ -85,32 +85,9 @@ class Worker {
   lmdb_store::Completions& completions() { return completions_; }
   uint32_t flags() const { return flags_; }
   void set_flag(WorkerFlag flag, bool on);
-  // Wall clock at the start of the turn: for TTLs and what people read.
-  int64_t now_ms() {
-    if (!in_turn_) begin_turn();
-    return now_ms_;
-  }
-  // Of the clock that never jumps, then too: for whatever waits.
-  int64_t monotonic_now_ms() {
-    if (!in_turn_) begin_turn();
-    return monotonic_now_ms_;
-  }
-
-  // A call of a command; what it is evaluated on is set by whoever runs it. state: nullptr if it must finish in one go.
-  Call make_call(const CommandSpec& spec, std::span<const std::string_view> words, Database database,
-                 resp::Writer& writer, std::unique_ptr<CommandState>* state) {
-    Call call;
-    call.spec = &spec;
-    call.args = words;
-    call.database = database;
-    call.now_ms = now_ms();
-    call.writer = &writer;
-    call.max_string_bytes = limits_.max_bulk_bytes;
-    call.shards = dispatcher_.shard_map().shards();
-    call.state = state;
-    call.resolve_rules = &settings_->resolutions;
-    return call;
-  }
+  TurnContext& turn() { return turn_; }
+  int64_t now_ms() { return turn_.now_ms(); }
+  int64_t monotonic_now_ms() { return turn_.monotonic_now_ms(); }
 
   // --- connections
   Connection* find_connection(uint64_t client);
@@ -133,7 +110,7 @@ class Worker {
   void retire(Connection& connection);
   // A command has run, wherever it came from: statistics, SLOWLOG, LATENCY. client and its worker: who asked.
   void account(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
-               std::string_view reply, uint64_t client, unsigned client_worker) {
+               std::string_view reply, uint64_t client, unsigned client_worker) override {
     CommandCounters& counters = counters_.by_command[command_number(spec)];
     counters.calls.add();
     counters.nanoseconds.add(static_cast<uint64_t>(elapsed_ns));
@@ -171,11 +148,15 @@ class Worker {
   // Hands a task to the worker that owns its shard; it may run before this returns if that is this one.
   void submit(unsigned worker, std::unique_ptr<Task> task);
   // A reply for a connection of any worker.
-  void deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight);
+  void deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) override;
+  void finish_task(std::unique_ptr<Task> task, std::string_view reply) override;
+  void task_blocked(const Task& task) override;
+  void count_forwarded() override { counters_.forwarded_commands.add(); }
 
   // --- other nodes (worker_cluster.cc)
   // Messages for a node, which leave at the end of the turn.
-  resp::OutputBuffer& to_peer(unsigned node, cluster::Link::Lane lane = cluster::Link::Lane::kOrdered) {
+  resp::OutputBuffer& to_peer(unsigned node) override { return to_peer(node, cluster::Link::Lane::kOrdered); }
+  resp::OutputBuffer& to_peer(unsigned node, cluster::Link::Lane lane) {
     return to_peers_[static_cast<size_t>(lane)][node];
   }
   void send_raft(ShardId shard, const consensus::Message& message);
@@ -186,8 +167,7 @@ class Worker {
   resp::OutputBuffer* to_node(std::string_view name);
   // What a connected node said of its disk; kNoPeer: it is not connected.
   void set_life(unsigned node, consensus::PeerId life);
-  void peer_connected(unsigned node);
-  void peer_lost(unsigned node);
+  bool connected(unsigned node) const override;
   // Has the shard's leader hand it over to that node; whoever leads is asked. Errors are ready to be replied.
   Result<> transfer(ShardId shard, std::string_view to);
   // Hands over what its shards lead, as far as others can take it, then calls done.
@@ -212,13 +192,11 @@ class Worker {
   // To the other nodes that are connected, if there are any.
   void publish_elsewhere(const Publication& publication);
   // Keyspace notifications, on the channels that notify-keyspace-events names: to all subscribers of all nodes.
-  void publish_events(std::span<const Event> events);
+  void publish_events(std::span<const Event> events) override;
   // What was published on another node: to all subscribers of this one. Called on one of its workers, for all
   // publications of a publisher on the same one.
   void deliver_publication(std::string_view channel, std::string_view message, bool sharded);
 
-  // appendfsync always: what no group makes durable is answered when it is on the disk.
-  bool replies_wait_for_disk() const { return settings_->append_fsync == Fsync::kAlways; }
   // Calls done, on this worker, when all that it has evaluated so far is durable.
   void when_synced(Action done);
 
@@ -254,7 +232,6 @@ class Worker {
   void accept_all(int listener);
   void accept_one(int descriptor);
   void tick();
-  void begin_turn();
   void process_received();
   void end_turn();
   Batch& outgoing(unsigned worker);
@@ -272,7 +249,7 @@ class Worker {
   void groups_written();
   void arm_timer();
   void mend_groups();
-  bool settled(unsigned node) const;
+  bool settled(unsigned node);
   const std::string& node_name(unsigned node) const;
   void flush_to_peers();
   void flush_to_peer(unsigned node, cluster::Link::Lane lane);
@@ -294,6 +271,7 @@ class Worker {
   Node& node_;
   const unsigned index_;
   SettingsSnapshot settings_;
+  TurnContext turn_{index_};
   resp::Limits limits_;
   std::array<size_t, 2> hard_output_bytes_ = {SIZE_MAX, SIZE_MAX};  // by "is subscribed"
   WorkerCounters counters_;
@@ -343,9 +321,6 @@ class Worker {
   Action retired_groups_;
   int64_t retire_until_ms_ = 0;
 
-  int64_t now_ms_ = 0;
-  int64_t monotonic_now_ms_ = 0;
-  bool in_turn_ = false;
   bool more_to_do_ = false;
   bool finishing_ = false;
   int64_t last_sync_request_ms_ = 0;

@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "cluster/message_codec.h"
 #include "server/node.h"
+#include "server/quorum_links.h"
 #include "server/words.h"
 #include "server/worker.h"
 
@@ -33,6 +34,7 @@ void Worker::receive_raft(unsigned node, ShardId shard, const consensus::Message
 }
 
 Result<> Worker::receive_for_replica(unsigned node, ShardId shard, std::span<const std::string_view> words) {
+  if (words[0] == kQuorumMessage) return executor_.on_quorum_message(node, shard, words);
   GroupMember* const member = executor_.shard(shard)->member();
   if (member == nullptr) return {};
   return words[0] == kWritersMessage ? member->receive_writers(node_name(node), words, boot_ns())
@@ -47,9 +49,9 @@ resp::OutputBuffer* Worker::to_node(std::string_view name) {
 const std::string& Worker::node_name(unsigned node) const { return node_.peers()->nodes().all[node].name; }
 
 // It has been connected for a while: one that comes and goes leads nothing.
-bool Worker::settled(unsigned node) const {
+bool Worker::settled(unsigned node) {
   constexpr int64_t kLongMs = 5000;
-  return lives_[node] != consensus::kNoPeer && monotonic_now_ms_ - connected_since_ms_[node] > kLongMs;
+  return lives_[node] != consensus::kNoPeer && monotonic_now_ms() - connected_since_ms_[node] > kLongMs;
 }
 
 void Worker::set_life(unsigned node, consensus::PeerId life) {
@@ -59,7 +61,7 @@ void Worker::set_life(unsigned node, consensus::PeerId life) {
 
 // Replicas whose disks were lost are replaced by those who lead.
 void Worker::mend_groups() {
-  const cluster::ReplicaPlacement* const placement = executor_.placement();
+  const cluster::ReplicaPlacement* const placement = executor_.shards().placement();
   if (placement == nullptr) return;
   const Peers& peers = *node_.peers();
   bool member_of_all = !executor_.shards().empty();
@@ -80,19 +82,7 @@ void Worker::mend_groups() {
   post(0, [](Worker& first) { first.node().peers()->admitted(); });
 }
 
-void Worker::peer_connected(unsigned node) {
-  for (const auto& shard : executor_.shards()) {
-    if (GroupMember* const member = shard->member()) member->peer_connected(node_name(node), boot_ns());
-  }
-  executor_.on_peer_connected(node);
-}
-
-void Worker::peer_lost(unsigned node) {
-  for (const auto& shard : executor_.shards()) {
-    if (GroupMember* const member = shard->member()) member->peer_lost(node_name(node), boot_ns());
-  }
-  executor_.on_peer_lost(node);
-}
+bool Worker::connected(unsigned node) const { return node_.peers()->connected(node); }
 
 Result<> Worker::transfer(ShardId shard, std::string_view to) {
   GroupMember* const member = executor_.shard(shard)->member();
@@ -102,7 +92,7 @@ Result<> Worker::transfer(ShardId shard, std::string_view to) {
     const Result<> begun = member->transfer(to, boot_ns());
     return begun ? begun : Error{begun.error().code, "ERR " + begun.error().message};
   }
-  resp::OutputBuffer* const leader = to_node(executor_.leader_of(shard));
+  resp::OutputBuffer* const leader = to_node(executor_.shards().leader_of(shard));
   if (leader == nullptr) {
     return Error{ErrorCode::kNotFound, "CLUSTERDOWN no leader for shard " + std::to_string(shard)};
   }
@@ -117,17 +107,17 @@ Result<> Worker::transfer(ShardId shard, std::string_view to) {
 // Entries leave for the followers before this node's own disk has them; both then work at the same time.
 void Worker::end_group_turns() {
   if (node_.peers() == nullptr) return;
-  executor_.end_group_turns(boot_ns());
+  executor_.shards().end_group_turns(boot_ns());
   flush_to_peers();
 }
 
 void Worker::groups_written() {
+  executor_.journal_advanced();
   if (node_.peers() == nullptr) return;
-  executor_.journal_advanced(boot_ns());
   flush_to_peers();
   // What the groups gave the journal since is for the next turn, and so is whoever waited for them.
   more_to_do_ |= journal_->end() != journal_->written() || executor_.can_go_on();
-  if (retired_groups_ && (executor_.groups_retired() || monotonic_now_ms_ >= retire_until_ms_)) {
+  if (retired_groups_ && (executor_.groups_retired() || monotonic_now_ms() >= retire_until_ms_)) {
     Action done = std::move(retired_groups_);
     retired_groups_ = nullptr;
     done(*this);
@@ -155,7 +145,7 @@ void Worker::flush_to_peer(unsigned node, Lane lane) {
 
 void Worker::retire_groups(Action done) {
   constexpr int64_t kPatienceMs = 1000;
-  executor_.retire_groups();
+  executor_.shards().retire_groups();
   retire_until_ms_ = monotonic_now_ms() + kPatienceMs;
   if (node_.peers() == nullptr) return done(*this);
   retired_groups_ = std::move(done);

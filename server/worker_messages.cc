@@ -1,6 +1,7 @@
 // What a worker says to the others, and hears from them.
 #include <algorithm>
 
+#include "server/blocked_client.h"
 #include "server/node.h"
 #include "server/worker.h"
 
@@ -79,6 +80,20 @@ void Worker::deliver(const ReplyAddress& to, std::string_view reply, uint64_t we
   if (to.worker != index_) return outgoing(to.worker).add_reply(to, reply, weight);
   Connection* const connection = find_connection(to.client);
   if (connection != nullptr) connection->deliver(to.place, to.part, reply, weight);
+}
+
+void Worker::finish_task(std::unique_ptr<Task> task, std::string_view reply) {
+  // These belong to the shard's worker.
+  task->read_ticket = {};
+  task->state.reset();
+  const uint32_t to = task->reply_to.worker;
+  post(to,
+       [task = std::move(task), bytes = std::string(reply)](Worker& origin) { task->on_done(origin, *task, bytes); });
+}
+
+void Worker::task_blocked(const Task& task) {
+  post(task.reply_to.worker,
+       [key = ClientShard(task)](Worker& origin) { client_blocks(origin, key.client, key.shard); });
 }
 
 void Worker::send_batches(bool durable) {

@@ -609,18 +609,6 @@ def test_watch_without_a_leader(context):
     assert cluster.insist(follower, "WATCH", "k").value == b"OK"
 
 
-def test_what_is_not_there_yet_says_so(context):
-    cluster = empty_cluster(context)
-    with cluster.nodes[0].connect() as client:
-        for command in (
-            ("CONSISTENCY", "EVENTUAL", "SET", "k", "v"),
-            ("CONSISTENCY", "EVENTUAL", "GET", "k"),
-        ):
-            reply = client.call(*command)
-            assert reply.is_error and b"not supported yet" in reply.value, "%s answered %s" % (command, show(reply))
-        assert cluster.insist(cluster.nodes[1], "EXISTS", "k").value == 0
-
-
 def test_publications_reach_all_nodes(context):
     cluster = empty_cluster(context)
     wait_until_right(lambda: [node for node in cluster.nodes if not connected_to_all(node)], "all are connected")

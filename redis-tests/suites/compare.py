@@ -18,6 +18,8 @@ COVERED_ELSEWHERE = {
     "siblings": "cluster_conflicts",
     "resolve": "cluster_conflicts",
     "waitaof": "consistency",
+    "waitsettled": "cluster_quorums",
+    "capstan|hints": "cluster_hints",
     "capstan": "topology",
     "capstan|help": "topology",
     "capstan|nodes": "topology",

@@ -488,8 +488,6 @@ def test_waitaof(context):
 
 def test_waitsettled(context):
     client = fresh(context)
-    if "waitsettled" not in command_names(client):
-        raise Skip("the server has no WAITSETTLED")
     expect(client, "+OK", "CONSISTENCY", "EVENTUAL", "SET", "k", "v")
     expect(client, ":1", "WAITSETTLED", "10000")
 

@@ -24,6 +24,26 @@ Outcome shard(Call& call) {
   });
 }
 
+Outcome hints(Call& call) {
+  return reply_from_topology(call, [](const Topology& topology, resp::Writer& writer) {
+    const auto has_hints = [](const ShardStatus& status) { return status.quorums.hints > 0; };
+    writer.array(static_cast<size_t>(std::count_if(topology.shards().begin(), topology.shards().end(), has_hints)));
+    for (const ShardStatus& status : topology.shards()) {
+      if (!has_hints(status)) continue;
+      writer.map(4);
+      writer.bulk("shard");
+      writer.integer(status.id);
+      writer.bulk("records");
+      writer.integer(static_cast<int64_t>(status.quorums.hints));
+      writer.bulk("bytes");
+      writer.integer(static_cast<int64_t>(status.quorums.hint_bytes));
+      writer.bulk("waiting-for");
+      writer.array(status.quorums.hints_wait_for.size());
+      for (const std::string& node : status.quorums.hints_wait_for) writer.bulk(node);
+    }
+  });
+}
+
 // On the worker that has the shard; if another node leads it, that one is asked.
 Outcome transfer(Call& call) {
   const std::optional<int64_t> number = integer_argument(call, 2);
@@ -49,6 +69,8 @@ Outcome transfer(Call& call) {
 Outcome help(Call& call) {
   return reply_help(call, "CAPSTAN",
                     {
+                        "HINTS",
+                        "    The hints that this node stores for unreachable replicas, by shard.",
                         "NODES",
                         "    The nodes as they are configured, and how many shards each leads and follows; none if",
                         "    this server is a single node.",
@@ -72,6 +94,15 @@ constexpr CommandSpec kSubcommands[] = {
      .since = "capstan",
      .complexity = "O(1)",
      .summary = "Lists the subcommands"},
+    {.name = "hints",
+     .arity = 2,
+     .flags = kStale,
+     .run = hints,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N shards",
+     .summary = "Lists the hints that this node stores for unreachable replicas",
+     .tips = kTips},
     {.name = "nodes",
      .arity = 2,
      .flags = kStale,

@@ -32,7 +32,7 @@ Outcome get_token(Call& call) {
   call.session->worker.on_every_worker(
       [token](Worker& worker) {
         for (const auto& shard : worker.executor().shards()) {
-          (*token)[worker.index()].emplace_back(shard->id(), worker.executor().seen_by_clients(*shard));
+          (*token)[worker.index()].emplace_back(shard->id(), worker.executor().sessions().seen_by_clients(*shard));
         }
       },
       [token, later](Worker&) {
@@ -50,7 +50,7 @@ Outcome set_level(Call& call) {
   if (!parsed) return reply_error(call, parsed.error().message);
   if (1 + parsed->used != call.args.size()) return reply_syntax_error(call);
   Consistency& consistency = parsed->consistency;
-  if (consistency.has_id) return reply_error(call, "ERR ID belongs to one command");
+  if (consistency.id) return reply_error(call, "ERR ID belongs to one command");
   if (!consistency.after.empty() && !decode_token(consistency.after)) {
     return reply_error(call, "ERR AFTER needs a token of CONSISTENCY TOKEN");
   }

@@ -54,14 +54,14 @@ TransactionCommand shard_command(Database database, std::string_view full_name,
 void describe_object(Worker& worker, Task& task, std::string_view replies) {
   resp::OutputBuffer out;
   resp::Writer writer(out, task.protocol);
-  const std::vector<size_t>& ends = task.transaction->reply_ends;
+  const std::vector<size_t>& ends = task.as<Transaction>()->reply_ends;
   const auto value = [&](size_t i) {  // of a one-line or bulk reply
     const size_t begin = i == 0 ? 0 : ends[i - 1];
     std::string_view reply = replies.substr(begin, ends[i] - begin);
     if (reply[0] == '$') reply = reply.substr(reply.find('\n'));
     return std::string(reply.substr(1, reply.rfind('\r') - 1));
   };
-  if (task.transaction->refused) {
+  if (task.as<Transaction>()->refused) {
     writer.raw(replies);
   } else if (replies.starts_with(":0")) {
     writer.error("ERR no such key");
@@ -81,8 +81,8 @@ Outcome object(Call& call) {
   task->protocol = session.protocol;
   task->spec = &command_by_full_name("exec");
   task->database = session.database;
-  task->transaction = std::make_unique<Transaction>();
-  auto& commands = task->transaction->commands;
+  task->payload = Transaction();
+  auto& commands = task->as<Transaction>()->commands;
   commands.push_back(shard_command(session.database, "exists", {"exists", key}));
   commands.push_back(shard_command(session.database, "object|encoding", {"object", "encoding", key}));
   commands.push_back(shard_command(session.database, "memory|usage", {"memory", "usage", key}));

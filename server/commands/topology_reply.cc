@@ -32,7 +32,7 @@ Outcome reply_from_topology(Call& call, std::function<void(const Topology&, resp
       [gathered](Worker& worker) {
         const Executor& executor = worker.executor();
         for (const auto& shard : worker.executor().shards()) {
-          (*gathered)[worker.index()].push_back(executor.status(*shard));
+          (*gathered)[worker.index()].push_back(executor.shards().status(*shard));
         }
       },
       [gathered, later, write = std::move(write)](Worker& worker) {

@@ -41,28 +41,20 @@ void follow_selects(std::vector<TransactionCommand>& queue, Database database) {
   }
 }
 
-std::unique_ptr<Task> make_task(const Call& call, ShardId shard, std::vector<TransactionCommand> commands) {
-  Session& session = *call.session;
-  auto task = std::make_unique<Task>();
-  task->reply_to = session.reply_address;
-  task->shard = shard;
-  task->protocol = session.protocol;
-  session.worker.dispatcher().set_level(*task, session.effective);
-  task->spec = call.spec;
-  task->database = session.database;
-  task->transaction = std::make_unique<Transaction>();
-  const bool writes = std::any_of(commands.begin(), commands.end(),
-                                  [](const TransactionCommand& c) { return (c.spec->flags & kWrite) != 0; });
-  task->transaction->instead = Dispatcher::refusal(session.effective, writes);
-  task->transaction->commands = std::move(commands);
-  task->transaction->watched = std::move(session.watched);
-  return task;
+std::unique_ptr<Task> task_for(const Call& call, ShardId shard, Task::Payload payload) {
+  const Session& session = *call.session;
+  return make_task(session.origin(session.reply_address.place), shard, session.effective, *call.spec,
+                   std::move(payload));
+}
+
+std::unique_ptr<Task> exec_task(const Call& call, ShardId shard, std::vector<TransactionCommand> commands) {
+  return task_for(call, shard, Transaction{std::move(commands), std::move(call.session->watched)});
 }
 
 // MONITOR sees the commands of a transaction that was not aborted when they have run, then EXEC itself.
 void feed_monitors(const Session& session, const Task& task) {
-  if (task.transaction->aborted) return;
-  for (const TransactionCommand& command : task.transaction->commands) {
+  if (task.as<Transaction>()->aborted) return;
+  for (const TransactionCommand& command : task.as<Transaction>()->commands) {
     session.worker.dispatcher().feed_monitors(session, *command.spec, command.database, command.arguments.words());
   }
 }
@@ -73,7 +65,7 @@ void feed_exec(const Session& session, const CommandSpec& exec) {
 
 // The reply of a transaction of shard commands alone.
 void write_outcome(resp::Writer& writer, const Task& task, std::string_view replies) {
-  const Transaction& transaction = *task.transaction;
+  const Transaction& transaction = *task.as<Transaction>();
   if (transaction.aborted) return writer.null_array();
   if (transaction.refused) return writer.raw(replies);
   if (!transaction.instead.empty()) return writer.raw(transaction.instead);
@@ -95,7 +87,7 @@ void finish_shard_part(Worker& worker, Task& task, std::string_view replies) {
 // All commands need the shard: one task. Where it can run at once, the reply is written in place.
 Outcome run_on_shard(Call& call, ShardId shard, std::vector<TransactionCommand> queue) {
   Worker& worker = call.session->worker;
-  std::unique_ptr<Task> task = make_task(call, shard, std::move(queue));
+  std::unique_ptr<Task> task = exec_task(call, shard, std::move(queue));
   task->on_done = finish_shard_part;
   if (worker.executor().shard(shard) == nullptr) {
     worker.submit(worker.dispatcher().owner(shard), std::move(task));
@@ -108,11 +100,7 @@ Outcome run_on_shard(Call& call, ShardId shard, std::vector<TransactionCommand> 
     feed_monitors(*call.session, *task);
     return Outcome::kDone;
   }
-  if (outcome == Outcome::kHeld) {
-    worker.executor().hold(std::move(task), replies.view());
-  } else {
-    worker.executor().park(std::move(task), outcome);
-  }
+  worker.executor().proceed(std::move(task), outcome, replies.view());
   return Outcome::kLater;
 }
 
@@ -141,11 +129,11 @@ Outcome run_mixed(Call& call, ShardId shard, std::vector<TransactionCommand> que
                                     Worker& self) mutable { begin_finishing(self, to, std::move(finishing)); });
     return Outcome::kLater;
   }
-  std::unique_ptr<Task> task = make_task(call, shard, std::move(for_shard));
+  std::unique_ptr<Task> task = exec_task(call, shard, std::move(for_shard));
   task->on_done = [finishing = std::move(finishing)](Worker& origin, Task& done, std::string_view replies) mutable {
-    const Transaction& transaction = *done.transaction;
+    const Transaction& transaction = *done.as<Transaction>();
     if (transaction.aborted || transaction.refused) return finish_shard_part(origin, done, replies);
-    auto from_shard = done.transaction->commands.begin();
+    auto from_shard = done.as<Transaction>()->commands.begin();
     for (TransactionCommand& command : finishing->queue) {
       if (needs_shard(*command.spec)) command.arguments = std::move((from_shard++)->arguments);
     }
@@ -219,18 +207,14 @@ Outcome watch(Call& call) {
   if (session.has(kInMulti)) return reply_error(call, "ERR WATCH inside MULTI is not allowed");
   const Placement placement = place(worker.dispatcher().shard_map(), *call.spec, call.args);
   if (placement.several) return reply_error(call, "CROSSSLOT Keys in request don't hash to the same slot");
-  auto task = std::make_unique<Task>();
-  task->reply_to = session.reply_address;
-  task->shard = placement.shard;
-  task->timeout_ms = worker.dispatcher().timeout_of(session.effective.timeout_ms);
-  task->digests = std::make_unique<DigestRequest>();
+  std::unique_ptr<Task> task = task_for(call, placement.shard, DigestRequest());
   for (size_t i = 1; i < call.args.size(); ++i) {
-    task->digests->keys.push_back({session.database, std::string(call.args[i]), 0});
+    task->as<DigestRequest>()->keys.push_back({session.database, std::string(call.args[i]), 0});
   }
   task->on_done = [](Worker& origin, Task& done, std::string_view error) {
     Connection* const connection = origin.find_connection(done.reply_to.client);
     Session* const watching = connection == nullptr ? nullptr : &connection->session;
-    origin.deliver(done.reply_to, end_watch(watching, *done.digests, error), 0);
+    origin.deliver(done.reply_to, end_watch(watching, *done.as<DigestRequest>(), error), 0);
   };
   if (worker.executor().shard(placement.shard) == nullptr) {
     worker.submit(worker.dispatcher().owner(placement.shard), std::move(task));
@@ -239,14 +223,10 @@ Outcome watch(Call& call) {
   resp::OutputBuffer error;
   const Outcome outcome = worker.executor().try_now(*task, error);
   if (outcome == Outcome::kDone) {
-    call.reply().raw(end_watch(&session, *task->digests, error.view()));
+    call.reply().raw(end_watch(&session, *task->as<DigestRequest>(), error.view()));
     return Outcome::kDone;
   }
-  if (outcome == Outcome::kHeld) {
-    worker.executor().hold(std::move(task), error.view());
-  } else {
-    worker.executor().park(std::move(task), outcome);
-  }
+  worker.executor().proceed(std::move(task), outcome, error.view());
   return Outcome::kLater;
 }
 

@@ -1,4 +1,5 @@
-// WAIT and WAITAOF: reply when the connection's writes are as safe as was asked for, or when the time is over.
+// WAIT, WAITAOF and WAITSETTLED: reply when the connection's writes are as safe as was asked for, or when the time is
+// over.
 #include <event2/event.h>
 
 #include <algorithm>
@@ -75,7 +76,7 @@ class Waiting : public BlockedCommand {
 // How many other nodes certainly hold all that this connection has been answered for, on their disks: of a majority all
 // but the one that answered. Single nodes have none.
 int64_t certain_replicas(const Session& session) {
-  const cluster::ReplicaPlacement* const placement = session.worker.executor().placement();
+  const cluster::ReplicaPlacement* const placement = session.worker.executor().shards().placement();
   return placement != nullptr && !session.wrote_alone ? static_cast<int64_t>(placement->replicas(0).size() / 2) : 0;
 }
 
@@ -163,10 +164,10 @@ class WaitForCopies : public Waiting {
       task->reply_to = {worker_.index(), 0, client_, 0};
       task->shard = shard;
       task->spec = &spec_;
-      task->timeout_ms = kPatienceMs;
-      task->holders = std::make_unique<HoldersRequest>(HoldersRequest{progress_->shards[shard].index, 0});
+      task->consistency.timeout_ms = kPatienceMs;
+      task->payload = HoldersRequest{progress_->shards[shard].index, 0};
       task->on_done = [progress = progress_](Worker&, Task& done, std::string_view) {
-        progress->shards[done.shard] = *done.holders;
+        progress->shards[done.shard] = *done.as<HoldersRequest>();
         if (--progress->unanswered == 0 && progress->waiting != nullptr) progress->waiting->counted();
       };
       worker_.submit(dispatcher.owner(shard), std::move(task));
@@ -258,6 +259,62 @@ Outcome waitaof(Call& call) {
   return wait_for(call, *timeout_ms, Form::kPair, {*local == 1, *replicas});
 }
 
+// ---- WAITSETTLED
+
+// A STRONG request waits at the leader for the client's weak writes, and one without keys then settles all of them.
+class WaitForSettling : public Waiting {
+ public:
+  WaitForSettling(Session& session, int64_t timeout_ms, const CommandSpec& spec)
+      : Waiting(session, timeout_ms),
+        worker_(session.worker),
+        origin_(session.origin(0)),
+        spec_(spec),
+        // The client's later commands queue behind a request, so it must not outlast the wait by much.
+        attempt_ms_(timeout_ms == 0 ? kLongestAttemptMs : std::min(timeout_ms, kLongestAttemptMs)),
+        unsettled_shards_(worker_.node().shards()) {
+    for (ShardId shard = 0; shard < unsettled_shards_; ++shard) ask(shard);
+  }
+
+ protected:
+  void write(resp::Writer& writer) override { writer.integer(unsettled_shards_ == 0 ? 1 : 0); }
+
+ private:
+  static constexpr int64_t kLongestAttemptMs = 1000;
+
+  void ask(ShardId shard) {
+    std::unique_ptr<Task> task = make_task(origin_, shard, {{.timeout_ms = attempt_ms_}}, spec_, DigestRequest());
+    task->on_done = [this, alive = std::weak_ptr<bool>(alive_)](Worker&, Task& done, std::string_view error) {
+      if (alive.expired()) return;
+      if (!error.empty()) return ask(done.shard);
+      if (--unsettled_shards_ == 0) end();
+    };
+    worker_.post(worker_.dispatcher().owner(shard), [task = std::move(task)](Worker& owner) mutable {
+      if (!owner.executor().sessions().unsettled_writes(ClientShard(*task)))
+        return owner.finish_task(std::move(task), {});
+      owner.executor().submit(std::move(task));
+    });
+  }
+
+  Worker& worker_;
+  const RequestOrigin origin_;
+  const CommandSpec& spec_;
+  const int64_t attempt_ms_;
+  uint32_t unsettled_shards_;
+  const std::shared_ptr<bool> alive_ = std::make_shared<bool>();
+};
+
+Outcome waitsettled(Call& call) {
+  const std::optional<int64_t> timeout_ms = timeout_argument(call, 1);
+  if (!timeout_ms) return Outcome::kDone;
+  const bool settled = call.node->peers() == nullptr || !call.session->wrote_alone;
+  if (settled || in_transaction(*call.session)) {
+    call.reply().integer(settled ? 1 : 0);
+    return Outcome::kDone;
+  }
+  call.session->blocked = std::make_unique<WaitForSettling>(*call.session, *timeout_ms, *call.spec);
+  return Outcome::kLater;
+}
+
 constexpr CommandSpec kCommands[] = {
     {.name = "wait",
      .arity = 3,
@@ -280,6 +337,17 @@ constexpr CommandSpec kCommands[] = {
      .complexity = "O(1)",
      .summary = "Waits until the writes of this connection are durable",
      .syntax = "<numlocal:integer> <numreplicas:integer> <timeout:integer>",
+     .tips = "request_policy:all_shards response_policy:agg_min"},
+    {.name = "waitsettled",
+     .arity = 2,
+     .flags = kNoscript | kAfterOthers,
+     .run = waitsettled,
+     .categories = "connection",
+     .group = "generic",
+     .since = "capstan",
+     .complexity = "O(N) for N shards",
+     .summary = "Waits until every STRONG read sees the EVENTUAL and LOCAL writes of this connection",
+     .syntax = "<timeout:integer>",
      .tips = "request_policy:all_shards response_policy:agg_min"},
 };
 
