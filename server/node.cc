@@ -243,6 +243,7 @@ Result<> Node::open_journals() {
   for (const std::string& note : recovery.value().notes) log_warning(note);
   for (const auto& worker : workers_) {
     lmdb_store::JournalOptions options;
+    options.segment_bytes = settings_->journal_segment_bytes;
     options.on_event = [&worker = *worker] { worker.wake(); };
     // What a flush releases is what the next one's journal needs: nothing is deleted and zero-filled again.
     options.spare_segments = static_cast<uint32_t>(settings_->journal_limit / options.segment_bytes);
