@@ -1,0 +1,176 @@
+"""A cluster of the last release is upgraded one node at a time, under STRONG and LOCAL load."""
+
+import concurrent.futures
+import contextlib
+import itertools
+import threading
+
+from cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, local, outcome, strong, wait_until_right
+from cluster_load import Book, Readers
+from harness import info, wait_for
+from released_data import changes, creations, describe, differences, wait_until_equal, write, write_conflicts
+from released_server import released_server
+from resp import Closed
+
+from suites.cluster_rebuild import lose_disk, votes
+
+NEEDS_VERSION_2 = [
+    ("CONSISTENCY", "EVENTUAL", "SET", "quorum", "v"),
+    ("CONSISTENCY", "EVENTUAL", "GET", "quorum"),
+    ("CONSISTENCY", "LOCAL", "W", "2", "SET", "quorum", "v"),
+    ("CONSISTENCY", "LOCAL", "R", "2", "GET", "quorum"),
+]
+
+
+class LocalWriters:
+    """One client per node appends unique elements to a shared list at LOCAL, and records each outcome."""
+
+    def __init__(self, nodes):
+        self.outcomes = {}
+        self.acknowledged = dict.fromkeys(nodes, 0)
+        self.stopping = threading.Event()
+        self.pool = concurrent.futures.ThreadPoolExecutor(len(nodes))
+        self.clients = [self.pool.submit(self.run, node) for node in nodes]
+
+    def close(self):
+        self.stopping.set()
+        self.pool.shutdown()
+        for client in self.clients:
+            client.result()
+
+    def run(self, node):
+        numbers = itertools.count()
+        while not self.stopping.wait(0.01):
+            with contextlib.suppress(OSError, Closed), node.connect() as client:
+                while not self.stopping.wait(0.002):
+                    element = b"%s:%d" % (node.name.encode(), next(numbers))
+                    self.outcomes[element] = UNKNOWN
+                    self.outcomes[element] = outcome(client.call(*local("RPUSH", "appended", element)))
+                    self.acknowledged[node] += self.outcomes[element] == APPLIED
+
+    def wait_for_more(self, count):
+        for node, before in list(self.acknowledged.items()):
+            wait_for(lambda: self.acknowledged[node] >= before + count, "%s takes LOCAL writes" % node, DEADLINE_S)
+
+    def complaints(self):
+        lists = [node.call(*local("LRANGE", "appended", 0, -1)).plain() for node in self.acknowledged]
+        if any(other != lists[0] for other in lists):
+            return ["the lists differ; their lengths are %s" % [len(each) for each in lists]]
+        found = set(lists[0])
+        assert len(found) == len(lists[0]), "an element was appended twice"
+        return ["%r was %s" % (e, fate) for e, fate in self.outcomes.items()
+                if fate == (REFUSED if e in found else APPLIED)]
+
+
+def released_cluster(context, shards):
+    program = released_server(context)
+    cluster = context.cluster(directives={"shards": shards}, start=False)
+    for node in cluster.nodes:
+        node.program = program
+    return cluster.start()
+
+
+def protocol_version(node):
+    with node.connect() as client:
+        return int(info(client, "cluster")["cluster_protocol_version"])
+
+
+def upgrade(context, cluster, node, stop="terminate"):
+    getattr(node, stop)()
+    node.program = context.program
+    node.start()
+    cluster.wait_until_serves()
+
+
+def expect_version_1(node):
+    assert protocol_version(node) == 1
+    for command in NEEDS_VERSION_2:
+        reply = node.call(*command)
+        assert reply.is_error and b"upgrade" in reply.value, "%s answers %s to %s" % (node, reply, command)
+    assert node.call(*local("EXISTS", "quorum")).value == 0
+
+
+def wait_for_version_2(cluster):
+    for node in cluster.nodes:
+        wait_for(lambda: protocol_version(node) == 2, "%s switches to protocol version 2" % node, DEADLINE_S)
+
+
+def upgrade_under_load(context, shards, stop):
+    cluster = released_cluster(context, shards)
+    order = context.random.sample(cluster.nodes, 3)
+    with Book(cluster.nodes, 3) as book, Readers(cluster) as readers, contextlib.closing(LocalWriters(order)) as weak:
+
+        def let_every_node_lead():
+            for leader in cluster.nodes:
+                for shard in range(shards):
+                    leader.call("CAPSTAN", "TRANSFER", shard, leader.name)
+                book.wait_for_more(100)
+                weak.wait_for_more(50)
+                readers.write(leader)
+                readers.wait_until_read(*cluster.nodes)
+
+        for done, node in enumerate(order):
+            let_every_node_lead()
+            for upgraded in order[:done]:
+                expect_version_1(upgraded)
+            upgrade(context, cluster, node, stop)
+        wait_for_version_2(cluster)
+        let_every_node_lead()
+    book.check(cluster)
+    wait_until_right(weak.complaints, "every node has exactly the LOCAL writes that were taken")
+    for node in cluster.nodes:
+        assert [cluster.insist(node, *command).value for command in NEEDS_VERSION_2] == [b"OK", b"v"] * 2
+
+
+def test_with_clean_stops(context):
+    upgrade_under_load(context, 1, "terminate")
+
+
+def test_with_kills_and_three_shards(context):
+    upgrade_under_load(context, 3, "kill")
+
+
+def test_mixed_versions_exchange_every_type(context):
+    """By log and by state transfer, first from released nodes to a new one and then the other way."""
+    cluster = released_cluster(context, 1)
+    first, second, third = cluster.nodes
+    for upgraded, rebuilt in ((first, first), (second, third)):
+        upgrade(context, cluster, upgraded)
+        cluster.settle()
+        for node, level in itertools.product((upgraded, third), ("STRONG", "LOCAL")):
+            prefix = "%s:%s:%s:" % (upgraded, node, level)
+            write(node, level, [*creations(prefix), *changes(prefix, "mixed")])
+        write_conflicts(cluster, "conflict:%s:" % upgraded)
+        cluster.heal()
+        wait_until_equal(cluster.nodes)
+        expected = describe(third, "LOCAL")
+        wait_until_right(lambda: differences(describe(second, "STRONG"), expected), "STRONG reads see the same")
+        lose_disk(rebuilt)
+        rebuilt.start()
+        wait_until_right(lambda: differences(describe(rebuilt, "LOCAL"), expected), "%s is rebuilt" % rebuilt)
+        wait_for(lambda: votes(rebuilt), "%s votes" % rebuilt, DEADLINE_S)
+
+
+def test_the_switch_waits_for_every_node_and_is_final(context):
+    cluster = released_cluster(context, 1)
+    first, second, third = cluster.nodes
+    third.terminate()
+    for node in (first, second):
+        upgrade(context, cluster, node)
+    for node in (first, second):
+        expect_version_1(node)
+    upgrade(context, cluster, third)
+    wait_for_version_2(cluster)
+
+    cluster.kill_all()
+    for node in (first, second):
+        assert protocol_version(node.start()) == 2
+    cluster.insist(first, "SET", "after", "the upgrade")
+    lose_disk(third)
+    third.program = released_server(context)
+    third.start()
+    assert third.call(*strong(3000, "GET", "after")).is_error, "the released server was accepted as a peer"
+    assert [protocol_version(node) for node in (first, second)] == [2, 2]
+    upgrade(context, cluster, third)
+    wait_for_version_2(cluster)
+    assert cluster.insist(third, "GET", "after").value == b"the upgrade"
