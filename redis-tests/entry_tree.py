@@ -27,7 +27,7 @@ def can_bind(port):
 
 
 class Tree:
-    """What the script needs and no more: itself, conf/, deploy/, a built server, and a cmake that finds nothing to do."""
+    """What the script needs and no more: itself, its folders, a built server, and a cmake that finds nothing to do."""
 
     def __init__(self, program):
         self.root = os.path.realpath(tempfile.mkdtemp(prefix="redis-tests."))
@@ -37,6 +37,8 @@ class Tree:
         shutil.copy(os.path.join(ROOT, "capstan"), self.root)
         for folder in ("conf", "deploy"):
             shutil.copytree(os.path.join(ROOT, folder), self.path(folder))
+        os.symlink(os.path.join(ROOT, "redis-tests"), self.path("redis-tests"))
+        os.mkdir(self.path("tmp"))
         self.ports = {name: free_port() for name in NODES}
         self.peer_ports = {name: free_port() for name in NODES}
         for name in NODES:
@@ -111,9 +113,12 @@ class Tree:
                     found.append(int(path.split("/")[2]))
         return found
 
+    def environment(self):
+        return {**os.environ, "PATH": self.path("stubs") + ":" + self.search_path, "TMPDIR": self.path("tmp")}
+
     def run(self, *words):
         """The command's exit status and what it says, to both streams."""
-        environment = {**os.environ, "PATH": self.path("stubs") + ":" + self.search_path}
+        environment = self.environment()
         # A file and no pipe: nothing waits for servers that might keep it open.
         with open(self.path("said"), "w+", encoding="utf-8") as said:
             command = [self.path("capstan"), *words]

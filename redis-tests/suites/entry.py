@@ -6,7 +6,7 @@ import re
 import shutil
 import socket
 
-from entry_tree import NODES, ROOT
+from entry_tree import NODES
 from harness import wait_for
 from resp import Connection
 
@@ -211,7 +211,6 @@ def test_building_without_apt(context):
 
 def test_a_pattern_selects_tests(context):
     here = context.tree()
-    os.symlink(os.path.join(ROOT, "redis-tests"), here.path("redis-tests"))
     with open(here.path("build/release/CTestTestfile.cmake"), "w", encoding="ascii") as file:
         for name, program in (("sample/good_test", "true"), ("sample/bad_test", "false")):
             file.write('add_test([=[%s]=] "%s")\n' % (name, shutil.which(program)))
