@@ -6,7 +6,7 @@ import os
 import tarfile
 import tempfile
 
-from cluster import wait_until_right
+from cluster import local, wait_until_right
 from released_data import (
     ARCHIVES, IDEMPOTENT_INCREMENT, SCENARIOS, changes, creations, describe, differences, directives, write,
 )
@@ -36,6 +36,14 @@ def wait_until_holds(nodes, level, expected):
         wait_until_right(lambda: differences(describe(node, level), expected), "%s holds all at %s" % (node, level))
 
 
+def expect_siblings(node):
+    """Must precede the STRONG reads, which discard the losing siblings."""
+    for prefix in ("siblings:", "unsettled:"):
+        for target in ([prefix + "string"], [prefix + "hash", "FIELD", "field"]):
+            _, siblings = node.call(*local("SIBLINGS", *target)).plain()
+            assert sorted(value for value, _, _ in siblings) == [b"minority", b"the majority"], (target, siblings)
+
+
 def after_changes(context):
     """What redis-server holds after the released server's commands and this suite's."""
     redis = context.reference_server()
@@ -54,6 +62,8 @@ def opens_and_takes_writes(release, scenario, context):
     expected = unpack(release, scenario, nodes)
     system.start()
     wait_until_holds(nodes, "LOCAL", expected)
+    if count > 1:
+        expect_siblings(nodes[0])
     wait_until_holds(nodes[:1], "STRONG", expected)
 
     assert nodes[-1].call(*IDEMPOTENT_INCREMENT).value == 5, "a repeated request ID was executed again"
