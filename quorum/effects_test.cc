@@ -47,6 +47,8 @@ std::string show(const Effects& effects) {
   const ElementEffect* const effect = effects.find(0, "k", ElementKind::kString, {});
   if (effect == nullptr) return "nothing";
   switch (effect->action) {
+    case Action::kBits:
+      return "bits";
     case Action::kPut:
       return "put " + std::string(effect->value) + (effect->additive ? " additive" : "");
     case Action::kRemove:
@@ -316,7 +318,8 @@ BOOST_AUTO_TEST_CASE(over_is_sorted_and_each_dot_once) {
   effects.element(0, "k", resolve);
   effects.element(0, "l", resolve);
   const decltype(resolve.over) sorted{Dot{kR, 2}, Dot{kR, 9}};
-  BOOST_TEST((effects.find(0, "k", ElementKind::kString, {})->over == sorted));
+  // The earlier put has replaced every version, and none of them may come back.
+  BOOST_TEST(!effects.find(0, "k", ElementKind::kString, {})->has_over);
   BOOST_TEST((effects.find(0, "l", ElementKind::kString, {})->over == sorted));
 }
 

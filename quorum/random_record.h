@@ -8,6 +8,7 @@
 #include <string>
 
 #include "base/random.h"
+#include "quorum/bit_patch.h"
 #include "quorum/record.h"
 
 namespace capstan {
@@ -89,6 +90,12 @@ class RandomRecords {
         effect.value = text(40);
       }
     }
+    if (effect.amends() && effect.kind == ElementKind::kString && random_.chance(0.3)) {
+      effect = {.action = Action::kBits, .value = random_bit_patch(), .anchor = effect.anchor};
+    }
+    effect.has_over = random_.chance(0.2);
+    if (effect.has_over) effect.over = random_dots();
+    if (effect.has_over && random_.chance(0.3)) effect.binds = random_dots();
     return effect;
   }
 
@@ -103,11 +110,18 @@ class RandomRecords {
     }
     effect.additive = holds_numbers(effect.kind) && random_.chance(0.2);
     if (random_.chance(0.2)) effect.stamp = Hlc{random_.next()};
-    effect.has_over = random_.chance(0.2);
-    if (!effect.has_over) return;
-    std::set<Dot> over;
-    for (uint64_t left = random_.below(4); left > 0; --left) over.insert(random_dot());
-    effect.over.assign(over.begin(), over.end());
+    if (effect.additive && random_.chance(0.5)) effect.origin = Origin::kCounter;
+    if (effect.additive || effect.kind != ElementKind::kString || random_.chance(0.4)) return;
+    effect.origin = random_.chance(0.7) ? Origin::kSet : Origin::kBitmap;
+    if (effect.origin == Origin::kBitmap) effect.value = random_bit_patch();
+  }
+
+  std::string_view random_bit_patch() { return bytes_.emplace_back(bit_patch_for({}, {}, random_.below(500), true)); }
+
+  std::vector<Dot> random_dots() {
+    std::set<Dot> dots;
+    for (uint64_t left = random_.below(4); left > 0; --left) dots.insert(random_dot());
+    return {dots.begin(), dots.end()};
   }
 
   Random random_;

@@ -87,6 +87,16 @@ void unite(const std::vector<Sibling>& siblings, std::string& out) {
   }
 }
 
+// A counter or bitmap created from nothing loses to every assignment, under every policy. If it won, readers would see
+// the assigned value vanish without a DEL.
+void drop_losing_deltas(std::vector<Sibling>& siblings, const Versions& versions) {
+  const auto first_is_delta = [&](const Version& version) {
+    return version.dot == siblings[0].dot && is_delta(version);
+  };
+  while (siblings.size() > 1 && std::any_of(versions.begin(), versions.end(), first_is_delta))
+    siblings.erase(siblings.begin());
+}
+
 Sibling combine_siblings(const std::vector<Sibling>& siblings, Policy policy) {
   Sibling combined{{}, siblings.back().dot, siblings.back().hlc, {}};
   if (policy == Policy::kUnion) {
@@ -128,11 +138,11 @@ std::vector<Sibling> siblings_of(const Versions& versions, ElementKind kind) {
     if (std::none_of(siblings.begin(), siblings.end(), includes))
       (version.additive ? counters : bitmaps).push_back(version);
   }
-  if (!bitmaps.empty()) siblings.push_back(sibling_around(bitmaps, winner(bitmaps), kind));
   std::sort(siblings.begin(), siblings.end(),
             [](const Sibling& a, const Sibling& b) { return std::tie(a.hlc, a.dot) < std::tie(b.hlc, b.dot); });
-  // A counter loses to every assignment, whatever their timestamps.
-  if (!counters.empty()) siblings.insert(siblings.begin(), sibling_around(counters, winner(counters), kind));
+  for (const Versions* const deltas : {&bitmaps, &counters}) {
+    if (!deltas->empty()) siblings.insert(siblings.begin(), sibling_around(*deltas, winner(*deltas), kind));
+  }
   if (kind == ElementKind::kString) merge_hyperloglogs(siblings);
   return siblings;
 }
@@ -146,6 +156,8 @@ Resolution resolve(Policy policy, const Versions& versions, ElementKind kind) {
   Resolution resolution;
   resolution.all_equal = agree && siblings.size() == versions.size();
   resolution.refused = policy == Policy::kManual;
+  drop_losing_deltas(siblings, versions);
+  if (siblings.size() == 1) policy = Policy::kLww;
   if (policy == Policy::kMax || policy == Policy::kMin) {
     resolution.chosen = std::move(siblings[extreme(siblings, policy, kind)]);
   } else if ((policy == Policy::kUnion || policy == Policy::kConcat) && kind != ElementKind::kScore) {

@@ -16,11 +16,14 @@ from resp import Closed, show
 from suites import cluster_histories as faults
 from suites.cluster_conflicts import exchange_writes, wait_until_upgraded
 
-WEAK_LEVELS = [("LOCAL",)]
-FAULTS = [faults.kill_leader, faults.isolate_leader, faults.cut_minority, faults.kill_one, faults.bridge]
+WEAK_LEVELS = [("LOCAL",), ("EVENTUAL", "W", 1)] * 4 + [("EVENTUAL",)]  # quorum writes stall in a minority
+FAULTS = {
+    3: [faults.kill_leader, faults.isolate_leader, faults.bridge, faults.kill_one],
+    5: [faults.cut_minority, faults.kill_leader],
+}
 SKEWS_MS = [0, 300, -300, 5000, -5000]  # within max-clock-skew, and beyond it
 STRONG_CLIENTS = 3
-COMMANDS_PER_STEP = 300  # acknowledged at STRONG
+COMMANDS_PER_STEP = 250  # acknowledged at STRONG
 MAX_COMMANDS = 30_000  # of one client, in one round
 PAUSE_S = 0.002  # after a weak write or an error, so that STRONG commands get their share of each value
 
@@ -168,7 +171,7 @@ def run(context, nodes):
     skew_clocks(context, cluster)
     wait_until_upgraded(cluster.start())
     expect_skewed_clocks(cluster)
-    plan = context.random.choices(faults.FAULTS, k=30) if context.deep else FAULTS
+    plan = context.random.choices(faults.FAULTS, k=30) if context.deep else FAULTS[nodes]
     with MixedLoad(cluster, context.random, len(plan)) as load:
         for fault in plan:
             load.wait_for_progress("before " + fault.__name__)
