@@ -73,7 +73,7 @@ capstan_tests(server
     group_simulation_test.cc info_cluster_test.cc level_test.cc machine_memory_test.cc once_test.cc pending_test.cc raft_journal_test.cc key_positions_test.cc event_test.cc blocked_tasks_test.cc
     rebuild_test.cc replica_test.cc shard_test.cc subscriptions_test.cc syntax_test.cc token_test.cc
     topology_test.cc unsettled_keys_test.cc writer_logs_test.cc commands/arguments_test.cc commands/bitfield_test.cc commands/bits_test.cc
-    commands/geohash_test.cc
+    commands/geohash_test.cc conflict_resolver_test.cc
     commands/expire_options_test.cc commands/expiry_time_test.cc commands/lcs_test.cc
     commands/scan_options_test.cc commands/set_options_test.cc commands/slot_walk_test.cc
     commands/version_text_test.cc)
