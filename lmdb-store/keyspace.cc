@@ -241,6 +241,30 @@ uint64_t Keyspace::digest(const TableRow& row, uint64_t hash) const {
   return standing_of(row.payload(), hash, logs_).digest;
 }
 
+uint64_t Keyspace::key_digest(Database database, std::string_view key) {
+  const uint64_t hash = hash64(key);
+  return standing(find(database, key, hash, true).row, hash).digest;
+}
+
+void Keyspace::set_stale(MerkleBucket bucket, bool stale) {
+  CHECK(rebuilding() && bucket < kMerkleBuckets);
+  stale_.resize(kMerkleBuckets);
+  stale_[bucket] = stale;
+}
+
+// Applies a record's keys during a comparison or a partial rebuild.
+void Keyspace::apply_watched(const Record& record, const RecordHead& head, Replay replay) {
+  if (history_ != nullptr && !record.clears.empty()) history_->invalidate();
+  for (const KeyEffect& effect : record.keys) {
+    const Slot slot = slot_of(effect.key);
+    if (stale(merkle_bucket(effect.database, slot))) continue;
+    const uint64_t before = slots_.at(effect.database, slot).digest;
+    apply_key(effect, head, replay);
+    if (history_ == nullptr) continue;
+    history_->add(record.dot, effect.database, effect.key, slots_.at(effect.database, slot).digest - before);
+  }
+}
+
 bool Keyspace::decode(const TableRow& row, KeyState& out, std::vector<WantedRow>& missing) {
   StringForm form;
   CollectionForm collection;

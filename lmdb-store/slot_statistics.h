@@ -6,9 +6,11 @@
 #include <array>
 #include <cstdint>
 #include <memory>
+#include <vector>
 
 #include "base/ids.h"
 #include "base/slot.h"
+#include "quorum/merkle_tree.h"
 
 namespace capstan::lmdb_store {
 
@@ -16,6 +18,9 @@ struct SlotStatistic {
   uint64_t digest = 0;
   uint64_t keys = 0;
   uint64_t expiring = 0;  // keys with a TTL
+
+  // A leftover TTL element counts in the digest, but not as a key.
+  bool empty() const { return keys == 0 && digest == 0; }
 };
 
 class SlotStatistics {
@@ -42,6 +47,20 @@ class SlotStatistics {
   uint64_t keys(Database database) const { return databases_[database] ? databases_[database]->keys : 0; }
   uint64_t expiring(Database database) const { return databases_[database] ? databases_[database]->expiring : 0; }
   void clear(Database database) { databases_[database].reset(); }
+
+  // The non-empty leaves, in ascending order.
+  std::vector<MerkleLeaf> merkle_leaves() const {
+    std::vector<MerkleLeaf> leaves;
+    for (Database database = 0; database < kDatabases; ++database) {
+      if (!databases_[database]) continue;
+      Slot slot = 0;
+      for (const SlotStatistic& statistic : databases_[database]->slots) {
+        if (statistic.digest != 0) leaves.push_back({merkle_bucket(database, slot), statistic.digest});
+        ++slot;
+      }
+    }
+    return leaves;
+  }
 
   // The slot of the key that is number `index` in slot order. Precondition: index < keys(database).
   Slot slot_of_key(Database database, uint64_t index) const {

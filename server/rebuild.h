@@ -22,6 +22,13 @@
 // <keys>: per key u8 database, bytes name, u8 (1: further elements of a key that the source began before), bytes state
 // (KeyState).
 //
+// A *partial* transfer (protocol version 2) keeps the replica's keys and replaces only some buckets: those in which the
+// source's Merkle tree differs, or those that a repair names. The records keep the other buckets current.
+//   rebuild 3 <shard> ask-tree <rebuild> <nodes>                the first one fixes the tree; a repair names no nodes
+//   rebuild 3 <shard> tree <rebuild> <clock> <since> <hashes>   the nodes' children in the tree as of <clock>
+//   rebuild 3 <shard> ask-buckets <rebuild> <from> <clock> <buckets>   as ask, but <next> is empty after these buckets
+//   rebuild 3 <shard> ask-end <rebuild>                         the source need not keep records any longer
+//
 // Both sides belong to the shard's worker.
 #pragma once
 
@@ -39,6 +46,7 @@
 #include "consensus/log.h"
 #include "lmdb-store/keyspace.h"
 #include "resp/output_buffer.h"
+#include "server/rebuild_buckets.h"
 #include "server/record_logs.h"
 #include "server/words.h"
 
@@ -76,6 +84,8 @@ class RebuildSource {
     uint64_t rebuild = 0;
     Clock has;  // when it asked
     int64_t asked_ms = 0;
+    std::optional<MerkleTree> tree = {};  // until the first request for keys
+    Clock tree_clock = {};
   };
   // Where the walk through all databases is. Of one position, keys go in the order of their names.
   struct Walk {
@@ -87,13 +97,20 @@ class RebuildSource {
       std::string element;
     };
     std::optional<Part> part;
+    const std::vector<MerkleBucket>* only = nullptr;  // the buckets of a partial transfer; not encoded
 
     std::string encode() const;
     static bool decode(std::string_view bytes, Walk& out);
   };
+  Helped* find(uint64_t rebuild);
+  Helped& enrol(uint64_t rebuild, const Has& has);
+  // Both return false if the source cannot go on.
+  Result<bool> answer_tree(uint64_t rebuild, WordReader& in, const Has& has, resp::OutputBuffer& out);
+  Result<bool> answer_keys(uint64_t rebuild, bool partial, WordReader& in, const Has& has, resp::OutputBuffer& out);
   // False: a value is too large for a message.
   bool write_piece(const Helped& helped, Walk walk, const Has& has, resp::OutputBuffer& out);
-  void write_keys(Walk& walk, std::string& out);
+  void write_bucket(Walk& walk, std::string& out);
+  void write_keys(Walk& walk, size_t count, uint64_t end, std::string& out);
   void write_key(Walk& walk, std::string_view key, std::string& out);
 
   const ShardId shard_;
@@ -120,6 +137,18 @@ class Rebuild {
   Rebuild(ShardId shard, LogId log, uint64_t rebuild, std::string source, lmdb_store::Keyspace& keyspace,
           bool hurry = false);
 
+  // Either makes the transfer partial, before the first go_on().
+  void keep_equal_buckets();
+  // The replica keeps its clock and all other buckets, even those in which the source differs. Precondition: until
+  // begun(), the keyspace holds exactly the records of its clock.
+  void replace_only(std::vector<MerkleBucket> buckets);
+  // The source has applied every record that this replica has, so keys can be copied.
+  bool aligned() const { return aligned_; }
+  // Of a partial transfer: the keys that it added, removed or changed.
+  uint64_t changed_keys() const { return buckets_ ? buckets_->changed_keys() : 0; }
+  // Tells the source of a partial transfer that no request will follow.
+  void release_source(resp::OutputBuffer& out) const;
+
   // Asks what is to be asked next, if it is time for that; of the same clock as all times here.
   void go_on(int64_t now_ms, resp::OutputBuffer& out);
   int64_t next_question_ms() const { return question_ ? ask_at_ms_ : INT64_MAX; }
@@ -142,6 +171,12 @@ class Rebuild {
   const RecordLogs& records() const { return records_; }
 
  private:
+  bool partial() const { return descent_ || named_; }
+  bool needs_tree() const { return partial() && (!tree_clock_ || (descent_ && !descent_->done())); }
+  Result<> take_tree(WordReader& in);
+  // False: the clock is too old, and the transfer has failed.
+  bool begin_at(const Clock& clock);
+  void plan_question(std::string_view next, bool had_keys);
   Result<> take_piece(std::span<const std::string_view> words);
   bool take_records(WordReader& in);
   void join(const Clock& clock, const RetiredWriters& retired);
@@ -159,6 +194,11 @@ class Rebuild {
   int64_t ask_at_ms_ = 0;
   uint64_t keys_ = 0;  // that were installed
   bool begun_ = false;
+  bool aligned_ = false;
+  std::optional<MerkleDescent> descent_;
+  std::optional<std::vector<MerkleBucket>> named_;
+  std::optional<Clock> tree_clock_;
+  std::optional<RebuildBuckets> buckets_;
   Hlc stamp_;
   Outcome reached_;
   RecordLogs records_;  // of all logs

@@ -5,12 +5,14 @@
 #include <utility>
 
 #include "server/log.h"
+#include "server/repair_wire.h"
 
 namespace capstan {
 
 namespace {
 
 constexpr consensus::Time kRebuildRetry = 100 * consensus::kMillisecond;
+constexpr consensus::Time kRepairAlignTimeout = 10'000 * consensus::kMillisecond;
 constexpr int64_t kLeadingSourceTimeoutMs = 60'000;
 constexpr int64_t kOtherSourceTimeoutMs = 5'000;
 
@@ -23,9 +25,43 @@ RebuildDriver::RebuildDriver(ShardId shard, LogId log, Services services, uint64
       source_(shard, log, services_.keyspace),
       last_id_(seed) {}
 
-bool RebuildDriver::wanted() const {
+bool RebuildDriver::lacks_records() const {
   return group().needs_rebuild() || group().rebuilding() ||
          (services_.writers.lacks_what_was_cut() && !group().leads());
+}
+
+bool RebuildDriver::wanted() const {
+  if (!repair_ || rebuild_->begun()) return lacks_records();
+  return !lacks_records() && services_.whole() && group().term() == repair_->term && !services_.leader().empty();
+}
+
+bool RebuildDriver::start_repair(std::string_view source, const std::vector<MerkleBucket>& buckets, Time now) {
+  if (rebuild_ || lacks_records() || !services_.whole() || group().leads() || !services_.replica.make_room())
+    return false;
+  rebuild_.emplace(shard_, log_, ++last_id_, std::string(source), services_.keyspace);
+  rebuild_->replace_only(buckets);
+  repair_ = Repair{group().term(), now + kRepairAlignTimeout, totals_.bytes};
+  retry_at_ = now;
+  log_warning("shard " + std::to_string(shard_) + ": repairing " + std::to_string(buckets.size()) + " buckets from " +
+              std::string(source));
+  return true;
+}
+
+// Ends the transfer, complete or not.
+void RebuildDriver::close() {
+  if (!rebuild_) return;
+  totals_.keys += rebuild_->keys();
+  if (finished_) ++totals_.transfers;
+  if (repair_) {
+    if (resp::OutputBuffer* const out = services_.to_node(rebuild_->source())) rebuild_->release_source(*out);
+    repair_outcome_ = {finished_ ? "" : "the transfer from " + rebuild_->source() + " was interrupted"};
+    repair_outcome_.repaired_keys = rebuild_->changed_keys();
+    repair_outcome_.bytes = totals_.bytes - repair_->bytes_before;
+    totals_.repaired_keys += rebuild_->changed_keys();
+  }
+  repair_.reset();
+  finished_.reset();
+  rebuild_.reset();
 }
 
 std::optional<Clock> RebuildDriver::needed(Time now) const {
@@ -38,12 +74,13 @@ Result<> RebuildDriver::receive(std::string_view node, std::span<const std::stri
   const int64_t now_ms = now / consensus::kMillisecond;
   if (words.size() > 3 && words[3].starts_with("ask")) {
     const WriterLogs& writers = services_.writers;
-    return source_.answer(words, services_.whole(),
+    return source_.answer(words, services_.whole() && services_.replica.applied() > 0,
                           {group().log(), writers.logs(), writers.settled(), services_.retired, group().term()}, now_ms,
                           *out);
   }
-  if (!wanted()) rebuild_.reset();  // the missing records arrived before the answer
+  if (!wanted()) close();  // the missing records arrived before the answer
   if (!rebuild_ || rebuild_->source() != node || group().leads()) return {};
+  totals_.bytes += wire_bytes(words);
   const bool begun = rebuild_->begun();
   Result<> taken = rebuild_->receive(words, now_ms);
   if (!begun && rebuild_->begun()) {
@@ -59,7 +96,7 @@ void RebuildDriver::peer_lost(std::string_view node) {
 
 void RebuildDriver::drive(Time now) {
   if (rebuild_ && rebuild_->state() == Rebuild::State::kDone) return finish(now);
-  if (!wanted()) return rebuild_.reset();  // the transfer had not begun, and a new leader has the missing records
+  if (!wanted()) return close();  // the transfer had not begun, and a new leader has the missing records
   if (!rebuild_ && now >= retry_at_) start(now);
   if (rebuild_) advance(now);
 }
@@ -72,6 +109,9 @@ void RebuildDriver::start(Time now) {
     return;
   }
   rebuild_.emplace(shard_, log_, ++last_id_, std::string(source), services_.keyspace, failures_ > 0);
+  if (services_.protocol_version() >= kQuorumProtocol && !services_.keyspace.slots().merkle_leaves().empty()) {
+    rebuild_->keep_equal_buckets();
+  }
 }
 
 void RebuildDriver::advance(Time now) {
@@ -80,15 +120,19 @@ void RebuildDriver::advance(Time now) {
   const std::string_view leader = services_.leader();
   const bool replaceable = !leader.empty() && leader != rebuild_->source();
   const bool hangs = rebuild_->waiting_ms(now_ms) > (replaceable ? kOtherSourceTimeoutMs : kLeadingSourceTimeoutMs);
+  if (repair_ && !rebuild_->aligned() && now > repair_->align_by) rebuild_->give_up();
   resp::OutputBuffer* const to_source = services_.to_node(rebuild_->source());
   if (to_source != nullptr && !hangs && rebuild_->state() != Rebuild::State::kFailed) {
-    return rebuild_->go_on(now_ms, *to_source);
+    const size_t before = to_source->size();
+    rebuild_->go_on(now_ms, *to_source);
+    totals_.bytes += to_source->size() - before;
+    return;
   }
   if (rebuild_->begun()) {
     log_warning("shard " + std::to_string(shard_) + ": the rebuild from " + rebuild_->source() + " starts over");
     ++failures_;
   }
-  rebuild_.reset();
+  close();
   retry_at_ = now + (kRebuildRetry << std::min(failures_, 10u));
 }
 
@@ -109,8 +153,7 @@ void RebuildDriver::finish(Time now) {
   group().rebuilt(finished_->base, {}, finished_->source_term, now);
   services_.replica.rebuilt(finished_->base.index);
   log_info("shard " + std::to_string(shard_) + ": rebuilt, " + std::to_string(rebuild_->keys()) + " keys");
-  finished_.reset();
-  rebuild_.reset();
+  close();
 }
 
 consensus::Time RebuildDriver::next_deadline(Time deadline) const {

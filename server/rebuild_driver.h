@@ -9,6 +9,8 @@
 #include <span>
 #include <string_view>
 
+#include "base/protocol_version.h"
+#include "quorum/repair_message.h"
 #include "server/rebuild.h"
 #include "server/replica.h"
 #include "server/writer_logs.h"
@@ -31,6 +33,14 @@ class RebuildDriver {
     std::function<bool()> whole;
     // Makes the keyspace durable together with finished(). False: try again later.
     std::function<bool()> store;
+    std::function<ProtocolVersion()> protocol_version;
+  };
+  // Of the transfers to this replica since the process started.
+  struct Totals {
+    uint64_t transfers = 0;  // complete ones
+    uint64_t keys = 0;
+    uint64_t bytes = 0;  // in both directions
+    uint64_t repaired_keys = 0;
   };
 
   RebuildDriver(ShardId shard, LogId log, Services services, uint64_t seed);
@@ -50,9 +60,25 @@ class RebuildDriver {
   // The number of keys that the current transfer has installed.
   uint64_t keys() const { return rebuild_ ? rebuild_->keys() : 0; }
 
+  const Totals& totals() const { return totals_; }
+
+  // Starts to replace these buckets with the source's. False: not possible now. If the transfer fails after it has
+  // changed the keyspace, an ordinary transfer from the leader follows.
+  bool start_repair(std::string_view source, const std::vector<MerkleBucket>& buckets, Time now);
+  // The outcome of the last start_repair(); nullopt while it runs.
+  std::optional<RepairReport> repair_outcome() const { return repair_ ? std::nullopt : std::optional(repair_outcome_); }
+
  private:
+  struct Repair {
+    consensus::Term term = 0;  // of the leader that ordered it
+    Time align_by = 0;
+    uint64_t bytes_before = 0;
+  };
+
   consensus::Group& group() const { return services_.replica.group(); }
+  bool lacks_records() const;
   bool wanted() const;
+  void close();
   void start(Time now);
   void advance(Time now);
   void finish(Time now);
@@ -63,6 +89,9 @@ class RebuildDriver {
   RebuildSource source_;
   std::optional<Rebuild> rebuild_;
   std::optional<Rebuild::Outcome> finished_;
+  std::optional<Repair> repair_;  // set while rebuild_ is a repair
+  RepairReport repair_outcome_;
+  Totals totals_;
   uint64_t last_id_;
   Time retry_at_ = 0;
   unsigned failures_ = 0;  // since the last complete transfer

@@ -1,4 +1,4 @@
-// DEBUG, as far as tests of clients need it: SLEEP, OBJECT, SET-ACTIVE-EXPIRE. Only with enable-debug-command.
+// DEBUG, as far as tests need it: SLEEP, OBJECT, SET-ACTIVE-EXPIRE, DIVERGE. Only with enable-debug-command.
 #include <algorithm>
 #include <cerrno>
 #include <cmath>
@@ -95,9 +95,41 @@ Outcome object(Call& call) {
   return Outcome::kLater;
 }
 
+// ---- DIVERGE: changes a key on this node's replica alone, without a record
+
+// Returns the reply.
+std::string_view diverge_key(Shard& holder, Database database, const std::string& key,
+                             const std::optional<std::string>& source) {
+  GroupMember* const member = holder.member();
+  if (member == nullptr) return "-ERR this node holds no cluster replica of the key's shard\r\n";
+  if (!member->whole() || member->pending().find(database, key) != nullptr) {
+    return "-TRYAGAIN the replica is incomplete, or the key has uncommitted writes\r\n";
+  }
+  KeyState state;
+  if (source && !holder.keyspace().state_of(database, *source, state)) return "-ERR no such key in the same shard\r\n";
+  holder.keyspace().install(database, key, state);
+  return resp::kOk;
+}
+
+Outcome diverge(Call& call) {
+  Worker& worker = call.session->worker;
+  const ShardId id = worker.dispatcher().shard_map().shard_of(call.args[2]);
+  std::optional<std::string> source;
+  if (call.args.size() == 4) source = call.args[3];
+  auto change = [id, source, database = call.session->database, key = std::string(call.args[2]),
+                 origin = worker.index(), later = LaterReply(*call.session)](Worker& owner) {
+    const std::string_view reply = diverge_key(*owner.executor().shard(id), database, key, source);
+    owner.post(origin, [later, reply](Worker&) { later.send(reply); });
+  };
+  worker.post(worker.dispatcher().owner(id), std::move(change));
+  return Outcome::kLater;
+}
+
 Outcome help(Call& call) {
   return reply_help(call, "DEBUG",
                     {
+                        "DIVERGE <key> [<source>]",
+                        "    Damages this node's replica alone: drops the key, or makes it a copy of <source>.",
                         "OBJECT <key>",
                         "    How a key is stored; serializedlength is its size in memory.",
                         "SET-ACTIVE-EXPIRE <0|1>",
@@ -116,6 +148,7 @@ Outcome debug(Call& call) {
   }
   const std::string_view subcommand = call.args[1];
   if (call.args.size() == 2 && same_word(subcommand, "help")) return help(call);
+  if ((call.args.size() == 3 || call.args.size() == 4) && same_word(subcommand, "diverge")) return diverge(call);
   if (call.args.size() == 3) {
     if (same_word(subcommand, "sleep")) return sleep(call);
     if (same_word(subcommand, "object")) return object(call);
@@ -133,7 +166,8 @@ constexpr CommandSpec kCommands[] = {
      .since = "1.0.0",
      .complexity = "Depends on the subcommand",
      .summary = "Helps to test clients",
-     .syntax = "OBJECT <key:key>|SET-ACTIVE-EXPIRE <enabled:integer>|SLEEP <seconds:double>|HELP"},
+     .syntax = "DIVERGE <key:key> [<source:key>]|OBJECT <key:key>|SET-ACTIVE-EXPIRE <enabled:integer>|SLEEP "
+               "<seconds:double>|HELP"},
 };
 
 }  // namespace
