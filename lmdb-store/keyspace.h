@@ -29,6 +29,7 @@
 #include "lmdb-store/slot_statistics.h"
 #include "lmdb-store/store.h"
 #include "lmdb-store/string_form.h"
+#include "quorum/digest_history.h"
 #include "quorum/key_state.h"
 #include "quorum/record.h"
 
@@ -177,11 +178,21 @@ class Keyspace {
   // What StoredState::group becomes with the next round of flushes that begins.
   const std::string& group_state() const { return group_; }
   void set_group_state(std::string state) { group_ = std::move(state); }
+  // --- comparing with other replicas
+  // Reports every applied record to `history`; nullptr ends that.
+  void record_digests(DigestHistory* history) { history_ = history; }
+  // The key's share of its slot's digest, read on this thread.
+  uint64_t key_digest(Database database, std::string_view key);
+
   // --- rebuilding from another replica (model, "Rebuild")
   // Forgets every key, in LMDB with the next flush, and goes on from the source's clock. What is stored keeps the clock
   // from before until end_rebuild(). Between two parts that are installed, what the source has applied meanwhile is
   // applied here, so what was installed is always as of applied(); what that leaves of other keys is replaced later.
-  void begin_rebuild(const Clock& applied);
+  // With keep_keys the keys stay, and the caller replaces the buckets that differ from the source's.
+  void begin_rebuild(const Clock& applied, bool keep_keys = false);
+  // Records skip the keys of stale buckets. The beginning and the end of a rebuild clear all marks.
+  void set_stale(MerkleBucket bucket, bool stale);
+  bool stale(MerkleBucket bucket) const { return !stale_.empty() && stale_[bucket]; }
   // The keys are those of no clock: it has not ended, or a crash came before its end was stored.
   bool rebuilding() const { return rebuild_ == Rebuild::kUnderWay; }
   // What the next flush says is applied: while it is rebuilt, what was before.
@@ -292,6 +303,8 @@ class Keyspace {
   TableRow* chunk(uint64_t generation, uint32_t index);
 
   // keyspace.cc
+  bool watched() const { return history_ != nullptr || !stale_.empty(); }
+  void apply_watched(const Record& record, const RecordHead& head, Replay replay);
   TableRow* read_key_row(Database database, std::string_view key, uint64_t hash);
   TableRow* read_element_row(std::string_view key, uint64_t hash);
   // A row for the key with room for the payload, dirty, in the table; `old` is its row so far or nullptr.
@@ -349,6 +362,8 @@ class Keyspace {
   std::string flushed_group_;
   Position flushed_position_ = 0;
   SlotStatistics slots_;
+  std::vector<bool> stale_;  // by bucket; empty outside a partial rebuild
+  DigestHistory* history_ = nullptr;
   uint64_t next_generation_ = 1;
   uint64_t row_bytes_ = 0;
   size_t added_rows_ = 0;  // since evict() was last called

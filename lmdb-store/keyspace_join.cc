@@ -23,7 +23,11 @@ void Keyspace::apply(const Record& record, Replay replay) {
   } else {
     for (const Database database : record.clears) apply_clear(database, head);
   }
-  for (const KeyEffect& effect : record.keys) apply_key(effect, head, replay);
+  if (watched()) [[unlikely]] {
+    apply_watched(record, head, replay);
+  } else {
+    for (const KeyEffect& effect : record.keys) apply_key(effect, head, replay);
+  }
   applied_.set(record.dot.log, record.dot.number);
   last_stamp_ = std::max(last_stamp_, record.hlc);
 }
@@ -330,12 +334,14 @@ void Keyspace::apply_clear(Database database, const RecordHead& head) {
 
 // The next flush erases all that LMDB has of the databases, so their rows need leave no trace here. No round of flushes
 // goes on over the beginning or the end: its state would be another one than its rows'.
-void Keyspace::begin_rebuild(const Clock& applied) {
+void Keyspace::begin_rebuild(const Clock& applied, bool keep_keys) {
   if (!rebuilding()) before_rebuild_ = applied_;
   applied_ = applied;
   note_newest({}, {});
   rebuild_ = Rebuild::kUnderWay;
   next_bucket_ = 0;
+  stale_.clear();
+  if (keep_keys) return;
   std::array<Database, kDatabases> all{};
   std::iota(all.begin(), all.end(), Database{0});
   drop_databases(all);
@@ -349,6 +355,7 @@ void Keyspace::install(Database database, std::string_view key, const KeyState& 
 void Keyspace::end_rebuild(Hlc newest_stamp) {
   CHECK(rebuilding());
   rebuild_ = Rebuild::kEnded;
+  stale_.clear();
   next_bucket_ = 0;
   // Stamps given from now on must be above all that rows name.
   last_stamp_ = std::max(last_stamp_, newest_stamp);

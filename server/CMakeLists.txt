@@ -8,7 +8,7 @@ capstan_batch(capstan-server requests batch.cc command_table.cc gather.cc key_po
     subscriptions.cc)
 capstan_batch(capstan-server raft group_contexts.cc group_member.cc raft_journal.cc replica.cc)
 capstan_batch(capstan-server writers record_logs.cc writer_ends.cc writer_logs.cc)
-capstan_batch(capstan-server rebuild rebuild.cc rebuild_driver.cc)
+capstan_batch(capstan-server rebuild anti_entropy.cc rebuild.cc rebuild_buckets.cc rebuild_driver.cc)
 capstan_batch(capstan-server shard replication_log.cc shard.cc shard_flush.cc shard_start.cc token.cc)
 capstan_batch(capstan-server quorums blind_writer.cc fallback_node.cc hint_store.cc home_replica.cc shard_quorums.cc)
 capstan_batch(capstan-server execution admission.cc blocked_tasks.cc blocking_queue.cc client_queues.cc executor.cc
@@ -44,7 +44,7 @@ capstan_batch(capstan-server-admin client_admin commands/client.cc commands/memo
 capstan_batch(capstan-server-admin cluster_admin commands/cluster.cc commands/latency.cc commands/saving.cc
     commands/server.cc commands/topology_reply.cc directives.cc topology.cc)
 capstan_batch(capstan-server-admin server_admin commands/capstan.cc commands/command.cc commands/command_docs.cc
-    commands/config.cc commands/debug.cc directives_of_redis.cc node.cc)
+    commands/config.cc commands/debug.cc commands/repair.cc directives_of_redis.cc node.cc repair_requests.cc)
 target_sources(capstan-server PRIVATE $<TARGET_OBJECTS:capstan-server-admin>)
 
 # Every command family uses the same names for its table. In a unity batch each file gets its own suffix.
@@ -71,7 +71,7 @@ set_source_files_properties(compatibility_test.cc config_test.cc PROPERTIES
 capstan_tests(server
     batch_test.cc compatibility_test.cc config_test.cc directives_test.cc evaluation_test.cc forwarding_test.cc gather_test.cc
     group_simulation_test.cc info_cluster_test.cc level_test.cc machine_memory_test.cc once_test.cc pending_test.cc raft_journal_test.cc key_positions_test.cc event_test.cc blocked_tasks_test.cc
-    rebuild_test.cc replica_test.cc shard_test.cc subscriptions_test.cc syntax_test.cc token_test.cc
+    rebuild_buckets_test.cc rebuild_test.cc replica_test.cc shard_test.cc subscriptions_test.cc syntax_test.cc token_test.cc
     topology_test.cc unsettled_keys_test.cc writer_logs_test.cc commands/arguments_test.cc commands/bitfield_test.cc commands/bits_test.cc
     commands/geohash_test.cc conflict_resolver_test.cc
     commands/expire_options_test.cc commands/expiry_time_test.cc commands/lcs_test.cc

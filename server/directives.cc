@@ -210,6 +210,8 @@ using V = std::string_view;
 constexpr uint32_t kFixed = kAtStartOnly;
 
 constexpr Directive kDirectives[] = {
+    integer("anti-entropy-interval", "60000", 0, kMaxInt,
+            [](S& s, V v) { s.anti_entropy_interval_ms = number_of<int64_t>(v); }),
     choice("appendfsync", "everysec", "everysec always no", [](S& s, V v) { s.append_fsync = fsync_of(v); }),
     with(own("bind", "* -::*", parse_bind, store_bind), kListed | kFixedValue),
     {.name = "cache-memory",

@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "server/anti_entropy.h"
 #include "server/log.h"
 
 namespace capstan {
@@ -113,9 +114,12 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    options.pinned_bytes,
                },
                std::move(recovered), first_unapplied, seed, now),
-      rebuilds_(shard, stored.log, rebuild_services(), seed) {
+      rebuilds_(shard, stored.log, rebuild_services(), seed),
+      anti_entropy_(std::make_unique<AntiEntropy>(shard, *this, services_, rebuilds_, seed + 1, now)) {
   observe(services_.keyspace.last_stamp());
 }
+
+GroupMember::~GroupMember() = default;
 
 std::string_view GroupMember::node_of(PeerId peer) const {
   if (const Member* const member = find_member(group().configuration(), peer)) return member->node;
@@ -307,6 +311,7 @@ void GroupMember::end_turn(Time now) {
   notice_leadership(now);
   if (!services_.keyspace.rebuilding()) join_writers();
   settle_in_time(now);
+  anti_entropy_->drive(now);
   cut_log(now);
 }
 
@@ -367,11 +372,12 @@ RebuildDriver::Services GroupMember::rebuild_services() {
           .to_node = services_.to_node,
           .leader = [this] { return leader(); },
           .whole = [this] { return whole(); },
-          .store = [this] { return services_.store(rebuilt_state()); }};
+          .store = [this] { return services_.store(rebuilt_state()); },
+          .protocol_version = [this] { return protocol_version(); }};
 }
 
 Result<> GroupMember::receive_rebuild(std::string_view node, std::span<const std::string_view> words, Time now) {
-  return rebuilds_.receive(node, words, now);
+  return words[0] == kRepairMessage ? anti_entropy_->receive(node, words, now) : rebuilds_.receive(node, words, now);
 }
 
 Time GroupMember::next_deadline() const { return rebuilds_.next_deadline(group().next_deadline()); }
@@ -414,7 +420,7 @@ void GroupMember::mend_membership(std::span<const std::string> nodes, std::span<
 
 void GroupMember::prefer_leader(std::string_view node, Time now) {
   constexpr unsigned kMostDoublings = 6;
-  if (!serves() || node == leader() || now < next_move_) return;
+  if (!serves() || node == leader() || now < next_move_ || anti_entropy_->repairing()) return;
   for (const Member& member : group().configuration().voters()) {
     if (member.node != node) continue;
     const consensus::Progress* const progress = group().progress(member.id);
@@ -483,6 +489,7 @@ void GroupMember::describe(ShardStatus& status, Time now) const {
   status.last = its.log().last();
   status.first = its.log().first();
   status.log_bytes = its.log().bytes();
+  status.repair = anti_entropy_->counters();
   if (rebuilding()) status.rebuilt_keys = rebuilds_.keys();
   for (const Member& member : its.configuration().members()) {
     ReplicaStatus& replica = status.replicas.emplace_back();

@@ -13,6 +13,7 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
+#include <memory>
 #include <optional>
 #include <span>
 #include <string>
@@ -74,6 +75,8 @@ struct ReplyGate {
 // if it only reads; that nobody here will ever know.
 enum class ReplyFate : uint8_t { kOpen, kTrue, kVoid, kUnknown };
 
+class AntiEntropy;
+
 class GroupMember {
  public:
   struct Services {
@@ -110,6 +113,7 @@ class GroupMember {
               consensus::Recovered recovered, WriterRecovery writers, lmdb_store::Position first_unapplied,
               uint64_t seed, consensus::Time now);
   GroupMember(const GroupMember&) = delete;
+  ~GroupMember();
 
   consensus::Group& group() { return replica_.group(); }
   const consensus::Group& group() const { return replica_.group(); }
@@ -197,8 +201,9 @@ class GroupMember {
 
   // --- what other nodes send
   void receive(std::string_view node, const consensus::Message& message, consensus::Time now);
-  // kInvalid: malformed.
+  // A `rebuild` or `repair` message. kInvalid: malformed.
   Result<> receive_rebuild(std::string_view node, std::span<const std::string_view> words, consensus::Time now);
+  AntiEntropy& anti_entropy() { return *anti_entropy_; }
   bool rebuilding() const { return group().rebuilding(); }
   // The link to a node was made, or lost with what was on its way.
   void peer_connected(std::string_view node, consensus::Time now);
@@ -281,6 +286,7 @@ class GroupMember {
   unsigned moves_ = 0;                                             // tried in this term
   Replica replica_;
   RebuildDriver rebuilds_;
+  std::unique_ptr<AntiEntropy> anti_entropy_;
 };
 
 }  // namespace capstan

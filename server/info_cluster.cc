@@ -61,6 +61,12 @@ void write_replication(InfoText& text, const Topology& topology, std::string_vie
 
 void write_replication(InfoText& text, const InfoContext& context) {
   write_replication(text, context.topology, context.node.run_id());
+  if (!context.topology.clustered()) return;
+  for (const auto& [name, counter] : kRepairInfoFields) {
+    uint64_t sum = 0;
+    for (const ShardStatus& shard : context.topology.shards()) sum += shard.repair.*counter;
+    text.field(name, sum);
+  }
 }
 
 void write_cluster(InfoText& text, const InfoContext& context) {

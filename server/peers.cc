@@ -302,6 +302,7 @@ Result<> Peers::take_message(unsigned node, std::span<const std::string_view> wo
   if (words.empty()) return Error{ErrorCode::kInvalid, "an empty message"};
   if (words[0] == cluster::kRaftMessage) return take_raft(node, words);
   if (words[0] == kRebuildMessage) return take_for_replica(node, kRebuildVersion, words);
+  if (words[0] == kRepairMessage) return take_for_replica(node, kRepairVersion, words);
   if (words[0] == kWritersMessage) return take_for_replica(node, kWritersVersion, words);
   if (words[0] == kQuorumMessage) return take_for_replica(node, kQuorumMessageVersion, words);
   if (words[0] == kPublishMessage) return take_publication(words);

@@ -84,6 +84,7 @@ struct Settings {
   uint64_t slowlog_max_len = 128;
   int64_t latency_threshold_ms = 0;  // 0: no latency monitor
   uint32_t notify_events = 0;        // notify-keyspace-events (event.h)
+  int64_t anti_entropy_interval_ms = 60'000;
   int64_t max_clock_skew_ms = 500;
   int64_t strong_timeout_ms = 5000;     // how long a STRONG command waits for a leader, and for its answer
   int64_t overload_timeout_ms = 10000;  // after which a parked write is answered -OVERLOADED

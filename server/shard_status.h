@@ -9,6 +9,7 @@
 
 #include "base/ids.h"
 #include "consensus/types.h"
+#include "server/repair_counters.h"
 
 namespace capstan {
 
@@ -58,6 +59,7 @@ struct ShardStatus {
   std::vector<ReplicaStatus> replicas;   // in order of their peers; of a single node empty
   std::vector<WriterStatus> writers;     // in order of their logs
   QuorumReport quorums;
+  RepairCounters repair;
 };
 
 }  // namespace capstan

@@ -165,6 +165,7 @@ void Worker::tick() {
   if (node_.peers() != nullptr) {
     executor_.check_deadlines(now);
     mend_groups();
+    repairs_.tick();
     if (index_ == 0) {
       node_.peers()->look_at_backlogs();
       node_.peers()->refresh_compatibility();

@@ -30,6 +30,7 @@
 #include "server/executor.h"
 #include "server/latency_monitor.h"
 #include "server/rate_meter.h"
+#include "server/repair_requests.h"
 #include "server/settings.h"
 #include "server/slow_log.h"
 #include "server/subscriptions.h"
@@ -165,6 +166,7 @@ class Worker final : public ReplySink, public PeerTransport {
   Result<> receive_for_replica(unsigned node, ShardId shard, std::span<const std::string_view> words);
   // nullptr: it is not connected.
   resp::OutputBuffer* to_node(std::string_view name);
+  RepairRequests& repairs() { return repairs_; }
   // What a connected node said of its disk; kNoPeer: it is not connected.
   void set_life(unsigned node, consensus::PeerId life);
   bool connected(unsigned node) const override;
@@ -298,6 +300,7 @@ class Worker final : public ReplySink, public PeerTransport {
   lmdb_store::Completions completions_;
   Executor executor_;
   Dispatcher dispatcher_;
+  RepairRequests repairs_{*this};
 
   std::vector<char> receive_buffer_;
   size_t received_bytes_ = 0;  // of it in use

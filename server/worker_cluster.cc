@@ -35,6 +35,7 @@ void Worker::receive_raft(unsigned node, ShardId shard, const consensus::Message
 
 Result<> Worker::receive_for_replica(unsigned node, ShardId shard, std::span<const std::string_view> words) {
   if (words[0] == kQuorumMessage) return executor_.on_quorum_message(node, shard, words);
+  if (repairs_.receive(words)) return {};
   GroupMember* const member = executor_.shard(shard)->member();
   if (member == nullptr) return {};
   return words[0] == kWritersMessage ? member->receive_writers(node_name(node), words, boot_ns())

@@ -1,6 +1,7 @@
 // CAPSTAN: about the cluster in its own words, for people.
 #include "server/commands/arguments.h"
 #include "server/commands/help.h"
+#include "server/commands/repair.h"
 #include "server/commands/topology_reply.h"
 #include "server/node.h"
 #include "server/session.h"
@@ -74,6 +75,9 @@ Outcome help(Call& call) {
                         "NODES",
                         "    The nodes as they are configured, and how many shards each leads and follows; none if",
                         "    this server is a single node.",
+                        "REPAIR [<id>] [FORCE]",
+                        "    Compares the replicas of a shard, or of all, and repairs those that differ from the",
+                        "    majority. FORCE needs no majority: the most common content wins, the leader's in a tie.",
                         "SHARD <id>",
                         "    All that this node knows of a shard that it holds; its leader knows most.",
                         "SHARDS",
@@ -111,6 +115,16 @@ constexpr CommandSpec kSubcommands[] = {
      .since = "capstan",
      .complexity = "O(N) for N nodes and shards",
      .summary = "Lists the nodes of the cluster, and how many shards they lead and follow",
+     .tips = kTips},
+    {.name = "repair",
+     .arity = -2,
+     .flags = kAdmin | kStale | kNoMulti,
+     .run = capstan_repair,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N shards and keys in differing buckets",
+     .summary = "Compares the replicas of shards and repairs those that differ",
+     .syntax = "[<shard:integer>] [FORCE]",
      .tips = kTips},
     {.name = "shard",
      .arity = 3,
