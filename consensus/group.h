@@ -56,6 +56,8 @@ class Host {
   // `index`; of log R only entries below it count (what stands there and behind may be about to go). If not, the entry
   // is not taken yet: the driver fetches what is missing and calls gate_opened().
   virtual bool holds_context_of(Index index, std::string_view record) = 0;
+  // Whether that peer could serve at once as the leader. A leader that hands over by itself prefers those.
+  virtual bool ready_to_lead(PeerId) { return true; }
 };
 
 struct Options {

@@ -135,6 +135,11 @@ void Group::on_append_reply(const Message& reply) {
   const Index last = std::max({reply.match, reply.received, reply.commit});
   if (last > log_.last() || reply.round > round_) return;  // no correct peer's
   Progress& progress = found->second;
+  // A rejection that is newer than all acknowledgements and contradicts them: the peer's directory was restored from an
+  // older copy. It would never be sent the missing entries again.
+  if (reply.rejected && reply.previous <= progress.match() && reply.round > progress.answered()) {
+    progress.rolled_back(log_.last_of_term_at_most(reply.hint_term, reply.hint));
+  }
   progress.heard(reply.round, static_cast<Time>(std::min<uint64_t>(reply.promised, kLongestLease)), now_);
   // What it would need was cut: until it has what this log begins with, from elsewhere, it gets heartbeats.
   const bool below = reply.rejected && reply.previous <= log_.base() && reply.previous > progress.match();

@@ -1,5 +1,6 @@
 // Changes of the group's members by joint consensus (thesis §4.3) and hand-over of leadership (thesis §3.10).
 #include <algorithm>
+#include <tuple>
 #include <utility>
 
 #include "base/check.h"
@@ -54,9 +55,9 @@ void Group::drive_configuration() {
 PeerId Group::best_successor() const {
   const Time since = now_ - options_.election_timeout_min;
   PeerId best = kNoPeer;
-  std::pair<bool, Index> highest;  // not the one that was asked in vain, if there is another
+  std::tuple<bool, bool, Index> highest;  // not the one that was asked in vain, if there is another
   for (const auto& [peer, progress] : peers_) {
-    const std::pair rank(peer != failed_successor_, progress.match());
+    const std::tuple rank(peer != failed_successor_, host_.ready_to_lead(peer), progress.match());
     const bool able = configuration().is_voter(peer) && progress.state() != Progress::State::kRebuild;
     if (!able || progress.heard_at() < since || (best != kNoPeer && rank <= highest)) continue;
     best = peer;

@@ -60,6 +60,11 @@ class Progress {
   // Its log differs before `previous` + 1, but may agree up to `agreed`. False for an answer that is out of date.
   bool rejected(Index previous, Index agreed);
   void rebuilds();
+  // It no longer has entries that it acknowledged; its log may agree up to `agreed`.
+  void rolled_back(Index agreed) {
+    match_ = 0;
+    probe_from(agreed + 1);
+  }
   // The connection was lost, and with it perhaps what was on its way.
   void restart() { probe_from(match_ + 1); }
 

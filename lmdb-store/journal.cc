@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "lmdb-store/journal_entry_reader.h"
+
 namespace capstan::lmdb_store {
 namespace {
 
@@ -39,7 +41,10 @@ Result<std::unique_ptr<Journal>> Journal::open(FileSystem& files, const std::str
 
 Journal::Journal(FileSystem& files, const std::string& directory, const SegmentHeader& header,
                  const JournalOptions& options, std::shared_ptr<OldJournals> old)
-    : options_(options),
+    : files_(files),
+      directory_(directory),
+      first_segment_(header.start),
+      options_(options),
       old_(std::move(old)),
       syncer_(options_, position_of(header.start - 1, options.segment_bytes), failure_),
       pool_(files, directory, header, options_, syncer_.synced_position(), failure_),
@@ -131,6 +136,16 @@ void Journal::release(ShardId shard, Position position) {
   if (old_->release(shard, position)) {
     pool_.run([old = old_] { old->remove_released(); });
   }
+}
+
+Result<> Journal::read(ShardId shard, std::span<const Position> positions, const EntryCallback& callback) {
+  if (!positions.empty() && positions.back() >= written_) {
+    if (const Result<Position> done = write(); !done) return done.error();
+  }
+  JournalEntryReader reader(files_, [this, shard](uint32_t segment) {
+    return segment >= first_segment_ ? segment_path(directory_, segment) : old_->path_of(shard, segment);
+  });
+  return reader.read(positions, callback);
 }
 
 bool Journal::kept_for(ShardId shard) const {

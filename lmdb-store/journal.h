@@ -16,6 +16,7 @@
 #include <cstdint>
 #include <deque>
 #include <memory>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -81,6 +82,14 @@ class Journal {
   // flush and may be cut). They may still be seen by a recovery.
   void release(ShardId shard, Position position);
 
+  // Reads entries of the shard back, of this and earlier starts (journal_entry_reader.h). Writes the batch first if one
+  // of them is still in it. Preconditions: positions ascend, none is released, no entry is begun.
+  Result<> read(ShardId shard, std::span<const Position> positions, const EntryCallback& callback);
+  // Bytes of entries that the shards need for an unknown time, which writing them again would not free. Each shard
+  // reports the changes of its part.
+  uint64_t retained() const { return retained_; }
+  void update_retained(uint64_t before, uint64_t after) { retained_ += after - before; }
+
   // Its oldest segment is kept for entries of this shard, and perhaps of others.
   bool kept_for(ShardId shard) const;
 
@@ -131,6 +140,9 @@ class Journal {
   Result<> write_run(JournalBatch::Run& run);
   void retire_released();
 
+  FileSystem& files_;
+  const std::string directory_;
+  const uint32_t first_segment_;
   const JournalOptions options_;
   const std::shared_ptr<OldJournals> old_;
   JournalFailure failure_;
@@ -140,6 +152,7 @@ class Journal {
   Segment current_;            // none before the first entry was written
   std::deque<Segment> taken_;  // the next ones, already part of the batch's room
   uint64_t promised_ = 0;
+  uint64_t retained_ = 0;
   Position written_;
   std::deque<ClosedSegment> closed_;  // oldest first
   std::vector<Position> released_;    // by shard

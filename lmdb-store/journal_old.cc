@@ -46,6 +46,19 @@ Result<> OldJournals::remove(const std::string& path, const OldJournal& journal)
   return done;
 }
 
+std::string OldJournals::path_of(ShardId shard, uint32_t segment) const {
+  const std::lock_guard lock(mutex_);
+  const auto of_shard = [shard](const auto& entry) { return entry.first == shard; };
+  for (const OldJournal& journal : journals_) {
+    for (const OldSegment& old : journal.segments) {
+      if (old.number == segment && std::any_of(old.last.begin(), old.last.end(), of_shard)) {
+        return segment_path(journal.directory, segment);
+      }
+    }
+  }
+  return {};
+}
+
 uint64_t OldJournals::bytes_in_use() const {
   const std::lock_guard lock(mutex_);
   uint64_t bytes = 0;

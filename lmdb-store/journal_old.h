@@ -36,6 +36,8 @@ class OldJournals {
   // Deletes released segments, oldest first. What cannot be deleted is tried again the next time.
   void remove_released();
   uint64_t bytes_in_use() const;
+  // The file of the segment of that number that has unreleased entries of the shard; empty if there is none.
+  std::string path_of(ShardId shard, uint32_t segment) const;
 
  private:
   // The oldest released segment of some journal, as a path; empty if there is none.

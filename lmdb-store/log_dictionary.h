@@ -2,12 +2,16 @@
 // the order in which logs are met and never change; kept in Table::kMeta. Read by the flush thread through a copy.
 #pragma once
 
+#include <absl/container/flat_hash_map.h>
+
+#include <algorithm>
 #include <cstdint>
 #include <optional>
 #include <vector>
 
 #include "base/check.h"
 #include "base/ids.h"
+#include "quorum/clock.h"
 
 namespace capstan::lmdb_store {
 
@@ -21,24 +25,37 @@ class LogDictionary {
   }
   size_t size() const { return logs_.size(); }
   const std::vector<LogId>& logs() const { return logs_; }
-  void add(LogId log) { logs_.push_back(log); }
+  void add(LogId log) {
+    indexes_.emplace(log.value, static_cast<uint16_t>(logs_.size()));
+    logs_.push_back(log);
+  }
 
   // The number of log, a new one if need be; nullopt when the dictionary is full (the row then takes the general form,
   // which names logs in full).
   std::optional<uint16_t> index_of(LogId log) {
     // The last one asked for is nearly always the next one, too: log R.
     if (last_ < logs_.size() && logs_[last_] == log) return last_;
-    for (size_t i = 0; i < logs_.size(); ++i) {
-      if (logs_[i] == log) return last_ = static_cast<uint16_t>(i);
-    }
+    if (const auto found = indexes_.find(log.value); found != indexes_.end()) return last_ = found->second;
     if (logs_.size() == kLimit) return std::nullopt;
-    logs_.push_back(log);
+    add(log);
     return last_ = static_cast<uint16_t>(logs_.size() - 1);
+  }
+
+  // A start replays no record of the writers that log R retired at or before this index, so collections need not
+  // remember having been touched by them. Not stored.
+  uint64_t replay_floor() const { return replay_floor_; }
+  void set_replay_floor(uint64_t index) { replay_floor_ = index; }
+  // Gives a number to every log that a new collection has to name. False if the dictionary is full.
+  bool index_all(const Clock& applied) {
+    const Clock named = applied.without_retired(replay_floor_);
+    return std::all_of(named.begin(), named.end(), [this](const Dot& last) { return index_of(last.log).has_value(); });
   }
 
  private:
   std::vector<LogId> logs_;
+  absl::flat_hash_map<uint64_t, uint16_t> indexes_;
   uint16_t last_ = 0;
+  uint64_t replay_floor_ = 0;
 };
 
 }  // namespace capstan::lmdb_store

@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "quorum/contribution_folding.h"
 #include "server/group_member.h"
 #include "server/log.h"
 
@@ -27,7 +28,8 @@ bool GroupMember::holds_context_of(std::string_view record) {
 
 // It was held when the entry was taken, so it can be joined, now that all before the entry is.
 void GroupMember::join_context(const Record& record) {
-  join_writers();
+  writers_.join_context(record.context);
+  rejoin_pending();
   CHECK(services_.keyspace.applied().covers(record.context), "a record's context is applied before it");
 }
 
@@ -96,6 +98,7 @@ Result<> GroupMember::settle(Time now) {
 // What nobody at STRONG has asked for settles by itself. Not before a majority holds it: log R would wait for that.
 void GroupMember::settle_in_time(Time now) {
   constexpr Time kInterval = 100 * consensus::kMillisecond;
+  if (writers_.pace_catch_up(serves()) && settle(now)) return;
   if (!unsettled_.unproposed() || now < next_settling_ || !serves()) return;
   next_settling_ = now + kInterval;
   if (unsettled_.any_old()) {
@@ -135,10 +138,20 @@ Result<> GroupMember::receive_writers(std::string_view node, std::span<const std
   return {};
 }
 
+// A new leader's first record settles all that it has applied, and commits only when a majority holds that.
+bool GroupMember::ready_to_lead(consensus::PeerId peer) const {
+  return !(peer == group().self() ? writers_.has_own_backlog() : writers_.has_backlog(node_of(peer)));
+}
+
 void GroupMember::retire_writers(Time now) {
   if (!serves() || group().configuration().joint()) return;
   const std::optional<Dot> end = writers_.find_end(now);
   if (!end) return;
+  if (protocol_version_ >= kQuorumProtocol && !retired_writers_.contains(kFoldedLog)) {
+    Record enables_folding = blank_record(next_number());
+    enables_folding.retires = Dot{kFoldedLog, 0};
+    if (!propose(enables_folding, now)) return;
+  }
   Record record = blank_record(next_number());
   record.retires = end;
   if (propose(record, now)) log_info("shard " + std::to_string(shard_) + ": a writer that is gone is retired");
@@ -148,7 +161,8 @@ void GroupMember::note_retired(const Dot& end, Index index) {
   CHECK(services_.keyspace.applied()[end.log] <= end.number, "a retired writer's log goes on");
   retired_writers_.add(end, index);
   // Entries behind it that this leader has inherited need not have named it.
-  if (!context_.covers(end)) context_.set(end.log, end.number);
+  retired_writers_.complete(context_, index);
+  services_.keyspace.compact_clocks(retired_writers_);
 }
 
 }  // namespace capstan

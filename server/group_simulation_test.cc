@@ -79,6 +79,32 @@ BOOST_AUTO_TEST_CASE(writers_logs_are_settled_and_retired) {
   BOOST_TEST((sum.orphans > 0u || kFixedRuns < 100));  // rare
 }
 
+BOOST_AUTO_TEST_CASE(a_thousand_restarts_leave_little_behind) {
+  constexpr size_t kRestarts = 10 * kFixedRuns;
+  const GroupSimulator::Footprint left = GroupSimulator(1, 3, true).run_restarts(kRestarts);
+  std::printf("%zu writers retired: clocks of %zu entries, rows of %zu bytes, messages of %zu bytes, %zu logs named\n",
+              left.retired, left.clock_entries, left.row_bytes, left.message_bytes, left.dictionary);
+  BOOST_TEST(left.counter == std::to_string(kRestarts + 2));
+  BOOST_TEST(left.retired >= kRestarts);
+  BOOST_TEST(left.clock_entries <= 4u);
+  BOOST_TEST(left.logs <= 3u);
+  BOOST_TEST(left.row_bytes < 250u);
+  BOOST_TEST(left.message_bytes < 500u);
+  BOOST_TEST(left.dictionary <= kRestarts + 3);
+}
+
+BOOST_AUTO_TEST_CASE(a_backlog_stays_on_disk_and_spreads_in_slices) {
+  for (uint64_t seed = 1; seed <= kRepeatedRuns; ++seed) {
+    GroupSimulator world(seed, seed % 2 == 0 ? 5 : 3, true);
+    const GroupSimulator::Healing healing = world.run_backlog(3000);
+    BOOST_TEST(world.statistics().rebuilds == 0u);
+    BOOST_TEST(healing.backlog_bytes > 1'500'000u);
+    BOOST_TEST(healing.memory_bytes < healing.backlog_bytes / 8);
+    BOOST_TEST(healing.unsettled_bytes < healing.backlog_bytes / 20);
+    BOOST_TEST(healing.unspread_bytes < healing.backlog_bytes / 20);
+  }
+}
+
 BOOST_AUTO_TEST_CASE(a_seed_repeats_its_run) {
   for (uint64_t seed = 1; seed <= kRepeatedRuns; ++seed) {
     for (const bool writers : {false, true}) {

@@ -21,7 +21,8 @@ namespace {
 
 constexpr ShardId kShard = 0;
 constexpr size_t kClients = 6;
-constexpr uint64_t kSmallCache = 8192;                      // bytes; rows and pages come and go
+constexpr uint64_t kSmallCache = 8192;  // bytes; rows and pages come and go
+constexpr uint64_t kRecoveryWindow = 2048;
 constexpr uint64_t kFlushBytes = 4096;                      // of a job, so that a round has several
 constexpr consensus::Time kPatience = 2000 * kMillisecond;  // of clients, once a leader is lost
 
@@ -44,6 +45,7 @@ GroupSimulator::GroupSimulator(uint64_t seed, size_t nodes, bool writers)
     Node& node = *nodes_.emplace_back(std::make_unique<Node>(random_.next()));
     node.name = "n" + std::to_string(i + 1);
     node.life = ++lives_;
+    node.served.emplace();
     node.rate = 1 + (random_.unit() - 0.5) * 0.04;
     node.offset = random_.between(0, 1'000'000) * kMillisecond;
     voters.push_back({node.life, node.name});
@@ -80,7 +82,7 @@ void GroupSimulator::start(size_t index) {
   if (new_disk) CHECK(store(node, {node.life, log_, {0, 0, founders_}, {}}));
   const StoredGroup stored = std::move(StoredGroup::decode(node.keyspace->group_state()).value());
   RaftRecovery recovery(stored.base, stored.hard_state);
-  WriterRecovery of_writers(stored.writer, node.keyspace->applied());
+  WriterRecovery of_writers(stored.writer, node.keyspace->applied(), kRecoveryWindow);
   const lmdb_store::Position log_position = std::max(stored.log_position, node.keyspace->flushed_position());
   for (const lmdb_store::TestEntry& entry : node.disk->recovered) {
     if (entry.position < node.keyspace->flushed_position()) continue;
@@ -93,13 +95,12 @@ void GroupSimulator::start(size_t index) {
   CHECK(of_writers.end().ok());
   consensus::Recovered recovered = recovery.take();
   recovered.rebuilding = node.keyspace->rebuilding();
-  recovered.committed = stored.committed(*node.keyspace, of_writers);
+  recovered.committed = stored.committed(*node.keyspace, of_writers, recovered.committed);
   GroupMember::Options options;
   options.group.self = stored.self;
   options.group.batch_delay = random_.chance(0.5) ? kMillisecond : 0;
-  options.log_bytes = random_.chance(0.5) ? 4096 : 1 << 20;
+  options.log_bytes = log_bytes_ != 0 ? log_bytes_ : random_.chance(0.5) ? 4096 : 1 << 20;
   options.pinned_bytes = random_.chance(0.5) ? 16384 : UINT64_MAX;
-  options.boot = std::to_string(node.boot);
   GroupMember::Services services{
       node.disk->journal(),
       *node.keyspace,
@@ -119,6 +120,7 @@ void GroupSimulator::start(size_t index) {
       }};
   node.member = std::make_unique<GroupMember>(kShard, stored, options, std::move(services), std::move(recovered),
                                               std::move(of_writers), log_position, random_.next(), local(node));
+  node.member->set_protocol_version(kNewestProtocol);
   node.evaluation = std::make_unique<Evaluation>(*node.keyspace);
   node.evaluation->set_pending(&node.member->pending(), &node.member->unsettled());
   node.disk->journal().release(kShard, node.keyspace->flushed_position());
@@ -184,7 +186,8 @@ void GroupSimulator::crash(size_t index, bool power_fails) {
   ++statistics_.crashes;
   if (!power_fails) return;
   node.disk->files.lose_power();
-  ++node.boot;
+  // It may have lost all that it had applied; a founder serves even then.
+  node.served = node.served && founders_.is_voter(node.life) ? std::optional(Clock()) : std::nullopt;
   ++statistics_.power_losses;
 }
 
@@ -193,6 +196,7 @@ void GroupSimulator::lose_disk(size_t index) {
   node.disk = std::make_unique<lmdb_store::TestNode>(random_.next());
   node.store = std::make_unique<lmdb_store::MemoryStore>();
   node.life = ++lives_;
+  node.served.reset();
   ++statistics_.lost_disks;
 }
 
@@ -276,6 +280,8 @@ void GroupSimulator::deliver() {
       CHECK((words[0] == kWritersMessage ? to.member->receive_writers(from, words, local(to))
                                          : to.member->receive_rebuild(from, words, local(to)))
                 .ok());
+      if (to.member->rebuilding()) to.served.reset();
+      if (words[0] == kWritersMessage) largest_message_ = std::max(largest_message_, parsed.consumed);
       left.remove_prefix(parsed.consumed);
     }
   }
@@ -296,6 +302,7 @@ void GroupSimulator::turn(size_t index, bool sync) {
   node.member->end_turn(now);
   const int64_t latest_ms = kWallStartMs + node.most_offset_ms + steady_ms() + GroupMember::Options().max_clock_skew_ms;
   CHECK(node.clock.last().ms() <= latest_ms + 1, "no clock follows another that is wrong");
+  check_serves(node);
   release(node);
   end_blocked(node);
   send_rebuilds(index);

@@ -47,6 +47,24 @@ class GroupSimulator {
   // Faults and commands for so many milliseconds; then everything is healed, and has to come to one state. What does
   // not hold stops the process (CHECK), or is returned; empty: all is as it should be.
   std::string run(int milliseconds);
+
+  // --- scripted runs with writers (simulation_scenarios.cc)
+  // What a node has once all is quiet. Where there are several of a kind, the largest counts.
+  struct Footprint {
+    std::string counter;
+    size_t retired = 0, clock_entries = 0, logs = 0, dictionary = 0, row_bytes = 0, message_bytes = 0;
+  };
+  // Random nodes restart. A counter is incremented before the first restart, after each, and at the end.
+  Footprint run_restarts(size_t restarts);
+  struct Healing {
+    uint64_t backlog_bytes = 0;    // before the healing
+    uint64_t memory_bytes = 0;     // the most that the isolated node's records took
+    uint64_t unsettled_bytes = 0;  // the most that a STRONG command could have had to wait for
+    uint64_t unspread_bytes = 0;   // what the leader still lacked when it handed over
+  };
+  // The preferred leader writes while it is isolated, restarts halfway, and rejoins.
+  Healing run_backlog(size_t writes);
+
   const Statistics& statistics() const { return statistics_; }
 
  private:
@@ -75,7 +93,7 @@ class GroupSimulator {
     consensus::PeerId life = 0;
     std::unique_ptr<lmdb_store::TestNode> disk;
     std::unique_ptr<lmdb_store::MemoryStore> store = std::make_unique<lmdb_store::MemoryStore>();
-    uint64_t boot = 0;  // of its system
+    std::optional<Clock> served;  // what it has to serve after its next start, without any other node
     double rate = 1;
     Time offset = 0;
     int64_t wall_offset_ms = 0;
@@ -126,7 +144,14 @@ class GroupSimulator {
   void misbehave();
   void mend_members();
 
+  // simulation_scenarios.cc
+  void step_until(absl::FunctionRef<bool()> condition);
+  void restart(size_t index, bool power_fails);
+  void flush_all();
+  Footprint footprint(Node& node);
+
   // simulation_writers.cc
+  static void check_serves(Node& node);
   void write_alone(Node& node);
   Dot write_alone(Node& node, const Record& record);
   void record_alone(Node& node);
@@ -177,6 +202,8 @@ class GroupSimulator {
   CommandSource source_;  // with blocking commands for even seeds; odd ones repeat what they did before there were any
   bool commands_ = true;  // clients send some
   uint64_t lives_ = 0;
+  uint64_t log_bytes_ = 0;      // of nodes that start; 0: random
+  size_t largest_message_ = 0;  // about writers' logs
   Statistics statistics_;
 };
 

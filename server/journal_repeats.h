@@ -1,6 +1,6 @@
-// Entries of the journal that stay needed for long: those of log R that are not applied, and writers' records that have
-// not settled, while a majority is away. The journal is that of all the worker's shards, so before such entries keep
-// too much of it, they are written again at its end. Belongs to the shard's worker.
+// Entries of log R that are not applied stay needed for long while a majority is away. The journal is that of all the
+// worker's shards, so before such entries keep too much of it, they are written again at its end. Belongs to the
+// shard's worker.
 #pragma once
 
 #include <algorithm>

@@ -56,19 +56,31 @@ Result<> append_again(Index first, const Log& log, ShardId shard, Journal& journ
   return append_entries(kRepeatedEntry, first, log.last(), log, shard, journal);
 }
 
+Result<> append_commit(Index commit, ShardId shard, Journal& journal) {
+  Encoder(journal.begin_entry(kCommitEntry, shard)).varint(commit);
+  if (Result<lmdb_store::Position> position = journal.end_entry(); !position) return position.error();
+  return {};
+}
+
+bool RaftRecovery::replay_hard_state(Decoder& in) {
+  const consensus::HardState read{in.u64(), in.u64()};
+  if (!in.done() || read.term < journal_term_) return false;
+  journal_term_ = read.term;
+  // A term may be there twice, first without a vote; one that has a vote keeps it.
+  if (read.term > hard_state_.term) hard_state_ = read;
+  if (read.term == hard_state_.term && read.voted_for != consensus::kNoPeer) hard_state_ = read;
+  return true;
+}
+
 Result<> RaftRecovery::replay(uint8_t type, uint64_t position, std::string_view payload) {
   const auto corrupt = [&](std::string_view what) {
     return Error{ErrorCode::kCorrupt, "journal position " + std::to_string(position) + ": " + std::string(what)};
   };
   Decoder in(payload);
-  if (type == kHardStateEntry) {
-    const consensus::HardState read{in.u64(), in.u64()};
-    if (!in.done() || read.term < journal_term_) return corrupt("malformed hard state of log R");
-    journal_term_ = read.term;
-    // A term may be there twice, first without a vote; one that has a vote keeps it.
-    if (read.term > hard_state_.term) hard_state_ = read;
-    if (read.term == hard_state_.term && read.voted_for != consensus::kNoPeer) hard_state_ = read;
-    return {};
+  if (type == kHardStateEntry) return replay_hard_state(in) ? Result<>() : corrupt("malformed hard state of log R");
+  if (type == kCommitEntry) {
+    committed_ = std::max(committed_, std::min(in.varint(), log_.last()));
+    return in.done() ? Result<>() : corrupt("malformed commit index of log R");
   }
   Entry entry;
   const Index index = in.varint();
@@ -77,6 +89,7 @@ Result<> RaftRecovery::replay(uint8_t type, uint64_t position, std::string_view 
     // The state that belongs to it is on disk first.
     if (!in.done() || index > log_.base()) return corrupt("malformed base of log R");
     last_ = index;
+    committed_ = 0;
     log_.truncate_from(log_.first());
     leads_to_base_ = log_.matches(index, entry.term);
     return {};
@@ -97,6 +110,7 @@ Result<> RaftRecovery::replay(uint8_t type, uint64_t position, std::string_view 
 // An entry takes the place of what was there and of all that followed it.
 bool RaftRecovery::replay_entry(Index index, const Entry& entry) {
   last_ = index;
+  committed_ = std::min(committed_, index - 1);
   if (index <= log_.last()) log_.truncate_from(std::max(index, log_.first()));
   if (index <= log_.base()) {
     leads_to_base_ = log_.matches(index, entry.term);
@@ -110,7 +124,7 @@ bool RaftRecovery::replay_entry(Index index, const Entry& entry) {
 
 consensus::Recovered RaftRecovery::take() {
   const Index base = log_.base();
-  return {hard_state_, std::move(log_), base, !leads_to_base_};
+  return {hard_state_, std::move(log_), base, !leads_to_base_, false, committed_};
 }
 
 }  // namespace capstan

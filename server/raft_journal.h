@@ -11,6 +11,7 @@
 #include <cstdint>
 #include <string_view>
 
+#include "base/bytes.h"
 #include "base/ids.h"
 #include "base/result.h"
 #include "consensus/group.h"
@@ -23,6 +24,7 @@ inline constexpr uint8_t kHardStateEntry = 3;
 inline constexpr uint8_t kLogEntry = 4;
 inline constexpr uint8_t kLogBase = 5;
 inline constexpr uint8_t kRepeatedEntry = 6;
+inline constexpr uint8_t kCommitEntry = 11;
 
 // Appends what a Ready has to be journaled to the batch; all of it lies below journal.end() then. kFull: there is no
 // room, and perhaps a part of it was appended; the rest must be appended before anything else of the group is.
@@ -33,8 +35,13 @@ Result<> append_ready(const consensus::Ready& ready, const consensus::Log& log, 
 // is needed that lies before them. A recovery that finds the earlier ones goes by those, so a torn end loses nothing.
 Result<> append_again(consensus::Index first, const consensus::Log& log, ShardId shard, lmdb_store::Journal& journal);
 
+// The entries up to that index, which were appended before, are committed. Nothing waits for this to be durable.
+Result<> append_commit(consensus::Index commit, ShardId shard, lmdb_store::Journal& journal);
+
 // Whether the entry is one of these.
-constexpr bool is_raft_entry(uint8_t type) { return type >= kHardStateEntry && type <= kRepeatedEntry; }
+constexpr bool is_raft_entry(uint8_t type) {
+  return (type >= kHardStateEntry && type <= kRepeatedEntry) || type == kCommitEntry;
+}
 
 // Puts together what a group recovers from. Entries of the journals come in their order, those of a shard are those of
 // one log.
@@ -51,12 +58,14 @@ class RaftRecovery {
   consensus::Recovered take();
 
  private:
+  bool replay_hard_state(Decoder& in);
   bool replay_entry(consensus::Index index, const consensus::Entry& entry);
 
   consensus::HardState hard_state_;
   consensus::Term journal_term_ = 0;  // of the journal's latest hard state
   consensus::Log log_;
   consensus::Index last_ = 0;  // of the journal's log; 0: none came yet
+  consensus::Index committed_ = 0;
   // Its entries behind the base follow what the base is. Until the entry at the base came, those before it may lead to
   // another: a rebuild puts a state on disk before the journal has the log that belongs to it.
   bool leads_to_base_ = true;

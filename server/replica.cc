@@ -27,6 +27,7 @@ Replica::Replica(ShardId shard, const consensus::Options& options, Services serv
     : shard_(shard),
       services_(std::move(services)),
       applied_(recovered.applied),
+      journaled_commit_(recovered.applied),
       led_at_(now),
       group_(options, *this, std::move(recovered), seed, now),
       repeats_(services_.journal, services_.pinned_bytes) {
@@ -89,7 +90,10 @@ void Replica::consider_leading(Time now) {
   constexpr Time kWithoutLeader = 2000 * consensus::kMillisecond;
   if (group_.leader() != consensus::kNoPeer) led_at_ = now;
   const uint64_t enough = now - led_at_ > kWithoutLeader ? kSpareRoom / 2 : 2 * kSpareRoom;
-  group_.set_willing(!retired_ && (!journal.full() || journal.room() >= enough), now);
+  // A replica that could not serve at once leaves the first rounds of an election to the others.
+  constexpr Time kHeadStart = 500 * consensus::kMillisecond;
+  const bool defers = !group_.leads() && now - led_at_ < kHeadStart && !ready_to_lead(group_.self());
+  group_.set_willing(!retired_ && !defers && (!journal.full() || journal.room() >= enough), now);
 }
 
 void Replica::end_turn(Time now) {
@@ -106,12 +110,25 @@ void Replica::end_turn(Time now) {
     unsynced_.push_back({journal.end(), ready.mark});
   }
   journal.redeem(std::exchange(promised_, 0));
+  journal_commit(ready.commit);
   // Given to the journal before they are applied: a flush, which syncs it first, never covers what it may lose.
   for (; applied_ < ready.commit && !group_.rebuilding(); ++applied_) {
     services_.apply(applied_ + 1, group_.log().entry(applied_ + 1));
   }
   while (!unapplied_.empty() && unapplied_.front().last <= applied_) unapplied_.pop_front();
   repeat_unapplied();
+}
+
+// Lets a replica that restarts alone apply what it had applied. The entry is written with the turn's batch, before the
+// replies leave, and is synced only along with others: a power loss leaves a lower index, which is just as true.
+bool Replica::journal_commit(Index commit) {
+  if (commit <= journaled_commit_ || group_.rebuilding() || !services_.journals_commit()) return false;
+  Journal& journal = services_.journal;
+  const uint64_t needed = journal.promised() + kSpareRoom / 2;
+  const bool room = journal.room() >= needed || (!journal.full() && journal.reserve(needed));
+  if (!room || !append_commit(commit, shard_, journal)) return false;
+  journaled_commit_ = commit;
+  return true;
 }
 
 void Replica::repeat_unapplied() {
@@ -139,7 +156,12 @@ void Replica::journal_advanced(Time now) {
   for (; !unsynced_.empty() && unsynced_.front().position <= synced; unsynced_.pop_front()) {
     durable = unsynced_.front().mark;
   }
-  if (durable != 0) group_.durable(durable, now);
+  if (durable == 0) return;
+  group_.durable(durable, now);
+  // A leader's own sync may complete the majority, after this turn's batch was written.
+  if (journal_commit(std::min(group_.commit(), group_.durable_index()))) {
+    CHECK(services_.journal.write().ok(), "the journal can be written");
+  }
 }
 
 bool Replica::make_room() { return services_.journal.reserve(services_.journal.promised() + kSpareRoom).ok(); }

@@ -44,6 +44,10 @@ class Replica final : private consensus::Host {
     std::function<bool(consensus::Index, std::string_view record)> holds_context_of;
     // So many bytes of the journal may entries that are not applied keep from being released (JournalRepeats).
     uint64_t pinned_bytes = UINT64_MAX;
+    // Whether that peer, or this replica itself, could serve at once as the leader (consensus::Host).
+    std::function<bool(consensus::PeerId)> ready_to_lead = [](consensus::PeerId) { return true; };
+    // Whether the commit index is journaled: kReleasedProtocol does not know the entry.
+    std::function<bool()> journals_commit = [] { return true; };
   };
 
   // Applied is recovered.applied; replaying what is committed above it is the group's matter. first_unapplied: a
@@ -98,6 +102,9 @@ class Replica final : private consensus::Host {
 
   void note_unapplied(consensus::Index first, consensus::Index last, lmdb_store::Position position);
   void repeat_unapplied();
+  // False: nothing was appended.
+  bool journal_commit(consensus::Index commit);
+  bool ready_to_lead(consensus::PeerId peer) override { return services_.ready_to_lead(peer); }
   void consider_leading(consensus::Time now);
   std::string empty_record(consensus::Index index) override { return services_.empty_record(index); }
   bool holds_context_of(consensus::Index index, std::string_view record) override;
@@ -111,6 +118,7 @@ class Replica final : private consensus::Host {
   uint64_t promised_ = 0;  // bytes of the journal that entries will take which were let in since the last end_turn()
   bool retired_ = false;
   consensus::Index applied_;
+  consensus::Index journaled_commit_;
   consensus::Time led_at_;  // when a leader was known, last
   consensus::Group group_;
   std::deque<Unsynced> unsynced_;

@@ -29,7 +29,7 @@ constexpr ShardId kShard = 7;
 // Three nodes with journals that can lose power, and a wire between them. What they apply are records, in order.
 struct World {
   struct Node {
-    explicit Node(uint64_t seed) : disk(seed) {}
+    explicit Node(uint64_t disk_seed) : disk(disk_seed) {}
     lmdb_store::TestNode disk;
     std::unique_ptr<Replica> replica;  // nullptr: it is down
     std::vector<std::string> applied;

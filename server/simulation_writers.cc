@@ -43,6 +43,7 @@ bool GroupSimulator::counts(const Operation& operation) {
 void GroupSimulator::write_alone(Node& node) {
   if (!node.member || !node.member->whole()) return;
   if (random_.chance(0.5)) return record_alone(node);
+  if (random_.chance(0.2)) run_alone(node, {"hincrby", "hash", "field", "1"});
   const std::string fresh = "m" + std::to_string(written_.size());
   const bool adds = random_.chance(0.5);
   const Dot dot = run_alone(node, adds ? std::vector<std::string_view>{"sadd", kPool, fresh}
@@ -94,6 +95,16 @@ Dot GroupSimulator::write_alone(Node& node, const Record& record) {
 
 // ---- what must hold
 
+// After every turn, the first of a start too: only a rebuild stops a node from serving, and its state never goes back.
+void GroupSimulator::check_serves(Node& node) {
+  if (node.member->rebuilding()) node.served.reset();
+  if (node.served) {
+    CHECK(node.member->whole(), "a node serves weak commands without any other");
+    CHECK(node.keyspace->applied().covers(*node.served), "a node serves all that it had applied");
+  }
+  if (node.member->whole()) node.served = node.keyspace->applied();
+}
+
 // Everything is joined everywhere, and nobody waits for what is lost.
 bool GroupSimulator::writers_quiet() const {
   const Clock& applied = nodes_[0]->keyspace->applied();
@@ -102,7 +113,8 @@ bool GroupSimulator::writers_quiet() const {
     return std::any_of(nodes_.begin(), nodes_.end(),
                        [&end](const auto& node) { return node->member->writers().identity().log == end.log; });
   };
-  return std::all_of(applied.begin(), applied.end(), ended) &&
+  const Clock live = applied.without_retired();
+  return std::all_of(live.begin(), live.end(), ended) &&
          std::all_of(nodes_.begin(), nodes_.end(), [&applied](const auto& node) {
            return node->keyspace->applied() == applied && applied.covers(node->member->writers().held());
          });
@@ -192,7 +204,7 @@ State GroupSimulator::join_all() const {
 std::string GroupSimulator::check_join() const {
   const State state = join_all();
   std::vector<std::string> keys = kSets;
-  keys.insert(keys.end(), {kCounter, kPool});
+  keys.insert(keys.end(), {kCounter, kPool, "hash"});
   keys.insert(keys.end(), CommandSource::keys().begin(), CommandSource::keys().end());
   for (const auto& node : nodes_) {
     if (node->keyspace->applied() != state.applied()) return "not everything is joined at " + node->name;

@@ -16,6 +16,7 @@ constexpr std::string_view kEnd = "end";
 constexpr std::string_view kEnds = "ends";
 
 constexpr consensus::Time kQuestionInterval = 1000 * consensus::kMillisecond;
+constexpr consensus::Time kSearchInterval = 100 * consensus::kMillisecond;
 constexpr consensus::Time kPause = 20 * consensus::kMillisecond;
 
 }  // namespace
@@ -25,7 +26,7 @@ bool WriterLogs::is_void(const Dot& dot) const {
   const auto promise = promises_.find(dot.log);
   // The leader may have asked before it knew who had begun the log.
   if (promise != promises_.end() && dot.number > promise->second.end && node_of(dot.log).empty()) return true;
-  return !services_.retired.empty() && !services_.retired.read(Clock{dot}).covers(dot);
+  return services_.retired.is_void(dot);
 }
 
 // ---- the leader
@@ -37,7 +38,7 @@ std::optional<Dot> WriterLogs::find_gone_writer() const {
     const auto peer = peers_.find(node);
     if (peer == peers_.end() || !peer->second.heard || services_.to_node(node) == nullptr) return std::nullopt;
   }
-  Clock known = held();
+  Clock known = held().without_retired();
   // What a record waits for may have been lost whole, with a disk.
   for (const Dot& cause : logs_.missing_causes(services_.keyspace.applied(), services_.retired)) {
     if (!cause.log.agreed() && known[cause.log] == 0) known.set(cause.log, cause.number);
@@ -45,7 +46,10 @@ std::optional<Dot> WriterLogs::find_gone_writer() const {
   for (const Dot& last : known) {
     const Dot end{last.log, held()[last.log]};
     const bool gone = end.log != identity_.log && node_of(end.log).empty() && !services_.retired.contains(end.log);
-    if (gone && services_.keyspace.applied().covers(end) && may_retire_(end.log)) return end;
+    // A round before all hold the same would stop the rest of the log from spreading, and delay other writers' rounds.
+    const auto agrees = [&](const std::string& node) { return held_by(node)[end.log] == end.number; };
+    if (!gone || !std::all_of(others_.begin(), others_.end(), agrees)) continue;
+    if (services_.keyspace.applied().covers(end) && may_retire_(end.log)) return end;
   }
   return std::nullopt;
 }
@@ -53,7 +57,10 @@ std::optional<Dot> WriterLogs::find_gone_writer() const {
 std::optional<Dot> WriterLogs::find_end(Time now) {
   const bool void_now = ending_ && (held()[ending_->end.log] != ending_->end.number ||  // more has come
                                     services_.retired.contains(ending_->end.log));
-  if (void_now) ending_.reset();
+  if (void_now) {
+    ending_.reset();
+    next_question_ = now + kPause;
+  }
   if (ending_ && ending_->still.size() == others_.size()) {
     const bool all_still =
         std::all_of(ending_->still.begin(), ending_->still.end(), [](const auto& s) { return s.second; });
@@ -67,10 +74,11 @@ std::optional<Dot> WriterLogs::find_end(Time now) {
     next_question_ = now + kQuestionInterval;
   }
   if (now < next_question_) return std::nullopt;
-  next_question_ = now + kQuestionInterval;
+  next_question_ = now + kSearchInterval;
   ending_.reset();  // somebody did not answer, or has more
   const std::optional<Dot> end = find_gone_writer();
   if (!end) return std::nullopt;
+  next_question_ = now + kQuestionInterval;
   ending_ = Ending{*end, std::max<uint64_t>(random_.next(), 1), 0, {}};
   promises_[end->log] = {end->number, ending_->round};
   ask_for_end();

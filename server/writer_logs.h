@@ -2,14 +2,13 @@
 // levels than STRONG, and what the others have written. They are journaled and joined into the keyspace; they spread
 // over the nodes that hold the shard; log R says in its records' contexts what of them has settled.
 //
-// A node's own records leave for the others once the journal has written them, so what a crash of the process loses
-// nobody has heard of, and it goes on with its log; after one of the system it writes under a new identity. What was
-// lost on the way, or while a node was away, is found by what each says that it holds, some ten times a second while
-// anything changes.
+// A node takes a new identity at its first write after every start: nothing on its disk can prove that the old log has
+// not lost records that others hold. What was lost on the way, or while a node was away, is found by what each says
+// that it holds, some ten times a second while anything changes.
 //
 // Messages over the links, RESP arrays of bulk strings; numbers are decimal, clocks as they encode:
 //   writers 1 <shard> records <asked> <log> <first> <record>…
-//   writers 1 <shard> holds <writer> <got: 0 or 1> <at once: 0 or 1> <clock>
+//   writers 1 <shard> holds <writer> <got: 0 or 1> <at once: 0 or 1> <clock> [<retired>]
 //   writers 1 <shard> cut <clock>                                   up to there, only my state has what you lack
 //   writers 1 <shard> end <round> <round before> <log> <number>     a writer is gone: take no more of it
 //   writers 1 <shard> ends <round> <log> <number> <still: 0 or 1>   number: what I hold
@@ -17,14 +16,15 @@
 // <asked>: 0, records that have just been written; 1, the last of those that you lack; 2, the same, and there are more.
 // Nothing more that you lack comes before you have got these, which you say with <got>: so little is on its way,
 // however large the records are and slow the link is. <writer>: the log that the sender writes, 0 for none.
+// <retired>: the index in log R of the latest retirement that the sender has applied. The clock leaves out the writers
+// that both nodes know to be retired, so it is complete for a node that never sends this word.
 //
-// A record is kept in the journal until it has settled and is applied, and in memory until all hold it besides, as far
-// as there is room: whoever still lacks it then is rebuilt.
+// The journal keeps a record until it has settled, and memory keeps a window of those (record_log.h). Settled records
+// are kept until all replicas hold them, as far as there is room: whoever still lacks one then is rebuilt.
 //
 // Belongs to the shard's worker.
 #pragma once
 
-#include <deque>
 #include <functional>
 #include <map>
 #include <optional>
@@ -36,6 +36,7 @@
 #include <vector>
 
 #include "base/ids.h"
+#include "base/protocol_version.h"
 #include "base/random.h"
 #include "base/result.h"
 #include "consensus/configuration.h"
@@ -43,66 +44,15 @@
 #include "lmdb-store/journal.h"
 #include "lmdb-store/keyspace.h"
 #include "resp/output_buffer.h"
-#include "server/journal_repeats.h"
 #include "server/record_logs.h"
+#include "server/record_relocator.h"
 #include "server/words.h"
+#include "server/writer_recovery.h"
 
 namespace capstan {
 
 inline constexpr std::string_view kWritersMessage = "writers";
 inline constexpr std::string_view kWritersVersion = "1";
-
-// Types of journal entries.
-inline constexpr uint8_t kWriterEntry = 7;        // the log that this node writes from here on
-inline constexpr uint8_t kWriterRecordEntry = 8;  // a record of any writer's log
-inline constexpr uint8_t kWriterBaseEntry = 9;    // a rebuild goes on behind this number of a writer's log
-// What a log is from some number on, once more: what came before is not needed.
-inline constexpr uint8_t kWriterRecordsEntry = 10;
-constexpr bool is_writers_entry(uint8_t type) { return type >= kWriterEntry && type <= kWriterRecordsEntry; }
-
-// The log that a node writes, and the boot of the system (Shard::Options::boot) under which it may: after another one,
-// what was written last may be lost. Not so after a clean stop.
-struct WriterIdentity {
-  static constexpr std::string_view kAnyBoot = "any";
-  LogId log;
-  std::string boot;
-};
-
-// Where a record lies that the journal has to keep.
-struct KeptRecord {
-  Dot dot;
-  lmdb_store::Position position;
-};
-
-// What a start finds of them in the journals.
-class WriterRecovery {
- public:
-  // identity, applied: of the state on disk.
-  WriterRecovery(WriterIdentity identity, const Clock& applied) : identity_(std::move(identity)), applied_(applied) {}
-  // Entries in the journals' order. kCorrupt: malformed.
-  Result<> replay(uint8_t type, lmdb_store::Position position, std::string_view payload);
-  // All entries were replayed. kCorrupt: a log has a gap that the state does not contain.
-  Result<> end() const;
-
-  // The recovery cut off something that had been written: those numbers may be known to others.
-  void forget_identity() { forgotten_ = true; }
-  // Up to where this node had applied log R when it wrote its last record: that much was agreed on.
-  uint64_t agreed(LogId log) const { return own_context_[log]; }
-
- private:
-  friend class WriterLogs;
-  // False: malformed.
-  bool take(LogId log, std::string_view record, lmdb_store::Position position);
-
-  WriterIdentity identity_;
-  bool forgotten_ = false;
-  Clock applied_;
-  Clock own_context_;
-  RecordLogs logs_;
-  std::deque<KeptRecord> kept_;
-  std::set<LogId> gaps_;       // logs of which something is missing, so far
-  std::set<LogId> cut_short_;  // a rebuild had brought records of them, and was not stored
-};
 
 class WriterLogs {
  public:
@@ -119,27 +69,34 @@ class WriterLogs {
     std::function<void(const Record&)> joined;
   };
   struct Options {
-    std::string boot;                            // of the system that runs now
-    uint64_t log_bytes = uint64_t{64} << 20;     // of records that are kept in memory for those who lag
+    // Of settled records that are kept for those who lag. Unsettled ones take a quarter of it in memory at most.
+    uint64_t log_bytes = uint64_t{64} << 20;
     uint64_t record_bytes = uint64_t{64} << 20;  // of one record, which goes in one message
-    uint64_t pinned_bytes = UINT64_MAX;          // of the journal, by what has not settled (JournalRepeats)
+    uint64_t pinned_bytes = UINT64_MAX;          // of the journal, by what has not settled (RecordRelocator)
   };
 
   // seed: of identities.
   WriterLogs(ShardId shard, Services services, Options options, WriterRecovery recovery, uint64_t seed);
   WriterLogs(const WriterLogs&) = delete;
 
+  void set_protocol_version(ProtocolVersion version) { relocator_.allow_pieces(version >= kQuorumProtocol); }
+
   // --- what this node writes
+  // write() refuses while the unsettled records of all writers take that many bytes of the journal.
+  void set_backlog_limit(uint64_t bytes) { backlog_limit_ = bytes; }
+  uint64_t backlog_bytes() const { return backlog_bytes_; }
   // The dot of the record that write() takes next. The first one gives the node a log.
   Dot next();
   // Something of it is only in the journal's batch: nothing may leave the node that could name it.
   bool unwritten() const { return written_ != logs_.last()[identity_.log]; }
   // The journal was written.
   void written() { written_ = logs_.last()[identity_.log]; }
-  // Its own earlier records are applied: it may be evaluated on what is applied.
-  bool may_write() const { return services_.keyspace.applied()[identity_.log] == logs_.last()[identity_.log]; }
+  // Its own earlier records are applied, those of earlier starts too: it may be evaluated on what is applied.
+  bool may_write() const {
+    return phase_ == Phase::kServing && services_.keyspace.applied()[identity_.log] == logs_.last()[identity_.log];
+  }
   // Journals and joins it. Precondition: its dot is next(), its context applied. kFull: no room. kInvalid: larger than
-  // what others can be sent; the message is for the client. Nothing was done then.
+  // what others can be sent, or the backlog is at its limit; the message is for the client. Nothing was done then.
   Result<> write(const Record& record);
 
   // --- for log R
@@ -147,8 +104,14 @@ class WriterLogs {
   const Clock& held() const { return logs_.last(); }
   // A record of log R waits for this context.
   void want(const Clock& context);
-  // Joins what is held and may be joined by now.
+  // Joins what is held and may be joined by now; of a large backlog, one slice.
   void join();
+  bool has_more_to_join() const { return more_to_join_ && !paused_until_ && !services_.keyspace.rebuilding(); }
+  // Joins all that the context covers.
+  void join_context(const Clock& context);
+  // Once per turn. A leader stops taking in a backlog until the part that it has applied is settled, so that a STRONG
+  // command never waits for more than a few messages to reach a majority. True: it has just stopped; settle now.
+  bool pace_catch_up(bool leads);
   // A record with this context has committed.
   void settle(const Clock& context);
   const Clock& settled() const { return settled_; }
@@ -169,6 +132,10 @@ class WriterLogs {
   uint64_t read_records(LogId log, uint64_t first, uint64_t max_bytes, absl::FunctionRef<void(std::string_view)> visit);
   // What another node holds, as far as it has said.
   Clock held_by(std::string_view node) const;
+  // That node holds much that this one lacks. As the leader it could commit nothing until that has spread.
+  bool has_backlog(std::string_view node) const;
+  // The same of this node: most others lack much that it holds.
+  bool has_own_backlog() const;
   // The leader has cut what this replica lacks.
   bool lacks_what_was_cut() const { return !held().covers(cut_); }
 
@@ -186,8 +153,6 @@ class WriterLogs {
   // A start that read the journals from there on would take for records what are none (deny_void_ends).
   bool misleads(lmdb_store::Position from) const { return !void_ends_.empty() && from < begun_; }
   const WriterIdentity& identity() const { return identity_; }
-  // What is stored last, when all is synced: the next start goes on with its log.
-  void stop_cleanly() { identity_.boot = WriterIdentity::kAnyBoot; }
   // Another node that says that it writes this log; empty: none does.
   std::string_view node_of(LogId writer) const;
   const RecordLogs& logs() const { return logs_; }
@@ -198,6 +163,11 @@ class WriterLogs {
     LogId writer;
     bool heard = false;       // since the connection was made
     bool awaits_got = false;  // it was sent what it lacked; more only when it says that this has come, or connects anew
+    bool owed_got = false;    // it is to hear that what it sent on request has come
+    bool ask_again = false;   // and to send more at once
+    bool has_more = false;    // its last answer left records out
+    bool lacks_more = false;  // this node's last answer did
+    uint64_t known_retirement = 0;
     // Of this node's own log: a number, and how much had been pushed when that was the last one.
     uint64_t number = 0;
     uint64_t bytes = 0;
@@ -226,20 +196,22 @@ class WriterLogs {
   };
   enum class Asked : uint8_t { kNo, kYes, kMore };
 
-  bool make_room(size_t bytes);
+  // What is held has not been joined yet after a start or a rebuild; or it has.
+  enum class Phase : uint8_t { kStarting, kRebuilt, kServing };
+
   Result<> journal(const Dot& dot, std::string_view record);
   Result<> journal_identity();
   void begin(MessageWriter& message, std::string_view kind) const;
   void deny_void_ends();
-  void repeat_unsettled();
-  uint64_t cost_again(const RecordLogs::Log& log, uint64_t first) const;
-  void write_again(LogId id, const RecordLogs::Log& log, uint64_t first);
+  void note_settled();
+  void forget_retired();
+  void look(const std::optional<Clock>& needed);
   void push();
   void announce(std::string_view node, bool at_once);
   void forget_old(const std::optional<Clock>& needed);
-  Run fitting(LogId log, uint64_t from, uint64_t to) const;
+  Run fitting(LogId log, uint64_t from, uint64_t to, uint64_t max_bytes) const;
   void send_records(resp::OutputBuffer& out, const Run& run, Asked asked) const;
-  bool send_missing(std::string_view node, const Clock& holds, const Clock& most) const;
+  void send_missing(std::string_view node, Peer& peer, const Clock& most) const;
   Result<bool> take_records(std::string_view node, WordReader& in);
   Result<bool> take_holds(std::string_view node, WordReader& in);
   // writer_ends.cc
@@ -253,13 +225,24 @@ class WriterLogs {
   const ShardId shard_;
   const Services services_;
   const Options options_;
+  const uint64_t slice_bytes_;  // of a log's backlog that is sent, or joined, at once
   Random random_;
   WriterIdentity identity_;
-  bool named_ = true;  // the journal says so
+  LogId previous_log_;  // that the journal names as this node's, from an earlier start
+  bool named_ = false;  // the journal says so
   RecordLogs logs_;
   Clock settled_;
-  std::deque<KeptRecord> kept_;
-  JournalRepeats repeats_;                        // of these
+  RecordRelocator relocator_;
+  uint64_t backlog_bytes_ = 0;
+  uint64_t backlog_limit_ = UINT64_MAX;
+  uint64_t known_retirement_ = 0;  // the index of the latest one that the clocks here share
+  Phase phase_ = Phase::kStarting;
+  bool more_to_join_ = false;
+  uint64_t received_bytes_ = 0;        // since the last join()
+  uint64_t fetched_bytes_ = 0;         // of backlogs, received or joined since catch-up last paused
+  std::optional<Clock> paused_until_;  // that has settled
+  uint64_t paused_looks_ = 0;
+  std::string encoded_;                           // scratch
   lmdb_store::Position begun_;                    // the journal's end at the start
   std::set<LogId> void_ends_;                     // logs of which it has more than there is, and does not say so yet
   std::optional<lmdb_store::Position> adopting_;  // where it got the first of what came with a rebuild
@@ -267,11 +250,11 @@ class WriterLogs {
 
   std::vector<std::string> others_;  // as of the last look
   std::map<std::string, Peer, std::less<>> peers_;
-  uint64_t written_ = 0;                    // of its own log
-  uint64_t pushed_ = 0;                     // the same
-  uint64_t pushed_bytes_ = 0;               // since the start
-  std::vector<std::string> hurry_;          // nodes that are asked at once for what this one lacks
-  std::set<std::string, std::less<>> got_;  // who is to hear that what this one lacked has come
+  uint64_t written_ = 0;              // of its own log
+  uint64_t pushed_ = 0;               // the same
+  uint64_t pushed_bytes_ = 0;         // since the start
+  std::vector<std::string> hurry_;    // nodes that are asked at once for what this one lacks
+  uint64_t looks_with_absentee_ = 0;  // in a row, at which some replica was not connected
   bool wanted_ = false;
   Time next_want_ = 0;
   Clock cut_;  // what the leader said

@@ -30,7 +30,7 @@ struct Node {
   }
   void start() {
     keyspace = std::move(Keyspace::open(store, {}).value());
-    WriterRecovery recovery({}, keyspace->applied());
+    WriterRecovery recovery({}, keyspace->applied(), 4096);
     for (const lmdb_store::TestEntry& entry : disk.recovered) {
       if (entry.position < keyspace->flushed_position() || !is_writers_entry(entry.type)) continue;
       BOOST_REQUIRE(recovery.replay(entry.type, entry.position, entry.payload).ok());
@@ -43,15 +43,26 @@ struct Node {
                                   [this](std::string_view) { return &out; },
                                   [](const Record&) {}};
     WriterLogs::Options options;
-    options.boot = "boot";
+    options.log_bytes = 1 << 16;
     options.pinned_bytes = 10'000;
-    logs = std::make_unique<WriterLogs>(kShard, std::move(services), options, std::move(recovery), 1);
+    logs = std::make_unique<WriterLogs>(kShard, std::move(services), options, std::move(recovery), ++starts);
+    logs->set_protocol_version(version);
+    logs->join();
   }
 
   void flush(lmdb_store::Position position) {
     BOOST_REQUIRE(keyspace->begin_flush(position, Keyspace::kWhole)->run().ok());
     while (keyspace->finish_flush()) {
     }
+  }
+  void flush_and_release() {
+    lmdb_store::Journal& journal = disk.journal();
+    BOOST_REQUIRE(journal.write().ok() && journal.sync().ok());
+    const lmdb_store::Position position = std::min(logs->flushable_position(), journal.end());
+    BOOST_REQUIRE_GE(position, keyspace->flushed_position());
+    flush(position);
+    journal.release(kShard, position);
+    journal.release(kShard + 1, journal.end());
   }
   void lose_power() {
     logs.reset();
@@ -99,6 +110,8 @@ struct Node {
   std::unique_ptr<WriterLogs> logs;
   consensus::Time now = 0;
   uint64_t stamps = 0;
+  uint64_t starts = 0;
+  ProtocolVersion version = kReleasedProtocol;
 };
 
 void add_record(RecordLogs& logs, const Dot& dot, std::string_view value) {
@@ -144,11 +157,11 @@ BOOST_AUTO_TEST_CASE(what_a_rebuild_needs_is_not_cut) {
   node.logs->settle(node.held());
   node.hear(node.held(), false);
   node.turn(Clock{{log, 4}});
-  BOOST_TEST(node.logs->logs().logs().at(log).base == 4u);
+  BOOST_TEST(node.logs->logs().logs().at(log).base() == 4u);
   node.turn(Clock());
-  BOOST_TEST(node.logs->logs().logs().at(log).base == 4u);
+  BOOST_TEST(node.logs->logs().logs().at(log).base() == 4u);
   node.turn();
-  BOOST_TEST(node.logs->logs().logs().at(log).base == 10u);
+  BOOST_TEST(node.logs->logs().logs().at(log).base() == 10u);
 }
 
 // The journal is that of other shards, too, which may write for days while this one has no majority.
@@ -171,7 +184,66 @@ BOOST_AUTO_TEST_CASE(what_does_not_settle_does_not_keep_the_journal) {
   node.flush(after);
   node.lose_power();
   BOOST_TEST((node.held() == held));
-  BOOST_TEST(node.logs->logs().logs().begin()->second.base == 1u);
+  BOOST_TEST(node.logs->logs().logs().begin()->second.base() == 1u);
+}
+
+// Through evictions, copies within the journal, released segments, and power losses in the middle of a copy.
+BOOST_AUTO_TEST_CASE(unsettled_records_can_always_be_read_back) {
+  for (uint64_t seed = 1; seed <= 8; ++seed) {
+    Random random(seed);
+    Node node;
+    node.version = seed % 4 == 0 ? kReleasedProtocol : kQuorumProtocol;
+    node.lose_power();
+    std::map<Dot, std::string> unsettled;
+    for (int round = 0; round < 400; ++round) {
+      if (random.chance(0.3)) {
+        const Dot dot = node.logs->next();
+        node.write(unsettled[dot] = std::to_string(round) + std::string(random.below(1500), 'v'));
+      }
+      if (!unsettled.empty() && random.chance(0.1))
+        node.logs->settle(Clock{unsettled.extract(unsettled.begin()).key()});
+      if (random.chance(0.1)) node.hear(node.held(), true);
+      BOOST_REQUIRE(node.disk.put(std::string(random.below(12'000), 'x'), kShard + 1).ok());
+      node.turn();
+      if (random.chance(0.2)) node.flush_and_release();
+      if (random.chance(0.02)) node.lose_power();
+      if (round % 10 != 0) continue;
+      for (const auto& [dot, value] : unsettled) {
+        std::string record;
+        node.logs->read_records(dot.log, dot.number, 1, [&](std::string_view bytes) { record = bytes; });
+        BOOST_REQUIRE_MESSAGE(record.ends_with(value), "seed " << seed << ", round " << round);
+      }
+    }
+    BOOST_TEST(!node.disk.files.exists(node.disk.segment(5)), "seed " << seed);
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_full_log_dictionary_loses_no_write) {
+  Node node;
+  for (uint64_t log = 1; node.keyspace->logs().index_of(LogId{log}); ++log) {
+  }
+  for (const std::string_view member : {"a", "b"}) {
+    Record record;
+    record.dot = node.logs->next();
+    record.context = node.keyspace->applied();
+    record.keys.push_back({.database = 0, .key = "set", .elements = {{.kind = ElementKind::kMember, .id = member}}});
+    BOOST_REQUIRE(node.logs->write(record).ok());
+  }
+  node.flush_and_release();
+  node.lose_power();
+  KeyState state;
+  BOOST_REQUIRE(node.keyspace->state_of(0, "set", state));
+  BOOST_TEST(state.elements().size() == 2u);
+}
+
+BOOST_AUTO_TEST_CASE(every_start_takes_a_new_identity) {
+  Node node;
+  node.write("synced");
+  node.turn();
+  const LogId before = node.logs->identity().log;
+  node.lose_power();
+  BOOST_TEST((node.logs->next().log != before));
+  BOOST_TEST(node.held()[before] == 1u);
 }
 
 // The records that came with it make no sense without the state that they build on, even if they were written again.

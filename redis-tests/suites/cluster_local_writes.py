@@ -141,7 +141,7 @@ def test_a_transaction_is_one_record(context):
 
 
 def test_what_is_refused(context):
-    """Nobody waits at LOCAL, not even where there is something to have; and EVENTUAL is not there yet."""
+    """Nobody waits at LOCAL, not even where there is something to have."""
     cluster = calm_cluster(context)
     for node in cluster.nodes:
         key = "refused:%s" % node
@@ -157,8 +157,6 @@ def test_what_is_refused(context):
             ):
                 reply = client.call(*local(*command))
                 assert reply.is_error and b"unknown command" not in reply.value, "%s: %s" % (command, show(reply))
-            reply = client.call("CONSISTENCY", "EVENTUAL", "RPUSH", key, "b")
-            assert reply.is_error and b"not supported" in reply.value, show(reply)
             assert client.call("LRANGE", key, "0", "-1").plain() == [b"a"]
 
 
