@@ -1,7 +1,7 @@
 pkg_check_modules(LMDB REQUIRED IMPORTED_TARGET lmdb)
 add_library(capstan-lmdb-store)
 capstan_batch(capstan-lmdb-store journal file.cc journal.cc journal_batch.cc journal_format.cc journal_old.cc
-    journal_reader.cc journal_recovery.cc journal_sync.cc segment.cc)
+    journal_entry_reader.cc journal_reader.cc journal_recovery.cc journal_sync.cc segment.cc)
 capstan_batch(capstan-lmdb-store backend lmdb_environment.cc lmdb_transactions.cc read_pool.cc)
 capstan_batch(capstan-lmdb-store keyspace dirty_set.cc flush.cc flush_thread.cc keyspace.cc keyspace_chunks.cc
     keyspace_collections.cc keyspace_flush.cc keyspace_join.cc keyspace_scan.cc)

@@ -77,6 +77,21 @@ void CollectionForm::touch(LogNumber record) {
   }
 }
 
+void CollectionForm::forget_retired(const Clock& applied, const LogDictionary& logs) {
+  const auto of_log_r = [&](const LogNumber& record) { return logs.at(record.log).agreed(); };
+  const auto* const found = std::find_if(touched.begin(), touched.end(), of_log_r);
+  if (found == touched.end()) return;
+  LogNumber agreed = *found;
+  const auto replaced = [&](const LogNumber& record) {
+    const uint64_t index = applied.retired_at(logs.at(record.log));
+    if (index == 0 || index > logs.replay_floor()) return false;
+    agreed.number = std::max(agreed.number, index);
+    return true;
+  };
+  touched.erase(std::remove_if(touched.begin(), touched.end(), replaced), touched.end());
+  touch(agreed);
+}
+
 bool CollectionForm::covered_by(const Clock& context, const LogDictionary& logs) const {
   return std::all_of(touched.begin(), touched.end(), [&](const LogNumber& record) {
     return context.covers(Dot{logs.at(record.log), record.number});

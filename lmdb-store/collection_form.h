@@ -61,6 +61,8 @@ struct CollectionForm {
            ((met & kMetSiblings) != 0 || ((met & kMetSiblingsTracked) == 0 && touched.size() > 1));
   }
   void touch(LogNumber record);
+  // Replaces writers that no start replays any more by the record of log R that retired them, which follows all theirs.
+  void forget_retired(const Clock& applied, const LogDictionary& logs);
   // Every record that has left anything here.
   bool covered_by(const Clock& context, const LogDictionary& logs) const;
   // Whether it has the record already (LMDB's rows may be newer than the clock).

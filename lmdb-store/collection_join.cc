@@ -164,8 +164,10 @@ void CollectionJoin::replace(const ElementEffect& effect, const ElementView* ori
 
 void CollectionJoin::touch(const Dot& dot) {
   const auto log = logs_.index_of(dot.log);
-  CHECK(log, "the dictionary of logs is full");
+  if (!log) return;  // only in an evaluation's view: the keyspace takes the general form when the dictionary is full
+  const size_t before = form_.touched.size();
   form_.touch({*log, dot.number});
+  if (form_.touched.size() != before) form_.forget_retired(applied_, logs_);
 }
 
 // Nothing is left that could tell which records the key had in earlier lives. Replaying one of them without the one
@@ -176,7 +178,7 @@ void CollectionJoin::begin_life() {
   form_.latest = {};
   form_.has_ttl = false;
   form_.touched.clear();
-  for (const Dot& dot : applied_) touch(dot);
+  for (const Dot& dot : applied_.without_retired(logs_.replay_floor())) touch(dot);
 }
 
 bool CollectionJoin::remove_all(const Clock& context) {

@@ -32,6 +32,7 @@
 #include "quorum/digest_history.h"
 #include "quorum/key_state.h"
 #include "quorum/record.h"
+#include "quorum/retired_writers.h"
 
 namespace capstan::lmdb_store {
 
@@ -72,6 +73,12 @@ class Keyspace {
   // into rows of the keys it changes.
   void apply(const Record& record, Replay replay);
   const Clock& applied() const { return applied_; }
+  // Makes the clocks share the entries of retired writers (clock.h). Their values stay the same.
+  void compact_clocks(const RetiredWriters& retired) {
+    if (retired.empty()) return;
+    for (Clock* const clock : {&applied_, &flushed_, &newest_}) retired.complete(*clock);
+    logs_.set_replay_floor((rebuilding() ? applied_ : flushed_).agreed());
+  }
   Hlc last_stamp() const { return last_stamp_; }
 
   // --- reading

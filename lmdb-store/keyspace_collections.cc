@@ -8,6 +8,7 @@
 #include "lmdb-store/collection.h"
 #include "lmdb-store/inline_elements.h"
 #include "lmdb-store/keyspace.h"
+#include "quorum/contribution_folding.h"
 #include "quorum/element_value.h"
 #include "quorum/version.h"
 
@@ -32,7 +33,7 @@ bool contains_all(const Clock& clock, const ElementState& element) {
   const auto covered = [&](const Version& version) {
     return clock.covers(version.dot) &&
            std::all_of(version.amendments.begin(), version.amendments.end(), [&](const Amendment& amendment) {
-             return clock.covers(Dot{amendment.log, amendment.last});
+             return amendment.log == kFoldedLog || clock.covers(Dot{amendment.log, amendment.last});
            });
   };
   return std::all_of(element.versions.begin(), element.versions.end(), covered);
@@ -236,6 +237,7 @@ bool Keyspace::join_collection(Target& target, const KeyEffect& effect, const Re
   if (!puts_only(effect, anew && kind ? *kind : form.kind) || !logs_.index_of(head.dot.log)) return false;
   if (present && replay == Replay::kYes && form.contains(head.dot, logs_)) return true;
   if (anew) {
+    if (!logs_.index_all(applied_)) return false;
     if (form.large) drop_collection(form.generation);
     const ElementKind old = form.kind;
     form = {};
@@ -306,7 +308,7 @@ bool Keyspace::store_as_collection(Target& target, const KeyState& state, const 
     form.kind = element.kind;
     any = true;
   }
-  if (!any || as_of.empty()) return false;
+  if (!any || as_of.empty() || !logs_.index_all(as_of)) return false;
   InlineElements small(form);
   const bool many = state.elements().size() > kMaxInline + 1;
   Elements& elements = many ? static_cast<Elements&>(*new_large(target, form).collection) : small;

@@ -1,6 +1,6 @@
 set(QUORUM_SOURCES clock.cc number.cc element_value.cc record_codec.cc version.cc version_codec.cc join.cc key_state.cc
     effects.cc position.cc resolve.cc retired_writers.cc state.cc)
-list(APPEND QUORUM_SOURCES bit_patch.cc hyperloglog.cc)
+list(APPEND QUORUM_SOURCES bit_patch.cc contribution_folding.cc hyperloglog.cc)
 add_library(capstan-quorum ${QUORUM_SOURCES})
 capstan_batch(capstan-quorum protocol coordinator.cc hint_delivery.cc hint_messages.cc hint_sender.cc preference_list.cc
     probe.cc responder.cc retirement_poll.cc)
@@ -9,7 +9,7 @@ capstan_batch(capstan-quorum anti_entropy digest_history.cc merkle_tree.cc repai
 target_link_libraries(capstan-quorum PUBLIC capstan-base absl::inlined_vector absl::flat_hash_map absl::flat_hash_set)
 capstan_tests(quorum coordinator_test.cc hints_test.cc
               clock_test.cc number_test.cc record_test.cc version_test.cc join_test.cc key_state_test.cc
-              merkle_tree_test.cc repair_coordinator_test.cc
+              merkle_tree_test.cc repair_coordinator_test.cc retirement_test.cc
               effects_test.cc position_test.cc resolve_test.cc state_test.cc allocation_test.cc hyperloglog_test.cc)
 
 # The same sources with the mutants' switch (mutant.h), and the world that the model's properties are tested in.

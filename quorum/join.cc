@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "quorum/bit_patch.h"
+#include "quorum/contribution_folding.h"
 #include "quorum/element_value.h"
 #include "quorum/mutant.h"
 
@@ -94,12 +95,13 @@ bool join_put(Versions& versions, const ElementEffect& put, const RecordHead& he
 bool join_amend(Versions& versions, const ElementEffect& amend, const RecordHead& head, Replay replay) {
   Version* const version = find_version(versions, amend.anchor);
   if (version == nullptr) return false;  // the SET or DEL that replaced it counts as having come after
+  const bool folded = !head.dot.log.agreed() && fold_retired_contributions(*version, head.context);
   auto& amendments = version->amendments;
   auto at = std::lower_bound(amendments.begin(), amendments.end(), head.dot.log, kByLog);
   if (at == amendments.end() || at->log != head.dot.log) at = amendments.insert(at, Amendment{head.dot.log, 0, {}});
   if (head.dot.number <= at->last && !mutant(Mutant::kReplayAmendmentTwice)) {
     CHECK(replay == Replay::kYes, "an amendment came twice");
-    return false;
+    return folded;
   }
   at->last = head.dot.number;
   if (amend.action == ElementEffect::Action::kBits) {

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "quorum/bit_patch.h"
+#include "quorum/contribution_folding.h"
 #include "quorum/element_value.h"
 #include "quorum/mutant.h"
 
@@ -132,7 +133,7 @@ bool is_simple(const Versions& versions) {
          !has_bit_patches(versions[0]);
 }
 
-bool adds_exactly(const Versions& versions, LogId log, const Number& addend, ElementKind kind) {
+bool adds_exactly(const Versions& versions, LogId log, const Number& addend, ElementKind kind, const Clock& context) {
   if (std::any_of(versions.begin(), versions.end(), has_bit_patches)) return false;
   const size_t changed = winner(versions);
   if (addend.is_real() || (versions.size() == 1 && !has_contributions(versions[0]))) return true;
@@ -143,6 +144,7 @@ bool adds_exactly(const Versions& versions, LogId log, const Number& addend, Ele
   if (log.agreed()) {
     add_in_place(kind, after[changed].value, addend);
   } else {
+    fold_retired_contributions(after[changed], context);
     auto& amendments = after[changed].amendments;
     auto at = std::find_if(amendments.begin(), amendments.end(), [&](const auto& entry) { return entry.log >= log; });
     if (at == amendments.end() || at->log != log) at = amendments.insert(at, Amendment{log, 0, {}});

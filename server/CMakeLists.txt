@@ -7,7 +7,8 @@ capstan_batch(capstan-server evaluation changed_collection.cc evaluation.cc eval
 capstan_batch(capstan-server requests batch.cc command_table.cc gather.cc key_positions.cc level.cc once.cc slow_log.cc
     subscriptions.cc)
 capstan_batch(capstan-server raft group_contexts.cc group_member.cc raft_journal.cc replica.cc)
-capstan_batch(capstan-server writers record_logs.cc writer_ends.cc writer_logs.cc)
+capstan_batch(capstan-server writers record_log.cc record_logs.cc record_relocator.cc writer_ends.cc writer_logs.cc
+    writer_recovery.cc)
 capstan_batch(capstan-server rebuild anti_entropy.cc rebuild.cc rebuild_buckets.cc rebuild_driver.cc)
 capstan_batch(capstan-server shard replication_log.cc shard.cc shard_flush.cc shard_start.cc token.cc)
 capstan_batch(capstan-server quorums blind_writer.cc fallback_node.cc hint_store.cc home_replica.cc shard_quorums.cc)
@@ -79,6 +80,6 @@ capstan_tests(server
     commands/version_text_test.cc)
 if(CAPSTAN_TESTS)
   target_sources(server-tests PRIVATE command_model_testing.cc group_simulator.cc simulation_writers.cc
-      simulation_checks.cc)
+      simulation_checks.cc simulation_scenarios.cc)
   target_link_libraries(server-tests PRIVATE capstan-lmdb-store-testing)
 endif()

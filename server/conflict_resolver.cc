@@ -98,9 +98,10 @@ Sibling ConflictResolver::chosen(const KeyRef& key, ElementKind kind, const Vers
   return resolve(policy_of(key), versions, kind).chosen;
 }
 
-bool ConflictResolver::anchor(const KeyRef& key, const Versions& versions, LogId log, ElementEffect& amend) {
+bool ConflictResolver::anchor(const KeyRef& key, const Versions& versions, LogId log, const Clock& context,
+                              ElementEffect& amend) {
   const auto is_exact = [&](const Versions& parts) {
-    return amend.action != ElementEffect::Action::kAdd || adds_exactly(parts, log, amend.addend, amend.kind);
+    return amend.action != ElementEffect::Action::kAdd || adds_exactly(parts, log, amend.addend, amend.kind, context);
   };
   if (versions.size() == 1) {
     amend.anchor = versions[0].dot;

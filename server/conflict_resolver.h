@@ -65,7 +65,7 @@ class ConflictResolver {
   Sibling chosen(const KeyRef& key, ElementKind kind, const Versions& versions) const;
   // Sets the anchor of an increment or bit patch that `log` is about to write. False: later reads would not return the
   // amended value, so the caller must put the result instead.
-  bool anchor(const KeyRef& key, const Versions& versions, LogId log, ElementEffect& amend);
+  bool anchor(const KeyRef& key, const Versions& versions, LogId log, const Clock& context, ElementEffect& amend);
 
   // --- the outcome
   bool has_outcome() const { return refused_ || !fixes_.empty(); }

@@ -213,6 +213,8 @@ constexpr Directive kDirectives[] = {
     integer("anti-entropy-interval", "60000", 0, kMaxInt,
             [](S& s, V v) { s.anti_entropy_interval_ms = number_of<int64_t>(v); }),
     choice("appendfsync", "everysec", "everysec always no", [](S& s, V v) { s.append_fsync = fsync_of(v); }),
+    memory("backlog-limit", "4294967296", 1 << 20, kMaxLong,
+           [](S& s, V v) { s.backlog_limit = number_of<uint64_t>(v); }),
     with(own("bind", "* -::*", parse_bind, store_bind), kListed | kFixedValue),
     {.name = "cache-memory",
      .kind = ValueKind::kAutoMemory,

@@ -553,7 +553,8 @@ Lookup Evaluation::add(const KeyRef& key, const Number& addend, std::string_view
   effect.action = ElementEffect::Action::kAdd;
   effect.addend = addend;
   effect.anchor = anchor(sight, false);
-  const bool exact = !sight.whole || conflicts_.anchor(key, text(sight)->versions, dot_.log, effect);
+  const bool exact =
+      !sight.whole || conflicts_.anchor(key, text(sight)->versions, dot_.log, keyspace_.applied(), effect);
   if (exact && effects_.may_amend(key.database, key.name, effect)) {
     add_effect(key, effect);
   } else {

@@ -246,7 +246,7 @@ bool Evaluation::anchor_element(const KeyRef& key, const ElementView& found, con
   }
   const Versions versions = sight.whole ? sight.state->find(effect.kind, effect.id)->versions
                                         : lmdb_store::versions_of(found, keyspace_.logs());
-  return conflicts_.anchor(key, versions, dot_.log, effect);
+  return conflicts_.anchor(key, versions, dot_.log, keyspace_.applied(), effect);
 }
 
 void Evaluation::add_to_element(const KeyRef& key, ElementKind kind, std::string_view id, const Number& addend,

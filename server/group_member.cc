@@ -54,7 +54,7 @@ std::string StoredGroup::encode() const {
   if (!retired.empty()) retired.encode(out);
   if (writes) {
     out.u64(writer.log.value);
-    out.bytes(writer.boot);
+    out.bytes("");
   }
   if (log_position != 0) out.varint(log_position);
   return bytes;
@@ -74,7 +74,10 @@ Result<StoredGroup> StoredGroup::decode(std::string_view bytes) {
   const uint8_t flags = in.u8();
   group.rebuilt = (flags & kRebuilt) != 0;
   if ((flags & kRetired) != 0) group.retired = RetiredWriters::decode(in);
-  if ((flags & kWriter) != 0) group.writer = {LogId{in.u64()}, std::string(in.bytes())};
+  if ((flags & kWriter) != 0) {
+    group.writer = {LogId{in.u64()}};
+    in.bytes();  // the boot identity, unused
+  }
   if ((flags & kLogPosition) != 0) group.log_position = in.varint();
   if (version != kStoredGroupVersion || (flags & ~kStoredGroupFlags) != 0 || !in.done() || !configuration ||
       !group.log.agreed() || group.self == consensus::kNoPeer || group.writer.log.agreed()) {
@@ -101,8 +104,7 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    services_.to_node,
                    [this](const Record& record) { note_joined(record); },
                },
-               {options.boot, options.log_bytes, options.record_bytes, options.pinned_bytes}, std::move(writers),
-               ~seed),
+               {options.log_bytes, options.record_bytes, options.pinned_bytes}, std::move(writers), ~seed),
       pending_(services_.keyspace),
       replica_(shard, options.group,
                Replica::Services{
@@ -112,6 +114,8 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    [this](Index index) { return empty_record(index); },
                    [this](Index, std::string_view record) { return holds_context_of(record); },
                    options.pinned_bytes,
+                   [this](PeerId peer) { return ready_to_lead(peer); },
+                   [this] { return protocol_version_ >= kQuorumProtocol; },
                },
                std::move(recovered), first_unapplied, seed, now),
       rebuilds_(shard, stored.log, rebuild_services(), seed),
@@ -299,8 +303,7 @@ void GroupMember::notice_leadership(Time now) {
 // ---- the turn
 
 void GroupMember::end_turn(Time now) {
-  // What this node writes alone leaves it, in whatever form, once a crash of the process cannot take it any more: else
-  // its numbers would be given twice.
+  // What this node writes alone leaves it, in whatever form, once a crash of the process cannot take it any more.
   if (writers_.unwritten()) {
     CHECK(services_.journal.write().ok(), "the journal can be written");
     writers_.written();
@@ -380,7 +383,9 @@ Result<> GroupMember::receive_rebuild(std::string_view node, std::span<const std
   return words[0] == kRepairMessage ? anti_entropy_->receive(node, words, now) : rebuilds_.receive(node, words, now);
 }
 
-Time GroupMember::next_deadline() const { return rebuilds_.next_deadline(group().next_deadline()); }
+Time GroupMember::next_deadline() const {
+  return writers_.has_more_to_join() ? 0 : rebuilds_.next_deadline(group().next_deadline());
+}
 
 // ---- members
 
@@ -426,7 +431,7 @@ void GroupMember::prefer_leader(std::string_view node, Time now) {
     const consensus::Progress* const progress = group().progress(member.id);
     const bool able = progress != nullptr && progress->state() == consensus::Progress::State::kReplicate &&
                       progress->match() >= group().commit();
-    if (!able) return;
+    if (!able || !ready_to_lead(member.id)) return;
     // It may refuse (its disk is full, say), and nobody is served meanwhile.
     next_move_ = now + (kMoveInterval << std::min(moves_++, kMostDoublings));
     if (group().transfer(member.id, now))
@@ -436,6 +441,7 @@ void GroupMember::prefer_leader(std::string_view node, Time now) {
 
 Result<> GroupMember::transfer(std::string_view node, Time now) {
   if (!serves()) return Error{ErrorCode::kInvalid, "this node does not lead the shard"};
+  if (writers_.has_backlog(node)) return Error{ErrorCode::kInvalid, "that node's backlog of writes is still spreading"};
   for (const Member& member : group().configuration().voters()) {
     if (member.node == node) return group().transfer(member.id, now);
   }
@@ -490,6 +496,7 @@ void GroupMember::describe(ShardStatus& status, Time now) const {
   status.first = its.log().first();
   status.log_bytes = its.log().bytes();
   status.repair = anti_entropy_->counters();
+  status.backlog_bytes = writers_.backlog_bytes();
   if (rebuilding()) status.rebuilt_keys = rebuilds_.keys();
   for (const Member& member : its.configuration().members()) {
     ReplicaStatus& replica = status.replicas.emplace_back();

@@ -54,9 +54,11 @@ struct StoredGroup {
 
   // What a start may take for committed: records were applied before rows contained them, and are still in the log.
   // Without that a leader whose majority lacks them could not commit, nor be the source from which it gets them. What
-  // this node wrote last was written behind them, too.
-  consensus::Index committed(const lmdb_store::Keyspace& keyspace, const WriterRecovery& writers) const {
-    return keyspace.rebuilding() || rebuilt ? 0 : std::max(keyspace.newest()[log], writers.agreed(log));
+  // this node wrote last was written behind them, too. journaled: the commit index that the journal has.
+  consensus::Index committed(const lmdb_store::Keyspace& keyspace, const WriterRecovery& writers,
+                             consensus::Index journaled) const {
+    if (keyspace.rebuilding()) return 0;
+    return rebuilt ? journaled : std::max({journaled, keyspace.newest()[log], writers.agreed(log)});
   }
 
   std::string encode() const;
@@ -101,7 +103,6 @@ class GroupMember {
     uint64_t record_bytes = kMaxForwardedBytes;  // of one entry, which goes in one message
     uint64_t pinned_bytes = UINT64_MAX;          // of the journal (Replica::Services)
     int64_t max_clock_skew_ms = 500;             // of other nodes' clocks (model, "HLC")
-    std::string boot;                            // WriterLogs::Options
   };
   // So many times as much is kept for those who are being rebuilt, who have to start over without it; and so much may
   // be proposed that the others do not take.
@@ -127,7 +128,10 @@ class GroupMember {
 
   // The protocol version that all nodes support. Newer messages and record kinds are accepted, but not produced.
   ProtocolVersion protocol_version() const { return protocol_version_; }
-  void set_protocol_version(ProtocolVersion version) { protocol_version_ = version; }
+  void set_protocol_version(ProtocolVersion version) {
+    protocol_version_ = version;
+    writers_.set_protocol_version(version);
+  }
 
   // --- leading
   // It leads, and what it inherited is applied: commands can be evaluated on applied and pending state.
@@ -155,10 +159,11 @@ class GroupMember {
   bool leads_in(consensus::Term term) const { return group().leads() && group().term() == term; }
   // How many other replicas have everything up to there on their disks, as far as this one, which leads, knows.
   uint32_t others_with(consensus::Index index) const;
-  // The applied state is one that the group has had: neither nothing yet, nor a part of one (a rebuild), nor one whose
-  // rows are newer than its clock (a start). And it has what this node has written.
+  // The applied state is one that the group has had: neither a replaced disk that has nothing yet, nor a part of one (a
+  // rebuild), nor one whose rows are newer than its clock (a start). And it has what this node has written.
   bool whole() const {
-    return replica_.applied() > 0 && !rebuilding() && !services_.keyspace.has_newer_rows() && writers_.may_write();
+    const bool begun = replica_.applied() > 0 || group().log().configuration_at(0).is_voter(group().self());
+    return begun && !rebuilding() && !services_.keyspace.has_newer_rows() && writers_.may_write();
   }
   // Whether the applied state has all that was committed so long ago (consensus::Group::current_since).
   bool current_since(consensus::Time since) const;
@@ -216,8 +221,6 @@ class GroupMember {
   // When its turn has something to do.
   consensus::Time next_deadline() const;
 
-  // All is synced, and nothing follows but the last flush.
-  void stop_cleanly() { writers_.stop_cleanly(); }
   // It hands over if it leads, and does not lead again.
   void retire() { replica_.retire(); }
 
@@ -249,6 +252,7 @@ class GroupMember {
   void observe(Hlc stamp);
   void note_retired(const Dot& end, consensus::Index index);
   void settle_in_time(consensus::Time now);
+  bool ready_to_lead(consensus::PeerId peer) const;
   void retire_writers(consensus::Time now);
   std::vector<std::string> others() const;
   void apply(consensus::Index index, const consensus::Entry& entry);

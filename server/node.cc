@@ -185,6 +185,7 @@ std::optional<Shard::GroupOptions> Node::group_options() const {
   options.consensus.lease = settings_->lease_reads ? settings_->lease_ms * consensus::kMillisecond : 0;
   options.log_bytes = std::max(kLogBytes / settings_->shards, kMinLogBytes);
   options.pinned_bytes = std::max(settings_->journal_limit / 2, 2 * settings_->shards * JournalRepeats::kMostBytes);
+  options.backlog_limit = settings_->backlog_limit / settings_->shards;
   options.max_clock_skew_ms = settings_->max_clock_skew_ms;
   return options;
 }

@@ -31,8 +31,8 @@ int rebuild(Source& source, Replica& old, Change change) {
   BOOST_TEST(!old.keyspace->has_newer_rows());
   BOOST_REQUIRE_EQUAL(old.keyspace->applied()[kAgreed], reached);
   // Of writers' logs it has what has not settled.
-  for (const auto& [writer, records] : rebuild.records().logs()) {
-    if (writer != kAgreed) BOOST_REQUIRE_LE(records.base, source.settled[writer]);
+  for (const auto& [writer, last] : rebuild.records().last()) {
+    if (writer != kAgreed) BOOST_REQUIRE_LE(rebuild.records().base(writer), source.settled[writer]);
   }
   catch_up(source, old);
   expect_same(*source.keyspace, *old.keyspace);

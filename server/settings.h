@@ -42,6 +42,7 @@ struct Settings {
   std::string directory = "data";
   unsigned io_threads = 1;
   uint32_t shards = 1;
+  uint64_t backlog_limit = 4ull << 30;
   uint64_t journal_limit = 4ull << 30;
   uint64_t journal_segment_bytes = 64ull << 20;
   lmdb_store::JournalDamage journal_damage = lmdb_store::JournalDamage::kStop;

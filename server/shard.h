@@ -39,8 +39,9 @@ class Shard {
   struct GroupOptions {
     consensus::Options consensus;  // without its self
     uint64_t log_bytes = uint64_t{64} << 20;
-    uint64_t pinned_bytes = UINT64_MAX;  // Replica::Services
-    int64_t max_clock_skew_ms = 500;     // GroupMember::Options
+    uint64_t pinned_bytes = UINT64_MAX;   // Replica::Services
+    int64_t max_clock_skew_ms = 500;      // GroupMember::Options
+    uint64_t backlog_limit = UINT64_MAX;  // until set_backlog_limit()
   };
   struct Options {
     lmdb_store::Keyspace::Options keyspace;
@@ -78,6 +79,8 @@ class Shard {
   Result<> start(lmdb_store::Journal& journal, bool tail_cut = false);
   // When appendfsync changes.
   void set_tail_may_be_lost(bool may_be_lost);
+  // This shard's share of backlog-limit.
+  void set_backlog_limit(uint64_t bytes);
 
   // Evaluates one command as one record. Before anything else it makes sure that the rows of its keys are in memory:
   // kFetch if not. On kDone the reply is written (to be released after the journal's write of this turn) and the effect

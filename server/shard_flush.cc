@@ -194,10 +194,7 @@ Result<> Shard::close(bool flush) {
   if (shard.quorums) shard.quorums->close();
   for (; shard.job; std::this_thread::yield()) shard.continue_flush(wall_ms());
   if (!flush || !shard.journal) return {};
-  if (shard.member) {
-    shard.member->stop_cleanly();
-    shard.keyspace->set_group_state(shard.member->stored_state());
-  }
+  if (shard.member) shard.keyspace->set_group_state(shard.member->stored_state());
   if (!shard.options.group) {
     AgreedLog whole = shard.keyspace->agreed_log();
     whole.tail_may_be_lost = false;  // all of it is synced

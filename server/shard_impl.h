@@ -69,6 +69,7 @@ class Shard::Impl {
   std::optional<WriterRecovery> writers;    // the same
   std::unique_ptr<GroupMember> member;      // nullptr: one voter, or the cluster is not founded yet
   std::unique_ptr<ShardQuorums> quorums;
+  uint64_t backlog_limit = options.group ? options.group->backlog_limit : UINT64_MAX;
   bool active_expiry = true;
   int64_t next_expiry_ms = 0;
   bool expiry_slice_was_full = false;

@@ -116,8 +116,7 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
       if (Result<> whole = shard.writers->end(); !whole) return whole;
       consensus::Recovered recovered = shard.recovery->take();
       recovered.rebuilding = shard.keyspace->rebuilding();
-      recovered.committed = shard.stored_group->committed(*shard.keyspace, *shard.writers);
-      if (tail_cut) shard.writers->forget_identity();
+      recovered.committed = shard.stored_group->committed(*shard.keyspace, *shard.writers, recovered.committed);
       shard.join_group(std::move(recovered), std::move(*shard.writers),
                        std::max(shard.keyspace->flushed_position(), shard.stored_group->log_position));
       shard.recovery.reset();
@@ -155,7 +154,6 @@ void Shard::Impl::join_group(consensus::Recovered recovered, WriterRecovery of_w
   GroupMember::Options of_member{options.group->consensus, options.group->log_bytes};
   of_member.pinned_bytes = options.group->pinned_bytes;
   of_member.max_clock_skew_ms = options.group->max_clock_skew_ms;
-  of_member.boot = boot;
   of_member.group.self = stored_group->self;
   GroupMember::Services services_of_member{
       *journal,      *keyspace,        clock,
@@ -166,6 +164,7 @@ void Shard::Impl::join_group(consensus::Recovered recovered, WriterRecovery of_w
                                     std::move(of_writers), first_unapplied, random_word(), boot_ns());
   strong_log = std::make_shared<RaftLog>(*member);
   weak_log = std::make_shared<OwnWriterLog>(*member, *journal, *keyspace, tail_may_be_lost);
+  member->writers().set_backlog_limit(backlog_limit);
   member->set_protocol_version(evaluation.protocol_version());
   evaluation.set_pending(&member->pending(), &member->unsettled());
 }
@@ -239,6 +238,11 @@ ShardStatus Shard::status() const {
 }
 
 void Shard::set_tail_may_be_lost(bool may_be_lost) { impl_->tail_may_be_lost = may_be_lost; }
+
+void Shard::set_backlog_limit(uint64_t bytes) {
+  impl_->backlog_limit = bytes;
+  if (impl_->member) impl_->member->writers().set_backlog_limit(bytes);
+}
 
 lmdb_store::Position Shard::flushed_position() const { return impl_->keyspace->flushed_position(); }
 

@@ -397,7 +397,7 @@ void write_capstan_shards(const Topology& topology, resp::Writer& writer) {
 }
 
 void write_capstan_shard(const Topology& topology, const ShardStatus& shard, resp::Writer& writer) {
-  writer.map(shard.rebuilt_keys ? 14 : 13);
+  writer.map(shard.rebuilt_keys ? 15 : 14);
   write_number(writer, "id", shard.id);
   write_field(writer, "slots", range_text(topology.slots(shard.id)));
   write_name_or_null(writer, "leader", shard.leader);
@@ -432,6 +432,7 @@ void write_capstan_shard(const Topology& topology, const ShardStatus& shard, res
     write_number(writer, "records", its.applied);
     write_truth(writer, "retired", its.retired);
   }
+  write_number(writer, "backlog-bytes", shard.backlog_bytes);
 }
 
 }  // namespace capstan

@@ -65,7 +65,7 @@ Lookup VersionEditor::patch_bit(const KeyRef& key, uint64_t offset, bool on, std
     ConflictResolver& conflicts = evaluation_.conflicts();
     const Dot anchor = versions.size() == 1 ? versions[0].dot : conflicts.chosen(key, effect.kind, versions).dot;
     effect = set_bit_effect(versions, anchor, offset, on, evaluation_.scratch());
-    const bool amends = conflicts.anchor(key, versions, evaluation_.log(), effect) &&
+    const bool amends = conflicts.anchor(key, versions, evaluation_.log(), {}, effect) &&
                         evaluation_.effects_.may_amend(key.database, key.name, effect);
     if (!amends) return evaluation_.splice(key, offset / 8, byte);
   } else {

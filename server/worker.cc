@@ -217,7 +217,10 @@ bool Worker::make_durable() {
 
 // By this thread while the disk is quick and nothing is under way, else by the journal's own. True: it is done.
 bool Worker::sync_now_or_soon(lmdb_store::Position before) {
-  if (journal_->synced() >= before && journal_->last_sync_ns() < kQuickSyncNs) {
+  // Commit indexes are written without a sync of their own.
+  constexpr uint64_t kFewBytes = 4096;
+  const lmdb_store::Position synced_to = journal_->synced();
+  if (synced_to >= sync_requested_ && synced_to + kFewBytes >= before && journal_->last_sync_ns() < kQuickSyncNs) {
     const Result<> synced = journal_->sync();
     if (!synced) fail_stop(synced.error());
     return true;
@@ -369,6 +372,7 @@ void Worker::adopt_settings(SettingsSnapshot settings) {
   slow_ns_ = std::min(slow_log_ns_, latency_ns_);
   for (const auto& shard : executor_.shards()) {
     shard->set_tail_may_be_lost(settings_->append_fsync != Fsync::kAlways);
+    shard->set_backlog_limit(settings_->backlog_limit / settings_->shards);
     if (settings_->cache_memory == 0) continue;
     shard->keyspace().set_limits(settings_->cache_memory / settings_->shards,
                                  settings_->dirty_memory / settings_->shards);

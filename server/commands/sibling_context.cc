@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/hash.h"
+#include "quorum/contribution_folding.h"
 
 namespace capstan {
 namespace {
@@ -16,7 +17,10 @@ uint32_t context_checksum(std::string_view bytes, std::string_view key, std::str
 
 Clock clock_of_version(const Version& version) {
   Clock clock{version.dot};
-  for (const Amendment& amendment : version.amendments) clock.merge(Clock{Dot{amendment.log, amendment.last}});
+  for (const Amendment& amendment : version.amendments) {
+    // Folded contributions precede the amendment that folded them.
+    if (amendment.log != kFoldedLog) clock.merge(Clock{Dot{amendment.log, amendment.last}});
+  }
   return clock;
 }
 
