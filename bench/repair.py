@@ -61,8 +61,8 @@ def catch_up(leader: servers.Server, follower: servers.Server, keys: list[str]) 
         leader.command("SET", keys[0], "x" * 1_000_000)
     for key in keys:
         leader.command("SET", key, "y" * VALUE_BYTES)
-    began = time.monotonic()
     follower.start()
+    began = time.monotonic()
     servers.wait_until(lambda: int(follower.info("state_transfers")), TIMEOUT_S, "the state transfer ends")
     return Result("restart behind the log", int(follower.info("state_transfer_bytes")), time.monotonic() - began)
 
