@@ -14,7 +14,7 @@ from cluster import Cluster, Node  # noqa: E402
 from harness import wait_for  # noqa: E402
 from resp import Closed, Reply  # noqa: E402
 
-DIRECTIVES = {"bind": "127.0.0.1", "io-threads": 1, "journal-limit": "128mb", "election-timeout": 500}
+DIRECTIVES = {"bind": "127.0.0.1", "io-threads": 1, "journal-segment-size": "4mb", "election-timeout": 500}
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 DEADLINE_S = 30
 

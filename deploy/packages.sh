@@ -6,7 +6,7 @@ build_packages=(g++ cmake ninja-build pkg-config ccache python3 libevent-dev lib
   libfmt-dev libboost-test-dev libhiredis-dev libabsl-dev libjemalloc-dev libssl-dev redis-tools mold)
 # To test and to compare (nodejs and npm besides, unless `node` and `npm` are there already):
 test_packages=(redis-server python3-redis clang libclang-rt-dev clang-format clang-tidy iproute2 openssl flake8 mypy
-  shellcheck)
+  shellcheck python3-pytest python3-pytest-xdist python3-pytest-timeout)
 
 as_root() {
   if ((EUID == 0)); then "$@"; else sudo "$@"; fi
@@ -20,6 +20,7 @@ missing() {
 }
 
 has_program() { command -v "$1" >/dev/null; }
+has_module() { "${python:?}" -c "import ${1//-/_}" 2>/dev/null; }
 has_library() { pkg-config --exists "$1" 2>/dev/null; }
 has_header() { printf '#if !__has_include(<%s>)\n#error\n#endif\n' "$1" | "${CXX:-c++}" -E -x c++ - &>/dev/null; }
 
@@ -31,7 +32,8 @@ can_do_without() {  # package
     ninja-build) has_program ninja ;;
     redis-tools) has_program redis-cli ;;
     nodejs) has_program node ;;
-    python3-*) "${python:?}" -c "import ${1#python3-}" 2>/dev/null ;;
+    python3-pytest-xdist) has_module xdist ;;
+    python3-*) has_module "${1#python3-}" ;;
     libboost-test-dev) has_header boost/test/unit_test.hpp ;;
     libabsl-dev) has_library absl_base ;;
     lib*-dev) has_library "${1%-dev}" || has_library "${1:3:-4}" ;;

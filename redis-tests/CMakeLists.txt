@@ -1,4 +1,4 @@
-# The parts of the black-box suites that cannot be Python; redis-tests/run.py starts them.
+# The parts of the black-box suites that cannot be Python; the suites start them.
 pkg_check_modules(HIREDIS REQUIRED IMPORTED_TARGET hiredis)
 pkg_check_modules(LIBEVENT REQUIRED IMPORTED_TARGET libevent)
 

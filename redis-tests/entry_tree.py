@@ -10,20 +10,20 @@ import socket
 import subprocess
 import tempfile
 
-from harness import free_port
+from harness import SMALL_SEGMENTS, free_port, is_own_port
 from resp import Closed, Connection
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 NODES = ("n1", "n2", "n3")
 
 
-def can_bind(port):
+def is_available(port):
     with socket.socket() as probe:
         try:
             probe.bind(("127.0.0.1", port))
         except (OSError, OverflowError):
             return False
-    return True
+    return is_own_port(port)
 
 
 class Tree:
@@ -63,20 +63,20 @@ class Tree:
             file.write(text)
 
     def moved(self, text):
-        """A node's configuration, with this tree's ports."""
+        """A node's configuration, with this tree's ports and small journal segments."""
         for number, name in enumerate(NODES, 1):
             port = self.ports[name]
             text = text.replace("port 700%d\n" % number, "port %d\n" % port)
             text = text.replace(
                 "127.0.0.1:700%d\n" % number, "127.0.0.1:%d cluster-port %d\n" % (port, self.peer_ports[name])
             )
-        return text
+        return text + "".join("%s %s\n" % pair for pair in SMALL_SEGMENTS.items())
 
     def use_consecutive_ports(self, count):
         """For `up --nodes`, which counts up from the port of n1 and adds 10000 for the cluster ports."""
         offsets = [base + number for base in (0, 10000) for number in range(count)]
         candidates = (free_port() for _ in range(1000))
-        first = next(port for port in candidates if port < 22000 and all(can_bind(port + n) for n in offsets))
+        first = next(port for port in candidates if port < 22000 and all(is_available(port + n) for n in offsets))
         self.edit("conf/three-nodes/n1.conf", lambda text: re.sub(r"(?m)^port \d+", "port %d" % first, text))
         self.ports = {"n%d" % (number + 1): first + number for number in range(count)}
 
@@ -114,7 +114,8 @@ class Tree:
         return found
 
     def environment(self):
-        return {**os.environ, "PATH": self.path("stubs") + ":" + self.search_path, "TMPDIR": self.path("tmp")}
+        search_path = self.path("stubs") + ":" + self.search_path
+        return {**os.environ, "PATH": search_path, "TMPDIR": self.path("tmp"), "TEST_JOBS": "0"}
 
     def run(self, *words):
         """The command's exit status and what it says, to both streams."""

@@ -12,6 +12,7 @@ import time
 from resp import Closed, Connection
 
 START_DEADLINE_S = 30.0
+SMALL_SEGMENTS = {"journal-segment-size": "4mb"}  # a server zero-fills several segments at every start
 
 _ports_taken = set()
 
@@ -41,13 +42,24 @@ def wait_for_no_subscribers(server):
     wait_for(lambda: not server.call("CLIENT", "LIST", "TYPE", "pubsub").value, "subscribers are gone")
 
 
+def belongs_to_this_worker(number):
+    """Divides numbered resources among pytest's parallel workers."""
+    count = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))
+    return number % count == int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % count
+
+
+def is_own_port(port):
+    """Workers get blocks of ports, each together with its default cluster ports, which are 10000 higher."""
+    return belongs_to_this_worker(port % 10000 // 50)
+
+
 def free_port():
     """A free port that no outgoing connection gets by chance while its server is down."""
     with open("/proc/sys/net/ipv4/ip_local_port_range", encoding="ascii") as limits:
         first, last = (int(word) for word in limits.read().split())
     for attempt in range(10000):
         port = random.SystemRandom().randrange(10000, 60000)
-        if port in _ports_taken or (first <= port <= last and attempt < 5000):
+        if port in _ports_taken or not is_own_port(port) or (first <= port <= last and attempt < 5000):
             continue
         with socket.socket() as probe:
             try:

@@ -11,6 +11,8 @@ import os
 import random
 import subprocess
 
+from harness import belongs_to_this_worker
+
 GATEWAY = 254  # the clients' end
 DROP, PASS = 2, 0xFFFFFFFF  # TC_ACT_SHOT, TC_ACT_UNSPEC
 _numbers = itertools.count()
@@ -71,7 +73,7 @@ def free_subnet():
     taken = run("ip", "-4", "-o", "address") + run("ip", "-4", "route")
     for number in random.SystemRandom().sample(range(512), 512):
         subnet = "198.%d.%d" % (18 + number // 256, number % 256)
-        if subnet + "." not in taken:
+        if belongs_to_this_worker(number) and subnet + "." not in taken:
             return subnet
     raise NetworkFailed("no free subnet")
 

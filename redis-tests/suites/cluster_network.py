@@ -276,7 +276,9 @@ def test_processes(context):
 
 
 def interfaces():
-    return subprocess.run(["ip", "-o", "link"], capture_output=True, text=True, check=False).stdout
+    """Those of this process; other workers create and delete theirs meanwhile."""
+    lines = subprocess.run(["ip", "-o", "link"], capture_output=True, text=True, check=False).stdout.splitlines()
+    return "\n".join(line for line in lines if "cap%d." % os.getpid() in line)
 
 
 def test_nothing_is_left_behind(context):

@@ -12,6 +12,7 @@ from harness import Skip, durable, wait_for
 from load import Load
 from resp import Closed, encode
 
+SMALL_SEGMENTS = False  # disk sizes and amounts written here assume the default
 MEGABYTE = 1 << 20
 
 

@@ -14,6 +14,7 @@ from resp import Closed
 
 from suites.cluster_rebuild import lose_disk, votes
 
+SMALL_SEGMENTS = False  # the released server lacks the directive
 NEEDS_VERSION_2 = [
     ("CONSISTENCY", "EVENTUAL", "SET", "quorum", "v"),
     ("CONSISTENCY", "EVENTUAL", "GET", "quorum"),

@@ -6,6 +6,7 @@ from harness import durable, info
 from memory_limit import MemoryLimit
 from resp import Closed, encode, show
 
+SMALL_SEGMENTS = False  # these tests measure the default configuration
 MEGABYTE = 1 << 20
 LARGEST = 64 * MEGABYTE  # proto-max-bulk-len's default in capstan-server; redis-server is given the same
 BATCH = 200
