@@ -8,6 +8,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/number_text.h"
+#include "quorum/blind_increment.h"
 #include "quorum/element_value.h"
 #include "quorum/resolve.h"
 #include "quorum/version.h"
@@ -28,7 +29,7 @@ Versions decoded(std::string_view bytes) {
 }  // namespace
 
 bool has_contested_score(const ElementView& element) {
-  return element.has_several_versions() && is_contested_score(decoded(element.value));
+  return element.general && is_contested_score(decoded(element.value));
 }
 
 void ElementsReader::contested_members(std::vector<std::string>& out) {
@@ -55,7 +56,7 @@ ElementView view_of(std::string_view id, const Versions& versions, LogDictionary
   element.place.id = id;
   const Version& version = versions[0];
   const bool unamended = version.amendments.empty();
-  const bool plain = versions.size() == 1 && version.bound.empty() &&
+  const bool plain = versions.size() == 1 && version.bound.empty() && !is_blind_increment(version) &&
                      (unamended || (version.amendments.size() == 1 && version.dot.log.agreed() &&
                                     version.amendments[0].log == version.dot.log));
   const auto log = plain ? logs.index_of(version.dot.log) : std::nullopt;
@@ -259,7 +260,7 @@ CollectionJoin::Joined CollectionJoin::join(const ElementView* old, const Elemen
     joined.changed = old != nullptr;
     return joined;
   }
-  if (nothing_stays && effect.action == Action::kPut) {
+  if (nothing_stays && effect.action == Action::kPut && !is_blind_increment(effect, head.dot.log)) {
     if (const auto log = logs_.index_of(head.dot.log)) {
       joined.changed = joined.exists = true;
       joined.element.place.id = effect.id;
@@ -331,8 +332,9 @@ void CollectionJoin::meet(const ElementView& element) {
   if (!element.general) {
     form_.latest = std::max(form_.latest, element.hlc);
   } else {
-    if (form_.ordered_by_score() && element.has_several_versions()) form_.met |= kMetSiblings;
-    for (const Version& version : decoded(element.value)) form_.latest = std::max(form_.latest, version.hlc);
+    const Versions versions = decoded(element.value);
+    if (form_.ordered_by_score() && !needs_no_resolution(versions)) form_.met |= kMetSiblings;
+    for (const Version& version : versions) form_.latest = std::max(form_.latest, version.hlc);
   }
 }
 

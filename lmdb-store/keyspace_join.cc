@@ -8,6 +8,7 @@
 #include "base/number_text.h"
 #include "base/slot.h"
 #include "lmdb-store/keyspace.h"
+#include "quorum/blind_increment.h"
 #include "quorum/element_value.h"
 #include "quorum/version.h"
 
@@ -123,7 +124,8 @@ bool Keyspace::join_string(Target& target, const KeyEffect& effect, const Record
   std::optional<std::string_view> chunk_splice;
   uint64_t splice_offset = 0;
   for (const ElementEffect& element : effect.elements) {
-    if (element.has_over || element.origin == Origin::kBitmap) return false;
+    if (element.has_over || element.origin == Origin::kBitmap || is_blind_increment(element, head.dot.log))
+      return false;
     const auto log = logs_.index_of(head.dot.log);
     if (!log) return false;
     const bool is_string = element.kind == ElementKind::kString;
@@ -279,7 +281,7 @@ bool Keyspace::compact(const KeyState& state, StringForm& form) {
     const Versions& versions = element.versions;
     if (versions.size() != 1 || versions[0].amendments.size() > 1) return false;
     const Version& version = versions[0];
-    if (version.origin == Origin::kBitmap || !version.bound.empty()) return false;
+    if (version.origin == Origin::kBitmap || !version.bound.empty() || is_blind_increment(version)) return false;
     return version.amendments.empty() || (version.amendments[0].log == version.dot.log && version.dot.log.agreed() &&
                                           !version.amendments[0].sum.is_real() && version.amendments[0].bits.empty());
   };

@@ -153,7 +153,12 @@ bool strong_history_is_linearizable(Random& random) {
     const std::optional<Sibling> seen = replicas.strong_read(policy);
     if (!plain.can_read(seen ? std::stoll(seen->value) : 0)) return false;
     if (random.chance(0.5)) continue;
-    increment(replicas, replica, int64_t{1} << step, policy);
+    if (replica != kLeader && random.chance(0.2)) {  // blind: it replaces nothing
+      replicas.write(replica,
+                     {.elements = {{.value = std::to_string(int64_t{1} << step), .additive = true, .has_over = true}}});
+    } else {
+      increment(replicas, replica, int64_t{1} << step, policy);
+    }
     (replica == kLeader ? plain.value : plain.weak_increments) += int64_t{1} << step;
   }
   return replicas.converge();

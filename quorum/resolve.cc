@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "base/check.h"
+#include "quorum/blind_increment.h"
 #include "quorum/element_value.h"
 #include "quorum/hyperloglog.h"
 #include "quorum/mutant.h"
@@ -154,7 +155,9 @@ Resolution resolve(Policy policy, const Versions& versions, ElementKind kind) {
   const bool agree = std::all_of(siblings.begin(), siblings.end(), same_value);
   if (agree || !holds_numbers(kind)) policy = Policy::kLww;
   Resolution resolution;
-  resolution.all_equal = agree && siblings.size() == versions.size();
+  resolution.all_equal =
+      agree && siblings.size() == versions.size() &&
+      std::none_of(versions.begin(), versions.end(), [](const Version& v) { return is_blind_increment(v); });
   resolution.refused = policy == Policy::kManual;
   drop_losing_deltas(siblings, versions);
   if (siblings.size() == 1) policy = Policy::kLww;
@@ -178,11 +181,11 @@ std::optional<ElementEffect> fix_winner(const Versions& versions, const Sibling&
   }
   fix.action = ElementEffect::Action::kRemove;
   fix.has_over = true;
-  const bool binds = by_dot && chosen.parts.size() > 1 && !mutant(Mutant::kStrongReadLeavesSumUnbound);
+  const bool binds = by_dot && !mutant(Mutant::kStrongReadLeavesSumUnbound);
   for (const Version& version : versions) {
     if (!has_part(chosen, version.dot)) {
       fix.over.push_back(version.dot);
-    } else if (binds && version.bound != chosen.parts) {
+    } else if (binds && (chosen.parts.size() > 1 || is_blind_increment(version)) && version.bound != chosen.parts) {
       fix.binds = chosen.parts;
     }
   }
@@ -191,7 +194,7 @@ std::optional<ElementEffect> fix_winner(const Versions& versions, const Sibling&
 }
 
 bool is_contested_score(const Versions& versions) {
-  if (versions.size() < 2) return false;
+  if (needs_no_resolution(versions)) return false;
   const Resolution resolution = resolve(Policy::kLww, versions, ElementKind::kScore);
   return !resolution.all_equal && fix_winner(versions, resolution.chosen).has_value();
 }

@@ -34,6 +34,7 @@ BlindWriter::BlindWriter(LogId log, HybridClock& clock)
       keyspace_(std::move(lmdb_store::Keyspace::open(store_, {}).value())),
       evaluation_(*keyspace_) {
   evaluation_.read_at_once(true);
+  evaluation_.set_pending(&pending_, nullptr);
 }
 
 Evaluation& BlindWriter::begin(int64_t now_ms) {
@@ -47,9 +48,15 @@ Evaluation& BlindWriter::begin(int64_t now_ms) {
 }
 
 std::optional<RecordRun> BlindWriter::commit(uint64_t max_bytes) {
-  const Record& record = evaluation_.effects().record();
+  Record& record = evaluation_.effects().record();
   RecordRun run{record.dot};
   if (evaluation_.effects().empty()) return run;
+  // The counter may exist on the home replicas, and then these must add to it (quorum/blind_increment.h).
+  for (KeyEffect& key : record.keys) {
+    for (ElementEffect& element : key.elements) {
+      if (element.additive) element.origin = Origin::kUnmarked;
+    }
+  }
   Encoder out(run.records.emplace_back());
   encode_record(record, out);
   if (run.bytes() > max_bytes) return std::nullopt;

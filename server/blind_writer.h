@@ -36,6 +36,7 @@ class BlindWriter {
   HybridClock& clock_;
   lmdb_store::MemoryStore store_;  // stays empty: the keyspace is never flushed
   std::unique_ptr<lmdb_store::Keyspace> keyspace_;
+  PendingKeys pending_{*keyspace_};  // stays empty; with it, the evaluation writes for a replicated shard
   Evaluation evaluation_;
 };
 

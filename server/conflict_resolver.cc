@@ -1,5 +1,6 @@
 #include "server/conflict_resolver.h"
 
+#include "quorum/blind_increment.h"
 #include "quorum/element_value.h"
 #include "resp/glob.h"
 
@@ -32,7 +33,7 @@ std::string ConflictResolver::choose(const KeyRef& key, ElementKind kind, std::s
 
 std::string_view ConflictResolver::read_value(const KeyRef& key, ElementKind kind, std::string_view id,
                                               const Versions& versions, std::string& scratch) {
-  if (versions.size() == 1 || ignores_values_) return value_with(versions, 0, scratch, kind);
+  if (needs_no_resolution(versions) || ignores_values_) return value_with(versions, 0, scratch, kind);
   return scratch = choose(key, kind, id, versions, true);
 }
 
@@ -41,7 +42,7 @@ std::string_view ConflictResolver::read_string(const KeyRef& key, const KeyState
   const ElementState* const ttl = state.find(ElementKind::kTtl);
   if (ttl != nullptr) read_ttl(key, ttl->versions, expire_at_ms);
   const Versions& versions = state.find(ElementKind::kString)->versions;
-  if (versions.size() == 1) return value_with(versions, 0, scratch, ElementKind::kString);
+  if (needs_no_resolution(versions)) return value_with(versions, 0, scratch, ElementKind::kString);
   // SETs of equal values still compete for the TTL.
   return scratch = choose(key, ElementKind::kString, {}, versions, ttl == nullptr);
 }
@@ -82,7 +83,7 @@ void ConflictResolver::read_order(const KeyRef& key, lmdb_store::ElementsReader&
   std::string scratch;
   for (const std::string& member : members) {
     lmdb_store::ElementView element;
-    if (!stored.find(member, element) || !element.has_several_versions()) continue;
+    if (!stored.find(member, element) || !element.general) continue;
     const Versions versions = lmdb_store::versions_of(element, logs);
     const std::string score = choose(key, ElementKind::kScore, member, versions, true);
     if (refused_) return;

@@ -66,7 +66,7 @@ void OverlayElements::settle(std::string_view id, uint64_t number) {
 void OverlayElements::contested_members(std::vector<std::string>& out) {
   if (base_ != nullptr) base_->contested_members(out);
   for (const auto& [id, changed] : changes_) {
-    if (changed.exists && changed.element.has_several_versions()) out.push_back(id);
+    if (changed.exists && changed.element.general) out.push_back(id);
   }
 }
 

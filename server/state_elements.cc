@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "quorum/blind_increment.h"
 #include "quorum/version.h"
 
 namespace capstan {
@@ -31,7 +32,7 @@ lmdb_store::Place StateElements::place_of(const ElementState& element) {
 ElementView StateElements::view(const ElementState& element) {
   ElementView out;
   out.place.id = element.id;
-  if (element.versions.size() > 1) {
+  if (!needs_no_resolution(element.versions)) {
     Encoder encoded(scratch_.emplace_back());
     encode_versions(element.versions, encoded);
     out.general = true;

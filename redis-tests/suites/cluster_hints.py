@@ -97,6 +97,41 @@ def test_blind_writes_need_no_home_replica(context):
     expect(writer, "CONSISTENCY EVENTUAL GET counter", b"13")
 
 
+def test_blind_writes_merge_with_stored_values(context):
+    cluster, homes, (late, writer) = homes_and_fallbacks(context)
+    assignments = ("SET %s:s 100", "HSET %s:h f 100", "ZADD %s:z 100 m")
+    increments = ("INCR %s:s", "HINCRBY %s:h f 1", "ZINCRBY %s:z 1 m")
+
+    def write(node, level, lines):
+        for line in lines:
+            cluster.insist(node, "CONSISTENCY", *level.split(), *line.split())
+
+    def expect_numbers(prefix, number):
+        expect(homes[0], "GET %s:s" % prefix, number)
+        expect(homes[0], "HGET %s:h f" % prefix, number)
+        expect(homes[0], "ZRANGE %s:z 0 -1 WITHSCORES" % prefix, [b"m", number])
+
+    write(homes[0], "EVENTUAL W ALL", ["EXPIRE text 1000", "PFADD p a b", *(line % "old" for line in assignments)])
+    for node in homes:
+        node.kill()
+    cluster.isolate(late)
+    for node in (late, writer):
+        expect(node, "CONSISTENCY EVENTUAL TIMEOUT %d GET text" % NEVER, "-CLUSTERDOWN")
+    write(late, "LOCAL", [*(line % "new" for line in assignments), "SET done late"])
+    write(writer, "LOCAL", ["SET text new", "PFADD p c", *(line % p for p in ("old", "new") for line in increments)])
+    write(writer, "LOCAL", ["SET delivered yes"])
+    cluster.start()
+    eventually(homes[0], "GET delivered", b"yes")
+    expect(homes[0], "TTL text", -1)
+    expect(homes[0], "PFCOUNT p", 3)
+    expect_numbers("old", b"101")
+    # STRONG has seen these increments alone, so the older assignments can only take effect after them.
+    expect_numbers("new", b"1")
+    cluster.heal()
+    eventually(homes[0], "GET done", b"late")
+    expect_numbers("new", b"100")
+
+
 def test_hints_are_bounded(context):
     cluster, (coordinator, *away), fallbacks = homes_and_fallbacks(context, {"hint-limit": "100000"})
     for node in away:
