@@ -15,10 +15,11 @@ capstan_batch(capstan-server quorums blind_writer.cc fallback_node.cc hint_store
 capstan_batch(capstan-server execution admission.cc blocked_tasks.cc blocking_queue.cc client_queues.cc executor.cc
     forwarder.cc forwarding.cc pending_replies.cc router.cc session_tracker.cc shard_set.cc task_replies.cc
     task_runner.cc transaction_runner.cc)
-capstan_batch(capstan-server client blocked_client.cc connection.cc dispatcher.cc dispatcher_checks.cc monitor.cc
-    session.cc)
+capstan_batch(capstan-server client blocked_client.cc connection.cc dispatcher.cc command_checks.cc monitor.cc
+    session.cc client_host.cc client_set.cc command_stats.cc finishing_transaction.cc mailbox.cc monitor_feed.cc
+    pubsub.cc)
 capstan_batch(capstan-server worker peer_compatibility.cc peers.cc small_files.cc
-    worker.cc worker_cluster.cc worker_messages.cc worker_publications.cc)
+    worker.cc peer_outbox.cc)
 capstan_batch(capstan-server session_commands commands/connection.cc commands/consistency.cc commands/pubsub.cc
     commands/transactions.cc commands/waiting.cc)
 capstan_batch(capstan-server string_commands commands/arguments.cc commands/bitfield.cc commands/bitfields.cc
@@ -74,7 +75,7 @@ capstan_tests(server
     group_simulation_test.cc info_cluster_test.cc level_test.cc machine_memory_test.cc once_test.cc pending_test.cc raft_journal_test.cc key_positions_test.cc event_test.cc blocked_tasks_test.cc
     rebuild_buckets_test.cc rebuild_test.cc replica_test.cc shard_test.cc subscriptions_test.cc syntax_test.cc token_test.cc
     topology_test.cc unsettled_keys_test.cc writer_logs_test.cc commands/arguments_test.cc commands/bitfield_test.cc commands/bits_test.cc
-    commands/geohash_test.cc conflict_resolver_test.cc
+    commands/geohash_test.cc worker_parts_test.cc conflict_resolver_test.cc
     commands/expire_options_test.cc commands/expiry_time_test.cc commands/lcs_test.cc
     commands/scan_options_test.cc commands/set_options_test.cc commands/slot_walk_test.cc
     commands/version_text_test.cc)

@@ -17,10 +17,8 @@
 
 namespace capstan {
 
-class Worker;
-
 // Runs on the worker it was sent to.
-using Action = absl::AnyInvocable<void(Worker&)>;
+using Action = absl::AnyInvocable<void()>;
 
 // A command for a shard of the receiver. Its arguments lie in the batch's bytes.
 struct ForwardedCommand : RequestOrigin {
@@ -90,7 +88,7 @@ class BatchQueue {
       const size_t tail = tail_.load(std::memory_order_relaxed);
       if (tail - head_.load(std::memory_order_acquire) == kCapacity) return false;
       slots_[tail % kCapacity] = std::move(batch);
-      tail_.store(tail + 1, std::memory_order_seq_cst);  // see Worker::run
+      tail_.store(tail + 1, std::memory_order_seq_cst);  // see Mailbox::begin_sleep
       return true;
     }
     bool empty() const { return head_.load(std::memory_order_relaxed) == tail_.load(std::memory_order_seq_cst); }

@@ -38,7 +38,7 @@ BOOST_AUTO_TEST_CASE(everything_comes_out_in_the_order_it_went_in) {
   for (int round = 0; round < 2; ++round) {
     batch.add_command(for_shard(3), set);
     batch.add_reply({.place = 7}, "+OK\r\n", 0);
-    batch.add_action([](Worker&) {});
+    batch.add_action([] {});
     batch.add_reply({.place = 8}, "", 0);
     batch.add_command(for_shard(4), ping);
     Recorder recorder;

@@ -3,16 +3,15 @@
 #include <utility>
 #include <vector>
 
+#include "server/client_host.h"
 #include "server/connection.h"
-#include "server/node.h"
-#include "server/worker.h"
 
 namespace capstan {
 namespace {
 
-void end_at_shard(Worker& worker, uint64_t client, ShardId shard, Unblock how) {
-  worker.post(worker.dispatcher().owner(shard),
-              [client, shard, how](Worker& owner) { owner.executor().unblock(client, shard, how); });
+void end_at_shard(ClientHost& host, uint64_t client, ShardId shard, Unblock how) {
+  host.post(host.dispatcher().owner(shard),
+            [client, shard, how](ClientHost& owner) { owner.executor().unblock(client, shard, how); });
 }
 
 class WaitingAtShard : public BlockedCommand {
@@ -23,7 +22,7 @@ class WaitingAtShard : public BlockedCommand {
   // It may have been served already: only the reply says.
   void unblock(bool with_error, Unblocked done) override {
     asked_.push_back(std::move(done));
-    end_at_shard(session_.worker, session_.id, shard_, with_error ? Unblock::kWithError : Unblock::kAsTimeout);
+    end_at_shard(session_.host, session_.id, shard_, with_error ? Unblock::kWithError : Unblock::kAsTimeout);
   }
 
   void answered(std::string_view reply) {
@@ -42,20 +41,20 @@ class WaitingAtShard : public BlockedCommand {
 
 }  // namespace
 
-void client_blocks(Worker& worker, uint64_t client, ShardId shard) {
-  Connection* const connection = worker.find_connection(client);
-  if (connection == nullptr || (worker.flags() & kShuttingDown) != 0) {
-    return end_at_shard(worker, client, shard, Unblock::kAsTimeout);
+void client_blocks(ClientHost& host, uint64_t client, ShardId shard) {
+  Connection* const connection = host.clients().find(client);
+  if (connection == nullptr || (host.flags() & kShuttingDown) != 0) {
+    return end_at_shard(host, client, shard, Unblock::kAsTimeout);
   }
   if (!connection->session.blocked) connection->block(std::make_unique<WaitingAtShard>(connection->session, shard));
 }
 
-void answer_blocking(Worker& worker, Task& task, std::string_view reply) {
-  Connection* const connection = worker.find_connection(task.reply_to.client);
+void answer_blocking(ClientHost& host, Task& task, std::string_view reply) {
+  Connection* const connection = host.clients().find(task.reply_to.client);
   if (connection == nullptr) return;
   // The connection takes no other command meanwhile, so this is what it waits in, if it does.
   const std::unique_ptr<BlockedCommand> blocked = std::move(connection->session.blocked);
-  worker.deliver(task.reply_to, reply, 0);
+  host.deliver(task.reply_to, reply, 0);
   if (blocked) static_cast<WaitingAtShard&>(*blocked).answered(reply);
 }
 

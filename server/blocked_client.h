@@ -13,9 +13,9 @@
 namespace capstan {
 
 // The client's command begins to wait, or does again. A client that is gone by now takes nothing.
-void client_blocks(Worker& worker, uint64_t client, ShardId shard);
+void client_blocks(ClientHost& host, uint64_t client, ShardId shard);
 
 // Task::on_done of every blocking command.
-void answer_blocking(Worker& worker, Task& task, std::string_view reply);
+void answer_blocking(ClientHost& host, Task& task, std::string_view reply);
 
 }  // namespace capstan

@@ -8,14 +8,14 @@
 #include <cerrno>
 #include <utility>
 
+#include "server/client_host.h"
 #include "server/finishing_transaction.h"
-#include "server/worker.h"
 
 namespace capstan {
 
-Connection::Connection(Worker& worker, int descriptor, uint64_t id)
-    : session(*this, worker, id), parser(worker.limits()), worker_(worker), descriptor_(descriptor) {
-  read_event_ = event_new(worker.base(), descriptor, EV_READ | EV_PERSIST, &Connection::on_readable, this);
+Connection::Connection(ClientHost& host, int descriptor, uint64_t id)
+    : session(*this, host, id), parser(host.limits()), host_(host), descriptor_(descriptor) {
+  read_event_ = event_new(host.base(), descriptor, EV_READ | EV_PERSIST, &Connection::on_readable, this);
   CHECK(read_event_ != nullptr);
   want_reads(true);
 }
@@ -33,9 +33,9 @@ void Connection::on_readable(evutil_socket_t, short, void* self) { static_cast<C
 void Connection::receive() {
   if (dead_) return;
   if (!input_.empty() || !takes_commands()) return receive_into_own(parser.needed());
-  const std::span<char> room = worker_.receive_room();
+  const std::span<char> room = host_.clients().receive_room();
   const ssize_t bytes = recv(descriptor_, room.data(), room.size(), 0);
-  if (received(bytes)) worker_.add_received(*this, static_cast<size_t>(bytes));
+  if (received(bytes)) host_.clients().add_received(*this, static_cast<size_t>(bytes));
 }
 
 // Appends to the bytes that wait already: the rest of a command, in place however large it is, or what comes while no
@@ -46,8 +46,8 @@ void Connection::receive_into_own(size_t wanted) {
   const ssize_t bytes = recv(descriptor_, input_.prepare(room), room, 0);
   if (!received(bytes)) return;
   input_.commit(static_cast<size_t>(bytes));
-  if (input_.size() > worker_.settings().query_buffer_limit) {
-    worker_.counters().query_buffer_disconnections.add();
+  if (input_.size() > host_.settings().query_buffer_limit) {
+    host_.stats().counters().query_buffer_disconnections.add();
     return close_now();
   }
   resume();
@@ -55,8 +55,8 @@ void Connection::receive_into_own(size_t wanted) {
 
 bool Connection::received(ssize_t result) {
   if (result > 0) [[likely]] {
-    worker_.counters().net_input_bytes.add(static_cast<uint64_t>(result));
-    session.last_interaction_ms = worker_.monotonic_now_ms();
+    host_.stats().counters().net_input_bytes.add(static_cast<uint64_t>(result));
+    session.last_interaction_ms = host_.turn().monotonic_now_ms();
     return true;
   }
   if (result < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR)) return false;
@@ -96,7 +96,7 @@ void Connection::notice_hangup() {
 
 void Connection::process(std::string_view bytes) {
   if (dead_) return;
-  const size_t done = worker_.dispatcher().process(*this, bytes);
+  const size_t done = host_.dispatcher().process(*this, bytes);
   if (done < bytes.size() && (session.flags & kClosing) == 0) input_.append(bytes.substr(done));
 }
 
@@ -104,7 +104,7 @@ void Connection::resume() {
   if (dead_ || !takes_commands()) return;
   want_reads(!ended_);
   if (!input_.empty()) {
-    const size_t done = worker_.dispatcher().process(*this, input_.view());
+    const size_t done = host_.dispatcher().process(*this, input_.view());
     input_.consume((session.flags & kClosing) != 0 ? input_.size() : done);
   }
   if (!ended_) return;
@@ -122,10 +122,10 @@ void Connection::want_reads(bool wanted) {
 
 // ---- the order of replies
 
-resp::OutputBuffer& Connection::begin_reply_slowly() { return worker_.reply_scratch(); }
+resp::OutputBuffer& Connection::begin_reply_slowly() { return host_.clients().reply_scratch(); }
 
 void Connection::end_reply_slowly() {
-  resp::OutputBuffer& reply = worker_.reply_scratch();
+  resp::OutputBuffer& reply = host_.clients().reply_scratch();
   if ((session.flags & (kReplyOff | kReplySkip)) == 0 && !reply.empty()) {
     if (places_.empty()) {
       output_.append(reply.view());
@@ -180,8 +180,7 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   Place& target = place(number);
   CHECK(!target.ready);
   if (const Unaccounted* const command = target.unaccounted.get()) {
-    worker_.account(*command->spec, command->arguments.words(), command->elapsed_ns, reply, session.id,
-                    worker_.index());
+    host_.account(*command->spec, command->arguments.words(), command->elapsed_ns, reply, session.id, host_.index());
   }
   target.ready = true;
   if (number != first_place_) {
@@ -189,9 +188,9 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   } else {
     if (!target.discard) output_.append(reply);
     move_ready_places();
-    worker_.list_output(*this);
+    host_.clients().list_output(*this);
   }
-  if (output_bytes() > worker_.hard_output_bytes(session.has(kSubscribed))) check_output_limit();
+  if (output_bytes() > host_.hard_output_bytes(session.has(kSubscribed))) check_output_limit();
 }
 
 // The first place is ready and its bytes are out.
@@ -211,7 +210,7 @@ void Connection::move_ready_places() {
     head_ = 0;
     outstanding_bytes_ = 0;
     session.set(kStalled, false);
-    if (!input_.empty() || !reading_) worker_.resume_later(*this);
+    if (!input_.empty() || !reading_) host_.clients().resume_later(*this);
     return;
   }
   if (head_ > places_.size() / 2) {
@@ -219,7 +218,7 @@ void Connection::move_ready_places() {
     head_ = 0;
   }
   if (session.blocked) push({});
-  if (was_full && takes_commands()) worker_.resume_later(*this);
+  if (was_full && takes_commands()) host_.clients().resume_later(*this);
 }
 
 void Connection::push(std::string_view bytes) {
@@ -235,9 +234,9 @@ void Connection::push(std::string_view bytes) {
       output_.append(std::exchange(earlier, {}));
     }
     output_.append(bytes);
-    worker_.list_output(*this);
+    host_.clients().list_output(*this);
   }
-  if (output_bytes() > worker_.hard_output_bytes(session.has(kSubscribed))) check_output_limit();
+  if (output_bytes() > host_.hard_output_bytes(session.has(kSubscribed))) check_output_limit();
 }
 
 // ---- sending
@@ -245,7 +244,7 @@ void Connection::push(std::string_view bytes) {
 // Not at once: the output may have got replies of this turn, which wait for the journal.
 void Connection::on_writable(evutil_socket_t, short, void* self) {
   auto* const connection = static_cast<Connection*>(self);
-  connection->worker_.list_output(*connection);
+  connection->host_.clients().list_output(*connection);
 }
 
 void Connection::send() {
@@ -259,7 +258,7 @@ void Connection::send() {
       output_.consume(static_cast<size_t>(bytes));
       sent_ += static_cast<uint64_t>(bytes);
       left -= static_cast<size_t>(bytes);
-      worker_.counters().net_output_bytes.add(static_cast<uint64_t>(bytes));
+      host_.stats().counters().net_output_bytes.add(static_cast<uint64_t>(bytes));
     }
   }
   want_writes(left > 0);
@@ -271,7 +270,7 @@ void Connection::want_writes(bool wanted) {
   if (writing_ == wanted) return;
   writing_ = wanted;
   if (write_event_ == nullptr) {
-    write_event_ = event_new(worker_.base(), descriptor_, EV_WRITE | EV_PERSIST, &Connection::on_writable, this);
+    write_event_ = event_new(host_.base(), descriptor_, EV_WRITE | EV_PERSIST, &Connection::on_writable, this);
     CHECK(write_event_ != nullptr);
   }
   CHECK((wanted ? event_add(write_event_, nullptr) : event_del(write_event_)) == 0);
@@ -292,7 +291,7 @@ bool Connection::release(lmdb_store::Position synced) {
   send();
   held_.erase(held_.begin(), waiting);
   // What came behind it in turns that needed no sync (appendfsync was changed) has waited for it, too.
-  if (held_.empty() && !output_.empty()) worker_.list_output(*this);
+  if (held_.empty() && !output_.empty()) host_.clients().list_output(*this);
   return held_.empty();
 }
 
@@ -300,8 +299,8 @@ bool Connection::release(lmdb_store::Position synced) {
 
 void Connection::close_after_output() {
   session.set(kClosing);
-  worker_.unsubscribe_all(*this);
-  worker_.list_output(*this);
+  host_.pubsub().unsubscribe_all(*this);
+  host_.clients().list_output(*this);
 }
 
 void Connection::close_now() {
@@ -312,21 +311,21 @@ void Connection::close_now() {
   if (writing_) want_writes(false);
   give_up_waiting();
   session.blocked.reset();
-  worker_.retire(*this);
+  host_.clients().retire(*this);
 }
 
 void Connection::check_limits() {
-  const int64_t timeout_ms = worker_.settings().timeout_s * 1000;
+  const int64_t timeout_ms = host_.settings().timeout_s * 1000;
   const bool waits_for_us = (session.flags & (kMonitoring | kSubscribed | kPostponed)) != 0 || outstanding() > 0;
-  if (timeout_ms > 0 && !waits_for_us && worker_.monotonic_now_ms() - session.last_interaction_ms > timeout_ms)
+  if (timeout_ms > 0 && !waits_for_us && host_.turn().monotonic_now_ms() - session.last_interaction_ms > timeout_ms)
     return close_now();
   notice_hangup();
   check_output_limit();
 }
 
 void Connection::check_output_limit() {
-  const int64_t now_ms = worker_.monotonic_now_ms();
-  const Settings& settings = worker_.settings();
+  const int64_t now_ms = host_.turn().monotonic_now_ms();
+  const Settings& settings = host_.settings();
   const OutputLimit& limit = session.has(kSubscribed) ? settings.output_limit_pubsub : settings.output_limit_normal;
   const size_t bytes = output_bytes();
   const bool over_hard = limit.hard_bytes != 0 && bytes > limit.hard_bytes;
@@ -338,7 +337,7 @@ void Connection::check_output_limit() {
   }
   const bool too_long = over_soft && now_ms - over_soft_limit_since_ms_ > limit.soft_seconds * 1000;
   if (!over_hard && !too_long) return;
-  worker_.counters().output_buffer_disconnections.add();
+  host_.stats().counters().output_buffer_disconnections.add();
   close_now();
 }
 

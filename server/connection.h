@@ -29,7 +29,7 @@ struct FinishingTransaction;
 class Connection {
  public:
   // Takes the descriptor over.
-  Connection(Worker& worker, int descriptor, uint64_t id);
+  Connection(ClientHost& host, int descriptor, uint64_t id);
   ~Connection();
   Connection(const Connection&) = delete;
   Connection& operator=(const Connection&) = delete;
@@ -162,7 +162,7 @@ class Connection {
   void move_ready_places();
   void keep(Place& place, std::string_view reply);
 
-  Worker& worker_;
+  ClientHost& host_;
   const int descriptor_;
   event* read_event_;
   event* write_event_ = nullptr;

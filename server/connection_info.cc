@@ -7,8 +7,8 @@
 
 #include <algorithm>
 
+#include "server/client_host.h"
 #include "server/connection.h"
-#include "server/worker.h"
 
 namespace capstan {
 namespace {
@@ -52,7 +52,7 @@ void keep_alive(int descriptor, int seconds) {
 }  // namespace
 
 void Connection::open() {
-  const Settings& settings = worker_.settings();
+  const Settings& settings = host_.settings();
   sockaddr_storage storage{};
   socklen_t size = sizeof storage;
   getpeername(descriptor_, reinterpret_cast<sockaddr*>(&storage), &size);
@@ -62,7 +62,7 @@ void Connection::open() {
   session.peer_address = peer.text;
   session.local_address = describe_address(storage, settings.unix_socket).text;
   session.unix_socket = peer.unix_socket;
-  session.created_ms = session.last_interaction_ms = worker_.monotonic_now_ms();
+  session.created_ms = session.last_interaction_ms = host_.turn().monotonic_now_ms();
   if (!peer.unix_socket) {
     set_option(descriptor_, IPPROTO_TCP, TCP_NODELAY, 1);
     keep_alive(descriptor_, settings.tcp_keepalive_s);
@@ -82,7 +82,7 @@ void Connection::require_authentication(bool required) {
 }
 
 std::string Connection::describe() const {
-  const int64_t now_ms = worker_.monotonic_now_ms();
+  const int64_t now_ms = host_.turn().monotonic_now_ms();
   std::string flags;
   if (session.has(kMonitoring)) flags += 'O';
   if (session.has(kSubscribed)) flags += 'P';

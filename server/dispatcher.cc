@@ -1,14 +1,12 @@
 #include "server/dispatcher.h"
 
 #include <algorithm>
-#include <cstring>
 
 #include "server/arity.h"
 #include "server/blocked_client.h"
+#include "server/client_host.h"
 #include "server/key_positions.h"
 #include "server/monitor.h"
-#include "server/node.h"
-#include "server/worker.h"
 
 namespace capstan {
 namespace {
@@ -59,23 +57,23 @@ std::string_view named_element(const CommandSpec& spec, std::span<const std::str
 
 }  // namespace
 
-Dispatcher::Dispatcher(Worker& worker, uint32_t shards)
-    : worker_(worker), router_(worker.turn(), worker.executor().shards(), shards) {}
+Dispatcher::Dispatcher(ClientHost& host, uint32_t shards)
+    : host_(host), router_(host.turn(), host.executor().shards(), shards) {}
 
-unsigned Dispatcher::owner(ShardId shard) const { return shard % worker_.node().workers(); }
+unsigned Dispatcher::owner(ShardId shard) const { return shard % host_.workers(); }
 
 size_t Dispatcher::process(Connection& connection, std::string_view input) {
   size_t done = 0;
   watch_.lap_ns();
   while (connection.takes_commands() && take_batch(connection, input, done)) {
   }
-  if (connection.has_output()) worker_.list_output(connection);
+  if (connection.has_output()) host_.clients().list_output(connection);
   return done;
 }
 
 // Parses some commands, then runs them. False: the input is used up, or the connection takes no more of it now.
 bool Dispatcher::take_batch(Connection& connection, std::string_view input, size_t& done) {
-  const bool ordinary = (connection.session.flags | worker_.flags()) == 0;
+  const bool ordinary = (connection.session.flags | host_.flags()) == 0;
   resp::Parsed parsed{};
   size_t at = done;
   size_t count = 0;
@@ -89,14 +87,14 @@ bool Dispatcher::take_batch(Connection& connection, std::string_view input, size
   if (ordinary) look_ahead(count);
   for (size_t i = 0; i < count; ++i) {
     arguments_ = ahead_[i].words;
-    if (ordinary && ahead_[i].fast && (connection.session.flags | worker_.flags()) == 0) {
+    if (ordinary && ahead_[i].fast && (connection.session.flags | host_.flags()) == 0) {
       run_fast(connection, ahead_[i]);
     } else if (!connection.takes_commands() || !run_slowly(connection)) {
       connection.parser.restart();
       return false;
     }
     done = ahead_[i].end;
-    if (connection.output_bytes() > worker_.hard_output_bytes(connection.session.has(kSubscribed))) [[unlikely]] {
+    if (connection.output_bytes() > host_.hard_output_bytes(connection.session.has(kSubscribed))) [[unlikely]] {
       connection.check_output_limit();
       return false;
     }
@@ -114,7 +112,7 @@ bool Dispatcher::take_batch(Connection& connection, std::string_view input, size
 }
 
 void Dispatcher::prefetch(std::span<const Received> received) {
-  Shard* const shard = worker_.executor().first_shard();
+  Shard* const shard = host_.executor().first_shard();
   if (shard == nullptr || shard_map().shards() > 1) return;
   hashes_.clear();
   for (const Received& one : received) {
@@ -128,10 +126,10 @@ void Dispatcher::prefetch(std::span<const Received> received) {
 void Dispatcher::look_ahead(size_t commands) {
   hashes_.clear();
   elements_.clear();
-  Shard* const first = worker_.executor().first_shard();
+  Shard* const first = host_.executor().first_shard();
   for (Parsed& parsed : std::span(ahead_).first(commands)) {
     parsed.shard = nullptr;
-    parsed.spec = look_up(parsed.words[0]);
+    parsed.spec = commands_.look_up(parsed.words[0]);
     parsed.fast = parsed.spec != nullptr && plainly_fits(*parsed.spec, parsed.words.size());
     if (!parsed.fast) continue;
     if (parsed.spec->scope == Scope::kConnection) {
@@ -157,36 +155,23 @@ void Dispatcher::look_ahead(size_t commands) {
 void Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   connection.session.last_command = parsed.spec;
   if (parsed.shard == nullptr) return run_connection_command(connection, *parsed.spec, parsed.words);
-  BasicConsistency consistency = worker_.settings().levels.fallback();
+  BasicConsistency consistency = host_.settings().levels.fallback();
   router_.complete(consistency, parsed.spec->flags);
   note_write(connection.session, *parsed.spec, consistency.level);
-  if (worker_.executor().runs_at_once(*parsed.shard, *parsed.spec, consistency, connection.session.id) &&
+  if (host_.executor().runs_at_once(*parsed.shard, *parsed.spec, consistency, connection.session.id) &&
       !consistency.read.is_set()) [[likely]] {
     return run_here(connection, *parsed.spec, parsed.words, *parsed.shard, consistency);
   }
   if (const Result<> possible = router_.check_read_quorum(consistency); !possible)
-    return reject(connection, possible.error().message, parsed.spec);
+    return checks_.reject(connection, possible.error().message, parsed.spec);
   const Request request{parsed.words, parsed.spec, false, {consistency}};
   send_part(connection, request, parsed.shard->id(), parsed.words, connection.session.origin(connection.open_place()));
 }
 
-const CommandSpec* Dispatcher::look_up(std::string_view name) {
-  if (name.empty() || name.size() > CachedName::kMaxBytes) return find_command(name);
-  const size_t hash = name.size() + static_cast<uint8_t>(name.front()) * 3u + static_cast<uint8_t>(name.back()) * 7u;
-  CachedName& cached = cached_names_[hash % cached_names_.size()];
-  if (cached.size == name.size() && std::memcmp(cached.name, name.data(), name.size()) == 0) return cached.spec;
-  const CommandSpec* const spec = find_command(name);
-  if (spec == nullptr) return nullptr;
-  cached.size = static_cast<uint8_t>(name.size());
-  std::memcpy(cached.name, name.data(), name.size());
-  cached.spec = spec;
-  return spec;
-}
-
 Shard* Dispatcher::local_shard(const CommandSpec& spec, std::span<const std::string_view> words) {
-  if (shard_map().shards() == 1) return worker_.executor().shard(0);
+  if (shard_map().shards() == 1) return host_.executor().shard(0);
   const Placement placement = place(shard_map(), spec, words);
-  return placement.several ? nullptr : worker_.executor().shard(placement.shard);
+  return placement.several ? nullptr : host_.executor().shard(placement.shard);
 }
 
 // Precondition: Executor::runs_at_once().
@@ -196,22 +181,22 @@ void Dispatcher::run_here(Connection& connection, const CommandSpec& spec, std::
   std::unique_ptr<CommandState> state;
   resp::OutputBuffer& out = connection.begin_reply();
   resp::Writer writer(out, session.protocol);
-  Call call = worker_.turn().make_call(spec, words, session.database, writer, &state);
+  Call call = host_.turn().make_call(spec, words, session.database, writer, &state);
   const size_t before = out.size();
-  const Outcome outcome = worker_.executor().run(shard, call, consistency);
+  const Outcome outcome = host_.executor().run(shard, call, consistency);
   if (outcome != Outcome::kDone && outcome != Outcome::kHeld) [[unlikely]] {
     const Request request{words, &spec, false, {consistency}};
     std::unique_ptr<Task> task =
         begin_task(connection, request, shard.id(), words, session.origin(connection.open_place()));
     task->state = std::move(state);
-    return worker_.executor().proceed(std::move(task), outcome, {});
+    return host_.executor().proceed(std::move(task), outcome, {});
   }
   const std::string_view reply = out.view().substr(before);
-  worker_.account(spec, words, watch_.lap_ns(), reply, session.id, worker_.index());
+  host_.account(spec, words, watch_.lap_ns(), reply, session.id, host_.index());
   if (outcome == Outcome::kDone) [[likely]]
     return connection.end_reply(out);
   // Places come later than this; nothing of them is in the buffer yet.
-  worker_.executor().hold(shard, session.origin(connection.next_place()), consistency, reply);
+  host_.executor().hold(shard, session.origin(connection.next_place()), consistency, reply);
   out.truncate(before);
   connection.end_reply(out);
   connection.open_place();
@@ -231,7 +216,7 @@ std::unique_ptr<Task> Dispatcher::begin_task(Connection& connection, const Reque
 
 bool Dispatcher::run_slowly(Connection& connection) {
   Session& session = connection.session;
-  if ((worker_.flags() & kShuttingDown) != 0) {
+  if ((host_.flags() & kShuttingDown) != 0) {
     session.set(kPostponed);
     return false;
   }
@@ -241,17 +226,14 @@ bool Dispatcher::run_slowly(Connection& connection) {
     session.set(kReplySkipNext, false);
     session.set(kReplySkip);
   }
-  const bool answered =
-      strip_prefix(connection, request) == Next::kAnswered || resolve(connection, request) == Next::kAnswered ||
-      strip_trailing(connection, request) == Next::kAnswered || check(connection, request) == Next::kAnswered;
-  if (!answered) {
-    if (postponed(connection, *request.spec)) {
+  if (checks_.validate(connection, request) == Next::kGoOn) {
+    if (checks_.postponed(connection, *request.spec)) {
       session.set(kPostponed);
       return false;
     }
     session.last_command = request.spec;
-    if (queue(connection, request) == Next::kGoOn) {
-      if (involves(session, *request.spec, kAfterOthers) && connection.outstanding() > 0) {
+    if (checks_.queue(connection, request) == Next::kGoOn) {
+      if (CommandChecks::involves(session, *request.spec, kAfterOthers) && connection.outstanding() > 0) {
         session.set(kStalled);
         return false;
       }
@@ -265,19 +247,21 @@ bool Dispatcher::run_slowly(Connection& connection) {
 void Dispatcher::route(Connection& connection, Request& request) {
   Session& session = connection.session;
   const CommandSpec& spec = *request.spec;
-  request.consistency = spec.name == "exec" ? level_of_transaction(session, request) : level_of(session, request);
+  request.consistency =
+      spec.name == "exec" ? checks_.level_of_transaction(session, request) : checks_.level_of(session, request);
   const bool reads_digests = spec.name == "watch" || (spec.name == "exec" && !session.watched.empty());
-  router_.complete(request.consistency, flags_of(session, spec) | (reads_digests ? uint32_t{kReadonly} : 0));
+  router_.complete(request.consistency,
+                   CommandChecks::flags_of(session, spec) | (reads_digests ? uint32_t{kReadonly} : 0));
   note_write(session, spec, request.consistency.level);
   if (const Result<> possible = router_.check_read_quorum(request.consistency); !possible)
-    return reject(connection, possible.error().message, &spec);
+    return checks_.reject(connection, possible.error().message, &spec);
   if (spec.scope == Scope::kConnection) {
     session.effective = request.consistency;
     return run_connection_command(connection, spec, request.words);
   }
   feed_monitors(session, spec, session.database, arguments_);
   const Result<Router::Route> found = router_.route(spec, request.words);
-  if (!found) return reject(connection, found.error().message, &spec);
+  if (!found) return checks_.reject(connection, found.error().message, &spec);
   found->parts.empty() ? send_to_shard(connection, request, found->shard) : scatter(connection, request, found->parts);
 }
 
@@ -298,7 +282,7 @@ void Dispatcher::run_connection_command(Connection& connection, const CommandSpe
     return;
   }
   feed_monitors(connection.session, spec, connection.session.database, arguments_);
-  worker_.account(spec, words, watch_.lap_ns(), out.view().substr(before), connection.session.id, worker_.index());
+  host_.account(spec, words, watch_.lap_ns(), out.view().substr(before), connection.session.id, host_.index());
   connection.end_reply(out);
 }
 
@@ -306,32 +290,25 @@ Outcome Dispatcher::run_on_connection(Connection& connection, const CommandSpec&
                                       std::span<const std::string_view> words, resp::OutputBuffer& out,
                                       uint64_t place) {
   Session& session = connection.session;
-  session.reply_address = {worker_.index(), 0, session.id, place};
+  session.reply_address = {host_.index(), 0, session.id, place};
   resp::Writer writer(out, session.protocol);
-  Call call = worker_.turn().make_call(spec, words, session.database, writer, nullptr);
+  Call call = host_.turn().make_call(spec, words, session.database, writer, nullptr);
   call.session = &session;
-  call.node = &worker_.node();
+  call.node = host_.shared().node();
   const Outcome outcome = spec.run(call);
   CHECK(outcome == Outcome::kDone || outcome == Outcome::kLater);
   return outcome;
 }
 
-uint32_t Dispatcher::flags_of(const Session& session, const CommandSpec& spec) {
-  uint32_t flags = spec.flags;
-  if (session.queue.empty() || spec.name != "exec") return flags;
-  for (const TransactionCommand& queued : session.queue) flags |= queued.spec->flags;
-  return flags;
-}
-
 void Dispatcher::note_write(Session& session, const CommandSpec& spec, Level level) {
-  if (level != Level::kStrong && involves(session, spec, kWrite)) [[unlikely]]
+  if (level != Level::kStrong && CommandChecks::involves(session, spec, kWrite)) [[unlikely]]
     session.wrote_alone = true;
 }
 
 void Dispatcher::send_to_shard(Connection& connection, const Request& request, ShardId id) {
-  Shard* const shard = worker_.executor().shard(id);
+  Shard* const shard = host_.executor().shard(id);
   if (shard != nullptr && request.consistency.is_basic() &&
-      worker_.executor().runs_at_once(*shard, *request.spec, request.consistency, connection.session.id)) {
+      host_.executor().runs_at_once(*shard, *request.spec, request.consistency, connection.session.id)) {
     return run_here(connection, *request.spec, request.words, *shard, request.consistency);
   }
   send_part(connection, request, id, request.words, connection.session.origin(connection.open_place()));
@@ -339,7 +316,7 @@ void Dispatcher::send_to_shard(Connection& connection, const Request& request, S
 
 void Dispatcher::scatter(Connection& connection, const Request& request, const std::vector<Part>& parts) {
   const uint64_t place = connection.open_place();
-  auto gather = std::make_unique<Gather>(request.spec->join, parts.size(), worker_.random());
+  auto gather = std::make_unique<Gather>(request.spec->join, parts.size(), host_.random());
   for (uint32_t i = 0; i < parts.size(); ++i) gather->set_keys(i, parts[i].keys);
   if (request.spec->join == Join::kCursor) gather->set_cursor(shard_map(), parts[0].shard);
   connection.gather_at(place, std::move(gather));
@@ -351,11 +328,11 @@ void Dispatcher::scatter(Connection& connection, const Request& request, const s
 // To a place that is open already. To other workers as a message in the batch, where that can say everything.
 void Dispatcher::send_part(Connection& connection, const Request& request, ShardId shard,
                            std::span<const std::string_view> words, const RequestOrigin& origin) {
-  if (blocks(*request.spec) || worker_.executor().shard(shard) != nullptr || !request.consistency.is_basic()) {
-    return worker_.submit(owner(shard), begin_task(connection, request, shard, words, origin));
+  if (blocks(*request.spec) || host_.executor().shard(shard) != nullptr || !request.consistency.is_basic()) {
+    return host_.submit(owner(shard), begin_task(connection, request, shard, words, origin));
   }
-  worker_.forward(owner(shard), {origin, request.spec, shard, 0, request.consistency}, words);
-  worker_.counters().forwarded_commands.add();
+  host_.mailbox().outgoing(owner(shard)).add_command({origin, request.spec, shard, 0, request.consistency}, words);
+  host_.stats().counters().forwarded_commands.add();
   size_t bytes = 0;
   for (const std::string_view word : words) bytes += word.size();
   connection.add_outstanding_bytes(bytes);
@@ -365,16 +342,16 @@ void Dispatcher::reply_protocol_error(Connection& connection) {
   resp::OutputBuffer& out = connection.begin_reply();
   const size_t before = out.size();
   resp::Writer(out, connection.session.protocol).error(connection.parser.error());
-  worker_.count_error(out.view().substr(before));
+  host_.stats().count_error(out.view().substr(before));
   connection.end_reply(out);
   connection.close_after_output();
 }
 
 void Dispatcher::feed_monitors(const Session& session, const CommandSpec& spec, Database database,
                                std::span<const std::string_view> words) {
-  if ((worker_.flags() & kMonitored) == 0 || (spec.flags & (kSkipMonitor | kAdmin)) != 0) return;
-  const std::string address = session.unix_socket ? "unix:" + worker_.settings().unix_socket : session.peer_address;
-  worker_.feed_monitors(monitor_line(wall_us(), database, address, redacted(spec, words)));
+  if ((host_.flags() & kMonitored) == 0 || (spec.flags & (kSkipMonitor | kAdmin)) != 0) return;
+  const std::string address = session.unix_socket ? "unix:" + host_.settings().unix_socket : session.peer_address;
+  host_.monitors().send(monitor_line(wall_us(), database, address, redacted(spec, words)));
 }
 
 }  // namespace capstan

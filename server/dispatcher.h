@@ -9,6 +9,7 @@
 #include <string_view>
 
 #include "resp/parser.h"
+#include "server/command_checks.h"
 #include "server/connection.h"
 #include "server/gather.h"
 #include "server/level.h"
@@ -18,7 +19,7 @@
 
 namespace capstan {
 
-class Worker;
+class ClientHost;
 
 // What came from one connection in this turn.
 struct Received {
@@ -28,7 +29,7 @@ struct Received {
 
 class Dispatcher {
  public:
-  Dispatcher(Worker& worker, uint32_t shards);
+  Dispatcher(ClientHost& host, uint32_t shards);
 
   // Takes commands off the front of `input` as long as the connection takes any; returns how many bytes are done with.
   size_t process(Connection& connection, std::string_view input);
@@ -51,15 +52,8 @@ class Dispatcher {
                             resp::OutputBuffer& out, uint64_t place);
 
  private:
-  // A command between parsing and running.
-  struct Request {
-    std::span<const std::string_view> words;
-    const CommandSpec* spec = nullptr;
-    bool own_level = false;  // the command names its level itself
-    Consistency consistency;
-  };
-  // Whether an earlier stage has answered already.
-  enum class Next : bool { kGoOn, kAnswered };
+  using Request = CommandChecks::Request;
+  using Next = CommandChecks::Next;
 
   // A command that has been parsed, with what was found out about it ahead of its turn.
   struct Parsed {
@@ -79,20 +73,7 @@ class Dispatcher {
   // False: the command is postponed, nothing has happened.
   bool run_slowly(Connection& connection);
 
-  Next strip_prefix(Connection& connection, Request& request);
-  Next strip_trailing(Connection& connection, Request& request);
-  Next resolve(Connection& connection, Request& request);
-  Next check(Connection& connection, Request& request);
-  Next queue(Connection& connection, const Request& request);
   static void note_write(Session& session, const CommandSpec& spec, Level level);
-  // The command's flags; of EXEC, together with those of the queued commands.
-  static uint32_t flags_of(const Session& session, const CommandSpec& spec);
-  static bool involves(const Session& session, const CommandSpec& spec, uint32_t flags) {
-    return (flags_of(session, spec) & flags) != 0;
-  }
-  bool postponed(const Connection& connection, const CommandSpec& spec) const;
-  Consistency level_of(const Session& session, const Request& request) const;
-  Consistency level_of_transaction(const Session& session, const Request& exec) const;
   void route(Connection& connection, Request& request);
   void run_connection_command(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
   void send_to_shard(Connection& connection, const Request& request, ShardId shard);
@@ -103,26 +84,18 @@ class Dispatcher {
                  const RequestOrigin& origin);
   static std::unique_ptr<Task> begin_task(Connection& connection, const Request& request, ShardId shard,
                                           std::span<const std::string_view> words, const RequestOrigin& origin);
-  void reject(Connection& connection, std::string_view message, const CommandSpec* spec = nullptr);
   void reply_protocol_error(Connection& connection);
   Shard* local_shard(const CommandSpec& spec, std::span<const std::string_view> words);
-  const CommandSpec* look_up(std::string_view name);
-  // Commands by the exact bytes of their name, as clients write it over and over.
-  struct CachedName {
-    static constexpr size_t kMaxBytes = 15;
-    uint8_t size = 0;
-    char name[kMaxBytes];
-    const CommandSpec* spec = nullptr;
-  };
 
-  Worker& worker_;
+  ClientHost& host_;
   const Router router_;
   std::array<Parsed, kAhead> ahead_;
   std::vector<uint64_t> hashes_;                              // of the keys of ahead_
   std::vector<lmdb_store::Keyspace::ElementAhead> elements_;  // that these commands name
   std::span<const std::string_view> arguments_;               // of the command that is being run
   Stopwatch watch_;
-  std::array<CachedName, 64> cached_names_;
+  CommandCache commands_;
+  CommandChecks checks_{host_, router_, commands_};
 };
 
 }  // namespace capstan

@@ -25,6 +25,11 @@ struct FinishingTransaction {
   std::string instead;  // of the reply; empty: none
 };
 
+inline bool needs_shard(const CommandSpec& spec) { return spec.scope != Scope::kConnection; }
+
+// Shows EXEC to MONITOR, after the commands of its transaction.
+void feed_exec(const Session& session, const CommandSpec& exec);
+
 // Goes on at the place where EXEC's reply will be; `reply` is that of the command that returned kLater, empty at first.
 void continue_transaction(Connection& connection, uint64_t place, std::string_view reply);
 

@@ -43,7 +43,7 @@ uint64_t largest(const NodeReport& report, T WorkerReport::*figure) {
 }
 
 void write_clients(InfoText& text, const InfoContext& context) {
-  text.field("connected_clients", context.node.clients());
+  text.field("connected_clients", context.node.client_state().clients());
   text.field("cluster_connections", 0);
   text.field("maxclients", context.settings.max_clients);
   text.field("client_recent_max_input_buffer", largest(context.report, &WorkerReport::largest_input_bytes));

@@ -1,13 +1,15 @@
 // The server's log: one line per event. Thread safe; off the path of commands.
 #pragma once
 
+#include <cstdint>
 #include <string>
 #include <string_view>
 
 #include "base/result.h"
-#include "server/settings.h"
 
 namespace capstan {
+
+enum class LogLevel : uint8_t { kDebug, kVerbose, kNotice, kWarning };
 
 // Before the first line: to a file (appended to), or to standard output if the path is empty.
 Result<> open_log(const std::string& path);

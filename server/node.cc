@@ -58,6 +58,13 @@ void on_signal(evutil_socket_t, short, void* argument) {
   node->shut_down(node->worker(0), true);
 }
 
+std::vector<std::string> node_names(const Settings& settings) {
+  std::vector<std::string> names;
+  if (!settings.cluster) return names;
+  for (const cluster::Node& node : settings.cluster->all) names.push_back(node.name);
+  return names;
+}
+
 // How many shards a node holds, about: which ones is not known before the cluster is founded.
 uint64_t held_shards(const Settings& settings) {
   if (!settings.cluster) return settings.shards;
@@ -116,6 +123,8 @@ Node::Node(SettingsSnapshot settings)
       started_ms_(wall_ms()),
       run_id_(random_hex(40)),
       shards_(settings_->shards),
+      client_state_(this, settings_->io_threads),
+      peer_states_(node_names(*settings_)),
       last_save_ms_(started_ms_) {}
 
 Node::~Node() {
@@ -160,7 +169,6 @@ Result<> Node::start() {
   for (unsigned i = 0; i < settings_->io_threads; ++i) {
     workers_.push_back(std::make_unique<Worker>(*this, i, settings_));
   }
-  for (const auto& worker : workers_) worker->connect_to_peers();
   // The sockets first: a port that is taken should not cost a recovery.
   const Result<> listening = open_listeners();
   if (!listening) return listening.error();
@@ -202,7 +210,7 @@ Result<> Node::open_shards() {
                              *flush_thread_,
                              owner.completions(),
                              [&owner, id](const consensus::Message& message) { owner.send_raft(id, message); },
-                             [&owner](std::string_view node) { return owner.to_node(node); },
+                             [&owner](std::string_view node) { return owner.outbox().to_node(node); },
                              [&owner](const Record& record) { owner.executor().note_joined(record); }};
     Shard::Options options;
     options.journal_limit = settings_->journal_limit;
@@ -294,7 +302,7 @@ Result<> Node::listen_tcp(const std::string& given) {
     const Result<int> descriptor =
         open_socket(found->ai_family, found->ai_addr, found->ai_addrlen, settings_->tcp_backlog, name);
     if (!descriptor) return descriptor.error();
-    worker->listen_on(descriptor.value());
+    worker->clients().listen_on(descriptor.value());
   }
   return {};
 }
@@ -310,7 +318,7 @@ Result<> Node::listen_unix() {
       open_socket(AF_UNIX, reinterpret_cast<const sockaddr*>(&address), sizeof address, settings_->tcp_backlog, path);
   if (!descriptor) return descriptor.error();
   if (settings_->unix_socket_mode != 0) chmod(path.c_str(), settings_->unix_socket_mode);
-  workers_[0]->listen_on(descriptor.value());
+  workers_[0]->clients().listen_on(descriptor.value());
   return {};
 }
 
@@ -344,12 +352,6 @@ void Node::publish(Worker& caller, const SettingsSnapshot& settings, const std::
   caller.on_every_worker([settings](Worker& worker) { worker.adopt_settings(settings); }, done);
 }
 
-bool Node::admit_client(uint32_t max_clients) {
-  if (clients_.fetch_add(1, std::memory_order_relaxed) < max_clients) return true;
-  dismiss_client();
-  return false;
-}
-
 void Node::shut_down(Worker& caller, bool flush) {
   if (shutting_down_.exchange(true)) return;
   flush_at_end_.store(flush);
@@ -357,7 +359,7 @@ void Node::shut_down(Worker& caller, bool flush) {
   const auto finish = [](Worker& self) {
     self.on_every_worker([](Worker& worker) { worker.finish(); }, [](Worker&) {});
   };
-  caller.on_every_worker([](Worker& worker) { worker.stop_accepting(); },
+  caller.on_every_worker([](Worker& worker) { worker.clients().stop_accepting(); },
                          [finish](Worker& self) { retire_groups(self, finish); });
 }
 

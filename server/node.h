@@ -53,20 +53,8 @@ class Node {
   int64_t started_ms() const { return started_ms_; }
   const std::string& run_id() const { return run_id_; }  // 40 hex digits, new at each start
 
-  // Any thread.
-  uint64_t next_client_id() { return next_client_id_.fetch_add(1, std::memory_order_relaxed); }
-  uint64_t next_slow_log_id() { return next_slow_log_id_.fetch_add(1, std::memory_order_relaxed); }
-  // Takes a place among maxclients; false if there is none.
-  bool admit_client(uint32_t max_clients);
-  void dismiss_client() { clients_.fetch_sub(1, std::memory_order_relaxed); }
-  uint32_t clients() const { return clients_.load(std::memory_order_relaxed); }
-
-  // How many workers have subscribers. It is counted before a subscription is answered: whoever publishes after that
-  // answer finds it.
-  uint32_t subscribed_workers() const { return subscribed_workers_.load(std::memory_order_acquire); }
-  void count_subscribed_worker(bool one_more) {
-    one_more ? subscribed_workers_.fetch_add(1) : subscribed_workers_.fetch_sub(1);
-  }
+  SharedClientState& client_state() { return client_state_; }
+  PeerStates& peer_states() { return peer_states_; }
 
   // SAVE and BGSAVE: one at a time. begin_save() is false while one is under way.
   bool begin_save() { return !saving_.exchange(true); }
@@ -106,17 +94,14 @@ class Node {
   std::unique_ptr<lmdb_store::ReadPool> read_pool_;
   std::unique_ptr<lmdb_store::FlushThread> flush_thread_;
   ShardId shards_ = 0;
+  SharedClientState client_state_;
+  PeerStates peer_states_;
   std::vector<std::unique_ptr<Worker>> workers_;
   std::unique_ptr<Peers> peers_;
-  std::atomic<uint64_t> next_client_id_{1};
-  std::atomic<uint64_t> next_slow_log_id_{0};
-  std::atomic<uint32_t> clients_{0};
   std::atomic<bool> saving_{false};
   std::atomic<int64_t> last_save_ms_{0};
   std::atomic<bool> shutting_down_{false};
   std::atomic<bool> flush_at_end_{true};
-  // Every PUBLISH looks at it: not beside what changes all the time.
-  alignas(64) std::atomic<uint32_t> subscribed_workers_{0};
 };
 
 }  // namespace capstan

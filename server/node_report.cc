@@ -34,10 +34,11 @@ JournalReport report_journal(const lmdb_store::Journal& journal) {
 
 TopicReport report_topics(Worker& worker, TopicKind kind) {
   TopicReport report;
-  report.count = worker.subscriptions().count(kind);
+  report.count = worker.pubsub().subscriptions().count(kind);
   if (worker.node().workers() == 1) return report;
   report.hashes.reserve(report.count);
-  worker.subscriptions().for_each_topic(kind, [&](const Topic& topic) { report.hashes.push_back(hash64(topic.name)); });
+  worker.pubsub().subscriptions().for_each_topic(
+      kind, [&](const Topic& topic) { report.hashes.push_back(hash64(topic.name)); });
   return report;
 }
 
@@ -61,17 +62,17 @@ void count(WorkerReport& report, const WorkerCounters& counters) {
 
 WorkerReport report_worker(Worker& worker) {
   WorkerReport report;
-  count(report, worker.counters());
+  count(report, worker.stats().counters());
   report.waiting_tasks = worker.executor().waiting_tasks();
   report.writes_parked = worker.executor().writes_parked();
-  worker.for_each_connection([&report](Connection& connection) {
+  worker.clients().for_each([&report](Connection& connection) {
     report.largest_input_bytes = std::max<uint64_t>(report.largest_input_bytes, connection.input_bytes());
     report.blocked_clients += connection.session.blocked != nullptr;
     report.largest_output_bytes = std::max<uint64_t>(report.largest_output_bytes, connection.output_bytes());
     report.client_memory_bytes += sizeof(Connection) + connection.input_bytes() + connection.output().capacity();
   });
-  report.rates = worker.rates();
-  report.errors = worker.errors();
+  report.rates = worker.stats().rates();
+  report.errors = worker.stats().errors();
   for (const auto& shard : worker.executor().shards()) {
     report.shards.push_back(report_shard(worker.executor(), *shard));
   }

@@ -92,29 +92,22 @@ Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, st
              cluster::Identity identity, ProtocolVersion version)
     : node_(node),
       nodes_(std::move(nodes)),
+      states_(node.peer_states()),
       directory_(std::move(directory)),
       founding_(nodes_, std::move(identity)),
       state_(founding_.state()),
       compatibility_(nodes_, directory_, version),
       version_known_(nodes_.all.size()),
-      connected_(nodes_.all.size()),
-      crowded_(nodes_.all.size()),
       lives_(nodes_.all.size(), consensus::kNoPeer),
       links_(nodes_, std::move(options),
-             {.up = [this](const std::string& name) { on_up(find(name).value()); },
-              .down = [this](const std::string& name) { on_down(find(name).value()); },
-              .message = [this](const std::string& name,
-                                std::span<const std::string_view> words) { on_message(find(name).value(), words); },
+             {.up = [this](const std::string& name) { on_up(states_.find(name).value()); },
+              .down = [this](const std::string& name) { on_down(states_.find(name).value()); },
+              .message =
+                  [this](const std::string& name, std::span<const std::string_view> words) {
+                    on_message(states_.find(name).value(), words);
+                  },
               .report = [](const std::string& what) { log_info("cluster: " + what); }},
-             random_word()) {
-  for (const cluster::Node& each : nodes_.all) names_.push_back(each.name);
-}
-
-std::optional<unsigned> Peers::find(std::string_view name) const {
-  const auto found = std::find(names_.begin(), names_.end(), name);
-  if (found == names_.end()) return std::nullopt;
-  return static_cast<unsigned>(found - names_.begin());
-}
+             random_word()) {}
 
 // ---- who the nodes are
 
@@ -176,9 +169,10 @@ void Peers::found_shards() {
 }
 
 void Peers::tell_lives() {
-  for (unsigned node = 0; node < names_.size(); ++node) {
-    if (names_[node] == nodes_.me) continue;
-    const consensus::PeerId life = connected(node) ? founding_.life_of(names_[node]) : consensus::kNoPeer;
+  for (unsigned node = 0; node < states_.names().size(); ++node) {
+    if (states_.names()[node] == nodes_.me) continue;
+    const consensus::PeerId life =
+        states_.connected(node) ? founding_.life_of(states_.names()[node]) : consensus::kNoPeer;
     if (std::exchange(lives_[node], life) == life) continue;
     for (unsigned i = 0; i < node_.workers(); ++i) {
       node_.worker(0).post(i, [node, life](Worker& worker) { worker.set_life(node, life); });
@@ -211,22 +205,24 @@ void Peers::advance_founding() {
   }
   tell_lives();
   const Founding::Messages messages = founding_.take_messages();
-  for (const std::string& name : messages.receivers) send(find(name).value(), messages.bytes);
+  for (const std::string& name : messages.receivers) send(states_.find(name).value(), messages.bytes);
 }
 
 // ---- links
 
 void Peers::send(unsigned node, std::string_view messages, cluster::Link::Lane lane) {
-  if (!connected(node)) return;
+  if (!states_.connected(node)) return;
   resp::OutputBuffer* const out = links_.begin(nodes_.all[node].name, lane);
   if (out != nullptr) out->append(messages);
 }
 
 void Peers::look_at_backlogs() {
-  for (unsigned node = 0; node < names_.size(); ++node) {
-    const bool crowded = links_.crowded(names_[node]);
-    if (crowded_[node].exchange(crowded, std::memory_order_relaxed) == crowded || !crowded) continue;
-    log_warning("cluster: " + names_[node] + " does not keep up: until it does, it is sent no publications");
+  for (unsigned node = 0; node < states_.names().size(); ++node) {
+    const bool crowded = links_.crowded(states_.names()[node]);
+    if (states_.crowded(node) == crowded) continue;
+    states_.set_crowded(node, crowded);
+    if (!crowded) continue;
+    log_warning("cluster: " + states_.names()[node] + " does not keep up: until it does, it is sent no publications");
   }
 }
 
@@ -237,7 +233,7 @@ void Peers::announce_to(const std::string& name) {
 
 void Peers::refresh_compatibility() {
   if (!compatibility_.refresh(node_.worker(0).settings())) return;
-  for (const std::string& name : names_) {
+  for (const std::string& name : states_.names()) {
     if (name != nodes_.me) announce_to(name);
   }
   for (unsigned i = 0; i < node_.workers(); ++i) {
@@ -250,7 +246,7 @@ void Peers::refresh_compatibility() {
 // Once newer messages are in use, the peer gets none until it has stated its version.
 void Peers::on_up(unsigned node) {
   version_known_[node] = false;
-  announce_to(names_[node]);
+  announce_to(states_.names()[node]);
   if (compatibility_.version() == kReleasedProtocol) accept_peer(node);
 }
 
@@ -258,12 +254,12 @@ Result<> Peers::take_version(unsigned node, std::span<const std::string_view> wo
   if (Result<> compatible = compatibility_.receive_version(node, words); !compatible) return compatible;
   version_known_[node] = true;
   refresh_compatibility();
-  if (!connected(node)) accept_peer(node);
+  if (!states_.connected(node)) accept_peer(node);
   return {};
 }
 
 void Peers::accept_peer(unsigned node) {
-  connected_[node].store(true, std::memory_order_relaxed);
+  states_.set_connected(node, true);
   log_info("cluster: connected to " + nodes_.all[node].name);
   founding_.up(nodes_.all[node].name);
   advance_founding();
@@ -273,9 +269,9 @@ void Peers::accept_peer(unsigned node) {
 }
 
 void Peers::on_down(unsigned node) {
-  if (!connected(node)) return;
+  if (!states_.connected(node)) return;
   compatibility_.peer_lost(node);
-  connected_[node].store(false, std::memory_order_relaxed);
+  states_.set_connected(node, false);
   log_info("cluster: lost the connection to " + nodes_.all[node].name);
   founding_.down(nodes_.all[node].name);
   advance_founding();
@@ -288,7 +284,7 @@ void Peers::on_message(unsigned node, std::span<const std::string_view> words) {
   const bool states_version = !words.empty() && words[0] == cluster::kVersionMessage;
   if (states_version || !version_known_[node]) {
     if (const Result<> taken = take_version(node, words); !taken)
-      return links_.reset(names_[node], taken.error().message);
+      return links_.reset(states_.names()[node], taken.error().message);
     if (states_version) return;
   }
   const Result<> taken = take_message(node, words);
@@ -323,7 +319,7 @@ Result<> Peers::take_publication(std::span<const std::string_view> words) {
     return Error{ErrorCode::kInvalid, "a malformed publication"};
   }
   if (words[1] != "1") return Error{ErrorCode::kNotFound, "a publication of another version"};
-  node_.worker(0).deliver_publication(words[3], words[4], words[2] == "1");
+  node_.worker(0).pubsub().deliver_publication(words[3], words[4], words[2] == "1");
   return {};
 }
 
@@ -401,7 +397,7 @@ Result<> Peers::take_call(unsigned node, std::span<const std::string_view> words
                                                                                                    << kClientBits;
   (*task)->reply_to.worker = node;
   const unsigned owner = (*task)->shard % node_.workers();
-  node_.worker(0).submit(owner, std::move(*task));
+  node_.worker(0).host().submit(owner, std::move(*task));
   return {};
 }
 

@@ -6,7 +6,6 @@
 // links turn with, but for what says that any thread may call it.
 #pragma once
 
-#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -22,15 +21,11 @@
 #include "cluster/nodes.h"
 #include "cluster/replica_placement.h"
 #include "server/peer_compatibility.h"
+#include "server/peer_states.h"
 
 namespace capstan {
 
 class Node;
-
-// A message of PUBLISH: publish 1 <sharded: 0 or 1> <channel> <message>.
-inline constexpr std::string_view kPublishMessage = "publish";
-// Of CAPSTAN TRANSFER, to the leader: transfer 1 <shard> <node>.
-inline constexpr std::string_view kTransferMessage = "transfer";
 
 class Peers {
  public:
@@ -44,13 +39,6 @@ class Peers {
 
   // --- any thread
   const cluster::Nodes& nodes() const { return nodes_; }
-  const std::vector<std::string>& names() const { return names_; }
-  std::optional<unsigned> find(std::string_view name) const;
-  bool connected(unsigned node) const { return connected_[node].load(std::memory_order_relaxed); }
-  // So much waits for the node that publications, which nobody waits for, might cost it the connection.
-  bool crowded(unsigned node) const { return crowded_[node].load(std::memory_order_relaxed); }
-  // By node, in the order of their names; never to itself.
-  std::vector<bool> connections() const { return {connected_.begin(), connected_.end()}; }
   const PeerCompatibility& compatibility() const { return compatibility_; }
 
   // --- worker 0
@@ -92,14 +80,12 @@ class Peers {
 
   Node& node_;
   const cluster::Nodes nodes_;
-  std::vector<std::string> names_;
+  PeerStates& states_;
   const std::string directory_;
   cluster::Founding founding_;
   cluster::Founding::State state_;  // as it was last acted on
   PeerCompatibility compatibility_;
-  std::vector<bool> version_known_;  // by node, since its link came up
-  std::vector<std::atomic<bool>> connected_;
-  std::vector<std::atomic<bool>> crowded_;
+  std::vector<bool> version_known_;       // by node, since its link came up
   std::vector<consensus::PeerId> lives_;  // as the workers were told
   unsigned admitted_workers_ = 0;
   cluster::Links links_;

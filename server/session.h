@@ -21,7 +21,7 @@
 namespace capstan {
 
 class Connection;
-class Worker;
+class ClientHost;
 
 // One word that is zero for a connection in the ordinary state; everything else takes the slow path of dispatcher.cc.
 enum SessionFlag : uint32_t {
@@ -53,10 +53,10 @@ class BlockedCommand {
 
 class Session {
  public:
-  Session(Connection& owner, Worker& its_worker, uint64_t its_id) : connection(owner), worker(its_worker), id(its_id) {}
+  Session(Connection& owner, ClientHost& its_host, uint64_t its_id) : connection(owner), host(its_host), id(its_id) {}
 
   Connection& connection;
-  Worker& worker;
+  ClientHost& host;
   const uint64_t id;  // CLIENT ID: unique in the life of the process, ascending
 
   uint32_t flags = 0;
@@ -74,7 +74,7 @@ class Session {
 
   std::unique_ptr<BlockedCommand> blocked;
 
-  // While it listens to anything (Worker::subscribe).
+  // While it listens to anything (PubSub::subscribe).
   std::unique_ptr<Subscriber> subscriber;
   size_t subscriptions(TopicKind kind) const { return subscriber ? subscriber->count(kind) : 0; }
 
@@ -121,14 +121,14 @@ class Session {
 class LaterReply {
  public:
   explicit LaterReply(const Session& session)
-      : worker_(&session.worker), address_(session.reply_address), protocol_(session.protocol) {}
+      : host_(&session.host), address_(session.reply_address), protocol_(session.protocol) {}
 
   resp::Protocol protocol() const { return protocol_; }
   // A whole reply.
   void send(std::string_view bytes) const;
 
  private:
-  Worker* worker_;
+  ClientHost* host_;
   ReplyAddress address_;
   resp::Protocol protocol_;
 };

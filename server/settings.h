@@ -17,13 +17,13 @@
 #include "lmdb-store/journal_recovery.h"
 #include "quorum/resolve.h"
 #include "server/level.h"
+#include "server/log.h"
 
 namespace capstan {
 
 enum class Fsync : uint8_t { kAlways, kEverySecond, kNo };
 // Who may use a command that does harm in wrong hands; kLocal: clients of this machine.
 enum class Access : uint8_t { kNo, kYes, kLocal };
-enum class LogLevel : uint8_t { kDebug, kVerbose, kNotice, kWarning };
 
 // client-output-buffer-limit of one class of clients; 0: no limit.
 struct OutputLimit {

@@ -20,7 +20,7 @@
 
 namespace capstan {
 
-class Worker;
+class ClientHost;
 
 // Where a reply goes: to a connection's place for it (Connection::open_place), or to one part of that.
 struct ReplyAddress {
@@ -83,7 +83,7 @@ struct Task : RequestOrigin {
   const CommandSpec* spec = nullptr;  // of a transaction: EXEC's
   Payload payload;
   // What to do with the outcome, on the worker of reply_to, instead of delivering the reply there.
-  absl::AnyInvocable<void(Worker&, Task&, std::string_view reply)> on_done;
+  absl::AnyInvocable<void(ClientHost&, Task&, std::string_view reply)> on_done;
 
   // Of another node's client: it is not sent on, and answered to that node (forwarding.h). reply_to.worker is then the
   // node's number, reply_to.part that of the connection to it.

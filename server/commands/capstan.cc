@@ -51,8 +51,8 @@ Outcome transfer(Call& call) {
   if (!number) return Outcome::kDone;
   if (call.node->peers() == nullptr) return reply_error(call, "ERR a single node leads all its shards");
   if (*number < 0 || *number >= call.node->shards()) return reply_error(call, "ERR there is no such shard");
-  if (!call.node->peers()->find(call.args[3])) return reply_error(call, "ERR there is no such node");
-  Worker& worker = call.session->worker;
+  if (!call.node->peer_states().find(call.args[3])) return reply_error(call, "ERR there is no such node");
+  Worker& worker = worker_of(*call.session);
   const auto shard = static_cast<ShardId>(*number);
   worker.post(shard % call.node->workers(), [shard, to = std::string(call.args[3]), self = worker.index(),
                                              later = LaterReply(*call.session)](Worker& owner) {

@@ -138,28 +138,29 @@ Outcome list(Call& call) {
   using Lines = std::vector<std::pair<uint64_t, std::string>>;
   auto lines = std::make_shared<std::vector<Lines>>(call.node->workers());
   const LaterReply later(*call.session);
-  call.session->worker.on_every_worker(
-      [lines, filter](Worker& worker) {
-        worker.for_each_connection([&](Connection& connection) {
-          if (!filter.matches(connection.session, 0)) return;
-          (*lines)[worker.index()].emplace_back(connection.session.id, connection.describe());
-        });
-      },
-      [lines, later, ids = filter.ids](Worker&) {
-        std::map<uint64_t, std::string> all;
-        for (Lines& part : *lines) all.insert(part.begin(), part.end());
-        std::string text;
-        // As asked for, also twice; else all.
-        for (const uint64_t number : ids) {
-          if (const auto found = all.find(number); found != all.end()) text.append(found->second).append("\n");
-        }
-        if (ids.empty()) {
-          for (const auto& [number, line] : all) text.append(line).append("\n");
-        }
-        resp::OutputBuffer out;
-        resp::Writer(out, later.protocol()).verbatim("txt", text);
-        later.send(out.view());
-      });
+  worker_of(*call.session)
+      .on_every_worker(
+          [lines, filter](Worker& worker) {
+            worker.clients().for_each([&](Connection& connection) {
+              if (!filter.matches(connection.session, 0)) return;
+              (*lines)[worker.index()].emplace_back(connection.session.id, connection.describe());
+            });
+          },
+          [lines, later, ids = filter.ids](Worker&) {
+            std::map<uint64_t, std::string> all;
+            for (Lines& part : *lines) all.insert(part.begin(), part.end());
+            std::string text;
+            // As asked for, also twice; else all.
+            for (const uint64_t number : ids) {
+              if (const auto found = all.find(number); found != all.end()) text.append(found->second).append("\n");
+            }
+            if (ids.empty()) {
+              for (const auto& [number, line] : all) text.append(line).append("\n");
+            }
+            resp::OutputBuffer out;
+            resp::Writer(out, later.protocol()).verbatim("txt", text);
+            later.send(out.view());
+          });
   return Outcome::kLater;
 }
 
@@ -230,7 +231,7 @@ void kill_here(Worker& worker, const ClientFilter& filter, uint64_t me, const An
   const auto finish = [killing, answer] {
     if (--killing->left == 0) answer(killing->killed);
   };
-  worker.for_each_connection([&](Connection& connection) {
+  worker.clients().for_each([&](Connection& connection) {
     Session& session = connection.session;
     if (!filter.matches(session, me)) return;
     ++killing->killed;
@@ -238,7 +239,7 @@ void kill_here(Worker& worker, const ClientFilter& filter, uint64_t me, const An
     if (!session.blocked) return connection.close_now();
     ++killing->left;
     session.blocked->unblock(false, [&worker, id = session.id, finish](bool) {
-      if (Connection* const victim = worker.find_connection(id)) victim->close_now();
+      if (Connection* const victim = worker.clients().find(id)) victim->close_now();
       finish();
     });
   });
@@ -259,7 +260,7 @@ Outcome kill(Call& call) {
   }
   const LaterReply later(*call.session);
   ask_every_worker(
-      call.session->worker,
+      worker_of(*call.session),
       [filter, me = call.session->id](Worker& worker, const Answer& answer) { kill_here(worker, filter, me, answer); },
       [later, old_form](int64_t killed) {
         resp::OutputBuffer out;
@@ -280,8 +281,9 @@ Outcome kill(Call& call) {
 
 Outcome pause_everywhere(Call& call, int64_t until_ms, bool all) {
   const LaterReply later(*call.session);
-  call.session->worker.on_every_worker([until_ms, all](Worker& worker) { worker.pause(until_ms, all); },
-                                       [later](Worker&) { later.send(resp::kOk); });
+  worker_of(*call.session)
+      .on_every_worker([until_ms, all](Worker& worker) { worker.clients().pause(until_ms, all); },
+                       [later](Worker&) { later.send(resp::kOk); });
   return Outcome::kLater;
 }
 
@@ -295,7 +297,7 @@ Outcome pause(Call& call) {
     }
   }
   const std::optional<int64_t> timeout_ms = resp::parse_integer(call.args[2]);
-  const int64_t now_ms = call.session->worker.monotonic_now_ms();
+  const int64_t now_ms = worker_of(*call.session).monotonic_now_ms();
   if (!timeout_ms || *timeout_ms > INT64_MAX - now_ms) {
     return reply_error(call, "ERR timeout is not an integer or out of range");
   }
@@ -315,9 +317,9 @@ Outcome unblock(Call& call) {
   if (!client) return reply_not_integer(call);
   const LaterReply later(*call.session);
   ask_every_worker(
-      call.session->worker,
+      worker_of(*call.session),
       [client = static_cast<uint64_t>(*client), with_error](Worker& worker, const Answer& answer) {
-        Connection* const connection = worker.find_connection(client);
+        Connection* const connection = worker.clients().find(client);
         if (connection == nullptr || !connection->session.blocked) return answer(0);
         connection->session.blocked->unblock(with_error, answer);
       },

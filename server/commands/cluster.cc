@@ -12,7 +12,7 @@ namespace {
 
 using lmdb_store::Keyspace;
 
-bool clustered(const Call& call) { return call.session->worker.settings().cluster.has_value(); }
+bool clustered(const Call& call) { return call.session->host.settings().cluster.has_value(); }
 
 Outcome reply_disabled(Call& call) { return reply_error(call, "ERR This instance has cluster support disabled"); }
 
@@ -38,7 +38,7 @@ Outcome shards(Call& call) { return reply_if_clustered(call, write_cluster_shard
 
 Outcome myid(Call& call) {
   if (!clustered(call)) return reply_disabled(call);
-  const cluster::Nodes& configured = *call.session->worker.settings().cluster;
+  const cluster::Nodes& configured = *call.session->host.settings().cluster;
   call.reply().bulk(node_id(configured.cluster_name, configured.me));
   return Outcome::kDone;
 }
@@ -52,7 +52,7 @@ Outcome keyslot(Call& call) {
 // What a node says of a slot is what it holds itself, as in Redis; nothing if the slot's shard is elsewhere.
 
 unsigned owner_of(const Call& call, Slot slot) {
-  const Dispatcher& dispatcher = call.session->worker.dispatcher();
+  const Dispatcher& dispatcher = call.session->host.dispatcher();
   return dispatcher.owner(dispatcher.shard_map().shard_of(slot));
 }
 
@@ -70,7 +70,7 @@ Outcome countkeysinslot(Call& call) {
   if (!is_slot(*number)) return reply_error(call, "ERR Invalid slot");
   const Slot slot = static_cast<Slot>(*number);
   const LaterReply later(*call.session);
-  const auto count = [slot, database = call.database, later, home = call.session->worker.index()](Worker& owner) {
+  const auto count = [slot, database = call.database, later, home = call.session->host.index()](Worker& owner) {
     const Keyspace* const keyspace = keyspace_of(owner, slot);
     const uint64_t keys = keyspace == nullptr ? 0 : keyspace->slots().at(database, slot).keys;
     owner.post(home, [keys, later](Worker&) {
@@ -79,7 +79,7 @@ Outcome countkeysinslot(Call& call) {
       later.send(out.view());
     });
   };
-  call.session->worker.post(owner_of(call, slot), count);
+  worker_of(*call.session).post(owner_of(call, slot), count);
   return Outcome::kLater;
 }
 
@@ -118,8 +118,8 @@ Outcome getkeysinslot(Call& call) {
   const Slot slot = static_cast<Slot>(*number);
   auto question =
       std::make_shared<SlotQuestion>(SlotQuestion{SlotWalk(call.database, slot, static_cast<uint64_t>(*count)), slot,
-                                                  LaterReply(*call.session), call.session->worker.index()});
-  call.session->worker.post(owner_of(call, slot), [question](Worker& owner) { walk(owner, question); });
+                                                  LaterReply(*call.session), call.session->host.index()});
+  worker_of(*call.session).post(owner_of(call, slot), [question](Worker& owner) { walk(owner, question); });
   return Outcome::kLater;
 }
 

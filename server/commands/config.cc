@@ -39,7 +39,7 @@ std::string error_reply(const Error& error) {
 // ---- GET
 
 Outcome get(Call& call) {
-  const auto found = matching_values(call.session->worker.settings(), call.args.subspan(2));
+  const auto found = matching_values(call.session->host.settings(), call.args.subspan(2));
   call.reply().map(found.size());
   for (const auto& [name, value] : found) {
     call.reply().bulk(name);
@@ -65,7 +65,7 @@ Error too_many_clients(uint32_t possible) {
 
 Outcome set(Call& call) {
   if (call.args.size() % 2 != 0) return reply_syntax_error(call);
-  Worker& worker = call.session->worker;
+  Worker& worker = worker_of(*call.session);
   const LaterReply later(*call.session);
   worker.post(0, [to = worker.index(), later, pairs = OwnedArguments(call.args.subspan(2))](Worker& zero) {
     Result<Settings> settings = change_settings(*zero.node().settings(), pairs.words());
@@ -103,7 +103,7 @@ Result<> rewrite_file(const Settings& settings) {
 
 // The one command that writes a file on a worker: it is rare, and short.
 Outcome rewrite(Call& call) {
-  Worker& worker = call.session->worker;
+  Worker& worker = worker_of(*call.session);
   if (worker.settings().config_file.empty())
     return reply_error(call, "ERR The server is running without a config file");
   const LaterReply later(*call.session);
@@ -121,8 +121,8 @@ Outcome rewrite(Call& call) {
 
 Outcome resetstat(Call& call) {
   const LaterReply later(*call.session);
-  call.session->worker.on_every_worker([](Worker& worker) { worker.reset_statistics(); },
-                                       [later](Worker&) { later.send(resp::kOk); });
+  worker_of(*call.session)
+      .on_every_worker([](Worker& worker) { worker.reset_statistics(); }, [later](Worker&) { later.send(resp::kOk); });
   return Outcome::kLater;
 }
 

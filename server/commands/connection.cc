@@ -50,7 +50,7 @@ Outcome select(Call& call) {
 
 // The only user is "default"; without a password it takes any.
 bool authenticate(Call& call, std::string_view user, std::string_view password) {
-  const std::string& required = call.session->worker.settings().require_pass;
+  const std::string& required = call.session->host.settings().require_pass;
   if (user != "default" || (!required.empty() && !same_secret(required, password))) return false;
   call.session->connection.require_authentication(false);
   return true;
@@ -59,7 +59,7 @@ bool authenticate(Call& call, std::string_view user, std::string_view password) 
 Outcome auth(Call& call) {
   if (call.args.size() > 3) return reply_syntax_error(call);
   const bool with_user = call.args.size() == 3;
-  if (!with_user && call.session->worker.settings().require_pass.empty()) {
+  if (!with_user && call.session->host.settings().require_pass.empty()) {
     return reply_error(call,
                        "ERR AUTH <password> called without any password configured for the default user. Are you "
                        "sure your configuration is correct?");
@@ -107,7 +107,7 @@ void write_hello(const Session& session, resp::Writer writer) {
   writer.bulk("id");
   writer.integer(static_cast<int64_t>(session.id));
   writer.bulk("mode");
-  writer.bulk(session.worker.settings().cluster ? "cluster" : "standalone");
+  writer.bulk(session.host.settings().cluster ? "cluster" : "standalone");
   writer.bulk("role");
   writer.bulk("master");  // also of a node that leads nothing: it takes every command
   writer.bulk("modules");
@@ -147,9 +147,9 @@ Outcome reset(Call& call) {
   session.set(kOwnLevel, false);
   session.set(kLocalReads, false);
   session.set(kReplyOff, false);
-  session.worker.stop_monitoring(session.connection);
-  session.worker.unsubscribe_all(session.connection);
-  session.connection.require_authentication(!session.worker.settings().require_pass.empty());
+  session.host.monitors().remove(session.connection);
+  session.host.pubsub().unsubscribe_all(session.connection);
+  session.connection.require_authentication(!session.host.settings().require_pass.empty());
   call.reply().simple("RESET");
   return Outcome::kDone;
 }

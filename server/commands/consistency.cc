@@ -13,7 +13,7 @@ namespace {
 
 Outcome get_level(Call& call) {
   const Session& session = *call.session;
-  const LevelPolicy& policy = session.worker.settings().levels;
+  const LevelPolicy& policy = session.host.settings().levels;
   call.reply().bulk((session.has(kOwnLevel) ? session.consistency : policy.fallback()).to_string());
   return Outcome::kDone;
 }
@@ -29,19 +29,20 @@ Outcome reset_level(Call& call) {
 Outcome get_token(Call& call) {
   auto token = std::make_shared<std::vector<Token>>(call.node->workers());
   const LaterReply later(*call.session);
-  call.session->worker.on_every_worker(
-      [token](Worker& worker) {
-        for (const auto& shard : worker.executor().shards()) {
-          (*token)[worker.index()].emplace_back(shard->id(), worker.executor().sessions().seen_by_clients(*shard));
-        }
-      },
-      [token, later](Worker&) {
-        Token all;
-        for (const Token& part : *token) all.insert(all.end(), part.begin(), part.end());
-        resp::OutputBuffer out;
-        resp::Writer(out, later.protocol()).bulk(encode_token(all));
-        later.send(out.view());
-      });
+  worker_of(*call.session)
+      .on_every_worker(
+          [token](Worker& worker) {
+            for (const auto& shard : worker.executor().shards()) {
+              (*token)[worker.index()].emplace_back(shard->id(), worker.executor().sessions().seen_by_clients(*shard));
+            }
+          },
+          [token, later](Worker&) {
+            Token all;
+            for (const Token& part : *token) all.insert(all.end(), part.begin(), part.end());
+            resp::OutputBuffer out;
+            resp::Writer(out, later.protocol()).bulk(encode_token(all));
+            later.send(out.view());
+          });
   return Outcome::kLater;
 }
 

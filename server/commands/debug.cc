@@ -17,7 +17,7 @@ namespace capstan {
 namespace {
 
 bool allowed(const Call& call) {
-  const Settings& settings = call.session->worker.settings();
+  const Settings& settings = call.session->host.settings();
   if (settings.debug_access != Access::kLocal) return settings.debug_access == Access::kYes;
   const std::string& address = call.session->peer_address;
   return call.session->unix_socket || address.starts_with("127.") || address.starts_with("[::1]");
@@ -36,11 +36,12 @@ Outcome sleep(Call& call) {
 Outcome set_active_expiry(Call& call) {
   const bool on = std::strtol(std::string(call.args[2]).c_str(), nullptr, 10) != 0;
   const LaterReply later(*call.session);
-  call.session->worker.on_every_worker(
-      [on](Worker& worker) {
-        for (const auto& shard : worker.executor().shards()) shard->set_active_expiry(on);
-      },
-      [later](Worker&) { later.send(resp::kOk); });
+  worker_of(*call.session)
+      .on_every_worker(
+          [on](Worker& worker) {
+            for (const auto& shard : worker.executor().shards()) shard->set_active_expiry(on);
+          },
+          [later](Worker&) { later.send(resp::kOk); });
   return Outcome::kLater;
 }
 
@@ -51,7 +52,7 @@ TransactionCommand shard_command(Database database, std::string_view full_name,
   return {&command_by_full_name(full_name), database, OwnedArguments(std::span(words.begin(), words.size()))};
 }
 
-void describe_object(Worker& worker, Task& task, std::string_view replies) {
+void describe_object(ClientHost& host, Task& task, std::string_view replies) {
   resp::OutputBuffer out;
   resp::Writer writer(out, task.protocol);
   const std::vector<size_t>& ends = task.as<Transaction>()->reply_ends;
@@ -69,7 +70,7 @@ void describe_object(Worker& worker, Task& task, std::string_view replies) {
     writer.simple("Value at:0x0 refcount:1 encoding:" + value(1) + " serializedlength:" + value(2) +
                   " lru:0 lru_seconds_idle:" + value(3));
   }
-  worker.deliver(task.reply_to, out.view(), 0);
+  host.deliver(task.reply_to, out.view(), 0);
 }
 
 Outcome object(Call& call) {
@@ -77,7 +78,7 @@ Outcome object(Call& call) {
   const std::string_view key = call.args[2];
   auto task = std::make_unique<Task>();
   task->reply_to = session.reply_address;
-  task->shard = session.worker.dispatcher().shard_map().shard_of(key);
+  task->shard = session.host.dispatcher().shard_map().shard_of(key);
   task->protocol = session.protocol;
   task->spec = &command_by_full_name("exec");
   task->database = session.database;
@@ -88,10 +89,11 @@ Outcome object(Call& call) {
   commands.push_back(shard_command(session.database, "memory|usage", {"memory", "usage", key}));
   commands.push_back(shard_command(session.database, "object|idletime", {"object", "idletime", key}));
   task->on_done = describe_object;
-  const unsigned owner = session.worker.dispatcher().owner(task->shard);
+  const unsigned owner = session.host.dispatcher().owner(task->shard);
   // Later in this turn, or at the owner: the place of the reply is not open yet.
-  session.worker.post(session.worker.index(),
-                      [owner, task = std::move(task)](Worker& self) mutable { self.submit(owner, std::move(task)); });
+  worker_of(session).post(session.host.index(), [owner, task = std::move(task)](Worker& self) mutable {
+    self.host().submit(owner, std::move(task));
+  });
   return Outcome::kLater;
 }
 
@@ -112,7 +114,7 @@ std::string_view diverge_key(Shard& holder, Database database, const std::string
 }
 
 Outcome diverge(Call& call) {
-  Worker& worker = call.session->worker;
+  Worker& worker = worker_of(*call.session);
   const ShardId id = worker.dispatcher().shard_map().shard_of(call.args[2]);
   std::optional<std::string> source;
   if (call.args.size() == 4) source = call.args[3];

@@ -47,7 +47,7 @@ std::vector<ShardStatus> statuses(const NodeReport& report) {
 Outcome info(Call& call) {
   const std::vector<const InfoSection*> sections = chosen_sections(call.args.subspan(1));
   const LaterReply later(*call.session);
-  gather_report(call.session->worker, [sections, later](Worker& worker, const NodeReport& report) {
+  gather_report(worker_of(*call.session), [sections, later](Worker& worker, const NodeReport& report) {
     InfoText text;
     const SettingsSnapshot settings = worker.node().settings();
     const Topology topology = topology_of(worker, statuses(report));

@@ -34,20 +34,21 @@ using WriteEvents = std::function<void(resp::Writer&, const Events&)>;
 
 // Replies what `write` makes of all workers' events.
 Outcome reply_with_events(Call& call, WriteEvents write) {
-  Worker& caller = call.session->worker;
+  Worker& caller = worker_of(*call.session);
   auto parts = std::make_shared<std::vector<Events>>(caller.node().workers());
   const LaterReply later(*call.session);
-  caller.on_every_worker([parts](Worker& worker) { (*parts)[worker.index()] = worker.latency_monitor().events(); },
-                         [parts, later, write = std::move(write)](Worker&) {
-                           Events all;
-                           for (const Events& part : *parts) {
-                             for (const auto& [name, event] : part) merge(all[name], event);
-                           }
-                           resp::OutputBuffer out;
-                           resp::Writer writer(out, later.protocol());
-                           write(writer, all);
-                           later.send(out.view());
-                         });
+  caller.on_every_worker(
+      [parts](Worker& worker) { (*parts)[worker.index()] = worker.stats().latency_monitor().events(); },
+      [parts, later, write = std::move(write)](Worker&) {
+        Events all;
+        for (const Events& part : *parts) {
+          for (const auto& [name, event] : part) merge(all[name], event);
+        }
+        resp::OutputBuffer out;
+        resp::Writer writer(out, later.protocol());
+        write(writer, all);
+        later.send(out.view());
+      });
   return Outcome::kLater;
 }
 
@@ -109,7 +110,7 @@ Outcome graph(Call& call) {
 }
 
 Outcome doctor(Call& call) {
-  const int64_t threshold_ms = call.session->worker.settings().latency_threshold_ms;
+  const int64_t threshold_ms = call.session->host.settings().latency_threshold_ms;
   return reply_with_events(call, [threshold_ms](resp::Writer& writer, const Events& events) {
     std::string text;
     if (threshold_ms == 0) {
@@ -132,22 +133,23 @@ Outcome reset(Call& call) {
   auto reset_events = std::make_shared<std::vector<std::set<std::string>>>(call.node->workers());
   const std::vector<std::string> names(call.args.begin() + 2, call.args.end());
   const LaterReply later(*call.session);
-  call.session->worker.on_every_worker(
-      [reset_events, names](Worker& worker) {
-        LatencyMonitor& monitor = worker.latency_monitor();
-        std::set<std::string>& gone = (*reset_events)[worker.index()];
-        for (const auto& [name, event] : monitor.events()) {
-          if (names.empty() || std::find(names.begin(), names.end(), name) != names.end()) gone.insert(name);
-        }
-        for (const std::string& name : gone) monitor.clear(name);
-      },
-      [reset_events, later](Worker&) {
-        std::set<std::string> all;
-        for (const auto& part : *reset_events) all.insert(part.begin(), part.end());
-        resp::OutputBuffer out;
-        resp::Writer(out, later.protocol()).integer(static_cast<int64_t>(all.size()));
-        later.send(out.view());
-      });
+  worker_of(*call.session)
+      .on_every_worker(
+          [reset_events, names](Worker& worker) {
+            LatencyMonitor& monitor = worker.stats().latency_monitor();
+            std::set<std::string>& gone = (*reset_events)[worker.index()];
+            for (const auto& [name, event] : monitor.events()) {
+              if (names.empty() || std::find(names.begin(), names.end(), name) != names.end()) gone.insert(name);
+            }
+            for (const std::string& name : gone) monitor.clear(name);
+          },
+          [reset_events, later](Worker&) {
+            std::set<std::string> all;
+            for (const auto& part : *reset_events) all.insert(part.begin(), part.end());
+            resp::OutputBuffer out;
+            resp::Writer(out, later.protocol()).integer(static_cast<int64_t>(all.size()));
+            later.send(out.view());
+          });
   return Outcome::kLater;
 }
 
@@ -189,7 +191,7 @@ void write_histogram(resp::Writer& writer, const CommandSpec& spec, const Comman
 
 Outcome histogram(Call& call) {
   const LaterReply later(*call.session);
-  gather_report(call.session->worker,
+  gather_report(worker_of(*call.session),
                 [later, chosen = chosen_commands(call.args.subspan(2))](Worker&, const NodeReport& report) {
                   const std::vector<CommandReport> totals = command_totals(report);
                   resp::OutputBuffer out;

@@ -92,7 +92,7 @@ void write_stats(resp::Writer& writer, const NodeReport& report, const MemoryUse
 
 Outcome stats(Call& call) {
   const LaterReply later(*call.session);
-  gather_report(call.session->worker, [later](Worker&, const NodeReport& report) {
+  gather_report(worker_of(*call.session), [later](Worker&, const NodeReport& report) {
     resp::OutputBuffer out;
     resp::Writer writer(out, later.protocol());
     write_stats(writer, report, memory_use());

@@ -77,7 +77,7 @@ Outcome subscribe_to(Call& call, const Kind& kind) {
   Session& session = *call.session;
   Confirmations confirmations(call, kind);
   for (const std::string_view name : call.args.subspan(1)) {
-    session.worker.subscribe(session.connection, kind.topics, name);
+    session.host.pubsub().subscribe(session.connection, kind.topics, name);
     confirmations.add(kind.subscribed, name, session.subscriptions(kind.topics));
   }
   return confirmations.send();
@@ -87,11 +87,11 @@ Outcome unsubscribe_from(Call& call, const Kind& kind) {
   Session& session = *call.session;
   Confirmations confirmations(call, kind);
   for (const std::string_view name : call.args.subspan(1)) {
-    session.worker.unsubscribe(session.connection, kind.topics, name);
+    session.host.pubsub().unsubscribe(session.connection, kind.topics, name);
     confirmations.add(kind.unsubscribed, name, session.subscriptions(kind.topics));
   }
   if (call.args.size() > 1) return confirmations.send();
-  const std::vector<std::string> names = session.worker.unsubscribe_all(session.connection, kind.topics);
+  const std::vector<std::string> names = session.host.pubsub().unsubscribe_all(session.connection, kind.topics);
   for (size_t i = 0; i < names.size(); ++i) confirmations.add(kind.unsubscribed, names[i], names.size() - 1 - i);
   if (names.empty()) confirmations.add(kind.unsubscribed, std::nullopt, 0);
   return confirmations.send();
@@ -114,15 +114,15 @@ Outcome ssubscribe(Call& call) {
 // ---- PUBLISH, SPUBLISH
 
 Outcome publish_message(Call& call, bool sharded) {
-  Worker& worker = call.session->worker;
+  Worker& worker = worker_of(*call.session);
   const Publication publication{call.args[1], call.args[2], sharded};
-  worker.publish_elsewhere(publication);
+  worker.pubsub().publish_elsewhere(publication);
   // The reply is about this node's subscribers alone.
-  if (!worker.others_subscribe()) {
-    call.reply().integer(static_cast<int64_t>(worker.publish_here(publication)));
+  if (!worker.pubsub().others_subscribe()) {
+    call.reply().integer(static_cast<int64_t>(worker.pubsub().publish_here(publication)));
     return Outcome::kDone;
   }
-  worker.publish(publication, [later = LaterReply(*call.session)](size_t messages) {
+  worker.pubsub().publish(publication, [later = LaterReply(*call.session)](size_t messages) {
     resp::OutputBuffer out;
     resp::Writer(out, later.protocol()).integer(static_cast<int64_t>(messages));
     later.send(out.view());
@@ -142,20 +142,21 @@ Outcome reply_names(Call& call, TopicKind kind, const std::optional<std::string>
                     void (*write)(resp::Writer&, const Names&)) {
   auto parts = std::make_shared<std::vector<std::vector<std::string>>>(call.node->workers());
   const LaterReply later(*call.session);
-  call.session->worker.on_every_worker(
-      [parts, kind, pattern](Worker& worker) {
-        worker.subscriptions().for_each_topic(kind, [&](const Topic& topic) {
-          if (!pattern || means_channel(*pattern, topic.name)) (*parts)[worker.index()].push_back(topic.name);
-        });
-      },
-      [parts, later, write](Worker&) {
-        Names names;
-        for (const std::vector<std::string>& part : *parts) names.insert(part.begin(), part.end());
-        resp::OutputBuffer out;
-        resp::Writer writer(out, later.protocol());
-        write(writer, names);
-        later.send(out.view());
-      });
+  worker_of(*call.session)
+      .on_every_worker(
+          [parts, kind, pattern](Worker& worker) {
+            worker.pubsub().subscriptions().for_each_topic(kind, [&](const Topic& topic) {
+              if (!pattern || means_channel(*pattern, topic.name)) (*parts)[worker.index()].push_back(topic.name);
+            });
+          },
+          [parts, later, write](Worker&) {
+            Names names;
+            for (const std::vector<std::string>& part : *parts) names.insert(part.begin(), part.end());
+            resp::OutputBuffer out;
+            resp::Writer writer(out, later.protocol());
+            write(writer, names);
+            later.send(out.view());
+          });
   return Outcome::kLater;
 }
 
@@ -174,25 +175,26 @@ Outcome reply_subscribers(Call& call, TopicKind kind) {
   const auto names = std::make_shared<const std::vector<std::string>>(words.begin(), words.end());
   auto counts = std::make_shared<std::vector<std::vector<size_t>>>(call.node->workers());
   const LaterReply later(*call.session);
-  call.session->worker.on_every_worker(
-      [names, counts, kind](Worker& worker) {
-        for (const std::string& name : *names) {
-          const Topic* const topic = worker.subscriptions().find(kind, name);
-          (*counts)[worker.index()].push_back(topic == nullptr ? 0 : topic->subscribers.size());
-        }
-      },
-      [names, counts, later](Worker&) {
-        resp::OutputBuffer out;
-        resp::Writer writer(out, later.protocol());
-        writer.array(2 * names->size());
-        for (size_t i = 0; i < names->size(); ++i) {
-          size_t sum = 0;
-          for (const std::vector<size_t>& part : *counts) sum += part[i];
-          writer.bulk((*names)[i]);
-          writer.integer(static_cast<int64_t>(sum));
-        }
-        later.send(out.view());
-      });
+  worker_of(*call.session)
+      .on_every_worker(
+          [names, counts, kind](Worker& worker) {
+            for (const std::string& name : *names) {
+              const Topic* const topic = worker.pubsub().subscriptions().find(kind, name);
+              (*counts)[worker.index()].push_back(topic == nullptr ? 0 : topic->subscribers.size());
+            }
+          },
+          [names, counts, later](Worker&) {
+            resp::OutputBuffer out;
+            resp::Writer writer(out, later.protocol());
+            writer.array(2 * names->size());
+            for (size_t i = 0; i < names->size(); ++i) {
+              size_t sum = 0;
+              for (const std::vector<size_t>& part : *counts) sum += part[i];
+              writer.bulk((*names)[i]);
+              writer.integer(static_cast<int64_t>(sum));
+            }
+            later.send(out.view());
+          });
   return Outcome::kLater;
 }
 

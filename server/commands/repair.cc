@@ -66,7 +66,7 @@ void repair_next_shard(Worker& worker, const std::shared_ptr<RepairCommand>& com
 }  // namespace
 
 Outcome capstan_repair(Call& call) {
-  Worker& worker = call.session->worker;
+  Worker& worker = worker_of(*call.session);
   const bool force = same_word(call.args.back(), "force");
   RepairCommand command{LaterReply(*call.session), worker.index(), force, 0, call.node->shards()};
   const size_t shard_arguments = call.args.size() - (force ? 3 : 2);

@@ -46,7 +46,7 @@ Outcome reply_in_progress(Call& call) { return reply_error(call, "ERR Background
 Outcome save(Call& call) {
   if (!call.node->begin_save()) return reply_in_progress(call);
   const LaterReply later(*call.session);
-  begin_checkpoint(call.session->worker, [later](Worker&, const Result<>& result) {
+  begin_checkpoint(worker_of(*call.session), [later](Worker&, const Result<>& result) {
     resp::OutputBuffer out;
     resp::Writer writer(out, later.protocol());
     if (result) {
@@ -63,7 +63,7 @@ Outcome bgsave(Call& call) {
   const bool scheduled = call.args.size() == 2 && same_word(call.args[1], "schedule");
   if (call.args.size() > 1 && !scheduled) return reply_syntax_error(call);
   if (!call.node->begin_save()) return reply_in_progress(call);
-  begin_checkpoint(call.session->worker, [](Worker&, const Result<>&) {});
+  begin_checkpoint(worker_of(*call.session), [](Worker&, const Result<>&) {});
   call.reply().simple("Background saving started");
   return Outcome::kDone;
 }

@@ -15,7 +15,7 @@ Outcome monitor(Call& call) {
   Session& session = *call.session;
   if (session.exec_commands > 0) return reply_error(call, "ERR MONITOR isn't allowed for DENY BLOCKING client");
   call.reply().ok();
-  session.worker.start_monitoring(session.connection);
+  session.host.monitors().add(session.connection);
   return Outcome::kDone;
 }
 
@@ -48,7 +48,7 @@ Outcome shutdown(Call& call) {
   }
   if ((save && nosave) || (abort && call.args.size() > 2)) return reply_syntax_error(call);
   if (abort) return reply_error(call, "ERR No shutdown in progress.");
-  call.node->shut_down(call.session->worker, !nosave);
+  call.node->shut_down(worker_of(*call.session), !nosave);
   return Outcome::kLater;
 }
 

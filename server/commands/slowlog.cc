@@ -20,7 +20,7 @@ void gather_entries(Worker& caller, std::function<void(const Entries&)> done) {
   auto parts = std::make_shared<std::vector<Entries>>(caller.node().workers());
   caller.on_every_worker(
       [parts](Worker& worker) {
-        const auto& entries = worker.slow_log().entries();
+        const auto& entries = worker.stats().slow_log().entries();
         (*parts)[worker.index()].assign(entries.begin(), entries.end());
       },
       [parts, done = std::move(done)](Worker& worker) {
@@ -50,7 +50,7 @@ Outcome get(Call& call) {
   if (!count || *count < -1) return reply_error(call, "ERR count should be greater than or equal to -1");
   const LaterReply later(*call.session);
   const size_t most = *count < 0 ? SIZE_MAX : static_cast<size_t>(*count);
-  gather_entries(call.session->worker, [later, most](const Entries& entries) {
+  gather_entries(worker_of(*call.session), [later, most](const Entries& entries) {
     const size_t shown = std::min(most, entries.size());
     resp::OutputBuffer out;
     resp::Writer writer(out, later.protocol());
@@ -63,7 +63,7 @@ Outcome get(Call& call) {
 
 Outcome len(Call& call) {
   const LaterReply later(*call.session);
-  gather_entries(call.session->worker, [later](const Entries& entries) {
+  gather_entries(worker_of(*call.session), [later](const Entries& entries) {
     resp::OutputBuffer out;
     resp::Writer(out, later.protocol()).integer(static_cast<int64_t>(entries.size()));
     later.send(out.view());
@@ -73,8 +73,9 @@ Outcome len(Call& call) {
 
 Outcome reset(Call& call) {
   const LaterReply later(*call.session);
-  call.session->worker.on_every_worker([](Worker& worker) { worker.slow_log().clear(); },
-                                       [later](Worker&) { later.send(resp::kOk); });
+  worker_of(*call.session)
+      .on_every_worker([](Worker& worker) { worker.stats().slow_log().clear(); },
+                       [later](Worker&) { later.send(resp::kOk); });
   return Outcome::kLater;
 }
 

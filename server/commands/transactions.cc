@@ -3,17 +3,15 @@
 #include <algorithm>
 
 #include "resp/number.h"
+#include "server/client_host.h"
 #include "server/connection.h"
 #include "server/dispatcher.h"
 #include "server/finishing_transaction.h"
-#include "server/worker.h"
 
 namespace capstan {
 namespace {
 
 constexpr uint32_t kFlags = kNoscript | kLoading | kStale | kFast | kAllowBusy | kNotQueued;
-
-bool needs_shard(const CommandSpec& spec) { return spec.scope != Scope::kConnection; }
 
 // The one shard of all keys of the queue and of those watched; nullopt if there are several.
 std::optional<ShardId> only_shard(const Session& session, const ShardMap& map) {
@@ -55,12 +53,8 @@ std::unique_ptr<Task> exec_task(const Call& call, ShardId shard, std::vector<Tra
 void feed_monitors(const Session& session, const Task& task) {
   if (task.as<Transaction>()->aborted) return;
   for (const TransactionCommand& command : task.as<Transaction>()->commands) {
-    session.worker.dispatcher().feed_monitors(session, *command.spec, command.database, command.arguments.words());
+    session.host.dispatcher().feed_monitors(session, *command.spec, command.database, command.arguments.words());
   }
-}
-
-void feed_exec(const Session& session, const CommandSpec& exec) {
-  session.worker.dispatcher().feed_monitors(session, exec, session.database, std::span(&exec.name, 1));
 }
 
 // The reply of a transaction of shard commands alone.
@@ -73,39 +67,39 @@ void write_outcome(resp::Writer& writer, const Task& task, std::string_view repl
   writer.raw(replies);
 }
 
-void finish_shard_part(Worker& worker, Task& task, std::string_view replies) {
+void finish_shard_part(ClientHost& host, Task& task, std::string_view replies) {
   resp::OutputBuffer out;
   resp::Writer writer(out, task.protocol);
   write_outcome(writer, task, replies);
-  if (const Connection* const connection = worker.find_connection(task.reply_to.client)) {
+  if (const Connection* const connection = host.clients().find(task.reply_to.client)) {
     feed_monitors(connection->session, task);
     feed_exec(connection->session, *task.spec);
   }
-  worker.deliver(task.reply_to, out.view(), 0);
+  host.deliver(task.reply_to, out.view(), 0);
 }
 
 // All commands need the shard: one task. Where it can run at once, the reply is written in place.
 Outcome run_on_shard(Call& call, ShardId shard, std::vector<TransactionCommand> queue) {
-  Worker& worker = call.session->worker;
+  ClientHost& host = call.session->host;
   std::unique_ptr<Task> task = exec_task(call, shard, std::move(queue));
   task->on_done = finish_shard_part;
-  if (worker.executor().shard(shard) == nullptr) {
-    worker.submit(worker.dispatcher().owner(shard), std::move(task));
+  if (host.executor().shard(shard) == nullptr) {
+    host.submit(host.dispatcher().owner(shard), std::move(task));
     return Outcome::kLater;
   }
   resp::OutputBuffer replies;
-  const Outcome outcome = worker.executor().try_now(*task, replies);
+  const Outcome outcome = host.executor().try_now(*task, replies);
   if (outcome == Outcome::kDone) {
     write_outcome(call.reply(), *task, replies.view());
     feed_monitors(*call.session, *task);
     return Outcome::kDone;
   }
-  worker.executor().proceed(std::move(task), outcome, replies.view());
+  host.executor().proceed(std::move(task), outcome, replies.view());
   return Outcome::kLater;
 }
 
-void begin_finishing(Worker& worker, const ReplyAddress& address, std::unique_ptr<FinishingTransaction> finishing) {
-  Connection* const connection = worker.find_connection(address.client);
+void begin_finishing(ClientHost& host, const ReplyAddress& address, std::unique_ptr<FinishingTransaction> finishing) {
+  Connection* const connection = host.clients().find(address.client);
   if (connection == nullptr) return;
   resp::Writer(finishing->reply, connection->session.protocol).array(finishing->queue.size());
   connection->session.exec_commands = finishing->queue.size();
@@ -115,7 +109,7 @@ void begin_finishing(Worker& worker, const ReplyAddress& address, std::unique_pt
 
 // Commands that need no shard are among them: first the shard part, then these.
 Outcome run_mixed(Call& call, ShardId shard, std::vector<TransactionCommand> queue) {
-  Worker& worker = call.session->worker;
+  ClientHost& host = call.session->host;
   std::vector<TransactionCommand> for_shard;
   for (TransactionCommand& command : queue) {
     if (!needs_shard(*command.spec)) continue;
@@ -125,12 +119,12 @@ Outcome run_mixed(Call& call, ShardId shard, std::vector<TransactionCommand> que
   finishing->exec = call.spec;
   finishing->queue = std::move(queue);
   if (for_shard.empty() && call.session->watched.empty()) {
-    worker.post(worker.index(), [to = call.session->reply_address, finishing = std::move(finishing)](
-                                    Worker& self) mutable { begin_finishing(self, to, std::move(finishing)); });
+    host.post(host.index(), [to = call.session->reply_address, finishing = std::move(finishing)](
+                                ClientHost& self) mutable { begin_finishing(self, to, std::move(finishing)); });
     return Outcome::kLater;
   }
   std::unique_ptr<Task> task = exec_task(call, shard, std::move(for_shard));
-  task->on_done = [finishing = std::move(finishing)](Worker& origin, Task& done, std::string_view replies) mutable {
+  task->on_done = [finishing = std::move(finishing)](ClientHost& origin, Task& done, std::string_view replies) mutable {
     const Transaction& transaction = *done.as<Transaction>();
     if (transaction.aborted || transaction.refused) return finish_shard_part(origin, done, replies);
     auto from_shard = done.as<Transaction>()->commands.begin();
@@ -142,10 +136,10 @@ Outcome run_mixed(Call& call, ShardId shard, std::vector<TransactionCommand> que
     finishing->instead = transaction.instead;
     begin_finishing(origin, done.reply_to, std::move(finishing));
   };
-  const unsigned owner = worker.dispatcher().owner(shard);
+  const unsigned owner = host.dispatcher().owner(shard);
   // Later in this turn, or at the owner: the place of the reply is not open yet.
-  worker.post(worker.index(),
-              [owner, task = std::move(task)](Worker& self) mutable { self.submit(owner, std::move(task)); });
+  host.post(host.index(),
+            [owner, task = std::move(task)](ClientHost& self) mutable { self.submit(owner, std::move(task)); });
   return Outcome::kLater;
 }
 
@@ -160,7 +154,7 @@ Outcome exec(Call& call) {
   Session& session = *call.session;
   if (!session.has(kInMulti)) return reply_error(call, "ERR EXEC without MULTI");
   const bool failed = session.queue_failed;
-  const std::optional<ShardId> shard = only_shard(session, session.worker.dispatcher().shard_map());
+  const std::optional<ShardId> shard = only_shard(session, session.host.dispatcher().shard_map());
   std::vector<TransactionCommand> queue = std::move(session.queue);
   session.leave_multi();
   if (failed || !shard) session.watched.clear();
@@ -203,30 +197,30 @@ std::string_view end_watch(Session* session, const DigestRequest& digests, std::
 
 Outcome watch(Call& call) {
   Session& session = *call.session;
-  Worker& worker = session.worker;
+  ClientHost& host = session.host;
   if (session.has(kInMulti)) return reply_error(call, "ERR WATCH inside MULTI is not allowed");
-  const Placement placement = place(worker.dispatcher().shard_map(), *call.spec, call.args);
+  const Placement placement = place(host.dispatcher().shard_map(), *call.spec, call.args);
   if (placement.several) return reply_error(call, "CROSSSLOT Keys in request don't hash to the same slot");
   std::unique_ptr<Task> task = task_for(call, placement.shard, DigestRequest());
   for (size_t i = 1; i < call.args.size(); ++i) {
     task->as<DigestRequest>()->keys.push_back({session.database, std::string(call.args[i]), 0});
   }
-  task->on_done = [](Worker& origin, Task& done, std::string_view error) {
-    Connection* const connection = origin.find_connection(done.reply_to.client);
+  task->on_done = [](ClientHost& origin, Task& done, std::string_view error) {
+    Connection* const connection = origin.clients().find(done.reply_to.client);
     Session* const watching = connection == nullptr ? nullptr : &connection->session;
     origin.deliver(done.reply_to, end_watch(watching, *done.as<DigestRequest>(), error), 0);
   };
-  if (worker.executor().shard(placement.shard) == nullptr) {
-    worker.submit(worker.dispatcher().owner(placement.shard), std::move(task));
+  if (host.executor().shard(placement.shard) == nullptr) {
+    host.submit(host.dispatcher().owner(placement.shard), std::move(task));
     return Outcome::kLater;
   }
   resp::OutputBuffer error;
-  const Outcome outcome = worker.executor().try_now(*task, error);
+  const Outcome outcome = host.executor().try_now(*task, error);
   if (outcome == Outcome::kDone) {
     call.reply().raw(end_watch(&session, *task->as<DigestRequest>(), error.view()));
     return Outcome::kDone;
   }
-  worker.executor().proceed(std::move(task), outcome, error.view());
+  host.executor().proceed(std::move(task), outcome, error.view());
   return Outcome::kLater;
 }
 
@@ -288,35 +282,6 @@ constexpr CommandSpec kCommands[] = {
 };
 
 }  // namespace
-
-void continue_transaction(Connection& connection, uint64_t place, std::string_view reply) {
-  FinishingTransaction& finishing = *connection.finishing_at(place);
-  Session& session = connection.session;
-  Dispatcher& dispatcher = session.worker.dispatcher();
-  finishing.reply.append(reply);
-  while (finishing.next < finishing.queue.size()) {
-    const TransactionCommand& command = finishing.queue[finishing.next++];
-    if (needs_shard(*command.spec)) {
-      const size_t begin = finishing.next_shard == 0 ? 0 : finishing.shard_reply_ends[finishing.next_shard - 1];
-      const size_t end = finishing.shard_reply_ends[finishing.next_shard++];
-      finishing.reply.append(std::string_view(finishing.shard_replies).substr(begin, end - begin));
-      dispatcher.feed_monitors(session, *command.spec, command.database, command.arguments.words());
-      continue;
-    }
-    const size_t before = finishing.reply.size();
-    const Outcome outcome =
-        dispatcher.run_on_connection(connection, *command.spec, command.arguments.words(), finishing.reply, place);
-    dispatcher.feed_monitors(session, *command.spec, session.database, command.arguments.words());
-    if (session.has(kReplyOff)) finishing.reply.truncate(before);
-    if (outcome == Outcome::kLater) return;
-  }
-  session.exec_commands = 0;
-  feed_exec(session, *finishing.exec);
-  resp::OutputBuffer whole = std::move(finishing.reply);
-  const std::string instead = std::move(finishing.instead);
-  connection.finish_at(place, nullptr);
-  connection.deliver(place, 0, instead.empty() ? whole.view() : instead, 0);
-}
 
 std::span<const CommandSpec> transaction_commands() { return kCommands; }
 

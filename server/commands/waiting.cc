@@ -35,7 +35,7 @@ class Waiting : public BlockedCommand {
  public:
   Waiting(Session& session, int64_t timeout_ms) : session_(session), later_(session) {
     if (timeout_ms == 0) return;
-    timer_ = evtimer_new(session.worker.base(), &Waiting::on_timeout, this);
+    timer_ = evtimer_new(session.host.base(), &Waiting::on_timeout, this);
     const timeval time{timeout_ms / 1000, timeout_ms % 1000 * 1000};
     CHECK(timer_ != nullptr && event_add(timer_, &time) == 0);
   }
@@ -76,7 +76,7 @@ class Waiting : public BlockedCommand {
 // How many other nodes certainly hold all that this connection has been answered for, on their disks: of a majority all
 // but the one that answered. Single nodes have none.
 int64_t certain_replicas(const Session& session) {
-  const cluster::ReplicaPlacement* const placement = session.worker.executor().shards().placement();
+  const cluster::ReplicaPlacement* const placement = session.host.executor().shards().placement();
   return placement != nullptr && !session.wrote_alone ? static_cast<int64_t>(placement->replicas(0).size() / 2) : 0;
 }
 
@@ -110,7 +110,7 @@ class WaitForCopies : public Waiting {
  public:
   WaitForCopies(Session& session, int64_t timeout_ms, Form form, const Copies& wanted, const CommandSpec& spec)
       : Waiting(session, timeout_ms),
-        worker_(session.worker),
+        worker_(worker_of(session)),
         client_(session.id),
         form_(form),
         wanted_(wanted),
@@ -166,11 +166,11 @@ class WaitForCopies : public Waiting {
       task->spec = &spec_;
       task->consistency.timeout_ms = kPatienceMs;
       task->payload = HoldersRequest{progress_->shards[shard].index, 0};
-      task->on_done = [progress = progress_](Worker&, Task& done, std::string_view) {
+      task->on_done = [progress = progress_](ClientHost&, Task& done, std::string_view) {
         progress->shards[done.shard] = *done.as<HoldersRequest>();
         if (--progress->unanswered == 0 && progress->waiting != nullptr) progress->waiting->counted();
       };
-      worker_.submit(dispatcher.owner(shard), std::move(task));
+      worker_.host().submit(dispatcher.owner(shard), std::move(task));
     }
   }
 
@@ -233,15 +233,18 @@ Outcome tell_synced(Call& call) {
   auto unsynced = std::make_shared<std::vector<char>>(call.node->workers());
   const LaterReply later(*call.session);
   const int64_t certain = certain_replicas(*call.session);
-  call.session->worker.on_every_worker(
-      [unsynced](Worker& worker) { (*unsynced)[worker.index()] = worker.journal().synced() < worker.journal().end(); },
-      [unsynced, later, certain](Worker&) {
-        const bool synced = std::find(unsynced->begin(), unsynced->end(), 1) == unsynced->end();
-        resp::OutputBuffer out;
-        resp::Writer writer(out, later.protocol());
-        write_copies(writer, Form::kPair, {synced, certain});
-        later.send(out.view());
-      });
+  worker_of(*call.session)
+      .on_every_worker(
+          [unsynced](Worker& worker) {
+            (*unsynced)[worker.index()] = worker.journal().synced() < worker.journal().end();
+          },
+          [unsynced, later, certain](Worker&) {
+            const bool synced = std::find(unsynced->begin(), unsynced->end(), 1) == unsynced->end();
+            resp::OutputBuffer out;
+            resp::Writer writer(out, later.protocol());
+            write_copies(writer, Form::kPair, {synced, certain});
+            later.send(out.view());
+          });
   return Outcome::kLater;
 }
 
@@ -266,7 +269,7 @@ class WaitForSettling : public Waiting {
  public:
   WaitForSettling(Session& session, int64_t timeout_ms, const CommandSpec& spec)
       : Waiting(session, timeout_ms),
-        worker_(session.worker),
+        worker_(worker_of(session)),
         origin_(session.origin(0)),
         spec_(spec),
         // The client's later commands queue behind a request, so it must not outlast the wait by much.
@@ -283,14 +286,14 @@ class WaitForSettling : public Waiting {
 
   void ask(ShardId shard) {
     std::unique_ptr<Task> task = make_task(origin_, shard, {{.timeout_ms = attempt_ms_}}, spec_, DigestRequest());
-    task->on_done = [this, alive = std::weak_ptr<bool>(alive_)](Worker&, Task& done, std::string_view error) {
+    task->on_done = [this, alive = std::weak_ptr<bool>(alive_)](ClientHost&, Task& done, std::string_view error) {
       if (alive.expired()) return;
       if (!error.empty()) return ask(done.shard);
       if (--unsettled_shards_ == 0) end();
     };
     worker_.post(worker_.dispatcher().owner(shard), [task = std::move(task)](Worker& owner) mutable {
       if (!owner.executor().sessions().unsettled_writes(ClientShard(*task)))
-        return owner.finish_task(std::move(task), {});
+        return owner.host().finish_task(std::move(task), {});
       owner.executor().submit(std::move(task));
     });
   }

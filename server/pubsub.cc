@@ -1,12 +1,10 @@
-// How publications reach subscribers, on this worker and on the others.
-#include <algorithm>
+#include "server/pubsub.h"
+
 #include <array>
 #include <memory>
 #include <optional>
 
-#include "server/node.h"
-#include "server/words.h"
-#include "server/worker.h"
+#include "server/client_host.h"
 
 namespace capstan {
 namespace {
@@ -63,7 +61,7 @@ struct Tally {
 
 // ---- subscriptions
 
-bool Worker::subscribe(Connection& connection, TopicKind kind, std::string_view name) {
+bool PubSub::subscribe(Connection& connection, TopicKind kind, std::string_view name) {
   Session& session = connection.session;
   if (!session.subscriber) session.subscriber = std::make_unique<Subscriber>(&connection);
   const bool added = subscriptions_.add(*session.subscriber, kind, name);
@@ -71,14 +69,14 @@ bool Worker::subscribe(Connection& connection, TopicKind kind, std::string_view 
   return added;
 }
 
-bool Worker::unsubscribe(Connection& connection, TopicKind kind, std::string_view name) {
+bool PubSub::unsubscribe(Connection& connection, TopicKind kind, std::string_view name) {
   Session& session = connection.session;
   const bool removed = session.subscriber && subscriptions_.remove(*session.subscriber, kind, name);
   note_subscriptions(session);
   return removed;
 }
 
-std::vector<std::string> Worker::unsubscribe_all(Connection& connection, TopicKind kind) {
+std::vector<std::string> PubSub::unsubscribe_all(Connection& connection, TopicKind kind) {
   Session& session = connection.session;
   if (!session.subscriber) return {};
   std::vector<std::string> names = subscriptions_.remove_all(*session.subscriber, kind);
@@ -86,28 +84,28 @@ std::vector<std::string> Worker::unsubscribe_all(Connection& connection, TopicKi
   return names;
 }
 
-void Worker::unsubscribe_all(Connection& connection) {
+void PubSub::unsubscribe_all(Connection& connection) {
   Session& session = connection.session;
   if (!session.subscriber) return;
   subscriptions_.remove_all(*session.subscriber);
   note_subscriptions(session);
 }
 
-void Worker::note_subscriptions(Session& session) {
+void PubSub::note_subscriptions(Session& session) {
   const bool listens = session.subscriber && !session.subscriber->idle();
   if (!listens) session.subscriber.reset();
   session.set(kSubscribed, listens);
   const bool any = !subscriptions_.empty();
   if (any == has_subscribers()) return;
   has_subscribers_.store(any, std::memory_order_release);
-  node_.count_subscribed_worker(any);
+  host_.shared().count_subscribed_worker(any);
 }
 
 // ---- publications
 
-bool Worker::others_subscribe() const { return node_.subscribed_workers() > (has_subscribers() ? 1u : 0u); }
+bool PubSub::others_subscribe() const { return host_.shared().subscribed_workers() > (has_subscribers() ? 1u : 0u); }
 
-size_t Worker::publish_here(const Publication& publication) {
+size_t PubSub::publish_here(const Publication& publication) {
   size_t messages = 0;
   std::optional<EncodedMessage> encoded;
   const auto give = [&](Subscriber& subscriber, const Topic* pattern) {
@@ -121,63 +119,49 @@ size_t Worker::publish_here(const Publication& publication) {
   return messages;
 }
 
-void Worker::publish(const Publication& publication, absl::AnyInvocable<void(size_t)> done) {
+void PubSub::publish(const Publication& publication, absl::AnyInvocable<void(size_t)> done) {
   auto tally = std::make_shared<Tally>();
   tally->done = std::move(done);
   tally->messages = publish_here(publication);
   const auto owned = std::make_shared<const OwnedPublication>(publication);
-  for (unsigned i = 0; i < node_.workers(); ++i) {
-    if (i == index_ || !node_.worker(i).has_subscribers()) continue;
+  for (unsigned i = 0; i < host_.workers(); ++i) {
+    if (i == host_.index() || !host_.shared().host(i).pubsub().has_subscribers()) continue;
     ++tally->left;
-    post(i, [owned, tally, self = index_](Worker& worker) {
-      const size_t messages = worker.publish_here(owned->view());
-      worker.post(self, [tally, messages](Worker&) { tally->add(messages); });
+    host_.post(i, [owned, tally, self = host_.index()](ClientHost& worker) {
+      const size_t messages = worker.pubsub().publish_here(owned->view());
+      worker.post(self, [tally, messages](ClientHost&) { tally->add(messages); });
     });
   }
   if (tally->left > 0) return;
   ++tally->left;
-  post(index_, [tally](Worker&) { tally->add(0); });
+  host_.post(host_.index(), [tally](ClientHost&) { tally->add(0); });
 }
 
-void Worker::publish_elsewhere(const Publication& publication) {
-  const Peers* const peers = node_.peers();
-  if (peers == nullptr) return;
-  for (unsigned node = 0; node < peers->names().size(); ++node) {
-    if (!peers->connected(node) || peers->crowded(node)) continue;
-    MessageWriter message(to_peer(node));
-    message.word(kPublishMessage);
-    message.word("1");
-    message.number(publication.sharded ? 1 : 0);
-    message.word(publication.channel);
-    message.word(publication.message);
-  }
-}
-
-void Worker::publish_events(std::span<const Event> events) {
-  if (node_.peers() == nullptr && node_.subscribed_workers() == 0) return;
+void PubSub::publish_events(std::span<const Event> events) {
+  if (!host_.settings().cluster && host_.shared().subscribed_workers() == 0) return;
   const auto publish_everywhere = [this](const std::string& channel, std::string_view message) {
     publish_elsewhere({channel, message});
     deliver_publication(channel, message, false);
   };
   for (const Event& event : events) {
     const std::string database = "@" + std::to_string(event.database) + "__:";
-    if ((settings_->notify_events & kKeyspaceChannels) != 0) {
+    if ((host_.settings().notify_events & kKeyspaceChannels) != 0) {
       publish_everywhere("__keyspace" + database + event.key, event.name);
     }
-    if ((settings_->notify_events & kKeyeventChannels) != 0) {
+    if ((host_.settings().notify_events & kKeyeventChannels) != 0) {
       publish_everywhere("__keyevent" + database + std::string(event.name), event.key);
     }
   }
 }
 
-void Worker::deliver_publication(std::string_view channel, std::string_view message, bool sharded) {
+void PubSub::deliver_publication(std::string_view channel, std::string_view message, bool sharded) {
   const Publication publication{channel, message, sharded};
   publish_here(publication);
   if (!others_subscribe()) return;
   const auto owned = std::make_shared<const OwnedPublication>(publication);
-  for (unsigned i = 0; i < node_.workers(); ++i) {
-    if (i == index_ || !node_.worker(i).has_subscribers()) continue;
-    post(i, [owned](Worker& worker) { worker.publish_here(owned->view()); });
+  for (unsigned i = 0; i < host_.workers(); ++i) {
+    if (i == host_.index() || !host_.shared().host(i).pubsub().has_subscribers()) continue;
+    host_.post(i, [owned](ClientHost& worker) { worker.pubsub().publish_here(owned->view()); });
   }
 }
 

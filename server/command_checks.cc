@@ -1,13 +1,11 @@
-// What a command has to pass before it runs: its level is taken off, it must exist, fit and be allowed, and it may have
-// to wait for EXEC or for the end of CLIENT PAUSE.
+#include "server/command_checks.h"
+
 #include <utility>
 
 #include "server/arity.h"
-#include "server/dispatcher.h"
-#include "server/node.h"
+#include "server/client_host.h"
 #include "server/text.h"
 #include "server/token.h"
-#include "server/worker.h"
 
 namespace capstan {
 namespace {
@@ -41,9 +39,16 @@ std::string unknown_subcommand(const CommandSpec& container, std::string_view wo
 
 }  // namespace
 
-Dispatcher::Next Dispatcher::strip_prefix(Connection& connection, Request& request) {
+CommandChecks::Next CommandChecks::validate(Connection& connection, Request& request) {
+  const bool answered =
+      strip_prefix(connection, request) == Next::kAnswered || resolve(connection, request) == Next::kAnswered ||
+      strip_trailing(connection, request) == Next::kAnswered || check(connection, request) == Next::kAnswered;
+  return answered ? Next::kAnswered : Next::kGoOn;
+}
+
+CommandChecks::Next CommandChecks::strip_prefix(Connection& connection, Request& request) {
   if (request.words.size() < 3 || !parse_level(request.words[1])) return Next::kGoOn;
-  const CommandSpec* const spec = look_up(request.words[0]);  // it may have another name, or none
+  const CommandSpec* const spec = commands_.look_up(request.words[0]);  // it may have another name, or none
   if (spec == nullptr || spec->name != "consistency") return Next::kGoOn;
   Result<ParsedConsistency> parsed = parse_consistency(request.words.subspan(1));
   if (!parsed) {
@@ -57,8 +62,8 @@ Dispatcher::Next Dispatcher::strip_prefix(Connection& connection, Request& reque
   return Next::kGoOn;
 }
 
-Dispatcher::Next Dispatcher::resolve(Connection& connection, Request& request) {
-  request.spec = look_up(request.words[0]);
+CommandChecks::Next CommandChecks::resolve(Connection& connection, Request& request) {
+  request.spec = commands_.look_up(request.words[0]);
   if (request.spec == nullptr) {
     // A browser that was led here to make it send commands to this server: not one of its lines is one.
     if (same_word(request.words[0], "post") || same_word(request.words[0], "host:")) {
@@ -78,7 +83,7 @@ Dispatcher::Next Dispatcher::resolve(Connection& connection, Request& request) {
   return Next::kGoOn;
 }
 
-Dispatcher::Next Dispatcher::strip_trailing(Connection& connection, Request& request) {
+CommandChecks::Next CommandChecks::strip_trailing(Connection& connection, Request& request) {
   if ((request.spec->flags & kTrailingLevel) == 0) return Next::kGoOn;
   const std::optional<size_t> at = find_trailing_consistency(request.words, words_needed(*request.spec));
   if (!at) return Next::kGoOn;
@@ -101,7 +106,7 @@ Dispatcher::Next Dispatcher::strip_trailing(Connection& connection, Request& req
   return Next::kGoOn;
 }
 
-Dispatcher::Next Dispatcher::check(Connection& connection, Request& request) {
+CommandChecks::Next CommandChecks::check(Connection& connection, Request& request) {
   const CommandSpec& spec = *request.spec;
   const Session& session = connection.session;
   std::string error;
@@ -128,13 +133,13 @@ Dispatcher::Next Dispatcher::check(Connection& connection, Request& request) {
   return Next::kAnswered;
 }
 
-bool Dispatcher::postponed(const Connection& connection, const CommandSpec& spec) const {
-  const uint32_t flags = worker_.flags();
+bool CommandChecks::postponed(const Connection& connection, const CommandSpec& spec) const {
+  const uint32_t flags = host_.flags();
   if ((flags & (kPausedAll | kPausedWrites)) == 0) return false;
   return (flags & kPausedAll) != 0 || involves(connection.session, spec, kWrite | kMayReplicate);
 }
 
-Dispatcher::Next Dispatcher::queue(Connection& connection, const Request& request) {
+CommandChecks::Next CommandChecks::queue(Connection& connection, const Request& request) {
   Session& session = connection.session;
   if (!session.has(kInMulti) || (request.spec->flags & kNotQueued) != 0) return Next::kGoOn;
   if (request.own_level || request.spec->scope != Scope::kConnection) {
@@ -146,8 +151,8 @@ Dispatcher::Next Dispatcher::queue(Connection& connection, const Request& reques
   session.queue.push_back({request.spec, session.database, OwnedArguments(request.words)});
   session.queue_bytes += sizeof(TransactionCommand) + session.queue.back().arguments.bytes();
   // As in newer versions of Redis.
-  if (session.queue_bytes > worker_.settings().query_buffer_limit) {
-    worker_.counters().query_buffer_disconnections.add();
+  if (session.queue_bytes > host_.settings().query_buffer_limit) {
+    host_.stats().counters().query_buffer_disconnections.add();
     connection.close_now();
     return Next::kAnswered;
   }
@@ -157,7 +162,7 @@ Dispatcher::Next Dispatcher::queue(Connection& connection, const Request& reques
   return Next::kAnswered;
 }
 
-Consistency Dispatcher::level_of(const Session& session, const Request& request) const {
+Consistency CommandChecks::level_of(const Session& session, const Request& request) const {
   if (request.own_level) return request.consistency;
   if (session.has(kOwnLevel)) return session.consistency;
   if (session.has(kLocalReads) && (request.spec->flags & kReadonly) != 0) return {{Level::kLocal}};
@@ -166,7 +171,7 @@ Consistency Dispatcher::level_of(const Session& session, const Request& request)
 
 // The strongest level among the commands. A level on EXEC stands in for the commands that name none. With watched keys
 // EXEC counts as a command, so that no key pattern weakens a compare-and-set.
-Consistency Dispatcher::level_of_transaction(const Session& session, const Request& exec) const {
+Consistency CommandChecks::level_of_transaction(const Session& session, const Request& exec) const {
   const std::optional<Consistency>& named = session.queue_named_level;
   const std::optional<Consistency>& by_default = session.queue_default_level;
   const bool exec_counts = exec.own_level || !session.watched.empty() || (!named && !by_default);
@@ -176,8 +181,8 @@ Consistency Dispatcher::level_of_transaction(const Session& session, const Reque
   return level;
 }
 
-void Dispatcher::reject(Connection& connection, std::string_view message, const CommandSpec* spec) {
-  if (spec != nullptr) worker_.counters().by_command[command_number(*spec)].rejected.add();
+void CommandChecks::reject(Connection& connection, std::string_view message, const CommandSpec* spec) {
+  if (spec != nullptr) host_.stats().counters().by_command[command_number(*spec)].rejected.add();
   Session& session = connection.session;
   std::string aborted;
   if (spec != nullptr && spec->name == "exec") {
@@ -192,8 +197,15 @@ void Dispatcher::reject(Connection& connection, std::string_view message, const 
   resp::OutputBuffer& out = connection.begin_reply();
   const size_t before = out.size();
   resp::Writer(out, session.protocol).error(message);
-  worker_.count_error(out.view().substr(before));
+  host_.stats().count_error(out.view().substr(before));
   connection.end_reply(out);
+}
+
+uint32_t CommandChecks::flags_of(const Session& session, const CommandSpec& spec) {
+  uint32_t flags = spec.flags;
+  if (session.queue.empty() || spec.name != "exec") return flags;
+  for (const TransactionCommand& queued : session.queue) flags |= queued.spec->flags;
+  return flags;
 }
 
 }  // namespace capstan

@@ -1,0 +1,56 @@
+// The client state that all workers of a node share: ids, the number of clients, and each other's addresses.
+// Any thread may use it once the workers are constructed.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <span>
+#include <vector>
+
+namespace capstan {
+
+class ClientHost;
+class Mailbox;
+class Node;
+
+class SharedClientState {
+ public:
+  SharedClientState(Node* node, unsigned workers) : node_(node), hosts_(workers), mailboxes_(workers) {}
+
+  // Client code only passes it on to commands (Call::node).
+  Node* node() const { return node_; }
+  unsigned workers() const { return static_cast<unsigned>(hosts_.size()); }
+  void register_host(unsigned worker, ClientHost& host) { hosts_[worker] = &host; }
+  ClientHost& host(unsigned worker) const { return *hosts_[worker]; }
+  std::span<Mailbox*> mailboxes() { return mailboxes_; }
+
+  uint64_t next_client_id() { return next_client_id_.fetch_add(1, std::memory_order_relaxed); }
+  uint64_t next_slow_log_id() { return next_slow_log_id_.fetch_add(1, std::memory_order_relaxed); }
+  // Takes a place among maxclients; false if there is none.
+  bool admit_client(uint32_t max_clients) {
+    if (clients_.fetch_add(1, std::memory_order_relaxed) < max_clients) return true;
+    dismiss_client();
+    return false;
+  }
+  void dismiss_client() { clients_.fetch_sub(1, std::memory_order_relaxed); }
+  uint32_t clients() const { return clients_.load(std::memory_order_relaxed); }
+
+  // How many workers have subscribers. It is counted before a subscription is answered: whoever publishes after that
+  // answer finds it.
+  uint32_t subscribed_workers() const { return subscribed_workers_.load(std::memory_order_acquire); }
+  void count_subscribed_worker(bool one_more) {
+    one_more ? subscribed_workers_.fetch_add(1) : subscribed_workers_.fetch_sub(1);
+  }
+
+ private:
+  Node* const node_;
+  std::vector<ClientHost*> hosts_;
+  std::vector<Mailbox*> mailboxes_;
+  alignas(64) std::atomic<uint64_t> next_client_id_{1};
+  std::atomic<uint64_t> next_slow_log_id_{0};
+  std::atomic<uint32_t> clients_{0};
+  // Every PUBLISH looks at it: not beside what changes all the time.
+  alignas(64) std::atomic<uint32_t> subscribed_workers_{0};
+};
+
+}  // namespace capstan
