@@ -1,7 +1,7 @@
 """Nodes on loopback, with a proxy for every ordered pair of them: the first node of a pair is told the proxy's port as
 the second one's. So one direction of a connection can be cut, delayed or made lossy without the other.
 
-What goes over the wire may be looked at (`tap`).
+What goes over the wire may be looked at (`tap`) and changed (`rewrite`).
 
 A cut holds back what is sent in that direction, the news that a connection was closed included, until it is healed;
 connections cannot be made while either direction is cut. That is how a network behaves that loses every packet.
@@ -35,6 +35,7 @@ class Proxies:
         self.percent = 0
         self.delay_ms = 0
         self.tap = None  # is called with each piece, in the proxies' thread
+        self.rewrite = None  # is called with each piece, and returns the bytes to deliver instead
         self._ports = {name: free_port() for name in self.names}
         self._peer_ports = {name: free_port() for name in self.names}
         self._proxy_ports = {}
@@ -160,7 +161,7 @@ class Proxies:
                 if self.tap:
                     self.tap(data)
                 try:
-                    writer.write(data)
+                    writer.write(self.rewrite(data) if self.rewrite else data)
                     await writer.drain()
                 except OSError:
                     await self._open_again(back)

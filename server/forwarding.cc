@@ -280,6 +280,19 @@ void encode_refusal(const Task& task, resp::OutputBuffer& out) { encode_short_an
 
 void encode_blocked(const Task& task, resp::OutputBuffer& out) { encode_short_answer(task, kBlocked, out); }
 
+void encode_unsupported(std::span<const std::string_view> call, std::string_view node, resp::OutputBuffer& out) {
+  MessageWriter message(out);
+  message.word(kAnswerMessage);
+  message.word(kVersion);
+  message.word(call[2]);
+  message.word(kDone);
+  message.number(0);
+  message.value(Clock());
+  message.word("-ERR node " + std::string(node) +
+               " does not support this command or one of its options: upgrade it\r\n");
+  message.word(kRefused);
+}
+
 void encode_unblock(const UnblockRequest& request, resp::OutputBuffer& out) {
   MessageWriter message(out);
   message.word(kUnblockMessage);
@@ -319,6 +332,8 @@ Result<Answer> decode_answer(std::span<const std::string_view> given) {
 }
 
 bool take_answer(const Answer& answer, Task& task) {
+  const bool refused = answer.more.size() == 1 && answer.more[0] == kRefused;
+  if (refused && !task.as<Transaction>()) return true;
   WordReader words(answer.more);
   if (task.as<DigestRequest>()) {
     for (WatchedKey& key : task.as<DigestRequest>()->keys) key.digest = words.number<uint64_t>();
@@ -332,7 +347,7 @@ bool take_answer(const Answer& answer, Task& task) {
   if (!task.as<Transaction>()) return true;
   Transaction& transaction = *task.as<Transaction>();
   transaction.aborted = answer.more.size() == 1 && answer.more[0] == kAborted;
-  transaction.refused = answer.more.size() == 1 && answer.more[0] == kRefused;
+  transaction.refused = refused;
   if (transaction.aborted || transaction.refused) return true;
   if (answer.more.size() >= 2 && answer.more[0] == kInstead) transaction.instead = words.take(2)[1];
   while (words.more()) transaction.reply_ends.push_back(words.number<size_t>());

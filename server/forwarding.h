@@ -12,6 +12,7 @@
 //   answer 1 <id> done <weight> <seen> <replies> aborted|refused   of EXEC; or [instead <error>] <end of a reply>…
 //   answer 1 <id> done <weight> <seen> <reply> <digest>…           of WATCH
 //   answer 1 <id> done <weight> <seen> <reply> <index> <holders>   of WAIT
+//   answer 1 <id> done 0 <seen> <error> refused                    of any call with an unknown command or option
 //   answer 1 <id> refused                                          does not lead; the task was not accepted
 //   answer 1 <id> blocked                                          waits for elements; another answer will follow
 //   unblock 1 <id> timeout|error                                   ends that, unless it has been served
@@ -48,7 +49,7 @@ uint64_t forwarded_bytes(const Task& task);
 // now_ms: the clock that the task's times are of.
 void encode_call(uint64_t id, const Task& task, int64_t now_ms, resp::OutputBuffer& out);
 // The task without its on_done; reply_to.client is the caller's client, reply_to.place the id. kInvalid: malformed.
-// kNotFound: a command that this node does not know.
+// kNotFound: a command or option that this node does not know.
 Result<std::unique_ptr<Task>> decode_call(std::span<const std::string_view> words, int64_t now_ms);
 
 // Of a task that decode_call() made and that has run.
@@ -57,6 +58,8 @@ void encode_answer(const Task& task, std::string_view reply, uint64_t weight, co
                    resp::OutputBuffer& out);
 void encode_refusal(const Task& task, resp::OutputBuffer& out);
 void encode_blocked(const Task& task, resp::OutputBuffer& out);
+// Answers a call for which decode_call() returned kNotFound with an error that names `node`, this node.
+void encode_unsupported(std::span<const std::string_view> call, std::string_view node, resp::OutputBuffer& out);
 
 struct Answer {
   enum class Outcome : uint8_t { kDone, kRefused, kBlocked };

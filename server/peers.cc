@@ -294,38 +294,63 @@ void Peers::on_message(unsigned node, std::span<const std::string_view> words) {
   links_.reset(nodes_.all[node].name, taken.error().message);
 }
 
+// ---- messages
+
+// Every message but the version announcement has a row here.
+const Peers::MessageType* Peers::find_message_type(std::string_view name) {
+  static constexpr MessageType kTypes[] = {
+      {cluster::kRaftMessage, "1", kReleasedProtocol, &Peers::take_raft, OtherVersion::kResetLink},
+      {kCallMessage, "1", kReleasedProtocol, &Peers::take_call, OtherVersion::kResetLink},
+      {kAnswerMessage, "1", kReleasedProtocol, &Peers::take_answer, OtherVersion::kResetLink},
+      {kUnblockMessage, "1", kReleasedProtocol, &Peers::take_unblock, OtherVersion::kResetLink},
+      {Founding::kFoundingMessage, "1", kReleasedProtocol, &Peers::take_founding, OtherVersion::kResetLink},
+      {kWritersMessage, kWritersVersion, kReleasedProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kRebuildMessage, kRebuildVersion, kReleasedProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kPublishMessage, "1", kReleasedProtocol, &Peers::take_publication, OtherVersion::kIgnore},
+      {kTransferMessage, "1", kReleasedProtocol, &Peers::take_transfer, OtherVersion::kIgnore},
+      {kLeadsMessage, "1", kReleasedProtocol, &Peers::take_leads, OtherVersion::kIgnore},
+      {kQuorumMessage, kQuorumMessageVersion, kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kRepairMessage, kRepairVersion, kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kPoliciesMessage, "1", kQuorumProtocol, &Peers::take_policies, OtherVersion::kIgnore},
+  };
+  static_assert(std::all_of(std::begin(kTypes), std::end(kTypes),
+                            [](const MessageType& type) { return type.since <= kNewestProtocol; }));
+  for (const MessageType& type : kTypes) {
+    if (type.name == name) return &type;
+  }
+  return nullptr;
+}
+
 Result<> Peers::take_message(unsigned node, std::span<const std::string_view> words) {
   if (words.empty()) return Error{ErrorCode::kInvalid, "an empty message"};
-  if (words[0] == cluster::kRaftMessage) return take_raft(node, words);
-  if (words[0] == kRebuildMessage) return take_for_replica(node, kRebuildVersion, words);
-  if (words[0] == kRepairMessage) return take_for_replica(node, kRepairVersion, words);
-  if (words[0] == kWritersMessage) return take_for_replica(node, kWritersVersion, words);
-  if (words[0] == kQuorumMessage) return take_for_replica(node, kQuorumMessageVersion, words);
-  if (words[0] == kPublishMessage) return take_publication(words);
-  if (words[0] == kTransferMessage) return take_transfer(words);
-  if (words[0] == kLeadsMessage) return take_leads(node, words);
-  if (words[0] == kCallMessage) return take_call(node, words);
-  if (words[0] == kAnswerMessage) return take_answer(node, words);
-  if (words[0] == kUnblockMessage) return take_unblock(node, words);
-  if (words[0] == kPoliciesMessage) return compatibility_.receive_policies(node, words);
-  if (words[0] != Founding::kFoundingMessage) return Error{ErrorCode::kNotFound, "an unknown message"};
+  const MessageType* const type = find_message_type(words[0]);
+  if (type == nullptr) return {};  // from a newer release
+  if (words.size() > 1 && words[1] == type->version) return (this->*type->handler)(node, words);
+  if (words.size() > 1 && type->other_version == OtherVersion::kIgnore) return {};
+  return Error{ErrorCode::kInvalid,
+               "malformed " + std::string(type->name) + ": its version is not " + std::string(type->version)};
+}
+
+Result<> Peers::take_policies(unsigned node, std::span<const std::string_view> words) {
+  return compatibility_.receive_policies(node, words);
+}
+
+Result<> Peers::take_founding(unsigned node, std::span<const std::string_view> words) {
   if (Result<> received = founding_.receive(nodes_.all[node].name, words); !received) return received;
   advance_founding();
   return {};
 }
 
-Result<> Peers::take_publication(std::span<const std::string_view> words) {
+Result<> Peers::take_publication(unsigned, std::span<const std::string_view> words) {
   if (words.size() < 5 || (words[2] != "0" && words[2] != "1")) {
     return Error{ErrorCode::kInvalid, "a malformed publication"};
   }
-  if (words[1] != "1") return Error{ErrorCode::kNotFound, "a publication of another version"};
   node_.worker(0).pubsub().deliver_publication(words[3], words[4], words[2] == "1");
   return {};
 }
 
-Result<> Peers::take_transfer(std::span<const std::string_view> words) {
-  WordReader in(words.subspan(1));
-  if (in.next() != "1") return Error{ErrorCode::kNotFound, "a transfer of another version"};
+Result<> Peers::take_transfer(unsigned, std::span<const std::string_view> words) {
+  WordReader in(words.subspan(2));
   const auto shard = in.number<ShardId>();
   const std::string_view to = in.next();
   if (!in.ok() || shard >= node_.shards()) return Error{ErrorCode::kInvalid, "a malformed transfer"};
@@ -340,8 +365,7 @@ Result<> Peers::take_transfer(std::span<const std::string_view> words) {
 }
 
 Result<> Peers::take_leads(unsigned node, std::span<const std::string_view> words) {
-  WordReader in(words.subspan(1));
-  if (in.next() != "1") return Error{ErrorCode::kNotFound, "a leader's message of another version"};
+  WordReader in(words.subspan(2));
   const auto shard = in.number<ShardId>();
   const auto term = in.number<consensus::Term>();
   if (!in.ok() || shard >= node_.shards()) return Error{ErrorCode::kInvalid, "a malformed message of a leader"};
@@ -351,15 +375,10 @@ Result<> Peers::take_leads(unsigned node, std::span<const std::string_view> word
 }
 
 // Between two replicas of a shard: <kind> <version> <shard> …
-Result<> Peers::take_for_replica(unsigned node, std::string_view version, std::span<const std::string_view> words) {
-  ShardId shard = 0;
-  if (words.size() > 2) {
-    WordReader in(words.subspan(1));
-    if (in.next() != version) return Error{ErrorCode::kNotFound, "a message between replicas of another version"};
-    shard = in.number<ShardId>();
-    if (!in.ok()) shard = node_.shards();
-  }
-  if (words.size() < 4 || shard >= node_.shards())
+Result<> Peers::take_for_replica(unsigned node, std::span<const std::string_view> words) {
+  WordReader in(words.subspan(2));
+  const auto shard = in.number<ShardId>();
+  if (!in.ok() || words.size() < 4 || shard >= node_.shards())
     return Error{ErrorCode::kInvalid, "a malformed message between replicas"};
   const unsigned owner = shard % node_.workers();
   if (owner == 0) return node_.worker(0).receive_for_replica(node, shard, words);
@@ -389,6 +408,10 @@ Result<> Peers::take_raft(unsigned node, std::span<const std::string_view> words
 
 Result<> Peers::take_call(unsigned node, std::span<const std::string_view> words) {
   Result<std::unique_ptr<Task>> task = decode_call(words, node_.worker(0).monotonic_now_ms());
+  if (!task && task.error().code == ErrorCode::kNotFound) {
+    encode_unsupported(words, nodes_.me, node_.worker(0).outbox().to_peer(node));
+    return {};
+  }
   if (!task) return task.error();
   if ((*task)->shard >= node_.shards()) return Error{ErrorCode::kInvalid, "a call for a shard that there is not"};
   // Other nodes' clients are told from this one's, and from each other.

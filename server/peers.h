@@ -54,6 +54,20 @@ class Peers {
   void admitted();
 
  private:
+  // What happens to a known message whose version word differs.
+  enum class OtherVersion : uint8_t { kIgnore, kResetLink };
+  // A message is <name> <version> and further words; the handler gets all of them.
+  struct MessageType {
+    std::string_view name;
+    std::string_view version;
+    ProtocolVersion since;  // senders must wait until the cluster uses it; receivers always accept the message
+    Result<> (Peers::*handler)(unsigned node, std::span<const std::string_view> words);
+    OtherVersion other_version;
+  };
+
+  // Returns nullptr if the name is unknown.
+  static const MessageType* find_message_type(std::string_view name);
+
   Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, std::string directory,
         cluster::Identity identity, ProtocolVersion version);
 
@@ -65,13 +79,15 @@ class Peers {
   void on_message(unsigned node, std::span<const std::string_view> words);
   Result<> take_message(unsigned node, std::span<const std::string_view> words);
   Result<> take_raft(unsigned node, std::span<const std::string_view> words);
-  Result<> take_for_replica(unsigned node, std::string_view version, std::span<const std::string_view> words);
+  Result<> take_for_replica(unsigned node, std::span<const std::string_view> words);
   Result<> take_call(unsigned node, std::span<const std::string_view> words);
   Result<> take_answer(unsigned node, std::span<const std::string_view> words);
   Result<> take_unblock(unsigned node, std::span<const std::string_view> words);
-  Result<> take_publication(std::span<const std::string_view> words);
-  Result<> take_transfer(std::span<const std::string_view> words);
+  Result<> take_publication(unsigned node, std::span<const std::string_view> words);
+  Result<> take_transfer(unsigned node, std::span<const std::string_view> words);
   Result<> take_leads(unsigned node, std::span<const std::string_view> words);
+  Result<> take_policies(unsigned node, std::span<const std::string_view> words);
+  Result<> take_founding(unsigned node, std::span<const std::string_view> words);
   void advance_founding();
   Result<> check_shards() const;
   cluster::ReplicaPlacement placement() const;
