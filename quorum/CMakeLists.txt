@@ -6,10 +6,12 @@ capstan_batch(capstan-quorum protocol coordinator.cc hint_delivery.cc hint_messa
     probe.cc responder.cc retirement_poll.cc)
 capstan_batch(capstan-quorum anti_entropy digest_history.cc merkle_tree.cc repair_coordinator.cc repair_message.cc
     repair_participant.cc repair_plan.cc replica_comparison.cc)
+capstan_batch(capstan-quorum writers log_exchange.cc settler.cc writer_retirement.cc)
 target_link_libraries(capstan-quorum PUBLIC capstan-base absl::inlined_vector absl::flat_hash_map absl::flat_hash_set)
 capstan_tests(quorum coordinator_test.cc hints_test.cc
               clock_test.cc number_test.cc record_test.cc version_test.cc join_test.cc key_state_test.cc
               merkle_tree_test.cc repair_coordinator_test.cc retirement_test.cc
+              unsettled_keys_test.cc writer_protocol_test.cc
               effects_test.cc position_test.cc resolve_test.cc state_test.cc allocation_test.cc hyperloglog_test.cc)
 
 # The same sources with the mutants' switch (mutant.h), and the world that the model's properties are tested in.

@@ -6,8 +6,8 @@ capstan_batch(capstan-server evaluation changed_collection.cc evaluation.cc eval
     event.cc overlay_elements.cc pending.cc state_elements.cc conflict_resolver.cc version_editor.cc)
 capstan_batch(capstan-server requests batch.cc command_table.cc gather.cc key_positions.cc level.cc once.cc slow_log.cc
     subscriptions.cc)
-capstan_batch(capstan-server raft group_contexts.cc group_member.cc raft_journal.cc replica.cc)
-capstan_batch(capstan-server writers record_log.cc record_logs.cc record_relocator.cc writer_ends.cc writer_logs.cc
+capstan_batch(capstan-server raft group_member.cc raft_journal.cc replica.cc stored_group.cc)
+capstan_batch(capstan-server writers record_log.cc record_logs.cc record_relocator.cc writer_logs.cc writer_messages.cc
     writer_recovery.cc)
 capstan_batch(capstan-server rebuild anti_entropy.cc rebuild.cc rebuild_buckets.cc rebuild_driver.cc)
 capstan_batch(capstan-server shard replication_log.cc shard.cc shard_flush.cc shard_start.cc token.cc)
@@ -74,7 +74,7 @@ capstan_tests(server
     batch_test.cc compatibility_test.cc config_test.cc directives_test.cc evaluation_test.cc forwarding_test.cc gather_test.cc
     group_simulation_test.cc info_cluster_test.cc level_test.cc machine_memory_test.cc once_test.cc pending_test.cc raft_journal_test.cc key_positions_test.cc event_test.cc blocked_tasks_test.cc
     rebuild_buckets_test.cc rebuild_test.cc replica_test.cc shard_test.cc subscriptions_test.cc syntax_test.cc token_test.cc
-    topology_test.cc unsettled_keys_test.cc writer_logs_test.cc commands/arguments_test.cc commands/bitfield_test.cc commands/bits_test.cc
+    topology_test.cc writer_logs_test.cc commands/arguments_test.cc commands/bitfield_test.cc commands/bits_test.cc
     commands/geohash_test.cc worker_parts_test.cc conflict_resolver_test.cc
     commands/expire_options_test.cc commands/expiry_time_test.cc commands/lcs_test.cc
     commands/scan_options_test.cc commands/set_options_test.cc commands/slot_walk_test.cc

@@ -28,12 +28,12 @@
 #include "quorum/effects.h"
 #include "quorum/number.h"
 #include "quorum/record.h"
+#include "quorum/unsettled_keys.h"
 #include "server/conflict_resolver.h"
 #include "server/event.h"
 #include "server/key_ref.h"
 #include "server/pending.h"
 #include "server/state_elements.h"
-#include "server/unsettled_keys.h"
 
 namespace capstan {
 

@@ -159,7 +159,8 @@ void Executor::unblock(uint64_t client, ShardId shard, Unblock how) {
 }
 
 void Executor::note_joined(const Record& record) {
-  if (!blocked_.empty()) blocked_.note(record);
+  // Records of log R wake blocked clients earlier, when they are proposed.
+  if (!blocked_.empty() && !record.dot.log.agreed()) blocked_.note(record);
 }
 
 // ---- other nodes

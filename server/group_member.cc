@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "quorum/contribution_folding.h"
 #include "server/anti_entropy.h"
 #include "server/log.h"
 
@@ -21,11 +22,6 @@ using consensus::Time;
 
 namespace {
 
-constexpr uint8_t kStoredGroupVersion = 1;
-enum StoredGroupFlag : uint8_t { kRebuilt = 2, kRetired = 4, kWriter = 8, kLogPosition = 16 };
-constexpr uint8_t kStoredGroupFlags = kRebuilt | kRetired | kWriter | kLogPosition;
-constexpr Time kMoveInterval = 10'000 * consensus::kMillisecond;
-
 const Member* find_member(const Configuration& configuration, PeerId peer) {
   for (const auto* const list : {&configuration.voters(), &configuration.outgoing(), &configuration.learners()}) {
     for (const Member& member : *list) {
@@ -36,56 +32,6 @@ const Member* find_member(const Configuration& configuration, PeerId peer) {
 }
 
 }  // namespace
-
-std::string StoredGroup::encode() const {
-  std::string bytes;
-  Encoder out(bytes);
-  out.u8(kStoredGroupVersion);
-  out.u64(self);
-  out.u64(log.value);
-  out.varint(base.index);
-  out.varint(base.term);
-  out.bytes(base.configuration.encode());
-  out.u64(hard_state.term);
-  out.u64(hard_state.voted_for);
-  const bool writes = writer.log != LogId{};
-  out.u8((rebuilt ? kRebuilt : 0) | (retired.empty() ? 0 : kRetired) | (writes ? kWriter : 0) |
-         (log_position == 0 ? 0 : kLogPosition));
-  if (!retired.empty()) retired.encode(out);
-  if (writes) {
-    out.u64(writer.log.value);
-    out.bytes("");
-  }
-  if (log_position != 0) out.varint(log_position);
-  return bytes;
-}
-
-Result<StoredGroup> StoredGroup::decode(std::string_view bytes) {
-  StoredGroup group;
-  Decoder in(bytes);
-  const uint8_t version = in.u8();
-  group.self = in.u64();
-  group.log = LogId{in.u64()};
-  group.base.index = in.varint();
-  group.base.term = in.varint();
-  Result<Configuration> configuration = Configuration::decode(in.bytes());
-  group.hard_state.term = in.u64();
-  group.hard_state.voted_for = in.u64();
-  const uint8_t flags = in.u8();
-  group.rebuilt = (flags & kRebuilt) != 0;
-  if ((flags & kRetired) != 0) group.retired = RetiredWriters::decode(in);
-  if ((flags & kWriter) != 0) {
-    group.writer = {LogId{in.u64()}};
-    in.bytes();  // the boot identity, unused
-  }
-  if ((flags & kLogPosition) != 0) group.log_position = in.varint();
-  if (version != kStoredGroupVersion || (flags & ~kStoredGroupFlags) != 0 || !in.done() || !configuration ||
-      !group.log.agreed() || group.self == consensus::kNoPeer || group.writer.log.agreed()) {
-    return Error{ErrorCode::kCorrupt, "what LMDB says of the shard's Raft group is malformed"};
-  }
-  group.base.configuration = std::move(*configuration);
-  return group;
-}
 
 GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options& options, Services services,
                          consensus::Recovered recovered, WriterRecovery writers, lmdb_store::Position first_unapplied,
@@ -105,6 +51,7 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    [this](const Record& record) { note_joined(record); },
                },
                {options.log_bytes, options.record_bytes, options.pinned_bytes}, std::move(writers), ~seed),
+      settler_(stored.log, services_.keyspace.applied()),
       pending_(services_.keyspace),
       replica_(shard, options.group,
                Replica::Services{
@@ -196,7 +143,7 @@ Result<> GroupMember::propose(const Record& record, Time now) {
   if (!index) return Error{ErrorCode::kFull, "no room in the journal"};
   CHECK(*index == record.dot.number);
   services_.clock.advance_to(record.hlc);
-  note_context(record.context, *index);
+  settler_.proposed(record.context, *index);
   pending_.add(record);
   return {};
 }
@@ -272,7 +219,7 @@ Record GroupMember::blank_record(Index index) {
 
 std::string GroupMember::empty_record(Index index) {
   const Record record = blank_record(index);
-  note_context(record.context, index);
+  settler_.proposed(record.context, index);
   std::string bytes;
   Encoder out(bytes);
   encode_record(record, retired_writers_.shorten(record.context), out);
@@ -291,12 +238,11 @@ void GroupMember::notice_leadership(Time now) {
   if (led_term_ != 0 && !leads_in(led_term_)) {
     led_term_ = 0;
     pending_.drop();
-    unsettled_.clear();
+    settler_.leadership_lost();
   }
   if (!leads || led_term_ != 0) return;
   led_term_ = group().term();
-  next_move_ = std::min(next_move_, now + kMoveInterval);
-  moves_ = 0;
+  planner_.became_leader(now);
   inherited_ = group().log().last();
 }
 
@@ -330,39 +276,145 @@ void GroupMember::apply(Index index, const Entry& entry) {
   lmdb_store::Keyspace& keyspace = services_.keyspace;
   CHECK(record_.dot.number == index && keyspace.applied()[log_] + 1 == index);
   retired_writers_.complete(record_.context);
-  if (!keyspace.applied().covers(record_.context)) join_context(record_);
+  if (!keyspace.applied().covers(record_.context)) {
+    // It was held when the entry was taken, so it can be joined, now that all before the entry is.
+    writers_.join_context(record_.context);
+    rejoin_pending();
+    CHECK(keyspace.applied().covers(record_.context), "a record's context is applied before it");
+  }
   keyspace.apply(record_, keyspace.has_newer_rows() ? Replay::kYes : Replay::kNo);
   observe(record_.hlc);
   writers_.settle(record_.context);
-  unsettled_.committed(index);
-  if (record_.retires) note_retired(*record_.retires, index);
+  settler_.committed(index);
+  if (record_.retires) {
+    CHECK(keyspace.applied()[record_.retires->log] <= record_.retires->number, "a retired writer's log goes on");
+    retired_writers_.add(*record_.retires, index);
+    settler_.retired(retired_writers_, index);
+    keyspace.compact_clocks(retired_writers_);
+  }
   if (!pending_.empty()) pending_.applied(record_);
+  if (services_.applied) services_.applied(record_);
 }
 
 void GroupMember::cut_log(Time now) {
-  const consensus::Log& entries = group().log();
-  if (entries.bytes() <= options_.log_bytes) return;
-  Index to = entries.base();
-  Index most = std::min(replica_.applied(), group().durable_index());
-  std::optional<Clock> needed;
-  if (!overloaded()) needed = rebuilds_.needed(now);
-  // Who has only been away for a moment shall not have to be rebuilt, and who was rebuilt not again.
-  constexpr Time kMoment = 1000 * consensus::kMillisecond;
-  constexpr uint64_t kLogsOfAMoment = 8;
-  const bool patient = needed || entries.bytes() <= kLogsOfAMoment * options_.log_bytes;
-  bool copying = !group().leads();  // perhaps; a leader knows who is rebuilt
-  for (const Member& member : group().configuration().members()) {
-    const consensus::Progress* const progress = group().progress(member.id);
-    if (progress == nullptr) continue;
-    if (progress->state() == consensus::Progress::State::kRebuild) {
-      copying = true;
-    } else if (patient && now - progress->heard_at() < kMoment) {
-      most = std::min(most, progress->match());
+  if (group().log().bytes() <= options_.log_bytes) return;
+  const std::optional<Clock> needed = overloaded() ? std::nullopt : rebuilds_.needed(now);
+  replica_.trim(options_.log_bytes, needed ? std::optional((*needed)[log_]) : std::nullopt, now);
+}
+
+// ---- writers' logs
+//
+// No context of log R names what a retired writer's log has no more: who took the record held all of its context, so
+// the log ended no earlier. Only writers' records may have such causes.
+
+// Of log R everything below the entry is held when it is taken.
+bool GroupMember::holds_context_of(std::string_view record) {
+  Decoder in(record);
+  if (!decode_record_head_into(log_, in, record_)) return false;  // flags of a newer version: it stands still
+  Clock& context = record_.context;
+  context.set(log_, 0);
+  if (context.empty() || writers_.held().covers(context)) return true;
+  writers_.want(context);
+  return false;
+}
+
+Result<> GroupMember::write(const Record& record) {
+  Result<> done = writers_.write(record);
+  rejoin_pending();
+  return done;
+}
+
+void GroupMember::join_writers() {
+  writers_.join();
+  rejoin_pending();
+}
+
+// What is pending on the keys of records that were joined lies over something else now.
+void GroupMember::rejoin_pending() {
+  if (!pending_.stale()) return;
+  pending_.rejoin([this](absl::FunctionRef<void(const Record&)> join) {
+    const consensus::Log& entries = group().log();
+    Record pending;
+    for (Index index = services_.keyspace.applied()[log_] + 1; index <= entries.last(); ++index) {
+      Decoder in(entries.entry(index).record);
+      CHECK(decode_record_into(log_, in, pending), "a record of log R can be read");
+      retired_writers_.complete(pending.context);
+      join(pending);
     }
+  });
+}
+
+void GroupMember::note_joined(const Record& record) {
+  if (record.dot.log == writers_.identity().log) {
+    services_.clock.advance_to(record.hlc);
+  } else {
+    observe(record.hlc);
   }
-  if (copying && needed) most = std::min(most, (*needed)[log_]);
-  for (uint64_t bytes = entries.bytes(); to < most && bytes > options_.log_bytes / 2;) bytes -= entries.bytes_at(++to);
-  if (to > entries.base()) replica_.cut(to);
+  if (group().leads()) {
+    settler_.joined(record);
+    pending_.note_joined(record);
+  }
+  if (services_.applied) services_.applied(record);
+}
+
+Result<> GroupMember::settle(Time now) {
+  return unsettled().unproposed() ? propose(blank_record(next_number()), now) : Result<>();
+}
+
+// What nobody at STRONG has asked for settles by itself. Not before a majority holds it: log R would wait for that.
+void GroupMember::settle_in_time(Time now) {
+  if (writers_.pace_catch_up(serves()) && settle(now)) return;
+  if (!serves()) return;
+  settler_.tick(now / consensus::kMillisecond, [&](const Clock& clock) {
+    const auto holds = [&](PeerId peer) {
+      return peer == group().self() || writers_.held_by(node_of(peer)).covers(clock);
+    };
+    if (!group().configuration().has_majority(holds)) return false;
+    Record record = blank_record(next_number());
+    record.context = next_context();
+    record.context.merge(clock);
+    return propose(record, now).ok();
+  });
+}
+
+// Of the other nodes that hold the shard, or are to.
+std::vector<std::string> GroupMember::others() const {
+  std::vector<std::string> nodes;
+  const std::string_view own = node_of(group().self());
+  for (const consensus::Member& member : group().configuration().members()) {
+    if (member.node != own && std::find(nodes.begin(), nodes.end(), member.node) == nodes.end())
+      nodes.push_back(member.node);
+  }
+  return nodes;
+}
+
+Result<> GroupMember::receive_writers(std::string_view node, std::span<const std::string_view> words, Time now) {
+  const Result<bool> taken = writers_.receive(node, words, node == leader());
+  if (!taken) return taken.error();
+  if (!*taken) return {};
+  if (!services_.keyspace.rebuilding()) join_writers();
+  group().gate_opened(now);
+  return {};
+}
+
+// A new leader's first record settles all that it has applied, and commits only when a majority holds that.
+bool GroupMember::ready_to_lead(consensus::PeerId peer) const {
+  return !(peer == group().self() ? writers_.exchange().has_own_backlog()
+                                  : writers_.exchange().has_backlog(node_of(peer)));
+}
+
+void GroupMember::retire_writers(Time now) {
+  if (!serves() || group().configuration().joint()) return;
+  const std::optional<Dot> end = writers_.find_end(now);
+  if (!end) return;
+  if (protocol_version_ >= kQuorumProtocol && !retired_writers_.contains(kFoldedLog)) {
+    Record enables_folding = blank_record(next_number());
+    enables_folding.retires = Dot{kFoldedLog, 0};
+    if (!propose(enables_folding, now)) return;
+  }
+  Record record = blank_record(next_number());
+  record.retires = end;
+  if (propose(record, now)) log_info("shard " + std::to_string(shard_) + ": a writer that is gone is retired");
 }
 
 // ---- rebuilding
@@ -390,50 +442,24 @@ Time GroupMember::next_deadline() const {
 // ---- members
 
 void GroupMember::mend_membership(std::span<const std::string> nodes, std::span<const PeerId> lives, Time now) {
-  const Configuration& configuration = group().configuration();
-  if (!serves() || configuration.joint()) return;
-  const auto life_of = [&](const std::string& node) {
-    const auto found = std::find(nodes.begin(), nodes.end(), node);
-    return found == nodes.end() ? consensus::kNoPeer : lives[static_cast<size_t>(found - nodes.begin())];
-  };
-  const auto gone = [&](const Member& member) {
-    const PeerId life = life_of(member.node);
-    return life != consensus::kNoPeer && life != member.id;
-  };
-  std::vector<Member> voters = configuration.voters();
-  std::vector<Member> learners = configuration.learners();
-  for (const Member& member : configuration.members()) {
-    if (!gone(member)) continue;
-    std::erase(voters, member);
-    std::erase(learners, member);
-    const Member successor{life_of(member.node), member.node};
-    if (!configuration.is_member(successor.id)) learners.push_back(successor);
-    log_info("shard " + std::to_string(shard_) + ": " + member.node + " came back without its data, it is replaced");
-    change_members(std::move(voters), std::move(learners), now);
-    return;
-  }
-  for (const Member& learner : configuration.learners()) {
-    // Who voted in an earlier life may still be among the learners: only who is there votes.
-    if (life_of(learner.node) != learner.id) continue;
-    std::vector<Member> more = voters;
-    std::vector<Member> fewer = learners;
-    more.push_back(learner);
-    std::erase(fewer, learner);
-    if (change_members(std::move(more), std::move(fewer), now)) return;  // else this one has not caught up
+  if (!serves()) return;
+  for (const auto& [target, replaced] : cluster::MembershipPlanner::plan(group().configuration(), nodes, lives)) {
+    const std::string prefix = "shard " + std::to_string(shard_) + ": ";
+    if (!replaced.empty()) log_info(prefix + replaced + " came back without its data, it is replaced");
+    // What cannot be done now is tried again later.
+    if (group().change_members(target, now)) return log_info(prefix + "its replicas change");
   }
 }
 
 void GroupMember::prefer_leader(std::string_view node, Time now) {
-  constexpr unsigned kMostDoublings = 6;
-  if (!serves() || node == leader() || now < next_move_ || anti_entropy_->repairing()) return;
+  if (!serves() || node == leader() || !planner_.may_hand_over(now) || anti_entropy_->repairing()) return;
   for (const Member& member : group().configuration().voters()) {
     if (member.node != node) continue;
     const consensus::Progress* const progress = group().progress(member.id);
     const bool able = progress != nullptr && progress->state() == consensus::Progress::State::kReplicate &&
                       progress->match() >= group().commit();
     if (!able || !ready_to_lead(member.id)) return;
-    // It may refuse (its disk is full, say), and nobody is served meanwhile.
-    next_move_ = now + (kMoveInterval << std::min(moves_++, kMostDoublings));
+    planner_.hand_over_tried(now);
     if (group().transfer(member.id, now))
       log_info("shard " + std::to_string(shard_) + ": back to its leader " + member.node);
   }
@@ -441,19 +467,12 @@ void GroupMember::prefer_leader(std::string_view node, Time now) {
 
 Result<> GroupMember::transfer(std::string_view node, Time now) {
   if (!serves()) return Error{ErrorCode::kInvalid, "this node does not lead the shard"};
-  if (writers_.has_backlog(node)) return Error{ErrorCode::kInvalid, "that node's backlog of writes is still spreading"};
+  if (writers_.exchange().has_backlog(node))
+    return Error{ErrorCode::kInvalid, "that node's backlog of writes is still spreading"};
   for (const Member& member : group().configuration().voters()) {
     if (member.node == node) return group().transfer(member.id, now);
   }
   return Error{ErrorCode::kNotFound, "no voter of the shard is on that node"};
-}
-
-// What cannot be done now is tried again later.
-bool GroupMember::change_members(std::vector<Member> voters, std::vector<Member> learners, Time now) {
-  if (voters.empty()) return false;
-  const Result<> changed = group().change_members(Configuration(std::move(voters), std::move(learners)), now);
-  if (changed) log_info("shard " + std::to_string(shard_) + ": its replicas change");
-  return changed.ok();
 }
 
 // ---- flushes and reports
@@ -484,42 +503,19 @@ std::string GroupMember::stored_state() const {
 }
 
 void GroupMember::describe(ShardStatus& status, Time now) const {
-  const consensus::Group& its = group();
+  replica_.describe(status, now - options_.group.election_timeout_max);
   status.leader = leader();
   status.last_leader = last_leader_;
-  status.leads = its.leads();
   status.serves = serves();
-  status.term = its.term();
-  status.commit = its.commit();
-  status.applied = replica_.applied();
-  status.last = its.log().last();
-  status.first = its.log().first();
-  status.log_bytes = its.log().bytes();
   status.repair = anti_entropy_->counters();
   status.backlog_bytes = writers_.backlog_bytes();
   if (rebuilding()) status.rebuilt_keys = rebuilds_.keys();
-  for (const Member& member : its.configuration().members()) {
-    ReplicaStatus& replica = status.replicas.emplace_back();
-    replica.node = member.node;
-    replica.peer = member.id;
-    replica.voter = its.configuration().is_voter(member.id);
-    const consensus::Progress* const progress = status.leads ? its.progress(member.id) : nullptr;
-    if (member.id == its.self()) {
-      replica.rebuilding = rebuilding();
-      if (!status.leads) continue;
-      replica.match = its.durable_index();
-      replica.active = true;
-    } else if (progress != nullptr) {
-      replica.match = progress->match();
-      replica.active = now - progress->heard_at() < options_.group.election_timeout_max;
-      replica.rebuilding = progress->state() == consensus::Progress::State::kRebuild;
-    }
-  }
   for (const Dot& end : services_.keyspace.applied()) {
     if (end.log.agreed()) continue;
     const bool own = end.log == writers_.identity().log;
-    status.writers.push_back({end.log, std::string(own ? node_of(its.self()) : writers_.node_of(end.log)), end.number,
-                              retired_writers_.contains(end.log)});
+    status.writers.push_back({end.log,
+                              std::string(own ? node_of(group().self()) : writers_.exchange().node_of(end.log)),
+                              end.number, retired_writers_.contains(end.log)});
   }
 }
 

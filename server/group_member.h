@@ -23,48 +23,22 @@
 #include "base/hlc.h"
 #include "base/ids.h"
 #include "base/protocol_version.h"
+#include "cluster/membership_planner.h"
 #include "lmdb-store/journal.h"
 #include "lmdb-store/keyspace.h"
 #include "quorum/record.h"
 #include "quorum/retired_writers.h"
+#include "quorum/settler.h"
 #include "server/forwarding.h"
 #include "server/pending.h"
 #include "server/raft_journal.h"
 #include "server/rebuild_driver.h"
 #include "server/replica.h"
 #include "server/shard_status.h"
-#include "server/unsettled_keys.h"
+#include "server/stored_group.h"
 #include "server/writer_logs.h"
 
 namespace capstan {
-
-// What LMDB's state row says of the group (StoredState::group): where the log begins behind the state, and the hard
-// state at that time.
-struct StoredGroup {
-  consensus::PeerId self = consensus::kNoPeer;
-  LogId log;
-  consensus::Log::Base base;
-  consensus::HardState hard_state;
-  bool rebuilt = false;  // the state came from another replica, and the journal may not have the log that led to it
-  RetiredWriters retired;
-  WriterIdentity writer;  // what this node wrote last; LogId{}: nothing yet
-  // Where the journals' part of the log begins, if writers' records keep them from further back; 0: where the state's
-  // begins.
-  lmdb_store::Position log_position = 0;
-
-  // What a start may take for committed: records were applied before rows contained them, and are still in the log.
-  // Without that a leader whose majority lacks them could not commit, nor be the source from which it gets them. What
-  // this node wrote last was written behind them, too. journaled: the commit index that the journal has.
-  consensus::Index committed(const lmdb_store::Keyspace& keyspace, const WriterRecovery& writers,
-                             consensus::Index journaled) const {
-    if (keyspace.rebuilding()) return 0;
-    return rebuilt ? journaled : std::max({journaled, keyspace.newest()[log], writers.agreed(log)});
-  }
-
-  std::string encode() const;
-  // kCorrupt if malformed.
-  static Result<StoredGroup> decode(std::string_view bytes);
-};
 
 // What a reply that is held waits for.
 struct ReplyGate {
@@ -94,8 +68,10 @@ class GroupMember {
     std::function<bool(const StoredGroup&)> store;
     // This system's clock, in milliseconds since 1970.
     std::function<int64_t()> wall_ms;
-    // A writer's record was joined, also one of this node; its views end with the call. May be empty.
-    std::function<void(const Record&)> joined = {};
+    // The observer of applied records: of log R and of every writer, in the order in which they change the keyspace.
+    // A start repeats those that no flush contained; what a rebuild brings is not reported. The record's views end with
+    // the call, which must not call back. May be empty.
+    std::function<void(const Record&)> applied = {};
   };
   struct Options {
     consensus::Options group;
@@ -140,8 +116,8 @@ class GroupMember {
   uint64_t next_number() const { return group().log().last() + 1; }
   // What it has in its context at least. Where it was evaluated on keys that have not settled, it has to be all that is
   // applied.
-  Clock next_context() const;
-  const UnsettledKeys& unsettled() const { return unsettled_; }
+  Clock next_context() const { return settler_.context_for(next_number()); }
+  const UnsettledKeys& unsettled() const { return settler_.unsettled(); }
   // Once the log's last entry has committed, all that is applied has settled. Errors: propose().
   Result<> settle(consensus::Time now);
   // kFull: no room in the journal, or not the leader. kInvalid: larger than what a replica can be sent; the message is
@@ -168,7 +144,7 @@ class GroupMember {
   // Whether the applied state has all that was committed so long ago (consensus::Group::current_since).
   bool current_since(consensus::Time since) const;
 
-  // --- writers' logs (group_contexts.cc)
+  // --- writers' logs
   // The dot of the record that write() takes next; its context is all that is applied.
   Dot next_write() { return writers_.next(); }
   // Of a command at another level than STRONG: journaled and joined at once. Precondition: whole(). Errors:
@@ -242,15 +218,11 @@ class GroupMember {
   // Without an effect.
   Record blank_record(consensus::Index index);
   std::string empty_record(consensus::Index index);
-  // group_contexts.cc
   bool holds_context_of(std::string_view record);
-  void join_context(const Record& record);
-  void note_context(const Clock& context, consensus::Index index);
   void join_writers();
   void rejoin_pending();
   void note_joined(const Record& record);
   void observe(Hlc stamp);
-  void note_retired(const Dot& end, consensus::Index index);
   void settle_in_time(consensus::Time now);
   bool ready_to_lead(consensus::PeerId peer) const;
   void retire_writers(consensus::Time now);
@@ -259,9 +231,6 @@ class GroupMember {
   Record last_head() const;
   void notice_leadership(consensus::Time now);
   void cut_log(consensus::Time now);
-  // False: it is refused now.
-  bool change_members(std::vector<consensus::Member> voters, std::vector<consensus::Member> learners,
-                      consensus::Time now);
   RebuildDriver::Services rebuild_services();
   StoredGroup state_at(consensus::Log::Base base) const;
   StoredGroup rebuilt_state() const;
@@ -273,10 +242,7 @@ class GroupMember {
   ProtocolVersion protocol_version_ = kNewestProtocol;
   RetiredWriters retired_writers_;
   WriterLogs writers_;
-  UnsettledKeys unsettled_;
-  Clock context_;      // of the last entry of the log, while it leads
-  Clock old_applied_;  // of the writers' logs, when unsettled_ was aged last
-  consensus::Time next_settling_ = 0;
+  Settler settler_;
   PendingKeys pending_;
   Record record_;                 // scratch
   std::string encoded_;           // scratch
@@ -286,8 +252,7 @@ class GroupMember {
   std::string last_leader_;                                        // its node's name
   consensus::Index inherited_ = 0;                                 // the last entry that it had when it began to lead
   absl::flat_hash_map<consensus::PeerId, std::string> strangers_;  // peers that the configuration does not name yet
-  consensus::Time next_move_ = 0;                                  // of the leadership, by preference
-  unsigned moves_ = 0;                                             // tried in this term
+  cluster::MembershipPlanner planner_;
   Replica replica_;
   RebuildDriver rebuilds_;
   std::unique_ptr<AntiEntropy> anti_entropy_;

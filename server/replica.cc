@@ -172,6 +172,56 @@ void Replica::rebuilt(Index base) {
   note_unapplied(group_.log().last() + 1, 0, 0);  // what the old log had behind it is void
 }
 
+void Replica::describe(ShardStatus& status, Time active_since) const {
+  status.leads = group_.leads();
+  status.term = group_.term();
+  status.commit = group_.commit();
+  status.applied = applied_;
+  status.last = group_.log().last();
+  status.first = group_.log().first();
+  status.log_bytes = group_.log().bytes();
+  for (const consensus::Member& member : group_.configuration().members()) {
+    ReplicaStatus& replica = status.replicas.emplace_back();
+    replica.node = member.node;
+    replica.peer = member.id;
+    replica.voter = group_.configuration().is_voter(member.id);
+    const consensus::Progress* const progress = status.leads ? group_.progress(member.id) : nullptr;
+    if (member.id == group_.self()) {
+      replica.rebuilding = group_.rebuilding();
+      if (!status.leads) continue;
+      replica.match = group_.durable_index();
+      replica.active = true;
+    } else if (progress != nullptr) {
+      replica.match = progress->match();
+      replica.active = progress->heard_at() > active_since;
+      replica.rebuilding = progress->state() == consensus::Progress::State::kRebuild;
+    }
+  }
+}
+
+void Replica::trim(uint64_t log_bytes, std::optional<Index> needed, Time now) {
+  const consensus::Log& entries = group_.log();
+  Index to = entries.base();
+  Index most = std::min(applied(), group_.durable_index());
+  // Who has only been away for a moment shall not have to be rebuilt, and who was rebuilt not again.
+  constexpr Time kMoment = 1000 * consensus::kMillisecond;
+  constexpr uint64_t kLogsOfAMoment = 8;
+  const bool patient = needed || entries.bytes() <= kLogsOfAMoment * log_bytes;
+  bool copying = !group_.leads();  // perhaps; a leader knows who is rebuilt
+  for (const consensus::Member& member : group_.configuration().members()) {
+    const consensus::Progress* const progress = group_.progress(member.id);
+    if (progress == nullptr) continue;
+    if (progress->state() == consensus::Progress::State::kRebuild) {
+      copying = true;
+    } else if (patient && now - progress->heard_at() < kMoment) {
+      most = std::min(most, progress->match());
+    }
+  }
+  if (copying && needed) most = std::min(most, *needed);
+  for (uint64_t bytes = entries.bytes(); to < most && bytes > log_bytes / 2;) bytes -= entries.bytes_at(++to);
+  if (to > entries.base()) cut(to);
+}
+
 void Replica::cut(Index index) {
   CHECK(index <= applied_);
   group_.cut(index);

@@ -5,7 +5,6 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "quorum/contribution_folding.h"
-#include "server/words.h"
 
 namespace capstan {
 
@@ -13,18 +12,9 @@ using lmdb_store::Position;
 
 namespace {
 
-constexpr std::string_view kRecords = "records";
-constexpr std::string_view kHolds = "holds";
-constexpr std::string_view kCut = "cut";
-
 constexpr consensus::Time kLookInterval = 100 * consensus::kMillisecond;
-constexpr uint64_t kMessageBytes = 1 << 20;            // of records that are sent together, if it is not one alone
-constexpr uint64_t kPushedBytes = uint64_t{16} << 20;  // that somebody has not said to hold: more is sent on demand
 // So many times as much is kept while somebody is rebuilt.
 constexpr uint64_t kPatience = 4;
-constexpr uint64_t kSlicesAtOnce = 4;  // in one answer, of different logs
-
-Error malformed() { return {ErrorCode::kInvalid, "a malformed message about writers' logs"}; }
 
 // Of a clock that names log R, too.
 Clock writers_of(Clock clock) {
@@ -36,7 +26,8 @@ Clock writers_of(Clock clock) {
 
 // log_bytes is a shard's share of the node's, so the slices of all shards together keep a turn short.
 uint64_t slice_bytes_for(uint64_t log_bytes) {
-  return std::min(log_bytes / 8 + 1, std::clamp(log_bytes / 64, kMessageBytes / 8, kMessageBytes));
+  return std::min(log_bytes / 8 + 1,
+                  std::clamp(log_bytes / 64, LogExchange::kMessageBytes / 8, LogExchange::kMessageBytes));
 }
 
 }  // namespace
@@ -53,7 +44,10 @@ WriterLogs::WriterLogs(ShardId shard, Services services, Options options, Writer
       logs_(std::move(recovery.logs_)),
       relocator_(shard, services_.journal, logs_, options.pinned_bytes),
       begun_(services_.journal.end()),
-      void_ends_(std::move(recovery.cut_short_)) {
+      void_ends_(std::move(recovery.cut_short_)),
+      sender_(shard, logs_, services_.to_node),
+      exchange_(*this, services_.retired, sender_, slice_bytes_),
+      retirement_(*this, services_.retired, exchange_, sender_, random_.next()) {
   logs_.set_source({&services_.journal, shard_});
   logs_.skip_to(writers_of(services_.keyspace.applied()));
   // "No journal begins above settled."
@@ -79,7 +73,7 @@ Result<> WriterLogs::write(const Record& record) {
   if (backlog_bytes_ >= backlog_limit_) {
     return Error{ErrorCode::kInvalid, "OVERLOADED writes that no majority has confirmed have reached backlog-limit"};
   }
-  if (encoded_.capacity() > kMessageBytes) std::string().swap(encoded_);
+  if (encoded_.capacity() > LogExchange::kMessageBytes) std::string().swap(encoded_);
   encoded_.clear();
   Encoder out(encoded_);
   encode_record(record, services_.retired.shorten(record.context), out);
@@ -123,7 +117,7 @@ Result<> WriterLogs::journal_identity() {
 // ---- for log R
 
 void WriterLogs::join() {
-  if (services_.retired.last_index() != known_retirement_) forget_retired();
+  if (services_.retired.last_index() != exchange_.known_retirement()) forget_retired();
   // No flush may store rows that a replay has only half repaired.
   const bool all = phase_ == Phase::kStarting || services_.keyspace.has_newer_rows();
   const uint64_t slice = paused_until_ && more_to_join_ ? 0 : slice_bytes_;
@@ -138,11 +132,10 @@ void WriterLogs::join_context(const Clock& context) {
 }
 
 void WriterLogs::forget_retired() {
-  known_retirement_ = services_.retired.last_index();
+  exchange_.set_known_retirement(services_.retired.last_index());
   logs_.forget_retired(services_.retired);
-  services_.retired.complete(settled_, known_retirement_);
+  services_.retired.complete(settled_, exchange_.known_retirement());
   note_settled();
-  announced_.reset();
 }
 
 // The record is applied, so its context is.
@@ -169,8 +162,8 @@ bool WriterLogs::pace_catch_up(bool leads) {
     return paused_looks_ < kLooksForLaggard && services_.to_node(node) != nullptr && logs_.has_all_above(holds) &&
            logs_.bytes_above(holds) > backlog_bytes_ + options_.log_bytes / 2;
   };
-  const bool spread_enough =
-      paused_until_ && settled_.covers(*paused_until_) && std::none_of(others_.begin(), others_.end(), lags);
+  const bool spread_enough = paused_until_ && settled_.covers(*paused_until_) &&
+                             std::none_of(exchange_.others().begin(), exchange_.others().end(), lags);
   if (!leads || spread_enough) paused_until_.reset();
   if (!leads) fetched_bytes_ = 0;
   if (paused_until_ || fetched_bytes_ <= slice_bytes_) return false;
@@ -180,11 +173,8 @@ bool WriterLogs::pace_catch_up(bool leads) {
 }
 
 void WriterLogs::want(const Clock& context) {
-  wanted_ = true;
-  // It has not come to its end, whatever this node has promised to a leader that is lost.
-  for (const Dot& end : context) {
-    if (is_void(end)) promises_.erase(end.log);
-  }
+  exchange_.request_from_leader();
+  retirement_.release_promises(context);
 }
 
 // The journal has them before the state is stored that contains them: else nobody could get them from here.
@@ -222,74 +212,15 @@ Position WriterLogs::flushable_position() const {
 
 // ---- other nodes
 
-void WriterLogs::begin(MessageWriter& message, std::string_view kind) const {
-  message.word(kWritersMessage);
-  message.word(kWritersVersion);
-  message.number(shard_);
-  message.word(kind);
-}
-
-void WriterLogs::send_records(resp::OutputBuffer& out, const Run& run, Asked asked) const {
-  MessageWriter message(out);
-  begin(message, kRecords);
-  message.number(static_cast<unsigned>(asked));
-  message.number(run.log.value);
-  message.number(run.first);
-  const RecordLog& log = logs_.logs().at(run.log);
-  for (uint64_t number = run.first; number <= run.last; ++number) message.word(log.at(number));
-}
-
-// As much of it as goes into a message.
-WriterLogs::Run WriterLogs::fitting(LogId log, uint64_t from, uint64_t to, uint64_t max_bytes) const {
-  const RecordLog& records = logs_.logs().at(log);
-  Run run{log, from, from, records.at(from).size()};
-  for (; run.last < to; ++run.last) {
+RecordRange WriterLogs::range(const Dot& first, uint64_t last, uint64_t max_bytes) const {
+  const RecordLog& records = logs_.logs().at(first.log);
+  RecordRange run{first.log, first.number, first.number, records.at(first.number).size()};
+  for (; run.last < last; ++run.last) {
     const size_t next = records.at(run.last + 1).size();
     if (run.bytes + next > max_bytes) break;
     run.bytes += next;
   }
   return run;
-}
-
-// Its own new records, in the order of their numbers, to everybody at once.
-void WriterLogs::push() {
-  const uint64_t last = logs_.last()[identity_.log];
-  // Records of a writer that no node claims would make the leader try to retire it.
-  if (pushed_ == 0 && last != 0) {
-    for (const std::string& node : others_) announce(node, false);
-  }
-  while (pushed_ < last) {
-    const Run run = fitting(identity_.log, pushed_ + 1, last, kMessageBytes);
-    pushed_ = run.last;
-    pushed_bytes_ += run.bytes;
-    for (const std::string& node : others_) {
-      const auto peer = peers_.find(node);
-      const bool lags = peer != peers_.end() && pushed_bytes_ - peer->second.bytes > kPushedBytes;
-      resp::OutputBuffer* const out = lags ? nullptr : services_.to_node(node);
-      if (out != nullptr) send_records(*out, run, Asked::kNo);
-    }
-  }
-}
-
-void WriterLogs::announce(std::string_view node, bool at_once) {
-  resp::OutputBuffer* const out = services_.to_node(node);
-  if (out == nullptr) return;
-  MessageWriter message(*out);
-  begin(message, kHolds);
-  message.number(identity_.log.value);
-  Peer& peer = peers_[std::string(node)];
-  message.number(!paused_until_ && std::exchange(peer.owed_got, false) ? 1 : 0);
-  message.number(at_once ? 1 : 0);
-  const uint64_t omitted = std::min(known_retirement_, peer.known_retirement);
-  message.value(services_.retired.shorten(held(), omitted));
-  message.number(known_retirement_);
-}
-
-void WriterLogs::peer_connected(std::string_view node) {
-  peers_[std::string(node)] = {};
-  hurry_.emplace_back(node);
-  // It may not have noticed the connection yet, and forgets what it was told before.
-  announced_.reset();
 }
 
 uint64_t WriterLogs::read_records(LogId log, uint64_t first, uint64_t max_bytes,
@@ -304,38 +235,11 @@ uint64_t WriterLogs::read_records(LogId log, uint64_t first, uint64_t max_bytes,
   return next - first;
 }
 
-Clock WriterLogs::held_by(std::string_view node) const {
-  const auto peer = peers_.find(node);
-  return peer == peers_.end() ? Clock() : peer->second.holds;
-}
-
-bool WriterLogs::has_backlog(std::string_view node) const {
-  constexpr uint64_t kManyRecords = 10'000;
-  const auto peer = peers_.find(node);
-  if (peer == peers_.end()) return false;
-  uint64_t records = 0;
-  for (const Dot& end : peer->second.holds.ahead_of(held())) records += end.number - held()[end.log];
-  return records > (peer->second.has_more ? 0 : kManyRecords);
-}
-
-bool WriterLogs::has_own_backlog() const {
-  const auto behind = std::count_if(peers_.begin(), peers_.end(), [](const auto& p) { return p.second.lacks_more; });
-  return 2 * static_cast<size_t>(behind) > others_.size();
-}
-
 void WriterLogs::spread(std::string_view leader, const std::optional<Clock>& needed, Time now) {
   const bool looks = now >= next_look_;
-  if (looks) others_ = services_.others();
-  push();
-  if (wanted_ && !leader.empty() && now >= next_want_) {
-    wanted_ = false;
-    announce(leader, true);
-    next_want_ = now + kLookInterval / 10;
-  }
-  for (const std::string& node : std::exchange(hurry_, {})) announce(node, true);
-  for (auto& [node, peer] : peers_) {
-    if (!paused_until_ && std::exchange(peer.ask_again, false)) announce(node, true);
-  }
+  if (looks) exchange_.set_others(services_.others());
+  exchange_.set_paused(paused_until_.has_value());
+  exchange_.flush(leader, now / consensus::kMillisecond);
   if (const uint64_t window = options_.log_bytes / 4; backlog_bytes_ > window) logs_.evict(settled_, window);
   if (looks) {
     next_look_ = now + kLookInterval;
@@ -346,21 +250,12 @@ void WriterLogs::spread(std::string_view leader, const std::optional<Clock>& nee
 
 void WriterLogs::look(const std::optional<Clock>& needed) {
   ++paused_looks_;
-  older_ = std::exchange(recent_, held());
-  for (auto promise = promises_.begin(); promise != promises_.end();) {
-    promise = --promise->second.looks == 0 ? promises_.erase(promise) : std::next(promise);
-  }
+  retirement_.tick();
   deny_void_ends();
   forget_old(needed);
   logs_.drop_read_caches();
   relocator_.start_if_due(settled_);
-  const bool asks = std::any_of(peers_.begin(), peers_.end(), [this](const auto& peer) {
-    return peer.second.owed_got || !held().covers(peer.second.holds);
-  });
-  if (!asks && announced_ == held() && announced_writer_ == identity_.log) return;
-  announced_ = held();
-  announced_writer_ = identity_.log;
-  for (const std::string& node : others_) announce(node, false);
+  exchange_.tick();
 }
 
 // What is applied and settled, and held by all, is not needed any more; nor, if there is too much of it, by those who
@@ -369,18 +264,19 @@ void WriterLogs::forget_old(const std::optional<Clock>& needed) {
   // Evicted records pin the journal, so they are kept only briefly for a replica that is away.
   constexpr uint64_t kLooksForAbsentee = 300;
   const auto absent = [this](const std::string& node) { return services_.to_node(node) == nullptr; };
-  looks_with_absentee_ = std::any_of(others_.begin(), others_.end(), absent) ? looks_with_absentee_ + 1 : 0;
+  looks_with_absentee_ =
+      std::any_of(exchange_.others().begin(), exchange_.others().end(), absent) ? looks_with_absentee_ + 1 : 0;
   const uint64_t most = (needed ? kPatience : 1) * options_.log_bytes;
   const auto done = [this](LogId id) { return std::min(settled_[id], services_.keyspace.applied()[id]); };
   for (const auto& [id, log] : logs_.logs()) {
     uint64_t to = std::min(done(id), needed ? (*needed)[id] : UINT64_MAX);
-    for (const std::string& node : others_) {
+    for (const std::string& node : exchange_.others()) {
       const bool given_up = looks_with_absentee_ > kLooksForAbsentee && absent(node);
       to = std::min(to, std::max(held_by(node)[id], given_up ? log.last_evicted() : 0));
     }
     logs_.cut({id, to});
   }
-  if (services_.retired.last_index() == known_retirement_) logs_.forget_retired(services_.retired);
+  if (services_.retired.last_index() == exchange_.known_retirement()) logs_.forget_retired(services_.retired);
   uint64_t kept = logs_.bytes_above({}) - logs_.bytes_above(settled_);
   for (const auto& [id, log] : logs_.logs()) kept += log.chunk_overhead();
   if (kept <= most) return;
@@ -390,111 +286,41 @@ void WriterLogs::forget_old(const std::optional<Clock>& needed) {
 }
 
 Result<bool> WriterLogs::receive(std::string_view node, std::span<const std::string_view> words, bool from_leader) {
-  WordReader in(words.subspan(3));
-  const std::string_view kind = in.next();
-  if (kind == kRecords) return take_records(node, in);
-  if (kind == kHolds) return take_holds(node, in);
-  if (kind == kCut) {
-    Clock cut = in.value<Clock>();
-    if (!in.ok()) return malformed();
-    if (from_leader) cut_ = std::move(cut);
-    return false;
+  Result<WriterMessage> message = decode_writer_message(words);
+  if (!message) return message.error();
+  if (const auto* const records = std::get_if<ReceivedRecords>(&*message)) return take_records(node, *records);
+  if (auto* const holdings = std::get_if<Holdings>(&*message)) {
+    exchange_.receive(node, std::move(*holdings));
+  } else if (auto* const cut = std::get_if<ReceivedCut>(&*message)) {
+    if (from_leader) cut_ = std::move(cut->clock);
+  } else if (const auto* const answer = std::get_if<EndAnswer>(&*message)) {
+    retirement_.receive(node, *answer);
+  } else if (!services_.keyspace.rebuilding()) {
+    retirement_.receive(node, std::get<EndQuestion>(*message));
   }
-  return take_end_message(node, kind, in);
+  return false;
 }
 
-Result<bool> WriterLogs::take_records(std::string_view node, WordReader& in) {
-  const auto asked = in.number<unsigned>();
-  const LogId log{in.number<uint64_t>()};
-  const auto first = in.number<uint64_t>();
-  Dot dot{log, first};
-  const std::span<const std::string_view> records = in.rest();
-  if (!in.ok() || asked > static_cast<unsigned>(Asked::kMore) || log.agreed() || log == LogId{} || dot.number == 0) {
-    return malformed();
-  }
+Result<bool> WriterLogs::take_records(std::string_view node, const ReceivedRecords& message) {
+  const LogId log = message.first.log;
+  Dot dot = message.first;
   uint64_t taken = 0;
-  for (const std::string_view bytes : records) {
+  for (const std::string_view bytes : message.records) {
     Decoder record_in(bytes);
-    if (!decode_record_into(log, record_in, record_) || !record_in.done() || record_.dot != dot) return malformed();
+    if (!decode_record_into(log, record_in, record_) || !record_in.done() || record_.dot != dot) {
+      return Error{ErrorCode::kInvalid, "a malformed record of a writer's log"};
+    }
     if (!held().covers(dot)) {
       // Behind a gap, or without room, it is as good as lost on its way.
-      if (dot.number != held()[log] + 1 || is_void(dot) || !journal(dot, bytes)) break;
+      if (dot.number != held()[log] + 1 || retirement_.is_void(dot) || !journal(dot, bytes)) break;
       taken += bytes.size();
     }
     ++dot.number;
   }
   received_bytes_ += taken;
-  if (asked != static_cast<unsigned>(Asked::kNo)) {
-    Peer& peer = peers_[std::string(node)];
-    peer.owed_got = true;
-    peer.has_more = asked == static_cast<unsigned>(Asked::kMore);
-    // Also if another node was quicker with the same records: that one may have no more.
-    peer.ask_again = peer.has_more && dot.number > first;
-    if (peer.has_more) fetched_bytes_ += slice_bytes_;
-  }
+  if (message.asked != Asked::kNo) exchange_.receive_answer(node, message.asked == Asked::kMore, dot != message.first);
+  if (message.asked == Asked::kMore) fetched_bytes_ += slice_bytes_;
   return taken != 0;
-}
-
-Result<bool> WriterLogs::take_holds(std::string_view node, WordReader& in) {
-  const LogId writer{in.number<uint64_t>()};
-  const bool got = in.number<unsigned>() != 0;
-  const bool at_once = in.number<unsigned>() != 0;
-  Clock holds = in.value<Clock>();
-  const uint64_t known = in.more() ? in.number<uint64_t>() : 0;
-  if (!in.ok() || writer.agreed() || holds.agreed() != 0) return malformed();
-  services_.retired.complete(holds, known);
-  Peer& peer = peers_[std::string(node)];
-  if (holds[identity_.log] >= peer.number) {
-    peer.number = pushed_;
-    peer.bytes = pushed_bytes_;
-  }
-  peer.has_more = peer.has_more && !held().covers(holds);
-  peer.holds = std::move(holds);
-  peer.known_retirement = known;
-  peer.writer = writer;
-  peer.heard = true;
-  if (got || !peer.awaits_got) send_missing(node, peer, at_once ? held() : older_);
-  return false;
-}
-
-void WriterLogs::send_missing(std::string_view node, Peer& peer, const Clock& most) const {
-  peer.awaits_got = false;
-  resp::OutputBuffer* const out = services_.to_node(node);
-  if (out == nullptr) return;
-  Clock cut;
-  std::vector<Run> runs;
-  uint64_t bytes = 0;
-  bool more = false;
-  for (const auto& [id, last] : most.ahead_of(peer.holds)) {
-    const uint64_t from = peer.holds[id] + 1;
-    const uint64_t to = std::min(last, held()[id]);
-    if (from > to) continue;
-    if (from <= logs_.base(id)) {
-      cut.set(id, logs_.base(id));
-    } else if (bytes >= kSlicesAtOnce * slice_bytes_) {
-      more = true;
-    } else {
-      runs.push_back(fitting(id, from, to, slice_bytes_));
-      more |= runs.back().last < to;
-      bytes += runs.back().bytes;
-    }
-  }
-  peer.awaits_got = !runs.empty();
-  peer.lacks_more = more;
-  for (const Run& run : runs) {
-    const bool last = &run == &runs.back();
-    send_records(*out, run, !last ? Asked::kNo : more ? Asked::kMore : Asked::kYes);
-  }
-  if (cut.empty()) return;
-  MessageWriter message(*out);
-  begin(message, kCut);
-  message.value(cut);
-}
-
-std::string_view WriterLogs::node_of(LogId writer) const {
-  const auto peer =
-      std::find_if(peers_.begin(), peers_.end(), [&](const auto& p) { return p.second.writer == writer; });
-  return peer == peers_.end() ? std::string_view() : std::string_view(peer->first);
 }
 
 }  // namespace capstan

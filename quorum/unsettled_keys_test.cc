@@ -1,4 +1,4 @@
-#include "server/unsettled_keys.h"
+#include "quorum/unsettled_keys.h"
 
 #include <boost/test/unit_test.hpp>
 #include <string>
