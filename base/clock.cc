@@ -1,17 +1,34 @@
 #include "base/clock.h"
 
 #include <ctime>
+#include <utility>
+
+#include "base/simulated_time.h"
 
 namespace capstan {
 namespace {
 
+const SimulatedTime* simulated_time = nullptr;
+// A call through this pointer costs as much as a call into the C library.
+int (*read_clock)(clockid_t, timespec*) = clock_gettime;
+
+int read_simulated_clock(clockid_t id, timespec* time) {
+  time->tv_nsec = id == CLOCK_REALTIME ? simulated_time->wall_ns : simulated_time->steady_ns;
+  return 0;
+}
+
 int64_t read_ns(clockid_t id) {
   timespec t{};
-  clock_gettime(id, &t);
+  read_clock(id, &t);
   return int64_t{t.tv_sec} * 1'000'000'000 + t.tv_nsec;
 }
 
 }  // namespace
+
+const SimulatedTime* simulate_time(const SimulatedTime* time) {
+  read_clock = time != nullptr ? read_simulated_clock : clock_gettime;
+  return std::exchange(simulated_time, time);
+}
 
 int64_t wall_ms() { return read_ns(CLOCK_REALTIME) / 1'000'000; }
 int64_t wall_us() { return read_ns(CLOCK_REALTIME) / 1'000; }

@@ -1,4 +1,5 @@
-// The operating system's clocks. Pure code (consensus/, quorum/, and what the simulator runs) is handed times instead.
+// The operating system's clocks. Pure code (consensus/, quorum/) is handed times instead. The simulator replaces the
+// clocks (simulated_time.h).
 #pragma once
 
 #include <cstdint>

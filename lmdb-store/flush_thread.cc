@@ -12,7 +12,7 @@ FlushThread::~FlushThread() {
     stopping_ = true;
   }
   changed_.notify_one();
-  thread_.join();
+  if (thread_.joinable()) thread_.join();
 }
 
 void FlushThread::submit(std::shared_ptr<FlushJob> job, Completions& completions, std::function<void()> done) {
@@ -24,18 +24,23 @@ void FlushThread::submit(std::shared_ptr<FlushJob> job, Completions& completions
   changed_.notify_one();
 }
 
+bool FlushThread::run_next() {
+  std::unique_lock lock(mutex_);
+  if (waiting_.empty()) return false;
+  Task task = std::move(waiting_.front());
+  waiting_.pop_front();
+  lock.unlock();
+  // The job keeps its error; the shard looks at it when done is called.
+  (void)task.job->run();
+  task.completions->push(std::move(task.done));
+  return true;
+}
+
 void FlushThread::run() {
-  for (;;) {
+  do {
     std::unique_lock lock(mutex_);
     changed_.wait(lock, [this] { return stopping_ || !waiting_.empty(); });
-    if (waiting_.empty()) return;
-    Task task = std::move(waiting_.front());
-    waiting_.pop_front();
-    lock.unlock();
-    // The job keeps its error; the shard looks at it when done is called.
-    (void)task.job->run();
-    task.completions->push(std::move(task.done));
-  }
+  } while (run_next());
 }
 
 }  // namespace capstan::lmdb_store

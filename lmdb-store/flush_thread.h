@@ -16,12 +16,16 @@ namespace capstan::lmdb_store {
 class FlushThread {
  public:
   FlushThread();
+  // Starts no thread: a job runs when the owner calls run_next().
+  explicit FlushThread(WithoutThreads) {}
   // Runs the jobs that wait, then ends.
   ~FlushThread();
   FlushThread(const FlushThread&) = delete;
 
   // done is called by completions.drain(), after the job has ended. Any thread.
   void submit(std::shared_ptr<FlushJob> job, Completions& completions, std::function<void()> done);
+  // Runs the oldest waiting job on this thread. Returns false if there is none.
+  bool run_next();
 
  private:
   struct Task {

@@ -62,12 +62,19 @@ void ReadPool::run() {
   for (;;) {
     std::unique_lock lock(mutex_);
     changed_.wait(lock, [this] { return stopping_ || !waiting_.empty(); });
-    if (waiting_.empty()) return;
-    Task task = std::move(waiting_.front());
-    waiting_.pop_front();
-    lock.unlock();
-    run(std::move(task));
+    if (!run_next(std::move(lock))) return;
   }
+}
+
+bool ReadPool::run_next() { return run_next(std::unique_lock(mutex_)); }
+
+bool ReadPool::run_next(std::unique_lock<std::mutex> lock) {
+  if (waiting_.empty()) return false;
+  Task task = std::move(waiting_.front());
+  waiting_.pop_front();
+  lock.unlock();
+  run(std::move(task));
+  return true;
 }
 
 void ReadPool::run(Task task) {

@@ -49,6 +49,9 @@ class Completions {
   std::vector<Callback> draining_;  // drain()'s, kept for its capacity
 };
 
+// For the simulator, which decides when background work happens.
+struct WithoutThreads {};
+
 class ReadPool {
  public:
   static constexpr unsigned kDefaultThreads = 4;
@@ -59,12 +62,16 @@ class ReadPool {
 
   // At most `capacity` jobs wait.
   explicit ReadPool(unsigned threads = kDefaultThreads, size_t capacity = kDefaultCapacity);
+  // A job runs when the owner calls run_next().
+  explicit ReadPool(WithoutThreads) : capacity_(kDefaultCapacity) {}
   ReadPool(const ReadPool&) = delete;
   // Runs the jobs that wait, then ends the threads. The workers drain() or discard() their queues afterwards.
   ~ReadPool();
 
   // False if too many jobs wait; nothing is kept then. Any thread. The store outlives the job.
   [[nodiscard]] bool submit(Store& store, Job job, Completions& completions, Done done);
+  // Runs the oldest waiting job on this thread. Returns false if there is none.
+  bool run_next();
 
  private:
   struct Task {
@@ -75,6 +82,7 @@ class ReadPool {
   };
 
   void run();
+  bool run_next(std::unique_lock<std::mutex> lock);
   static void run(Task task);
 
   const size_t capacity_;

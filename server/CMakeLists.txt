@@ -10,7 +10,8 @@ capstan_batch(capstan-server raft group_member.cc raft_journal.cc replica.cc sto
 capstan_batch(capstan-server writers record_log.cc record_logs.cc record_relocator.cc writer_logs.cc writer_messages.cc
     writer_recovery.cc)
 capstan_batch(capstan-server rebuild anti_entropy.cc rebuild.cc rebuild_buckets.cc rebuild_driver.cc)
-capstan_batch(capstan-server shard replication_log.cc shard.cc shard_flush.cc shard_start.cc token.cc)
+capstan_batch(capstan-server shard active_expiry.cc command_runner.cc flush_scheduler.cc replication_log.cc shard.cc
+    shard_platform.cc shard_recovery.cc token.cc)
 capstan_batch(capstan-server quorums blind_writer.cc fallback_node.cc hint_store.cc home_replica.cc shard_quorums.cc)
 capstan_batch(capstan-server execution admission.cc blocked_tasks.cc blocking_queue.cc client_queues.cc executor.cc
     forwarder.cc forwarding.cc pending_replies.cc router.cc session_tracker.cc shard_set.cc task_replies.cc

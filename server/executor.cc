@@ -165,6 +165,15 @@ void Executor::note_joined(const Record& record) {
 
 // ---- other nodes
 
+// The high bits tell other nodes' clients from this node's, and from each other.
+void Executor::on_call(unsigned node, std::unique_ptr<Task> task) {
+  constexpr unsigned kClientBits = 48;
+  ReplyAddress& caller = task->reply_to;
+  caller.client = (caller.client & ((uint64_t{1} << kClientBits) - 1)) | uint64_t{node + 1} << kClientBits;
+  caller.worker = node;
+  submit(std::move(task));
+}
+
 void Executor::on_leads(unsigned node, ShardId shard, consensus::Term term) {
   if (!shards_.hear_leader(node, shard, term)) return;
   forwarder_.on_new_leader(shard, false);
@@ -176,6 +185,15 @@ Result<> Executor::on_quorum_message(unsigned node, ShardId shard, std::span<con
   if (quorums == nullptr) return {};
   queues_.wake();
   return quorums->receive(host_.nodes().all[node].name, words);
+}
+
+Result<> Executor::on_replica_message(unsigned node, ShardId shard, std::span<const std::string_view> words) {
+  if (words[0] == kQuorumMessage) return on_quorum_message(node, shard, words);
+  GroupMember* const member = shards_[shard].member();
+  if (member == nullptr) return {};
+  const std::string& name = host_.nodes().all[node].name;
+  return words[0] == kWritersMessage ? member->receive_writers(name, words, boot_ns())
+                                     : member->receive_rebuild(name, words, boot_ns());
 }
 
 void Executor::on_peer_connected(unsigned node) {

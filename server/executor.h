@@ -68,9 +68,13 @@ class Executor {
   void note_joined(const Record& record);
 
   // --- other nodes
+  // Submits a task that decode_call() made.
+  void on_call(unsigned node, std::unique_ptr<Task> task);
   void on_answer(unsigned node, const Answer& answer) { forwarder_.on_answer(node, answer); }
   void on_leads(unsigned node, ShardId shard, consensus::Term term);
   Result<> on_quorum_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
+  // A message about quorums, writer logs, state transfers or repair. kInvalid: malformed.
+  Result<> on_replica_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
   void on_peer_connected(unsigned node);
   void on_peer_lost(unsigned node);
 

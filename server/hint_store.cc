@@ -1,10 +1,7 @@
 #include "server/hint_store.h"
 
 #include <algorithm>
-#include <filesystem>
 #include <utility>
-
-#include "lmdb-store/lmdb_environment.h"
 
 namespace capstan {
 namespace {
@@ -33,17 +30,17 @@ void HintStore::Totals::add(const Dot& dot, uint64_t size) {
   bytes += kHintKeyBytes + size;
 }
 
-Result<std::unique_ptr<HintStore>> HintStore::open(std::string directory) {
-  std::unique_ptr<HintStore> hints(new HintStore(std::move(directory)));
-  std::error_code error;
-  if (std::filesystem::exists(hints->directory_, error) || error) {
+Result<std::unique_ptr<HintStore>> HintStore::open(ShardPlatform& platform, std::string directory) {
+  std::unique_ptr<HintStore> hints(new HintStore(platform, std::move(directory)));
+  const auto listed = platform.files().list(hints->directory_);
+  if (listed.ok() || listed.error().code != ErrorCode::kNotFound) {
     if (Result<> loaded = hints->load(); !loaded) return loaded.error();
   }
   return hints;
 }
 
 Result<> HintStore::load() {
-  auto environment = lmdb_store::LmdbEnvironment::open(directory_, {});
+  auto environment = platform_.open_store(directory_);
   if (!environment) return environment.error();
   store_ = std::move(*environment);
   const auto view = store_->read();

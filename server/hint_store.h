@@ -9,12 +9,13 @@
 #include "base/result.h"
 #include "lmdb-store/store.h"
 #include "quorum/hint_messages.h"
+#include "server/shard_platform.h"
 
 namespace capstan {
 
 class HintStore {
  public:
-  static Result<std::unique_ptr<HintStore>> open(std::string directory);
+  static Result<std::unique_ptr<HintStore>> open(ShardPlatform& platform, std::string directory);
 
   // The last durable record of each log.
   const Clock& ends() const { return totals_.ends; }
@@ -41,11 +42,12 @@ class HintStore {
     void add(const Dot& dot, uint64_t size);
   };
 
-  explicit HintStore(std::string directory) : directory_(std::move(directory)) {}
+  HintStore(ShardPlatform& platform, std::string directory) : platform_(platform), directory_(std::move(directory)) {}
   Result<> load();
   Result<> write_batch(const Clock& obsolete);
   static Result<> erase(lmdb_store::WriteBatch& batch, const Clock& obsolete, Totals& totals);
 
+  ShardPlatform& platform_;
   const std::string directory_;
   std::unique_ptr<lmdb_store::Store> store_;  // nullptr: there has never been a hint
   Totals totals_;

@@ -8,7 +8,7 @@
 namespace capstan {
 
 HomeReplica::HomeReplica(Shard& shard, lmdb_store::Journal& journal, const QuorumLinks& links,
-                         const QuorumSettings& settings, std::string directory, uint64_t incarnation)
+                         const QuorumSettings& settings, LossMarker marker, uint64_t incarnation)
     : shard_(shard),
       member_(*shard.member()),
       journal_(journal),
@@ -20,7 +20,7 @@ HomeReplica::HomeReplica(Shard& shard, lmdb_store::Journal& journal, const Quoru
           links.nodes, [this](NodeIndex node, uint64_t poll, LogId log) { links_.send(node, "poll", poll, log.value); },
           incarnation),
       fetching_(links.nodes.homes()),
-      marker_(std::move(directory)),
+      marker_(std::move(marker)),
       recovering_(marker_.is_set()) {
   member_.writers().set_retirement_check([this](LogId log) {
     return member_.protocol_version() < kQuorumProtocol || retirement_.may_retire(log, now_ms_);

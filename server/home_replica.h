@@ -19,7 +19,7 @@ class HomeReplica final : private QuorumHost {
  public:
   // All references outlive the object. Precondition: the shard has a group member.
   HomeReplica(Shard& shard, lmdb_store::Journal& journal, const QuorumLinks& links, const QuorumSettings& settings,
-              std::string directory, uint64_t incarnation);
+              LossMarker marker, uint64_t incarnation);
 
   QuorumCoordinator& coordinator() { return coordinator_; }
   bool recovering() const { return recovering_; }

@@ -2,7 +2,7 @@
 // quorum. A replica that finds it at its start counts towards no read quorum until it has caught up.
 #pragma once
 
-#include <filesystem>
+#include <algorithm>
 #include <string>
 #include <utility>
 
@@ -12,30 +12,30 @@ namespace capstan {
 
 class LossMarker {
  public:
-  explicit LossMarker(std::string directory) : directory_(std::move(directory)) {
-    std::error_code error;
-    is_set_ = std::filesystem::exists(path(), error) || error;
+  LossMarker(lmdb_store::FileSystem& files, std::string directory) : files_(files), directory_(std::move(directory)) {
+    const auto names = files_.list(directory_);
+    is_set_ = !names || std::find(names->begin(), names->end(), kFileName) != names->end();
   }
 
   bool is_set() const { return is_set_; }
   // Durable when it returns.
   Result<> set() {
     if (is_set_) return {};
-    Result<> created = replace_file(directory_, kFileName, "");
+    Result<> created = replace_file(directory_, kFileName, "", files_);
     is_set_ = created.ok();
     return created;
   }
   // Not durable: a marker that comes back costs only a catch-up.
   void clear() {
-    std::error_code ignored;
-    if (std::exchange(is_set_, false)) std::filesystem::remove(path(), ignored);
+    if (std::exchange(is_set_, false)) static_cast<void>(files_.unlink(path()));
   }
 
  private:
   static constexpr std::string_view kFileName = "unsynced";
-  std::filesystem::path path() const { return std::filesystem::path(directory_) / kFileName; }
+  std::string path() const { return directory_ + "/" + std::string(kFileName); }
 
-  const std::string directory_;
+  lmdb_store::FileSystem& files_;
+  std::string directory_;
   bool is_set_ = false;
 };
 

@@ -1,9 +1,10 @@
 // The peer messages of a shard's quorums and hints. Each is a RESP array; structures are one word, as they encode:
 //
 //   quorum 1 <shard> probe <Probe>             →  reply <ProbeReply>        quorum/probe.h
-//                    fetch <commit index>      →  fetched                   after the committed Raft entries that
-//                    follow hints <HintBatch>         →  stored <id> <0 or 1>      quorum/hint_messages.h offer <clock>
-//                    →  position <HomePosition> poll <id> <log>           →  absent <id> <log> quorum/retirement_poll.h
+//                    fetch <commit index>      →  fetched                   after the committed entries above it
+//                    hints <HintBatch>         →  stored <id> <0 or 1>      quorum/hint_messages.h
+//                    offer <clock>             →  position <HomePosition>
+//                    poll <id> <log>           →  absent <id> <log>         quorum/retirement_poll.h
 #pragma once
 
 #include <concepts>

@@ -1,240 +1,132 @@
 #include "server/shard.h"
 
-#include <algorithm>
+#include <utility>
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/hash.h"
-#include "resp/output_buffer.h"
-#include "server/key_positions.h"
-#include "server/run_command.h"
-#include "server/shard_impl.h"
+#include "server/active_expiry.h"
+#include "server/shard_quorums.h"
+#include "server/shard_recovery.h"
 
 namespace capstan {
 
+using lmdb_store::AgreedLog;
 using lmdb_store::Keyspace;
-using lmdb_store::WantedRow;
 
-namespace {
+struct Shard::Impl : ShardState {
+  Impl(ShardState state, std::string its_directory, Services its_services, Options its_options)
+      : ShardState(std::move(state)),
+        directory(std::move(its_directory)),
+        services(std::move(its_services)),
+        options(std::move(its_options)) {}
+  void join_group(RecoveredGroup group);
 
-constexpr std::string_view kNoRoom = "MISCONF the disk is full: until there is space no key can change, or expire";
+  const std::string directory;
+  const Services services;
+  Options options;
+  CommandRunner runner{*this};
+  ActiveExpiry expiry{*this, runner};
+  FlushScheduler flushes{
+      *this, services.flush_thread, services.completions, {options.journal_limit, options.flush_job_bytes}};
+  std::unique_ptr<ShardRecovery> recovery = std::make_unique<ShardRecovery>(*this, flushes);  // until start()
+  std::optional<consensus::PeerId> founded_as;
+  std::unique_ptr<ShardQuorums> quorums;
+};
 
-// What a client is told whose record was not taken.
-std::string_view refusal(const Error& error) {
-  return error.code == ErrorCode::kInvalid ? std::string_view(error.message) : kNoRoom;
+// ---- starting and stopping
+
+Result<std::unique_ptr<Shard>> Shard::open(ShardId id, const std::string& directory, Services services,
+                                           const Options& options) {
+  auto store = services.platform.open_store(directory);
+  if (!store) return store.error();
+  auto keyspace = Keyspace::open(**store, options.keyspace);
+  if (!keyspace) return keyspace.error();
+  auto impl = std::make_unique<Impl>(ShardState{id, options.group.has_value(), std::move(*store), std::move(*keyspace)},
+                                     directory, std::move(services), options);
+  if (options.boot.empty()) impl->options.boot = impl->services.platform.boot_identity();
+  if (Result<> loaded = impl->recovery->load(options.recovery_window_bytes); !loaded) return loaded.error();
+  if (const std::optional<StoredGroup>& stored = impl->recovery->stored_group()) impl->founded_as = stored->self;
+  return std::unique_ptr<Shard>(new Shard(std::move(impl)));
 }
 
-Remembered result_of(const Call& call, std::string_view reply) {
-  return {.serial = call.once->serial,
-          .command = hash_command(call.args),
-          .protocol = call.writer->protocol(),
-          .reply = std::string(reply)};
+Shard::Shard(std::unique_ptr<Impl> impl) : impl_(std::move(impl)), clustered_(impl_->clustered) {}
+Shard::~Shard() = default;
+
+Result<> Shard::replay(uint8_t entry_type, uint64_t position, std::string_view payload) {
+  return impl_->recovery->replay(entry_type, position, payload);
 }
 
-}  // namespace
-
-// --- records
-
-void Shard::Impl::begin(Level level, int64_t now_ms, bool writes) {
-  // Taken over by propose() if there is an effect.
-  const int64_t time_ms = clock.time(now_ms);
-  const Hlc stamp = std::max(Hlc{clock.last().value + 1}, Hlc::at_ms(time_ms));
-  command_log = (level == Level::kStrong ? strong_log : weak_log).get();
-  wrote = false;
-  const Dot dot = command_log->next_dot(writes);
-  Record& record = evaluation.effects().record();
-  // Empties the record; its head is set behind that.
-  evaluation.begin(level == Level::kStrong, std::max(time_ms, stamp.ms()), {dot, stamp, record.context});
-  record.dot = dot;
-  record.hlc = stamp;
-  record.context = command_log->next_context();
-}
-
-Result<> Shard::Impl::propose() {
-  if (evaluation.effects().empty()) return {};
-  if (Result<> done = command_log->commit(evaluation.effects().record()); !done) return done;
-  wrote = true;
-  ++stats.records;
+Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
+  Impl& shard = *impl_;
+  shard.journal = &journal;
+  const std::unique_ptr<ShardRecovery> recovery = std::move(shard.recovery);
+  if (!clustered_) {
+    const LogId fresh_log{LogId::kAgreedBit | shard.services.platform.random_word()};
+    if (Result<> done = recovery->finish_single_node(tail_cut, shard.options.boot, fresh_log); !done) return done;
+    const auto only_log = std::make_shared<SingleNodeLog>(shard.id, shard.log, journal, *shard.keyspace, shard.clock,
+                                                          shard.options.boot, shard.options.tail_may_be_lost);
+    shard.runner.set_logs(only_log, only_log);
+  } else if (recovery->stored_group()) {
+    Result<RecoveredGroup> group = recovery->finish_group();
+    if (!group) return group.error();
+    shard.join_group(std::move(*group));
+  }
+  if (shard.keyspace->needs_flush()) shard.flushes.flush_soon();
+  journal.release(shard.id, shard.keyspace->flushed_position());
   return {};
 }
 
-Outcome Shard::Impl::finish(GroupMember::Saw saw) {
-  if (!member) return Outcome::kDone;  // spares a single node's fast path the call
-  completion = command_log->completion(wrote, saw);
-  return fate(completion) == ReplyFate::kTrue ? Outcome::kDone : Outcome::kHeld;
-}
-
-ReplyFate Shard::Impl::fate(const Completion& of) const {
-  if (of.kind == Completion::Kind::kRaft) return member->fate(of.gate);
-  return of.kind == Completion::Kind::kNothing || journal->synced() >= of.position ? ReplyFate::kTrue
-                                                                                   : ReplyFate::kOpen;
-}
-
-void Shard::Impl::count_lookups(const CommandSpec& spec, const Call& call) {
-  const Evaluation::Lookups lookups = evaluation.take_lookups();
-  if ((spec.flags & kReadonly) == 0) return;
-  stats.keyspace_hits += lookups.hits;
-  stats.keyspace_misses += lookups.misses;
-  if (lookups.misses > 0 && evaluation.wants(EventClass::kKeyMiss)) notify_misses(spec, call);
-}
-
-void Shard::Impl::notify_misses(const CommandSpec& spec, const Call& call) {
-  // Redis says nothing of the keys that OBJECT and MEMORY look for.
-  if (command_full_name(spec).find('|') != std::string::npos) return;
-  for_each_key(spec, call.args, [&](size_t i) { evaluation.notify_if_missing(call.key(i)); });
-  evaluation.take_lookups();
-}
-
-void Shard::Impl::collect(const CommandSpec& spec, const Call& call, Level level) {
-  if (keyspace->reads_at_once()) return;
-  for_each_key(spec, call.args, [&](size_t i) {
-    const KeyRef key = call.key(i);
-    const bool unknown = keyspace->find(key.database, key.name, key.hash).presence == Keyspace::Presence::kUnknown;
-    // Other levels do not see what is pending.
-    if (unknown && (level != Level::kStrong || !pending(key.database, key.name))) {
-      wanted.push_back(WantedRow{false, key.database, std::string(key.name)});
-    }
-  });
-}
-
-// Outcome: it is not to be executed, or not now.
-std::optional<Outcome> Shard::Impl::repeat(Call& call) {
-  const StringRead read = evaluation.string(KeyRef(kSessionDatabase, call.once->client));
-  evaluation.take_lookups();  // no user's key
-  if (read.lookup == Lookup::kMissing) return std::nullopt;
-  if (read.lookup == Lookup::kNotResident) {
-    wanted = std::move(evaluation.missing_rows());
-    return Outcome::kFetch;
+Result<> Shard::close(bool flush) {
+  Impl& shard = *impl_;
+  if (shard.journal) {
+    if (Result<lmdb_store::Position> written = shard.journal->write(); !written) return written.error();
+    if (Result<> synced = shard.journal->sync(); !synced) return synced;
   }
-  const std::optional<Remembered> last = Remembered::decode(read.value);
-  CHECK(read.lookup == Lookup::kFound && last, "what is remembered of a client can be read");
-  const std::optional<std::string> error =
-      check_repetition(*last, call.once->serial, hash_command(call.args), call.writer->protocol());
-  if (!error) return std::nullopt;
-  if (error->empty()) {
-    call.reply().raw(last->reply);
-  } else {
-    call.reply().error(*error);
+  if (shard.quorums) shard.quorums->close();
+  shard.flushes.wait_for_job();
+  if (!flush || !shard.journal) return {};
+  if (shard.member) shard.keyspace->set_group_state(shard.member->stored_state());
+  if (!shard.options.group) {
+    AgreedLog whole = shard.keyspace->agreed_log();
+    whole.tail_may_be_lost = false;  // all of it is synced
+    shard.keyspace->set_agreed_log(std::move(whole));
   }
-  return finish();
+  if (Result<> flushed = shard.flushes.flush_now(shard.flushes.flushable_position()); !flushed) return flushed;
+  shard.journal->release(shard.id, shard.keyspace->flushed_position());
+  return {};
 }
 
-void Shard::Impl::remember(const RequestId& request, const Remembered& result) {
-  evaluation.set_string(KeyRef(kSessionDatabase, request.client), evaluation.keep(result.encode()));
-}
+// ---- commands
 
-Outcome Shard::run(const CommandSpec& spec, Call& call, Level level) {
-  return resident(spec, call, level) ? impl_->run(spec, call, level, false) : Outcome::kFetch;
-}
-
+Outcome Shard::run(const CommandSpec& spec, Call& call, Level level) { return impl_->runner.run(spec, call, level); }
 Outcome Shard::run_at_once(const CommandSpec& spec, Call& call, Level level) {
-  impl_->evaluation.read_at_once(true);
-  const Outcome outcome = impl_->run(spec, call, level, true);
-  impl_->evaluation.read_at_once(false);
-  return outcome;
+  return impl_->runner.run_at_once(spec, call, level);
 }
-
-Outcome Shard::Impl::run(const CommandSpec& spec, Call& call, Level level, bool at_once) {
-  resp::OutputBuffer& out = call.writer->out();
-  const size_t before = out.size();
-  if (!may_write(spec)) [[unlikely]] {
-    evaluation.effects().reset();
-    completion = {};
-    call.reply().error(kNoRoom);
-    return Outcome::kDone;
-  }
-  if ((spec.flags & kWrite) != 0 && !at_once && evaluation.waits_for_reader(spec, call.args, call.database))
-      [[unlikely]]
-    return Outcome::kAgain;
-  begin(level, call.now_ms, (spec.flags & kWrite) != 0);
-  call.evaluation = &evaluation;
-  if (call.once != nullptr) [[unlikely]] {
-    if (const std::optional<Outcome> repeated = repeat(call)) return *repeated;
-  }
-  const Outcome outcome = run_data_command(spec, call);
-  if (outcome == Outcome::kFetch) wanted = std::move(evaluation.missing_rows());
-  if (outcome != Outcome::kDone) {
-    evaluation.take_lookups();
-    return outcome;
-  }
-  count_lookups(spec, call);
-  if (call.once != nullptr) [[unlikely]]
-    remember(*call.once, result_of(call, out.view().substr(before)));
-  // Without room, what a read would have removed (expired keys) stays; it is hidden all the same. But not from the next
-  // leader, whose clock may be behind.
-  const bool must_be_kept = (spec.flags & kWrite) != 0 || call.once != nullptr || member != nullptr;
-  if (Result<> proposed = propose(); !proposed) [[unlikely]] {
-    evaluation.events().clear();
-    if (must_be_kept) {
-      out.truncate(before);
-      call.reply().error(refusal(proposed.error()));
-    }
-  }
-  return finish();
-}
-
 bool Shard::resident(const CommandSpec& spec, const Call& call, Level level) {
-  impl_->wanted.clear();
-  return also_resident(spec, call, level);
+  return impl_->runner.resident(spec, call, level);
 }
-
 bool Shard::also_resident(const CommandSpec& spec, const Call& call, Level level) {
-  impl_->collect(spec, call, level);
-  return impl_->wanted.empty();
+  return impl_->runner.also_resident(spec, call, level);
 }
-
 bool Shard::waits_for_reader(const CommandSpec& spec, const Call& call) {
-  return (spec.flags & kWrite) != 0 && impl_->evaluation.waits_for_reader(spec, call.args, call.database);
+  return impl_->runner.waits_for_reader(spec, call);
 }
-
 Result<> Shard::begin_transaction(Level level, int64_t now_ms, bool writes) {
-  if (writes && !impl_->room()) return Error{ErrorCode::kFull, std::string(kNoRoom)};
-  impl_->transaction_is_kept = writes || impl_->member != nullptr;
-  impl_->begin(level, now_ms, writes);
-  impl_->evaluation.read_at_once(true);
-  return {};
+  return impl_->runner.begin_transaction(level, now_ms, writes);
 }
-
 Outcome Shard::run_in_transaction(const CommandSpec& spec, Call& call) {
-  call.evaluation = &impl_->evaluation;
-  const Outcome outcome = run_data_command(spec, call);
-  impl_->count_lookups(spec, call);
-  return outcome;
+  return impl_->runner.run_in_transaction(spec, call);
 }
-
-std::optional<Remembered> Shard::recall(const RequestId& id) {
-  const StringRead read = impl_->evaluation.string(KeyRef(kSessionDatabase, id.client));
-  impl_->evaluation.take_lookups();
-  if (read.lookup == Lookup::kMissing) return std::nullopt;
-  std::optional<Remembered> last = Remembered::decode(read.value);
-  CHECK(read.lookup == Lookup::kFound && last, "what is remembered of a client can be read");
-  return last;
+std::optional<Remembered> Shard::recall(const RequestId& id) { return impl_->runner.recall(id); }
+void Shard::remember(const RequestId& id, const Remembered& result) { impl_->runner.remember(id, result); }
+Result<Outcome> Shard::end_transaction() { return impl_->runner.end_transaction(); }
+Outcome Shard::confirm(Level level) { return impl_->runner.confirm(level); }
+const Completion& Shard::completion() const { return impl_->runner.completion(); }
+ReplyFate Shard::fate(const Completion& completion) const { return impl_->runner.fate(completion); }
+std::optional<uint64_t> Shard::digest(const KeyRef& key, Level level, int64_t now_ms) {
+  return impl_->runner.digest(key, level, now_ms);
 }
-
-void Shard::remember(const RequestId& id, const Remembered& result) { impl_->remember(id, result); }
-
-Result<Outcome> Shard::end_transaction() {
-  impl_->evaluation.read_at_once(false);
-  if (Result<> proposed = impl_->propose(); !proposed) {
-    impl_->evaluation.events().clear();
-    if (impl_->transaction_is_kept) return Error{ErrorCode::kFull, std::string(refusal(proposed.error()))};
-  }
-  return impl_->finish();
-}
-
-const Record& Shard::last_record() const { return impl_->evaluation.effects().record(); }
-
-Outcome Shard::confirm(Level level) {
-  impl_->completion = {};
-  if (!impl_->member || level != Level::kStrong) return Outcome::kDone;
-  impl_->command_log = impl_->strong_log.get();
-  impl_->wrote = false;
-  // What was found may have been pending.
-  return impl_->finish({true, !impl_->member->unsettled().empty()});
-}
-
-const Completion& Shard::completion() const { return impl_->completion; }
-ReplyFate Shard::fate(const Completion& completion) const { return impl_->fate(completion); }
+const Record& Shard::last_record() const { return impl_->runner.evaluation().effects().record(); }
 
 bool Shard::serves(Level level) const {
   if (!clustered_) return true;
@@ -247,27 +139,9 @@ bool Shard::has_applied(const Clock& clock) const {
 }
 
 void Shard::fetch(std::function<void()> ready) {
-  std::vector<WantedRow> wanted = std::move(impl_->wanted);
-  impl_->wanted.clear();
+  std::vector<lmdb_store::WantedRow> wanted = impl_->runner.take_wanted_rows();
   if (wanted.empty()) return ready();
   impl_->keyspace->fetch(std::move(wanted), impl_->services.read_pool, impl_->services.completions, std::move(ready));
-}
-
-std::optional<uint64_t> Shard::digest(const KeyRef& key, Level level, int64_t now_ms) {
-  GroupMember* const member = impl_->member.get();
-  if (member && level == Level::kStrong && !member->pending().empty()) {
-    if (const PendingKey* const pending = member->pending().find(key.database, key.name)) {
-      return pending->digest(key.hash, now_ms);
-    }
-  }
-  const Keyspace::Found found = impl_->keyspace->find(key.database, key.name, key.hash);
-  if (found.presence == Keyspace::Presence::kUnknown) {
-    impl_->wanted.assign(1, WantedRow{false, key.database, std::string(key.name)});
-    return std::nullopt;
-  }
-  if (!found.row) return 0;
-  const Keyspace::KeyInfo info = impl_->keyspace->info(*found.row, now_ms);
-  return info.exists && !info.expired ? impl_->keyspace->digest(*found.row, key.hash) : 0;
 }
 
 std::optional<uint64_t> Shard::applied_digest(const KeyRef& key) {
@@ -276,6 +150,17 @@ std::optional<uint64_t> Shard::applied_digest(const KeyRef& key) {
   return found.row ? impl_->keyspace->digest(*found.row, key.hash) : 0;
 }
 
+// ---- background work
+
+bool Shard::turn(int64_t now_ms) {
+  Impl& shard = *impl_;
+  bool more = shard.expiry.turn(now_ms);
+  more |= shard.keyspace->evict(kEvictionSlice);
+  return shard.flushes.turn(shard.clock.time(now_ms)) || more;
+}
+
+void Shard::checkpoint(std::function<void(Result<>)> done) { impl_->flushes.checkpoint(std::move(done)); }
+
 bool Shard::overloaded() const {
   // While flushes catch up, or when they fail, as much again may get dirty.
   const Keyspace& keyspace = *impl_->keyspace;
@@ -283,13 +168,98 @@ bool Shard::overloaded() const {
          keyspace.dirty_bytes() + keyspace.flushing_bytes() >= 2 * keyspace.options().dirty_bytes;
 }
 
-void Shard::set_active_expiry(bool on) { impl_->active_expiry = on; }
-void Shard::want_events(uint32_t classes) { impl_->evaluation.want_events(classes); }
-std::vector<Event>& Shard::events() { return impl_->evaluation.events(); }
+void Shard::set_active_expiry(bool on) { impl_->expiry.set_enabled(on); }
+void Shard::want_events(uint32_t classes) { impl_->runner.evaluation().want_events(classes); }
+std::vector<Event>& Shard::events() { return impl_->runner.evaluation().events(); }
+const HybridClock& Shard::clock() const { return impl_->clock; }
 ShardId Shard::id() const { return impl_->id; }
 Keyspace& Shard::keyspace() { return *impl_->keyspace; }
 const Shard::Stats& Shard::stats() const { return impl_->stats; }
 
 void Shard::reset_stats() { impl_->stats.expired_keys = impl_->stats.keyspace_hits = impl_->stats.keyspace_misses = 0; }
+
+// ---- the group
+
+void Shard::Impl::join_group(RecoveredGroup group) {
+  GroupMember::Options of_member{options.group->consensus, options.group->log_bytes};
+  of_member.pinned_bytes = options.group->pinned_bytes;
+  of_member.max_clock_skew_ms = options.group->max_clock_skew_ms;
+  of_member.group.self = group.stored.self;
+  GroupMember::Services services_of_member{
+      *journal,      *keyspace,        clock,
+      services.send, services.to_node, [this](const StoredGroup& stored) { return flushes.store_group(stored); },
+      wall_ms,       services.joined};
+  member = std::make_unique<GroupMember>(id, group.stored, of_member, std::move(services_of_member),
+                                         std::move(group.raft), std::move(group.writers), group.first_unapplied,
+                                         services.platform.random_word(), boot_ns());
+  runner.set_logs(std::make_shared<RaftLog>(*member),
+                  std::make_shared<OwnWriterLog>(*member, *journal, *keyspace, options.tail_may_be_lost));
+  member->writers().set_backlog_limit(options.group->backlog_limit);
+  member->set_protocol_version(runner.evaluation().protocol_version());
+  runner.evaluation().set_pending(&member->pending(), &member->unsettled());
+}
+
+Result<> Shard::found(consensus::PeerId self, LogId log, const consensus::Configuration& configuration) {
+  Impl& shard = *impl_;
+  CHECK(shard.options.group && !shard.founded_as && shard.journal && log.agreed());
+  // A new disk has lost all writes that its predecessor acknowledged.
+  if (!configuration.is_member(self)) {
+    if (Result<> marked = LossMarker(shard.services.platform.files(), shard.directory).set(); !marked) return marked;
+  }
+  consensus::Recovered nothing{{}, consensus::Log({0, 0, configuration}), 0, false, false};
+  shard.log = log;
+  shard.founded_as = self;
+  const StoredGroup stored{self, log, {0, 0, configuration}, {}};
+  shard.keyspace->set_group_state(stored.encode());
+  // Durable before anything is promised in the group's name.
+  if (Result<> flushed = shard.flushes.flush_now(shard.journal->end()); !flushed) return flushed;
+  shard.join_group({stored, std::move(nothing), WriterRecovery({}, {}), shard.journal->end()});
+  return {};
+}
+
+Result<> Shard::start_quorums(PreferenceList nodes) {
+  Impl& shard = *impl_;
+  ShardPlatform& platform = shard.services.platform;
+  Result<std::unique_ptr<HintStore>> hints = HintStore::open(platform, shard.directory + "/hints");
+  if (!hints) return hints.error();
+  ShardQuorums::Services services{*this, *shard.journal, shard.services.to_node,
+                                  LossMarker(platform.files(), shard.directory), platform.random_word()};
+  shard.quorums = std::make_unique<ShardQuorums>(std::move(services), std::move(nodes), std::move(*hints),
+                                                 boot_ns() / consensus::kMillisecond);
+  return {};
+}
+
+ShardQuorums* Shard::quorums() { return impl_->quorums.get(); }
+
+std::optional<consensus::PeerId> Shard::founded_as() const { return impl_->founded_as; }
+void Shard::set_log(LogId log) {
+  CHECK(clustered_ && !impl_->founded_as);
+  impl_->log = log;
+}
+ProtocolVersion Shard::protocol_version() const { return impl_->runner.evaluation().protocol_version(); }
+void Shard::set_protocol_version(ProtocolVersion version) {
+  impl_->runner.evaluation().set_protocol_version(version);
+  if (impl_->member) impl_->member->set_protocol_version(version);
+}
+LogId Shard::log() const { return impl_->log; }
+GroupMember* Shard::member() { return impl_->member.get(); }
+
+ShardStatus Shard::status() const {
+  ShardStatus status;
+  status.id = impl_->id;
+  status.leads = status.serves = !impl_->options.group;
+  if (impl_->member) impl_->member->describe(status, boot_ns());
+  if (impl_->quorums) status.quorums = impl_->quorums->report();
+  return status;
+}
+
+void Shard::set_tail_may_be_lost(bool may_be_lost) { impl_->options.tail_may_be_lost = may_be_lost; }
+
+void Shard::set_backlog_limit(uint64_t bytes) {
+  if (impl_->options.group) impl_->options.group->backlog_limit = bytes;
+  if (impl_->member) impl_->member->writers().set_backlog_limit(bytes);
+}
+
+lmdb_store::Position Shard::flushed_position() const { return impl_->keyspace->flushed_position(); }
 
 }  // namespace capstan

@@ -7,7 +7,8 @@
 // In a cluster the shard's Raft group agrees on log R (group_member.h): only its leader evaluates STRONG commands, on
 // applied and pending state, and a reply may have to wait (Outcome::kHeld) until its record commits.
 //
-// All methods are called on the owning worker's thread.
+// The work is done by CommandRunner, ShardRecovery, FlushScheduler, ActiveExpiry and ShardQuorums. All methods are
+// called on the owning worker's thread.
 #pragma once
 
 #include <functional>
@@ -27,6 +28,8 @@
 #include "server/level.h"
 #include "server/once.h"
 #include "server/replication_log.h"
+#include "server/shard_platform.h"
+#include "server/shard_state.h"
 #include "server/shard_status.h"
 
 namespace capstan {
@@ -51,6 +54,9 @@ class Shard {
     // The identity of this boot of the system; empty: ask the system.
     std::string boot;
     std::optional<GroupOptions> group;  // nullopt: one voter, this node
+    // Of the rows of one flush job. While the job reads them they cannot be changed in place.
+    uint64_t flush_job_bytes = uint64_t{32} << 20;
+    uint64_t recovery_window_bytes = WriterRecovery::kWindowBytes;
   };
   // What a shard uses of its worker; all outlive it.
   struct Services {
@@ -63,6 +69,7 @@ class Shard {
     std::function<resp::OutputBuffer*(std::string_view node)> to_node = {};
     // A writer's record was joined; its views end with the call. The same.
     std::function<void(const Record&)> joined = {};
+    ShardPlatform& platform = system_platform();
   };
 
   // Opens or creates the shard's environment under directory. Journal entries are then fed by replay(), in order,
@@ -174,23 +181,15 @@ class Shard {
   std::vector<Event>& events();
 
   ShardId id() const;
+  const HybridClock& clock() const;
   lmdb_store::Keyspace& keyspace();
-  struct Stats {
-    uint64_t expired_keys = 0;
-    uint64_t keyspace_hits = 0;  // keys that commands which only read found, or did not find
-    uint64_t keyspace_misses = 0;
-    uint64_t records = 0;
-    uint64_t flushes = 0;
-    uint64_t flushed_rows = 0;
-    int64_t last_flush_ms = 0;  // wall clock of the last flush that ended well; 0: none since the start
-    bool last_flush_failed = false;
-  };
+  using Stats = ShardStats;
   const Stats& stats() const;
   // CONFIG RESETSTAT: of what clients did.
   void reset_stats();
 
  private:
-  class Impl;  // shard_impl.h
+  struct Impl;
   explicit Shard(std::unique_ptr<Impl> impl);
   std::unique_ptr<Impl> impl_;
   const bool clustered_;

@@ -23,7 +23,7 @@ ShardQuorums::ShardQuorums(Services services, PreferenceList nodes, std::unique_
                    services.seed),
       startup_ends_ms_(now_ms + kStartupGraceMs) {
   if (links_.nodes.is_home(links_.nodes.self())) {
-    home_.emplace(shard_, services.journal, links_, settings_, std::move(services.directory), services.seed);
+    home_.emplace(shard_, services.journal, links_, settings_, std::move(services.marker), services.seed);
   } else {
     fallback_.emplace(links_, settings_, std::move(hints), services.seed);
   }

@@ -18,8 +18,8 @@ class ShardQuorums {
     Shard& shard;
     lmdb_store::Journal& journal;
     std::function<resp::OutputBuffer*(std::string_view node)> to_node;
-    std::string directory;  // of the shard
-    uint64_t seed;          // differs at every start
+    LossMarker marker;
+    uint64_t seed;  // differs at every start
   };
 
   ShardQuorums(Services services, PreferenceList nodes, std::unique_ptr<HintStore> hints, int64_t now_ms);

@@ -4,10 +4,31 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/hash.h"
 #include "server/shard_quorums.h"
 #include "server/words.h"
 
 namespace capstan {
+namespace {
+
+// The log R of a shard is another one in every cluster that was founded.
+LogId log_of(const cluster::Nodes& nodes, const cluster::Document& document, ShardId shard) {
+  std::string text = nodes.cluster_name;
+  for (const cluster::Founder& founder : document.founders)
+    text += ' ' + founder.node + ' ' + std::to_string(founder.life);
+  return LogId{LogId::kAgreedBit | hash64(text, shard)};
+}
+
+consensus::Configuration first_voters(const cluster::Document& document, const std::vector<std::string>& replicas) {
+  std::vector<consensus::Member> voters;
+  for (const cluster::Founder& founder : document.founders) {
+    if (std::find(replicas.begin(), replicas.end(), founder.node) == replicas.end()) continue;
+    voters.push_back({founder.life, founder.node});
+  }
+  return consensus::Configuration(std::move(voters));
+}
+
+}  // namespace
 
 void ShardSet::add(std::unique_ptr<Shard> shard) {
   if (by_id_.size() <= shard->id()) by_id_.resize(shard->id() + 1);
@@ -25,6 +46,22 @@ Result<> ShardSet::set_placement(std::shared_ptr<const cluster::ReplicaPlacement
   }
   configure_quorums();
   return {};
+}
+
+// A start after a crash in the middle creates the remaining replicas.
+Result<> ShardSet::bootstrap(const cluster::Document& document, consensus::PeerId self) {
+  auto placed = std::make_shared<const cluster::ReplicaPlacement>(document, host_.turn.settings().shards);
+  for (const auto& shard : shards_) {
+    if (shard->founded_as()) continue;
+    const LogId log = log_of(host_.nodes(), document, shard->id());
+    if (!placed->holds(host_.nodes().me, shard->id())) {
+      shard->set_log(log);
+      continue;
+    }
+    Result<> founded = shard->found(self, log, first_voters(document, placed->replicas(shard->id())));
+    if (!founded) return founded;
+  }
+  return set_placement(std::move(placed));
 }
 
 PreferenceList ShardSet::preference_list(ShardId id) const {
@@ -125,6 +162,53 @@ void ShardSet::peer_lost(unsigned node) {
     if (GroupMember* const member = shard->member()) member->peer_lost(name, boot_ns());
     if (placement_) shard->quorums()->set_connected(name, false);
   }
+}
+
+void ShardSet::set_incarnation(unsigned node, consensus::PeerId peer) {
+  incarnations_.resize(host_.nodes().all.size(), consensus::kNoPeer);
+  connected_since_ms_.resize(incarnations_.size());
+  incarnations_[node] = peer;
+  connected_since_ms_[node] = host_.turn.monotonic_now_ms();
+}
+
+resp::OutputBuffer* ShardSet::to_node(std::string_view name) const {
+  const std::optional<unsigned> node = host_.find_node(name);
+  return node && host_.peers.connected(*node) ? &host_.peers.to_peer(*node) : nullptr;
+}
+
+// The time is read here: after the message came (consensus/group.h).
+void ShardSet::receive_raft(unsigned node, ShardId id, const consensus::Message& message) {
+  if (GroupMember* const member = (*this)[id].member())
+    member->receive(host_.nodes().all[node].name, message, boot_ns());
+}
+
+// A node that comes and goes leads nothing.
+bool ShardSet::has_stable_link(unsigned node) const {
+  constexpr int64_t kStableMs = 5000;
+  return incarnations_[node] != consensus::kNoPeer &&
+         host_.turn.monotonic_now_ms() - connected_since_ms_[node] > kStableMs;
+}
+
+bool ShardSet::mend_groups() {
+  if (!placement_ || shards_.empty()) return false;
+  std::vector<std::string> names;
+  names.reserve(host_.nodes().all.size());
+  for (const cluster::Node& node : host_.nodes().all) names.push_back(node.name);
+  incarnations_.resize(names.size(), consensus::kNoPeer);
+  bool votes = true;
+  for (const auto& shard : shards_) {
+    GroupMember* const member = shard->member();
+    if (member == nullptr) {
+      votes = votes && !placement_->holds(host_.nodes().me, shard->id());
+      continue;
+    }
+    votes = votes && member->votes();
+    member->mend_membership(names, incarnations_, boot_ns());
+    const std::string& preferred = placement_->replicas(shard->id()).front();
+    const std::optional<unsigned> node = host_.find_node(preferred);
+    if (node && has_stable_link(*node)) member->prefer_leader(preferred, boot_ns());
+  }
+  return votes;
 }
 
 // ---- the loop

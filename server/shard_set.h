@@ -35,6 +35,8 @@ class ShardSet {
   const cluster::ReplicaPlacement* placement() const { return placement_.get(); }
   // Call it once, after the shards that this node holds have their groups.
   Result<> set_placement(std::shared_ptr<const cluster::ReplicaPlacement> placement);
+  // Creates the replicas that the bootstrap document gives this node, unless they exist, and sets the placement.
+  Result<> bootstrap(const cluster::Document& document, consensus::PeerId self);
   // Passes the current settings on to the shards' quorums.
   void configure_quorums();
   // N: the number of home replicas of every shard.
@@ -54,6 +56,14 @@ class ShardSet {
   // --- other nodes
   void peer_connected(unsigned node);
   void peer_lost(unsigned node);
+  // The replica id of the node's present disk; kNoPeer while the node is not connected.
+  void set_incarnation(unsigned node, consensus::PeerId peer);
+  // Where messages for the node are appended; nullptr if it is not connected.
+  resp::OutputBuffer* to_node(std::string_view name) const;
+  void receive_raft(unsigned node, ShardId id, const consensus::Message& message);
+  // About ten times a second: leaders replace replicas whose disks were lost, and hand over to the preferred leader.
+  // Returns true if this node votes in all groups of which it has a replica.
+  bool mend_groups();
 
   // --- the loop
   // Before the journal is written: messages leave, and the journal gets the groups' new entries.
@@ -92,11 +102,15 @@ class ShardSet {
 
   PreferenceList preference_list(ShardId id) const;
   bool advance_group(Shard& shard, consensus::Time now, const Listener& listener);
+  bool has_stable_link(unsigned node) const;
   void announce(ShardId id, unsigned node);
 
   const ExecutorHost& host_;
   std::vector<std::unique_ptr<Shard>> shards_;
   std::vector<Entry> by_id_;
+  // By node.
+  std::vector<consensus::PeerId> incarnations_;
+  std::vector<int64_t> connected_since_ms_;
   std::shared_ptr<const cluster::ReplicaPlacement> placement_;
 };
 

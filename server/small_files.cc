@@ -4,12 +4,10 @@
 #include <memory>
 #include <vector>
 
-#include "lmdb-store/file.h"
-
 namespace capstan {
 
-Result<> replace_file(const std::string& directory, std::string_view name, const std::string& text) {
-  lmdb_store::FileSystem& files = lmdb_store::posix_file_system();
+Result<> replace_file(const std::string& directory, std::string_view name, const std::string& text,
+                      lmdb_store::FileSystem& files) {
   const std::string path = directory + "/" + std::string(name);
   {
     Result<std::unique_ptr<lmdb_store::File>> file = files.open(path + ".new", lmdb_store::FileSystem::Open::kCreate);
