@@ -210,7 +210,7 @@ Result<> Node::open_shards() {
                              *flush_thread_,
                              owner.completions(),
                              [&owner, id](const consensus::Message& message) { owner.send_raft(id, message); },
-                             [&owner](std::string_view node) { return owner.outbox().to_node(node); },
+                             [&owner](std::string_view node) { return owner.executor().shards().to_node(node); },
                              [&owner](const Record& record) { owner.executor().note_joined(record); }};
     Shard::Options options;
     options.journal_limit = settings_->journal_limit;

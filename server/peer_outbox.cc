@@ -8,11 +8,6 @@ PeerOutbox::PeerOutbox(const PeerStates& peers) : peers_(peers) {
   for (auto& lane : buffers_) lane.resize(peers.names().size());
 }
 
-resp::OutputBuffer* PeerOutbox::to_node(std::string_view name) {
-  const std::optional<unsigned> node = peers_.find(name);
-  return node && peers_.connected(*node) ? &to_peer(*node) : nullptr;
-}
-
 void PeerOutbox::send_raft(std::string_view to, ShardId shard, const consensus::Message& message) {
   // Heartbeats and votes must not wait behind entries, which may be large.
   const Lane lane = message.ordered || !message.entries.empty() ? Lane::kOrdered : Lane::kUrgent;
@@ -33,9 +28,9 @@ void PeerOutbox::publish(const Publication& publication) {
 }
 
 bool PeerOutbox::request_transfer(std::string_view leader, ShardId shard, std::string_view to) {
-  resp::OutputBuffer* const out = to_node(leader);
-  if (out == nullptr) return false;
-  MessageWriter message(*out);
+  const std::optional<unsigned> node = peers_.find(leader);
+  if (!node || !connected(*node)) return false;
+  MessageWriter message(to_peer(*node));
   message.word(kTransferMessage);
   message.word("1");
   message.number(shard);

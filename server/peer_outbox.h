@@ -27,8 +27,6 @@ class PeerOutbox final : public PeerTransport {
 
   bool connected(unsigned node) const override { return peers_.connected(node); }
   resp::OutputBuffer& to_peer(unsigned node) override { return buffer(node, Lane::kOrdered); }
-  // Returns nullptr if the node is unknown or not connected.
-  resp::OutputBuffer* to_node(std::string_view name);
 
   void send_raft(std::string_view to, ShardId shard, const consensus::Message& message);
   // Sends it to every connected node that keeps up with its messages.

@@ -6,7 +6,6 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/hash.h"
 #include "cluster/message_codec.h"
 #include "server/log.h"
 #include "server/node.h"
@@ -44,23 +43,6 @@ Result<cluster::LinksOptions> links_options(const Settings& settings) {
     options.tls = std::move(*tls);
   }
   return options;
-}
-
-// The log R of a shard is another one in every cluster that was founded.
-LogId log_of(const cluster::Nodes& nodes, const Document& document, ShardId shard) {
-  std::string text = nodes.cluster_name;
-  for (const cluster::Founder& founder : document.founders)
-    text += ' ' + founder.node + ' ' + std::to_string(founder.life);
-  return LogId{LogId::kAgreedBit | hash64(text, shard)};
-}
-
-consensus::Configuration first_voters(const Document& document, const std::vector<std::string>& replicas) {
-  std::vector<consensus::Member> voters;
-  for (const cluster::Founder& founder : document.founders) {
-    if (std::find(replicas.begin(), replicas.end(), founder.node) == replicas.end()) continue;
-    voters.push_back({founder.life, founder.node});
-  }
-  return consensus::Configuration(std::move(voters));
 }
 
 }  // namespace
@@ -149,20 +131,9 @@ cluster::ReplicaPlacement Peers::placement() const { return {founding_.document(
 // Of those that are founded already nothing is done: a start after a crash in the middle founds the others.
 void Peers::found_shards() {
   const auto document = std::make_shared<const Document>(founding_.document());
-  const auto placed = std::make_shared<const cluster::ReplicaPlacement>(placement());
   for (unsigned i = 0; i < node_.workers(); ++i) {
-    node_.worker(0).post(i, [document, placed, self = founding_.own(), this](Worker& worker) {
-      for (const auto& shard : worker.executor().shards()) {
-        if (shard->founded_as()) continue;
-        const LogId log = log_of(nodes_, *document, shard->id());
-        if (!placed->holds(nodes_.me, shard->id())) {
-          shard->set_log(log);
-          continue;
-        }
-        const Result<> founded = shard->found(self, log, first_voters(*document, placed->replicas(shard->id())));
-        CHECK(founded.ok(), "the shards' groups can be written");
-      }
-      const Result<> started = worker.executor().shards().set_placement(placed);
+    node_.worker(0).post(i, [document, self = founding_.own()](Worker& worker) {
+      const Result<> started = worker.executor().shards().bootstrap(*document, self);
       CHECK(started.ok(), started.error().message);
     });
   }
@@ -175,7 +146,7 @@ void Peers::tell_lives() {
         states_.connected(node) ? founding_.life_of(states_.names()[node]) : consensus::kNoPeer;
     if (std::exchange(lives_[node], life) == life) continue;
     for (unsigned i = 0; i < node_.workers(); ++i) {
-      node_.worker(0).post(i, [node, life](Worker& worker) { worker.set_life(node, life); });
+      node_.worker(0).post(i, [node, life](Worker& worker) { worker.executor().shards().set_incarnation(node, life); });
     }
   }
 }
@@ -395,13 +366,13 @@ Result<> Peers::take_raft(unsigned node, std::span<const std::string_view> words
   if (decoded.shard >= node_.shards()) return Error{ErrorCode::kInvalid, "a message of a shard that there is not"};
   const unsigned owner = decoded.shard % node_.workers();
   if (owner == 0) {
-    node_.worker(0).receive_raft(node, decoded.shard, decoded.message);
+    node_.worker(0).executor().shards().receive_raft(node, decoded.shard, decoded.message);
     return {};
   }
   node_.worker(0).post(owner, [node, kept = OwnedArguments(words)](Worker& worker) {
     cluster::ShardMessage again;
     CHECK(cluster::decode_message(kept.words(), again).ok());
-    worker.receive_raft(node, again.shard, again.message);
+    worker.executor().shards().receive_raft(node, again.shard, again.message);
   });
   return {};
 }
@@ -414,13 +385,14 @@ Result<> Peers::take_call(unsigned node, std::span<const std::string_view> words
   }
   if (!task) return task.error();
   if ((*task)->shard >= node_.shards()) return Error{ErrorCode::kInvalid, "a call for a shard that there is not"};
-  // Other nodes' clients are told from this one's, and from each other.
-  constexpr unsigned kClientBits = 48;
-  (*task)->reply_to.client = ((*task)->reply_to.client & ((uint64_t{1} << kClientBits) - 1)) | uint64_t{node + 1}
-                                                                                                   << kClientBits;
-  (*task)->reply_to.worker = node;
   const unsigned owner = (*task)->shard % node_.workers();
-  node_.worker(0).host().submit(owner, std::move(*task));
+  if (owner == 0) {
+    node_.worker(0).executor().on_call(node, std::move(*task));
+    return {};
+  }
+  node_.worker(0).post(owner, [node, call = std::move(*task)](Worker& worker) mutable {
+    worker.executor().on_call(node, std::move(call));
+  });
   return {};
 }
 

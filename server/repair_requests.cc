@@ -32,7 +32,8 @@ void RepairRequests::tick() {
 
 void RepairRequests::advance(uint64_t id) {
   Request& request = requests_.at(id);
-  const bool lost = !request.remote_leader.empty() && worker_.outbox().to_node(request.remote_leader) == nullptr;
+  const bool lost =
+      !request.remote_leader.empty() && worker_.executor().shards().to_node(request.remote_leader) == nullptr;
   if (lost || worker_.monotonic_now_ms() - request.heard_ms > kRepairSilenceMs) {
     return finish(id, {request.sent ? "the leader stopped answering" : "no leader is available"});
   }
@@ -44,7 +45,7 @@ void RepairRequests::advance(uint64_t id) {
     request.sent = true;
     member->anti_entropy().request(
         message, [this](const RepairMessage& answer) { take(answer); }, boot_ns());
-  } else if (resp::OutputBuffer* const out = worker_.outbox().to_node(leader)) {
+  } else if (resp::OutputBuffer* const out = worker_.executor().shards().to_node(leader)) {
     request.sent = true;
     request.remote_leader = leader;
     write_repair_message(request.shard, message, *out);

@@ -4,7 +4,6 @@
 
 #include "server/log.h"
 #include "server/node.h"
-#include "server/quorum_links.h"
 
 namespace capstan {
 namespace {
@@ -30,8 +29,6 @@ Worker::Worker(Node& node, unsigned index, SettingsSnapshot settings)
       outbox_(node.peer_states()),
       host_(node.client_state(), index, base(), std::move(settings), outbox_,
             [this](const Publication& publication) { outbox_.publish(publication); }) {
-  lives_.resize(node.peer_states().names().size(), consensus::kNoPeer);
-  connected_since_ms_.resize(lives_.size());
   wake_event_ = event_new(base(), host_.mailbox().wake_descriptor(), EV_READ | EV_PERSIST, &Worker::on_wake, this);
   tick_event_ = event_new(base(), -1, EV_PERSIST, &Worker::on_tick, this);
   timer_ = evtimer_new(base(), &Worker::on_timer, this);
@@ -219,53 +216,14 @@ void Worker::send_raft(ShardId shard, const consensus::Message& message) {
   outbox_.send_raft(executor().shard(shard)->member()->node_of(message.to), shard, message);
 }
 
-// The time is read here: after the message came (consensus/group.h).
-void Worker::receive_raft(unsigned node, ShardId shard, const consensus::Message& message) {
-  GroupMember* const member = executor().shard(shard)->member();
-  if (member != nullptr) member->receive(node_name(node), message, boot_ns());
-}
-
 Result<> Worker::receive_for_replica(unsigned node, ShardId shard, std::span<const std::string_view> words) {
-  if (words[0] == kQuorumMessage) return executor().on_quorum_message(node, shard, words);
   if (repairs_.receive(words)) return {};
-  GroupMember* const member = executor().shard(shard)->member();
-  if (member == nullptr) return {};
-  return words[0] == kWritersMessage ? member->receive_writers(node_name(node), words, boot_ns())
-                                     : member->receive_rebuild(node_name(node), words, boot_ns());
-}
-
-const std::string& Worker::node_name(unsigned node) const { return node_.peers()->nodes().all[node].name; }
-
-// It has been connected for a while: one that comes and goes leads nothing.
-bool Worker::settled(unsigned node) {
-  constexpr int64_t kLongMs = 5000;
-  return lives_[node] != consensus::kNoPeer && monotonic_now_ms() - connected_since_ms_[node] > kLongMs;
-}
-
-void Worker::set_life(unsigned node, consensus::PeerId life) {
-  lives_[node] = life;
-  connected_since_ms_[node] = monotonic_now_ms();
+  return executor().on_replica_message(node, shard, words);
 }
 
 // Replicas whose disks were lost are replaced by those who lead.
 void Worker::mend_groups() {
-  const cluster::ReplicaPlacement* const placement = executor().shards().placement();
-  if (placement == nullptr) return;
-  const Peers& peers = *node_.peers();
-  bool member_of_all = !executor().shards().empty();
-  for (const auto& shard : executor().shards()) {
-    GroupMember* const member = shard->member();
-    if (member == nullptr) {
-      member_of_all = member_of_all && !placement->holds(peers.nodes().me, shard->id());
-      continue;
-    }
-    member_of_all = member_of_all && member->votes();
-    member->mend_membership(node_.peer_states().names(), lives_, boot_ns());
-    const std::string& preferred = placement->replicas(shard->id()).front();
-    const std::optional<unsigned> node = node_.peer_states().find(preferred);
-    if (node && settled(*node)) member->prefer_leader(preferred, boot_ns());
-  }
-  if (!member_of_all || votes_) return;
+  if (!executor().shards().mend_groups() || votes_) return;
   votes_ = true;
   post(0, [](Worker& first) { first.node().peers()->admitted(); });
 }

@@ -68,11 +68,8 @@ class Worker {
 
   // --- Raft groups
   void send_raft(ShardId shard, const consensus::Message& message);
-  void receive_raft(unsigned node, ShardId shard, const consensus::Message& message);
-  // Of a rebuild, or about writers' logs.
+  // A message about quorums, writer logs, state transfers or repair.
   Result<> receive_for_replica(unsigned node, ShardId shard, std::span<const std::string_view> words);
-  // What a connected node said of its disk; kNoPeer: it is not connected.
-  void set_life(unsigned node, consensus::PeerId life);
   // Has the shard's leader hand it over to that node; whoever leads is asked. Errors are ready to be replied.
   Result<> transfer(ShardId shard, std::string_view to);
   // Hands over what its shards lead, as far as others can take it, then calls done.
@@ -107,8 +104,6 @@ class Worker {
   void groups_written();
   void arm_timer();
   void mend_groups();
-  bool settled(unsigned node);
-  const std::string& node_name(unsigned node) const;
   void flush_to_peers();
   void release_held();
   void serve_sync_waiters();
@@ -127,9 +122,7 @@ class Worker {
   RepairRequests repairs_{*this};
 
   std::deque<SyncWaiter> sync_waiters_;
-  std::vector<consensus::PeerId> lives_;     // by node
-  std::vector<int64_t> connected_since_ms_;  // by node
-  bool votes_ = false;                       // in all its shards' groups
+  bool votes_ = false;  // in all its shards' groups
   Callback retired_groups_;
   int64_t retire_until_ms_ = 0;
 
