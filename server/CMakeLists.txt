@@ -79,9 +79,14 @@ capstan_tests(server
     commands/geohash_test.cc worker_parts_test.cc conflict_resolver_test.cc
     commands/expire_options_test.cc commands/expiry_time_test.cc commands/lcs_test.cc
     commands/scan_options_test.cc commands/set_options_test.cc commands/slot_walk_test.cc
-    commands/version_text_test.cc)
+    commands/version_text_test.cc executor_test.cc shard_parts_test.cc)
 if(CAPSTAN_TESTS)
-  target_sources(server-tests PRIVATE command_model_testing.cc group_simulator.cc simulation_writers.cc
+  add_library(capstan-server-testing)
+  capstan_batch(capstan-server-testing nodes simulated_cluster.cc simulated_process.cc)
+  capstan_batch(capstan-server-testing simulator command_model_testing.cc group_simulator.cc quorum_workload.cc
       simulation_checks.cc simulation_scenarios.cc)
-  target_link_libraries(server-tests PRIVATE capstan-lmdb-store-testing)
+  target_compile_options(capstan-server-testing PRIVATE $<$<CONFIG:Release>:-O1>)
+  target_precompile_headers(capstan-server-testing REUSE_FROM precompiled)
+  target_link_libraries(capstan-server-testing PUBLIC capstan-server capstan-lmdb-store-testing)
+  target_link_libraries(server-tests PRIVATE capstan-server-testing)
 endif()

@@ -6,6 +6,7 @@
 
 #include "base/random_testing.h"
 #include "server/group_simulator.h"
+#include "server/simulation_scenarios.h"
 
 namespace capstan {
 
@@ -23,12 +24,10 @@ constexpr uint64_t kRepeatedRuns = 6;
 #endif
 
 void simulate(uint64_t seed, GroupSimulator::Statistics& sum, bool writers = false) {
-  const size_t nodes = seed % 4 == 0 ? 5 : 3;
   BOOST_TEST_CHECKPOINT("seed " << seed);  // for a CHECK that fails
-  GroupSimulator world(seed, nodes, writers);
+  GroupSimulator world(seed, GroupSimulator::options_of(seed), writers, sum);
   const std::string violation = world.run(kMilliseconds);
-  BOOST_REQUIRE_MESSAGE(violation.empty(), "seed " << seed << ", " << nodes << " nodes: " << violation);
-  sum.add(world.statistics());
+  BOOST_REQUIRE_MESSAGE(violation.empty(), "seed " << seed << ": " << violation);
 }
 
 void tell(const GroupSimulator::Statistics& s) {
@@ -41,6 +40,8 @@ void tell(const GroupSimulator::Statistics& s) {
   if (s.written == 0) return;
   std::printf("%lu records of writers, %lu writers retired, %lu records whose cause was lost\n", s.written, s.retired,
               s.orphans);
+  std::printf("%lu quorum writes, %lu hinted, %lu blind; %lu quorum reads; reads had to return a write %lu times\n",
+              s.quorum_writes, s.hinted_writes, s.blind_writes, s.quorum_reads, s.required);
 }
 
 }  // namespace
@@ -55,6 +56,7 @@ BOOST_AUTO_TEST_CASE(histories_are_linearizable) {
   BOOST_TEST(sum.lost_disks > 0u);
   BOOST_TEST(sum.rebuilds > 0u);
   BOOST_TEST(sum.served > 0u);
+  BOOST_TEST(sum.forwarded > 0u);
   BOOST_TEST(sum.power_losses > 0u);
 }
 
@@ -76,12 +78,17 @@ BOOST_AUTO_TEST_CASE(writers_logs_are_settled_and_retired) {
   tell(sum);
   BOOST_TEST(sum.rebuilds > 0u);
   BOOST_TEST(sum.retired > 0u);
+  BOOST_TEST(sum.quorum_writes > 0u);
+  BOOST_TEST(sum.hinted_writes > 0u);
+  BOOST_TEST(sum.blind_writes > 0u);
+  BOOST_TEST(sum.quorum_reads > 0u);
+  BOOST_TEST(sum.required > 0u);
   BOOST_TEST((sum.orphans > 0u || kFixedRuns < 100));  // rare
 }
 
 BOOST_AUTO_TEST_CASE(a_thousand_restarts_leave_little_behind) {
   constexpr size_t kRestarts = 10 * kFixedRuns;
-  const GroupSimulator::Footprint left = GroupSimulator(1, 3, true).run_restarts(kRestarts);
+  const Footprint left = run_restarts(1, kRestarts);
   std::printf("%zu writers retired: clocks of %zu entries, rows of %zu bytes, messages of %zu bytes, %zu logs named\n",
               left.retired, left.clock_entries, left.row_bytes, left.message_bytes, left.dictionary);
   BOOST_TEST(left.counter == std::to_string(kRestarts + 2));
@@ -95,9 +102,8 @@ BOOST_AUTO_TEST_CASE(a_thousand_restarts_leave_little_behind) {
 
 BOOST_AUTO_TEST_CASE(a_backlog_stays_on_disk_and_spreads_in_slices) {
   for (uint64_t seed = 1; seed <= kRepeatedRuns; ++seed) {
-    GroupSimulator world(seed, seed % 2 == 0 ? 5 : 3, true);
-    const GroupSimulator::Healing healing = world.run_backlog(3000);
-    BOOST_TEST(world.statistics().rebuilds == 0u);
+    const Healing healing = run_backlog(seed, seed % 2 == 0 ? 5 : 3, 3000);
+    BOOST_TEST(healing.rebuilds == 0u);
     BOOST_TEST(healing.backlog_bytes > 1'500'000u);
     BOOST_TEST(healing.memory_bytes < healing.backlog_bytes / 8);
     BOOST_TEST(healing.unsettled_bytes < healing.backlog_bytes / 20);

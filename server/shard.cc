@@ -126,6 +126,7 @@ ReplyFate Shard::fate(const Completion& completion) const { return impl_->runner
 std::optional<uint64_t> Shard::digest(const KeyRef& key, Level level, int64_t now_ms) {
   return impl_->runner.digest(key, level, now_ms);
 }
+Evaluation& Shard::last_evaluation() { return impl_->runner.evaluation(); }
 const Record& Shard::last_record() const { return impl_->runner.evaluation().effects().record(); }
 
 bool Shard::serves(Level level) const {

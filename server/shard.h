@@ -117,6 +117,7 @@ class Shard {
   // The effect of the command or transaction that was evaluated last. Valid as long as its arguments, and until the
   // next one begins.
   const Record& last_record() const;
+  Evaluation& last_evaluation();
 
   // Before a reply that says that a command has found nothing up to now: kDone, or kHeld as of a command.
   Outcome confirm(Level level);
