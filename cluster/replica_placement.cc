@@ -34,4 +34,23 @@ bool ReplicaPlacement::holds(std::string_view node, ShardId shard) const {
   return std::find(replicas_[shard].begin(), replicas_[shard].end(), node) != replicas_[shard].end();
 }
 
+std::optional<unsigned> nearest_replica(const Nodes& nodes, const std::vector<std::string>& replicas,
+                                        absl::FunctionRef<Reach(unsigned node)> reach) {
+  const Node& self = nodes.self();
+  std::optional<unsigned> nearest;
+  std::pair least(Reach::kDown, 0);
+  for (const std::string& name : replicas) {
+    const Node* const other = nodes.find(name);
+    if (other == nullptr) continue;
+    const auto node = static_cast<unsigned>(other - nodes.all.data());
+    const std::pair distance(reach(node), other->zone == self.zone                     ? 0
+                                          : other->data_centre() == self.data_centre() ? 1
+                                                                                       : 2);
+    if (distance >= least) continue;
+    nearest = node;
+    least = distance;
+  }
+  return nearest;
+}
+
 }  // namespace capstan::cluster

@@ -5,7 +5,10 @@
 // Any thread; a value that does not change.
 #pragma once
 
+#include <absl/functional/function_ref.h>
+
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -30,5 +33,12 @@ class ReplicaPlacement {
   std::vector<std::vector<std::string>> replicas_;   // by shard
   std::vector<std::vector<std::string>> fallbacks_;  // by shard
 };
+
+enum class Reach : uint8_t { kAnswering, kSilent, kDown };
+
+// Returns the position in nodes.all of the replica to ask: in this node's zone, else in its data centre, else anywhere.
+// A silent replica comes last, and one that is down never.
+std::optional<unsigned> nearest_replica(const Nodes& nodes, const std::vector<std::string>& replicas,
+                                        absl::FunctionRef<Reach(unsigned node)> reach);
 
 }  // namespace capstan::cluster

@@ -70,6 +70,21 @@ BOOST_AUTO_TEST_CASE(replicas_are_spread_over_the_zones_of_the_document) {
   }
 }
 
+BOOST_AUTO_TEST_CASE(the_nearest_replica_that_answers_is_asked) {
+  const Nodes nodes{"d",
+                    {{.name = "a", .zone = "west/1"},
+                     {.name = "b", .zone = "east/2"},
+                     {.name = "c", .zone = "east/1"},
+                     {.name = "d", .zone = "east/1"}}};
+  const auto nearest = [&](const std::vector<Reach>& reach) {
+    return nearest_replica(nodes, {"a", "b", "c"}, [&](unsigned node) { return reach[node]; }).value_or(9);
+  };
+  BOOST_TEST(nearest({Reach::kAnswering, Reach::kAnswering, Reach::kAnswering}) == 2u);
+  BOOST_TEST(nearest({Reach::kAnswering, Reach::kAnswering, Reach::kSilent}) == 1u);
+  BOOST_TEST(nearest({Reach::kSilent, Reach::kDown, Reach::kDown}) == 0u);
+  BOOST_TEST(nearest({Reach::kDown, Reach::kDown, Reach::kDown}) == 9u);
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::cluster

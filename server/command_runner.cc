@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "resp/output_buffer.h"
+#include "server/command_info.h"
 #include "server/key_positions.h"
 #include "server/run_command.h"
 
@@ -26,6 +27,17 @@ Remembered result_of(const Call& call, std::string_view reply) {
           .command = hash_command(call.args),
           .protocol = call.writer->protocol(),
           .reply = std::string(reply)};
+}
+
+bool meets_lock(Evaluation& evaluation, const CommandSpec& spec, const Call& call) {
+  // FLUSHALL and its like name no key and mean all.
+  if (!has_keys(spec)) return evaluation.waits_for_reader(nullptr);
+  bool waits = false;
+  for_each_key(spec, call.args, [&](size_t i) {
+    const KeyRef key = call.key(i);
+    waits |= evaluation.waits_for_reader(&key);
+  });
+  return waits;
 }
 
 }  // namespace
@@ -141,7 +153,7 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
     call.reply().error(kNoRoom);
     return Outcome::kDone;
   }
-  if ((spec.flags & kWrite) != 0 && !at_once && evaluation_.waits_for_reader(spec, call.args, call.database))
+  if ((spec.flags & kWrite) != 0 && !at_once && evaluation_.has_locks() && meets_lock(evaluation_, spec, call))
       [[unlikely]]
     return Outcome::kAgain;
   begin(level, call.now_ms, (spec.flags & kWrite) != 0);
@@ -182,7 +194,7 @@ bool CommandRunner::also_resident(const CommandSpec& spec, const Call& call, Lev
 }
 
 bool CommandRunner::waits_for_reader(const CommandSpec& spec, const Call& call) {
-  return (spec.flags & kWrite) != 0 && evaluation_.waits_for_reader(spec, call.args, call.database);
+  return (spec.flags & kWrite) != 0 && evaluation_.has_locks() && meets_lock(evaluation_, spec, call);
 }
 
 Result<> CommandRunner::begin_transaction(Level level, int64_t now_ms, bool writes) {

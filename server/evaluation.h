@@ -37,8 +37,6 @@
 
 namespace capstan {
 
-struct CommandSpec;
-
 enum class Lookup {
   kMissing,  // no such key
   kFound,
@@ -223,8 +221,9 @@ class Evaluation {
   };
   // nullptr: not now, a writer waits for the key.
   std::unique_ptr<Lock> lock(const KeyRef& key);
-  // Whether the command, which writes, has to wait for somebody who reads one of its keys.
-  bool waits_for_reader(const CommandSpec& spec, std::span<const std::string_view> words, Database database);
+  bool has_locks() const { return !locks_.empty(); }
+  // Whether a write to the key has to wait for a reader. nullptr stands for all keys.
+  bool waits_for_reader(const KeyRef* key);
   // The key is as the keyspace has it: neither a pending record nor this one has changed it.
   bool settled(const KeyRef& key) {
     const Sight& sight = see(key);

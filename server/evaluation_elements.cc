@@ -3,9 +3,7 @@
 
 #include "base/check.h"
 #include "quorum/version.h"
-#include "server/command_info.h"
 #include "server/evaluation.h"
-#include "server/key_positions.h"
 
 namespace capstan {
 
@@ -145,19 +143,10 @@ std::unique_ptr<Evaluation::Lock> Evaluation::lock(const KeyRef& key) {
   return std::make_unique<Lock>(*this, key);
 }
 
-bool Evaluation::waits_for_reader(const CommandSpec& spec, std::span<const std::string_view> words, Database database) {
-  if (locks_.empty()) return false;
+bool Evaluation::waits_for_reader(const KeyRef* key) {
   bool waits = false;
-  const auto wait_for = [&](Lock& lock) { waits = lock.writer_waits = true; };
   for (Lock* const lock : locks_) {
-    // FLUSHALL and its like name no key and mean all.
-    if (!has_keys(spec)) {
-      wait_for(*lock);
-      continue;
-    }
-    for_each_key(spec, words, [&](size_t i) {
-      if (lock->holds(KeyRef(database, words[i]))) wait_for(*lock);
-    });
+    if (key == nullptr || lock->holds(*key)) waits = lock->writer_waits = true;
   }
   return waits;
 }

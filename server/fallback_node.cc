@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "server/forwarding.h"
 #include "server/log.h"
+#include "server/message_limits.h"
 #include "server/writer_logs.h"
 
 namespace capstan {

@@ -36,22 +36,11 @@ std::optional<unsigned> Forwarder::destination(Task& task) const {
   return node && sessions_.prepare_forwarding(task) ? node : std::nullopt;
 }
 
-// Prefers this node's zone, then its data centre. A node that owes an answer comes last.
 std::optional<unsigned> Forwarder::nearest_replica(ShardId shard) const {
-  const cluster::Node& self = host_.nodes().self();
-  std::optional<unsigned> nearest;
-  int least = 0;
-  for (const std::string& name : shards_.placement()->replicas(shard)) {
-    const std::optional<unsigned> node = host_.find_node(name);
-    if (!node || !host_.peers.connected(*node)) continue;
-    const cluster::Node& other = host_.nodes().all[*node];
-    int distance = other.zone == self.zone ? 0 : other.data_centre() == self.data_centre() ? 1 : 2;
-    if (silent_.contains(*node)) distance += 3;
-    if (nearest && distance >= least) continue;
-    nearest = node;
-    least = distance;
-  }
-  return nearest;
+  return cluster::nearest_replica(host_.nodes(), shards_.placement()->replicas(shard), [this](unsigned node) {
+    if (!host_.peers.connected(node)) return cluster::Reach::kDown;
+    return silent_.contains(node) ? cluster::Reach::kSilent : cluster::Reach::kAnswering;
+  });
 }
 
 void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {

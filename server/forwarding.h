@@ -29,8 +29,8 @@
 #include <string_view>
 
 #include "base/result.h"
-#include "cluster/link.h"
 #include "resp/output_buffer.h"
+#include "server/message_limits.h"
 #include "server/task.h"
 
 namespace capstan {
@@ -38,10 +38,6 @@ namespace capstan {
 inline constexpr std::string_view kCallMessage = "call";
 inline constexpr std::string_view kAnswerMessage = "answer";
 inline constexpr std::string_view kUnblockMessage = "unblock";
-
-// Of a command's words, or of its reply. A message that is too large would break the link, and with it what others have
-// under way. The rest is for what goes with them.
-inline constexpr uint64_t kMaxForwardedBytes = cluster::kMaxMessageBytes - (uint64_t{512} << 10);
 
 // What a task's words take in a message, at most.
 uint64_t forwarded_bytes(const Task& task);

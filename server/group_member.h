@@ -29,7 +29,7 @@
 #include "quorum/record.h"
 #include "quorum/retired_writers.h"
 #include "quorum/settler.h"
-#include "server/forwarding.h"
+#include "server/message_limits.h"
 #include "server/pending.h"
 #include "server/raft_journal.h"
 #include "server/rebuild_driver.h"

@@ -8,8 +8,8 @@
 #include "base/hash.h"
 #include "base/slot.h"
 #include "lmdb-store/row_key.h"
-#include "server/forwarding.h"
 #include "server/log.h"
+#include "server/message_limits.h"
 #include "server/words.h"
 
 namespace capstan {
