@@ -4,12 +4,12 @@ target_link_libraries(capstan-consensus PUBLIC capstan-base absl::inlined_vector
 
 # The same sources with the mutants' switch (mutant.h), and the world that groups are simulated in.
 if(CAPSTAN_TESTS)
-  add_library(capstan-consensus-testing ${CONSENSUS_SOURCES} mutant.cc simulator.cc simulator_checks.cc
-              simulator_driver.cc simulator_world.cc)
+  add_library(capstan-consensus-testing ${CONSENSUS_SOURCES} testing/mutant.cc testing/simulator.cc testing/simulator_checks.cc
+              testing/simulator_driver.cc testing/simulator_world.cc)
   target_compile_definitions(capstan-consensus-testing PUBLIC CAPSTAN_TESTING)
   target_link_libraries(capstan-consensus-testing PUBLIC capstan-base absl::inlined_vector absl::btree
                         absl::flat_hash_map)
   set_source_files_properties(script_test.cc PROPERTIES COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
   capstan_tests(consensus-testing configuration_test.cc log_test.cc progress_test.cc election_test.cc lease_test.cc
-                membership_test.cc mutant_test.cc rebuild_test.cc replication_test.cc script_test.cc simulation_test.cc)
+                membership_test.cc mutant_test.cc rebuild_test.cc replication_test.cc script_test.cc testing/simulation_test.cc)
 endif()

@@ -5,7 +5,7 @@
 #include <set>
 
 #include "base/bytes.h"
-#include "consensus/group_testing.h"
+#include "consensus/testing/group_testing.h"
 
 namespace capstan::consensus {
 

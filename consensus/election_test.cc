@@ -1,7 +1,7 @@
 // Elections: votes, pre-votes, promises, stalls (thesis §3.4, §4.2.3, §6.4.1, §9.6).
 #include <boost/test/unit_test.hpp>
 
-#include "consensus/group_testing.h"
+#include "consensus/testing/group_testing.h"
 
 namespace capstan::consensus {
 

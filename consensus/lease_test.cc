@@ -1,7 +1,7 @@
 // Reads: released by a round that was sent after they came, or by a lease (thesis §6.4; model, "Levels").
 #include <boost/test/unit_test.hpp>
 
-#include "consensus/group_testing.h"
+#include "consensus/testing/group_testing.h"
 
 namespace capstan::consensus {
 

@@ -4,7 +4,7 @@
 #include <deque>
 
 #include "base/random.h"
-#include "consensus/group_testing.h"
+#include "consensus/testing/group_testing.h"
 
 namespace capstan::consensus {
 

@@ -1,7 +1,7 @@
 // Changes of who is in the group, and of who leads it (thesis §3.10, §4).
 #include <boost/test/unit_test.hpp>
 
-#include "consensus/group_testing.h"
+#include "consensus/testing/group_testing.h"
 
 namespace capstan::consensus {
 

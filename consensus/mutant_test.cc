@@ -6,7 +6,7 @@
 #include <functional>
 #include <stdexcept>
 
-#include "consensus/group_testing.h"
+#include "consensus/testing/group_testing.h"
 
 namespace capstan::consensus {
 

@@ -1,7 +1,7 @@
 // Replicas that lack what others have cut are rebuilt (model, "Rebuild"); what snapshots are to Raft (thesis §5).
 #include <boost/test/unit_test.hpp>
 
-#include "consensus/group_testing.h"
+#include "consensus/testing/group_testing.h"
 
 namespace capstan::consensus {
 

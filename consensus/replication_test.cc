@@ -1,7 +1,7 @@
 // Replication: what counts as committed, how logs are made equal, what is sent when (thesis §3.5, §3.6, §10.2).
 #include <boost/test/unit_test.hpp>
 
-#include "consensus/group_testing.h"
+#include "consensus/testing/group_testing.h"
 
 namespace capstan::consensus {
 

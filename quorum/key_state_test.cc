@@ -5,7 +5,7 @@
 
 #include "base/random.h"
 #include "quorum/element_value.h"
-#include "quorum/random_record.h"
+#include "quorum/testing/random_record.h"
 
 namespace capstan {
 

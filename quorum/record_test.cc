@@ -3,7 +3,7 @@
 #include <boost/test/unit_test.hpp>
 #include <string>
 
-#include "quorum/random_record.h"
+#include "quorum/testing/random_record.h"
 
 namespace capstan {
 

@@ -1,57 +1,57 @@
 pkg_check_modules(LIBEVENT REQUIRED IMPORTED_TARGET libevent_core)
 pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc)
 find_package(spdlog REQUIRED)
-add_library(capstan-server log.cc)
-capstan_batch(capstan-server evaluation changed_collection.cc evaluation.cc evaluation_elements.cc evaluation_scan.cc
-    event.cc overlay_elements.cc pending.cc state_elements.cc conflict_resolver.cc version_editor.cc)
-capstan_batch(capstan-server requests batch.cc command_table.cc gather.cc key_positions.cc level.cc once.cc slow_log.cc
-    subscriptions.cc)
-capstan_batch(capstan-server raft group_member.cc raft_journal.cc replica.cc stored_group.cc)
-capstan_batch(capstan-server writers record_log.cc record_logs.cc record_relocator.cc writer_logs.cc writer_messages.cc
-    writer_recovery.cc)
-capstan_batch(capstan-server rebuild anti_entropy.cc rebuild.cc rebuild_buckets.cc rebuild_driver.cc)
-capstan_batch(capstan-server shard active_expiry.cc command_runner.cc flush_scheduler.cc replication_log.cc shard.cc
-    shard_platform.cc shard_recovery.cc token.cc)
-capstan_batch(capstan-server quorums blind_writer.cc fallback_node.cc hint_store.cc home_replica.cc shard_quorums.cc)
-capstan_batch(capstan-server execution admission.cc blocked_tasks.cc blocking_queue.cc client_queues.cc executor.cc
-    forwarder.cc forwarding.cc pending_replies.cc router.cc session_tracker.cc shard_set.cc task_replies.cc
-    task_runner.cc transaction_runner.cc)
-capstan_batch(capstan-server client blocked_client.cc connection.cc dispatcher.cc command_checks.cc monitor.cc
-    session.cc client_host.cc client_set.cc command_stats.cc finishing_transaction.cc mailbox.cc monitor_feed.cc
-    pubsub.cc)
-capstan_batch(capstan-server worker peer_compatibility.cc peers.cc small_files.cc
-    worker.cc peer_outbox.cc)
-capstan_batch(capstan-server session_commands commands/connection.cc commands/consistency.cc commands/pubsub.cc
-    commands/transactions.cc commands/waiting.cc)
-capstan_batch(capstan-server string_commands commands/arguments.cc commands/bitfield.cc commands/bitfields.cc
-    commands/bitmaps.cc commands/bits.cc commands/hyperloglogs.cc commands/increments.cc
-    commands/lcs.cc commands/set_options.cc commands/strings.cc commands/substrings.cc commands/sorted_set.cc)
-capstan_batch(capstan-server key_commands commands/expire_options.cc commands/expiry.cc commands/expiry_time.cc
-    commands/key_walk.cc commands/keys.cc commands/keyspace.cc commands/object.cc commands/scan_options.cc
-    commands/slot_walk.cc commands/sort.cc commands/geo.cc commands/geohash.cc commands/list_ends.cc)
-capstan_batch(capstan-server collection_commands commands/blocking.cc commands/collection_scan.cc commands/hashes.cc
-    commands/lists.cc commands/long_read.cc commands/multiple_pop.cc commands/random_elements.cc commands/sets.cc
-    commands/geo_search.cc)
-capstan_batch(capstan-server sorted_set_commands commands/sorted_set_ranges.cc commands/sorted_sets.cc)
-capstan_batch(capstan-server sorted_set_algebra commands/sorted_set_combinations.cc commands/sorted_set_moves.cc
-    commands/sibling_context.cc commands/siblings.cc)
+add_library(capstan-server process/log.cc)
+capstan_batch(capstan-server evaluation eval/changed_collection.cc eval/evaluation.cc eval/evaluation_elements.cc eval/evaluation_scan.cc
+    eval/event.cc eval/overlay_elements.cc eval/pending.cc eval/state_elements.cc eval/conflict_resolver.cc eval/version_editor.cc)
+capstan_batch(capstan-server requests execution/batch.cc table/command_table.cc table/gather.cc table/key_positions.cc table/level.cc table/once.cc stats/slow_log.cc
+    client/subscriptions.cc)
+capstan_batch(capstan-server raft replication/group_member.cc replication/raft_journal.cc replication/replica.cc replication/stored_group.cc)
+capstan_batch(capstan-server writers replication/record_log.cc replication/record_logs.cc replication/record_relocator.cc replication/writer_logs.cc replication/writer_messages.cc
+    replication/writer_recovery.cc)
+capstan_batch(capstan-server rebuild replication/anti_entropy.cc replication/rebuild.cc replication/rebuild_buckets.cc replication/rebuild_driver.cc)
+capstan_batch(capstan-server shard shard/active_expiry.cc shard/command_runner.cc shard/flush_scheduler.cc replication/replication_log.cc shard/shard.cc
+    shard/shard_platform.cc shard/shard_recovery.cc )
+capstan_batch(capstan-server quorums shard/blind_writer.cc shard/fallback_node.cc shard/hint_store.cc shard/home_replica.cc shard/shard_quorums.cc)
+capstan_batch(capstan-server execution execution/admission.cc execution/blocked_tasks.cc execution/blocking_queue.cc execution/client_queues.cc execution/executor.cc
+    execution/forwarder.cc execution/forwarding.cc execution/pending_replies.cc execution/router.cc execution/session_tracker.cc execution/shard_set.cc execution/task_replies.cc
+    execution/task_runner.cc execution/transaction_runner.cc)
+capstan_batch(capstan-server client client/blocked_client.cc client/connection.cc client/dispatcher.cc client/command_checks.cc client/monitor.cc
+    client/session.cc client/client_host.cc client/client_set.cc client/command_stats.cc client/finishing_transaction.cc client/mailbox.cc client/monitor_feed.cc
+    client/pubsub.cc)
+capstan_batch(capstan-server worker node/peer_compatibility.cc node/peers.cc process/small_files.cc
+    node/worker.cc node/peer_outbox.cc)
+capstan_batch(capstan-server session_commands commands/admin/connection.cc commands/admin/consistency.cc commands/admin/pubsub.cc
+    commands/admin/transactions.cc commands/admin/waiting.cc)
+capstan_batch(capstan-server string_commands commands/data/arguments.cc commands/data/bitfield.cc commands/data/bitfields.cc
+    commands/data/bitmaps.cc commands/data/bits.cc commands/data/hyperloglogs.cc commands/data/increments.cc
+    commands/data/lcs.cc commands/data/set_options.cc commands/data/strings.cc commands/data/substrings.cc commands/data/sorted_set.cc)
+capstan_batch(capstan-server key_commands commands/data/expire_options.cc commands/data/expiry.cc commands/data/expiry_time.cc
+    commands/data/key_walk.cc commands/data/keys.cc commands/data/keyspace.cc commands/data/object.cc commands/data/scan_options.cc
+    commands/data/slot_walk.cc commands/data/sort.cc commands/data/geo.cc commands/data/geohash.cc commands/data/list_ends.cc)
+capstan_batch(capstan-server collection_commands commands/data/blocking.cc commands/data/collection_scan.cc commands/data/hashes.cc
+    commands/data/lists.cc commands/data/long_read.cc commands/data/multiple_pop.cc commands/data/random_elements.cc commands/data/sets.cc
+    commands/data/geo_search.cc)
+capstan_batch(capstan-server sorted_set_commands commands/data/sorted_set_ranges.cc commands/data/sorted_sets.cc)
+capstan_batch(capstan-server sorted_set_algebra commands/data/sorted_set_combinations.cc commands/data/sorted_set_moves.cc
+    commands/data/sibling_context.cc commands/data/siblings.cc)
 
 # Configuration, reports and administration are on no hot path, and compile faster with less optimisation.
 add_library(capstan-server-admin OBJECT)
 target_compile_options(capstan-server-admin PRIVATE $<$<CONFIG:Release>:-O1>)
-capstan_batch(capstan-server-admin info command_info.cc compatibility.cc config.cc connection_info.cc
-    descriptor_limit.cc info_cluster.cc info_process.cc info_sections.cc info_storage.cc machine_memory.cc memory_use.cc
-    node_report.cc commands/info.cc)
-capstan_batch(capstan-server-admin client_admin commands/client.cc commands/memory.cc commands/slowlog.cc
-    directive_values.cc syntax.cc value_text.cc)
-capstan_batch(capstan-server-admin cluster_admin commands/cluster.cc commands/latency.cc commands/saving.cc
-    commands/server.cc commands/topology_reply.cc directives.cc topology.cc)
-capstan_batch(capstan-server-admin server_admin commands/capstan.cc commands/command.cc commands/command_docs.cc
-    commands/config.cc commands/debug.cc commands/repair.cc directives_of_redis.cc node.cc repair_requests.cc)
+capstan_batch(capstan-server-admin info table/command_info.cc admin/compatibility.cc config/config.cc client/connection_info.cc
+    config/descriptor_limit.cc admin/info_cluster.cc admin/info_process.cc admin/info_sections.cc admin/info_storage.cc process/machine_memory.cc process/memory_use.cc
+    admin/node_report.cc commands/admin/info.cc)
+capstan_batch(capstan-server-admin client_admin commands/admin/client.cc commands/admin/memory.cc commands/admin/slowlog.cc
+    config/directive_values.cc table/syntax.cc config/value_text.cc)
+capstan_batch(capstan-server-admin cluster_admin commands/admin/cluster.cc commands/admin/latency.cc commands/admin/saving.cc
+    commands/admin/server.cc commands/admin/topology_reply.cc config/directives.cc admin/topology.cc)
+capstan_batch(capstan-server-admin server_admin commands/admin/capstan.cc commands/admin/command.cc commands/admin/command_docs.cc
+    commands/admin/config.cc commands/admin/debug.cc commands/admin/repair.cc config/directives_of_redis.cc node/node.cc node/repair_requests.cc)
 target_sources(capstan-server PRIVATE $<TARGET_OBJECTS:capstan-server-admin>)
 
 # Every command family uses the same names for its table. In a unity batch each file gets its own suffix.
-set(per_file_names "#include \"server/command.h\"\n#define PASTE(a, b) a##b\n#define SUFFIXED(a, b) PASTE(a, b)\n")
+set(per_file_names "#include \"server/table/command.h\"\n#define PASTE(a, b) a##b\n#define SUFFIXED(a, b) PASTE(a, b)\n")
 foreach(name help kCommands kFirst kFlags kGatherTips kOneKey kSubcommands kTips)
   string(APPEND per_file_names "#define ${name} SUFFIXED(${name}_, UNITY_FILE)\n")
 endforeach()
@@ -69,22 +69,22 @@ if(NOT CAPSTAN_SANITIZE)  # sanitizers bring their own allocator
   target_link_libraries(capstan-server-bin PRIVATE PkgConfig::JEMALLOC)
 endif()
 # What they compare with lies in the source tree.
-set_source_files_properties(compatibility_test.cc config_test.cc PROPERTIES
+set_source_files_properties(admin/compatibility_test.cc config/config_test.cc PROPERTIES
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 capstan_tests(server
-    batch_test.cc compatibility_test.cc config_test.cc directives_test.cc evaluation_test.cc forwarding_test.cc gather_test.cc
-    group_simulation_test.cc info_cluster_test.cc level_test.cc machine_memory_test.cc once_test.cc pending_test.cc raft_journal_test.cc key_positions_test.cc event_test.cc blocked_tasks_test.cc
-    rebuild_buckets_test.cc rebuild_test.cc replica_test.cc shard_test.cc subscriptions_test.cc syntax_test.cc token_test.cc
-    topology_test.cc writer_logs_test.cc commands/arguments_test.cc commands/bitfield_test.cc commands/bits_test.cc
-    commands/geohash_test.cc worker_parts_test.cc conflict_resolver_test.cc
-    commands/expire_options_test.cc commands/expiry_time_test.cc commands/lcs_test.cc
-    commands/scan_options_test.cc commands/set_options_test.cc commands/slot_walk_test.cc
-    commands/version_text_test.cc executor_test.cc shard_parts_test.cc)
+    execution/batch_test.cc admin/compatibility_test.cc config/config_test.cc config/directives_test.cc eval/evaluation_test.cc execution/forwarding_test.cc table/gather_test.cc
+    testing/group_simulation_test.cc admin/info_cluster_test.cc table/level_test.cc process/machine_memory_test.cc table/once_test.cc eval/pending_test.cc replication/raft_journal_test.cc table/key_positions_test.cc eval/event_test.cc execution/blocked_tasks_test.cc
+    replication/rebuild_buckets_test.cc replication/rebuild_test.cc replication/replica_test.cc shard/shard_test.cc client/subscriptions_test.cc table/syntax_test.cc 
+    admin/topology_test.cc replication/writer_logs_test.cc commands/data/arguments_test.cc commands/data/bitfield_test.cc commands/data/bits_test.cc
+    commands/data/geohash_test.cc node/worker_parts_test.cc eval/conflict_resolver_test.cc
+    commands/data/expire_options_test.cc commands/data/expiry_time_test.cc commands/data/lcs_test.cc
+    commands/data/scan_options_test.cc commands/data/set_options_test.cc commands/data/slot_walk_test.cc
+    commands/data/version_text_test.cc execution/executor_test.cc shard/shard_parts_test.cc)
 if(CAPSTAN_TESTS)
   add_library(capstan-server-testing)
-  capstan_batch(capstan-server-testing nodes simulated_cluster.cc simulated_process.cc)
-  capstan_batch(capstan-server-testing simulator command_model_testing.cc group_simulator.cc quorum_workload.cc
-      simulation_checks.cc simulation_scenarios.cc)
+  capstan_batch(capstan-server-testing nodes testing/simulated_cluster.cc testing/simulated_process.cc)
+  capstan_batch(capstan-server-testing simulator testing/command_model_testing.cc testing/group_simulator.cc testing/quorum_workload.cc
+      testing/simulation_checks.cc testing/simulation_scenarios.cc)
   target_compile_options(capstan-server-testing PRIVATE $<$<CONFIG:Release>:-O1>)
   target_precompile_headers(capstan-server-testing REUSE_FROM precompiled)
   target_link_libraries(capstan-server-testing PUBLIC capstan-server capstan-lmdb-store-testing)

@@ -13,13 +13,13 @@
 #include <string_view>
 #include <vector>
 
-#include "server/command.h"
-#include "server/compatibility.h"
-#include "server/config.h"
-#include "server/log.h"
-#include "server/machine_memory.h"
-#include "server/node.h"
-#include "server/version.h"
+#include "server/admin/compatibility.h"
+#include "server/config/config.h"
+#include "server/node/node.h"
+#include "server/process/log.h"
+#include "server/process/machine_memory.h"
+#include "server/process/version.h"
+#include "server/table/command.h"
 
 namespace capstan {
 namespace {

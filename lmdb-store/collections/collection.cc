@@ -1,0 +1,184 @@
+#include "lmdb-store/collections/collection.h"
+
+#include <algorithm>
+#include <bit>
+
+#include "base/bytes.h"
+#include "base/check.h"
+
+namespace capstan::lmdb_store {
+
+std::string page_row_key(uint64_t generation, uint64_t number) {
+  std::string key(16, '\0');
+  store_be64(key.data(), generation);
+  store_be64(key.data() + 8, number);
+  return key;
+}
+
+Page* Collection::Pages::load(const PageRef& ref, bool /*at_once*/) {
+  Result<std::unique_ptr<ReadView>> view = store_.read();
+  CHECK(view.ok(), view.error().message);
+  const auto row = (*view)->get(Table::kElements, page_row_key(generation_, ref.number));
+  CHECK(row, "a page of a collection is missing in LMDB");
+  Result<Page*> page = decode_page(ref, *row);
+  CHECK(page.ok(), page.error().message);
+  return *page;
+}
+
+Collection::Collection(Store& store, ElementKind kind, uint64_t generation, size_t bucket)
+    : kind_(kind),
+      generation_(generation),
+      bucket_(bucket),
+      pages_(store, generation),
+      by_id_(pages_, LeafForm::kElements),
+      named_(false) {
+  if (kind == ElementKind::kScore) by_score_ = std::make_unique<Sequence>(pages_, LeafForm::kPlaces);
+}
+
+Collection::Collection(Store& store, const CollectionForm& form, size_t bucket)
+    : kind_(form.kind),
+      generation_(form.generation),
+      bucket_(bucket),
+      pages_(store, form.generation),
+      by_id_(pages_, LeafForm::kElements, {form.by_id.level, form.by_id.page, form.count}),
+      named_(true),
+      orphans_from_(form.next_page),
+      contested_complete_(!form.may_have_contested_scores()) {
+  pages_.set_next_page(form.next_page);
+  if (form.ordered_by_score()) {
+    by_score_ = std::make_unique<Sequence>(pages_, LeafForm::kPlaces,
+                                           Sequence::Root{form.by_score.level, form.by_score.page, form.count});
+  }
+}
+
+void Collection::describe(CollectionForm& form) const {
+  const auto tree = [](const Sequence& sequence) {
+    const Sequence::Root root = sequence.root();
+    return CollectionForm::Tree{root.level, root.number};
+  };
+  CHECK(form.count == by_id_.count(), "a key row and its pages count differently");
+  form.large = true;
+  form.generation = generation_;
+  form.next_page = pages_.next_page();
+  form.by_id = tree(by_id_);
+  if (!by_score_) return;
+  form.by_score = tree(*by_score_);
+  if (!contested_complete_) return;
+  form.met =
+      static_cast<uint8_t>((form.met & ~kMetSiblings) | kMetSiblingsTracked | (contested_.empty() ? 0 : kMetSiblings));
+}
+
+void Collection::contested_members(std::vector<std::string>& out) {
+  if (!contested_complete_) {
+    std::vector<std::string> found;
+    ElementsReader::contested_members(found);
+    contested_.insert(found.begin(), found.end());
+    contested_complete_ = true;
+  }
+  out.insert(out.end(), contested_.begin(), contested_.end());
+}
+
+void Collection::complete(ElementView& element) {
+  if (kind_ != ElementKind::kPosition) return;
+  id_.clear();
+  append_position(element.place, id_);
+  element.place.id = id_;
+}
+
+bool Collection::find(std::string_view id, ElementView& out) {
+  if (by_id_.find(place_of(id), out, {}) != Sequence::Answer::kYes) return false;
+  if (by_score_) score_ = score_in(out);
+  out.place.id = id;
+  return true;
+}
+
+void Collection::put(const ElementView& element, const ElementView* old) {
+  const std::string_view id = element.place.id;
+  ElementView placed = element;
+  placed.place = place_of(id);
+  by_id_.put(placed);
+  if (!by_score_) return;
+  if (element.general && has_contested_score(element)) {
+    contested_.emplace(id);
+  } else if (!contested_.empty()) {
+    contested_.erase(std::string(id));
+  }
+  const double score = score_in(element);
+  if (old != nullptr && ordered_score(score_) == ordered_score(score)) return;
+  if (old != nullptr) by_score_->erase(place_by_score(score_, id));
+  ElementView by_score;
+  by_score.place = place_by_score(score, id);
+  by_score_->put(by_score);
+}
+
+void Collection::erase(const ElementView& old) {
+  // Its id is that of find()'s caller.
+  const std::string_view id = old.place.id;
+  if (!contested_.empty()) contested_.erase(std::string(id));
+  by_id_.erase(place_of(id));
+  if (by_score_) by_score_->erase(place_by_score(score_, id));
+}
+
+void Collection::visit(absl::FunctionRef<void(const ElementView&)> f) {
+  visit_from({}, [&](const ElementView& element) {
+    f(element);
+    return true;
+  });
+}
+
+void Collection::walk(uint64_t rank, bool backwards, Visitor f) {
+  Sequence& sequence = ordered();
+  Sequence::Cursor cursor;
+  if (backwards) rank = std::min(rank, sequence.count() - 1);
+  for (auto answer = sequence.at(rank, cursor, {}); answer == Sequence::Answer::kYes;) {
+    ElementView element = cursor.element();
+    complete(element);
+    if (by_score_) {
+      store_le(score_bytes_, std::bit_cast<uint64_t>(score_of(element.place.word)));
+      element.value = {score_bytes_, sizeof score_bytes_};
+    }
+    if (!f(element)) return;
+    answer = backwards ? sequence.previous(cursor, {}) : sequence.next(cursor, {});
+  }
+}
+
+uint64_t Collection::rank(const Place& place) {
+  uint64_t below = 0;
+  ordered().rank(place, below, {});
+  return below;
+}
+
+void Collection::visit_from(const Place& place, Visitor f) {
+  Sequence::Cursor cursor;
+  auto answer = by_id_.seek(place, cursor, {});
+  for (; answer == Sequence::Answer::kYes; answer = by_id_.next(cursor, {})) {
+    ElementView element = cursor.element();
+    complete(element);
+    if (!f(element)) return;
+  }
+}
+
+void Collection::evict(size_t pages) {
+  by_id_.evict(pages);
+  if (by_score_) by_score_->evict(pages);
+}
+
+bool Collection::idle() const {
+  return !flushing_ && !dirty() && !by_id_.in_memory() && (!by_score_ || !by_score_->in_memory());
+}
+
+bool Collection::drop(size_t pages) { return by_id_.drop(pages) || (by_score_ && by_score_->drop(pages)); }
+
+CollectionJob Collection::begin_flush() {
+  CHECK(!flushing_);
+  flushing_ = true;
+  return {bucket_, generation_, &pages_.begin_flush(), named_, orphans_from_};
+}
+
+bool Collection::finish_flush(const CollectionJob& job, bool succeeded, size_t pages) {
+  named_ = job.named;
+  orphans_from_ = job.orphans_from;
+  return flushing_ = pages_.finish_flush(succeeded, pages);
+}
+
+}  // namespace capstan::lmdb_store

@@ -1,0 +1,61 @@
+#include "server/client/blocked_client.h"
+
+#include <utility>
+#include <vector>
+
+#include "server/client/client_host.h"
+#include "server/client/connection.h"
+
+namespace capstan {
+namespace {
+
+void end_at_shard(ClientHost& host, uint64_t client, ShardId shard, Unblock how) {
+  host.post(host.dispatcher().owner(shard),
+            [client, shard, how](ClientHost& owner) { owner.executor().unblock(client, shard, how); });
+}
+
+class WaitingAtShard : public BlockedCommand {
+ public:
+  WaitingAtShard(Session& session, ShardId shard) : session_(session), shard_(shard) {}
+  ~WaitingAtShard() override { tell(false); }
+
+  // It may have been served already: only the reply says.
+  void unblock(bool with_error, Unblocked done) override {
+    asked_.push_back(std::move(done));
+    end_at_shard(session_.host, session_.id, shard_, with_error ? Unblock::kWithError : Unblock::kAsTimeout);
+  }
+
+  void answered(std::string_view reply) {
+    tell(reply == "*-1\r\n" || reply == "_\r\n" || reply.starts_with(kUnblockedReply));
+  }
+
+ private:
+  void tell(bool unblocked) {
+    for (Unblocked& done : std::exchange(asked_, {})) done(std::exchange(unblocked, false));
+  }
+
+  Session& session_;
+  const ShardId shard_;
+  std::vector<Unblocked> asked_;
+};
+
+}  // namespace
+
+void client_blocks(ClientHost& host, uint64_t client, ShardId shard) {
+  Connection* const connection = host.clients().find(client);
+  if (connection == nullptr || (host.flags() & kShuttingDown) != 0) {
+    return end_at_shard(host, client, shard, Unblock::kAsTimeout);
+  }
+  if (!connection->session.blocked) connection->block(std::make_unique<WaitingAtShard>(connection->session, shard));
+}
+
+void answer_blocking(ClientHost& host, Task& task, std::string_view reply) {
+  Connection* const connection = host.clients().find(task.reply_to.client);
+  if (connection == nullptr) return;
+  // The connection takes no other command meanwhile, so this is what it waits in, if it does.
+  const std::unique_ptr<BlockedCommand> blocked = std::move(connection->session.blocked);
+  host.deliver(task.reply_to, reply, 0);
+  if (blocked) static_cast<WaitingAtShard&>(*blocked).answered(reply);
+}
+
+}  // namespace capstan

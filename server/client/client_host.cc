@@ -1,0 +1,101 @@
+#include "server/client/client_host.h"
+
+#include "server/client/blocked_client.h"
+#include "server/client/monitor.h"
+
+namespace capstan {
+
+ClientHost::ClientHost(SharedClientState& shared, unsigned index, event_base* base, SettingsSnapshot settings,
+                       PeerTransport& peers, PubSub::Broadcast broadcast)
+    : shared_(shared),
+      base_(base),
+      turn_(index),
+      random_(static_cast<uint64_t>(monotonic_ns()) + index),
+      stats_(command_count()),
+      mailbox_(index, shared.mailboxes()),
+      executor_({turn_, *this, peers}, random_.next()),
+      dispatcher_(*this, settings->shards),
+      pubsub_(*this, std::move(broadcast)),
+      monitors_(*this, shared.workers()),
+      clients_(*this) {
+  shared_.register_host(index, *this);
+  adopt_settings(std::move(settings));
+}
+
+void ClientHost::adopt_settings(SettingsSnapshot settings) {
+  settings_ = std::move(settings);
+  turn_.set_settings(*settings_);
+  executor_.shards().configure_quorums();
+  limits_.max_bulk_bytes = settings_->proto_max_bulk_bytes;
+  limits_.max_inline_bytes = settings_->proto_inline_max_bytes;
+  const auto bound = [](const OutputLimit& limit) { return limit.hard_bytes == 0 ? SIZE_MAX : limit.hard_bytes; };
+  hard_output_bytes_ = {bound(settings_->output_limit_normal), bound(settings_->output_limit_pubsub)};
+  set_flag(kLevelRules, settings_->levels.has_patterns() || !settings_->levels.fallback().is_basic());
+  executor_.want_events(wanted_events(settings_->notify_events));
+  stats_.slow_log().trim(settings_->slowlog_max_len);
+  stats_.set_thresholds(settings_->slowlog_slower_than_us, settings_->latency_threshold_ms);
+}
+
+void ClientHost::receive_batches() {
+  struct Receiver {
+    ClientHost& worker;
+    void command(const ForwardedCommand& command, std::span<const std::string_view> arguments) {
+      worker.executor_.run_forwarded(command, arguments);
+    }
+    void reply(const ForwardedReply& reply, std::string_view bytes) { worker.deliver(reply.to, bytes, reply.weight); }
+    void action(Action& action) { action(); }
+  };
+  mailbox_.receive(Receiver{*this});
+}
+
+void ClientHost::submit(unsigned worker, std::unique_ptr<Task> task) {
+  if (worker == index()) return executor_.submit(std::move(task));
+  post(worker, [task = std::move(task)](ClientHost& owner) mutable { owner.executor_.submit(std::move(task)); });
+}
+
+void ClientHost::deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) {
+  if (to.worker != index()) return mailbox_.outgoing(to.worker).add_reply(to, reply, weight);
+  Connection* const connection = clients_.find(to.client);
+  if (connection != nullptr) connection->deliver(to.place, to.part, reply, weight);
+}
+
+void ClientHost::finish_task(std::unique_ptr<Task> task, std::string_view reply) {
+  // These belong to the shard's worker.
+  task->read_ticket = {};
+  task->state.reset();
+  const uint32_t to = task->reply_to.worker;
+  post(to, [task = std::move(task), bytes = std::string(reply)](ClientHost& origin) {
+    task->on_done(origin, *task, bytes);
+  });
+}
+
+void ClientHost::task_blocked(const Task& task) {
+  post(task.reply_to.worker,
+       [key = ClientShard(task)](ClientHost& origin) { client_blocks(origin, key.client, key.shard); });
+}
+
+void ClientHost::account_slow(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
+                              uint64_t client, unsigned client_worker) {
+  if (stats_.reaches_latency_monitor(elapsed_ns)) {
+    stats_.latency_monitor().add((spec.flags & kFast) != 0 ? "fast-command" : "command", turn_.now_ms() / 1000,
+                                 elapsed_ns / 1'000'000);
+  }
+  if (!stats_.reaches_slow_log(elapsed_ns) || (spec.flags & kSkipSlowlog) != 0 || settings_->slowlog_max_len == 0)
+    return;
+  SlowLogEntry entry;
+  entry.id = shared_.next_slow_log_id();
+  entry.time_s = turn_.now_ms() / 1000;
+  entry.elapsed_us = elapsed_ns / 1000;
+  entry.words = slow_log_words(redacted(spec, words));
+  // The client's name and address are its own worker's to tell.
+  post(client_worker, [entry = std::move(entry), client](ClientHost& worker) mutable {
+    Connection* const connection = worker.clients_.find(client);
+    if (connection != nullptr) {
+      entry.peer_address = connection->session.peer_address;
+      entry.client_name = connection->session.name;
+    }
+    worker.stats_.slow_log().add(std::move(entry), worker.settings_->slowlog_max_len);
+  });
+}
+
+}  // namespace capstan

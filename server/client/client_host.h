@@ -1,0 +1,107 @@
+// The parts of a worker that serve its clients, and the routes between them: tasks go to the executor of their shard's
+// worker, and replies come back to their connection. It knows neither the journal nor the node; Worker drives it.
+//
+// The parts are direct members and the class is final, so a command reaches them without a virtual call.
+#pragma once
+
+#include <array>
+#include <memory>
+#include <utility>
+
+#include "base/random.h"
+#include "server/client/client_set.h"
+#include "server/client/command_stats.h"
+#include "server/client/dispatcher.h"
+#include "server/client/mailbox.h"
+#include "server/client/monitor_feed.h"
+#include "server/client/pubsub.h"
+#include "server/client/shared_client_state.h"
+#include "server/execution/executor.h"
+
+namespace capstan {
+
+// Why commands of this worker cannot take the fast path; zero in the ordinary state.
+enum WorkerFlag : uint32_t {
+  kMonitored = 1u << 0,     // some connection of the node runs MONITOR
+  kPausedWrites = 1u << 1,  // CLIENT PAUSE … WRITE
+  kPausedAll = 1u << 2,     // CLIENT PAUSE
+  kLevelRules = 1u << 3,    // levels by key pattern, or a default with options
+  kShuttingDown = 1u << 4,
+};
+
+class ClientHost final : public ReplySink {
+ public:
+  // `shared`, `base` and `peers` outlive this object.
+  ClientHost(SharedClientState& shared, unsigned index, event_base* base, SettingsSnapshot settings,
+             PeerTransport& peers, PubSub::Broadcast broadcast);
+  ClientHost(const ClientHost&) = delete;
+
+  unsigned index() const { return turn_.worker(); }
+  unsigned workers() const { return shared_.workers(); }
+  SharedClientState& shared() { return shared_; }
+  event_base* base() { return base_; }
+  TurnContext& turn() { return turn_; }
+  CommandStats& stats() { return stats_; }
+  Mailbox& mailbox() { return mailbox_; }
+  Executor& executor() { return executor_; }
+  Dispatcher& dispatcher() { return dispatcher_; }
+  PubSub& pubsub() { return pubsub_; }
+  MonitorFeed& monitors() { return monitors_; }
+  ClientSet& clients() { return clients_; }
+  uint64_t random() { return random_.next(); }
+
+  // --- settings and state
+  void adopt_settings(SettingsSnapshot settings);
+  const Settings& settings() const { return *settings_; }
+  const resp::Limits& limits() const { return limits_; }
+  // client-output-buffer-limit of ordinary clients, or of those that are subscribed; SIZE_MAX: none.
+  size_t hard_output_bytes(bool subscribed) const { return hard_output_bytes_[subscribed]; }
+  uint32_t flags() const { return flags_; }
+  void set_flag(WorkerFlag flag, bool on) { flags_ = on ? flags_ | flag : flags_ & ~flag; }
+
+  // --- messages between workers
+  // Calls action(ClientHost&) on that worker, with the guarantees of Mailbox::post().
+  template <typename F>
+  void post(unsigned worker, F action) {
+    mailbox_.post(worker, [&receiver = shared_.host(worker), run = std::move(action)]() mutable { run(receiver); });
+  }
+  // Hands a task to the worker that owns its shard; it may run before this returns if that is this one.
+  void submit(unsigned worker, std::unique_ptr<Task> task);
+  // Handles the commands, replies and actions that other workers have sent.
+  void receive_batches();
+
+  // --- ReplySink
+  void deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) override;
+  void finish_task(std::unique_ptr<Task> task, std::string_view reply) override;
+  void task_blocked(const Task& task) override;
+  void count_forwarded() override { stats_.counters().forwarded_commands.add(); }
+  void publish_events(std::span<const Event> events) override { pubsub_.publish_events(events); }
+  void account(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
+               std::string_view reply, uint64_t client, unsigned client_worker) override {
+    stats_.count_command(command_number(spec), elapsed_ns, reply);
+    if (stats_.reaches_any_threshold(elapsed_ns)) [[unlikely]]
+      account_slow(spec, words, elapsed_ns, client, client_worker);
+  }
+
+ private:
+  void account_slow(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
+                    uint64_t client, unsigned client_worker);
+
+  SharedClientState& shared_;
+  event_base* const base_;
+  SettingsSnapshot settings_;
+  TurnContext turn_;
+  resp::Limits limits_;
+  std::array<size_t, 2> hard_output_bytes_ = {SIZE_MAX, SIZE_MAX};  // by "is subscribed"
+  uint32_t flags_ = 0;
+  Random random_;
+  CommandStats stats_;
+  Mailbox mailbox_;
+  Executor executor_;
+  Dispatcher dispatcher_;
+  PubSub pubsub_;
+  MonitorFeed monitors_;
+  ClientSet clients_;  // last: a connection may use the other parts while it is destroyed
+};
+
+}  // namespace capstan

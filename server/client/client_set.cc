@@ -1,0 +1,170 @@
+#include "server/client/client_set.h"
+
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "server/client/client_host.h"
+
+namespace capstan {
+namespace {
+
+constexpr size_t kReceiveBytes = 256 << 10;
+constexpr size_t kReceiveRoom = 64 << 10;  // for one recv
+// New connections per readiness of a listener; others get their turn in between.
+constexpr int kMaxAccepts = 64;
+
+}  // namespace
+
+ClientSet::ClientSet(ClientHost& host) : host_(host), receive_buffer_(kReceiveBytes) {}
+
+ClientSet::~ClientSet() {
+  connections_.clear();
+  for (event* const accept_event : accept_events_) {
+    close(event_get_fd(accept_event));
+    event_free(accept_event);
+  }
+}
+
+void ClientSet::listen_on(int descriptor) {
+  event* const accept_event = event_new(host_.base(), descriptor, EV_READ | EV_PERSIST, &ClientSet::on_accept, this);
+  CHECK(accept_event != nullptr && event_add(accept_event, nullptr) == 0);
+  accept_events_.push_back(accept_event);
+}
+
+void ClientSet::on_accept(evutil_socket_t listener, short, void* self) {
+  static_cast<ClientSet*>(self)->accept_all(listener);
+}
+
+void ClientSet::accept_all(int listener) {
+  for (int i = 0; i < kMaxAccepts; ++i) {
+    const int descriptor = accept4(listener, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    if (descriptor < 0) return;
+    add(descriptor);
+  }
+}
+
+Connection* ClientSet::add(int descriptor) {
+  if (!host_.shared().admit_client(host_.settings().max_clients)) {
+    host_.stats().counters().connections_rejected.add();
+    constexpr std::string_view kRefusal = "-ERR max number of clients reached\r\n";
+    [[maybe_unused]] const ssize_t sent = ::send(descriptor, kRefusal.data(), kRefusal.size(), MSG_NOSIGNAL);
+    close(descriptor);
+    return nullptr;
+  }
+  host_.stats().counters().connections_received.add();
+  const uint64_t id = host_.shared().next_client_id();
+  auto& connection = connections_[id];
+  connection = std::make_unique<Connection>(host_, descriptor, id);
+  connection->open();
+  return connection.get();
+}
+
+Connection* ClientSet::find(uint64_t client) {
+  const auto found = connections_.find(client);
+  return found == connections_.end() || found->second->dead() ? nullptr : found->second.get();
+}
+
+std::span<char> ClientSet::receive_room() {
+  if (receive_buffer_.size() - received_bytes_ < kReceiveRoom) process_received();
+  return std::span(receive_buffer_).subspan(received_bytes_, kReceiveRoom);
+}
+
+void ClientSet::add_received(Connection& connection, size_t bytes) {
+  received_.push_back({&connection, {receive_buffer_.data() + received_bytes_, bytes}});
+  received_bytes_ += bytes;
+}
+
+void ClientSet::process_received() {
+  if (received_.size() > 1) host_.dispatcher().prefetch(received_);
+  for (const Received& received : received_) received.connection->process(received.bytes);
+  received_.clear();
+  received_bytes_ = 0;
+}
+
+void ClientSet::resume_later(Connection& connection) { resumable_.push_back(connection.session.id); }
+
+void ClientSet::resume_connections() {
+  std::vector<uint64_t> resumable;
+  resumable.swap(resumable_);
+  for (const uint64_t id : resumable) {
+    Connection* const connection = find(id);
+    if (connection != nullptr) connection->resume();
+  }
+}
+
+void ClientSet::send(lmdb_store::Position written, bool needs_sync) {
+  // send() may list connections again (never for this turn's replies): by index.
+  for (size_t i = 0; i < with_output_.size(); ++i) {
+    Connection& connection = *with_output_[i];
+    connection.listed = false;
+    if (needs_sync) {
+      if (!connection.holding()) holding_.push_back(&connection);
+      connection.hold(written);
+    }
+    connection.send();
+  }
+  with_output_.clear();
+}
+
+void ClientSet::retire(Connection& connection) {
+  host_.monitors().remove(connection);
+  // At once: clients that come in this turn may have its place.
+  host_.shared().dismiss_client();
+  retired_.push_back(connection.session.id);
+  const Settings& settings = host_.settings();
+  for (unsigned i = 0; settings.cluster && i < std::min(host_.workers(), settings.shards); ++i) {
+    host_.post(
+        i, [client = connection.session.id](ClientHost& owner) { owner.executor().sessions().client_closed(client); });
+  }
+}
+
+void ClientSet::free_retired() {
+  if (retired_.empty()) return;
+  const auto dead = [](const Connection* connection) { return connection->dead(); };
+  std::erase_if(with_output_, dead);
+  std::erase_if(holding_, dead);
+  for (const uint64_t id : retired_) {
+    const auto connection = connections_.find(id);
+    host_.pubsub().unsubscribe_all(*connection->second);
+    connections_.erase(connection);
+  }
+  retired_.clear();
+}
+
+void ClientSet::pause(int64_t until_ms, bool all) {
+  // The longer of two stays, as in redis-server 7.0.15.
+  if (until_ms != 0) until_ms = std::max(until_ms, paused_until_ms_);
+  paused_until_ms_ = until_ms;
+  host_.set_flag(kPausedAll, until_ms != 0 && all);
+  host_.set_flag(kPausedWrites, until_ms != 0 && !all);
+  if (until_ms != 0) return;
+  for_each([this](Connection& connection) {
+    if (!connection.session.has(kPostponed)) return;
+    connection.session.set(kPostponed, false);
+    resume_later(connection);
+  });
+}
+
+void ClientSet::stop_accepting() {
+  for (event* const accept_event : accept_events_) event_del(accept_event);
+  host_.set_flag(kShuttingDown, true);
+  // Before other nodes lead, from whom they might still get something that nobody would hear of.
+  for_each([](Connection& connection) {
+    if (connection.session.blocked) connection.close_now();
+  });
+}
+
+void ClientSet::release(lmdb_store::Position synced) {
+  std::erase_if(holding_, [synced](Connection* connection) { return connection->release(synced); });
+}
+
+void ClientSet::tick(int64_t now_ms) {
+  if (paused_until_ms_ != 0 && now_ms >= paused_until_ms_) pause(0, false);
+  if (now_ms - last_check_ms_ < 1000) return;
+  last_check_ms_ = now_ms;
+  for_each([](Connection& connection) { connection.check_limits(); });
+}
+
+}  // namespace capstan

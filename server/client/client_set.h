@@ -1,0 +1,87 @@
+// The listeners and connections of one worker. It accepts clients, and tracks the connections that the event loop has
+// to serve: those with input, with output, with output that waits for a sync, and those that have closed.
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+
+#include <memory>
+#include <span>
+#include <vector>
+
+#include "server/client/connection.h"
+#include "server/client/dispatcher.h"
+
+namespace capstan {
+
+class ClientSet {
+ public:
+  explicit ClientSet(ClientHost& host);
+  ClientSet(const ClientSet&) = delete;
+  ~ClientSet();
+
+  // These two take the descriptor over. add() returns nullptr if it refused the client because of maxclients.
+  void listen_on(int descriptor);
+  Connection* add(int descriptor);
+  // These two skip connections that have closed.
+  Connection* find(uint64_t client);
+  template <typename F>
+  void for_each(F f) {
+    for (auto& [id, connection] : connections_) {
+      if (!connection->dead()) f(*connection);
+    }
+  }
+  // CLIENT PAUSE; until_ms 0 ends it.
+  void pause(int64_t until_ms, bool all);
+  // At shutdown: no new connections and commands are taken.
+  void stop_accepting();
+
+  // --- for connections
+  // Has new output: send at the end of the turn.
+  void list_output(Connection& connection) {
+    if (connection.listed) return;
+    connection.listed = true;
+    with_output_.push_back(&connection);
+  }
+  // May take commands again: from the next turn on.
+  void resume_later(Connection& connection);
+  // Is dead: freed at the end of the turn.
+  void retire(Connection& connection);
+  // Room in the receive buffer that all connections of the worker share; what was received there is processed together
+  // with what other connections receive in this turn.
+  std::span<char> receive_room();
+  void add_received(Connection& connection, size_t bytes);
+  // For one reply at a time that cannot be written in place.
+  resp::OutputBuffer& reply_scratch() { return reply_scratch_; }
+
+  // --- for the event loop, in this order
+  void process_received();
+  void resume_connections();
+  // Sends the held output that needed the journal synced up to this position.
+  void release(lmdb_store::Position synced);
+  // Sends the new output; with `needs_sync`, holds it until release(written).
+  void send(lmdb_store::Position written, bool needs_sync);
+  bool has_work() const { return !resumable_.empty() || !with_output_.empty(); }
+  void free_retired();
+  // Several times a second: ends an expired pause, and enforces idle timeouts and output limits.
+  void tick(int64_t now_ms);
+
+ private:
+  static void on_accept(evutil_socket_t listener, short, void* self);
+  void accept_all(int listener);
+
+  ClientHost& host_;
+  std::vector<event*> accept_events_;
+  std::vector<char> receive_buffer_;
+  size_t received_bytes_ = 0;  // of it in use
+  std::vector<Received> received_;
+  resp::OutputBuffer reply_scratch_;
+  absl::flat_hash_map<uint64_t, std::unique_ptr<Connection>> connections_;
+  std::vector<Connection*> with_output_;
+  std::vector<uint64_t> resumable_;
+  std::vector<uint64_t> retired_;
+  std::vector<Connection*> holding_;  // have output that waits for a sync
+  int64_t last_check_ms_ = 0;
+  int64_t paused_until_ms_ = 0;
+};
+
+}  // namespace capstan

@@ -1,0 +1,211 @@
+#include "server/client/command_checks.h"
+
+#include <utility>
+
+#include "quorum/token.h"
+#include "server/client/client_host.h"
+#include "server/process/text.h"
+#include "server/table/arity.h"
+
+namespace capstan {
+namespace {
+
+// As much of a client's words as Redis repeats in an error.
+constexpr size_t kMaxQuoted = 128;
+
+// Redis prints words as C strings.
+std::string_view up_to_nul(std::string_view word) { return word.substr(0, word.find('\0')); }
+
+std::string unknown_command(std::span<const std::string_view> words) {
+  std::string rest;
+  for (size_t i = 1; i < words.size() && rest.size() < kMaxQuoted; ++i) {
+    const std::string_view word = up_to_nul(words[i]).substr(0, kMaxQuoted - rest.size());
+    rest.append("'").append(word).append("' ");
+  }
+  const std::string_view name = up_to_nul(words[0]).substr(0, kMaxQuoted);
+  return "ERR unknown command '" + std::string(name) + "', with args beginning with: " + rest;
+}
+
+// To a client of RESP2 a message is an array like any reply's.
+bool lost_among_messages(const Session& session, const CommandSpec& spec) {
+  return session.has(kSubscribed) && session.protocol == resp::Protocol::kResp2 && (spec.flags & kWhileSubscribed) == 0;
+}
+
+std::string unknown_subcommand(const CommandSpec& container, std::string_view word) {
+  std::string name(container.name);
+  for (char& c : name) c = c >= 'a' && c <= 'z' ? static_cast<char>(c - 0x20) : c;
+  return "ERR unknown subcommand '" + std::string(word.substr(0, kMaxQuoted)) + "'. Try " + name + " HELP.";
+}
+
+}  // namespace
+
+CommandChecks::Next CommandChecks::validate(Connection& connection, Request& request) {
+  const bool answered =
+      strip_prefix(connection, request) == Next::kAnswered || resolve(connection, request) == Next::kAnswered ||
+      strip_trailing(connection, request) == Next::kAnswered || check(connection, request) == Next::kAnswered;
+  return answered ? Next::kAnswered : Next::kGoOn;
+}
+
+CommandChecks::Next CommandChecks::strip_prefix(Connection& connection, Request& request) {
+  if (request.words.size() < 3 || !parse_level(request.words[1])) return Next::kGoOn;
+  const CommandSpec* const spec = commands_.look_up(request.words[0]);  // it may have another name, or none
+  if (spec == nullptr || spec->name != "consistency") return Next::kGoOn;
+  Result<ParsedConsistency> parsed = parse_consistency(request.words.subspan(1));
+  if (!parsed) {
+    reject(connection, parsed.error().message);
+    return Next::kAnswered;
+  }
+  if (1 + parsed->used == request.words.size()) return Next::kGoOn;  // the connection's level: a command of its own
+  request.words = request.words.subspan(1 + parsed->used);
+  request.consistency = std::move(parsed->consistency);
+  request.own_level = true;
+  return Next::kGoOn;
+}
+
+CommandChecks::Next CommandChecks::resolve(Connection& connection, Request& request) {
+  request.spec = commands_.look_up(request.words[0]);
+  if (request.spec == nullptr) {
+    // A browser that was led here to make it send commands to this server: not one of its lines is one.
+    if (same_word(request.words[0], "post") || same_word(request.words[0], "host:")) {
+      connection.close_after_output();
+      return Next::kAnswered;
+    }
+    reject(connection, unknown_command(request.words));
+    return Next::kAnswered;
+  }
+  if (request.spec->subcommands.empty() || request.words.size() < 2) return Next::kGoOn;
+  const CommandSpec* const subcommand = find_subcommand(*request.spec, request.words[1]);
+  if (subcommand == nullptr) {
+    reject(connection, unknown_subcommand(*request.spec, request.words[1]));
+    return Next::kAnswered;
+  }
+  request.spec = subcommand;
+  return Next::kGoOn;
+}
+
+CommandChecks::Next CommandChecks::strip_trailing(Connection& connection, Request& request) {
+  if ((request.spec->flags & kTrailingLevel) == 0) return Next::kGoOn;
+  const std::optional<size_t> at = find_trailing_consistency(request.words, words_needed(*request.spec));
+  if (!at) return Next::kGoOn;
+  Result<ParsedConsistency> parsed = parse_consistency(request.words.subspan(*at + 1));
+  std::string error;
+  if (!parsed) {
+    error = parsed.error().message;
+  } else if (*at + 1 + parsed->used != request.words.size()) {
+    error = "ERR syntax error";
+  } else if (request.own_level) {
+    error = "ERR CONSISTENCY is given twice";
+  }
+  if (!error.empty()) {
+    reject(connection, error, request.spec);
+    return Next::kAnswered;
+  }
+  request.words = request.words.first(*at);
+  request.consistency = std::move(parsed->consistency);
+  request.own_level = true;
+  return Next::kGoOn;
+}
+
+CommandChecks::Next CommandChecks::check(Connection& connection, Request& request) {
+  const CommandSpec& spec = *request.spec;
+  const Session& session = connection.session;
+  std::string error;
+  if (!arity_fits(spec, request.words.size())) {
+    error = wrong_arity(spec);
+  } else if (session.has(kStranger) && (spec.flags & kNoAuth) == 0) {
+    error = "NOAUTH Authentication required.";
+  } else if (lost_among_messages(session, spec)) {
+    error = "ERR Can't execute '" + command_full_name(spec) +
+            "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
+  } else if (session.has(kMonitoring) && (spec.flags & (kWrite | kReadonly | kMayReplicate)) != 0) {
+    error = "ERR Replica can't interact with the keyspace";  // as Redis calls a connection that runs MONITOR
+  } else if (session.has(kInMulti) && (spec.flags & kNoMulti) != 0) {
+    error = "ERR Command not allowed inside a transaction";
+  } else if (request.consistency.id && session.has(kInMulti) && (spec.flags & kNotQueued) == 0) {
+    error = "ERR in MULTI, ID belongs to EXEC";
+  } else if (!request.consistency.after.empty() && !decode_token(request.consistency.after)) {
+    error = "ERR AFTER needs a token of CONSISTENCY TOKEN";
+  } else if (request.consistency.id && spec.scope == Scope::kConnection && spec.name != "exec") {
+    error = "ERR ID is for commands that need a shard, and for EXEC";
+  }
+  if (error.empty()) return Next::kGoOn;
+  reject(connection, error, &spec);
+  return Next::kAnswered;
+}
+
+bool CommandChecks::postponed(const Connection& connection, const CommandSpec& spec) const {
+  const uint32_t flags = host_.flags();
+  if ((flags & (kPausedAll | kPausedWrites)) == 0) return false;
+  return (flags & kPausedAll) != 0 || involves(connection.session, spec, kWrite | kMayReplicate);
+}
+
+CommandChecks::Next CommandChecks::queue(Connection& connection, const Request& request) {
+  Session& session = connection.session;
+  if (!session.has(kInMulti) || (request.spec->flags & kNotQueued) != 0) return Next::kGoOn;
+  if (request.own_level || request.spec->scope != Scope::kConnection) {
+    std::optional<Consistency>& strongest = request.own_level ? session.queue_named_level : session.queue_default_level;
+    const Consistency level = level_of(session, request);
+    if (!strongest) strongest = level;
+    if (*strongest != level) router_.strengthen(*strongest, level);
+  }
+  session.queue.push_back({request.spec, session.database, OwnedArguments(request.words)});
+  session.queue_bytes += sizeof(TransactionCommand) + session.queue.back().arguments.bytes();
+  // As in newer versions of Redis.
+  if (session.queue_bytes > host_.settings().query_buffer_limit) {
+    host_.stats().counters().query_buffer_disconnections.add();
+    connection.close_now();
+    return Next::kAnswered;
+  }
+  resp::OutputBuffer& out = connection.begin_reply();
+  out.append(resp::kQueued);
+  connection.end_reply(out);
+  return Next::kAnswered;
+}
+
+Consistency CommandChecks::level_of(const Session& session, const Request& request) const {
+  if (request.own_level) return request.consistency;
+  if (session.has(kOwnLevel)) return session.consistency;
+  if (session.has(kLocalReads) && (request.spec->flags & kReadonly) != 0) return {{Level::kLocal}};
+  return router_.configured_level(*request.spec, request.words);
+}
+
+// The strongest level among the commands. A level on EXEC stands in for the commands that name none. With watched keys
+// EXEC counts as a command, so that no key pattern weakens a compare-and-set.
+Consistency CommandChecks::level_of_transaction(const Session& session, const Request& exec) const {
+  const std::optional<Consistency>& named = session.queue_named_level;
+  const std::optional<Consistency>& by_default = session.queue_default_level;
+  const bool exec_counts = exec.own_level || !session.watched.empty() || (!named && !by_default);
+  Consistency level = exec_counts ? level_of(session, exec) : named ? *named : *by_default;
+  if (named) router_.strengthen(level, *named);
+  if (by_default && !exec.own_level) router_.strengthen(level, *by_default);
+  return level;
+}
+
+void CommandChecks::reject(Connection& connection, std::string_view message, const CommandSpec* spec) {
+  if (spec != nullptr) host_.stats().counters().by_command[command_number(*spec)].rejected.add();
+  Session& session = connection.session;
+  std::string aborted;
+  if (spec != nullptr && spec->name == "exec") {
+    aborted = message.starts_with("ERR ") ? message.substr(4) : message;
+    aborted.insert(0, "EXECABORT Transaction discarded because of: ");
+    message = aborted;
+    session.leave_multi();
+    session.watched.clear();
+  } else if (session.has(kInMulti)) {
+    session.queue_failed = true;
+  }
+  resp::OutputBuffer& out = connection.begin_reply();
+  const size_t before = out.size();
+  resp::Writer(out, session.protocol).error(message);
+  host_.stats().count_error(out.view().substr(before));
+  connection.end_reply(out);
+}
+
+uint32_t CommandChecks::flags_of(const Session& session, const CommandSpec& spec) {
+  uint32_t flags = spec.flags;
+  if (session.queue.empty() || spec.name != "exec") return flags;
+  for (const TransactionCommand& queued : session.queue) flags |= queued.spec->flags;
+  return flags;
+}
+
+}  // namespace capstan

@@ -1,0 +1,57 @@
+// The checks that a command passes before the dispatcher routes it: its consistency options are taken off, it must
+// exist, fit and be allowed, and it may have to wait for EXEC or for the end of CLIENT PAUSE. Belongs to a worker.
+#pragma once
+
+#include <span>
+#include <string_view>
+
+#include "server/client/connection.h"
+#include "server/execution/router.h"
+#include "server/table/command_cache.h"
+
+namespace capstan {
+
+class CommandChecks {
+ public:
+  // A command between parsing and running.
+  struct Request {
+    std::span<const std::string_view> words;
+    const CommandSpec* spec = nullptr;
+    bool own_level = false;  // the command names its level itself
+    Consistency consistency;
+  };
+  // Whether the client has its answer already.
+  enum class Next : bool { kGoOn, kAnswered };
+
+  CommandChecks(ClientHost& host, const Router& router, CommandCache& commands)
+      : host_(host), router_(router), commands_(commands) {}
+
+  // Completes a request of which only the words are set, or rejects it.
+  Next validate(Connection& connection, Request& request);
+  // True if CLIENT PAUSE holds the command back.
+  bool postponed(const Connection& connection, const CommandSpec& spec) const;
+  // Queues the command if the connection is inside MULTI.
+  Next queue(Connection& connection, const Request& request);
+  // Replies an error, counts it, and makes an open transaction fail.
+  void reject(Connection& connection, std::string_view message, const CommandSpec* spec = nullptr);
+
+  Consistency level_of(const Session& session, const Request& request) const;
+  Consistency level_of_transaction(const Session& session, const Request& exec) const;
+  // The command's flags; of EXEC, together with those of the queued commands.
+  static uint32_t flags_of(const Session& session, const CommandSpec& spec);
+  static bool involves(const Session& session, const CommandSpec& spec, uint32_t flags) {
+    return (flags_of(session, spec) & flags) != 0;
+  }
+
+ private:
+  Next strip_prefix(Connection& connection, Request& request);
+  Next strip_trailing(Connection& connection, Request& request);
+  Next resolve(Connection& connection, Request& request);
+  Next check(Connection& connection, Request& request);
+
+  ClientHost& host_;
+  const Router& router_;
+  CommandCache& commands_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,41 @@
+#include "server/client/command_stats.h"
+
+namespace capstan {
+namespace {
+
+// Codes come from replies, which may repeat what a client sent.
+constexpr size_t kMaxErrorCodes = 128;
+
+}  // namespace
+
+CommandStats::CommandStats(size_t commands) { counters_.by_command = std::vector<CommandCounters>(commands); }
+
+void CommandStats::set_thresholds(int64_t slow_us, int64_t latency_ms) {
+  constexpr int64_t kMaxMicroseconds = INT64_MAX / 1000;
+  slow_log_ns_ = slow_us < 0 || slow_us > kMaxMicroseconds ? INT64_MAX : slow_us * 1000;
+  latency_ns_ = latency_ms == 0 ? INT64_MAX : std::min(latency_ms, kMaxMicroseconds / 1000) * 1'000'000;
+  lowest_threshold_ns_ = std::min(slow_log_ns_, latency_ns_);
+}
+
+void CommandStats::count_error(std::string_view reply) {
+  counters_.error_replies.add();
+  const std::string_view code = reply.substr(1, std::min(reply.find_first_of(" \r"), reply.size()) - 1);
+  const auto known = errors_.find(code);
+  if (known != errors_.end()) {
+    ++known->second;
+  } else if (errors_.size() < kMaxErrorCodes) {
+    errors_.emplace(code, 1);
+  }
+}
+
+void CommandStats::sample_rates(int64_t now_ms) {
+  rates_.sample(now_ms, counters_.commands.get(), counters_.net_input_bytes.get(), counters_.net_output_bytes.get());
+}
+
+void CommandStats::reset() {
+  counters_.reset();
+  errors_.clear();
+  rates_ = RateMeter();
+}
+
+}  // namespace capstan

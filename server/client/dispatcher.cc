@@ -1,0 +1,357 @@
+#include "server/client/dispatcher.h"
+
+#include <algorithm>
+
+#include "server/client/blocked_client.h"
+#include "server/client/client_host.h"
+#include "server/client/monitor.h"
+#include "server/table/arity.h"
+#include "server/table/key_positions.h"
+
+namespace capstan {
+namespace {
+
+// Commands behind it must not take effect before it does.
+bool blocks(const CommandSpec& spec) { return (spec.flags & kBlocking) != 0; }
+
+// The arity fits, and there is no room for a trailing CONSISTENCY.
+bool plainly_fits(const CommandSpec& spec, size_t words) {
+  if (!arity_fits(spec, words)) return false;
+  return (spec.flags & kTrailingLevel) == 0 || words <= words_needed(spec) + 1;
+}
+
+// A number below 1000 and its line end, taken off the front; 0 if that is not what is there.
+size_t take_small_number(std::string_view& bytes) {
+  size_t number = 0;
+  size_t i = 0;
+  while (i < bytes.size() && i < 3 && bytes[i] >= '0' && bytes[i] <= '9') number = number * 10 + (bytes[i++] - '0');
+  if (i == 0 || bytes.substr(i, 2) != "\r\n") return 0;
+  bytes.remove_prefix(i + 2);
+  return number;
+}
+
+// The second word of the array of bulk strings at the front, where usually the key is; empty where it is not in sight.
+// A guess that may be wrong.
+std::string_view second_word(std::string_view bytes) {
+  std::string_view word;
+  if (!bytes.starts_with('*')) return {};
+  bytes.remove_prefix(1);
+  if (take_small_number(bytes) < 2) return {};
+  for (int i = 0; i < 2; ++i) {
+    if (!bytes.starts_with('$')) return {};
+    bytes.remove_prefix(1);
+    const size_t size = take_small_number(bytes);
+    if (size == 0 || bytes.size() < size + 2) return {};
+    word = bytes.substr(0, size);
+    bytes.remove_prefix(size + 2);
+  }
+  return word;
+}
+
+// The element of a collection that the command is about, or the first of them; empty: none that is known.
+std::string_view named_element(const CommandSpec& spec, std::span<const std::string_view> words) {
+  if ((spec.flags & kFast) == 0 || words.size() < 3) return {};
+  if (spec.categories == "hash" || spec.categories == "set") return words[2];
+  return spec.categories == "sortedset" ? words.back() : std::string_view();
+}
+
+}  // namespace
+
+Dispatcher::Dispatcher(ClientHost& host, uint32_t shards)
+    : host_(host), router_(host.turn(), host.executor().shards(), shards) {}
+
+unsigned Dispatcher::owner(ShardId shard) const { return shard % host_.workers(); }
+
+size_t Dispatcher::process(Connection& connection, std::string_view input) {
+  size_t done = 0;
+  watch_.lap_ns();
+  while (connection.takes_commands() && take_batch(connection, input, done)) {
+  }
+  if (connection.has_output()) host_.clients().list_output(connection);
+  return done;
+}
+
+// Parses some commands, then runs them. False: the input is used up, or the connection takes no more of it now.
+bool Dispatcher::take_batch(Connection& connection, std::string_view input, size_t& done) {
+  const bool ordinary = (connection.session.flags | host_.flags()) == 0;
+  resp::Parsed parsed{};
+  size_t at = done;
+  size_t count = 0;
+  while (count < (ordinary ? kAhead : 1)) {
+    parsed = connection.parser.next(input.substr(at), ahead_[count].words);
+    at += parsed.consumed;
+    if (parsed.outcome != resp::Outcome::kCommand) break;
+    ahead_[count++].end = at;
+    if (parsed.in_parser) break;
+  }
+  if (ordinary) look_ahead(count);
+  for (size_t i = 0; i < count; ++i) {
+    arguments_ = ahead_[i].words;
+    if (ordinary && ahead_[i].fast && (connection.session.flags | host_.flags()) == 0) {
+      run_fast(connection, ahead_[i]);
+    } else if (!connection.takes_commands() || !run_slowly(connection)) {
+      connection.parser.restart();
+      return false;
+    }
+    done = ahead_[i].end;
+    if (connection.output_bytes() > host_.hard_output_bytes(connection.session.has(kSubscribed))) [[unlikely]] {
+      connection.check_output_limit();
+      return false;
+    }
+  }
+  if (parsed.outcome == resp::Outcome::kError) {
+    if (connection.takes_commands()) {
+      reply_protocol_error(connection);
+    } else {
+      connection.parser.restart();
+      return false;
+    }
+  }
+  done = at;
+  return parsed.outcome == resp::Outcome::kCommand;
+}
+
+void Dispatcher::prefetch(std::span<const Received> received) {
+  Shard* const shard = host_.executor().first_shard();
+  if (shard == nullptr || shard_map().shards() > 1) return;
+  hashes_.clear();
+  for (const Received& one : received) {
+    const std::string_view key = second_word(one.bytes);
+    if (!key.empty() && hashes_.size() < kMaxPrefetchedKeys) hashes_.push_back(hash64(key));
+  }
+  shard->keyspace().prefetch(hashes_);
+}
+
+// Finds out which commands can take the fast path, and has the memory that these will need on its way.
+void Dispatcher::look_ahead(size_t commands) {
+  hashes_.clear();
+  elements_.clear();
+  Shard* const first = host_.executor().first_shard();
+  for (Parsed& parsed : std::span(ahead_).first(commands)) {
+    parsed.shard = nullptr;
+    parsed.spec = commands_.look_up(parsed.words[0]);
+    parsed.fast = parsed.spec != nullptr && plainly_fits(*parsed.spec, parsed.words.size());
+    if (!parsed.fast) continue;
+    if (parsed.spec->scope == Scope::kConnection) {
+      parsed.fast = (parsed.spec->flags & (kFast | kAfterOthers)) == kFast && parsed.spec->subcommands.empty() &&
+                    parsed.spec->keys.first == 0;  // keys need a level
+      continue;
+    }
+    if (parsed.spec->scope == Scope::kShard || parsed.spec->scope == Scope::kSplit) {
+      parsed.shard = local_shard(*parsed.spec, parsed.words);
+    }
+    parsed.fast = parsed.shard != nullptr;
+    if (commands == 1 || parsed.shard == nullptr || parsed.shard != first) continue;
+    for_each_key(*parsed.spec, parsed.words, [&](size_t key) {
+      if (hashes_.size() < kMaxPrefetchedKeys) hashes_.push_back(hash64(parsed.words[key]));
+    });
+    const std::string_view element = named_element(*parsed.spec, parsed.words);
+    if (!element.empty() && !hashes_.empty()) elements_.push_back({hashes_.back(), element});
+  }
+  if (hashes_.size() > 1) first->keyspace().prefetch(hashes_);
+  if (elements_.size() > 1) first->keyspace().prefetch_elements(elements_);
+}
+
+void Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
+  connection.session.last_command = parsed.spec;
+  if (parsed.shard == nullptr) return run_connection_command(connection, *parsed.spec, parsed.words);
+  BasicConsistency consistency = host_.settings().levels.fallback();
+  router_.complete(consistency, parsed.spec->flags);
+  note_write(connection.session, *parsed.spec, consistency.level);
+  if (host_.executor().runs_at_once(*parsed.shard, *parsed.spec, consistency, connection.session.id) &&
+      !consistency.read.is_set()) [[likely]] {
+    return run_here(connection, *parsed.spec, parsed.words, *parsed.shard, consistency);
+  }
+  if (const Result<> possible = router_.check_read_quorum(consistency); !possible)
+    return checks_.reject(connection, possible.error().message, parsed.spec);
+  const Request request{parsed.words, parsed.spec, false, {consistency}};
+  send_part(connection, request, parsed.shard->id(), parsed.words, connection.session.origin(connection.open_place()));
+}
+
+Shard* Dispatcher::local_shard(const CommandSpec& spec, std::span<const std::string_view> words) {
+  if (shard_map().shards() == 1) return host_.executor().shard(0);
+  const Placement placement = place(shard_map(), spec, words);
+  return placement.several ? nullptr : host_.executor().shard(placement.shard);
+}
+
+// Precondition: Executor::runs_at_once().
+void Dispatcher::run_here(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words,
+                          Shard& shard, const BasicConsistency& consistency) {
+  Session& session = connection.session;
+  std::unique_ptr<CommandState> state;
+  resp::OutputBuffer& out = connection.begin_reply();
+  resp::Writer writer(out, session.protocol);
+  Call call = host_.turn().make_call(spec, words, session.database, writer, &state);
+  const size_t before = out.size();
+  const Outcome outcome = host_.executor().run(shard, call, consistency);
+  if (outcome != Outcome::kDone && outcome != Outcome::kHeld) [[unlikely]] {
+    const Request request{words, &spec, false, {consistency}};
+    std::unique_ptr<Task> task =
+        begin_task(connection, request, shard.id(), words, session.origin(connection.open_place()));
+    task->state = std::move(state);
+    return host_.executor().proceed(std::move(task), outcome, {});
+  }
+  const std::string_view reply = out.view().substr(before);
+  host_.account(spec, words, watch_.lap_ns(), reply, session.id, host_.index());
+  if (outcome == Outcome::kDone) [[likely]]
+    return connection.end_reply(out);
+  // Places come later than this; nothing of them is in the buffer yet.
+  host_.executor().hold(shard, session.origin(connection.next_place()), consistency, reply);
+  out.truncate(before);
+  connection.end_reply(out);
+  connection.open_place();
+}
+
+std::unique_ptr<Task> Dispatcher::begin_task(Connection& connection, const Request& request, ShardId shard,
+                                             std::span<const std::string_view> words, const RequestOrigin& origin) {
+  OwnedArguments arguments(words);
+  connection.add_outstanding_bytes(arguments.bytes());
+  std::unique_ptr<Task> task = make_task(origin, shard, request.consistency, *request.spec, std::move(arguments));
+  if (blocks(*request.spec)) {
+    connection.session.set(kStalled);
+    task->on_done = answer_blocking;
+  }
+  return task;
+}
+
+bool Dispatcher::run_slowly(Connection& connection) {
+  Session& session = connection.session;
+  if ((host_.flags() & kShuttingDown) != 0) {
+    session.set(kPostponed);
+    return false;
+  }
+  Request request;
+  request.words = arguments_;
+  if (session.has(kReplySkipNext)) {
+    session.set(kReplySkipNext, false);
+    session.set(kReplySkip);
+  }
+  if (checks_.validate(connection, request) == Next::kGoOn) {
+    if (checks_.postponed(connection, *request.spec)) {
+      session.set(kPostponed);
+      return false;
+    }
+    session.last_command = request.spec;
+    if (checks_.queue(connection, request) == Next::kGoOn) {
+      if (CommandChecks::involves(session, *request.spec, kAfterOthers) && connection.outstanding() > 0) {
+        session.set(kStalled);
+        return false;
+      }
+      route(connection, request);
+    }
+  }
+  session.set(kReplySkip, false);
+  return true;
+}
+
+void Dispatcher::route(Connection& connection, Request& request) {
+  Session& session = connection.session;
+  const CommandSpec& spec = *request.spec;
+  request.consistency =
+      spec.name == "exec" ? checks_.level_of_transaction(session, request) : checks_.level_of(session, request);
+  const bool reads_digests = spec.name == "watch" || (spec.name == "exec" && !session.watched.empty());
+  router_.complete(request.consistency,
+                   CommandChecks::flags_of(session, spec) | (reads_digests ? uint32_t{kReadonly} : 0));
+  note_write(session, spec, request.consistency.level);
+  if (const Result<> possible = router_.check_read_quorum(request.consistency); !possible)
+    return checks_.reject(connection, possible.error().message, &spec);
+  if (spec.scope == Scope::kConnection) {
+    session.effective = request.consistency;
+    return run_connection_command(connection, spec, request.words);
+  }
+  feed_monitors(session, spec, session.database, arguments_);
+  const Result<Router::Route> found = router_.route(spec, request.words);
+  if (!found) return checks_.reject(connection, found.error().message, &spec);
+  found->parts.empty() ? send_to_shard(connection, request, found->shard) : scatter(connection, request, found->parts);
+}
+
+void Dispatcher::run_connection_command(Connection& connection, const CommandSpec& spec,
+                                        std::span<const std::string_view> words) {
+  resp::OutputBuffer& out = connection.begin_reply();
+  const size_t before = out.size();
+  const uint64_t place = connection.next_place();
+  const Outcome outcome = run_on_connection(connection, spec, words, out, place);
+  if (outcome == Outcome::kLater) {
+    CHECK(connection.open_place() == place);
+    OwnedArguments arguments(words);
+    connection.add_outstanding_bytes(arguments.bytes());
+    connection.account_at(place, {&spec, std::move(arguments), watch_.lap_ns()});
+    if ((spec.flags & kLetsOthersPass) == 0) connection.session.set(kStalled);
+    // EXEC comes behind its commands.
+    if (spec.name != "exec") feed_monitors(connection.session, spec, connection.session.database, arguments_);
+    return;
+  }
+  feed_monitors(connection.session, spec, connection.session.database, arguments_);
+  host_.account(spec, words, watch_.lap_ns(), out.view().substr(before), connection.session.id, host_.index());
+  connection.end_reply(out);
+}
+
+Outcome Dispatcher::run_on_connection(Connection& connection, const CommandSpec& spec,
+                                      std::span<const std::string_view> words, resp::OutputBuffer& out,
+                                      uint64_t place) {
+  Session& session = connection.session;
+  session.reply_address = {host_.index(), 0, session.id, place};
+  resp::Writer writer(out, session.protocol);
+  Call call = host_.turn().make_call(spec, words, session.database, writer, nullptr);
+  call.session = &session;
+  call.node = host_.shared().node();
+  const Outcome outcome = spec.run(call);
+  CHECK(outcome == Outcome::kDone || outcome == Outcome::kLater);
+  return outcome;
+}
+
+void Dispatcher::note_write(Session& session, const CommandSpec& spec, Level level) {
+  if (level != Level::kStrong && CommandChecks::involves(session, spec, kWrite)) [[unlikely]]
+    session.wrote_alone = true;
+}
+
+void Dispatcher::send_to_shard(Connection& connection, const Request& request, ShardId id) {
+  Shard* const shard = host_.executor().shard(id);
+  if (shard != nullptr && request.consistency.is_basic() &&
+      host_.executor().runs_at_once(*shard, *request.spec, request.consistency, connection.session.id)) {
+    return run_here(connection, *request.spec, request.words, *shard, request.consistency);
+  }
+  send_part(connection, request, id, request.words, connection.session.origin(connection.open_place()));
+}
+
+void Dispatcher::scatter(Connection& connection, const Request& request, const std::vector<Part>& parts) {
+  const uint64_t place = connection.open_place();
+  auto gather = std::make_unique<Gather>(request.spec->join, parts.size(), host_.random());
+  for (uint32_t i = 0; i < parts.size(); ++i) gather->set_keys(i, parts[i].keys);
+  if (request.spec->join == Join::kCursor) gather->set_cursor(shard_map(), parts[0].shard);
+  connection.gather_at(place, std::move(gather));
+  for (uint32_t i = 0; i < parts.size(); ++i) {
+    send_part(connection, request, parts[i].shard, parts[i].arguments, connection.session.origin(place, i));
+  }
+}
+
+// To a place that is open already. To other workers as a message in the batch, where that can say everything.
+void Dispatcher::send_part(Connection& connection, const Request& request, ShardId shard,
+                           std::span<const std::string_view> words, const RequestOrigin& origin) {
+  if (blocks(*request.spec) || host_.executor().shard(shard) != nullptr || !request.consistency.is_basic()) {
+    return host_.submit(owner(shard), begin_task(connection, request, shard, words, origin));
+  }
+  host_.mailbox().outgoing(owner(shard)).add_command({origin, request.spec, shard, 0, request.consistency}, words);
+  host_.stats().counters().forwarded_commands.add();
+  size_t bytes = 0;
+  for (const std::string_view word : words) bytes += word.size();
+  connection.add_outstanding_bytes(bytes);
+}
+
+void Dispatcher::reply_protocol_error(Connection& connection) {
+  resp::OutputBuffer& out = connection.begin_reply();
+  const size_t before = out.size();
+  resp::Writer(out, connection.session.protocol).error(connection.parser.error());
+  host_.stats().count_error(out.view().substr(before));
+  connection.end_reply(out);
+  connection.close_after_output();
+}
+
+void Dispatcher::feed_monitors(const Session& session, const CommandSpec& spec, Database database,
+                               std::span<const std::string_view> words) {
+  if ((host_.flags() & kMonitored) == 0 || (spec.flags & (kSkipMonitor | kAdmin)) != 0) return;
+  const std::string address = session.unix_socket ? "unix:" + host_.settings().unix_socket : session.peer_address;
+  host_.monitors().send(monitor_line(wall_us(), database, address, redacted(spec, words)));
+}
+
+}  // namespace capstan

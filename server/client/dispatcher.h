@@ -1,0 +1,101 @@
+// From words to effects: finds the command, checks what must be checked, and sends it where it runs. In the ordinary
+// state (no flag set, shard on this worker) that is one look-up and Shard::run with the reply written in place.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <span>
+#include <string>
+#include <string_view>
+
+#include "resp/parser.h"
+#include "server/client/command_checks.h"
+#include "server/client/connection.h"
+#include "server/execution/router.h"
+#include "server/process/stopwatch.h"
+#include "server/shard/shard.h"
+#include "server/table/gather.h"
+#include "server/table/level.h"
+
+namespace capstan {
+
+class ClientHost;
+
+// What came from one connection in this turn.
+struct Received {
+  Connection* connection;
+  std::string_view bytes;
+};
+
+class Dispatcher {
+ public:
+  Dispatcher(ClientHost& host, uint32_t shards);
+
+  // Takes commands off the front of `input` as long as the connection takes any; returns how many bytes are done with.
+  size_t process(Connection& connection, std::string_view input);
+
+  // Has the memory on its way that the first command of each will need: connections that send one command at a time
+  // then wait for memory together, too.
+  void prefetch(std::span<const Received> received);
+
+  const Router& router() const { return router_; }
+  const ShardMap& shard_map() const { return router_.shard_map(); }
+  // The worker that owns a shard.
+  unsigned owner(ShardId shard) const;
+
+  // Shows a command that has run, or is on its way to its shard, to those who MONITOR.
+  void feed_monitors(const Session& session, const CommandSpec& spec, Database database,
+                     std::span<const std::string_view> words);
+
+  // Runs a command of scope kConnection; its reply to `out`, or on kLater later to the place.
+  Outcome run_on_connection(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words,
+                            resp::OutputBuffer& out, uint64_t place);
+
+ private:
+  using Request = CommandChecks::Request;
+  using Next = CommandChecks::Next;
+
+  // A command that has been parsed, with what was found out about it ahead of its turn.
+  struct Parsed {
+    resp::Arguments words;
+    size_t end = 0;  // of its bytes in the input
+    const CommandSpec* spec = nullptr;
+    bool fast = false;       // it needs none of run_slowly()'s looks
+    Shard* shard = nullptr;  // where it runs if it is fast; nullptr: on the connection
+  };
+  // Commands parsed ahead: enough to wait for memory once for all their keys.
+  static constexpr size_t kAhead = 16;
+  static constexpr size_t kMaxPrefetchedKeys = 64;
+
+  bool take_batch(Connection& connection, std::string_view input, size_t& done);
+  void look_ahead(size_t commands);
+  void run_fast(Connection& connection, const Parsed& parsed);
+  // False: the command is postponed, nothing has happened.
+  bool run_slowly(Connection& connection);
+
+  static void note_write(Session& session, const CommandSpec& spec, Level level);
+  void route(Connection& connection, Request& request);
+  void run_connection_command(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
+  void send_to_shard(Connection& connection, const Request& request, ShardId shard);
+  void scatter(Connection& connection, const Request& request, const std::vector<Part>& parts);
+  void run_here(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words, Shard& shard,
+                const BasicConsistency& consistency);
+  void send_part(Connection& connection, const Request& request, ShardId shard, std::span<const std::string_view> words,
+                 const RequestOrigin& origin);
+  static std::unique_ptr<Task> begin_task(Connection& connection, const Request& request, ShardId shard,
+                                          std::span<const std::string_view> words, const RequestOrigin& origin);
+  void reply_protocol_error(Connection& connection);
+  Shard* local_shard(const CommandSpec& spec, std::span<const std::string_view> words);
+
+  ClientHost& host_;
+  const Router router_;
+  std::array<Parsed, kAhead> ahead_;
+  std::vector<uint64_t> hashes_;                              // of the keys of ahead_
+  std::vector<lmdb_store::Keyspace::ElementAhead> elements_;  // that these commands name
+  std::span<const std::string_view> arguments_;               // of the command that is being run
+  Stopwatch watch_;
+  CommandCache commands_;
+  CommandChecks checks_{host_, router_, commands_};
+};
+
+}  // namespace capstan

@@ -1,0 +1,13 @@
+#include "server/client/session.h"
+
+#include "server/client/client_host.h"
+
+namespace capstan {
+
+RequestOrigin Session::origin(uint64_t place, uint32_t part) const {
+  return {{host.index(), part, id, place}, database, protocol};
+}
+
+void LaterReply::send(std::string_view bytes) const { host_->deliver(address_, bytes, 0); }
+
+}  // namespace capstan

@@ -1,0 +1,136 @@
+// What a connection remembers between commands, as commands see it: database, protocol, transaction, level, name.
+// Belongs to the connection's worker.
+#pragma once
+
+#include <absl/functional/any_invocable.h>
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/ids.h"
+#include "resp/writer.h"
+#include "server/client/subscriptions.h"
+#include "server/execution/task.h"
+#include "server/table/command.h"
+#include "server/table/level.h"
+
+namespace capstan {
+
+class Connection;
+class ClientHost;
+
+// One word that is zero for a connection in the ordinary state; everything else takes the slow path of dispatcher.cc.
+enum SessionFlag : uint32_t {
+  kStranger = 1u << 0,  // has to authenticate first
+  kInMulti = 1u << 1,
+  kReplyOff = 1u << 2,       // CLIENT REPLY OFF
+  kReplySkipNext = 1u << 3,  // CLIENT REPLY SKIP was just executed
+  kReplySkip = 1u << 4,      // … and this is the command it meant
+  kStalled = 1u << 6,        // no command is taken before all replies are out
+  kPostponed = 1u << 7,      // CLIENT PAUSE: no command is taken before the pause is over
+  kMonitoring = 1u << 8,
+  kOwnLevel = 1u << 9,     // Session::consistency is set
+  kLocalReads = 1u << 10,  // READONLY
+  kClosing = 1u << 11,     // no command is taken; closed when the output is sent (or at once, if it is dead)
+  kSubscribed = 1u << 12,  // Session::subscriber is set
+};
+
+// Told whether a command still waited when it was to be ended.
+using Unblocked = absl::AnyInvocable<void(bool)>;
+
+// A command that keeps its connection waiting for something to happen (WAIT, BLPOP). Destroyed with the session, or
+// when it has replied.
+class BlockedCommand {
+ public:
+  virtual ~BlockedCommand() = default;
+  // CLIENT UNBLOCK: replies what a timeout would, or an error. done: on this worker, perhaps before this returns.
+  virtual void unblock(bool with_error, Unblocked done) = 0;
+};
+
+class Session {
+ public:
+  Session(Connection& owner, ClientHost& its_host, uint64_t its_id) : connection(owner), host(its_host), id(its_id) {}
+
+  Connection& connection;
+  ClientHost& host;
+  const uint64_t id;  // CLIENT ID: unique in the life of the process, ascending
+
+  uint32_t flags = 0;
+  bool has(SessionFlag flag) const { return (flags & flag) != 0; }
+  void set(SessionFlag flag, bool on = true) { flags = on ? flags | flag : flags & ~flag; }
+
+  // It has written at another level than STRONG: that it was answered does not say that a majority has it.
+  bool wrote_alone = false;
+
+  Database database = 0;
+  resp::Protocol protocol = resp::Protocol::kResp2;
+  // Where the reply of the command that runs goes if it returns Outcome::kLater.
+  ReplyAddress reply_address;
+  RequestOrigin origin(uint64_t place, uint32_t part = 0) const;
+
+  std::unique_ptr<BlockedCommand> blocked;
+
+  // While it listens to anything (PubSub::subscribe).
+  std::unique_ptr<Subscriber> subscriber;
+  size_t subscriptions(TopicKind kind) const { return subscriber ? subscriber->count(kind) : 0; }
+
+  // CLIENT SETNAME, SETINFO, NO-EVICT.
+  std::string name;
+  std::string library_name;
+  std::string library_version;
+  bool no_evict = false;
+
+  // "127.0.0.1:40384", "[::1]:40384", "/path:0".
+  std::string peer_address;
+  std::string local_address;
+  bool unix_socket = false;
+  int64_t created_ms = 0;
+  int64_t last_interaction_ms = 0;
+  const CommandSpec* last_command = nullptr;
+
+  // MULTI … EXEC.
+  std::vector<TransactionCommand> queue;
+  size_t queue_bytes = 0;
+  size_t exec_commands = 0;   // the command that runs is one of so many of an EXEC; 0: it is not part of any
+  bool queue_failed = false;  // a command was refused: EXEC answers EXECABORT
+  std::vector<WatchedKey> watched;
+  // The strongest level of the queued commands that name one, and of the others.
+  std::optional<Consistency> queue_named_level;
+  std::optional<Consistency> queue_default_level;
+  void leave_multi() {
+    queue.clear();
+    queue_named_level.reset();
+    queue_default_level.reset();
+    queue_bytes = 0;
+    queue_failed = false;
+    set(kInMulti, false);
+  }
+
+  // CONSISTENCY <level> without a command; valid while kOwnLevel is set.
+  Consistency consistency;
+  // What the command that runs was asked to be (its prefix, the connection, a pattern, the default).
+  Consistency effective;
+};
+
+// The reply that a command owes when it has returned Outcome::kLater. Call it once, on the worker of the session that
+// the command ran for; the session may be gone by then. Until then the session takes no further command.
+class LaterReply {
+ public:
+  explicit LaterReply(const Session& session)
+      : host_(&session.host), address_(session.reply_address), protocol_(session.protocol) {}
+
+  resp::Protocol protocol() const { return protocol_; }
+  // A whole reply.
+  void send(std::string_view bytes) const;
+
+ private:
+  ClientHost* host_;
+  ReplyAddress address_;
+  resp::Protocol protocol_;
+};
+
+}  // namespace capstan

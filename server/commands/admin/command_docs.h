@@ -1,0 +1,10 @@
+// COMMAND DOCS.
+#pragma once
+
+#include "server/table/command.h"
+
+namespace capstan {
+
+Outcome command_docs(Call& call);
+
+}  // namespace capstan

@@ -1,0 +1,319 @@
+// SORT and SORT_RO: the elements of a list, a set or a sorted set in another order, or what their names lead to.
+#include <absl/container/inlined_vector.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cmath>
+#include <cstdlib>
+#include <string>
+#include <vector>
+
+#include "quorum/position.h"
+#include "server/commands/data/arguments.h"
+#include "server/commands/data/collection.h"
+#include "server/table/gather.h"
+
+namespace capstan {
+
+namespace {
+
+constexpr std::string_view kElementItself = "#";
+constexpr char kPlace = '*';  // where a pattern has the element
+
+struct SortOptions {
+  bool sorted = true;
+  bool alpha = false;
+  bool descending = false;
+  std::string_view by;  // empty: the element itself
+  absl::InlinedVector<std::string_view, 4> get;
+  int64_t offset = 0;
+  int64_t count = -1;  // negative: all
+  size_t store = 0;    // which argument is the destination; 0: none
+};
+
+// --- options
+
+// Whether the keys that the pattern leads to lie in the shard of the key that is sorted, whatever the elements are.
+bool is_local(const Call& call, std::string_view pattern) {
+  if (call.shards == 1 || pattern == kElementItself) return true;
+  const std::string_view fixed = pattern.substr(0, pattern.find(kPlace));
+  const ShardMap map(call.shards);
+  return hash_tag(fixed).size() < fixed.size() && map.shard_of(fixed) == map.shard_of(call.args[1]);
+}
+
+Outcome refuse_pattern(Call& call, std::string_view option) {
+  return reply_error(call, "ERR " + std::string(option) +
+                               " option of SORT denied in cluster mode when keys formed by the pattern may be in "
+                               "different slots.");
+}
+
+// False: refused, the error is replied.
+bool parse_limit(Call& call, size_t index, SortOptions& options) {
+  const std::optional<int64_t> offset = integer_argument(call, index);
+  if (!offset) return false;
+  const std::optional<int64_t> count = integer_argument(call, index + 1);
+  if (!count) return false;
+  options.offset = *offset;
+  options.count = *count;
+  return true;
+}
+
+bool parse_by(Call& call, std::string_view pattern, SortOptions& options) {
+  options.by = pattern;
+  if (pattern.find(kPlace) == std::string_view::npos) {
+    options.sorted = false;
+  } else if (!is_local(call, pattern)) {
+    refuse_pattern(call, "BY");
+    return false;
+  }
+  return true;
+}
+
+bool parse_get(Call& call, std::string_view pattern, SortOptions& options) {
+  options.get.push_back(pattern);
+  if (is_local(call, pattern)) return true;
+  refuse_pattern(call, "GET");
+  return false;
+}
+
+std::optional<SortOptions> parse_options(Call& call, bool may_store) {
+  SortOptions options;
+  const std::span<const std::string_view> args = call.args;
+  for (size_t i = 2; i < args.size(); ++i) {
+    const size_t behind = args.size() - i - 1;
+    bool good = true;
+    if (same_word(args[i], "asc")) {
+      options.descending = false;
+    } else if (same_word(args[i], "desc")) {
+      options.descending = true;
+    } else if (same_word(args[i], "alpha")) {
+      options.alpha = true;
+    } else if (same_word(args[i], "limit") && behind >= 2) {
+      good = parse_limit(call, i + 1, options);
+      i += 2;
+    } else if (same_word(args[i], "store") && may_store && behind >= 1) {
+      options.store = ++i;
+    } else if (same_word(args[i], "by") && behind >= 1) {
+      good = parse_by(call, args[++i], options);
+    } else if (same_word(args[i], "get") && behind >= 1) {
+      good = parse_get(call, args[++i], options);
+    } else {
+      good = false;
+      reply_syntax_error(call);
+    }
+    if (!good) return std::nullopt;
+  }
+  return options;
+}
+
+// --- what patterns lead to
+
+struct Found {
+  bool resident = true;
+  std::optional<std::string_view> value;  // lives as long as the record
+};
+
+// The string whose key is the pattern with the element in its place, or a field of a hash: "weight_*",
+// "object_*->name".
+Found look_up(Call& call, std::string_view pattern, std::string_view element) {
+  constexpr std::string_view kArrow = "->";
+  if (pattern == kElementItself) return {.value = element};
+  const size_t place = pattern.find(kPlace);
+  if (place == std::string_view::npos) return {};
+  std::string_view behind = pattern.substr(place + 1), field;
+  if (const size_t arrow = behind.find(kArrow); arrow != std::string_view::npos) {
+    field = behind.substr(arrow + kArrow.size());
+    if (!field.empty()) behind = behind.substr(0, arrow);
+  }
+  std::string name(pattern.substr(0, place));
+  name.append(element).append(behind);
+  const KeyRef key(call.database, call.eval().keep(name));
+  if (!call.eval().resident(key)) return {.resident = false};
+  call.eval().notify_if_missing(key);
+  if (!field.empty()) {
+    if (call.eval().collection(key, ElementKind::kField).lookup != Lookup::kFound) return {};
+    const std::optional<std::string_view> value = call.eval().element(key, field);
+    return {.value = value ? std::optional(call.eval().keep(*value)) : std::nullopt};
+  }
+  const StringRead read = call.eval().string(key);
+  if (read.lookup != Lookup::kFound) return {.resident = read.lookup != Lookup::kNotResident};
+  const std::string_view value = call.eval().keep(read.value);
+  call.eval().drop(read);
+  return {.value = value};
+}
+
+// --- the order
+
+struct Item {
+  std::string_view element;
+  double score = 0;
+  std::optional<std::string_view> text;  // ALPHA: what it is sorted by
+};
+
+// As Redis reads them: with leading space, and up to a NUL.
+std::optional<double> score_of(std::string_view text) {
+  if (const std::optional<int64_t> integer = resp::parse_integer(text)) return static_cast<double>(*integer);
+  const std::string terminated(text);
+  char* end;
+  errno = 0;
+  const double score = std::strtod(terminated.c_str(), &end);
+  if (*end != '\0' || errno == ERANGE || std::isnan(score)) return std::nullopt;
+  return score;
+}
+
+// What each item is sorted by. Nullopt: done; else refused, or something has to be fetched.
+std::optional<Outcome> weigh(Call& call, const SortOptions& options, std::vector<Item>& items) {
+  bool resident = true;
+  for (Item& item : items) {
+    Found weight{.value = item.element};
+    if (!options.by.empty()) weight = look_up(call, options.by, item.element);
+    resident &= weight.resident;
+    if (options.alpha) {
+      item.text = weight.value;
+    } else if (weight.value && resident) {
+      const std::optional<double> score = score_of(*weight.value);
+      if (!score) return reply_error(call, "ERR One or more scores can't be converted into double");
+      item.score = *score;
+    }
+  }
+  return resident ? std::nullopt : std::optional(Outcome::kFetch);
+}
+
+void sort_items(const SortOptions& options, std::vector<Item>& items) {
+  const auto before = [&options](const Item& a, const Item& b) {
+    if (options.alpha) return a.text < b.text;
+    return a.score != b.score ? a.score < b.score : a.element < b.element;
+  };
+  const auto after = [&before](const Item& a, const Item& b) { return before(b, a); };
+  options.descending ? std::stable_sort(items.begin(), items.end(), after)
+                     : std::stable_sort(items.begin(), items.end(), before);
+}
+
+// `count` elements from that rank on; backwards: counted from the last one.
+std::vector<Item> read_items(Call& call, const KeyRef& key, uint64_t size, uint64_t first, uint64_t count,
+                             bool backwards) {
+  std::vector<Item> items;
+  if (count == 0) return items;
+  const bool values = call.eval().kind(key) == ElementKind::kPosition;
+  items.reserve(count);
+  call.eval().walk_elements(key, backwards ? size - 1 - first : first, backwards, [&](const Element& element) {
+    items.push_back({call.eval().keep(values ? element.value : element.id)});
+    return items.size() < count;
+  });
+  return items;
+}
+
+// --- the commands
+
+// The number of elements of a list, set or sorted set.
+CollectionRead sortable(Call& call, const KeyRef& key) {
+  const std::optional<ElementKind> kind = call.eval().kind(key);
+  if (!kind) return {};
+  const bool can = *kind == ElementKind::kPosition || *kind == ElementKind::kMember || *kind == ElementKind::kScore;
+  return can ? call.eval().collection(key, *kind) : CollectionRead{Lookup::kWrongType};
+}
+
+// The elements that are asked for, in their order.
+std::optional<Outcome> select_items(Call& call, const KeyRef& key, uint64_t size, SortOptions& options,
+                                    std::vector<Item>& items) {
+  const uint64_t first = std::min(static_cast<uint64_t>(std::max<int64_t>(options.offset, 0)), size);
+  const uint64_t count =
+      options.count < 0 ? size - first : std::min(static_cast<uint64_t>(options.count), size - first);
+  const std::optional<ElementKind> kind = call.eval().kind(key);
+  if (!options.sorted && options.store != 0 && kind == ElementKind::kMember) {
+    // A list that is made of a set shall not depend on how the set is stored.
+    options.sorted = options.alpha = true;
+    options.by = {};
+  }
+  if (!options.sorted) {
+    items = read_items(call, key, size, first, count, options.descending && kind != ElementKind::kMember);
+    return std::nullopt;
+  }
+  items = read_items(call, key, size, 0, size, false);
+  if (const std::optional<Outcome> outcome = weigh(call, options, items)) return outcome;
+  sort_items(options, items);
+  items.erase(items.begin(), items.begin() + static_cast<ptrdiff_t>(first));
+  items.resize(count);
+  return std::nullopt;
+}
+
+Outcome store(Call& call, const KeyRef& key, std::span<const std::optional<std::string_view>> values) {
+  std::vector<Element> stored;
+  stored.reserve(values.size());
+  const LogId log = call.eval().log();
+  std::string position = position_of(log, first_position());
+  for (const std::optional<std::string_view>& value : values) {
+    stored.push_back({call.eval().keep(position), value.value_or("")});
+    position = position_of(log, position_after(position));
+  }
+  store_elements(call, key, ElementKind::kPosition, stored, "sortstore");
+  call.reply().integer(static_cast<int64_t>(stored.size()));
+  return Outcome::kDone;
+}
+
+template <bool may_store>
+Outcome sort(Call& call) {
+  std::optional<SortOptions> options = parse_options(call, may_store);
+  if (!options) return Outcome::kDone;
+  const KeyRef key = call.key(1);
+  const auto [lookup, size] = sortable(call, key);
+  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (may_store) call.eval().notify_if_missing(key);  // else the shard says it
+  std::vector<Item> items;
+  if (const std::optional<Outcome> outcome = select_items(call, key, size, *options, items)) return *outcome;
+  if (options->get.empty()) options->get.push_back(kElementItself);
+  std::vector<std::optional<std::string_view>> values;
+  bool resident = true;
+  for (const Item& item : items) {
+    for (const std::string_view pattern : options->get) {
+      const Found found = look_up(call, pattern, item.element);
+      resident &= found.resident;
+      values.push_back(found.value);
+    }
+  }
+  if (!resident) return Outcome::kFetch;
+  if (options->store != 0) return store(call, call.key(options->store), values);
+  call.reply().array(values.size());
+  for (const auto& value : values) value ? call.reply().bulk(*value) : call.reply().null();
+  return Outcome::kDone;
+}
+
+constexpr KeyOption kOptions[] = {{"STORE"}, {"LIMIT", 2}, {"BY", 1}, {"GET", 1}};
+
+constexpr CommandSpec kCommands[] = {
+    {.name = "sort",
+     .arity = -2,
+     .flags = kWrite | kDenyOom | kMovableKeys,
+     .keys = {1, 1, 1},
+     .scope = Scope::kShard,
+     .run = sort<true>,
+     .categories = "set sortedset list dangerous",
+     .key_use = "RO ACCESS; ? RO ACCESS; ? OW UPDATE",
+     .group = "generic",
+     .since = "1.0.0",
+     .complexity = "O(N * log(N)) for N elements",
+     .summary = "Sorts a list, a set or a sorted set",
+     .syntax = "<key:key> [BY <pattern:pattern>] [LIMIT <offset:integer> <count:integer>] [(GET <pattern:pattern>)…] "
+               "[ASC|DESC] [ALPHA] [STORE <destination:key>]",
+     .key_options = kOptions},
+    {.name = "sort_ro",
+     .arity = -2,
+     .flags = kReadonly | kMovableKeys,
+     .keys = {1, 1, 1},
+     .scope = Scope::kShard,
+     .run = sort<false>,
+     .categories = "set sortedset list dangerous",
+     .key_use = "RO ACCESS; ? RO ACCESS",
+     .group = "generic",
+     .since = "7.0.0",
+     .complexity = "O(N * log(N)) for N elements",
+     .summary = "SORT without STORE",
+     .syntax = "<key:key> [BY <pattern:pattern>] [LIMIT <offset:integer> <count:integer>] [(GET <pattern:pattern>)…] "
+               "[ASC|DESC] [ALPHA]"},
+};
+
+}  // namespace
+
+std::span<const CommandSpec> sort_commands() { return kCommands; }
+
+}  // namespace capstan

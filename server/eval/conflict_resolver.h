@@ -1,0 +1,93 @@
+// Chooses among siblings for the command that is being evaluated, by the `resolve` rules. At STRONG it collects the
+// mutations that make those choices permanent. They enter the record when the command ends (run_command.h), so the
+// command reads one unchanging state. Evaluation consults it only for keys that have several versions of something.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "quorum/key_state.h"
+#include "quorum/resolve.h"
+#include "server/eval/key_ref.h"
+#include "server/eval/overlay_elements.h"
+
+namespace capstan {
+
+// Glob patterns and their policies. The first match wins, and the default is lww.
+using ResolveRules = std::vector<std::pair<std::string, Policy>>;
+
+class ConflictResolver {
+ public:
+  // A mutation without its kind, id and value.
+  struct Fix {
+    ElementEffect effect;
+    std::string value;
+  };
+  using KeyFixes = std::map<std::pair<ElementKind, std::string>, Fix>;
+  using Fixes = std::map<std::pair<Database, std::string>, KeyFixes>;
+
+  // by_dot: all nodes understand removal by dot.
+  void begin_record(bool strong, bool by_dot) {
+    strong_ = strong;
+    by_dot_ = by_dot;
+    if (has_outcome()) [[unlikely]]
+      reset();
+  }
+  // `rules` may be nullptr, and outlives the command.
+  void begin_command(const ResolveRules* rules) {
+    rules_ = rules;
+    ignores_values_ = false;
+  }
+  // The command walks over a hash but uses only the names of its fields.
+  void ignore_values() { ignores_values_ = true; }
+
+  // --- reads
+  // Returns a view of `versions` or `scratch`.
+  std::string_view read_value(const KeyRef& key, ElementKind kind, std::string_view id, const Versions& versions,
+                              std::string& scratch);
+  // Decides a string together with its TTL, which is `expire_at_ms`.
+  std::string_view read_string(const KeyRef& key, const KeyState& state, int64_t expire_at_ms, std::string& scratch);
+  // The command depends on the key's visible type.
+  void read_type(const KeyRef& key, const KeyState& state);
+  // The command depends on the key's TTL being `expire_at_ms`, out of these versions of the ttl element.
+  void read_ttl(const KeyRef& key, const Versions& versions, int64_t expire_at_ms);
+  // The command depends on the order of a sorted set, and so on every score in it. The stored order follows lww;
+  // `reordered` receives the scores that the policy resolves differently.
+  void read_order(const KeyRef& key, lmdb_store::ElementsReader& stored, const lmdb_store::LogDictionary& logs,
+                  OverlayElements& reordered);
+
+  // --- read-modify-writes
+  // Returns the sibling that a read returns.
+  Sibling chosen(const KeyRef& key, ElementKind kind, const Versions& versions) const;
+  // Sets the anchor of an increment or bit patch that `log` is about to write. False: later reads would not return the
+  // amended value, so the caller must put the result instead.
+  bool anchor(const KeyRef& key, const Versions& versions, LogId log, const Clock& context, ElementEffect& amend);
+
+  // --- the outcome
+  bool has_outcome() const { return refused_ || !fixes_.empty(); }
+  // The command met a conflict under the policy manual. It answers CONFLICT, and its writes are ignored.
+  bool refused() const { return refused_; }
+  Fixes take_fixes() { return std::exchange(fixes_, {}); }
+  // Takes back the fixes from an earlier part of a long read.
+  void restore_fixes(Fixes fixes);
+  void reset();
+
+ private:
+  Policy policy_of(const KeyRef& key) const;
+  std::string choose(const KeyRef& key, ElementKind kind, std::string_view id, const Versions& versions,
+                     bool keep_equal);
+  void add_fix(const KeyRef& key, ElementKind kind, std::string_view id, std::optional<ElementEffect> effect);
+
+  const ResolveRules* rules_ = nullptr;
+  bool strong_ = false;
+  bool by_dot_ = false;
+  bool ignores_values_ = false;
+  bool refused_ = false;
+  Fixes fixes_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,262 @@
+// Random transactions on three replicas that exchange records late. Whatever siblings a replica holds, a transaction
+// must reply and act as it does on a single node that holds only the resolved values.
+#include <array>
+#include <boost/test/unit_test.hpp>
+#include <deque>
+#include <sstream>
+
+#include "base/random.h"
+#include "base/random_testing.h"
+#include "lmdb-store/backend/memory_store.h"
+#include "quorum/state.h"
+#include "server/table/run_command.h"
+
+namespace capstan {
+
+BOOST_AUTO_TEST_SUITE(conflict_resolver_test)
+
+namespace {
+
+using Script = std::vector<std::vector<std::string>>;
+constexpr std::array<std::string_view, 2> kKeys{"a", "b"};
+constexpr LogId kRaftLog{LogId::kAgreedBit | 1};
+
+// K is a key, N a small number and T an expiry time. L is long enough to move a collection into pages.
+const std::vector<std::vector<std::string_view>> kFamilies{
+    {"SET K N", "SET K N PXAT T", "SET K N KEEPTTL", "GET K", "INCRBY K N", "DECRBY K N", "APPEND K N",
+     "SET K N IFEQ N"},
+    {"SETBIT K N 1", "SETBIT K N 0", "SETBIT K 70 1", "SETBIT K 70 0", "SETBIT K 200 1", "GET K", "SETRANGE K N N"},
+    {"PFADD K N", "PFCOUNT K", "PFMERGE K K"},
+    {"HSET K N N", "HSET K L N", "HINCRBY K N N", "HINCRBY K N -3", "HDEL K N", "HMGET K N N", "HSETNX K N N"},
+    {"ZADD K N N", "ZADD K N L", "ZADD K GT CH N N", "ZINCRBY K N N", "ZINCRBY K -3 N", "ZRANGE K 0 -1 WITHSCORES",
+     "ZRANK K N", "ZPOPMAX K", "ZCOUNT K N N", "ZREM K N", "ZUNIONSTORE K 2 K K"},
+    {"RPUSH K N", "LSET K 0 N", "LRANGE K 0 -1", "RPOPLPUSH K K", "LREM K 1 N"},
+    {"DEL K", "TYPE K", "PEXPIREAT K T", "PEXPIREAT K T GT", "PERSIST K", "PEXPIRETIME K", "RENAME K K",
+     "COPY K K REPLACE"},
+};
+
+std::vector<std::string> draw_command(Random& random, size_t family) {
+  std::istringstream pattern{std::string(kFamilies[family][random.below(kFamilies[family].size())])};
+  std::vector<std::string> words;
+  for (std::string word; pattern >> word; words.push_back(word)) {
+    if (word == "K") word = kKeys[random.chance(0.2) ? 1 : 0];
+    if (word == "N") word = std::to_string(random.below(4));
+    if (word == "T") word = std::to_string(1'000'000 + random.below(3));
+    if (word == "L") word.assign(100, 'l');
+  }
+  return words;
+}
+
+// A key as reads return it.
+struct VisibleKey {
+  std::optional<ElementKind> kind;
+  int64_t expire_at_ms = kNeverExpires;
+  std::map<std::string, std::string> elements;
+
+  std::string text() const {
+    std::string out = std::to_string(kind ? static_cast<int>(*kind) : -1) + " until " + std::to_string(expire_at_ms);
+    for (const auto& [id, value] : elements)
+      out.append(" ").append(kind == ElementKind::kPosition ? "" : id).append("=").append(value);
+    return out;
+  }
+};
+
+class TestReplica {
+ public:
+  // Without rules it is a single node.
+  TestReplica(LogId log, const ResolveRules* rules, ProtocolVersion version) : log_(log), rules_(rules) {
+    if (rules != nullptr) evaluation_.set_pending(&pending_, nullptr);
+    evaluation_.set_protocol_version(version);
+  }
+
+  const Record& begin(Hlc stamp) {
+    Record& record = evaluation_.effects().record();
+    evaluation_.begin(log_.agreed(), 1, {{log_, written_ + 1}, stamp, record.context});
+    evaluation_.conflicts().begin_command(rules_);
+    record.dot = {log_, written_ + 1};
+    record.hlc = stamp;
+    record.context = keyspace_->applied();
+    record.context.set(log_, written_);
+    return record;
+  }
+
+  std::string run(const Script& script) {
+    resp::OutputBuffer out;
+    resp::Writer writer(out, resp::Protocol::kResp2);
+    for (const std::vector<std::string>& words : script) {
+      const std::vector<std::string_view> args(words.begin(), words.end());
+      Call call{.spec = find_command(args[0]), .args = args, .evaluation = &evaluation_, .writer = &writer};
+      call.resolve_rules = rules_;
+      BOOST_REQUIRE(run_data_command(*call.spec, call) == Outcome::kDone);
+    }
+    return std::string(out.view());
+  }
+
+  VisibleKey read(std::string_view name) {
+    const KeyRef key(0, name);
+    VisibleKey visible{evaluation_.kind(key), evaluation_.expire_at_ms(key), {}};
+    if (visible.kind == ElementKind::kString) {
+      visible.elements[""] = evaluation_.string(key).value;
+    } else {
+      evaluation_.for_each_element(
+          key, [&](const Element& element) { visible.elements.emplace(element.id, element.value); });
+    }
+    return visible;
+  }
+
+  void load(std::string_view name, const VisibleKey& visible) {
+    if (!visible.kind) return;
+    const KeyRef key(0, name);
+    std::vector<Element> elements;
+    for (const auto& [id, value] : visible.elements)
+      elements.push_back({evaluation_.keep(id), evaluation_.keep(value)});
+    evaluation_.set_elements(key, *visible.kind, elements);
+    evaluation_.set_expiry(key, visible.expire_at_ms);
+  }
+
+  // A weak write leaves hidden types alone, so removing an element may reveal one.
+  bool is_comparable() {
+    const auto is_mixed = [](const auto& entry) { return entry.second.has_type_conflict(); };
+    return !evaluation_.conflicts().refused() &&
+           (log_.agreed() || std::none_of(reference_.keys().begin(), reference_.keys().end(), is_mixed));
+  }
+
+  void write(const Record& record) {
+    ++written_;
+    if (!log_.agreed()) return deliver(record);
+    pending_.add(record);
+    uncommitted_.push_back(&record);
+  }
+
+  void deliver(const Record& record) {
+    if (!reference_.admits(record)) return;
+    reference_.apply(record);
+    keyspace_->apply(record, Replay::kNo);
+    if (record.dot.log == log_ && log_.agreed()) {
+      pending_.applied(record);
+      uncommitted_.pop_front();
+    } else {
+      pending_.note_joined(record);
+      pending_.rejoin([this](absl::FunctionRef<void(const Record&)> join) {
+        for (const Record* const each : uncommitted_) join(*each);
+      });
+    }
+    for (const KeyEffect& effect : record.keys) {
+      KeyState stored;
+      if (keyspace_->state_of(0, effect.key, stored) != (reference_.find(0, effect.key) != nullptr))
+        BOOST_FAIL("a row is missing or left over");
+      if (stored.empty()) continue;
+      const uint64_t hash = hash64(effect.key);
+      const lmdb_store::TableRow& row = *keyspace_->find(0, effect.key, hash).row;
+      BOOST_REQUIRE(stored == *reference_.find(0, effect.key));
+      BOOST_REQUIRE_EQUAL(keyspace_->digest(row, hash), stored.digest(hash));
+      BOOST_REQUIRE(!stored.exists() || keyspace_->info(row, 1).expire_at_ms == stored.expire_at_ms());
+    }
+  }
+
+  const State& state() const { return reference_; }
+
+ private:
+  const LogId log_;
+  const ResolveRules* const rules_;
+  lmdb_store::MemoryStore store_;
+  std::unique_ptr<lmdb_store::Keyspace> keyspace_ = std::move(lmdb_store::Keyspace::open(store_, {}).value());
+  PendingKeys pending_{*keyspace_};
+  Evaluation evaluation_{*keyspace_};
+  State reference_;
+  std::deque<const Record*> uncommitted_;
+  uint64_t written_ = 0;
+};
+
+bool uses_only_released_forms(const Record& record) {
+  const auto is_released = [](const ElementEffect& effect) {
+    return effect.origin == Origin::kUnmarked && effect.action != ElementEffect::Action::kBits &&
+           effect.binds.empty() && (!effect.has_over || effect.action == ElementEffect::Action::kPut);
+  };
+  return std::all_of(record.keys.begin(), record.keys.end(), [&](const KeyEffect& key) {
+    return std::all_of(key.elements.begin(), key.elements.end(), is_released);
+  });
+}
+
+class History {
+ public:
+  explicit History(uint64_t seed) : random_(seed) {
+    constexpr std::array kPolicies{Policy::kLww,   Policy::kMax,    Policy::kMin,
+                                   Policy::kUnion, Policy::kConcat, Policy::kManual};
+    rules_.emplace_back("*", kPolicies[random_.below(kPolicies.size())]);
+    for (const LogId log : {kRaftLog, LogId{2}, LogId{3}}) replicas_.emplace_back(log, &rules_, version_);
+  }
+
+  void run() {
+    const size_t usual = random_.below(kFamilies.size() - 1);
+    const size_t other = random_.chance(0.5) ? usual : random_.below(kFamilies.size());
+    for (int step = 0; step < 80; ++step) {
+      TestReplica& replica = replicas_[random_.below(replicas_.size())];
+      deliver(replica, random_.unit());
+      Script script;
+      for (uint64_t left = random_.chance(0.6) ? 1 : 4; left > 0; --left) {
+        const size_t family = random_.chance(0.7) ? usual : other;
+        script.push_back(draw_command(random_, random_.chance(0.2) ? kFamilies.size() - 1 : family));
+      }
+      std::string shown;
+      for (const auto& words : script) {
+        for (const std::string& word : words) shown += " " + word;
+      }
+      BOOST_TEST_CONTEXT("step " << step << ":" << shown) compare(replica, script);
+    }
+    for (TestReplica& replica : replicas_) {
+      deliver(replica, 1);
+      BOOST_REQUIRE(replica.state().keys() == replicas_[0].state().keys());
+    }
+  }
+
+ private:
+  void deliver(TestReplica& replica, double chance) {
+    for (const Record& record : records_) {
+      const bool committed = !record.dot.log.agreed() || replicas_[0].state().applied().covers(record.dot);
+      if ((committed || &replica == &replicas_[0]) && random_.chance(chance)) replica.deliver(record);
+    }
+  }
+
+  void compare(TestReplica& replica, const Script& script) {
+    const Hlc stamp{1 + records_.size() + random_.below(10)};  // skewed
+    replica.begin(stamp);
+    single_.begin(stamp);
+    for (const std::string_view key : kKeys) single_.load(key, replica.read(key));
+    const bool comparable = replica.is_comparable();
+    const Record& record = replica.begin(stamp);
+    const std::string replies = replica.run(script);
+    BOOST_REQUIRE(script.size() > 1 || !replies.starts_with("-CONFLICT") || !record.has_effect());
+    BOOST_REQUIRE(version_ > kReleasedProtocol || uses_only_released_forms(record));
+    if (record.has_effect()) {
+      Encoder out(encoded_.emplace_back());
+      encode_record(record, out);
+      Decoder in(encoded_.back());
+      replica.write(records_.emplace_back(decode_record(record.dot.log, in).value()));
+    }
+    if (!comparable) return;
+    BOOST_REQUIRE_EQUAL(replies, single_.run(script));
+    replica.begin(stamp);
+    for (const std::string_view key : kKeys) BOOST_REQUIRE_EQUAL(replica.read(key).text(), single_.read(key).text());
+  }
+
+  Random random_;
+  const ProtocolVersion version_ = random_.chance(0.15) ? kReleasedProtocol : kNewestProtocol;
+  ResolveRules rules_;
+  std::deque<TestReplica> replicas_;
+  TestReplica single_{kRaftLog, nullptr, kNewestProtocol};
+  std::deque<std::string> encoded_;
+  std::deque<Record> records_;
+};
+
+}  // namespace
+
+BOOST_AUTO_TEST_CASE(commands_act_on_resolved_values) {
+  const auto run = [](uint64_t seed) { BOOST_TEST_CONTEXT("seed " << seed) History(seed).run(); };
+  for (uint64_t seed = 1; seed <= 150; ++seed) run(seed);
+  with_new_seeds(50, run);
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan

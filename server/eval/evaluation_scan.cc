@@ -1,0 +1,169 @@
+// Evaluation's reads of a whole database: what the keyspace has, what pending records do to it, and what the record
+// under construction does to that. Applied, pending and own effects are three layers; the upper ones are small.
+#include <algorithm>
+
+#include "base/hash.h"
+#include "base/slot.h"
+#include "lmdb-store/rows/row_key.h"
+#include "server/eval/evaluation.h"
+
+namespace capstan {
+
+using lmdb_store::Keyspace;
+
+namespace {
+
+uint64_t position_of(Database database, std::string_view name) {
+  return lmdb_store::scan_position(lmdb_store::sort_key(database, slot_of(name), hash64(name)));
+}
+
+}  // namespace
+
+// Whether the applied layer has the key, expired or not, unless a pending record clears it.
+bool Evaluation::in_keyspace(const KeyRef& key, bool cleared) {
+  if (cleared) return false;
+  const Keyspace::Found found = keyspace_.find(key.database, key.name, key.hash, true);
+  return found.row && keyspace_.info(*found.row, Keyspace::kEverything).exists;
+}
+
+// Before this record did anything to it.
+bool Evaluation::existed(const KeyRef& key) {
+  if (effects_.clears(key.database)) return false;
+  const PendingKey* const pending = pending_ == nullptr ? nullptr : pending_->find(key.database, key.name);
+  return pending != nullptr ? pending->exists() : in_keyspace(key, false);
+}
+
+uint64_t Evaluation::count(Database database) {
+  see_unsettled();
+  if (!counted_ || counted_->database != database) {
+    const bool pending_clear = pending_ != nullptr && pending_->clears(database);
+    uint64_t keys = pending_clear ? 0 : keyspace_.keys(database);
+    if (pending_ != nullptr) {
+      saw_pending_ = true;
+      pending_->for_each(database, [&](std::string_view name, const PendingKey& pending) {
+        keys += uint64_t{pending.exists()} - uint64_t{in_keyspace(KeyRef(database, name), pending_clear)};
+      });
+    }
+    counted_ = Counted{database, effects_.clears(database) ? 0 : keys, {}, {}};
+    for (const KeyEffect& effect : effects_.record().keys) {
+      if (effect.database == database) counted_->touched.push_back(effect.key);
+    }
+  }
+  for (const std::string_view name : std::exchange(counted_->touched, {})) {
+    const KeyRef key(database, name);
+    const auto [before, fresh] = counted_->exists.try_emplace(name, false);
+    if (fresh) before->second = existed(key);
+    const bool now = exists(key);
+    counted_->keys += uint64_t{now} - uint64_t{before->second};
+    before->second = now;
+  }
+  return counted_->keys;
+}
+
+// What pending records and this one touch, from a position on and before another one (0: to the last).
+std::vector<Evaluation::PlacedKey> Evaluation::touched_keys(Database database, uint64_t from, uint64_t end) {
+  std::vector<PlacedKey> touched;
+  const auto add = [&](std::string_view name) {
+    const uint64_t position = position_of(database, name);
+    if (position >= from && (end == 0 || position < end)) touched.push_back({position, std::string(name)});
+  };
+  if (pending_ != nullptr && !effects_.clears(database)) {
+    saw_pending_ = true;
+    pending_->for_each(database, [&](std::string_view name, const PendingKey&) {
+      if (effects_.find(database, name) == nullptr) add(name);
+    });
+  }
+  for (const KeyEffect& effect : effects_.record().keys) {
+    if (effect.database == database) add(effect.key);
+  }
+  std::sort(touched.begin(), touched.end(), [](const auto& a, const auto& b) { return a.position < b.position; });
+  return touched;
+}
+
+Lookup Evaluation::scan(Database database, uint64_t& cursor, size_t count, std::vector<Scanned>& out) {
+  see_unsettled();
+  scanned_.clear();
+  uint64_t next = 0;
+  const bool cleared = effects_.clears(database) || (pending_ != nullptr && pending_->clears(database));
+  if (!cleared) keyspace_.scan(database, cursor, count, now_ms_, scanned_, next);
+  if (pending_ != nullptr || !effects_.empty()) {
+    // A key comes with the piece that its position lies in, whether it is applied by then or not.
+    std::vector<PlacedKey> touched = touched_keys(database, cursor, next);
+    size_t end = std::min(count, touched.size());
+    while (end > 0 && end < touched.size() && touched[end].position == touched[end - 1].position) ++end;
+    if (end < touched.size()) next = touched[end].position;
+    touched.resize(end);
+    std::erase_if(scanned_, [&](const auto& key) {
+      return effects_.find(database, key.name) != nullptr ||
+             (pending_ != nullptr && pending_->find(database, key.name) != nullptr) ||
+             (next != 0 && position_of(database, key.name) >= next);
+    });
+    for (PlacedKey& key : touched) {
+      const Sight& sight = see(KeyRef(database, key.name));
+      if (sight.exists) scanned_.push_back({std::move(key.name), sight.kind});
+      forget();  // names of different scans may lie in the same place
+    }
+  }
+  for (const auto& key : scanned_) out.push_back(Scanned{key.name, key.kind});
+  cursor = next;
+  return Lookup::kFound;
+}
+
+Lookup Evaluation::random_key(Database database, std::string_view& key) {
+  see_unsettled();
+  const auto pick = [&](uint64_t from, uint64_t number) {
+    // On past what has expired or is removed by then, in pieces that grow: their costs add up to that of one scan.
+    for (size_t count = 1;; count *= 2) {
+      scanned_.clear();
+      uint64_t next = 0;
+      keyspace_.scan(database, from, count, now_ms_, scanned_, next);
+      // Names of different scans may lie in the same place.
+      std::erase_if(scanned_, [&](const auto& found) {
+        forget();
+        return !exists(KeyRef(database, found.name));
+      });
+      forget();
+      if (!scanned_.empty() || next == 0) break;
+      from = next;
+    }
+    if (scanned_.empty()) return false;
+    key = scanned_[number % scanned_.size()].name;
+    return true;
+  };
+  const uint64_t keys = keyspace_.keys(database);
+  const bool cleared = effects_.clears(database) || (pending_ != nullptr && pending_->clears(database));
+  if (keys > 0 && !cleared) {
+    // A slot by its number of keys, then the next key from a random hash in that slot on.
+    const uint64_t number = mix64(stamp_.value, ++draws_);
+    const uint64_t slot = keyspace_.slots().slot_of_key(database, number % keys);
+    const uint64_t hash_bits = Keyspace::kPositionBits - 14;
+    const uint64_t first = slot << hash_bits;
+    if (pick(first | (mix64(number, draws_) >> (64 - hash_bits)), number) || pick(first, number) || pick(0, number)) {
+      return Lookup::kFound;
+    }
+  }
+  for (const KeyEffect& effect : effects_.record().keys) {
+    if (effect.database != database || !exists(KeyRef(database, effect.key))) continue;
+    key = effect.key;
+    return Lookup::kFound;
+  }
+  return pending_ == nullptr ? Lookup::kMissing : random_pending_key(database, key);
+}
+
+// One that only pending records have made. Its name is the table's own.
+Lookup Evaluation::random_pending_key(Database database, std::string_view& key) {
+  saw_pending_ = true;
+  std::vector<std::string_view> names;
+  pending_->for_each(database, [&](std::string_view name, const PendingKey& pending) {
+    if (pending.exists()) names.push_back(name);
+  });
+  for (const std::string_view name : names) {
+    forget();
+    if (!exists(KeyRef(database, name))) continue;
+    key = keep(name);
+    return Lookup::kFound;
+  }
+  return Lookup::kMissing;
+}
+
+}  // namespace capstan

@@ -1,0 +1,108 @@
+// A collection's elements with changes over them that are not applied yet: a leader's pending records', or those of the
+// record under construction. Reads cost what they cost below, and some steps per change that stands before the place
+// that is asked for, counted from the nearer end. Belongs to the shard's worker.
+#pragma once
+
+#include <absl/container/node_hash_map.h>
+
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <string>
+#include <string_view>
+
+#include "base/hash.h"
+#include "lmdb-store/collections/collection_join.h"
+
+namespace capstan {
+
+class OverlayElements final : public lmdb_store::Elements {
+ public:
+  explicit OverlayElements(ElementKind kind) : kind_(kind) {}
+
+  // What lies below, and how many elements that has; nullptr: nothing. It outlives the next call.
+  void lay_over(lmdb_store::ElementsReader* base, uint64_t size) {
+    base_ = base;
+    base_size_ = size;
+  }
+  // What lies below has other elements than before.
+  void base_changed() { placed_ = false; }
+  // Who makes the changes that follow.
+  void set_record(uint64_t number) { record_ = number; }
+  // The element is below as that record left it: nothing is above it, if no later record changed it.
+  void settle(std::string_view id, uint64_t number);
+  // Without changes, it is what lies below.
+  bool plain() const { return changes_.empty(); }
+  lmdb_store::ElementsReader* base() const { return base_; }
+
+  bool find(std::string_view id, lmdb_store::ElementView& out) override;
+  void visit(absl::FunctionRef<void(const lmdb_store::ElementView&)> f) override;
+  void walk(uint64_t rank, bool backwards, Visitor f) override;
+  uint64_t rank(const lmdb_store::Place& place) override;
+  void scan(uint64_t word, Visitor f) override;
+  void contested_members(std::vector<std::string>& out) override;
+  void put(const lmdb_store::ElementView& element, const lmdb_store::ElementView* old) override;
+  void erase(const lmdb_store::ElementView& old) override;
+
+ private:
+  struct HashId {
+    using is_transparent = void;
+    size_t operator()(std::string_view id) const { return hash64(id); }
+  };
+  struct Change {
+    bool exists = false;
+    lmdb_store::ElementView element;  // if it exists; views id and value
+    std::string_view id;              // the map's
+    std::string value;
+    uint64_t record = 0;
+    uint64_t arrival = 0;
+    // While placed_: the words of the places where it stands, and where it stands below.
+    bool below = false;
+    uint64_t word_below = 0;
+    uint64_t word = 0;
+  };
+  // A place at which the order differs from the one below, or an element does.
+  struct Mark {
+    lmdb_store::Place place;
+    uint64_t rank_below = 0;  // elements below that stand before it
+    bool hides = false;       // one below, at that place
+    const Change* shows = nullptr;
+    int difference() const { return (shows != nullptr ? 1 : 0) - (hides ? 1 : 0); }
+    bool only_hides() const { return hides && shows == nullptr; }
+  };
+  // Between two elements: the next mark, and how many elements below were passed.
+  struct Spot {
+    size_t mark = 0;
+    uint64_t below = 0;
+  };
+
+  bool ordered() const { return kind_ == ElementKind::kPosition || kind_ == ElementKind::kScore; }
+  Change& change(std::string_view id);
+  lmdb_store::Place place(const Change& change, uint64_t word) const;
+  void place_all();
+  void locate_below(Change& change);
+  uint64_t word_of(const Change& change) const;
+  void show(Change& change);
+  void unshow(const Change& change);
+  Mark& mark_at(const lmdb_store::Place& place);
+  void extend_runs();
+  Spot spot_of(uint64_t rank);
+  bool walk_on(Spot& spot, Visitor f);
+  bool walk_back(Spot& spot, Visitor f);
+
+  const ElementKind kind_;
+  lmdb_store::ElementsReader* base_ = nullptr;
+  uint64_t base_size_ = 0;
+  uint64_t record_ = 0;
+  absl::node_hash_map<std::string, Change, HashId, std::equal_to<>> changes_;
+  // In the collection's order; made when somebody asks for an order.
+  std::deque<Mark> marks_;
+  // Marks from either end on that hide one element below after the other, as pops leave them: nothing stands there.
+  size_t first_run_ = 0;
+  size_t last_run_ = 0;
+  bool placed_ = false;
+  int64_t difference_ = 0;  // of all marks
+  uint64_t arrivals_ = 0;
+};
+
+}  // namespace capstan

@@ -1,0 +1,161 @@
+#include "server/eval/pending.h"
+
+#include <algorithm>
+
+#include "base/hash.h"
+
+namespace capstan {
+
+using lmdb_store::CollectionForm;
+using lmdb_store::TableRow;
+
+TableRow* PendingKeys::row(Database database, std::string_view key) {
+  return keyspace_.find(database, key, hash64(key), true).row;
+}
+
+uint64_t PendingKey::digest(uint64_t key_hash, int64_t now_ms) const {
+  if (!exists()) return 0;
+  if (!collection_) return state_.expired(now_ms) ? 0 : state_.digest(key_hash);
+  CollectionForm form = collection_->form();
+  return keyspace_->info(form, now_ms).expired ? 0 : form.digest;
+}
+
+const PendingKey* PendingKeys::find(Database database, std::string_view key) {
+  const auto found = keys_.find(NameView{database, key});
+  PendingKey* const pending = found != keys_.end() ? &found->second
+                              : clears(database)   ? &touch(database, key)
+                                                   : nullptr;
+  if (pending != nullptr && pending->collection_) pending->collection_->lay_over(row(database, key));
+  return pending;
+}
+
+PendingKey PendingKeys::begin(Database database, std::string_view key) {
+  PendingKey begun(keyspace_);
+  TableRow* const applied = row(database, key);
+  const bool there = applied != nullptr && !applied->absent();
+  CollectionForm form;
+  if (there && !parse_collection_form(applied->payload(), form)) {
+    keyspace_.state_of(database, key, begun.state_);
+    return begun;
+  }
+  begun.collection_ = std::make_unique<ChangedCollection>(keyspace_, hash64(key));
+  if (there) begun.collection_->begin(form);
+  return begun;
+}
+
+PendingKey& PendingKeys::touch(Database database, std::string_view key) {
+  const auto found = keys_.find(NameView{database, key});
+  if (found != keys_.end()) return found->second;
+  PendingKey begun = clears(database) ? PendingKey(keyspace_) : begin(database, key);
+  if (clears(database)) begun.last_ = cleared_[database]->number;
+  return keys_.emplace(Name{database, std::string(key)}, std::move(begun)).first->second;
+}
+
+void PendingKeys::clear(Database database, const Record& record) {
+  for (auto& [name, pending] : keys_) {
+    if (name.database != database) continue;
+    pending.collection_.reset();
+    pending.state_ = {};
+    pending.last_ = record.dot.number;
+  }
+  if (!cleared_[database]) ++clears_;
+  cleared_[database] = Clear{record.context, record.dot.number};
+}
+
+void PendingKeys::add(const Record& record) {
+  for (const Database database : record.clears) clear(database, record);
+  const RecordHead head{record.dot, record.hlc, record.context};
+  for (const KeyEffect& effect : record.keys) {
+    PendingKey& pending = touch(effect.database, effect.key);
+    if (pending.collection_) pending.collection_->lay_over(row(effect.database, effect.key));
+    join(pending, effect, head);
+    pending.last_ = record.dot.number;
+  }
+}
+
+void PendingKeys::join(PendingKey& pending, const KeyEffect& effect, const RecordHead& head) {
+  // The record was evaluated on all that is here, so its context covers it: what was no collection may become one, and
+  // what was one need not be read to become something else.
+  if (effect.remove) {
+    pending.state_ = {};
+    if (!effect.elements.empty() && !lmdb_store::collection_put_by(effect)) pending.collection_.reset();
+  }
+  if (!pending.collection_ && pending.state_.empty()) {
+    pending.collection_ = std::make_unique<ChangedCollection>(keyspace_, hash64(effect.key));
+  }
+  if (pending.collection_) {
+    if (pending.collection_->apply(effect, head)) return;
+    pending.state_ = pending.collection_->state();
+    pending.collection_.reset();
+  }
+  pending.state_.apply(effect, head, Replay::kNo);
+}
+
+void PendingKeys::note_joined(const Record& joined) {
+  for (const Database cleared : joined.clears) {
+    for (const auto& [name, pending] : keys_) {
+      if (name.database == cleared) stale_.insert(name);
+    }
+  }
+  for (const KeyEffect& effect : joined.keys) {
+    const NameView name{effect.database, effect.key};
+    if (!clears(effect.database) && !keys_.contains(name)) continue;
+    if (!stale_.contains(name)) stale_.insert({effect.database, std::string(effect.key)});
+  }
+}
+
+// By the general join, as the keyspace will do it: their contexts do not cover the writers' records.
+void PendingKeys::rejoin(absl::FunctionRef<void(absl::FunctionRef<void(const Record&)> f)> each_pending) {
+  absl::flat_hash_map<Name, PendingKey, Hash, Equal> anew;
+  for (const Name& name : stale_) {
+    PendingKey pending(keyspace_);
+    keyspace_.state_of(name.database, name.key, pending.state_);
+    anew.emplace(name, std::move(pending));
+  }
+  stale_.clear();
+  each_pending([&anew](const Record& record) {
+    for (const Database database : record.clears) {
+      for (auto& [name, pending] : anew) {
+        if (name.database != database) continue;
+        pending.state_.apply_clear(record.context);
+        pending.last_ = record.dot.number;
+      }
+    }
+    for (const KeyEffect& effect : record.keys) {
+      const auto found = anew.find(NameView{effect.database, effect.key});
+      if (found == anew.end()) continue;
+      found->second.state_.apply(effect, {record.dot, record.hlc, record.context}, Replay::kNo);
+      found->second.last_ = record.dot.number;
+    }
+  });
+  for (auto& [name, pending] : anew) keys_.insert_or_assign(name, std::move(pending));
+}
+
+void PendingKeys::clear_applied(Database database, uint64_t number) {
+  absl::erase_if(keys_, [&](const auto& key) { return key.first.database == database && key.second.last_ <= number; });
+  if (!cleared_[database] || cleared_[database]->number > number) return;
+  cleared_[database].reset();
+  --clears_;
+}
+
+void PendingKeys::applied(const Record& record) {
+  for (const Database database : record.clears) clear_applied(database, record.dot.number);
+  for (const KeyEffect& effect : record.keys) {
+    const auto pending = keys_.find(NameView{effect.database, effect.key});
+    if (pending == keys_.end()) continue;
+    if (pending->second.last_ <= record.dot.number) {
+      keys_.erase(pending);
+    } else if (pending->second.collection_) {
+      pending->second.collection_->applied(effect, record.dot.number);
+    }
+  }
+}
+
+void PendingKeys::drop() {
+  keys_.clear();
+  stale_.clear();
+  cleared_ = {};
+  clears_ = 0;
+}
+
+}  // namespace capstan

@@ -1,0 +1,130 @@
+// What a leader's pending records make of the keys that they touch. A record is pending from its proposal until it is
+// applied; meanwhile STRONG commands are evaluated on it (model, "Levels"), and nobody else sees it. When leadership is
+// lost all of it is taken back by forgetting it: the keyspace never had it.
+//
+// Holds strings that were touched, and what was changed of collections, so it is as large as what is under way. Belongs
+// to the shard's worker.
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+#include <absl/container/flat_hash_set.h>
+#include <absl/functional/function_ref.h>
+
+#include <array>
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "lmdb-store/keyspace/keyspace.h"
+#include "quorum/key_state.h"
+#include "quorum/record.h"
+#include "server/eval/changed_collection.h"
+
+namespace capstan {
+
+// A key as the pending records leave it, perhaps without elements.
+class PendingKey {
+ public:
+  explicit PendingKey(lmdb_store::Keyspace& keyspace) : keyspace_(&keyspace) {}
+
+  // nullptr: it is no collection of one kind, but state().
+  ChangedCollection* collection() const { return collection_.get(); }
+  bool exists() const { return collection_ ? collection_->exists() : state_.exists(); }
+  // Decodes a collection.
+  KeyState state() const { return collection_ ? collection_->state() : state_; }
+  // What state() gives, not copied. Precondition: it is no collection().
+  const KeyState& decoded() const { return state_; }
+  // 0 for a key that does not exist, or has expired by then.
+  uint64_t digest(uint64_t key_hash, int64_t now_ms) const;
+
+ private:
+  friend class PendingKeys;
+
+  lmdb_store::Keyspace* keyspace_;
+  std::unique_ptr<ChangedCollection> collection_;
+  KeyState state_;
+  uint64_t last_ = 0;  // the number of the last record that touched it
+};
+
+class PendingKeys {
+ public:
+  // keyspace: what is applied; outlives it.
+  explicit PendingKeys(lmdb_store::Keyspace& keyspace) : keyspace_(keyspace) {}
+
+  bool empty() const { return keys_.empty() && clears_ == 0; }
+  size_t size() const { return keys_.size(); }
+  // nullptr: none of them touches it. Valid until the next call of this object or change of the keyspace. Rows that are
+  // not in memory are read here where it needs them.
+  const PendingKey* find(Database database, std::string_view key);
+  // A pending record clears it: keys that find() was not asked for yet are those that it leaves, none.
+  bool clears(Database database) const { return clears_ != 0 && cleared_[database].has_value(); }
+  // f(name, key) for the keys of the database that pending records touch, but for those that a clear alone does.
+  template <typename F>
+  void for_each(Database database, F f) const {
+    for (const auto& [name, pending] : keys_) {
+      if (name.database == database) f(std::string_view(name.key), pending);
+    }
+  }
+
+  // Joins a record that was just proposed; those before it are applied or pending. Rows that are not in memory are read
+  // here.
+  void add(const Record& record);
+  // The keyspace has joined a writer's record, which none of them has seen: what they make of its keys has to be joined
+  // anew, by rejoin(), before anything else happens here.
+  void note_joined(const Record& joined);
+  bool stale() const { return !stale_.empty(); }
+  // Once for many of them. each_pending calls f for every pending record, in their order.
+  void rejoin(absl::FunctionRef<void(absl::FunctionRef<void(const Record&)> f)> each_pending);
+  // The keyspace has applied it: what no later record touches is forgotten. Records come in their order.
+  void applied(const Record& record);
+  // Leadership is lost.
+  void drop();
+
+ private:
+  struct Name {
+    Database database;
+    std::string key;
+  };
+  using NameView = std::pair<Database, std::string_view>;
+  static NameView view(const Name& name) { return {name.database, name.key}; }
+  static NameView view(const NameView& name) { return name; }
+  struct Hash {
+    using is_transparent = void;
+    template <typename T>
+    size_t operator()(const T& name) const {
+      return absl::HashOf(view(name));
+    }
+  };
+  struct Equal {
+    using is_transparent = void;
+    template <typename A, typename B>
+    bool operator()(const A& a, const B& b) const {
+      return view(a) == view(b);
+    }
+  };
+  struct Clear {
+    Clock context;
+    uint64_t number = 0;
+  };
+
+  lmdb_store::TableRow* row(Database database, std::string_view key);
+  // The key's entry, begun with what is applied (and cleared).
+  PendingKey& touch(Database database, std::string_view key);
+  PendingKey begin(Database database, std::string_view key);
+  void join(PendingKey& pending, const KeyEffect& effect, const RecordHead& head);
+  void clear(Database database, const Record& record);
+  void clear_applied(Database database, uint64_t number);
+
+  lmdb_store::Keyspace& keyspace_;
+  // The latest clear of each database.
+  std::array<std::optional<Clear>, kDatabases> cleared_;
+  size_t clears_ = 0;  // that there are
+  absl::flat_hash_map<Name, PendingKey, Hash, Equal> keys_;
+  absl::flat_hash_set<Name, Hash, Equal> stale_;  // to be joined anew
+};
+
+}  // namespace capstan

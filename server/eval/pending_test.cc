@@ -1,0 +1,202 @@
+#include "server/eval/pending.h"
+
+#include <boost/test/unit_test.hpp>
+#include <deque>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "base/hash.h"
+#include "base/random_testing.h"
+#include "lmdb-store/backend/memory_store.h"
+#include "quorum/testing/random_record.h"
+
+namespace capstan {
+
+using lmdb_store::Keyspace;
+using lmdb_store::MemoryStore;
+
+BOOST_AUTO_TEST_SUITE(pending_test)
+
+namespace {
+
+const LogId kAgreed{LogId::kAgreedBit | 7};
+
+std::unique_ptr<Keyspace> open(MemoryStore& store) {
+  Result<std::unique_ptr<Keyspace>> opened = Keyspace::open(store, {});
+  BOOST_REQUIRE(opened.ok());
+  return std::move(*opened);
+}
+
+KeyState state_in(Keyspace& keyspace, Database database, std::string_view key) {
+  KeyState state;
+  const Keyspace::Found found = keyspace.find(database, key, hash64(key), true);
+  if (found.row == nullptr || found.row->absent()) return state;
+  std::vector<lmdb_store::WantedRow> missing;
+  while (!keyspace.decode(*found.row, state, missing)) keyspace.read_now(missing);
+  return state;
+}
+
+// A SET of that value, or a DEL.
+Record record_of(uint64_t number, std::string_view key, std::string_view value, bool removes = false) {
+  Record record;
+  record.dot = {kAgreed, number};
+  record.hlc = Hlc{number};
+  record.context.set(kAgreed, number - 1);
+  KeyEffect effect;
+  effect.key = key;
+  effect.remove = true;
+  if (!removes) {
+    effect.elements.emplace_back();
+    effect.elements.back().value = value;
+  }
+  record.keys.push_back(effect);
+  return record;
+}
+
+}  // namespace
+
+BOOST_AUTO_TEST_CASE(what_is_pending_shows_until_it_is_applied) {
+  MemoryStore store;
+  const auto keyspace = open(store);
+  PendingKeys pending(*keyspace);
+  BOOST_TEST(pending.find(0, "k") == nullptr);
+  const Record first = record_of(1, "k", "one"), second = record_of(2, "k", "two");
+  pending.add(first);
+  BOOST_TEST(pending.find(0, "k")->state().find(ElementKind::kString)->versions[0].value == "one");
+  BOOST_TEST(!state_in(*keyspace, 0, "k").exists(), "nobody else sees it");
+  BOOST_TEST(pending.find(1, "k") == nullptr);
+  pending.add(second);
+  keyspace->apply(first, Replay::kNo);
+  pending.applied(first);
+  BOOST_TEST(pending.find(0, "k")->state().find(ElementKind::kString)->versions[0].value == "two");
+  keyspace->apply(second, Replay::kNo);
+  pending.applied(second);
+  BOOST_TEST(pending.empty());
+}
+
+BOOST_AUTO_TEST_CASE(a_pending_removal_shows_as_a_key_without_elements) {
+  MemoryStore store;
+  const auto keyspace = open(store);
+  PendingKeys pending(*keyspace);
+  keyspace->apply(record_of(1, "k", "there"), Replay::kNo);
+  pending.add(record_of(2, "k", {}, true));
+  BOOST_REQUIRE(pending.find(0, "k") != nullptr);
+  BOOST_TEST(pending.find(0, "k")->state().empty());
+}
+
+BOOST_AUTO_TEST_CASE(what_is_lost_with_the_leadership_was_never_there) {
+  MemoryStore store;
+  const auto keyspace = open(store);
+  PendingKeys pending(*keyspace);
+  keyspace->apply(record_of(1, "k", "there"), Replay::kNo);
+  pending.add(record_of(2, "k", "lost"));
+  pending.drop();
+  BOOST_TEST(pending.find(0, "k") == nullptr);
+  // Another leader's record has the number.
+  pending.add(record_of(2, "k", "another"));
+  BOOST_TEST(pending.find(0, "k")->state().find(ElementKind::kString)->versions[0].value == "another");
+}
+
+// Whatever is pending or applied: the leader sees what applying all of it at once gives, records of all kinds; also
+// where a writer's records are joined below what is pending.
+BOOST_AUTO_TEST_CASE(pending_and_applied_records_give_what_applied_ones_do) {
+  const auto run = [](uint64_t seed) {
+    BOOST_TEST_CONTEXT("seed " << seed) {
+      MemoryStore store, other_store;
+      const auto keyspace = open(store), at_once = open(other_store);
+      PendingKeys pending(*keyspace);
+      RandomRecords records(seed);
+      std::deque<std::string> under_way;  // encoded
+      uint64_t number = 0;
+      const auto apply_one = [&] {
+        Record record;
+        Decoder in(under_way.front());
+        BOOST_REQUIRE(decode_record_into(kAgreed, in, record));
+        keyspace->apply(record, Replay::kNo);
+        pending.applied(record);
+        under_way.pop_front();
+      };
+      const auto each_pending = [&](absl::FunctionRef<void(const Record&)> join) {
+        for (const std::string& bytes : under_way) {
+          Record record;
+          Decoder in(bytes);
+          BOOST_REQUIRE(decode_record_into(kAgreed, in, record));
+          join(record);
+        }
+      };
+      const LogId writer{5};
+      for (int step = 0; step < 100; ++step) {
+        Record record = records.next();
+        const bool written = seed % 2 == 1 && records.random().chance(0.2);
+        record.clears.clear();
+        record.retires.reset();
+        record.context = keyspace->applied();
+        record.dot = written ? Dot{writer, keyspace->applied()[writer] + 1} : Dot{kAgreed, ++number};
+        if (!written) record.context.set(kAgreed, number - 1);
+        for (KeyEffect& effect : record.keys) {
+          effect.database = static_cast<Database>(effect.database % 2);
+          effect.key = effect.key.substr(0, 1);  // so that they meet
+        }
+        if (record.keys.size() > 1) record.keys.resize(1);
+        if (written) {
+          for (KeyEffect& effect : record.keys) {
+            for (ElementEffect& element : effect.elements) {
+              if (element.action == ElementEffect::Action::kSplice) element = {.value = element.value};
+            }
+          }
+          keyspace->apply(record, Replay::kNo);
+          pending.note_joined(record);
+          if (pending.stale()) pending.rejoin(each_pending);
+        } else {
+          under_way.emplace_back();
+          Encoder out(under_way.back());
+          encode_record(record, out);
+          pending.add(record);
+        }
+        at_once->apply(record, Replay::kNo);
+        for (const KeyEffect& effect : record.keys) {
+          const PendingKey* const its = pending.find(effect.database, effect.key);
+          BOOST_REQUIRE((its != nullptr ? its->state() : state_in(*keyspace, effect.database, effect.key)) ==
+                        state_in(*at_once, effect.database, effect.key));
+        }
+        while (!under_way.empty() && records.random().chance(0.4)) apply_one();
+      }
+      while (!under_way.empty()) apply_one();
+      BOOST_REQUIRE(pending.empty());
+      BOOST_REQUIRE_EQUAL(keyspace->keys(0), at_once->keys(0));
+    }
+  };
+  run(3957979552);  // a TTL of several versions on a collection
+  with_new_seeds(200, run);
+}
+
+// It is written between a FLUSHALL and its commit: it stays, and is seen.
+BOOST_AUTO_TEST_CASE(what_a_writer_puts_outlives_a_pending_clear) {
+  MemoryStore store;
+  const auto keyspace = open(store);
+  PendingKeys pending(*keyspace);
+  keyspace->apply(record_of(1, "old", "there"), Replay::kNo);
+  Record clear;
+  clear.dot = {kAgreed, 2};
+  clear.context.set(kAgreed, 1);
+  clear.clears.push_back(0);
+  pending.add(clear);
+  Record written = record_of(1, "new", "written");
+  written.dot.log = LogId{5};
+  written.context = keyspace->applied();
+  keyspace->apply(written, Replay::kNo);
+  pending.note_joined(written);
+  BOOST_REQUIRE(pending.stale());
+  pending.rejoin([&](absl::FunctionRef<void(const Record&)> join) { join(clear); });
+  BOOST_TEST(pending.find(0, "new")->exists());
+  BOOST_TEST(!pending.find(0, "old")->exists());
+  keyspace->apply(clear, Replay::kNo);
+  pending.applied(clear);
+  BOOST_TEST(pending.empty());
+  BOOST_TEST(state_in(*keyspace, 0, "new").exists());
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan

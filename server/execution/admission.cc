@@ -1,0 +1,176 @@
+#include "server/execution/admission.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "quorum/token.h"
+#include "server/commands/data/siblings.h"
+#include "server/shard/shard_quorums.h"
+#include "server/table/key_positions.h"
+
+namespace capstan {
+namespace {
+
+using VerdictKind = Admission::Verdict::Kind;
+
+constexpr std::string_view kNotRecentError = "STALE this replica has not seen what AFTER, MAXAGE or SESSION ask for";
+
+Admission::Verdict refused(std::string_view error) { return {VerdictKind::kRefuse, std::string(error)}; }
+
+std::string no_replica_error(ShardId shard) {
+  return "CLUSTERDOWN no replica of shard " + std::to_string(shard) + " can be reached";
+}
+
+bool uses_quorums(const BasicConsistency& consistency) {
+  return consistency.level == Level::kEventual || consistency.write.is_set() || consistency.read.is_set();
+}
+
+bool has_quorums(Shard& shard) { return shard.quorums() != nullptr && shard.protocol_version() >= kQuorumProtocol; }
+
+// AFTER, MAXAGE, SESSION and WATCH all need a replica's state.
+bool is_blind(const Task& task) {
+  const Transaction* const transaction = task.as<Transaction>();
+  bool blind = task.writes() && task.consistency.is_basic() && (transaction == nullptr || transaction->watched.empty());
+  task.for_each_command(
+      [&blind](const CommandSpec& spec, Database, auto words) { blind &= is_blind_write(spec, words); });
+  return blind;
+}
+
+bool has_applied_token(const Task& task, const Shard& shard) {
+  if (task.consistency.after.empty()) return true;
+  const std::optional<Clock> clock = token_clock(task.consistency.after, shard.id());
+  return clock && shard.has_applied(*clock);
+}
+
+// The context of a RESOLVE may come from a replica that is ahead of this one.
+bool has_applied_contexts(const Task& task, const Shard& shard) {
+  bool applied = true;
+  task.for_each_command([&](const CommandSpec& spec, Database, std::span<const std::string_view> words) {
+    const std::optional<Clock> context = required_clock(spec, words);
+    applied &= !context || shard.has_applied(*context);
+  });
+  return applied;
+}
+
+// The Raft log shows how old the replica's STRONG and settled writes are. Quorum writes settle well within a second,
+// so the other replicas are asked only for tighter bounds.
+bool is_young_enough(Task& task, Shard& shard) {
+  constexpr consensus::Time kSettlingTime = 1000 * consensus::kMillisecond;
+  if (task.consistency.max_age_ms < 0) return true;
+  const consensus::Time now = boot_ns();
+  consensus::Time& since = task.current_since_ns;
+  if (since < 0) since = std::max<int64_t>(now - task.consistency.max_age_ms * consensus::kMillisecond, 0);
+  const GroupMember& member = *shard.member();
+  if (!member.current_since(since)) return false;
+  if (!has_quorums(shard) || (since + kSettlingTime <= now && member.current_since(since + kSettlingTime))) return true;
+  return shard.quorums()->coordinator().fresh_since(since / consensus::kMillisecond + 1);
+}
+
+}  // namespace
+
+std::string read_quorum_error(const QuorumTally& tally) {
+  return "NOREPLICAS " + std::to_string(tally.count) + " of " + std::to_string(tally.needed) +
+         " replicas can answer the read";
+}
+
+bool Admission::admits_at_once(Shard& shard, const BasicConsistency& consistency, const CommandSpec& spec,
+                               uint64_t client) const {
+  if (consistency.read.is_set() || !shard.serves(consistency.level) || spec.name == "resolve") return false;
+  if (consistency.level != Level::kStrong && (spec.flags & kBlocking) != 0) return false;
+  return (!uses_quorums(consistency) || has_quorums(shard)) &&
+         sessions_.may_run_here(shard, client, consistency.level, spec.flags);
+}
+
+Admission::Verdict Admission::check(Task& task) {
+  Shard& shard = shards_[task.shard];
+  if (!shard.clustered()) return has_applied_token(task, shard) ? Verdict{} : refused(kNotRecentError);
+  if (task.level() != Level::kStrong) {
+    if ((task.flags() & kBlocking) != 0) {
+      return refused("ERR a command that waits for elements needs the level STRONG where a shard has several replicas");
+    }
+    if (!task.remote && shards_.placement() == nullptr && shard.member() == nullptr) {
+      return refused("CLUSTERDOWN bootstrap incomplete: all nodes of a new cluster must connect once");
+    }
+  }
+  if (uses_quorums(task.consistency) && !has_quorums(shard)) {
+    if (task.remote || shard.quorums() == nullptr) return {VerdictKind::kWait};
+    return refused("ERR EVENTUAL, W and R are not available until all nodes are upgraded to protocol version 2");
+  }
+  if (!shard.serves(task.level())) return check_without_replica(task, shard);
+  begin_read(task);
+  if (!recent_enough(task, shard)) return {VerdictKind::kWait};
+  return task.read_ticket ? check_read_quorum(task, shard) : Verdict{};
+}
+
+Admission::Verdict Admission::check_without_replica(Task& task, Shard& shard) const {
+  // Another leader or a state transfer may replace what a long read has collected.
+  if (task.blocked_since_ms == 0) task.state.reset();
+  task.read_ticket = {};
+  if (task.level() == Level::kStrong || task.remote) return {VerdictKind::kWait};
+  const bool eventual = task.level() == Level::kEventual;
+  if (shard.member() != nullptr) {
+    return eventual ? Verdict{VerdictKind::kWait} : refused("STALE this replica has not caught up since its start");
+  }
+  if (shard.quorums()->blind_writes() != nullptr && is_blind(task)) return {VerdictKind::kWriteBlindly};
+  return eventual && shard.quorums()->all_homes_down() ? refused(no_replica_error(task.shard))
+                                                       : Verdict{VerdictKind::kWait};
+}
+
+bool Admission::recent_enough(Task& task, Shard& shard) const {
+  if (!task.remote && !sessions_.may_run_here(shard, task.reply_to.client, task.level(), task.flags())) return false;
+  if (!has_applied_token(task, shard) || !has_applied_contexts(task, shard)) return false;
+  if (task.level() != Level::kStrong && !(is_young_enough(task, shard) && sessions_.fix_session(task))) return false;
+  return !task.seen || shard.has_applied(*task.seen);
+}
+
+void Admission::begin_read(Task& task) {
+  Shard& shard = shards_[task.shard];
+  if (!task.consistency.read.is_set() || task.read_ticket || !has_quorums(shard) || !shard.serves(task.level())) return;
+  keys_.clear();
+  bool names_all_keys = true;
+  task.for_each_command([&](const CommandSpec& spec, Database database, std::span<const std::string_view> words) {
+    // Scans name no keys, SORT has patterns, and COPY and MOVE reach into other databases.
+    names_all_keys &= spec.scope != Scope::kEveryShard && (spec.flags & kWrite) == 0 &&
+                      spec.key_use.find('?') == std::string_view::npos;
+    for_each_key(spec, words, [&](size_t i) { keys_.push_back({database, words[i]}); });
+  });
+  if (task.as<Transaction>() && !task.as<Transaction>()->watched.empty()) names_all_keys = false;
+  if (!names_all_keys) keys_.clear();
+  task.read_ticket = shard.quorums()->begin_read(keys_);
+}
+
+Admission::Verdict Admission::check_read_quorum(Task& task, Shard& shard) {
+  const QuorumStatus status = shard.quorums()->coordinator().check_read(task.read_ticket, task.consistency.read);
+  if (status.state == QuorumStatus::State::kMet) return {};
+  task.state.reset();  // a long read must not keep its key locked while it waits
+  if (status.state == QuorumStatus::State::kWaiting) return {VerdictKind::kWait};
+  shard.quorums()->count_failure();
+  return refused(read_quorum_error(status.tally));
+}
+
+std::string Admission::timeout_error(Task& task) const {
+  Shard& shard = shards_[task.shard];
+  if (task.read_ticket) {
+    const QuorumStatus status = shard.quorums()->coordinator().check_read(task.read_ticket, task.consistency.read);
+    if (status.state != QuorumStatus::State::kMet) {
+      shard.quorums()->count_failure();
+      return status.tally.met() ? "STALE this replica has not applied the latest STRONG writes yet"
+                                : read_quorum_error(status.tally);
+    }
+  }
+  if (shard.serves(task.level()) && !has_applied_contexts(task, shard))
+    return "STALE this replica has not seen the siblings that the context names";
+  if (task.level() == Level::kStrong) {
+    const bool led = shards_.leads(task.shard) || shards_.leader_elsewhere(task.shard);
+    if (led && !task.consistency.after.empty()) return std::string(kNotRecentError);
+    return "CLUSTERDOWN no leader for shard " + std::to_string(task.shard);
+  }
+  const bool local = shard.serves(task.level());
+  if (!local && (shards_.placement() == nullptr || !forwarder_.nearest_replica(task.shard)))
+    return no_replica_error(task.shard);
+  if (!task.consistency.is_basic()) return std::string(kNotRecentError);
+  if (!local) return "STALE no replica of shard " + std::to_string(task.shard) + " could answer in time";
+  return "STALE this replica has not seen this connection's earlier commands yet";
+}
+
+}  // namespace capstan

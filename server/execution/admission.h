@@ -1,0 +1,46 @@
+// Decides whether a task may be evaluated on this node now: the replica must serve the task's level and be as recent
+// as R, AFTER, MAXAGE and SESSION demand. Belongs to the worker.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "server/execution/forwarder.h"
+
+namespace capstan {
+
+class Admission {
+ public:
+  struct Verdict {
+    enum class Kind : uint8_t { kRun, kWriteBlindly, kWait, kRefuse };  // a task that waits may be forwarded
+    Kind kind = Kind::kRun;
+    std::string error;  // of kRefuse
+  };
+
+  Admission(const ShardSet& shards, const SessionTracker& sessions, const Forwarder& forwarder)
+      : shards_(shards), sessions_(sessions), forwarder_(forwarder) {}
+
+  // Whether a local client's command needs no task. Precondition: the shard is part of a cluster.
+  bool admits_at_once(Shard& shard, const BasicConsistency& consistency, const CommandSpec& spec,
+                      uint64_t client) const;
+  Verdict check(Task& task);
+  // Starts the task's quorum read, if it needs one. Pipelined reads call it early to share one round.
+  void begin_read(Task& task);
+  // Returns the error for a task that timed out while it waited.
+  std::string timeout_error(Task& task) const;
+
+ private:
+  Verdict check_without_replica(Task& task, Shard& shard) const;
+  Verdict check_read_quorum(Task& task, Shard& shard);
+  bool recent_enough(Task& task, Shard& shard) const;
+
+  const ShardSet& shards_;
+  const SessionTracker& sessions_;
+  const Forwarder& forwarder_;
+  std::vector<QuorumCoordinator::Key> keys_;  // scratch
+};
+
+// "NOREPLICAS 1 of 2 replicas can answer the read"
+std::string read_quorum_error(const QuorumTally& tally);
+
+}  // namespace capstan

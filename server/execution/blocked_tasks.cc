@@ -1,0 +1,104 @@
+#include "server/execution/blocked_tasks.h"
+
+#include <algorithm>
+
+#include "base/check.h"
+
+namespace capstan {
+namespace {
+
+const Awaited& awaited(const Task& task) { return static_cast<const Awaited&>(*task.state); }
+
+ElementKind awaited_kind(const Task& task) {
+  return task.spec->group == "sorted-set" ? ElementKind::kScore : ElementKind::kPosition;
+}
+
+bool gives_elements(const KeyEffect& effect, ElementKind kind) {
+  return std::any_of(effect.elements.begin(), effect.elements.end(), [kind](const ElementEffect& element) {
+    return element.kind == kind && element.action != ElementEffect::Action::kRemove;
+  });
+}
+
+}  // namespace
+
+BlockedTasks::Caller BlockedTasks::caller(const Task& task) {
+  if (task.remote) return {task.reply_to.worker + 1, task.reply_to.place};
+  return {0, task.reply_to.client};
+}
+
+std::vector<BlockedTasks::Key> BlockedTasks::keys(const Task& task) {
+  std::vector<Key> keys;
+  for (const std::string_view name : task.words().subspan(awaited(task).first_key, awaited(task).keys)) {
+    keys.push_back({task.database, std::string(name), awaited_kind(task)});
+  }
+  return keys;
+}
+
+int64_t BlockedTasks::deadline_ms(const Task& task) {
+  const int64_t timeout_ms = awaited(task).timeout_ms;
+  return timeout_ms == 0 || timeout_ms > INT64_MAX - task.blocked_since_ms ? INT64_MAX
+                                                                           : task.blocked_since_ms + timeout_ms;
+}
+
+void BlockedTasks::add(std::unique_ptr<Task> task) {
+  const Turn turn{task->blocked_since_ms, ++last_number_};
+  for (Key& key : keys(*task)) queues_[std::move(key)].turns.insert(turn);
+  if (const int64_t deadline = deadline_ms(*task); deadline != INT64_MAX) deadlines_.insert({deadline, turn});
+  CHECK(callers_.emplace(caller(*task), turn).second);
+  tasks_.emplace(turn, std::move(task));
+}
+
+void BlockedTasks::note(const Record& record) {
+  for (const KeyEffect& effect : record.keys) {
+    for (const ElementKind kind : {ElementKind::kPosition, ElementKind::kScore}) {
+      const auto queue = queues_.find(Key{effect.database, std::string(effect.key), kind});
+      if (queue == queues_.end() || queue->second.ready || !gives_elements(effect, kind)) continue;
+      queue->second.ready = true;
+      ready_.push_back(queue->first);
+    }
+  }
+}
+
+std::optional<BlockedTasks::Key> BlockedTasks::next_ready() {
+  if (ready_.empty()) return std::nullopt;
+  Key key = std::move(ready_.front());
+  ready_.pop_front();
+  if (const auto queue = queues_.find(key); queue != queues_.end()) queue->second.ready = false;
+  return key;
+}
+
+Task* BlockedTasks::next(const Key& key, Turn& turn) const {
+  const auto queue = queues_.find(key);
+  if (queue == queues_.end()) return nullptr;
+  const auto found = queue->second.turns.upper_bound(turn);
+  if (found == queue->second.turns.end()) return nullptr;
+  turn = *found;
+  return tasks_.at(turn).get();
+}
+
+std::unique_ptr<Task> BlockedTasks::take(Turn turn) {
+  const auto found = tasks_.find(turn);
+  CHECK(found != tasks_.end());
+  std::unique_ptr<Task> task = std::move(found->second);
+  tasks_.erase(found);
+  deadlines_.erase({deadline_ms(*task), turn});
+  callers_.erase(caller(*task));
+  for (const Key& key : keys(*task)) {
+    const auto queue = queues_.find(key);
+    if (queue == queues_.end()) continue;  // a key that it names twice
+    queue->second.turns.erase(turn);
+    if (queue->second.turns.empty()) queues_.erase(queue);
+  }
+  return task;
+}
+
+std::unique_ptr<Task> BlockedTasks::take_of(const Caller& caller) {
+  const auto found = callers_.find(caller);
+  return found == callers_.end() ? nullptr : take(found->second);
+}
+
+std::unique_ptr<Task> BlockedTasks::take_overdue(int64_t now_ms) {
+  return next_deadline_ms() > now_ms ? nullptr : take(deadlines_.begin()->second);
+}
+
+}  // namespace capstan

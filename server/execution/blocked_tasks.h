@@ -1,0 +1,105 @@
+// Tasks of blocking commands that have found nothing (Outcome::kBlock) and wait for keys to get elements: in the order
+// in which they came, also where they waited on another node before. Bookkeeping alone: who runs them again is
+// blocking_queue.h.
+#pragma once
+
+#include <absl/container/btree_map.h>
+#include <absl/container/btree_set.h>
+#include <absl/container/flat_hash_map.h>
+
+#include <compare>
+#include <cstdint>
+#include <deque>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "quorum/record.h"
+#include "server/execution/task.h"
+
+namespace capstan {
+
+class BlockedTasks {
+ public:
+  // What a task waits for: elements of that kind.
+  struct Key {
+    Database database = 0;
+    std::string name;
+    ElementKind kind = ElementKind::kPosition;
+    bool operator==(const Key&) const = default;
+    template <typename H>
+    friend H AbslHashValue(H h, const Key& key) {
+      return H::combine(std::move(h), key.database, key.name, key.kind);
+    }
+  };
+  // Of a task in the order of all; the default is before the first.
+  struct Turn {
+    int64_t since_ms = 0;
+    uint64_t number = 0;
+    auto operator<=>(const Turn&) const = default;
+  };
+
+  bool empty() const { return tasks_.empty(); }
+
+  // Preconditions: its state is an Awaited, blocked_since_ms is set, and its caller has no other task here.
+  void add(std::unique_ptr<Task> task);
+
+  // What a record did: keys that it gave elements for which somebody waits become ready.
+  void note(const Record& record);
+  bool any_ready() const { return !ready_.empty(); }
+  // Takes the key out that became ready first.
+  std::optional<Key> next_ready();
+
+  // The first behind `turn` that waits for the key, and its turn; nullptr: there is none.
+  Task* next(const Key& key, Turn& turn) const;
+
+  // Precondition: it is there.
+  std::unique_ptr<Task> take(Turn turn);
+  // Of a client of this node, or a call of another node. nullptr: it does not wait here.
+  std::unique_ptr<Task> take_of_client(uint64_t client) { return take_of({0, client}); }
+  std::unique_ptr<Task> take_of_call(unsigned node, uint64_t call) { return take_of({node + 1, call}); }
+  // One whose time is up; nullptr: there is none.
+  std::unique_ptr<Task> take_overdue(int64_t now_ms);
+  // All that are like this, in their order.
+  template <typename Predicate>
+  std::vector<std::unique_ptr<Task>> take_if(Predicate predicate);
+
+  // When the first one's time is up; INT64_MAX: never.
+  int64_t next_deadline_ms() const { return deadlines_.empty() ? INT64_MAX : deadlines_.begin()->first; }
+
+ private:
+  // {0, client}, or {node + 1, call}.
+  using Caller = std::pair<unsigned, uint64_t>;
+  struct Queue {
+    absl::btree_set<Turn> turns;
+    bool ready = false;
+  };
+
+  static Caller caller(const Task& task);
+  static std::vector<Key> keys(const Task& task);
+  // INT64_MAX: none.
+  static int64_t deadline_ms(const Task& task);
+  std::unique_ptr<Task> take_of(const Caller& caller);
+
+  absl::btree_map<Turn, std::unique_ptr<Task>> tasks_;
+  absl::flat_hash_map<Key, Queue> queues_;
+  absl::flat_hash_map<Caller, Turn> callers_;
+  absl::btree_set<std::pair<int64_t, Turn>> deadlines_;
+  std::deque<Key> ready_;
+  uint64_t last_number_ = 0;
+};
+
+template <typename Predicate>
+std::vector<std::unique_ptr<Task>> BlockedTasks::take_if(Predicate predicate) {
+  std::vector<Turn> turns;
+  for (const auto& [turn, task] : tasks_) {
+    if (predicate(*task)) turns.push_back(turn);
+  }
+  std::vector<std::unique_ptr<Task>> taken;
+  for (const Turn& turn : turns) taken.push_back(take(turn));
+  return taken;
+}
+
+}  // namespace capstan

@@ -1,0 +1,137 @@
+#include "server/execution/blocked_tasks.h"
+
+#include <boost/test/unit_test.hpp>
+
+namespace capstan {
+namespace {
+
+std::unique_ptr<Task> task(uint64_t client, std::vector<std::string_view> keys, int64_t since_ms = 1000,
+                           int64_t timeout_ms = 0, std::string_view command = "blpop") {
+  auto made = std::make_unique<Task>();
+  made->spec = find_by_full_name(command);
+  made->reply_to.client = client;
+  made->blocked_since_ms = since_ms;
+  auto awaited = std::make_unique<Awaited>();
+  awaited->first_key = 1;
+  awaited->keys = keys.size();
+  awaited->timeout_ms = timeout_ms;
+  made->state = std::move(awaited);
+  keys.insert(keys.begin(), command);
+  made->payload = OwnedArguments(keys);
+  return made;
+}
+
+KeyEffect put(std::string_view key, ElementKind kind = ElementKind::kPosition) {
+  KeyEffect effect;
+  effect.key = key;
+  effect.elements.push_back({.kind = kind, .id = "id", .value = "value"});
+  return effect;
+}
+
+// The clients that wait for the key, as they are served.
+std::vector<uint64_t> waiting(const BlockedTasks& blocked, std::string_view key) {
+  std::vector<uint64_t> clients;
+  BlockedTasks::Turn turn;
+  while (const Task* const next = blocked.next({0, std::string(key)}, turn)) clients.push_back(next->reply_to.client);
+  return clients;
+}
+
+using Clients = std::vector<uint64_t>;
+
+}  // namespace
+
+BOOST_AUTO_TEST_SUITE(blocked_tasks_test)
+
+BOOST_AUTO_TEST_CASE(who_waits_longest_comes_first) {
+  BlockedTasks blocked;
+  BOOST_TEST(blocked.empty());
+  blocked.add(task(1, {"a"}));
+  blocked.add(task(2, {"b", "a", "b"}));
+  blocked.add(task(3, {"a"}, 900));  // it has waited on another node
+  BOOST_TEST(waiting(blocked, "a") == Clients({3, 1, 2}));
+  BOOST_TEST(waiting(blocked, "b") == Clients({2}));
+  BOOST_TEST(blocked.take_of_client(1) != nullptr);
+  BOOST_TEST(blocked.take_of_client(1) == nullptr);
+  BOOST_TEST(blocked.take_of_client(2) != nullptr);
+  BOOST_TEST(waiting(blocked, "a") == Clients({3}));
+  BOOST_TEST(waiting(blocked, "b") == Clients());
+}
+
+BOOST_AUTO_TEST_CASE(keys_are_ready_once_and_in_order) {
+  BlockedTasks blocked;
+  blocked.add(task(1, {"a", "b"}));
+  Record record;
+  record.keys = {put("x"), put("b"), put("a")};
+  blocked.note(record);
+  blocked.note(record);
+  BOOST_TEST(blocked.any_ready());
+  BOOST_TEST(blocked.next_ready()->name == "b");
+  BOOST_TEST(blocked.next_ready()->name == "a");
+  BOOST_TEST(!blocked.next_ready());
+  blocked.note(record);
+  BOOST_TEST(blocked.any_ready());
+}
+
+BOOST_AUTO_TEST_CASE(who_waits_for_a_list_is_not_woken_by_a_sorted_set) {
+  BlockedTasks blocked;
+  blocked.add(task(1, {"a"}));
+  Record record;
+  record.keys = {put("a", ElementKind::kScore)};
+  blocked.note(record);
+  BOOST_TEST(!blocked.any_ready());
+  blocked.add(task(2, {"a"}, 1000, 0, "bzpopmin"));
+  blocked.note(record);
+  const std::optional<BlockedTasks::Key> key = blocked.next_ready();
+  BOOST_REQUIRE(key);
+  BlockedTasks::Turn turn;
+  BOOST_TEST(blocked.next(*key, turn)->reply_to.client == 2u);
+  BOOST_TEST(blocked.next(*key, turn) == nullptr);
+}
+
+BOOST_AUTO_TEST_CASE(only_elements_that_are_put_count) {
+  BlockedTasks blocked;
+  blocked.add(task(1, {"a"}));
+  Record record;
+  record.keys = {put("a", ElementKind::kMember)};
+  blocked.note(record);
+  record.keys = {put("a")};
+  record.keys[0].elements[0].action = ElementEffect::Action::kRemove;
+  blocked.note(record);
+  record.keys = {put("a")};
+  record.keys[0].database = 1;
+  blocked.note(record);
+  BOOST_TEST(!blocked.any_ready());
+}
+
+BOOST_AUTO_TEST_CASE(time_is_up_in_the_order_of_deadlines) {
+  BlockedTasks blocked;
+  BOOST_TEST(blocked.next_deadline_ms() == INT64_MAX);
+  blocked.add(task(1, {"a"}));
+  blocked.add(task(2, {"a"}, 1000, 50));
+  blocked.add(task(3, {"a"}, 1000, 20));
+  blocked.add(task(4, {"a"}, 1000, INT64_MAX));
+  BOOST_TEST(blocked.next_deadline_ms() == 1020);
+  BOOST_TEST(blocked.take_overdue(1019) == nullptr);
+  BOOST_TEST(blocked.take_overdue(1050)->reply_to.client == 3u);
+  BOOST_TEST(blocked.take_overdue(1050)->reply_to.client == 2u);
+  BOOST_TEST(blocked.take_overdue(INT64_MAX - 1) == nullptr);
+}
+
+BOOST_AUTO_TEST_CASE(calls_of_other_nodes_are_no_clients) {
+  BlockedTasks blocked;
+  for (const uint32_t node : {0u, 1u}) {
+    std::unique_ptr<Task> call = task(7, {"a"});
+    call->remote = true;
+    call->reply_to.worker = node;
+    call->reply_to.place = 5;
+    blocked.add(std::move(call));
+  }
+  BOOST_TEST(blocked.take_of_client(7) == nullptr);
+  BOOST_TEST(blocked.take_of_call(1, 5)->reply_to.worker == 1u);
+  BOOST_TEST(blocked.take_if([](const Task& each) { return each.reply_to.worker == 0; }).size() == 1u);
+  BOOST_TEST(blocked.empty());
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan

@@ -1,0 +1,101 @@
+#include "server/execution/blocking_queue.h"
+
+#include <utility>
+
+#include "base/check.h"
+#include "server/execution/forwarding.h"
+
+namespace capstan {
+
+void BlockingQueue::block(std::unique_ptr<Task> task) {
+  if (task->remote && !host_.peers.connected(task->reply_to.worker)) return;
+  if (task->blocked_since_ms == 0) task->blocked_since_ms = host_.turn.monotonic_now_ms();
+  if (task->remote) {
+    encode_blocked(*task, host_.peers.to_peer(task->reply_to.worker));
+  } else {
+    host_.sink.task_blocked(*task);
+  }
+  blocked_.add(std::move(task));
+}
+
+void BlockingQueue::serve(const BlockedTasks::Key& key) {
+  BlockedTasks::Turn turn;
+  while (Task* const task = blocked_.next(key, turn)) {
+    Shard& shard = shards_[task->shard];
+    if (!shard.serves(Level::kStrong)) return leave(shard.id());
+    const bool emptied = shard.digest(KeyRef(key.database, key.name), Level::kStrong, host_.turn.now_ms()) == 0;
+    if (emptied) return;
+    Awaited& state = static_cast<Awaited&>(*task->state);
+    state.woken_by = key.name;
+    reply_.clear();
+    const Outcome outcome = runner_.run(*task, shard, reply_);
+    state.woken_by.reset();  // the task may outlive `key`
+    if (outcome == Outcome::kBlock) continue;
+    std::unique_ptr<Task> served = blocked_.take(turn);
+    if (const std::optional<RequestId>& id = served->consistency.id) {
+      // A client that lost its connection may have sent the request again. The copies get the remembered reply.
+      put_back(blocked_.take_if([&id](const Task& other) { return other.consistency.id == id; }));
+      queues_.wake();
+    }
+    reply(std::move(served), outcome);
+  }
+}
+
+void BlockingQueue::time_out() {
+  while (std::unique_ptr<Task> task = blocked_.take_overdue(host_.turn.monotonic_now_ms()))
+    end(std::move(task), Unblock::kNo);
+}
+
+void BlockingQueue::end(std::unique_ptr<Task> task, Unblock how) {
+  Shard& shard = shards_[task->shard];
+  task->unblock = how;
+  if (!shard.serves(Level::kStrong)) return queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
+  reply_.clear();
+  write_unblocked(how, task->protocol, reply_);
+  host_.account(*task, {.spec = task->spec, .args = task->words()}, task->elapsed_ns, reply_.view());
+  const Outcome outcome = shard.confirm(task->level());
+  reply(std::move(task), outcome);
+}
+
+void BlockingQueue::reply(std::unique_ptr<Task> task, Outcome outcome) {
+  if (outcome == Outcome::kHeld) return pending_.hold(std::move(task), reply_.view());
+  CHECK(outcome == Outcome::kDone);
+  replies_.complete(std::move(task), reply_.view());
+}
+
+void BlockingQueue::unblock(const ClientShard& key, Unblock how) {
+  if (std::unique_ptr<Task> task = blocked_.take_of_client(key.client)) return end(std::move(task), how);
+  // It may be waiting for the next leader. Its client sends no command after it.
+  Task* const last = queues_.back(key);
+  if (last != nullptr && last->blocked_since_ms != 0) unblock_queued(last, how);
+}
+
+void BlockingQueue::unblock_call(unsigned node, uint64_t call, Unblock how) {
+  if (std::unique_ptr<Task> task = blocked_.take_of_call(node, call)) return end(std::move(task), how);
+  // It may be waiting while this node hands over. If it is on its way back, the caller ends it.
+  unblock_queued(queues_.find_if([&](const Task& task) {
+    return task.remote && task.reply_to.worker == node && task.reply_to.place == call;
+  }),
+                 how);
+}
+
+void BlockingQueue::unblock_queued(Task* task, Unblock how) {
+  if (task == nullptr) return;
+  task->unblock = how;
+  queues_.retry_soon(ClientShard(*task));
+}
+
+void BlockingQueue::leave(ShardId shard) {
+  put_back(blocked_.take_if([shard](const Task& task) { return task.shard == shard; }));
+}
+
+// That node answers its clients itself.
+void BlockingQueue::on_peer_lost(unsigned node) {
+  blocked_.take_if([node](const Task& task) { return task.remote && task.reply_to.worker == node; });
+}
+
+void BlockingQueue::put_back(std::vector<std::unique_ptr<Task>> tasks) {
+  for (std::unique_ptr<Task>& task : tasks) queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
+}
+
+}  // namespace capstan

@@ -1,0 +1,97 @@
+#include "server/execution/client_queues.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/check.h"
+
+namespace capstan {
+
+void ClientQueues::push(std::unique_ptr<Task> task, int64_t now_ms) {
+  task->parked_since_ms = now_ms;
+  ++tasks_;
+  bytes_ += task->argument_bytes;
+  Queue& queue = queues_[ClientShard(*task)];
+  queue.tasks.push_back(std::move(task));
+}
+
+void ClientQueues::put_back(std::unique_ptr<Task> task, int64_t now_ms) {
+  const ClientShard key(*task);
+  // Time spent waiting for elements does not count towards the timeout.
+  if (task->blocked_since_ms != 0) task->parked_since_ms = now_ms;
+  ++tasks_;
+  bytes_ += task->argument_bytes;
+  auto& waiting = queues_[key].tasks;
+  const auto next = std::find_if(waiting.begin(), waiting.end(),
+                                 [&task](const auto& other) { return other->reply_to.place > task->reply_to.place; });
+  waiting.insert(next, std::move(task));
+  sleep(key);
+}
+
+Task* ClientQueues::runnable_front(const ClientShard& key) {
+  const auto queue = queues_.find(key);
+  if (queue == queues_.end() || queue->second.fetching || queue->second.expected_answers > 0) return nullptr;
+  CHECK(!queue->second.tasks.empty());
+  return queue->second.tasks.front().get();
+}
+
+std::unique_ptr<Task> ClientQueues::pop(const ClientShard& key) {
+  const auto queue = queues_.find(key);
+  std::unique_ptr<Task> task = std::move(queue->second.tasks.front());
+  queue->second.tasks.pop_front();
+  if (queue->second.tasks.empty()) queues_.erase(queue);
+  --tasks_;
+  bytes_ -= task->argument_bytes;
+  return task;
+}
+
+Task* ClientQueues::back(const ClientShard& key) {
+  const auto queue = queues_.find(key);
+  return queue == queues_.end() || queue->second.tasks.empty() ? nullptr : queue->second.tasks.back().get();
+}
+
+Task* ClientQueues::find_if(absl::FunctionRef<bool(const Task&)> matches) {
+  for (const auto& [key, queue] : queues_) {
+    for (const std::unique_ptr<Task>& task : queue.tasks) {
+      if (matches(*task)) return task.get();
+    }
+  }
+  return nullptr;
+}
+
+void ClientQueues::sleep(const ClientShard& key) {
+  if (!std::exchange(queues_[key].asleep, true)) asleep_.push_back(key);
+}
+
+void ClientQueues::wake() {
+  for (const ClientShard& key : asleep_) {
+    const auto queue = queues_.find(key);
+    if (queue != queues_.end() && std::exchange(queue->second.asleep, false)) ready_.push_back(key);
+  }
+  asleep_.clear();
+}
+
+void ClientQueues::end_fetch(const ClientShard& key) {
+  const auto queue = queues_.find(key);
+  CHECK(queue != queues_.end() && queue->second.fetching);
+  queue->second.fetching = false;
+  ready_.push_back(key);
+}
+
+void ClientQueues::answer_came(const ClientShard& key) {
+  const auto queue = queues_.find(key);
+  if (--queue->second.expected_answers != 0) return;
+  if (queue->second.tasks.empty()) {
+    queues_.erase(queue);
+  } else {
+    ready_.push_back(key);
+  }
+}
+
+void ClientQueues::drain_ready(absl::FunctionRef<void(const ClientShard&)> run) {
+  running_.swap(ready_);
+  for (const ClientShard& key : running_) run(key);
+  running_.clear();
+}
+
+}  // namespace capstan

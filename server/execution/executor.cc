@@ -1,0 +1,257 @@
+#include "server/execution/executor.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "server/process/stopwatch.h"
+#include "server/shard/shard_quorums.h"
+
+namespace capstan {
+namespace {
+
+// Of the arguments of queued tasks. A client that sends and disconnects, over and over, leaves its writes here; beyond
+// this bound, writes that have to wait for memory are refused.
+constexpr size_t kMaxWaitingBytes = 256 << 20;
+
+}  // namespace
+
+Executor::Executor(const ExecutorHost& host, uint64_t seed)
+    : host_(host),
+      shards_(host_),
+      replies_(host_, shards_),
+      pending_(host_, shards_, queues_, replies_),
+      sessions_(host_, shards_, pending_),
+      forwarder_(host_, shards_, queues_, replies_, sessions_, seed),
+      admission_(shards_, sessions_, forwarder_),
+      runner_(host_, blocked_, sessions_),
+      blocking_(host_, shards_, blocked_, queues_, replies_, pending_, runner_) {}
+
+Executor::~Executor() = default;
+
+void Executor::add_shard(std::unique_ptr<Shard> shard) {
+  shard->want_events(runner_.wanted_events());
+  shards_.add(std::move(shard));
+}
+
+void Executor::want_events(uint32_t classes) {
+  runner_.want_events(classes);
+  for (const auto& shard : shards_) shard->want_events(classes);
+}
+
+// The tasks go first, because a long read holds a lock in its shard.
+void Executor::clear() {
+  queues_.clear();
+  pending_.clear();
+  shards_.clear();
+}
+
+// ---- commands and tasks
+
+void Executor::run_forwarded(const ForwardedCommand& command, std::span<const std::string_view> arguments) {
+  Shard& shard = shards_[command.shard];
+  const auto as_task = [&] {
+    return make_task(command, command.shard, {command.consistency}, *command.spec, OwnedArguments(arguments));
+  };
+  if (!runs_at_once(shard, *command.spec, command.consistency, command.reply_to.client)) return submit(as_task());
+  std::unique_ptr<CommandState> state;
+  scratch_.clear();
+  resp::Writer writer(scratch_, command.protocol);
+  Call call = host_.turn.make_call(*command.spec, arguments, command.database, writer, &state);
+  Stopwatch watch;
+  const Outcome outcome = run(shard, call, command.consistency);
+  if (outcome != Outcome::kDone && outcome != Outcome::kHeld) return proceed(as_task(), outcome, {});
+  host_.sink.account(*command.spec, arguments, watch.lap_ns(), scratch_.view(), command.reply_to.client,
+                     command.reply_to.worker);
+  if (outcome == Outcome::kHeld) return hold(shard, command, command.consistency, scratch_.view());
+  host_.sink.deliver(command.reply_to, scratch_.view(), shard.keyspace().keys(command.database));
+}
+
+void Executor::submit(std::unique_ptr<Task> task) {
+  scratch_.clear();
+  const Outcome outcome = try_now(*task, scratch_);
+  proceed(std::move(task), outcome, scratch_.view());
+}
+
+Outcome Executor::try_now(Task& task, resp::OutputBuffer& out) {
+  return queues_.contains(ClientShard(task)) ? Outcome::kAgain : attempt(task, out);
+}
+
+Outcome Executor::attempt(Task& task, resp::OutputBuffer& out) {
+  Shard& shard = shards_[task.shard];
+  if (task.unblock != Unblock::kNo) [[unlikely]] {
+    write_unblocked(task.unblock, task.protocol, out);
+    return Outcome::kDone;
+  }
+  const Admission::Verdict verdict = admission_.check(task);
+  if (verdict.kind == Admission::Verdict::Kind::kRefuse) return refuse_task(task, out, verdict.error);
+  if (verdict.kind == Admission::Verdict::Kind::kWriteBlindly) return runner_.write_blindly(task, shard, out);
+  if (verdict.kind == Admission::Verdict::Kind::kWait) {
+    return waited_ms(task) > task.consistency.timeout_ms ? refuse_task(task, out, admission_.timeout_error(task))
+                                                         : Outcome::kWait;
+  }
+  if (writes_parked_ && task.writes()) {
+    const bool overdue =
+        queues_.bytes() > kMaxWaitingBytes || waited_ms(task) > host_.turn.settings().overload_timeout_ms;
+    return overdue ? refuse_task(task, out, "OVERLOADED no memory for writes, the disk does not keep up")
+                   : Outcome::kAgain;
+  }
+  blocking_.serve();
+  return runner_.run(task, shard, out);
+}
+
+int64_t Executor::waited_ms(const Task& task) const {
+  return task.parked_since_ms == 0 ? 0 : host_.turn.monotonic_now_ms() - task.parked_since_ms;
+}
+
+void Executor::proceed(std::unique_ptr<Task> task, Outcome outcome, std::string_view reply) {
+  if (outcome == Outcome::kDone) return replies_.complete(std::move(task), reply);
+  if (outcome == Outcome::kHeld) return pending_.hold(std::move(task), reply);
+  if (outcome == Outcome::kBlock) return blocking_.block(std::move(task));
+  const std::optional<unsigned> node = outcome == Outcome::kWait ? forwarder_.destination(*task) : std::nullopt;
+  if (node) return forwarder_.send(std::move(task), *node);
+  enqueue(std::move(task), outcome);
+}
+
+void Executor::enqueue(std::unique_ptr<Task> task, Outcome why) {
+  const ClientShard key(*task);
+  const bool first = !queues_.contains(key);
+  if (!first) prefetch(*task);
+  task->argument_bytes = forwarded_bytes(*task);
+  queues_.push(std::move(task), host_.turn.monotonic_now_ms());
+  if (first) wait(key, why);
+}
+
+void Executor::wait(const ClientShard& key, Outcome why) {
+  if (why == Outcome::kWait) return queues_.sleep(key);
+  if (why == Outcome::kAgain) return queues_.retry_soon(key);
+  queues_.begin_fetch(key);
+  shards_[key.shard].fetch([this, key] { queues_.end_fetch(key); });
+}
+
+// A client's pipelined reads wait for the disk and for the replicas together.
+void Executor::prefetch(Task& task) {
+  admission_.begin_read(task);
+  if (!task.as<OwnedArguments>() || writes_parked_) return;
+  Shard& shard = shards_[task.shard];
+  const Call call{.spec = task.spec, .args = task.words(), .database = task.database};
+  if (!shard.resident(*task.spec, call, task.level())) shard.fetch([] {});
+}
+
+void Executor::run_queue(const ClientShard& key) {
+  while (Task* const task = queues_.runnable_front(key)) {
+    scratch_.clear();
+    const Outcome outcome = attempt(*task, scratch_);
+    const std::optional<unsigned> node = outcome == Outcome::kWait ? forwarder_.destination(*task) : std::nullopt;
+    if (node) {
+      forwarder_.send(queues_.pop(key), *node);
+    } else if (outcome == Outcome::kWait || outcome == Outcome::kFetch || outcome == Outcome::kAgain) {
+      return wait(key, outcome);
+    } else {
+      proceed(queues_.pop(key), outcome, scratch_.view());
+    }
+  }
+}
+
+// ---- blocking commands
+
+void Executor::unblock(uint64_t client, ShardId shard, Unblock how) {
+  if (!forwarder_.unblock(client, how)) blocking_.unblock({client, shard}, how);
+}
+
+void Executor::note_joined(const Record& record) {
+  // Records of log R wake blocked clients earlier, when they are proposed.
+  if (!blocked_.empty() && !record.dot.log.agreed()) blocked_.note(record);
+}
+
+// ---- other nodes
+
+// The high bits tell other nodes' clients from this node's, and from each other.
+void Executor::on_call(unsigned node, std::unique_ptr<Task> task) {
+  constexpr unsigned kClientBits = 48;
+  ReplyAddress& caller = task->reply_to;
+  caller.client = (caller.client & ((uint64_t{1} << kClientBits) - 1)) | uint64_t{node + 1} << kClientBits;
+  caller.worker = node;
+  submit(std::move(task));
+}
+
+void Executor::on_leads(unsigned node, ShardId shard, consensus::Term term) {
+  if (!shards_.hear_leader(node, shard, term)) return;
+  forwarder_.on_new_leader(shard, false);
+  queues_.wake();
+}
+
+Result<> Executor::on_quorum_message(unsigned node, ShardId shard, std::span<const std::string_view> words) {
+  ShardQuorums* const quorums = shards_[shard].quorums();
+  if (quorums == nullptr) return {};
+  queues_.wake();
+  return quorums->receive(host_.nodes().all[node].name, words);
+}
+
+Result<> Executor::on_replica_message(unsigned node, ShardId shard, std::span<const std::string_view> words) {
+  if (words[0] == kQuorumMessage) return on_quorum_message(node, shard, words);
+  GroupMember* const member = shards_[shard].member();
+  if (member == nullptr) return {};
+  const std::string& name = host_.nodes().all[node].name;
+  return words[0] == kWritersMessage ? member->receive_writers(name, words, boot_ns())
+                                     : member->receive_rebuild(name, words, boot_ns());
+}
+
+void Executor::on_peer_connected(unsigned node) {
+  shards_.peer_connected(node);
+  forwarder_.on_peer_connected(node);
+  queues_.wake();
+}
+
+void Executor::on_peer_lost(unsigned node) {
+  shards_.peer_lost(node);
+  blocking_.on_peer_lost(node);
+  forwarder_.on_peer_lost(node);
+  queues_.wake();
+}
+
+// ---- the loop
+
+bool Executor::run_ready() {
+  queues_.drain_ready([this](const ClientShard& key) { run_queue(key); });
+  blocking_.serve();
+  blocking_.time_out();
+  return can_go_on();
+}
+
+void Executor::journal_advanced() {
+  const auto stopped_serving = [this](ShardId shard) { blocking_.leave(shard); };
+  const auto new_leader = [this](ShardId shard, bool after_silence) { forwarder_.on_new_leader(shard, after_silence); };
+  const bool changed =
+      host_.turn.settings().cluster && shards_.journal_advanced(boot_ns(), {stopped_serving, new_leader});
+  pending_.release();
+  if (changed) queues_.wake();
+}
+
+bool Executor::turn(int64_t now_ms) {
+  bool more = false;
+  bool parked = false;
+  for (const auto& shard : shards_) {
+    more |= shard->turn(now_ms);
+    // Keys have expired.
+    if (!shard->events().empty()) shard->clustered() ? pending_.hold_events(*shard) : runner_.publish_events(*shard);
+    parked |= shard->overloaded();
+  }
+  more |= writes_parked_ && !parked;
+  writes_parked_ = parked;
+  return more;
+}
+
+void Executor::check_deadlines(int64_t now_ms) {
+  pending_.check_deadlines(now_ms);
+  forwarder_.check_deadlines(now_ms);
+  sessions_.forget_closed(queues_);
+  queues_.wake();
+}
+
+bool Executor::groups_retired() const {
+  const auto leads = [this](const auto& shard) { return shards_.leads(shard->id()); };
+  return !queues_.any_ready() && pending_.empty() && forwarder_.idle() &&
+         std::none_of(shards_.begin(), shards_.end(), leads);
+}
+
+}  // namespace capstan

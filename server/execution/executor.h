@@ -1,0 +1,123 @@
+// Runs commands on the shards of one worker, whether they come from its own connections, another worker or another
+// node. A command that can finish at once does so without a Task. Any other takes this path:
+//
+//   Admission ─┬─ run ───→ TaskRunner ─┬─ done ────→ TaskReplies
+//       ↑      ├─ forward → Forwarder  ├─ held ────→ PendingReplies
+//       │      └─ wait ─┐              ├─ blocked ─→ BlockingQueue
+//       └─ ClientQueues ←──────────────┴─ needs rows, memory or another loop iteration
+#pragma once
+
+#include <memory>
+
+#include "server/execution/admission.h"
+#include "server/execution/batch.h"
+#include "server/execution/blocking_queue.h"
+
+namespace capstan {
+
+class Executor {
+ public:
+  // `seed` differs at every start.
+  Executor(const ExecutorHost& host, uint64_t seed);
+  Executor(const Executor&) = delete;
+  ~Executor();
+
+  void add_shard(std::unique_ptr<Shard> shard);
+  ShardSet& shards() { return shards_; }
+  const ShardSet& shards() const { return shards_; }
+  // These return nullptr if this worker has no such shard.
+  Shard* shard(ShardId id) { return shards_.find(id); }
+  Shard* first_shard() { return shards_.empty() ? nullptr : shards_.begin()->get(); }
+  SessionTracker& sessions() { return sessions_; }
+  // Keyspace notifications of these classes (event.h) are published; 0: none.
+  void want_events(uint32_t classes);
+  // At shutdown, when no thread uses the executor any more.
+  void clear();
+
+  // --- commands without a task
+  bool runs_at_once(Shard& shard, const CommandSpec& spec, const BasicConsistency& consistency, uint64_t client) const {
+    if (queues_.contains({client, shard.id()}) || (writes_parked_ && (spec.flags & kWrite) != 0)) return false;
+    return !shard.clustered() || admission_.admits_at_once(shard, consistency, spec, client);
+  }
+  // Precondition: runs_at_once(). After kHeld, take the reply back and hold() it. After any other outcome but kDone,
+  // nothing was replied: make a task and proceed() with it.
+  Outcome run(Shard& shard, Call& call, const BasicConsistency& consistency) {
+    blocking_.serve();
+    return runner_.run(shard, call, consistency);
+  }
+  void hold(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view reply) {
+    pending_.hold(shard, origin, consistency, reply);
+  }
+  // A command from another worker.
+  void run_forwarded(const ForwardedCommand& command, std::span<const std::string_view> arguments);
+
+  // --- tasks
+  // The reply may be delivered before this returns.
+  void submit(std::unique_ptr<Task> task);
+  // The two halves of submit(), for callers that handle kDone themselves.
+  Outcome try_now(Task& task, resp::OutputBuffer& out);
+  void proceed(std::unique_ptr<Task> task, Outcome outcome, std::string_view reply);
+
+  // --- blocking commands
+  // These end the command of a local client, or another node's call, unless it has been served.
+  void unblock(uint64_t client, ShardId shard, Unblock how);
+  void unblock_call(unsigned node, uint64_t call, Unblock how) { blocking_.unblock_call(node, call, how); }
+  // When the next one times out, on the monotonic clock; INT64_MAX: never.
+  int64_t next_timeout_ms() const { return blocked_.any_ready() ? 0 : blocked_.next_deadline_ms(); }
+  // A weak write was applied, which may give a blocked task its element.
+  void note_joined(const Record& record);
+
+  // --- other nodes
+  // Submits a task that decode_call() made.
+  void on_call(unsigned node, std::unique_ptr<Task> task);
+  void on_answer(unsigned node, const Answer& answer) { forwarder_.on_answer(node, answer); }
+  void on_leads(unsigned node, ShardId shard, consensus::Term term);
+  Result<> on_quorum_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
+  // A message about quorums, writer logs, state transfers or repair. kInvalid: malformed.
+  Result<> on_replica_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
+  void on_peer_connected(unsigned node);
+  void on_peer_lost(unsigned node);
+
+  // --- the loop
+  // Before the journal is written: runs the tasks that are ready. Returns can_go_on().
+  bool run_ready();
+  bool can_go_on() const { return queues_.any_ready() && !writes_parked_; }
+  // A reply or a follower's acknowledgement waits for the journal to be synced.
+  bool sync_is_urgent() const { return shards_.awaits_sync(ShardSet::Role::kFollower) || pending_.awaits_sync(); }
+  // After the journal was written and perhaps synced.
+  void journal_advanced();
+  // Last: slices of background work. Returns true if there is more to do soon.
+  bool turn(int64_t now_ms);
+  // About ten times a second, in a cluster.
+  void check_deadlines(int64_t now_ms);
+  // After ShardSet::retire_groups(): this node leads nothing and owes no answer that it could give.
+  bool groups_retired() const;
+
+  // Some shard has no memory for writes: they wait, and reads go on.
+  bool writes_parked() const { return writes_parked_; }
+  size_t waiting_tasks() const { return queues_.tasks(); }
+
+ private:
+  Outcome attempt(Task& task, resp::OutputBuffer& out);
+  void enqueue(std::unique_ptr<Task> task, Outcome why);
+  void wait(const ClientShard& key, Outcome why);
+  void prefetch(Task& task);
+  void run_queue(const ClientShard& key);
+  int64_t waited_ms(const Task& task) const;
+
+  const ExecutorHost host_;
+  ShardSet shards_;
+  ClientQueues queues_;
+  BlockedTasks blocked_;
+  TaskReplies replies_;
+  PendingReplies pending_;
+  SessionTracker sessions_;
+  Forwarder forwarder_;
+  Admission admission_;
+  TaskRunner runner_;
+  BlockingQueue blocking_;
+  bool writes_parked_ = false;
+  resp::OutputBuffer scratch_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,119 @@
+// What an executor needs of its surroundings: the time, somewhere to put replies, and links to other nodes.
+// The path of a command that runs at once makes no virtual call to them.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <span>
+#include <string_view>
+
+#include "base/clock.h"
+#include "cluster/nodes.h"
+#include "server/config/settings.h"
+#include "server/eval/event.h"
+#include "server/execution/task.h"
+
+namespace capstan {
+
+// The settings and the time of one loop iteration of a worker. The clocks are read at their first use.
+class TurnContext {
+ public:
+  explicit TurnContext(unsigned worker) : worker_(worker) {}
+
+  unsigned worker() const { return worker_; }
+  const Settings& settings() const { return *settings_; }
+  // The settings must stay alive until the next call.
+  void set_settings(const Settings& settings) { settings_ = &settings; }
+
+  // The wall clock, for TTLs and for people.
+  int64_t now_ms() {
+    if (!begun_) begin();
+    return now_ms_;
+  }
+  // The clock that never jumps, for deadlines.
+  int64_t monotonic_now_ms() {
+    if (!begun_) begin();
+    return monotonic_now_ms_;
+  }
+  void end() { begun_ = false; }
+
+  // The shard that runs the call sets its evaluation. `state` is nullptr if the command must finish in one go.
+  Call make_call(const CommandSpec& spec, std::span<const std::string_view> words, Database database,
+                 resp::Writer& writer, std::unique_ptr<CommandState>* state) {
+    Call call;
+    call.spec = &spec;
+    call.args = words;
+    call.database = database;
+    call.now_ms = now_ms();
+    call.writer = &writer;
+    call.max_string_bytes = settings_->proto_max_bulk_bytes;
+    call.shards = settings_->shards;
+    call.state = state;
+    call.resolve_rules = &settings_->resolutions;
+    return call;
+  }
+
+ private:
+  void begin() {
+    begun_ = true;
+    now_ms_ = wall_ms();
+    monotonic_now_ms_ = monotonic_ms();
+  }
+
+  const unsigned worker_;
+  const Settings* settings_ = nullptr;
+  bool begun_ = false;
+  int64_t now_ms_ = 0;
+  int64_t monotonic_now_ms_ = 0;
+};
+
+// Takes the outcomes of the commands of this node's clients.
+class ReplySink {
+ public:
+  // `weight`: for Join::kPick.
+  virtual void deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) = 0;
+  // Has task->on_done called on the client's worker, but not before this returns.
+  virtual void finish_task(std::unique_ptr<Task> task, std::string_view reply) = 0;
+  // The task has begun to wait for elements.
+  virtual void task_blocked(const Task& task) = 0;
+  virtual void publish_events(std::span<const Event> events) = 0;
+  // Records a command in the statistics.
+  virtual void account(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
+                       std::string_view reply, uint64_t client, unsigned client_worker) = 0;
+  virtual void count_forwarded() = 0;
+
+ protected:
+  ~ReplySink() = default;
+};
+
+// The links to the other nodes, which are numbered by their position in Settings::cluster.
+class PeerTransport {
+ public:
+  virtual bool connected(unsigned node) const = 0;
+  // Messages appended here leave in order at the end of the loop iteration, and are lost if the link is down.
+  virtual resp::OutputBuffer& to_peer(unsigned node) = 0;
+
+ protected:
+  ~PeerTransport() = default;
+};
+
+struct ExecutorHost {
+  TurnContext& turn;
+  ReplySink& sink;
+  PeerTransport& peers;
+
+  // Nothing is known here about another node's client.
+  void account(const Task& task, const Call& call, int64_t elapsed_ns, std::string_view reply) const {
+    sink.account(*call.spec, call.args, elapsed_ns, reply, task.reply_to.client,
+                 task.remote ? turn.worker() : task.reply_to.worker);
+  }
+  // Precondition of both: this node is part of a cluster.
+  const cluster::Nodes& nodes() const { return *turn.settings().cluster; }
+  std::optional<unsigned> find_node(std::string_view name) const {
+    const cluster::Node* const node = nodes().find(name);
+    if (node == nullptr) return std::nullopt;
+    return static_cast<unsigned>(node - nodes().all.data());
+  }
+};
+
+}  // namespace capstan

@@ -1,0 +1,267 @@
+// The classes that make up the executor, on simulated nodes. A test's name begins with its class.
+#include <boost/test/unit_test.hpp>
+#include <iterator>
+#include <sstream>
+
+#include "server/testing/simulated_cluster.h"
+
+namespace capstan {
+
+BOOST_AUTO_TEST_SUITE(executor_test)
+
+namespace {
+
+CommandWords words_of(const std::string& text) {
+  std::istringstream in(text);
+  return {std::istream_iterator<std::string>(in), {}};
+}
+
+Consistency consistency_of(const std::string& text) {
+  const CommandWords words = words_of(text);
+  return parse_consistency(std::vector<std::string_view>(words.begin(), words.end())).value().consistency;
+}
+
+// Semicolons separate the commands of a transaction.
+SimulatedRequest request_of(const std::string& level, const std::string& commands, uint64_t client = 1) {
+  SimulatedRequest request{client, consistency_of(level)};
+  std::istringstream in(commands);
+  for (std::string command; std::getline(in, command, ';');) request.commands.push_back(words_of(command));
+  return request;
+}
+
+std::unique_ptr<Task> task_at(uint64_t client, uint64_t place) {
+  auto task = make_task({{.client = client, .place = place}}, 0, {}, *find_command("exec"), Transaction());
+  task->argument_bytes = 10;
+  return task;
+}
+
+// Three replicas and a fallback node.
+struct Nodes {
+  explicit Nodes(double failure_detection = 1)
+      : cluster(1, {.nodes = 4, .failure_detection = failure_detection}, observer) {
+    wait([this] { return cluster.any_leader() != nullptr; });
+    leader = cluster.any_leader();
+    for (SimulatedNode& node : cluster.nodes()) {
+      if (&node != leader) (!node.home ? fallback : follower == nullptr ? follower : third) = &node;
+    }
+    CHECK(call(fallback, "STRONG W ALL", "set ready 1", 99) == "+OK\r\n");
+  }
+
+  void wait(absl::FunctionRef<bool()> condition) { BOOST_REQUIRE(cluster.step_until(condition)); }
+  void pass_ms(int milliseconds) {
+    wait([this, end = cluster.now() + milliseconds * consensus::kMillisecond] { return cluster.now() >= end; });
+  }
+  void isolate(const SimulatedNode* node) {
+    cluster.isolate(*node);
+    cluster.step();
+  }
+  std::string call(const SimulatedNode* node, const std::string& level, const std::string& commands,
+                   uint64_t client = 1) {
+    return cluster.call(*node, request_of(level, commands, client));
+  }
+  // The result is empty until the reply arrives.
+  const std::string& send(const SimulatedNode* node, const std::string& level, const std::string& commands,
+                          uint64_t client = 1) {
+    std::string& bytes = replies.emplace_back();
+    cluster.enter(*node).submit(request_of(level, commands, client),
+                                [&bytes](const SimulatedReply& reply) { bytes = reply.bytes; });
+    return bytes;
+  }
+  std::string await(const std::string& reply) {
+    wait([&reply] { return !reply.empty(); });
+    return reply;
+  }
+  void hand_over(const SimulatedNode* to) {
+    cluster.enter(*leader);
+    BOOST_REQUIRE(leader->member()->transfer(to->name, boot_ns()).ok());
+  }
+  ShardSet& shards(const SimulatedNode* node) { return cluster.enter(*node).executor().shards(); }
+
+  std::deque<std::string> replies;
+  SimulationObserver observer;
+  SimulatedCluster cluster;
+  SimulatedNode *leader = nullptr, *follower = nullptr, *third = nullptr, *fallback = nullptr;
+};
+
+// Links stay up during a partition.
+struct SilentNodes : Nodes {
+  SilentNodes() : Nodes(0) {}
+};
+
+}  // namespace
+
+BOOST_AUTO_TEST_CASE(client_queues_put_a_task_back_at_its_place) {
+  ClientQueues queues;
+  queues.push(task_at(1, 3), 1);
+  queues.push(task_at(2, 1), 1);
+  queues.put_back(task_at(1, 1), 1);
+  queues.put_back(task_at(1, 2), 1);
+  BOOST_TEST((queues.bytes() == 40 && !queues.any_ready()));
+  queues.wake();
+  std::vector<uint64_t> places;
+  queues.drain_ready([&](const ClientShard& key) {
+    while (queues.runnable_front(key) != nullptr) places.push_back(queues.pop(key)->reply_to.place);
+  });
+  BOOST_TEST((places == std::vector<uint64_t>{1, 2, 3}));
+  BOOST_TEST((queues.tasks() == 1 && queues.bytes() == 10 && !queues.contains({1, 0})));
+}
+
+BOOST_AUTO_TEST_CASE(client_queues_wait_for_both_rows_and_answers) {
+  ClientQueues queues;
+  const ClientShard key(1, 0);
+  queues.push(task_at(1, 1), 1);
+  queues.begin_fetch(key);
+  BOOST_TEST(!queues.runnable_front(key));
+  queues.expect_answer(key);
+  queues.end_fetch(key);
+  BOOST_TEST(!queues.runnable_front(key));
+  queues.answer_came(key);
+  BOOST_TEST((queues.any_ready() && queues.runnable_front(key) != nullptr));
+}
+
+BOOST_FIXTURE_TEST_CASE(router_keeps_only_the_quorums_that_need_waiting, Nodes) {
+  const Router& router = leader->process->router();
+  const auto completed = [&router](const std::string& text, uint32_t flags) {
+    Consistency consistency = consistency_of(text);
+    router.complete(consistency, flags);
+    return consistency.to_string();
+  };
+  BOOST_TEST(completed("EVENTUAL", kWrite) == "EVENTUAL W QUORUM TIMEOUT 5000");
+  BOOST_TEST(completed("EVENTUAL W ALL TIMEOUT 7", kReadonly) == "EVENTUAL R QUORUM TIMEOUT 7");
+  BOOST_TEST(completed("STRONG W 2 R 3", kWrite | kReadonly) == "STRONG R 3 TIMEOUT 5000");
+  BOOST_TEST(!router.check_read_quorum(consistency_of("LOCAL R 4")).ok());
+  Consistency both = consistency_of("LOCAL W 3 TIMEOUT 9");
+  router.strengthen(both, consistency_of("EVENTUAL TIMEOUT 20"));
+  BOOST_TEST(both.to_string() == "EVENTUAL W 3 R QUORUM TIMEOUT 9");
+}
+
+BOOST_FIXTURE_TEST_CASE(router_splits_only_commands_that_allow_it, Nodes) {
+  const TurnContext turn(0);
+  const Router router(turn, shards(leader), 2);
+  const auto route = [&router](const std::vector<std::string_view>& words) {
+    return router.route(*find_command(words[0]), words);
+  };
+  BOOST_TEST(route({"get", "a"})->shard != route({"get", "b"})->shard);
+  BOOST_TEST(route({"mget", "a", "b"})->parts.size() == 2u);
+  BOOST_TEST(route({"rename", "a", "b"}).error().message.starts_with("CROSSSLOT"));
+  BOOST_TEST(!route({"mset", "a", "1", "b"}).ok());
+}
+
+BOOST_FIXTURE_TEST_CASE(shard_set_tracks_the_leader_without_a_replica, Nodes) {
+  BOOST_TEST((shards(fallback).held_elsewhere(0) && !shards(follower).held_elsewhere(0)));
+  const consensus::Term term = shards(fallback).status(fallback->process->shard()).term;
+  hand_over(follower);
+  wait([this] { return shards(fallback).leader_elsewhere(0) == follower->index; });
+  BOOST_TEST(!shards(fallback).hear_leader(leader->index, 0, term));
+  isolate(fallback);
+  BOOST_TEST(!shards(fallback).leader_elsewhere(0).has_value());
+}
+
+BOOST_FIXTURE_TEST_CASE(shard_set_replaces_a_lost_disk_and_returns_to_the_preferred_leader, Nodes) {
+  SimulatedNode& preferred = *cluster.homes()[0];
+  cluster.crash(preferred);
+  cluster.replace_disk(preferred);
+  cluster.start(preferred);
+  BOOST_TEST(!shards(&preferred).mend_groups());
+  wait([&] { return preferred.member()->serves(); });
+  BOOST_TEST(shards(&preferred).mend_groups());
+}
+
+BOOST_FIXTURE_TEST_CASE(forwarder_repeats_reads_but_not_writes_when_the_leader_is_lost, Nodes) {
+  const std::string& write = send(follower, "STRONG", "incr a");
+  const std::string& read = send(follower, "STRONG", "exists a ready");
+  cluster.crash(*leader);
+  BOOST_TEST(await(write).starts_with("-UNCERTAIN"));
+  BOOST_TEST(await(read) == ":1\r\n");
+}
+
+BOOST_FIXTURE_TEST_CASE(forwarder_keeps_a_pipeline_in_order_during_a_handover, Nodes) {
+  for (int sent = 0; sent < 100; ++sent) {
+    if (sent == 10) hand_over(follower);
+    send(third, "STRONG", "incr a");
+    cluster.step();
+  }
+  for (size_t i = 0; i < replies.size(); ++i) BOOST_TEST(await(replies[i]) == ":" + std::to_string(i + 1) + "\r\n");
+}
+
+BOOST_FIXTURE_TEST_CASE(forwarder_asks_another_replica_when_the_nearest_is_silent, SilentNodes) {
+  isolate(cluster.homes()[0]);
+  BOOST_TEST(call(fallback, "LOCAL", "exists ready") == ":1\r\n");
+  BOOST_TEST(call(fallback, "LOCAL TIMEOUT 100", "incr a") == ":1\r\n");
+}
+
+BOOST_FIXTURE_TEST_CASE(pending_replies_time_out_without_delaying_other_quorums, SilentNodes) {
+  isolate(third);
+  const std::string& all = send(leader, "EVENTUAL W ALL TIMEOUT 300", "incr a", 2);
+  BOOST_TEST(call(leader, "EVENTUAL", "incr a") == ":2\r\n");
+  BOOST_TEST(call(leader, "EVENTUAL W ALL", "lpush a x").starts_with("-WRONGTYPE"));
+  BOOST_TEST(all.empty());
+  BOOST_TEST(await(all).starts_with("-NOREPLICAS 2 of 3"));
+}
+
+BOOST_FIXTURE_TEST_CASE(pending_replies_tell_unknown_outcomes_from_replaced_entries, SilentNodes) {
+  isolate(leader);
+  const std::string& patient = send(leader, "STRONG TIMEOUT 50000", "incr a", 2);
+  BOOST_TEST(call(leader, "STRONG TIMEOUT 50", "incr a").starts_with("-UNCERTAIN"));
+  BOOST_TEST(call(follower, "STRONG", "exists a") == ":0\r\n");
+  cluster.heal();
+  BOOST_TEST(await(patient).starts_with("-TRYAGAIN"));
+}
+
+BOOST_FIXTURE_TEST_CASE(session_tracker_orders_a_pipeline_across_levels, Nodes) {
+  for (const SimulatedNode* const node : {leader, follower, fallback}) {
+    replies.clear();
+    for (const char* const level : {"STRONG", "LOCAL", "STRONG", "EVENTUAL", "LOCAL", "STRONG"})
+      send(node, level, "incr " + node->name);
+    BOOST_TEST(call(node, "LOCAL SESSION", "get " + node->name) == "$1\r\n6\r\n");
+    for (size_t i = 0; i < replies.size(); ++i) BOOST_TEST(await(replies[i]) == ":" + std::to_string(i + 1) + "\r\n");
+  }
+}
+
+BOOST_FIXTURE_TEST_CASE(admission_on_an_isolated_replica_depends_on_the_level, Nodes) {
+  isolate(follower);
+  BOOST_TEST(call(follower, "STRONG TIMEOUT 50", "get a").starts_with("-CLUSTERDOWN"));
+  BOOST_TEST(call(follower, "EVENTUAL", "get a").starts_with("-NOREPLICAS 1 of 2"));
+  BOOST_TEST(call(follower, "LOCAL MAXAGE 10 TIMEOUT 50", "get a").starts_with("-STALE"));
+  BOOST_TEST(call(follower, "LOCAL", "blpop a 0").starts_with("-ERR"));
+  BOOST_TEST(call(follower, "EVENTUAL R 1", "exists ready") == ":1\r\n");
+}
+
+BOOST_FIXTURE_TEST_CASE(admission_on_an_isolated_fallback_node_takes_only_blind_writes, Nodes) {
+  isolate(fallback);
+  BOOST_TEST(call(fallback, "EVENTUAL W 1", "sadd a x") == ":1\r\n");
+  BOOST_TEST(call(fallback, "EVENTUAL W 1", "sadd a y; del b").starts_with("-CLUSTERDOWN"));
+  cluster.heal();
+  BOOST_TEST(call(fallback, "STRONG", "scard a") == ":1\r\n");
+}
+
+BOOST_FIXTURE_TEST_CASE(blocking_queue_serves_in_order_and_follows_the_leader, Nodes) {
+  const std::string& first = send(leader, "STRONG", "blpop q 0", 2);
+  const std::string& second = send(fallback, "STRONG", "blpop q 0", 3);
+  const std::string& cancelled = send(third, "STRONG", "blpop other 0", 4);
+  BOOST_TEST(call(follower, "STRONG", "blpop q 0.1") == "*-1\r\n");
+  call(follower, "LOCAL", "rpush q a");
+  BOOST_TEST(array_elements(await(first)).back() == "a");
+  hand_over(follower);
+  wait([this] { return follower->member()->serves(); });
+  call(follower, "STRONG", "rpush q b");
+  BOOST_TEST(array_elements(await(second)).back() == "b");
+  cluster.enter(*third).executor().unblock(4, 0, Unblock::kWithError);
+  BOOST_TEST(await(cancelled).starts_with("-UNBLOCKED"));
+}
+
+BOOST_FIXTURE_TEST_CASE(transaction_runner_makes_one_record_and_honours_watch_and_id, Nodes) {
+  const consensus::Index before = leader->member()->applied();
+  SimulatedRequest watching = request_of("STRONG", "incr a; incr a");
+  watching.watched = {{0, "a", 0}};
+  BOOST_TEST(cluster.call(*follower, watching) == ":1\r\n:2\r\n");
+  BOOST_TEST(cluster.call(*follower, watching) == "*-1\r\n");
+  BOOST_TEST(leader->member()->applied() == before + 1);
+  for (const SimulatedNode* const node : {leader, fallback})
+    BOOST_TEST(call(node, "STRONG ID c 1", "incr a; incr a") == ":3\r\n:4\r\n");
+  BOOST_TEST(call(leader, "STRONG ID c 1", "incr a; incr b").starts_with('-'));
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan

@@ -1,0 +1,172 @@
+#include "server/execution/forwarder.h"
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+namespace capstan {
+namespace {
+
+constexpr std::string_view kReplicaLostError =
+    "UNCERTAIN the replica was lost before the outcome was known: the command may have taken effect";
+
+// How long the answer to a call may take.
+int64_t call_patience_ms(const Task& task) {
+  constexpr int64_t kFirstReadMs = 1000;
+  constexpr int64_t kQuorumGraceMs = 500;
+  const Consistency& consistency = task.consistency;
+  // The coordinator's own timeout error says more than ours would.
+  const bool uses_quorum = consistency.write.is_set() || consistency.read.is_set();
+  const int64_t patience_ms = consistency.timeout_ms + (uses_quorum ? kQuorumGraceMs : 0);
+  // A weak read is tried at another replica, once.
+  const bool may_retry = task.level() != Level::kStrong && !task.writes() && !task.forwarded;
+  return may_retry ? std::min(patience_ms, kFirstReadMs) : patience_ms;
+}
+
+}  // namespace
+
+std::optional<unsigned> Forwarder::destination(Task& task) const {
+  const bool strong = task.level() == Level::kStrong;
+  // A leader that does not serve yet keeps its tasks, so that later ones cannot overtake them.
+  if (strong ? shards_.leads(task.shard) : shards_[task.shard].serves(task.level())) return std::nullopt;
+  if (task.remote) return task.reply_to.worker;
+  // Calls to the previous leader come first; on_new_leader() decides on them at the end of the loop iteration.
+  if (shards_.placement() == nullptr || (strong && shards_.leader_is_new(task.shard))) return std::nullopt;
+  const std::optional<unsigned> node = strong ? shards_.leader_elsewhere(task.shard) : nearest_replica(task.shard);
+  return node && sessions_.prepare_forwarding(task) ? node : std::nullopt;
+}
+
+std::optional<unsigned> Forwarder::nearest_replica(ShardId shard) const {
+  return cluster::nearest_replica(host_.nodes(), shards_.placement()->replicas(shard), [this](unsigned node) {
+    if (!host_.peers.connected(node)) return cluster::Reach::kDown;
+    return silent_.contains(node) ? cluster::Reach::kSilent : cluster::Reach::kAnswering;
+  });
+}
+
+void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
+  if (task->remote) return encode_refusal(*task, host_.peers.to_peer(node));
+  task->argument_bytes = forwarded_bytes(*task);
+  if (task->argument_bytes > kMaxForwardedBytes) {
+    return replies_.fail(std::move(task), "ERR the command is too large to be forwarded to the shard's leader");
+  }
+  last_call_ = (last_call_ + 1) & ((uint64_t{1} << kCallNumberBits) - 1);
+  const uint64_t id = uint64_t{host_.turn.worker()} << kCallNumberBits | last_call_;
+  const int64_t now_ms = host_.turn.monotonic_now_ms();
+  encode_call(id, *task, now_ms, host_.peers.to_peer(node));
+  host_.sink.count_forwarded();
+  const int64_t deadline_ms = now_ms + call_patience_ms(*task);
+  task->forwarded = true;
+  if (task->parked_since_ms == 0) task->parked_since_ms = now_ms;
+  if (task->blocked_since_ms != 0) blocked_calls_[task->reply_to.client] = id;
+  sessions_.call_sent(*task);
+  calls_.emplace(id, SentTask{std::move(task), node, deadline_ms});
+}
+
+void Forwarder::on_answer(unsigned node, const Answer& answer) {
+  silent_.erase(node);
+  if (answer.outcome == Answer::Outcome::kBlocked) return on_blocked(answer.id, node);
+  const auto sent = calls_.find(answer.id);
+  if (sent == calls_.end() || sent->second.node != node) return;  // the call has timed out
+  std::unique_ptr<Task> task = take_call(answer.id);
+  if (answer.outcome == Answer::Outcome::kRefused) {
+    if (task->level() != Level::kStrong) silent_.insert(node);  // another replica is asked next
+    return queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
+  }
+  sessions_.call_answered(*task, node, answer.seen);
+  queues_.wake();
+  if (!take_answer(answer, *task)) return replies_.fail(std::move(task), kLeaderLostError);
+  replies_.complete(std::move(task), answer.reply, answer.weight);
+}
+
+std::unique_ptr<Task> Forwarder::take_call(uint64_t id) {
+  const auto sent = calls_.find(id);
+  std::unique_ptr<Task> task = std::move(sent->second.task);
+  if (task->blocked_since_ms != 0) blocked_calls_.erase(task->reply_to.client);
+  sessions_.call_ended(*task);
+  if (sent->second.handed_over) queues_.answer_came(ClientShard(*task));
+  calls_.erase(sent);
+  return task;
+}
+
+void Forwarder::on_blocked(uint64_t id, unsigned node) {
+  const auto found = calls_.find(id);
+  // A call that was given up must not take an element.
+  if (found == calls_.end() || found->second.node != node)
+    return encode_unblock({id, Unblock::kAsTimeout}, host_.peers.to_peer(node));
+  SentTask& sent = found->second;
+  Task& task = *sent.task;
+  if (task.blocked_since_ms == 0) {
+    task.blocked_since_ms = host_.turn.monotonic_now_ms();
+    task.state = std::make_unique<Awaited>();
+  }
+  sent.blocked = true;
+  sent.deadline_ms = INT64_MAX;
+  blocked_calls_[task.reply_to.client] = id;
+  host_.sink.task_blocked(task);
+  if (task.unblock != Unblock::kNo) encode_unblock({id, task.unblock}, host_.peers.to_peer(node));
+}
+
+bool Forwarder::unblock(uint64_t client, Unblock how) {
+  const auto call = blocked_calls_.find(client);
+  if (call == blocked_calls_.end()) return false;
+  const SentTask& sent = calls_.find(call->second)->second;
+  sent.task->unblock = how;  // in case it is sent back, or does not wait there yet
+  encode_unblock({call->second, how}, host_.peers.to_peer(sent.node));
+  return true;
+}
+
+void Forwarder::on_peer_lost(unsigned node) {
+  fail_calls([node](const SentTask& sent) { return sent.node == node; });
+}
+
+void Forwarder::on_new_leader(ShardId shard, bool after_silence) {
+  constexpr int64_t kLastAnswerMs = 1000;
+  const std::optional<unsigned> leader = host_.find_node(shards_.leader_of(shard));
+  const int64_t now_ms = host_.turn.monotonic_now_ms();
+  const auto at_old_leader = [&](const SentTask& sent) {
+    return sent.task->shard == shard && sent.task->level() == Level::kStrong && sent.node != leader;
+  };
+  for (auto& [id, sent] : calls_) {
+    if (!at_old_leader(sent)) continue;
+    if (sent.blocked) {
+      sent.deadline_ms = now_ms + sent.task->consistency.timeout_ms;  // for the old leader to send it back
+    } else if (!after_silence && !sent.handed_over) {
+      sent.handed_over = true;
+      sent.deadline_ms = std::min(sent.deadline_ms, now_ms + kLastAnswerMs);
+      queues_.expect_answer(ClientShard(*sent.task));
+    }
+  }
+  if (after_silence) fail_calls([&](const SentTask& sent) { return !sent.blocked && at_old_leader(sent); });
+}
+
+void Forwarder::check_deadlines(int64_t now_ms) {
+  fail_calls([this, now_ms](const SentTask& sent) {
+    if (now_ms <= sent.deadline_ms) return false;
+    silent_.insert(sent.node);
+    return true;
+  });
+}
+
+// Reads are tried again; writes may have taken effect.
+void Forwarder::fail_calls(absl::FunctionRef<bool(const SentTask&)> lost) {
+  std::vector<uint64_t> ids;
+  for (const auto& [id, sent] : calls_) {
+    if (lost(sent)) ids.push_back(id);
+  }
+  std::sort(ids.begin(), ids.end());  // the clients' order
+  for (const uint64_t id : ids) {
+    std::unique_ptr<Task> task = take_call(id);
+    if (task->writes()) {
+      const std::string_view error = task->level() == Level::kStrong ? kLeaderLostError : kReplicaLostError;
+      replies_.fail(std::move(task), error);
+    } else {
+      queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
+    }
+  }
+}
+
+bool Forwarder::idle() const {
+  return std::all_of(calls_.begin(), calls_.end(), [](const auto& call) { return call.second.blocked; });
+}
+
+}  // namespace capstan

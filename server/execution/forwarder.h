@@ -1,0 +1,75 @@
+// Sends tasks to the node that can run them, and takes the answers (forwarding.h). A STRONG task goes to the leader; a
+// weak one goes to the nearest home replica if this node has no usable replica. A task is forwarded over one hop only,
+// and a write is never sent again once it may have been accepted. Belongs to the worker.
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+#include <absl/container/flat_hash_set.h>
+
+#include <memory>
+#include <optional>
+
+#include "server/execution/forwarding.h"
+#include "server/execution/session_tracker.h"
+
+namespace capstan {
+
+class Forwarder {
+ public:
+  // `seed` differs at every start, so that no answer to an earlier process matches a call of this one.
+  Forwarder(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues, TaskReplies& replies,
+            SessionTracker& sessions, uint64_t seed)
+      : host_(host),
+        shards_(shards),
+        queues_(queues),
+        replies_(replies),
+        sessions_(sessions),
+        last_call_(seed >> (64 - kCallNumberBits + 1)) {}
+
+  // The worker that made a call.
+  static unsigned caller(uint64_t call) { return static_cast<unsigned>(call >> kCallNumberBits); }
+
+  // Where to send a task that cannot run here now; nullopt: it waits here. Another node's task goes back to that node.
+  std::optional<unsigned> destination(Task& task) const;
+  std::optional<unsigned> nearest_replica(ShardId shard) const;
+  void send(std::unique_ptr<Task> task, unsigned node);
+
+  void on_answer(unsigned node, const Answer& answer);
+  void on_peer_connected(unsigned node) { silent_.erase(node); }
+  void on_peer_lost(unsigned node);
+  // `after_silence`: the previous leader did not hand over, and probably will not answer.
+  void on_new_leader(ShardId shard, bool after_silence);
+  void check_deadlines(int64_t now_ms);
+
+  // Ends the client's blocking command on another node. Returns false if it has none there.
+  bool unblock(uint64_t client, Unblock how);
+  // No call is unanswered, other than those that wait for elements.
+  bool idle() const;
+
+ private:
+  struct SentTask {
+    std::unique_ptr<Task> task;
+    unsigned node;
+    int64_t deadline_ms;
+    bool blocked = false;      // it waits there for elements
+    bool handed_over = false;  // that node no longer leads, but will report the outcome
+  };
+  // The other bits of a call's id name the worker.
+  static constexpr unsigned kCallNumberBits = 48;
+
+  std::unique_ptr<Task> take_call(uint64_t id);
+  void on_blocked(uint64_t id, unsigned node);
+  void fail_calls(absl::FunctionRef<bool(const SentTask&)> lost);
+
+  const ExecutorHost& host_;
+  const ShardSet& shards_;
+  ClientQueues& queues_;
+  TaskReplies& replies_;
+  SessionTracker& sessions_;
+  absl::flat_hash_map<uint64_t, SentTask> calls_;
+  absl::flat_hash_map<uint64_t, uint64_t> blocked_calls_;  // by client
+  absl::flat_hash_set<unsigned> silent_;                   // nodes that missed a deadline and have not answered since
+  uint64_t last_call_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,363 @@
+#include "server/execution/forwarding.h"
+
+#include <algorithm>
+#include <string>
+
+#include "server/replication/words.h"
+#include "server/table/arity.h"
+
+namespace capstan {
+namespace {
+
+constexpr std::string_view kVersion = "1";
+constexpr std::string_view kCommand = "command";
+constexpr std::string_view kExec = "exec";
+constexpr std::string_view kWatch = "watch";
+constexpr std::string_view kHolders = "holders";
+constexpr std::string_view kOnce = "once";
+constexpr std::string_view kAfter = "after";
+constexpr std::string_view kMaxAge = "maxage";
+constexpr std::string_view kSeen = "seen";
+constexpr std::string_view kWriteQuorum = "w";
+constexpr std::string_view kReadQuorum = "r";
+constexpr std::string_view kInstead = "instead";
+constexpr std::string_view kDone = "done";
+constexpr std::string_view kRefused = "refused";
+constexpr std::string_view kBlocked = "blocked";
+constexpr std::string_view kAsTimeout = "timeout";
+constexpr std::string_view kWithError = "error";
+constexpr std::string_view kAborted = "aborted";
+
+Error malformed(std::string_view what) { return {ErrorCode::kInvalid, "malformed " + std::string(what)}; }
+
+void write_transaction(MessageWriter& message, const Transaction& transaction) {
+  message.word(kExec);
+  message.number(transaction.watched.size());
+  for (const WatchedKey& key : transaction.watched) {
+    message.number(key.database);
+    message.word(key.name);
+    message.number(key.digest);
+  }
+  for (const TransactionCommand& command : transaction.commands) {
+    message.number(command.database);
+    message.word(command_full_name(*command.spec));
+    message.number(command.arguments.words().size());
+    for (const std::string_view word : command.arguments.words()) message.word(word);
+  }
+}
+
+// What is asked besides the command.
+void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
+  if (task.consistency.id) {
+    message.word(kOnce);
+    message.word(task.consistency.id->client);
+    message.number(task.consistency.id->serial);
+  }
+  if (!task.consistency.after.empty()) {
+    message.word(kAfter);
+    message.word(task.consistency.after);
+  }
+  if (task.consistency.max_age_ms >= 0) {
+    message.word(kMaxAge);
+    message.number(static_cast<uint64_t>(task.consistency.max_age_ms));
+  }
+  for (const auto& [name, quorum] :
+       {std::pair(kWriteQuorum, task.consistency.write), {kReadQuorum, task.consistency.read}}) {
+    if (!quorum.is_set()) continue;
+    message.word(name);
+    message.word(quorum_text(quorum));
+  }
+  if (task.seen) {
+    message.word(kSeen);
+    message.value(*task.seen);
+  }
+  if (task.blocked_since_ms != 0) {
+    message.word(kBlocked);
+    message.number(static_cast<uint64_t>(std::max<int64_t>(now_ms - task.blocked_since_ms, 0)));
+  }
+}
+
+bool valid_database(Database database) { return database < kUserDatabases; }
+
+// nullptr: this node knows no such command for shards, or it does not take so many words.
+const CommandSpec* find_for_shard(std::string_view name, size_t words) {
+  const CommandSpec* const spec = find_by_full_name(name);
+  return spec != nullptr && spec->scope != Scope::kConnection && arity_fits(*spec, words) ? spec : nullptr;
+}
+
+bool read_command(WordReader& words, Task& task) {
+  task.database = words.number<Database>();
+  const std::string_view name = words.next();
+  task.payload = OwnedArguments(words.rest());
+  task.spec = find_for_shard(name, task.words().size());
+  return task.spec != nullptr && valid_database(task.database);
+}
+
+bool read_transaction(WordReader& words, Task& task) {
+  task.payload = Transaction();
+  for (auto watched = words.number<uint32_t>(); watched > 0 && words.ok(); --watched) {
+    WatchedKey& key = task.as<Transaction>()->watched.emplace_back();
+    key.database = words.number<Database>();
+    key.name = words.next();
+    key.digest = words.number<uint64_t>();
+    if (!valid_database(key.database)) return false;
+  }
+  while (words.more()) {
+    TransactionCommand& command = task.as<Transaction>()->commands.emplace_back();
+    command.database = words.number<Database>();
+    const std::string_view name = words.next();
+    command.arguments = OwnedArguments(words.take(words.number<uint32_t>()));
+    command.spec = find_for_shard(name, command.arguments.words().size());
+    if (command.spec == nullptr || !valid_database(command.database)) return false;
+  }
+  task.spec = find_by_full_name(kExec);
+  return true;
+}
+
+bool read_watch(WordReader& words, Task& task) {
+  task.payload = DigestRequest();
+  while (words.more()) {
+    WatchedKey& key = task.as<DigestRequest>()->keys.emplace_back();
+    key.database = words.number<Database>();
+    key.name = words.next();
+    if (!valid_database(key.database)) return false;
+  }
+  return true;
+}
+
+bool read_holders(WordReader& words, Task& task) {
+  task.payload = HoldersRequest();
+  task.as<HoldersRequest>()->index = words.number<uint64_t>();
+  task.spec = find_by_full_name("wait");
+  return true;
+}
+
+// The same. False: `kind` is no such thing.
+bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task& task) {
+  if (kind == kOnce) {
+    task.consistency.id.emplace();
+    task.consistency.id->client = words.next();
+    task.consistency.id->serial = words.number<uint64_t>();
+  } else if (kind == kAfter) {
+    task.consistency.after = words.next();
+  } else if (kind == kMaxAge) {
+    task.consistency.max_age_ms = words.number<int64_t>();
+  } else if (kind == kWriteQuorum || kind == kReadQuorum) {
+    const std::optional<Quorum> quorum = parse_quorum(words.next());
+    if (!quorum) return false;
+    (kind == kWriteQuorum ? task.consistency.write : task.consistency.read) = *quorum;
+  } else if (kind == kSeen) {
+    task.seen = words.value<Clock>();
+  } else if (kind == kBlocked) {
+    task.blocked_since_ms = now_ms - words.number<int64_t>();
+    task.state = std::make_unique<Awaited>();
+  } else {
+    return false;
+  }
+  return words.ok();
+}
+
+}  // namespace
+
+uint64_t forwarded_bytes(const Task& task) {
+  constexpr uint64_t kPerWord = 16;   // its length, and the ends of two lines
+  constexpr uint64_t kPerPart = 128;  // the few short words that go with a key or a transaction's command
+  const auto bytes_of = [](const OwnedArguments& arguments) {
+    return arguments.bytes() + kPerWord * arguments.words().size();
+  };
+  const auto bytes_of_keys = [](const std::vector<WatchedKey>& keys) {
+    uint64_t bytes = 0;
+    for (const WatchedKey& key : keys) bytes += key.name.size() + kPerPart;
+    return bytes;
+  };
+  uint64_t bytes = task.consistency.after.size();
+  if (task.as<OwnedArguments>()) bytes += bytes_of(*task.as<OwnedArguments>());
+  if (task.consistency.id) bytes += task.consistency.id->client.size();
+  if (task.as<DigestRequest>()) bytes += bytes_of_keys(task.as<DigestRequest>()->keys);
+  if (!task.as<Transaction>()) return bytes;
+  for (const TransactionCommand& command : task.as<Transaction>()->commands)
+    bytes += bytes_of(command.arguments) + kPerPart;
+  return bytes + bytes_of_keys(task.as<Transaction>()->watched);
+}
+
+void encode_call(uint64_t id, const Task& task, int64_t now_ms, resp::OutputBuffer& out) {
+  MessageWriter message(out);
+  message.word(kCallMessage);
+  message.word(kVersion);
+  message.number(id);
+  message.number(task.reply_to.client);
+  message.number(task.shard);
+  message.word(level_name(task.consistency.level));
+  message.number(static_cast<uint64_t>(task.protocol));
+  message.number(static_cast<uint64_t>(task.consistency.timeout_ms));
+  write_options(message, task, now_ms);
+  if (task.as<Transaction>()) return write_transaction(message, *task.as<Transaction>());
+  if (task.as<DigestRequest>()) {
+    message.word(kWatch);
+    for (const WatchedKey& key : task.as<DigestRequest>()->keys) {
+      message.number(key.database);
+      message.word(key.name);
+    }
+    return;
+  }
+  if (task.as<HoldersRequest>()) {
+    message.word(kHolders);
+    message.number(task.as<HoldersRequest>()->index);
+    return;
+  }
+  message.word(kCommand);
+  message.number(task.database);
+  message.word(command_full_name(*task.spec));
+  for (const std::string_view word : task.words()) message.word(word);
+}
+
+Result<std::unique_ptr<Task>> decode_call(std::span<const std::string_view> given, int64_t now_ms) {
+  WordReader words(given);
+  if (words.next() != kCallMessage || words.next() != kVersion) return malformed("call: its version is not 1");
+  auto task = std::make_unique<Task>();
+  task->remote = true;
+  task->reply_to.place = words.number<uint64_t>();
+  task->reply_to.client = words.number<uint64_t>();
+  task->shard = words.number<ShardId>();
+  const std::optional<Level> level = parse_level(words.next());
+  const auto protocol = words.number<unsigned>();
+  task->consistency.timeout_ms = words.number<int64_t>();
+  if (!words.ok() || !level || (protocol != 2 && protocol != 3)) return malformed("call: its head");
+  task->consistency.level = *level;
+  task->protocol = static_cast<resp::Protocol>(protocol);
+  std::string_view kind = words.next();
+  while (read_option(words, kind, now_ms, *task)) kind = words.next();
+  const bool known = kind == kCommand   ? read_command(words, *task)
+                     : kind == kExec    ? read_transaction(words, *task)
+                     : kind == kWatch   ? read_watch(words, *task)
+                     : kind == kHolders ? read_holders(words, *task)
+                                        : false;
+  if (!words.ok()) return malformed("call");
+  if (!known) return Error{ErrorCode::kNotFound, "a call of a command that this node does not know"};
+  return task;
+}
+
+void encode_answer(const Task& task, std::string_view reply, uint64_t weight, const Clock& seen,
+                   resp::OutputBuffer& out) {
+  MessageWriter message(out);
+  message.word(kAnswerMessage);
+  message.word(kVersion);
+  message.number(task.reply_to.place);
+  message.word(kDone);
+  message.number(weight);
+  message.value(seen);
+  message.word(reply);
+  if (task.as<DigestRequest>()) {
+    for (const WatchedKey& key : task.as<DigestRequest>()->keys) message.number(key.digest);
+  }
+  if (task.as<HoldersRequest>()) {
+    message.number(task.as<HoldersRequest>()->index);
+    message.number(task.as<HoldersRequest>()->holders);
+  }
+  if (!task.as<Transaction>()) return;
+  if (task.as<Transaction>()->aborted) return message.word(kAborted);
+  if (task.as<Transaction>()->refused) return message.word(kRefused);
+  if (!task.as<Transaction>()->instead.empty()) {
+    message.word(kInstead);
+    message.word(task.as<Transaction>()->instead);
+  }
+  for (const size_t end : task.as<Transaction>()->reply_ends) message.number(end);
+}
+
+namespace {
+
+void encode_short_answer(const Task& task, std::string_view outcome, resp::OutputBuffer& out) {
+  MessageWriter message(out);
+  message.word(kAnswerMessage);
+  message.word(kVersion);
+  message.number(task.reply_to.place);
+  message.word(outcome);
+}
+
+}  // namespace
+
+void encode_refusal(const Task& task, resp::OutputBuffer& out) { encode_short_answer(task, kRefused, out); }
+
+void encode_blocked(const Task& task, resp::OutputBuffer& out) { encode_short_answer(task, kBlocked, out); }
+
+void encode_unsupported(std::span<const std::string_view> call, std::string_view node, resp::OutputBuffer& out) {
+  MessageWriter message(out);
+  message.word(kAnswerMessage);
+  message.word(kVersion);
+  message.word(call[2]);
+  message.word(kDone);
+  message.number(0);
+  message.value(Clock());
+  message.word("-ERR node " + std::string(node) +
+               " does not support this command or one of its options: upgrade it\r\n");
+  message.word(kRefused);
+}
+
+void encode_unblock(const UnblockRequest& request, resp::OutputBuffer& out) {
+  MessageWriter message(out);
+  message.word(kUnblockMessage);
+  message.word(kVersion);
+  message.number(request.id);
+  message.word(request.how == Unblock::kWithError ? kWithError : kAsTimeout);
+}
+
+Result<UnblockRequest> decode_unblock(std::span<const std::string_view> given) {
+  WordReader words(given);
+  if (words.next() != kUnblockMessage || words.next() != kVersion) return malformed("unblock: its version is not 1");
+  UnblockRequest request;
+  request.id = words.number<uint64_t>();
+  const std::string_view how = words.next();
+  if (!words.ok() || (how != kAsTimeout && how != kWithError)) return malformed("unblock");
+  request.how = how == kWithError ? Unblock::kWithError : Unblock::kAsTimeout;
+  return request;
+}
+
+Result<Answer> decode_answer(std::span<const std::string_view> given) {
+  WordReader words(given);
+  if (words.next() != kAnswerMessage || words.next() != kVersion) return malformed("answer: its version is not 1");
+  Answer answer;
+  answer.id = words.number<uint64_t>();
+  const std::string_view kind = words.next();
+  answer.outcome = kind == kRefused   ? Answer::Outcome::kRefused
+                   : kind == kBlocked ? Answer::Outcome::kBlocked
+                                      : Answer::Outcome::kDone;
+  if (!words.ok() || (answer.outcome == Answer::Outcome::kDone && kind != kDone)) return malformed("answer");
+  if (answer.outcome != Answer::Outcome::kDone) return answer;
+  answer.weight = words.number<uint64_t>();
+  answer.seen = words.value<Clock>();
+  answer.reply = words.next();
+  if (!words.ok()) return malformed("answer");
+  answer.more = words.rest();
+  return answer;
+}
+
+bool take_answer(const Answer& answer, Task& task) {
+  const bool refused = answer.more.size() == 1 && answer.more[0] == kRefused;
+  if (refused && !task.as<Transaction>()) return true;
+  WordReader words(answer.more);
+  if (task.as<DigestRequest>()) {
+    for (WatchedKey& key : task.as<DigestRequest>()->keys) key.digest = words.number<uint64_t>();
+    return words.ok() && !words.more();
+  }
+  if (task.as<HoldersRequest>()) {
+    task.as<HoldersRequest>()->index = words.number<uint64_t>();
+    task.as<HoldersRequest>()->holders = words.number<uint32_t>();
+    return words.ok() && !words.more();
+  }
+  if (!task.as<Transaction>()) return true;
+  Transaction& transaction = *task.as<Transaction>();
+  transaction.aborted = answer.more.size() == 1 && answer.more[0] == kAborted;
+  transaction.refused = refused;
+  if (transaction.aborted || transaction.refused) return true;
+  if (answer.more.size() >= 2 && answer.more[0] == kInstead) transaction.instead = words.take(2)[1];
+  while (words.more()) transaction.reply_ends.push_back(words.number<size_t>());
+  if (!words.ok() || transaction.reply_ends.size() != transaction.commands.size()) return false;
+  size_t before = 0;
+  for (const size_t end : transaction.reply_ends) {
+    if (end < before || end > answer.reply.size()) return false;
+    before = end;
+  }
+  return true;
+}
+
+}  // namespace capstan

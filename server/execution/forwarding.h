@@ -1,0 +1,81 @@
+// How a task travels to the node that leads its shard (of a LOCAL read: that holds it), and its outcome back, over the
+// links between nodes (cluster/links.h). RESP arrays of bulk strings; numbers are decimal:
+//
+//   call 1 <id> <client> <shard> <level> <protocol> <timeout ms> [once <client's own id> <serial>]
+//                                                [after <token>] [maxage <ms>] [w <quorum>] [r <quorum>] [seen <clock>]
+//                                                [blocked <ms that it has waited for elements>] then one of
+//                                                command <database> <name> <word>…
+//                                                exec <n> (<database> <key> <digest>)ⁿ (<database> <name> <m> <word>ᵐ)…
+//                                                watch (<database> <key>)…
+//                                                holders <index>
+//   answer 1 <id> done <weight> <seen> <reply>                     of a command
+//   answer 1 <id> done <weight> <seen> <replies> aborted|refused   of EXEC; or [instead <error>] <end of a reply>…
+//   answer 1 <id> done <weight> <seen> <reply> <digest>…           of WATCH
+//   answer 1 <id> done <weight> <seen> <reply> <index> <holders>   of WAIT
+//   answer 1 <id> done 0 <seen> <error> refused                    of any call with an unknown command or option
+//   answer 1 <id> refused                                          does not lead; the task was not accepted
+//   answer 1 <id> blocked                                          waits for elements; another answer will follow
+//   unblock 1 <id> timeout|error                                   ends that, unless it has been served
+//
+// The name is the command's own, whatever a node's rename-command makes of it; the words are the client's. `client`
+// tells the calling node's clients apart: what one of them sends takes effect in its order.
+//
+// Any thread; no state.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <span>
+#include <string_view>
+
+#include "base/result.h"
+#include "resp/output_buffer.h"
+#include "server/execution/task.h"
+#include "server/replication/message_limits.h"
+
+namespace capstan {
+
+inline constexpr std::string_view kCallMessage = "call";
+inline constexpr std::string_view kAnswerMessage = "answer";
+inline constexpr std::string_view kUnblockMessage = "unblock";
+
+// What a task's words take in a message, at most.
+uint64_t forwarded_bytes(const Task& task);
+
+// now_ms: the clock that the task's times are of.
+void encode_call(uint64_t id, const Task& task, int64_t now_ms, resp::OutputBuffer& out);
+// The task without its on_done; reply_to.client is the caller's client, reply_to.place the id. kInvalid: malformed.
+// kNotFound: a command or option that this node does not know.
+Result<std::unique_ptr<Task>> decode_call(std::span<const std::string_view> words, int64_t now_ms);
+
+// Of a task that decode_call() made and that has run.
+// seen: what the reply can show.
+void encode_answer(const Task& task, std::string_view reply, uint64_t weight, const Clock& seen,
+                   resp::OutputBuffer& out);
+void encode_refusal(const Task& task, resp::OutputBuffer& out);
+void encode_blocked(const Task& task, resp::OutputBuffer& out);
+// Answers a call for which decode_call() returned kNotFound with an error that names `node`, this node.
+void encode_unsupported(std::span<const std::string_view> call, std::string_view node, resp::OutputBuffer& out);
+
+struct Answer {
+  enum class Outcome : uint8_t { kDone, kRefused, kBlocked };
+  uint64_t id = 0;
+  Outcome outcome = Outcome::kDone;
+  uint64_t weight = 0;
+  Clock seen;
+  std::string_view reply;
+  std::span<const std::string_view> more;
+};
+// Views into the words.
+Result<Answer> decode_answer(std::span<const std::string_view> words);
+// Puts what an answer says besides the reply into the task it answers. False: it does not fit the task.
+[[nodiscard]] bool take_answer(const Answer& answer, Task& task);
+
+struct UnblockRequest {
+  uint64_t id = 0;  // of the call
+  Unblock how = Unblock::kNo;
+};
+void encode_unblock(const UnblockRequest& request, resp::OutputBuffer& out);
+Result<UnblockRequest> decode_unblock(std::span<const std::string_view> words);
+
+}  // namespace capstan

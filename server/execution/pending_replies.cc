@@ -1,0 +1,213 @@
+#include "server/execution/pending_replies.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "server/shard/shard_quorums.h"
+
+namespace capstan {
+namespace {
+
+constexpr std::string_view kTryAgain = "TRYAGAIN the shard's leadership moved before the command took effect";
+constexpr std::string_view kNotAgreed =
+    "UNCERTAIN the shard's replicas did not agree in time: the command may have taken effect, or still do so";
+constexpr std::string_view kNotConfirmed = "TRYAGAIN the shard's replicas did not answer in time";
+
+std::string error_reply(resp::Protocol protocol, std::string_view message) {
+  resp::OutputBuffer out;
+  resp::Writer(out, protocol).error(message);
+  return std::string(out.view());
+}
+
+}  // namespace
+
+// ---- holding
+
+// A command that failed has written nothing, so it waits for no acknowledgements.
+void PendingReplies::hold(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency,
+                          std::string_view reply) {
+  BasicConsistency wanted = consistency;
+  if (reply.starts_with('-')) wanted.write = {};
+  add(shard, origin, wanted, reply);
+}
+
+void PendingReplies::hold(std::unique_ptr<Task> task, std::string_view reply) {
+  Shard& shard = shards_[task->shard];
+  BasicConsistency wanted = task->consistency;
+  const Transaction* const transaction = task->as<Transaction>();
+  if (transaction != nullptr ? transaction->aborted || transaction->refused : reply.starts_with('-')) wanted.write = {};
+  if (task->remote && task->level() != Level::kStrong) task->shown = shown_clock(shard, task->level());
+  Reply& held = add(shard, *task, wanted, reply);
+  held.task = std::move(task);
+}
+
+void PendingReplies::hold_events(Shard& shard) { add(shard, {}, {}, {}); }
+
+PendingReplies::Reply& PendingReplies::add(Shard& shard, const RequestOrigin& origin,
+                                           const BasicConsistency& consistency, std::string_view bytes) {
+  if (by_shard_.size() <= shard.id()) by_shard_.resize(shard.id() + 1);
+  std::unique_ptr<ShardReplies>& held = by_shard_[shard.id()];
+  if (!held) held = std::make_unique<ShardReplies>();
+  const Completion& completion = shard.completion();
+  const bool raft = completion.kind == Completion::Kind::kRaft;
+  const bool committed = raft && completion.gate.point.index <= shard.member()->group().commit();
+  Reply& reply = (!raft ? held->for_sync : committed ? held->for_read_index : held->for_commit).emplace_back();
+  reply.origin = origin;
+  reply.level = consistency.level;
+  reply.write = consistency.write;
+  reply.completion = completion;
+  reply.deadline_ms = host_.turn.monotonic_now_ms() + consistency.timeout_ms;
+  reply.bytes = bytes;
+  if (!shard.events().empty()) reply.events.swap(shard.events());
+  // A weak write is applied already, so the replicas work while this node syncs.
+  if (!raft && reply.write.is_set() && shard.clustered()) reply.round = shard.quorums()->begin_write();
+  return reply;
+}
+
+std::deque<PendingReplies::Reply>& PendingReplies::quorum_queue(ShardReplies& replies, const Quorum& write,
+                                                                Level level) {
+  for (QuorumQueue& queue : replies.for_quorum) {
+    if (queue.write == write && queue.level == level) return queue.replies;
+  }
+  return replies.for_quorum.emplace_back(QuorumQueue{write, level}).replies;
+}
+
+// ---- releasing
+
+void PendingReplies::release() {
+  for (ShardId id = 0; id < by_shard_.size(); ++id) {
+    ShardReplies* const held = by_shard_[id].get();
+    if (held == nullptr) continue;
+    for (auto* const queue : {&held->for_read_index, &held->for_commit, &held->for_sync})
+      release_completed(shards_[id], *queue);
+    for (QuorumQueue& queue : held->for_quorum) release_acknowledged(shards_[id], queue);
+    held->for_quorum.remove_if([](const QuorumQueue& queue) { return queue.replies.empty(); });
+  }
+}
+
+void PendingReplies::release_completed(Shard& shard, std::deque<Reply>& queue) {
+  while (!queue.empty()) {
+    const ReplyFate fate = shard.fate(queue.front().completion);
+    if (fate == ReplyFate::kOpen) return;
+    Reply reply = std::move(queue.front());
+    queue.pop_front();
+    if (fate == ReplyFate::kTrue && !reply.events.empty()) host_.sink.publish_events(reply.events);
+    if (reply.only_events()) continue;
+    if (reply.level == Level::kStrong) queues_.wake();  // the client's weak commands may wait for this one
+    if (fate != ReplyFate::kTrue) {
+      give_up(shard, reply, reply.completion.gate.wrote && fate == ReplyFate::kUnknown ? kLeaderLostError : kTryAgain);
+    } else if (reply.write.is_set()) {
+      if (reply.round == 0 && shard.clustered()) reply.round = shard.quorums()->begin_write();
+      std::deque<Reply>& next = quorum_queue(*by_shard_[shard.id()], reply.write, reply.level);
+      next.push_back(std::move(reply));
+    } else {
+      send(shard, reply);
+    }
+  }
+}
+
+void PendingReplies::release_acknowledged(Shard& shard, QuorumQueue& queue) {
+  while (!queue.replies.empty()) {
+    const QuorumRound round = queue.replies.front().round;
+    const QuorumStatus status = quorum_status(shard, queue.replies.front());
+    if (status.state == QuorumStatus::State::kWaiting) return;
+    for (; !queue.replies.empty() && queue.replies.front().round == round; queue.replies.pop_front()) {
+      finish_quorum(shard, queue.replies.front(), status.tally);
+    }
+  }
+}
+
+// On a single node, only a W above 1 is held.
+QuorumStatus PendingReplies::quorum_status(Shard& shard, const Reply& reply) {
+  if (!shard.clustered()) return {QuorumStatus::State::kUnreachable, {1, reply.write.needed(1)}};
+  return shard.quorums()->check_write(reply.round, reply.write, reply.level);
+}
+
+void PendingReplies::finish_quorum(Shard& shard, Reply& reply, const QuorumTally& tally) {
+  if (!tally.met()) {
+    if (shard.clustered()) shard.quorums()->count_failure();
+    // The transaction took effect, so its commands that need no shard must still run.
+    Transaction* const transaction = reply.task ? reply.task->as<Transaction>() : nullptr;
+    (transaction != nullptr ? transaction->instead : reply.bytes) = error_reply(
+        reply.origin.protocol, "NOREPLICAS " + std::to_string(tally.count) + " of " + std::to_string(tally.needed) +
+                                   " replicas acknowledged; the write is kept and will spread");
+  }
+  send(shard, reply);
+}
+
+void PendingReplies::send(Shard& shard, Reply& reply) {
+  if (reply.task) return replies_.complete(std::move(reply.task), reply.bytes);
+  host_.sink.deliver(reply.origin.reply_to, reply.bytes, shard.keyspace().keys(reply.origin.database));
+}
+
+void PendingReplies::give_up(Shard& shard, Reply& reply, std::string_view message) {
+  if (!reply.task) return host_.sink.deliver(reply.origin.reply_to, error_reply(reply.origin.protocol, message), 0);
+  // A blocking command that found nothing goes on at the next leader.
+  const ReplyGate& gate = reply.completion.gate;
+  if (reply.task->blocked_since_ms != 0 && !gate.wrote && !shard.member()->leads_in(gate.term)) {
+    return queues_.put_back(std::move(reply.task), host_.turn.monotonic_now_ms());
+  }
+  replies_.fail(std::move(reply.task), message);
+}
+
+// ---- deadlines
+
+void PendingReplies::check_deadlines(int64_t now_ms) {
+  for (ShardId id = 0; id < by_shard_.size(); ++id) {
+    ShardReplies* const held = by_shard_[id].get();
+    if (held == nullptr) continue;
+    expire_uncommitted(shards_[id], held->for_commit, now_ms);
+    expire_uncommitted(shards_[id], held->for_read_index, now_ms);
+    for (QuorumQueue& queue : held->for_quorum) expire_unacknowledged(shards_[id], queue.replies, now_ms);
+  }
+}
+
+// The notifications stay in the queue, because the record may still commit.
+void PendingReplies::expire_uncommitted(Shard& shard, std::deque<Reply>& queue, int64_t now_ms) {
+  std::vector<Reply> overdue;
+  for (Reply& reply : queue) {
+    if (reply.only_events() || now_ms <= reply.deadline_ms) continue;
+    Reply& taken = overdue.emplace_back(std::exchange(reply, Reply()));
+    reply.completion = taken.completion;
+    reply.events.swap(taken.events);
+  }
+  std::erase_if(queue, [](const Reply& reply) { return reply.only_events() && reply.events.empty(); });
+  for (Reply& reply : overdue) {
+    const ReplyGate& gate = reply.completion.gate;
+    const bool leads = shard.member()->leads_in(gate.term);
+    give_up(shard, reply, gate.wrote ? (leads ? kNotAgreed : kLeaderLostError) : leads ? kNotConfirmed : kTryAgain);
+  }
+}
+
+void PendingReplies::expire_unacknowledged(Shard& shard, std::deque<Reply>& queue, int64_t now_ms) {
+  const auto overdue = [now_ms](const Reply& reply) { return now_ms > reply.deadline_ms; };
+  for (Reply& reply : queue) {
+    if (overdue(reply)) finish_quorum(shard, reply, quorum_status(shard, reply).tally);
+  }
+  std::erase_if(queue, overdue);
+}
+
+// ---- questions
+
+bool PendingReplies::has_strong_command(const ClientShard& key) const {
+  const ShardReplies* const held = key.shard < by_shard_.size() ? by_shard_[key.shard].get() : nullptr;
+  const auto of_client = [&key](const Reply& reply) { return reply.origin.reply_to.client == key.client; };
+  return held != nullptr && (std::any_of(held->for_commit.begin(), held->for_commit.end(), of_client) ||
+                             std::any_of(held->for_read_index.begin(), held->for_read_index.end(), of_client));
+}
+
+bool PendingReplies::awaits_sync() const {
+  const auto needs_sync = [](const Reply& reply) { return reply.completion.kind == Completion::Kind::kSync; };
+  return std::any_of(by_shard_.begin(), by_shard_.end(), [&](const auto& held) {
+    return held && std::any_of(held->for_sync.begin(), held->for_sync.end(), needs_sync);
+  });
+}
+
+bool PendingReplies::empty() const {
+  return std::all_of(by_shard_.begin(), by_shard_.end(), [](const auto& held) {
+    return !held || (held->for_read_index.empty() && held->for_commit.empty() && held->for_sync.empty() &&
+                     held->for_quorum.empty());
+  });
+}
+
+}  // namespace capstan

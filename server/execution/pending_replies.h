@@ -1,0 +1,84 @@
+// Replies that are computed but may not leave yet. A reply waits first for its log's completion (a sync, a Raft commit
+// or a read index), then for W acknowledgements. Its keyspace notifications are published between the two.
+// Belongs to the worker.
+#pragma once
+
+#include <deque>
+#include <list>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "server/execution/client_queues.h"
+#include "server/execution/task_replies.h"
+
+namespace capstan {
+
+class PendingReplies {
+ public:
+  PendingReplies(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues, TaskReplies& replies)
+      : host_(host), shards_(shards), queues_(queues), replies_(replies) {}
+
+  // These hold the reply of the command that the shard evaluated last.
+  void hold(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view reply);
+  void hold(std::unique_ptr<Task> task, std::string_view reply);
+  // The same for the notifications of expired keys.
+  void hold_events(Shard& shard);
+
+  // Sends the replies whose outcome is known.
+  void release();
+  // Answers overdue replies with errors.
+  void check_deadlines(int64_t now_ms);
+
+  // The client has a STRONG command on that shard that is evaluated but not complete.
+  bool has_strong_command(const ClientShard& key) const;
+  bool awaits_sync() const;
+  bool empty() const;
+  void clear() { by_shard_.clear(); }
+
+ private:
+  struct Reply {
+    RequestOrigin origin;
+    Level level = Level::kStrong;
+    Quorum write;
+    Completion completion;
+    QuorumRound round = 0;  // 0: not begun
+    int64_t deadline_ms = 0;
+    std::string bytes;
+    std::unique_ptr<Task> task;  // nullptr: the command ran at once, without a task
+    std::vector<Event> events;
+
+    bool only_events() const { return task == nullptr && origin.reply_to.client == 0; }
+  };
+  // Each queue completes in order. There is one per condition, so that no reply waits behind a slower kind.
+  struct QuorumQueue {
+    Quorum write;
+    Level level;
+    std::deque<Reply> replies;
+  };
+  struct ShardReplies {
+    std::deque<Reply> for_read_index;
+    std::deque<Reply> for_commit;
+    std::deque<Reply> for_sync;
+    std::list<QuorumQueue> for_quorum;
+  };
+
+  Reply& add(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view bytes);
+  std::deque<Reply>& quorum_queue(ShardReplies& replies, const Quorum& write, Level level);
+  void release_completed(Shard& shard, std::deque<Reply>& queue);
+  void release_acknowledged(Shard& shard, QuorumQueue& queue);
+  void expire_uncommitted(Shard& shard, std::deque<Reply>& queue, int64_t now_ms);
+  void expire_unacknowledged(Shard& shard, std::deque<Reply>& queue, int64_t now_ms);
+  static QuorumStatus quorum_status(Shard& shard, const Reply& reply);
+  void finish_quorum(Shard& shard, Reply& reply, const QuorumTally& tally);
+  void send(Shard& shard, Reply& reply);
+  void give_up(Shard& shard, Reply& reply, std::string_view message);
+
+  const ExecutorHost& host_;
+  const ShardSet& shards_;
+  ClientQueues& queues_;
+  TaskReplies& replies_;
+  std::vector<std::unique_ptr<ShardReplies>> by_shard_;  // null until the shard holds its first reply
+};
+
+}  // namespace capstan

@@ -1,0 +1,98 @@
+#include "server/execution/router.h"
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+
+#include "quorum/token.h"
+#include "server/execution/admission.h"
+#include "server/table/key_positions.h"
+
+namespace capstan {
+
+BasicConsistency Router::with_default_quorums(BasicConsistency consistency) const {
+  if (consistency.level != Level::kEventual) return consistency;
+  if (!consistency.write.is_set()) consistency.write = turn_.settings().eventual_write_quorum;
+  if (!consistency.read.is_set()) consistency.read = turn_.settings().eventual_read_quorum;
+  return consistency;
+}
+
+void Router::complete_quorums(BasicConsistency& consistency, uint32_t flags) const {
+  consistency = with_default_quorums(consistency);
+  const uint32_t replicas = shards_.replicas();
+  const uint32_t implied = consistency.level == Level::kStrong ? replicas / 2 + 1 : 1;
+  const auto is_implied = [&](const Quorum& quorum) {
+    return quorum.per_data_centre() ? replicas == 1 : quorum.needed(replicas) <= implied;
+  };
+  if ((flags & kWrite) == 0 || is_implied(consistency.write)) consistency.write = {};
+  if ((flags & kReadonly) == 0 || is_implied(consistency.read)) consistency.read = {};
+}
+
+// Only ALL implies both a quorum per data centre and a different kind of quorum.
+Quorum Router::stricter(const Quorum& a, const Quorum& b) const {
+  if (!a.is_set() || !b.is_set() || a == b) return a.is_set() ? a : b;
+  const uint32_t replicas = shards_.replicas();
+  const auto [smaller, larger] = std::minmax(a, b, [replicas](const Quorum& x, const Quorum& y) {
+    return std::pair(x.needed(replicas), x.kind) < std::pair(y.needed(replicas), y.kind);
+  });
+  const bool comparable = smaller.needed(replicas) == 1 || larger.needed(replicas) >= replicas ||
+                          larger.kind == Quorum::Kind::kEachQuorum || !(a.per_data_centre() || b.per_data_centre());
+  return comparable ? larger : Quorum{Quorum::Kind::kAll};
+}
+
+void Router::strengthen(Consistency& into, const Consistency& other) const {
+  const auto tighter = [](int64_t a, int64_t b) { return a < 0 || b < 0 ? std::max(a, b) : std::min(a, b); };
+  const BasicConsistency own = with_default_quorums(into);
+  const BasicConsistency others = with_default_quorums(other);
+  into.level = std::min(into.level, other.level);
+  into.write = stricter(own.write, others.write);
+  into.read = stricter(own.read, others.read);
+  into.timeout_ms = tighter(into.timeout_ms, other.timeout_ms);
+  into.max_age_ms = tighter(into.max_age_ms, other.max_age_ms);
+  into.session |= other.session;
+  into.after = merge_tokens(into.after, other.after);
+}
+
+Consistency Router::configured_level(const CommandSpec& spec, std::span<const std::string_view> words) const {
+  const LevelPolicy& policy = turn_.settings().levels;
+  if (!policy.has_patterns()) return policy.fallback();
+  std::optional<Consistency> chosen;
+  for_each_key(spec, words, [&](size_t key) {
+    const Consistency* const match = policy.match(words[key]);
+    const Consistency& of_key = match != nullptr ? *match : policy.fallback();
+    if (chosen) return strengthen(*chosen, of_key);
+    chosen = of_key;
+  });
+  return chosen.value_or(policy.fallback());
+}
+
+Result<> Router::check_read_quorum(const BasicConsistency& consistency) const {
+  if (!consistency.read.is_set()) return {};
+  const QuorumTally most{shards_.replicas(), consistency.read.needed(shards_.replicas())};
+  if (most.met()) return {};
+  return Error{ErrorCode::kInvalid, read_quorum_error(most)};
+}
+
+Result<Router::Route> Router::route(const CommandSpec& spec, std::span<const std::string_view> words) const {
+  if (spec.scope == Scope::kEveryShard && map_.shards() > 1) {
+    Route route;
+    if (spec.join == Join::kCursor) {
+      route.parts.push_back({shard_of_cursor(map_, words[1]), {}, {}});
+    } else {
+      for (ShardId shard = 0; shard < map_.shards(); ++shard) route.parts.push_back({shard, {}, {}});
+    }
+    for (Part& part : route.parts) part.arguments.assign(words.begin(), words.end());
+    return route;
+  }
+  const Placement placement = place(map_, spec, words);
+  if (!placement.several) return Route{placement.shard};
+  if (spec.scope != Scope::kSplit)
+    return Error{ErrorCode::kInvalid, "CROSSSLOT Keys in request don't hash to the same slot"};
+  // Each shard checks only its own part, so all parts but the incomplete one would run.
+  if ((words.size() - static_cast<size_t>(spec.keys.first)) % static_cast<size_t>(spec.keys.step) != 0) {
+    return Error{ErrorCode::kInvalid, wrong_arity(spec)};
+  }
+  return Route{0, split(map_, spec, words)};
+}
+
+}  // namespace capstan

@@ -1,0 +1,126 @@
+#include "server/execution/session_tracker.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace capstan {
+
+const SessionTracker::Client& SessionTracker::find(const ClientShard& key) const {
+  static const Client kUnknown;
+  const auto found = clients_.empty() ? clients_.end() : clients_.find(key);
+  return found == clients_.end() ? kUnknown : found->second;
+}
+
+bool SessionTracker::has_applied_earlier_commands(Shard& shard, uint64_t client, Level level) const {
+  const ClientShard key(client, shard.id());
+  const Client& earlier = find(key);
+  if (level == Level::kStrong) return earlier.weak_writes == 0 && shard.has_applied(earlier.unsettled);
+  if (earlier.calls > 0 || pending_.has_strong_command(key)) return false;
+  return (earlier.raft_index == 0 && earlier.last_write.empty()) ||
+         shard.has_applied(predecessors(earlier, shard.log()));
+}
+
+// A weak command does not wait for a write whose coordinator is unreachable: that node may have the only copy.
+Clock SessionTracker::predecessors(const Client& client, LogId raft_log) const {
+  Clock clock;
+  clock.set(raft_log, client.raft_index);
+  if (!client.last_writer || host_.peers.connected(*client.last_writer)) clock.merge(client.last_write);
+  return clock;
+}
+
+bool SessionTracker::fix_session(Task& task) const {
+  if (!task.consistency.session || task.seen) return true;
+  const ClientShard key(task);
+  if (find(key).calls > 0 || pending_.has_strong_command(key)) return false;
+  // The clock is fixed now, or the wait might never end while others write.
+  task.seen = seen_elsewhere(task.shard);
+  return true;
+}
+
+bool SessionTracker::prepare_forwarding(Task& task) const {
+  const ClientShard key(task);
+  const Client& client = find(key);
+  if (task.level() == Level::kStrong) {
+    if (client.weak_writes > 0) return false;
+    task.seen = unsettled_writes(key);
+    return true;
+  }
+  if (task.consistency.session) return fix_session(task);
+  if (!follows_strong(task.level(), task.flags())) return true;
+  if ((task.writes() ? client.calls : client.strong_calls + client.weak_writes) > 0) return false;
+  task.seen = predecessors(client, shards_[task.shard].log());
+  return true;
+}
+
+// The writes of all local clients are in one log, and are not told apart.
+std::optional<Clock> SessionTracker::unsettled_writes(const ClientShard& key) const {
+  Clock written = find(key).unsettled;
+  if (const GroupMember* const member = shards_[key.shard].member()) {
+    const WriterLogs& writers = member->writers();
+    const Dot own{writers.identity().log, writers.held()[writers.identity().log]};
+    if (!writers.settled().covers(own)) written.set(own.log, own.number);
+  }
+  if (written.empty()) return std::nullopt;
+  return written;
+}
+
+Clock SessionTracker::seen_elsewhere(ShardId shard) const {
+  const auto found = seen_elsewhere_.find(shard);
+  return found == seen_elsewhere_.end() ? Clock() : found->second;
+}
+
+Clock SessionTracker::seen_by_clients(Shard& shard) const {
+  Clock clock = shown_clock(shard, Level::kLocal);
+  if (const Clock elsewhere = seen_elsewhere(shard.id()); !shard.has_applied(elsewhere)) clock.merge(elsewhere);
+  return clock;
+}
+
+void SessionTracker::count_call(const Task& task, int change) {
+  Client& client = clients_[ClientShard(task)];
+  client.calls += change;
+  if (task.level() == Level::kStrong) {
+    client.strong_calls += change;
+  } else if (task.writes()) {
+    client.weak_writes += change;
+    replica_forwarded_writes_ |= !shards_.held_elsewhere(task.shard);
+  }
+}
+
+void SessionTracker::call_answered(const Task& task, unsigned node, const Clock& shown) {
+  seen_elsewhere_[task.shard].merge(shown);
+  Client& client = clients_[ClientShard(task)];
+  const LogId raft_log = shards_[task.shard].log();
+  if (task.level() == Level::kStrong) {
+    client.raft_index = std::max(client.raft_index, shown[raft_log]);
+    if (shown.covers(client.unsettled)) client.unsettled.clear();
+  } else if (task.writes()) {
+    client.unsettled.merge(shown);
+    client.unsettled.set(raft_log, 0);
+    client.last_write = shown;
+    client.last_writer = node;
+  }
+}
+
+void SessionTracker::wrote_blindly(const Task& task, const Dot& dot) {
+  Client& client = clients_[ClientShard(task)];
+  if (std::exchange(client.last_writer, std::nullopt)) client.last_write.clear();
+  for (Clock* const clock : {&seen_elsewhere_[task.shard], &client.unsettled, &client.last_write})
+    clock->set(dot.log, dot.number);
+}
+
+void SessionTracker::client_closed(uint64_t client) {
+  for (const auto& shard : shards_) closed_.emplace_back(client, shard->id());
+}
+
+void SessionTracker::forget_closed(const ClientQueues& queues) {
+  std::erase_if(closed_, [&](const ClientShard& key) {
+    if (queues.contains(key) || find(key).calls > 0) return false;
+    clients_.erase(key);
+    return true;
+  });
+  for (auto& [shard, clock] : seen_elsewhere_) {
+    if (const GroupMember* const member = shards_[shard].member()) clock = member->retired_writers().shorten(clock);
+  }
+}
+
+}  // namespace capstan

@@ -1,0 +1,75 @@
+// Keeps a client's commands in causal order when they run on different nodes or at different levels:
+//   - a STRONG command sees the client's earlier weak writes;
+//   - a weak write or an EVENTUAL read follows the client's earlier STRONG commands;
+//   - with SESSION, a command sees all that this node's clients have seen.
+// Belongs to the worker.
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+
+#include <optional>
+#include <vector>
+
+#include "server/execution/pending_replies.h"
+
+namespace capstan {
+
+class SessionTracker {
+ public:
+  SessionTracker(const ExecutorHost& host, const ShardSet& shards, const PendingReplies& pending)
+      : host_(host), shards_(shards), pending_(pending) {}
+
+  // Whether the local replica has what a command of a local client must follow. `flags`: of the command.
+  bool may_run_here(Shard& shard, uint64_t client, Level level, uint32_t flags) const {
+    if (level == Level::kStrong ? !replica_forwarded_writes_ : !follows_strong(level, flags)) return true;
+    return has_applied_earlier_commands(shard, client, level);
+  }
+  // Sets task.seen for SESSION. Returns false while earlier commands of the client are unanswered.
+  bool fix_session(Task& task) const;
+  // Sets task.seen to what another node must have applied. Returns false if that is not known yet.
+  bool prepare_forwarding(Task& task) const;
+  // Covers the client's weak writes that may be unsettled; nullopt if there are none.
+  std::optional<Clock> unsettled_writes(const ClientShard& key) const;
+  // All that this node's clients can have seen of the shard.
+  Clock seen_by_clients(Shard& shard) const;
+
+  void call_sent(const Task& task) { count_call(task, 1); }
+  void call_ended(const Task& task) { count_call(task, -1); }
+  // `shown`: the records that the reply of that node may show.
+  void call_answered(const Task& task, unsigned node, const Clock& shown);
+  void wrote_blindly(const Task& task, const Dot& dot);
+
+  void client_closed(uint64_t client);
+  // Forgets the closed clients whose commands have all ended.
+  void forget_closed(const ClientQueues& queues);
+
+ private:
+  // Of the commands that ran on other nodes.
+  struct Client {
+    int calls = 0;  // unanswered; and of these:
+    int strong_calls = 0;
+    int weak_writes = 0;
+    uint64_t raft_index = 0;  // that its STRONG replies have shown
+    Clock unsettled;          // its weak writes
+    Clock last_write;
+    std::optional<unsigned> last_writer;  // the node that took it; nullopt: this one, as a blind write
+  };
+
+  static bool follows_strong(Level level, uint32_t flags) { return level == Level::kEventual || (flags & kWrite) != 0; }
+  const Client& find(const ClientShard& key) const;
+  bool has_applied_earlier_commands(Shard& shard, uint64_t client, Level level) const;
+  Clock predecessors(const Client& client, LogId raft_log) const;
+  Clock seen_elsewhere(ShardId shard) const;
+  void count_call(const Task& task, int change);
+
+  const ExecutorHost& host_;
+  const ShardSet& shards_;
+  const PendingReplies& pending_;
+  absl::flat_hash_map<ClientShard, Client> clients_;
+  absl::flat_hash_map<ShardId, Clock> seen_elsewhere_;
+  std::vector<ClientShard> closed_;
+  // A local replica has passed a weak write on during a state transfer. Until then STRONG needs no check here.
+  bool replica_forwarded_writes_ = false;
+};
+
+}  // namespace capstan

@@ -1,0 +1,117 @@
+// The shards of one worker, and in a cluster their placement and leaders. It drives their Raft groups and quorums
+// once per loop iteration. Belongs to the worker.
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include <memory>
+#include <optional>
+#include <vector>
+
+#include "cluster/replica_placement.h"
+#include "server/execution/executor_host.h"
+#include "server/shard/shard.h"
+
+namespace capstan {
+
+// Of a shard's leader to the nodes that hold no replica of it: leads 1 <shard> <term>.
+inline constexpr std::string_view kLeadsMessage = "leads";
+
+class ShardSet {
+ public:
+  explicit ShardSet(const ExecutorHost& host) : host_(host) {}
+
+  void add(std::unique_ptr<Shard> shard);
+  void clear() { shards_.clear(); }
+  // Returns nullptr if the shard belongs to another worker.
+  Shard* find(ShardId id) const { return id < by_id_.size() ? by_id_[id].shard : nullptr; }
+  Shard& operator[](ShardId id) const { return *by_id_[id].shard; }
+  auto begin() const { return shards_.begin(); }
+  auto end() const { return shards_.end(); }
+  bool empty() const { return shards_.empty(); }
+
+  // --- placement and leaders
+  // Returns nullptr on a single node, and until the cluster is bootstrapped.
+  const cluster::ReplicaPlacement* placement() const { return placement_.get(); }
+  // Call it once, after the shards that this node holds have their groups.
+  Result<> set_placement(std::shared_ptr<const cluster::ReplicaPlacement> placement);
+  // Creates the replicas that the bootstrap document gives this node, unless they exist, and sets the placement.
+  Result<> bootstrap(const cluster::Document& document, consensus::PeerId self);
+  // Passes the current settings on to the shards' quorums.
+  void configure_quorums();
+  // N: the number of home replicas of every shard.
+  uint32_t replicas() const;
+  bool held_elsewhere(ShardId id) const { return placement_ && (*this)[id].member() == nullptr; }
+  bool leads(ShardId id) const;
+  // The leader's node name; empty if none is known.
+  std::string_view leader_of(ShardId id) const;
+  // Another node that leads the shard and is connected.
+  std::optional<unsigned> leader_elsewhere(ShardId id) const;
+  // The shard has a new leader that journal_advanced() has not reported yet.
+  bool leader_is_new(ShardId id) const;
+  // Takes a leader's announcement. Returns false if it is outdated or this node has a replica.
+  bool hear_leader(unsigned node, ShardId id, consensus::Term term);
+  ShardStatus status(const Shard& shard) const;
+
+  // --- other nodes
+  void peer_connected(unsigned node);
+  void peer_lost(unsigned node);
+  // The replica id of the node's present disk; kNoPeer while the node is not connected.
+  void set_incarnation(unsigned node, consensus::PeerId peer);
+  // Where messages for the node are appended; nullptr if it is not connected.
+  resp::OutputBuffer* to_node(std::string_view name) const;
+  void receive_raft(unsigned node, ShardId id, const consensus::Message& message);
+  // About ten times a second: leaders replace replicas whose disks were lost, and hand over to the preferred leader.
+  // Returns true if this node votes in all groups of which it has a replica.
+  bool mend_groups();
+
+  // --- the loop
+  // Before the journal is written: messages leave, and the journal gets the groups' new entries.
+  void end_group_turns(consensus::Time now);
+  struct Listener {
+    absl::FunctionRef<void(ShardId)> stopped_serving;
+    // `after_silence`: the previous leader had not been heard for a while, so it did not hand over.
+    absl::FunctionRef<void(ShardId, bool after_silence)> new_leader;
+  };
+  // After the journal was written and perhaps synced. Returns true if a leader or an applied clock has changed.
+  bool journal_advanced(consensus::Time now, const Listener& listener);
+  enum class Role : uint8_t { kAny, kFollower };
+  // Whether a group in which this node has that role waits for the journal to be synced.
+  bool awaits_sync(Role role) const;
+  // The next time at which a group or a quorum has work.
+  consensus::Time next_deadline() const;
+  // Hands over all leaderships and takes no new ones.
+  void retire_groups();
+
+ private:
+  struct GroupView {
+    consensus::PeerId leader = consensus::kNoPeer;
+    consensus::Term term = 0;
+    bool serves = false;
+    Clock applied;
+    consensus::Time heard_at = 0;  // from a leader
+    bool operator==(const GroupView&) const = default;
+  };
+  struct Entry {
+    Shard* shard = nullptr;
+    GroupView group;  // as of the last loop iteration
+    // The leader's announcement, if this node has no replica.
+    std::optional<unsigned> announced_leader;
+    consensus::Term announced_term = 0;
+  };
+
+  PreferenceList preference_list(ShardId id) const;
+  bool advance_group(Shard& shard, consensus::Time now, const Listener& listener);
+  bool has_stable_link(unsigned node) const;
+  void announce(ShardId id, unsigned node);
+
+  const ExecutorHost& host_;
+  std::vector<std::unique_ptr<Shard>> shards_;
+  std::vector<Entry> by_id_;
+  // By node.
+  std::vector<consensus::PeerId> incarnations_;
+  std::vector<int64_t> connected_since_ms_;
+  std::shared_ptr<const cluster::ReplicaPlacement> placement_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,162 @@
+// A command on its way to a shard, or waiting there, apart from the connection that it came from.
+#pragma once
+
+#include <absl/functional/any_invocable.h>
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "quorum/clock.h"
+#include "quorum/coordinator.h"
+#include "resp/writer.h"
+#include "server/table/command.h"
+#include "server/table/level.h"
+#include "server/table/once.h"
+#include "server/table/owned_arguments.h"
+
+namespace capstan {
+
+class ClientHost;
+
+// Where a reply goes: to a connection's place for it (Connection::open_place), or to one part of that.
+struct ReplyAddress {
+  uint32_t worker = 0;
+  uint32_t part = 0;
+  uint64_t client = 0;
+  uint64_t place = 0;
+};
+
+// Who sent a request, and how to answer it.
+struct RequestOrigin {
+  ReplyAddress reply_to;
+  Database database = 0;
+  resp::Protocol protocol = resp::Protocol::kResp2;
+};
+
+// One command of a transaction's shard part.
+struct TransactionCommand {
+  const CommandSpec* spec = nullptr;
+  Database database = 0;
+  OwnedArguments arguments;
+};
+
+struct WatchedKey {
+  Database database = 0;
+  std::string name;
+  uint64_t digest = 0;
+};
+
+// EXEC's shard part: one atomic record, if no watched key has changed.
+struct Transaction {
+  std::vector<TransactionCommand> commands;
+  std::vector<WatchedKey> watched;
+  // When it has run: its commands' replies, one behind the other, and where each ends.
+  bool aborted = false;  // a watched key had changed
+  bool refused = false;  // as a whole: the reply is the one error that says why
+  std::string instead;   // of the replies, if it took effect and too few replicas have it; empty: enough have
+  std::vector<size_t> reply_ends;
+};
+
+// WATCH's shard part: keys in, digests out (in the reply, 8 bytes each).
+struct DigestRequest {
+  std::vector<WatchedKey> keys;
+};
+
+// WAIT's shard part: how many other nodes have what is committed, on their disks.
+struct HoldersRequest {
+  uint64_t index = 0;  // in log R, up to where; 0: the leader fills in what is committed when it is asked
+  uint32_t holders = 0;
+};
+
+// How a command that waits for elements is ended before its time.
+enum class Unblock : uint8_t { kNo, kAsTimeout, kWithError };
+
+struct Task : RequestOrigin {
+  using Payload = std::variant<OwnedArguments, Transaction, DigestRequest, HoldersRequest>;
+
+  ShardId shard = 0;
+  Consistency consistency;            // with the defaults filled in (Router::complete)
+  const CommandSpec* spec = nullptr;  // of a transaction: EXEC's
+  Payload payload;
+  // What to do with the outcome, on the worker of reply_to, instead of delivering the reply there.
+  absl::AnyInvocable<void(ClientHost&, Task&, std::string_view reply)> on_done;
+
+  // Of another node's client: it is not sent on, and answered to that node (forwarding.h). reply_to.worker is then the
+  // node's number, reply_to.part that of the connection to it.
+  bool remote = false;
+
+  // While it waits.
+  std::unique_ptr<CommandState> state;
+  // What has to be applied where it runs: of a session what its own earlier commands saw; of a command that is sent to
+  // another node, what this one's clients wrote at other levels. nullopt: not known yet, or nothing.
+  std::optional<Clock> seen;
+  int64_t parked_since_ms = 0;
+  int64_t blocked_since_ms = 0;  // for elements (Outcome::kBlock), here or on other nodes; 0: it has not
+  Unblock unblock = Unblock::kNo;
+  size_t argument_bytes = 0;
+  int64_t elapsed_ns = 0;
+  int64_t current_since_ns = -1;  // MAXAGE as a time, fixed at the first attempt; -1: not yet
+  ReadTicket read_ticket;
+  bool forwarded = false;      // it was sent to another node before
+  std::optional<Clock> shown;  // of another node's weak write: the applied clock right after its evaluation
+
+  Level level() const { return consistency.level; }
+  // Returns nullptr if the payload is of another kind.
+  template <typename Kind>
+  Kind* as() {
+    return std::get_if<Kind>(&payload);
+  }
+  template <typename Kind>
+  const Kind* as() const {
+    return std::get_if<Kind>(&payload);
+  }
+  // Precondition: the payload is a single command.
+  std::span<const std::string_view> words() const { return as<OwnedArguments>()->words(); }
+
+  // Calls f(spec, database, words) for the command, or for each command of the transaction.
+  template <typename F>
+  void for_each_command(F f) const {
+    if (as<OwnedArguments>()) return f(*spec, database, words());
+    if (!as<Transaction>()) return;
+    for (const TransactionCommand& command : as<Transaction>()->commands)
+      f(*command.spec, command.database, command.arguments.words());
+  }
+  // The flags of all its commands together. No command blocks inside a transaction.
+  uint32_t flags() const {
+    uint32_t all = as<DigestRequest>() ? uint32_t{kReadonly} : 0;
+    for_each_command([&all](const CommandSpec& command, Database, auto) { all |= command.flags; });
+    return as<Transaction>() ? all & ~kBlocking : all;
+  }
+  bool writes() const { return (flags() & kWrite) != 0; }
+};
+
+inline std::unique_ptr<Task> make_task(const RequestOrigin& origin, ShardId shard, Consistency consistency,
+                                       const CommandSpec& spec, Task::Payload payload) {
+  auto task = std::make_unique_for_overwrite<Task>();
+  static_cast<RequestOrigin&>(*task) = origin;
+  task->shard = shard;
+  task->consistency = std::move(consistency);
+  task->spec = &spec;
+  task->payload = std::move(payload);
+  return task;
+}
+
+// The commands of one client for one shard take effect in order.
+struct ClientShard {
+  ClientShard(uint64_t its_client, ShardId its_shard) : client(its_client), shard(its_shard) {}
+  explicit ClientShard(const Task& task) : client(task.reply_to.client), shard(task.shard) {}
+  bool operator==(const ClientShard&) const = default;
+  template <typename H>
+  friend H AbslHashValue(H h, const ClientShard& key) {
+    return H::combine(std::move(h), key.client, key.shard);
+  }
+
+  uint64_t client;
+  ShardId shard;
+};
+
+}  // namespace capstan

@@ -1,0 +1,60 @@
+#include "server/execution/task_replies.h"
+
+#include <utility>
+
+#include "server/execution/forwarding.h"
+
+namespace capstan {
+
+Outcome refuse_task(Task& task, resp::OutputBuffer& out, std::string_view message) {
+  if (Transaction* const transaction = task.as<Transaction>()) {
+    transaction->refused = true;
+    transaction->aborted = false;
+    transaction->reply_ends.clear();
+  }
+  resp::Writer(out, task.protocol).error(message);
+  return Outcome::kDone;
+}
+
+void write_unblocked(Unblock how, resp::Protocol protocol, resp::OutputBuffer& out) {
+  resp::Writer writer(out, protocol);
+  if (how == Unblock::kWithError) {
+    writer.error(kUnblockedReply.substr(1));
+  } else {
+    writer.null_array();
+  }
+}
+
+Clock shown_clock(Shard& shard, Level level) {
+  const GroupMember* const member = shard.member();
+  if (member == nullptr) return shard.keyspace().applied();
+  if (level != Level::kStrong) return member->wire_clock();
+  Clock clock = member->writers().settled();
+  clock.set(shard.log(), shard.keyspace().applied()[shard.log()]);
+  return member->retired_writers().shorten(std::move(clock));
+}
+
+void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply) {
+  const uint64_t weight = shards_[task->shard].keyspace().keys(task->database);
+  complete(std::move(task), reply, weight);
+}
+
+void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, uint64_t weight) {
+  if (task->on_done) return host_.sink.finish_task(std::move(task), reply);
+  if (!task->remote) return host_.sink.deliver(task->reply_to, reply, weight);
+  resp::OutputBuffer error;
+  if (reply.size() > kMaxForwardedBytes) [[unlikely]] {
+    refuse_task(*task, error, "ERR the command was executed, but its reply is too large to be forwarded");
+    reply = error.view();
+  }
+  const Clock shown = task->shown ? *task->shown : shown_clock(shards_[task->shard], task->level());
+  encode_answer(*task, reply, weight, shown, host_.peers.to_peer(task->reply_to.worker));
+}
+
+void TaskReplies::fail(std::unique_ptr<Task> task, std::string_view message) {
+  resp::OutputBuffer out;
+  refuse_task(*task, out, message);
+  complete(std::move(task), out.view());
+}
+
+}  // namespace capstan

@@ -1,0 +1,36 @@
+// Sends the reply of a finished task to its client, on this node or another.
+#pragma once
+
+#include <memory>
+#include <string_view>
+
+#include "server/execution/shard_set.h"
+
+namespace capstan {
+
+inline constexpr std::string_view kLeaderLostError =
+    "UNCERTAIN the shard's leader was lost before the outcome was known: the command may have taken effect";
+
+// Writes an error as the task's whole reply, and returns kDone.
+Outcome refuse_task(Task& task, resp::OutputBuffer& out, std::string_view message);
+// The reply of a blocking command that was ended before it got anything; kNo: its time was up.
+void write_unblocked(Unblock how, resp::Protocol protocol, resp::OutputBuffer& out);
+inline constexpr std::string_view kUnblockedReply = "-UNBLOCKED client unblocked via CLIENT UNBLOCK";
+// The records that a reply evaluated now may show. At STRONG these include only settled weak writes.
+Clock shown_clock(Shard& shard, Level level);
+
+class TaskReplies {
+ public:
+  TaskReplies(const ExecutorHost& host, const ShardSet& shards) : host_(host), shards_(shards) {}
+
+  void complete(std::unique_ptr<Task> task, std::string_view reply);
+  // `weight`: for Join::kPick.
+  void complete(std::unique_ptr<Task> task, std::string_view reply, uint64_t weight);
+  void fail(std::unique_ptr<Task> task, std::string_view message);
+
+ private:
+  const ExecutorHost& host_;
+  const ShardSet& shards_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,124 @@
+#include "server/execution/task_runner.h"
+
+#include <string>
+
+#include "base/check.h"
+#include "server/execution/transaction_runner.h"
+#include "server/process/stopwatch.h"
+#include "server/shard/shard_quorums.h"
+#include "server/table/run_command.h"
+
+namespace capstan {
+
+void TaskRunner::publish_events(Shard& shard) {
+  if (shard.events().empty()) return;
+  host_.sink.publish_events(shard.events());
+  shard.events().clear();
+}
+
+Outcome TaskRunner::run_and_notify(Shard& shard, Call& call, const BasicConsistency& consistency,
+                                   bool reads_disk_here) {
+  resp::OutputBuffer& out = call.writer->out();
+  const size_t before = out.size();
+  const Level level = consistency.level;
+  const Outcome outcome =
+      reads_disk_here ? shard.run_at_once(*call.spec, call, level) : shard.run(*call.spec, call, level);
+  if (outcome != Outcome::kDone && outcome != Outcome::kHeld) {
+    shard.events().clear();  // the command will run again
+    return outcome;
+  }
+  if (!blocked_.empty()) blocked_.note(shard.last_record());
+  if (outcome == Outcome::kHeld || consistency.write.is_set()) return Outcome::kHeld;
+  if (!shard.events().empty()) {
+    // A client that subscribes to its own notifications gets them before the reply.
+    const std::string reply(out.view().substr(before));
+    out.truncate(before);
+    publish_events(shard);
+    out.append(reply);
+  }
+  return Outcome::kDone;
+}
+
+Outcome TaskRunner::run(Task& task, Shard& shard, resp::OutputBuffer& out) {
+  if (task.as<OwnedArguments>()) return run_command(task, shard, out);
+  if (task.as<Transaction>()) return run_transaction(task, shard, out);
+  if (task.as<DigestRequest>()) return read_digests(task, shard);
+  count_holders(*task.as<HoldersRequest>(), shard);
+  return Outcome::kDone;
+}
+
+Outcome TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuffer& out) {
+  resp::Writer writer(out, task.protocol);
+  Call call = host_.turn.make_call(*task.spec, task.words(), task.database, writer, &task.state);
+  if (task.consistency.id) call.once = &*task.consistency.id;
+  Stopwatch watch;
+  const size_t before = out.size();
+  // No other command may take the element first, so a woken command cannot wait for rows.
+  const bool woken = task.blocked_since_ms != 0 && static_cast<Awaited&>(*task.state).woken_by;
+  const Outcome outcome = run_and_notify(shard, call, task.consistency, woken);
+  task.elapsed_ns += watch.lap_ns();
+  if (outcome == Outcome::kDone || outcome == Outcome::kHeld)
+    host_.account(task, call, task.elapsed_ns, out.view().substr(before));
+  return outcome;
+}
+
+Outcome TaskRunner::run_transaction(Task& task, Shard& shard, resp::OutputBuffer& out) {
+  const Outcome outcome = TransactionRunner(host_, task, shard, out).run();
+  const Transaction& transaction = *task.as<Transaction>();
+  if ((outcome != Outcome::kDone && outcome != Outcome::kHeld) || transaction.aborted || transaction.refused)
+    return outcome;
+  if (!blocked_.empty()) blocked_.note(shard.last_record());
+  if (outcome == Outcome::kHeld || task.consistency.write.is_set()) return Outcome::kHeld;
+  publish_events(shard);
+  return Outcome::kDone;
+}
+
+Outcome TaskRunner::read_digests(Task& task, Shard& shard) {
+  for (WatchedKey& key : task.as<DigestRequest>()->keys) {
+    const std::optional<uint64_t> digest =
+        shard.digest(KeyRef(key.database, key.name), task.level(), host_.turn.now_ms());
+    if (!digest) return Outcome::kFetch;
+    key.digest = *digest;
+  }
+  return shard.confirm(task.level());
+}
+
+void TaskRunner::count_holders(HoldersRequest& request, Shard& shard) {
+  CHECK(shard.member() != nullptr);
+  GroupMember& member = *shard.member();
+  if (request.index == 0) {
+    // A replica that has a Raft entry also has the weak writes in its context.
+    if (!member.settle(boot_ns())) return;
+    request.index = member.unsettled().empty() ? member.applied() : member.group().log().last();
+  }
+  request.holders = member.others_with(request.index);
+}
+
+Outcome TaskRunner::write_blindly(Task& task, Shard& shard, resp::OutputBuffer& out) {
+  resp::Writer writer(out, task.protocol);
+  std::vector<Event> events;
+  const Result<Dot> written = shard.quorums()->blind_writes()->write(host_.turn.now_ms(), [&](Evaluation& evaluation) {
+    evaluation.want_events(wanted_events_ & ~static_cast<uint32_t>(EventClass::kNewKey));
+    task.for_each_command([&](const CommandSpec& spec, Database database, std::span<const std::string_view> words) {
+      Call call = host_.turn.make_call(spec, words, database, writer, nullptr);
+      call.evaluation = &evaluation;
+      const size_t before = out.size();
+      Stopwatch watch;
+      CHECK(run_data_command(spec, call) == Outcome::kDone);
+      host_.account(task, call, watch.lap_ns(), out.view().substr(before));
+      if (task.as<Transaction>()) task.as<Transaction>()->reply_ends.push_back(out.size());
+    });
+    events.swap(evaluation.events());
+  });
+  if (!written) {
+    out.clear();
+    return refuse_task(task, out, written.error().message);
+  }
+  sessions_.wrote_blindly(task, *written);
+  shard.events().swap(events);
+  // Even W 1 waits: for this node's own hint store.
+  if (!task.consistency.write.is_set()) task.consistency.write = {Quorum::Kind::kNumber, 1};
+  return Outcome::kHeld;
+}
+
+}  // namespace capstan

@@ -1,0 +1,91 @@
+#include "server/execution/transaction_runner.h"
+
+#include "base/check.h"
+#include "server/execution/task_replies.h"
+#include "server/process/stopwatch.h"
+
+namespace capstan {
+
+Outcome TransactionRunner::run() {
+  const std::optional<RequestId>& id = task_.consistency.id;
+  const std::optional<bool> unchanged = watched_keys_unchanged();
+  if (!unchanged) return Outcome::kFetch;
+  if (!*unchanged && !id) {
+    transaction_.aborted = true;
+    return shard_.confirm(task_.level());  // the change may not have committed yet
+  }
+  if (const std::optional<Outcome> outcome = obstacle()) return *outcome;
+  const Result<> begun = shard_.begin_transaction(task_.level(), host_.turn.now_ms(), task_.writes() || id);
+  if (!begun) return refuse_task(task_, out_, begun.error().message);
+  id ? run_at_most_once(*id, *unchanged) : run_commands();
+  const Result<Outcome> ended = shard_.end_transaction();
+  if (ended) return *ended;
+  out_.clear();  // nothing took effect, so the replies are not true
+  return refuse_task(task_, out_, ended.error().message);
+}
+
+// Returns nullopt if a key is not in memory.
+std::optional<bool> TransactionRunner::watched_keys_unchanged() {
+  for (const WatchedKey& key : transaction_.watched) {
+    const std::optional<uint64_t> digest =
+        shard_.digest(KeyRef(key.database, key.name), task_.level(), host_.turn.now_ms());
+    if (!digest) return std::nullopt;
+    if (*digest != key.digest) return false;
+  }
+  return true;
+}
+
+// A transaction cannot pause, so it waits for rows and for long reads before it begins.
+std::optional<Outcome> TransactionRunner::obstacle() {
+  bool resident = true;
+  for (const TransactionCommand& command : transaction_.commands) {
+    const Call call = make_call(command);
+    const bool first = &command == &transaction_.commands.front();
+    resident = first ? shard_.resident(*command.spec, call, task_.level())
+                     : shard_.also_resident(*command.spec, call, task_.level());
+    if (shard_.waits_for_reader(*command.spec, call)) return Outcome::kAgain;
+  }
+  if (resident) return std::nullopt;
+  return Outcome::kFetch;
+}
+
+void TransactionRunner::run_commands() {
+  for (const TransactionCommand& command : transaction_.commands) {
+    Call call = make_call(command);
+    const size_t before = out_.size();
+    Stopwatch watch;
+    CHECK(shard_.run_in_transaction(*command.spec, call) == Outcome::kDone);
+    host_.account(task_, call, watch.lap_ns(), out_.view().substr(before));
+    transaction_.reply_ends.push_back(out_.size());
+  }
+}
+
+void TransactionRunner::run_at_most_once(const RequestId& id, bool unchanged) {
+  uint64_t hash = hash_command(std::span(&task_.spec->name, 1));
+  for (const TransactionCommand& command : transaction_.commands) hash = hash_command(command.arguments.words(), hash);
+  const std::optional<Remembered> last = shard_.recall(id);
+  const std::optional<std::string> error =
+      last ? check_repetition(*last, id.serial, hash, task_.protocol) : std::nullopt;
+  if (!error) {
+    if (unchanged) run_commands();
+    transaction_.aborted = !unchanged;
+    shard_.remember(id, {.serial = id.serial,
+                         .command = hash,
+                         .protocol = task_.protocol,
+                         .aborted = !unchanged,
+                         .reply_ends = transaction_.reply_ends,
+                         .reply = std::string(out_.view())});
+  } else if (error->empty()) {
+    transaction_.aborted = last->aborted;
+    transaction_.reply_ends = last->reply_ends;
+    out_.append(last->reply);
+  } else {
+    refuse_task(task_, out_, *error);
+  }
+}
+
+Call TransactionRunner::make_call(const TransactionCommand& command) {
+  return host_.turn.make_call(*command.spec, command.arguments.words(), command.database, writer_, nullptr);
+}
+
+}  // namespace capstan

@@ -1,0 +1,41 @@
+// One attempt to run the shard commands of an EXEC as a single record, if no watched key has changed.
+#pragma once
+
+#include <optional>
+
+#include "server/execution/executor_host.h"
+#include "server/shard/shard.h"
+
+namespace capstan {
+
+class TransactionRunner {
+ public:
+  // Precondition: the task's payload is a transaction, and `out` is empty.
+  TransactionRunner(const ExecutorHost& host, Task& task, Shard& shard, resp::OutputBuffer& out)
+      : host_(host),
+        task_(task),
+        transaction_(*task.as<Transaction>()),
+        shard_(shard),
+        out_(out),
+        writer_(out, task.protocol) {}
+
+  // After kDone or kHeld, the replies are in `out` and the transaction says how it ended. After kFetch or kAgain,
+  // nothing was done.
+  Outcome run();
+
+ private:
+  std::optional<bool> watched_keys_unchanged();
+  std::optional<Outcome> obstacle();
+  void run_commands();
+  void run_at_most_once(const RequestId& id, bool unchanged);
+  Call make_call(const TransactionCommand& command);
+
+  const ExecutorHost& host_;
+  Task& task_;
+  Transaction& transaction_;
+  Shard& shard_;
+  resp::OutputBuffer& out_;
+  resp::Writer writer_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,107 @@
+// The node: its workers, and the few things that they share. Everything shared is immutable, atomic, or only touched at
+// the start and the end.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "base/result.h"
+#include "lmdb-store/backend/read_pool.h"
+#include "lmdb-store/io/file.h"
+#include "lmdb-store/journal/journal_recovery.h"
+#include "lmdb-store/keyspace/flush_thread.h"
+#include "server/config/settings.h"
+#include "server/node/peers.h"
+#include "server/node/worker.h"
+
+namespace capstan {
+
+class Node {
+ public:
+  // Locks the data directory, recovers the shards from the journals, binds the sockets. Nothing is served yet.
+  static Result<std::unique_ptr<Node>> open(SettingsSnapshot settings);
+  ~Node();
+
+  // Serves until shutdown; the process's exit status. Called once, on the main thread, which becomes worker 0's.
+  int run();
+
+  unsigned workers() const { return static_cast<unsigned>(workers_.size()); }
+  Worker& worker(unsigned index) { return *workers_[index]; }
+
+  ShardId shards() const { return shards_; }
+  // Before the workers run, or on the one worker that there is.
+  template <typename F>
+  void for_each_shard(F f) {
+    for (const auto& worker : workers_) {
+      for (const auto& shard : worker->executor().shards()) f(*shard);
+    }
+  }
+  // The other nodes; nullptr: this is a single one.
+  Peers* peers() { return peers_.get(); }
+
+  // The newest settings; any thread, off the path of commands (workers have their own snapshot).
+  SettingsSnapshot settings() const;
+  // From a command: all workers adopt them, then done runs on the calling worker.
+  void publish(Worker& caller, const SettingsSnapshot& settings, const std::function<void(Worker&)>& done);
+
+  int64_t started_ms() const { return started_ms_; }
+  const std::string& run_id() const { return run_id_; }  // 40 hex digits, new at each start
+
+  SharedClientState& client_state() { return client_state_; }
+  PeerStates& peer_states() { return peer_states_; }
+
+  // SAVE and BGSAVE: one at a time. begin_save() is false while one is under way.
+  bool begin_save() { return !saving_.exchange(true); }
+  void end_save(bool saved, int64_t now_ms) {
+    if (saved) last_save_ms_.store(now_ms);
+    saving_.store(false);
+  }
+  bool saving() const { return saving_.load(); }
+  // When the last one ended well; before the first, when the server started.
+  int64_t last_save_ms() const { return last_save_ms_.load(); }
+
+  lmdb_store::ReadPool& read_pool() { return *read_pool_; }
+
+  // Stops serving in order: no new connections and commands, what was taken is finished, shards are flushed (unless
+  // `flush` is false: the journal has everything), the journal is synced, run() returns. On any worker; several calls
+  // are one. Returns at once.
+  void shut_down(Worker& caller, bool flush);
+  bool flush_at_end() const { return flush_at_end_.load(std::memory_order_relaxed); }
+
+ private:
+  explicit Node(SettingsSnapshot settings);
+  Result<> start();
+  static void retire_groups(Worker& caller, const std::function<void(Worker&)>& done);
+  void limit_clients();
+  Result<> open_shards();
+  Result<> open_journals();
+  std::optional<Shard::GroupOptions> group_options() const;
+  Result<> open_listeners();
+  Result<> listen_tcp(const std::string& address);
+  Result<> listen_unix();
+
+  mutable std::mutex settings_mutex_;
+  SettingsSnapshot settings_;
+  int64_t started_ms_ = 0;
+  std::string run_id_;
+  std::optional<lmdb_store::DirectoryLock> lock_;
+  std::unique_ptr<lmdb_store::ReadPool> read_pool_;
+  std::unique_ptr<lmdb_store::FlushThread> flush_thread_;
+  ShardId shards_ = 0;
+  SharedClientState client_state_;
+  PeerStates peer_states_;
+  std::vector<std::unique_ptr<Worker>> workers_;
+  std::unique_ptr<Peers> peers_;
+  std::atomic<bool> saving_{false};
+  std::atomic<int64_t> last_save_ms_{0};
+  std::atomic<bool> shutting_down_{false};
+  std::atomic<bool> flush_at_end_{true};
+};
+
+}  // namespace capstan

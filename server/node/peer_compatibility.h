@@ -1,0 +1,55 @@
+// What this node and its peers must agree on: the protocol version (cluster/version_negotiation.h), which is stored in
+// the data directory, and the `resolve` policies, which are compared and reported:
+//   policies 1 <digest>
+//
+// Belongs to worker 0, except for the methods marked for any thread.
+#pragma once
+
+#include <atomic>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/result.h"
+#include "cluster/nodes.h"
+#include "cluster/version_negotiation.h"
+#include "server/config/settings.h"
+
+namespace capstan {
+
+inline constexpr std::string_view kPoliciesMessage = "policies";
+
+class PeerCompatibility {
+ public:
+  // Returns the active version that is stored in `directory`, or an error if this server does not support it.
+  static Result<ProtocolVersion> load_version(const std::string& directory);
+  // `nodes` outlives this object.
+  PeerCompatibility(const cluster::Nodes& nodes, std::string directory, ProtocolVersion stored);
+
+  // Any thread.
+  ProtocolVersion version() const { return version_.load(std::memory_order_relaxed); }
+  // Any thread. The comma-separated names of the connected nodes whose policies differ from this node's.
+  std::string nodes_with_other_policies() const;
+
+  // The messages to send first on a link, and again after refresh() returned true.
+  std::string announcement() const;
+  // Takes a version message, or the first message of a link. After an error the link must be closed.
+  Result<> receive_version(unsigned node, std::span<const std::string_view> words);
+  Result<> receive_policies(unsigned node, std::span<const std::string_view> words);
+  void peer_lost(unsigned node);
+  // Stores a newly agreed version and compares the policies. Returns true if announcement() has changed.
+  bool refresh(const Settings& settings);
+
+ private:
+  const cluster::Nodes& nodes_;
+  const std::string directory_;
+  cluster::VersionNegotiation negotiation_;
+  std::atomic<ProtocolVersion> version_;
+  uint64_t own_policies_ = 0;
+  std::vector<std::optional<uint64_t>> peer_policies_;  // by node
+  std::vector<std::atomic<bool>> policies_differ_;      // by node
+};
+
+}  // namespace capstan

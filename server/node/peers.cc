@@ -1,0 +1,426 @@
+#include "server/node/peers.h"
+
+#include <algorithm>
+#include <random>
+#include <utility>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "cluster/message_codec.h"
+#include "server/node/node.h"
+#include "server/process/log.h"
+#include "server/process/small_files.h"
+#include "server/replication/words.h"
+#include "server/shard/quorum_links.h"
+#include "server/table/owned_arguments.h"
+
+namespace capstan {
+namespace {
+
+using cluster::Document;
+using cluster::Founding;
+using cluster::Identity;
+
+constexpr std::string_view kIdentityFile = "identity";
+
+uint64_t random_word() {
+  std::random_device source;
+  return uint64_t{source()} << 32 | source();
+}
+
+Result<> save_identity(const std::string& directory, const Identity& identity) {
+  return replace_file(directory, kIdentityFile, cluster::identity_text(identity));
+}
+
+Result<cluster::LinksOptions> links_options(const Settings& settings) {
+  cluster::LinksOptions options;
+  // TCP may put off an acknowledgement for some 40 ms (RFC 1122, 4.2.3.2; Linux).
+  constexpr int64_t kLeastSilenceMs = 100;
+  options.link.silence_ms = std::max(settings.election_timeout_ms, kLeastSilenceMs);
+  if (settings.tls_cluster) {
+    Result<std::shared_ptr<const cluster::TlsContext>> tls = cluster::TlsContext::open(settings.tls);
+    if (!tls) return tls.error();
+    options.tls = std::move(*tls);
+  }
+  return options;
+}
+
+}  // namespace
+
+Result<std::unique_ptr<Peers>> Peers::open(Node& node, const cluster::Nodes& nodes, std::string directory) {
+  Result<cluster::LinksOptions> options = links_options(*node.settings());
+  if (!options) return options.error();
+  const Result<std::optional<std::string>> text = read_file(directory, kIdentityFile);
+  if (!text) return text.error();
+  Identity identity;
+  if (*text) {
+    Result<Identity> parsed = cluster::parse_identity(**text);
+    if (!parsed) {
+      return Error{parsed.error().code, directory + "/" + std::string(kIdentityFile) + ": " + parsed.error().message};
+    }
+    if (Result<> fits = cluster::check_identity(*parsed, nodes.me); !fits) return fits.error();
+    identity = std::move(*parsed);
+  } else {
+    identity.life = std::max<cluster::LifeId>(random_word(), 1);
+    if (Result<> saved = save_identity(directory, identity); !saved) return saved.error();
+  }
+  const Result<ProtocolVersion> version = PeerCompatibility::load_version(directory);
+  if (!version) return version.error();
+  return std::unique_ptr<Peers>(
+      new Peers(node, nodes, std::move(*options), std::move(directory), std::move(identity), *version));
+}
+
+Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, std::string directory,
+             cluster::Identity identity, ProtocolVersion version)
+    : node_(node),
+      nodes_(std::move(nodes)),
+      states_(node.peer_states()),
+      directory_(std::move(directory)),
+      founding_(nodes_, std::move(identity)),
+      state_(founding_.state()),
+      compatibility_(nodes_, directory_, version),
+      version_known_(nodes_.all.size()),
+      lives_(nodes_.all.size(), consensus::kNoPeer),
+      links_(nodes_, std::move(options),
+             {.up = [this](const std::string& name) { on_up(states_.find(name).value()); },
+              .down = [this](const std::string& name) { on_down(states_.find(name).value()); },
+              .message =
+                  [this](const std::string& name, std::span<const std::string_view> words) {
+                    on_message(states_.find(name).value(), words);
+                  },
+              .report = [](const std::string& what) { log_info("cluster: " + what); }},
+             random_word()) {}
+
+// ---- who the nodes are
+
+Result<> Peers::start() {
+  if (Result<> whole = check_shards(); !whole) return whole;
+  if (founding_.state() != Founding::State::kNewborn) found_shards();
+  compatibility_.refresh(*node_.settings());
+  node_.for_each_shard([this](Shard& shard) { shard.set_protocol_version(compatibility_.version()); });
+  if (Result<> started = links_.start(node_.worker(0).base()); !started) return started;
+  advance_founding();
+  return {};
+}
+
+// A shard whose data are gone while others' are there must not vote again as the replica that it was.
+Result<> Peers::check_shards() const {
+  Result<> result;
+  std::optional<cluster::ReplicaPlacement> placed;
+  if (founding_.state() != Founding::State::kNewborn) placed = placement();
+  bool old = false;
+  std::optional<ShardId> missing;
+  node_.for_each_shard([&](Shard& shard) {
+    const auto peer = shard.founded_as();
+    if (!peer && placed && placed->holds(nodes_.me, shard.id())) missing = shard.id();
+    if (peer && *peer != founding_.own()) {
+      result = Error{ErrorCode::kInvalid, "the data of shard " + std::to_string(shard.id()) + " are another node's"};
+    }
+    old |= shard.member() != nullptr && shard.member()->group().term() > 0;
+  });
+  if (result && old && missing) {
+    return Error{ErrorCode::kCorrupt, "the data of shard " + std::to_string(*missing) +
+                                          " are missing: remove the node's whole data directory, then it comes back "
+                                          "as a new member of the cluster"};
+  }
+  return result;
+}
+
+cluster::ReplicaPlacement Peers::placement() const { return {founding_.document(), node_.shards()}; }
+
+// Of those that are founded already nothing is done: a start after a crash in the middle founds the others.
+void Peers::found_shards() {
+  const auto document = std::make_shared<const Document>(founding_.document());
+  for (unsigned i = 0; i < node_.workers(); ++i) {
+    node_.worker(0).post(i, [document, self = founding_.own()](Worker& worker) {
+      const Result<> started = worker.executor().shards().bootstrap(*document, self);
+      CHECK(started.ok(), started.error().message);
+    });
+  }
+}
+
+void Peers::tell_lives() {
+  for (unsigned node = 0; node < states_.names().size(); ++node) {
+    if (states_.names()[node] == nodes_.me) continue;
+    const consensus::PeerId life =
+        states_.connected(node) ? founding_.life_of(states_.names()[node]) : consensus::kNoPeer;
+    if (std::exchange(lives_[node], life) == life) continue;
+    for (unsigned i = 0; i < node_.workers(); ++i) {
+      node_.worker(0).post(i, [node, life](Worker& worker) { worker.executor().shards().set_incarnation(node, life); });
+    }
+  }
+}
+
+void Peers::admitted() {
+  unsigned with_shards = 0;
+  for (unsigned i = 0; i < node_.workers(); ++i) with_shards += i < node_.shards() ? 1 : 0;
+  if (++admitted_workers_ != with_shards) return;
+  log_info("cluster: this node votes");
+  if (founding_.state() != Founding::State::kStranger) return;
+  founding_.admit();
+  advance_founding();
+}
+
+void Peers::advance_founding() {
+  if (founding_.to_save() != nullptr) {
+    // Nothing may be promised that is not on disk, and nobody can say what a disk holds that could not be written.
+    const Result<> saved = save_identity(directory_, *founding_.to_save());
+    CHECK(saved.ok(), "the node's identity can be written");
+    founding_.saved();
+  }
+  if (founding_.state() != state_) {
+    state_ = founding_.state();
+    log_info(state_ == Founding::State::kFounded ? "cluster: founded"
+                                                 : "cluster: it was founded without this disk, which joins it");
+    found_shards();
+  }
+  tell_lives();
+  const Founding::Messages messages = founding_.take_messages();
+  for (const std::string& name : messages.receivers) send(states_.find(name).value(), messages.bytes);
+}
+
+// ---- links
+
+void Peers::send(unsigned node, std::string_view messages, cluster::Link::Lane lane) {
+  if (!states_.connected(node)) return;
+  resp::OutputBuffer* const out = links_.begin(nodes_.all[node].name, lane);
+  if (out != nullptr) out->append(messages);
+}
+
+void Peers::look_at_backlogs() {
+  for (unsigned node = 0; node < states_.names().size(); ++node) {
+    const bool crowded = links_.crowded(states_.names()[node]);
+    if (states_.crowded(node) == crowded) continue;
+    states_.set_crowded(node, crowded);
+    if (!crowded) continue;
+    log_warning("cluster: " + states_.names()[node] + " does not keep up: until it does, it is sent no publications");
+  }
+}
+
+void Peers::announce_to(const std::string& name) {
+  resp::OutputBuffer* const out = links_.begin(name, cluster::Link::Lane::kUrgent);
+  if (out != nullptr) out->append(compatibility_.announcement());
+}
+
+void Peers::refresh_compatibility() {
+  if (!compatibility_.refresh(node_.worker(0).settings())) return;
+  for (const std::string& name : states_.names()) {
+    if (name != nodes_.me) announce_to(name);
+  }
+  for (unsigned i = 0; i < node_.workers(); ++i) {
+    node_.worker(0).post(i, [version = compatibility_.version()](Worker& worker) {
+      for (const auto& shard : worker.executor().shards()) shard->set_protocol_version(version);
+    });
+  }
+}
+
+// Once newer messages are in use, the peer gets none until it has stated its version.
+void Peers::on_up(unsigned node) {
+  version_known_[node] = false;
+  announce_to(states_.names()[node]);
+  if (compatibility_.version() == kReleasedProtocol) accept_peer(node);
+}
+
+Result<> Peers::take_version(unsigned node, std::span<const std::string_view> words) {
+  if (Result<> compatible = compatibility_.receive_version(node, words); !compatible) return compatible;
+  version_known_[node] = true;
+  refresh_compatibility();
+  if (!states_.connected(node)) accept_peer(node);
+  return {};
+}
+
+void Peers::accept_peer(unsigned node) {
+  states_.set_connected(node, true);
+  log_info("cluster: connected to " + nodes_.all[node].name);
+  founding_.up(nodes_.all[node].name);
+  advance_founding();
+  for (unsigned i = 0; i < node_.workers(); ++i) {
+    node_.worker(0).post(i, [node](Worker& worker) { worker.executor().on_peer_connected(node); });
+  }
+}
+
+void Peers::on_down(unsigned node) {
+  if (!states_.connected(node)) return;
+  compatibility_.peer_lost(node);
+  states_.set_connected(node, false);
+  log_info("cluster: lost the connection to " + nodes_.all[node].name);
+  founding_.down(nodes_.all[node].name);
+  advance_founding();
+  for (unsigned i = 0; i < node_.workers(); ++i) {
+    node_.worker(0).post(i, [node](Worker& worker) { worker.executor().on_peer_lost(node); });
+  }
+}
+
+void Peers::on_message(unsigned node, std::span<const std::string_view> words) {
+  const bool states_version = !words.empty() && words[0] == cluster::kVersionMessage;
+  if (states_version || !version_known_[node]) {
+    if (const Result<> taken = take_version(node, words); !taken)
+      return links_.reset(states_.names()[node], taken.error().message);
+    if (states_version) return;
+  }
+  const Result<> taken = take_message(node, words);
+  // kNotFound: of a newer version; it is ignored.
+  if (taken || taken.error().code == ErrorCode::kNotFound) return;
+  log_warning("cluster: " + nodes_.all[node].name + " sent something that makes no sense: " + taken.error().message);
+  links_.reset(nodes_.all[node].name, taken.error().message);
+}
+
+// ---- messages
+
+// Every message but the version announcement has a row here.
+const Peers::MessageType* Peers::find_message_type(std::string_view name) {
+  static constexpr MessageType kTypes[] = {
+      {cluster::kRaftMessage, "1", kReleasedProtocol, &Peers::take_raft, OtherVersion::kResetLink},
+      {kCallMessage, "1", kReleasedProtocol, &Peers::take_call, OtherVersion::kResetLink},
+      {kAnswerMessage, "1", kReleasedProtocol, &Peers::take_answer, OtherVersion::kResetLink},
+      {kUnblockMessage, "1", kReleasedProtocol, &Peers::take_unblock, OtherVersion::kResetLink},
+      {Founding::kFoundingMessage, "1", kReleasedProtocol, &Peers::take_founding, OtherVersion::kResetLink},
+      {kWritersMessage, kWritersVersion, kReleasedProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kRebuildMessage, kRebuildVersion, kReleasedProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kPublishMessage, "1", kReleasedProtocol, &Peers::take_publication, OtherVersion::kIgnore},
+      {kTransferMessage, "1", kReleasedProtocol, &Peers::take_transfer, OtherVersion::kIgnore},
+      {kLeadsMessage, "1", kReleasedProtocol, &Peers::take_leads, OtherVersion::kIgnore},
+      {kQuorumMessage, kQuorumMessageVersion, kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kRepairMessage, kRepairVersion, kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kPoliciesMessage, "1", kQuorumProtocol, &Peers::take_policies, OtherVersion::kIgnore},
+  };
+  static_assert(std::all_of(std::begin(kTypes), std::end(kTypes),
+                            [](const MessageType& type) { return type.since <= kNewestProtocol; }));
+  for (const MessageType& type : kTypes) {
+    if (type.name == name) return &type;
+  }
+  return nullptr;
+}
+
+Result<> Peers::take_message(unsigned node, std::span<const std::string_view> words) {
+  if (words.empty()) return Error{ErrorCode::kInvalid, "an empty message"};
+  const MessageType* const type = find_message_type(words[0]);
+  if (type == nullptr) return {};  // from a newer release
+  if (words.size() > 1 && words[1] == type->version) return (this->*type->handler)(node, words);
+  if (words.size() > 1 && type->other_version == OtherVersion::kIgnore) return {};
+  return Error{ErrorCode::kInvalid,
+               "malformed " + std::string(type->name) + ": its version is not " + std::string(type->version)};
+}
+
+Result<> Peers::take_policies(unsigned node, std::span<const std::string_view> words) {
+  return compatibility_.receive_policies(node, words);
+}
+
+Result<> Peers::take_founding(unsigned node, std::span<const std::string_view> words) {
+  if (Result<> received = founding_.receive(nodes_.all[node].name, words); !received) return received;
+  advance_founding();
+  return {};
+}
+
+Result<> Peers::take_publication(unsigned, std::span<const std::string_view> words) {
+  if (words.size() < 5 || (words[2] != "0" && words[2] != "1")) {
+    return Error{ErrorCode::kInvalid, "a malformed publication"};
+  }
+  node_.worker(0).pubsub().deliver_publication(words[3], words[4], words[2] == "1");
+  return {};
+}
+
+Result<> Peers::take_transfer(unsigned, std::span<const std::string_view> words) {
+  WordReader in(words.subspan(2));
+  const auto shard = in.number<ShardId>();
+  const std::string_view to = in.next();
+  if (!in.ok() || shard >= node_.shards()) return Error{ErrorCode::kInvalid, "a malformed transfer"};
+  node_.worker(0).post(shard % node_.workers(), [shard, to = std::string(to)](Worker& worker) {
+    // It was asked once; if it does not lead any more, whoever wants it asks again.
+    const GroupMember* const member = worker.executor().shard(shard)->member();
+    if (member == nullptr || !member->group().leads()) return;
+    if (const Result<> begun = worker.transfer(shard, to); !begun)
+      log_info("shard " + std::to_string(shard) + ": " + begun.error().message);
+  });
+  return {};
+}
+
+Result<> Peers::take_leads(unsigned node, std::span<const std::string_view> words) {
+  WordReader in(words.subspan(2));
+  const auto shard = in.number<ShardId>();
+  const auto term = in.number<consensus::Term>();
+  if (!in.ok() || shard >= node_.shards()) return Error{ErrorCode::kInvalid, "a malformed message of a leader"};
+  node_.worker(0).post(shard % node_.workers(),
+                       [node, shard, term](Worker& worker) { worker.executor().on_leads(node, shard, term); });
+  return {};
+}
+
+// Between two replicas of a shard: <kind> <version> <shard> …
+Result<> Peers::take_for_replica(unsigned node, std::span<const std::string_view> words) {
+  WordReader in(words.subspan(2));
+  const auto shard = in.number<ShardId>();
+  if (!in.ok() || words.size() < 4 || shard >= node_.shards())
+    return Error{ErrorCode::kInvalid, "a malformed message between replicas"};
+  const unsigned owner = shard % node_.workers();
+  if (owner == 0) return node_.worker(0).receive_for_replica(node, shard, words);
+  node_.worker(0).post(owner, [node, shard, kept = OwnedArguments(words)](Worker& worker) {
+    const Result<> taken = worker.receive_for_replica(node, shard, kept.words());
+    if (!taken) log_warning("cluster: " + taken.error().message);
+  });
+  return {};
+}
+
+Result<> Peers::take_raft(unsigned node, std::span<const std::string_view> words) {
+  cluster::ShardMessage decoded;
+  if (Result<> done = cluster::decode_message(words, decoded); !done) return done;
+  if (decoded.shard >= node_.shards()) return Error{ErrorCode::kInvalid, "a message of a shard that there is not"};
+  const unsigned owner = decoded.shard % node_.workers();
+  if (owner == 0) {
+    node_.worker(0).executor().shards().receive_raft(node, decoded.shard, decoded.message);
+    return {};
+  }
+  node_.worker(0).post(owner, [node, kept = OwnedArguments(words)](Worker& worker) {
+    cluster::ShardMessage again;
+    CHECK(cluster::decode_message(kept.words(), again).ok());
+    worker.executor().shards().receive_raft(node, again.shard, again.message);
+  });
+  return {};
+}
+
+Result<> Peers::take_call(unsigned node, std::span<const std::string_view> words) {
+  Result<std::unique_ptr<Task>> task = decode_call(words, node_.worker(0).monotonic_now_ms());
+  if (!task && task.error().code == ErrorCode::kNotFound) {
+    encode_unsupported(words, nodes_.me, node_.worker(0).outbox().to_peer(node));
+    return {};
+  }
+  if (!task) return task.error();
+  if ((*task)->shard >= node_.shards()) return Error{ErrorCode::kInvalid, "a call for a shard that there is not"};
+  const unsigned owner = (*task)->shard % node_.workers();
+  if (owner == 0) {
+    node_.worker(0).executor().on_call(node, std::move(*task));
+    return {};
+  }
+  node_.worker(0).post(owner, [node, call = std::move(*task)](Worker& worker) mutable {
+    worker.executor().on_call(node, std::move(call));
+  });
+  return {};
+}
+
+Result<> Peers::take_answer(unsigned node, std::span<const std::string_view> words) {
+  Result<Answer> answer = decode_answer(words);
+  if (!answer) return answer.error();
+  const unsigned caller = Forwarder::caller(answer->id);
+  if (caller >= node_.workers()) return Error{ErrorCode::kInvalid, "an answer to a call that nobody made"};
+  if (caller == 0) {
+    node_.worker(0).executor().on_answer(node, *answer);
+    return {};
+  }
+  node_.worker(0).post(caller, [node, kept = OwnedArguments(words)](Worker& worker) {
+    worker.executor().on_answer(node, decode_answer(kept.words()).value());
+  });
+  return {};
+}
+
+// Which worker has the call, only those know.
+Result<> Peers::take_unblock(unsigned node, std::span<const std::string_view> words) {
+  const Result<UnblockRequest> request = decode_unblock(words);
+  if (!request) return request.error();
+  for (unsigned i = 0; i < node_.workers(); ++i) {
+    node_.worker(0).post(i, [node, request = *request](Worker& worker) {
+      worker.executor().unblock_call(node, request.id, request.how);
+    });
+  }
+  return {};
+}
+
+}  // namespace capstan

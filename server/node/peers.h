@@ -1,0 +1,110 @@
+// The other nodes of the cluster, as this node's process sees them: the links to them, what is said there to whom, and
+// how the nodes of a new cluster agree who they are (cluster/founding.h). What this node is, is in a file of the data
+// directory, beside the shards that it is about.
+//
+// Nodes are numbered as the configuration lists them, in the order of their names. Belongs to worker 0, whose loop the
+// links turn with, but for what says that any thread may call it.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/ids.h"
+#include "base/result.h"
+#include "cluster/founding.h"
+#include "cluster/links.h"
+#include "cluster/nodes.h"
+#include "cluster/replica_placement.h"
+#include "server/node/peer_compatibility.h"
+#include "server/node/peer_states.h"
+
+namespace capstan {
+
+class Node;
+
+class Peers {
+ public:
+  // Reads or makes the node's identity under `directory`, which holds the shards; found there: whether they were
+  // founded, and as whom. Reads the files that the node's settings name for TLS.
+  static Result<std::unique_ptr<Peers>> open(Node& node, const cluster::Nodes& nodes, std::string directory);
+  Peers(const Peers&) = delete;
+
+  // Before the node serves: founds shards that a crash has kept from it, then connects.
+  Result<> start();
+
+  // --- any thread
+  const cluster::Nodes& nodes() const { return nodes_; }
+  const PeerCompatibility& compatibility() const { return compatibility_; }
+
+  // --- worker 0
+  // Whole messages; lost if the node is not connected.
+  void send(unsigned node, std::string_view messages, cluster::Link::Lane lane = cluster::Link::Lane::kOrdered);
+  // Once per turn, after what the turn had to say.
+  void flush() { links_.flush(); }
+  // A few times per second.
+  void look_at_backlogs();
+  void refresh_compatibility();
+  cluster::Founding::State state() const { return founding_.state(); }
+  // This node votes in the groups of a worker's shards. If it is no founder, that makes it one of the cluster's.
+  void admitted();
+
+ private:
+  // What happens to a known message whose version word differs.
+  enum class OtherVersion : uint8_t { kIgnore, kResetLink };
+  // A message is <name> <version> and further words; the handler gets all of them.
+  struct MessageType {
+    std::string_view name;
+    std::string_view version;
+    ProtocolVersion since;  // senders must wait until the cluster uses it; receivers always accept the message
+    Result<> (Peers::*handler)(unsigned node, std::span<const std::string_view> words);
+    OtherVersion other_version;
+  };
+
+  // Returns nullptr if the name is unknown.
+  static const MessageType* find_message_type(std::string_view name);
+
+  Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, std::string directory,
+        cluster::Identity identity, ProtocolVersion version);
+
+  void on_up(unsigned node);
+  void announce_to(const std::string& name);
+  Result<> take_version(unsigned node, std::span<const std::string_view> words);
+  void accept_peer(unsigned node);
+  void on_down(unsigned node);
+  void on_message(unsigned node, std::span<const std::string_view> words);
+  Result<> take_message(unsigned node, std::span<const std::string_view> words);
+  Result<> take_raft(unsigned node, std::span<const std::string_view> words);
+  Result<> take_for_replica(unsigned node, std::span<const std::string_view> words);
+  Result<> take_call(unsigned node, std::span<const std::string_view> words);
+  Result<> take_answer(unsigned node, std::span<const std::string_view> words);
+  Result<> take_unblock(unsigned node, std::span<const std::string_view> words);
+  Result<> take_publication(unsigned node, std::span<const std::string_view> words);
+  Result<> take_transfer(unsigned node, std::span<const std::string_view> words);
+  Result<> take_leads(unsigned node, std::span<const std::string_view> words);
+  Result<> take_policies(unsigned node, std::span<const std::string_view> words);
+  Result<> take_founding(unsigned node, std::span<const std::string_view> words);
+  void advance_founding();
+  Result<> check_shards() const;
+  cluster::ReplicaPlacement placement() const;
+  void found_shards();
+  void tell_lives();
+
+  Node& node_;
+  const cluster::Nodes nodes_;
+  PeerStates& states_;
+  const std::string directory_;
+  cluster::Founding founding_;
+  cluster::Founding::State state_;  // as it was last acted on
+  PeerCompatibility compatibility_;
+  std::vector<bool> version_known_;       // by node, since its link came up
+  std::vector<consensus::PeerId> lives_;  // as the workers were told
+  unsigned admitted_workers_ = 0;
+  cluster::Links links_;
+};
+
+}  // namespace capstan

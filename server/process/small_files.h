@@ -1,0 +1,19 @@
+// Small files in the data directory that are read and replaced whole.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "base/result.h"
+#include "lmdb-store/io/file.h"
+
+namespace capstan {
+
+// Atomic, and durable when it returns.
+Result<> replace_file(const std::string& directory, std::string_view name, const std::string& text,
+                      lmdb_store::FileSystem& files = lmdb_store::posix_file_system());
+// Returns nullopt if the file does not exist. Reads at most 1 MiB.
+Result<std::optional<std::string>> read_file(const std::string& directory, std::string_view name);
+
+}  // namespace capstan

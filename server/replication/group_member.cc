@@ -1,0 +1,522 @@
+#include "server/replication/group_member.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/bytes.h"
+#include "base/check.h"
+#include "quorum/contribution_folding.h"
+#include "server/process/log.h"
+#include "server/replication/anti_entropy.h"
+
+namespace capstan {
+
+using consensus::Configuration;
+using consensus::Entry;
+using consensus::Index;
+using consensus::Member;
+using consensus::Message;
+using consensus::PeerId;
+using consensus::ReadPoint;
+using consensus::Time;
+
+namespace {
+
+const Member* find_member(const Configuration& configuration, PeerId peer) {
+  for (const auto* const list : {&configuration.voters(), &configuration.outgoing(), &configuration.learners()}) {
+    for (const Member& member : *list) {
+      if (member.id == peer) return &member;
+    }
+  }
+  return nullptr;
+}
+
+}  // namespace
+
+GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options& options, Services services,
+                         consensus::Recovered recovered, WriterRecovery writers, lmdb_store::Position first_unapplied,
+                         uint64_t seed, Time now)
+    : shard_(shard),
+      log_(stored.log),
+      options_(options),
+      services_(std::move(services)),
+      retired_writers_(stored.retired),
+      writers_(shard,
+               WriterLogs::Services{
+                   services_.journal,
+                   services_.keyspace,
+                   retired_writers_,
+                   [this] { return others(); },
+                   services_.to_node,
+                   [this](const Record& record) { note_joined(record); },
+               },
+               {options.log_bytes, options.record_bytes, options.pinned_bytes}, std::move(writers), ~seed),
+      settler_(stored.log, services_.keyspace.applied()),
+      pending_(services_.keyspace),
+      replica_(shard, options.group,
+               Replica::Services{
+                   services_.journal,
+                   services_.send,
+                   [this](Index index, const Entry& entry) { apply(index, entry); },
+                   [this](Index index) { return empty_record(index); },
+                   [this](Index, std::string_view record) { return holds_context_of(record); },
+                   options.pinned_bytes,
+                   [this](PeerId peer) { return ready_to_lead(peer); },
+                   [this] { return protocol_version_ >= kQuorumProtocol; },
+               },
+               std::move(recovered), first_unapplied, seed, now),
+      rebuilds_(shard, stored.log, rebuild_services(), seed),
+      anti_entropy_(std::make_unique<AntiEntropy>(shard, *this, services_, rebuilds_, seed + 1, now)) {
+  observe(services_.keyspace.last_stamp());
+}
+
+GroupMember::~GroupMember() = default;
+
+std::string_view GroupMember::node_of(PeerId peer) const {
+  if (const Member* const member = find_member(group().configuration(), peer)) return member->node;
+  const auto stranger = strangers_.find(peer);
+  return stranger == strangers_.end() ? std::string_view() : stranger->second;
+}
+
+// A clock that is wrong elsewhere does not make keys expire here.
+void GroupMember::observe(Hlc stamp) {
+  const int64_t now_ms = services_.wall_ms();
+  if (services_.clock.observe(stamp, now_ms, options_.max_clock_skew_ms) || std::exchange(skew_told_, true)) return;
+  log_warning("shard " + std::to_string(shard_) + ": a record was written " + std::to_string(stamp.ms() - now_ms) +
+              " ms after the time that this system's clock shows: one of the nodes' clocks is wrong");
+}
+
+void GroupMember::receive(std::string_view node, const Message& message, Time now) {
+  // A new replica does not know those who came after the founders.
+  if (find_member(group().configuration(), message.from) == nullptr) {
+    constexpr size_t kMaxStrangers = 64;
+    if (strangers_.size() >= kMaxStrangers) strangers_.clear();
+    strangers_[message.from] = node;
+  }
+  replica_.receive(message, now);
+}
+
+std::vector<PeerId> GroupMember::peers_on(std::string_view node) const {
+  std::vector<PeerId> peers;
+  for (const consensus::Member& member : group().configuration().members()) {
+    if (member.node == node) peers.push_back(member.id);
+  }
+  return peers;
+}
+
+void GroupMember::send_committed(std::string_view node, Index index) {
+  for (const PeerId peer : peers_on(node)) {
+    const Message prefix = group().committed_after(peer, index);
+    if (!prefix.entries.empty()) services_.send(prefix);
+  }
+}
+
+void GroupMember::peer_connected(std::string_view node, Time now) {
+  for (const PeerId peer : peers_on(node)) group().peer_connected(peer, now);
+  writers_.peer_connected(node);
+}
+
+void GroupMember::peer_lost(std::string_view node, Time now) {
+  for (const PeerId peer : peers_on(node)) group().peer_lost(peer, now);
+  rebuilds_.peer_lost(node);
+}
+
+std::string_view GroupMember::leader() const { return node_of(group().leader()); }
+
+// ---- leading
+
+bool GroupMember::serves() const {
+  return led_term_ != 0 && leads_in(led_term_) && group().transferring_to() == consensus::kNoPeer &&
+         replica_.applied() >= inherited_;
+}
+
+Result<> GroupMember::propose(const Record& record, Time now) {
+  CHECK(record.dot.number == next_number());
+  encoded_.clear();
+  Encoder out(encoded_);
+  encode_record(record, retired_writers_.shorten(record.context), out);
+  if (encoded_.size() > options_.record_bytes) {
+    return Error{ErrorCode::kInvalid, "ERR the command changes more at once than replicas can be sent: " +
+                                          std::to_string(options_.record_bytes) + " bytes"};
+  }
+  const std::optional<Index> index = replica_.propose(encoded_, now);
+  if (!index) return Error{ErrorCode::kFull, "no room in the journal"};
+  CHECK(*index == record.dot.number);
+  services_.clock.advance_to(record.hlc);
+  settler_.proposed(record.context, *index);
+  pending_.add(record);
+  return {};
+}
+
+// A record's own commit proves that this was the leader when the command came; anything else has to be confirmed
+// (model, "Levels").
+ReplyGate GroupMember::reply_gate(bool wrote, Saw saw, Time now) {
+  constexpr ReplyGate kNever{0, {0, 1}, false};
+  if (!wrote && saw.unsettled && !settle(now)) return kNever;
+  const Index last = group().log().last();
+  const bool waits = saw.pending || saw.unsettled;
+  const ReadPoint point = wrote ? ReadPoint{last, 0} : group().read(waits ? last : 0, now);
+  return {group().term(), point, wrote};
+}
+
+// An entry is named by its index and term, and all before it come with it: if the last one that the reply saw has
+// committed, whoever leads by then, it is true.
+ReplyFate GroupMember::fate(const ReplyGate& gate) const {
+  if (leads_in(gate.term)) return group().released(gate.point) ? ReplyFate::kTrue : ReplyFate::kOpen;
+  // A read that came when the lease was in doubt: nobody will confirm any more that this was the leader then.
+  if (gate.point.round != 0) return ReplyFate::kVoid;
+  switch (group().fate(gate.point.index, gate.term)) {
+    case consensus::Group::Fate::kOpen:
+      return ReplyFate::kOpen;
+    case consensus::Group::Fate::kCommitted:
+      return ReplyFate::kTrue;
+    case consensus::Group::Fate::kReplaced:
+      return ReplyFate::kVoid;
+    case consensus::Group::Fate::kForgotten:
+      return ReplyFate::kUnknown;
+  }
+  CHECK(false);
+}
+
+uint32_t GroupMember::others_with(Index index) const {
+  uint32_t holders = 0;
+  for (const Member& member : group().configuration().members()) {
+    const consensus::Progress* const progress = group().progress(member.id);
+    if (progress != nullptr && progress->match() >= index) ++holders;
+  }
+  return holders;
+}
+
+bool GroupMember::current_since(Time since) const {
+  return (!group().leads() || serves()) && replica_.applied() >= group().commit() && group().current_since(since);
+}
+
+// Stamp and context of the log's last record.
+Record GroupMember::last_head() const {
+  Record last;
+  const consensus::Log& entries = group().log();
+  if (entries.last() < entries.first()) {
+    last.hlc = services_.keyspace.last_stamp();  // its context is applied
+    return last;
+  }
+  Decoder in(entries.entry(entries.last()).record);
+  CHECK(decode_record_head_into(log_, in, last), "a record of log R can be read");
+  return last;
+}
+
+// It may stand behind entries that are not applied yet, and its context "never falls below the previous one's".
+Record GroupMember::blank_record(Index index) {
+  const Record last = last_head();
+  observe(last.hlc);
+  Record record;
+  record.dot = {log_, index};
+  record.hlc = services_.clock.next(0);  // it changes nothing: only its place counts, not the time
+  record.context = services_.keyspace.applied();
+  record.context.merge(last.context);
+  record.context.set(log_, index - 1);
+  return record;
+}
+
+std::string GroupMember::empty_record(Index index) {
+  const Record record = blank_record(index);
+  settler_.proposed(record.context, index);
+  std::string bytes;
+  Encoder out(bytes);
+  encode_record(record, retired_writers_.shorten(record.context), out);
+  return bytes;
+}
+
+void GroupMember::notice_leadership(Time now) {
+  const bool leads = group().leads();
+  if (group().leader() != leader_seen_) {
+    leader_seen_ = group().leader();
+    log_info("shard " + std::to_string(shard_) + ": " +
+             (leader_seen_ == consensus::kNoPeer ? "no leader" : "led by " + std::string(leader())) + ", term " +
+             std::to_string(group().term()));
+    if (!leader().empty()) last_leader_ = leader();
+  }
+  if (led_term_ != 0 && !leads_in(led_term_)) {
+    led_term_ = 0;
+    pending_.drop();
+    settler_.leadership_lost();
+  }
+  if (!leads || led_term_ != 0) return;
+  led_term_ = group().term();
+  planner_.became_leader(now);
+  inherited_ = group().log().last();
+}
+
+// ---- the turn
+
+void GroupMember::end_turn(Time now) {
+  // What this node writes alone leaves it, in whatever form, once a crash of the process cannot take it any more.
+  if (writers_.unwritten()) {
+    CHECK(services_.journal.write().ok(), "the journal can be written");
+    writers_.written();
+  }
+  notice_leadership(now);  // before what others have proposed is applied
+  rebuilds_.drive(now);
+  replica_.end_turn(now);
+  notice_leadership(now);
+  if (!services_.keyspace.rebuilding()) join_writers();
+  settle_in_time(now);
+  anti_entropy_->drive(now);
+  cut_log(now);
+}
+
+void GroupMember::journal_advanced(Time now) {
+  replica_.journal_advanced(now);
+  retire_writers(now);
+  writers_.spread(leader(), rebuilds_.needed(now), now);
+}
+
+void GroupMember::apply(Index index, const Entry& entry) {
+  Decoder in(entry.record);
+  CHECK(decode_record_into(log_, in, record_), "a record of log R can be read");
+  lmdb_store::Keyspace& keyspace = services_.keyspace;
+  CHECK(record_.dot.number == index && keyspace.applied()[log_] + 1 == index);
+  retired_writers_.complete(record_.context);
+  if (!keyspace.applied().covers(record_.context)) {
+    // It was held when the entry was taken, so it can be joined, now that all before the entry is.
+    writers_.join_context(record_.context);
+    rejoin_pending();
+    CHECK(keyspace.applied().covers(record_.context), "a record's context is applied before it");
+  }
+  keyspace.apply(record_, keyspace.has_newer_rows() ? Replay::kYes : Replay::kNo);
+  observe(record_.hlc);
+  writers_.settle(record_.context);
+  settler_.committed(index);
+  if (record_.retires) {
+    CHECK(keyspace.applied()[record_.retires->log] <= record_.retires->number, "a retired writer's log goes on");
+    retired_writers_.add(*record_.retires, index);
+    settler_.retired(retired_writers_, index);
+    keyspace.compact_clocks(retired_writers_);
+  }
+  if (!pending_.empty()) pending_.applied(record_);
+  if (services_.applied) services_.applied(record_);
+}
+
+void GroupMember::cut_log(Time now) {
+  if (group().log().bytes() <= options_.log_bytes) return;
+  const std::optional<Clock> needed = overloaded() ? std::nullopt : rebuilds_.needed(now);
+  replica_.trim(options_.log_bytes, needed ? std::optional((*needed)[log_]) : std::nullopt, now);
+}
+
+// ---- writers' logs
+//
+// No context of log R names what a retired writer's log has no more: who took the record held all of its context, so
+// the log ended no earlier. Only writers' records may have such causes.
+
+// Of log R everything below the entry is held when it is taken.
+bool GroupMember::holds_context_of(std::string_view record) {
+  Decoder in(record);
+  if (!decode_record_head_into(log_, in, record_)) return false;  // flags of a newer version: it stands still
+  Clock& context = record_.context;
+  context.set(log_, 0);
+  if (context.empty() || writers_.held().covers(context)) return true;
+  writers_.want(context);
+  return false;
+}
+
+Result<> GroupMember::write(const Record& record) {
+  Result<> done = writers_.write(record);
+  rejoin_pending();
+  return done;
+}
+
+void GroupMember::join_writers() {
+  writers_.join();
+  rejoin_pending();
+}
+
+// What is pending on the keys of records that were joined lies over something else now.
+void GroupMember::rejoin_pending() {
+  if (!pending_.stale()) return;
+  pending_.rejoin([this](absl::FunctionRef<void(const Record&)> join) {
+    const consensus::Log& entries = group().log();
+    Record pending;
+    for (Index index = services_.keyspace.applied()[log_] + 1; index <= entries.last(); ++index) {
+      Decoder in(entries.entry(index).record);
+      CHECK(decode_record_into(log_, in, pending), "a record of log R can be read");
+      retired_writers_.complete(pending.context);
+      join(pending);
+    }
+  });
+}
+
+void GroupMember::note_joined(const Record& record) {
+  if (record.dot.log == writers_.identity().log) {
+    services_.clock.advance_to(record.hlc);
+  } else {
+    observe(record.hlc);
+  }
+  if (group().leads()) {
+    settler_.joined(record);
+    pending_.note_joined(record);
+  }
+  if (services_.applied) services_.applied(record);
+}
+
+Result<> GroupMember::settle(Time now) {
+  return unsettled().unproposed() ? propose(blank_record(next_number()), now) : Result<>();
+}
+
+// What nobody at STRONG has asked for settles by itself. Not before a majority holds it: log R would wait for that.
+void GroupMember::settle_in_time(Time now) {
+  if (writers_.pace_catch_up(serves()) && settle(now)) return;
+  if (!serves()) return;
+  settler_.tick(now / consensus::kMillisecond, [&](const Clock& clock) {
+    const auto holds = [&](PeerId peer) {
+      return peer == group().self() || writers_.held_by(node_of(peer)).covers(clock);
+    };
+    if (!group().configuration().has_majority(holds)) return false;
+    Record record = blank_record(next_number());
+    record.context = next_context();
+    record.context.merge(clock);
+    return propose(record, now).ok();
+  });
+}
+
+// Of the other nodes that hold the shard, or are to.
+std::vector<std::string> GroupMember::others() const {
+  std::vector<std::string> nodes;
+  const std::string_view own = node_of(group().self());
+  for (const consensus::Member& member : group().configuration().members()) {
+    if (member.node != own && std::find(nodes.begin(), nodes.end(), member.node) == nodes.end())
+      nodes.push_back(member.node);
+  }
+  return nodes;
+}
+
+Result<> GroupMember::receive_writers(std::string_view node, std::span<const std::string_view> words, Time now) {
+  const Result<bool> taken = writers_.receive(node, words, node == leader());
+  if (!taken) return taken.error();
+  if (!*taken) return {};
+  if (!services_.keyspace.rebuilding()) join_writers();
+  group().gate_opened(now);
+  return {};
+}
+
+// A new leader's first record settles all that it has applied, and commits only when a majority holds that.
+bool GroupMember::ready_to_lead(consensus::PeerId peer) const {
+  return !(peer == group().self() ? writers_.exchange().has_own_backlog()
+                                  : writers_.exchange().has_backlog(node_of(peer)));
+}
+
+void GroupMember::retire_writers(Time now) {
+  if (!serves() || group().configuration().joint()) return;
+  const std::optional<Dot> end = writers_.find_end(now);
+  if (!end) return;
+  if (protocol_version_ >= kQuorumProtocol && !retired_writers_.contains(kFoldedLog)) {
+    Record enables_folding = blank_record(next_number());
+    enables_folding.retires = Dot{kFoldedLog, 0};
+    if (!propose(enables_folding, now)) return;
+  }
+  Record record = blank_record(next_number());
+  record.retires = end;
+  if (propose(record, now)) log_info("shard " + std::to_string(shard_) + ": a writer that is gone is retired");
+}
+
+// ---- rebuilding
+
+RebuildDriver::Services GroupMember::rebuild_services() {
+  return {.keyspace = services_.keyspace,
+          .replica = replica_,
+          .writers = writers_,
+          .retired = retired_writers_,
+          .to_node = services_.to_node,
+          .leader = [this] { return leader(); },
+          .whole = [this] { return whole(); },
+          .store = [this] { return services_.store(rebuilt_state()); },
+          .protocol_version = [this] { return protocol_version(); }};
+}
+
+Result<> GroupMember::receive_rebuild(std::string_view node, std::span<const std::string_view> words, Time now) {
+  return words[0] == kRepairMessage ? anti_entropy_->receive(node, words, now) : rebuilds_.receive(node, words, now);
+}
+
+Time GroupMember::next_deadline() const {
+  return writers_.has_more_to_join() ? 0 : rebuilds_.next_deadline(group().next_deadline());
+}
+
+// ---- members
+
+void GroupMember::mend_membership(std::span<const std::string> nodes, std::span<const PeerId> lives, Time now) {
+  if (!serves()) return;
+  for (const auto& [target, replaced] : cluster::MembershipPlanner::plan(group().configuration(), nodes, lives)) {
+    const std::string prefix = "shard " + std::to_string(shard_) + ": ";
+    if (!replaced.empty()) log_info(prefix + replaced + " came back without its data, it is replaced");
+    // What cannot be done now is tried again later.
+    if (group().change_members(target, now)) return log_info(prefix + "its replicas change");
+  }
+}
+
+void GroupMember::prefer_leader(std::string_view node, Time now) {
+  if (!serves() || node == leader() || !planner_.may_hand_over(now) || anti_entropy_->repairing()) return;
+  for (const Member& member : group().configuration().voters()) {
+    if (member.node != node) continue;
+    const consensus::Progress* const progress = group().progress(member.id);
+    const bool able = progress != nullptr && progress->state() == consensus::Progress::State::kReplicate &&
+                      progress->match() >= group().commit();
+    if (!able || !ready_to_lead(member.id)) return;
+    planner_.hand_over_tried(now);
+    if (group().transfer(member.id, now))
+      log_info("shard " + std::to_string(shard_) + ": back to its leader " + member.node);
+  }
+}
+
+Result<> GroupMember::transfer(std::string_view node, Time now) {
+  if (!serves()) return Error{ErrorCode::kInvalid, "this node does not lead the shard"};
+  if (writers_.exchange().has_backlog(node))
+    return Error{ErrorCode::kInvalid, "that node's backlog of writes is still spreading"};
+  for (const Member& member : group().configuration().voters()) {
+    if (member.node == node) return group().transfer(member.id, now);
+  }
+  return Error{ErrorCode::kNotFound, "no voter of the shard is on that node"};
+}
+
+// ---- flushes and reports
+
+StoredGroup GroupMember::state_at(consensus::Log::Base base) const {
+  StoredGroup stored{group().self(), log_, std::move(base), group().hard_state(), false, retired_writers_};
+  stored.writer = writers_.identity();
+  if (flushable_position() < replica_.flushable_position()) {
+    stored.log_position = replica_.flushable_position();
+  }
+  return stored;
+}
+
+StoredGroup GroupMember::rebuilt_state() const {
+  const Rebuild::Outcome& finished = *rebuilds_.finished();
+  StoredGroup stored = state_at(finished.base);
+  stored.rebuilt = true;
+  if (finished.source_term > group().term()) stored.hard_state = {finished.source_term, consensus::kNoPeer};
+  return stored;
+}
+
+std::string GroupMember::stored_state() const {
+  // Any flush may be the one that stores it, if the first could not for want of space.
+  if (rebuilds_.finished()) return rebuilt_state().encode();
+  const consensus::Log& entries = group().log();
+  const Index applied = replica_.applied();
+  return state_at({applied, entries.term_at(applied), entries.configuration_at(applied)}).encode();
+}
+
+void GroupMember::describe(ShardStatus& status, Time now) const {
+  replica_.describe(status, now - options_.group.election_timeout_max);
+  status.leader = leader();
+  status.last_leader = last_leader_;
+  status.serves = serves();
+  status.repair = anti_entropy_->counters();
+  status.backlog_bytes = writers_.backlog_bytes();
+  if (rebuilding()) status.rebuilt_keys = rebuilds_.keys();
+  for (const Dot& end : services_.keyspace.applied()) {
+    if (end.log.agreed()) continue;
+    const bool own = end.log == writers_.identity().log;
+    status.writers.push_back({end.log,
+                              std::string(own ? node_of(group().self()) : writers_.exchange().node_of(end.log)),
+                              end.number, retired_writers_.contains(end.log)});
+  }
+}
+
+}  // namespace capstan

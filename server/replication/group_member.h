@@ -1,0 +1,261 @@
+// This node's membership in the Raft group of a shard: its replica (replica.h), what the group agrees on joined into
+// the keyspace, and, while it leads, what is proposed but not yet agreed on (pending.h). The shard evaluates commands
+// and proposes their records here; who holds a command's reply back until it may leave is executor.h.
+//
+// Every entry of the log is a record of log R, and an entry's index is its record's number.
+//
+// Belongs to the shard's worker.
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+
+#include <algorithm>
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/hlc.h"
+#include "base/ids.h"
+#include "base/protocol_version.h"
+#include "cluster/membership_planner.h"
+#include "lmdb-store/journal/journal.h"
+#include "lmdb-store/keyspace/keyspace.h"
+#include "quorum/record.h"
+#include "quorum/retired_writers.h"
+#include "quorum/settler.h"
+#include "server/eval/pending.h"
+#include "server/replication/message_limits.h"
+#include "server/replication/raft_journal.h"
+#include "server/replication/rebuild_driver.h"
+#include "server/replication/replica.h"
+#include "server/replication/shard_status.h"
+#include "server/replication/stored_group.h"
+#include "server/replication/writer_logs.h"
+
+namespace capstan {
+
+// What a reply that is held waits for.
+struct ReplyGate {
+  consensus::Term term = 0;  // in which this replica led, and evaluated the command
+  consensus::ReadPoint point;
+  bool wrote = false;  // the last entry that the reply saw is its own
+};
+
+// What may be said of such a command: nothing yet; its reply; that it took no effect, or that its reply may not be true
+// if it only reads; that nobody here will ever know.
+enum class ReplyFate : uint8_t { kOpen, kTrue, kVoid, kUnknown };
+
+class AntiEntropy;
+
+class GroupMember {
+ public:
+  struct Services {
+    lmdb_store::Journal& journal;
+    lmdb_store::Keyspace& keyspace;
+    HybridClock& clock;
+    // Its entries are views that end with the call.
+    std::function<void(const consensus::Message&)> send;
+    // Where messages for a node of that name are appended, whole; nullptr: it is not connected.
+    std::function<resp::OutputBuffer*(std::string_view node)> to_node;
+    // Makes the keyspace's state durable with this as what belongs to it, before it returns. False: a flush is under
+    // way, try again later. Failing ends the process.
+    std::function<bool(const StoredGroup&)> store;
+    // This system's clock, in milliseconds since 1970.
+    std::function<int64_t()> wall_ms;
+    // The observer of applied records: of log R and of every writer, in the order in which they change the keyspace.
+    // A start repeats those that no flush contained; what a rebuild brings is not reported. The record's views end with
+    // the call, which must not call back. May be empty.
+    std::function<void(const Record&)> applied = {};
+  };
+  struct Options {
+    consensus::Options group;
+    uint64_t log_bytes = uint64_t{64} << 20;     // of entries that are kept in memory for those who lag
+    uint64_t record_bytes = kMaxForwardedBytes;  // of one entry, which goes in one message
+    uint64_t pinned_bytes = UINT64_MAX;          // of the journal (Replica::Services)
+    int64_t max_clock_skew_ms = 500;             // of other nodes' clocks (model, "HLC")
+  };
+  // So many times as much is kept for those who are being rebuilt, who have to start over without it; and so much may
+  // be proposed that the others do not take.
+  static constexpr uint64_t kMostLogs = 32;
+
+  // stored: what the keyspace's state came with. first_unapplied: where in the journals the first entry of `recovered`
+  // lies that is not applied.
+  GroupMember(ShardId shard, const StoredGroup& stored, const Options& options, Services services,
+              consensus::Recovered recovered, WriterRecovery writers, lmdb_store::Position first_unapplied,
+              uint64_t seed, consensus::Time now);
+  GroupMember(const GroupMember&) = delete;
+  ~GroupMember();
+
+  consensus::Group& group() { return replica_.group(); }
+  const consensus::Group& group() const { return replica_.group(); }
+  PendingKeys& pending() { return pending_; }
+  LogId log() const { return log_; }
+  consensus::Index applied() const { return replica_.applied(); }
+  // The name of the node that a replica lives on; empty: no such replica.
+  std::string_view node_of(consensus::PeerId peer) const;
+  // The name of the node that leads; empty: none is known. It may be this one.
+  std::string_view leader() const;
+
+  // The protocol version that all nodes support. Newer messages and record kinds are accepted, but not produced.
+  ProtocolVersion protocol_version() const { return protocol_version_; }
+  void set_protocol_version(ProtocolVersion version) {
+    protocol_version_ = version;
+    writers_.set_protocol_version(version);
+  }
+
+  // --- leading
+  // It leads, and what it inherited is applied: commands can be evaluated on applied and pending state.
+  bool serves() const;
+  // Of the record that propose() takes next.
+  uint64_t next_number() const { return group().log().last() + 1; }
+  // What it has in its context at least. Where it was evaluated on keys that have not settled, it has to be all that is
+  // applied.
+  Clock next_context() const { return settler_.context_for(next_number()); }
+  const UnsettledKeys& unsettled() const { return settler_.unsettled(); }
+  // Once the log's last entry has committed, all that is applied has settled. Errors: propose().
+  Result<> settle(consensus::Time now);
+  // kFull: no room in the journal, or not the leader. kInvalid: larger than what a replica can be sent; the message is
+  // for the client. Precondition: its number and context are the next ones.
+  Result<> propose(const Record& record, consensus::Time now);
+  // May a reply leave that saw applied state, pending state (all of it), and perhaps the last record proposed, which is
+  // its own? That is what fate() says, now and later, also when this replica does not lead any more. What it saw that
+  // has not settled settles with the record, or with one that is proposed here.
+  struct Saw {
+    bool pending = false;
+    bool unsettled = false;
+  };
+  ReplyGate reply_gate(bool wrote, Saw saw, consensus::Time now);
+  ReplyFate fate(const ReplyGate& gate) const;
+  bool leads_in(consensus::Term term) const { return group().leads() && group().term() == term; }
+  // How many other replicas have everything up to there on their disks, as far as this one, which leads, knows.
+  uint32_t others_with(consensus::Index index) const;
+  // The applied state is one that the group has had: neither a replaced disk that has nothing yet, nor a part of one (a
+  // rebuild), nor one whose rows are newer than its clock (a start). And it has what this node has written.
+  bool whole() const {
+    const bool begun = replica_.applied() > 0 || group().log().configuration_at(0).is_voter(group().self());
+    return begun && !rebuilding() && !services_.keyspace.has_newer_rows() && writers_.may_write();
+  }
+  // Whether the applied state has all that was committed so long ago (consensus::Group::current_since).
+  bool current_since(consensus::Time since) const;
+
+  // --- writers' logs
+  // The dot of the record that write() takes next; its context is all that is applied.
+  Dot next_write() { return writers_.next(); }
+  // Of a command at another level than STRONG: journaled and joined at once. Precondition: whole(). Errors:
+  // WriterLogs::write().
+  Result<> write(const Record& record);
+  const WriterLogs& writers() const { return writers_; }
+  WriterLogs& writers() { return writers_; }
+  // The applied clock as other nodes and clients get it, without retired writers.
+  Clock wire_clock() const { return retired_writers_.shorten(services_.keyspace.applied()); }
+  // Whether every record of a clock from another node or a client is applied here, or is lost for good.
+  bool has_applied(const Clock& clock) const {
+    return services_.keyspace.applied().covers(retired_writers_.read(clock));
+  }
+  // Sends the node's replica committed Raft entries that follow `index`. This needs no leader.
+  void send_committed(std::string_view node, consensus::Index index);
+  // kInvalid: malformed.
+  Result<> receive_writers(std::string_view node, std::span<const std::string_view> words, consensus::Time now);
+  // Writers that are gone for good, by what is applied: what their logs have no more, nobody waits for.
+  const RetiredWriters& retired_writers() const { return retired_writers_; }
+
+  // --- members
+  // Of a node's present life, as that node says it: a replica of an earlier life is replaced by a new one, which
+  // learns, is rebuilt and then votes. Names and lives in the order of the configuration's nodes; kNoPeer: not known.
+  // Now and then, by whoever leads.
+  void mend_membership(std::span<const std::string> nodes, std::span<const consensus::PeerId> lives,
+                       consensus::Time now);
+  // Leaders are spread over the nodes: if this one leads, and that node can, it is handed over to it. Now and then.
+  void prefer_leader(std::string_view node, consensus::Time now);
+  Result<> transfer(std::string_view node, consensus::Time now);
+  // It is a voter, and the change that made it one is over: before, who left counts, too, and may be lost for good.
+  bool votes() const {
+    const consensus::Configuration& now = group().configuration();
+    return now.is_voter(group().self()) && !now.joint();
+  }
+
+  // --- what other nodes send
+  void receive(std::string_view node, const consensus::Message& message, consensus::Time now);
+  // A `rebuild` or `repair` message. kInvalid: malformed.
+  Result<> receive_rebuild(std::string_view node, std::span<const std::string_view> words, consensus::Time now);
+  AntiEntropy& anti_entropy() { return *anti_entropy_; }
+  bool rebuilding() const { return group().rebuilding(); }
+  // The link to a node was made, or lost with what was on its way.
+  void peer_connected(std::string_view node, consensus::Time now);
+  void peer_lost(std::string_view node, consensus::Time now);
+
+  // --- the worker's turn, as replica.h has it
+  void end_turn(consensus::Time now);
+  void journal_advanced(consensus::Time now);
+  bool awaits_sync() const { return replica_.awaits_sync(); }
+  // When its turn has something to do.
+  consensus::Time next_deadline() const;
+
+  // It hands over if it leads, and does not lead again.
+  void retire() { replica_.retire(); }
+
+  // --- flushes
+  // Everything of the shard below it in the journals is applied, and nobody needs it from there.
+  lmdb_store::Position flushable_position() const {
+    const lmdb_store::Position position = std::min(replica_.flushable_position(), writers_.flushable_position());
+    return writers_.misleads(position) ? services_.keyspace.flushed_position() : position;
+  }
+  // More is in the log than it may keep, and cannot be cut.
+  bool overloaded() const { return group().log().bytes() > kMostLogs * options_.log_bytes; }
+  // What belongs to the keyspace's state as it is now.
+  std::string stored_state() const;
+
+  void describe(ShardStatus& status, consensus::Time now) const;
+
+ private:
+  std::vector<consensus::PeerId> peers_on(std::string_view node) const;
+  // Without an effect.
+  Record blank_record(consensus::Index index);
+  std::string empty_record(consensus::Index index);
+  bool holds_context_of(std::string_view record);
+  void join_writers();
+  void rejoin_pending();
+  void note_joined(const Record& record);
+  void observe(Hlc stamp);
+  void settle_in_time(consensus::Time now);
+  bool ready_to_lead(consensus::PeerId peer) const;
+  void retire_writers(consensus::Time now);
+  std::vector<std::string> others() const;
+  void apply(consensus::Index index, const consensus::Entry& entry);
+  Record last_head() const;
+  void notice_leadership(consensus::Time now);
+  void cut_log(consensus::Time now);
+  RebuildDriver::Services rebuild_services();
+  StoredGroup state_at(consensus::Log::Base base) const;
+  StoredGroup rebuilt_state() const;
+
+  const ShardId shard_;
+  const LogId log_;
+  const Options options_;
+  const Services services_;
+  ProtocolVersion protocol_version_ = kNewestProtocol;
+  RetiredWriters retired_writers_;
+  WriterLogs writers_;
+  Settler settler_;
+  PendingKeys pending_;
+  Record record_;                 // scratch
+  std::string encoded_;           // scratch
+  bool skew_told_ = false;        // that some clock is wrong
+  consensus::Term led_term_ = 0;  // whose pending state this is; 0: it does not lead
+  consensus::PeerId leader_seen_ = consensus::kNoPeer;
+  std::string last_leader_;                                        // its node's name
+  consensus::Index inherited_ = 0;                                 // the last entry that it had when it began to lead
+  absl::flat_hash_map<consensus::PeerId, std::string> strangers_;  // peers that the configuration does not name yet
+  cluster::MembershipPlanner planner_;
+  Replica replica_;
+  RebuildDriver rebuilds_;
+  std::unique_ptr<AntiEntropy> anti_entropy_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,253 @@
+// Partial state transfers: only some buckets are copied, while the source takes writes and either side crashes.
+#include "server/testing/rebuild_testing.h"
+
+namespace capstan::rebuild_testing {
+
+BOOST_AUTO_TEST_SUITE(rebuild_buckets_test)
+
+namespace {
+
+struct Transfer {
+  Transfer(Source& from, Replica& to, uint64_t id = 1)
+      : source(from), rebuild(kShard, kAgreed, id, "n1", *to.keyspace) {}
+
+  // One request and its answer. False: the transfer is complete.
+  bool step() {
+    resp::OutputBuffer question;
+    rebuild.go_on(now_ms += 2000, question);
+    bytes += question.size();
+    resp::OutputBuffer answer = source.answer(question);
+    bytes += answer.size();
+    BOOST_REQUIRE(rebuild.receive(Message(answer).words, now_ms).ok());
+    BOOST_REQUIRE(rebuild.state() != Rebuild::State::kFailed && now_ms < 100'000'000);
+    if (rebuild.state() == Rebuild::State::kCopying) return true;
+    rebuild.finish();
+    return false;
+  }
+  void run() {
+    while (step()) {
+    }
+  }
+
+  Source& source;
+  Rebuild rebuild;
+  int64_t now_ms = 0;
+  uint64_t bytes = 0;
+};
+
+Record record_on(std::string_view key, const ElementEffect& effect) {
+  Record record;
+  record.keys.push_back({.database = 0, .key = key, .elements = {effect}});
+  return record;
+}
+
+void put(Source& source, std::string_view key, std::string_view value) {
+  Record record = record_on(key, {.value = value});
+  source.commit(record);
+}
+
+void increment(Source& source, std::string_view key) {
+  KeyState state;
+  if (!source.keyspace->state_of(0, key, state)) return put(source, key, "0");
+  Record record = record_on(key, {.action = ElementEffect::Action::kAdd,
+                                  .anchor = state.elements()[0].versions[0].dot,
+                                  .addend = Number::integer(1)});
+  source.records.random().chance(0.5) ? source.commit(record) : source.write(record);
+}
+
+// Even seeds write large collections, odd ones arbitrary records, and both write counters.
+void churn(Source& source, uint64_t seed, uint64_t most) {
+  Random& random = source.records.random();
+  for (uint64_t left = random.below(most); left > 0; --left) {
+    if (random.chance(0.5)) {
+      increment(source, "counter" + std::to_string(random.below(30)));
+    } else {
+      seed % 2 == 0 ? source.change_collection() : source.change(true);
+    }
+  }
+}
+
+void restart(Replica& replica) {
+  replica.keyspace.reset();
+  replica.keyspace = std::move(Keyspace::open(replica.store, {}).value());
+}
+
+void expect_converged(Source& source, Replica& replica) {
+  catch_up(source, replica);
+  expect_same(*source.keyspace, *replica.keyspace);
+  expect_same(*replica.keyspace, *source.keyspace);
+  BOOST_REQUIRE(source.keyspace->slots().merkle_leaves() == replica.keyspace->slots().merkle_leaves());
+}
+
+// False: it was interrupted.
+bool attempt_transfer(Source& source, Replica& old, uint64_t seed, uint64_t id, double interruption) {
+  Random& random = source.records.random();
+  Transfer transfer(source, old, id);
+  transfer.rebuild.keep_equal_buckets();
+  while (transfer.step()) {
+    churn(source, seed, 20);
+    if (random.chance(0.3)) old.forget_rows();
+    if (random.chance(interruption)) return false;
+  }
+  return true;
+}
+
+}  // namespace
+
+BOOST_AUTO_TEST_CASE(a_lagging_replica_converges_through_writes_and_crashes) {
+  with_new_seeds(16, [](uint64_t seed) {
+    BOOST_TEST_CONTEXT("seed " << seed) {
+      Source source(seed, 200 + Random(seed).below(3000));
+      Replica old;
+      churn(source, seed, 800);
+      catch_up(source, old);
+      old.forget_rows();
+      churn(source, seed, 100);
+      for (uint64_t id = 1; !attempt_transfer(source, old, seed, id, id < 4 ? 0.15 : 0); ++id) {
+        if (source.records.random().chance(0.7)) restart(old);
+      }
+      expect_converged(source, old);
+    }
+  });
+}
+
+BOOST_AUTO_TEST_CASE(only_differing_buckets_are_transferred) {
+  Source source(1);
+  Replica old;
+  const std::string value(100, 'v');
+  for (int i = 0; i < 5000; ++i) put(source, "key" + std::to_string(i), value);
+  catch_up(source, old);
+  for (int i = 4995; i < 5005; ++i) put(source, "key" + std::to_string(i), "new");
+  Transfer transfer(source, old);
+  transfer.rebuild.keep_equal_buckets();
+  transfer.run();
+  BOOST_TEST(transfer.rebuild.changed_keys() == 10u);
+  BOOST_TEST(transfer.bytes < 5000 * value.size() * 3 / 100);
+  expect_converged(source, old);
+}
+
+BOOST_AUTO_TEST_CASE(a_large_bucket_is_replaced_in_slices) {
+  Source source(1);
+  Replica old;
+  for (int i = 0; i < 5000; ++i) put(source, "{tag}" + std::to_string(i), "v");
+  catch_up(source, old);
+  old.forget_rows();
+  old.keyspace->install(0, "{tag}7", {});
+  Transfer transfer(source, old);
+  transfer.rebuild.replace_only({merkle_bucket(0, slot_of("tag"))});
+  for (uint64_t keys = 5000; transfer.step(); keys = old.keyspace->keys(0))
+    BOOST_TEST(old.keyspace->keys(0) + 2500 > keys);
+  BOOST_TEST(transfer.rebuild.changed_keys() == 1u);
+  expect_converged(source, old);
+}
+
+// The increments that arrive during the transfer must not give the outdated counters the source's digests.
+BOOST_AUTO_TEST_CASE(outdated_counters_do_not_survive_an_interrupted_transfer) {
+  Source source(1);
+  Replica old;
+  const auto increment_all = [&source] {
+    for (int i = 0; i < 1500; ++i) increment(source, std::to_string(i));  // more than one batch of buckets
+  };
+  increment_all();
+  catch_up(source, old);
+  increment_all();
+  Transfer first(source, old, 1);
+  first.rebuild.keep_equal_buckets();
+  while (!first.rebuild.begun()) first.step();
+  increment_all();
+  BOOST_REQUIRE(first.step());
+  Transfer second(source, old, 2);
+  second.rebuild.keep_equal_buckets();
+  second.run();
+  expect_converged(source, old);
+}
+
+// The replica added and removed a member in records that the source lacks, so the digests are equal.
+BOOST_AUTO_TEST_CASE(a_kept_collection_does_not_claim_records_beyond_the_clock) {
+  Source source(1), ahead(1);
+  Record base = record_on("set", {.kind = ElementKind::kMember, .id = "a"});
+  Record add = record_on("set", {.kind = ElementKind::kMember, .id = "b"});
+  Record remove = record_on("set", {.action = ElementEffect::Action::kRemove, .kind = ElementKind::kMember, .id = "b"});
+  source.commit(base);
+  ahead.commit(base);
+  ahead.write(add);
+  ahead.write(remove);
+  Transfer transfer(source, ahead);
+  transfer.rebuild.keep_equal_buckets();
+  transfer.run();
+  ahead.keyspace->apply(add, Replay::kNo);
+  ahead.keyspace->apply(remove, Replay::kYes);  // as after a crash
+  KeyState state;
+  BOOST_REQUIRE(ahead.keyspace->state_of(0, "set", state));
+  BOOST_TEST(state.elements().size() == 1u);
+}
+
+BOOST_AUTO_TEST_CASE(a_repair_replaces_the_named_buckets_and_no_others) {
+  with_new_seeds(8, [](uint64_t seed) {
+    BOOST_TEST_CONTEXT("seed " << seed) {
+      Source source(seed, 200 + Random(seed).below(3000));
+      Replica damaged;
+      churn(source, 0, 600);
+      put(source, "kept", "v");
+      catch_up(source, damaged);
+      KeyState kept;
+      source.keyspace->state_of(0, "kept", kept);
+      source.keyspace->install(0, "kept", {});
+      std::set<MerkleBucket> buckets;
+      for (const std::string_view key : {"a", "counter1", "extra"}) {
+        damaged.keyspace->install(0, key, key == "extra" ? kept : KeyState());
+        buckets.insert(merkle_bucket(0, slot_of(key)));
+      }
+      churn(source, 0, 20);
+      Transfer transfer(source, damaged);
+      transfer.rebuild.replace_only({buckets.begin(), buckets.end()});
+      while (transfer.step()) {
+        churn(source, 0, 20);
+        if (!transfer.rebuild.begun() && source.records.random().chance(0.5)) catch_up(source, damaged);
+      }
+      source.keyspace->install(0, "kept", kept);
+      expect_converged(source, damaged);
+    }
+  });
+}
+
+BOOST_AUTO_TEST_CASE(a_repair_waits_until_the_source_has_the_replicas_writes) {
+  Source source(1), ahead(1);
+  Record own = record_on("{a}own", {.value = "unsettled"});
+  for (Source* const replica : {&source, &ahead}) put(*replica, "a", "v");
+  ahead.write(own);
+  ahead.keyspace->install(0, "a", {});
+  Transfer transfer(source, ahead);
+  transfer.rebuild.replace_only({merkle_bucket(0, slot_of("a"))});
+  for (int i = 0; i < 5; ++i) BOOST_REQUIRE(transfer.step());
+  BOOST_TEST(ahead.keyspace->key_digest(0, "{a}own") != 0u);
+  source.write(own);
+  transfer.run();
+  BOOST_TEST(ahead.keyspace->keys(0) == 2u);
+  expect_converged(source, ahead);
+
+  resp::OutputBuffer end;
+  transfer.rebuild.release_source(end);
+  source.answer(end);
+  BOOST_TEST(!source.side.needed(0, 0));
+}
+
+BOOST_AUTO_TEST_CASE(a_restarted_source_ends_the_transfer) {
+  for (int steps = 1; steps <= 6; ++steps) {
+    Source source(1), restarted(1);
+    for (Source* const replica : {&source, &restarted}) put(*replica, "a", "v");
+    Replica old;
+    Transfer transfer(source, old);
+    transfer.rebuild.keep_equal_buckets();
+    for (int i = 0; i < steps; ++i) BOOST_REQUIRE(transfer.step());
+    resp::OutputBuffer question;
+    transfer.rebuild.go_on(1'000'000, question);
+    resp::OutputBuffer answer = restarted.answer(question);
+    BOOST_TEST(transfer.rebuild.receive(Message(answer).words, 1'000'000).ok());
+    BOOST_TEST((transfer.rebuild.state() == Rebuild::State::kFailed));
+  }
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan::rebuild_testing

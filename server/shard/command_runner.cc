@@ -1,0 +1,258 @@
+#include "server/shard/command_runner.h"
+
+#include <algorithm>
+
+#include "base/check.h"
+#include "resp/output_buffer.h"
+#include "server/table/command_info.h"
+#include "server/table/key_positions.h"
+#include "server/table/run_command.h"
+
+namespace capstan {
+
+using lmdb_store::Keyspace;
+using lmdb_store::WantedRow;
+
+namespace {
+
+constexpr std::string_view kNoRoom = "MISCONF the disk is full: until there is space no key can change, or expire";
+
+// What a client is told whose record was not taken.
+std::string_view refusal(const Error& error) {
+  return error.code == ErrorCode::kInvalid ? std::string_view(error.message) : kNoRoom;
+}
+
+Remembered result_of(const Call& call, std::string_view reply) {
+  return {.serial = call.once->serial,
+          .command = hash_command(call.args),
+          .protocol = call.writer->protocol(),
+          .reply = std::string(reply)};
+}
+
+bool meets_lock(Evaluation& evaluation, const CommandSpec& spec, const Call& call) {
+  // FLUSHALL and its like name no key and mean all.
+  if (!has_keys(spec)) return evaluation.waits_for_reader(nullptr);
+  bool waits = false;
+  for_each_key(spec, call.args, [&](size_t i) {
+    const KeyRef key = call.key(i);
+    waits |= evaluation.waits_for_reader(&key);
+  });
+  return waits;
+}
+
+}  // namespace
+
+// --- records
+
+void CommandRunner::begin(Level level, int64_t now_ms, bool writes) {
+  // Taken over by propose() if there is an effect.
+  const int64_t time_ms = shard_.clock.time(now_ms);
+  const Hlc stamp = std::max(Hlc{shard_.clock.last().value + 1}, Hlc::at_ms(time_ms));
+  command_log_ = (level == Level::kStrong ? strong_log_ : weak_log_).get();
+  wrote_ = false;
+  const Dot dot = command_log_->next_dot(writes);
+  Record& record = evaluation_.effects().record();
+  // Empties the record; its head is set behind that.
+  evaluation_.begin(level == Level::kStrong, std::max(time_ms, stamp.ms()), {dot, stamp, record.context});
+  record.dot = dot;
+  record.hlc = stamp;
+  record.context = command_log_->next_context();
+}
+
+Result<> CommandRunner::propose() {
+  if (evaluation_.effects().empty()) return {};
+  if (Result<> done = command_log_->commit(evaluation_.effects().record()); !done) return done;
+  wrote_ = true;
+  ++shard_.stats.records;
+  return {};
+}
+
+Outcome CommandRunner::finish(GroupMember::Saw saw) {
+  if (!shard_.member) return Outcome::kDone;  // spares a single node's fast path the call
+  completion_ = command_log_->completion(wrote_, saw);
+  return fate(completion_) == ReplyFate::kTrue ? Outcome::kDone : Outcome::kHeld;
+}
+
+ReplyFate CommandRunner::fate(const Completion& of) const {
+  if (of.kind == Completion::Kind::kRaft) return shard_.member->fate(of.gate);
+  return of.kind == Completion::Kind::kNothing || shard_.journal->synced() >= of.position ? ReplyFate::kTrue
+                                                                                          : ReplyFate::kOpen;
+}
+
+void CommandRunner::count_lookups(const CommandSpec& spec, const Call& call) {
+  const Evaluation::Lookups lookups = evaluation_.take_lookups();
+  if ((spec.flags & kReadonly) == 0) return;
+  shard_.stats.keyspace_hits += lookups.hits;
+  shard_.stats.keyspace_misses += lookups.misses;
+  if (lookups.misses > 0 && evaluation_.wants(EventClass::kKeyMiss)) notify_misses(spec, call);
+}
+
+void CommandRunner::notify_misses(const CommandSpec& spec, const Call& call) {
+  // Redis says nothing of the keys that OBJECT and MEMORY look for.
+  if (command_full_name(spec).find('|') != std::string::npos) return;
+  for_each_key(spec, call.args, [&](size_t i) { evaluation_.notify_if_missing(call.key(i)); });
+  evaluation_.take_lookups();
+}
+
+void CommandRunner::collect(const CommandSpec& spec, const Call& call, Level level) {
+  if (shard_.keyspace->reads_at_once()) return;
+  for_each_key(spec, call.args, [&](size_t i) {
+    const KeyRef key = call.key(i);
+    const bool unknown =
+        shard_.keyspace->find(key.database, key.name, key.hash).presence == Keyspace::Presence::kUnknown;
+    // Other levels do not see what is pending.
+    if (unknown && (level != Level::kStrong || !pending(key.database, key.name))) {
+      wanted_.push_back(WantedRow{false, key.database, std::string(key.name)});
+    }
+  });
+}
+
+// Outcome: it is not to be executed, or not now.
+std::optional<Outcome> CommandRunner::repeat(Call& call) {
+  const StringRead read = evaluation_.string(KeyRef(kSessionDatabase, call.once->client));
+  evaluation_.take_lookups();  // no user's key
+  if (read.lookup == Lookup::kMissing) return std::nullopt;
+  if (read.lookup == Lookup::kNotResident) {
+    wanted_ = std::move(evaluation_.missing_rows());
+    return Outcome::kFetch;
+  }
+  const std::optional<Remembered> last = Remembered::decode(read.value);
+  CHECK(read.lookup == Lookup::kFound && last, "what is remembered of a client can be read");
+  const std::optional<std::string> error =
+      check_repetition(*last, call.once->serial, hash_command(call.args), call.writer->protocol());
+  if (!error) return std::nullopt;
+  if (error->empty()) {
+    call.reply().raw(last->reply);
+  } else {
+    call.reply().error(*error);
+  }
+  return finish();
+}
+
+void CommandRunner::remember(const RequestId& request, const Remembered& result) {
+  evaluation_.set_string(KeyRef(kSessionDatabase, request.client), evaluation_.keep(result.encode()));
+}
+
+Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level) {
+  return resident(spec, call, level) ? run(spec, call, level, false) : Outcome::kFetch;
+}
+
+Outcome CommandRunner::run_at_once(const CommandSpec& spec, Call& call, Level level) {
+  evaluation_.read_at_once(true);
+  const Outcome outcome = run(spec, call, level, true);
+  evaluation_.read_at_once(false);
+  return outcome;
+}
+
+Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, bool at_once) {
+  resp::OutputBuffer& out = call.writer->out();
+  const size_t before = out.size();
+  if (!may_write(spec)) [[unlikely]] {
+    evaluation_.effects().reset();
+    completion_ = {};
+    call.reply().error(kNoRoom);
+    return Outcome::kDone;
+  }
+  if ((spec.flags & kWrite) != 0 && !at_once && evaluation_.has_locks() && meets_lock(evaluation_, spec, call))
+      [[unlikely]]
+    return Outcome::kAgain;
+  begin(level, call.now_ms, (spec.flags & kWrite) != 0);
+  call.evaluation = &evaluation_;
+  if (call.once != nullptr) [[unlikely]] {
+    if (const std::optional<Outcome> repeated = repeat(call)) return *repeated;
+  }
+  const Outcome outcome = run_data_command(spec, call);
+  if (outcome == Outcome::kFetch) wanted_ = std::move(evaluation_.missing_rows());
+  if (outcome != Outcome::kDone) {
+    evaluation_.take_lookups();
+    return outcome;
+  }
+  count_lookups(spec, call);
+  if (call.once != nullptr) [[unlikely]]
+    remember(*call.once, result_of(call, out.view().substr(before)));
+  // Without room, what a read would have removed (expired keys) stays; it is hidden all the same. But not from the next
+  // leader, whose clock may be behind.
+  const bool must_be_kept = (spec.flags & kWrite) != 0 || call.once != nullptr || shard_.member != nullptr;
+  if (Result<> proposed = propose(); !proposed) [[unlikely]] {
+    evaluation_.events().clear();
+    if (must_be_kept) {
+      out.truncate(before);
+      call.reply().error(refusal(proposed.error()));
+    }
+  }
+  return finish();
+}
+
+bool CommandRunner::resident(const CommandSpec& spec, const Call& call, Level level) {
+  wanted_.clear();
+  return also_resident(spec, call, level);
+}
+
+bool CommandRunner::also_resident(const CommandSpec& spec, const Call& call, Level level) {
+  collect(spec, call, level);
+  return wanted_.empty();
+}
+
+bool CommandRunner::waits_for_reader(const CommandSpec& spec, const Call& call) {
+  return (spec.flags & kWrite) != 0 && evaluation_.has_locks() && meets_lock(evaluation_, spec, call);
+}
+
+Result<> CommandRunner::begin_transaction(Level level, int64_t now_ms, bool writes) {
+  if (writes && !room()) return Error{ErrorCode::kFull, std::string(kNoRoom)};
+  transaction_is_kept_ = writes || shard_.member != nullptr;
+  begin(level, now_ms, writes);
+  evaluation_.read_at_once(true);
+  return {};
+}
+
+Outcome CommandRunner::run_in_transaction(const CommandSpec& spec, Call& call) {
+  call.evaluation = &evaluation_;
+  const Outcome outcome = run_data_command(spec, call);
+  count_lookups(spec, call);
+  return outcome;
+}
+
+std::optional<Remembered> CommandRunner::recall(const RequestId& id) {
+  const StringRead read = evaluation_.string(KeyRef(kSessionDatabase, id.client));
+  evaluation_.take_lookups();
+  if (read.lookup == Lookup::kMissing) return std::nullopt;
+  std::optional<Remembered> last = Remembered::decode(read.value);
+  CHECK(read.lookup == Lookup::kFound && last, "what is remembered of a client can be read");
+  return last;
+}
+
+Result<Outcome> CommandRunner::end_transaction() {
+  evaluation_.read_at_once(false);
+  if (Result<> proposed = propose(); !proposed) {
+    evaluation_.events().clear();
+    if (transaction_is_kept_) return Error{ErrorCode::kFull, std::string(refusal(proposed.error()))};
+  }
+  return finish();
+}
+
+Outcome CommandRunner::confirm(Level level) {
+  completion_ = {};
+  if (!shard_.member || level != Level::kStrong) return Outcome::kDone;
+  command_log_ = strong_log_.get();
+  wrote_ = false;
+  // What was found may have been pending.
+  return finish({true, !shard_.member->unsettled().empty()});
+}
+
+std::optional<uint64_t> CommandRunner::digest(const KeyRef& key, Level level, int64_t now_ms) {
+  if (shard_.member && level == Level::kStrong && !shard_.member->pending().empty()) {
+    if (const PendingKey* const proposed = shard_.member->pending().find(key.database, key.name)) {
+      return proposed->digest(key.hash, now_ms);
+    }
+  }
+  const Keyspace::Found found = shard_.keyspace->find(key.database, key.name, key.hash);
+  if (found.presence == Keyspace::Presence::kUnknown) {
+    wanted_.assign(1, WantedRow{false, key.database, std::string(key.name)});
+    return std::nullopt;
+  }
+  if (!found.row) return 0;
+  const Keyspace::KeyInfo info = shard_.keyspace->info(*found.row, now_ms);
+  return info.exists && !info.expired ? shard_.keyspace->digest(*found.row, key.hash) : 0;
+}
+
+}  // namespace capstan

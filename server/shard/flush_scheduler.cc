@@ -1,0 +1,167 @@
+#include "server/shard/flush_scheduler.h"
+
+#include <spdlog/spdlog.h>
+
+#include <algorithm>
+#include <thread>
+#include <utility>
+
+#include "base/check.h"
+#include "base/clock.h"
+
+namespace capstan {
+
+using lmdb_store::Keyspace;
+
+namespace {
+
+constexpr int64_t kIdleFlush_ms = 10'000;
+constexpr int64_t kRetryFlush_ms = 1'000;
+constexpr double kFlushFrom = 0.6;  // of journal-limit
+
+}  // namespace
+
+bool FlushScheduler::turn(int64_t now_ms) {
+  notice_time(now_ms);
+  if (job_) return continue_flush(now_ms);
+  if (!wants_flush(now_ms)) return false;
+  start_flush();
+  return true;
+}
+
+void FlushScheduler::notice_time(int64_t now_ms) {
+  // Its own writes, and as a follower its leader's.
+  const uint64_t applied = shard_.keyspace->applied()[shard_.log];
+  if (std::exchange(applied_seen_, applied) != applied) last_write_ms_ = now_ms;
+  // The system's clock may have been set back.
+  last_write_ms_ = std::min(last_write_ms_, now_ms);
+  retry_flush_ms_ = std::min(retry_flush_ms_, now_ms + kRetryFlush_ms);
+}
+
+bool FlushScheduler::wants_flush(int64_t now_ms) const {
+  if (now_ms < retry_flush_ms_) return false;
+  if (flush_soon_) return true;
+  const lmdb_store::Position flushed = shard_.keyspace->flushed_position();
+  if (shard_.keyspace->needs_flush()) {
+    if (!waiters_.empty() || now_ms - last_write_ms_ >= kIdleFlush_ms) return true;
+    if (shard_.keyspace->dirty_bytes() >= shard_.keyspace->options().dirty_bytes) return true;
+  } else if (!shard_.journal->kept_for(shard_.id) || flushable_position() <= flushed) {
+    // Else entries that the state on disk does not cover yet (terms, where a rebuilt log begins) keep the journal that
+    // other shards go on writing.
+    return false;
+  }
+  // A round is to end when what it releases of the journal reaches the limit. Its jobs are spread over the time until
+  // then, so that they take little of the machine at any time.
+  const double due = kFlushFrom + (1 - kFlushFrom) * shard_.keyspace->flush_progress();
+  // Some of it may have to stay: what no group agrees on.
+  const lmdb_store::Position flushable = flushable_position();
+  if (flushable <= flushed) return false;
+  const uint64_t released = shard_.journal->bytes_since(flushed) - shard_.journal->bytes_since(flushable);
+  return static_cast<double>(released) >= due * static_cast<double>(limits_.journal_bytes);
+}
+
+void FlushScheduler::start_flush() {
+  job_position_ = shard_.journal->end();
+  job_ = begin_flush(flushable_position(), limits_.job_bytes);
+  submitted_ = sync_requested_ = false;
+}
+
+std::shared_ptr<lmdb_store::FlushJob> FlushScheduler::begin_flush(lmdb_store::Position position, uint64_t bytes) {
+  if (shard_.member) shard_.keyspace->set_group_state(shard_.member->stored_state());
+  return shard_.keyspace->begin_flush(position, bytes);
+}
+
+void FlushScheduler::submit_flush() {
+  submitted_ = true;
+  thread_.submit(job_, completions_, [] {});
+}
+
+// The state on disk never covers a record that the journal may lose: first the journal is synced. Its end wakes the
+// worker, as that of the job does.
+bool FlushScheduler::continue_flush(int64_t now_ms) {
+  if (!submitted_) {
+    if (shard_.journal->synced() >= job_position_) {
+      submit_flush();
+    } else if (shard_.journal->written() < job_position_) {
+      return true;  // the next turn writes it
+    } else if (!std::exchange(sync_requested_, true)) {
+      shard_.journal->request_sync();
+    }
+    return false;
+  }
+  if (!job_->done()) return false;
+  // A scan may have finished a failed one.
+  if (shard_.keyspace->flushing() && shard_.keyspace->finish_flush()) return true;
+  end_flush(now_ms);
+  return true;
+}
+
+void FlushScheduler::end_flush(int64_t now_ms) {
+  const auto ended = std::exchange(job_, nullptr);
+  const Result<>& result = ended->result();
+  shard_.stats.last_flush_failed = !result.ok();
+  if (!result) {
+    // A full disk may get space again; what was not flushed stays in memory and in the journal. Any other failure
+    // leaves it unknown what the disk holds.
+    if (result.error().code != ErrorCode::kFull) {
+      spdlog::critical("shard {}: flush failed: {}", shard_.id, result.error().message);
+      CHECK(false, "LMDB could not be written");
+    }
+    spdlog::error("shard {}: no space for a flush, it is tried again: {}", shard_.id, result.error().message);
+    retry_flush_ms_ = now_ms + kRetryFlush_ms;
+    shard_.journal->drop_spares();
+  } else {
+    shard_.stats.flushed_rows += ended->rows_written();
+    if (!ended->last) return;
+    ++shard_.stats.flushes;
+    shard_.stats.last_flush_ms = now_ms;
+    flush_soon_ = false;
+    shard_.journal->release(shard_.id, shard_.keyspace->flushed_position());
+  }
+  end_waiting(result);
+}
+
+// The journal's positions are the worker's, so entries of other shards may lie below a waiter's.
+void FlushScheduler::end_waiting(const Result<>& result) {
+  const auto ended = [&](const Waiter& waiter) {
+    if (result.ok() && waiter.position > shard_.keyspace->flushed_position() && shard_.keyspace->needs_flush())
+      return false;
+    waiter.done(result);
+    return true;
+  };
+  std::erase_if(waiters_, ended);
+}
+
+void FlushScheduler::checkpoint(std::function<void(Result<>)> done) {
+  if (!shard_.keyspace->needs_flush() && !job_) return done({});
+  waiters_.push_back({shard_.journal->end(), std::move(done)});
+}
+
+Result<> FlushScheduler::flush_now(lmdb_store::Position position) {
+  if (!shard_.keyspace->needs_flush()) return {};
+  const auto now = begin_flush(position, Keyspace::kWhole);
+  Result<> result = now->run();
+  while (shard_.keyspace->finish_flush()) {
+  }
+  return result;
+}
+
+void FlushScheduler::wait_for_job() {
+  for (; job_; std::this_thread::yield()) continue_flush(wall_ms());
+}
+
+bool FlushScheduler::store_group(const StoredGroup& stored) {
+  if (job_) return false;
+  shard_.keyspace->set_group_state(stored.encode());
+  if (!shard_.keyspace->needs_flush()) return true;
+  // Not by flush_now(), which would store the state as the group has it now.
+  const auto whole = shard_.keyspace->begin_flush(flushable_position(), Keyspace::kWhole);
+  const Result<> flushed = whole->run();
+  while (shard_.keyspace->finish_flush()) {
+  }
+  if (!flushed && flushed.error().code == ErrorCode::kFull) return false;
+  CHECK(flushed.ok(), "LMDB could be written");
+  return true;
+}
+
+}  // namespace capstan

@@ -1,0 +1,74 @@
+// Decides when a shard's changed rows are written to its store, and releases the journal behind them. A flush is a
+// round of jobs on the flush thread. It starts when dirty rows or the journal reach their limit, when the shard is
+// idle, or on request. Belongs to the shard's worker.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <vector>
+
+#include "lmdb-store/keyspace/flush_thread.h"
+#include "server/shard/shard_state.h"
+
+namespace capstan {
+
+class FlushScheduler {
+ public:
+  struct Limits {
+    uint64_t journal_bytes;  // unreleased
+    uint64_t job_bytes;      // of rows
+  };
+
+  // The references outlive the scheduler.
+  FlushScheduler(ShardState& shard, lmdb_store::FlushThread& thread, lmdb_store::Completions& completions,
+                 Limits limits)
+      : shard_(shard), thread_(thread), completions_(completions), limits_(limits) {}
+
+  // Once per loop iteration, with the time of the shard's clock. Returns true if there is more to do soon.
+  bool turn(int64_t now_ms);
+  void flush_soon() { flush_soon_ = true; }
+  // Calls `done` when the store has all records so far, or when the flush has failed.
+  void checkpoint(std::function<void(Result<>)> done);
+  // The store can cover the journal up to this position.
+  lmdb_store::Position flushable_position() const {
+    return shard_.member ? shard_.member->flushable_position() : shard_.journal->end();
+  }
+
+  // --- these block the worker
+  void wait_for_job();
+  // Precondition: no job is under way, and the shard's entries below `position` are applied.
+  Result<> flush_now(lmdb_store::Position position);
+  // Flushes with the given state of the group. Returns false if a job is under way or the disk is full.
+  bool store_group(const StoredGroup& stored);
+
+ private:
+  struct Waiter {
+    lmdb_store::Position position;
+    std::function<void(Result<>)> done;
+  };
+
+  void notice_time(int64_t now_ms);
+  bool wants_flush(int64_t now_ms) const;
+  void start_flush();
+  std::shared_ptr<lmdb_store::FlushJob> begin_flush(lmdb_store::Position position, uint64_t bytes);
+  void submit_flush();
+  bool continue_flush(int64_t now_ms);
+  void end_flush(int64_t now_ms);
+  void end_waiting(const Result<>& result);
+
+  ShardState& shard_;
+  lmdb_store::FlushThread& thread_;
+  lmdb_store::Completions& completions_;
+  const Limits limits_;
+  std::shared_ptr<lmdb_store::FlushJob> job_;  // until its rows are marked clean
+  lmdb_store::Position job_position_ = 0;      // of the journal: its rows contain no entries from there on
+  bool sync_requested_ = false;                // of the journal, up to job_position_
+  bool submitted_ = false;                     // after that sync
+  bool flush_soon_ = false;
+  int64_t last_write_ms_ = 0;
+  uint64_t applied_seen_ = 0;  // STRONG records, as of the last loop iteration
+  int64_t retry_flush_ms_ = 0;
+  std::vector<Waiter> waiters_;
+};
+
+}  // namespace capstan

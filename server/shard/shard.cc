@@ -1,0 +1,266 @@
+#include "server/shard/shard.h"
+
+#include <utility>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "server/shard/active_expiry.h"
+#include "server/shard/shard_quorums.h"
+#include "server/shard/shard_recovery.h"
+
+namespace capstan {
+
+using lmdb_store::AgreedLog;
+using lmdb_store::Keyspace;
+
+struct Shard::Impl : ShardState {
+  Impl(ShardState state, std::string its_directory, Services its_services, Options its_options)
+      : ShardState(std::move(state)),
+        directory(std::move(its_directory)),
+        services(std::move(its_services)),
+        options(std::move(its_options)) {}
+  void join_group(RecoveredGroup group);
+
+  const std::string directory;
+  const Services services;
+  Options options;
+  CommandRunner runner{*this};
+  ActiveExpiry expiry{*this, runner};
+  FlushScheduler flushes{
+      *this, services.flush_thread, services.completions, {options.journal_limit, options.flush_job_bytes}};
+  std::unique_ptr<ShardRecovery> recovery = std::make_unique<ShardRecovery>(*this, flushes);  // until start()
+  std::optional<consensus::PeerId> founded_as;
+  std::unique_ptr<ShardQuorums> quorums;
+};
+
+// ---- starting and stopping
+
+Result<std::unique_ptr<Shard>> Shard::open(ShardId id, const std::string& directory, Services services,
+                                           const Options& options) {
+  auto store = services.platform.open_store(directory);
+  if (!store) return store.error();
+  auto keyspace = Keyspace::open(**store, options.keyspace);
+  if (!keyspace) return keyspace.error();
+  auto impl = std::make_unique<Impl>(ShardState{id, options.group.has_value(), std::move(*store), std::move(*keyspace)},
+                                     directory, std::move(services), options);
+  if (options.boot.empty()) impl->options.boot = impl->services.platform.boot_identity();
+  if (Result<> loaded = impl->recovery->load(options.recovery_window_bytes); !loaded) return loaded.error();
+  if (const std::optional<StoredGroup>& stored = impl->recovery->stored_group()) impl->founded_as = stored->self;
+  return std::unique_ptr<Shard>(new Shard(std::move(impl)));
+}
+
+Shard::Shard(std::unique_ptr<Impl> impl) : impl_(std::move(impl)), clustered_(impl_->clustered) {}
+Shard::~Shard() = default;
+
+Result<> Shard::replay(uint8_t entry_type, uint64_t position, std::string_view payload) {
+  return impl_->recovery->replay(entry_type, position, payload);
+}
+
+Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
+  Impl& shard = *impl_;
+  shard.journal = &journal;
+  const std::unique_ptr<ShardRecovery> recovery = std::move(shard.recovery);
+  if (!clustered_) {
+    const LogId fresh_log{LogId::kAgreedBit | shard.services.platform.random_word()};
+    if (Result<> done = recovery->finish_single_node(tail_cut, shard.options.boot, fresh_log); !done) return done;
+    const auto only_log = std::make_shared<SingleNodeLog>(shard.id, shard.log, journal, *shard.keyspace, shard.clock,
+                                                          shard.options.boot, shard.options.tail_may_be_lost);
+    shard.runner.set_logs(only_log, only_log);
+  } else if (recovery->stored_group()) {
+    Result<RecoveredGroup> group = recovery->finish_group();
+    if (!group) return group.error();
+    shard.join_group(std::move(*group));
+  }
+  if (shard.keyspace->needs_flush()) shard.flushes.flush_soon();
+  journal.release(shard.id, shard.keyspace->flushed_position());
+  return {};
+}
+
+Result<> Shard::close(bool flush) {
+  Impl& shard = *impl_;
+  if (shard.journal) {
+    if (Result<lmdb_store::Position> written = shard.journal->write(); !written) return written.error();
+    if (Result<> synced = shard.journal->sync(); !synced) return synced;
+  }
+  if (shard.quorums) shard.quorums->close();
+  shard.flushes.wait_for_job();
+  if (!flush || !shard.journal) return {};
+  if (shard.member) shard.keyspace->set_group_state(shard.member->stored_state());
+  if (!shard.options.group) {
+    AgreedLog whole = shard.keyspace->agreed_log();
+    whole.tail_may_be_lost = false;  // all of it is synced
+    shard.keyspace->set_agreed_log(std::move(whole));
+  }
+  if (Result<> flushed = shard.flushes.flush_now(shard.flushes.flushable_position()); !flushed) return flushed;
+  shard.journal->release(shard.id, shard.keyspace->flushed_position());
+  return {};
+}
+
+// ---- commands
+
+Outcome Shard::run(const CommandSpec& spec, Call& call, Level level) { return impl_->runner.run(spec, call, level); }
+Outcome Shard::run_at_once(const CommandSpec& spec, Call& call, Level level) {
+  return impl_->runner.run_at_once(spec, call, level);
+}
+bool Shard::resident(const CommandSpec& spec, const Call& call, Level level) {
+  return impl_->runner.resident(spec, call, level);
+}
+bool Shard::also_resident(const CommandSpec& spec, const Call& call, Level level) {
+  return impl_->runner.also_resident(spec, call, level);
+}
+bool Shard::waits_for_reader(const CommandSpec& spec, const Call& call) {
+  return impl_->runner.waits_for_reader(spec, call);
+}
+Result<> Shard::begin_transaction(Level level, int64_t now_ms, bool writes) {
+  return impl_->runner.begin_transaction(level, now_ms, writes);
+}
+Outcome Shard::run_in_transaction(const CommandSpec& spec, Call& call) {
+  return impl_->runner.run_in_transaction(spec, call);
+}
+std::optional<Remembered> Shard::recall(const RequestId& id) { return impl_->runner.recall(id); }
+void Shard::remember(const RequestId& id, const Remembered& result) { impl_->runner.remember(id, result); }
+Result<Outcome> Shard::end_transaction() { return impl_->runner.end_transaction(); }
+Outcome Shard::confirm(Level level) { return impl_->runner.confirm(level); }
+const Completion& Shard::completion() const { return impl_->runner.completion(); }
+ReplyFate Shard::fate(const Completion& completion) const { return impl_->runner.fate(completion); }
+std::optional<uint64_t> Shard::digest(const KeyRef& key, Level level, int64_t now_ms) {
+  return impl_->runner.digest(key, level, now_ms);
+}
+Evaluation& Shard::last_evaluation() { return impl_->runner.evaluation(); }
+const Record& Shard::last_record() const { return impl_->runner.evaluation().effects().record(); }
+
+bool Shard::serves(Level level) const {
+  if (!clustered_) return true;
+  const GroupMember* const member = impl_->member.get();
+  return member != nullptr && (level == Level::kStrong ? member->serves() : member->whole());
+}
+
+bool Shard::has_applied(const Clock& clock) const {
+  return impl_->member ? impl_->member->has_applied(clock) : impl_->keyspace->applied().covers(clock);
+}
+
+void Shard::fetch(std::function<void()> ready) {
+  std::vector<lmdb_store::WantedRow> wanted = impl_->runner.take_wanted_rows();
+  if (wanted.empty()) return ready();
+  impl_->keyspace->fetch(std::move(wanted), impl_->services.read_pool, impl_->services.completions, std::move(ready));
+}
+
+std::optional<uint64_t> Shard::applied_digest(const KeyRef& key) {
+  const Keyspace::Found found = impl_->keyspace->find(key.database, key.name, key.hash);
+  if (found.presence == Keyspace::Presence::kUnknown) return std::nullopt;
+  return found.row ? impl_->keyspace->digest(*found.row, key.hash) : 0;
+}
+
+// ---- background work
+
+bool Shard::turn(int64_t now_ms) {
+  Impl& shard = *impl_;
+  bool more = shard.expiry.turn(now_ms);
+  more |= shard.keyspace->evict(kEvictionSlice);
+  return shard.flushes.turn(shard.clock.time(now_ms)) || more;
+}
+
+void Shard::checkpoint(std::function<void(Result<>)> done) { impl_->flushes.checkpoint(std::move(done)); }
+
+bool Shard::overloaded() const {
+  // While flushes catch up, or when they fail, as much again may get dirty.
+  const Keyspace& keyspace = *impl_->keyspace;
+  return impl_->journal->starved() || (impl_->member && impl_->member->overloaded()) ||
+         keyspace.dirty_bytes() + keyspace.flushing_bytes() >= 2 * keyspace.options().dirty_bytes;
+}
+
+void Shard::set_active_expiry(bool on) { impl_->expiry.set_enabled(on); }
+void Shard::want_events(uint32_t classes) { impl_->runner.evaluation().want_events(classes); }
+std::vector<Event>& Shard::events() { return impl_->runner.evaluation().events(); }
+const HybridClock& Shard::clock() const { return impl_->clock; }
+ShardId Shard::id() const { return impl_->id; }
+Keyspace& Shard::keyspace() { return *impl_->keyspace; }
+const Shard::Stats& Shard::stats() const { return impl_->stats; }
+
+void Shard::reset_stats() { impl_->stats.expired_keys = impl_->stats.keyspace_hits = impl_->stats.keyspace_misses = 0; }
+
+// ---- the group
+
+void Shard::Impl::join_group(RecoveredGroup group) {
+  GroupMember::Options of_member{options.group->consensus, options.group->log_bytes};
+  of_member.pinned_bytes = options.group->pinned_bytes;
+  of_member.max_clock_skew_ms = options.group->max_clock_skew_ms;
+  of_member.group.self = group.stored.self;
+  GroupMember::Services services_of_member{
+      *journal,      *keyspace,        clock,
+      services.send, services.to_node, [this](const StoredGroup& stored) { return flushes.store_group(stored); },
+      wall_ms,       services.joined};
+  member = std::make_unique<GroupMember>(id, group.stored, of_member, std::move(services_of_member),
+                                         std::move(group.raft), std::move(group.writers), group.first_unapplied,
+                                         services.platform.random_word(), boot_ns());
+  runner.set_logs(std::make_shared<RaftLog>(*member),
+                  std::make_shared<OwnWriterLog>(*member, *journal, *keyspace, options.tail_may_be_lost));
+  member->writers().set_backlog_limit(options.group->backlog_limit);
+  member->set_protocol_version(runner.evaluation().protocol_version());
+  runner.evaluation().set_pending(&member->pending(), &member->unsettled());
+}
+
+Result<> Shard::found(consensus::PeerId self, LogId log, const consensus::Configuration& configuration) {
+  Impl& shard = *impl_;
+  CHECK(shard.options.group && !shard.founded_as && shard.journal && log.agreed());
+  // A new disk has lost all writes that its predecessor acknowledged.
+  if (!configuration.is_member(self)) {
+    if (Result<> marked = LossMarker(shard.services.platform.files(), shard.directory).set(); !marked) return marked;
+  }
+  consensus::Recovered nothing{{}, consensus::Log({0, 0, configuration}), 0, false, false};
+  shard.log = log;
+  shard.founded_as = self;
+  const StoredGroup stored{self, log, {0, 0, configuration}, {}};
+  shard.keyspace->set_group_state(stored.encode());
+  // Durable before anything is promised in the group's name.
+  if (Result<> flushed = shard.flushes.flush_now(shard.journal->end()); !flushed) return flushed;
+  shard.join_group({stored, std::move(nothing), WriterRecovery({}, {}), shard.journal->end()});
+  return {};
+}
+
+Result<> Shard::start_quorums(PreferenceList nodes) {
+  Impl& shard = *impl_;
+  ShardPlatform& platform = shard.services.platform;
+  Result<std::unique_ptr<HintStore>> hints = HintStore::open(platform, shard.directory + "/hints");
+  if (!hints) return hints.error();
+  ShardQuorums::Services services{*this, *shard.journal, shard.services.to_node,
+                                  LossMarker(platform.files(), shard.directory), platform.random_word()};
+  shard.quorums = std::make_unique<ShardQuorums>(std::move(services), std::move(nodes), std::move(*hints),
+                                                 boot_ns() / consensus::kMillisecond);
+  return {};
+}
+
+ShardQuorums* Shard::quorums() { return impl_->quorums.get(); }
+
+std::optional<consensus::PeerId> Shard::founded_as() const { return impl_->founded_as; }
+void Shard::set_log(LogId log) {
+  CHECK(clustered_ && !impl_->founded_as);
+  impl_->log = log;
+}
+ProtocolVersion Shard::protocol_version() const { return impl_->runner.evaluation().protocol_version(); }
+void Shard::set_protocol_version(ProtocolVersion version) {
+  impl_->runner.evaluation().set_protocol_version(version);
+  if (impl_->member) impl_->member->set_protocol_version(version);
+}
+LogId Shard::log() const { return impl_->log; }
+GroupMember* Shard::member() { return impl_->member.get(); }
+
+ShardStatus Shard::status() const {
+  ShardStatus status;
+  status.id = impl_->id;
+  status.leads = status.serves = !impl_->options.group;
+  if (impl_->member) impl_->member->describe(status, boot_ns());
+  if (impl_->quorums) status.quorums = impl_->quorums->report();
+  return status;
+}
+
+void Shard::set_tail_may_be_lost(bool may_be_lost) { impl_->options.tail_may_be_lost = may_be_lost; }
+
+void Shard::set_backlog_limit(uint64_t bytes) {
+  if (impl_->options.group) impl_->options.group->backlog_limit = bytes;
+  if (impl_->member) impl_->member->writers().set_backlog_limit(bytes);
+}
+
+lmdb_store::Position Shard::flushed_position() const { return impl_->keyspace->flushed_position(); }
+
+}  // namespace capstan

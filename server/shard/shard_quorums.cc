@@ -1,0 +1,136 @@
+#include "server/shard/shard_quorums.h"
+
+#include <utility>
+
+namespace capstan {
+namespace {
+
+// For so long after the start, commands wait for a node that has not connected yet.
+constexpr int64_t kStartupGraceMs = 1500;
+
+}  // namespace
+
+ShardQuorums::ShardQuorums(Services services, PreferenceList nodes, std::unique_ptr<HintStore> hints, int64_t now_ms)
+    : shard_(services.shard),
+      links_{shard_.id(), std::move(nodes), std::move(services.to_node)},
+      hint_sender_(links_.nodes,
+                   {
+                       [this](Dot first, uint64_t bytes) {
+                         return home_ ? home_->read(first, bytes) : fallback_->read(first, bytes);
+                       },
+                       [this](NodeIndex node, const HintBatch& batch) { links_.send(node, "hints", batch); },
+                   },
+                   services.seed),
+      startup_ends_ms_(now_ms + kStartupGraceMs) {
+  if (links_.nodes.is_home(links_.nodes.self())) {
+    home_.emplace(shard_, services.journal, links_, settings_, std::move(services.marker), services.seed);
+  } else {
+    fallback_.emplace(links_, settings_, std::move(hints), services.seed);
+  }
+  for (NodeIndex node = 0; node < links_.nodes.size(); ++node) {
+    if (links_.to_node(links_.nodes.name(node)) != nullptr) links_.nodes.set_connected(node, true);
+  }
+}
+
+QuorumRound ShardQuorums::begin_write() {
+  ++report_.writes;
+  return home_ ? coordinator().begin_write() : fallback_->next_round();
+}
+
+QuorumStatus ShardQuorums::check_write(QuorumRound round, const Quorum& quorum, Level level) {
+  const PreferenceList& nodes = links_.nodes;
+  const auto acknowledged = [&](NodeIndex node) { return home_ && coordinator().acknowledged(node, round); };
+  WriteAcknowledgements write{nodes.tally(quorum, acknowledged)};
+  // A STRONG write has committed by now, so a majority has it.
+  if (level == Level::kStrong && !quorum.per_data_centre())
+    write.homes.count = std::max(write.homes.count, nodes.homes() / 2 + 1);
+  if (write.homes.met()) return {QuorumStatus::State::kMet, write.homes};
+  // Even a failure says that the write is kept, so it waits until this node has stored it.
+  if (home_ ? round > coordinator().last_round() : !fallback_->has_stored(round))
+    return {QuorumStatus::State::kWaiting, write.homes};
+  if (home_) {
+    write.responsive_homes =
+        nodes.tally(quorum, [&](NodeIndex node) { return acknowledged(node) || coordinator().responsive(node); }).count;
+    write.reachable_homes =
+        nodes.tally(quorum, [&](NodeIndex node) { return acknowledged(node) || coordinator().reachable(node); }).count;
+  }
+  const bool any_node_counts = quorum.kind != Quorum::Kind::kAll && !quorum.per_data_centre();
+  if (settings_.sloppy && level != Level::kStrong && any_node_counts && write.homes.needed <= nodes.homes()) {
+    const uint32_t own_hint = fallback_ ? 1 : 0;
+    write.hints = own_hint + hint_sender_.acknowledgements(round);
+    write.possible_hints = own_hint + hint_sender_.possible_acknowledgements(round);
+  }
+  return write_status(write);
+}
+
+FallbackNode* ShardQuorums::blind_writes() {
+  return fallback_ && settings_.sloppy && enabled() && all_homes_down() ? &*fallback_ : nullptr;
+}
+
+ReadTicket ShardQuorums::begin_read(std::span<const QuorumCoordinator::Key> keys) {
+  ++report_.reads;
+  return coordinator().begin_read(keys);
+}
+
+Result<> ShardQuorums::receive(std::string_view node, std::span<const std::string_view> words) {
+  const std::optional<NodeIndex> from = links_.nodes.find(node);
+  if (!from) return {};
+  WordReader in(words.subspan(3));
+  const std::string_view kind = in.next();
+  if (kind == "stored") {
+    const auto id = in.number<uint64_t>();
+    const bool stored = in.number<unsigned>() != 0;
+    if (in.ok()) hint_sender_.receive_result(*from, id, stored);
+  } else if (home_) {
+    home_->receive(*from, kind, in);
+  } else {
+    fallback_->receive(*from, kind, in);
+  }
+  if (!in.ok()) return Error{ErrorCode::kInvalid, "a malformed quorum message"};
+  return {};
+}
+
+void ShardQuorums::set_connected(std::string_view node, bool connected) {
+  const std::optional<NodeIndex> index = links_.nodes.find(node);
+  if (!index) return;
+  links_.nodes.set_connected(*index, connected);
+  hint_sender_.link_changed(*index);
+  home_ ? home_->link_changed(*index) : fallback_->link_changed(*index);
+}
+
+void ShardQuorums::flush(int64_t now_ms) {
+  if (now_ms >= startup_ends_ms_) {
+    startup_ends_ms_ = INT64_MAX;
+    links_.nodes.end_startup();
+  }
+  if (!enabled()) return;
+  home_ ? home_->flush(now_ms) : fallback_->flush(now_ms);
+  if (const uint32_t copies = hint_copies(); copies > 0) {
+    hint_sender_.flush(copies, home_ ? home_->backlog() : fallback_->backlog(), now_ms);
+  }
+}
+
+// One for each home replica that is away. A fallback node is itself one of the copies of its blind writes.
+uint32_t ShardQuorums::hint_copies() {
+  const PreferenceList& nodes = links_.nodes;
+  if (!settings_.sloppy || nodes.size() == nodes.homes()) return 0;
+  if (fallback_) return nodes.homes() - 1;
+  return nodes.tally({}, [this](NodeIndex node) { return !coordinator().responsive(node); }).count;
+}
+
+void ShardQuorums::close() {
+  if (home_) home_->close();
+}
+
+QuorumReport ShardQuorums::report() {
+  QuorumReport report = report_;
+  if (home_) {
+    report.read_repairs = coordinator().read_repairs();
+    report.recovering = home_->recovering();
+  } else {
+    fallback_->describe(report);
+  }
+  return report;
+}
+
+}  // namespace capstan

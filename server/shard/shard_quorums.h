@@ -1,0 +1,66 @@
+// A shard's quorums on this node, which is either a home replica or a fallback node. The executor asks here whether a
+// read may be evaluated and whether a write has its acknowledgements. Belongs to the shard's worker.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <span>
+#include <string>
+
+#include "server/shard/fallback_node.h"
+#include "server/shard/home_replica.h"
+
+namespace capstan {
+
+class ShardQuorums {
+ public:
+  struct Services {
+    Shard& shard;
+    lmdb_store::Journal& journal;
+    std::function<resp::OutputBuffer*(std::string_view node)> to_node;
+    LossMarker marker;
+    uint64_t seed;  // differs at every start
+  };
+
+  ShardQuorums(Services services, PreferenceList nodes, std::unique_ptr<HintStore> hints, int64_t now_ms);
+  void configure(const QuorumSettings& settings) { settings_ = settings; }
+
+  // --- writes
+  // Returns the round that covers the writes evaluated so far.
+  QuorumRound begin_write();
+  // Hints count only at the weak levels, and not towards ALL or the quorums per data centre.
+  QuorumStatus check_write(QuorumRound round, const Quorum& quorum, Level level);
+  bool all_homes_down() const { return links_.nodes.homes_down() == links_.nodes.homes(); }
+  // Returns nullptr unless this node takes blind writes now.
+  FallbackNode* blind_writes();
+
+  // --- reads, on a home replica
+  ReadTicket begin_read(std::span<const QuorumCoordinator::Key> keys);
+  QuorumCoordinator& coordinator() { return home_->coordinator(); }
+  void count_failure() { ++report_.failures; }
+
+  // --- the worker
+  Result<> receive(std::string_view node, std::span<const std::string_view> words);
+  void set_connected(std::string_view node, bool connected);
+  // Once per loop iteration, after the journal was written and new records were sent.
+  void flush(int64_t now_ms);
+  int64_t deadline_ms() const { return home_ && enabled() ? home_->deadline_ms() : INT64_MAX; }
+  // At shutdown, after the journal was synced.
+  void close();
+  QuorumReport report();
+
+ private:
+  bool enabled() const { return shard_.protocol_version() >= kQuorumProtocol; }
+  uint32_t hint_copies();
+
+  Shard& shard_;
+  QuorumLinks links_;
+  QuorumSettings settings_;
+  std::optional<HomeReplica> home_;  // exactly one of these two
+  std::optional<FallbackNode> fallback_;
+  HintSender hint_sender_;
+  int64_t startup_ends_ms_;
+  QuorumReport report_;
+};
+
+}  // namespace capstan

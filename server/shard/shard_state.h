@@ -1,0 +1,39 @@
+// The data that the parts of a shard share. Shard owns it and fills it in as the shard starts.
+#pragma once
+
+#include <memory>
+
+#include "base/hlc.h"
+#include "lmdb-store/journal/journal.h"
+#include "lmdb-store/keyspace/keyspace.h"
+#include "server/replication/group_member.h"
+
+namespace capstan {
+
+// Rows that are considered for eviction at a time.
+inline constexpr size_t kEvictionSlice = 2'000;
+
+struct ShardStats {
+  uint64_t expired_keys = 0;
+  uint64_t keyspace_hits = 0;  // keys that commands which only read found, or did not find
+  uint64_t keyspace_misses = 0;
+  uint64_t records = 0;
+  uint64_t flushes = 0;
+  uint64_t flushed_rows = 0;
+  int64_t last_flush_ms = 0;  // wall clock of the last flush that ended well; 0: none since the start
+  bool last_flush_failed = false;
+};
+
+struct ShardState {
+  ShardId id = 0;
+  bool clustered = false;
+  std::unique_ptr<lmdb_store::Store> store;
+  std::unique_ptr<lmdb_store::Keyspace> keyspace;
+  lmdb_store::Journal* journal = nullptr;  // nullptr during recovery
+  HybridClock clock;
+  LogId log;                            // of STRONG records
+  std::unique_ptr<GroupMember> member;  // nullptr on a single node, and while this node has no replica
+  ShardStats stats;
+};
+
+}  // namespace capstan

@@ -1,0 +1,37 @@
+// The one walk over the keys of a command line: for routing, reading ahead, COMMAND GETKEYS, … Pure.
+#pragma once
+
+#include <cstddef>
+#include <span>
+#include <string_view>
+
+#include "server/table/command.h"
+
+namespace capstan {
+
+// How many keys follow the argument that counts them. 0: it is no number of arguments that there are; the command will
+// say so. Precondition: the row has keys.numkeys.
+size_t counted_keys(const CommandSpec& spec, std::span<const std::string_view> words);
+
+// Where the key of an option stands; 0: the option is not there.
+size_t key_of_option(const CommandSpec& spec, const KeyOption& option, std::span<const std::string_view> words);
+
+// Calls f(index) for the words that are keys, in the order of COMMAND GETKEYS. Precondition: the arity is right.
+template <typename F>
+void for_each_key(const CommandSpec& spec, std::span<const std::string_view> words, F f) {
+  const KeyPositions& keys = spec.keys;
+  if (keys.first > 0) {
+    const int count = static_cast<int>(words.size());
+    const int last = keys.last < 0 ? count + keys.last : keys.last;
+    for (int i = keys.first; i <= last && i < count; i += keys.step) f(static_cast<size_t>(i));
+  }
+  if ((spec.flags & kMovableKeys) == 0) [[likely]]
+    return;
+  const size_t counted = keys.numkeys == 0 ? 0 : counted_keys(spec, words);
+  for (size_t i = 1; i <= counted; ++i) f(static_cast<size_t>(keys.numkeys) + i);
+  for (const KeyOption& option : spec.key_options) {
+    if (const size_t key = key_of_option(spec, option, words); key != 0) f(key);
+  }
+}
+
+}  // namespace capstan

@@ -1,0 +1,25 @@
+// Runs a data command on an Evaluation, with conflict resolution around it.
+#pragma once
+
+#include "server/eval/version_editor.h"
+#include "server/table/command.h"
+
+namespace capstan {
+
+// Use this instead of spec.run(call): it adds the fixes of STRONG reads to the record, and answers CONFLICT.
+inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
+  ConflictResolver& conflicts = call.eval().conflicts();
+  conflicts.begin_command(call.resolve_rules);
+  const size_t reply_start = call.reply().position();
+  const Outcome outcome = spec.run(call);
+  if (!conflicts.has_outcome()) [[likely]]
+    return outcome;
+  const bool refused = conflicts.refused();
+  if (refused || outcome == Outcome::kDone) VersionEditor(call.eval()).finish_command();
+  if (!refused) return outcome;
+  call.reply().out().truncate(reply_start);
+  return reply_error(call,
+                     "CONFLICT the key has concurrent values: list them with SIBLINGS, then write one with RESOLVE");
+}
+
+}  // namespace capstan

@@ -1,0 +1,149 @@
+// Histories of clients of simulated clusters (group_simulator.h) are linearizable, and nothing acknowledged is lost.
+#include <boost/test/unit_test.hpp>
+#include <cstdio>
+#include <cstdlib>
+#include <string>
+
+#include "base/random_testing.h"
+#include "server/testing/group_simulator.h"
+#include "server/testing/simulation_scenarios.h"
+
+namespace capstan {
+
+BOOST_AUTO_TEST_SUITE(group_simulation_test)
+
+namespace {
+
+constexpr int kMilliseconds = 5000;
+#ifdef CAPSTAN_SANITIZED  // some thirty times slower
+constexpr uint64_t kFixedRuns = 20;
+constexpr uint64_t kRepeatedRuns = 2;
+#else
+constexpr uint64_t kFixedRuns = 100;
+constexpr uint64_t kRepeatedRuns = 6;
+#endif
+
+void simulate(uint64_t seed, GroupSimulator::Statistics& sum, bool writers = false) {
+  BOOST_TEST_CHECKPOINT("seed " << seed);  // for a CHECK that fails
+  GroupSimulator world(seed, GroupSimulator::options_of(seed), writers, sum);
+  const std::string violation = world.run(kMilliseconds);
+  BOOST_REQUIRE_MESSAGE(violation.empty(), "seed " << seed << ": " << violation);
+}
+
+void tell(const GroupSimulator::Statistics& s) {
+  std::printf(
+      "%lu turns, %lu records, commands: %lu applied (%lu after their leader), %lu unknown, %lu refused; %lu leaders, "
+      "%lu crashes, %lu of them with loss of power, %lu lost disks, %lu rebuilds; %lu commands waited for elements, "
+      "%lu got some\n",
+      s.turns, s.records, s.applied, s.late, s.unknown, s.refused, s.leaders, s.crashes, s.power_losses, s.lost_disks,
+      s.rebuilds, s.blocked, s.served);
+  if (s.written == 0) return;
+  std::printf("%lu records of writers, %lu writers retired, %lu records whose cause was lost\n", s.written, s.retired,
+              s.orphans);
+  std::printf("%lu quorum writes, %lu hinted, %lu blind; %lu quorum reads; reads had to return a write %lu times\n",
+              s.quorum_writes, s.hinted_writes, s.blind_writes, s.quorum_reads, s.required);
+}
+
+}  // namespace
+
+BOOST_AUTO_TEST_CASE(histories_are_linearizable) {
+  GroupSimulator::Statistics sum;
+  for (uint64_t seed = 1; seed <= kFixedRuns; ++seed) simulate(seed, sum);
+  tell(sum);
+  BOOST_TEST(sum.applied > 1000u);
+  BOOST_TEST((sum.late > 0u || kFixedRuns < 100));  // rare
+  BOOST_TEST(sum.unknown > 0u);
+  BOOST_TEST(sum.lost_disks > 0u);
+  BOOST_TEST(sum.rebuilds > 0u);
+  BOOST_TEST(sum.served > 0u);
+  BOOST_TEST(sum.forwarded > 0u);
+  BOOST_TEST(sum.power_losses > 0u);
+}
+
+// A leader had restarted from an older state, which its only other voter needed to be rebuilt from: nobody went on.
+// Power failed before a rebuild was whole on the disk, and what there was passed for a state.
+// Entries came before the first answer of a rebuild, which was then dropped and waited for.
+// A rebuild could not be stored at once: after a crash its records were taken for the next ones, and without one, who
+// had retired by then was not known.
+BOOST_AUTO_TEST_CASE(seeds_that_have_found_something) {
+  GroupSimulator::Statistics sum;
+  for (const uint64_t seed : {3177688433u, 2948367725u, 909135339u}) simulate(seed, sum);
+  for (const uint64_t seed : {3040286688u, 1428818652u}) simulate(seed, sum, true);
+}
+
+// Power failures take the ends of writers' logs: new identities, and causes that nobody has any more.
+BOOST_AUTO_TEST_CASE(writers_logs_are_settled_and_retired) {
+  GroupSimulator::Statistics sum;
+  for (uint64_t seed = 1; seed <= kFixedRuns; ++seed) simulate(seed, sum, true);
+  tell(sum);
+  BOOST_TEST(sum.rebuilds > 0u);
+  BOOST_TEST(sum.retired > 0u);
+  BOOST_TEST(sum.quorum_writes > 0u);
+  BOOST_TEST(sum.hinted_writes > 0u);
+  BOOST_TEST(sum.blind_writes > 0u);
+  BOOST_TEST(sum.quorum_reads > 0u);
+  BOOST_TEST(sum.required > 0u);
+  BOOST_TEST((sum.orphans > 0u || kFixedRuns < 100));  // rare
+}
+
+BOOST_AUTO_TEST_CASE(a_thousand_restarts_leave_little_behind) {
+  constexpr size_t kRestarts = 10 * kFixedRuns;
+  const Footprint left = run_restarts(1, kRestarts);
+  std::printf("%zu writers retired: clocks of %zu entries, rows of %zu bytes, messages of %zu bytes, %zu logs named\n",
+              left.retired, left.clock_entries, left.row_bytes, left.message_bytes, left.dictionary);
+  BOOST_TEST(left.counter == std::to_string(kRestarts + 2));
+  BOOST_TEST(left.retired >= kRestarts);
+  BOOST_TEST(left.clock_entries <= 4u);
+  BOOST_TEST(left.logs <= 3u);
+  BOOST_TEST(left.row_bytes < 250u);
+  BOOST_TEST(left.message_bytes < 500u);
+  BOOST_TEST(left.dictionary <= kRestarts + 3);
+}
+
+BOOST_AUTO_TEST_CASE(a_backlog_stays_on_disk_and_spreads_in_slices) {
+  for (uint64_t seed = 1; seed <= kRepeatedRuns; ++seed) {
+    const Healing healing = run_backlog(seed, seed % 2 == 0 ? 5 : 3, 3000);
+    BOOST_TEST(healing.rebuilds == 0u);
+    BOOST_TEST(healing.backlog_bytes > 1'500'000u);
+    BOOST_TEST(healing.memory_bytes < healing.backlog_bytes / 8);
+    BOOST_TEST(healing.unsettled_bytes < healing.backlog_bytes / 20);
+    BOOST_TEST(healing.unspread_bytes < healing.backlog_bytes / 20);
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_seed_repeats_its_run) {
+  for (uint64_t seed = 1; seed <= kRepeatedRuns; ++seed) {
+    for (const bool writers : {false, true}) {
+      GroupSimulator::Statistics first, second;
+      simulate(seed, first, writers);
+      simulate(seed, second, writers);
+      BOOST_TEST((first == second), "seed " << seed);
+    }
+  }
+}
+
+BOOST_AUTO_TEST_CASE(new_seeds_are_too) {
+  GroupSimulator::Statistics sum;
+  with_new_seeds(50, [&sum](uint64_t seed) { simulate(seed, sum); });
+  tell(sum);
+}
+
+BOOST_AUTO_TEST_CASE(new_seeds_with_writers_are_too) {
+  GroupSimulator::Statistics sum;
+  with_new_seeds(50, [&sum](uint64_t seed) { simulate(seed, sum, true); });
+  tell(sum);
+}
+
+// CAPSTAN_SEED, event by event as far as members log them.
+BOOST_AUTO_TEST_CASE(the_seed_that_is_asked_for) {
+  const char* const seed = std::getenv("CAPSTAN_SEED");
+  if (seed == nullptr) return;
+  GroupSimulator::Statistics sum;
+  simulate(std::stoull(seed), sum);
+  simulate(std::stoull(seed), sum, true);
+  tell(sum);
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan

@@ -1,0 +1,57 @@
+// A machine's disk in memory: files that lose unsynced writes with the power, and stores that outlive the process.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+
+#include "lmdb-store/backend/memory_store.h"
+#include "lmdb-store/testing/journal_testing.h"
+#include "server/shard/shard_platform.h"
+
+namespace capstan {
+
+class SimulatedDisk final : public ShardPlatform {
+ public:
+  explicit SimulatedDisk(uint64_t seed) : random_(seed), journals_(random_.next()) {
+    journals_.options.segment_bytes = uint64_t{256} << 10;
+  }
+
+  lmdb_store::TestNode& journals() { return journals_; }
+  void lose_power() {
+    files().lose_power();
+    ++boots_;
+  }
+  // In each store, `count` commits after the next `after` find the disk full.
+  void fail_commits(uint64_t after, uint64_t count) {
+    for (auto& [directory, store] : stores_) store.fail_commits(after, ErrorCode::kFull, count);
+  }
+
+  lmdb_store::FaultFileSystem& files() override { return journals_.files; }
+  Result<std::unique_ptr<lmdb_store::Store>> open_store(const std::string& directory) override {
+    if (Result<> made = files().make_directory(directory); !made) return made.error();
+    return std::unique_ptr<lmdb_store::Store>(std::make_unique<OpenStore>(stores_[directory]));
+  }
+  uint64_t random_word() override { return random_.next(); }
+  std::string boot_identity() override { return std::to_string(boots_); }
+
+ private:
+  class OpenStore final : public lmdb_store::Store {
+   public:
+    explicit OpenStore(Store& store) : store_(store) {}
+    Result<std::unique_ptr<lmdb_store::ReadView>> read() override { return store_.read(); }
+    Result<std::unique_ptr<lmdb_store::WriteBatch>> write(uint64_t bytes) override { return store_.write(bytes); }
+    bool needs_growth() const override { return store_.needs_growth(); }
+    uint64_t size_bytes() const override { return store_.size_bytes(); }
+
+   private:
+    Store& store_;
+  };
+
+  Random random_;
+  lmdb_store::TestNode journals_;
+  std::map<std::string, lmdb_store::MemoryStore> stores_;  // by directory
+  uint64_t boots_ = 0;
+};
+
+}  // namespace capstan

@@ -1,0 +1,118 @@
+// One run of a server with one shard, from its start to its crash. It drives the production Executor and Shard in the
+// order of Worker's loop, without threads or sockets. The caller sets the simulated clocks before each call.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "server/execution/executor.h"
+#include "server/execution/router.h"
+#include "server/testing/command_model_testing.h"
+#include "server/testing/simulated_disk.h"
+
+namespace capstan {
+
+struct SimulatedRequest {
+  uint64_t client = 1;
+  Consistency consistency;
+  std::vector<CommandWords> commands;  // several are a transaction
+  std::vector<WatchedKey> watched;     // of a transaction
+};
+
+struct SimulatedReply {
+  std::string bytes;  // of a transaction: its commands' replies in a row, or a null array if it was aborted
+  unsigned node = 0;  // that evaluated the request
+
+  // The request may or may not have taken effect.
+  bool uncertain() const { return bytes.starts_with("-UNCERTAIN"); }
+  // The error promises that the request has had no effect.
+  bool refused() const;
+};
+
+class SimulatedProcess final : private ReplySink, private PeerTransport {
+ public:
+  using OnReply = std::function<void(const SimulatedReply&)>;
+  struct Hooks {
+    std::function<void(unsigned to, const consensus::Message&)> send_raft;
+    std::function<void(unsigned to, std::string_view messages)> send;
+    // A command of this or another node's client was evaluated. A transaction's record is not committed yet.
+    std::function<void(Shard&, uint64_t client, std::string_view reply)> evaluated;
+    std::function<void(uint64_t client)> blocked;
+    std::function<void(Shard&, const Record&)> joined;  // a weak write
+    std::function<void(Shard&)> raft_advanced;          // before committed entries can be compacted
+  };
+
+  // Recovers from the disk, which outlives the process.
+  SimulatedProcess(SimulatedDisk& disk, Settings settings, const Shard::Options& options, Hooks hooks);
+  // A crash. Unanswered requests get UNCERTAIN.
+  ~SimulatedProcess();
+
+  Executor& executor() { return executor_; }
+  const Router& router() const { return router_; }
+  Shard& shard() { return executor_.shards()[0]; }
+  size_t unanswered() const { return requests_.size(); }
+  // Returns the size of the largest message about writer logs since the last call.
+  size_t take_largest_message() { return std::exchange(largest_message_, 0); }
+
+  // --- events
+  void submit(SimulatedRequest request, OnReply on_reply);
+  void receive_raft(unsigned node, const consensus::Message& message);
+  void receive(unsigned node, std::string_view messages);
+  // kNoPeer: the link is down.
+  void set_link(unsigned node, consensus::PeerId peer);
+  bool connected(unsigned node) const override { return connected_[node]; }
+  void wake() { wake_at_ = 0; }
+
+  // --- the loop
+  // Lets the flush thread and the read pool finish a job, by chance.
+  void run_background_jobs();
+  // An event has arrived or a timer is due.
+  bool awake() const { return boot_ns() >= wake_at_; }
+  // The part of a loop iteration before the journal is written, and the rest. Without `syncs` the disk is slow.
+  void begin_turn();
+  void end_turn(bool syncs);
+
+ private:
+  void deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) override;
+  void finish_task(std::unique_ptr<Task> task, std::string_view reply) override;
+  void task_blocked(const Task& task) override { hooks_.blocked(task.reply_to.client); }
+  void publish_events(std::span<const Event>) override {}
+  void account(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
+               std::string_view reply, uint64_t client, unsigned client_worker) override;
+  void count_forwarded() override {}
+  resp::OutputBuffer& to_peer(unsigned node) override { return outboxes_[node]; }
+
+  void dispatch(unsigned node, std::span<const std::string_view> words);
+  void tick();
+  void flush_outboxes();
+
+  SimulatedDisk& disk_;
+  const Settings settings_;
+  const Hooks hooks_;
+  Random random_;
+  lmdb_store::Completions completions_{[this] { wake(); }};
+  lmdb_store::ReadPool read_pool_{lmdb_store::WithoutThreads{}};
+  lmdb_store::FlushThread flush_thread_{lmdb_store::WithoutThreads{}};
+  TurnContext turn_{0};
+  const ExecutorHost host_{turn_, *this, *this};
+  Executor executor_;
+  Router router_;
+  std::vector<bool> connected_;
+  std::vector<resp::OutputBuffer> outboxes_;
+  std::map<uint64_t, OnReply> requests_;                      // by place
+  std::vector<std::pair<uint64_t, SimulatedReply>> replies_;  // until the journal is written
+  uint64_t last_place_ = 0;
+  unsigned answering_node_ = 0;  // this one, except while an answer is received
+  consensus::Time wake_at_ = 0;
+  consensus::Time next_tick_ = 0;
+  uint64_t ticks_ = 0;
+  size_t largest_message_ = 0;
+};
+
+// The elements of a reply that is an array of bulk strings.
+std::vector<std::string> array_elements(std::string_view reply);
+
+}  // namespace capstan
