@@ -75,13 +75,11 @@ add_library(precompiled OBJECT ${CMAKE_BINARY_DIR}/empty.cc)
 target_precompile_headers(precompiled PRIVATE ${THIRD_PARTY_HEADERS})
 
 # capstan_batch(target batch a.cc b.cc …): adds sources that compile as one unity batch, so their file-local names must
-# differ. Without precompiled headers (clang-tidy's configuration) every file compiles alone.
+# differ.
 function(capstan_batch target batch)
   target_sources(${target} PRIVATE ${ARGN})
-  if(NOT CMAKE_DISABLE_PRECOMPILE_HEADERS)
-    set_target_properties(${target} PROPERTIES UNITY_BUILD ON UNITY_BUILD_MODE GROUP)
-    set_source_files_properties(${ARGN} PROPERTIES UNITY_GROUP ${batch})
-  endif()
+  set_target_properties(${target} PROPERTIES UNITY_BUILD ON UNITY_BUILD_MODE GROUP)
+  set_source_files_properties(${ARGN} PROPERTIES UNITY_GROUP ${batch})
 endfunction()
 
 if(CAPSTAN_TESTS)
@@ -101,6 +99,7 @@ if(CAPSTAN_TESTS)
 endif()
 
 # capstan_tests(library x_test.cc …): one Boost.Test executable per library, one CTest entry folder/x_test per test file.
+# The word BATCH begins a unity batch; files before the first one compile alone.
 add_custom_target(unit-tests)
 function(capstan_tests library)
   if(NOT CAPSTAN_TESTS)
@@ -110,7 +109,7 @@ function(capstan_tests library)
   get_filename_component(folder ${CMAKE_CURRENT_SOURCE_DIR} NAME)
   file(CONFIGURE OUTPUT test_main.cc CONTENT  # not written again if it is the same
        "#define BOOST_TEST_MODULE ${folder}\n#include <boost/test/unit_test.hpp>\n")
-  add_executable(${target} ${CMAKE_CURRENT_BINARY_DIR}/test_main.cc ${ARGN})
+  add_executable(${target} ${CMAKE_CURRENT_BINARY_DIR}/test_main.cc)
   target_precompile_headers(${target} REUSE_FROM precompiled-for-tests)
   set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/test_main.cc PROPERTIES SKIP_PRECOMPILE_HEADERS ON)
   target_link_libraries(${target} PRIVATE capstan-${library} test-options)
@@ -121,7 +120,16 @@ function(capstan_tests library)
   else()
     add_dependencies(unit-tests ${target})
   endif()
+  set(batch 0)
   foreach(source ${ARGN})
+    if(source STREQUAL BATCH)
+      math(EXPR batch "${batch} + 1")
+      continue()
+    elseif(batch EQUAL 0)
+      target_sources(${target} PRIVATE ${source})
+    else()
+      capstan_batch(${target} ${batch} ${source})
+    endif()
     get_filename_component(suite ${source} NAME_WE)
     # Each x_test.cc holds exactly one BOOST_AUTO_TEST_SUITE(x_test).
     add_test(NAME ${folder}/${suite} COMMAND ${target} --run_test=${suite} --log_level=test_suite --color_output=no)
@@ -134,7 +142,8 @@ foreach(folder base resp consensus quorum lmdb-store cluster server bench redis-
     add_subdirectory(${folder})
   endif()
 endforeach()
-foreach(library consensus consensus-testing quorum quorum-testing lmdb-store cluster server server-admin)
+foreach(library consensus consensus-testing quorum quorum-testing lmdb-store lmdb-store-testing cluster server
+                server-admin)
   if(TARGET capstan-${library})
     target_precompile_headers(capstan-${library} REUSE_FROM precompiled)
   endif()

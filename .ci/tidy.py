@@ -7,6 +7,7 @@ Prints one line per breach, and at the end "N passed, N failed", counting rules.
 to its breaches; tidy_test.py holds a bad and a good sample for each and runs first.
 """
 import ast
+import json
 import pathlib
 import posixpath
 import re
@@ -29,6 +30,13 @@ MAY_INCLUDE = {
     "server": {"server", "cluster", "lmdb-store", "consensus", "quorum", "resp", "base"},
     "redis-tests": set(),
     "bench": {"bench", "resp", "base"},
+}
+
+# Subfolders, lowest layer first. Production code includes only its own subfolder and earlier ones.
+LAYERS = {
+    "server": ["process", "stats", "eval", "table", "commands/data", "config", "replication", "shard", "execution",
+               "client", "node", "admin", "commands/admin", "testing"],
+    "lmdb-store": ["io", "journal", "backend", "rows", "collections", "keyspace", "tools", "testing"],
 }
 
 # The libraries each folder may use, by how their headers begin.
@@ -105,6 +113,25 @@ def folders_include_what_they_may(tree):
                 yield f"{path}:{line}: {header} is no file; include paths start at the root"
             elif folder_of(name) not in MAY_INCLUDE[folder_of(path)]:
                 yield f"{path}:{line}: {folder_of(path)}/ may not include {folder_of(name)}/"
+
+
+def layer_of(path):
+    """The position of the file's subfolder in LAYERS, or None."""
+    folder, _, subfolder = posixpath.dirname(path).partition("/")
+    return LAYERS[folder].index(subfolder) if subfolder in LAYERS[folder] else None
+
+
+def subfolders_include_only_lower_layers(tree):
+    for path in tree.cpp():
+        if folder_of(path) not in LAYERS or path == "server/main.cc":
+            continue
+        if layer_of(path) is None:
+            yield f"{path}:1: lies in none of the subfolders that LAYERS lists"
+        elif not is_test(path):
+            for line, header in tree.includes(path):
+                name = header.strip('"')
+                if folder_of(name) == folder_of(path) and (layer_of(name) or 0) > layer_of(path):
+                    yield f"{path}:{line}: {posixpath.dirname(path)}/ may not include {posixpath.dirname(name)}/"
 
 
 def folders_use_the_libraries_they_may(tree):
@@ -257,7 +284,8 @@ def the_readme_tells_the_truth(tree):
             yield f"README.md:{cpp.line_of(readme, match.start())}: links to {match.group(1)}, which is not there"
 
 
-RULES = [folders_include_what_they_may, folders_use_the_libraries_they_may, pure_folders_see_no_outside_world,
+RULES = [folders_include_what_they_may, subfolders_include_only_lower_layers,
+         folders_use_the_libraries_they_may, pure_folders_see_no_outside_world,
          production_code_includes_no_test_code, no_include_cycles, headers_are_guarded, file_sizes, function_sizes,
          tests_are_listed, sources_are_listed, tests_hold_their_own_suite, tests_do_not_sleep, the_readme_tells_the_truth]
 
@@ -279,10 +307,22 @@ def linters_pass(tree):
     yield from linters.findings(ROOT, linters.checked_files(tree.files))
 
 
+def translation_units(build, sources):
+    """The files and unity batches that cover the sources, each source once."""
+    left = set(sources)
+    for command in json.loads((build / "compile_commands.json").read_text()):
+        unit = command["file"]
+        covered = left & {unit, *re.findall(r'#include "(/.*\.cc)"', pathlib.Path(unit).read_text())}
+        if covered:
+            left -= covered
+            yield unit
+    yield from sorted(left)
+
+
 def clang_tidy_is_content(tree):
     checked = linters.checked_files(tree.files)
-    sources = [path for path in tree.cpp() if path.endswith(".cc") and (path in checked or not is_test(path))]
-    # A configuration of its own: clang's options, and each file sees what it includes itself and nothing else.
+    sources = {f"{ROOT}/{path}" for path in tree.cpp() if path.endswith(".cc") and (path in checked or not is_test(path))}
+    # A configuration of its own, with clang's options.
     build = ROOT / "build/tidy"
     configured = subprocess.run(["cmake", "-S", ROOT, "-B", build, "-G", "Ninja", "-DCMAKE_CXX_COMPILER=clang++",
                                  "-DCMAKE_DISABLE_PRECOMPILE_HEADERS=ON", "-DCAPSTAN_WERROR=ON"],
@@ -290,8 +330,8 @@ def clang_tidy_is_content(tree):
     if configured.returncode != 0:
         yield f"clang-tidy: cmake failed: {configured.stderr[-2000:]}"
         return
-    result = subprocess.run(["xargs", "-P2", "-n4", "clang-tidy", "-p", build, "--quiet"], cwd=ROOT,
-                            input="\n".join(sources), capture_output=True, text=True)
+    result = subprocess.run(["xargs", "-P2", "-n1", "clang-tidy", "-p", build, "--quiet"], cwd=ROOT,
+                            input="\n".join(translation_units(build, sources)), capture_output=True, text=True)
     exempt = tuple(f"{ROOT}/{path}:" for path in tree.cpp() if is_test(path) and path not in checked)
     # What cannot be compiled counts wherever it stands: a template of a library, say, that our code fills in.
     found = [(place.removeprefix(f"{ROOT}/"), message) for place, kind, message in

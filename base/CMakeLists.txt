@@ -1,3 +1,4 @@
 add_library(capstan-base check.cc result.cc hash.cc slot.cc clock.cc number_text.cc)
 target_link_libraries(capstan-base PUBLIC PkgConfig::XXHASH)
-capstan_tests(base bytes_test.cc hlc_test.cc slot_test.cc result_test.cc number_text_test.cc)
+capstan_tests(base
+    BATCH bytes_test.cc hlc_test.cc number_text_test.cc result_test.cc slot_test.cc)

@@ -1,15 +1,19 @@
 set(CONSENSUS_SOURCES configuration.cc log.cc progress.cc group.cc election.cc replication.cc leadership.cc membership.cc)
-add_library(capstan-consensus ${CONSENSUS_SOURCES})
+add_library(capstan-consensus)
+capstan_batch(capstan-consensus raft ${CONSENSUS_SOURCES})
 target_link_libraries(capstan-consensus PUBLIC capstan-base absl::inlined_vector absl::btree)
 
 # The same sources with the mutants' switch (mutant.h), and the world that groups are simulated in.
 if(CAPSTAN_TESTS)
-  add_library(capstan-consensus-testing ${CONSENSUS_SOURCES} testing/mutant.cc testing/simulator.cc testing/simulator_checks.cc
-              testing/simulator_driver.cc testing/simulator_world.cc)
+  add_library(capstan-consensus-testing)
+  capstan_batch(capstan-consensus-testing raft ${CONSENSUS_SOURCES})
+  capstan_batch(capstan-consensus-testing simulator testing/mutant.cc testing/simulator.cc testing/simulator_checks.cc
+      testing/simulator_driver.cc testing/simulator_world.cc)
   target_compile_definitions(capstan-consensus-testing PUBLIC CAPSTAN_TESTING)
   target_link_libraries(capstan-consensus-testing PUBLIC capstan-base absl::inlined_vector absl::btree
                         absl::flat_hash_map)
   set_source_files_properties(script_test.cc PROPERTIES COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
-  capstan_tests(consensus-testing configuration_test.cc log_test.cc progress_test.cc election_test.cc lease_test.cc
-                membership_test.cc mutant_test.cc rebuild_test.cc replication_test.cc script_test.cc testing/simulation_test.cc)
+  capstan_tests(consensus-testing script_test.cc testing/simulation_test.cc lease_test.cc membership_test.cc
+      rebuild_test.cc replication_test.cc
+      BATCH configuration_test.cc election_test.cc log_test.cc mutant_test.cc progress_test.cc)
 endif()

@@ -2,52 +2,64 @@ pkg_check_modules(LIBEVENT REQUIRED IMPORTED_TARGET libevent_core)
 pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc)
 find_package(spdlog REQUIRED)
 add_library(capstan-server process/log.cc)
-capstan_batch(capstan-server evaluation eval/changed_collection.cc eval/evaluation.cc eval/evaluation_elements.cc eval/evaluation_scan.cc
-    eval/event.cc eval/overlay_elements.cc eval/pending.cc eval/state_elements.cc eval/conflict_resolver.cc eval/version_editor.cc)
-capstan_batch(capstan-server requests execution/batch.cc table/command_table.cc table/gather.cc table/key_positions.cc table/level.cc table/once.cc stats/slow_log.cc
-    client/subscriptions.cc)
-capstan_batch(capstan-server raft replication/group_member.cc replication/raft_journal.cc replication/replica.cc replication/stored_group.cc)
-capstan_batch(capstan-server writers replication/record_log.cc replication/record_logs.cc replication/record_relocator.cc replication/writer_logs.cc replication/writer_messages.cc
+capstan_batch(capstan-server evaluation eval/changed_collection.cc eval/evaluation.cc eval/evaluation_elements.cc
+    eval/evaluation_scan.cc eval/event.cc eval/overlay_elements.cc eval/pending.cc eval/state_elements.cc
+    eval/conflict_resolver.cc eval/version_editor.cc)
+capstan_batch(capstan-server requests execution/batch.cc table/command_table.cc table/gather.cc table/key_positions.cc
+    table/level.cc table/once.cc stats/slow_log.cc client/subscriptions.cc)
+capstan_batch(capstan-server raft replication/group_member.cc replication/raft_journal.cc replication/replica.cc
+    replication/stored_group.cc)
+capstan_batch(capstan-server writers replication/record_log.cc replication/record_logs.cc
+    replication/record_relocator.cc replication/writer_logs.cc replication/writer_messages.cc
     replication/writer_recovery.cc)
-capstan_batch(capstan-server rebuild replication/anti_entropy.cc replication/rebuild.cc replication/rebuild_buckets.cc replication/rebuild_driver.cc)
-capstan_batch(capstan-server shard shard/active_expiry.cc shard/command_runner.cc shard/flush_scheduler.cc replication/replication_log.cc shard/shard.cc
-    shard/shard_platform.cc shard/shard_recovery.cc )
-capstan_batch(capstan-server quorums shard/blind_writer.cc shard/fallback_node.cc shard/hint_store.cc shard/home_replica.cc shard/shard_quorums.cc)
-capstan_batch(capstan-server execution execution/admission.cc execution/blocked_tasks.cc execution/blocking_queue.cc execution/client_queues.cc execution/executor.cc
-    execution/forwarder.cc execution/forwarding.cc execution/pending_replies.cc execution/router.cc execution/session_tracker.cc execution/shard_set.cc execution/task_replies.cc
-    execution/task_runner.cc execution/transaction_runner.cc)
-capstan_batch(capstan-server client client/blocked_client.cc client/connection.cc client/dispatcher.cc client/command_checks.cc client/monitor.cc
-    client/session.cc client/client_host.cc client/client_set.cc client/command_stats.cc client/finishing_transaction.cc client/mailbox.cc client/monitor_feed.cc
-    client/pubsub.cc)
-capstan_batch(capstan-server worker node/peer_compatibility.cc node/peers.cc process/small_files.cc
-    node/worker.cc node/peer_outbox.cc)
-capstan_batch(capstan-server session_commands commands/admin/connection.cc commands/admin/consistency.cc commands/admin/pubsub.cc
-    commands/admin/transactions.cc commands/admin/waiting.cc)
-capstan_batch(capstan-server string_commands commands/data/arguments.cc commands/data/bitfield.cc commands/data/bitfields.cc
-    commands/data/bitmaps.cc commands/data/bits.cc commands/data/hyperloglogs.cc commands/data/increments.cc
-    commands/data/lcs.cc commands/data/set_options.cc commands/data/strings.cc commands/data/substrings.cc commands/data/sorted_set.cc)
-capstan_batch(capstan-server key_commands commands/data/expire_options.cc commands/data/expiry.cc commands/data/expiry_time.cc
-    commands/data/key_walk.cc commands/data/keys.cc commands/data/keyspace.cc commands/data/object.cc commands/data/scan_options.cc
-    commands/data/slot_walk.cc commands/data/sort.cc commands/data/geo.cc commands/data/geohash.cc commands/data/list_ends.cc)
-capstan_batch(capstan-server collection_commands commands/data/blocking.cc commands/data/collection_scan.cc commands/data/hashes.cc
-    commands/data/lists.cc commands/data/long_read.cc commands/data/multiple_pop.cc commands/data/random_elements.cc commands/data/sets.cc
-    commands/data/geo_search.cc)
-capstan_batch(capstan-server sorted_set_commands commands/data/sorted_set_ranges.cc commands/data/sorted_sets.cc)
-capstan_batch(capstan-server sorted_set_algebra commands/data/sorted_set_combinations.cc commands/data/sorted_set_moves.cc
-    commands/data/sibling_context.cc commands/data/siblings.cc)
+capstan_batch(capstan-server rebuild replication/anti_entropy.cc replication/rebuild.cc replication/rebuild_buckets.cc
+    replication/rebuild_driver.cc)
+capstan_batch(capstan-server shard shard/active_expiry.cc shard/command_runner.cc shard/flush_scheduler.cc
+    replication/replication_log.cc shard/shard.cc shard/shard_platform.cc shard/shard_recovery.cc)
+capstan_batch(capstan-server quorums shard/blind_writer.cc shard/fallback_node.cc shard/hint_store.cc
+    shard/home_replica.cc shard/shard_quorums.cc)
+capstan_batch(capstan-server execution execution/admission.cc execution/blocked_tasks.cc execution/blocking_queue.cc
+    execution/client_queues.cc execution/executor.cc execution/forwarder.cc execution/forwarding.cc
+    execution/pending_replies.cc execution/router.cc execution/session_tracker.cc execution/shard_set.cc
+    execution/task_replies.cc execution/task_runner.cc execution/transaction_runner.cc)
+capstan_batch(capstan-server client client/blocked_client.cc client/connection.cc client/dispatcher.cc
+    client/command_checks.cc client/monitor.cc client/session.cc client/client_host.cc client/client_set.cc
+    client/command_stats.cc client/finishing_transaction.cc client/mailbox.cc client/monitor_feed.cc client/pubsub.cc)
+capstan_batch(capstan-server worker node/peer_compatibility.cc node/peers.cc process/small_files.cc node/worker.cc
+    node/peer_outbox.cc)
+capstan_batch(capstan-server session_commands commands/admin/connection.cc commands/admin/consistency.cc
+    commands/admin/pubsub.cc commands/admin/transactions.cc commands/admin/waiting.cc)
+capstan_batch(capstan-server string_commands commands/data/arguments.cc commands/data/bitfield.cc
+    commands/data/bitfields.cc commands/data/bitmaps.cc commands/data/bits.cc commands/data/hyperloglogs.cc
+    commands/data/increments.cc commands/data/lcs.cc commands/data/set_options.cc commands/data/strings.cc
+    commands/data/substrings.cc commands/data/sorted_set.cc)
+capstan_batch(capstan-server key_commands commands/data/expire_options.cc commands/data/expiry.cc
+    commands/data/expiry_time.cc commands/data/key_walk.cc commands/data/keys.cc commands/data/keyspace.cc
+    commands/data/object.cc commands/data/scan_options.cc commands/data/slot_walk.cc commands/data/sort.cc
+    commands/data/geo.cc commands/data/geohash.cc commands/data/list_ends.cc)
+capstan_batch(capstan-server collection_commands commands/data/blocking.cc commands/data/collection_scan.cc
+    commands/data/hashes.cc commands/data/lists.cc commands/data/long_read.cc commands/data/multiple_pop.cc
+    commands/data/random_elements.cc commands/data/geo_search.cc)
+capstan_batch(capstan-server sorted_set_commands commands/data/sorted_set_ranges.cc commands/data/sorted_sets.cc
+    commands/data/sets.cc)
+capstan_batch(capstan-server sorted_set_algebra commands/data/sorted_set_combinations.cc
+    commands/data/sorted_set_moves.cc commands/data/sibling_context.cc commands/data/siblings.cc)
 
 # Configuration, reports and administration are on no hot path, and compile faster with less optimisation.
 add_library(capstan-server-admin OBJECT)
 target_compile_options(capstan-server-admin PRIVATE $<$<CONFIG:Release>:-O1>)
-capstan_batch(capstan-server-admin info table/command_info.cc admin/compatibility.cc config/config.cc client/connection_info.cc
-    config/descriptor_limit.cc admin/info_cluster.cc admin/info_process.cc admin/info_sections.cc admin/info_storage.cc process/machine_memory.cc process/memory_use.cc
-    admin/node_report.cc commands/admin/info.cc)
-capstan_batch(capstan-server-admin client_admin commands/admin/client.cc commands/admin/memory.cc commands/admin/slowlog.cc
-    config/directive_values.cc table/syntax.cc config/value_text.cc)
-capstan_batch(capstan-server-admin cluster_admin commands/admin/cluster.cc commands/admin/latency.cc commands/admin/saving.cc
-    commands/admin/server.cc commands/admin/topology_reply.cc config/directives.cc admin/topology.cc)
-capstan_batch(capstan-server-admin server_admin commands/admin/capstan.cc commands/admin/command.cc commands/admin/command_docs.cc
-    commands/admin/config.cc commands/admin/debug.cc commands/admin/repair.cc config/directives_of_redis.cc node/node.cc node/repair_requests.cc)
+capstan_batch(capstan-server-admin info table/command_info.cc admin/compatibility.cc config/config.cc
+    client/connection_info.cc config/descriptor_limit.cc admin/info_cluster.cc admin/info_process.cc
+    admin/info_sections.cc admin/info_storage.cc process/machine_memory.cc process/memory_use.cc admin/node_report.cc
+    commands/admin/info.cc)
+capstan_batch(capstan-server-admin client_admin commands/admin/client.cc commands/admin/memory.cc
+    commands/admin/slowlog.cc config/directive_values.cc table/syntax.cc config/value_text.cc)
+capstan_batch(capstan-server-admin cluster_admin commands/admin/cluster.cc commands/admin/latency.cc
+    commands/admin/saving.cc commands/admin/server.cc commands/admin/topology_reply.cc config/directives.cc
+    admin/topology.cc)
+capstan_batch(capstan-server-admin server_admin commands/admin/capstan.cc commands/admin/command.cc
+    commands/admin/command_docs.cc commands/admin/config.cc commands/admin/debug.cc commands/admin/repair.cc
+    config/directives_of_redis.cc node/node.cc node/repair_requests.cc)
 target_sources(capstan-server PRIVATE $<TARGET_OBJECTS:capstan-server-admin>)
 
 # Every command family uses the same names for its table. In a unity batch each file gets its own suffix.
@@ -63,6 +75,8 @@ foreach(target capstan-server capstan-server-admin)
 endforeach()
 
 add_executable(capstan-server-bin main.cc)
+target_compile_options(capstan-server-bin PRIVATE $<$<CONFIG:Release>:-O1>)
+target_precompile_headers(capstan-server-bin REUSE_FROM precompiled)
 set_target_properties(capstan-server-bin PROPERTIES OUTPUT_NAME capstan-server)
 target_link_libraries(capstan-server-bin PRIVATE capstan-server)
 if(NOT CAPSTAN_SANITIZE)  # sanitizers bring their own allocator
@@ -71,20 +85,24 @@ endif()
 # What they compare with lies in the source tree.
 set_source_files_properties(admin/compatibility_test.cc config/config_test.cc PROPERTIES
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
-capstan_tests(server
-    execution/batch_test.cc admin/compatibility_test.cc config/config_test.cc config/directives_test.cc eval/evaluation_test.cc execution/forwarding_test.cc table/gather_test.cc
-    testing/group_simulation_test.cc admin/info_cluster_test.cc table/level_test.cc process/machine_memory_test.cc table/once_test.cc eval/pending_test.cc replication/raft_journal_test.cc table/key_positions_test.cc eval/event_test.cc execution/blocked_tasks_test.cc
-    replication/rebuild_buckets_test.cc replication/rebuild_test.cc replication/replica_test.cc shard/shard_test.cc client/subscriptions_test.cc table/syntax_test.cc 
-    admin/topology_test.cc replication/writer_logs_test.cc commands/data/arguments_test.cc commands/data/bitfield_test.cc commands/data/bits_test.cc
-    commands/data/geohash_test.cc node/worker_parts_test.cc eval/conflict_resolver_test.cc
-    commands/data/expire_options_test.cc commands/data/expiry_time_test.cc commands/data/lcs_test.cc
-    commands/data/scan_options_test.cc commands/data/set_options_test.cc commands/data/slot_walk_test.cc
-    commands/data/version_text_test.cc execution/executor_test.cc shard/shard_parts_test.cc)
+capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/group_simulation_test.cc
+    execution/executor_test.cc shard/shard_parts_test.cc
+    BATCH admin/info_cluster_test.cc admin/topology_test.cc client/subscriptions_test.cc commands/data/arguments_test.cc
+          commands/data/bits_test.cc commands/data/expire_options_test.cc commands/data/geohash_test.cc
+          commands/data/lcs_test.cc commands/data/set_options_test.cc commands/data/slot_walk_test.cc
+          commands/data/version_text_test.cc eval/event_test.cc execution/batch_test.cc process/machine_memory_test.cc
+    BATCH commands/data/bitfield_test.cc commands/data/scan_options_test.cc eval/conflict_resolver_test.cc
+          eval/evaluation_test.cc execution/blocked_tasks_test.cc execution/forwarding_test.cc table/gather_test.cc
+    BATCH commands/data/expiry_time_test.cc config/directives_test.cc eval/pending_test.cc node/worker_parts_test.cc
+          replication/raft_journal_test.cc replication/rebuild_buckets_test.cc replication/rebuild_test.cc
+    BATCH replication/replica_test.cc table/key_positions_test.cc table/level_test.cc table/once_test.cc
+          table/syntax_test.cc
+    BATCH replication/writer_logs_test.cc shard/shard_test.cc)
 if(CAPSTAN_TESTS)
   add_library(capstan-server-testing)
   capstan_batch(capstan-server-testing nodes testing/simulated_cluster.cc testing/simulated_process.cc)
-  capstan_batch(capstan-server-testing simulator testing/command_model_testing.cc testing/group_simulator.cc testing/quorum_workload.cc
-      testing/simulation_checks.cc testing/simulation_scenarios.cc)
+  capstan_batch(capstan-server-testing simulator testing/command_model_testing.cc testing/group_simulator.cc
+      testing/quorum_workload.cc testing/simulation_checks.cc testing/simulation_scenarios.cc)
   target_compile_options(capstan-server-testing PRIVATE $<$<CONFIG:Release>:-O1>)
   target_precompile_headers(capstan-server-testing REUSE_FROM precompiled)
   target_link_libraries(capstan-server-testing PUBLIC capstan-server capstan-lmdb-store-testing)
