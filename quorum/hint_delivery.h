@@ -30,7 +30,7 @@ class HintDelivery {
 
   // How far a connected home replica's logs go.
   const Clock& held_by(NodeIndex node) const { return homes_[node].held; }
-  // Every home replica has these records, so their hints can be deleted.
+  // Every home replica has these records, though perhaps not on its disk yet.
   Clock delivered() const;
 
  private:

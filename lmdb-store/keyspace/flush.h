@@ -109,6 +109,11 @@ class FlushJob {
 
   // On the flush thread. On an error LMDB holds what the transactions before it wrote.
   Result<> run();
+  // Instead of run(): the job fails without writing anything.
+  void cancel() {
+    result_ = Error{ErrorCode::kIo, "the flush was cancelled"};
+    done_.store(true, std::memory_order_release);
+  }
   // Any thread.
   bool done() const { return done_.load(std::memory_order_acquire); }
   // Once done.

@@ -120,7 +120,7 @@ bool Admission::recent_enough(Task& task, Shard& shard) const {
   if (!task.remote && !sessions_.may_run_here(shard, task.reply_to.client, task.level(), task.flags())) return false;
   if (!has_applied_token(task, shard) || !has_applied_contexts(task, shard)) return false;
   if (task.level() != Level::kStrong && !(is_young_enough(task, shard) && sessions_.fix_session(task))) return false;
-  return !task.seen || shard.has_applied(*task.seen);
+  return !task.seen || SessionTracker::has_caught_up(shard, *task.seen);
 }
 
 void Admission::begin_read(Task& task) {

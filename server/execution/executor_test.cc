@@ -1,4 +1,4 @@
-// The classes that make up the executor, on simulated nodes. A test's name begins with its class.
+// The classes that make up the executor and the quorums, on simulated nodes. A test's name begins with its class.
 #include <boost/test/unit_test.hpp>
 #include <iterator>
 #include <sstream>
@@ -37,8 +37,11 @@ std::unique_ptr<Task> task_at(uint64_t client, uint64_t place) {
 
 // Three replicas and a fallback node.
 struct Nodes {
-  explicit Nodes(double failure_detection = 1)
-      : cluster(1, {.nodes = 4, .failure_detection = failure_detection}, observer) {
+  explicit Nodes(double failure_detection = 1, bool sloppy = true)
+      : cluster(
+            1,
+            {.nodes = 4, .settings = {.sloppy = sloppy}, .log_bytes = 1 << 20, .failure_detection = failure_detection},
+            observer) {
     wait([this] { return cluster.any_leader() != nullptr; });
     leader = cluster.any_leader();
     for (SimulatedNode& node : cluster.nodes()) {
@@ -81,6 +84,10 @@ struct Nodes {
   SimulationObserver observer;
   SimulatedCluster cluster;
   SimulatedNode *leader = nullptr, *follower = nullptr, *third = nullptr, *fallback = nullptr;
+};
+
+struct NodesWithoutHints : Nodes {
+  NodesWithoutHints() : Nodes(1, false) {}
 };
 
 // Links stay up during a partition.
@@ -260,6 +267,92 @@ BOOST_FIXTURE_TEST_CASE(transaction_runner_makes_one_record_and_honours_watch_an
   for (const SimulatedNode* const node : {leader, fallback})
     BOOST_TEST(call(node, "STRONG ID c 1", "incr a; incr a") == ":3\r\n:4\r\n");
   BOOST_TEST(call(leader, "STRONG ID c 1", "incr a; incr b").starts_with('-'));
+}
+
+BOOST_FIXTURE_TEST_CASE(task_runner_answers_a_forwarded_write_only_after_the_journal_has_it, Nodes) {
+  SimulatedNode& coordinator = *cluster.homes()[0];
+  for (const char* const commands : {"incr a", "incr a; incr a"}) {
+    pass_ms(1000);
+    const uint64_t records = coordinator.process->shard().stats().records;
+    cluster.set_crash_point([&](SimulatedNode& node) {
+      if (&node == &coordinator && node.process->shard().stats().records > records) cluster.crash(node);
+    });
+    BOOST_TEST(call(fallback, "LOCAL", commands).starts_with("-UNCERTAIN"));
+    cluster.set_crash_point({});
+    cluster.start(coordinator);
+  }
+}
+
+BOOST_FIXTURE_TEST_CASE(session_tracker_stops_waiting_for_a_write_that_is_lost_with_its_whole_log, NodesWithoutHints) {
+  SimulatedNode& coordinator = *cluster.homes()[0];
+  for (const SimulatedNode* const other : cluster.homes()) cluster.cut(coordinator.index, other->index);
+  cluster.step();
+  BOOST_TEST(call(fallback, "LOCAL", "incr a") == ":1\r\n");
+  cluster.crash(coordinator);
+  cluster.replace_disk(coordinator);
+  cluster.start(coordinator);
+  cluster.heal();
+  pass_ms(8000);
+  for (const char* const level : {"EVENTUAL", "LOCAL SESSION", "STRONG"})
+    BOOST_TEST(call(fallback, level, "exists a") == ":0\r\n");
+}
+
+BOOST_FIXTURE_TEST_CASE(fallback_node_keeps_a_hint_until_it_has_settled, Nodes) {
+  isolate(fallback);
+  BOOST_TEST(call(fallback, "LOCAL", "incr a") == ":1\r\n");
+  cluster.heal();
+  for (const SimulatedNode* const from : cluster.homes()) {
+    for (const SimulatedNode* const to : cluster.homes()) cluster.cut(from->index, to->index);
+  }
+  const auto report = [this] { return fallback->process->shard().status().quorums; };
+  wait([&] { return report().hints_wait_for.empty(); });
+  pass_ms(300);
+  BOOST_TEST(report().hints == 1u);
+  cluster.heal();
+  wait([&] { return report().hints == 0; });
+}
+
+BOOST_FIXTURE_TEST_CASE(pending_replies_do_not_promise_a_blind_write_that_is_only_in_memory, Nodes) {
+  isolate(fallback);
+  BOOST_TEST(call(fallback, "LOCAL", "incr a") == ":1\r\n");
+  fallback->disk->fail_commits(0, 1000);
+  BOOST_TEST(call(fallback, "LOCAL TIMEOUT 50", "incr a").starts_with("-UNCERTAIN"));
+  BOOST_TEST(call(fallback, "LOCAL", "incr a").starts_with("-MISCONF"));
+}
+
+BOOST_FIXTURE_TEST_CASE(home_replica_retires_no_log_while_an_absent_fallback_node_may_have_hints, Nodes) {
+  BOOST_TEST(call(follower, "EVENTUAL W ALL", "incr a") == ":1\r\n");
+  for (const SimulatedNode* const other : {leader, third}) {
+    cluster.cut(follower->index, other->index);
+    cluster.cut(fallback->index, other->index);
+  }
+  cluster.step();
+  BOOST_TEST(call(follower, "EVENTUAL", "incr a") == ":2\r\n");
+  cluster.crash(*fallback);
+  cluster.crash(*follower);
+  cluster.replace_disk(*follower);
+  cluster.start(*follower);
+  cluster.heal();
+  pass_ms(3000);
+  cluster.start(*fallback);
+  wait([this] { return !leader->member()->retired_writers().empty(); });
+  BOOST_TEST(call(leader, "STRONG", "incr a") == ":3\r\n");
+}
+
+BOOST_FIXTURE_TEST_CASE(home_replica_counts_towards_no_read_quorum_after_losing_an_acknowledged_write,
+                        NodesWithoutHints) {
+  isolate(third);
+  BOOST_TEST(call(leader, "EVENTUAL", "set a " + std::string(10'000, 'v')) == "+OK\r\n");
+  cluster.crash(*follower);
+  follower->disk->lose_power();
+  cluster.start(*follower);
+  cluster.heal();
+  isolate(leader);
+  pass_ms(100);
+  BOOST_TEST(call(third, "EVENTUAL", "exists a").starts_with("-NOREPLICAS"));
+  cluster.heal();
+  pass_ms(100);
+  BOOST_TEST(call(third, "EVENTUAL", "exists a") == ":1\r\n");
 }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -12,6 +12,8 @@ constexpr std::string_view kTryAgain = "TRYAGAIN the shard's leadership moved be
 constexpr std::string_view kNotAgreed =
     "UNCERTAIN the shard's replicas did not agree in time: the command may have taken effect, or still do so";
 constexpr std::string_view kNotConfirmed = "TRYAGAIN the shard's replicas did not answer in time";
+constexpr std::string_view kNotStored =
+    "UNCERTAIN the hint could not be written to the disk in time: the command may still take effect";
 
 std::string error_reply(resp::Protocol protocol, std::string_view message) {
   resp::OutputBuffer out;
@@ -126,6 +128,7 @@ QuorumStatus PendingReplies::quorum_status(Shard& shard, const Reply& reply) {
 void PendingReplies::finish_quorum(Shard& shard, Reply& reply, const QuorumTally& tally) {
   if (!tally.met()) {
     if (shard.clustered()) shard.quorums()->count_failure();
+    if (shard.clustered() && !shard.quorums()->has_stored(reply.round)) return give_up(shard, reply, kNotStored);
     // The transaction took effect, so its commands that need no shard must still run.
     Transaction* const transaction = reply.task ? reply.task->as<Transaction>() : nullptr;
     (transaction != nullptr ? transaction->instead : reply.bytes) = error_reply(

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "server/shard/shard_quorums.h"
+
 namespace capstan {
 
 const SessionTracker::Client& SessionTracker::find(const ClientShard& key) const {
@@ -11,13 +13,19 @@ const SessionTracker::Client& SessionTracker::find(const ClientShard& key) const
   return found == clients_.end() ? kUnknown : found->second;
 }
 
+bool SessionTracker::has_caught_up(Shard& shard, const Clock& seen) {
+  if (shard.has_applied(seen)) return true;
+  if (ShardQuorums* const quorums = shard.quorums()) quorums->note_awaited(seen);
+  return false;
+}
+
 bool SessionTracker::has_applied_earlier_commands(Shard& shard, uint64_t client, Level level) const {
   const ClientShard key(client, shard.id());
   const Client& earlier = find(key);
-  if (level == Level::kStrong) return earlier.weak_writes == 0 && shard.has_applied(earlier.unsettled);
+  if (level == Level::kStrong) return earlier.weak_writes == 0 && has_caught_up(shard, earlier.unsettled);
   if (earlier.calls > 0 || pending_.has_strong_command(key)) return false;
   return (earlier.raft_index == 0 && earlier.last_write.empty()) ||
-         shard.has_applied(predecessors(earlier, shard.log()));
+         has_caught_up(shard, predecessors(earlier, shard.log()));
 }
 
 // A weak command does not wait for a write whose coordinator is unreachable: that node may have the only copy.

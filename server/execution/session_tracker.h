@@ -24,6 +24,8 @@ class SessionTracker {
     if (level == Level::kStrong ? !replica_forwarded_writes_ : !follows_strong(level, flags)) return true;
     return has_applied_earlier_commands(shard, client, level);
   }
+  // Whether the replica has applied the records that a session has seen. If not, it finds out whether they are lost.
+  static bool has_caught_up(Shard& shard, const Clock& seen);
   // Sets task.seen for SESSION. Returns false while earlier commands of the client are unanswered.
   bool fix_session(Task& task) const;
   // Sets task.seen to what another node must have applied. Returns false if that is not known yet.

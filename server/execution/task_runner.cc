@@ -39,7 +39,17 @@ Outcome TaskRunner::run_and_notify(Shard& shard, Call& call, const BasicConsiste
   return Outcome::kDone;
 }
 
+// Messages to other nodes leave before the journal is written. So an answer that may show an unwritten weak write is
+// held, without any further condition.
 Outcome TaskRunner::run(Task& task, Shard& shard, resp::OutputBuffer& out) {
+  const Outcome outcome = run_payload(task, shard, out);
+  const bool answers_peer = task.remote && task.level() != Level::kStrong && outcome == Outcome::kDone;
+  if (!answers_peer || !shard.member()->writers().unwritten()) return outcome;
+  shard.confirm(task.level());
+  return Outcome::kHeld;
+}
+
+Outcome TaskRunner::run_payload(Task& task, Shard& shard, resp::OutputBuffer& out) {
   if (task.as<OwnedArguments>()) return run_command(task, shard, out);
   if (task.as<Transaction>()) return run_transaction(task, shard, out);
   if (task.as<DigestRequest>()) return read_digests(task, shard);

@@ -29,6 +29,7 @@ class TaskRunner {
 
  private:
   Outcome run_and_notify(Shard& shard, Call& call, const BasicConsistency& consistency, bool reads_disk_here);
+  Outcome run_payload(Task& task, Shard& shard, resp::OutputBuffer& out);
   Outcome run_command(Task& task, Shard& shard, resp::OutputBuffer& out);
   Outcome run_transaction(Task& task, Shard& shard, resp::OutputBuffer& out);
   Outcome read_digests(Task& task, Shard& shard);

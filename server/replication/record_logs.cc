@@ -125,8 +125,14 @@ bool RecordLogs::join_up_to(const Clock& target, uint64_t max_bytes, lmdb_store:
   return true;
 }
 
+void RecordLogs::note_awaited(const Clock& clock) {
+  constexpr size_t kMaxAwaitedLogs = 64;
+  if (awaited_.size() > kMaxAwaitedLogs) awaited_.clear();
+  awaited_.merge(clock);
+}
+
 Clock RecordLogs::missing_causes(const Clock& applied, const RetiredWriters& retired) const {
-  Clock missing;
+  Clock missing = retired.read(awaited_).ahead_of(applied);
   for (const auto& [id, blocked] : blocked_) {
     if (blocked.number == applied[id] + 1) missing.merge(retired.read(blocked.context).ahead_of(applied));
   }

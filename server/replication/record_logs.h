@@ -55,7 +55,9 @@ class RecordLogs {
   // The same for the records that `target` covers. False: it stopped after about `max_bytes` per log.
   bool join_up_to(const Clock& target, uint64_t max_bytes, lmdb_store::Keyspace& keyspace,
                   const RetiredWriters& retired, Joined joined);
-  // What those that are next in their logs wait for.
+  // Clients wait for these records. Only the latest are kept, because a client that still waits asks again.
+  void note_awaited(const Clock& clock);
+  // The records that clients, or the next records of the logs, wait for.
   Clock missing_causes(const Clock& applied, const RetiredWriters& retired) const;
 
  private:
@@ -71,6 +73,7 @@ class RecordLogs {
   std::map<LogId, Log> logs_;
   std::map<LogId, Blocked> blocked_;
   Clock last_;
+  Clock awaited_;
   Log::Source source_;
   Record record_;  // scratch
 };

@@ -90,6 +90,8 @@ class WriterLogs final : private HeldRecords {
   const Clock& held() const override { return logs_.last(); }
   // A record of log R waits for this context.
   void want(const Clock& context);
+  // On the leader: clients wait for these records. A log that no node has or writes is then retired.
+  void note_awaited(const Clock& clock) { logs_.note_awaited(clock); }
   // Joins what is held and may be joined by now; of a large backlog, one slice.
   void join();
   bool has_more_to_join() const { return more_to_join_ && !paused_until_ && !services_.keyspace.rebuilding(); }

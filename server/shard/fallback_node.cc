@@ -107,11 +107,12 @@ void FallbackNode::flush(int64_t now_ms) {
   if (hints_->records() > 0) delivery_.flush(now_ms);
 }
 
-// Settled hints only speed up a returning replica, so they give way to unsettled ones, which may be the last copy.
+// An unsettled hint may be the only copy on a disk, even when all home replicas hold the record. Settled hints only
+// speed up a returning replica, so they give way when space is short.
 Clock FallbackNode::obsolete_hints() {
   settled_.intersect(hints_->ends());
-  Clock obsolete = delivery_.delivered();
-  if (hints_->bytes() > settings_.hint_bytes / 2) obsolete.merge(settled_);
+  Clock obsolete = settled_;
+  if (hints_->bytes() <= settings_.hint_bytes / 2) obsolete.intersect(delivery_.delivered());
   return obsolete;
 }
 

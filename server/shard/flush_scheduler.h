@@ -23,6 +23,10 @@ class FlushScheduler {
   FlushScheduler(ShardState& shard, lmdb_store::FlushThread& thread, lmdb_store::Completions& completions,
                  Limits limits)
       : shard_(shard), thread_(thread), completions_(completions), limits_(limits) {}
+  // Precondition: the flush thread has no job of this shard.
+  ~FlushScheduler() {
+    if (job_ && !submitted_) job_->cancel();
+  }
 
   // Once per loop iteration, with the time of the shard's clock. Returns true if there is more to do soon.
   bool turn(int64_t now_ms);

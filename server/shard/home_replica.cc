@@ -83,7 +83,7 @@ HomePosition HomeReplica::position_for(const Clock& offered) const {
   for (const Dot& end : offered) {
     const bool retired = member_.retired_writers().contains(end.log);
     position.held.set(end.log, retired ? end.number : member_.writers().held()[end.log]);
-    position.settled.set(end.log, member_.writers().settled()[end.log]);
+    position.settled.set(end.log, retired ? end.number : member_.writers().settled()[end.log]);
   }
   return position;
 }
@@ -115,6 +115,9 @@ void HomeReplica::receive_from_home(NodeIndex from, std::string_view kind, WordR
     links_.send(from, "fetched");
   } else if (kind == "fetched") {
     fetching_[from] = false;
+  } else if (kind == "awaited") {
+    const auto unknown = in.value<Clock>();
+    if (in.ok()) member_.writers().note_awaited(unknown);
   }
 }
 
@@ -131,11 +134,30 @@ void HomeReplica::link_changed(NodeIndex node) {
 void HomeReplica::flush(int64_t now_ms) {
   now_ms_ = now_ms;
   maintain_marker();
+  report_unknown_logs();
   responder_.flush(now_ms);
   coordinator_.flush(now_ms);
   for (; !unsynced_replies_.empty() && synced_to(unsynced_replies_.front().position); unsynced_replies_.pop_front()) {
     links_.send(unsynced_replies_.front().to, "reply", unsynced_replies_.front().reply);
   }
+}
+
+// A log may have been lost before any other replica got a record of it. Sessions wait for such a log until the leader
+// retires it, so the leader must hear of it. Records that are merely on their way get one interval to arrive.
+void HomeReplica::report_unknown_logs() {
+  constexpr int64_t kIntervalMs = 500;
+  if (now_ms_ < next_report_ms_) return;
+  next_report_ms_ = now_ms_ + kIntervalMs;
+  Clock unknown;
+  for (const Dot& end : std::exchange(awaited_earlier_, std::exchange(awaited_, {}))) {
+    const bool known =
+        end.log.agreed() || member_.writers().held()[end.log] != 0 || member_.retired_writers().contains(end.log);
+    if (!known) unknown.set(end.log, end.number);
+  }
+  const std::optional<NodeIndex> leader = links_.nodes.find(member_.leader());
+  if (unknown.empty() || !leader) return;
+  if (*leader == links_.nodes.self()) return member_.writers().note_awaited(unknown);
+  links_.send(*leader, "awaited", unknown);
 }
 
 void HomeReplica::maintain_marker() {

@@ -25,6 +25,8 @@ class HomeReplica final : private QuorumHost {
   bool recovering() const { return recovering_; }
   HintSender::Backlog backlog() const;
   RecordRun read(Dot first, uint64_t max_bytes);
+  // A command waits for these records, which its session has seen on another node.
+  void note_awaited(const Clock& clock) { awaited_.merge(clock); }
 
   // A malformed message fails the reader. Unknown kinds are ignored.
   void receive(NodeIndex from, std::string_view kind, WordReader& in);
@@ -54,6 +56,7 @@ class HomeReplica final : private QuorumHost {
 
   void receive_from_home(NodeIndex from, std::string_view kind, WordReader& in);
   HomePosition position_for(const Clock& offered) const;
+  void report_unknown_logs();
   void maintain_marker();
   bool synced_to(lmdb_store::Position position);
 
@@ -74,6 +77,10 @@ class HomeReplica final : private QuorumHost {
   lmdb_store::Position acknowledged_position_ = 0;
   lmdb_store::Position sync_requested_ = 0;
   std::deque<UnsyncedReply> unsynced_replies_;
+  // In this interval, and in the one before it.
+  Clock awaited_;
+  Clock awaited_earlier_;
+  int64_t next_report_ms_ = 0;
 };
 
 }  // namespace capstan

@@ -191,12 +191,13 @@ BOOST_FIXTURE_TEST_CASE(hints_stay_staged_on_a_full_disk_and_only_obsolete_ones_
 
 BOOST_AUTO_TEST_CASE(the_loss_marker_survives_a_power_failure) {
   SimulatedDisk disk(1);
-  BOOST_REQUIRE(LossMarker(disk.files(), "data").set().ok());
+  BOOST_REQUIRE(disk.files().make_directory("data/shard").ok());
+  BOOST_REQUIRE(LossMarker(disk.files(), "data/shard").set().ok());
   disk.lose_power();
-  LossMarker marker(disk.files(), "data");
+  LossMarker marker(disk.files(), "data/shard");
   BOOST_TEST(marker.is_set());
   marker.clear();
-  BOOST_TEST(!LossMarker(disk.files(), "data").is_set());
+  BOOST_TEST(!LossMarker(disk.files(), "data/shard").is_set());
 }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -30,6 +30,8 @@ class ShardQuorums {
   QuorumRound begin_write();
   // Hints count only at the weak levels, and not towards ALL or the quorums per data centre.
   QuorumStatus check_write(QuorumRound round, const Quorum& quorum, Level level);
+  // False while the blind writes of that round are only in memory.
+  bool has_stored(QuorumRound round) const { return !fallback_ || fallback_->has_stored(round); }
   bool all_homes_down() const { return links_.nodes.homes_down() == links_.nodes.homes(); }
   // Returns nullptr unless this node takes blind writes now.
   FallbackNode* blind_writes();
@@ -37,6 +39,9 @@ class ShardQuorums {
   // --- reads, on a home replica
   ReadTicket begin_read(std::span<const QuorumCoordinator::Key> keys);
   QuorumCoordinator& coordinator() { return home_->coordinator(); }
+  void note_awaited(const Clock& clock) {
+    if (home_) home_->note_awaited(clock);
+  }
   void count_failure() { ++report_.failures; }
 
   // --- the worker

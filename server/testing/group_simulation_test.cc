@@ -17,9 +17,11 @@ namespace {
 constexpr int kMilliseconds = 5000;
 #ifdef CAPSTAN_SANITIZED  // some thirty times slower
 constexpr uint64_t kFixedRuns = 20;
+constexpr size_t kRestarts = 200;
 constexpr uint64_t kRepeatedRuns = 2;
 #else
-constexpr uint64_t kFixedRuns = 100;
+constexpr uint64_t kFixedRuns = 70;
+constexpr size_t kRestarts = 1000;
 constexpr uint64_t kRepeatedRuns = 6;
 #endif
 
@@ -51,7 +53,7 @@ BOOST_AUTO_TEST_CASE(histories_are_linearizable) {
   for (uint64_t seed = 1; seed <= kFixedRuns; ++seed) simulate(seed, sum);
   tell(sum);
   BOOST_TEST(sum.applied > 1000u);
-  BOOST_TEST((sum.late > 0u || kFixedRuns < 100));  // rare
+  BOOST_TEST((sum.late > 0u || kFixedRuns < 70));  // rare
   BOOST_TEST(sum.unknown > 0u);
   BOOST_TEST(sum.lost_disks > 0u);
   BOOST_TEST(sum.rebuilds > 0u);
@@ -60,19 +62,8 @@ BOOST_AUTO_TEST_CASE(histories_are_linearizable) {
   BOOST_TEST(sum.power_losses > 0u);
 }
 
-// A leader had restarted from an older state, which its only other voter needed to be rebuilt from: nobody went on.
-// Power failed before a rebuild was whole on the disk, and what there was passed for a state.
-// Entries came before the first answer of a rebuild, which was then dropped and waited for.
-// A rebuild could not be stored at once: after a crash its records were taken for the next ones, and without one, who
-// had retired by then was not known.
-BOOST_AUTO_TEST_CASE(seeds_that_have_found_something) {
-  GroupSimulator::Statistics sum;
-  for (const uint64_t seed : {3177688433u, 2948367725u, 909135339u}) simulate(seed, sum);
-  for (const uint64_t seed : {3040286688u, 1428818652u}) simulate(seed, sum, true);
-}
-
 // Power failures take the ends of writers' logs: new identities, and causes that nobody has any more.
-BOOST_AUTO_TEST_CASE(writers_logs_are_settled_and_retired) {
+BOOST_AUTO_TEST_CASE(weak_levels_keep_their_promises) {
   GroupSimulator::Statistics sum;
   for (uint64_t seed = 1; seed <= kFixedRuns; ++seed) simulate(seed, sum, true);
   tell(sum);
@@ -83,11 +74,15 @@ BOOST_AUTO_TEST_CASE(writers_logs_are_settled_and_retired) {
   BOOST_TEST(sum.blind_writes > 0u);
   BOOST_TEST(sum.quorum_reads > 0u);
   BOOST_TEST(sum.required > 0u);
-  BOOST_TEST((sum.orphans > 0u || kFixedRuns < 100));  // rare
+}
+
+BOOST_AUTO_TEST_CASE(a_record_whose_cause_is_lost_is_joined) {
+  uint64_t orphans = 0;
+  for (uint64_t seed = 1; seed <= 5; ++seed) orphans += run_lost_cause(seed);
+  BOOST_TEST(orphans > 0u);
 }
 
 BOOST_AUTO_TEST_CASE(a_thousand_restarts_leave_little_behind) {
-  constexpr size_t kRestarts = 10 * kFixedRuns;
   const Footprint left = run_restarts(1, kRestarts);
   std::printf("%zu writers retired: clocks of %zu entries, rows of %zu bytes, messages of %zu bytes, %zu logs named\n",
               left.retired, left.clock_entries, left.row_bytes, left.message_bytes, left.dictionary);

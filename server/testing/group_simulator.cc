@@ -175,6 +175,16 @@ void GroupSimulator::lose_disk(SimulatedNode& node) {
   ++statistics_.lost_disks;
 }
 
+// The node may find that the only other holder of its lost writes is unreachable.
+void GroupSimulator::restart(SimulatedNode& node) {
+  cluster_.start(node);
+  if (!weak_ || random_.chance(0.7)) return;
+  const SimulatedNode& isolated = any_node();
+  trace("only " + isolated.name + " is isolated");
+  cluster_.heal();
+  cluster_.isolate(isolated);
+}
+
 void GroupSimulator::disturb_nodes() {
   constexpr int64_t kWallJumpMs = 3'600'000;  // less than any TTL of the workload
   if (weak_ && random_.chance(0.0003)) {
@@ -184,7 +194,7 @@ void GroupSimulator::disturb_nodes() {
   }
   SimulatedNode& node = any_node();
   if (!node.process) {
-    if (random_.chance(0.02)) cluster_.start(node);
+    if (random_.chance(0.02)) restart(node);
   } else if (random_.chance(0.001)) {
     crash(node, random_.chance(0.5));
     if (may_lose_disk(node) && random_.chance(0.5)) lose_disk(node);
@@ -205,8 +215,8 @@ void GroupSimulator::disturb_network() {
   if (!random_.chance(0.006)) return;
   cluster_.heal();
   if (random_.chance(0.6)) return trace("the network heals");
-  const bool splits = random_.chance(0.4);
-  const bool by_role = random_.chance(0.3);
+  const bool splits = random_.chance(0.5);
+  const bool by_role = cluster_.homes().size() < cluster_.nodes().size() && random_.chance(0.5);
   const uint64_t sides = random_.next();
   const auto side = [&](const SimulatedNode& node) { return by_role ? node.home : (sides >> node.index & 1) != 0; };
   std::string event = "cut:";
@@ -225,7 +235,7 @@ void GroupSimulator::disturb_network() {
 void GroupSimulator::run_clients() {
   constexpr size_t kStrongClients = 6;
   for (size_t client = strong_requests_; client < kStrongClients; ++client) {
-    if (random_.chance(0.1)) send_strong();
+    if (random_.chance(strong_rate_)) send_strong();
   }
   if (!weak_) return;
   if (random_.chance(0.05)) send_local();
@@ -253,7 +263,7 @@ void GroupSimulator::send_strong() {
     statistics_.forwarded += reply.node != node->index;
     node->process->executor().sessions().client_closed(client);
   };
-  const Consistency consistency{{.timeout_ms = random_.chance(0.7) ? 50 : -1}};
+  const Consistency consistency{{.timeout_ms = random_.chance(0.5) ? 50 : -1}};
   cluster_.enter(*node).submit({client, consistency, std::move(commands)}, on_reply);
 }
 
@@ -349,6 +359,7 @@ std::string GroupSimulator::run(int milliseconds) {
     if (!node.process) cluster_.start(node);
   }
   const auto serves = [this, enough = statistics_.applied + 20] {
+    if (strong_requests_ == 0) send_strong();
     run_clients();
     return statistics_.applied >= enough;
   };

@@ -46,6 +46,7 @@ class GroupSimulator final : private SimulationObserver {
 
   SimulatedNode& any_node() { return cluster_.nodes()[random_.below(cluster_.nodes().size())]; }
   void trace(const std::string& event) const;
+  void restart(SimulatedNode& node);
   void disturb_nodes();
   void disturb_network();
   bool may_lose_disk(const SimulatedNode& node) const;
@@ -61,6 +62,8 @@ class GroupSimulator final : private SimulationObserver {
 
   Random random_;
   const bool weak_;
+  // Per client and step. STRONG traffic syncs the journals, so only a run with little of it loses much with the power.
+  const double strong_rate_ = weak_ && random_.chance(0.4) ? 0.001 : 0.1;
   Statistics& statistics_;
   SimulationHistory history_;
   std::vector<ReplicaView> views_;  // by node

@@ -37,7 +37,7 @@ Consistency QuorumWorkload::random_consistency() {
   };
   const int64_t timeout_ms = random_.chance(0.9) ? 50 : 1500;
   if (random_.chance(0.7)) return {{Level::kEventual, quorum(), quorum(), timeout_ms}};
-  Consistency consistency{{random_.chance(0.5) ? Level::kStrong : Level::kLocal, kOne, kOne, timeout_ms}};
+  Consistency consistency{{random_.chance(strong_share_) ? Level::kStrong : Level::kLocal, kOne, kOne, timeout_ms}};
   consistency.session = consistency.level == Level::kLocal && random_.chance(0.5);
   return consistency;
 }
@@ -153,16 +153,16 @@ void QuorumWorkload::check_read(const Request& read, size_t first_write, const S
   }
 }
 
-// A second attempt is allowed, because the leadership may be moving to the preferred node.
+// A command may fail at first: the leadership may be moving, and with a tiny log a slow replica is rebuilt.
 void QuorumWorkload::check_availability(const Client& client) {
   constexpr Quorum kAll{Quorum::Kind::kAll};
   for (const Consistency& consistency : {Consistency{{Level::kStrong}}, Consistency{{Level::kEventual, kAll, kAll}},
                                          Consistency{{Level::kLocal}, -1, true}}) {
     const SimulatedRequest request{client.id, consistency, {{"incr", "available"}, {"get", "available"}}};
-    if (!violation_.empty() || cluster_.call(*client.node, request).starts_with(':')) continue;
-    const std::string reply = cluster_.call(*client.node, request);
-    if (!reply.starts_with(':'))
-      fail("after healing, " + consistency.to_string() + " through " + client.node->name + " is answered " + reply);
+    std::string reply;
+    if (!cluster_.step_until([&] { return (reply = cluster_.call(*client.node, request)).starts_with(':'); }))
+      return fail("after healing, " + consistency.to_string() + " through " + client.node->name + " is answered " +
+                  reply);
   }
 }
 

@@ -63,6 +63,7 @@ class QuorumWorkload {
   void fail(const std::string& violation);
 
   Random random_;
+  const double strong_share_ = random_.chance(0.5) ? 0.5 : 0.02;  // of the commands that are not EVENTUAL
   SimulatedCluster& cluster_;
   const SimulationHistory& history_;
   SimulationStatistics& statistics_;

@@ -26,15 +26,15 @@ std::string describe_replica(const GroupMember& member, const Clock& applied) {
   list(", learners", group.configuration().learners());
   const auto show = [&](const char* title, const Clock& clock) {
     text += title;
-    for (const Dot& end : clock) {
+    for (const Dot& end : clock.without_retired()) {
       text += " " + std::to_string(end.log.value % 1000) + ":" + std::to_string(end.number);
       if (member.retired_writers().contains(end.log)) text += "(retired)";
     }
   };
   text += ", writes " + std::to_string(member.writers().identity().log.value % 1000);
   show(", applied", applied);
-  show(", held", member.writers().held().without_retired());
-  show(", settled", member.writers().settled().without_retired());
+  show(", held", member.writers().held());
+  show(", settled", member.writers().settled());
   return text;
 }
 
@@ -103,7 +103,7 @@ SimulatedProcess::Hooks SimulatedCluster::hooks_of(const SimulatedNode& node) {
         raft_flights_.emplace(arrival(0.1), RaftFlight{node.index, to, consensus::Parcel(message)});
       },
       [this, &node](unsigned to, std::string_view messages) {
-        path(node.index, to).stream.emplace_back(arrival(0.02), messages);
+        path(node.index, to).stream.emplace_back(arrival(options_.link_delays), messages);
       },
       [this, &node](Shard& shard, uint64_t client, std::string_view reply) {
         observer_.evaluated(node, shard, client, reply);

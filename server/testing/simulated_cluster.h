@@ -47,6 +47,7 @@ class SimulatedCluster {
     Settings settings;             // without `cluster`
     uint64_t log_bytes = 0;        // Shard::GroupOptions; 0: random at each start, like the other limits
     double failure_detection = 1;  // the chance per step that a dead link is noticed
+    double link_delays = 0.02;     // the chance that a link delays a batch of messages by up to 30 ms
   };
 
   // Starts all nodes. The observer outlives the cluster.

@@ -28,6 +28,7 @@ bool SimulatedReply::refused() const {
 }
 
 std::vector<std::string> array_elements(std::string_view reply) {
+  if (reply == "*0\r\n") return {};
   const resp::Limits limits;
   resp::Parser parser(limits);
   resp::Arguments elements;
@@ -52,7 +53,7 @@ SimulatedProcess::SimulatedProcess(SimulatedDisk& disk, Settings settings, const
   const auto to_node = [this](std::string_view name) { return executor_.shards().to_node(name); };
   const auto joined = [this](const Record& record) {
     executor_.note_joined(record);
-    hooks_.joined(shard(), record);
+    if (!record.dot.log.agreed()) hooks_.joined(shard(), record);
   };
   const Shard::Services services{read_pool_, flush_thread_, completions_, send_raft, to_node, joined, disk};
   executor_.add_shard(std::move(Shard::open(0, "data/shard", services, options).value()));

@@ -20,9 +20,16 @@ struct Scenario {
     cluster.start(node);
     step_until([&] { return node.member()->whole(); });
   }
+  void send(const SimulatedNode& node, const CommandWords& words) {
+    cluster.enter(node).submit({1, {{Level::kLocal}}, {words}},
+                               [](const SimulatedReply& reply) { CHECK(reply.bytes.starts_with(':'), reply.bytes); });
+  }
+  void await_replies(const SimulatedNode& node) {
+    step_until([&node] { return node.process->unanswered() == 0; });
+  }
   void write(const SimulatedNode& node, const CommandWords& words) {
-    const std::string reply = cluster.call(node, {1, {{Level::kLocal}}, {words}});
-    CHECK(reply.starts_with(':'), reply);
+    send(node, words);
+    await_replies(node);
   }
   void calm_down() {
     step_until([this] { return simulator.quiet(); });
@@ -98,7 +105,7 @@ Footprint run_restarts(uint64_t seed, size_t restarts) {
 }
 
 Healing run_backlog(uint64_t seed, unsigned nodes, size_t writes) {
-  Scenario run(seed, {.nodes = nodes, .replicas = nodes, .log_bytes = uint64_t{64} << 10});
+  Scenario run(seed, {.nodes = nodes, .replicas = nodes, .log_bytes = uint64_t{64} << 10, .link_delays = 0});
   const SimulatedNode& leader = *run.cluster.any_leader();
   SimulatedNode& alone = run.cluster.nodes()[(leader.index + 1) % nodes];
   run.cluster.isolate(alone);
@@ -109,7 +116,8 @@ Healing run_backlog(uint64_t seed, unsigned nodes, size_t writes) {
     healing.memory_bytes = std::max(healing.memory_bytes, bytes);
   };
   for (size_t done = 1; done <= writes; ++done) {
-    run.write(alone, {"hset", "hash", "field", std::string(500, 'v')});
+    run.send(alone, {"hset", "hash", "field", std::string(500, 'v')});
+    if (done % 10 == 0) run.await_replies(alone);
     if (done == writes / 2) run.restart(alone, false);
     measure();
   }
@@ -129,6 +137,26 @@ Healing run_backlog(uint64_t seed, unsigned nodes, size_t writes) {
   run.check_convergence();
   healing.rebuilds = run.statistics.rebuilds;
   return healing;
+}
+
+uint64_t run_lost_cause(uint64_t seed) {
+  Scenario run(seed, {.log_bytes = 1 << 20, .link_delays = 0});
+  SimulatedNode& survivor = *run.cluster.any_leader();
+  SimulatedNode& first = run.cluster.nodes()[(survivor.index + 1) % 3];
+  SimulatedNode& second = run.cluster.nodes()[(survivor.index + 2) % 3];
+  run.write(second, {"hset", "hash", "field", "old"});
+  run.calm_down();
+  const Clock before = survivor.member()->writers().held();
+  run.cluster.cut(first.index, survivor.index);
+  run.write(first, {"hset", "hash", "field", std::string(10'000, 'v')});
+  run.step_until([&] { return second.keyspace().applied().covers(first.keyspace().applied()); });
+  run.write(second, {"hset", "hash", "field", "new"});
+  run.step_until([&] { return survivor.member()->writers().held() != before; });
+  for (SimulatedNode* const node : {&first, &second}) run.simulator.crash(*node, true);
+  for (SimulatedNode* const node : {&first, &second}) run.cluster.start(*node);
+  run.cluster.heal();
+  run.check_convergence();
+  return run.statistics.orphans;
 }
 
 }  // namespace capstan

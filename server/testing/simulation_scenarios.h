@@ -24,4 +24,8 @@ struct Healing {
 // The preferred leader writes while it is isolated, restarts halfway, and rejoins.
 Healing run_backlog(uint64_t seed, unsigned nodes, size_t writes);
 
+// A replica gets a record whose cause is then lost with the power. Returns how often a record was joined without its
+// cause.
+uint64_t run_lost_cause(uint64_t seed);
+
 }  // namespace capstan
