@@ -34,10 +34,11 @@ class ReplicaPlacement {
   std::vector<std::vector<std::string>> fallbacks_;  // by shard
 };
 
-enum class Reach : uint8_t { kAnswering, kSilent, kDown };
+// Best first. A suspect replica has refused or missed a request; a silent one does not answer pings.
+enum class Reach : uint8_t { kAnswering, kSuspect, kSilent, kDown };
 
 // Returns the position in nodes.all of the replica to ask: in this node's zone, else in its data centre, else anywhere.
-// A silent replica comes last, and one that is down never.
+// Reach counts before distance, and a replica that is down is never chosen.
 std::optional<unsigned> nearest_replica(const Nodes& nodes, const std::vector<std::string>& replicas,
                                         absl::FunctionRef<Reach(unsigned node)> reach);
 

@@ -16,12 +16,12 @@ target_link_libraries(capstan-lmdb-store PUBLIC capstan-base capstan-quorum absl
 find_package(fmt REQUIRED)
 add_executable(capstan-inspect tools/inspect.cc)
 target_link_libraries(capstan-inspect PRIVATE capstan-lmdb-store fmt::fmt)
-capstan_tests(lmdb-store collections/sequence_test.cc
+capstan_tests(lmdb-store rows/row_key_test.cc collections/sequence_test.cc
     BATCH backend/lmdb_environment_test.cc backend/read_pool_test.cc backend/store_test.cc
           collections/collection_join_test.cc collections/element_codec_test.cc io/file_test.cc
           journal/journal_failure_test.cc journal/journal_format_test.cc
     BATCH collections/inner_page_test.cc journal/journal_property_test.cc journal/journal_recovery_test.cc
-          journal/journal_test.cc rows/row_key_test.cc
+          journal/journal_test.cc
     BATCH collections/page_test.cc keyspace/keyspace_test.cc)
 if(CAPSTAN_TESTS)
   add_executable(capstan-journal-bench tools/journal_bench.cc)

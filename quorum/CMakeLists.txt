@@ -10,9 +10,9 @@ capstan_batch(capstan-quorum anti_entropy digest_history.cc merkle_tree.cc repai
     repair_participant.cc repair_plan.cc replica_comparison.cc)
 capstan_batch(capstan-quorum writers log_exchange.cc settler.cc token.cc writer_retirement.cc)
 target_link_libraries(capstan-quorum PUBLIC capstan-base absl::inlined_vector absl::flat_hash_map absl::flat_hash_set)
-capstan_tests(quorum allocation_test.cc join_test.cc record_test.cc state_test.cc version_test.cc
+capstan_tests(quorum resolve_test.cc allocation_test.cc join_test.cc record_test.cc state_test.cc version_test.cc
     BATCH clock_test.cc coordinator_test.cc hints_test.cc hyperloglog_test.cc merkle_tree_test.cc number_test.cc
-          position_test.cc resolve_test.cc retirement_test.cc token_test.cc unsettled_keys_test.cc
+          position_test.cc retirement_test.cc token_test.cc unsettled_keys_test.cc
           writer_protocol_test.cc
     BATCH effects_test.cc key_state_test.cc repair_coordinator_test.cc)
 

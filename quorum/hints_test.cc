@@ -2,6 +2,7 @@
 
 #include "quorum/hint_delivery.h"
 #include "quorum/hint_sender.h"
+#include "quorum/home_monitor.h"
 #include "quorum/retirement_poll.h"
 
 namespace capstan {
@@ -91,6 +92,24 @@ BOOST_AUTO_TEST_CASE(a_writer_retires_only_after_fresh_answers_of_all_fallbacks)
   BOOST_TEST(!poll.may_retire(kWriter, 0));
   for (const NodeIndex node : {3, 4}) poll.receive_absent(node, old_id, kWriter);
   BOOST_TEST(!poll.may_retire(kWriter, 0));
+}
+
+BOOST_AUTO_TEST_CASE(only_unanswered_pings_make_a_home_replica_unreachable) {
+  nodes.set_connected(0, false);
+  HomeMonitor monitor(nodes);
+  int64_t now_ms = 0;
+  const auto pass = [&](int64_t ms) { monitor.flush(now_ms += ms, [](NodeIndex) {}); };
+  pass(0);
+  pass(60'000);  // this node was frozen itself
+  BOOST_TEST(!monitor.silent(1));
+  for (int i = 0; i < 5; ++i) {
+    BOOST_TEST(!monitor.all_unreachable());
+    pass(HomeMonitor::kPingIntervalMs);
+    BOOST_TEST(monitor.silent(1));
+  }
+  BOOST_TEST(monitor.all_unreachable());
+  monitor.heard(2);
+  BOOST_TEST(!monitor.all_unreachable());
 }
 
 BOOST_AUTO_TEST_CASE(a_batch_with_a_malformed_record_is_rejected) {

@@ -4,17 +4,17 @@
 
 BOOST_AUTO_TEST_SUITE(token_test)
 
-static bool token_is_covered(std::string_view word, ShardId shard, const Clock& applied) {
-  const std::optional<Clock> clock = token_clock(word, shard);
-  return clock && applied.covers(*clock);
-}
-
 using namespace capstan;
 
 namespace {
 constexpr LogId kLog{LogId::kAgreedBit | 5};
 constexpr LogId kOther{7};
 }  // namespace
+
+static bool token_is_covered(std::string_view word, ShardId shard, const Clock& applied) {
+  const std::optional<Clock> clock = token_clock(word, shard);
+  return clock && applied.covers(*clock);
+}
 
 BOOST_AUTO_TEST_CASE(a_token_is_one_word_that_comes_back) {
   const Token token = {{0, Clock{{kLog, 12}}}, {3, Clock{{kLog, 1}, {kOther, 2}}}, {9, Clock{}}};

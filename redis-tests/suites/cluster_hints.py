@@ -132,6 +132,18 @@ def test_blind_writes_merge_with_stored_values(context):
     expect_numbers("new", b"100")
 
 
+def test_frozen_home_replicas_are_passed_over(context):
+    cluster, homes, (writer, bystander) = homes_and_fallbacks(context)
+    for node in homes:
+        node.pause()
+    eventually(writer, "CONSISTENCY EVENTUAL TIMEOUT 100 SET text new", b"OK")
+    assert counter(bystander, "hints") > 0
+    # The bystander has sent no command, so only its pings can tell it which replica is back.
+    homes[2].resume()
+    wait_for(lambda: homes[2].name.encode() not in hints(bystander)[0][b"waiting-for"], "hints arrive", DEADLINE_S)
+    expect(bystander, "CONSISTENCY LOCAL INCR counter", 11)
+
+
 def test_hints_are_bounded(context):
     cluster, (coordinator, *away), fallbacks = homes_and_fallbacks(context, {"hint-limit": "100000"})
     for node in away:

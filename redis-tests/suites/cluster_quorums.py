@@ -213,6 +213,11 @@ def test_a_transaction_runs_at_the_strongest_level_of_its_commands(context):
         ):
             reply = transaction(client, lines, last)
             assert reply.raw.startswith(wanted), (lines, last, show(reply))
+        for level, key, wanted in (("LOCAL", "a", b"*1"), ("STRONG", "weak:a", strong)):
+            reply = client.pipeline([("CONSISTENCY", level, "MULTI"), ("INCR", key), ("EXEC",)])[-1]
+            assert reply.raw.startswith(wanted), (level, show(reply))
+        context_token = client.call("SIBLINGS", "a", "CONSISTENCY", "LOCAL").plain()[0].decode()
+        expect(client, "RESOLVE a CONTEXT %s 5 CONSISTENCY LOCAL" % context_token, b"OK")
         expect(client, "WATCH weak:a", b"OK")
         assert transaction(client, ["INCR weak:a"]).raw.startswith(strong)
 

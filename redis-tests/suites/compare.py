@@ -20,6 +20,7 @@ COVERED_ELSEWHERE = {
     "waitaof": "consistency",
     "waitsettled": "cluster_quorums",
     "capstan|hints": "cluster_hints",
+    "capstan|repair": "cluster_repair",
     "capstan": "topology",
     "capstan|help": "topology",
     "capstan|nodes": "topology",

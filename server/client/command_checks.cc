@@ -141,8 +141,12 @@ bool CommandChecks::postponed(const Connection& connection, const CommandSpec& s
 
 CommandChecks::Next CommandChecks::queue(Connection& connection, const Request& request) {
   Session& session = connection.session;
+  if (request.own_level && !session.has(kInMulti) && request.spec->name == "multi") {
+    session.multi_named_level = true;
+    session.queue_named_level = request.consistency;
+  }
   if (!session.has(kInMulti) || (request.spec->flags & kNotQueued) != 0) return Next::kGoOn;
-  if (request.own_level || request.spec->scope != Scope::kConnection) {
+  if (request.own_level || (request.spec->scope != Scope::kConnection && !session.multi_named_level)) {
     std::optional<Consistency>& strongest = request.own_level ? session.queue_named_level : session.queue_default_level;
     const Consistency level = level_of(session, request);
     if (!strongest) strongest = level;
@@ -169,12 +173,13 @@ Consistency CommandChecks::level_of(const Session& session, const Request& reque
   return router_.configured_level(*request.spec, request.words);
 }
 
-// The strongest level among the commands. A level on EXEC stands in for the commands that name none. With watched keys
-// EXEC counts as a command, so that no key pattern weakens a compare-and-set.
+// The strongest level among the commands. A level on MULTI or EXEC stands in for the commands that name none. With
+// watched keys EXEC counts as a command, so that no key pattern weakens a compare-and-set.
 Consistency CommandChecks::level_of_transaction(const Session& session, const Request& exec) const {
   const std::optional<Consistency>& named = session.queue_named_level;
   const std::optional<Consistency>& by_default = session.queue_default_level;
-  const bool exec_counts = exec.own_level || !session.watched.empty() || (!named && !by_default);
+  const bool exec_counts =
+      exec.own_level || (!session.watched.empty() && !session.multi_named_level) || (!named && !by_default);
   Consistency level = exec_counts ? level_of(session, exec) : named ? *named : *by_default;
   if (named) router_.strengthen(level, *named);
   if (by_default && !exec.own_level) router_.strengthen(level, *by_default);

@@ -101,10 +101,12 @@ class Session {
   // The strongest level of the queued commands that name one, and of the others.
   std::optional<Consistency> queue_named_level;
   std::optional<Consistency> queue_default_level;
+  bool multi_named_level = false;
   void leave_multi() {
     queue.clear();
     queue_named_level.reset();
     queue_default_level.reset();
+    multi_named_level = false;
     queue_bytes = 0;
     queue_failed = false;
     set(kInMulti, false);

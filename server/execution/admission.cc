@@ -145,7 +145,7 @@ Admission::Verdict Admission::check_read_quorum(Task& task, Shard& shard) {
   task.state.reset();  // a long read must not keep its key locked while it waits
   if (status.state == QuorumStatus::State::kWaiting) return {VerdictKind::kWait};
   shard.quorums()->count_failure();
-  return refused(read_quorum_error(status.tally));
+  return refused(read_quorum_error(status.tally) + "; the others are down or still catching up after a crash");
 }
 
 std::string Admission::timeout_error(Task& task) const {

@@ -4,6 +4,8 @@
 #include <utility>
 #include <vector>
 
+#include "server/shard/shard_quorums.h"
+
 namespace capstan {
 namespace {
 
@@ -37,9 +39,10 @@ std::optional<unsigned> Forwarder::destination(Task& task) const {
 }
 
 std::optional<unsigned> Forwarder::nearest_replica(ShardId shard) const {
-  return cluster::nearest_replica(host_.nodes(), shards_.placement()->replicas(shard), [this](unsigned node) {
+  return cluster::nearest_replica(host_.nodes(), shards_.placement()->replicas(shard), [&](unsigned node) {
     if (!host_.peers.connected(node)) return cluster::Reach::kDown;
-    return silent_.contains(node) ? cluster::Reach::kSilent : cluster::Reach::kAnswering;
+    if (shards_[shard].quorums()->is_silent(host_.nodes().all[node].name)) return cluster::Reach::kSilent;
+    return silent_.contains(node) ? cluster::Reach::kSuspect : cluster::Reach::kAnswering;
   });
 }
 

@@ -43,6 +43,7 @@ Result<Dot> FallbackNode::write(int64_t wall_ms, absl::FunctionRef<void(Evaluati
 }
 
 void FallbackNode::receive(NodeIndex from, std::string_view kind, WordReader& in) {
+  if (links_.nodes.is_home(from)) home_heard(from);
   if (kind == "hints") {
     auto batch = in.value<HintBatch>();
     if (in.ok()) receive_hints(from, std::move(batch));
@@ -84,14 +85,20 @@ void FallbackNode::deliver(NodeIndex node, const RecordRun& run) const {
 }
 
 // Once the home replicas have this writer's records, they may delete the values that its increments would build on.
+void FallbackNode::home_heard(NodeIndex node) {
+  homes_.heard(node);
+  writer_.reset();
+}
+
 void FallbackNode::link_changed(NodeIndex node) {
   if (!links_.nodes.is_home(node)) return;
   delivery_.link_changed(node);
-  if (links_.nodes.connected(node)) writer_.reset();
+  if (links_.nodes.connected(node)) home_heard(node);
 }
 
 void FallbackNode::flush(int64_t now_ms) {
   constexpr int64_t kCleanupIntervalMs = 100;
+  homes_.flush(now_ms, [this](NodeIndex node) { links_.send(node, "ping"); });
   const bool cleans = now_ms >= next_cleanup_ms_;
   if (cleans) next_cleanup_ms_ = now_ms + kCleanupIntervalMs;
   const bool was_failing = hints_->failing();

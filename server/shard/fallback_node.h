@@ -9,6 +9,7 @@
 #include "base/random.h"
 #include "quorum/hint_delivery.h"
 #include "quorum/hint_sender.h"
+#include "quorum/home_monitor.h"
 #include "server/replication/shard_status.h"
 #include "server/shard/blind_writer.h"
 #include "server/shard/hint_store.h"
@@ -22,6 +23,7 @@ class FallbackNode {
   FallbackNode(const QuorumLinks& links, const QuorumSettings& settings, std::unique_ptr<HintStore> hints,
                uint64_t seed);
 
+  const HomeMonitor& homes() const { return homes_; }
   // Makes one record of the blind commands that `evaluate` runs, and returns the end of this node's log. The message of
   // an error is for the client; nothing was written then.
   Result<Dot> write(int64_t wall_ms, absl::FunctionRef<void(Evaluation&)> evaluate);
@@ -41,6 +43,7 @@ class FallbackNode {
 
  private:
   uint64_t room() const;
+  void home_heard(NodeIndex node);
   void receive_hints(NodeIndex from, HintBatch batch);
   void deliver(NodeIndex node, const RecordRun& run) const;
   Clock obsolete_hints();
@@ -49,6 +52,7 @@ class FallbackNode {
   const QuorumSettings& settings_;
   const std::unique_ptr<HintStore> hints_;
   HintDelivery delivery_;
+  HomeMonitor homes_{links_.nodes};
   std::vector<std::pair<NodeIndex, uint64_t>> unanswered_;  // staged batches: sender and id
   Clock settled_;
   int64_t next_cleanup_ms_ = INT64_MIN;

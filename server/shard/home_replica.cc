@@ -92,7 +92,9 @@ HomePosition HomeReplica::position_for(const Clock& offered) const {
 
 void HomeReplica::receive(NodeIndex from, std::string_view kind, WordReader& in) {
   if (links_.nodes.is_home(from)) return receive_from_home(from, kind, in);
-  if (kind == "offer") {
+  if (kind == "ping") {
+    links_.send(from, "pong");
+  } else if (kind == "offer") {
     const auto offered = in.value<Clock>();
     if (in.ok()) links_.send(from, "position", position_for(offered));
   } else if (kind == "absent") {

@@ -5,6 +5,7 @@
 //                    hints <HintBatch>         →  stored <id> <0 or 1>      quorum/hint_messages.h
 //                    offer <clock>             →  position <HomePosition>
 //                    poll <id> <log>           →  absent <id> <log>         quorum/retirement_poll.h
+//                    ping                      →  pong                      quorum/home_monitor.h
 //                    awaited <clock>           to the leader: sessions wait for these unknown logs
 #pragma once
 

@@ -32,7 +32,11 @@ class ShardQuorums {
   QuorumStatus check_write(QuorumRound round, const Quorum& quorum, Level level);
   // False while the blind writes of that round are only in memory.
   bool has_stored(QuorumRound round) const { return !fallback_ || fallback_->has_stored(round); }
-  bool all_homes_down() const { return links_.nodes.homes_down() == links_.nodes.homes(); }
+  bool all_homes_down() const { return fallback_ && fallback_->homes().all_unreachable(); }
+  // Precondition: the node is a home replica.
+  bool is_silent(std::string_view node) const {
+    return fallback_ && fallback_->homes().silent(*links_.nodes.find(node));
+  }
   // Returns nullptr unless this node takes blind writes now.
   FallbackNode* blind_writes();
 

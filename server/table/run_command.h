@@ -18,8 +18,8 @@ inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
   if (refused || outcome == Outcome::kDone) VersionEditor(call.eval()).finish_command();
   if (!refused) return outcome;
   call.reply().out().truncate(reply_start);
-  return reply_error(call,
-                     "CONFLICT the key has concurrent values: list them with SIBLINGS, then write one with RESOLVE");
+  return reply_error(
+      call, "CONFLICT concurrent values: list them with SIBLINGS key [FIELD field], then write one with RESOLVE");
 }
 
 }  // namespace capstan

@@ -1,5 +1,5 @@
 // Commands that take elements out of lists and sorted sets, and wait where there are none
-// (server/execution/executor_blocking.cc).
+// (server/execution/blocking_queue.h).
 #include <algorithm>
 #include <cmath>
 #include <memory>

@@ -180,7 +180,7 @@ Outcome resolve_siblings(Call& call) {
 constexpr CommandSpec kCommands[] = {
     {.name = "siblings",
      .arity = -2,
-     .flags = kReadonly,
+     .flags = kReadonly | kTrailingLevel,
      .keys = {1, 1, 1},
      .scope = Scope::kShard,
      .run = list_siblings,
@@ -193,7 +193,7 @@ constexpr CommandSpec kCommands[] = {
      .syntax = "<key:key> [FIELD <field:string>]"},
     {.name = "resolve",
      .arity = -5,
-     .flags = kWrite | kDenyOom,
+     .flags = kWrite | kDenyOom | kTrailingLevel,
      .keys = {1, 1, 1},
      .scope = Scope::kShard,
      .run = resolve_siblings,
