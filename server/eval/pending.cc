@@ -64,13 +64,14 @@ void PendingKeys::clear(Database database, const Record& record) {
 
 void PendingKeys::add(const Record& record) {
   for (const Database database : record.clears) clear(database, record);
-  const RecordHead head{record.dot, record.hlc, record.context};
-  for (const KeyEffect& effect : record.keys) {
-    PendingKey& pending = touch(effect.database, effect.key);
-    if (pending.collection_) pending.collection_->lay_over(row(effect.database, effect.key));
-    join(pending, effect, head);
-    pending.last_ = record.dot.number;
-  }
+  for (const KeyEffect& effect : record.keys) add(record, effect);
+}
+
+void PendingKeys::add(const Record& record, const KeyEffect& effect) {
+  PendingKey& pending = touch(effect.database, effect.key);
+  if (pending.collection_) pending.collection_->lay_over(row(effect.database, effect.key));
+  join(pending, effect, {record.dot, record.hlc, record.context});
+  pending.last_ = record.dot.number;
 }
 
 void PendingKeys::join(PendingKey& pending, const KeyEffect& effect, const RecordHead& head) {
@@ -104,8 +105,39 @@ void PendingKeys::note_joined(const Record& joined) {
   }
 }
 
+// A collection stays an overlay, so that it need not be decoded, if the pending records cannot empty it.
+void PendingKeys::rejoin_collections(EachPending each_pending) {
+  absl::flat_hash_map<Name, uint64_t, Hash, Equal> spare_elements;
+  for (const Name& name : stale_) {
+    const TableRow* const stored = row(name.database, name.key);
+    CollectionForm form;
+    if (clears(name.database) || stored == nullptr || stored->absent()) continue;
+    if (parse_collection_form(stored->payload(), form)) spare_elements.emplace(name, form.count);
+  }
+  if (spare_elements.empty()) return;
+  const auto each_effect = [&](auto visit) {
+    each_pending([&](const Record& record) {
+      for (const KeyEffect& effect : record.keys) {
+        const auto found = spare_elements.find(NameView{effect.database, effect.key});
+        if (found != spare_elements.end()) visit(record, effect, found);
+      }
+    });
+  };
+  each_effect([&](const Record&, const KeyEffect& effect, auto spare) {
+    if (effect.remove || effect.elements.size() >= spare->second) return spare_elements.erase(spare);
+    spare->second -= effect.elements.size();
+  });
+  for (const auto& spare : spare_elements) {
+    keys_.erase(spare.first);
+    stale_.erase(spare.first);
+  }
+  each_effect([this](const Record& record, const KeyEffect& effect, auto) { add(record, effect); });
+}
+
 // By the general join, as the keyspace will do it: their contexts do not cover the writers' records.
-void PendingKeys::rejoin(absl::FunctionRef<void(absl::FunctionRef<void(const Record&)> f)> each_pending) {
+void PendingKeys::rejoin(EachPending each_pending) {
+  rejoin_collections(each_pending);
+  if (stale_.empty()) return;
   absl::flat_hash_map<Name, PendingKey, Hash, Equal> anew;
   for (const Name& name : stale_) {
     PendingKey pending(keyspace_);

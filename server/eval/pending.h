@@ -78,7 +78,8 @@ class PendingKeys {
   void note_joined(const Record& joined);
   bool stale() const { return !stale_.empty(); }
   // Once for many of them. each_pending calls f for every pending record, in their order.
-  void rejoin(absl::FunctionRef<void(absl::FunctionRef<void(const Record&)> f)> each_pending);
+  using EachPending = absl::FunctionRef<void(absl::FunctionRef<void(const Record&)> f)>;
+  void rejoin(EachPending each_pending);
   // The keyspace has applied it: what no later record touches is forgotten. Records come in their order.
   void applied(const Record& record);
   // Leadership is lost.
@@ -115,6 +116,8 @@ class PendingKeys {
   // The key's entry, begun with what is applied (and cleared).
   PendingKey& touch(Database database, std::string_view key);
   PendingKey begin(Database database, std::string_view key);
+  void add(const Record& record, const KeyEffect& effect);
+  void rejoin_collections(EachPending each_pending);
   void join(PendingKey& pending, const KeyEffect& effect, const RecordHead& head);
   void clear(Database database, const Record& record);
   void clear_applied(Database database, uint64_t number);

@@ -171,6 +171,46 @@ BOOST_AUTO_TEST_CASE(pending_and_applied_records_give_what_applied_ones_do) {
   with_new_seeds(200, run);
 }
 
+BOOST_AUTO_TEST_CASE(a_weak_write_leaves_a_large_pending_collection_undecoded) {
+  for (const ElementKind kind : {ElementKind::kField, ElementKind::kScore, ElementKind::kPosition}) {
+    MemoryStore store, other_store;
+    const auto keyspace = open(store), at_once = open(other_store);
+    PendingKeys pending(*keyspace);
+    Random random(static_cast<uint64_t>(kind));
+    std::vector<std::string> texts;  // of 8 bytes, so that they are scores too
+    for (int i = 0; i < 200; ++i) texts.push_back(std::to_string(10'000'000 + i));
+    std::deque<Record> under_way;
+    for (uint64_t step = 0; step < 500; ++step) {
+      const bool fills = step < texts.size();
+      const LogId log = fills || random.chance(0.4) ? LogId{5} : kAgreed;
+      Record record{{log, at_once->applied()[log] + 1}, Hlc{step + 1}, keyspace->applied()};
+      record.context.set(log, record.dot.number - 1);
+      ElementEffect effect{
+          .kind = kind, .id = texts[fills ? step : random.below(4)], .value = texts[random.below(200)]};
+      if (!fills && random.chance(0.3))
+        effect = {.action = ElementEffect::Action::kRemove, .kind = kind, .id = effect.id};
+      record.keys.push_back({.key = "k", .elements = {effect}});
+      at_once->apply(record, Replay::kNo);
+      if (log == kAgreed) {
+        pending.add(under_way.emplace_back(record));
+      } else {
+        keyspace->apply(record, Replay::kNo);
+        pending.note_joined(record);
+        pending.rejoin([&](auto join) { std::for_each(under_way.begin(), under_way.end(), join); });
+      }
+      for (; !under_way.empty() && random.chance(0.4); under_way.pop_front()) {
+        keyspace->apply(under_way.front(), Replay::kNo);
+        pending.applied(under_way.front());
+      }
+      if (under_way.empty()) continue;
+      const KeyState wanted = state_in(*at_once, 0, "k");
+      const PendingKey& key = *pending.find(0, "k");
+      BOOST_REQUIRE(key.collection() != nullptr && key.collection()->form().count == wanted.elements().size());
+      BOOST_REQUIRE(key.state() == wanted && key.digest(hash64("k"), 0) == wanted.digest(hash64("k")));
+    }
+  }
+}
+
 // It is written between a FLUSHALL and its commit: it stays, and is seen.
 BOOST_AUTO_TEST_CASE(what_a_writer_puts_outlives_a_pending_clear) {
   MemoryStore store;
