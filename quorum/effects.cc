@@ -72,7 +72,7 @@ void Effects::remove(Database database, std::string_view name) {
   if (!mutant(Mutant::kNoNetEffect)) drop_elements(static_cast<size_t>(&effect - record_.keys.data()));
 }
 
-void Effects::element(Database database, std::string_view name, const ElementEffect& effect) {
+[[gnu::flatten]] void Effects::element(Database database, std::string_view name, const ElementEffect& effect) {
   KeyEffect& target = key(database, name);
   const auto index = static_cast<size_t>(&target - record_.keys.data());
   const ptrdiff_t earlier = element_index(index, effect.kind, effect.id);
@@ -180,7 +180,7 @@ std::string& Effects::own_value(ElementEffect& effect) {
   return amended_.back();
 }
 
-void Effects::reset() {
+[[gnu::flatten]] void Effects::reset() {
   record_.dot = {};
   record_.hlc = {};
   record_.context.clear();

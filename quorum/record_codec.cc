@@ -191,7 +191,7 @@ void encode_key(const KeyEffect& key, LogId log, Writer& out) {
 // Everything of the own log before this record, and nothing else.
 bool is_own(const Clock& context, LogId log, uint64_t number) {
   if (number == 1) return context.empty();
-  return context.end() - context.begin() == 1 && *context.begin() == Dot{log, number - 1};
+  return context.size() == 1 && context[log] == number - 1;
 }
 
 Dot decode_dot(Decoder& in) {
@@ -323,7 +323,7 @@ void decode_dots(Decoder& in, std::vector<Dot>& out) {
   }
 }
 
-void encode_record(const Record& record, const Clock& context, Encoder& encoder) {
+[[gnu::flatten]] void encode_record(const Record& record, const Clock& context, Encoder& encoder) {
   CHECK(names_a_record(record.dot));
   Writer out(encoder.out());
   const bool own = is_own(context, record.dot.log, record.dot.number);

@@ -168,7 +168,7 @@ void Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   send_part(connection, request, parsed.shard->id(), parsed.words, connection.session.origin(connection.open_place()));
 }
 
-Shard* Dispatcher::local_shard(const CommandSpec& spec, std::span<const std::string_view> words) {
+inline Shard* Dispatcher::local_shard(const CommandSpec& spec, std::span<const std::string_view> words) {
   if (shard_map().shards() == 1) return host_.executor().shard(0);
   const Placement placement = place(shard_map(), spec, words);
   return placement.several ? nullptr : host_.executor().shard(placement.shard);

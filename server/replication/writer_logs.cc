@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "base/hash.h"
 #include "quorum/contribution_folding.h"
 
 namespace capstan {
@@ -305,6 +306,9 @@ Result<bool> WriterLogs::take_records(std::string_view node, const ReceivedRecor
   const LogId log = message.first.log;
   Dot dot = message.first;
   uint64_t taken = 0;
+  // The join follows at once, so its cache misses are taken here, several at a time.
+  constexpr size_t kPrefetchedKeys = 32;
+  absl::InlinedVector<uint64_t, kPrefetchedKeys> hashes;
   for (const std::string_view bytes : message.records) {
     Decoder record_in(bytes);
     if (!decode_record_into(log, record_in, record_) || !record_in.done() || record_.dot != dot) {
@@ -314,9 +318,12 @@ Result<bool> WriterLogs::take_records(std::string_view node, const ReceivedRecor
       // Behind a gap, or without room, it is as good as lost on its way.
       if (dot.number != held()[log] + 1 || retirement_.is_void(dot) || !journal(dot, bytes)) break;
       taken += bytes.size();
+      if (hashes.size() == kPrefetchedKeys) services_.keyspace.prefetch(std::exchange(hashes, {}));
+      if (!record_.keys.empty()) hashes.push_back(hash64(record_.keys[0].key));
     }
     ++dot.number;
   }
+  services_.keyspace.prefetch(hashes);
   received_bytes_ += taken;
   if (message.asked != Asked::kNo) exchange_.receive_answer(node, message.asked == Asked::kMore, dot != message.first);
   if (message.asked == Asked::kMore) fetched_bytes_ += slice_bytes_;

@@ -44,7 +44,7 @@ bool meets_lock(Evaluation& evaluation, const CommandSpec& spec, const Call& cal
 
 // --- records
 
-void CommandRunner::begin(Level level, int64_t now_ms, bool writes) {
+[[gnu::flatten]] void CommandRunner::begin(Level level, int64_t now_ms, bool writes) {
   // Taken over by propose() if there is an effect.
   const int64_t time_ms = shard_.clock.time(now_ms);
   const Hlc stamp = std::max(Hlc{shard_.clock.last().value + 1}, Hlc::at_ms(time_ms));
