@@ -85,6 +85,7 @@ def test_all_disks_are_lost_one_after_the_other(context):
 
 def test_a_follower_behind_the_log(context):
     """What it lacks was cut by all others: it is rebuilt, while the cluster serves. Then it keeps no more than it needs."""
+    context.require_deep()
     cluster = context.cluster(directives={"shards": 64, "journal-limit": "64mb"})  # each keeps 1 MiB of its log
     leader = cluster.wait_for_leader()
     follower, other = cluster.others(leader)

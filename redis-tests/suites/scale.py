@@ -229,8 +229,8 @@ def element(number):
 def test_collections_ten_times_larger_than_memory(context):
     """Each of them: read and changed at any place, before and after a crash."""
     context.require_capstan()
-    count = 100_000
-    server = context.server({"cache-memory": "10mb", "dirty-memory": "4mb"})
+    count = 100_000 if context.deep else 30_000
+    server = context.server({"cache-memory": "%dmb" % (count // 10_000), "dirty-memory": "%dkb" % (count // 25)})
     with server.connect(timeout=120) as client:
         for first in range(0, count, 500):
             some = range(first, first + 500)
@@ -257,7 +257,7 @@ def test_collections_ten_times_larger_than_memory(context):
                 assert client.call("LINDEX", "l", at).value == b"new" and client.call("ZCARD", "z").value == count - 1
                 client.pipeline([["LSET", "l", at, three[0]], ["ZADD", "z", at, three[0]], ["HSET", "h", at, three[0]]])
         server.crash(120.0)
-    context.note("scale: three collections of 100 MB with cache-memory 10mb, used_memory %d MiB" % (memory >> 20))
+    context.note("scale: three collections of ten times cache-memory, used_memory %d MiB" % (memory >> 20))
 
 
 def test_memory_usage_counts_what_a_large_collection_holds(context):
