@@ -263,13 +263,17 @@ def test_a_read_repairs_replicas_without_a_leader(context):
     expect(fresh, "CONSISTENCY STRONG W ALL HSET h old 1", 1)
     stale_reader.terminate()
     stale_peer.terminate()
-    expect(fresh, "HSET h strong 2", 1)
+    cluster.insist(fresh, "HSET", "h", "strong", 2)
+    eventually(fresh, "CONSISTENCY LOCAL HLEN h", 2)
     expect(fresh, "CONSISTENCY LOCAL HSET h weak 3", 1)
     for node in rest:
         node.kill()
     wait_for(lambda: fresh.role() != "master", "the leader steps down", DEADLINE_S)
     for stale, coordinator in ((stale_reader, stale_reader), (stale_peer, fresh)):
+        links = [(node, "connected to %s" % other) for node, other in itertools.permutations((fresh, stale))]
+        before = sum(node.log().count(line) for node, line in links)
         stale.start()
+        wait_for(lambda: sum(node.log().count(line) for node, line in links) >= before + 2, "they connect", DEADLINE_S)
         assert stale.call(*local("HEXISTS", "h", "strong")).plain() == 0
         eventually(coordinator, "CONSISTENCY EVENTUAL R 2 HMGET h old strong weak", [b"1", b"2", b"3"])
         eventually(stale, "CONSISTENCY LOCAL HLEN h", 3)

@@ -31,7 +31,7 @@ Clock shown_clock(Shard& shard, Level level) {
   if (level != Level::kStrong) return member->wire_clock();
   Clock clock = member->writers().settled();
   clock.set(shard.log(), shard.keyspace().applied()[shard.log()]);
-  return member->retired_writers().shorten(std::move(clock));
+  return member->retired_writers().shorten(clock);
 }
 
 void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply) {
