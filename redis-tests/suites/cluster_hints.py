@@ -55,9 +55,12 @@ def test_the_minority_side_writes_through_hints(context):
     cluster.partition(minority, cluster.others(*minority))
     expect(homes[0], "CONSISTENCY EVENTUAL INCR counter", 11)
     expect(homes[1], "CONSISTENCY EVENTUAL INCRBY counter 5", 15)
+
+    def leaves_a_hint(node):  # a write that settles before the cut is noticed needs none
+        return not node.call("CONSISTENCY", "EVENTUAL", "SET", "text", "new").is_error and counter(node, "hints") > 0
+
     for node in fallbacks:
-        eventually(node, "CONSISTENCY EVENTUAL SET text new", b"OK")
-        wait_for(lambda: counter(node, "hints") > 0, "%s has hints" % node)
+        wait_for(lambda: leaves_a_hint(node), "%s has hints" % node, DEADLINE_S)
     expect(homes[0], "CONFIG SET sloppy no", b"OK")
     expect(homes[0], "CONSISTENCY EVENTUAL TIMEOUT 300 INCR counter", KEPT % (1, 2))
     cluster.heal()

@@ -22,7 +22,7 @@ bool SessionTracker::has_caught_up(Shard& shard, const Clock& seen) {
 bool SessionTracker::has_applied_earlier_commands(Shard& shard, uint64_t client, Level level) const {
   const ClientShard key(client, shard.id());
   const Client& earlier = find(key);
-  if (level == Level::kStrong) return earlier.weak_writes == 0 && has_caught_up(shard, earlier.unsettled);
+  if (level == Level::kStrong) return earlier.calls == earlier.strong_calls && has_caught_up(shard, earlier.unsettled);
   if (earlier.calls > 0 || pending_.has_strong_command(key)) return false;
   return (earlier.raft_index == 0 && earlier.last_write.empty()) ||
          has_caught_up(shard, predecessors(earlier, shard.log()));
@@ -49,7 +49,8 @@ bool SessionTracker::prepare_forwarding(Task& task) const {
   const ClientShard key(task);
   const Client& client = find(key);
   if (task.level() == Level::kStrong) {
-    if (client.weak_writes > 0) return false;
+    // Weak commands went to another node, where even a read could be overtaken.
+    if (client.calls > client.strong_calls) return false;
     task.seen = unsettled_writes(key);
     return true;
   }
@@ -88,9 +89,9 @@ void SessionTracker::count_call(const Task& task, int change) {
   client.calls += change;
   if (task.level() == Level::kStrong) {
     client.strong_calls += change;
-  } else if (task.writes()) {
-    client.weak_writes += change;
-    replica_forwarded_writes_ |= !shards_.held_elsewhere(task.shard);
+  } else {
+    if (task.writes()) client.weak_writes += change;
+    replica_has_forwarded_ |= !shards_.held_elsewhere(task.shard);
   }
 }
 

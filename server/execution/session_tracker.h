@@ -21,7 +21,7 @@ class SessionTracker {
 
   // Whether the local replica has what a command of a local client must follow. `flags`: of the command.
   bool may_run_here(Shard& shard, uint64_t client, Level level, uint32_t flags) const {
-    if (level == Level::kStrong ? !replica_forwarded_writes_ : !follows_strong(level, flags)) return true;
+    if (level == Level::kStrong ? !replica_has_forwarded_ : !follows_strong(level, flags)) return true;
     return has_applied_earlier_commands(shard, client, level);
   }
   // Whether the replica has applied the records that a session has seen. If not, it finds out whether they are lost.
@@ -70,8 +70,8 @@ class SessionTracker {
   absl::flat_hash_map<ClientShard, Client> clients_;
   absl::flat_hash_map<ShardId, Clock> seen_elsewhere_;
   std::vector<ClientShard> closed_;
-  // A local replica has passed a weak write on during a state transfer. Until then STRONG needs no check here.
-  bool replica_forwarded_writes_ = false;
+  // A local replica has passed a weak command on during a state transfer. Until then STRONG needs no check here.
+  bool replica_has_forwarded_ = false;
 };
 
 }  // namespace capstan
