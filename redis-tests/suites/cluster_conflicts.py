@@ -91,6 +91,13 @@ def exchange_writes(cluster, nodes):
         wait_for(lambda: node.call(*local("SCARD", key)).value == len(nodes) + 1, "%s catches up" % node, DEADLINE_S)
 
 
+def wait_for_links(nodes):
+    """Writes also spread through a third node, so their arrival does not show that every link is up."""
+    read = ("CONSISTENCY", "EVENTUAL", "R", len(nodes), "GET", "barrier")
+    for node in nodes:
+        wait_for(lambda: not node.call(*read).is_error, "%s reaches the others" % node, DEADLINE_S)
+
+
 def conflict_cluster(context):
     cluster = context.cluster(directives={**CALM, "resolve": RULES})
     leader = cluster.settle()
@@ -120,6 +127,7 @@ def play_phases(context):
         for phase, connected in zip(PHASES, (cluster.nodes, [leader, b], [leader, a], cluster.nodes)):
             cluster.partition(connected)
             exchange_writes(cluster, connected)
+            wait_for_links(connected)
             for scenario in scenarios():
                 scenario.play(phase, {"S": at_leader, "A": at_a, "B": at_b})
             exchange_writes(cluster, connected)
