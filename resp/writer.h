@@ -30,7 +30,14 @@ enum class Protocol : uint8_t { kResp2 = 2, kResp3 = 3 };
 
 class Writer {
  public:
+  static constexpr size_t kNoLimit = SIZE_MAX / 2;
+
   Writer(OutputBuffer& out, Protocol protocol) : out_(out), protocol_(protocol) {}
+  // Drops bulk strings once more than `max_bytes` are written. The caller must take back a reply that is over_limit().
+  Writer(OutputBuffer& out, Protocol protocol, size_t max_bytes)
+      : out_(out), protocol_(protocol), max_position_(out.size() + max_bytes) {}
+  // `further_bytes`: of the same reply, kept elsewhere.
+  bool over_limit(size_t further_bytes = 0) const { return out_.size() + further_bytes > max_position_; }
 
   Protocol protocol() const { return protocol_; }
   OutputBuffer& out() { return out_; }
@@ -45,6 +52,8 @@ class Writer {
 
   void integer(int64_t value) { number_line(':', value); }
   void bulk(std::string_view bytes) {
+    if (over_limit()) [[unlikely]]
+      return;
     char* const to = bulk_room(bytes.size());
     if (!bytes.empty()) std::memcpy(to, bytes.data(), bytes.size());
   }
@@ -98,6 +107,7 @@ class Writer {
 
   OutputBuffer& out_;
   Protocol protocol_;
+  size_t max_position_ = kNoLimit;
 };
 
 inline char* Writer::bulk_room(size_t size) {

@@ -20,7 +20,8 @@ capstan_batch(capstan-server quorums shard/blind_writer.cc shard/fallback_node.c
     shard/home_replica.cc shard/shard_quorums.cc)
 capstan_batch(capstan-server execution execution/admission.cc execution/blocked_tasks.cc execution/blocking_queue.cc
     execution/client_queues.cc execution/executor.cc execution/forwarder.cc execution/forwarding.cc
-    execution/pending_replies.cc execution/router.cc execution/session_tracker.cc execution/shard_set.cc
+    execution/pending_replies.cc execution/reply_window.cc
+    execution/router.cc execution/session_tracker.cc execution/shard_set.cc
     execution/task_replies.cc execution/task_runner.cc execution/transaction_runner.cc)
 capstan_batch(capstan-server client client/blocked_client.cc client/connection.cc client/dispatcher.cc
     client/command_checks.cc client/monitor.cc client/session.cc client/client_host.cc client/client_set.cc

@@ -54,6 +54,8 @@ void answer_blocking(ClientHost& host, Task& task, std::string_view reply) {
   if (connection == nullptr) return;
   // The connection takes no other command meanwhile, so this is what it waits in, if it does.
   const std::unique_ptr<BlockedCommand> blocked = std::move(connection->session.blocked);
+  // It may have been ended before the connection heard that it waits.
+  if (task.client_departed && task.blocked_since_ms != 0) connection->close_after_output();
   host.deliver(task.reply_to, reply, 0);
   if (blocked) static_cast<WaitingAtShard&>(*blocked).answered(reply);
 }

@@ -28,7 +28,9 @@ void ClientHost::adopt_settings(SettingsSnapshot settings) {
   executor_.shards().configure_quorums();
   limits_.max_bulk_bytes = settings_->proto_max_bulk_bytes;
   limits_.max_inline_bytes = settings_->proto_inline_max_bytes;
-  const auto bound = [](const OutputLimit& limit) { return limit.hard_bytes == 0 ? SIZE_MAX : limit.hard_bytes; };
+  const auto bound = [](const OutputLimit& limit) {
+    return std::min<size_t>(limit.hard_bytes == 0 ? SIZE_MAX : limit.hard_bytes, resp::Writer::kNoLimit);
+  };
   hard_output_bytes_ = {bound(settings_->output_limit_normal), bound(settings_->output_limit_pubsub)};
   set_flag(kLevelRules, settings_->levels.has_patterns() || !settings_->levels.fallback().is_basic());
   executor_.want_events(wanted_events(settings_->notify_events));
@@ -54,9 +56,18 @@ void ClientHost::submit(unsigned worker, std::unique_ptr<Task> task) {
 }
 
 void ClientHost::deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) {
-  if (to.worker != index()) return mailbox_.outgoing(to.worker).add_reply(to, reply, weight);
+  if (to.worker != index()) return send_to_worker(to, reply, weight);
   Connection* const connection = clients_.find(to.client);
   if (connection != nullptr) connection->deliver(to.place, to.part, reply, weight);
+}
+
+void ClientHost::send_to_worker(const ReplyAddress& to, std::string_view reply, uint64_t weight) {
+  mailbox_.outgoing(to.worker).add_reply(to, reply, weight);
+  if (reply.size() < ReplyWindow::kLargeReplyBytes) return;
+  const ReplyWindow::Destination receiver{to.worker, false};
+  const uint64_t total = executor_.reply_window().sent(receiver, to.client, reply.size());
+  const auto acknowledge = [=](ClientHost& self) { self.executor_.reply_window().acknowledged(receiver, total); };
+  post(to.worker, [sender = index(), acknowledge](ClientHost& other) { other.post(sender, acknowledge); });
 }
 
 void ClientHost::finish_task(std::unique_ptr<Task> task, std::string_view reply) {

@@ -54,7 +54,7 @@ class ClientHost final : public ReplySink {
   void adopt_settings(SettingsSnapshot settings);
   const Settings& settings() const { return *settings_; }
   const resp::Limits& limits() const { return limits_; }
-  // client-output-buffer-limit of ordinary clients, or of those that are subscribed; SIZE_MAX: none.
+  // client-output-buffer-limit of ordinary clients, or of those that are subscribed; resp::Writer::kNoLimit: none.
   size_t hard_output_bytes(bool subscribed) const { return hard_output_bytes_[subscribed]; }
   uint32_t flags() const { return flags_; }
   void set_flag(WorkerFlag flag, bool on) { flags_ = on ? flags_ | flag : flags_ & ~flag; }
@@ -84,6 +84,7 @@ class ClientHost final : public ReplySink {
   }
 
  private:
+  void send_to_worker(const ReplyAddress& to, std::string_view reply, uint64_t weight);
   void account_slow(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
                     uint64_t client, unsigned client_worker);
 
@@ -92,7 +93,7 @@ class ClientHost final : public ReplySink {
   SettingsSnapshot settings_;
   TurnContext turn_;
   resp::Limits limits_;
-  std::array<size_t, 2> hard_output_bytes_ = {SIZE_MAX, SIZE_MAX};  // by "is subscribed"
+  std::array<size_t, 2> hard_output_bytes_ = {};  // by "is subscribed"
   uint32_t flags_ = 0;
   Random random_;
   CommandStats stats_;

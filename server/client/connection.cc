@@ -10,8 +10,17 @@
 
 #include "server/client/client_host.h"
 #include "server/client/finishing_transaction.h"
+#include "server/table/reply_limit.h"
 
 namespace capstan {
+namespace {
+
+// Client libraries repeat a command that gets one of these.
+bool is_retryable_error(std::string_view reply) {
+  return reply.starts_with('-') && (reply.starts_with("-CLUSTERDOWN ") || reply.starts_with("-TRYAGAIN "));
+}
+
+}  // namespace
 
 Connection::Connection(ClientHost& host, int descriptor, uint64_t id)
     : session(*this, host, id), parser(host.limits()), host_(host), descriptor_(descriptor) {
@@ -41,7 +50,9 @@ void Connection::receive() {
 // Appends to the bytes that wait already: the rest of a command, in place however large it is, or what comes while no
 // command is taken.
 void Connection::receive_into_own(size_t wanted) {
-  if (!takes_commands() && input_.size() >= kReadAhead) return want_reads(false);
+  const size_t read_ahead =
+      session.blocked ? std::min<size_t>(kBlockedReadAhead, host_.settings().query_buffer_limit / 2) : kReadAhead;
+  if (!takes_commands() && input_.size() >= read_ahead) return want_reads(false);
   const size_t room = std::max(wanted, kReadAhead);
   const ssize_t bytes = recv(descriptor_, input_.prepare(room), room, 0);
   if (!received(bytes)) return;
@@ -62,6 +73,7 @@ bool Connection::received(ssize_t result) {
   if (result < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR)) return false;
   if (result < 0) {
     close_now();
+    if (outstanding() > 0) host_.executor().client_departed(session.id);
   } else {
     end_of_input();
   }
@@ -74,17 +86,28 @@ void Connection::end_of_input() {
   want_reads(false);
   resume();
   give_up_waiting();
+  // At once, before the commands that other clients have sent since.
+  if (outstanding() > 0) host_.executor().client_departed(session.id);
 }
 
 // Nobody can tell a client that only sends no more from one that is gone, so nothing waits for it without an end.
+// As in Redis, the commands behind a blocked or paused one are dropped.
 void Connection::give_up_waiting() {
+  if (!dead_ && (session.blocked || session.has(kPostponed))) close_after_output();
   if (session.blocked) session.blocked->unblock(false, [](bool) {});
+  announce_departure();
+}
+
+void Connection::announce_departure() {
+  for (unsigned i = 0; outstanding() > 0 && i < std::min(host_.workers(), host_.settings().shards); ++i)
+    host_.post(i, [client = session.id](ClientHost& owner) { owner.executor().client_departed(client); });
 }
 
 void Connection::block(std::unique_ptr<BlockedCommand> command) {
   session.blocked = std::move(command);
   push({});
-  if (ended_) give_up_waiting();
+  if (retryable_errors_ > 0) host_.clients().resume_later(*this);
+  ended_ ? give_up_waiting() : want_reads(true);
 }
 
 void Connection::notice_hangup() {
@@ -101,6 +124,7 @@ void Connection::process(std::string_view bytes) {
 }
 
 void Connection::resume() {
+  if (retryable_errors_ > 0 && !dead_) release_retryable_errors();
   if (dead_ || !takes_commands()) return;
   want_reads(!ended_);
   if (!input_.empty()) {
@@ -111,6 +135,7 @@ void Connection::resume() {
   if (!takes_commands()) return give_up_waiting();
   // At once where nothing is left to say, so that its place is free for whoever comes in this turn.
   if (output_.empty() && outstanding() == 0) return close_now();
+  announce_departure();
   close_after_output();
 }
 
@@ -126,6 +151,7 @@ resp::OutputBuffer& Connection::begin_reply_slowly() { return host_.clients().re
 
 void Connection::end_reply_slowly() {
   resp::OutputBuffer& reply = host_.clients().reply_scratch();
+  if (!reply.empty() && std::exchange(next_command_writes_, false)) last_write_place_ = next_place();
   if ((session.flags & (kReplyOff | kReplySkip)) == 0 && !reply.empty()) {
     if (places_.empty()) {
       output_.append(reply.view());
@@ -146,6 +172,7 @@ void Connection::keep(Place& place, std::string_view reply) {
 uint64_t Connection::open_place() {
   places_.emplace_back();
   places_.back().discard = (session.flags & (kReplyOff | kReplySkip)) != 0;
+  places_.back().pending_write = std::exchange(next_command_writes_, false);
   return next_place() - 1;
 }
 
@@ -168,9 +195,17 @@ void Connection::deliver(uint64_t number, uint32_t part, std::string_view reply,
   Place& target = place(number);
   if (target.finishing) return continue_transaction(*this, number, reply);
   if (target.gather) {
-    if (!target.gather->add(part, reply, weight)) return;
+    if (target.pending_write && !is_retryable_error(reply)) last_write_place_ = std::max(last_write_place_, number);
+    if (!target.gather->add(part, reply, weight)) {
+      target.gathered_bytes += reply.size();
+      place_bytes_ += reply.size();
+      if (output_bytes() > host_.hard_output_bytes(session.has(kSubscribed))) check_output_limit();
+      return;
+    }
+    place_bytes_ -= target.gathered_bytes;
     resp::OutputBuffer joined;
     target.gather->write(joined);
+    target.gather.reset();
     return fill(number, joined.view());
   }
   fill(number, reply);
@@ -182,8 +217,16 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   if (const Unaccounted* const command = target.unaccounted.get()) {
     host_.account(*command->spec, command->arguments.words(), command->elapsed_ns, reply, session.id, host_.index());
   }
-  target.ready = true;
-  if (number != first_place_) {
+  if (reply == kReplyOverLimit && !target.discard) return close_for_output_limit();
+  const bool refused = is_retryable_error(reply);
+  if (std::exchange(target.pending_write, false) && !refused) last_write_place_ = std::max(last_write_place_, number);
+  // The rest of a departed client's pipeline must not run when the shard is back.
+  if (refused && ended_) session.set(kClosing);
+  target.retryable = refused && !target.discard;
+  target.ready = !target.retryable;
+  if (target.retryable) ++retryable_errors_;
+  if (retryable_errors_ > 0) host_.clients().resume_later(*this);
+  if (number != first_place_ || !target.ready) {
     if (!target.discard) keep(target, reply);
   } else {
     if (!target.discard) output_.append(reply);
@@ -191,6 +234,33 @@ void Connection::fill(uint64_t number, std::string_view reply) {
     host_.clients().list_output(*this);
   }
   if (output_bytes() > host_.hard_output_bytes(session.has(kSubscribed))) check_output_limit();
+}
+
+// Some clients repeat a whole pipeline after a retryable error. So such an error waits for the writes that had arrived
+// behind it, and becomes UNCERTAIN unless they were all refused too.
+void Connection::release_retryable_errors() {
+  const bool more_to_come = session.blocked || (!input_.empty() && !session.has(kClosing));
+  uint64_t pending_write = UINT64_MAX;
+  for (uint64_t number = next_place(); number-- > first_place_;) {
+    Place& error = place(number);
+    if (error.pending_write) pending_write = number;
+    if (!error.retryable) continue;
+    if (error.pipeline_end == 0) error.pipeline_end = next_place();
+    if (more_to_come || last_write_place_ > number) {
+      const resp::OutputBuffer original = std::exchange(error.bytes, {});
+      place_bytes_ -= original.size();
+      keep(error, "-UNCERTAIN a later write of this pipeline may take effect, although this command failed:");
+      keep(error, original.view().substr(original.view().find(' ')));
+    } else if (pending_write < error.pipeline_end) {
+      continue;
+    }
+    error.retryable = false;
+    error.ready = true;
+    --retryable_errors_;
+  }
+  if (!places_[head_].ready) return;
+  move_ready_places();
+  host_.clients().list_output(*this);
 }
 
 // The first place is ready and its bytes are out.
@@ -336,7 +406,11 @@ void Connection::check_output_limit() {
     over_soft_limit_since_ms_ = now_ms;
   }
   const bool too_long = over_soft && now_ms - over_soft_limit_since_ms_ > limit.soft_seconds * 1000;
-  if (!over_hard && !too_long) return;
+  if (over_hard || too_long) close_for_output_limit();
+}
+
+void Connection::close_for_output_limit() {
+  if (dead_) return;
   host_.stats().counters().output_buffer_disconnections.add();
   close_now();
 }

@@ -59,6 +59,8 @@ class Connection {
   uint64_t next_place() const { return first_place_ + (places_.size() - head_); }
   // A reply to come.
   uint64_t open_place();
+  // Call it before a command that follows outstanding ones: see release_retryable_errors().
+  void next_command_writes(bool writes) { next_command_writes_ = writes; }
   // The place waits for several parts.
   void gather_at(uint64_t place, std::unique_ptr<Gather> gather);
   // The place's command is counted when its reply is there.
@@ -102,6 +104,7 @@ class Connection {
   size_t output_bytes() const { return output_.size() + place_bytes_; }
   // Closes the connection if it is above its limit (client-output-buffer-limit).
   void check_output_limit();
+  void close_for_output_limit();
   bool holding() const { return !held_.empty(); }
 
   // --- the end
@@ -125,6 +128,10 @@ class Connection {
   struct Place {
     bool ready = false;
     bool discard = false;  // CLIENT REPLY OFF or SKIP
+    bool pending_write = false;
+    bool retryable = false;     // `bytes` is a retryable error that has not been released
+    uint64_t pipeline_end = 0;  // of a retryable error: next_place() when it was first examined
+    size_t gathered_bytes = 0;
     resp::OutputBuffer bytes;
     std::string pushed;  // sent behind it
     std::unique_ptr<Gather> gather;
@@ -140,6 +147,8 @@ class Connection {
   static constexpr size_t kMaxSentBytes = 512 << 10;  // per turn
   // While no command is taken, this much input is read nevertheless: a client that goes is noticed at once.
   static constexpr size_t kReadAhead = 64 << 10;
+  // More behind a blocked command, which must not take an element for a client that has gone.
+  static constexpr size_t kBlockedReadAhead = 16 << 20;
 
   static void on_readable(evutil_socket_t, short, void* self);
   static void on_writable(evutil_socket_t, short, void* self);
@@ -148,6 +157,7 @@ class Connection {
   bool received(ssize_t result);
   void end_of_input();
   void give_up_waiting();
+  void announce_departure();
   // Of a client whose input is not read now.
   void notice_hangup();
   void want_reads(bool wanted);
@@ -160,6 +170,7 @@ class Connection {
   Place& place(uint64_t number) { return places_[head_ + (number - first_place_)]; }
   void fill(uint64_t number, std::string_view reply);
   void move_ready_places();
+  void release_retryable_errors();
   void keep(Place& place, std::string_view reply);
 
   ClientHost& host_;
@@ -178,6 +189,9 @@ class Connection {
   uint64_t first_place_ = 0;  // the number of places_[head_]
   size_t outstanding_bytes_ = 0;
   size_t place_bytes_ = 0;  // of what places_ hold
+  bool next_command_writes_ = false;
+  uint64_t last_write_place_ = 0;  // of the latest write that may have taken effect
+  size_t retryable_errors_ = 0;    // in places_
 
   uint64_t sent_ = 0;  // bytes ever sent
   std::vector<Held> held_;

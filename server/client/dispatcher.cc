@@ -7,12 +7,18 @@
 #include "server/client/monitor.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
+#include "server/table/reply_limit.h"
 
 namespace capstan {
 namespace {
 
 // Commands behind it must not take effect before it does.
 bool blocks(const CommandSpec& spec) { return (spec.flags & kBlocking) != 0; }
+
+void close_if_over_limit(Connection& connection, std::string_view reply) {
+  if (reply == kReplyOverLimit && (connection.session.flags & (kReplyOff | kReplySkip)) == 0) [[unlikely]]
+    connection.close_for_output_limit();
+}
 
 // The arity fits, and there is no room for a trailing CONSISTENCY.
 bool plainly_fits(const CommandSpec& spec, size_t words) {
@@ -154,7 +160,10 @@ void Dispatcher::look_ahead(size_t commands) {
 
 void Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   connection.session.last_command = parsed.spec;
-  if (parsed.shard == nullptr) return run_connection_command(connection, *parsed.spec, parsed.words);
+  if (parsed.shard == nullptr) {
+    note_write(connection.session, *parsed.spec, Level::kStrong);
+    return run_connection_command(connection, *parsed.spec, parsed.words);
+  }
   BasicConsistency consistency = host_.settings().levels.fallback();
   router_.complete(consistency, parsed.spec->flags);
   note_write(connection.session, *parsed.spec, consistency.level);
@@ -180,7 +189,7 @@ void Dispatcher::run_here(Connection& connection, const CommandSpec& spec, std::
   Session& session = connection.session;
   std::unique_ptr<CommandState> state;
   resp::OutputBuffer& out = connection.begin_reply();
-  resp::Writer writer(out, session.protocol);
+  resp::Writer writer(out, session.protocol, host_.hard_output_bytes(session.has(kSubscribed)));
   Call call = host_.turn().make_call(spec, words, session.database, writer, &state);
   const size_t before = out.size();
   const Outcome outcome = host_.executor().run(shard, call, consistency);
@@ -193,6 +202,7 @@ void Dispatcher::run_here(Connection& connection, const CommandSpec& spec, std::
   }
   const std::string_view reply = out.view().substr(before);
   host_.account(spec, words, watch_.lap_ns(), reply, session.id, host_.index());
+  close_if_over_limit(connection, reply);
   if (outcome == Outcome::kDone) [[likely]]
     return connection.end_reply(out);
   // Places come later than this; nothing of them is in the buffer yet.
@@ -283,6 +293,7 @@ void Dispatcher::run_connection_command(Connection& connection, const CommandSpe
   }
   feed_monitors(connection.session, spec, connection.session.database, arguments_);
   host_.account(spec, words, watch_.lap_ns(), out.view().substr(before), connection.session.id, host_.index());
+  close_if_over_limit(connection, out.view().substr(before));
   connection.end_reply(out);
 }
 
@@ -301,6 +312,8 @@ Outcome Dispatcher::run_on_connection(Connection& connection, const CommandSpec&
 }
 
 void Dispatcher::note_write(Session& session, const CommandSpec& spec, Level level) {
+  if (session.connection.outstanding() > 0)
+    session.connection.next_command_writes(CommandChecks::involves(session, spec, kWrite | kMayReplicate));
   if (level != Level::kStrong && CommandChecks::involves(session, spec, kWrite)) [[unlikely]]
     session.wrote_alone = true;
 }

@@ -1,6 +1,7 @@
 #include "server/client/finishing_transaction.h"
 
 #include "server/client/client_host.h"
+#include "server/table/reply_limit.h"
 
 namespace capstan {
 
@@ -14,6 +15,10 @@ void continue_transaction(Connection& connection, uint64_t place, std::string_vi
   Dispatcher& dispatcher = session.host.dispatcher();
   finishing.reply.append(reply);
   while (finishing.next < finishing.queue.size()) {
+    if (finishing.reply.size() > session.host.hard_output_bytes(session.has(kSubscribed))) {
+      finishing.reply.clear();
+      finishing.instead = kReplyOverLimit;
+    }
     const TransactionCommand& command = finishing.queue[finishing.next++];
     if (needs_shard(*command.spec)) {
       const size_t begin = finishing.next_shard == 0 ? 0 : finishing.shard_reply_ends[finishing.next_shard - 1];

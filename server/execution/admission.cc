@@ -148,6 +148,14 @@ Admission::Verdict Admission::check_read_quorum(Task& task, Shard& shard) {
   return refused(read_quorum_error(status.tally) + "; the others are down or still catching up after a crash");
 }
 
+bool Admission::lacks_replica(const Task& task) const {
+  if (task.forwarded) return true;  // another node has refused it
+  if (!shards_[task.shard].clustered() || shards_[task.shard].serves(task.level())) return false;
+  if (shards_.placement() == nullptr) return true;
+  return !(task.level() == Level::kStrong ? shards_.leader_elsewhere(task.shard)
+                                          : forwarder_.nearest_replica(task.shard));
+}
+
 std::string Admission::timeout_error(Task& task) const {
   Shard& shard = shards_[task.shard];
   if (task.read_ticket) {

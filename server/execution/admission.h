@@ -26,6 +26,8 @@ class Admission {
   Verdict check(Task& task);
   // Starts the task's quorum read, if it needs one. Pipelined reads call it early to share one round.
   void begin_read(Task& task);
+  // Whether the task waits for a leader or a replica, rather than for its turn on a healthy shard.
+  bool lacks_replica(const Task& task) const;
   // Returns the error for a task that timed out while it waited.
   std::string timeout_error(Task& task) const;
 

@@ -10,6 +10,7 @@ namespace capstan {
 void BlockingQueue::block(std::unique_ptr<Task> task) {
   if (task->remote && !host_.peers.connected(task->reply_to.worker)) return;
   if (task->blocked_since_ms == 0) task->blocked_since_ms = host_.turn.monotonic_now_ms();
+  if (task->client_departed) return end(std::move(task), Unblock::kAsTimeout);
   if (task->remote) {
     encode_blocked(*task, host_.peers.to_peer(task->reply_to.worker));
   } else {

@@ -59,6 +59,13 @@ Task* ClientQueues::find_if(absl::FunctionRef<bool(const Task&)> matches) {
   return nullptr;
 }
 
+void ClientQueues::client_departed(const ClientShard& key) {
+  const auto queue = queues_.find(key);
+  if (queue == queues_.end()) return;
+  for (const std::unique_ptr<Task>& task : queue->second.tasks) task->client_departed = true;
+  if (queue->second.asleep) ready_.push_back(key);
+}
+
 void ClientQueues::sleep(const ClientShard& key) {
   if (!std::exchange(queues_[key].asleep, true)) asleep_.push_back(key);
 }

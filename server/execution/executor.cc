@@ -12,6 +12,8 @@ namespace {
 // Of the arguments of queued tasks. A client that sends and disconnects, over and over, leaves its writes here; beyond
 // this bound, writes that have to wait for memory are refused.
 constexpr size_t kMaxWaitingBytes = 256 << 20;
+// A client that sends a command and closes at once loses nothing to a leadership transfer shorter than this.
+constexpr int64_t kDepartedGraceMs = 100;
 
 }  // namespace
 
@@ -55,7 +57,7 @@ void Executor::run_forwarded(const ForwardedCommand& command, std::span<const st
   if (!runs_at_once(shard, *command.spec, command.consistency, command.reply_to.client)) return submit(as_task());
   std::unique_ptr<CommandState> state;
   scratch_.clear();
-  resp::Writer writer(scratch_, command.protocol);
+  resp::Writer writer = command.reply_writer(scratch_);
   Call call = host_.turn.make_call(*command.spec, arguments, command.database, writer, &state);
   Stopwatch watch;
   const Outcome outcome = run(shard, call, command.consistency);
@@ -82,6 +84,8 @@ Outcome Executor::attempt(Task& task, resp::OutputBuffer& out) {
     write_unblocked(task.unblock, task.protocol, out);
     return Outcome::kDone;
   }
+  if (task.client_departed && waited_ms(task) >= kDepartedGraceMs && admission_.lacks_replica(task)) [[unlikely]]
+    return refuse_task(task, out, "CLUSTERDOWN the client closed its connection while the shard was unavailable");
   const Admission::Verdict verdict = admission_.check(task);
   if (verdict.kind == Admission::Verdict::Kind::kRefuse) return refuse_task(task, out, verdict.error);
   if (verdict.kind == Admission::Verdict::Kind::kWriteBlindly) return runner_.write_blindly(task, shard, out);
@@ -95,8 +99,27 @@ Outcome Executor::attempt(Task& task, resp::OutputBuffer& out) {
     return overdue ? refuse_task(task, out, "OVERLOADED no memory for writes, the disk does not keep up")
                    : Outcome::kAgain;
   }
+  // A long read that has begun holds a lock on its key, so it goes on.
+  if (!reply_window().admits(task) && !task.state) [[unlikely]]
+    return throttle(task, out);
   blocking_.serve();
   return runner_.run(task, shard, out);
+}
+
+// A calling node gives up after the timeout. The shard serves the task's level, so kWait does not forward it.
+Outcome Executor::throttle(Task& task, resp::OutputBuffer& out) {
+  if (task.remote && waited_ms(task) > task.consistency.timeout_ms)
+    return refuse_task(task, out, "OVERLOADED earlier replies are still on their way to the client's node");
+  reply_window().wait(task);
+  return Outcome::kWait;
+}
+
+void Executor::client_departed(uint64_t client) {
+  forwarder_.client_departed(client);
+  for (const auto& shard : shards_) {
+    queues_.client_departed({client, shard->id()});
+    blocking_.unblock({client, shard->id()}, Unblock::kAsTimeout);
+  }
 }
 
 int64_t Executor::waited_ms(const Task& task) const {
@@ -122,7 +145,11 @@ void Executor::enqueue(std::unique_ptr<Task> task, Outcome why) {
 }
 
 void Executor::wait(const ClientShard& key, Outcome why) {
-  if (why == Outcome::kWait) return queues_.sleep(key);
+  if (why == Outcome::kWait) {
+    // A single node has no timer that wakes queues, and only the reply window makes them wait there.
+    if (shards_[key.shard].clustered()) queues_.sleep(key);
+    return;
+  }
   if (why == Outcome::kAgain) return queues_.retry_soon(key);
   queues_.begin_fetch(key);
   shards_[key.shard].fetch([this, key] { queues_.end_fetch(key); });
@@ -188,6 +215,7 @@ Result<> Executor::on_quorum_message(unsigned node, ShardId shard, std::span<con
 }
 
 Result<> Executor::on_replica_message(unsigned node, ShardId shard, std::span<const std::string_view> words) {
+  if (words[0] == kWindowMessage) return replies_.on_window_message(node, shard, words);
   if (words[0] == kQuorumMessage) return on_quorum_message(node, shard, words);
   GroupMember* const member = shards_[shard].member();
   if (member == nullptr) return {};
@@ -199,6 +227,7 @@ Result<> Executor::on_replica_message(unsigned node, ShardId shard, std::span<co
 void Executor::on_peer_connected(unsigned node) {
   shards_.peer_connected(node);
   forwarder_.on_peer_connected(node);
+  reply_window().acknowledged({node, true}, UINT64_MAX);
   queues_.wake();
 }
 
@@ -206,13 +235,16 @@ void Executor::on_peer_lost(unsigned node) {
   shards_.peer_lost(node);
   blocking_.on_peer_lost(node);
   forwarder_.on_peer_lost(node);
+  reply_window().acknowledged({node, true}, UINT64_MAX);
   queues_.wake();
 }
 
 // ---- the loop
 
 bool Executor::run_ready() {
-  queues_.drain_ready([this](const ClientShard& key) { run_queue(key); });
+  const auto run_key = [this](const ClientShard& key) { run_queue(key); };
+  if (reply_window().has_resumable()) reply_window().resume(run_key);
+  queues_.drain_ready(run_key);
   blocking_.serve();
   blocking_.time_out();
   return can_go_on();

@@ -29,6 +29,7 @@ class Executor {
   Shard* shard(ShardId id) { return shards_.find(id); }
   Shard* first_shard() { return shards_.empty() ? nullptr : shards_.begin()->get(); }
   SessionTracker& sessions() { return sessions_; }
+  ReplyWindow& reply_window() { return replies_.window(); }
   // Keyspace notifications of these classes (event.h) are published; 0: none.
   void want_events(uint32_t classes);
   // At shutdown, when no thread uses the executor any more.
@@ -37,6 +38,7 @@ class Executor {
   // --- commands without a task
   bool runs_at_once(Shard& shard, const CommandSpec& spec, const BasicConsistency& consistency, uint64_t client) const {
     if (queues_.contains({client, shard.id()}) || (writes_parked_ && (spec.flags & kWrite) != 0)) return false;
+    if (!replies_.window().is_open()) return false;
     return !shard.clustered() || admission_.admits_at_once(shard, consistency, spec, client);
   }
   // Precondition: runs_at_once(). After kHeld, take the reply back and hold() it. After any other outcome but kDone,
@@ -57,6 +59,9 @@ class Executor {
   // The two halves of submit(), for callers that handle kDone themselves.
   Outcome try_now(Task& task, resp::OutputBuffer& out);
   void proceed(std::unique_ptr<Task> task, Outcome outcome, std::string_view reply);
+  // A local client has closed its connection, at least for sending. Its blocking command ends, and its commands no
+  // longer wait for a leader: the client may have timed out and sent them again. Not to be called from a ReplySink.
+  void client_departed(uint64_t client);
 
   // --- blocking commands
   // These end the command of a local client, or another node's call, unless it has been served.
@@ -72,8 +77,7 @@ class Executor {
   void on_call(unsigned node, std::unique_ptr<Task> task);
   void on_answer(unsigned node, const Answer& answer) { forwarder_.on_answer(node, answer); }
   void on_leads(unsigned node, ShardId shard, consensus::Term term);
-  Result<> on_quorum_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
-  // A message about quorums, writer logs, state transfers or repair. kInvalid: malformed.
+  // A message about quorums, writer logs, state transfers, repair or flow control. kInvalid: malformed.
   Result<> on_replica_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
   void on_peer_connected(unsigned node);
   void on_peer_lost(unsigned node);
@@ -81,7 +85,7 @@ class Executor {
   // --- the loop
   // Before the journal is written: runs the tasks that are ready. Returns can_go_on().
   bool run_ready();
-  bool can_go_on() const { return queues_.any_ready() && !writes_parked_; }
+  bool can_go_on() const { return (queues_.any_ready() && !writes_parked_) || replies_.window().has_resumable(); }
   // A reply or a follower's acknowledgement waits for the journal to be synced.
   bool sync_is_urgent() const { return shards_.awaits_sync(ShardSet::Role::kFollower) || pending_.awaits_sync(); }
   // After the journal was written and perhaps synced.
@@ -99,6 +103,8 @@ class Executor {
 
  private:
   Outcome attempt(Task& task, resp::OutputBuffer& out);
+  Result<> on_quorum_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
+  Outcome throttle(Task& task, resp::OutputBuffer& out);
   void enqueue(std::unique_ptr<Task> task, Outcome why);
   void wait(const ClientShard& key, Outcome why);
   void prefetch(Task& task);

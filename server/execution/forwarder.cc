@@ -28,6 +28,7 @@ int64_t call_patience_ms(const Task& task) {
 }  // namespace
 
 std::optional<unsigned> Forwarder::destination(Task& task) const {
+  if (!shards_[task.shard].clustered()) return std::nullopt;
   const bool strong = task.level() == Level::kStrong;
   // A leader that does not serve yet keeps its tasks, so that later ones cannot overtake them.
   if (strong ? shards_.leads(task.shard) : shards_[task.shard].serves(task.level())) return std::nullopt;
@@ -52,6 +53,7 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
   if (task->argument_bytes > kMaxForwardedBytes) {
     return replies_.fail(std::move(task), "ERR the command is too large to be forwarded to the shard's leader");
   }
+  if (shards_[task->shard].protocol_version() < kQuorumProtocol) task->max_reply_bytes = resp::Writer::kNoLimit;
   last_call_ = (last_call_ + 1) & ((uint64_t{1} << kCallNumberBits) - 1);
   const uint64_t id = uint64_t{host_.turn.worker()} << kCallNumberBits | last_call_;
   const int64_t now_ms = host_.turn.monotonic_now_ms();
@@ -116,6 +118,15 @@ bool Forwarder::unblock(uint64_t client, Unblock how) {
   sent.task->unblock = how;  // in case it is sent back, or does not wait there yet
   encode_unblock({call->second, how}, host_.peers.to_peer(sent.node));
   return true;
+}
+
+// A blocking command may be waiting at the leader before this node hears of it.
+void Forwarder::client_departed(uint64_t client) {
+  for (auto& [id, sent] : calls_) {
+    if (sent.task->reply_to.client != client || std::exchange(sent.task->client_departed, true)) continue;
+    if ((sent.task->flags() & kBlocking) != 0)
+      encode_unblock({id, Unblock::kAsTimeout}, host_.peers.to_peer(sent.node));
+  }
 }
 
 void Forwarder::on_peer_lost(unsigned node) {

@@ -43,6 +43,7 @@ class Forwarder {
 
   // Ends the client's blocking command on another node. Returns false if it has none there.
   bool unblock(uint64_t client, Unblock how);
+  void client_departed(uint64_t client);
   // No call is unanswered, other than those that wait for elements.
   bool idle() const;
 

@@ -17,6 +17,7 @@ constexpr std::string_view kHolders = "holders";
 constexpr std::string_view kOnce = "once";
 constexpr std::string_view kAfter = "after";
 constexpr std::string_view kMaxAge = "maxage";
+constexpr std::string_view kMaxReply = "maxreply";
 constexpr std::string_view kSeen = "seen";
 constexpr std::string_view kWriteQuorum = "w";
 constexpr std::string_view kReadQuorum = "r";
@@ -66,6 +67,10 @@ void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
     if (!quorum.is_set()) continue;
     message.word(name);
     message.word(quorum_text(quorum));
+  }
+  if (task.max_reply_bytes != resp::Writer::kNoLimit) {
+    message.word(kMaxReply);
+    message.number(task.max_reply_bytes);
   }
   if (task.seen) {
     message.word(kSeen);
@@ -146,6 +151,8 @@ bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task&
     const std::optional<Quorum> quorum = parse_quorum(words.next());
     if (!quorum) return false;
     (kind == kWriteQuorum ? task.consistency.write : task.consistency.read) = *quorum;
+  } else if (kind == kMaxReply) {
+    task.max_reply_bytes = std::min(words.number<size_t>(), resp::Writer::kNoLimit);
   } else if (kind == kSeen) {
     task.seen = words.value<Clock>();
   } else if (kind == kBlocked) {

@@ -3,6 +3,7 @@
 //
 //   call 1 <id> <client> <shard> <level> <protocol> <timeout ms> [once <client's own id> <serial>]
 //                                                [after <token>] [maxage <ms>] [w <quorum>] [r <quorum>] [seen <clock>]
+//                                                [maxreply <bytes>]
 //                                                [blocked <ms that it has waited for elements>] then one of
 //                                                command <database> <name> <word>…
 //                                                exec <n> (<database> <key> <digest>)ⁿ (<database> <name> <m> <word>ᵐ)…

@@ -60,6 +60,8 @@ PendingReplies::Reply& PendingReplies::add(Shard& shard, const RequestOrigin& or
   reply.completion = completion;
   reply.deadline_ms = host_.turn.monotonic_now_ms() + consistency.timeout_ms;
   reply.bytes = bytes;
+  if (bytes.size() >= ReplyWindow::kLargeReplyBytes)
+    reply.window_hold = replies_.window().hold({origin.reply_to.client, shard.id()}, reply.level, bytes.size());
   if (!shard.events().empty()) reply.events.swap(shard.events());
   // A weak write is applied already, so the replicas work while this node syncs.
   if (!raft && reply.write.is_set() && shard.clustered()) reply.round = shard.quorums()->begin_write();

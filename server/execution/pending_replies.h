@@ -45,6 +45,7 @@ class PendingReplies {
     QuorumRound round = 0;  // 0: not begun
     int64_t deadline_ms = 0;
     std::string bytes;
+    ReplyWindow::Hold window_hold;
     std::unique_ptr<Task> task;  // nullptr: the command ran at once, without a task
     std::vector<Event> events;
 

@@ -35,6 +35,9 @@ struct RequestOrigin {
   ReplyAddress reply_to;
   Database database = 0;
   resp::Protocol protocol = resp::Protocol::kResp2;
+  size_t max_reply_bytes = resp::Writer::kNoLimit;
+
+  resp::Writer reply_writer(resp::OutputBuffer& out) const { return {out, protocol, max_reply_bytes}; }
 };
 
 // One command of a transaction's shard part.
@@ -57,7 +60,7 @@ struct Transaction {
   // When it has run: its commands' replies, one behind the other, and where each ends.
   bool aborted = false;  // a watched key had changed
   bool refused = false;  // as a whole: the reply is the one error that says why
-  std::string instead;   // of the replies, if it took effect and too few replicas have it; empty: enough have
+  std::string instead;   // of the replies, if it took effect but missed its quorum or its reply limit
   std::vector<size_t> reply_ends;
 };
 
@@ -97,6 +100,7 @@ struct Task : RequestOrigin {
   int64_t parked_since_ms = 0;
   int64_t blocked_since_ms = 0;  // for elements (Outcome::kBlock), here or on other nodes; 0: it has not
   Unblock unblock = Unblock::kNo;
+  bool client_departed = false;  // the connection has closed, at least for sending
   size_t argument_bytes = 0;
   int64_t elapsed_ns = 0;
   int64_t current_since_ns = -1;  // MAXAGE as a time, fixed at the first attempt; -1: not yet

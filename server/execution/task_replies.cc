@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "server/execution/forwarding.h"
+#include "server/replication/words.h"
 
 namespace capstan {
 
@@ -48,7 +49,29 @@ void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, u
     reply = error.view();
   }
   const Clock shown = task->shown ? *task->shown : shown_clock(shards_[task->shard], task->level());
-  encode_answer(*task, reply, weight, shown, host_.peers.to_peer(task->reply_to.worker));
+  const unsigned node = task->reply_to.worker;
+  encode_answer(*task, reply, weight, shown, host_.peers.to_peer(node));
+  if (reply.size() < ReplyWindow::kLargeReplyBytes || shards_[task->shard].protocol_version() < kQuorumProtocol) return;
+  send_window_message(node, task->shard, "sent", window_.sent({node, true}, task->reply_to.client, reply.size()));
+}
+
+void TaskReplies::send_window_message(unsigned node, ShardId shard, std::string_view kind, uint64_t total) {
+  MessageWriter message(host_.peers.to_peer(node));
+  message.word(kWindowMessage);
+  message.word("1");
+  message.number(shard);
+  message.word(kind);
+  message.number(total);
+}
+
+Result<> TaskReplies::on_window_message(unsigned node, ShardId shard, std::span<const std::string_view> words) {
+  WordReader in(words.subspan(3));
+  const std::string_view kind = in.next();
+  const auto total = in.number<uint64_t>();
+  if (!in.ok()) return Error{ErrorCode::kInvalid, "malformed window message"};
+  if (kind == "sent") send_window_message(node, shard, "received", total);
+  if (kind == "received") window_.acknowledged({node, true}, total);
+  return {};
 }
 
 void TaskReplies::fail(std::unique_ptr<Task> task, std::string_view message) {

@@ -4,6 +4,7 @@
 #include <memory>
 #include <string_view>
 
+#include "server/execution/reply_window.h"
 #include "server/execution/shard_set.h"
 
 namespace capstan {
@@ -28,9 +29,16 @@ class TaskReplies {
   void complete(std::unique_ptr<Task> task, std::string_view reply, uint64_t weight);
   void fail(std::unique_ptr<Task> task, std::string_view message);
 
+  ReplyWindow& window() { return window_; }
+  const ReplyWindow& window() const { return window_; }
+  Result<> on_window_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
+
  private:
+  void send_window_message(unsigned node, ShardId shard, std::string_view kind, uint64_t total);
+
   const ExecutorHost& host_;
   const ShardSet& shards_;
+  ReplyWindow window_;
 };
 
 }  // namespace capstan

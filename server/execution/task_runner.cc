@@ -58,7 +58,7 @@ Outcome TaskRunner::run_payload(Task& task, Shard& shard, resp::OutputBuffer& ou
 }
 
 Outcome TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuffer& out) {
-  resp::Writer writer(out, task.protocol);
+  resp::Writer writer = task.reply_writer(out);
   Call call = host_.turn.make_call(*task.spec, task.words(), task.database, writer, &task.state);
   if (task.consistency.id) call.once = &*task.consistency.id;
   Stopwatch watch;

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "server/execution/task_replies.h"
 #include "server/process/stopwatch.h"
+#include "server/table/reply_limit.h"
 
 namespace capstan {
 
@@ -56,6 +57,7 @@ void TransactionRunner::run_commands() {
     Stopwatch watch;
     CHECK(shard_.run_in_transaction(*command.spec, call) == Outcome::kDone);
     host_.account(task_, call, watch.lap_ns(), out_.view().substr(before));
+    if (out_.view().substr(before) == kReplyOverLimit) transaction_.instead = kReplyOverLimit;
     transaction_.reply_ends.push_back(out_.size());
   }
 }

@@ -17,7 +17,7 @@ class TransactionRunner {
         transaction_(*task.as<Transaction>()),
         shard_(shard),
         out_(out),
-        writer_(out, task.protocol) {}
+        writer_(task.reply_writer(out)) {}
 
   // After kDone or kHeld, the replies are in `out` and the transaction says how it ended. After kFetch or kAgain,
   // nothing was done.

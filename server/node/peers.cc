@@ -274,6 +274,7 @@ const Peers::MessageType* Peers::find_message_type(std::string_view name) {
       {kCallMessage, "1", kReleasedProtocol, &Peers::take_call, OtherVersion::kResetLink},
       {kAnswerMessage, "1", kReleasedProtocol, &Peers::take_answer, OtherVersion::kResetLink},
       {kUnblockMessage, "1", kReleasedProtocol, &Peers::take_unblock, OtherVersion::kResetLink},
+      {kWindowMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {Founding::kFoundingMessage, "1", kReleasedProtocol, &Peers::take_founding, OtherVersion::kResetLink},
       {kWritersMessage, kWritersVersion, kReleasedProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kRebuildMessage, kRebuildVersion, kReleasedProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
@@ -415,7 +416,8 @@ Result<> Peers::take_answer(unsigned node, std::span<const std::string_view> wor
 Result<> Peers::take_unblock(unsigned node, std::span<const std::string_view> words) {
   const Result<UnblockRequest> request = decode_unblock(words);
   if (!request) return request.error();
-  for (unsigned i = 0; i < node_.workers(); ++i) {
+  node_.worker(0).executor().unblock_call(node, request->id, request->how);  // before the calls that follow it
+  for (unsigned i = 1; i < node_.workers(); ++i) {
     node_.worker(0).post(i, [node, request = *request](Worker& worker) {
       worker.executor().unblock_call(node, request.id, request.how);
     });

@@ -3,15 +3,21 @@
 
 #include "server/eval/version_editor.h"
 #include "server/table/command.h"
+#include "server/table/reply_limit.h"
 
 namespace capstan {
 
-// Use this instead of spec.run(call): it adds the fixes of STRONG reads to the record, and answers CONFLICT.
+// Use this instead of spec.run(call): it limits the reply, adds the fixes of STRONG reads to the record, and answers
+// CONFLICT.
 inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
   ConflictResolver& conflicts = call.eval().conflicts();
   conflicts.begin_command(call.resolve_rules);
   const size_t reply_start = call.reply().position();
   const Outcome outcome = spec.run(call);
+  if (call.reply().over_limit() && outcome == Outcome::kDone) [[unlikely]] {
+    call.reply().out().truncate(reply_start);
+    call.reply().raw(kReplyOverLimit);
+  }
   if (!conflicts.has_outcome()) [[likely]]
     return outcome;
   const bool refused = conflicts.refused();

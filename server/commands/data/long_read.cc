@@ -86,7 +86,7 @@ Outcome reply_elements(Call& call, const KeyRef& key, const ElementRun& run, abs
   read->reply.append(out.view().substr(before));
   out.truncate(before);
   call.eval().conflicts().restore_fixes(std::move(read->fixes));
-  if (count < left) {
+  if (count < left && !call.reply().over_limit(read->reply.size())) {
     read->fixes = call.eval().conflicts().take_fixes();
     return Outcome::kAgain;
   }

@@ -47,7 +47,7 @@ Outcome reply_drawn_elements(Call& call, const KeyRef& key, uint64_t size, int64
     return reply_error(call, "ERR value is out of range, at most 10000000 elements are drawn with repetition");
   } else if (count < 0) {
     call.reply().array(static_cast<size_t>(-count) * items);
-    for (int64_t left = count; left < 0; ++left) write_at(call.eval().draw(size));
+    for (int64_t left = count; left < 0 && !call.reply().over_limit(); ++left) write_at(call.eval().draw(size));
   } else if (static_cast<uint64_t>(count) >= size) {
     call.reply().array(size * items);
     call.eval().for_each_element(key, write);

@@ -264,11 +264,14 @@ Outcome sort(Call& call) {
   if (options->get.empty()) options->get.push_back(kElementItself);
   std::vector<std::optional<std::string_view>> values;
   bool resident = true;
+  size_t reply_bytes = 0;
   for (const Item& item : items) {
     for (const std::string_view pattern : options->get) {
+      if (call.reply().over_limit(reply_bytes)) break;
       const Found found = look_up(call, pattern, item.element);
       resident &= found.resident;
       values.push_back(found.value);
+      if (options->store == 0) reply_bytes += found.value.value_or("").size();
     }
   }
   if (!resident) return Outcome::kFetch;

@@ -6,9 +6,11 @@
 namespace capstan {
 
 // A bulk string, null for a missing key, WRONGTYPE for another type; kFetch where the value is not in memory.
+// `read.value` is invalid afterwards.
 inline Outcome reply_string(Call& call, const StringRead& read) {
   if (read.lookup == Lookup::kFound) {
     call.reply().bulk(read.value);
+    call.eval().drop(read);
   } else if (read.lookup == Lookup::kMissing) {
     call.reply().null();
   } else {

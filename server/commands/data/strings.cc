@@ -172,6 +172,7 @@ Outcome mget(Call& call) {
     }
     if (read.lookup == Lookup::kFound) {
       call.reply().bulk(read.value);
+      call.eval().drop(read);
     } else {
       call.reply().null();
     }

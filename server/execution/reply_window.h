@@ -1,0 +1,86 @@
+// Flow control for large replies. It counts the bytes that a worker has computed but that have not reached their
+// connection: held for a commit or a quorum, or in transit to another worker or node. While a count exceeds the window,
+// the commands that would add to it wait. Clients that have had no large reply lately resume first.
+//
+// Small replies are not counted, because a connection has at most 1024 outstanding. Belongs to the worker.
+#pragma once
+
+#include <absl/container/flat_hash_set.h>
+#include <absl/functional/function_ref.h>
+
+#include <deque>
+#include <map>
+#include <memory>
+
+#include "server/execution/task.h"
+
+namespace capstan {
+
+// Follows a large answer to another node, which returns the total once it has read that far:
+//   window 1 <shard> sent|received <total bytes>
+inline constexpr std::string_view kWindowMessage = "window";
+
+class ReplyWindow {
+ public:
+  static constexpr size_t kLargeReplyBytes = 8 << 10;
+  static constexpr size_t kWindowBytes = 4 << 20;
+
+  // A worker of this node or, if remote, another node.
+  struct Destination {
+    unsigned number;
+    bool remote;
+  };
+  struct Release {
+    ReplyWindow* window;
+    size_t bytes;
+    void operator()(size_t* held) const { window->release(*held, bytes); }
+  };
+  // Counts a held reply until it is destroyed.
+  using Hold = std::unique_ptr<size_t, Release>;
+
+  // No command has to wait.
+  bool is_open() const { return total_ < kWindowBytes; }
+  bool admits(const Task& task) const {
+    if (has_resumable() && heavy_clients_.contains(task.reply_to.client)) return false;  // others have waited longer
+    return is_open() || admits(Waiter(task));
+  }
+
+  Hold hold(const ClientShard& key, Level level, size_t bytes);
+  // Returns the total for the destination to acknowledge.
+  uint64_t sent(Destination to, uint64_t client, size_t bytes);
+  // UINT64_MAX acknowledges everything, as after a lost link.
+  void acknowledged(Destination by, uint64_t total);
+
+  // The task is the first of its queue, and is not admitted.
+  void wait(const Task& task);
+  bool has_resumable() const { return released_ && !waiting_.empty(); }
+  // Calls `run` for waiting queues as long as they are admitted.
+  void resume(absl::FunctionRef<void(const ClientShard&)> run);
+
+ private:
+  struct Waiter {
+    explicit Waiter(const Task& task) : key(task), level(task.level()), to{task.reply_to.worker, task.remote} {}
+    ClientShard key;
+    Level level;
+    Destination to;
+  };
+  struct Transit {
+    uint64_t sent = 0;
+    size_t unacknowledged = 0;
+  };
+
+  bool admits(const Waiter& waiter) const;
+  void charge(size_t& count, uint64_t client, size_t bytes);
+  void release(size_t& count, size_t bytes);
+
+  size_t total_ = 0;
+  bool released_ = false;
+  // By level too, so that STRONG replies that wait for a majority delay no weak command.
+  std::map<std::pair<ShardId, Level>, size_t> held_;
+  std::map<std::pair<unsigned, bool>, Transit> in_transit_;
+  std::deque<Waiter> waiting_;
+  absl::flat_hash_set<ClientShard> listed_;  // in waiting_
+  absl::flat_hash_set<uint64_t> heavy_clients_;
+};
+
+}  // namespace capstan
