@@ -1,11 +1,12 @@
 #include "cluster/address.h"
 
 #include <arpa/inet.h>
+#include <linux/tcp.h>
 #include <netdb.h>
 #include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <atomic>
 #include <cerrno>
 #include <cstring>
@@ -136,6 +137,19 @@ Result<int> connect_to(const SocketAddress& address) {
 void prepare_socket(int descriptor) {
   set_option(descriptor, IPPROTO_TCP, TCP_NODELAY);
   set_option(descriptor, IPPROTO_TCP, TCP_NOTSENT_LOWAT, kMaxUnsentBytes);
+}
+
+TcpSample sample_tcp(int descriptor) {
+  tcp_info tcp{};
+  socklen_t size = sizeof tcp;
+  if (getsockopt(descriptor, IPPROTO_TCP, TCP_INFO, &tcp, &size) != 0) return {};
+  return {.unacknowledged = tcp.tcpi_unacked != 0,
+          .since_acknowledgement_ms = tcp.tcpi_last_ack_recv,
+          .min_round_trip_ms = std::min(tcp.tcpi_min_rtt, tcp.tcpi_rtt) / 1000,  // UINT32_MAX until measured
+          .smoothed_round_trip_ms = tcp.tcpi_rtt / 1000,
+          .round_trip_variation_ms = tcp.tcpi_rttvar / 1000,
+          .acknowledged_bytes = tcp.tcpi_bytes_acked,
+          .lost_segments = int64_t{tcp.tcpi_total_retrans} - tcp.tcpi_dsack_dups};
 }
 
 }  // namespace capstan::cluster

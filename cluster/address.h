@@ -9,8 +9,15 @@
 #include <vector>
 
 #include "base/result.h"
+#include "cluster/link_health.h"
 
 namespace capstan::cluster {
+
+struct Endpoint {
+  std::string host;  // an address or a name
+  uint16_t port = 0;
+  bool operator==(const Endpoint&) const = default;
+};
 
 struct SocketAddress {
   sockaddr_storage storage{};
@@ -50,5 +57,6 @@ Result<int> listen_at(const SocketAddress& address);
 Result<int> connect_to(const SocketAddress& address);
 // An accepted one is made like the others.
 void prepare_socket(int descriptor);
+TcpSample sample_tcp(int descriptor);
 
 }  // namespace capstan::cluster

@@ -3,6 +3,7 @@
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
+#include <openssl/rand.h>
 
 #include <algorithm>
 
@@ -28,11 +29,18 @@ std::string shown(const std::string& name) { return is_name(name) ? name : "(not
 
 }  // namespace
 
+Nonce random_nonce() {
+  Nonce nonce;
+  CHECK(RAND_bytes(reinterpret_cast<unsigned char*>(nonce.data()), sizeof nonce) == 1, "no randomness");
+  return nonce;
+}
+
 Handshake::Handshake(Role role, const Nodes& nodes, std::string expected, const Nonce& nonce, uint64_t process)
     : role_(role),
       nodes_(nodes),
       expected_(std::move(expected)),
-      own_{std::string(kProtocolVersion), nodes.cluster_name, nodes.me, nonce, process} {
+      own_{std::string(expected_ == kAnyNode ? kGuestVersion : kProtocolVersion), nodes.cluster_name, nodes.me, nonce,
+           process} {
   CHECK((role == Role::kConnecting) == !expected_.empty());
 }
 
@@ -67,6 +75,7 @@ Result<> Handshake::receive_hello(std::span<const std::string_view> words, resp:
 }
 
 std::optional<Error> Handshake::judge() const {
+  if (guest()) return is_name(peer_.node) ? std::nullopt : std::optional(refusal("its node name is invalid"));
   if (peer_.version != own_.version) {
     return refusal("it speaks version " + shown(peer_.version) + " of the protocol, this node version " + own_.version);
   }
@@ -109,6 +118,7 @@ Result<> Handshake::fail(Error error) {
 Error Handshake::unfinished() const {
   if (judgement_) return *judgement_;
   if (state_ == State::kHello) return refusal("it said no hello");
+  if (guest()) return refusal("authentication failed; check the cluster secret, and that the node is upgraded");
   return refusal("it said hello, but proved nothing; is the secret the same on both nodes, and the list of nodes?");
 }
 

@@ -13,6 +13,8 @@
 // identity that changes with each start of a node. Who has a wrong version, cluster or name is refused only where a
 // wrong proof would be, so a stranger does not learn which half was wrong.
 //
+// A guest (guest_call.h) gives "guest-1" as its version. Then only the secret is checked, not the names.
+//
 // It authenticates, it does not encrypt: where others can read or change what goes over the wire, use TLS below it
 // (channel.h).
 //
@@ -33,12 +35,16 @@
 namespace capstan::cluster {
 
 inline constexpr std::string_view kProtocolVersion = "1";
+inline constexpr std::string_view kGuestVersion = "guest-1";
+// As the expected node: connect as a guest.
+inline constexpr std::string_view kAnyNode = "*";
 
 // What the other side may send before it has proved who it is; more closes the connection (link.h).
 inline constexpr size_t kMaxHandshakeBytes = 4096;
 
 // Fresh for each connection, and nobody can foresee them: else an old proof could be used again.
 using Nonce = std::array<char, 16>;
+Nonce random_nonce();
 
 class Handshake {
  public:
@@ -63,6 +69,8 @@ class Handshake {
   // Once done: the other node's name, and the identity of its process.
   const std::string& peer() const { return peer_.node; }
   uint64_t peer_process() const { return peer_.process; }
+  // Once done: the connecting side is a guest.
+  bool guest() const { return (role_ == Role::kConnecting ? own_ : peer_).version == kGuestVersion; }
 
   // Why it came to nothing, for the log, if the other side closes the connection or says no more.
   Error unfinished() const;

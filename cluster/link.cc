@@ -1,7 +1,5 @@
 #include "cluster/link.h"
 
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <sys/socket.h>
 
 #include <algorithm>
@@ -9,6 +7,8 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "cluster/address.h"
+#include "resp/number.h"
 #include "resp/writer.h"
 
 namespace capstan::cluster {
@@ -19,7 +19,8 @@ constexpr size_t kReadBytes = 64 << 10;
 constexpr char kArray = '*';
 // A transaction that a client may send has more words than a command; its bytes are limited.
 constexpr uint32_t kMaxWords = uint32_t{1} << 30;
-constexpr int kLooksPerSilence = 4;
+constexpr int64_t kPingIntervalMs = 250;
+constexpr int64_t kHandshakeRoundTrips = 12;  // four with TLS, and retransmissions
 
 bool would_block(int error) { return error == EAGAIN || error == EWOULDBLOCK || error == EINTR; }
 
@@ -44,12 +45,12 @@ Link::Link(event_base* base, Owner& owner, const LinkLimits& limits, Channel cha
       read_event_(make_event(base, channel_.descriptor(), EV_READ | EV_PERSIST, &Link::on_readable, this)),
       write_event_(make_event(base, channel_.descriptor(), EV_WRITE | EV_PERSIST, &Link::on_writable, this)),
       deadline_(make_event(base, -1, 0, &Link::on_deadline, this)),
+      health_(limits.silence_ms, owner.congestion),
       parser_limits_{.max_bulk_bytes = limits.max_message_bytes, .max_arguments = kMaxWords},
       received_(parser_limits_),
       pieced_(parser_limits_) {
   received_.parser.set_authenticated(false);
-  const timeval timeout{limits.handshake_timeout_ms / 1000, limits.handshake_timeout_ms % 1000 * 1000};
-  CHECK(event_add(deadline_, &timeout) == 0);
+  set_deadline(limits.handshake_timeout_ms * 1000);
   if (state_ == State::kConnecting) {
     want_writes(true);
   } else {
@@ -77,9 +78,18 @@ Error Link::ended(Error why) const {
 
 // ---- the handshake
 
+void Link::set_deadline(int64_t microseconds) {
+  const timeval delay{microseconds / 1'000'000, microseconds % 1'000'000};
+  CHECK(event_add(deadline_, &delay) == 0);
+}
+
 void Link::on_deadline(evutil_socket_t, short, void* self) {
   auto* const link = static_cast<Link*>(self);
-  if (link->proven()) return link->look_for_life();
+  if (link->proven() && !link->guest()) return link->look_for_life();
+  const int64_t round_trip_ms = sample_tcp(link->channel_.descriptor()).min_round_trip_ms;
+  if (round_trip_ms > 0 && !std::exchange(link->handshake_extended_, true)) {
+    return link->set_deadline(kHandshakeRoundTrips * round_trip_ms * 1000);
+  }
   link->close(link->ended(Error{ErrorCode::kIo, "no answer in time"}));
 }
 
@@ -100,36 +110,48 @@ void Link::advance_handshake(size_t bytes) {
   const Result<> taken = handshake_.receive(received_.words, urgent_);
   if (!taken) return close(taken.error());
   if (!handshake_.done()) return;
-  looked_ms_ = answered_ms_ = monotonic_ms();
-  schedule_look();
+  if (guest()) {
+    set_deadline(limits_.guest_timeout_ms * 1000);
+  } else {
+    schedule_look();
+  }
   received_.parser.set_authenticated(true);
   owner_.on_proven(*this);
 }
 
 // ---- whether the peer can be reached
 
-void Link::schedule_look() {
-  const int64_t interval_us = limits_.silence_ms * 1000 / kLooksPerSilence;
-  const timeval interval{interval_us / 1'000'000, interval_us % 1'000'000};
-  CHECK(event_add(deadline_, &interval) == 0);
-}
+void Link::schedule_look() { set_deadline(limits_.silence_ms * 1000 / LinkHealth::kSamplesPerSilence); }
 
 void Link::look_for_life() {
   const int64_t now_ms = monotonic_ms();
-  tcp_info tcp{};
-  socklen_t size = sizeof tcp;
-  const bool known = getsockopt(channel_.descriptor(), IPPROTO_TCP, TCP_INFO, &tcp, &size) == 0;
-  const int64_t since_look_ms = now_ms - std::exchange(looked_ms_, now_ms);
-  if (!known || tcp.tcpi_unacked == 0 || tcp.tcpi_last_ack_recv <= since_look_ms) answered_ms_ = now_ms;
-  if (now_ms - answered_ms_ >= limits_.silence_ms) {
+  const bool bulk = in_parts_ > 0 || !output_.empty() || !pieced_.input.empty();
+  if (!health_.check(sample_tcp(channel_.descriptor()), bulk, now_ms)) {
     return close(Error{ErrorCode::kIo, "its machine does not answer"});
   }
-  if (std::exchange(silent_, true)) {
-    resp::Writer writer(urgent_, resp::Protocol::kResp2);
-    writer.array(1);
-    writer.bulk(kAliveMessage);
+  if (now_ms >= next_ping_ms_) {
+    next_ping_ms_ = now_ms + kPingIntervalMs;
+    send_alive({"ping", std::to_string(monotonic_ns())});
+  } else if (silent_) {
+    send_alive({});
   }
+  silent_ = true;
   schedule_look();
+}
+
+void Link::send_alive(std::initializer_list<std::string_view> arguments) {
+  resp::Writer writer(urgent_, resp::Protocol::kResp2);
+  writer.array(1 + arguments.size());
+  writer.bulk(kAliveMessage);
+  for (const std::string_view argument : arguments) writer.bulk(argument);
+}
+
+void Link::take_alive(const resp::Arguments& words) {
+  const std::optional<int64_t> sent_ns = words.size() == 3 ? resp::parse_integer(words[2]) : std::nullopt;
+  if (!sent_ns || *sent_ns < 0) return;
+  if (words[1] == "ping") return send_alive({"pong", words[2]});
+  const int64_t elapsed_ns = monotonic_ns() - *sent_ns;
+  if (words[1] == "pong" && elapsed_ns >= 0) health_.add_round_trip(elapsed_ns / 1000);
 }
 
 // ---- receiving
@@ -203,7 +225,9 @@ bool Link::take(Stream& stream, size_t bytes) {
     advance_handshake(bytes);
   } else if (&stream == &received_ && !stream.words.empty() && stream.words[0] == kPartMessage) {
     take_part(stream.words);
-  } else if (stream.words.empty() || stream.words[0] != kAliveMessage) {
+  } else if (!stream.words.empty() && stream.words[0] == kAliveMessage) {
+    take_alive(stream.words);
+  } else {
     owner_.on_message(*this, stream.words);
   }
   return !dead();
@@ -228,6 +252,14 @@ resp::OutputBuffer* Link::begin(Lane lane) {
   overflowed_ = overflowed_ || overflows();
   if (overflowed_) return nullptr;
   return lane == Lane::kUrgent ? &urgent_ : &ordered_;
+}
+
+void Link::append(std::span<const std::string> words) {
+  resp::OutputBuffer* const out = begin();
+  if (out == nullptr) return;
+  resp::Writer writer(*out, resp::Protocol::kResp2);
+  writer.array(words.size());
+  for (const std::string& word : words) writer.bulk(word);
 }
 
 // What was appended since the last call is one message.

@@ -8,6 +8,8 @@
 //   part <bytes>
 //
 // Where a peer is silent, `alive` is sent, so that there always is something that its machine has to acknowledge.
+// `alive ping <time>` is answered with `alive pong <time>`, which measures the round trip. Nodes of protocol version 1
+// read it as `alive`.
 //
 // Thread: the owner's, which turns the event base and calls send() once per turn; that also sends what the handshake
 // says. A link that is broken stays dead and calls nobody any more; the owner frees it, but not in a call that it got
@@ -24,6 +26,7 @@
 #include "base/result.h"
 #include "cluster/channel.h"
 #include "cluster/handshake.h"
+#include "cluster/link_health.h"
 #include "resp/output_buffer.h"
 #include "resp/parser.h"
 
@@ -38,10 +41,13 @@ struct LinkLimits {
   // behind it. More breaks the link: a peer that does not read is as good as gone. Enough for what a few hundred
   // clients send at once, of values of 1 MB.
   size_t max_backlog_bytes = size_t{256} << 20;
-  // From the start of the connection to the last proof; TLS's handshake is part of it.
+  // From the start of the connection to the last proof; TLS's handshake is part of it. A distant peer gets several
+  // round trips more.
   int64_t handshake_timeout_ms = 2000;
+  // A guest's connection is closed this long after the handshake.
+  int64_t guest_timeout_ms = 10'000;
   // The other machine has not acknowledged (TCP) for so long what was sent: more breaks the link. A process may take
-  // far longer over a command, and its machine still answers.
+  // far longer over a command, and its machine still answers. LinkHealth extends it on a slow network.
   int64_t silence_ms = 1000;
 };
 
@@ -58,6 +64,8 @@ class Link {
     virtual void on_message(Link& link, std::span<const std::string_view> words) = 0;
     // The link is dead, its socket closed; also by close().
     virtual void on_broken(Link& link, const Error& why) = 0;
+
+    Congestion congestion;
   };
   enum class State : uint8_t { kConnecting, kConnected };
   enum class Lane : uint8_t { kOrdered, kUrgent };
@@ -78,6 +86,8 @@ class Link {
   // the next send() breaks the link. Urgent messages are small, and keep their order among each other. Precondition:
   // proven().
   resp::OutputBuffer* begin(Lane lane = Lane::kOrdered);
+  // Appends one message to the ordered lane.
+  void append(std::span<const std::string> words);
   // Sends what the socket takes.
   void send();
   // Breaks the link. The owner's on_broken() is called before this returns.
@@ -85,6 +95,8 @@ class Link {
 
   bool dead() const { return channel_.descriptor() < 0; }
   bool proven() const { return handshake_.done(); }
+  bool guest() const { return handshake_.guest(); }
+  int64_t round_trip_us() const { return health_.round_trip_us(); }
   const std::string& peer() const { return handshake_.peer(); }
   uint64_t peer_process() const { return handshake_.peer_process(); }
   const std::string& where() const { return where_; }
@@ -105,8 +117,11 @@ class Link {
   static void on_readable(evutil_socket_t, short, void* self);
   static void on_writable(evutil_socket_t, short, void* self);
   static void on_deadline(evutil_socket_t, short, void* self);
+  void set_deadline(int64_t microseconds);
   void look_for_life();
   void schedule_look();
+  void send_alive(std::initializer_list<std::string_view> arguments);
+  void take_alive(const resp::Arguments& words);
   void finish_connecting();
   void receive();
   void receive_into_own();
@@ -135,8 +150,9 @@ class Link {
   event* deadline_;  // of the handshake; then of the next look_for_life()
   bool writing_ = false;
   bool silent_ = false;  // nothing was received since the last look
-  int64_t looked_ms_ = 0;
-  int64_t answered_ms_ = 0;  // all that was sent was acknowledged, or something lately
+  bool handshake_extended_ = false;
+  int64_t next_ping_ms_ = 0;
+  LinkHealth health_;
 
   resp::Limits parser_limits_;
   Stream received_;            // from the socket

@@ -1,23 +1,16 @@
 #include "cluster/links.h"
 
-#include <openssl/rand.h>
-#include <unistd.h>
-
 #include <algorithm>
-#include <cerrno>
-#include <limits>
 
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/clock.h"
+#include "cluster/guest_call.h"
 
 namespace capstan::cluster {
 namespace {
 
 constexpr size_t kReceiveBytes = 256 << 10;
-// Per readiness of the listener; others get their turn in between.
-constexpr int kMaxAccepts = 64;
-// While the process has no descriptors or memory left.
-constexpr int64_t kAcceptPauseMs = 100;
 constexpr int64_t kLookupPollMs = 20;
 // Anybody can make connections that fail, and shall not fill the log with them.
 constexpr int64_t kStrangerReportMs = 1000;
@@ -25,15 +18,7 @@ constexpr int64_t kSameStrangerReportMs = 60'000;
 
 timeval to_timeval(int64_t ms) { return {ms / 1000, ms % 1000 * 1000}; }
 
-void fill_random(void* to, size_t bytes) {
-  CHECK(RAND_bytes(static_cast<unsigned char*>(to), static_cast<int>(bytes)) == 1, "no randomness");
-}
-
-uint64_t new_process() {
-  uint64_t process = 0;
-  while (process == 0) fill_random(&process, sizeof process);
-  return process;
-}
+uint64_t new_process() { return std::max<uint64_t>(load_le<uint64_t>(random_nonce().data()), 1); }
 
 }  // namespace
 
@@ -47,47 +32,93 @@ Links::Links(Nodes nodes, LinksOptions options, Callbacks callbacks, uint64_t se
   CHECK(nodes_.find(nodes_.me) != nullptr);
   CHECK(options_.max_unproven > 0 && options_.reconnect_min_ms > 0);
   for (const Node& node : nodes_.all) {
-    if (node.name == nodes_.me) continue;
-    Peer& peer = *peers_.emplace_back(std::make_unique<Peer>());
-    peer.links = this;
-    peer.node = &node;
-    peer.retry_ms = options_.reconnect_min_ms;
-    by_name_[node.name] = &peer;
+    if (node.name != nodes_.me) create_peer(node);
   }
 }
 
-Links::~Links() {
-  for (const auto& peer : peers_) {
-    if (peer->retry != nullptr) event_free(peer->retry);
-  }
-  if (accept_event_ == nullptr) return;
-  ::close(event_get_fd(accept_event_));
-  event_free(accept_event_);
-  event_free(accept_again_);
-}
+Links::~Links() = default;
 
 Result<> Links::start(event_base* base) {
   CHECK(base_ == nullptr);
-  const Node& self = nodes_.self();
-  const std::string& host = options_.listen_host.empty() ? self.host : options_.listen_host;
-  const Result<std::vector<SocketAddress>> addresses = resolve(host, self.cluster_port);
-  if (!addresses) return addresses.error();
-  const Result<int> listener = listen_at(addresses->front());
-  if (!listener) {
-    return Error{listener.error().code,
-                 "cluster port " + host_and_port(host, self.cluster_port) + ": " + listener.error().message};
+  listener_.emplace(
+      base, [this](int descriptor, const SocketAddress& from) { admit(descriptor, from); },
+      [this](const std::string& problem) { report_stranger(problem); });
+  if (Result<> opened = listener_->open(options_.listen, {nodes_.self().host, nodes_.self().cluster_port}); !opened) {
+    listener_.reset();
+    return opened;
   }
   base_ = base;
-  accept_event_ = event_new(base, *listener, EV_READ | EV_PERSIST, &Links::on_accept, this);
-  accept_again_ = event_new(base, -1, 0, &Links::on_accept_again, this);
-  CHECK(accept_event_ != nullptr && accept_again_ != nullptr && event_add(accept_event_, nullptr) == 0);
-  for (const auto& peer : peers_) {
-    if (peer->node->name < nodes_.me) continue;
-    peer->retry = event_new(base, -1, 0, &Links::on_retry, peer.get());
-    CHECK(peer->retry != nullptr);
-    dial(*peer);
-  }
+  for (Peer& peer : peers_) start_dialing(peer);
   return {};
+}
+
+// ---- the set of peers
+
+void Links::create_peer(const Node& node) {
+  Peer& peer = peers_.emplace_back();
+  peer.links = this;
+  peer.name = node.name;
+  peer.listed = {node.host, node.cluster_port};
+  peer.retry_ms = options_.reconnect_min_ms;
+  by_name_[peer.name] = &peer;
+  if (base_ != nullptr) start_dialing(peer);
+}
+
+void Links::add_peer(const Node& node) {
+  if (node.name == nodes_.me) return;
+  const auto place = std::find_if(nodes_.all.begin(), nodes_.all.end(),
+                                  [&node](const Node& other) { return other.name >= node.name; });
+  if (Peer* const peer = find(node.name)) {
+    *place = node;
+    peer->listed = {node.host, node.cluster_port};
+  } else {
+    create_peer(*nodes_.all.insert(place, node));
+  }
+}
+
+void Links::remove_peer(std::string_view name) {
+  Peer* const peer = find(name);
+  if (peer == nullptr) return;
+  peer->removed = true;
+  peer->retry.reset();
+  by_name_.erase(peer->name);
+  std::erase_if(nodes_.all, [peer](const Node& node) { return node.name == peer->name; });
+  const Error why{ErrorCode::kNotFound, "it was removed from the cluster"};
+  if (peer->link != nullptr) peer->link->send();
+  if (peer->link != nullptr) peer->link->close(why);
+  if (peer->dialing != nullptr) peer->dialing->close(why);
+}
+
+void Links::set_announced(std::string_view name, std::optional<Endpoint> endpoint) {
+  Peer* const peer = find(name);
+  if (peer == nullptr || peer->announced == endpoint) return;
+  peer->announced = std::move(endpoint);
+  peer->attempts = 0;
+}
+
+// ---- guests
+
+void Links::call(const std::string& host, uint16_t cluster_port, std::vector<std::string> request,
+                 std::function<void(const GuestReply&)> done) {
+  CHECK(base_ != nullptr);
+  guest_calls_.push_back(
+      {std::make_unique<GuestCall>(base_, nodes_, options_, Endpoint{host, cluster_port}, std::move(request)),
+       std::move(done)});
+}
+
+void Links::advance_calls() {
+  for (auto pending = guest_calls_.begin(); pending != guest_calls_.end();) {
+    const std::optional<GuestReply>& reply = pending->call->advance();
+    if (reply) notify(pending->done, *reply);
+    pending = reply ? guest_calls_.erase(pending) : std::next(pending);
+  }
+}
+
+void Links::answer_guest(Link& link, std::span<const std::string_view> request) {
+  std::vector<std::string> reply;
+  if (callbacks_.guest && !request.empty()) reply = callbacks_.guest({link.peer(), link.where()}, request);
+  if (reply.empty()) return link.close(Error{ErrorCode::kInvalid, "unknown request"});
+  link.append(reply);
 }
 
 // ---- what callers do with the links
@@ -111,6 +142,10 @@ size_t Links::backlog(std::string_view node) const { return connected(node) ? fi
 
 bool Links::crowded(std::string_view node) const { return connected(node) && find(node)->link->crowded(); }
 
+int64_t Links::round_trip_us(std::string_view node) const {
+  return connected(node) ? find(node)->link->round_trip_us() : 0;
+}
+
 uint64_t Links::process_of(std::string_view node) const {
   return connected(node) ? find(node)->link->peer_process() : 0;
 }
@@ -121,47 +156,22 @@ void Links::reset(std::string_view node, const std::string& why) {
 
 void Links::flush() {
   CHECK(calls_ == 0, "flush() from a callback");
+  advance_calls();
   // What down() makes callers append, for links that had their turn already, leaves in the next round.
   do {
     broken_ = false;
-    for (const auto& peer : peers_) {
-      if (peer->link != nullptr) peer->link->send();
-      if (peer->dialing != nullptr) peer->dialing->send();
+    for (Peer& peer : peers_) {
+      if (peer.link != nullptr) peer.link->send();
+      if (peer.dialing != nullptr) peer.dialing->send();
     }
     for (const auto& stranger : strangers_) stranger->send();
   } while (broken_);
   bury_dead_strangers();
   dead_.clear();
+  if (peers_.size() > by_name_.size()) peers_.remove_if([](const Peer& peer) { return peer.removed; });
 }
 
 // ---- accepting
-
-void Links::on_accept(evutil_socket_t, short, void* self) { static_cast<Links*>(self)->accept_strangers(); }
-
-void Links::on_accept_again(evutil_socket_t, short, void* self) {
-  CHECK(event_add(static_cast<Links*>(self)->accept_event_, nullptr) == 0);
-}
-
-void Links::accept_strangers() {
-  for (int i = 0; i < kMaxAccepts; ++i) {
-    SocketAddress from;
-    const int descriptor = accept4(event_get_fd(accept_event_), from.get(), &from.size, SOCK_NONBLOCK | SOCK_CLOEXEC);
-    if (descriptor >= 0) {
-      admit(descriptor, from);
-    } else if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
-      return pause_accepting();
-    } else if (errno != ECONNABORTED && errno != EINTR) {
-      return;
-    }
-  }
-}
-
-// The listener stays readable: without a pause the loop would turn for nothing.
-void Links::pause_accepting() {
-  report_stranger(system_error(errno, "cannot accept connections of other nodes").message);
-  const timeval pause = to_timeval(kAcceptPauseMs);
-  CHECK(event_del(accept_event_) == 0 && event_add(accept_again_, &pause) == 0);
-}
 
 void Links::admit(int descriptor, const SocketAddress& from) {
   bury_dead_strangers();
@@ -169,19 +179,23 @@ void Links::admit(int descriptor, const SocketAddress& from) {
     strangers_.front()->close(Error{ErrorCode::kFull, "there are too many connections that prove nothing"});
     bury_dead_strangers();
   }
-  prepare_socket(descriptor);
   strangers_.push_back(std::make_unique<Link>(
       base_, owner(), options_.link, Channel(descriptor, options_.tls.get(), Channel::Side::kAccepting),
       Link::State::kConnected, from.host(), new_handshake(Handshake::Role::kAccepting, "")));
 }
 
 Handshake Links::new_handshake(Handshake::Role role, const std::string& expected) const {
-  Nonce nonce;
-  fill_random(nonce.data(), nonce.size());
-  return Handshake(role, nodes_, expected, nonce, process_);
+  return Handshake(role, nodes_, expected, random_nonce(), process_);
 }
 
 // ---- connecting
+
+void Links::start_dialing(Peer& peer) {
+  if (peer.removed || peer.name < nodes_.me) return;
+  peer.retry.reset(event_new(base_, -1, 0, &Links::on_retry, &peer));
+  CHECK(peer.retry != nullptr);
+  dial(peer);
+}
 
 void Links::on_retry(evutil_socket_t, short, void* peer) {
   auto* const to = static_cast<Peer*>(peer);
@@ -190,32 +204,34 @@ void Links::on_retry(evutil_socket_t, short, void* peer) {
 
 void Links::dial(Peer& peer) {
   CHECK(peer.link == nullptr && peer.dialing == nullptr);
-  if (peer.lookup == nullptr) peer.lookup = std::make_unique<Lookup>(peer.node->host, peer.node->cluster_port);
+  if (peer.lookup == nullptr) peer.lookup = std::make_unique<Lookup>(peer.endpoint().host, peer.endpoint().port);
   if (!peer.lookup->done()) return retry_in(peer, kLookupPollMs);
   const std::unique_ptr<Lookup> lookup = std::move(peer.lookup);
   const Result<std::vector<SocketAddress>>& addresses = lookup->addresses();
   if (!addresses) return retry_later(peer, addresses.error());
   // A name may have several, of which not all need work.
-  dial_at(peer, addresses.value()[peer.attempts++ % addresses->size()]);
+  dial_at(peer, addresses.value()[peer.attempts / (peer.announced ? 2 : 1) % addresses->size()]);
 }
 
 void Links::dial_at(Peer& peer, const SocketAddress& address) {
   const Result<int> descriptor = connect_to(address);
   if (!descriptor) return retry_later(peer, descriptor.error());
-  peer.dialing = std::make_unique<Link>(
-      base_, owner(), options_.link, Channel(*descriptor, options_.tls.get(), Channel::Side::kConnecting),
-      Link::State::kConnecting, host_and_port(address.host(), peer.node->cluster_port),
-      new_handshake(Handshake::Role::kConnecting, peer.node->name));
+  peer.dialing = std::make_unique<Link>(base_, owner(), options_.link,
+                                        Channel(*descriptor, options_.tls.get(), Channel::Side::kConnecting),
+                                        Link::State::kConnecting, host_and_port(address.host(), peer.endpoint().port),
+                                        new_handshake(Handshake::Role::kConnecting, peer.name));
 }
 
 void Links::retry_in(Peer& peer, int64_t ms) {
   const timeval delay = to_timeval(ms);
-  CHECK(event_add(peer.retry, &delay) == 0);
+  CHECK(event_add(peer.retry.get(), &delay) == 0);
 }
 
 // Jitter, so that nodes that lost the same peer do not all come back to it at the same moments.
 void Links::retry_later(Peer& peer, const Error& why) {
-  report_trouble(peer, why.message);
+  // Reporting both addresses in turn would fill the log.
+  if (!peer.announced || peer.attempts % 2 == 0 || peer.reported.empty()) report_trouble(peer, why.message);
+  ++peer.attempts;
   retry_in(peer, random_.between((peer.retry_ms + 1) / 2, peer.retry_ms));
   peer.retry_ms = std::min(2 * peer.retry_ms, std::max(options_.reconnect_min_ms, options_.reconnect_max_ms));
 }
@@ -223,8 +239,10 @@ void Links::retry_later(Peer& peer, const Error& why) {
 // ---- what becomes of links
 
 void Links::on_proven(Link& link) {
+  if (link.guest()) return;
   Peer* const peer = find(link.peer());
-  CHECK(peer != nullptr);
+  const Error removed{ErrorCode::kNotFound, "it was removed during the handshake"};
+  if (peer == nullptr) return link.close(removed);
   std::unique_ptr<Link> proven;
   if (peer->dialing.get() == &link) {
     proven = std::move(peer->dialing);
@@ -237,27 +255,33 @@ void Links::on_proven(Link& link) {
   }
   // The other side made it because the old one is no more, whether this side has noticed or not.
   if (peer->link != nullptr) peer->link->close(Error{ErrorCode::kExists, "a newer connection took its place"});
+  if (peer->removed) {  // by down()
+    bury(proven);
+    return link.close(removed);
+  }
   peer->link = std::move(proven);
   peer->up_since_ms = monotonic_ms();
   peer->reported.clear();
-  call(callbacks_.up, peer->node->name);
+  notify(callbacks_.up, peer->name);
 }
 
 void Links::on_message(Link& link, std::span<const std::string_view> words) {
-  call(callbacks_.message, link.peer(), words);
+  if (link.guest()) return answer_guest(link, words);
+  notify(callbacks_.message, link.peer(), words);
 }
 
 void Links::on_broken(Link& link, const Error& why) {
   broken_ = true;
-  const auto place = std::find_if(peers_.begin(), peers_.end(), [&link](const auto& peer) {
-    return peer->link.get() == &link || peer->dialing.get() == &link;
+  const auto place = std::find_if(peers_.begin(), peers_.end(), [&link](const Peer& peer) {
+    return peer.link.get() == &link || peer.dialing.get() == &link;
   });
   if (place == peers_.end()) {
     // Who connects and goes without a word only looks whether somebody listens.
-    if (link.heard()) report_stranger("a connection from " + link.where() + " was closed: " + why.message);
+    if (link.heard() && !link.proven())
+      report_stranger("a connection from " + link.where() + " was closed: " + why.message);
     return;
   }
-  Peer& peer = **place;
+  Peer& peer = *place;
   const bool was_up = peer.link.get() == &link;
   bury(was_up ? peer.link : peer.dialing);
   // A link that breaks again and again (two processes with one name, say) is not made again at full speed.
@@ -266,10 +290,11 @@ void Links::on_broken(Link& link, const Error& why) {
   }
   if (peer.retry != nullptr) {
     retry_later(peer, why);
+    if (was_up) --peer.attempts;  // the address that worked is tried first
   } else {
     report_trouble(peer, why.message);
   }
-  if (was_up) call(callbacks_.down, peer.node->name);
+  if (was_up) notify(callbacks_.down, peer.name);
 }
 
 void Links::bury(std::unique_ptr<Link>& link) { dead_.push_back(std::move(link)); }
@@ -284,8 +309,8 @@ void Links::bury_dead_strangers() {
 void Links::report_trouble(Peer& peer, const std::string& what) {
   if (peer.reported == what) return;
   peer.reported = what;
-  call(callbacks_.report,
-       "node " + peer.node->name + " at " + host_and_port(peer.node->host, peer.node->cluster_port) + ": " + what);
+  notify(callbacks_.report,
+         "node " + peer.name + " at " + host_and_port(peer.endpoint().host, peer.endpoint().port) + ": " + what);
 }
 
 void Links::report_stranger(const std::string& what) {
@@ -298,7 +323,7 @@ void Links::report_stranger(const std::string& what) {
   last_stranger_ = what;
   last_stranger_ms_ = now_ms;
   const std::string more = " (and " + std::to_string(strangers_unreported_) + " more that were not reported)";
-  call(callbacks_.report, strangers_unreported_ == 0 ? what : what + more);
+  notify(callbacks_.report, strangers_unreported_ == 0 ? what : what + more);
   strangers_unreported_ = 0;
 }
 

@@ -11,7 +11,9 @@
 
 #include <cstdint>
 #include <functional>
+#include <list>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -21,6 +23,7 @@
 #include "base/result.h"
 #include "cluster/address.h"
 #include "cluster/link.h"
+#include "cluster/listener.h"
 #include "cluster/nodes.h"
 #include "cluster/tls_context.h"
 #include "resp/output_buffer.h"
@@ -31,8 +34,7 @@ struct LinksOptions {
   LinkLimits link;
   // nullptr: plain connections. One that is of the other kind than the peer's is refused.
   std::shared_ptr<const TlsContext> tls;
-  // Where to listen; empty: at this node's own host of the list.
-  std::string listen_host;
+  ListenOptions listen;
   // Connections that were accepted and have not proved who they are. One more costs the oldest of them its place: who
   // holds them cannot keep a node out, which needs only a moment.
   size_t max_unproven = 64;
@@ -40,6 +42,14 @@ struct LinksOptions {
   int64_t reconnect_min_ms = 20;
   int64_t reconnect_max_ms = 250;
 };
+
+// A caller that has proved the secret, but need not be a member (guest_call.h).
+struct Guest {
+  std::string name;
+  std::string host;  // the address that it connected from
+};
+using GuestReply = Result<std::vector<std::string>>;
+class GuestCall;
 
 class Links : private Link::Owner {
  public:
@@ -52,6 +62,9 @@ class Links : private Link::Owner {
     std::function<void(const std::string& node, std::span<const std::string_view> words)> message;
     // One line for the log, of what an operator may want to know. Not repeated while nothing changes. May be empty.
     std::function<void(const std::string& what)> report;
+    // Returns the reply to a guest's request, which is never empty. An empty reply, or no callback, disconnects the
+    // guest.
+    std::function<std::vector<std::string>(const Guest& guest, std::span<const std::string_view> request)> guest;
   };
 
   // The seed is for jitter alone. Precondition: nodes.me is in the list.
@@ -64,6 +77,18 @@ class Links : private Link::Owner {
   // for that. kExists: the port is in use; kNotFound, kIo: no such address here.
   Result<> start(event_base* base);
 
+  // Adds a peer or changes its address; an established link stays. Ignores this node itself.
+  void add_peer(const Node& node);
+  // Sends what the socket takes of the queued messages, closes the link, and refuses the node from now on.
+  void remove_peer(std::string_view name);
+  // Sets the address that a peer has announced. Attempts to connect alternate between it and the listed one.
+  void set_announced(std::string_view name, std::optional<Endpoint> endpoint);
+  // This node and its current peers.
+  const Nodes& nodes() const { return nodes_; }
+  // Makes a guest call. `done` is called from flush(). Precondition: started.
+  void call(const std::string& host, uint16_t cluster_port, std::vector<std::string> request,
+            std::function<void(const GuestReply&)> done);
+
   bool connected(std::string_view node) const;
   // Where a message for the node is to be appended, whole, before the next call of begin() or flush(). nullptr: not
   // connected, or more waits than may (the next flush() breaks that connection). Urgent ones may overtake others
@@ -74,28 +99,40 @@ class Links : private Link::Owner {
   // Bytes that wait to be sent; 0 if not connected. Who has much to send holds back while it is high.
   size_t backlog(std::string_view node) const;
   bool crowded(std::string_view node) const;
+  // 0 if the node is not connected or the round trip has not been measured.
+  int64_t round_trip_us(std::string_view node) const;
   // Breaks the connection to a node whose messages make no sense; it is made anew.
   void reset(std::string_view node, const std::string& why);
 
   // An identity that changes with each start of a node's process: the own one, and that of a connected node (0: none).
   uint64_t own_process() const { return process_; }
   uint64_t process_of(std::string_view node) const;
-  // Accepted connections that have not proved who they are.
+  // Accepted connections that have not proved who they are, and guests.
   size_t unproven() const { return strangers_.size(); }
 
  private:
   struct Peer {
     Links* links = nullptr;
-    const Node* node = nullptr;
+    std::string name;
+    Endpoint listed;
+    std::optional<Endpoint> announced;
+    bool removed = false;        // flush() erases it
     std::unique_ptr<Link> link;  // proven
     int64_t up_since_ms = 0;
     // Of a node that this one connects to:
     std::unique_ptr<Link> dialing;
     std::unique_ptr<Lookup> lookup;
-    event* retry = nullptr;
+    std::unique_ptr<event, decltype(&event_free)> retry{nullptr, &event_free};
     int64_t retry_ms = 0;
     uint64_t attempts = 0;
     std::string reported;
+
+    // Of the current attempt.
+    const Endpoint& endpoint() const { return announced && attempts % 2 == 0 ? *announced : listed; }
+  };
+  struct PendingCall {
+    std::unique_ptr<GuestCall> call;
+    std::function<void(const GuestReply&)> done;
   };
 
   std::span<char> receive_room() override { return receive_buffer_; }
@@ -103,12 +140,12 @@ class Links : private Link::Owner {
   void on_message(Link& link, std::span<const std::string_view> words) override;
   void on_broken(Link& link, const Error& why) override;
 
-  static void on_accept(evutil_socket_t, short, void* self);
-  static void on_accept_again(evutil_socket_t, short, void* self);
   static void on_retry(evutil_socket_t, short, void* peer);
-  void accept_strangers();
+  void create_peer(const Node& node);
+  void advance_calls();
+  void answer_guest(Link& link, std::span<const std::string_view> request);
   void admit(int descriptor, const SocketAddress& from);
-  void pause_accepting();
+  void start_dialing(Peer& peer);
   void dial(Peer& peer);
   void dial_at(Peer& peer, const SocketAddress& address);
   void retry_in(Peer& peer, int64_t ms);
@@ -121,26 +158,27 @@ class Links : private Link::Owner {
   Peer* find(std::string_view node) const;
   Link::Owner& owner() { return *this; }
   template <typename Callback, typename... Arguments>
-  void call(const Callback& callback, const Arguments&... arguments) {
+  void notify(const Callback& callback, const Arguments&... arguments) {
     if (!callback) return;
     ++calls_;
     callback(arguments...);
     --calls_;
   }
 
-  const Nodes nodes_;
+  Nodes nodes_;
   const LinksOptions options_;
   const Callbacks callbacks_;
   Random random_;
   const uint64_t process_;
   event_base* base_ = nullptr;
-  event* accept_event_ = nullptr;
-  event* accept_again_ = nullptr;
+  std::optional<Listener> listener_;
   std::vector<char> receive_buffer_;
 
-  std::vector<std::unique_ptr<Peer>> peers_;  // in order of their names
+  // Lists, because callbacks may add to them during an iteration.
+  std::list<Peer> peers_;
+  std::list<PendingCall> guest_calls_;
   absl::flat_hash_map<std::string_view, Peer*> by_name_;
-  std::vector<std::unique_ptr<Link>> strangers_;  // accepted, not proven; the oldest first
+  std::vector<std::unique_ptr<Link>> strangers_;  // accepted, and unproven or guests; the oldest first
   std::vector<std::unique_ptr<Link>> dead_;       // freed where nobody is in a call of theirs
   bool broken_ = false;                           // a link, since it was last looked at
   int calls_ = 0;                                 // of callbacks that have not returned

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <boost/test/unit_test.hpp>
+#include <future>
 #include <map>
 #include <memory>
 #include <string>
@@ -14,6 +15,7 @@
 
 #include "base/random.h"
 #include "base/random_testing.h"
+#include "cluster/guest_call.h"
 #include "cluster/loop_testing.h"
 #include "cluster/tls_testing.h"
 #include "resp/writer.h"
@@ -69,7 +71,11 @@ struct Member {
                   for (const std::string_view word : words) text.append(" ").append(word);
                   messages.push_back(text);
                 },
-            .report = [this](const std::string& what) { reports.push_back(what); }};
+            .report = [this](const std::string& what) { reports.push_back(what); },
+            .guest =
+                [](const Guest& guest, std::span<const std::string_view> request) {
+                  return std::vector<std::string>{guest.name, std::string(request[0])};
+                }};
   }
 
   // False: not connected, or it does not read.
@@ -419,7 +425,7 @@ BOOST_AUTO_TEST_CASE_TEMPLATE(a_newer_connection_takes_the_place_of_an_older_one
   Member& second = world.add("n2", 2);
   // n1 has a link that it knows nothing of any more: here of a process that stands still.
   LinksOptions elsewhere = World::options();
-  elsewhere.listen_host = own_host(2);
+  elsewhere.listen.port = kFirstClusterPort + 9;
   Member frozen(world.other_loop, nodes_as("n1", 2), elsewhere);
   BOOST_TEST_REQUIRE(frozen.start().ok());
   BOOST_TEST_REQUIRE(world.loop.until([&] {
@@ -506,6 +512,60 @@ BOOST_AUTO_TEST_CASE(nodes_that_are_not_in_the_list_are_not_connected) {
     BOOST_TEST(first.links.backlog(name) == 0u);
     first.links.reset(name, "nothing happens");
   }
+}
+
+// ---- changing membership
+
+BOOST_AUTO_TEST_CASE(peers_are_added_readdressed_and_removed) {
+  PlainWorld world;
+  Member& first = world.add("n1", 1);
+  Member& second = world.add("n2", 2);
+  Node elsewhere = second.links.nodes().self();
+  elsewhere.host = own_host(2);
+  first.links.add_peer(elsewhere);
+  BOOST_TEST_REQUIRE(world.loop.until([&] { return first.has_reported("cannot connect"); }));
+  first.links.add_peer(second.links.nodes().self());
+  world.connect_all();
+  BOOST_TEST_REQUIRE(world.loop.until([&] { return first.links.round_trip_us("n2") > 0; }));
+
+  second.on_message = [&](const std::string& node, auto) {
+    second.send(node, {"goodbye"});
+    second.links.remove_peer(node);
+  };
+  first.send("n2", {"leave"});
+  BOOST_TEST_REQUIRE(world.loop.until([&] { return second.has_reported("not in this node's list"); }));
+  BOOST_TEST((first.messages == Texts{"n2: goodbye"}));
+  BOOST_TEST((second.events == Texts{"up n1", "down n1"}));
+  second.links.add_peer(first.links.nodes().self());
+  world.connect_all();
+}
+
+BOOST_AUTO_TEST_CASE_TEMPLATE(a_guest_needs_only_the_secret, World, Worlds) {
+  World world;
+  Member& first = world.add("n1", 1);
+  const auto ask = [&world](const std::string& secret) {
+    const Nodes joiner{.me = "n9", .cluster_name = "other", .secret = secret};
+    const LinksOptions options = World::options();
+    auto reply = std::async(std::launch::async,
+                            [&] { return call_as_guest(joiner, options, own_host(), kFirstClusterPort, {"join"}); });
+    BOOST_TEST_REQUIRE(
+        world.loop.until([&] { return reply.wait_for(std::chrono::seconds(0)) == std::future_status::ready; }));
+    return reply.get();
+  };
+  BOOST_TEST((ask("secret").value() == Texts{"n9", "join"}));
+  BOOST_TEST(says(ask("wrong").error().message, "check the cluster secret"));
+  BOOST_TEST(first.events.empty());
+}
+
+BOOST_AUTO_TEST_CASE(a_node_whose_name_does_not_resolve_is_reached_at_its_announced_address) {
+  PlainWorld world;
+  Nodes nodes = nodes_as("n1", 2);
+  nodes.all[1].host = std::string(70, 'x');
+  Member& first = world.add(world.loop, nodes);
+  nodes.me = "n2";
+  world.add(world.loop, nodes, {.listen = {.bind = {own_host(2)}}});
+  first.links.set_announced("n2", Endpoint{own_host(2), kFirstClusterPort + 1});
+  world.connect_all();
 }
 
 // ---- TLS

@@ -1,0 +1,61 @@
+#include "cluster/link_health.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace capstan::cluster {
+namespace {
+
+constexpr size_t kRoundTripSamples = 8;
+constexpr int64_t kDistantRoundTripMs = 10;
+constexpr int64_t kMinRetransmissionMs = 200;  // Linux's TCP_RTO_MIN
+constexpr int64_t kCongestionMemoryMs = 2000;
+constexpr int64_t kLossMemoryMs = 10'000;
+
+}  // namespace
+
+bool LinkHealth::check(const TcpSample& tcp, bool bulk, int64_t now_ms) {
+  const int64_t elapsed_ms = now_ms - std::exchange(checked_ms_, now_ms);
+  note_conditions(tcp, bulk, now_ms);
+  if (!tcp.unacknowledged || tcp.since_acknowledgement_ms <= elapsed_ms) {
+    waited_ms_ = 0;
+    return true;
+  }
+  // After a stall of this process or machine, the unacknowledged data may have left only a moment ago.
+  waited_ms_ += std::min(elapsed_ms, silence_ms_ / (kSamplesPerSilence - 1));
+  return waited_ms_ < timeout_ms(tcp, now_ms);
+}
+
+// A partition also causes retransmissions and a backlog. They count only if the link made progress afterwards.
+void LinkHealth::note_conditions(const TcpSample& tcp, bool bulk, int64_t now_ms) {
+  if (tcp.acknowledged_bytes > previous_.acknowledged_bytes) {
+    if (bulk && previous_bulk_) congestion_.until_ms = now_ms + kCongestionMemoryMs;
+    const int64_t losses = std::min(tcp.lost_segments, previous_.lost_segments);
+    if (losses > counted_losses_) {
+      counted_losses_ = losses;
+      lossy_until_ms_ = now_ms + kLossMemoryMs;
+    }
+  }
+  previous_ = tcp;
+  previous_bulk_ = bulk;
+}
+
+int64_t LinkHealth::timeout_ms(const TcpSample& tcp, int64_t now_ms) const {
+  const bool distant = std::max(tcp.min_round_trip_ms, round_trip_us() / 1000) >= kDistantRoundTripMs;
+  if (!distant && now_ms >= std::max(lossy_until_ms_, congestion_.until_ms)) return silence_ms_;
+  // RFC 6298. The second retransmission waits twice as long as the first.
+  const int64_t retransmission_ms =
+      tcp.smoothed_round_trip_ms + std::max(kMinRetransmissionMs, 4 * tcp.round_trip_variation_ms);
+  return silence_ms_ + 3 * retransmission_ms + tcp.smoothed_round_trip_ms;
+}
+
+void LinkHealth::add_round_trip(int64_t microseconds) {
+  round_trips_us_.push_back(microseconds);
+  if (round_trips_us_.size() > kRoundTripSamples) round_trips_us_.pop_front();
+}
+
+int64_t LinkHealth::round_trip_us() const {
+  return round_trips_us_.empty() ? 0 : *std::min_element(round_trips_us_.begin(), round_trips_us_.end());
+}
+
+}  // namespace capstan::cluster
