@@ -371,7 +371,7 @@ def test_clients_that_stop_sending_are_answered(context):
     assert server.call("GET", "n").value == b"6000" and server.call("DBSIZE").value == 3001
     waiting = encode("WAIT", "1", "0") + encode("PING")
     if not context.is_redis:  # which does not answer at all
-        assert send_and_stop_sending(server.port, waiting) == b":0\r\n+PONG\r\n"
+        assert send_and_stop_sending(server.port, waiting) == b":0\r\n"
 
 
 def test_clients_that_leave_while_they_wait(context):
