@@ -10,6 +10,7 @@
 #include <limits>
 
 #include "base/check.h"
+#include "base/extended_float.h"
 
 namespace capstan {
 
@@ -41,7 +42,7 @@ std::optional<long double> parse_long_double(std::string_view text) {
   terminated[text.size()] = 0;
   char* stop;
   errno = 0;
-  const long double value = std::strtold(terminated.data(), &stop);
+  const long double value = parse_extended(terminated.data(), &stop);
   if (stop != terminated.data() + text.size() || std::isnan(value)) return std::nullopt;
   if (errno == ERANGE && (std::isinf(value) || value == 0)) return std::nullopt;
   return value;

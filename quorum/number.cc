@@ -4,6 +4,7 @@
 #include <limits>
 
 #include "base/check.h"
+#include "base/extended_float.h"
 #include "base/number_text.h"
 
 namespace capstan {
@@ -45,7 +46,7 @@ void Number::append_to(std::string& out) const {
 
 Number operator+(const Number& a, const Number& b) {
   if (a.real_ || b.real_) {
-    const long double sum = a.as_real() + b.as_real();
+    const long double sum = add_extended(a.as_real(), b.as_real());
     return Number::real(std::isnan(sum) ? 0 : sum);
   }
   int64_t sum;

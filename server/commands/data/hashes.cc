@@ -5,6 +5,8 @@
 #include <limits>
 #include <string>
 
+#include "base/extended_float.h"
+#include "base/number_text.h"
 #include "quorum/number.h"
 #include "server/commands/data/arguments.h"
 #include "server/commands/data/collection.h"
@@ -86,7 +88,7 @@ Outcome hincrby(Call& call) {
 }
 
 Outcome hincrbyfloat(Call& call) {
-  const std::optional<long double> addend = resp::parse_long_double(call.args[3]);
+  const std::optional<long double> addend = parse_long_double(call.args[3]);
   if (!addend) return reply_error(call, "ERR value is not a valid float");
   if (!std::isfinite(*addend)) return reply_error(call, "ERR value is NaN or Infinity");
   const KeyRef key = call.key(1);
@@ -94,9 +96,9 @@ Outcome hincrbyfloat(Call& call) {
   if (!is_usable(lookup)) return refuse(call, lookup);
   long double sum = *addend;
   if (const auto text = call.eval().element(key, call.args[2])) {
-    const std::optional<long double> value = resp::parse_long_double(*text);
+    const std::optional<long double> value = parse_long_double(*text);
     if (!value) return reply_error(call, "ERR hash value is not a float");
-    sum += *value;
+    sum = add_extended(sum, *value);
   }
   if (!std::isfinite(sum)) return reply_error(call, "ERR increment would produce NaN or Infinity");
   std::string text;

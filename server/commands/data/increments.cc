@@ -5,6 +5,7 @@
 #include <limits>
 #include <string>
 
+#include "base/extended_float.h"
 #include "quorum/number.h"
 #include "server/commands/data/arguments.h"
 #include "server/commands/data/string_reply.h"
@@ -62,7 +63,7 @@ Outcome incrbyfloat(Call& call) {
   const std::optional<Number> addend = Number::parse(call.args[2]);
   if (!value || !addend) return reply_error(call, "ERR value is not a valid float");
   // In floating point even where both are integers: their sum may exceed 64 bits.
-  const long double sum = value->as_real() + addend->as_real();
+  const long double sum = add_extended(value->as_real(), addend->as_real());
   if (!std::isfinite(sum)) return reply_error(call, "ERR increment would produce NaN or Infinity");
   std::string text;
   Number::real(sum).append_to(text);
