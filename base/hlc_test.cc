@@ -26,9 +26,9 @@ BOOST_AUTO_TEST_CASE(time_goes_on_when_the_wall_clock_was_ahead) {
   HybridClock clock;
   BOOST_TEST(clock.time(100'000) == 100'000);
   clock.next(100'000);
-  BOOST_TEST(clock.time(40'000) == 100'000);  // it was set back
-  for (int64_t now_ms = 40'001; now_ms <= 50'000; ++now_ms) clock.next(clock.time(now_ms));
-  BOOST_TEST(clock.time(50'000) == 105'000);
+  BOOST_TEST(clock.time(98'000) == 100'000);  // it was set back
+  for (int64_t now_ms = 98'001; now_ms <= 99'000; ++now_ms) clock.next(clock.time(now_ms));
+  BOOST_TEST(clock.time(99'000) == 100'500);
   BOOST_TEST(clock.time(160'000) == 160'000);
   clock.advance_to(Hlc::at_ms(161'300));  // of another node
   BOOST_TEST(clock.time(161'100) == 161'300);
@@ -37,12 +37,17 @@ BOOST_AUTO_TEST_CASE(time_goes_on_when_the_wall_clock_was_ahead) {
   BOOST_TEST(clock.time(161'500) == 161'500);
 }
 
-BOOST_AUTO_TEST_CASE(a_wall_clock_that_is_set_back_and_forth_does_not_hurry_time) {
+BOOST_AUTO_TEST_CASE(time_and_stamps_follow_a_large_correction) {
   HybridClock clock;
   clock.next(clock.time(7'200'000));
-  BOOST_TEST(clock.time(3'600'000) == 7'200'000);
-  BOOST_TEST(clock.time(7'190'000) <= 7'201'000);
-  BOOST_TEST(clock.time(7'210'000) == 7'210'000);
+  BOOST_TEST(clock.time(3'600'000) == 3'600'000);
+  BOOST_TEST(clock.next(3'600'000).ms() == 3'600'000);
+}
+
+BOOST_AUTO_TEST_CASE(a_lead_within_the_allowed_skew_is_kept) {
+  HybridClock clock;
+  BOOST_TEST(clock.observe(Hlc::at_ms(60'000), 1000, 60'000));
+  BOOST_TEST(clock.time(1000) == 60'000);
 }
 
 BOOST_AUTO_TEST_CASE(a_wall_clock_that_was_ahead_and_only_read_is_forgotten) {

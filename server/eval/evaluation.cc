@@ -322,10 +322,23 @@ void Evaluation::set_expiry(const KeyRef& key, int64_t expire_at_ms) {
       text != nullptr && text->action == ElementEffect::Action::kPut && !text->has_over && !text->stamp;
   // A node whose clock is ahead may have written the value. A TTL that ends before that write, or has an older
   // timestamp, would not count.
-  const Hlc written = written_now ? Hlc() : youngest(see(key));
+  Hlc written = written_now ? Hlc() : youngest(see(key));
+  constexpr int64_t kLongestDelayMs = 10'000;
+  if (expire_at_ms != kNeverExpires && written.ms() - kLongestDelayMs > expire_at_ms && restamp(key)) written = {};
   if (expire_at_ms != kNeverExpires) expire_at_ms = std::max(expire_at_ms, written.ms());
   put_expiry(key, expire_at_ms, written > stamp_ ? std::optional(written) : std::nullopt);
   forget();
+}
+
+bool Evaluation::restamp(const KeyRef& key) {
+  constexpr uint64_t kMostElements = 100'000;
+  if (const Sight& sight = see(key); sight.collection && sight.collection_form.count > kMostElements) return false;
+  const auto events = std::exchange(wanted_events_, 0);
+  const bool at_once = std::exchange(at_once_, true);
+  copy(key, key);
+  at_once_ = at_once;
+  wanted_events_ = events;
+  return true;
 }
 
 // Of what the key holds.

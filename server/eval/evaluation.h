@@ -334,6 +334,8 @@ class Evaluation {
   }
   void decide_type_and_ttl(const KeyRef& key);
   static Hlc youngest(const Sight& sight);
+  // Writes the key again with this record's timestamp. Returns false if it is too large for that.
+  bool restamp(const KeyRef& key);
   const Sight& see(const KeyRef& key);
   void see_row(const KeyRef& key);
   void see_collection(const KeyRef& key, ChangedCollection& changed);

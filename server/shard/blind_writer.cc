@@ -39,7 +39,7 @@ BlindWriter::BlindWriter(LogId log, HybridClock& clock)
 
 Evaluation& BlindWriter::begin(int64_t now_ms) {
   Record& record = evaluation_.effects().record();
-  const RecordHead head{{log_, last().number + 1}, clock_.next(now_ms), record.context};
+  const RecordHead head{{log_, last().number + 1}, clock_.next(clock_.time(now_ms)), record.context};
   evaluation_.begin(false, head.hlc.ms(), head);
   record.dot = head.dot;
   record.hlc = head.hlc;
