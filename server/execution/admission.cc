@@ -42,6 +42,12 @@ bool has_applied_token(const Task& task, const Shard& shard) {
   return clock && shard.has_applied(*clock);
 }
 
+// WAITSETTLED asks for the digests of no keys. Other commands go on without writes that are lost for good.
+bool settles_lost_writes(const Task& task, Shard& shard) {
+  const DigestRequest* const request = task.as<DigestRequest>();
+  return request != nullptr && request->keys.empty() && task.seen && !shard.keyspace().applied().covers(*task.seen);
+}
+
 // The context of a RESOLVE may come from a replica that is ahead of this one.
 bool has_applied_contexts(const Task& task, const Shard& shard) {
   bool applied = true;
@@ -99,6 +105,7 @@ Admission::Verdict Admission::check(Task& task) {
   if (!shard.serves(task.level())) return check_without_replica(task, shard);
   begin_read(task);
   if (!recent_enough(task, shard)) return {VerdictKind::kWait};
+  if (settles_lost_writes(task, shard)) return refused(kLostWritesError);
   return task.read_ticket ? check_read_quorum(task, shard) : Verdict{};
 }
 

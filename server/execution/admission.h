@@ -9,6 +9,8 @@
 
 namespace capstan {
 
+inline constexpr std::string_view kLostWritesError = "ERR weak writes were lost with their only copy";
+
 class Admission {
  public:
   struct Verdict {

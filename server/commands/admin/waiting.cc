@@ -288,12 +288,13 @@ class WaitForSettling : public Waiting {
     std::unique_ptr<Task> task = make_task(origin_, shard, {{.timeout_ms = attempt_ms_}}, spec_, DigestRequest());
     task->on_done = [this, alive = std::weak_ptr<bool>(alive_)](ClientHost&, Task& done, std::string_view error) {
       if (alive.expired()) return;
+      if (error.find(kLostWritesError) != error.npos) return end();
       if (!error.empty()) return ask(done.shard);
       if (--unsettled_shards_ == 0) end();
     };
     worker_.post(worker_.dispatcher().owner(shard), [task = std::move(task)](Worker& owner) mutable {
-      if (!owner.executor().sessions().unsettled_writes(ClientShard(*task)))
-        return owner.host().finish_task(std::move(task), {});
+      task->seen = owner.executor().sessions().unsettled_writes(ClientShard(*task));
+      if (!task->seen) return owner.host().finish_task(std::move(task), {});
       owner.executor().submit(std::move(task));
     });
   }
