@@ -5,6 +5,7 @@ capstan_batch(capstan-cluster links address.cc guest_call.cc handshake.cc link.c
 capstan_batch(capstan-cluster wire channel.cc message_codec.cc tls_context.cc)
 capstan_batch(capstan-cluster founding founding.cc membership_planner.cc version_negotiation.cc)
 capstan_batch(capstan-cluster placement nodes.cc replica_placement.cc ring.cc)
+target_sources(capstan-cluster PRIVATE run_history.cc)
 target_link_libraries(capstan-cluster PUBLIC capstan-consensus capstan-resp capstan-base absl::flat_hash_map
     PkgConfig::LIBEVENT Threads::Threads PRIVATE OpenSSL::SSL OpenSSL::Crypto)
 capstan_tests(cluster handshake_test.cc link_test.cc links_test.cc tls_context_test.cc

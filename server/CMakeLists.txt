@@ -28,6 +28,8 @@ capstan_batch(capstan-server client client/blocked_client.cc client/connection.c
     client/command_stats.cc client/finishing_transaction.cc client/mailbox.cc client/monitor_feed.cc client/pubsub.cc)
 capstan_batch(capstan-server worker node/peer_compatibility.cc node/peers.cc process/small_files.cc node/worker.cc
     node/peer_outbox.cc)
+capstan_batch(capstan-server directory node/history_file.cc node/peer_gate.cc node/write_handover.cc)
+capstan_batch(capstan-server data_directory process/data_directory.cc process/rejoin.cc)
 capstan_batch(capstan-server session_commands commands/admin/connection.cc commands/admin/consistency.cc
     commands/admin/pubsub.cc commands/admin/transactions.cc commands/admin/waiting.cc)
 capstan_batch(capstan-server string_commands commands/data/arguments.cc commands/data/bitfield.cc

@@ -18,6 +18,7 @@
 #include "server/node/node.h"
 #include "server/process/log.h"
 #include "server/process/machine_memory.h"
+#include "server/process/rejoin.h"
 #include "server/process/version.h"
 #include "server/table/command.h"
 
@@ -116,10 +117,13 @@ int serve(const std::vector<std::string_view>& words) {
   if (!settings) return fail(settings.error().message);
   const Result<> renamed = rename_commands(settings.value());
   if (!renamed) return fail(renamed.error().message);
-  const Result<> logging = open_log(settings->log_file);
+  // The log file may lie in it.
+  if (const Result<> made = create_durable_directory(settings->directory); !made) return fail(made.error().message);
+  const Result<> logging = open_log(settings->log_file, settings->log_format);
   if (!logging) return fail(logging.error().message);
   set_log_level(settings->log_level);
-  if (settings->daemonize && daemon(1, 0) != 0) return fail("cannot go to the background");
+  enable_rejoin(settings->directory, words);
+  if (settings->daemonize && !restarted_to_rejoin() && daemon(1, 0) != 0) return fail("cannot go to the background");
   std::signal(SIGHUP, SIG_IGN);  // the terminal that it was started from may go
   return run(configuration, std::make_shared<Settings>(settings.value()));
 }

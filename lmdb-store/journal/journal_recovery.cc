@@ -158,11 +158,13 @@ void Recoverer::add_to_journal(uint32_t worker, const std::string& directory, st
 
 Result<> Recoverer::recover(size_t index) {
   JournalFiles& journal = journals_[index];
+  recovery_.ends.push_back({journal.worker, journal.start, 0});
   if (journal.segments.empty()) return {};  // dropped with the start before it
   JournalReader reader(files_, journal, callback_);
   auto end = reader.read();
   if (!end) return end.error();
   const Position position = position_of(journal.segments[end->segment].number, end->offset);
+  recovery_.ends.back().position = position;
   Result<> done;
   if (end->impossible || position < end->synced) {
     done = handle_damage(index, *end);

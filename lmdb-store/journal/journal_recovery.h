@@ -57,6 +57,13 @@ struct JournalRecovery {
   // Above the numbers of all segments that exist or are contained; this start's journals begin after it.
   uint32_t base = 0;
   std::shared_ptr<OldJournals> old;
+  // Where each journal that was found ends.
+  struct End {
+    uint32_t worker = 0;
+    uint32_t start = 0;  // the journal's first segment
+    Position position = 0;
+  };
+  std::vector<End> ends;
 };
 
 using EntryCallback = std::function<Result<>(const JournalEntry&)>;

@@ -24,7 +24,7 @@ constexpr int kMaxIncludeDepth = 16;
 Error wrong(std::string message) { return {ErrorCode::kInvalid, std::move(message)}; }
 
 std::string_view trimmed(std::string_view line) {
-  constexpr std::string_view kBlank = " \t\r\n";
+  constexpr std::string_view kBlank = " \t\r\n\v\f";
   const size_t first = line.find_first_not_of(kBlank);
   return first == line.npos ? std::string_view() : line.substr(first, line.find_last_not_of(kBlank) - first + 1);
 }
@@ -37,6 +37,19 @@ void for_each_line(std::string_view text, F f) {
     f(text.substr(0, end));
     text.remove_prefix(std::min(end + 1, text.size()));
   }
+}
+
+// The path may name a directory, or a device that never ends.
+Result<std::string> read_config_text(const std::string& path) {
+  constexpr size_t kMaxBytes = 16 << 20;
+  std::ifstream file(path);
+  std::string text;
+  for (char piece[4096]; file && text.size() <= kMaxBytes;) {
+    text.append(piece, static_cast<size_t>(file.read(piece, sizeof piece).gcount()));
+  }
+  if (file.bad() || !file.is_open()) return wrong("cannot open " + path + ": " + std::strerror(errno));
+  if (text.size() > kMaxBytes) return wrong(path + " is larger than 16 MiB");
+  return text;
 }
 
 std::string absolute(const std::string& path) {
@@ -72,6 +85,7 @@ Result<> Configuration::read_text(const std::string& path, std::string_view text
       result = wrong(place + "unbalanced quotes: " + std::string(line));
       return;
     }
+    if (words->empty()) return;
     const std::vector<std::string_view> views = views_of(*words);
     const bool include = same_word(views[0], "include") && views.size() == 2;
     const Result<> taken =
@@ -91,21 +105,19 @@ Result<> Configuration::read_included(const std::string& path, int depth) {
     globfree(&found);
   }
   for (const std::string& each : paths) {
-    std::ifstream file(each);
-    if (!file) return wrong("cannot open " + each + ": " + std::strerror(errno));
-    const std::string text{std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
-    const Result<> read = read_text(each, text, depth);
+    const Result<std::string> text = read_config_text(each);
+    if (!text) return text.error();
+    const Result<> read = read_text(each, *text, depth);
     if (!read) return read.error();
   }
   return {};
 }
 
 Result<> Configuration::read_file(const std::string& path) {
-  std::ifstream file(path);
-  const std::string text{std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
-  if (file.bad() || !file.is_open()) return wrong("cannot open " + path + ": " + std::strerror(errno));
+  const Result<std::string> text = read_config_text(path);
+  if (!text) return text.error();
   config_file_ = absolute(path);
-  return read_text(path, text, 0);
+  return read_text(path, *text, 0);
 }
 
 Result<> Configuration::read_arguments(std::span<const std::string_view> words) {

@@ -1,11 +1,11 @@
 // The table as a whole: looking up, reading values, making settings of them.
 #include <algorithm>
 #include <filesystem>
-#include <thread>
 
 #include "resp/number.h"
 #include "server/config/directives.h"
 #include "server/config/value_text.h"
+#include "server/process/machine_memory.h"
 #include "server/process/text.h"
 
 namespace capstan {
@@ -97,7 +97,8 @@ Result<std::string> parse_word(const Directive& directive, std::string_view word
 
 // More workers than half of the cores compete with clients on the same machine for the rest.
 std::string default_io_threads() {
-  return std::to_string(std::clamp(std::thread::hardware_concurrency() / 2, 1u, kMaxDefaultIoThreads));
+  static const unsigned cores = available_cores();
+  return std::to_string(std::clamp(cores / 2, 1u, kMaxDefaultIoThreads));
 }
 
 std::string initial_value(const Directive& directive) {

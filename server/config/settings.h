@@ -47,6 +47,7 @@ struct Settings {
   uint64_t journal_segment_bytes = 64ull << 20;
   lmdb_store::JournalDamage journal_damage = lmdb_store::JournalDamage::kStop;
   unsigned read_threads = 2;
+  LogFormat log_format = LogFormat::kText;
   bool daemonize = false;
   bool supervised = false;                                            // by systemd: it is told when the server is ready
   std::string pid_file;                                               // empty: none

@@ -9,14 +9,13 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <charconv>
 #include <csignal>
 #include <cstring>
-#include <filesystem>
 #include <random>
 
 #include "server/config/config.h"
 #include "server/config/descriptor_limit.h"
+#include "server/node/memory_shares.h"
 #include "server/process/log.h"
 #include "server/replication/replica.h"
 
@@ -30,26 +29,27 @@ std::string random_hex(size_t digits) {
   return text;
 }
 
-Result<> make_directories(const std::string& path) {
-  std::error_code error;
-  std::filesystem::create_directories(path, error);
-  if (error) return system_error(error.value(), "cannot create the directory " + path);
-  return {};
-}
-
-Result<int> open_socket(int family, const sockaddr* address, socklen_t size, int backlog, const std::string& name) {
+// The workers share a port by SO_REUSEPORT. The first socket sets that only once it listens, so that it fails if
+// another process has the port. Returns -1 and sets errno on failure.
+int open_socket(const sockaddr* address, socklen_t size, int backlog, bool first) {
+  const int family = address->sa_family;
   const int descriptor = socket(family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-  if (descriptor < 0) return system_error(errno, "cannot open a socket for " + name);
-  const int one = 1;
-  if (family != AF_UNIX) {
-    setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one);
-    setsockopt(descriptor, SOL_SOCKET, SO_REUSEPORT, &one, sizeof one);
+  if (descriptor < 0) return -1;
+  const auto enable = [descriptor](int level, int option) {
+    const int one = 1;
+    setsockopt(descriptor, level, option, &one, sizeof one);
+  };
+  if (family != AF_UNIX) enable(SOL_SOCKET, SO_REUSEADDR);
+  if (family == AF_INET6) enable(IPPROTO_IPV6, IPV6_V6ONLY);
+  if (!first) enable(SOL_SOCKET, SO_REUSEPORT);
+  if (bind(descriptor, address, size) == 0 && listen(descriptor, backlog) == 0) {
+    if (family != AF_UNIX) enable(SOL_SOCKET, SO_REUSEPORT);
+    return descriptor;
   }
-  if (family == AF_INET6) setsockopt(descriptor, IPPROTO_IPV6, IPV6_V6ONLY, &one, sizeof one);
-  if (bind(descriptor, address, size) == 0 && listen(descriptor, backlog) == 0) return descriptor;
-  const Error error = system_error(errno, "cannot listen on " + name);
+  const int problem = errno;
   close(descriptor);
-  return error;
+  errno = problem;
+  return -1;
 }
 
 void on_signal(evutil_socket_t, short, void* argument) {
@@ -65,14 +65,6 @@ std::vector<std::string> node_names(const Settings& settings) {
   return names;
 }
 
-// How many shards a node holds, about: which ones is not known before the cluster is founded.
-uint64_t held_shards(const Settings& settings) {
-  if (!settings.cluster) return settings.shards;
-  const uint64_t nodes = settings.cluster->all.size();
-  const uint64_t replicas = std::min<uint64_t>(settings.cluster->replicas, nodes);
-  return std::max<uint64_t>((settings.shards * replicas + nodes - 1) / nodes, 1);
-}
-
 // Memory is shared out evenly; 0 leaves the keyspace's own defaults.
 void set_memory_options(lmdb_store::Keyspace::Options& options, const Settings& settings) {
   const uint64_t shards = held_shards(settings);
@@ -85,35 +77,6 @@ void set_memory_options(lmdb_store::Keyspace::Options& options, const Settings& 
   }
   if (settings.dirty_memory != 0) options.dirty_bytes = settings.dirty_memory / shards;
   if (settings.machine_memory != 0) options.inline_read_bytes = settings.machine_memory / 2 / shards;
-}
-
-// SO_REUSEPORT lets several processes of one user share a port, which must not happen by mistake: a first socket
-// without it finds out whether the port is taken. 0, or what is wrong (errno).
-int try_to_bind(const addrinfo& address) {
-  const int descriptor = socket(address.ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  if (descriptor < 0) return errno;
-  const int one = 1;
-  setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one);
-  if (address.ai_family == AF_INET6) setsockopt(descriptor, IPPROTO_IPV6, IPV6_V6ONLY, &one, sizeof one);
-  const int problem = bind(descriptor, address.ai_addr, address.ai_addrlen) == 0 ? 0 : errno;
-  close(descriptor);
-  return problem;
-}
-
-// A key's shard follows from their number, so another number would look for keys where they are not.
-Result<> check_shards(const std::string& directory, ShardId shards) {
-  std::error_code ignored;
-  ShardId found = 0;
-  for (const auto& entry : std::filesystem::directory_iterator(directory, ignored)) {
-    ShardId id = 0;
-    const std::string name = entry.path().filename();
-    const auto parsed = std::from_chars(name.data(), name.data() + name.size(), id);
-    if (parsed.ec == std::errc() && parsed.ptr == name.data() + name.size()) found = std::max(found, id + 1);
-  }
-  const bool complete = std::filesystem::exists(directory + "/0", ignored);
-  if (found <= shards && (found == shards || !complete)) return {};
-  return Error{ErrorCode::kInvalid, "the data in " + directory + " are of " + std::to_string(found) +
-                                        " shards: start with `shards " + std::to_string(found) + '`'};
 }
 
 }  // namespace
@@ -159,11 +122,11 @@ void Node::limit_clients() {
 
 Result<> Node::start() {
   limit_clients();
-  const Result<> made = make_directories(settings_->directory);
-  if (!made) return made.error();
-  Result<lmdb_store::DirectoryLock> lock = lmdb_store::lock_directory(settings_->directory);
-  if (!lock) return lock.error();
-  lock_.emplace(std::move(*lock));
+  const bool clustered = settings_->cluster.has_value();
+  const bool truncates = settings_->journal_damage == lmdb_store::JournalDamage::kTruncate;
+  auto directory = DataDirectory::open(settings_->directory, {settings_->shards, clustered, truncates && !clustered});
+  if (!directory) return directory.error();
+  directory_ = std::move(*directory);
   read_pool_ = std::make_unique<lmdb_store::ReadPool>(settings_->read_threads);
   flush_thread_ = std::make_unique<lmdb_store::FlushThread>();
   for (unsigned i = 0; i < settings_->io_threads; ++i) {
@@ -175,6 +138,7 @@ Result<> Node::start() {
   const Result<> opened = open_shards();
   if (!opened) return opened.error();
   if (Result<> recovered = open_journals(); !recovered) return recovered;
+  directory_->record_stores();
   return peers_ ? peers_->start() : Result<>();
 }
 
@@ -200,9 +164,6 @@ std::optional<Shard::GroupOptions> Node::group_options() const {
 
 Result<> Node::open_shards() {
   const std::string directory = settings_->directory + "/shards";
-  const Result<> made = make_directories(directory);
-  if (!made) return made.error();
-  if (Result<> same = check_shards(directory, settings_->shards); !same) return same;
   // The last one first: where shard 0 is, all have been made.
   for (ShardId id = settings_->shards; id-- > 0;) {
     Worker& owner = *workers_[id % workers()];
@@ -230,7 +191,7 @@ Result<> Node::open_shards() {
 }
 
 Result<> Node::open_journals() {
-  lmdb_store::FileSystem& files = lmdb_store::posix_file_system();
+  lmdb_store::FileSystem& files = directory_->journal_files();
   lmdb_store::RecoveryOptions recovery_options;
   recovery_options.workers = workers();
   recovery_options.damage = settings_->journal_damage;
@@ -239,6 +200,8 @@ Result<> Node::open_journals() {
       recovery_options.contained = std::max(recovery_options.contained, shard->flushed_position());
     }
   }
+  if (Result<> found = recovery_options.contained > 0 ? directory_->require_journal() : Result<>(); !found)
+    return found;
   const Result<lmdb_store::JournalRecovery> recovery = lmdb_store::recover_journals(
       files, settings_->directory, recovery_options, [this](const lmdb_store::JournalEntry& entry) -> Result<> {
         Shard* const shard = workers_[entry.shard % workers()]->executor().shard(entry.shard);
@@ -249,6 +212,8 @@ Result<> Node::open_journals() {
         return shard->replay(entry.type, entry.position, entry.payload);
       });
   if (!recovery) return recovery.error();
+  recovery_ = *recovery;
+  recovery_.cut |= directory_->lost_journal();
   for (const std::string& note : recovery.value().notes) log_warning(note);
   for (const auto& worker : workers_) {
     lmdb_store::JournalOptions options;
@@ -261,7 +226,7 @@ Result<> Node::open_journals() {
     if (!journal) return journal.error();
     worker->take_journal(std::move(*journal));
     for (const auto& shard : worker->executor().shards()) {
-      if (Result<> started = shard->start(worker->journal(), recovery.value().cut); !started) return started;
+      if (Result<> started = shard->start(worker->journal(), recovery_.cut); !started) return started;
     }
   }
   return {};
@@ -295,14 +260,11 @@ Result<> Node::listen_tcp(const std::string& given) {
     return Error{ErrorCode::kInvalid, "cannot bind " + name + ": " + gai_strerror(status)};
   }
   const std::unique_ptr<addrinfo, decltype(&freeaddrinfo)> addresses(found, &freeaddrinfo);
-  const int problem = try_to_bind(*found);
-  if (optional && (problem == EADDRNOTAVAIL || problem == EAFNOSUPPORT)) return {};
-  if (problem != 0) return system_error(problem, "cannot bind " + name);
   for (const auto& worker : workers_) {
-    const Result<int> descriptor =
-        open_socket(found->ai_family, found->ai_addr, found->ai_addrlen, settings_->tcp_backlog, name);
-    if (!descriptor) return descriptor.error();
-    worker->clients().listen_on(descriptor.value());
+    const int descriptor = open_socket(found->ai_addr, found->ai_addrlen, settings_->tcp_backlog, worker->index() == 0);
+    if (descriptor < 0 && optional && (errno == EADDRNOTAVAIL || errno == EAFNOSUPPORT)) return {};
+    if (descriptor < 0) return system_error(errno, "cannot bind " + name);
+    worker->clients().listen_on(descriptor);
   }
   return {};
 }
@@ -314,11 +276,11 @@ Result<> Node::listen_unix() {
   if (path.size() >= sizeof address.sun_path) return Error{ErrorCode::kInvalid, "unixsocket: the path is too long"};
   std::memcpy(address.sun_path, path.data(), path.size());
   unlink(path.c_str());
-  const Result<int> descriptor =
-      open_socket(AF_UNIX, reinterpret_cast<const sockaddr*>(&address), sizeof address, settings_->tcp_backlog, path);
-  if (!descriptor) return descriptor.error();
+  const int descriptor =
+      open_socket(reinterpret_cast<const sockaddr*>(&address), sizeof address, settings_->tcp_backlog, true);
+  if (descriptor < 0) return system_error(errno, "cannot listen on " + path);
   if (settings_->unix_socket_mode != 0) chmod(path.c_str(), settings_->unix_socket_mode);
-  workers_[0]->clients().listen_on(descriptor.value());
+  workers_[0]->clients().listen_on(descriptor);
   return {};
 }
 

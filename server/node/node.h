@@ -13,12 +13,12 @@
 
 #include "base/result.h"
 #include "lmdb-store/backend/read_pool.h"
-#include "lmdb-store/io/file.h"
 #include "lmdb-store/journal/journal_recovery.h"
 #include "lmdb-store/keyspace/flush_thread.h"
 #include "server/config/settings.h"
 #include "server/node/peers.h"
 #include "server/node/worker.h"
+#include "server/process/data_directory.h"
 
 namespace capstan {
 
@@ -66,12 +66,15 @@ class Node {
   // When the last one ended well; before the first, when the server started.
   int64_t last_save_ms() const { return last_save_ms_.load(); }
 
+  const DataDirectory& directory() const { return *directory_; }
+  const lmdb_store::JournalRecovery& journal_recovery() const { return recovery_; }
   lmdb_store::ReadPool& read_pool() { return *read_pool_; }
 
   // Stops serving in order: no new connections and commands, what was taken is finished, shards are flushed (unless
   // `flush` is false: the journal has everything), the journal is synced, run() returns. On any worker; several calls
   // are one. Returns at once.
   void shut_down(Worker& caller, bool flush);
+  bool shutting_down() const { return shutting_down_.load(); }
   bool flush_at_end() const { return flush_at_end_.load(std::memory_order_relaxed); }
 
  private:
@@ -90,7 +93,8 @@ class Node {
   SettingsSnapshot settings_;
   int64_t started_ms_ = 0;
   std::string run_id_;
-  std::optional<lmdb_store::DirectoryLock> lock_;
+  std::unique_ptr<DataDirectory> directory_;
+  lmdb_store::JournalRecovery recovery_;
   std::unique_ptr<lmdb_store::ReadPool> read_pool_;
   std::unique_ptr<lmdb_store::FlushThread> flush_thread_;
   ShardId shards_ = 0;

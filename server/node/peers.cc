@@ -82,13 +82,13 @@ Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, st
       version_known_(nodes_.all.size()),
       lives_(nodes_.all.size(), consensus::kNoPeer),
       links_(nodes_, std::move(options),
-             {.up = [this](const std::string& name) { on_up(states_.find(name).value()); },
-              .down = [this](const std::string& name) { on_down(states_.find(name).value()); },
-              .message =
-                  [this](const std::string& name, std::span<const std::string_view> words) {
-                    on_message(states_.find(name).value(), words);
-                  },
-              .report = [](const std::string& what) { log_info("cluster: " + what); }},
+             gate_.wrap({.up = [this](const std::string& name) { on_up(states_.find(name).value()); },
+                         .down = [this](const std::string& name) { on_down(states_.find(name).value()); },
+                         .message =
+                             [this](const std::string& name, std::span<const std::string_view> words) {
+                               on_message(states_.find(name).value(), words);
+                             },
+                         .report = [](const std::string& what) { log_info("cluster: " + what); }}),
              random_word()) {}
 
 // ---- who the nodes are
@@ -98,6 +98,8 @@ Result<> Peers::start() {
   if (founding_.state() != Founding::State::kNewborn) found_shards();
   compatibility_.refresh(*node_.settings());
   node_.for_each_shard([this](Shard& shard) { shard.set_protocol_version(compatibility_.version()); });
+  const bool only_copy = founding_.document().replicas == 1;
+  if (Result<> started = gate_.start(links_, founding_.own(), only_copy); !started) return started;
   if (Result<> started = links_.start(node_.worker(0).base()); !started) return started;
   advance_founding();
   return {};
@@ -184,7 +186,9 @@ void Peers::advance_founding() {
 void Peers::send(unsigned node, std::string_view messages, cluster::Link::Lane lane) {
   if (!states_.connected(node)) return;
   resp::OutputBuffer* const out = links_.begin(nodes_.all[node].name, lane);
-  if (out != nullptr) out->append(messages);
+  if (out == nullptr) return;
+  gate_.report_progress(nodes_.all[node].name, *out);
+  out->append(messages);
 }
 
 void Peers::look_at_backlogs() {

@@ -21,6 +21,7 @@
 #include "cluster/nodes.h"
 #include "cluster/replica_placement.h"
 #include "server/node/peer_compatibility.h"
+#include "server/node/peer_gate.h"
 #include "server/node/peer_states.h"
 
 namespace capstan {
@@ -46,6 +47,7 @@ class Peers {
   void send(unsigned node, std::string_view messages, cluster::Link::Lane lane = cluster::Link::Lane::kOrdered);
   // Once per turn, after what the turn had to say.
   void flush() { links_.flush(); }
+  PeerGate& gate() { return gate_; }
   // A few times per second.
   void look_at_backlogs();
   void refresh_compatibility();
@@ -95,6 +97,7 @@ class Peers {
   void tell_lives();
 
   Node& node_;
+  PeerGate gate_{node_};
   const cluster::Nodes nodes_;
   PeerStates& states_;
   const std::string directory_;

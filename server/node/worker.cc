@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "server/node/memory_shares.h"
 #include "server/node/node.h"
 #include "server/process/log.h"
 
@@ -114,6 +115,7 @@ void Worker::tick() {
     mend_groups();
     repairs_.tick();
     if (index() == 0) {
+      node_.peers()->gate().tick();
       node_.peers()->look_at_backlogs();
       node_.peers()->refresh_compatibility();
     }
@@ -289,8 +291,8 @@ void Worker::adopt_settings(SettingsSnapshot snapshot) {
     shard->set_tail_may_be_lost(settings().append_fsync != Fsync::kAlways);
     shard->set_backlog_limit(settings().backlog_limit / settings().shards);
     if (settings().cache_memory == 0) continue;
-    shard->keyspace().set_limits(settings().cache_memory / settings().shards,
-                                 settings().dirty_memory / settings().shards);
+    shard->keyspace().set_limits(settings().cache_memory / held_shards(settings()),
+                                 settings().dirty_memory / held_shards(settings()));
   }
 }
 

@@ -10,9 +10,11 @@
 namespace capstan {
 
 enum class LogLevel : uint8_t { kDebug, kVerbose, kNotice, kWarning };
+enum class LogFormat : uint8_t { kText, kJson };
 
-// Before the first line: to a file (appended to), or to standard output if the path is empty.
-Result<> open_log(const std::string& path);
+// Before the first line: to a file (appended to), or to standard output if the path is empty. A file that is renamed or
+// removed is created again for the next line.
+Result<> open_log(const std::string& path, LogFormat format = LogFormat::kText);
 void set_log_level(LogLevel level);
 
 void log_info(std::string_view message);

@@ -1,11 +1,13 @@
 #include "server/process/machine_memory.h"
 
+#include <sched.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <charconv>
 #include <fstream>
 #include <iterator>
+#include <sstream>
 #include <vector>
 
 namespace capstan {
@@ -35,33 +37,58 @@ std::vector<std::string> path_upwards(const std::string& root, std::string_view 
   return paths;
 }
 
+// Lines are "<number>:<controllers>:<path>"; in version 2 the number is 0 and there are no controllers (cgroups(7)).
+std::vector<std::string> cgroup_directories(const std::string& root, std::string_view groups,
+                                            const std::string& controller) {
+  std::vector<std::string> directories;
+  std::istringstream lines{std::string(groups)};
+  for (std::string line; std::getline(lines, line);) {
+    const size_t first = line.find(':');
+    const size_t second = first == line.npos ? line.npos : line.find(':', first + 1);
+    if (second == line.npos) continue;
+    const std::string controllers = line.substr(first + 1, second - first - 1);
+    if (!controllers.empty() && ("," + controllers + ",").find("," + controller + ",") == line.npos) continue;
+    const auto paths = path_upwards(controllers.empty() ? root : root + "/" + controller, line.substr(second + 1));
+    directories.insert(directories.end(), paths.begin(), paths.end());
+  }
+  return directories;
+}
+
 }  // namespace
 
 uint64_t physical_memory_bytes() {
   return static_cast<uint64_t>(sysconf(_SC_PHYS_PAGES)) * static_cast<uint64_t>(sysconf(_SC_PAGESIZE));
 }
 
-// Lines are "<number>:<controllers>:<path>"; in version 2 the number is 0 and there are no controllers (cgroups(7)).
 std::optional<uint64_t> cgroup_limit_bytes(const std::string& root, std::string_view groups) {
   std::optional<uint64_t> limit;
-  for (size_t at = 0; at < groups.size();) {
-    const size_t end = std::min(groups.find('\n', at), groups.size());
-    const std::string_view line = groups.substr(at, end - at);
-    at = end + 1;
-    const size_t controllers = line.find(':');
-    const size_t path = controllers == line.npos ? line.npos : line.find(':', controllers + 1);
-    if (path == line.npos) continue;
-    const std::string_view group = line.substr(path + 1);
-    if (path == controllers + 1) {
-      for (const std::string& directory : path_upwards(root, group)) lower_to(limit, directory + "/memory.max");
-    } else if (("," + std::string(line.substr(controllers + 1, path - controllers - 1)) + ",").find(",memory,") !=
-               std::string::npos) {
-      for (const std::string& directory : path_upwards(root + "/memory", group)) {
-        lower_to(limit, directory + "/memory.limit_in_bytes");
-      }
-    }
+  for (const std::string& directory : cgroup_directories(root, groups, "memory")) {
+    lower_to(limit, directory + "/memory.max");
+    lower_to(limit, directory + "/memory.limit_in_bytes");
   }
   return limit;
+}
+
+std::optional<uint64_t> cgroup_limit_cores(const std::string& root, std::string_view groups) {
+  std::optional<uint64_t> limit;
+  for (const std::string& directory : cgroup_directories(root, groups, "cpu")) {
+    // Version 2 has both numbers in the first file. No quota is "max" there, and -1 in version 1.
+    std::istringstream numbers(read_file(directory + "/cpu.max") + read_file(directory + "/cpu.cfs_quota_us") +
+                               read_file(directory + "/cpu.cfs_period_us"));
+    int64_t quota = 0;
+    int64_t period = 0;
+    if (!(numbers >> quota >> period) || quota <= 0 || period <= 0) continue;
+    limit = std::min(limit.value_or(UINT64_MAX), static_cast<uint64_t>((quota - 1) / period + 1));
+  }
+  return limit;
+}
+
+unsigned available_cores() {
+  cpu_set_t allowed;
+  const bool known = sched_getaffinity(0, sizeof allowed, &allowed) == 0;
+  const auto cores = static_cast<uint64_t>(known ? CPU_COUNT(&allowed) : std::max(sysconf(_SC_NPROCESSORS_ONLN), 1L));
+  const std::optional<uint64_t> quota = cgroup_limit_cores("/sys/fs/cgroup", read_file("/proc/self/cgroup"));
+  return static_cast<unsigned>(std::min(cores, quota.value_or(cores)));
 }
 
 uint64_t available_memory_bytes() {

@@ -25,6 +25,7 @@ class FakeHierarchy {
     std::ofstream(root_ / path) << text;
   }
   std::optional<uint64_t> limit(std::string_view groups) const { return cgroup_limit_bytes(root_.string(), groups); }
+  std::optional<uint64_t> cores(std::string_view groups) const { return cgroup_limit_cores(root_.string(), groups); }
 
  private:
   std::filesystem::path root_;
@@ -56,6 +57,19 @@ BOOST_AUTO_TEST_CASE(text_that_is_none_is_no_limit) {
   for (const std::string_view groups : {"", "\n", "0", "0:", "x:y", "::"}) BOOST_TEST(!fake.limit(groups));
   BOOST_TEST(available_memory_bytes() > 0u);
   BOOST_TEST(available_memory_bytes() <= physical_memory_bytes());
+}
+
+BOOST_AUTO_TEST_CASE(the_lowest_cpu_quota_is_rounded_up_to_cores) {
+  const FakeHierarchy fake;
+  fake.write("a/cpu.max", "250000 100000\n");
+  fake.write("a/b/cpu.max", "max 100000\n");
+  fake.write("cpu/cpu.cfs_quota_us", "-1\n");
+  fake.write("cpu/cpu.cfs_period_us", "100000\n");
+  fake.write("cpu/c/cpu.cfs_quota_us", "50000\n");
+  fake.write("cpu/c/cpu.cfs_period_us", "100000\n");
+  BOOST_TEST((fake.cores("0::/a/b\n") == 3));
+  BOOST_TEST((fake.cores("4:cpu,cpuacct:/c\n") == 1));
+  BOOST_TEST(!fake.cores("4:cpu,cpuacct:/\n3:cpuset:/c\n"));
 }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "quorum/contribution_folding.h"
 #include "server/process/log.h"
+#include "server/process/rejoin.h"
 #include "server/replication/anti_entropy.h"
 
 namespace capstan {
@@ -287,7 +288,8 @@ void GroupMember::apply(Index index, const Entry& entry) {
   writers_.settle(record_.context);
   settler_.committed(index);
   if (record_.retires) {
-    CHECK(keyspace.applied()[record_.retires->log] <= record_.retires->number, "a retired writer's log goes on");
+    if (keyspace.applied()[record_.retires->log] > record_.retires->number)
+      rejoin_as_new_member("it has weak writes that the cluster has given up as lost");
     retired_writers_.add(*record_.retires, index);
     settler_.retired(retired_writers_, index);
     keyspace.compact_clocks(retired_writers_);

@@ -1,0 +1,103 @@
+"""A node of a cluster starts with an outdated or incomplete directory, or with another number of shards."""
+
+import os
+
+from cluster import CALM, local
+from directories import copy_directory, restore_directory, set_aside
+from harness import wait_for
+from suites.cluster_hints import homes_and_fallbacks
+from suites.cluster_rebuild import lose_disk, votes
+from suites.recovery import expect_required
+
+
+def write_everywhere(cluster, key):
+    """Returns when every node has synced the write."""
+    def acknowledged():
+        with cluster.wait_for_leader().connect() as client:
+            return not client.call("SET", key, "v").is_error and client.call("WAIT", 2, 5000).value == 2
+
+    wait_for(acknowledged, "all nodes have " + key, 60)
+
+
+def expect_rejoin(cluster, node, *keys):
+    (kept,) = wait_for(lambda: set_aside(node), "%s sets its data aside" % node, 60)
+    assert os.path.exists(os.path.join(kept, "shards/0/data.mdb"))
+    wait_for(lambda: "this node votes" in node.log().partition(kept)[2], "%s votes again" % node, 60)
+    for key in keys:
+        wait_for(lambda: node.call(*local("GET", key)).value == b"v", "%s has %s" % (node, key), 60)
+    cluster.wait_converged(60)
+    assert not any(set_aside(other) for other in cluster.others(node))
+
+
+def test_a_snapshot_of_a_running_node_rejoins_and_keeps_its_new_writes(context):
+    cluster = context.cluster(directives={**CALM, "io-threads": 2, "shards": 2})
+    node = cluster["n3"]
+    write_everywhere(cluster, "in the copy")
+    node.pause()
+    copy_directory(node)
+    node.resume()
+    write_everywhere(cluster, "after the copy")
+    node.kill()
+    restore_directory(node)
+    cluster.isolate(node)
+    for key in ("a", "b"):  # further starts do not hide the gap
+        cluster.insist(node.crash(), *local("SET", key, "v"))
+    cluster.heal()
+    expect_rejoin(cluster, node, "in the copy", "after the copy", "a", "b")
+
+
+def test_backups_of_stopped_nodes(context):
+    """Restoring all of them is fine. One alone is noticed, also by a peer that has restarted since."""
+    cluster = context.cluster()
+    node = cluster["n1"]
+    write_everywhere(cluster, "in the copy")
+    for each in cluster.nodes:
+        each.terminate()
+        copy_directory(each)
+    expect_required(node, "journal", "shards/identity", "shards/history", "shards/0")
+    write_everywhere(cluster.start(), "rolled back")
+    cluster.kill_all()
+    for each in cluster.nodes:
+        restore_directory(each)
+    write_everywhere(cluster.start(), "later")
+    assert cluster.insist(node, "MGET", "in the copy", "rolled back").plain() == [b"v", None]
+    assert not any(set_aside(each) for each in cluster.nodes)
+
+    for each in cluster.nodes:
+        each.terminate()
+    restore_directory(node)
+    for each in cluster.nodes:
+        each.spawn()
+    expect_rejoin(cluster, node, "in the copy", "later")
+
+
+def test_another_number_of_shards_is_refused(context):
+    cluster = context.cluster(directives={"shards": 2})
+    node = cluster["n3"]
+    write_everywhere(cluster, "k")
+    lose_disk(node)
+    node.directives["shards"] = 3
+    node.start()
+    for each, values in ((node, (2, 3)), (cluster["n1"], (3, 2))):
+        wait_for(lambda: "it has `shards %d` and this node has `shards %d`" % values in each.log(), "the refusal", 60)
+    cluster.wait_until_serves(*cluster.others(node))
+    assert not node.serves(100) and not votes(node)
+
+
+def test_a_write_that_was_lost_with_its_only_copy(context):
+    """WAITSETTLED does not confirm it, and the disk that has it cannot bring it back after its writer's retirement."""
+    cluster, (home, *others), (entry, spare) = homes_and_fallbacks(context, {"sloppy": "no"})
+    cluster.partition([home, entry], [*others, spare])
+    with entry.connect() as client:
+        wait_for(lambda: not client.call(*local("TIMEOUT", 500, "SET", "lost", "v")).is_error, "the write", 60)
+        home.kill()
+        copy_directory(home)
+        lose_disk(home)
+        cluster.mend()
+        wait_for(lambda: votes(home), "the new disk votes", 60)
+        assert wait_for(lambda: client.call("GET", "lost").is_null, "the writer is retired", 60)
+        assert client.call("WAITSETTLED", 0).value == 0
+    home.kill()
+    restore_directory(home)
+    home.spawn()
+    expect_rejoin(cluster, home)

@@ -1,0 +1,111 @@
+"""A single server meets operator mistakes: missing files, a taken port, a wrong clock, a rotated log."""
+
+import glob
+import json
+import os
+import shutil
+import time
+
+from directories import refused_start
+from harness import Skip, wait_for
+
+
+def setup(context):
+    context.require_capstan()
+
+
+def expect_required(server, *patterns):
+    for pattern in patterns:
+        paths = glob.glob(os.path.join(server.directory, pattern))
+        assert paths, pattern
+        away = os.path.join(server.root, "away")
+        os.rename(min(paths), away)
+        said = refused_start(server)
+        assert "incomplete" in said and min(paths) in said, (pattern, said)
+        os.rename(away, min(paths))
+
+
+def killed_after_a_flush(context):
+    server = context.server({"shards": 2, "io-threads": 2})
+    for command in (("SET", "a", 1), ("SAVE",), ("SET", "b", 1)):
+        assert server.call(*command).value == b"OK"
+    server.kill()
+    return server
+
+
+def test_every_missing_part_stops_the_start(context):
+    server = killed_after_a_flush(context)
+    expect_required(server, "journal", "journal/1", "journal/0/*.wal", "shards", "shards/1", "shards/0/data.mdb")
+    shutil.rmtree(os.path.join(server.directory, "manifest"))  # as written by the previous release
+    expect_required(server, "journal", "shards/0", "shards/1/data.mdb")
+    assert server.start().call("MGET", "a", "b").plain() == [b"1", b"1"]
+    server.kill()
+    os.truncate(os.path.join(server.directory, "shards/0/data.mdb"), 0)
+    assert "shards/0/data.mdb is missing or empty" in refused_start(server)
+
+
+def test_a_lost_journal_can_be_given_up(context):
+    server = killed_after_a_flush(context)
+    shutil.rmtree(os.path.join(server.directory, "journal"))
+    server.directives["journal-damage"] = "truncate"
+    server.start().call("SET", "c", 1)
+    del server.directives["journal-damage"]
+    assert server.crash().call("MGET", "a", "c").plain() == [b"1", b"1"]
+
+
+def test_servers_that_start_together_do_not_share_a_port(context):
+    servers = [context.server({"io-threads": 2}, start=False) for _ in range(6)]
+    for server in servers:
+        server.port = servers[0].port
+        server.spawn()
+    wait_for(lambda: sum(server.is_running() for server in servers) <= 1, "all but one end", 60)
+    assert all(server.is_running() or "Address already in use" in server.log() for server in servers)
+
+
+def test_keys_expire_on_time_after_the_clock_was_a_day_ahead(context):
+    library = os.path.abspath(os.path.join(context.build, "bin", "libredis-tests-clock-skew.so"))
+    if not os.path.exists(library):
+        raise Skip("not built: " + library)
+    server = context.server(environment={"LD_PRELOAD": library, "CLOCK_SKEW_MS": "86400000"})
+    server.call("MSET", "text", "v", "short", "v", "long", "v" * 200_000)
+    server.call("RPUSH", "list", *range(1000))
+    server.call("HSET", "hash", "f", "v")
+    server.environment = {}
+    server.restart()
+    at = int(time.time()) + 3600
+    assert server.call("SET", "k", 1, "EXAT", at).value == b"OK"
+    older = ["text", "long", "list", "hash"]
+    for key in older:
+        assert server.call("EXPIREAT", key, at).value == 1
+    assert server.call("PEXPIRE", "short", 50).value == 1
+    wait_for(lambda: server.call("DBSIZE").value == 5, "the short TTL ends", 30)
+    server.crash()
+    assert [server.call("EXPIRETIME", key).value for key in ["k", *older]] == [at] * 5
+    assert server.call("LRANGE", "list", 0, -1).plain() == [b"%d" % n for n in range(1000)]
+    assert server.call("MGET", "text", "long").plain() == [b"v", b"v" * 200_000]
+
+
+def test_a_json_log_is_reopened_after_rotation(context):
+    server = context.server({"logfile": "server.log", "log-format": "json"}, start=False)
+    server.directory = os.path.join(server.root, 'new/"quoted"\n\udcff')
+    server.start()
+    path = os.path.join(server.directory, "server.log")
+    os.rename(path, path + ".1")
+    server.terminate()
+    server.directives["shards"] = 2
+    refused_start(server)
+    with open(path, encoding="utf-8") as file:
+        lines = [json.loads(line) for line in file]
+    assert all(line.keys() == {"timestamp", "level", "pid", "message"} for line in lines)
+    assert "bye" in [line["message"] for line in lines]
+    assert lines[-1]["level"] == "warning" and '"quoted"\n\ufffd' in lines[-1]["message"]
+
+
+def test_unusable_configuration_files_are_named(context):
+    server = context.server(start=False)
+    server.config_file = os.path.join(server.root, "test.conf")
+    for text, expected in [("\f\n\v\nnonsense", "test.conf:3"), ("include .", "Is a directory"),
+                           ("include /dev/zero", "larger than")]:
+        with open(server.config_file, "w", encoding="ascii") as file:
+            file.write(text)
+        assert expected in refused_start(server)

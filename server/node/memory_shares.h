@@ -1,0 +1,18 @@
+// A node's memory is divided evenly among the shards that it holds.
+#pragma once
+
+#include <algorithm>
+
+#include "server/config/settings.h"
+
+namespace capstan {
+
+// An estimate: the placement is not known when the shards open.
+inline uint64_t held_shards(const Settings& settings) {
+  if (!settings.cluster) return settings.shards;
+  const uint64_t nodes = settings.cluster->all.size();
+  const uint64_t replicas = std::min<uint64_t>(settings.cluster->replicas, nodes);
+  return std::max<uint64_t>((settings.shards * replicas + nodes - 1) / nodes, 1);
+}
+
+}  // namespace capstan

@@ -1,0 +1,184 @@
+#include "server/process/data_directory.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/number_text.h"
+#include "server/process/log.h"
+#include "server/process/rejoin.h"
+
+namespace capstan {
+namespace {
+
+using lmdb_store::FileSystem;
+using lmdb_store::posix_file_system;
+
+constexpr std::string_view kMarkerSuffix = ".required";
+constexpr char kMarkerSlash = '+';
+
+bool path_exists(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
+
+std::string parent_path(const std::string& path) {
+  const size_t slash = path.rfind('/', path.find_last_not_of('/'));
+  return slash == path.npos ? "." : path.substr(0, slash + 1);
+}
+
+// A segment appears by a rename, and disappears by a rename or an unlink.
+class SegmentTracker final : public FileSystem {
+ public:
+  SegmentTracker(const DataDirectory& directory, size_t prefix_bytes)
+      : directory_(directory), prefix_bytes_(prefix_bytes) {}
+
+  Result<> rename(const std::string& from, const std::string& to) override {
+    Result<> done = forget(from);
+    if (done) done = files_.rename(from, to);
+    if (!done || !is_segment(to)) return done;
+    done = files_.sync_directory(parent_path(to));
+    if (done) directory_.record(to.substr(prefix_bytes_));
+    return done;
+  }
+  Result<> unlink(const std::string& path) override {
+    const Result<> forgotten = forget(path);
+    return forgotten ? files_.unlink(path) : forgotten;
+  }
+  Result<std::unique_ptr<lmdb_store::File>> open(const std::string& path, Open mode) override {
+    return files_.open(path, mode);
+  }
+  Result<> make_directory(const std::string& path) override { return files_.make_directory(path); }
+  Result<> remove_directory(const std::string& path) override { return files_.remove_directory(path); }
+  Result<> sync_directory(const std::string& path) override { return files_.sync_directory(path); }
+  Result<std::vector<std::string>> list(const std::string& path) override { return files_.list(path); }
+
+ private:
+  static bool is_segment(const std::string& path) { return path.ends_with(".wal"); }
+  Result<> forget(const std::string& path) const {
+    return is_segment(path) ? directory_.forget(path.substr(prefix_bytes_)) : Result<>();
+  }
+
+  FileSystem& files_ = posix_file_system();
+  const DataDirectory& directory_;
+  const size_t prefix_bytes_;
+};
+
+}  // namespace
+
+Result<> create_durable_directory(const std::string& path) {
+  const std::string parent = parent_path(path);
+  if (path_exists(path) || parent == path) return {};
+  Result<> done = create_durable_directory(parent);
+  if (done) done = posix_file_system().make_directory(path);
+  return done ? posix_file_system().sync_directory(parent) : done;
+}
+
+DataDirectory::DataDirectory(std::string path, const Options& options, lmdb_store::DirectoryLock lock)
+    : path_(std::move(path)),
+      options_(options),
+      lock_(std::move(lock)),
+      journal_files_(std::make_unique<SegmentTracker>(*this, path_.size() + 1)) {}
+
+Result<std::unique_ptr<DataDirectory>> DataDirectory::open(const std::string& path, const Options& options) {
+  if (Result<> made = create_durable_directory(path); !made) return made.error();
+  Result<lmdb_store::DirectoryLock> lock = lmdb_store::lock_directory(path);
+  if (!lock) return lock.error();
+  std::unique_ptr<DataDirectory> directory(new DataDirectory(path, options, std::move(*lock)));
+  Result<> done = set_outdated_data_aside(path);
+  if (done) done = directory->check_manifest();
+  if (done) done = create_durable_directory(path + "/shards");
+  if (done) done = directory->check_shards();
+  if (!done) return done.error();
+  done = create_durable_directory(path + "/manifest");
+  if (!done && done.error().code != ErrorCode::kFull) return done.error();
+  return directory;
+}
+
+std::string DataDirectory::marker_path(std::string name) const {
+  std::replace(name.begin(), name.end(), '/', kMarkerSlash);
+  return path_ + "/manifest/" + name + std::string(kMarkerSuffix);
+}
+
+// LMDB would take an empty file for a new store.
+bool DataDirectory::has(const std::string& name) const {
+  struct stat status {};
+  return ::stat((path_ + "/" + name).c_str(), &status) == 0 && status.st_size > 0;
+}
+
+void DataDirectory::record(const std::string& name) const {
+  static_cast<void>(posix_file_system().open(marker_path(name), FileSystem::Open::kCreate));
+}
+
+Result<> DataDirectory::forget(const std::string& name) const {
+  if (!path_exists(marker_path(name))) return {};
+  const Result<> removed = posix_file_system().unlink(marker_path(name));
+  return removed ? posix_file_system().sync_directory(path_ + "/manifest") : removed;
+}
+
+void DataDirectory::record_stores() const {
+  const auto record_if_present = [this](const std::string& name) {
+    if (!path_exists(marker_path(name)) && has(name)) record(name);
+  };
+  for (const char* const name : {"shards/identity", "shards/history", "shards/map"}) record_if_present(name);
+  for (ShardId id = 0; id < options_.shards; ++id) {
+    for (const char* const store : {"/data.mdb", "/hints/data.mdb"})
+      record_if_present("shards/" + std::to_string(id) + store);
+  }
+}
+
+Result<> DataDirectory::check_manifest() {
+  Result<std::vector<std::string>> markers = posix_file_system().list(path_ + "/manifest");
+  if (!markers) return markers.error().code == ErrorCode::kNotFound ? Result<>() : markers.error();
+  for (std::string& name : *markers) {
+    if (!name.ends_with(kMarkerSuffix)) continue;
+    name.resize(name.size() - kMarkerSuffix.size());
+    std::replace(name.begin(), name.end(), kMarkerSlash, '/');
+    if (has(name)) continue;
+    if (Result<> accepted = report_missing(name); !accepted) return accepted;
+  }
+  return {};
+}
+
+// A first start creates the shards from the last to shard 0, and then the journal.
+Result<> DataDirectory::check_shards() {
+  const Result<std::vector<std::string>> names = posix_file_system().list(path_ + "/shards");
+  if (!names) return names.error();
+  int64_t found = 0;
+  for (const std::string& name : *names) {
+    if (const int64_t id = parse_integer(name).value_or(-1); id < UINT32_MAX) found = std::max(found, id + 1);
+  }
+  if (found > options_.shards || (found < options_.shards && path_exists(path_ + "/shards/0"))) {
+    return Error{ErrorCode::kInvalid, path_ + " holds " + std::to_string(found) + " shards, but `shards` is " +
+                                          std::to_string(options_.shards) + ": start with `shards " +
+                                          std::to_string(found) + '`'};
+  }
+  if (!path_exists(path_ + "/journal/0")) return {};
+  for (ShardId id = 0; id < options_.shards; ++id) {
+    if (const std::string name = "shards/" + std::to_string(id) + "/data.mdb"; !has(name)) return report_missing(name);
+  }
+  return {};
+}
+
+Result<> DataDirectory::require_journal() {
+  return path_exists(path_ + "/journal/0") ? Result<>() : report_missing("journal/0");
+}
+
+Result<> DataDirectory::report_missing(const std::string& name) {
+  const std::string problem = "the data directory is incomplete: " + path_ + "/" + name + " is missing or empty. ";
+  const bool of_journal = name.starts_with("journal/");
+  if (of_journal && options_.accept_missing_journal) {
+    log_warning(problem + "Its writes are lost");
+    lost_journal_ = true;
+    return forget(name);
+  }
+  std::string remedy = options_.clustered ? "start with an empty directory to rejoin the cluster as a new member"
+                                          : "restore the whole directory from a backup";
+  if (of_journal && !options_.clustered) {
+    remedy +=
+        ". To give up the writes since the last flush instead, move journal/ away and start once with "
+        "--journal-damage truncate";
+  }
+  return Error{ErrorCode::kCorrupt, problem + "Put it back, or " + remedy};
+}
+
+}  // namespace capstan

@@ -1,0 +1,60 @@
+// The node's data directory: creates and locks it, and notices at the start when a part of it is missing.
+//
+// `manifest/` has an empty marker file for each file that the directory must contain. A marker is created after its
+// file is durable, and removed before the file is. Markers need no data blocks, so this works on a full disk.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "base/ids.h"
+#include "base/result.h"
+#include "lmdb-store/io/file.h"
+
+namespace capstan {
+
+// Creates the directory and its missing parents. They survive a power loss when it returns.
+Result<> create_durable_directory(const std::string& path);
+
+// Any thread. File names are relative to the directory.
+class DataDirectory {
+ public:
+  struct Options {
+    ShardId shards = 1;
+    bool clustered = false;
+    bool accept_missing_journal = false;
+  };
+  // Also sets outdated data aside (rejoin.h). Fails if a file is missing or the number of shards differs.
+  static Result<std::unique_ptr<DataDirectory>> open(const std::string& path, const Options& options);
+
+  // The file system for the journals. It keeps the markers of their segments.
+  lmdb_store::FileSystem& journal_files() { return *journal_files_; }
+  // Whether accept_missing_journal was needed.
+  bool lost_journal() const { return lost_journal_; }
+  // For directories that have no manifest yet. Call it if a store contains journal entries.
+  Result<> require_journal();
+  // Adds the stores and the cluster's files that exist by now to the manifest.
+  void record_stores() const;
+
+  // A failure only leaves the file unchecked.
+  void record(const std::string& name) const;
+  // Call it before the file is removed.
+  Result<> forget(const std::string& name) const;
+
+ private:
+  DataDirectory(std::string path, const Options& options, lmdb_store::DirectoryLock lock);
+  std::string marker_path(std::string name) const;
+  bool has(const std::string& name) const;
+  Result<> check_manifest();
+  Result<> check_shards();
+  Result<> report_missing(const std::string& name);
+
+  const std::string path_;
+  const Options options_;
+  const lmdb_store::DirectoryLock lock_;
+  const std::unique_ptr<lmdb_store::FileSystem> journal_files_;
+  bool lost_journal_ = false;
+};
+
+}  // namespace capstan
