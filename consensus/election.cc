@@ -16,17 +16,24 @@ constexpr Time kLostTurn = 8 * kMillisecond;
 constexpr Time kLostJitter = 3 * kMillisecond;
 constexpr Time kLostRetry = 10 * kMillisecond;
 constexpr unsigned kLostAttempts = 5;
+// The configured timeouts cover a LAN. The upper limit bounds the effect of a wrong measurement.
+constexpr Time kLanRoundTrip = 3 * kMillisecond;
+constexpr Time kLongestRoundTrip = 1000 * kMillisecond;
 
 }  // namespace
 
+void Group::set_round_trip(Time round_trip) {
+  round_trip_ = round_trip <= kLanRoundTrip ? 0 : std::min(round_trip, kLongestRoundTrip);
+}
+
 void Group::draw_election_time() {
-  const Time usual = random_.between(options_.election_timeout_min, options_.election_timeout_max);
+  const Time usual = random_.between(election_timeout_min(), election_timeout_max());
   const bool hasty = lost_leader_ != kNoPeer && lost_attempts_ < kLostAttempts;
   if (!hasty) {
     election_at_ = now_ + usual + (follows_connected() ? options_.stall_timeout : 0);
     return;
   }
-  const Time pause = lost_attempts_ == 0 ? 0 : kLostRetry << (lost_attempts_ - 1);
+  const Time pause = lost_attempts_ == 0 ? 0 : (kLostRetry << (lost_attempts_ - 1)) + 3 * round_trip_;
   election_at_ = std::max(now_, promise_until_) + pause + own_turn();
 }
 
@@ -36,7 +43,7 @@ Time Group::own_turn() {
   for (const Member& member : configuration().members()) {
     if (member.id < options_.self && member.id != lost_leader_ && configuration().is_voter(member.id)) ++before;
   }
-  return before * kLostTurn + random_.between(0, kLostJitter);
+  return before * (kLostTurn + 2 * round_trip_) + random_.between(0, kLostJitter);
 }
 
 void Group::become_follower(Term term, PeerId leader) {
@@ -174,7 +181,7 @@ void Group::become_leader() {
 bool Group::bound_by_promise(const Message& request) const {
   if (request.kind == MessageKind::kVote && request.transfer) return false;  // the leader's own wish, its lease is over
   // Whoever leads, or follows a leader that is there, is not disturbed, lease or no lease (thesis §4.2.3).
-  const Time since = now_ - options_.election_timeout_min;
+  const Time since = now_ - election_timeout_min();
   if (leads()) return now_ < lease_end() || majority_heard_since(since);
   if (now_ < promise_until_ && !mutant(Mutant::kVoteBeforeLeaseEnd)) return true;
   const bool beyond_lease = options_.lease == 0 || options_.stall_timeout > 0;

@@ -478,6 +478,36 @@ BOOST_AUTO_TEST_CASE(a_message_of_a_kind_to_come_is_ignored) {
   BOOST_TEST(groups[2].term() == term);
 }
 
+BOOST_AUTO_TEST_CASE(a_leader_is_elected_and_replaced_when_a_round_trip_exceeds_the_configured_timeout) {
+  constexpr Time kStep = 5 * kMillisecond;
+  constexpr size_t kStepsPerWay = 40;
+  TestGroups groups(3);
+  for (const PeerId peer : groups.peers()) groups[peer].set_round_trip(2 * kStepsPerWay * kStep);
+  std::deque<std::deque<Parcel>> under_way(kStepsPerWay);
+  const auto run = [&](Time duration) {
+    for (const Time end = groups.now + duration; groups.now < end; groups.now += kStep) {
+      for (const Parcel& parcel : under_way.front()) groups.give_parcel(parcel);
+      under_way.pop_front();
+      for (const PeerId peer : groups.peers()) {
+        groups.tick(peer);
+        groups.turn(peer);
+      }
+      under_way.push_back(std::exchange(groups.wire, {}));
+    }
+  };
+  run(10'000 * kMillisecond);
+  const PeerId first = groups.leader();
+  BOOST_TEST_REQUIRE(first != kNoPeer);
+  const Term term = groups[first].term();
+  groups.crash(first);
+  run(kStepsPerWay * kStep);
+  for (const PeerId peer : groups.peers()) groups[peer].peer_lost(first, groups.now);
+  run(1000 * kMillisecond);
+  BOOST_TEST_REQUIRE(groups.leader() != kNoPeer);
+  run(5000 * kMillisecond);
+  BOOST_TEST(groups[groups.leader()].term() == term + 1);
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::consensus

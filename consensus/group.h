@@ -135,6 +135,8 @@ class Group {
   void peer_lost(PeerId peer, Time now);
   // A connection was made: what was on its way before may be lost.
   void peer_connected(PeerId peer, Time now);
+  // The longest round trip to a connected voter. It extends the election timeouts; safety does not depend on it.
+  void set_round_trip(Time round_trip);
   // A context that Host::holds_context_of missed has come.
   void gate_opened(Time now);
   // Whether it wants to lead (it does at first). A node whose disk is full does not: it hands over if it leads.
@@ -185,6 +187,9 @@ class Group {
   const Configuration& configuration() const { return log_.configuration(); }
   const Progress* progress(PeerId peer) const;  // the leader's; nullptr if not a peer
   PeerId transferring_to() const { return transfer_to_; }
+  // An election takes two round trips, and a lost segment delays it by about two more.
+  Time election_timeout_min() const { return options_.election_timeout_min + 4 * round_trip_; }
+  Time election_timeout_max() const { return options_.election_timeout_max + 8 * round_trip_; }
   // The next moment at which tick() has something to do.
   Time next_deadline() const;
 
@@ -231,7 +236,7 @@ class Group {
   void on_timeout_now(const Message& request);
   bool bound_by_promise(const Message& request) const;
   bool follows_connected() const { return role_ == Role::kFollower && leader_ != kNoPeer && lost_leader_ == kNoPeer; }
-  Time longest_silence() const { return options_.election_timeout_max + options_.stall_timeout; }
+  Time longest_silence() const { return election_timeout_max() + options_.stall_timeout; }
   bool up_to_date(const Message& request) const;
   bool may_campaign() const;
   void draw_election_time();
@@ -290,8 +295,9 @@ class Group {
   Index commit_told_ = 0;  // with the last Ready
   Role role_ = Role::kFollower;
   PeerId leader_ = kNoPeer;
-  Time now_;                     // of the latest input
-  Time ticked_at_;               // of the latest tick
+  Time now_;        // of the latest input
+  Time ticked_at_;  // of the latest tick
+  Time round_trip_ = 0;
   std::vector<Message> outbox_;  // promises nothing: leaves with the next Ready
 
   // --- durability

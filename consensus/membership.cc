@@ -53,7 +53,7 @@ void Group::drive_configuration() {
 
 // Of those who can lead and are there, the one that has most.
 PeerId Group::best_successor() const {
-  const Time since = now_ - options_.election_timeout_min;
+  const Time since = now_ - election_timeout_min();
   PeerId best = kNoPeer;
   std::tuple<bool, bool, Index> highest;  // not the one that was asked in vain, if there is another
   for (const auto& [peer, progress] : peers_) {
@@ -87,7 +87,7 @@ Result<> Group::transfer(PeerId to, Time now) {
 
 void Group::begin_transfer(PeerId to) {
   transfer_to_ = to;
-  transfer_until_ = now_ + options_.election_timeout_max;
+  transfer_until_ = now_ + election_timeout_max();
   transfer_asked_ = false;
 }
 
@@ -103,7 +103,7 @@ void Group::drive_transfer() {
     if (!should_hand_over()) return;
     // Another one is asked at once. But perhaps nobody can take over, as the disks of all are full: then this one
     // serves between the attempts, longer and longer.
-    next_hand_over_ = now_ + options_.election_timeout_max * ((1 << std::min(failed_hand_overs_++, 6u)) - 1);
+    next_hand_over_ = now_ + election_timeout_max() * ((1 << std::min(failed_hand_overs_++, 6u)) - 1);
     return;
   }
   // With all of the log committed, nobody who waits for it is left without an answer.
