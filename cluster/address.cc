@@ -8,6 +8,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <cctype>
 #include <cerrno>
 #include <cstring>
 #include <optional>
@@ -75,6 +76,16 @@ std::string SocketAddress::host() const {
     inet_ntop(AF_INET6, &reinterpret_cast<const sockaddr_in6*>(&storage)->sin6_addr, text, sizeof text);
   }
   return text;
+}
+
+bool is_host(const std::string& text) {
+  constexpr size_t kMaxDnsNameBytes = 253;
+  const auto allowed = [](unsigned char c) {
+    return std::isalnum(c) != 0 || c == '.' || c == '-' || c == '_' || c == ':';
+  };
+  if (text.empty() || text.size() > kMaxDnsNameBytes || !std::all_of(text.begin(), text.end(), allowed)) return false;
+  in6_addr address;
+  return text.find(':') == std::string::npos || inet_pton(AF_INET6, text.c_str(), &address) == 1;
 }
 
 std::string host_and_port(const std::string& host, uint16_t port) {

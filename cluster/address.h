@@ -29,6 +29,9 @@ struct SocketAddress {
   std::string host() const;
 };
 
+// Whether the text has the form of an IP address or a host name.
+bool is_host(const std::string& text);
+
 // "127.0.0.1:7001", "[::1]:7001"
 std::string host_and_port(const std::string& host, uint16_t port);
 

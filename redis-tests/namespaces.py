@@ -10,7 +10,9 @@ import itertools
 import os
 import random
 import subprocess
+import sys
 
+import delay_line
 from harness import belongs_to_this_worker
 
 GATEWAY = 254  # the clients' end
@@ -90,6 +92,8 @@ class Namespaces:
         self.percent = 0
         self.delay_ms = 0
         self.mbit = 0
+        self.distant = set()
+        self.line = None
         self.link = "cap%d.%d" % (os.getpid(), next(_numbers))
         self.nodes = {}
         self.switch = None
@@ -160,23 +164,41 @@ class Namespaces:
 
     def cut(self, pairs):
         """Exactly these directions are cut from now on."""
-        pairs = set(pairs)
+        before, self.cuts = self.cuts, set(pairs)
+        self._route(before ^ self.cuts)
+
+    def _route(self, pairs):
         for source in self.names:
-            changed = [target for target in self.names if (source, target) in pairs ^ self.cuts]
-            # Where nobody has that address, the packets end at the switch.
             self.nodes[source].ip(
                 *[
-                    "neigh replace %s lladdr %s dev eth0 nud permanent"
-                    % (self.host(target), "02:00:00:00:ff:ff" if (source, target) in pairs else self.mac(target))
-                    for target in changed
+                    "neigh replace %s lladdr %s dev eth0 nud permanent" % (self.host(to), self._next_hop(source, to))
+                    for to in self.names
+                    if (source, to) in pairs
                 ]
             )
-        self.cuts = pairs
+
+    def _next_hop(self, source: str, target: str) -> str:
+        if (source, target) in self.cuts:
+            return "02:00:00:00:ff:ff"  # nobody has that address, so the packets end at the switch
+        mark = delay_line.MARK if (source, target) in self.distant else 0
+        return "02:00:00:00:%02x:%02x" % (mark, self.names.index(target) + 1)
+
+    def wan(self, pairs: set[tuple[str, str]], delay_ms: int, percent: int, seed: int) -> None:
+        """Packets in these directions are delayed, and some are lost. Call it once."""
+        command = [*self.switch.enter(), sys.executable, delay_line.__file__, str(delay_ms), str(percent), str(seed)]
+        self.line = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        if self.line.stdout is None or self.line.stdout.readline() != b"ready\n":
+            raise NetworkFailed("the delay line does not start")
+        self.distant = pairs
+        self._route(pairs)
 
     def can(self, what):
-        """Whether "loss", "delay" or "rate" is to be had."""
+        """Whether "loss", "delay", "rate" or "wan" is to be had."""
         if what == "loss":
             return True
+        if what == "wan":
+            probe = [*self.switch.enter(), sys.executable, delay_line.__file__, "0", "0", "0"]
+            return subprocess.run(probe, input=b"", capture_output=True, check=False).returncode == 0
         qdisc = ["netem", "delay", "1ms"] if what == "delay" else self._limited_to(100)
         try:
             probe = self.nodes[self.names[0]]
@@ -238,6 +260,9 @@ class Namespaces:
         self.mbit = mbit
 
     def close(self):
+        if self.line:
+            self.line.communicate()
+            self.line = None
         for namespace in [*self.nodes.values(), self.switch]:
             if namespace:
                 namespace.close()

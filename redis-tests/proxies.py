@@ -21,8 +21,6 @@ CHUNKS_UNDER_WAY = 64
 # What a lost packet costs a connection: the time until it is sent again.
 RETRANSMISSION_S = 0.2
 
-_random = random.SystemRandom()
-
 
 class Proxies:
     """A network of named nodes. `cuts` are pairs (from, to): what the one sends does not reach the other."""
@@ -34,6 +32,8 @@ class Proxies:
         self.cuts = set()
         self.percent = 0
         self.delay_ms = 0
+        self.distant = {}  # (from, to) -> (delay in ms, loss in percent)
+        self._random = random.Random()
         self.tap = None  # is called with each piece, in the proxies' thread
         self.rewrite = None  # is called with each piece, and returns the bytes to deliver instead
         self._ports = {name: free_port() for name in self.names}
@@ -82,7 +82,12 @@ class Proxies:
         self._run(change())
 
     def can(self, what):
-        return what in ("loss", "delay")
+        return what in ("loss", "delay", "wan")
+
+    def wan(self, pairs: set[tuple[str, str]], delay_ms: int, percent: int, seed: int) -> None:
+        """Delay and loss for these directions only."""
+        self._random.seed(seed)
+        self.distant = dict.fromkeys(pairs, (delay_ms, percent))
 
     def loss(self, percent):
         """So many of the pieces between nodes come late, as if they had been lost and sent again."""
@@ -150,7 +155,7 @@ class Proxies:
     async def _carry(self, reader, writer, way, back):
         """Carries what comes in one direction, until either end is closed and the other end may know."""
         pieces = asyncio.Queue(CHUNKS_UNDER_WAY)
-        feeding = self._go(self._feed(reader, pieces))
+        feeding = self._go(self._feed(reader, pieces, way))
         try:
             while True:
                 due, data = await pieces.get()
@@ -170,15 +175,16 @@ class Proxies:
             feeding.cancel()
             writer.close()
 
-    async def _feed(self, reader, pieces):
+    async def _feed(self, reader, pieces, way):
         data = b"the first"
         while data:
             try:
                 data = await reader.read(CHUNK)
             except OSError:
                 data = b""
-            late = RETRANSMISSION_S if _random.random() * 100 < self.percent else 0.0
-            await pieces.put((self._loop.time() + self.delay_ms / 1000 + late, data))
+            delay_ms, percent = self.distant.get(way, (self.delay_ms, self.percent))
+            late = RETRANSMISSION_S if self._random.random() * 100 < percent else 0.0
+            await pieces.put((self._loop.time() + delay_ms / 1000 + late, data))
 
     async def _wait_until(self, due):
         while (early := due - self._loop.time()) > 0:

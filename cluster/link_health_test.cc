@@ -1,0 +1,82 @@
+#include "cluster/link_health.h"
+
+#include <boost/test/unit_test.hpp>
+
+namespace capstan::cluster {
+namespace {
+
+struct SampledLink {
+  static constexpr int64_t kSilenceMs = 160;
+  static constexpr int64_t kIntervalMs = kSilenceMs / LinkHealth::kSamplesPerSilence;
+
+  void work(int samples, bool bulk = false) {
+    for (int i = 0; i < samples; ++i) {
+      tcp.acknowledged_bytes += 100;
+      tcp.since_acknowledgement_ms = 1;
+      BOOST_TEST_REQUIRE(health.check(tcp, bulk, now_ms += kIntervalMs));
+    }
+  }
+  // In a partition, TCP retransmits and the backlog grows.
+  int64_t time_to_fail_ms() {
+    tcp.unacknowledged = true;
+    do {
+      tcp.since_acknowledgement_ms += kIntervalMs;
+      ++tcp.lost_segments;
+    } while (health.check(tcp, true, now_ms += kIntervalMs));
+    return tcp.since_acknowledgement_ms - 1;
+  }
+
+  Congestion congestion;
+  LinkHealth health{kSilenceMs, congestion};
+  TcpSample tcp;
+  int64_t now_ms = 1000;
+};
+
+}  // namespace
+
+BOOST_FIXTURE_TEST_SUITE(link_health_test, SampledLink)
+
+BOOST_AUTO_TEST_CASE(a_lan_link_fails_after_the_silence_although_acknowledgements_are_delayed) {
+  tcp.smoothed_round_trip_ms = 40;
+  health.add_round_trip(100);
+  health.add_round_trip(900'000);
+  work(10);
+  BOOST_TEST(time_to_fail_ms() == kSilenceMs);
+}
+
+BOOST_AUTO_TEST_CASE(a_stall_of_the_sender_is_no_silence_of_the_peer) {
+  work(10);
+  tcp.unacknowledged = true;
+  tcp.since_acknowledgement_ms = 1010;
+  BOOST_TEST(health.check(tcp, false, now_ms + 1000));
+}
+
+BOOST_AUTO_TEST_CASE(a_distant_link_waits_for_two_retransmissions) {
+  tcp.min_round_trip_ms = tcp.smoothed_round_trip_ms = 250;
+  work(1);
+  BOOST_TEST(time_to_fail_ms() >= 450 + 900 + 250);
+}
+
+BOOST_AUTO_TEST_CASE(a_lossy_link_waits_for_two_retransmissions) {
+  tcp.lost_segments = 1;
+  work(2);
+  BOOST_TEST(time_to_fail_ms() >= 200 + 400);
+}
+
+BOOST_AUTO_TEST_CASE(a_transfer_on_another_link_extends_the_timeout) {
+  LinkHealth other(kSilenceMs, congestion);
+  for (const uint64_t bytes : {1u, 2u}) other.check({.acknowledged_bytes = bytes}, true, now_ms);
+  work(1);
+  BOOST_TEST(time_to_fail_ms() >= 200 + 400);
+}
+
+BOOST_AUTO_TEST_CASE(loss_and_congestion_are_forgotten) {
+  tcp.lost_segments = 1;
+  work(5, true);
+  work(300);
+  BOOST_TEST(time_to_fail_ms() == kSilenceMs);
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan::cluster

@@ -1,0 +1,49 @@
+#include "server/node/announcement.h"
+
+#include "base/bytes.h"
+#include "cluster/address.h"
+#include "server/config/settings.h"
+
+namespace capstan {
+
+std::string Announcement::encode() const {
+  std::string bytes;
+  Encoder out(bytes);
+  out.bytes(host);
+  out.u16(port);
+  out.bytes(cluster_host);
+  out.u16(cluster_port);
+  out.varint(ports.size());
+  for (const auto& [purpose, number] : ports) {
+    out.bytes(purpose);
+    out.u16(number);
+  }
+  out.varint(notify_events);
+  out.varint(map_epoch);
+  return bytes;
+}
+
+Announcement Announcement::decode(std::string_view bytes) {
+  Decoder in(bytes);
+  Announcement decoded{std::string(in.bytes()), in.u16(), std::string(in.bytes()), in.u16()};
+  for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) {
+    const std::string purpose(in.bytes());
+    decoded.ports[purpose] = in.u16();
+  }
+  decoded.notify_events = static_cast<uint32_t>(in.varint());
+  decoded.map_epoch = in.varint();
+  const auto valid = [](const std::string& text) { return text.empty() || cluster::is_host(text); };
+  return in.ok() && valid(decoded.host) && valid(decoded.cluster_host) ? decoded : Announcement();
+}
+
+Announcement own_announcement(const Settings& settings) {
+  Announcement own;
+  own.host = settings.announce_hostname.empty() ? settings.announce_ip : settings.announce_hostname;
+  own.port = settings.announce_port;
+  own.cluster_host = settings.announce_ip;
+  own.cluster_port = settings.announce_bus_port;
+  own.notify_events = settings.notify_events;
+  return own;
+}
+
+}  // namespace capstan
