@@ -67,7 +67,7 @@ class QuorumCoordinator {
   bool acknowledged(NodeIndex node, QuorumRound round) const { return replicas_[node].acknowledged >= round; }
   // The replica may still acknowledge a write; and it is also expected to do so soon.
   bool reachable(NodeIndex node) const;
-  bool responsive(NodeIndex node) const { return reachable(node) && !silent(node); }
+  bool responsive(NodeIndex node) const { return reachable(node) && !silent(node) && !nodes_.failed(node); }
   QuorumRound last_round() const { return round_; }
 
   // --- reads

@@ -10,7 +10,7 @@ void HintSender::flush(uint32_t copies, const Backlog& backlog, int64_t now_ms) 
   for (NodeIndex node = nodes_.homes(); node < nodes_.size() && copies > 0; ++node) {
     const Fallback& fallback = fallbacks_[node];
     const bool silent = fallback.in_flight && now_ms - fallback.in_flight->sent_ms >= QuorumCoordinator::kSilenceMs;
-    if (!nodes_.connected(node) || silent || now_ms < fallback.full_until_ms) continue;
+    if (!nodes_.connected(node) || nodes_.failed(node) || silent || now_ms < fallback.full_until_ms) continue;
     --copies;
     if (!fallback.in_flight) send_batch(node, backlog);
   }

@@ -56,7 +56,13 @@ class PreferenceList {
   bool connected(NodeIndex node) const { return links_[node] == Link::kUp; }
   bool down(NodeIndex node) const { return links_[node] == Link::kDown; }
   uint32_t homes_down() const;
-  void set_connected(NodeIndex node, bool up) { links_[node] = up ? Link::kUp : Link::kDown; }
+  void set_connected(NodeIndex node, bool up) {
+    links_[node] = up ? Link::kUp : Link::kDown;
+    failed_[node] = false;
+  }
+  // Gossip has declared the node dead, although its link may be up. Hints replace it without a wait.
+  bool failed(NodeIndex node) const { return failed_[node]; }
+  void set_failed(NodeIndex node, bool dead) { failed_[node] = dead; }
   // Marks the nodes that have not connected since the start as down.
   void end_startup();
 
@@ -72,6 +78,7 @@ class PreferenceList {
   uint32_t homes_;
   NodeIndex self_;
   std::vector<Link> links_;
+  std::vector<bool> failed_ = std::vector<bool>(members_.size());
   std::vector<std::string> data_centres_;  // of the home replicas, each once
 };
 

@@ -55,6 +55,7 @@ capstan_batch(capstan-server-admin info table/command_info.cc admin/compatibilit
     client/connection_info.cc config/descriptor_limit.cc admin/info_cluster.cc admin/info_process.cc
     admin/info_sections.cc admin/info_storage.cc process/machine_memory.cc process/memory_use.cc admin/node_report.cc
     commands/admin/info.cc)
+capstan_batch(capstan-server-admin gossip admin/info_gossip.cc node/announcement.cc node/gossip_service.cc)
 capstan_batch(capstan-server-admin client_admin commands/admin/client.cc commands/admin/memory.cc
     commands/admin/slowlog.cc config/directive_values.cc table/syntax.cc config/value_text.cc)
 capstan_batch(capstan-server-admin cluster_admin commands/admin/cluster.cc commands/admin/latency.cc

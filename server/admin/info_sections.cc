@@ -172,6 +172,7 @@ constexpr InfoSection kSections[] = {
     {"cluster", "Cluster", true, write_cluster},
     {"quorum", "Quorum", true, write_quorum},
     {"raft", "Raft", true, write_raft},
+    {"gossip", "Gossip", true, write_gossip},
     {"journal", "Journal", true, write_journal},
     {"lmdb", "LMDB", true, write_lmdb},
     {"shards", "Shards", true, write_shards},

@@ -71,6 +71,8 @@ void write_quorum(InfoText& text, const InfoContext& context);
 void write_cluster(InfoText& text, const InfoContext& context);
 void write_raft(InfoText& text, const InfoContext& context);
 void write_raft(InfoText& text, const Topology& topology);
+// info_gossip.cc
+void write_gossip(InfoText& text, const InfoContext& context);
 // info_storage.cc: data and durability.
 void write_persistence(InfoText& text, const InfoContext& context);
 void write_journal(InfoText& text, const InfoContext& context);

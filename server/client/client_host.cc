@@ -33,7 +33,7 @@ void ClientHost::adopt_settings(SettingsSnapshot settings) {
   };
   hard_output_bytes_ = {bound(settings_->output_limit_normal), bound(settings_->output_limit_pubsub)};
   set_flag(kLevelRules, settings_->levels.has_patterns() || !settings_->levels.fallback().is_basic());
-  executor_.want_events(wanted_events(settings_->notify_events));
+  executor_.want_events(pubsub_.wanted_event_classes());
   stats_.slow_log().trim(settings_->slowlog_max_len);
   stats_.set_thresholds(settings_->slowlog_slower_than_us, settings_->latency_threshold_ms);
 }

@@ -139,19 +139,39 @@ void PubSub::publish(const Publication& publication, absl::AnyInvocable<void(siz
 
 void PubSub::publish_events(std::span<const Event> events) {
   if (!host_.settings().cluster && host_.shared().subscribed_workers() == 0) return;
-  const auto publish_everywhere = [this](const std::string& channel, std::string_view message) {
-    publish_elsewhere({channel, message});
-    deliver_publication(channel, message, false);
-  };
   for (const Event& event : events) {
-    const std::string database = "@" + std::to_string(event.database) + "__:";
-    if ((host_.settings().notify_events & kKeyspaceChannels) != 0) {
-      publish_everywhere("__keyspace" + database + event.key, event.name);
-    }
-    if ((host_.settings().notify_events & kKeyeventChannels) != 0) {
-      publish_everywhere("__keyevent" + database + std::string(event.name), event.key);
-    }
+    publish_event(event, kKeyspaceChannels);
+    publish_event(event, kKeyeventChannels);
   }
+}
+
+void PubSub::publish_event(const Event& event, uint32_t channel_flag) {
+  const uint32_t needed = channel_flag | static_cast<uint32_t>(event.event_class);
+  const bool everywhere = (host_.settings().notify_events & needed) == needed;
+  if (!everywhere && peer_events_.empty()) return;
+  const bool by_key = channel_flag == kKeyspaceChannels;
+  const std::string_view key = event.key;
+  std::string channel = (by_key ? "__keyspace@" : "__keyevent@") + std::to_string(event.database) + "__:";
+  channel.append(by_key ? key : event.name);
+  const std::string_view message = by_key ? event.name : key;
+  if (everywhere) {
+    publish_elsewhere({channel, message});
+    return deliver_publication(channel, message, false);
+  }
+  for (const auto& [node, flags] : peer_events_) {
+    if ((flags & needed) == needed) publish_elsewhere({channel, message, false, node});
+  }
+}
+
+void PubSub::set_peer_events(unsigned node, uint32_t flags) {
+  peer_events_[node] = flags;
+  host_.executor().want_events(wanted_event_classes());
+}
+
+uint32_t PubSub::wanted_event_classes() const {
+  uint32_t classes = wanted_events(host_.settings().notify_events);
+  for (const auto& [node, flags] : peer_events_) classes |= wanted_events(flags);
+  return classes;
 }
 
 void PubSub::deliver_publication(std::string_view channel, std::string_view message, bool sharded) {

@@ -4,6 +4,7 @@
 
 #include <atomic>
 #include <functional>
+#include <map>
 #include <span>
 #include <utility>
 
@@ -37,8 +38,12 @@ class PubSub {
   void publish(const Publication& publication, absl::AnyInvocable<void(size_t)> done);
   // To the other nodes that are connected, if there are any.
   void publish_elsewhere(const Publication& publication) { broadcast_(publication); }
-  // Keyspace notifications, on the channels that notify-keyspace-events names: to all subscribers of all nodes.
+  // Keyspace notifications. Those that this node's notify-keyspace-events names go to all nodes, and any others to the
+  // nodes whose own setting names them.
   void publish_events(std::span<const Event> events);
+  // Takes another node's notify-keyspace-events.
+  void set_peer_events(unsigned node, uint32_t flags);
+  uint32_t wanted_event_classes() const;
   // What was published on another node: to all subscribers of this one. Called on one of its workers, for all
   // publications of a publisher on the same one.
   void deliver_publication(std::string_view channel, std::string_view message, bool sharded);
@@ -46,10 +51,12 @@ class PubSub {
  private:
   bool has_subscribers() const { return has_subscribers_.load(std::memory_order_acquire); }  // any thread
   void note_subscriptions(Session& session);
+  void publish_event(const Event& event, uint32_t channel_flag);
 
   ClientHost& host_;
   const Broadcast broadcast_;
   Subscriptions subscriptions_;
+  std::map<unsigned, uint32_t> peer_events_;  // by node
   alignas(64) std::atomic<bool> has_subscribers_{false};
 };
 

@@ -9,6 +9,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -32,7 +33,8 @@ inline bool means_channel(std::string_view pattern, std::string_view channel) {
 struct Publication {
   std::string_view channel;
   std::string_view message;
-  bool sharded = false;  // SPUBLISH: to a shard channel
+  bool sharded = false;               // SPUBLISH: to a shard channel
+  std::optional<unsigned> only_node;  // when sent to other nodes; nullopt: to all
 };
 
 // What somebody listens to: it is there as long as it has a subscriber.

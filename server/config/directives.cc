@@ -2,6 +2,7 @@
 #include "server/config/directives.h"
 
 #include "base/slot.h"
+#include "cluster/address.h"
 #include "quorum/record.h"
 #include "resp/number.h"
 #include "server/config/directive_rows.h"
@@ -30,6 +31,13 @@ Result<std::string> parse_bind(Words words, const std::string&) {
 }
 
 void store_bind(Settings& settings, std::string_view value) { settings.bind = split(value); }
+
+Result<std::string> parse_announced_host(Words words, const std::string&) {
+  if (words.size() != 1) return wrong(kWrongCount);
+  std::string host(words[0]);
+  if (!host.empty() && !cluster::is_host(host)) return wrong("argument must be an IP address or a host name");
+  return host;
+}
 
 // ---- client-output-buffer-limit: classes that are not named keep their limits
 
@@ -228,6 +236,12 @@ constexpr Directive kDirectives[] = {
     memory("client-query-buffer-limit", "1073741824", 1 << 20, kMaxLong,
            [](S& s, V v) { s.query_buffer_limit = number_of<uint64_t>(v); }),
     with(own("cluster", "", parse_cluster, store_cluster), kFixed | kHidden | kListed | kRepeated),
+    integer("cluster-announce-bus-port", "0", 0, 65535,
+            [](S& s, V v) { s.announce_bus_port = number_of<uint16_t>(v); }),
+    own("cluster-announce-hostname", "", parse_announced_host, [](S& s, V v) { s.announce_hostname = v; }),
+    own("cluster-announce-ip", "", parse_announced_host, [](S& s, V v) { s.announce_ip = v; }),
+    integer("cluster-announce-port", "0", 0, 65535, [](S& s, V v) { s.announce_port = number_of<uint16_t>(v); }),
+    with(integer("cluster-port", "0", 0, 65535, [](S& s, V v) { s.cluster_port = number_of<uint16_t>(v); }), kFixed),
     with(own("consistency", "strong", parse_consistency_rules, store_consistency_rules), kListed | kRepeated),
     with(yes_no("daemonize", "no", [](S& s, V v) { s.daemonize = v == "yes"; }), kFixed),
     with(text("dir", "data", [](S& s, V v) { s.directory = v; }), kProtected),

@@ -60,6 +60,7 @@ struct Settings {
   std::optional<cluster::Nodes> cluster;                              // what they say; nullopt: a single node
   bool tls_cluster = false;                                           // the nodes talk to each other over TLS
   cluster::TlsOptions tls;                                            // with these files
+  uint16_t cluster_port = 0;                                          // to listen on; 0: as in the list of nodes
   int64_t heartbeat_ms = 20;
   int64_t election_timeout_ms = 150;  // the shorter; the longer is twice as long
   int64_t stall_timeout_ms = 3000;
@@ -75,6 +76,11 @@ struct Settings {
   uint32_t max_clients = 10000;
   int64_t timeout_s = 0;  // of idle clients; 0: never
   int tcp_keepalive_s = 300;
+  // cluster-announce-*; empty or 0: as in the list of nodes
+  std::string announce_ip;
+  std::string announce_hostname;
+  uint16_t announce_port = 0;
+  uint16_t announce_bus_port = 0;
   bool protected_mode = true;
   std::string require_pass;
   uint64_t proto_max_bulk_bytes = 64ull << 20;

@@ -243,7 +243,7 @@ bool ShardSet::advance_group(Shard& shard, consensus::Time now, const Listener& 
   if (new_term || (before.serves && !view.serves)) listener.stopped_serving(shard.id());
   if (view.leader != consensus::kNoPeer && view.leader != before.leader) {
     // An election begins after a whole election timeout without a leader; a leader hands over at once.
-    const consensus::Time silence = host_.turn.settings().election_timeout_ms * consensus::kMillisecond / 2;
+    const consensus::Time silence = group.election_timeout_min() / 2;
     listener.new_leader(shard.id(), now - silence > before.heard_at);
   }
   if (view.serves && (new_term || !before.serves)) {

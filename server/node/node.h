@@ -55,6 +55,7 @@ class Node {
 
   SharedClientState& client_state() { return client_state_; }
   PeerStates& peer_states() { return peer_states_; }
+  MemberDirectory& members() { return members_; }
 
   // SAVE and BGSAVE: one at a time. begin_save() is false while one is under way.
   bool begin_save() { return !saving_.exchange(true); }
@@ -100,6 +101,7 @@ class Node {
   ShardId shards_ = 0;
   SharedClientState client_state_;
   PeerStates peer_states_;
+  MemberDirectory members_;
   std::vector<std::unique_ptr<Worker>> workers_;
   std::unique_ptr<Peers> peers_;
   std::atomic<bool> saving_{false};

@@ -17,7 +17,7 @@ void PeerOutbox::send_raft(std::string_view to, ShardId shard, const consensus::
 
 void PeerOutbox::publish(const Publication& publication) {
   for (unsigned node = 0; node < peers_.names().size(); ++node) {
-    if (!peers_.connected(node) || peers_.crowded(node)) continue;
+    if (!peers_.connected(node) || peers_.crowded(node) || publication.only_node.value_or(node) != node) continue;
     MessageWriter message(to_peer(node));
     message.word(kPublishMessage);
     message.word("1");

@@ -34,6 +34,7 @@ Result<> save_identity(const std::string& directory, const Identity& identity) {
 
 Result<cluster::LinksOptions> links_options(const Settings& settings) {
   cluster::LinksOptions options;
+  options.listen = peer_listen_options(settings);
   // TCP may put off an acknowledgement for some 40 ms (RFC 1122, 4.2.3.2; Linux).
   constexpr int64_t kLeastSilenceMs = 100;
   options.link.silence_ms = std::max(settings.election_timeout_ms, kLeastSilenceMs);
@@ -88,7 +89,8 @@ Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, st
                              [this](const std::string& name, std::span<const std::string_view> words) {
                                on_message(states_.find(name).value(), words);
                              },
-                         .report = [](const std::string& what) { log_info("cluster: " + what); }}),
+                         .report = [](const std::string& what) { log_info("cluster: " + what); },
+                         .guest = std::bind_front(&GossipService::answer_guest, &gossip_)}),
              random_word()) {}
 
 // ---- who the nodes are
@@ -211,6 +213,7 @@ void Peers::refresh_compatibility() {
   for (const std::string& name : states_.names()) {
     if (name != nodes_.me) announce_to(name);
   }
+  gossip_.refresh();
   for (unsigned i = 0; i < node_.workers(); ++i) {
     node_.worker(0).post(i, [version = compatibility_.version()](Worker& worker) {
       for (const auto& shard : worker.executor().shards()) shard->set_protocol_version(version);
@@ -235,6 +238,7 @@ Result<> Peers::take_version(unsigned node, std::span<const std::string_view> wo
 
 void Peers::accept_peer(unsigned node) {
   states_.set_connected(node, true);
+  gossip_.greet(states_.names()[node]);
   log_info("cluster: connected to " + nodes_.all[node].name);
   founding_.up(nodes_.all[node].name);
   advance_founding();
@@ -286,6 +290,7 @@ const Peers::MessageType* Peers::find_message_type(std::string_view name) {
       {kTransferMessage, "1", kReleasedProtocol, &Peers::take_transfer, OtherVersion::kIgnore},
       {kLeadsMessage, "1", kReleasedProtocol, &Peers::take_leads, OtherVersion::kIgnore},
       {kQuorumMessage, kQuorumMessageVersion, kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kGossipMessage, "1", kQuorumProtocol, &Peers::take_gossip, OtherVersion::kIgnore},
       {kRepairMessage, kRepairVersion, kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kPoliciesMessage, "1", kQuorumProtocol, &Peers::take_policies, OtherVersion::kIgnore},
   };
@@ -323,6 +328,10 @@ Result<> Peers::take_publication(unsigned, std::span<const std::string_view> wor
   }
   node_.worker(0).pubsub().deliver_publication(words[3], words[4], words[2] == "1");
   return {};
+}
+
+Result<> Peers::take_gossip(unsigned node, std::span<const std::string_view> words) {
+  return gossip_.receive(states_.names()[node], words);
 }
 
 Result<> Peers::take_transfer(unsigned, std::span<const std::string_view> words) {

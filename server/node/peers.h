@@ -20,6 +20,7 @@
 #include "cluster/links.h"
 #include "cluster/nodes.h"
 #include "cluster/replica_placement.h"
+#include "server/node/gossip_service.h"
 #include "server/node/peer_compatibility.h"
 #include "server/node/peer_gate.h"
 #include "server/node/peer_states.h"
@@ -48,6 +49,7 @@ class Peers {
   // Once per turn, after what the turn had to say.
   void flush() { links_.flush(); }
   PeerGate& gate() { return gate_; }
+  GossipService& gossip() { return gossip_; }
   // A few times per second.
   void look_at_backlogs();
   void refresh_compatibility();
@@ -86,6 +88,7 @@ class Peers {
   Result<> take_answer(unsigned node, std::span<const std::string_view> words);
   Result<> take_unblock(unsigned node, std::span<const std::string_view> words);
   Result<> take_publication(unsigned node, std::span<const std::string_view> words);
+  Result<> take_gossip(unsigned node, std::span<const std::string_view> words);
   Result<> take_transfer(unsigned node, std::span<const std::string_view> words);
   Result<> take_leads(unsigned node, std::span<const std::string_view> words);
   Result<> take_policies(unsigned node, std::span<const std::string_view> words);
@@ -108,6 +111,7 @@ class Peers {
   std::vector<consensus::PeerId> lives_;  // as the workers were told
   unsigned admitted_workers_ = 0;
   cluster::Links links_;
+  GossipService gossip_{node_, links_, links_.own_process()};
 };
 
 }  // namespace capstan

@@ -114,8 +114,10 @@ void Worker::tick() {
     executor().check_deadlines(now);
     mend_groups();
     repairs_.tick();
+    apply_member_state(*this);
     if (index() == 0) {
       node_.peers()->gate().tick();
+      node_.peers()->gossip().tick();
       node_.peers()->look_at_backlogs();
       node_.peers()->refresh_compatibility();
     }
@@ -287,6 +289,7 @@ void Worker::flush_to_peers() {
 
 void Worker::adopt_settings(SettingsSnapshot snapshot) {
   host_.adopt_settings(std::move(snapshot));
+  if (index() == 0 && node_.peers() != nullptr) node_.peers()->gossip().refresh();
   for (const auto& shard : executor().shards()) {
     shard->set_tail_may_be_lost(settings().append_fsync != Fsync::kAlways);
     shard->set_backlog_limit(settings().backlog_limit / settings().shards);

@@ -505,7 +505,7 @@ std::string GroupMember::stored_state() const {
 }
 
 void GroupMember::describe(ShardStatus& status, Time now) const {
-  replica_.describe(status, now - options_.group.election_timeout_max);
+  replica_.describe(status, now - group().election_timeout_max());
   status.leader = leader();
   status.last_leader = last_leader_;
   status.serves = serves();

@@ -51,6 +51,10 @@ class ShardQuorums {
   // --- the worker
   Result<> receive(std::string_view node, std::span<const std::string_view> words);
   void set_connected(std::string_view node, bool connected);
+  void mark_failed(absl::FunctionRef<bool(std::string_view node)> is_dead) {
+    for (NodeIndex node = 0; node < links_.nodes.size(); ++node)
+      links_.nodes.set_failed(node, is_dead(links_.nodes.name(node)));
+  }
   // Once per loop iteration, after the journal was written and new records were sent.
   void flush(int64_t now_ms);
   int64_t deadline_ms() const { return home_ && enabled() ? home_->deadline_ms() : INT64_MAX; }
