@@ -27,6 +27,7 @@ namespace {
 
 constexpr std::string_view kUsage =
     "usage: capstan-server [file] [--directive value ...] ...\n"
+    "       capstan-server --check-config [file] [--directive value ...] ...\n"
     "       capstan-server -v | --version\n"
     "       capstan-server -h | --help\n"
     "       capstan-server --print-compatibility\n"
@@ -42,21 +43,30 @@ int fail(const std::string& message) {
   return EXIT_FAILURE;
 }
 
-Result<> rename_commands(const Settings& settings) {
+// Renames commands, and returns the warnings about the configuration.
+Result<std::vector<std::string>> prepare_commands(const Configuration& configuration, const Settings& settings) {
+  std::vector<std::string> warnings;
   for (const auto& [name, new_name] : settings.renamed_commands) {
-    if (rename_command(name, new_name)) continue;
-    return Error{ErrorCode::kInvalid, "rename-command " + name + " " + new_name + ": there is no such command, or " +
-                                          "the new name is taken"};
+    if (find_command(name) == nullptr) {
+      warnings.push_back("rename-command " + name + " has no effect: Capstan has no such command");
+    } else if (!rename_command(name, new_name)) {
+      return Error{ErrorCode::kInvalid, "rename-command " + name + " " + new_name + ": the new name is taken"};
+    }
   }
-  return {};
+  const auto warn_of = [&warnings](const std::string& heading, const auto& names) {
+    std::string list;
+    for (const auto& name : names) list.append(list.empty() ? "" : ", ").append(name);
+    if (!list.empty()) warnings.push_back(heading + list);
+  };
+  warn_of("directives that have no meaning here (docs/compatibility.md says why): ", configuration.without_meaning());
+  warn_of("ignored environment variables: ", configuration.ignored_variables());
+  return warnings;
 }
 
-void warn_of(const Configuration& configuration) {
-  std::string names;
-  for (const std::string_view name : configuration.without_meaning()) {
-    names.append(names.empty() ? "" : ", ").append(name);
-  }
-  if (!names.empty()) log_warning("directives that have no meaning here (docs/compatibility.md says why): " + names);
+int report_valid(const std::vector<std::string>& warnings) {
+  for (const std::string& warning : warnings) std::fprintf(stderr, "warning: %s\n", warning.c_str());
+  std::puts("the configuration is valid");
+  return EXIT_SUCCESS;
 }
 
 // sd_notify(3): tells systemd that the service is up.
@@ -96,8 +106,8 @@ class PidFile {
   std::string path_;
 };
 
-int run(const Configuration& configuration, const SettingsSnapshot& settings) {
-  warn_of(configuration);
+int run(const std::vector<std::string>& warnings, const SettingsSnapshot& settings) {
+  for (const std::string& warning : warnings) log_warning(warning);
   const Result<std::unique_ptr<Node>> node = Node::open(settings);
   if (!node) {
     // Whoever reads only the log, and whoever sees only the terminal, shall know.
@@ -109,14 +119,16 @@ int run(const Configuration& configuration, const SettingsSnapshot& settings) {
   return node.value()->run();
 }
 
-int serve(const std::vector<std::string_view>& words) {
+int serve(std::vector<std::string_view> words) {
+  const bool only_checks = std::erase(words, "--check-config") > 0;
   Configuration configuration;
-  const Result<> read = configuration.read_arguments(words);
+  const Result<> read = configuration.read_arguments(words, environ);
   if (!read) return fail(read.error().message);
   const Result<Settings> settings = configuration.settings(available_memory_bytes());
   if (!settings) return fail(settings.error().message);
-  const Result<> renamed = rename_commands(settings.value());
-  if (!renamed) return fail(renamed.error().message);
+  const Result<std::vector<std::string>> warnings = prepare_commands(configuration, *settings);
+  if (!warnings) return fail(warnings.error().message);
+  if (only_checks) return report_valid(*warnings);
   // The log file may lie in it.
   if (const Result<> made = create_durable_directory(settings->directory); !made) return fail(made.error().message);
   const Result<> logging = open_log(settings->log_file, settings->log_format);
@@ -125,7 +137,7 @@ int serve(const std::vector<std::string_view>& words) {
   enable_rejoin(settings->directory, words);
   if (settings->daemonize && !restarted_to_rejoin() && daemon(1, 0) != 0) return fail("cannot go to the background");
   std::signal(SIGHUP, SIG_IGN);  // the terminal that it was started from may go
-  return run(configuration, std::make_shared<Settings>(settings.value()));
+  return run(*warnings, std::make_shared<Settings>(settings.value()));
 }
 
 int main_function(const std::vector<std::string_view>& words) {

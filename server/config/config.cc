@@ -3,53 +3,33 @@
 #include <glob.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <cstdlib>
-#include <cstring>
 #include <filesystem>
-#include <fstream>
-#include <iterator>
 #include <memory>
 #include <set>
 
 #include "resp/glob.h"
+#include "server/config/config_text.h"
 #include "server/config/value_text.h"
 #include "server/process/text.h"
 
 namespace capstan {
 namespace {
 
-constexpr int kMaxIncludeDepth = 16;
+constexpr size_t kMaxErrors = 100;
+constexpr std::string_view kVariablePrefix = "CAPSTAN_";
+constexpr std::string_view kClusterSecret = "cluster-secret";
 
 Error wrong(std::string message) { return {ErrorCode::kInvalid, std::move(message)}; }
 
-std::string_view trimmed(std::string_view line) {
-  constexpr std::string_view kBlank = " \t\r\n\v\f";
-  const size_t first = line.find_first_not_of(kBlank);
-  return first == line.npos ? std::string_view() : line.substr(first, line.find_last_not_of(kBlank) - first + 1);
-}
-
-// Calls f(line) for each line, without its newline; a last line without one counts, too.
-template <typename F>
-void for_each_line(std::string_view text, F f) {
-  while (!text.empty()) {
-    const size_t end = std::min(text.find('\n'), text.size());
-    f(text.substr(0, end));
-    text.remove_prefix(std::min(end + 1, text.size()));
-  }
-}
-
-// The path may name a directory, or a device that never ends.
-Result<std::string> read_config_text(const std::string& path) {
-  constexpr size_t kMaxBytes = 16 << 20;
-  std::ifstream file(path);
-  std::string text;
-  for (char piece[4096]; file && text.size() <= kMaxBytes;) {
-    text.append(piece, static_cast<size_t>(file.read(piece, sizeof piece).gcount()));
-  }
-  if (file.bad() || !file.is_open()) return wrong("cannot open " + path + ": " + std::strerror(errno));
-  if (text.size() > kMaxBytes) return wrong(path + " is larger than 16 MiB");
-  return text;
+// For "requirepass-file" and the like, returns the secret's name; otherwise an empty one.
+std::string_view secret_of_file(std::string_view name) {
+  constexpr std::string_view kSuffix = "-file";
+  if (!lower(name).ends_with(kSuffix)) return {};
+  name.remove_suffix(kSuffix.size());
+  const Directive* const directive = find_directive(name);
+  return same_word(name, kClusterSecret) || (directive != nullptr && directive->has(kSecret)) ? name
+                                                                                              : std::string_view();
 }
 
 std::string absolute(const std::string& path) {
@@ -63,40 +43,60 @@ std::string absolute(const std::string& path) {
 
 Result<> Configuration::take(std::string_view name, std::span<const std::string_view> words) {
   const Directive* const directive = find_directive(name);
-  if (directive == nullptr) return wrong("unknown directive");
+  if (directive == nullptr) {
+    const std::string_view secret = secret_of_file(name);
+    const bool includes = same_word(name, "include");
+    if (!includes && secret.empty() && !same_word(name, kClusterSecret)) return wrong("unknown directive");
+    if (words.size() != 1) return wrong("wrong number of arguments");
+    if (includes) return include(std::string(words[0]));
+    return secret.empty() ? take("cluster", std::vector<std::string_view>{"secret", words[0]})
+                          : take_secret_file(secret, words[0]);
+  }
   const size_t number = directive_number(*directive);
-  const Result<std::string> value = parse_value(*directive, words, values_[number], true);
+  const bool clears = directive->has(kRepeated) && !directive->has(kHidden) && words.size() == 1 && words[0].empty();
+  const Result<std::string> value = clears ? std::string() : parse_value(*directive, words, values_[number], true);
   if (!value) return value.error();
   values_[number] = value.value();
   given_[number] = true;
   return {};
 }
 
-Result<> Configuration::read_text(const std::string& path, std::string_view text, int depth) {
-  size_t number = 0;
-  Result<> result;
-  for_each_line(text, [&](std::string_view whole) {
-    ++number;
-    const std::string_view line = trimmed(whole);
-    if (!result || line.empty() || line[0] == '#') return;
-    const std::string place = path + ":" + std::to_string(number) + ": ";
-    const std::optional<std::vector<std::string>> words = split_words(line);
-    if (!words) {
-      result = wrong(place + "unbalanced quotes: " + std::string(line));
-      return;
-    }
-    if (words->empty()) return;
-    const std::vector<std::string_view> views = views_of(*words);
-    const bool include = same_word(views[0], "include") && views.size() == 2;
-    const Result<> taken =
-        include ? read_included((*words)[1], depth + 1) : take(views[0], std::span(views).subspan(1));
-    if (!taken) result = wrong(place + (*words)[0] + ": " + taken.error().message);
-  });
-  return result;
+// An empty file would leave the server without a password.
+Result<> Configuration::take_secret_file(std::string_view name, std::string_view path) {
+  const Result<std::string> text = read_config_text(std::string(path));
+  if (!text) return text.error();
+  const std::string_view secret = std::string_view(*text).substr(0, text->find_last_not_of("\r\n") + 1);
+  if (secret.empty()) return wrong(std::string(path) + " is empty");
+  return take(name, std::span(&secret, 1));
 }
 
-Result<> Configuration::read_included(const std::string& path, int depth) {
-  if (depth > kMaxIncludeDepth) return wrong("files include each other without end");
+void Configuration::report(const std::string& place, const Result<>& result) {
+  if (!result && errors_.size() < kMaxErrors) errors_.push_back(place + ": " + result.error().message);
+}
+
+Result<> Configuration::errors() const {
+  if (errors_.empty()) return {};
+  std::string lines;
+  for (const std::string& error : errors_) lines.append(lines.empty() ? "" : "\n").append(error);
+  return wrong(errors_.size() < kMaxErrors ? lines : lines + "\ntoo many errors");
+}
+
+void Configuration::take_lines(const std::string& path, std::string_view text) {
+  open_files_.push_back(absolute(path));
+  size_t number = 0;
+  for (const std::string_view line : config_lines(text)) {
+    if (errors_.size() == kMaxErrors) break;
+    const std::string place = path + ":" + std::to_string(++number);
+    const Result<std::vector<std::string>> words = config_words(line);
+    if (!words) report(place, words.error());
+    if (!words || words->empty()) continue;
+    const std::vector<std::string_view> views = views_of(*words);
+    report(place + ": " + quote_word(views[0].substr(0, 64)), take(views[0], std::span(views).subspan(1)));
+  }
+  open_files_.pop_back();
+}
+
+Result<> Configuration::include(const std::string& path) {
   std::vector<std::string> paths = {path};
   if (path.find_first_of("*?[") != path.npos) {
     glob_t found{};
@@ -105,36 +105,62 @@ Result<> Configuration::read_included(const std::string& path, int depth) {
     globfree(&found);
   }
   for (const std::string& each : paths) {
+    if (std::count(open_files_.begin(), open_files_.end(), absolute(each)) > 0) return wrong(each + " includes itself");
     const Result<std::string> text = read_config_text(each);
     if (!text) return text.error();
-    const Result<> read = read_text(each, *text, depth);
-    if (!read) return read.error();
+    take_lines(each, *text);
   }
   return {};
+}
+
+Result<> Configuration::read_text(const std::string& path, std::string_view text) {
+  take_lines(path, text);
+  return errors();
 }
 
 Result<> Configuration::read_file(const std::string& path) {
   const Result<std::string> text = read_config_text(path);
   if (!text) return text.error();
   config_file_ = absolute(path);
-  return read_text(path, *text, 0);
+  return read_text(path, *text);
 }
 
-Result<> Configuration::read_arguments(std::span<const std::string_view> words) {
+void Configuration::take_variable(std::string_view variable, std::string_view value) {
+  std::string name = lower(variable.substr(kVariablePrefix.size()));
+  std::replace(name.begin(), name.end(), '_', '-');
+  const Directive* const directive = find_directive(name);
+  const bool known =
+      directive != nullptr || name == "include" || name == kClusterSecret || !secret_of_file(name).empty();
+  // Kubernetes and Docker links set CAPSTAN_PORT to a URL for a service named capstan.
+  if (!known || (name.ends_with("port") && value.starts_with("tcp://"))) {
+    ignored_variables_.emplace_back(variable);
+    return;
+  }
+  std::optional<std::vector<std::string>> words = std::vector{std::string(value)};
+  if (directive != nullptr && directive->has(kRepeated) && !directive->has(kListed)) words = split_words(value);
+  report(std::string(variable), words ? take(name, views_of(*words)) : wrong("unbalanced quotes"));
+}
+
+Result<> Configuration::read_arguments(std::span<const std::string_view> words, const char* const* environment) {
   if (!words.empty() && !words[0].starts_with("--")) {
-    const Result<> read = read_file(std::string(words[0]));
-    if (!read) return read.error();
+    if (Result<> read = read_file(std::string(words[0])); !read && errors_.empty()) return read;
     words = words.subspan(1);
   }
+  std::set<std::string_view> variables;  // in a fixed order
+  while (environment != nullptr && *environment != nullptr) variables.insert(*environment++);
+  for (const std::string_view entry : variables) {
+    const size_t equals = entry.find('=');
+    if (entry.starts_with(kVariablePrefix) && equals != entry.npos)
+      take_variable(entry.substr(0, equals), entry.substr(equals + 1));
+  }
   while (!words.empty()) {
-    if (!words[0].starts_with("--")) return wrong("a directive begins with --: " + std::string(words[0]));
     size_t count = 1;
     while (count < words.size() && !words[count].starts_with("--")) ++count;
-    const Result<> taken = take(words[0].substr(2), words.subspan(1, count - 1));
-    if (!taken) return wrong(std::string(words[0]) + ": " + taken.error().message);
+    report(std::string(words[0]), words[0].starts_with("--") ? take(words[0].substr(2), words.subspan(1, count - 1))
+                                                             : wrong("a directive begins with --"));
     words = words.subspan(count);
   }
-  return {};
+  return errors();
 }
 
 Result<Settings> Configuration::settings(uint64_t machine_memory_bytes) const {
@@ -229,43 +255,6 @@ std::vector<std::pair<std::string, std::string>> matching_values(const Settings&
     }
   }
   return found;
-}
-
-// ---- CONFIG REWRITE
-
-std::string rewritten(std::string_view text, const DirectiveValues& values) {
-  std::string result;
-  std::vector<bool> done(values.size());
-  const auto write = [&](const Directive& directive) {
-    const size_t number = directive_number(directive);
-    if (done[number]) return;
-    done[number] = true;
-    for (const std::string& line : directive_lines(directive, values[number])) result.append(line).append("\n");
-  };
-  for_each_line(text, [&](std::string_view line) {
-    const std::string_view content = trimmed(line);
-    const std::optional<std::vector<std::string>> words = split_words(content);
-    const bool has_words = words && !words->empty() && content[0] != '#';
-    const Directive* const directive = has_words ? find_directive((*words)[0]) : nullptr;
-    if (directive != nullptr) {
-      write(*directive);
-    } else {
-      result.append(line).append("\n");
-    }
-  });
-  constexpr std::string_view kHeading = "# Generated by CONFIG REWRITE\n";
-  bool headed = text.find(kHeading) != text.npos;
-  const DirectiveValues defaults = default_values();
-  for (const Directive& directive : all_directives()) {
-    const size_t number = directive_number(directive);
-    if (done[number] || values[number] == defaults[number]) continue;
-    // An included file or the command line says it; a second time it would be an error.
-    if (directive.has(kHidden)) continue;
-    if (!headed) result.append(kHeading);
-    headed = true;
-    write(directive);
-  }
-  return result;
 }
 
 }  // namespace capstan

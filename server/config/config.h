@@ -1,5 +1,4 @@
-// Where directives come from: a file in redis.conf's syntax, the command line, CONFIG SET; and CONFIG REWRITE, which
-// writes them back.
+// Where directives come from: a file in redis.conf's syntax, the environment, the command line and CONFIG SET.
 //
 // A file's line is a directive's name and its words, split and quoted as inline commands are; '#' at its beginning
 // makes a comment; `include <path>` reads another file (or several, by a glob) in its place. On the command line
@@ -23,10 +22,12 @@ class Configuration {
  public:
   Configuration() : values_(default_values()) {}
 
-  // Errors name the file, the line and the directive.
+  // The error of these has a line for each mistake so far, which names the file, the line and the directive.
   Result<> read_file(const std::string& path);
+  Result<> read_text(const std::string& path, std::string_view text);
   // The words after the program's name: first the path of a file, unless it begins with "--"; then directives.
-  Result<> read_arguments(std::span<const std::string_view> words);
+  // CAPSTAN_* variables of `environment`, a list like environ(7), come between the two.
+  Result<> read_arguments(std::span<const std::string_view> words, const char* const* environment = nullptr);
 
   // A relative `dir` counts from the working directory; other relative paths count from `dir`.
   Result<Settings> settings(uint64_t machine_memory_bytes) const;
@@ -34,15 +35,24 @@ class Configuration {
   const DirectiveValues& values() const { return values_; }
   // Directives that were given although they mean nothing here, in the order of the table, each once.
   std::vector<std::string_view> without_meaning() const;
+  // CAPSTAN_* variables that are no directives.
+  const std::vector<std::string>& ignored_variables() const { return ignored_variables_; }
 
  private:
-  Result<> read_text(const std::string& path, std::string_view text, int depth);
-  Result<> read_included(const std::string& path, int depth);
+  void take_lines(const std::string& path, std::string_view text);
+  void take_variable(std::string_view variable, std::string_view value);
   Result<> take(std::string_view name, std::span<const std::string_view> words);
+  Result<> take_secret_file(std::string_view name, std::string_view path);
+  Result<> include(const std::string& path);
+  void report(const std::string& place, const Result<>& result);
+  Result<> errors() const;
 
   DirectiveValues values_;
   std::vector<bool> given_ = std::vector<bool>(all_directives().size());
   std::string config_file_;
+  std::vector<std::string> open_files_;
+  std::vector<std::string> errors_;
+  std::vector<std::string> ignored_variables_;
 };
 
 // CONFIG SET: pairs of name and value, all or none. The error is ready to be replied ("ERR …").
@@ -52,9 +62,5 @@ Result<Settings> change_settings(const Settings& old, std::span<const std::strin
 // with the name as it was written.
 std::vector<std::pair<std::string, std::string>> matching_values(const Settings& settings,
                                                                  std::span<const std::string_view> patterns);
-
-// CONFIG REWRITE: the file's text with the lines of every directive as its value is now; comments, empty lines and the
-// order stay. Directives that the file does not name are added at the end, if they have not their defaults.
-std::string rewritten(std::string_view text, const DirectiveValues& values);
 
 }  // namespace capstan

@@ -212,7 +212,7 @@ std::vector<std::string> directive_lines(const Directive& directive, const std::
   std::vector<std::string> lines = {name};
   const std::vector<std::string> words = split_words(value).value();
   for (const std::string& word : words) {
-    if (word == ";") {
+    if (word == ";" && directive.has(kRepeated)) {
       lines.push_back(name);
     } else {
       lines.back() += " " + quote_word(word);

@@ -2,18 +2,14 @@
 // new settings over.
 #include "server/config/config.h"
 
-#include <fcntl.h>
 #include <unistd.h>
 
-#include <cerrno>
-#include <cstdio>
-#include <fstream>
-#include <iterator>
 #include <string>
 
 #include "resp/limits.h"
 #include "server/client/connection.h"
 #include "server/commands/data/help.h"
+#include "server/config/config_rewrite.h"
 #include "server/config/descriptor_limit.h"
 #include "server/node/node.h"
 #include "server/node/worker.h"
@@ -74,32 +70,17 @@ Outcome set(Call& call) {
     if (possible < settings->max_clients && settings->max_clients != zero.settings().max_clients) {
       return send_from(zero, to, later, error_reply(too_many_clients(possible)));
     }
+    for (size_t i = 0; i < pairs.words().size(); i += 2) {
+      const Directive& directive = *find_directive(pairs.words()[i]);
+      if (directive.means_nothing())
+        log_warning("CONFIG SET " + std::string(directive.name) + " has no effect in Capstan");
+    }
     publish(zero, std::move(settings.value()), to, later);
   });
   return Outcome::kLater;
 }
 
 // ---- REWRITE
-
-Result<> replace_file(const std::string& path, const std::string& text) {
-  const std::string temporary = path + ".new";
-  const int descriptor = open(temporary.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
-  if (descriptor < 0) return system_error(errno, "cannot write " + temporary);
-  const bool written = write(descriptor, text.data(), text.size()) == static_cast<ssize_t>(text.size());
-  const bool durable = written && fsync(descriptor) == 0;
-  const int error_number = errno;
-  close(descriptor);
-  if (durable && std::rename(temporary.c_str(), path.c_str()) == 0) return {};
-  return system_error(durable ? errno : error_number, "cannot write " + path);
-}
-
-Result<> rewrite_file(const Settings& settings) {
-  // A file that is gone is written anew; one that cannot be read must not lose its lines.
-  std::ifstream file(settings.config_file);
-  if (!file && errno != ENOENT) return system_error(errno, "cannot read " + settings.config_file);
-  const std::string text{std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
-  return replace_file(settings.config_file, rewritten(text, settings.values));
-}
 
 // The one command that writes a file on a worker: it is rare, and short.
 Outcome rewrite(Call& call) {
@@ -108,7 +89,7 @@ Outcome rewrite(Call& call) {
     return reply_error(call, "ERR The server is running without a config file");
   const LaterReply later(*call.session);
   worker.post(0, [to = worker.index(), later](Worker& zero) {
-    const Result<> done = rewrite_file(*zero.node().settings());
+    const Result<> done = rewrite_config_file(*zero.node().settings(), environ);
     if (!done) log_warning("CONFIG REWRITE: " + done.error().message);
     std::string reply(resp::kOk);
     if (!done) reply = error_reply({ErrorCode::kIo, "ERR Rewriting config file: " + done.error().message});

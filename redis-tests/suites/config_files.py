@@ -1,0 +1,87 @@
+"""Configuration files as editors save them, environment variables and secrets in files."""
+
+import os
+import pathlib
+import subprocess
+
+TEXT = 'timeout 12\n# a comment\nrequirepass "pa\u00a0ss"\nmaxclients 321\n'
+
+
+def unstarted(context, content=b"", **more):
+    context.require_capstan()
+    server = context.server(start=False, **more)
+    path = pathlib.Path(server.root, "test.conf")
+    path.write_bytes(content)
+    server.config_file = str(path)
+    return server, path
+
+
+def check(context, *arguments):
+    line = [context.program, "--check-config", *arguments]
+    return subprocess.run(line, capture_output=True, text=True, timeout=60, check=False)
+
+
+def values(server, password, *names):
+    with server.connect() as client:
+        assert client.call("AUTH", password).raw == b"+OK\r\n"
+        return [client.call("CONFIG", "GET", name).plain()[1].decode() for name in names]
+
+
+def test_encodings_line_ends_and_white_space(context):
+    server, path = unstarted(context)
+    for content in (
+        TEXT.encode("utf-8-sig"),
+        TEXT.replace("\n", "\r\n").encode("utf-16"),
+        TEXT.replace("\n", "\r").encode(),
+        TEXT.replace("\n", "\f\n\f\n\v\u00a0").encode() + b"\x1a",
+        TEXT.replace(" ", "\u00a0").encode(),
+    ):
+        path.write_bytes(content)
+        server.start()
+        assert values(server, "pa\u00a0ss".encode(), "timeout", "maxclients") == ["12", "321"], content
+        server.kill()
+
+
+def test_all_errors_are_reported_at_once(context):
+    _, path = unstarted(context, b'nosuch 1\nport 1\ntimeout x\nrequirepass "hunter2\n')
+    result = check(context, "--include", path, "--maxclients", "0")
+    assert result.returncode == 1 and "hunter2" not in result.stderr, result
+    for place in (":1: nosuch", ":3: timeout", ":4: requirepass", "--maxclients:"):
+        assert place in result.stderr, result
+
+
+def test_directives_of_newer_servers_are_accepted_with_a_warning(context):
+    lines = ['locale-collate ""', "set-max-listpack-entries 128", "rdb-version-check strict", 'rename-command VADD ""']
+    server, path = unstarted(context, "\n".join(lines).encode())
+    result = check(context, path, "--dir", path.with_name("unused"))
+    assert result.returncode == 0 and not path.with_name("unused").exists(), result
+    server.start()
+    for line in lines:
+        assert line.split()[0] in result.stderr and line.split()[0] in server.log()
+    assert not server.call("CONFIG", "SET", "hz", 20).is_error
+    assert "CONFIG SET hz has no effect" in server.log()
+
+
+def test_variables_and_secret_files_stay_out_of_a_rewrite(context):
+    _, secret = unstarted(context, b"open sesame\n")
+    variables = [
+        "CAPSTAN_REQUIREPASS_FILE=%s" % secret,
+        "CAPSTAN_TIMEOUT=34",
+        "CAPSTAN_CONSISTENCY=s:* local",
+        "CAPSTAN_PORT=tcp://service:6379",
+        "CAPSTAN_TIMEUOT=1",
+    ]
+    server, path = unstarted(context, b"timeout 12\n", wrap=["env", *variables])
+    path.chmod(0o640)
+    server.start()
+    assert "CAPSTAN_TIMEUOT" in server.log()
+    with server.connect() as client:
+        commands = [["AUTH", "open sesame"], ["CONFIG", "SET", "maxclients", 77], ["CONFIG", "REWRITE"]]
+        assert not any(reply.is_error for reply in client.pipeline(commands))
+    assert "sesame" not in path.read_text() and os.stat(path).st_mode & 0o777 == 0o640
+    server.restart()
+    assert values(server, "open sesame", "timeout", "maxclients", "consistency") == ["34", "77", "strong ; s:* local"]
+    cluster = ["--cluster", "me a ; node a 127.0.0.1:1", "--cluster-secret-file", secret]
+    assert check(context, *cluster).returncode == 0
+    secret.write_text("\n")
+    assert "is empty" in check(context, *cluster).stderr
