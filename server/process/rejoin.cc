@@ -21,7 +21,7 @@ namespace {
 
 // The mark is the directory that will receive the data, so a start can finish an interrupted move.
 constexpr const char* kPendingDirectory = "/outdated.pending";
-constexpr const char* kRestartedVariable = "CAPSTAN_RESTARTED";
+constexpr const char* kRestartedVariable = "_CAPSTAN_RESTARTED";
 
 struct RestartPlan {
   std::string directory;
