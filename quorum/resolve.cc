@@ -57,7 +57,8 @@ void merge_hyperloglogs(std::vector<Sibling>& siblings) {
 
 // Index of the sibling with the highest (or lowest) value; among equals the newest.
 size_t extreme(const std::vector<Sibling>& siblings, Policy policy, ElementKind kind) {
-  const bool numbers = std::all_of(siblings.begin(), siblings.end(),
+  const bool numbers = holds_numbers(kind) &&
+                       std::all_of(siblings.begin(), siblings.end(),
                                    [&](const Sibling& sibling) { return number_in(kind, sibling.value).has_value(); });
   const auto below = [&](const Sibling& a, const Sibling& b) {
     if (!numbers) return a.value < b.value;
@@ -154,6 +155,7 @@ Resolution resolve(Policy policy, const Versions& versions, ElementKind kind) {
   const auto same_value = [&](const Sibling& sibling) { return sibling.value == siblings.back().value; };
   const bool agree = std::all_of(siblings.begin(), siblings.end(), same_value);
   if (agree || !holds_numbers(kind)) policy = Policy::kLww;
+  if (kind == ElementKind::kEntry) policy = Policy::kMax;
   Resolution resolution;
   resolution.all_equal =
       agree && siblings.size() == versions.size() &&

@@ -43,7 +43,8 @@ struct Resolution {
   bool refused = false;    // the policy is manual and the siblings differ
 };
 
-// List elements always use lww, and so do scores under union and concat. Precondition: there is a version.
+// List elements always use lww, and so do scores under union and concat. Stream elements always take the last value in
+// byte order. Precondition: there is a version.
 Resolution resolve(Policy policy, const Versions& versions, ElementKind kind);
 
 // Returns the mutation after which no other sibling can surface, or nullopt if none is needed. It removes the losers by

@@ -56,6 +56,11 @@ struct Element {
   std::string_view value;
 };
 
+struct ElementChange {
+  std::string_view id;
+  std::optional<std::string_view> value;  // nullopt removes the element
+};
+
 // An element, without a choice among its siblings.
 struct ElementPeek {
   bool exists = false;
@@ -187,6 +192,11 @@ class Evaluation {
   // Removes elements, and with the last one the key; true: it is gone. Preconditions: they are there; each id once;
   // they outlive the record.
   bool remove_elements(const KeyRef& key, ElementKind kind, std::span<const std::string_view> ids);
+  // Puts and removes elements in the given order, and creates the key if it is missing. The TTL stays. Ids and values
+  // must outlive the record. Precondition: as put_elements().
+  void change_elements(const KeyRef& key, ElementKind kind, std::span<const ElementChange> changes);
+  // Whether other logs may write to the shard concurrently.
+  bool replicated() const { return pending_keys_ != nullptr; }
   // The log that the record is for: two that are written at the same time must not mean one element by one id.
   LogId log() const { return dot_.log; }
   // Removes one element, which must be there, and puts another, so that the key stays whatever else it has, and its
@@ -323,7 +333,6 @@ class Evaluation {
   bool anchor_element(const KeyRef& key, const lmdb_store::ElementView& found, const Number& addend,
                       ElementEffect& effect);
   std::optional<TtlWrite> ttl_to_repeat(const Sight& sight) const;
-  bool replicated() const { return pending_keys_ != nullptr; }
   bool marks_origins() const { return replicated() && protocol_version_ >= kQuorumProtocol; }
   Origin origin(Origin wanted) const { return marks_origins() ? wanted : Origin::kUnmarked; }
   // As see(), for a command that depends on the key's type.

@@ -208,19 +208,24 @@ bool Evaluation::remove_elements(const KeyRef& key, ElementKind kind, std::span<
   return false;
 }
 
-void Evaluation::replace_element(const KeyRef& key, ElementKind kind, std::string_view id, const Element& by) {
-  CHECK(id != by.id);
-  repeat_expiry(key, see(key));
+void Evaluation::change_elements(const KeyRef& key, ElementKind kind, std::span<const ElementChange> changes) {
+  const Sight& sight = see(key);
+  sight.exists ? repeat_expiry(key, sight) : begin_life(key, sight);
   ElementEffect effect;
   effect.kind = kind;
-  effect.id = by.id;
-  effect.value = by.value;
-  add_effect(key, effect);
-  effect.action = ElementEffect::Action::kRemove;
-  effect.id = id;
-  effect.value = {};
-  add_effect(key, effect);
+  for (const ElementChange& change : changes) {
+    effect.action = change.value ? ElementEffect::Action::kPut : ElementEffect::Action::kRemove;
+    effect.id = change.id;
+    effect.value = change.value.value_or(std::string_view());
+    add_effect(key, effect);
+  }
   forget();
+}
+
+void Evaluation::replace_element(const KeyRef& key, ElementKind kind, std::string_view id, const Element& by) {
+  CHECK(id != by.id);
+  const ElementChange changes[] = {{by.id, by.value}, {id, std::nullopt}};
+  change_elements(key, kind, changes);
 }
 
 // Makes the effect an addition to the element's version. False: a sum has to be put instead.

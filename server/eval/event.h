@@ -53,6 +53,8 @@ constexpr EventClass event_class(ElementKind kind) {
       return EventClass::kHash;
     case ElementKind::kScore:
       return EventClass::kSortedSet;
+    case ElementKind::kEntry:
+      return EventClass::kStream;
     default:
       return EventClass::kGeneric;
   }

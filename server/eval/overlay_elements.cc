@@ -74,7 +74,7 @@ void OverlayElements::contested_members(std::vector<std::string>& out) {
 
 Place OverlayElements::place(const Change& change, uint64_t word) const {
   if (kind_ == ElementKind::kScore) return {word, change.id};
-  return {word, kind_ == ElementKind::kPosition ? place_by_id(kind_, change.id).id : std::string_view()};
+  return {word, ordered_by_id(kind_) ? place_by_id(kind_, change.id).id : std::string_view()};
 }
 
 void OverlayElements::locate_below(Change& change) {
@@ -85,14 +85,14 @@ void OverlayElements::locate_below(Change& change) {
   if (kind_ == ElementKind::kScore) {
     change.word_below = lmdb_store::ordered_score(lmdb_store::score_in(found));
   } else {
-    change.word_below = kind_ == ElementKind::kPosition ? by_id.word : base_->rank(by_id);
+    change.word_below = ordered_by_id(kind_) ? by_id.word : base_->rank(by_id);
   }
 }
 
 // Precondition: it exists, and locate_below() was there.
 uint64_t OverlayElements::word_of(const Change& change) const {
   if (kind_ == ElementKind::kScore) return lmdb_store::ordered_score(lmdb_store::score_in(change.element));
-  if (kind_ == ElementKind::kPosition) return place_by_id(kind_, change.id).word;
+  if (ordered_by_id(kind_)) return place_by_id(kind_, change.id).word;
   return change.below ? change.word_below : kNew + change.arrival;
 }
 

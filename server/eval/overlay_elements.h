@@ -76,7 +76,7 @@ class OverlayElements final : public lmdb_store::Elements {
     uint64_t below = 0;
   };
 
-  bool ordered() const { return kind_ == ElementKind::kPosition || kind_ == ElementKind::kScore; }
+  bool ordered() const { return is_ordered(kind_); }
   Change& change(std::string_view id);
   lmdb_store::Place place(const Change& change, uint64_t word) const;
   void place_all();

@@ -16,7 +16,7 @@ void StateElements::show(const KeyState& state, ElementKind kind) {
   for (const ElementState& element : state.elements()) {
     if (element.kind == kind) elements_.push_back(&element);
   }
-  if (kind != ElementKind::kPosition && kind != ElementKind::kScore) return;
+  if (!is_ordered(kind)) return;
   std::sort(elements_.begin(), elements_.end(),
             [this](const ElementState* a, const ElementState* b) { return place_of(*a) < place_of(*b); });
 }
@@ -69,7 +69,7 @@ void StateElements::walk(uint64_t rank, bool backwards, Visitor f) {
 }
 
 uint64_t StateElements::rank(const lmdb_store::Place& place) {
-  if (kind_ != ElementKind::kPosition && kind_ != ElementKind::kScore) {
+  if (!is_ordered(kind_)) {
     const auto is_it = [&](const ElementState* element) { return element->id == place.id; };
     return static_cast<uint64_t>(std::find_if(elements_.begin(), elements_.end(), is_it) - elements_.begin());
   }

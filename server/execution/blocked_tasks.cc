@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "server/commands/data/stream_layout.h"
 
 namespace capstan {
 namespace {
@@ -10,12 +11,17 @@ namespace {
 const Awaited& awaited(const Task& task) { return static_cast<const Awaited&>(*task.state); }
 
 ElementKind awaited_kind(const Task& task) {
+  if (task.spec->group == "stream") return ElementKind::kEntry;
   return task.spec->group == "sorted-set" ? ElementKind::kScore : ElementKind::kPosition;
 }
 
-bool gives_elements(const KeyEffect& effect, ElementKind kind) {
+bool wakes_waiters(const KeyEffect& effect, ElementKind kind) {
+  if (kind == ElementKind::kEntry && effect.remove) return true;
   return std::any_of(effect.elements.begin(), effect.elements.end(), [kind](const ElementEffect& element) {
-    return element.kind == kind && element.action != ElementEffect::Action::kRemove;
+    if (element.kind != kind) return false;
+    const bool removes = element.action == ElementEffect::Action::kRemove;
+    if (kind != ElementKind::kEntry) return !removes;
+    return stream_section(element.id) == (removes ? StreamSection::kGroups : StreamSection::kEntries);
   });
 }
 
@@ -48,13 +54,21 @@ void BlockedTasks::add(std::unique_ptr<Task> task) {
   tasks_.emplace(turn, std::move(task));
 }
 
+void BlockedTasks::make_ready(const Key& key, Queue& queue) {
+  if (!std::exchange(queue.ready, true)) ready_.push_back(key);
+}
+
 void BlockedTasks::note(const Record& record) {
+  for (const Database database : record.clears) {
+    for (auto& [key, queue] : queues_) {
+      if (key.database == database && key.kind == ElementKind::kEntry) make_ready(key, queue);
+    }
+  }
   for (const KeyEffect& effect : record.keys) {
-    for (const ElementKind kind : {ElementKind::kPosition, ElementKind::kScore}) {
+    for (const ElementKind kind : {ElementKind::kPosition, ElementKind::kScore, ElementKind::kEntry}) {
+      if (!wakes_waiters(effect, kind)) continue;
       const auto queue = queues_.find(Key{effect.database, std::string(effect.key), kind});
-      if (queue == queues_.end() || queue->second.ready || !gives_elements(effect, kind)) continue;
-      queue->second.ready = true;
-      ready_.push_back(queue->first);
+      if (queue != queues_.end()) make_ready(queue->first, queue->second);
     }
   }
 }

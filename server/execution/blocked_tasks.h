@@ -46,7 +46,8 @@ class BlockedTasks {
   // Preconditions: its state is an Awaited, blocked_since_ms is set, and its caller has no other task here.
   void add(std::unique_ptr<Task> task);
 
-  // What a record did: keys that it gave elements for which somebody waits become ready.
+  // What a record did: keys that it gave elements for which somebody waits become ready. So do streams that it
+  // removed, or that lost a consumer group.
   void note(const Record& record);
   bool any_ready() const { return !ready_.empty(); }
   // Takes the key out that became ready first.
@@ -82,6 +83,7 @@ class BlockedTasks {
   // INT64_MAX: none.
   static int64_t deadline_ms(const Task& task);
   std::unique_ptr<Task> take_of(const Caller& caller);
+  void make_ready(const Key& key, Queue& queue);
 
   absl::btree_map<Turn, std::unique_ptr<Task>> tasks_;
   absl::flat_hash_map<Key, Queue> queues_;

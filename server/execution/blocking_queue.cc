@@ -24,7 +24,9 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
   while (Task* const task = blocked_.next(key, turn)) {
     Shard& shard = shards_[task->shard];
     if (!shard.serves(Level::kStrong)) return leave(shard.id());
-    const bool emptied = shard.digest(KeyRef(key.database, key.name), Level::kStrong, host_.turn.now_ms()) == 0;
+    // XREADGROUP ends with an error when its stream is gone.
+    const bool emptied = key.kind != ElementKind::kEntry &&
+                         shard.digest(KeyRef(key.database, key.name), Level::kStrong, host_.turn.now_ms()) == 0;
     if (emptied) return;
     Awaited& state = static_cast<Awaited&>(*task->state);
     state.woken_by = key.name;

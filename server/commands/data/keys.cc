@@ -39,6 +39,13 @@ Outcome type(Call& call) {
   return Outcome::kDone;
 }
 
+// A copy of a stream writes given IDs and consumer groups, which only the Raft log may do. True: the error is replied.
+bool refuse_weak_stream_copy(Call& call) {
+  if (call.eval().log().agreed() || call.eval().kind(call.key(1)) != ElementKind::kEntry) return false;
+  reply_error(call, "ERR renaming, copying or moving a stream needs the consistency level STRONG");
+  return true;
+}
+
 // Makes args[2] what args[1] is. Precondition: both are different keys and the first exists.
 Outcome rename_key(Call& call) {
   const KeyRef from = call.key(1);
@@ -55,6 +62,7 @@ Outcome reply_no_such_key(Call& call) { return reply_error(call, "ERR no such ke
 
 Outcome rename(Call& call) {
   if (!call.eval().exists(call.key(1))) return reply_no_such_key(call);
+  if (call.args[1] != call.args[2] && refuse_weak_stream_copy(call)) return Outcome::kDone;
   if (call.args[1] != call.args[2] && rename_key(call) == Outcome::kFetch) return Outcome::kFetch;
   call.reply().ok();
   return Outcome::kDone;
@@ -63,6 +71,7 @@ Outcome rename(Call& call) {
 Outcome renamenx(Call& call) {
   if (!call.eval().exists(call.key(1))) return reply_no_such_key(call);
   const bool renames = call.args[1] != call.args[2] && !call.eval().exists(call.key(2));
+  if (renames && refuse_weak_stream_copy(call)) return Outcome::kDone;
   if (renames && rename_key(call) == Outcome::kFetch) return Outcome::kFetch;
   call.reply().integer(renames);
   return Outcome::kDone;
@@ -103,6 +112,7 @@ Outcome copy(Call& call) {
   call.eval().notify_if_missing(from);
   const bool copies = call.eval().exists(from) && (options->replace || !call.eval().exists(to));
   if (copies) {
+    if (refuse_weak_stream_copy(call)) return Outcome::kDone;
     const Lookup copied = call.eval().copy(from, to);
     if (copied != Lookup::kFound) return refuse(call, copied);
     call.eval().notify(EventClass::kGeneric, "copy_to", to);
@@ -120,6 +130,7 @@ Outcome move(Call& call) {
   if (!call.eval().resident(to)) return Outcome::kFetch;
   const bool moves = call.eval().exists(from) && !call.eval().exists(to);
   if (moves) {
+    if (refuse_weak_stream_copy(call)) return Outcome::kDone;
     const Lookup copied = call.eval().copy(from, to);
     if (copied != Lookup::kFound) return refuse(call, copied);
     call.eval().remove(from);

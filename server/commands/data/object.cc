@@ -22,6 +22,7 @@ std::string_view string_encoding(std::string_view value) {
 std::string_view collection_encoding(ElementKind kind, uint8_t met) {
   using lmdb_store::Met;
   if (kind == ElementKind::kPosition) return "quicklist";
+  if (kind == ElementKind::kEntry) return "stream";
   if (kind == ElementKind::kMember) {
     return (met & (lmdb_store::kMetText | lmdb_store::kMetVeryMany)) != 0 ? "hashtable" : "intset";
   }

@@ -7,6 +7,7 @@
 #include "server/commands/data/kind_name.h"
 #include "server/commands/data/sibling_context.h"
 #include "server/commands/data/sorted_set.h"
+#include "server/commands/data/stream_layout.h"
 #include "server/commands/data/version_text.h"
 #include "server/eval/version_editor.h"
 
@@ -41,10 +42,11 @@ void write_sibling_source(resp::Writer& reply, Dot dot, Hlc hlc) {
   reply.integer(hlc.ms());
 }
 
-// Another type of the key is one sibling. Its value is an array: the type's name, then the contents.
+// Another type of the key is one sibling. Its value is an array: the type's name, then the contents. Of a
+// stream these are the IDs of its entries.
 void write_other_type(resp::Writer& reply, ElementKind kind, std::vector<const ElementState*>& elements) {
   std::sort(elements.begin(), elements.end(), [](const auto* a, const auto* b) { return a->id < b->id; });
-  const bool with_ids = has_id(kind) && kind != ElementKind::kPosition;
+  const bool with_ids = has_id(kind) && !ordered_by_id(kind);
   const bool with_values = kind != ElementKind::kMember;
   std::vector<std::pair<std::string_view, std::string>> contents;
   std::pair<Hlc, Dot> newest;
@@ -53,6 +55,10 @@ void write_other_type(resp::Writer& reply, ElementKind kind, std::vector<const E
     if (!holds_numbers(kind)) siblings.erase(siblings.begin(), siblings.end() - 1);
     for (Sibling& sibling : siblings) {
       newest = std::max(newest, {sibling.hlc, sibling.dot});
+      if (kind == ElementKind::kEntry) {
+        if (stream_section(element->id) != StreamSection::kEntries) continue;
+        sibling.value = StreamIdText(read_stream_id(element->id)).view();
+      }
       contents.emplace_back(element->id, std::move(sibling.value));
     }
   }

@@ -1,0 +1,215 @@
+// Commands that acknowledge pending entries, or hand them to another consumer.
+#include "server/commands/data/stream_arguments.h"
+#include "server/commands/data/stream_reply.h"
+
+namespace capstan {
+namespace {
+
+Outcome xack(Call& call, Stream& stream) {
+  if (!require_strong(call)) return Outcome::kDone;
+  call.eval().notify_if_missing(stream.elements().key());
+  int64_t acknowledged = 0;
+  if (std::optional<ConsumerGroup> group = ConsumerGroup::find(stream, call.args[2])) {
+    const std::optional<std::vector<StreamId>> ids = stream_id_set_arguments(call, 3);
+    if (!ids) return Outcome::kDone;
+    for (const StreamId id : *ids) {
+      const std::optional<PendingEntry> pending = group->find_pending(id);
+      if (!pending) continue;
+      group->remove_pending(*pending);
+      ++acknowledged;
+    }
+    stream.commit();
+  }
+  call.reply().integer(acknowledged);
+  return Outcome::kDone;
+}
+
+// --- claiming
+
+struct ClaimOptions {
+  int64_t min_idle_ms = 0;
+  int64_t delivered_ms = -1;  // negative or in the future: now
+  int64_t deliveries = -1;    // negative: count this delivery, unless just_id
+  bool force = false;
+  bool just_id = false;
+  StreamId last_id;
+};
+
+// Hands entries to the consumer args[3], and writes them as an array.
+class EntryClaimer {
+ public:
+  EntryClaimer(Call& call, Stream& stream, ConsumerGroup& group, const ClaimOptions& options)
+      : call_(call), stream_(stream), group_(group), options_(options), reply_start_(call.reply().position()) {}
+
+  void claim(StreamId id, const std::optional<PendingEntry>& pending) {
+    const int64_t now_ms = call_.eval().now_ms();
+    const std::optional<StreamEntry> entry = stream_.find(id);
+    if (!entry && pending) {
+      group_.remove_pending(*pending);
+      deleted_.push_back(id);
+    }
+    if (!entry || (!pending && !options_.force)) return;
+    if (pending && options_.min_idle_ms > 0 && now_ms - pending->delivered_ms < options_.min_idle_ms) return;
+    options_.just_id ? write_stream_id(call_.reply(), id) : write_stream_entry(call_.reply(), *entry);
+    ++claimed_;
+    if (!consumer_) consumer_ = active_consumer(stream_, group_, call_.args[3]);
+    const int64_t delivered_ms = options_.delivered_ms < 0 ? now_ms : std::min(options_.delivered_ms, now_ms);
+    const uint64_t counted = (pending ? pending->deliveries : 1) + (options_.just_id ? 0 : 1);
+    const uint64_t deliveries = options_.deliveries < 0 ? counted : static_cast<uint64_t>(options_.deliveries);
+    group_.set_pending({id, consumer_->number, delivered_ms, deliveries}, pending);
+  }
+
+  void finish() {
+    call_.reply().array_at(reply_start_, claimed_);
+    if (consumer_) group_.save(*consumer_);
+    stream_.commit();
+  }
+
+  uint64_t claimed() const { return claimed_; }
+  // Pending entries that were dropped because the stream no longer has them.
+  const std::vector<StreamId>& deleted() const { return deleted_; }
+
+ private:
+  Call& call_;
+  Stream& stream_;
+  ConsumerGroup& group_;
+  const ClaimOptions& options_;
+  const size_t reply_start_;
+  std::optional<StreamConsumer> consumer_;
+  uint64_t claimed_ = 0;
+  std::vector<StreamId> deleted_;
+};
+
+bool parse_claim_number(Call& call, size_t index, std::string_view what, int64_t& out) {
+  const std::optional<int64_t> number = resp::parse_integer(call.args[index]);
+  out = number.value_or(0);
+  const std::string_view command = call.spec->name == "xclaim" ? "XCLAIM" : "XAUTOCLAIM";
+  return number ||
+         reject_arguments(call, std::string("ERR Invalid ").append(what).append(" argument for ").append(command));
+}
+
+bool parse_claim_options(Call& call, size_t first, ClaimOptions& options) {
+  for (size_t i = first; i < call.args.size(); ++i) {
+    const std::string_view word = call.args[i];
+    const bool has_value = i + 1 < call.args.size();
+    if (same_word(word, "force")) {
+      options.force = true;
+    } else if (same_word(word, "justid")) {
+      options.just_id = true;
+    } else if (has_value && same_word(word, "idle")) {
+      int64_t idle_ms = 0;
+      if (!parse_claim_number(call, ++i, "IDLE option", idle_ms)) return false;
+      options.delivered_ms = call.eval().now_ms() - std::max<int64_t>(idle_ms, 0);
+    } else if (has_value && same_word(word, "time")) {
+      if (!parse_claim_number(call, ++i, "TIME option", options.delivered_ms)) return false;
+    } else if (has_value && same_word(word, "retrycount")) {
+      if (!parse_claim_number(call, ++i, "RETRYCOUNT option", options.deliveries)) return false;
+    } else if (has_value && same_word(word, "lastid")) {
+      const std::optional<StreamId> id = stream_id_argument(call, call.args[++i]);
+      if (!id) return false;
+      options.last_id = *id;
+    } else {
+      return reject_arguments(call, std::string("ERR Unrecognized XCLAIM option '").append(word).append("'"));
+    }
+  }
+  return true;
+}
+
+Outcome xclaim(Call& call, Stream& stream) {
+  constexpr size_t kFirstId = 5;
+  if (!require_strong(call)) return Outcome::kDone;
+  call.eval().notify_if_missing(stream.elements().key());
+  std::optional<ConsumerGroup> group = group_argument(call, stream, call.args[2]);
+  ClaimOptions options;
+  if (!group || !parse_claim_number(call, 4, "min-idle-time", options.min_idle_ms)) return Outcome::kDone;
+  std::vector<StreamId> ids;
+  for (const std::string_view text : call.args.subspan(kFirstId)) {
+    const std::optional<StreamId> id = parse_stream_id(text);
+    if (!id) break;
+    ids.push_back(*id);
+  }
+  if (!parse_claim_options(call, kFirstId + ids.size(), options)) return Outcome::kDone;
+  if (options.last_id > group->position().last_delivered)
+    group->set_position({options.last_id, group->position().entries_read});
+  EntryClaimer claimer(call, stream, *group, options);
+  for (const StreamId id : ids) {
+    stream.commit();  // an ID may be repeated
+    claimer.claim(id, group->find_pending(id));
+  }
+  claimer.finish();
+  return Outcome::kDone;
+}
+
+bool parse_autoclaim_options(Call& call, ClaimOptions& options, uint64_t& count) {
+  constexpr int64_t kMaxCount = INT64_MAX / 16;  // as in Redis
+  for (size_t i = 6; i < call.args.size(); ++i) {
+    if (i + 1 < call.args.size() && same_word(call.args[i], "count")) {
+      const int64_t given = resp::parse_integer(call.args[++i]).value_or(0);
+      if (given < 1 || given > kMaxCount) return reject_arguments(call, "ERR COUNT must be > 0");
+      count = static_cast<uint64_t>(given);
+    } else if (same_word(call.args[i], "justid")) {
+      options.just_id = true;
+    } else {
+      return reject_arguments(call, "ERR syntax error");
+    }
+  }
+  return true;
+}
+
+Outcome xautoclaim(Call& call) {
+  constexpr uint64_t kAttemptsPerEntry = 10;
+  ClaimOptions options;
+  uint64_t count = 100;
+  if (!parse_claim_number(call, 4, "min-idle-time", options.min_idle_ms)) return Outcome::kDone;
+  const std::optional<StreamInterval> interval = stream_interval_arguments(call, call.args[5], "+");
+  if (!interval || !parse_autoclaim_options(call, options, count) || !require_strong(call)) return Outcome::kDone;
+  Stream stream(call.eval(), call.key(1));
+  if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
+  call.eval().notify_if_missing(stream.elements().key());
+  std::optional<ConsumerGroup> group = group_argument(call, stream, call.args[2]);
+  if (!group) return Outcome::kDone;
+
+  resp::Writer& reply = call.reply();
+  const size_t start = reply.position();
+  const std::vector<PendingEntry> pending = group->pending({*interval, count * kAttemptsPerEntry + 1});
+  const size_t attempts = std::min(pending.size(), count * kAttemptsPerEntry);
+  EntryClaimer claimer(call, stream, *group, options);
+  size_t next = 0;
+  for (; next < attempts && claimer.claimed() + claimer.deleted().size() < count; ++next)
+    claimer.claim(pending[next].id, pending[next]);
+  claimer.finish();
+
+  // The cursor comes first in the reply, but is known only now.
+  const std::string entries(reply.out().view().substr(start));
+  reply.out().truncate(start);
+  reply.array(3);
+  write_stream_id(reply, next < pending.size() ? pending[next].id : StreamId());
+  reply.raw(entries);
+  reply.array(claimer.deleted().size());
+  for (const StreamId id : claimer.deleted()) write_stream_id(reply, id);
+  return Outcome::kDone;
+}
+
+constexpr KeyPositions kOneKey = {1, 1, 1};
+
+constexpr CommandSpec kCommands[] = {
+    collection_row("stream", "xack", -4, kWrite | kFast, kOneKey, on_stream<xack>, "RW UPDATE", "5.0.0",
+                   "O(log N) per ID", "Acknowledges pending entries", "<key:key> <group:string> <id:string>…"),
+    collection_row("stream", "xautoclaim", -6, kWrite | kFast, kOneKey, xautoclaim, "RW DELETE", "6.2.0",
+                   "O(M log N) for a COUNT of M", "Finds idle pending entries and hands them to a consumer",
+                   "<key:key> <group:string> <consumer:string> <min-idle-time:integer> <start:string> "
+                   "[COUNT <count:integer>] [JUSTID]",
+                   "nondeterministic_output"),
+    collection_row("stream", "xclaim", -6, kWrite | kFast, kOneKey, on_stream<xclaim>, "RW UPDATE", "5.0.0",
+                   "O(log N) per ID", "Hands the given pending entries to a consumer",
+                   "<key:key> <group:string> <consumer:string> <min-idle-time:integer> <id:string>… "
+                   "[IDLE <ms:integer>] [TIME <unix-time-milliseconds:unix-time>] [RETRYCOUNT <count:integer>] [FORCE] "
+                   "[JUSTID] [LASTID <last-id:string>]",
+                   "nondeterministic_output"),
+};
+
+}  // namespace
+
+std::span<const CommandSpec> stream_claim_commands() { return kCommands; }
+
+}  // namespace capstan
