@@ -43,6 +43,9 @@ capstan_batch(capstan-server key_commands commands/data/expire_options.cc comman
 capstan_batch(capstan-server collection_commands commands/data/blocking.cc commands/data/collection_scan.cc
     commands/data/hashes.cc commands/data/lists.cc commands/data/long_read.cc commands/data/multiple_pop.cc
     commands/data/random_elements.cc commands/data/geo_search.cc)
+capstan_batch(capstan-server stream_commands commands/data/consumer_group.cc commands/data/stream.cc
+    commands/data/stream_arguments.cc commands/data/stream_claims.cc commands/data/stream_groups.cc
+    commands/data/stream_info.cc commands/data/stream_reads.cc commands/data/stream_reply.cc commands/data/streams.cc)
 capstan_batch(capstan-server sorted_set_commands commands/data/sorted_set_ranges.cc commands/data/sorted_sets.cc
     commands/data/sets.cc)
 capstan_batch(capstan-server sorted_set_algebra commands/data/sorted_set_combinations.cc
@@ -91,7 +94,7 @@ endif()
 set_source_files_properties(admin/compatibility_test.cc config/config_test.cc PROPERTIES
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/group_simulation_test.cc
-    execution/executor_test.cc shard/shard_parts_test.cc
+    execution/executor_test.cc shard/shard_parts_test.cc commands/data/stream_test.cc
     BATCH admin/info_cluster_test.cc admin/topology_test.cc client/subscriptions_test.cc commands/data/arguments_test.cc
           commands/data/bits_test.cc commands/data/expire_options_test.cc commands/data/geohash_test.cc
           commands/data/lcs_test.cc commands/data/set_options_test.cc commands/data/slot_walk_test.cc

@@ -79,7 +79,7 @@ void Collection::contested_members(std::vector<std::string>& out) {
 }
 
 void Collection::complete(ElementView& element) {
-  if (kind_ != ElementKind::kPosition) return;
+  if (!ordered_by_id(kind_)) return;
   id_.clear();
   append_position(element.place, id_);
   element.place.id = id_;

@@ -12,7 +12,7 @@ namespace {
 constexpr ElementBase kFromZero;
 
 bool is_kind(uint8_t kind) {
-  return kind >= static_cast<uint8_t>(ElementKind::kField) && kind <= static_cast<uint8_t>(ElementKind::kPosition);
+  return kind >= static_cast<uint8_t>(ElementKind::kField) && kind <= static_cast<uint8_t>(ElementKind::kEntry);
 }
 
 constexpr size_t kLogNumberBytes = 2 + 8;

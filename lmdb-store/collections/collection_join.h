@@ -53,8 +53,7 @@ class Elements : public ElementsReader {
 
 // Whether a key of such elements is a collection that this knows.
 constexpr bool is_collection(ElementKind kind) {
-  return kind == ElementKind::kField || kind == ElementKind::kMember || kind == ElementKind::kScore ||
-         kind == ElementKind::kPosition;
+  return kind == ElementKind::kField || kind == ElementKind::kMember || is_ordered(kind);
 }
 // What a record may make of a key that is not there; nullopt: no collection.
 std::optional<ElementKind> collection_put_by(const KeyEffect& effect);

@@ -43,7 +43,7 @@ char* write_raw(char* to, std::string_view bytes) { return std::copy(bytes.begin
 }  // namespace
 
 Place place_by_id(ElementKind kind, std::string_view id) {
-  if (kind != ElementKind::kPosition) return {hash64(id), id};
+  if (!ordered_by_id(kind)) return {hash64(id), id};
   char word[kWordBytes] = {};
   const size_t in_word = std::min(id.size(), kWordBytes);
   std::copy_n(id.data(), in_word, word);

@@ -112,7 +112,7 @@ void Keyspace::prefetch_elements(std::span<const ElementAhead> elements) {
     if (const TableRow* const next = keys_.prefetch_row(element.key_hash); next != row) {
       row = next;
       const bool pages = row != nullptr && parse_collection_form(row->payload(), form) && form.large;
-      large = pages && form.kind != ElementKind::kPosition ? find_large(form.generation) : nullptr;
+      large = pages && !ordered_by_id(form.kind) ? find_large(form.generation) : nullptr;
     }
     if (large == nullptr) continue;
     const Place place = place_by_id(form.kind, element.id);

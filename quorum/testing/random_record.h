@@ -77,7 +77,7 @@ class RandomRecords {
     if (effect.action == Action::kSplice && !may_splice) effect.action = Action::kPut;
     if (has_id(effect.kind)) effect.id = text(12);
     // No position ends in 0 (position.h).
-    while (effect.kind == ElementKind::kPosition && effect.id.ends_with('\0')) effect.id.remove_suffix(1);
+    while (ordered_by_id(effect.kind) && effect.id.ends_with('\0')) effect.id.remove_suffix(1);
     if (effect.action == Action::kPut) {
       fill_put(effect);
     } else if (effect.action != Action::kRemove) {

@@ -58,6 +58,41 @@ SCRIPTS = {
         GETDEL a
         GETDEL a
     """,
+    "streams": r"""
+        XADD s NOMKSTREAM 1 f v
+        XADD s 1 f v
+        XADD s 1 f v
+        XADD s MAXLEN 1 2 f v
+        XADD s MAXLEN 5 3 f v
+        XGROUP CREATE s g 0
+        XGROUP CREATE t g 0 MKSTREAM
+        XGROUP CREATECONSUMER s g a
+        XGROUP CREATECONSUMER s g a
+        XREADGROUP GROUP g b STREAMS s >
+        XREADGROUP GROUP g c STREAMS s >
+        XCLAIM s g d 0 2
+        XAUTOCLAIM s g e 0 0
+        XACK s g 2
+        XGROUP SETID s g 0
+        XGROUP DELCONSUMER s g a
+        XGROUP DELCONSUMER s g a
+        XGROUP DESTROY s g
+        XSETID s 9
+        XDEL s 2
+        XDEL s 2
+        XTRIM s MAXLEN 0
+        XTRIM s MAXLEN 0
+        XLEN missing
+        XRANGE missing - +
+        XREAD STREAMS missing 0
+        XREADGROUP GROUP g c STREAMS missing >
+        XACK missing g 1
+        XCLAIM missing g c 0 1
+        XAUTOCLAIM missing g c 0 1
+        XPENDING missing g
+        XINFO STREAM missing
+        XDEL missing 1
+    """,
     "bits": r"""
         SETBIT b 7 1
         SETBIT b 7 1

@@ -12,9 +12,6 @@
 namespace capstan {
 namespace {
 
-// Commands behind it must not take effect before it does.
-bool blocks(const CommandSpec& spec) { return (spec.flags & kBlocking) != 0; }
-
 void close_if_over_limit(Connection& connection, std::string_view reply) {
   if (reply == kReplyOverLimit && (connection.session.flags & (kReplyOff | kReplySkip)) == 0) [[unlikely]]
     connection.close_for_output_limit();
@@ -217,7 +214,7 @@ std::unique_ptr<Task> Dispatcher::begin_task(Connection& connection, const Reque
   OwnedArguments arguments(words);
   connection.add_outstanding_bytes(arguments.bytes());
   std::unique_ptr<Task> task = make_task(origin, shard, request.consistency, *request.spec, std::move(arguments));
-  if (blocks(*request.spec)) {
+  if (may_block(*request.spec, words)) {  // later commands must not take effect before it
     connection.session.set(kStalled);
     task->on_done = answer_blocking;
   }
@@ -341,7 +338,7 @@ void Dispatcher::scatter(Connection& connection, const Request& request, const s
 // To a place that is open already. To other workers as a message in the batch, where that can say everything.
 void Dispatcher::send_part(Connection& connection, const Request& request, ShardId shard,
                            std::span<const std::string_view> words, const RequestOrigin& origin) {
-  if (blocks(*request.spec) || host_.executor().shard(shard) != nullptr || !request.consistency.is_basic()) {
+  if (may_block(*request.spec, words) || host_.executor().shard(shard) != nullptr || !request.consistency.is_basic()) {
     return host_.submit(owner(shard), begin_task(connection, request, shard, words, origin));
   }
   host_.mailbox().outgoing(owner(shard)).add_command({origin, request.spec, shard, 0, request.consistency}, words);

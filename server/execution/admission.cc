@@ -91,7 +91,7 @@ Admission::Verdict Admission::check(Task& task) {
   Shard& shard = shards_[task.shard];
   if (!shard.clustered()) return has_applied_token(task, shard) ? Verdict{} : refused(kNotRecentError);
   if (task.level() != Level::kStrong) {
-    if ((task.flags() & kBlocking) != 0) {
+    if (task.as<OwnedArguments>() && may_block(*task.spec, task.words())) {
       return refused("ERR a command that waits for elements needs the level STRONG where a shard has several replicas");
     }
     if (!task.remote && shards_.placement() == nullptr && shard.member() == nullptr) {

@@ -263,7 +263,9 @@ bool Executor::turn(int64_t now_ms) {
   bool more = false;
   bool parked = false;
   for (const auto& shard : shards_) {
+    const uint64_t expired_before = shard->stats().expired_keys;
     more |= shard->turn(now_ms);
+    if (shard->stats().expired_keys != expired_before && !blocked_.empty()) blocked_.note(shard->last_record());
     // Keys have expired.
     if (!shard->events().empty()) shard->clustered() ? pending_.hold_events(*shard) : runner_.publish_events(*shard);
     parked |= shard->overloaded();

@@ -69,7 +69,7 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
 
 void Forwarder::on_answer(unsigned node, const Answer& answer) {
   silent_.erase(node);
-  if (answer.outcome == Answer::Outcome::kBlocked) return on_blocked(answer.id, node);
+  if (answer.outcome == Answer::Outcome::kBlocked) return on_blocked(answer, node);
   const auto sent = calls_.find(answer.id);
   if (sent == calls_.end() || sent->second.node != node) return;  // the call has timed out
   std::unique_ptr<Task> task = take_call(answer.id);
@@ -93,7 +93,8 @@ std::unique_ptr<Task> Forwarder::take_call(uint64_t id) {
   return task;
 }
 
-void Forwarder::on_blocked(uint64_t id, unsigned node) {
+void Forwarder::on_blocked(const Answer& answer, unsigned node) {
+  const uint64_t id = answer.id;
   const auto found = calls_.find(id);
   // A call that was given up must not take an element.
   if (found == calls_.end() || found->second.node != node)
@@ -104,6 +105,7 @@ void Forwarder::on_blocked(uint64_t id, unsigned node) {
     task.blocked_since_ms = host_.turn.monotonic_now_ms();
     task.state = std::make_unique<Awaited>();
   }
+  if (!answer.more.empty()) static_cast<Awaited&>(*task.state).resume_point = answer.more[0];
   sent.blocked = true;
   sent.deadline_ms = INT64_MAX;
   blocked_calls_[task.reply_to.client] = id;

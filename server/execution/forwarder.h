@@ -59,7 +59,7 @@ class Forwarder {
   static constexpr unsigned kCallNumberBits = 48;
 
   std::unique_ptr<Task> take_call(uint64_t id);
-  void on_blocked(uint64_t id, unsigned node);
+  void on_blocked(const Answer& answer, unsigned node);
   void fail_calls(absl::FunctionRef<bool(const SentTask&)> lost);
 
   const ExecutorHost& host_;

@@ -25,11 +25,17 @@ constexpr std::string_view kInstead = "instead";
 constexpr std::string_view kDone = "done";
 constexpr std::string_view kRefused = "refused";
 constexpr std::string_view kBlocked = "blocked";
+constexpr std::string_view kResume = "resume";
 constexpr std::string_view kAsTimeout = "timeout";
 constexpr std::string_view kWithError = "error";
 constexpr std::string_view kAborted = "aborted";
 
 Error malformed(std::string_view what) { return {ErrorCode::kInvalid, "malformed " + std::string(what)}; }
+
+// Precondition: the task has blocked.
+std::string_view resume_point(const Task& task) {
+  return task.state ? static_cast<const Awaited&>(*task.state).resume_point : std::string_view();
+}
 
 void write_transaction(MessageWriter& message, const Transaction& transaction) {
   message.word(kExec);
@@ -79,6 +85,10 @@ void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
   if (task.blocked_since_ms != 0) {
     message.word(kBlocked);
     message.number(static_cast<uint64_t>(std::max<int64_t>(now_ms - task.blocked_since_ms, 0)));
+    if (!resume_point(task).empty()) {
+      message.word(kResume);
+      message.word(resume_point(task));
+    }
   }
 }
 
@@ -158,6 +168,8 @@ bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task&
   } else if (kind == kBlocked) {
     task.blocked_since_ms = now_ms - words.number<int64_t>();
     task.state = std::make_unique<Awaited>();
+  } else if (kind == kResume && task.state) {
+    static_cast<Awaited&>(*task.state).resume_point = words.next();
   } else {
     return false;
   }
@@ -273,19 +285,23 @@ void encode_answer(const Task& task, std::string_view reply, uint64_t weight, co
 
 namespace {
 
-void encode_short_answer(const Task& task, std::string_view outcome, resp::OutputBuffer& out) {
+void encode_short_answer(const Task& task, std::string_view outcome, resp::OutputBuffer& out,
+                         std::string_view detail = {}) {
   MessageWriter message(out);
   message.word(kAnswerMessage);
   message.word(kVersion);
   message.number(task.reply_to.place);
   message.word(outcome);
+  if (!detail.empty()) message.word(detail);
 }
 
 }  // namespace
 
 void encode_refusal(const Task& task, resp::OutputBuffer& out) { encode_short_answer(task, kRefused, out); }
 
-void encode_blocked(const Task& task, resp::OutputBuffer& out) { encode_short_answer(task, kBlocked, out); }
+void encode_blocked(const Task& task, resp::OutputBuffer& out) {
+  encode_short_answer(task, kBlocked, out, resume_point(task));
+}
 
 void encode_unsupported(std::span<const std::string_view> call, std::string_view node, resp::OutputBuffer& out) {
   MessageWriter message(out);
@@ -329,6 +345,7 @@ Result<Answer> decode_answer(std::span<const std::string_view> given) {
                    : kind == kBlocked ? Answer::Outcome::kBlocked
                                       : Answer::Outcome::kDone;
   if (!words.ok() || (answer.outcome == Answer::Outcome::kDone && kind != kDone)) return malformed("answer");
+  if (answer.outcome == Answer::Outcome::kBlocked) answer.more = words.rest();
   if (answer.outcome != Answer::Outcome::kDone) return answer;
   answer.weight = words.number<uint64_t>();
   answer.seen = words.value<Clock>();

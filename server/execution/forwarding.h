@@ -4,7 +4,8 @@
 //   call 1 <id> <client> <shard> <level> <protocol> <timeout ms> [once <client's own id> <serial>]
 //                                                [after <token>] [maxage <ms>] [w <quorum>] [r <quorum>] [seen <clock>]
 //                                                [maxreply <bytes>]
-//                                                [blocked <ms that it has waited for elements>] then one of
+//                                                [blocked <ms that it has waited for elements> [resume <point>]]
+//                                                then one of
 //                                                command <database> <name> <word>…
 //                                                exec <n> (<database> <key> <digest>)ⁿ (<database> <name> <m> <word>ᵐ)…
 //                                                watch (<database> <key>)…
@@ -15,7 +16,7 @@
 //   answer 1 <id> done <weight> <seen> <reply> <index> <holders>   of WAIT
 //   answer 1 <id> done 0 <seen> <error> refused                    of any call with an unknown command or option
 //   answer 1 <id> refused                                          does not lead; the task was not accepted
-//   answer 1 <id> blocked                                          waits for elements; another answer will follow
+//   answer 1 <id> blocked [<resume point>]                         waits for elements; another answer will follow
 //   unblock 1 <id> timeout|error                                   ends that, unless it has been served
 //
 // The name is the command's own, whatever a node's rename-command makes of it; the words are the client's. `client`

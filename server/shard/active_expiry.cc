@@ -22,7 +22,7 @@ bool ActiveExpiry::turn(int64_t now_ms) {
   for (const auto& [database, name] : keys) {
     // What is pending may be a new life of the key, or its removal.
     if (runner_.pending(database, name)) continue;
-    evaluation.effects().remove(database, name);
+    evaluation.effects().remove(database, evaluation.keep(name));  // the executor reads the record later
     evaluation.notify(EventClass::kExpired, "expired", KeyRef(database, name));
     ++removed;
   }

@@ -6,7 +6,8 @@
 //   .keys = {1, -1, 1}                       first, last, step: DEL key…; {1, -2, 1}: BLPOP key… timeout
 //   .keys = {.numkeys = 1}                   LMPOP numkeys key…; {1, 1, 1, 2}: ZUNIONSTORE destination numkeys key…
 //   .key_options = kOptions                  GEORADIUS key … [STORE destination]: see KeyOption
-// The last two need the flag kMovableKeys.
+//   .keys = {.streams = 1}                   XREAD … STREAMS key… id…
+// The last three need the flag kMovableKeys.
 #pragma once
 
 #include <cstdint>
@@ -88,6 +89,7 @@ struct KeyPositions {
   int last = 0;
   int step = 0;
   int numkeys = 0;  // the argument that says how many keys follow it; 0: there is none
+  int streams = 0;  // the first argument that may be the word STREAMS; 0: the command has no such word
 };
 
 // An option behind the arguments that a command always has. What follows its word is a key, or as many arguments that
@@ -122,6 +124,8 @@ struct Awaited : CommandState {
   int64_t timeout_ms = 0;  // from when it first found nothing; 0: no end
   // The key that got elements, while the command is run again for that: it looks at no other.
   std::optional<std::string_view> woken_by;
+  // What the command determined when it first ran (the IDs that XREAD's `$` stood for). It moves to the next leader.
+  std::string resume_point;
 };
 
 struct CommandSpec;
@@ -226,6 +230,11 @@ std::span<const CommandSpec> sorted_set_combination_commands();
 std::span<const CommandSpec> hash_commands();
 std::span<const CommandSpec> list_commands();      // lists as a whole
 std::span<const CommandSpec> list_end_commands();  // pushing, popping, moving
+std::span<const CommandSpec> stream_commands();
+std::span<const CommandSpec> stream_read_commands();
+std::span<const CommandSpec> stream_group_commands();
+std::span<const CommandSpec> stream_claim_commands();
+std::span<const CommandSpec> stream_info_commands();
 std::span<const CommandSpec> sort_commands();
 std::span<const CommandSpec> sibling_commands();
 std::span<const CommandSpec> blocking_commands();    // what waits for elements

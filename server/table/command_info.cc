@@ -108,6 +108,7 @@ std::vector<KeySpecification> key_specifications(const CommandSpec& spec) {
   using Search = KeySpecification::Search;
   std::vector<KeySpecification> specifications;
   if (spec.key_use.empty()) return specifications;
+  if (spec.keys.streams != 0) return {{Search::kOption, spec.keys.streams, -1, 1, 2, "STREAMS", use_of(spec.key_use)}};
   for (const std::string_view use : split_at(spec.key_use, "; ")) {
     const bool unknown = use.starts_with(kUnknownPlace);
     specifications.push_back({.search = unknown ? Search::kUnknown : Search::kRange,

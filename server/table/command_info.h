@@ -23,6 +23,7 @@ struct KeySpecification {
   int first = 0;  // kCounted: of the number; kOption: where options begin
   int last = 0;   // counted from `first`; negative: from the last argument
   int step = 1;
+  int limit = 0;                 // 2: only the first half of the remaining arguments are keys
   std::string_view option;       // kOption: the word before the key
   std::vector<std::string> use;  // as COMMAND writes it: "RW", "access", …
 };

@@ -54,6 +54,11 @@ constexpr Family kFamilies[] = {
     hash_commands,
     list_commands,
     list_end_commands,
+    stream_commands,
+    stream_read_commands,
+    stream_group_commands,
+    stream_claim_commands,
+    stream_info_commands,
     sort_commands,
     sibling_commands,
     blocking_commands,
@@ -78,7 +83,7 @@ class CommandTable {
     for (size_t i = 0; i < top.size(); ++i) adopt_subcommands(i);
     for (CommandSpec& row : rows_) {
       if (row.arity > 0) row.flags |= kTrailingLevel;
-      const bool movable = row.keys.numkeys != 0 || !row.key_options.empty();
+      const bool movable = row.keys.numkeys != 0 || row.keys.streams != 0 || !row.key_options.empty();
       CHECK(!movable || (row.flags & kMovableKeys) != 0, row.name);
     }
     for (size_t i = 0; i < top.size(); ++i) {

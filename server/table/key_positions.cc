@@ -14,6 +14,19 @@ size_t counted_keys(const CommandSpec& spec, std::span<const std::string_view> w
   return count > 0 && static_cast<uint64_t>(count) < counted.size() ? static_cast<size_t>(count) : 0;
 }
 
+StreamKeys stream_keys(std::span<const std::string_view> words) {
+  bool blocks = false;
+  for (size_t i = 1; i < words.size(); ++i) {
+    if (same_word(words[i], "streams")) {
+      const size_t rest = words.size() - i - 1;
+      return {i + 1, rest % 2 == 0 ? rest / 2 : 0, blocks};
+    }
+    blocks |= same_word(words[i], "block");
+    if (same_word(words[i], "group")) i += 2;  // a group or consumer may be named like an option
+  }
+  return {};
+}
+
 size_t key_of_option(const CommandSpec& spec, const KeyOption& option, std::span<const std::string_view> words) {
   if (option.other_arguments > 0) return 0;
   const std::span<const KeyOption> options = spec.key_options;

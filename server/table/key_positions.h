@@ -16,6 +16,19 @@ size_t counted_keys(const CommandSpec& spec, std::span<const std::string_view> w
 // Where the key of an option stands; 0: the option is not there.
 size_t key_of_option(const CommandSpec& spec, const KeyOption& option, std::span<const std::string_view> words);
 
+// The keys of XREAD or XREADGROUP. There are none if the command is malformed.
+struct StreamKeys {
+  size_t first = 0;
+  size_t count = 0;
+  bool blocks = false;  // the option BLOCK is given
+};
+StreamKeys stream_keys(std::span<const std::string_view> words);
+
+// Whether the command may wait for elements. XREAD and XREADGROUP do so only with BLOCK.
+inline bool may_block(const CommandSpec& spec, std::span<const std::string_view> words) {
+  return (spec.flags & kBlocking) != 0 && (spec.keys.streams == 0 || stream_keys(words).blocks);
+}
+
 // Calls f(index) for the words that are keys, in the order of COMMAND GETKEYS. Precondition: the arity is right.
 template <typename F>
 void for_each_key(const CommandSpec& spec, std::span<const std::string_view> words, F f) {
@@ -29,6 +42,8 @@ void for_each_key(const CommandSpec& spec, std::span<const std::string_view> wor
     return;
   const size_t counted = keys.numkeys == 0 ? 0 : counted_keys(spec, words);
   for (size_t i = 1; i <= counted; ++i) f(static_cast<size_t>(keys.numkeys) + i);
+  const StreamKeys streams = keys.streams == 0 ? StreamKeys() : stream_keys(words);
+  for (size_t i = 0; i < streams.count; ++i) f(streams.first + i);
   for (const KeyOption& option : spec.key_options) {
     if (const size_t key = key_of_option(spec, option, words); key != 0) f(key);
   }

@@ -53,7 +53,7 @@ void write_key_specification(resp::Writer& writer, const KeySpecification& speci
     return write_search(writer, "find_keys", "keynum", {{"keynumidx", 0}, {"firstkey", 1}, {"keystep", 1}});
   }
   write_search(writer, "find_keys", "range",
-               {{"lastkey", specification.last}, {"keystep", specification.step}, {"limit", 0}});
+               {{"lastkey", specification.last}, {"keystep", specification.step}, {"limit", specification.limit}});
 }
 
 void write_command(resp::Writer& writer, const CommandSpec& spec) {
