@@ -9,6 +9,7 @@ from harness import durable, info, wait_for
 from stream_generator import StreamGenerator, StreamPair
 
 from suites.cluster_blocking import block, expect
+from suites.cluster_rebuild import lose_disk
 from suites.differential import round_of
 from suites.manual import code_blocks
 
@@ -29,6 +30,9 @@ def leader_and_followers(context):
     cluster.mend()
     leader = cluster.settle()
     cluster.wait_until_serves()
+    for node in cluster.nodes:
+        probe = local("XADD", "probe", "NOMKSTREAM", "*", "f", "v")
+        wait_for(lambda: not node.call(*probe).is_error, "%s takes weak writes to streams" % node, DEADLINE_S)
     cluster.insist(leader, "FLUSHALL")
     return cluster, leader, *cluster.others(leader)
 
@@ -139,7 +143,7 @@ def test_what_needs_strong(context):
         assert reply.is_error and b"level STRONG" in reply.value, (line, reply)
     assert leader.call("VERSION", "s") == before
     for line in ("XREAD STREAMS s 0", "XRANGE s - +", "XPENDING s g", "XINFO GROUPS s"):
-        assert leader.call("CONSISTENCY", "EVENTUAL", *line.split()) == leader.call(*line.split())
+        assert leader.call(*local(*line.split())) == leader.call(*line.split())
 
 
 def test_weak_appends_during_a_partition(context):
@@ -149,6 +153,8 @@ def test_weak_appends_during_a_partition(context):
     for node in (near, apart):
         wait_for(lambda: node.call(*local("EXISTS", "p")).value == 1, "the group spreads", DEADLINE_S)
     cluster.isolate(apart)
+    leader.call("XADD", "mixed", 1, "f", "v")
+    apart.call(*local("SET", "mixed", "text"))
     added = {
         node: [node.call(*local("XADD", "p", "7-*", "from", node.name)).value for _ in range(20)]
         for node in cluster.nodes
@@ -163,12 +169,28 @@ def test_weak_appends_during_a_partition(context):
     while len(late) < 20:
         late += ids_of(consumer.call(*read).plain()[0][1])
     assert late == added[apart]
+    assert [each[0] for each in leader.call("SIBLINGS", "mixed").plain()[1]] == [b"text", [b"stream", b"1-0"]]
     entries = leader.call("XRANGE", "p", "-", 7).plain()
     assert len(entries) == 60
     assert dict(entries) == {each: [b"from", node.name.encode()] for node, ids in added.items() for each in ids}
     for node in cluster.nodes:
         wait_for(lambda: node.call(*local("XRANGE", "p", "-", 7)).plain() == entries, "replicas agree", DEADLINE_S)
     assert leader.call("XINFO", "GROUPS", "p").plain()[0][-4:] == [b"entries-read", 61, b"lag", 0]
+
+
+def test_waiting_consumers_follow_a_handover(context):
+    cluster, leader, follower, _ = leader_and_followers(context)
+    leader.call("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
+    consumers = block(cluster.nodes, "XREADGROUP", "GROUP", "g", "c", "COUNT", 1, "BLOCK", 0, "STREAMS", "s", ">")
+
+    def handed_over():
+        leader.ask("CAPSTAN", "TRANSFER", 0, follower.name)
+        return follower.role() == "master"
+
+    wait_for(handed_over, "the leadership moves", DEADLINE_S, 0.05)
+    cluster.settle()
+    added = [leader.call("XADD", "s", number, "f", "v").value for number in (1, 2, 3)]
+    assert sorted(ids_of(consumer.read().plain()[0][1])[0] for consumer in consumers) == added
 
 
 def test_waiting_readers_miss_nothing_in_a_failover(context):
@@ -195,3 +217,18 @@ def test_random_sequences_through_a_follower(context):
         cluster.wait_until_serves()
 
     compare_rounds(context, follower, 400, [fail_over, fail_over])
+
+
+def test_a_lost_disk_is_refilled(context):
+    _, leader, follower, _ = leader_and_followers(context)
+    with leader.connect() as client:
+        client.pipeline([["XADD", "s", "*", "f", "%0800d" % number] for number in range(4000)])
+        client.call("XGROUP", "CREATE", "s", "g", 0)
+        client.call("XREADGROUP", "GROUP", "g", "c", "COUNT", 500, "STREAMS", "s", ">")
+        client.call("SAVE")
+    lose_disk(follower)
+    follower.start()
+    version = leader.call("VERSION", "s").raw
+    wait_for(lambda: follower.call(*local("VERSION", "s")).raw == version, "the stream is copied", 2 * DEADLINE_S)
+    whole = ("XINFO", "STREAM", "s", "FULL", "COUNT", 0)
+    assert follower.call(*local(*whole)).raw == leader.call(*whole).raw

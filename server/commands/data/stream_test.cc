@@ -100,6 +100,14 @@ class StreamHistory {
     }
   }
 
+  void check_old_protocol() {
+    replicas_[0].evaluation.set_protocol_version(kReleasedProtocol);
+    const size_t records = records_.size();
+    BOOST_TEST(run(replicas_[0], {"XADD", "t", "*", "f", "v"}).starts_with("-ERR streams are not available"));
+    BOOST_TEST(run(replicas_[0], {"XGROUP", "CREATE", "t", "g", "0", "MKSTREAM"}).starts_with("-ERR streams"));
+    BOOST_TEST(records_.size() == records);
+  }
+
  private:
   std::string draw(uint64_t below) { return std::to_string(random_.below(below)); }
   void create_group() { run(replicas_[0], {"XGROUP", "CREATE", "s", "g", "0", "MKSTREAM"}); }
@@ -217,6 +225,8 @@ BOOST_AUTO_TEST_CASE(concurrent_appends_are_all_kept_and_delivered_once) {
 BOOST_AUTO_TEST_CASE(what_survives_a_concurrent_del_is_a_valid_stream) {
   for_stream_histories(&StreamHistory::check_concurrent_del);
 }
+
+BOOST_AUTO_TEST_CASE(no_stream_is_created_during_a_rolling_upgrade) { StreamHistory(1).check_old_protocol(); }
 
 BOOST_AUTO_TEST_SUITE_END()
 
