@@ -91,25 +91,28 @@ await() {  # folder, seconds, pattern, command…
   }
 }
 
-# Prints the ports that the configuration of a cluster node names: for clients, and for the other nodes.
+# Prints the ports that the configuration of a cluster node names: for clients, for the other nodes, and the rest.
 ports() {  # folder
   local port peers
   port=$(sed -n 's/^port //p' "$1/capstan.conf")
   peers=$(sed -n "s/^cluster node ${1##*/} .*cluster-port \([0-9]*\).*/\1/p" "$1/capstan.conf")
   echo "$port ${peers:-$((port + 10000))}"
+  sed -n 's/^\(redirect\|sentinel\)-port //p' "$1/capstan.conf"
 }
 
 # Prints a new node's configuration. Three nodes get conf/three-nodes; any other number gets consecutive ports that
 # begin with the port of its first node.
 configuration() {  # name
-  local first number
+  local first redirect number
   if ((${#nodes[@]} == 3)); then
     sed "s/^shards .*/shards $shards/" "conf/three-nodes/$1.conf"
     return
   fi
   first=$(sed -n 's/^port //p' conf/three-nodes/n1.conf)
+  redirect=$(sed -n 's/^redirect-port //p' conf/three-nodes/n1.conf)
   printf '%s\n' "# Node $1 of ${#nodes[@]} on one machine; conf/three-nodes/n1.conf explains these lines." '' \
-    "port $((first + ${1#n} - 1))" 'bind 127.0.0.1' "dir data/$1" "shards $shards" '' "cluster me $1"
+    "port $((first + ${1#n} - 1))" "redirect-port $((redirect + ${1#n} - 1))" \
+    'bind 127.0.0.1' "dir data/$1" "shards $shards" '' "cluster me $1"
   for ((number = 1; number <= ${#nodes[@]}; number++)); do
     echo "cluster node n$number 127.0.0.1:$((first + number - 1))"
   done

@@ -9,8 +9,8 @@ namespace {
 // As much as heartbeats tell: a leader that is known was heard within the last election timeout.
 void write_master(InfoText& text, const Replication& replication) {
   const bool up = replication.master != nullptr;
-  text.field("master_host", up ? std::string_view(replication.master->node->host) : "");
-  text.field("master_port", up ? replication.master->node->port : 0);
+  text.field("master_host", up ? std::string_view(replication.master->address.host) : "");
+  text.field("master_port", up ? replication.master->address.port : 0);
   text.field("master_link_status", up ? "up" : "down");
   text.field("master_last_io_seconds_ago", up ? 0 : -1);
   text.field("master_sync_in_progress", replication.rebuilding ? 1 : 0);
@@ -26,8 +26,8 @@ void write_followers(InfoText& text, const Replication& replication) {
   text.field("connected_slaves", replication.followers.size());
   for (size_t i = 0; i < replication.followers.size(); ++i) {
     const Replication::Follower& follower = replication.followers[i];
-    text.field("slave" + std::to_string(i), "ip=" + follower.member->node->host +
-                                                ",port=" + std::to_string(follower.member->node->port) +
+    text.field("slave" + std::to_string(i), "ip=" + follower.member->address.host +
+                                                ",port=" + std::to_string(follower.member->address.port) +
                                                 ",state=" + (follower.rebuilding ? "send_bulk" : "online") +
                                                 ",offset=" + std::to_string(follower.offset) + ",lag=0");
   }
@@ -75,6 +75,14 @@ void write_cluster(InfoText& text, const InfoContext& context) {
   if (peers == nullptr) return;
   text.field("cluster_protocol_version", peers->compatibility().version());
   text.field("cluster_resolve_policy_mismatch", peers->compatibility().nodes_with_other_policies());
+}
+
+void write_sentinel(InfoText& text, const InfoContext& context) {
+  text.field("sentinel_masters", 1);
+  text.field("sentinel_tilt", 0);
+  text.field("sentinel_tilt_since_seconds", -1);
+  text.zeros({"sentinel_running_scripts", "sentinel_scripts_queue_length", "sentinel_simulate_failure_flags"});
+  text.field("master0", SentinelView(context.topology, context.settings, context.client).summary());
 }
 
 void write_quorum(InfoText& text, const InfoContext& context) {

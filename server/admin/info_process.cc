@@ -52,7 +52,8 @@ void write_server(InfoText& text, const InfoContext& context) {
   text.field("redis_git_sha1", "00000000");
   text.field("redis_git_dirty", 0);
   text.field("redis_build_id", "0");
-  text.field("redis_mode", context.settings.cluster ? "cluster" : "standalone");
+  const bool sentinel = context.client.listener == ListenerKind::kSentinel;
+  text.field("redis_mode", sentinel ? "sentinel" : context.settings.cluster ? "cluster" : "standalone");
   text.field("os", operating_system());
   text.field("arch_bits", 64);
   text.field("monotonic_clock", "POSIX clock_gettime");
@@ -62,7 +63,7 @@ void write_server(InfoText& text, const InfoContext& context) {
   text.field("process_id", getpid());
   text.field("process_supervised", context.settings.supervised ? "systemd" : "no");
   text.field("run_id", context.node.run_id());
-  text.field("tcp_port", context.settings.port);
+  text.field("tcp_port", sentinel ? context.settings.sentinel_port : context.settings.port);
   text.field("server_time_usec", context.now_ms * 1000);
   text.field("uptime_in_seconds", uptime_ms / 1000);
   text.field("uptime_in_days", uptime_ms / kDayMs);
@@ -103,6 +104,8 @@ void write_memory(InfoText& text, const InfoContext& context) {
   text.field("maxmemory_policy", "noeviction");
   write_allocator(text, use);
   text.field("mem_clients_normal", total(context.report, &WorkerReport::client_memory_bytes));
+  text.zeros({"mem_clients_slaves", "mem_not_counted_for_evict", "mem_replication_backlog", "active_defrag_running",
+              "lazyfree_pending_objects", "lazyfreed_objects"});
   text.field("mem_allocator", allocator_name());
   text.field("cache_memory", context.settings.cache_memory);
   text.field("cache_memory_used", rows);

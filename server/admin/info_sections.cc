@@ -88,9 +88,7 @@ void write_stats(InfoText& text, const InfoContext& context) {
   text.real("instantaneous_input_kbps", traffic.rates.input_bytes_per_s / 1024);
   text.real("instantaneous_output_kbps", traffic.rates.output_bytes_per_s / 1024);
   text.field("rejected_connections", total(report, &WorkerReport::connections_rejected));
-  text.field("sync_full", 0);
-  text.field("sync_partial_ok", 0);
-  text.field("sync_partial_err", 0);
+  text.zeros({"sync_full", "sync_partial_ok", "sync_partial_err"});
   text.field("expired_keys", traffic.expired);
   text.field("evicted_keys", 0);  // what leaves memory stays on disk
   text.field("evicted_clients", 0);
@@ -99,8 +97,11 @@ void write_stats(InfoText& text, const InfoContext& context) {
   text.field("pubsub_channels", count_topics(report, TopicKind::kChannel));
   text.field("pubsub_patterns", count_topics(report, TopicKind::kPattern));
   text.field("pubsubshard_channels", count_topics(report, TopicKind::kShardChannel));
-  text.field("latest_fork_usec", 0);
-  text.field("total_forks", 0);
+  text.zeros({"latest_fork_usec", "total_forks", "total_eviction_exceeded_time", "current_eviction_exceeded_time",
+              "expired_time_cap_reached_count", "migrate_cached_sockets", "slave_expires_tracked_keys",
+              "active_defrag_hits", "active_defrag_misses", "active_defrag_key_hits", "active_defrag_key_misses",
+              "total_active_defrag_time", "current_active_defrag_time", "tracking_total_keys", "tracking_total_items",
+              "tracking_total_prefixes"});
   text.field("unexpected_error_replies", 0);
   text.field("total_error_replies", total(report, &WorkerReport::error_replies));
   text.field("client_query_buffer_limit_disconnections", total(report, &WorkerReport::query_buffer_disconnections));
@@ -170,6 +171,7 @@ constexpr InfoSection kSections[] = {
     {"errorstats", "Errorstats", true, write_errorstats},
     {"latencystats", "Latencystats", false, write_latencystats},
     {"cluster", "Cluster", true, write_cluster},
+    {"sentinel", "Sentinel", false, write_sentinel},
     {"quorum", "Quorum", true, write_quorum},
     {"raft", "Raft", true, write_raft},
     {"gossip", "Gossip", true, write_gossip},

@@ -3,12 +3,14 @@
 
 #include <cstdint>
 #include <cstdio>
+#include <initializer_list>
 #include <span>
 #include <string>
 #include <string_view>
 #include <type_traits>
 
 #include "server/admin/node_report.h"
+#include "server/admin/sentinel_view.h"
 #include "server/admin/topology.h"
 #include "server/config/settings.h"
 #include "server/process/memory_use.h"
@@ -30,6 +32,10 @@ class InfoText {
   requires std::is_arithmetic_v<T>
   void field(std::string_view name, T value) { field(name, std::string_view(std::to_string(value))); }
   void real(std::string_view name, double value, int digits = 2) { field(name, format(value, digits)); }
+  // Fields of Redis mechanisms that Capstan does not have, such as forks; monitoring tools expect them.
+  void zeros(std::initializer_list<std::string_view> names) {
+    for (const std::string_view name : names) field(name, 0);
+  }
   // The field, and <name>_human: "1.50M".
   void bytes(std::string_view name, uint64_t value);
   const std::string& text() const { return text_; }
@@ -48,6 +54,7 @@ struct InfoContext {
   const Topology& topology;
   MemoryUse memory;
   int64_t now_ms = 0;
+  SentinelView::Client client = {};
 };
 
 struct InfoSection {
@@ -67,6 +74,7 @@ void write_cpu(InfoText& text, const InfoContext& context);
 // info_cluster.cc: the shards' groups, and what of them Redis has words for.
 void write_replication(InfoText& text, const InfoContext& context);
 void write_replication(InfoText& text, const Topology& topology, std::string_view run_id);
+void write_sentinel(InfoText& text, const InfoContext& context);
 void write_quorum(InfoText& text, const InfoContext& context);
 void write_cluster(InfoText& text, const InfoContext& context);
 void write_raft(InfoText& text, const InfoContext& context);

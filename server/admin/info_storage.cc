@@ -19,16 +19,20 @@ void for_each_shard(const InfoContext& context, F f) {
 
 // What Redis calls a save is a flush here; its append-only file is the journal.
 void write_persistence(InfoText& text, const InfoContext& context) {
+  uint64_t changes = 0;
   uint64_t flushing = 0;
   uint64_t flushes = 0;
   bool failed = false;
   for_each_shard(context, [&](const ShardReport& shard) {
+    changes += shard.unflushed_records;
     flushing += shard.flushing;
     flushes += shard.stats.flushes;
     failed |= shard.stats.last_flush_failed;
   });
-  text.field("loading", 0);
-  text.field("async_loading", 0);
+  text.zeros({"loading", "async_loading", "current_cow_peak", "current_cow_size", "current_cow_size_age",
+              "current_fork_perc", "rdb_last_cow_size", "aof_last_cow_size", "module_fork_in_progress",
+              "module_fork_last_cow_size"});
+  text.field("rdb_changes_since_last_save", changes);
   text.field("rdb_bgsave_in_progress", context.node.saving() ? 1 : 0);
   text.field("rdb_last_save_time", context.node.last_save_ms() / 1000);
   text.field("rdb_last_bgsave_status", failed ? "err" : "ok");
@@ -37,11 +41,12 @@ void write_persistence(InfoText& text, const InfoContext& context) {
   text.field("rdb_saves", flushes);
   text.field("flushes_in_progress", flushing);
   text.field("aof_enabled", 1);
-  text.field("aof_rewrite_in_progress", 0);
+  text.field("aof_rewrite_in_progress", context.node.rewriting() ? 1 : 0);
+  text.field("aof_rewrites", context.node.rewrites());
   text.field("aof_rewrite_scheduled", 0);
   text.field("aof_last_rewrite_time_sec", -1);
   text.field("aof_current_rewrite_time_sec", -1);
-  text.field("aof_last_bgrewrite_status", "ok");
+  text.field("aof_last_bgrewrite_status", failed ? "err" : "ok");
   text.field("aof_last_write_status", "ok");  // a write that fails stops the server
   uint64_t in_use = 0;
   uint64_t unsynced = 0;
@@ -98,6 +103,7 @@ void write_keyspace(InfoText& text, const InfoContext& context) {
   std::array<uint64_t, kUserDatabases> keys{};
   std::array<uint64_t, kUserDatabases> expiring{};
   for_each_shard(context, [&](const ShardReport& shard) {
+    if (context.client.listener == ListenerKind::kRedirect && !shard.on_redirect_port) return;
     for (size_t i = 0; i < kUserDatabases; ++i) {
       keys[i] += shard.keys[i];
       expiring[i] += shard.expiring_keys[i];

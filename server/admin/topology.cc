@@ -28,6 +28,11 @@ std::string range_text(const Topology::SlotRange& range) {
   return range.first == range.last ? first : first + "-" + std::to_string(range.last);
 }
 
+size_t count_masters(const Topology& topology) {
+  return static_cast<size_t>(std::count_if(topology.members().begin(), topology.members().end(),
+                                           [](const auto& member) { return !member.leads.empty(); }));
+}
+
 void write_field(resp::Writer& writer, std::string_view name, std::string_view value) {
   writer.bulk(name);
   writer.bulk(value);
@@ -69,7 +74,8 @@ Topology::Topology(const cluster::Nodes* nodes, const ShardMap& map, std::vector
   std::sort(shards_.begin(), shards_.end(), [](const auto& a, const auto& b) { return a.id < b.id; });
   if (nodes == nullptr) return;
   for (const cluster::Node& node : nodes->all) {
-    members_.push_back({.node = &node, .id = node_id(nodes->cluster_name, node.name)});
+    members_.push_back(
+        {.node = &node, .id = node_id(nodes->cluster_name, node.name), .address = {node.host, node.port}});
   }
   self_ = find(nodes->me);
   CHECK(self_ != nullptr);
@@ -164,7 +170,7 @@ std::vector<Topology::Holder> Topology::holders(const ShardStatus& shard) const 
     if (member == nullptr) continue;
     const bool known = shard.leads || member == self_;
     const Holder holder{member, replica.node == shard.leader, known && replica.rebuilding,
-                        offset(shard, replica, *member)};
+                        offset(shard, replica, *member), replica.voter};
     const auto earlier =
         std::find_if(holders.begin(), holders.end(), [member](const Holder& other) { return other.member == member; });
     if (earlier == holders.end()) {
@@ -230,8 +236,8 @@ void write_role(const Topology& topology, resp::Writer& writer) {
     writer.array(replication.followers.size());
     for (const Replication::Follower& follower : replication.followers) {
       writer.array(3);
-      writer.bulk(follower.member->node->host);
-      writer.bulk(std::to_string(follower.member->node->port));
+      writer.bulk(follower.member->address.host);
+      writer.bulk(std::to_string(follower.member->address.port));
       writer.bulk(std::to_string(follower.offset));
     }
     return;
@@ -239,15 +245,15 @@ void write_role(const Topology& topology, resp::Writer& writer) {
   const bool connected = replication.master != nullptr;
   writer.array(5);
   writer.bulk("slave");
-  writer.bulk(connected ? std::string_view(replication.master->node->host) : "");
-  writer.integer(connected ? replication.master->node->port : 0);
+  writer.bulk(connected ? std::string_view(replication.master->address.host) : "");
+  writer.integer(connected ? replication.master->address.port : 0);
   writer.bulk(connected ? "connected" : "connect");
   writer.integer(connected ? static_cast<int64_t>(replication.offset) : -1);
 }
 
 // ---- CLUSTER
 
-// Without Redis' figures about gossip, of which there is none.
+// Without Redis' message counters.
 std::string cluster_info_text(const Topology& topology) {
   uint64_t assigned = 0;
   uint64_t with_leader = 0;
@@ -256,11 +262,10 @@ std::string cluster_info_text(const Topology& topology) {
     const Topology::SlotRange range = topology.slots(shard.id);
     const uint64_t slots = range.last - range.first + 1u;
     assigned += slots;
-    if (topology.leader(shard) != nullptr) with_leader += slots;
+    const Topology::Member* const leader = topology.leader(shard);
+    if (leader != nullptr && !leader->failing) with_leader += slots;
     epoch = std::max(epoch, shard.term);
   }
-  const auto size = std::count_if(topology.members().begin(), topology.members().end(),
-                                  [](const auto& member) { return !member.leads.empty(); });
   std::string text;
   const auto field = [&text](std::string_view name, std::string_view value) {
     text.append("cluster_").append(name).append(":").append(value).append("\r\n");
@@ -271,7 +276,7 @@ std::string cluster_info_text(const Topology& topology) {
   field("slots_pfail", "0");
   field("slots_fail", std::to_string(assigned - with_leader));
   field("known_nodes", std::to_string(topology.members().size()));
-  field("size", std::to_string(size));
+  field("size", std::to_string(count_masters(topology)));
   field("current_epoch", std::to_string(epoch));
   field("my_epoch", std::to_string(topology.self().epoch));
   return text;
@@ -284,7 +289,8 @@ std::string cluster_nodes_text(const Topology& topology) {
   for (const Topology::Member& member : topology.members()) {
     const cluster::Node& node = *member.node;
     const bool replica = member.replicates() && member.led.empty();
-    text.append(member.id).append(" ").append(node.host).append(":").append(std::to_string(node.port));
+    text.append(member.id).append(" ").append(member.address.host).append(":");
+    text.append(std::to_string(member.address.port_for_cluster_clients()));
     text.append("@").append(std::to_string(node.cluster_port)).append(" ");
     if (&member == &topology.self()) text.append("myself,");
     text.append(replica ? "slave" : "master").append(member.failing ? ",fail? " : " ");
@@ -308,12 +314,23 @@ std::vector<Topology::Holder> useful_holders(const Topology& topology, const Sha
   return holders;
 }
 
+// Clients give each node one role, so a master is never listed as another shard's replica. A replica without a
+// redirect port never sends a client back to the leader, so it is listed only `as_seeds`: redis-py forgets all nodes
+// that are not listed, and would not survive the loss of a sole master.
+std::vector<Topology::Holder> advertised(std::vector<Topology::Holder> holders, bool as_seeds) {
+  const auto hidden = [as_seeds](const Topology::Holder& holder) {
+    return !holder.member->replicates() || (holder.member->address.redirect_port == 0 && !as_seeds);
+  };
+  if (!holders.empty()) holders.erase(std::remove_if(holders.begin() + 1, holders.end(), hidden), holders.end());
+  return holders;
+}
+
 void write_shard_node(const Topology::Holder& holder, resp::Writer& writer) {
-  const cluster::Node& node = *holder.member->node;
+  const ClientAddress& node = holder.member->address;
   const bool named = !is_address(node.host);
   writer.map(named ? 8 : 7);
   write_field(writer, "id", holder.member->id);
-  write_number(writer, "port", node.port);
+  write_number(writer, "port", node.port_for_cluster_clients());
   write_field(writer, "ip", named ? std::string_view() : node.host);
   write_field(writer, "endpoint", node.host);
   if (named) write_field(writer, "hostname", node.host);
@@ -322,13 +339,11 @@ void write_shard_node(const Topology::Holder& holder, resp::Writer& writer) {
   write_field(writer, "health", holder.member->failing ? "failed" : holder.rebuilding ? "loading" : "online");
 }
 
-}  // namespace
-
-void write_cluster_slots(const Topology& topology, resp::Writer& writer) {
+void write_slot_ranges(const Topology& topology, bool as_seeds, resp::Writer& writer) {
   const size_t start = writer.position();
   size_t ranges = 0;
   for (const ShardStatus& shard : topology.shards()) {
-    const std::vector<Topology::Holder> holders = useful_holders(topology, shard);
+    const std::vector<Topology::Holder> holders = advertised(useful_holders(topology, shard), as_seeds);
     if (holders.empty()) continue;
     const Topology::SlotRange range = topology.slots(shard.id);
     ++ranges;
@@ -337,8 +352,8 @@ void write_cluster_slots(const Topology& topology, resp::Writer& writer) {
     writer.integer(range.last);
     for (const Topology::Holder& holder : holders) {
       writer.array(4);
-      writer.bulk(holder.member->node->host);
-      writer.integer(holder.member->node->port);
+      writer.bulk(holder.member->address.host);
+      writer.integer(holder.member->address.port_for_cluster_clients());
       writer.bulk(holder.member->id);
       writer.map(0);
     }
@@ -346,11 +361,21 @@ void write_cluster_slots(const Topology& topology, resp::Writer& writer) {
   writer.array_at(start, ranges);
 }
 
+}  // namespace
+
+void write_cluster_slots(const Topology& topology, resp::Writer& writer) {
+  write_slot_ranges(topology, count_masters(topology) < 2, writer);
+}
+
+void write_cluster_slots_without_seeds(const Topology& topology, resp::Writer& writer) {
+  write_slot_ranges(topology, false, writer);
+}
+
 void write_cluster_shards(const Topology& topology, resp::Writer& writer) {
   writer.array(topology.shards().size());
   for (const ShardStatus& shard : topology.shards()) {
     const Topology::SlotRange range = topology.slots(shard.id);
-    const std::vector<Topology::Holder> holders = topology.holders(shard);
+    const std::vector<Topology::Holder> holders = advertised(topology.holders(shard), count_masters(topology) < 2);
     writer.map(2);
     writer.bulk("slots");
     writer.array(2);
@@ -371,7 +396,7 @@ void write_capstan_nodes(const Topology& topology, resp::Writer& writer) {
     writer.map(9);
     write_field(writer, "name", node.name);
     write_field(writer, "id", member.id);
-    write_field(writer, "address", cluster::host_and_port(node.host, node.port));
+    write_field(writer, "address", cluster::host_and_port(member.address.host, member.address.port));
     write_number(writer, "cluster-port", node.cluster_port);
     write_name_or_null(writer, "zone", node.zone);
     write_truth(writer, "myself", &member == &topology.self());

@@ -10,7 +10,8 @@
 // - epoch: the term of the groups; of a node that leads, the highest one of the shards that it leads.
 // - offset: an index of log R. A node's offset is the sum of those of the shards that it leads or follows its master
 // in.
-// - fail?, failed: a node that this one is not connected to; or a replica of shards that this node leads, of which it
+// - fail?, failed: a node that this one is not connected to, or that gossip has declared dead; or a replica of shards
+// that this node leads, of which it
 //   has answered in none for an election timeout, and which is not known as the leader of another shard.
 #pragma once
 
@@ -22,6 +23,7 @@
 
 #include "cluster/nodes.h"
 #include "resp/writer.h"
+#include "server/node/client_address.h"
 #include "server/replication/shard_status.h"
 #include "server/table/gather.h"
 
@@ -36,6 +38,7 @@ class Topology {
   struct Member {
     const cluster::Node* node = nullptr;
     std::string id;
+    ClientAddress address;
     std::vector<ShardId> leads;    // in ascending order
     std::vector<ShardId> follows;  // the others that it holds
     std::vector<ShardId> led;      // of these: led by it until lately, and by nobody since, as far as is known
@@ -51,6 +54,7 @@ class Topology {
     bool leads = false;
     bool rebuilding = false;
     consensus::Index offset = 0;  // 0: not known to this node
+    bool voter = true;
   };
   struct SlotRange {
     Slot first = 0;
@@ -63,6 +67,10 @@ class Topology {
   Topology(const cluster::Nodes* nodes, const ShardMap& map, std::vector<ShardStatus> shards,
            const std::vector<bool>& connected = {});
   Topology(const Topology&) = delete;
+  Topology(Topology&&) = default;
+
+  // Replaces the listed address of members()[index] with the announced one.
+  void set_address(size_t index, ClientAddress address) { members_[index].address = std::move(address); }
 
   bool clustered() const { return nodes_ != nullptr; }
   // In order of their names; none of a single node.
@@ -122,6 +130,8 @@ void write_role(const Topology& topology, resp::Writer& writer);
 std::string cluster_info_text(const Topology& topology);
 std::string cluster_nodes_text(const Topology& topology);
 void write_cluster_slots(const Topology& topology, resp::Writer& writer);
+// Never lists a replica that has no redirect port, not even beside a sole master.
+void write_cluster_slots_without_seeds(const Topology& topology, resp::Writer& writer);
 void write_cluster_shards(const Topology& topology, resp::Writer& writer);
 
 // CAPSTAN NODES, SHARDS, SHARD.

@@ -21,7 +21,10 @@ std::vector<ShardStatus> seen_by_n3() {
 
 struct View {
   View(const std::string& me, std::vector<ShardStatus> shards, uint32_t all_shards = 3)
-      : nodes(three_nodes(me)), topology(&nodes, ShardMap(all_shards), std::move(shards)) {}
+      : nodes(three_nodes(me)), topology(&nodes, ShardMap(all_shards), std::move(shards)) {
+    for (size_t i = 0; i < nodes.all.size(); ++i)
+      topology.set_address(i, {nodes.all[i].host, nodes.all[i].port, nodes.all[i].port});
+  }
   cluster::Nodes nodes;
   Topology topology;
 
@@ -73,12 +76,19 @@ BOOST_AUTO_TEST_CASE(shards_have_all_slots_once) {
 }
 
 BOOST_AUTO_TEST_CASE(slots_name_the_leader_first) {
-  const std::string expected = "*3 *5 :0 :5461 " + kN1 + kN2 + kN3 + "*5 :5462 :10922 " + kN2 + kN1 + kN3 +
-                               "*5 :10923 :16383 " + kN1 + kN2 + kN3;
+  const std::string expected =
+      "*3 *4 :0 :5461 " + kN1 + kN3 + "*4 :5462 :10922 " + kN2 + kN3 + "*4 :10923 :16383 " + kN1 + kN3;
   BOOST_CHECK_EQUAL(View("n1", seen_by_n1()).write(write_cluster_slots), expected);
   BOOST_CHECK_EQUAL(View("n3", seen_by_n3()).write(write_cluster_slots), expected);
   const std::string in_resp2 = View("n1", seen_by_n1()).write(write_cluster_slots, resp::Protocol::kResp2);
-  BOOST_CHECK(in_resp2.starts_with("*3 *5 :0 :5461 *4 $8 10.0.0.1 :7001 " + bulk(id_of("n1")) + "*0 *4 "));
+  BOOST_CHECK(in_resp2.starts_with("*3 *4 :0 :5461 *4 $8 10.0.0.1 :7001 " + bulk(id_of("n1")) + "*0 *4 "));
+}
+
+BOOST_AUTO_TEST_CASE(replicas_without_redirect_ports_are_only_seeds) {
+  View view("n1", {led_by("n1", 0, 5)}, 1);
+  for (size_t i = 0; i < 3; ++i) view.topology.set_address(i, {view.nodes.all[i].host, view.nodes.all[i].port});
+  BOOST_CHECK_EQUAL(view.write(write_cluster_slots), "*1 *5 :0 :16383 " + kN1 + kN2 + kN3);
+  BOOST_CHECK_EQUAL(view.write(write_cluster_slots_without_seeds), "*1 *3 :0 :16383 " + kN1);
 }
 
 BOOST_AUTO_TEST_CASE(slots_without_a_leader_name_whoever_holds_them) {

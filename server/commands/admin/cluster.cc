@@ -32,7 +32,12 @@ Outcome nodes(Call& call) {
   });
 }
 
-Outcome slots(Call& call) { return reply_if_clustered(call, write_cluster_slots); }
+// After losing a master, ioredis sends commands to random listed nodes until one answers MOVED. It remembers its
+// start-up nodes, so it needs no replicas as seeds.
+Outcome slots(Call& call) {
+  const bool is_ioredis = call.session->name.starts_with("ioredis-cluster(");
+  return reply_if_clustered(call, is_ioredis ? write_cluster_slots_without_seeds : write_cluster_slots);
+}
 
 Outcome shards(Call& call) { return reply_if_clustered(call, write_cluster_shards); }
 

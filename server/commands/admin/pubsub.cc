@@ -1,9 +1,8 @@
 // Publish/subscribe. What a connection listens to is its worker's matter (Worker::subscribe); PUBLISH reaches the
-// subscribers of all workers, and PUBSUB asks all of them.
+// subscribers of all workers, and PUBSUB asks all workers of all nodes.
 #include <algorithm>
 #include <memory>
 #include <optional>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -135,67 +134,43 @@ Outcome spublish(Call& call) { return publish_message(call, true); }
 
 // ---- PUBSUB
 
-using Names = std::set<std::string>;
+using TopicCounts = SubscriberCounts::Counts;
 
-// What any connection of the node listens to and, if there is a pattern, that means; each name once.
-Outcome reply_names(Call& call, TopicKind kind, const std::optional<std::string>& pattern,
-                    void (*write)(resp::Writer&, const Names&)) {
-  auto parts = std::make_shared<std::vector<std::vector<std::string>>>(call.node->workers());
-  const LaterReply later(*call.session);
-  worker_of(*call.session)
-      .on_every_worker(
-          [parts, kind, pattern](Worker& worker) {
-            worker.pubsub().subscriptions().for_each_topic(kind, [&](const Topic& topic) {
-              if (!pattern || means_channel(*pattern, topic.name)) (*parts)[worker.index()].push_back(topic.name);
-            });
-          },
-          [parts, later, write](Worker&) {
-            Names names;
-            for (const std::vector<std::string>& part : *parts) names.insert(part.begin(), part.end());
-            resp::OutputBuffer out;
-            resp::Writer writer(out, later.protocol());
-            write(writer, names);
-            later.send(out.view());
-          });
+// Cluster clients ask every node and add up the answers, so only the plain port counts the whole cluster.
+template <typename Write>
+Outcome reply_from_counts(Call& call, TopicKind kind, bool by_name, Write write) {
+  SubscriberCounts::Query query{kind, by_name, {}};
+  for (const std::string_view word : call.args.subspan(2)) query.words.emplace(word);
+  const auto send = [later = LaterReply(*call.session), write](const TopicCounts& counts) {
+    resp::OutputBuffer out;
+    resp::Writer writer(out, later.protocol());
+    write(writer, counts);
+    later.send(out.view());
+  };
+  SubscriberCounts& counter = worker_of(*call.session).subscriber_counts();
+  call.session->listener == ListenerKind::kPlain ? counter.count_in_cluster(query, send)
+                                                 : counter.count_on_node(query, send);
   return Outcome::kLater;
 }
 
 Outcome reply_channels(Call& call, TopicKind kind) {
   if (call.args.size() > 3) return reply_wrong_subcommand(call, "PUBSUB");
-  std::optional<std::string> pattern;
-  if (call.args.size() == 3) pattern = call.args[2];
-  return reply_names(call, kind, pattern, [](resp::Writer& writer, const Names& names) {
-    writer.array(names.size());
-    for (const std::string& name : names) writer.bulk(name);
+  return reply_from_counts(call, kind, false, [](resp::Writer& writer, const TopicCounts& counts) {
+    writer.array(counts.by_topic.size());
+    for (const auto& [name, count] : counts.by_topic) writer.bulk(name);
   });
 }
 
 Outcome reply_subscribers(Call& call, TopicKind kind) {
-  const auto words = call.args.subspan(2);
-  const auto names = std::make_shared<const std::vector<std::string>>(words.begin(), words.end());
-  auto counts = std::make_shared<std::vector<std::vector<size_t>>>(call.node->workers());
-  const LaterReply later(*call.session);
-  worker_of(*call.session)
-      .on_every_worker(
-          [names, counts, kind](Worker& worker) {
-            for (const std::string& name : *names) {
-              const Topic* const topic = worker.pubsub().subscriptions().find(kind, name);
-              (*counts)[worker.index()].push_back(topic == nullptr ? 0 : topic->subscribers.size());
-            }
-          },
-          [names, counts, later](Worker&) {
-            resp::OutputBuffer out;
-            resp::Writer writer(out, later.protocol());
-            writer.array(2 * names->size());
-            for (size_t i = 0; i < names->size(); ++i) {
-              size_t sum = 0;
-              for (const std::vector<size_t>& part : *counts) sum += part[i];
-              writer.bulk((*names)[i]);
-              writer.integer(static_cast<int64_t>(sum));
-            }
-            later.send(out.view());
-          });
-  return Outcome::kLater;
+  const auto names = std::make_shared<const std::vector<std::string>>(call.args.begin() + 2, call.args.end());
+  return reply_from_counts(call, kind, true, [names](resp::Writer& writer, const TopicCounts& counts) {
+    writer.array(2 * names->size());
+    for (const std::string& name : *names) {
+      const auto found = counts.by_topic.find(name);
+      writer.bulk(name);
+      writer.integer(found == counts.by_topic.end() ? 0 : static_cast<int64_t>(found->second));
+    }
+  });
 }
 
 Outcome channels(Call& call) { return reply_channels(call, TopicKind::kChannel); }
@@ -204,8 +179,8 @@ Outcome numsub(Call& call) { return reply_subscribers(call, TopicKind::kChannel)
 Outcome shardnumsub(Call& call) { return reply_subscribers(call, TopicKind::kShardChannel); }
 
 Outcome numpat(Call& call) {
-  return reply_names(call, TopicKind::kPattern, std::nullopt, [](resp::Writer& writer, const Names& names) {
-    writer.integer(static_cast<int64_t>(names.size()));
+  return reply_from_counts(call, TopicKind::kPattern, false, [](resp::Writer& writer, const TopicCounts& counts) {
+    writer.integer(static_cast<int64_t>(counts.by_topic.size()));
   });
 }
 

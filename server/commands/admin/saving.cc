@@ -1,5 +1,5 @@
-// SAVE, BGSAVE, LASTSAVE: a durable checkpoint. Everything is durable by the journal already; a checkpoint flushes it
-// to LMDB, so that the next start has nothing to read from the journal.
+// SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE: a durable checkpoint. Everything is durable by the journal already; a
+// checkpoint flushes it to LMDB, so that the next start has nothing to read from the journal.
 #include <memory>
 #include <string>
 
@@ -22,7 +22,6 @@ void end_shard(Worker& caller, Checkpoint& checkpoint, const Result<>& result) {
   if (!result) checkpoint.result = result;
   if (--checkpoint.left > 0) return;
   if (!checkpoint.result) log_warning("a checkpoint failed: " + checkpoint.result.error().message);
-  caller.node().end_save(checkpoint.result.ok(), caller.now_ms());
   checkpoint.done(caller, checkpoint.result);
 }
 
@@ -41,12 +40,15 @@ void begin_checkpoint(Worker& caller, std::function<void(Worker&, const Result<>
       [](Worker&) {});
 }
 
+void end_save(Worker& worker, const Result<>& result) { worker.node().end_save(result.ok(), worker.now_ms()); }
+
 Outcome reply_in_progress(Call& call) { return reply_error(call, "ERR Background save already in progress"); }
 
 Outcome save(Call& call) {
   if (!call.node->begin_save()) return reply_in_progress(call);
   const LaterReply later(*call.session);
-  begin_checkpoint(worker_of(*call.session), [later](Worker&, const Result<>& result) {
+  begin_checkpoint(worker_of(*call.session), [later](Worker& worker, const Result<>& result) {
+    end_save(worker, result);
     resp::OutputBuffer out;
     resp::Writer writer(out, later.protocol());
     if (result) {
@@ -63,8 +65,17 @@ Outcome bgsave(Call& call) {
   const bool scheduled = call.args.size() == 2 && same_word(call.args[1], "schedule");
   if (call.args.size() > 1 && !scheduled) return reply_syntax_error(call);
   if (!call.node->begin_save()) return reply_in_progress(call);
-  begin_checkpoint(worker_of(*call.session), [](Worker&, const Result<>&) {});
+  begin_checkpoint(worker_of(*call.session), end_save);
   call.reply().simple("Background saving started");
+  return Outcome::kDone;
+}
+
+// The journal is the append-only file, and a checkpoint is what shortens it.
+Outcome bgrewriteaof(Call& call) {
+  if (!call.node->begin_rewrite())
+    return reply_error(call, "ERR Background append only file rewriting already in progress");
+  begin_checkpoint(worker_of(*call.session), [](Worker& worker, const Result<>&) { worker.node().end_rewrite(); });
+  call.reply().simple("Background append only file rewriting started");
   return Outcome::kDone;
 }
 
@@ -74,6 +85,14 @@ Outcome lastsave(Call& call) {
 }
 
 constexpr CommandSpec kCommands[] = {
+    {.name = "bgrewriteaof",
+     .arity = 1,
+     .flags = kAdmin | kNoscript | kNoAsyncLoading,
+     .run = bgrewriteaof,
+     .group = "server",
+     .since = "1.0.0",
+     .complexity = "O(N) for N changed rows",
+     .summary = "Begins a flush to LMDB, after which the journal is shortened"},
     {.name = "bgsave",
      .arity = -1,
      .flags = kAdmin | kNoscript | kNoAsyncLoading,

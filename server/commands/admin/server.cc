@@ -4,9 +4,12 @@
 #include "base/clock.h"
 #include "server/client/connection.h"
 #include "server/commands/admin/topology_reply.h"
+#include "server/commands/data/arguments.h"
+#include "server/commands/data/help.h"
 #include "server/node/node.h"
 #include "server/node/worker.h"
 #include "server/process/text.h"
+#include "server/process/version.h"
 
 namespace capstan {
 namespace {
@@ -19,7 +22,29 @@ Outcome monitor(Call& call) {
   return Outcome::kDone;
 }
 
-Outcome role(Call& call) { return reply_from_topology(call, write_role); }
+Outcome role(Call& call) {
+  if (call.session->listener != ListenerKind::kSentinel) return reply_from_topology(call, write_role);
+  call.reply().array(2);
+  call.reply().bulk("sentinel");
+  call.reply().array(1);
+  call.reply().bulk(call.session->host.settings().master_name());
+  return Outcome::kDone;
+}
+
+Outcome lolwut(Call& call) {
+  if (call.args.size() >= 3 && same_word(call.args[1], "version") && !integer_argument(call, 2)) return Outcome::kDone;
+  call.reply().verbatim("txt", "Redis ver. " + std::string(kRedisVersion) + "\n");
+  return Outcome::kDone;
+}
+
+Outcome list_modules(Call& call) {
+  call.reply().array(0);
+  return Outcome::kDone;
+}
+
+Outcome help(Call& call) {
+  return reply_help(call, "MODULE", {"LIST", "    An empty list: Capstan loads no modules."});
+}
 
 Outcome time(Call& call) {
   const int64_t now_us = wall_us();
@@ -52,7 +77,43 @@ Outcome shutdown(Call& call) {
   return Outcome::kLater;
 }
 
+constexpr CommandSpec kSubcommands[] = {
+    {.name = "help",
+     .arity = 2,
+     .flags = kLoading | kStale,
+     .run = help,
+     .group = "server",
+     .since = "5.0.0",
+     .complexity = "O(1)",
+     .summary = "Lists the subcommands"},
+    {.name = "list",
+     .arity = 2,
+     .flags = kAdmin | kNoscript,
+     .run = list_modules,
+     .group = "server",
+     .since = "4.0.0",
+     .complexity = "O(1)",
+     .summary = "Lists the loaded modules, of which there are none",
+     .tips = "nondeterministic_output_order"},
+};
+
 constexpr CommandSpec kCommands[] = {
+    {.name = "lolwut",
+     .arity = -1,
+     .flags = kReadonly | kFast,
+     .run = lolwut,
+     .group = "server",
+     .since = "5.0.0",
+     .complexity = "O(1)",
+     .summary = "Replies the Redis version that the server implements",
+     .syntax = "[VERSION <version:integer>]"},
+    {.name = "module",
+     .arity = -2,
+     .group = "server",
+     .since = "4.0.0",
+     .complexity = "that of the subcommand",
+     .summary = "Commands about modules",
+     .subcommands = kSubcommands},
     {.name = "monitor",
      .arity = 1,
      .flags = kAdmin | kNoscript | kLoading | kStale,

@@ -20,8 +20,17 @@ std::vector<ShardStatus> all_of(const ByWorker& workers) {
 
 Topology topology_of(Worker& worker, std::vector<ShardStatus> shards) {
   const auto& nodes = worker.settings().cluster;
-  return Topology(nodes ? &*nodes : nullptr, worker.dispatcher().shard_map(), std::move(shards),
-                  worker.node().peer_states().connections());
+  std::vector<bool> reachable = worker.node().peer_states().connections();
+  for (size_t i = 0; i < reachable.size(); ++i) {
+    if (worker.node().members().find(worker.node().peer_states().names()[i]).health == cluster::Health::kDead)
+      reachable[i] = false;
+  }
+  Topology topology(nodes ? &*nodes : nullptr, worker.dispatcher().shard_map(), std::move(shards), reachable);
+  for (size_t i = 0; i < topology.members().size(); ++i) {
+    if (auto address = client_address(worker, topology.members()[i].node->name))
+      topology.set_address(i, std::move(*address));
+  }
+  return topology;
 }
 
 Outcome reply_from_topology(Call& call, std::function<void(const Topology&, resp::Writer&)> write) {

@@ -1,0 +1,99 @@
+#include "server/client/redirector.h"
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+
+#include "server/client/client_host.h"
+#include "server/table/key_positions.h"
+
+namespace capstan {
+namespace {
+
+bool spans_keyspace(const CommandSpec& spec) {
+  return spec.scope == Scope::kEveryShard && spec.categories.starts_with("keyspace");
+}
+
+}  // namespace
+
+Redirector::Redirector(ClientHost& host, uint32_t shards) : host_(host), shards_(shards, {{}, monotonic_ms()}) {}
+
+void Redirector::set_route(ShardId shard, Route route) {
+  shards_[shard] = {std::move(route), host_.turn().monotonic_now_ms()};
+  resume_waiting();
+}
+
+void Redirector::resume_waiting() {
+  if (std::exchange(has_waiting_, false)) host_.clients().resume_postponed();
+}
+
+bool Redirector::covers(const Publication& publication) const {
+  const std::string_view channel = publication.channel;
+  const bool key_in_channel = channel.starts_with("__keyspace@");
+  if (!key_in_channel && !channel.starts_with("__keyevent@")) return true;
+  const std::string_view key = key_in_channel ? channel.substr(channel.find(':') + 1) : publication.message;
+  return covers(host_.dispatcher().shard_map().shard_of(key));
+}
+
+Redirector::Verdict Redirector::check(const Session& session, const CommandSpec& spec,
+                                      std::span<const std::string_view> words, const BasicConsistency& consistency) {
+  if (spans_keyspace(spec)) {
+    // No node would report the keys of a shard without a leader.
+    for (ShardId shard = 0; shard < shards_.size(); ++shard) {
+      if (!covers(shard) && shards_[shard].route.leader.empty()) return without_leader(shard, consistency);
+    }
+    return {};
+  }
+  if (spec.key_use == kNotKey) return {};  // shard channels reach every node
+  std::optional<Slot> slot;
+  for_each_key(spec, words, [&](size_t key) {
+    if (!slot) slot = slot_of(words[key]);
+  });
+  return slot ? check_slot(session, spec, *slot, consistency) : Verdict{};
+}
+
+Redirector::Verdict Redirector::check_slot(const Session& session, const CommandSpec& spec, Slot slot,
+                                           const BasicConsistency& consistency) {
+  const ShardMap& map = host_.dispatcher().shard_map();
+  const ShardId shard = map.shard_of(slot);
+  const Route& route = shards_[shard].route;
+  if (route.leads) return {};
+  if (route.has_replica && session.has(kLocalReads) && (spec.flags & kReadonly) != 0) return {};
+  // After MOVED a client would repeat the transaction on another connection, without the WATCH.
+  if (!session.watched.empty() && map.shard_of(session.watched.front().name) == shard) return {};
+  const std::string address = route.leader.empty() ? std::string() : address_of_(route.leader);
+  if (!address.empty()) return {.error = "MOVED " + std::to_string(slot) + " " + address};
+  return consistency.level == Level::kStrong ? without_leader(shard, consistency) : Verdict{};
+}
+
+// The timeout counts from the loss of the leader, so a long outage fails commands at once.
+Redirector::Verdict Redirector::without_leader(ShardId shard, const BasicConsistency& consistency) {
+  const int64_t timeout_ms = consistency.timeout_ms < 0 ? host_.settings().strong_timeout_ms : consistency.timeout_ms;
+  if (host_.turn().monotonic_now_ms() - shards_[shard].since_ms >= timeout_ms)
+    return {.error = "CLUSTERDOWN no leader for shard " + std::to_string(shard)};
+  has_waiting_ = true;
+  return {.wait = true};
+}
+
+void Redirector::narrow(const CommandSpec& spec, std::vector<Part>& parts) const {
+  if (!spans_keyspace(spec)) return;
+  if (spec.join == Join::kCursor) {
+    // A cursor of an earlier shard lies before all keys of a later one.
+    ShardId& shard = parts.front().shard;
+    while (shard + 1 < shards_.size() && !covers(shard)) ++shard;
+  }
+  std::erase_if(parts, [this](const Part& part) { return !covers(part.shard); });
+}
+
+void Redirector::reply_without_shards(const CommandSpec& spec, resp::Writer writer) {
+  if ((spec.flags & kWrite) != 0) return writer.error("READONLY You can't write against a read only replica.");
+  if (spec.join == Join::kSum) return writer.integer(0);
+  if (spec.join == Join::kPick) return writer.null();
+  if (spec.join == Join::kCursor) {
+    writer.array(2);
+    writer.bulk("0");
+  }
+  writer.array(0);
+}
+
+}  // namespace capstan

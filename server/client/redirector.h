@@ -1,0 +1,69 @@
+// The rules of the redirect port, where a node acts as a Redis Cluster node: MOVED for keys of shards that other nodes
+// lead, and scans and key events for its own shards only. Belongs to a worker, and knows the leaders of all shards.
+//
+// That knowledge may lag. A command that passes here is still forwarded if the leader has changed.
+#pragma once
+
+#include <functional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "server/client/session.h"
+#include "server/table/gather.h"
+
+namespace capstan {
+
+class Redirector {
+ public:
+  struct Route {
+    std::string leader;  // the node's name; empty: none is reachable
+    bool leads = false;  // this node
+    bool has_replica = false;
+  };
+  struct Verdict {
+    bool wait = false;  // for a leader; ClientSet::resume_postponed() is called when it is time to ask again
+    std::string error = {};
+  };
+  // Returns the host:port at which cluster clients reach a node, or nothing if the node is unknown.
+  using AddressOf = std::function<std::string(std::string_view node)>;
+
+  Redirector(ClientHost& host, uint32_t shards);
+
+  void set_addresses(AddressOf address_of) { address_of_ = std::move(address_of); }
+  void set_route(ShardId shard, Route route);
+  // Several times a second, so that commands which wait for a leader can time out.
+  void resume_waiting();
+
+  bool leads(ShardId shard) const { return shards_[shard].route.leads; }
+  // Whether scans, key counts and key events include the shard. With a single shard every node stands for the whole
+  // keyspace, as a Redis replica does.
+  bool covers(ShardId shard) const { return shards_.size() == 1 || leads(shard); }
+  // False for a keyspace notification about a shard that is not covered.
+  bool covers(const Publication& publication) const;
+
+  // An empty verdict lets the command run.
+  Verdict check(const Session& session, const CommandSpec& spec, std::span<const std::string_view> words,
+                const BasicConsistency& consistency);
+  // Limits the parts of DBSIZE, SCAN, FLUSHALL and similar commands to the covered shards. None may be left.
+  void narrow(const CommandSpec& spec, std::vector<Part>& parts) const;
+  // The reply of a command for which narrow() left no part.
+  static void reply_without_shards(const CommandSpec& spec, resp::Writer writer);
+
+ private:
+  struct Entry {
+    Route route;
+    int64_t since_ms = 0;
+  };
+
+  Verdict check_slot(const Session& session, const CommandSpec& spec, Slot slot, const BasicConsistency& consistency);
+  Verdict without_leader(ShardId shard, const BasicConsistency& consistency);
+
+  ClientHost& host_;
+  AddressOf address_of_;
+  std::vector<Entry> shards_;
+  bool has_waiting_ = false;
+};
+
+}  // namespace capstan

@@ -1,0 +1,25 @@
+// Where clients reach a node of the cluster.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+
+namespace capstan {
+
+class Worker;
+
+struct ClientAddress {
+  std::string host;
+  uint16_t port = 0;
+  uint16_t redirect_port = 0;  // 0: the node has none, or has not announced it yet
+  uint16_t sentinel_port = 0;  // likewise
+
+  uint16_t port_for_cluster_clients() const { return redirect_port != 0 ? redirect_port : port; }
+};
+
+// Returns nullopt if the cluster has no such node. Precondition: the worker's node is part of a cluster.
+std::optional<ClientAddress> client_address(Worker& worker, std::string_view node);
+
+}  // namespace capstan
