@@ -70,14 +70,16 @@ class Tree:
             text = text.replace(
                 "127.0.0.1:700%d\n" % number, "127.0.0.1:%d cluster-port %d\n" % (port, self.peer_ports[name])
             )
+        text = re.sub(r"(?m)^redirect-port \d+", "redirect-port %d" % free_port(), text)
         return text + "".join("%s %s\n" % pair for pair in SMALL_SEGMENTS.items())
 
     def use_consecutive_ports(self, count):
         """For `up --nodes`, which counts up from the port of n1 and adds 10000 for the cluster ports."""
-        offsets = [base + number for base in (0, 10000) for number in range(count)]
+        offsets = [base + number for base in (0, count, 10000) for number in range(count)]
         candidates = (free_port() for _ in range(1000))
         first = next(port for port in candidates if port < 22000 and all(is_available(port + n) for n in offsets))
         self.edit("conf/three-nodes/n1.conf", lambda text: re.sub(r"(?m)^port \d+", "port %d" % first, text))
+        self.edit("conf/three-nodes/n1.conf", lambda text: re.sub(r"(?<=redirect-port )\d+", str(first + count), text))
         self.ports = {"n%d" % (number + 1): first + number for number in range(count)}
 
     def hide_programs(self, *names):

@@ -62,6 +62,9 @@ capstan_batch(capstan-server-admin gossip admin/info_gossip.cc node/announcement
 capstan_batch(capstan-server-admin client_admin commands/admin/client.cc commands/admin/memory.cc
     commands/admin/slowlog.cc config/directive_values.cc table/syntax.cc config/value_text.cc
     config/config_rewrite.cc config/config_text.cc)
+capstan_batch(capstan-server-admin sentinel admin/sentinel_view.cc commands/admin/sentinel.cc
+    config/sentinel_options.cc client/redirector.cc node/client_address.cc node/leader_watch.cc
+    node/subscriber_counts.cc)
 capstan_batch(capstan-server-admin cluster_admin commands/admin/cluster.cc commands/admin/latency.cc
     commands/admin/saving.cc commands/admin/server.cc commands/admin/topology_reply.cc config/directives.cc
     admin/topology.cc)

@@ -100,9 +100,8 @@ class Side:
         return Reply("+", b"blocked", b"blocked")
 
     def do_settled(self, connection):
-        wait_for(
-            lambda: info(connection, "persistence").get("rdb_bgsave_in_progress", "0") == "0", "BGSAVE comes to its end"
-        )
+        jobs = ("rdb_bgsave_in_progress", "aof_rewrite_in_progress")
+        wait_for(lambda: "1" not in map(info(connection, "persistence").get, jobs), "background saves end")
         return Reply("+", b"settled", b"settled")
 
     def do_silent(self, connection):

@@ -8,6 +8,7 @@ import redis
 from redis.cluster import ClusterNode, RedisCluster
 from redis.exceptions import RedisClusterException
 
+from client_ports import REDIRECT, cluster_with_ports
 from cluster import CALM
 from harness import wait_for
 
@@ -18,7 +19,7 @@ shared = {}
 
 def setup(context):
     if not context.is_redis:
-        shared["cluster"] = context.cluster(directives=CALM)
+        shared["cluster"] = cluster_with_ports(context)
         shared["cluster"].settle()
     logging.getLogger("redis.cluster").setLevel(logging.CRITICAL + 1)  # it logs each node that is down
 
@@ -65,7 +66,7 @@ def test_redis_cli_cluster_commands(context):
         assert "[OK] All 16384 slots covered." in out and "2 additional replica(s)" in out, out
         code, out, err = run(["redis-cli", "--cluster", "info", place])
         assert code == 0 and "keys in 1 masters." in out, out + err
-        code, out, err = run(["redis-cli", "--cluster", "call", place, "GET", "k"])
+        code, out, err = run(["redis-cli", "--cluster", "call", place, "ECHO", "v"])
         assert code == 0 and out.count(": v") == 3, out + err
 
 
@@ -123,7 +124,7 @@ def test_redis_py_cluster(context):
     cluster = empty_cluster(context)
     leader = cluster.wait_for_leader()
     client = redis_cluster(cluster)
-    assert [(node.host, node.port) for node in client.get_primaries()] == [(leader.host, leader.port)]
+    assert [(node.host, node.port) for node in client.get_primaries()] == [(leader.host, leader.directives[REDIRECT])]
     assert len(client.get_replicas()) == 2 and client.ping(target_nodes=RedisCluster.ALL_NODES)
     assert client.set("k", "v", ex=100) and client.get("k") == "v" and 90 < client.ttl("k") <= 100
     assert client.incr("n", 41) == 41 and client.incrby("n", 1) == 42
@@ -220,7 +221,7 @@ def kill_the_leader(cluster):
 
 def test_ioredis_cluster(context):
     context.require_capstan()
-    cluster = context.cluster(directives=CALM)
+    cluster = cluster_with_ports(context)
     run_node(cluster, "ioredis_cluster.mjs", lambda: kill_the_leader(cluster))
 
 

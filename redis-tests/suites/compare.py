@@ -28,6 +28,11 @@ COVERED_ELSEWHERE = {
     "capstan|shards": "topology",
     "capstan|transfer": "cluster",
     "shutdown": "lifecycle",
+    **dict.fromkeys(
+        "sentinel sentinel|ckquorum sentinel|failover sentinel|get-master-addr-by-name sentinel|help sentinel|master "
+        "sentinel|masters sentinel|myid sentinel|replicas sentinel|sentinels sentinel|slaves".split(),
+        "cluster_sentinel",
+    ),
     "monitor": "compare/monitor",
 }
 

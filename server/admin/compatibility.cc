@@ -44,13 +44,22 @@ constexpr Difference kDifferences[] = {
      "`cache-memory` bounds the memory; what leaves it stays on disk"},
     {"`INFO` `evicted_keys`", "counts keys that are lost", "always 0", "the same"},
     {"`OBJECT FREQ`", "with an LFU policy a number", "always an error", "rows are evicted by recency alone"},
+    {"`OBJECT IDLETIME`", "seconds since the last access", "the same, but at most since the key was loaded into memory",
+     "access times are not stored on disk"},
+    {"`BGREWRITEAOF`", "rewrites the append-only file", "flushes all changes to LMDB", "that shortens the journal"},
+    {"`INFO` `rdb_changes_since_last_save`", "counts changed keys and elements", "counts records since the last flush",
+     "a command or transaction is one record"},
+    {"`LOLWUT VERSION 5`, `6`", "a picture and the version", "the version", "tools read only that"},
+    {"`CLIENT PAUSE WRITE` in a cluster", "no key is removed by expiry", "a STRONG read removes an expired key",
+     "another leader must not show it again"},
     {"`OBJECT ENCODING`", "how the value is stored", "how Redis would store it as it is",
      "what changed in place is not stored otherwise here"},
     {"the order of a hash's fields", "that of their coming, up to 512 short ones", "the same, but up to 128",
      "a row of more would be long to write anew with each change; neither server promises an order"},
     {"a score of −0", "`0` while the sorted set is small, else `-0`", "always `0`",
      "the order by score does not tell them apart"},
-    {"`ZRANGE … BYLEX` and its like, where scores differ", "unspecified", "as if all had the lowest score", "the same"},
+    {"`ZRANGE … BYLEX` and its like, where scores differ", "unspecified",
+     "exact if members ascend with their scores, else unspecified", "members are ordered by score first"},
     {"`OBJECT REFCOUNT`", "references to the object", "2147483647 for small integers, else 1",
      "nothing is shared here"},
     {"`DEBUG`", "many subcommands", "`SLEEP`, `OBJECT`, `SET-ACTIVE-EXPIRE`, `HELP`",
@@ -65,7 +74,8 @@ constexpr Difference kDifferences[] = {
      "it is what a client needs to know with `appendfsync everysec`"},
     {"`CLIENT SETINFO`", "of Redis 7.2", "there already", "today's client libraries send it when they connect"},
     {"`SET … IFEQ`", "of Redis 8.4", "there already", "a conditional write"},
-    {"`READONLY`, `READWRITE`", "an error without a cluster", "OK; reads are LOCAL", "they choose a level here"},
+    {"`READONLY`, `READWRITE`", "an error without a cluster", "OK; reads are LOCAL, except on the redirect port",
+     "they choose a level here"},
     {"`CLUSTER MEET`, `ADDSLOTS`, `SETSLOT`, `FAILOVER`, `RESET`, …", "change the topology", "unknown subcommands",
      "the configuration says which nodes there are, elections which of them leads"},
     {"`CLUSTER NODES`, `SHARDS`, `ROLE`, `INFO replication`", "a node is a master or a replica",
@@ -91,7 +101,7 @@ constexpr Difference kDifferences[] = {
     {"`PUBLISH` in `EXEC` of a client that listens to the channel itself", "the message is within the reply of `EXEC`",
      "it comes behind the reply, as in Redis 7.2", "as an element too many it breaks the protocol"},
     {"keyspace notifications in a cluster", "each node's subscribers hear of its own keys",
-     "subscribers of all nodes hear of all keys; what a leader that is lost did last may go unsaid",
+     "on the plain port, subscribers of all nodes hear of all keys; what a leader that is lost did last may go unsaid",
      "any node serves any key"},
     {"texts of `HELP`, `COMMAND DOCS`, `LATENCY DOCTOR`, `MEMORY DOCTOR`", "Redis'", "our own words",
      "they are for people"},
@@ -178,6 +188,9 @@ void write_commands(std::string& page) {
                  "brought the command, or `capstan` for ours. The arguments are written in the grammar of "
                  "`server/table/syntax.h`.");
   for (const RedisGroup& group : kRedisGroups) write_group(page, group);
+  write_group(page, {"sentinel",
+                     "sentinel|config sentinel|flushconfig sentinel|info-cache sentinel|monitor sentinel|remove "
+                     "sentinel|reset sentinel|set"});
 }
 
 void write_differences(std::string& page) {

@@ -22,6 +22,8 @@ ShardReport report_shard(const Executor& executor, Shard& shard) {
   report.memory_bytes = keyspace.memory_bytes();
   report.dirty_bytes = keyspace.dirty_bytes();
   report.rows = keyspace.rows();
+  for (const Dot& dot : keyspace.applied())
+    report.unflushed_records += dot.number - std::min(dot.number, keyspace.flushed()[dot.log]);
   report.stats = shard.stats();
   report.flushing = keyspace.flushing();
   return report;
@@ -67,7 +69,7 @@ WorkerReport report_worker(Worker& worker) {
   report.writes_parked = worker.executor().writes_parked();
   worker.clients().for_each([&report](Connection& connection) {
     report.largest_input_bytes = std::max<uint64_t>(report.largest_input_bytes, connection.input_bytes());
-    report.blocked_clients += connection.session.blocked != nullptr;
+    report.blocked_clients += connection.session.blocked != nullptr || connection.session.has(kPostponed);
     report.largest_output_bytes = std::max<uint64_t>(report.largest_output_bytes, connection.output_bytes());
     report.client_memory_bytes += sizeof(Connection) + connection.input_bytes() + connection.output().capacity();
   });
@@ -75,6 +77,7 @@ WorkerReport report_worker(Worker& worker) {
   report.errors = worker.stats().errors();
   for (const auto& shard : worker.executor().shards()) {
     report.shards.push_back(report_shard(worker.executor(), *shard));
+    report.shards.back().on_redirect_port = worker.host().redirector().covers(shard->id());
   }
   report.journal = report_journal(worker.journal());
   for (size_t kind = 0; kind < kTopicKinds; ++kind) {

@@ -21,6 +21,8 @@ struct ShardReport {
   uint64_t memory_bytes = 0;
   uint64_t dirty_bytes = 0;
   uint64_t rows = 0;
+  uint64_t unflushed_records = 0;
+  bool on_redirect_port = false;  // its keys count there
   Shard::Stats stats;
   bool flushing = false;
 };
@@ -60,7 +62,7 @@ struct WorkerReport {
   uint64_t forwarded_commands = 0;
   uint64_t turns = 0;
   uint64_t waiting_tasks = 0;
-  uint64_t blocked_clients = 0;  // that wait in WAIT or WAITAOF
+  uint64_t blocked_clients = 0;  // in a blocking command, or postponed
   bool writes_parked = false;
   uint64_t largest_input_bytes = 0;
   uint64_t largest_output_bytes = 0;

@@ -15,6 +15,7 @@ ClientHost::ClientHost(SharedClientState& shared, unsigned index, event_base* ba
       mailbox_(index, shared.mailboxes()),
       executor_({turn_, *this, peers}, random_.next()),
       dispatcher_(*this, settings->shards),
+      redirector_(*this, settings->shards),
       pubsub_(*this, std::move(broadcast)),
       monitors_(*this, shared.workers()),
       clients_(*this) {

@@ -15,6 +15,7 @@
 #include "server/client/mailbox.h"
 #include "server/client/monitor_feed.h"
 #include "server/client/pubsub.h"
+#include "server/client/redirector.h"
 #include "server/client/shared_client_state.h"
 #include "server/execution/executor.h"
 
@@ -45,6 +46,7 @@ class ClientHost final : public ReplySink {
   Mailbox& mailbox() { return mailbox_; }
   Executor& executor() { return executor_; }
   Dispatcher& dispatcher() { return dispatcher_; }
+  Redirector& redirector() { return redirector_; }
   PubSub& pubsub() { return pubsub_; }
   MonitorFeed& monitors() { return monitors_; }
   ClientSet& clients() { return clients_; }
@@ -100,6 +102,7 @@ class ClientHost final : public ReplySink {
   Mailbox mailbox_;
   Executor executor_;
   Dispatcher dispatcher_;
+  Redirector redirector_;
   PubSub pubsub_;
   MonitorFeed monitors_;
   ClientSet clients_;  // last: a connection may use the other parts while it is destroyed

@@ -27,7 +27,8 @@ ClientSet::~ClientSet() {
   }
 }
 
-void ClientSet::listen_on(int descriptor) {
+void ClientSet::listen_on(int descriptor, ListenerKind kind) {
+  listener_kinds_[descriptor] = kind;
   event* const accept_event = event_new(host_.base(), descriptor, EV_READ | EV_PERSIST, &ClientSet::on_accept, this);
   CHECK(accept_event != nullptr && event_add(accept_event, nullptr) == 0);
   accept_events_.push_back(accept_event);
@@ -41,11 +42,11 @@ void ClientSet::accept_all(int listener) {
   for (int i = 0; i < kMaxAccepts; ++i) {
     const int descriptor = accept4(listener, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (descriptor < 0) return;
-    add(descriptor);
+    add(descriptor, listener_kinds_.at(listener));
   }
 }
 
-Connection* ClientSet::add(int descriptor) {
+Connection* ClientSet::add(int descriptor, ListenerKind kind) {
   if (!host_.shared().admit_client(host_.settings().max_clients)) {
     host_.stats().counters().connections_rejected.add();
     constexpr std::string_view kRefusal = "-ERR max number of clients reached\r\n";
@@ -57,6 +58,7 @@ Connection* ClientSet::add(int descriptor) {
   const uint64_t id = host_.shared().next_client_id();
   auto& connection = connections_[id];
   connection = std::make_unique<Connection>(host_, descriptor, id);
+  connection->session.listener = kind;
   connection->open();
   return connection.get();
 }
@@ -139,7 +141,11 @@ void ClientSet::pause(int64_t until_ms, bool all) {
   paused_until_ms_ = until_ms;
   host_.set_flag(kPausedAll, until_ms != 0 && all);
   host_.set_flag(kPausedWrites, until_ms != 0 && !all);
-  if (until_ms != 0) return;
+  for (const auto& shard : host_.executor().shards()) shard->pause_expiry(until_ms != 0);
+  if (until_ms == 0) resume_postponed();
+}
+
+void ClientSet::resume_postponed() {
   for_each([this](Connection& connection) {
     if (!connection.session.has(kPostponed)) return;
     connection.session.set(kPostponed, false);

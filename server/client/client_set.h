@@ -20,8 +20,8 @@ class ClientSet {
   ~ClientSet();
 
   // These two take the descriptor over. add() returns nullptr if it refused the client because of maxclients.
-  void listen_on(int descriptor);
-  Connection* add(int descriptor);
+  void listen_on(int descriptor, ListenerKind kind);
+  Connection* add(int descriptor, ListenerKind kind = ListenerKind::kPlain);
   // These two skip connections that have closed.
   Connection* find(uint64_t client);
   template <typename F>
@@ -32,6 +32,8 @@ class ClientSet {
   }
   // CLIENT PAUSE; until_ms 0 ends it.
   void pause(int64_t until_ms, bool all);
+  // Has every postponed connection try its command again.
+  void resume_postponed();
   // At shutdown: no new connections and commands are taken.
   void stop_accepting();
 
@@ -71,6 +73,7 @@ class ClientSet {
 
   ClientHost& host_;
   std::vector<event*> accept_events_;
+  absl::flat_hash_map<int, ListenerKind> listener_kinds_;  // by descriptor
   std::vector<char> receive_buffer_;
   size_t received_bytes_ = 0;  // of it in use
   std::vector<Received> received_;

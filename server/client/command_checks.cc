@@ -1,5 +1,6 @@
 #include "server/client/command_checks.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "quorum/token.h"
@@ -37,6 +38,18 @@ std::string unknown_subcommand(const CommandSpec& container, std::string_view wo
   return "ERR unknown subcommand '" + std::string(word.substr(0, kMaxQuoted)) + "'. Try " + name + " HELP.";
 }
 
+// The sentinel port may have no password, so it offers nothing that touches data or other clients.
+bool is_offered(const Session& session, const CommandSpec& spec) {
+  static constexpr std::string_view kForSentinels[] = {
+      "auth",           "client",         "client|getname", "client|id", "client|info", "client|reply",
+      "client|setinfo", "client|setname", "hello",          "info",      "ping",        "psubscribe",
+      "punsubscribe",   "quit",           "role",           "subscribe", "unsubscribe"};
+  if (session.listener != ListenerKind::kSentinel || spec.group == "sentinel") return true;
+  const std::string name = command_full_name(spec);
+  return name.substr(0, name.find('|')) == "command" ||
+         std::find(std::begin(kForSentinels), std::end(kForSentinels), name) != std::end(kForSentinels);
+}
+
 }  // namespace
 
 CommandChecks::Next CommandChecks::validate(Connection& connection, Request& request) {
@@ -64,7 +77,7 @@ CommandChecks::Next CommandChecks::strip_prefix(Connection& connection, Request&
 
 CommandChecks::Next CommandChecks::resolve(Connection& connection, Request& request) {
   request.spec = commands_.look_up(request.words[0]);
-  if (request.spec == nullptr) {
+  if (request.spec == nullptr || !is_offered(connection.session, *request.spec)) {
     // A browser that was led here to make it send commands to this server: not one of its lines is one.
     if (same_word(request.words[0], "post") || same_word(request.words[0], "host:")) {
       connection.close_after_output();
@@ -75,7 +88,7 @@ CommandChecks::Next CommandChecks::resolve(Connection& connection, Request& requ
   }
   if (request.spec->subcommands.empty() || request.words.size() < 2) return Next::kGoOn;
   const CommandSpec* const subcommand = find_subcommand(*request.spec, request.words[1]);
-  if (subcommand == nullptr) {
+  if (subcommand == nullptr || !is_offered(connection.session, *subcommand)) {
     reject(connection, unknown_subcommand(*request.spec, request.words[1]));
     return Next::kAnswered;
   }
@@ -135,8 +148,21 @@ CommandChecks::Next CommandChecks::check(Connection& connection, Request& reques
 
 bool CommandChecks::postponed(const Connection& connection, const CommandSpec& spec) const {
   const uint32_t flags = host_.flags();
-  if ((flags & (kPausedAll | kPausedWrites)) == 0) return false;
+  if ((flags & (kPausedAll | kPausedWrites)) == 0 || connection.session.listener == ListenerKind::kSentinel)
+    return false;
   return (flags & kPausedAll) != 0 || involves(connection.session, spec, kWrite | kMayReplicate);
+}
+
+std::optional<CommandChecks::Next> CommandChecks::redirect(Connection& connection, const Request& request) {
+  const Session& session = connection.session;
+  if (session.listener != ListenerKind::kRedirect) return Next::kGoOn;
+  const bool inherits = session.multi_named_level && !request.own_level;
+  const Consistency level = inherits ? *session.queue_named_level : level_of(session, request);
+  const Redirector::Verdict verdict = host_.redirector().check(session, *request.spec, request.words, level);
+  if (verdict.wait) return std::nullopt;
+  if (verdict.error.empty()) return Next::kGoOn;
+  reject(connection, verdict.error, request.spec);
+  return Next::kAnswered;
 }
 
 CommandChecks::Next CommandChecks::queue(Connection& connection, const Request& request) {
@@ -169,7 +195,9 @@ CommandChecks::Next CommandChecks::queue(Connection& connection, const Request& 
 Consistency CommandChecks::level_of(const Session& session, const Request& request) const {
   if (request.own_level) return request.consistency;
   if (session.has(kOwnLevel)) return session.consistency;
-  if (session.has(kLocalReads) && (request.spec->flags & kReadonly) != 0) return {{Level::kLocal}};
+  // Cluster clients send READONLY on their own, and read from such connections when they have lost a master.
+  const bool local_reads = session.has(kLocalReads) && session.listener != ListenerKind::kRedirect;
+  if (local_reads && (request.spec->flags & kReadonly) != 0) return {{Level::kLocal}};
   return router_.configured_level(*request.spec, request.words);
 }
 

@@ -30,6 +30,8 @@ class CommandChecks {
   Next validate(Connection& connection, Request& request);
   // True if CLIENT PAUSE holds the command back.
   bool postponed(const Connection& connection, const CommandSpec& spec) const;
+  // Applies the rules of the redirect port. Returns nullopt if the command has to wait for a leader.
+  std::optional<Next> redirect(Connection& connection, const Request& request);
   // Queues the command if the connection is inside MULTI.
   Next queue(Connection& connection, const Request& request);
   // Replies an error, counts it, and makes an open transaction fail.

@@ -67,8 +67,8 @@ void Connection::open() {
     set_option(descriptor_, IPPROTO_TCP, TCP_NODELAY, 1);
     keep_alive(descriptor_, settings.tcp_keepalive_s);
   }
-  require_authentication(!settings.require_pass.empty());
-  if (settings.protected_mode && settings.require_pass.empty() && !peer.loopback) {
+  require_authentication(!settings.password_of(session.listener).empty());
+  if (settings.protected_mode && settings.password_of(session.listener).empty() && !peer.loopback) {
     push(
         "-DENIED this server has no password and is in protected mode: it serves clients of this machine only. "
         "Set requirepass, or protected-mode no where the network is trusted.\r\n");
@@ -86,7 +86,7 @@ std::string Connection::describe() const {
   std::string flags;
   if (session.has(kMonitoring)) flags += 'O';
   if (session.has(kSubscribed)) flags += 'P';
-  if (session.blocked) flags += 'b';
+  if (session.blocked || session.has(kPostponed)) flags += 'b';
   const bool transaction = session.has(kInMulti) || session.exec_commands > 0;
   if (transaction) flags += 'x';
   if (session.unix_socket) flags += 'U';

@@ -88,6 +88,8 @@ bool Dispatcher::take_batch(Connection& connection, std::string_view input, size
     if (parsed.in_parser) break;
   }
   if (ordinary) look_ahead(count);
+  if (ordinary && connection.session.listener != ListenerKind::kPlain)
+    limit_fast_path(connection.session.listener, count);
   for (size_t i = 0; i < count; ++i) {
     arguments_ = ahead_[i].words;
     if (ordinary && ahead_[i].fast && (connection.session.flags | host_.flags()) == 0) {
@@ -153,6 +155,13 @@ void Dispatcher::look_ahead(size_t commands) {
   }
   if (hashes_.size() > 1) first->keyspace().prefetch(hashes_);
   if (elements_.size() > 1) first->keyspace().prefetch_elements(elements_);
+}
+
+void Dispatcher::limit_fast_path(ListenerKind listener, size_t commands) {
+  for (Parsed& parsed : std::span(ahead_).first(commands)) {
+    parsed.fast &= listener == ListenerKind::kRedirect &&
+                   (parsed.shard == nullptr || host_.redirector().leads(parsed.shard->id()));
+  }
 }
 
 void Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
@@ -234,12 +243,14 @@ bool Dispatcher::run_slowly(Connection& connection) {
     session.set(kReplySkip);
   }
   if (checks_.validate(connection, request) == Next::kGoOn) {
-    if (checks_.postponed(connection, *request.spec)) {
+    const std::optional<Next> next =
+        checks_.postponed(connection, *request.spec) ? std::nullopt : checks_.redirect(connection, request);
+    if (!next) {
       session.set(kPostponed);
       return false;
     }
     session.last_command = request.spec;
-    if (checks_.queue(connection, request) == Next::kGoOn) {
+    if (next == Next::kGoOn && checks_.queue(connection, request) == Next::kGoOn) {
       if (CommandChecks::involves(session, *request.spec, kAfterOthers) && connection.outstanding() > 0) {
         session.set(kStalled);
         return false;
@@ -267,7 +278,7 @@ void Dispatcher::route(Connection& connection, Request& request) {
     return run_connection_command(connection, spec, request.words);
   }
   feed_monitors(session, spec, session.database, arguments_);
-  const Result<Router::Route> found = router_.route(spec, request.words);
+  Result<Router::Route> found = router_.route(spec, request.words);
   if (!found) return checks_.reject(connection, found.error().message, &spec);
   found->parts.empty() ? send_to_shard(connection, request, found->shard) : scatter(connection, request, found->parts);
 }
@@ -324,7 +335,13 @@ void Dispatcher::send_to_shard(Connection& connection, const Request& request, S
   send_part(connection, request, id, request.words, connection.session.origin(connection.open_place()));
 }
 
-void Dispatcher::scatter(Connection& connection, const Request& request, const std::vector<Part>& parts) {
+void Dispatcher::scatter(Connection& connection, const Request& request, std::vector<Part>& parts) {
+  if (connection.session.listener == ListenerKind::kRedirect) host_.redirector().narrow(*request.spec, parts);
+  if (parts.empty()) {
+    resp::OutputBuffer& out = connection.begin_reply();
+    Redirector::reply_without_shards(*request.spec, resp::Writer(out, connection.session.protocol));
+    return connection.end_reply(out);
+  }
   const uint64_t place = connection.open_place();
   auto gather = std::make_unique<Gather>(request.spec->join, parts.size(), host_.random());
   for (uint32_t i = 0; i < parts.size(); ++i) gather->set_keys(i, parts[i].keys);

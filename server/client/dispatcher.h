@@ -69,6 +69,7 @@ class Dispatcher {
 
   bool take_batch(Connection& connection, std::string_view input, size_t& done);
   void look_ahead(size_t commands);
+  void limit_fast_path(ListenerKind listener, size_t commands);
   void run_fast(Connection& connection, const Parsed& parsed);
   // False: the command is postponed, nothing has happened.
   bool run_slowly(Connection& connection);
@@ -77,7 +78,7 @@ class Dispatcher {
   void route(Connection& connection, Request& request);
   void run_connection_command(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
   void send_to_shard(Connection& connection, const Request& request, ShardId shard);
-  void scatter(Connection& connection, const Request& request, const std::vector<Part>& parts);
+  void scatter(Connection& connection, const Request& request, std::vector<Part>& parts);
   void run_here(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words, Shard& shard,
                 const BasicConsistency& consistency);
   void send_part(Connection& connection, const Request& request, ShardId shard, std::span<const std::string_view> words,

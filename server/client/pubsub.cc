@@ -41,9 +41,13 @@ struct OwnedPublication {
   std::string channel;
   std::string message;
   bool sharded;
+  bool sentinel_event;
   explicit OwnedPublication(const Publication& publication)
-      : channel(publication.channel), message(publication.message), sharded(publication.sharded) {}
-  Publication view() const { return {channel, message, sharded}; }
+      : channel(publication.channel),
+        message(publication.message),
+        sharded(publication.sharded),
+        sentinel_event(publication.sentinel_event) {}
+  Publication view() const { return {channel, message, sharded, std::nullopt, sentinel_event}; }
 };
 
 // Touched on the publisher's worker alone.
@@ -56,6 +60,13 @@ struct Tally {
     if (--left == 0) done(messages);
   }
 };
+
+bool may_receive(const Session& session, const Publication& publication, const Topic* pattern) {
+  if (session.listener == ListenerKind::kSentinel) return publication.sentinel_event;
+  // An application that subscribes to all its channels does not expect these.
+  if (publication.sentinel_event) return pattern == nullptr || pattern->name != "*";
+  return session.listener == ListenerKind::kPlain || session.host.redirector().covers(publication);
+}
 
 }  // namespace
 
@@ -110,7 +121,7 @@ size_t PubSub::publish_here(const Publication& publication) {
   std::optional<EncodedMessage> encoded;
   const auto give = [&](Subscriber& subscriber, const Topic* pattern) {
     Connection& connection = *subscriber.connection;
-    if (connection.dead()) return;
+    if (connection.dead() || !may_receive(connection.session, publication, pattern)) return;
     if (!encoded || encoded->pattern() != pattern) encoded.emplace(publication, pattern);
     connection.push(encoded->in(connection.session.protocol));
     ++messages;

@@ -14,6 +14,7 @@
 #include "base/ids.h"
 #include "resp/writer.h"
 #include "server/client/subscriptions.h"
+#include "server/config/listener.h"
 #include "server/execution/task.h"
 #include "server/table/command.h"
 #include "server/table/level.h"
@@ -31,7 +32,7 @@ enum SessionFlag : uint32_t {
   kReplySkipNext = 1u << 3,  // CLIENT REPLY SKIP was just executed
   kReplySkip = 1u << 4,      // … and this is the command it meant
   kStalled = 1u << 6,        // no command is taken before all replies are out
-  kPostponed = 1u << 7,      // CLIENT PAUSE: no command is taken before the pause is over
+  kPostponed = 1u << 7,      // no command is taken before CLIENT PAUSE ends, or a redirect has a leader to name
   kMonitoring = 1u << 8,
   kOwnLevel = 1u << 9,     // Session::consistency is set
   kLocalReads = 1u << 10,  // READONLY
@@ -66,6 +67,7 @@ class Session {
   // It has written at another level than STRONG: that it was answered does not say that a majority has it.
   bool wrote_alone = false;
 
+  ListenerKind listener = ListenerKind::kPlain;  // the port that the client came through
   Database database = 0;
   resp::Protocol protocol = resp::Protocol::kResp2;
   // Where the reply of the command that runs goes if it returns Outcome::kLater.

@@ -35,6 +35,7 @@ struct Publication {
   std::string_view message;
   bool sharded = false;               // SPUBLISH: to a shard channel
   std::optional<unsigned> only_node;  // when sent to other nodes; nullopt: to all
+  bool sentinel_event = false;
 };
 
 // What somebody listens to: it is there as long as it has a subscriber.

@@ -160,7 +160,37 @@ Result<> Configuration::read_arguments(std::span<const std::string_view> words, 
                                                              : wrong("a directive begins with --"));
     words = words.subspan(count);
   }
+  apply_sentinel_aliases();
   return errors();
+}
+
+SentinelOptions Configuration::sentinel_options() const {
+  const Directive& directive = *find_directive("sentinel");
+  Settings stored;
+  directive.store(stored, values_[directive_number(directive)]);
+  return stored.sentinel;
+}
+
+void Configuration::apply_sentinel_aliases() {
+  const SentinelOptions options = sentinel_options();
+  const std::vector<bool> given_itself = given_;
+  for (const SentinelOptions::Alias& alias : options.aliases) {
+    if (given_itself[directive_number(*find_directive(alias.directive))]) continue;
+    const std::string place = "sentinel " + std::string(alias.option);
+    report(place, take(alias.directive, std::vector<std::string_view>{alias.value}));
+    // As in Redis, auth-pass does not protect the sentinel itself.
+    if (alias.option == "auth-pass" && !options.password)
+      report(place, take("sentinel", std::vector<std::string_view>{"sentinel-pass", ""}));
+  }
+}
+
+std::vector<std::string_view> Configuration::unused_sentinel_options() const {
+  SentinelOptions options = sentinel_options();
+  for (const SentinelOptions::Alias& alias : options.aliases) {
+    const size_t number = directive_number(*find_directive(alias.directive));
+    if (values_[number] != alias.value) options.ignored.push_back(alias.option);
+  }
+  return options.ignored;
 }
 
 Result<Settings> Configuration::settings(uint64_t machine_memory_bytes) const {

@@ -37,6 +37,8 @@ class Configuration {
   std::vector<std::string_view> without_meaning() const;
   // CAPSTAN_* variables that are no directives.
   const std::vector<std::string>& ignored_variables() const { return ignored_variables_; }
+  // Options of `sentinel` lines that have no effect, or that a directive overrides.
+  std::vector<std::string_view> unused_sentinel_options() const;
 
  private:
   void take_lines(const std::string& path, std::string_view text);
@@ -46,6 +48,8 @@ class Configuration {
   Result<> include(const std::string& path);
   void report(const std::string& place, const Result<>& result);
   Result<> errors() const;
+  SentinelOptions sentinel_options() const;
+  void apply_sentinel_aliases();
 
   DirectiveValues values_;
   std::vector<bool> given_ = std::vector<bool>(all_directives().size());

@@ -140,6 +140,16 @@ Result<> choose_cluster(Settings& settings) {
   return {};
 }
 
+Result<> check_client_ports(const Settings& settings) {
+  const uint16_t redirect = settings.redirect_port;
+  const uint16_t sentinel = settings.sentinel_port;
+  if ((redirect != 0 && redirect == settings.port) ||
+      (sentinel != 0 && (sentinel == settings.port || sentinel == redirect))) {
+    return wrong("port, redirect-port and sentinel-port must differ");
+  }
+  return {};
+}
+
 Result<> check_tls(const Settings& settings) {
   if (!settings.tls_cluster) return {};
   const std::pair<std::string_view, const std::string&> needed[] = {{"tls-cert-file", settings.tls.cert_file},
@@ -199,6 +209,7 @@ Result<Settings> make_settings(DirectiveValues values, uint64_t machine_memory_b
                                   &settings.tls.cert_file, &settings.tls.key_file, &settings.tls.ca_cert_file}) {
     if (!path->empty()) *path = (std::filesystem::path(settings.directory) / *path).string();
   }
+  if (const Result<> distinct = check_client_ports(settings); !distinct) return distinct.error();
   settings.values = std::move(values);
   if (const Result<> chosen_cluster = choose_cluster(settings); !chosen_cluster) return chosen_cluster.error();
   if (const Result<> complete = check_tls(settings); !complete) return complete.error();

@@ -180,6 +180,17 @@ void store_renamings(Settings& settings, std::string_view value) {
   }
 }
 
+void store_sentinel(Settings& settings, std::string_view value) {
+  settings.sentinel = {};
+  for (const std::vector<std::string>& rule : rules_of(value)) CHECK(settings.sentinel.add(views_of(rule)).ok());
+}
+
+Result<std::string> parse_sentinel(Words words, const std::string& old) {
+  Settings so_far;
+  store_sentinel(so_far, old);
+  return parse_rules(words, old, [&so_far](Words rule) { return so_far.sentinel.add(rule); });
+}
+
 // ---- notify-keyspace-events
 
 Result<std::string> parse_events(Words words, const std::string&) {
@@ -242,6 +253,9 @@ constexpr Directive kDirectives[] = {
     own("cluster-announce-ip", "", parse_announced_host, [](S& s, V v) { s.announce_ip = v; }),
     integer("cluster-announce-port", "0", 0, 65535, [](S& s, V v) { s.announce_port = number_of<uint16_t>(v); }),
     with(integer("cluster-port", "0", 0, 65535, [](S& s, V v) { s.cluster_port = number_of<uint16_t>(v); }), kFixed),
+    with(integer("cluster-announce-redirect-port", "0", 0, 65535,
+                 [](S& s, V v) { s.announce_redirect_port = number_of<uint16_t>(v); }),
+         kFixed),
     with(own("consistency", "strong", parse_consistency_rules, store_consistency_rules), kListed | kRepeated),
     with(yes_no("daemonize", "no", [](S& s, V v) { s.daemonize = v == "yes"; }), kFixed),
     with(text("dir", "data", [](S& s, V v) { s.directory = v; }), kProtected),
@@ -300,9 +314,12 @@ constexpr Directive kDirectives[] = {
     memory("proto-max-bulk-len", "67108864", 1 << 20, static_cast<int64_t>(kMaxValueBytes),
            [](S& s, V v) { s.proto_max_bulk_bytes = number_of<uint64_t>(v); }),
     with(integer("read-threads", "2", 1, 64, [](S& s, V v) { s.read_threads = number_of<unsigned>(v); }), kFixed),
+    with(integer("redirect-port", "0", 0, 65535, [](S& s, V v) { s.redirect_port = number_of<uint16_t>(v); }), kFixed),
     with(own("rename-command", "", parse_renaming, store_renamings), kFixed | kHidden | kRepeated),
     with(text("requirepass", "", [](S& s, V v) { s.require_pass = v; }), kSecret),
     with(own("resolve", "", parse_resolutions, store_resolutions), kListed | kRepeated),
+    with(own("sentinel", "", parse_sentinel, store_sentinel), kFixed | kHidden | kListed | kRepeated),
+    with(integer("sentinel-port", "0", 0, 65535, [](S& s, V v) { s.sentinel_port = number_of<uint16_t>(v); }), kFixed),
     with(integer("shards", "1", 1, kSlots, [](S& s, V v) { s.shards = number_of<uint32_t>(v); }), kFixed),
     yes_no("sloppy", "yes", [](S& s, V v) { s.sloppy = v == "yes"; }),
     integer("slowlog-log-slower-than", "10000", -1, kMaxLong,

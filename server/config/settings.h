@@ -16,6 +16,8 @@
 #include "cluster/tls_context.h"
 #include "lmdb-store/journal/journal_recovery.h"
 #include "quorum/resolve.h"
+#include "server/config/listener.h"
+#include "server/config/sentinel_options.h"
 #include "server/process/log.h"
 #include "server/table/level.h"
 
@@ -39,6 +41,10 @@ struct Settings {
   int tcp_backlog = 511;
   std::string unix_socket;  // empty: none
   mode_t unix_socket_mode = 0;
+  uint16_t redirect_port = 0;  // 0: none
+  uint16_t sentinel_port = 0;  // 0: none
+  uint16_t announce_redirect_port = 0;
+  SentinelOptions sentinel;
   std::string directory = "data";
   unsigned io_threads = 1;
   uint32_t shards = 1;
@@ -104,6 +110,16 @@ struct Settings {
 
   // What CONFIG GET shows, by directive_number(); empty in settings that no configuration made.
   std::vector<std::string> values;
+
+  // Empty: clients of that port need none.
+  const std::string& password_of(ListenerKind listener) const {
+    return listener == ListenerKind::kSentinel && sentinel.password ? *sentinel.password : require_pass;
+  }
+  // The name under which SENTINEL reports the master.
+  std::string master_name() const {
+    if (!sentinel.master_name.empty()) return sentinel.master_name;
+    return cluster ? cluster->cluster_name : cluster::Nodes().cluster_name;
+  }
 };
 
 using SettingsSnapshot = std::shared_ptr<const Settings>;

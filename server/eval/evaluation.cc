@@ -221,8 +221,8 @@ void Evaluation::hide_if_expired(const KeyRef& key, bool expired) {
     return;
   }
   sight_.exists = false;
-  sight_.lingers = !strong_;
-  if (strong_) remove_expired(key);
+  sight_.lingers = !strong_ || keeps_expired_;
+  if (!sight_.lingers) remove_expired(key);
 }
 
 void Evaluation::decide_type_and_ttl(const KeyRef& key) {

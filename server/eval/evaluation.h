@@ -119,6 +119,8 @@ class Evaluation {
   uint64_t memory_bytes(const KeyRef& key);
   // Read without counting as use (TOUCH, OBJECT, TTL …): holds until the next begin().
   void without_use() { use_ = false; }
+  // While it is on, STRONG records hide expired keys without removing them, as weak ones do.
+  void keep_expired(bool on) { keeps_expired_ = on; }
 
   // Removes the key with everything in it; false if there was none.
   bool remove(const KeyRef& key);
@@ -402,6 +404,7 @@ class Evaluation {
   Hlc stamp_;
   const Clock* context_ = nullptr;
   bool strong_ = true;
+  bool keeps_expired_ = false;
   bool use_ = true;
   bool at_once_ = false;
   int64_t now_ms_ = 0;

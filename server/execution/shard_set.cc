@@ -113,6 +113,11 @@ std::optional<unsigned> ShardSet::leader_elsewhere(ShardId id) const {
   return node && host_.peers.connected(*node) ? node : std::nullopt;
 }
 
+std::string_view ShardSet::current_leader(ShardId id) const {
+  const bool known = (*this)[id].member() != nullptr || by_id_[id].announcement_holds;
+  return known && (leads(id) || leader_elsewhere(id)) ? leader_of(id) : std::string_view();
+}
+
 bool ShardSet::leader_is_new(ShardId id) const {
   const GroupMember* const member = (*this)[id].member();
   return member != nullptr && member->group().leader() != by_id_[id].group.leader;
@@ -120,9 +125,11 @@ bool ShardSet::leader_is_new(ShardId id) const {
 
 bool ShardSet::hear_leader(unsigned node, ShardId id, consensus::Term term) {
   Entry& entry = by_id_[id];
-  if (term < entry.announced_term || entry.shard->member() != nullptr) return false;
+  if (term == 0 && entry.announced_leader == node) entry.announcement_holds = false;
+  if (term == 0 || term < entry.announced_term || entry.shard->member() != nullptr) return false;
   entry.announced_leader = node;
   entry.announced_term = term;
+  entry.announcement_holds = true;
   return true;
 }
 
@@ -133,13 +140,14 @@ void ShardSet::announce(ShardId id, unsigned node) {
   message.word(kLeadsMessage);
   message.word("1");
   message.number(id);
-  message.number(by_id_[id].group.term);
+  message.number(by_id_[id].group.serves ? by_id_[id].group.term : 0);
 }
 
 ShardStatus ShardSet::status(const Shard& shard) const {
   ShardStatus status = shard.status();
   if (!held_elsewhere(shard.id())) return status;
-  status.leader = leader_of(shard.id());
+  status.leader = current_leader(shard.id());
+  status.last_leader = leader_of(shard.id());
   status.term = by_id_[shard.id()].announced_term;
   for (const std::string& node : placement_->replicas(shard.id())) status.replicas.push_back({.node = node});
   return status;
@@ -161,6 +169,7 @@ void ShardSet::peer_lost(unsigned node) {
   for (const auto& shard : shards_) {
     if (GroupMember* const member = shard->member()) member->peer_lost(name, boot_ns());
     if (placement_) shard->quorums()->set_connected(name, false);
+    hear_leader(node, shard->id(), 0);
   }
 }
 
@@ -204,6 +213,7 @@ bool ShardSet::mend_groups() {
     }
     votes = votes && member->votes();
     member->mend_membership(names, incarnations_, boot_ns());
+    if (host_.turn.monotonic_now_ms() < by_id_[shard->id()].keep_until_ms) continue;
     const std::string& preferred = placement_->replicas(shard->id()).front();
     const std::optional<unsigned> node = host_.find_node(preferred);
     if (node && has_stable_link(*node)) member->prefer_leader(preferred, boot_ns());
@@ -246,7 +256,7 @@ bool ShardSet::advance_group(Shard& shard, consensus::Time now, const Listener& 
     const consensus::Time silence = group.election_timeout_min() / 2;
     listener.new_leader(shard.id(), now - silence > before.heard_at);
   }
-  if (view.serves && (new_term || !before.serves)) {
+  if (view.serves ? new_term || !before.serves : before.serves && shard.protocol_version() >= kQuorumProtocol) {
     for (unsigned node = 0; node < host_.nodes().all.size(); ++node) announce(shard.id(), node);
   }
   return view != before;

@@ -14,7 +14,7 @@
 
 namespace capstan {
 
-// Of a shard's leader to the nodes that hold no replica of it: leads 1 <shard> <term>.
+// Of a shard's leader to the nodes that hold no replica of it: leads 1 <shard> <term>. Term 0: no longer.
 inline constexpr std::string_view kLeadsMessage = "leads";
 
 class ShardSet {
@@ -45,6 +45,10 @@ class ShardSet {
   bool leads(ShardId id) const;
   // The leader's node name; empty if none is known.
   std::string_view leader_of(ShardId id) const;
+  // The leader to name to clients: as leader_of(), but empty if it has stepped down or is not connected.
+  std::string_view current_leader(ShardId id) const;
+  // Until then this node does not hand the shard back to its preferred leader.
+  void keep_leadership(ShardId id, int64_t until_ms) { by_id_[id].keep_until_ms = until_ms; }
   // Another node that leads the shard and is connected.
   std::optional<unsigned> leader_elsewhere(ShardId id) const;
   // The shard has a new leader that journal_advanced() has not reported yet.
@@ -98,6 +102,8 @@ class ShardSet {
     // The leader's announcement, if this node has no replica.
     std::optional<unsigned> announced_leader;
     consensus::Term announced_term = 0;
+    bool announcement_holds = false;
+    int64_t keep_until_ms = 0;
   };
 
   PreferenceList preference_list(ShardId id) const;

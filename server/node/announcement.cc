@@ -40,6 +40,11 @@ Announcement own_announcement(const Settings& settings) {
   Announcement own;
   own.host = settings.announce_hostname.empty() ? settings.announce_ip : settings.announce_hostname;
   own.port = settings.announce_port;
+  const auto add_port = [&own](const char* purpose, uint16_t announced, uint16_t bound) {
+    if (announced != 0 || bound != 0) own.ports[purpose] = announced != 0 ? announced : bound;
+  };
+  add_port("redirect", settings.announce_redirect_port, settings.redirect_port);
+  add_port("sentinel", settings.sentinel.announce_port, settings.sentinel_port);
   own.cluster_host = settings.announce_ip;
   own.cluster_port = settings.announce_bus_port;
   own.notify_events = settings.notify_events;

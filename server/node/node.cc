@@ -233,9 +233,18 @@ Result<> Node::open_journals() {
 }
 
 Result<> Node::open_listeners() {
-  if (settings_->port != 0) {
+  if (settings_->cluster && settings_->redirect_port == 0) {
+    log_warning("redirect-port is not set: Redis Cluster clients get no MOVED and count keys once per master");
+  }
+  // A single node leads all shards, so it has nothing to redirect.
+  const std::pair<uint16_t, ListenerKind> ports[] = {
+      {settings_->port, ListenerKind::kPlain},
+      {settings_->redirect_port, settings_->cluster ? ListenerKind::kRedirect : ListenerKind::kPlain},
+      {settings_->sentinel_port, ListenerKind::kSentinel}};
+  for (const auto& [port, kind] : ports) {
+    if (port == 0) continue;
     for (const std::string& address : settings_->bind) {
-      const Result<> listening = listen_tcp(address);
+      const Result<> listening = listen_tcp(address, port, kind);
       if (!listening) return listening.error();
     }
   }
@@ -243,11 +252,11 @@ Result<> Node::open_listeners() {
 }
 
 // "-" in front: an address that this machine does not have is left out. "*" and "::*" are the wildcards.
-Result<> Node::listen_tcp(const std::string& given) {
+Result<> Node::listen_tcp(const std::string& given, uint16_t port_number, ListenerKind kind) {
   const bool optional = given.starts_with('-');
   const std::string address = given.substr(optional ? 1 : 0);
   const bool any = address == "*" || address == "::*";
-  const std::string port = std::to_string(settings_->port);
+  const std::string port = std::to_string(port_number);
   const std::string name = address + ":" + port;
   addrinfo hints{};
   hints.ai_family = address == "*" ? AF_INET : address == "::*" ? AF_INET6 : AF_UNSPEC;
@@ -264,7 +273,7 @@ Result<> Node::listen_tcp(const std::string& given) {
     const int descriptor = open_socket(found->ai_addr, found->ai_addrlen, settings_->tcp_backlog, worker->index() == 0);
     if (descriptor < 0 && optional && (errno == EADDRNOTAVAIL || errno == EAFNOSUPPORT)) return {};
     if (descriptor < 0) return system_error(errno, "cannot bind " + name);
-    worker->clients().listen_on(descriptor);
+    worker->clients().listen_on(descriptor, kind);
   }
   return {};
 }
@@ -280,7 +289,7 @@ Result<> Node::listen_unix() {
       open_socket(reinterpret_cast<const sockaddr*>(&address), sizeof address, settings_->tcp_backlog, true);
   if (descriptor < 0) return system_error(errno, "cannot listen on " + path);
   if (settings_->unix_socket_mode != 0) chmod(path.c_str(), settings_->unix_socket_mode);
-  workers_[0]->clients().listen_on(descriptor);
+  workers_[0]->clients().listen_on(descriptor, ListenerKind::kPlain);
   return {};
 }
 

@@ -64,7 +64,15 @@ class Node {
     saving_.store(false);
   }
   bool saving() const { return saving_.load(); }
-  // When the last one ended well; before the first, when the server started.
+  // BGREWRITEAOF, likewise.
+  bool begin_rewrite() { return !rewriting_.exchange(true); }
+  void end_rewrite() {
+    ++rewrites_;
+    rewriting_.store(false);
+  }
+  bool rewriting() const { return rewriting_.load(); }
+  uint64_t rewrites() const { return rewrites_.load(); }
+  // When the last save ended well; before the first, when the server started.
   int64_t last_save_ms() const { return last_save_ms_.load(); }
 
   const DataDirectory& directory() const { return *directory_; }
@@ -87,7 +95,7 @@ class Node {
   Result<> open_journals();
   std::optional<Shard::GroupOptions> group_options() const;
   Result<> open_listeners();
-  Result<> listen_tcp(const std::string& address);
+  Result<> listen_tcp(const std::string& address, uint16_t port_number, ListenerKind kind);
   Result<> listen_unix();
 
   mutable std::mutex settings_mutex_;
@@ -105,6 +113,8 @@ class Node {
   std::vector<std::unique_ptr<Worker>> workers_;
   std::unique_ptr<Peers> peers_;
   std::atomic<bool> saving_{false};
+  std::atomic<bool> rewriting_{false};
+  std::atomic<uint64_t> rewrites_{0};
   std::atomic<int64_t> last_save_ms_{0};
   std::atomic<bool> shutting_down_{false};
   std::atomic<bool> flush_at_end_{true};

@@ -287,6 +287,8 @@ const Peers::MessageType* Peers::find_message_type(std::string_view name) {
       {kWritersMessage, kWritersVersion, kReleasedProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kRebuildMessage, kRebuildVersion, kReleasedProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kPublishMessage, "1", kReleasedProtocol, &Peers::take_publication, OtherVersion::kIgnore},
+      {kSubscribersMessage, "1", kQuorumProtocol, &Peers::take_subscribers, OtherVersion::kIgnore},
+      {kFailoverMessage, "1", kQuorumProtocol, &Peers::take_failover, OtherVersion::kIgnore},
       {kTransferMessage, "1", kReleasedProtocol, &Peers::take_transfer, OtherVersion::kIgnore},
       {kLeadsMessage, "1", kReleasedProtocol, &Peers::take_leads, OtherVersion::kIgnore},
       {kQuorumMessage, kQuorumMessageVersion, kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
@@ -332,6 +334,16 @@ Result<> Peers::take_publication(unsigned, std::span<const std::string_view> wor
 
 Result<> Peers::take_gossip(unsigned node, std::span<const std::string_view> words) {
   return gossip_.receive(states_.names()[node], words);
+}
+
+Result<> Peers::take_subscribers(unsigned node, std::span<const std::string_view> words) {
+  return node_.worker(0).subscriber_counts().receive(nodes_.all[node].name, words);
+}
+
+Result<> Peers::take_failover(unsigned, std::span<const std::string_view>) {
+  const Result<> begun = node_.worker(0).leader_watch().fail_over_to(nodes_.me);
+  if (!begun) log_warning("SENTINEL FAILOVER: " + begun.error().message);
+  return {};
 }
 
 Result<> Peers::take_transfer(unsigned, std::span<const std::string_view> words) {

@@ -89,6 +89,8 @@ class Peers {
   Result<> take_unblock(unsigned node, std::span<const std::string_view> words);
   Result<> take_publication(unsigned node, std::span<const std::string_view> words);
   Result<> take_gossip(unsigned node, std::span<const std::string_view> words);
+  Result<> take_subscribers(unsigned node, std::span<const std::string_view> words);
+  Result<> take_failover(unsigned node, std::span<const std::string_view> words);
   Result<> take_transfer(unsigned node, std::span<const std::string_view> words);
   Result<> take_leads(unsigned node, std::span<const std::string_view> words);
   Result<> take_policies(unsigned node, std::span<const std::string_view> words);

@@ -111,6 +111,8 @@ void Worker::tick() {
     journal_->request_sync();
   }
   if (node_.peers() != nullptr) {
+    host_.redirector().resume_waiting();
+    subscriber_counts_.tick();
     executor().check_deadlines(now);
     mend_groups();
     repairs_.tick();
@@ -257,6 +259,7 @@ void Worker::groups_written() {
   executor().journal_advanced();
   if (node_.peers() == nullptr) return;
   flush_to_peers();
+  leader_watch_.poll();
   // What the groups gave the journal since is for the next turn, and so is whoever waited for them.
   more_to_do_ |= journal_->end() != journal_->written() || executor().can_go_on();
   if (retired_groups_ && (executor().groups_retired() || monotonic_now_ms() >= retire_until_ms_)) {

@@ -16,8 +16,10 @@
 #include "lmdb-store/backend/read_pool.h"
 #include "lmdb-store/journal/journal.h"
 #include "server/client/client_host.h"
+#include "server/node/leader_watch.h"
 #include "server/node/peer_outbox.h"
 #include "server/node/repair_requests.h"
+#include "server/node/subscriber_counts.h"
 
 namespace capstan {
 
@@ -49,6 +51,8 @@ class Worker {
   PubSub& pubsub() { return host_.pubsub(); }
   Executor& executor() { return host_.executor(); }
   Dispatcher& dispatcher() { return host_.dispatcher(); }
+  LeaderWatch& leader_watch() { return leader_watch_; }
+  SubscriberCounts& subscriber_counts() { return subscriber_counts_; }
   PeerOutbox& outbox() { return outbox_; }
   RepairRequests& repairs() { return repairs_; }
   lmdb_store::Journal& journal() { return *journal_; }
@@ -119,6 +123,8 @@ class Worker {
   lmdb_store::Completions completions_;
   PeerOutbox outbox_;
   ClientHost host_;
+  LeaderWatch leader_watch_{*this};
+  SubscriberCounts subscriber_counts_{*this};
   RepairRequests repairs_{*this};
 
   std::deque<SyncWaiter> sync_waiters_;

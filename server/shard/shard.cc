@@ -26,6 +26,9 @@ struct Shard::Impl : ShardState {
   Options options;
   CommandRunner runner{*this};
   ActiveExpiry expiry{*this, runner};
+  bool expiry_paused = false;
+  int64_t last_turn_ms = INT64_MAX;
+  int64_t age_ms = 0;  // for OBJECT IDLETIME; it ignores backward steps of the wall clock
   FlushScheduler flushes{
       *this, services.flush_thread, services.completions, {options.journal_limit, options.flush_job_bytes}};
   std::unique_ptr<ShardRecovery> recovery = std::make_unique<ShardRecovery>(*this, flushes);  // until start()
@@ -155,7 +158,10 @@ std::optional<uint64_t> Shard::applied_digest(const KeyRef& key) {
 
 bool Shard::turn(int64_t now_ms) {
   Impl& shard = *impl_;
-  bool more = shard.expiry.turn(now_ms);
+  shard.age_ms += std::max<int64_t>(now_ms - shard.last_turn_ms, 0);
+  shard.last_turn_ms = now_ms;
+  shard.keyspace->set_clock(static_cast<uint32_t>(shard.age_ms / 1000));
+  bool more = !shard.expiry_paused && shard.expiry.turn(now_ms);
   more |= shard.keyspace->evict(kEvictionSlice);
   return shard.flushes.turn(shard.clock.time(now_ms)) || more;
 }
@@ -167,6 +173,12 @@ bool Shard::overloaded() const {
   const Keyspace& keyspace = *impl_->keyspace;
   return impl_->journal->starved() || (impl_->member && impl_->member->overloaded()) ||
          keyspace.dirty_bytes() + keyspace.flushing_bytes() >= 2 * keyspace.options().dirty_bytes;
+}
+
+// In a cluster a STRONG read still removes the expired key, or a leader with a slower clock could show it again.
+void Shard::pause_expiry(bool paused) {
+  impl_->expiry_paused = paused;
+  impl_->runner.evaluation().keep_expired(paused && !clustered_);
 }
 
 void Shard::set_active_expiry(bool on) { impl_->expiry.set_enabled(on); }

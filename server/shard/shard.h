@@ -145,6 +145,8 @@ class Shard {
   bool turn(int64_t now_ms);
   // Expires keys in the background (DEBUG SET-ACTIVE-EXPIRE).
   void set_active_expiry(bool on);
+  // CLIENT PAUSE: expired keys are hidden but not removed.
+  void pause_expiry(bool paused);
   // A write would have to wait for memory or for the journal's next segment: writers should be parked.
   bool overloaded() const;
 

@@ -262,6 +262,7 @@ std::span<const CommandSpec> memory_commands();
 std::span<const CommandSpec> debug_commands();
 std::span<const CommandSpec> server_commands();
 std::span<const CommandSpec> pubsub_commands();
+std::span<const CommandSpec> sentinel_commands();
 std::span<const CommandSpec> consistency_commands();
 std::span<const CommandSpec> cluster_commands();  // CLUSTER
 std::span<const CommandSpec> capstan_commands();  // CAPSTAN

@@ -43,6 +43,7 @@ constexpr Family kFamilies[] = {
     server_commands,
     consistency_commands,
     cluster_commands,
+    sentinel_commands,
     pubsub_commands,
     capstan_commands,
     hyperloglog_commands,

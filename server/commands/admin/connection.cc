@@ -50,7 +50,7 @@ Outcome select(Call& call) {
 
 // The only user is "default"; without a password it takes any.
 bool authenticate(Call& call, std::string_view user, std::string_view password) {
-  const std::string& required = call.session->host.settings().require_pass;
+  const std::string& required = call.session->host.settings().password_of(call.session->listener);
   if (user != "default" || (!required.empty() && !same_secret(required, password))) return false;
   call.session->connection.require_authentication(false);
   return true;
@@ -59,7 +59,7 @@ bool authenticate(Call& call, std::string_view user, std::string_view password) 
 Outcome auth(Call& call) {
   if (call.args.size() > 3) return reply_syntax_error(call);
   const bool with_user = call.args.size() == 3;
-  if (!with_user && call.session->host.settings().require_pass.empty()) {
+  if (!with_user && call.session->host.settings().password_of(call.session->listener).empty()) {
     return reply_error(call,
                        "ERR AUTH <password> called without any password configured for the default user. Are you "
                        "sure your configuration is correct?");
@@ -97,7 +97,8 @@ bool apply_hello_options(Call& call) {
 }
 
 void write_hello(const Session& session, resp::Writer writer) {
-  writer.map(7);
+  const bool sentinel = session.listener == ListenerKind::kSentinel;
+  writer.map(sentinel ? 6 : 7);
   writer.bulk("server");
   writer.bulk("redis");
   writer.bulk("version");
@@ -107,9 +108,11 @@ void write_hello(const Session& session, resp::Writer writer) {
   writer.bulk("id");
   writer.integer(static_cast<int64_t>(session.id));
   writer.bulk("mode");
-  writer.bulk(session.host.settings().cluster ? "cluster" : "standalone");
-  writer.bulk("role");
-  writer.bulk("master");  // also of a node that leads nothing: it takes every command
+  writer.bulk(sentinel ? "sentinel" : session.host.settings().cluster ? "cluster" : "standalone");
+  if (!sentinel) {
+    writer.bulk("role");
+    writer.bulk("master");  // also of a node that leads nothing: it takes every command
+  }
   writer.bulk("modules");
   writer.array(0);
 }
@@ -149,7 +152,7 @@ Outcome reset(Call& call) {
   session.set(kReplyOff, false);
   session.host.monitors().remove(session.connection);
   session.host.pubsub().unsubscribe_all(session.connection);
-  session.connection.require_authentication(!session.host.settings().require_pass.empty());
+  session.connection.require_authentication(!session.host.settings().password_of(session.listener).empty());
   call.reply().simple("RESET");
   return Outcome::kDone;
 }

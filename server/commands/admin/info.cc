@@ -36,6 +36,16 @@ std::vector<const InfoSection*> chosen_sections(std::span<const std::string_view
   return {chosen.begin(), chosen.end()};  // rows of one array: pointers are in its order
 }
 
+// The sentinel port has its own default, and says nothing about data.
+std::vector<const InfoSection*> sentinel_sections(std::span<const std::string_view> words) {
+  static constexpr std::string_view kOffered[] = {"server", "clients", "stats", "cpu", "sentinel"};
+  std::vector<const InfoSection*> sections = chosen_sections(kOffered);
+  if (words.empty() || same_word(words[0], "default")) return sections;
+  const std::vector<const InfoSection*> asked = chosen_sections(words);
+  std::erase_if(sections, [&asked](auto* section) { return std::count(asked.begin(), asked.end(), section) == 0; });
+  return sections;
+}
+
 std::vector<ShardStatus> statuses(const NodeReport& report) {
   std::vector<ShardStatus> all;
   for (const WorkerReport& worker : report) {
@@ -45,19 +55,22 @@ std::vector<ShardStatus> statuses(const NodeReport& report) {
 }
 
 Outcome info(Call& call) {
-  const std::vector<const InfoSection*> sections = chosen_sections(call.args.subspan(1));
+  const SentinelView::Client client{call.session->listener, call.session->local_address};
+  const auto choose = client.listener == ListenerKind::kSentinel ? sentinel_sections : chosen_sections;
+  const std::vector<const InfoSection*> sections = choose(call.args.subspan(1));
   const LaterReply later(*call.session);
-  gather_report(worker_of(*call.session), [sections, later](Worker& worker, const NodeReport& report) {
+  gather_report(worker_of(*call.session), [sections, client, later](Worker& worker, const NodeReport& report) {
     InfoText text;
     const SettingsSnapshot settings = worker.node().settings();
     const Topology topology = topology_of(worker, statuses(report));
-    const InfoContext context{worker.node(), *settings, report, topology, memory_use(), worker.now_ms()};
+    const InfoContext context{worker.node(), *settings, report, topology, memory_use(), worker.now_ms(), client};
     for (const InfoSection* const section : sections) {
       text.title(section->title);
       section->write(text, context);
     }
     resp::OutputBuffer out;
-    resp::Writer(out, later.protocol()).verbatim("txt", text.text());
+    resp::Writer writer(out, later.protocol());
+    client.listener == ListenerKind::kSentinel ? writer.bulk(text.text()) : writer.verbatim("txt", text.text());
     later.send(out.view());
   });
   return Outcome::kLater;

@@ -3,6 +3,7 @@
 #include <cmath>
 #include <cstdlib>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "lmdb-store/collections/element_codec.h"
@@ -56,7 +57,7 @@ uint64_t members_before(Call& call, const KeyRef& key, uint64_t size, const Boun
     case Bound::At::kScore:
       return call.eval().rank(key, {ordered_score(bound.score) + (behind ? 1 : 0), {}});
     case Bound::At::kMember: {
-      // Members only have an order where all have the same score.
+      // All members have the same score (ranks_of_bounds).
       const uint64_t score = ordered_score(score_of(call.eval().element_at(key, 0)));
       std::string member(bound.member);
       if (behind) member.push_back('\0');
@@ -76,11 +77,52 @@ Ranks clip_ranks(const Range& range, uint64_t size) {
   return {static_cast<uint64_t>(range.reverse ? count - 1 - end : start), static_cast<uint64_t>(end - start + 1)};
 }
 
+bool is_before(std::string_view member, const Bound& bound, bool or_equal) {
+  if (bound.at != Bound::At::kMember) return bound.at == Bound::At::kHighest;
+  return or_equal ? member <= bound.member : member < bound.member;
+}
+
+// The ranks [first, last) of a range by member where scores differ. The result is exact if members ascend with their
+// scores. Redis leaves other orders unspecified; for a small set this takes the first run in range, as Redis does.
+std::pair<uint64_t, uint64_t> search_members(Call& call, const KeyRef& key, uint64_t size, const Range& range) {
+  constexpr uint64_t kLinearSearch = 128;
+  // Whether the member at an index, counted in the range's direction, comes before its start or its end.
+  const auto precedes = [&](uint64_t index, bool end) {
+    const std::string_view member = call.eval().element_at(key, range.reverse ? size - 1 - index : index).id;
+    const bool high = end != range.reverse;
+    const Bound& bound = high ? range.high : range.low;
+    return is_before(member, bound, bound.exclusive != high) != range.reverse;
+  };
+  const auto search = [&](uint64_t from, bool end) {
+    for (uint64_t to = size; from < to;) {
+      const uint64_t probe = to - from > kLinearSearch ? from + (to - from) / 2 : from;
+      if (precedes(probe, end)) {
+        from = probe + 1;
+      } else {
+        to = probe;
+      }
+    }
+    return from;
+  };
+  if (precedes(size - 1, false) || !precedes(0, true)) return {0, 0};
+  const uint64_t start = search(0, false);
+  const uint64_t stop = search(start, true);
+  return range.reverse ? std::pair(size - stop, size - start) : std::pair(start, stop);
+}
+
+std::pair<uint64_t, uint64_t> ranks_of_bounds(Call& call, const KeyRef& key, uint64_t size, const Range& range) {
+  if (range.by == By::kMember) {
+    const double lowest = score_of(call.eval().element_at(key, 0));
+    if (lowest != score_of(call.eval().element_at(key, size - 1))) return search_members(call, key, size, range);
+  }
+  return {members_before(call, key, size, range.low, range.low.exclusive),
+          members_before(call, key, size, range.high, !range.high.exclusive)};
+}
+
 Ranks ranks_in(Call& call, const KeyRef& key, uint64_t size, const Range& range) {
   if (size == 0) return {};
   if (range.by == By::kRank) return clip_ranks(range, size);
-  const uint64_t first = members_before(call, key, size, range.low, range.low.exclusive);
-  const uint64_t last = members_before(call, key, size, range.high, !range.high.exclusive);
+  const auto [first, last] = ranks_of_bounds(call, key, size, range);
   const uint64_t found = last > first ? last - first : 0;
   const uint64_t skipped = range.offset < 0 ? found : std::min(found, static_cast<uint64_t>(range.offset));
   const uint64_t left = found - skipped;
