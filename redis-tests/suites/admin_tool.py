@@ -1,0 +1,61 @@
+"""capstan-admin against real nodes."""
+
+import json
+import os
+import subprocess
+
+from cluster import CALM, DEADLINE_S
+from harness import free_port, wait_for
+
+
+def admin(context, node, *arguments, password=""):
+    context.require_capstan()
+    program = os.path.join(os.path.dirname(context.program), "capstan-admin")
+    command = [program, "-h", node.host, "-p", str(node.port), "--timeout", "60", *arguments]
+    environment = {**os.environ, "REDISCLI_AUTH": password}
+    return subprocess.run(command, capture_output=True, text=True, timeout=300, env=environment, check=False)
+
+
+def report(context, node, *arguments):
+    done = admin(context, node, *arguments, "--json")
+    fields = json.loads(done.stdout)
+    assert done.returncode == (0 if fields["ok"] else 1), done
+    return fields
+
+
+def until_ok(context, node, *arguments):
+    def attempt():
+        fields = report(context, node, *arguments)
+        return fields["ok"] and fields
+
+    return wait_for(attempt, "capstan-admin %s succeeds" % (arguments,), 2 * DEADLINE_S, 0.1)
+
+
+def test_passwords_and_errors(context):
+    server = context.server({"requirepass": "two words"})
+    assert report(context, server, "status")["error"].startswith("NOAUTH")
+    assert report(context, server, "-a", "wrong", "status")["error"].startswith("WRONGPASS")
+    assert "single node" in admin(context, server, "status", password="two words").stdout
+    assert "3 of 3 checks passed" in admin(context, server, "--user", "default", "-a", "two words", "self-test").stdout
+    assert "no replicas" in report(context, server, "-a", "two words", "repair")["error"]
+    for arguments in ([], ["dance"], ["leave"], ["repair", "x"], ["status", "--force"]):
+        assert admin(context, server, *arguments).returncode == 2, arguments
+    server.port = free_port()
+    assert "cannot connect" in report(context, server, "status")["error"]
+
+
+def test_status_self_test_and_repair(context):
+    cluster = context.cluster(3, {**CALM, "shards": "2", "enable-debug-command": "yes", "anti-entropy-interval": "0"})
+    first, _, last = cluster.nodes
+    status = until_ok(context, first, "status")
+    assert [node["name"] for node in status["nodes"]] == ["n1", "n2", "n3"] and len(status["shards"]) == 2
+    assert len(until_ok(context, first, "self-test")["checks"]) == 9
+    cluster.insist(first, "SET", "k", "v")
+    cluster.wait_converged()
+    assert not last.call("DEBUG", "DIVERGE", "k").is_error
+    assert [shard["shard"] for shard in until_ok(context, first, "repair")["shards"]] == [0, 1]
+    cluster.wait_converged()
+    last.kill()
+    wait_for(lambda: "node n3 has failed" in admin(context, first, "status").stdout, "n3 has failed", DEADLINE_S)
+    assert not report(context, first, "self-test")["ok"]
+    assert not report(context, first, "repair", "0")["ok"]

@@ -1,0 +1,83 @@
+// capstan-admin: administers a running cluster through any of its nodes (docs/admin.md).
+#include <csignal>
+#include <iostream>
+#include <map>
+
+#include "server/tools/subcommand.h"
+
+namespace capstan::tools {
+namespace {
+
+constexpr int kExitFailure = 1;
+constexpr int kExitUsage = 2;
+
+struct Subcommand {
+  const char* name;
+  const char* summary;
+  Action (*define)(CLI::App&);
+};
+
+constexpr Subcommand kSubcommands[] = {
+    {"status", "Show the nodes, the shards and the moves in progress", define_status},
+    {"leave", "Move a node's replicas away, then remove it from the cluster", define_leave},
+    {"rebalance", "Move replicas to the nodes that the ring assigns them to", define_rebalance},
+    {"repair", "Compare the replicas of each shard, and repair differences", define_repair},
+    {"self-test", "Write and read temporary keys through every node at every level", define_self_test},
+    {"key", "Show a key on each of its replicas", define_key},
+};
+
+void define_global_options(CLI::App& app, GlobalOptions& options) {
+  app.set_help_flag("--help", "Show this help");
+  app.add_option("-h,--host", options.server.host, "Any node of the cluster")->capture_default_str();
+  app.add_option("-p,--port", options.server.port, "Its client port")
+      ->check(CLI::Range(1, 65535))
+      ->capture_default_str();
+  app.add_option("-a,--pass", options.server.password, "The password")->envname("REDISCLI_AUTH");
+  app.add_option("--user", options.server.user, "The user name");
+  app.add_option("--timeout", options.server.timeout_s, "Seconds to wait for a connection or a reply")
+      ->check(CLI::Range(1, 86'400))
+      ->capture_default_str();
+  app.add_flag("--json", options.json, "Print one JSON object instead of tables");
+}
+
+int run_action(const Action& action, const GlobalOptions& options) {
+  Report report;
+  try {
+    report = action(options);
+  } catch (const std::exception& error) {
+    report = {false, {{"error", error.what()}}, ""};
+    std::cerr << "capstan-admin: " << printable(error.what()) << '\n';
+  }
+  report.fields["ok"] = report.ok;
+  std::cout << (options.json ? json_text(report.fields) + "\n" : report.text) << std::flush;
+  return report.ok && std::cout ? 0 : kExitFailure;
+}
+
+int run(int argc, char** argv) {
+  CLI::App app("Administers a running Capstan cluster.", "capstan-admin");
+  GlobalOptions options;
+  define_global_options(app, options);
+  app.fallthrough()->require_subcommand(1);
+  std::map<const CLI::App*, Action> actions;
+  for (const Subcommand& subcommand : kSubcommands) {
+    CLI::App* const command = app.add_subcommand(subcommand.name, subcommand.summary);
+    actions[command] = subcommand.define(*command);
+  }
+  try {
+    app.parse(argc, argv);
+  } catch (const CLI::ParseError& error) {
+    return app.exit(error) == 0 ? 0 : kExitUsage;
+  }
+  return run_action(actions.at(app.get_subcommands().front()), options);
+}
+
+}  // namespace
+}  // namespace capstan::tools
+
+int main(int argc, char** argv) try {
+  std::signal(SIGPIPE, SIG_IGN);
+  return capstan::tools::run(argc, argv);
+} catch (const std::exception& error) {
+  std::cerr << "capstan-admin: " << error.what() << '\n';
+  return capstan::tools::kExitFailure;
+}

@@ -1,0 +1,50 @@
+#include "server/tools/move_watcher.h"
+
+#include <algorithm>
+#include <thread>
+
+namespace capstan::tools {
+
+MoveWatcher::MoveWatcher(const GlobalOptions& options, ServerConnection& server)
+    : nodes_{options.server}, bar_(!options.json) {
+  for (const Json& node : server.call_for_rows({"CAPSTAN", "NODES"})) {
+    nodes_.push_back(options.server.at(node.at("address")));
+  }
+}
+
+void MoveWatcher::wait(const Finished& finished) {
+  constexpr std::chrono::milliseconds kPollInterval(200);
+  for (size_t failures = 0;;) {
+    try {
+      for (ServerConnection server(nodes_.front());; std::this_thread::sleep_for(kPollInterval)) {
+        const Json moves = server.call_for_rows({"CAPSTAN", "MOVES"});
+        if (finished(server, moves)) return bar_.show(1, "done");
+        show(moves);
+        failures = 0;
+      }
+    } catch (const ConnectionError& error) {
+      if (++failures == nodes_.size()) {
+        throw ConnectionError(std::string("the change was accepted, but no node reports its progress: ") +
+                              error.what());
+      }
+      std::rotate(nodes_.begin(), nodes_.begin() + 1, nodes_.end());
+    }
+  }
+}
+
+void MoveWatcher::show(const Json& moves) {
+  double remaining = 0;  // in shards
+  std::set<std::string> awaited;
+  for (const Json& move : moves) {
+    shards_.insert(move.at("shard").get<int64_t>());
+    remaining += 1 - std::min(1.0, move.at("keys-copied").get<double>() / std::max(1.0, move.at("keys").get<double>()));
+    for (const Json& node : move.at("waiting-for")) awaited.insert(node.get<std::string>());
+  }
+  if (shards_.empty()) return bar_.show(0, "waiting for the cluster");
+  std::string detail =
+      std::to_string(shards_.size() - moves.size()) + " of " + std::to_string(shards_.size()) + " shards";
+  if (!awaited.empty()) detail += ", waiting for " + cell_text(awaited);
+  bar_.show(1 - remaining / static_cast<double>(shards_.size()), detail);
+}
+
+}  // namespace capstan::tools

@@ -1,0 +1,85 @@
+#include "server/tools/output.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <iostream>
+
+namespace capstan::tools {
+namespace {
+
+std::string hex_digits(char byte) {
+  constexpr std::string_view kDigits = "0123456789abcdef";
+  const auto value = static_cast<unsigned char>(byte);
+  return {kDigits[value >> 4], kDigits[value & 15]};
+}
+
+void encode_binary_strings(Json& value) {
+  if (value.is_structured()) std::for_each(value.begin(), value.end(), encode_binary_strings);
+  if (!value.is_string()) return;
+  try {
+    value.dump();
+  } catch (const Json::type_error&) {
+    std::string hex;
+    for (const char byte : value.get_ref<const std::string&>()) hex += hex_digits(byte);
+    value = {{"hex", hex}};
+  }
+}
+
+}  // namespace
+
+std::string printable(std::string_view bytes) {
+  std::string text;
+  for (const char byte : bytes) {
+    text += byte >= ' ' && byte <= '~' && byte != '\\' ? std::string(1, byte) : "\\x" + hex_digits(byte);
+  }
+  return text;
+}
+
+std::string cell_text(const Json& value) {
+  if (value.empty()) return "-";
+  if (value.is_string()) return printable(value.get_ref<const std::string&>());
+  if (!value.is_array()) return value.dump();
+  std::string text;
+  for (const Json& element : value) text += "," + cell_text(element);
+  return text.substr(1);
+}
+
+std::string table(const Json& rows, const std::vector<std::string>& columns) {
+  if (rows.empty()) return "";
+  std::vector<std::string> lines(rows.size() + 1);
+  size_t next_column = 0;
+  for (const std::string& column : columns) {
+    const size_t start = next_column;
+    for (size_t i = 0; i < lines.size(); ++i) {
+      lines[i].resize(start, ' ');
+      lines[i] += i == 0 ? column : cell_text(rows[i - 1].value(column, Json()));
+      next_column = std::max(next_column, lines[i].size() + 2);
+    }
+  }
+  std::string text;
+  for (const std::string& line : lines) text += line + "\n";
+  return text + "\n";
+}
+
+std::string json_text(Json value) {
+  encode_binary_strings(value);
+  return value.dump(2, ' ', true);
+}
+
+ProgressBar::~ProgressBar() {
+  if (!shown_.empty() && isatty(STDERR_FILENO) != 0) std::cerr << '\n';
+}
+
+void ProgressBar::show(double fraction, const std::string& detail) {
+  constexpr size_t kWidth = 20;
+  const auto percent = static_cast<size_t>(std::clamp(fraction, 0.0, 1.0) * 100);
+  std::string bar(percent * kWidth / 100, '#');
+  bar.resize(kWidth, '.');
+  const std::string line = "[" + bar + "] " + std::to_string(percent) + "% " + detail;
+  if (!visible_ || line == shown_) return;
+  shown_ = line;
+  std::cerr << (isatty(STDERR_FILENO) != 0 ? "\r" + line + "\x1b[K" : line + "\n");
+}
+
+}  // namespace capstan::tools

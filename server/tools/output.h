@@ -1,0 +1,35 @@
+// Tables, progress bars and JSON for the terminal.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "server/tools/server_connection.h"
+
+namespace capstan::tools {
+
+// Writes bytes other than printable ASCII as \xNN, so that stored data cannot control the terminal.
+std::string printable(std::string_view bytes);
+// Null is "-", and the elements of an array are separated by commas.
+std::string cell_text(const Json& value);
+// Formats these fields of an array of objects under a heading, followed by an empty line. Empty without rows.
+std::string table(const Json& rows, const std::vector<std::string>& columns);
+// A string that is not valid UTF-8 becomes {"hex": "…"}.
+std::string json_text(Json value);
+
+// On standard error: redrawn on a terminal, and elsewhere one line per change.
+class ProgressBar {
+ public:
+  explicit ProgressBar(bool visible) : visible_(visible) {}
+  ~ProgressBar();
+  ProgressBar(const ProgressBar&) = delete;
+
+  void show(double fraction, const std::string& detail);
+
+ private:
+  const bool visible_;
+  std::string shown_;
+};
+
+}  // namespace capstan::tools

@@ -1,0 +1,57 @@
+// capstan-admin status: the cluster as one node sees it.
+#include "server/tools/subcommand.h"
+
+namespace capstan::tools {
+namespace {
+
+void add_round_trips(ServerConnection& server, Json& nodes) {
+  constexpr std::string_view kField = "link=up,rtt_us=";
+  std::map<std::string, std::string> gossip = server.info("gossip");
+  for (Json& node : nodes) {
+    const std::string& line = gossip["peer_" + node.at("name").get<std::string>()];
+    const size_t at = line.find(kField);
+    node["rtt-ms"] = at == std::string::npos ? Json() : Json(std::stod(line.substr(at + kField.size())) / 1000);
+  }
+}
+
+// A single node and a cluster in an upgrade have no map, and therefore no moves.
+Json current_moves(ServerConnection& server) {
+  try {
+    return server.call_for_rows({"CAPSTAN", "MOVES"});
+  } catch (const ReplyError&) {
+    return Json::array();
+  }
+}
+
+std::vector<std::string> find_problems(const Json& nodes, const Json& shards) {
+  std::vector<std::string> problems;
+  for (const Json& node : nodes) {
+    if (node.at("health") == "failed") problems.push_back("node " + cell_text(node.at("name")) + " has failed");
+  }
+  for (const Json& shard : shards) {
+    if (!shard.at("leader").is_null() || shard.at("leads") == 1) continue;
+    problems.push_back("shard " + cell_text(shard.at("id")) + " has no leader");
+  }
+  return problems;
+}
+
+Report status(const GlobalOptions& options) {
+  ServerConnection server(options.server);
+  Json nodes = server.call_for_rows({"CAPSTAN", "NODES"});
+  add_round_trips(server, nodes);
+  const Json shards = server.call_for_rows({"CAPSTAN", "SHARDS"});
+  const Json moves = current_moves(server);
+  const std::vector<std::string> problems = find_problems(nodes, shards);
+  std::string text = table(nodes, {"name", "address", "zone", "health", "rtt-ms", "leads", "follows"}) +
+                     table(shards, {"id", "slots", "leader", "term", "replicas"}) +
+                     table(moves, {"shard", "phase", "from", "to", "keys-copied", "keys", "waiting-for"});
+  for (const std::string& problem : problems) text += "Problem: " + problem + ".\n";
+  if (problems.empty()) text += nodes.empty() ? "This is a single node.\n" : "The cluster is healthy.\n";
+  return {problems.empty(), {{"nodes", nodes}, {"shards", shards}, {"moves", moves}, {"problems", problems}}, text};
+}
+
+}  // namespace
+
+Action define_status(CLI::App&) { return status; }
+
+}  // namespace capstan::tools

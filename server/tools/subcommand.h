@@ -1,0 +1,35 @@
+// The subcommands of capstan-admin. Each has its own file and a row in admin_main.cc.
+#pragma once
+
+#include <CLI/CLI.hpp>
+#include <functional>
+#include <string>
+
+#include "server/tools/output.h"
+#include "server/tools/server_connection.h"
+
+namespace capstan::tools {
+
+struct GlobalOptions {
+  ConnectionOptions server;
+  bool json = false;
+};
+
+struct Report {
+  bool ok = true;  // decides the exit status
+  Json fields;     // for --json
+  std::string text;
+};
+
+// Throws if it cannot do its work.
+using Action = std::function<Report(const GlobalOptions&)>;
+
+// Each declares its arguments, and returns the action that runs once they are parsed.
+Action define_status(CLI::App& command);
+Action define_leave(CLI::App& command);
+Action define_rebalance(CLI::App& command);
+Action define_repair(CLI::App& command);
+Action define_self_test(CLI::App& command);
+Action define_key(CLI::App& command);
+
+}  // namespace capstan::tools
