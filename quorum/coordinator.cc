@@ -59,7 +59,9 @@ QuorumStatus QuorumCoordinator::check_read(ReadTicket& ticket, const Quorum& quo
     return reply && reply->state == ReplicaState::kComplete && includes_state_of(*reply, ticket);
   });
   if (tally.met()) {
-    const bool waits = tally.needed > nodes_.homes() / 2 && awaits_raft_tail(round);
+    // The commit may depend on another data centre.
+    const bool stays_local = quorum.kind == Quorum::Kind::kLocalQuorum && nodes_.spans_data_centres();
+    const bool waits = !stays_local && tally.needed > nodes_.homes() / 2 && awaits_raft_tail(round);
     return {waits ? QuorumStatus::State::kWaiting : QuorumStatus::State::kMet, tally};
   }
   // With every home replica connected, a recovery ends within moments.

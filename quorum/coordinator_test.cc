@@ -31,16 +31,17 @@ Message over_the_wire(const Message& message) {
   return decoded;
 }
 
-PreferenceList list_of(uint32_t size, NodeIndex self) {
+PreferenceList list_of(uint32_t size, NodeIndex self, uint32_t east = 3) {
   std::vector<PreferenceList::Member> members;
-  for (NodeIndex node = 0; node < size; ++node) members.push_back({std::to_string(node), node < 3 ? "east" : "west"});
+  for (NodeIndex node = 0; node < size; ++node)
+    members.push_back({std::to_string(node), node < east ? "east" : "west"});
   return {members, size, std::to_string(self)};
 }
 
 // Records reach a replica only when it asks for them, or by spread().
 struct Replicas {
   struct Node final : QuorumHost {
-    Node(Replicas& its_cluster, uint32_t size, NodeIndex index) : cluster(its_cluster), nodes(list_of(size, index)) {}
+    Node(Replicas& its_cluster, PreferenceList list) : cluster(its_cluster), nodes(std::move(list)) {}
     ReplicaState state() const override { return replica_state; }
     Clock applied() const override { return data.applied(); }
     bool has_applied(const Clock& clock) const override { return data.applied().covers(clock); }
@@ -73,8 +74,8 @@ struct Replicas {
     std::map<NodeIndex, std::deque<std::function<void(Node&)>>> outgoing;
   };
 
-  explicit Replicas(uint32_t size) {
-    for (NodeIndex node = 0; node < size; ++node) all.emplace_back(*this, size, node);
+  explicit Replicas(uint32_t size, uint32_t east = 3) {
+    for (NodeIndex node = 0; node < size; ++node) all.emplace_back(*this, list_of(size, node, east));
     heal();
   }
   void heal() {
@@ -271,6 +272,22 @@ BOOST_AUTO_TEST_CASE(a_majority_read_waits_a_while_for_unapplied_raft_entries) {
   BOOST_TEST(cluster.is(Status::kWaiting, ticket));
   cluster.run(101);
   BOOST_TEST(cluster.is(Status::kMet, ticket));
+}
+
+BOOST_AUTO_TEST_CASE(a_local_quorum_read_does_not_wait_for_a_commit_in_another_data_centre) {
+  Replicas cluster(3, 2);
+  cluster.all[1].tail = {{LogId{LogId::kAgreedBit | 5}, 1}};
+  ReadTicket ticket = cluster.read(0, "k");
+  cluster.run(10);
+  BOOST_TEST((cluster.all[0].coordinator.check_read(ticket, {Quorum::Kind::kLocalQuorum}).state == Status::kMet));
+}
+
+BOOST_AUTO_TEST_CASE(a_replica_that_gossip_declares_dead_is_unresponsive_until_it_reconnects) {
+  Replicas cluster(3);
+  cluster.all[0].nodes.set_failed(1, true);
+  BOOST_TEST(!cluster.all[0].coordinator.responsive(1));
+  cluster.heal();
+  BOOST_TEST(cluster.all[0].coordinator.responsive(1));
 }
 
 BOOST_AUTO_TEST_CASE(a_recovering_replica_counts_only_after_it_has_heard_enough_others) {

@@ -46,6 +46,7 @@ class PreferenceList {
 
   uint32_t size() const { return static_cast<uint32_t>(members_.size()); }
   uint32_t homes() const { return homes_; }
+  bool spans_data_centres() const { return data_centres_.size() > 1; }
   NodeIndex self() const { return self_; }
   bool is_home(NodeIndex node) const { return node < homes_; }
   const std::string& name(NodeIndex node) const { return members_[node].name; }
