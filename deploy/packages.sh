@@ -3,7 +3,8 @@
 
 # Every Debian package the project needs. To build and to talk to a server:
 build_packages=(g++ cmake ninja-build pkg-config ccache python3 libevent-dev liblmdb-dev libxxhash-dev libspdlog-dev
-  libfmt-dev libboost-test-dev libhiredis-dev libabsl-dev libjemalloc-dev libssl-dev nlohmann-json3-dev redis-tools mold)
+  libfmt-dev libboost-test-dev libhiredis-dev libabsl-dev libjemalloc-dev libssl-dev nlohmann-json3-dev
+  libcli11-dev redis-tools mold)
 # To test and to compare (nodejs and npm besides, unless `node` and `npm` are there already):
 test_packages=(redis-server python3-redis clang libclang-rt-dev clang-format clang-tidy iproute2 openssl flake8 mypy
   shellcheck python3-pytest python3-pytest-xdist python3-pytest-timeout)
@@ -34,6 +35,7 @@ can_do_without() {  # package
     nodejs) has_program node ;;
     python3-pytest-xdist) has_module xdist ;;
     python3-*) has_module "${1#python3-}" ;;
+    libcli11-dev) has_header CLI/CLI.hpp ;;
     libboost-test-dev) has_header boost/test/unit_test.hpp ;;
     nlohmann-json3-dev) has_header nlohmann/json.hpp ;;
     libabsl-dev) has_library absl_base ;;

@@ -85,6 +85,16 @@ foreach(target capstan-server capstan-server-admin)
       capstan-base absl::btree absl::flat_hash_map absl::any_invocable PkgConfig::LIBEVENT spdlog::spdlog Threads::Threads)
 endforeach()
 
+pkg_check_modules(HIREDIS REQUIRED IMPORTED_TARGET hiredis)
+find_package(CLI11 REQUIRED)
+find_package(nlohmann_json REQUIRED)
+add_executable(capstan-admin)
+capstan_batch(capstan-admin tool tools/admin_main.cc tools/key.cc tools/leave.cc tools/move_watcher.cc tools/output.cc
+    tools/rebalance.cc tools/repair.cc tools/selftest.cc tools/server_connection.cc tools/status.cc)
+# The tool waits for the network, and optimising CLI11 and nlohmann-json would dominate its build.
+target_compile_options(capstan-admin PRIVATE -O0)
+target_link_libraries(capstan-admin PRIVATE capstan-base PkgConfig::HIREDIS CLI11::CLI11 nlohmann_json::nlohmann_json)
+
 add_executable(capstan-server-bin main.cc)
 target_compile_options(capstan-server-bin PRIVATE $<$<CONFIG:Release>:-O1>)
 target_precompile_headers(capstan-server-bin REUSE_FROM precompiled)
