@@ -11,6 +11,8 @@ constexpr int64_t kDistantRoundTripMs = 10;
 constexpr int64_t kMinRetransmissionMs = 200;  // Linux's TCP_RTO_MIN
 constexpr int64_t kCongestionMemoryMs = 2000;
 constexpr int64_t kLossMemoryMs = 10'000;
+// One or two come from a brief outage or a repeated SYN, and must not slow the next failover.
+constexpr size_t kSamplesOfLossyLink = 3;
 
 }  // namespace
 
@@ -33,16 +35,20 @@ void LinkHealth::note_conditions(const TcpSample& tcp, bool bulk, int64_t now_ms
     const int64_t losses = std::min(tcp.lost_segments, previous_.lost_segments);
     if (losses > counted_losses_) {
       counted_losses_ = losses;
-      lossy_until_ms_ = now_ms + kLossMemoryMs;
+      loss_times_ms_.push_back(now_ms);
     }
   }
+  while (!loss_times_ms_.empty() && now_ms - loss_times_ms_.front() >= kLossMemoryMs) loss_times_ms_.pop_front();
   previous_ = tcp;
   previous_bulk_ = bulk;
 }
 
 int64_t LinkHealth::timeout_ms(const TcpSample& tcp, int64_t now_ms) const {
-  const bool distant = std::max(tcp.min_round_trip_ms, round_trip_us() / 1000) >= kDistantRoundTripMs;
-  if (!distant && now_ms >= std::max(lossy_until_ms_, congestion_.until_ms)) return silence_ms_;
+  // The first few pings may all have met a peer that was busy starting.
+  const int64_t measured_ms = round_trips_us_.size() == kRoundTripSamples ? round_trip_us() / 1000 : 0;
+  const bool distant = std::max(tcp.min_round_trip_ms, measured_ms) >= kDistantRoundTripMs;
+  const bool lossy = loss_times_ms_.size() >= kSamplesOfLossyLink;
+  if (!distant && !lossy && now_ms >= congestion_.until_ms) return silence_ms_;
   // RFC 6298. The second retransmission waits twice as long as the first.
   const int64_t retransmission_ms =
       tcp.smoothed_round_trip_ms + std::max(kMinRetransmissionMs, 4 * tcp.round_trip_variation_ms);

@@ -49,7 +49,7 @@ class LinkHealth {
   int64_t checked_ms_ = 0;
   int64_t waited_ms_ = 0;  // for an acknowledgement
   int64_t counted_losses_ = 0;
-  int64_t lossy_until_ms_ = 0;
+  std::deque<int64_t> loss_times_ms_;  // of the recent samples that showed new losses
 };
 
 }  // namespace capstan::cluster

@@ -58,9 +58,14 @@ BOOST_AUTO_TEST_CASE(a_distant_link_waits_for_two_retransmissions) {
 }
 
 BOOST_AUTO_TEST_CASE(a_lossy_link_waits_for_two_retransmissions) {
-  tcp.lost_segments = 1;
-  work(2);
+  for (; tcp.lost_segments < 4; ++tcp.lost_segments) work(2);
   BOOST_TEST(time_to_fail_ms() >= 200 + 400);
+}
+
+BOOST_AUTO_TEST_CASE(one_outage_does_not_make_a_link_lossy) {
+  tcp.lost_segments = 20;
+  work(5);
+  BOOST_TEST(time_to_fail_ms() == kSilenceMs);
 }
 
 BOOST_AUTO_TEST_CASE(a_transfer_on_another_link_extends_the_timeout) {
@@ -71,8 +76,7 @@ BOOST_AUTO_TEST_CASE(a_transfer_on_another_link_extends_the_timeout) {
 }
 
 BOOST_AUTO_TEST_CASE(loss_and_congestion_are_forgotten) {
-  tcp.lost_segments = 1;
-  work(5, true);
+  for (; tcp.lost_segments < 4; ++tcp.lost_segments) work(2, true);
   work(300);
   BOOST_TEST(time_to_fail_ms() == kSilenceMs);
 }
