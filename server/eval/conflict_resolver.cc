@@ -6,12 +6,21 @@
 
 namespace capstan {
 
-Policy ConflictResolver::policy_of(const KeyRef& key) const {
-  if (rules_ == nullptr) return Policy::kLww;
-  for (const auto& [pattern, policy] : *rules_) {
-    if (resp::glob_match(pattern, key.name)) return policy;
+const ResolveRule& ConflictResolver::rule_of(const KeyRef& key) const {
+  static const ResolveRule kDefault;
+  if (rules_ == nullptr || key.database >= kUserDatabases) return kDefault;
+  for (const ResolveRule& rule : *rules_) {
+    if (resp::glob_match(rule.pattern, key.name)) return rule;
   }
-  return Policy::kLww;
+  return kDefault;
+}
+
+Resolution ConflictResolver::apply_rule(const KeyRef& key, const Versions& versions, ElementKind kind) const {
+  const ResolveRule& rule = rule_of(key);
+  if (rule.policy != Policy::kLua) return resolve(rule.policy, versions, kind);
+  return resolve(rule.policy, versions, kind, [&](const std::vector<Sibling>& siblings) {
+    return refused_ ? std::nullopt : rule.merge(rule.script, key.name, siblings);
+  });
 }
 
 void ConflictResolver::add_fix(const KeyRef& key, ElementKind kind, std::string_view id,
@@ -23,7 +32,7 @@ void ConflictResolver::add_fix(const KeyRef& key, ElementKind kind, std::string_
 
 std::string ConflictResolver::choose(const KeyRef& key, ElementKind kind, std::string_view id, const Versions& versions,
                                      bool keep_equal) {
-  Resolution resolution = resolve(policy_of(key), versions, kind);
+  Resolution resolution = apply_rule(key, versions, kind);
   refused_ |= resolution.refused;
   if (strong_ && !(resolution.all_equal && keep_equal)) {
     add_fix(key, kind, id, fix_winner(versions, resolution.chosen, by_dot_));
@@ -49,7 +58,7 @@ std::string_view ConflictResolver::read_string(const KeyRef& key, const KeyState
 
 void ConflictResolver::read_type(const KeyRef& key, const KeyState& state) {
   if (!state.has_type_conflict()) return;
-  refused_ |= policy_of(key) == Policy::kManual;
+  refused_ |= rule_of(key).policy == Policy::kManual;
   if (!strong_ || refused_) return;
   const ElementKind visible = state.visible_kind();
   ElementEffect removal;
@@ -77,7 +86,7 @@ void ConflictResolver::read_ttl(const KeyRef& key, const Versions& versions, int
 
 void ConflictResolver::read_order(const KeyRef& key, lmdb_store::ElementsReader& stored,
                                   const lmdb_store::LogDictionary& logs, OverlayElements& reordered) {
-  if (!strong_ && policy_of(key) == Policy::kLww) return;
+  if (!strong_ && rule_of(key).policy == Policy::kLww) return;
   std::vector<std::string> members;
   stored.contested_members(members);
   std::string scratch;
@@ -96,7 +105,7 @@ void ConflictResolver::read_order(const KeyRef& key, lmdb_store::ElementsReader&
 }
 
 Sibling ConflictResolver::chosen(const KeyRef& key, ElementKind kind, const Versions& versions) const {
-  return resolve(policy_of(key), versions, kind).chosen;
+  return apply_rule(key, versions, kind).chosen;
 }
 
 bool ConflictResolver::anchor(const KeyRef& key, const Versions& versions, LogId log, const Clock& context,
@@ -121,7 +130,7 @@ bool ConflictResolver::anchor(const KeyRef& key, const Versions& versions, LogId
   // A weak write must not remove losers by dot: two replicas could remove each other's winner.
   Versions amended = versions;
   join_element(amended, amend, {Dot{log, UINT64_MAX}, Hlc(), Clock()}, Replay::kNo);
-  const Resolution after = resolve(policy_of(key), amended, amend.kind);
+  const Resolution after = apply_rule(key, amended, amend.kind);
   return !after.refused && after.chosen.parts == before.parts;
 }
 

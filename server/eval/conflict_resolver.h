@@ -14,11 +14,9 @@
 #include "quorum/resolve.h"
 #include "server/eval/key_ref.h"
 #include "server/eval/overlay_elements.h"
+#include "server/eval/resolve_rule.h"
 
 namespace capstan {
-
-// Glob patterns and their policies. The first match wins, and the default is lww.
-using ResolveRules = std::vector<std::pair<std::string, Policy>>;
 
 class ConflictResolver {
  public:
@@ -69,7 +67,8 @@ class ConflictResolver {
 
   // --- the outcome
   bool has_outcome() const { return refused_ || !fixes_.empty(); }
-  // The command met a conflict under the policy manual. It answers CONFLICT, and its writes are ignored.
+  // The command met a conflict under the policy manual, or whose script failed. It answers CONFLICT, and its writes are
+  // ignored.
   bool refused() const { return refused_; }
   Fixes take_fixes() { return std::exchange(fixes_, {}); }
   // Takes back the fixes from an earlier part of a long read.
@@ -77,7 +76,8 @@ class ConflictResolver {
   void reset();
 
  private:
-  Policy policy_of(const KeyRef& key) const;
+  const ResolveRule& rule_of(const KeyRef& key) const;
+  Resolution apply_rule(const KeyRef& key, const Versions& versions, ElementKind kind) const;
   std::string choose(const KeyRef& key, ElementKind kind, std::string_view id, const Versions& versions,
                      bool keep_equal);
   void add_fix(const KeyRef& key, ElementKind kind, std::string_view id, std::optional<ElementEffect> effect);

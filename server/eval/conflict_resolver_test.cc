@@ -183,7 +183,7 @@ class History {
   explicit History(uint64_t seed) : random_(seed) {
     constexpr std::array kPolicies{Policy::kLww,   Policy::kMax,    Policy::kMin,
                                    Policy::kUnion, Policy::kConcat, Policy::kManual};
-    rules_.emplace_back("*", kPolicies[random_.below(kPolicies.size())]);
+    rules_.push_back({"*", kPolicies[random_.below(kPolicies.size())]});
     for (const LogId log : {kRaftLog, LogId{2}, LogId{3}}) replicas_.emplace_back(log, &rules_, version_);
   }
 

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "resp/output_buffer.h"
+#include "server/scripting/script_engine.h"
 #include "server/table/command_info.h"
 #include "server/table/key_positions.h"
 #include "server/table/run_command.h"
@@ -81,7 +82,7 @@ ReplyFate CommandRunner::fate(const Completion& of) const {
 
 void CommandRunner::count_lookups(const CommandSpec& spec, const Call& call) {
   const Evaluation::Lookups lookups = evaluation_.take_lookups();
-  if ((spec.flags & kReadonly) == 0) return;
+  if ((spec.flags & (kReadonly | kScripting)) != kReadonly) return;  // a script's commands count for themselves
   shard_.stats.keyspace_hits += lookups.hits;
   shard_.stats.keyspace_misses += lookups.misses;
   if (lookups.misses > 0 && evaluation_.wants(EventClass::kKeyMiss)) notify_misses(spec, call);
@@ -161,7 +162,8 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
   if (call.once != nullptr) [[unlikely]] {
     if (const std::optional<Outcome> repeated = repeat(call)) return *repeated;
   }
-  const Outcome outcome = run_data_command(spec, call);
+  const Outcome outcome =
+      (spec.flags & kScripting) == 0 ? run_data_command(spec, call) : run_scripting(spec, call, level);
   if (outcome == Outcome::kFetch) wanted_ = std::move(evaluation_.missing_rows());
   if (outcome != Outcome::kDone) {
     evaluation_.take_lookups();
@@ -181,6 +183,20 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
     }
   }
   return finish();
+}
+
+// A script is a transaction whose commands are not known in advance.
+[[gnu::noinline]] Outcome CommandRunner::run_scripting(const CommandSpec& spec, Call& call, Level level) {
+  const size_t reply_start = call.reply().position();
+  const auto run_command = [this](Call& command) { return run_in_transaction(*command.spec, command); };
+  const auto evaluate = [&] { CHECK(run_data_command(spec, call) == Outcome::kDone); };
+  evaluation_.read_at_once(true);
+  const Result<Outcome> outcome = call.scripts->attempt(*call.state, {shard_.id, run_command}, evaluate);
+  evaluation_.read_at_once(false);
+  if (outcome && *outcome == Outcome::kDone) return Outcome::kDone;
+  call.reply().out().truncate(reply_start);
+  begin(level, call.now_ms, (spec.flags & kWrite) != 0);  // discards the effects
+  return outcome ? *outcome : reply_error(call, outcome.error().message);
 }
 
 bool CommandRunner::resident(const CommandSpec& spec, const Call& call, Level level) {
@@ -207,6 +223,7 @@ Result<> CommandRunner::begin_transaction(Level level, int64_t now_ms, bool writ
 
 Outcome CommandRunner::run_in_transaction(const CommandSpec& spec, Call& call) {
   call.evaluation = &evaluation_;
+  evaluation_.take_lookups();  // of a stored script
   const Outcome outcome = run_data_command(spec, call);
   count_lookups(spec, call);
   return outcome;
@@ -228,6 +245,13 @@ Result<Outcome> CommandRunner::end_transaction() {
     if (transaction_is_kept_) return Error{ErrorCode::kFull, std::string(refusal(proposed.error()))};
   }
   return finish();
+}
+
+void CommandRunner::discard_transaction() {
+  evaluation_.read_at_once(false);
+  evaluation_.effects().reset();
+  evaluation_.events().clear();
+  completion_ = {};
 }
 
 Outcome CommandRunner::confirm(Level level) {

@@ -42,6 +42,7 @@ class CommandRunner {
   std::optional<Remembered> recall(const RequestId& id);
   void remember(const RequestId& request, const Remembered& result);
   Result<Outcome> end_transaction();
+  void discard_transaction();
 
   // --- the steps of one record, for effects that no command makes
   // While the disk has space, an append that meets no prepared segment waits for one.
@@ -65,6 +66,7 @@ class CommandRunner {
   static constexpr uint64_t kMinimalRoom = uint64_t{64} << 10;
 
   Outcome run(const CommandSpec& spec, Call& call, Level level, bool at_once);
+  Outcome run_scripting(const CommandSpec& spec, Call& call, Level level);
   Outcome finish(GroupMember::Saw saw);
   std::optional<Outcome> repeat(Call& call);
   bool may_write(const CommandSpec& spec) const { return (spec.flags & kWrite) == 0 || room(); }

@@ -1,0 +1,30 @@
+#include "server/client/script_services.h"
+
+#include <algorithm>
+
+#include "server/client/client_host.h"
+#include "server/client/monitor.h"
+
+namespace capstan {
+
+ScriptServices::ScriptServices(ClientHost& host) : host_(host) { host.turn().set_scripts(engine_); }
+
+void ScriptServices::configure(const Settings& settings) {
+  // Followers wait this long for a leader that is connected but silent.
+  const int64_t silence_ms = settings.cluster ? settings.election_timeout_ms + settings.stall_timeout_ms : INT64_MAX;
+  engine_.set_limits({std::min(settings.script_time_limit_ms, silence_ms / 2), settings.script_memory_limit});
+}
+
+void ScriptServices::script_called(const Call& call, int64_t elapsed_ns, std::string_view reply) {
+  host_.stats().count_command(command_number(*call.spec), elapsed_ns, reply);
+  if ((host_.flags() & kMonitored) != 0)
+    host_.monitors().send(monitor_line(wall_us(), call.database, "lua", call.args));
+}
+
+size_t ScriptServices::count_receivers(std::string_view channel, bool sharded) const {
+  size_t count = 0;
+  host_.pubsub().subscriptions().for_each_receiver(channel, sharded, [&count](Subscriber&, const Topic*) { ++count; });
+  return count;
+}
+
+}  // namespace capstan

@@ -1,0 +1,107 @@
+#include "server/scripting/command_gateway.h"
+
+#include <algorithm>
+
+#include "cluster/shard_map.h"
+#include "server/commands/data/arguments.h"
+#include "server/process/stopwatch.h"
+#include "server/table/arity.h"
+#include "server/table/key_positions.h"
+
+namespace capstan::scripting {
+namespace {
+
+constexpr const char* kNotFromScript = "ERR This Redis command is not allowed from script";
+
+}  // namespace
+
+void CommandGateway::begin(const Call& script, const ScriptShard& shard, bool may_write) {
+  script_ = script;
+  script_.state = nullptr;
+  script_.once = nullptr;
+  shard_ = &shard;
+  may_write_ = may_write;
+  protocol_ = resp::Protocol::kResp2;
+}
+
+const CommandSpec* CommandGateway::find(Words words) {
+  const CommandSpec* const spec = commands_.look_up(words[0]);
+  return spec == nullptr || spec->subcommands.empty() || words.size() < 2 ? spec : find_subcommand(*spec, words[1]);
+}
+
+// Returns the error, or nothing if the script may run the command.
+std::string CommandGateway::refusal(const CommandSpec* spec, Words words) const {
+  if (spec == nullptr) return "ERR Unknown Redis command called from script";
+  if (!arity_fits(*spec, words.size())) return "ERR Wrong number of args calling Redis command from script";
+  if ((spec->flags & (kNoscript | kAdmin)) != 0) return kNotFromScript;
+  if ((spec->flags & (kWrite | kMayReplicate)) != 0 && !may_write_)
+    return "ERR Write commands are not allowed from read-only scripts.";
+  if (spec->keys.streams != 0 && may_block(*spec, words))
+    return "ERR " + std::string(words[0]) + " command is not allowed with BLOCK option from scripts";
+  const auto too_long = [this](std::string_view word) { return word.size() > script_.max_string_bytes; };
+  if (std::any_of(words.begin(), words.end(), too_long))
+    return "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
+  if (!stays_in_shard(*spec, words)) return "CROSSSLOT Script attempted to access keys of another shard";
+  return {};
+}
+
+bool CommandGateway::stays_in_shard(const CommandSpec& spec, Words words) const {
+  if (script_.shards == 1 || spec.scope == Scope::kConnection) return true;
+  bool stays = spec.scope != Scope::kEveryShard;
+  for_each_key(spec, words, [&](size_t i) { stays &= ShardMap(script_.shards).shard_of(words[i]) == shard_->id; });
+  return stays;
+}
+
+std::string_view CommandGateway::call(std::span<std::string_view> words, size_t max_reply_bytes) {
+  reply_.clear();
+  resp::Writer writer(reply_, protocol_, max_reply_bytes);
+  const CommandSpec* const spec = find(words);
+  if (const std::string error = refusal(spec, words); !error.empty()) {
+    writer.error(error);
+    return reply_.view();
+  }
+  // Effects view their arguments, and Evaluation recognises a key by its address, which Lua may reuse.
+  for (std::string_view& word : words.subspan(1)) word = script_.eval().keep(word);
+  Call command = script_;
+  command.spec = spec;
+  command.args = words;
+  command.writer = &writer;
+  Stopwatch watch;
+  if (spec->scope == Scope::kConnection) {
+    run_without_connection(command);
+  } else {
+    CHECK(shard_->run(command) == Outcome::kDone);
+  }
+  host_.script_called(command, watch.lap_ns(), reply_.view());
+  return reply_.view();
+}
+
+// The client's connection may be on another worker or node, so only these commands are available.
+void CommandGateway::run_without_connection(Call& call) {
+  const std::string_view name = call.spec->name;
+  if (name == "time" || name == "echo") {
+    call.spec->run(call);
+  } else if (name == "publish" || name == "spublish") {
+    publish(call, name == "spublish");
+  } else if (name == "select") {
+    const std::optional<Database> database = database_argument(call, 1);
+    if (!database) return;
+    script_.database = *database;
+    call.reply().ok();
+  } else if (name == "ping") {
+    if (call.args.size() > 2) return call.reply().error(wrong_arity(*call.spec));
+    call.args.size() == 2 ? call.reply().bulk(call.args[1]) : call.reply().raw(resp::kPong);
+  } else {
+    call.reply().error(kNotFromScript);
+  }
+}
+
+// The message leaves with the keyspace notifications, once the record has committed.
+void CommandGateway::publish(Call& call, bool sharded) {
+  call.eval().events().push_back({.event_class = sharded ? EventClass::kShardMessage : EventClass::kMessage,
+                                  .key = std::string(call.args[1]),
+                                  .message = std::string(call.args[2])});
+  call.reply().integer(static_cast<int64_t>(host_.count_receivers(call.args[1], sharded)));
+}
+
+}  // namespace capstan::scripting

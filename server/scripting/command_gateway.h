@@ -1,0 +1,47 @@
+// The one path from a script to the server's commands. Every redis.call and redis.pcall is checked and run here.
+#pragma once
+
+#include <span>
+#include <string>
+#include <string_view>
+
+#include "server/scripting/script_host.h"
+#include "server/table/command_cache.h"
+
+namespace capstan::scripting {
+
+class CommandGateway {
+ public:
+  using Words = std::span<const std::string_view>;
+
+  explicit CommandGateway(ScriptHost& host) : host_(host) {}
+
+  // `script` is the EVAL or FCALL. `shard` stays alive until the script ends.
+  void begin(const Call& script, const ScriptShard& shard, bool may_write);
+  // Frees a large last reply.
+  void end() { reply_.clear(); }
+
+  resp::Protocol protocol() const { return protocol_; }
+  void set_protocol(resp::Protocol protocol) { protocol_ = protocol; }
+
+  // Returns nullptr if there is no such command or subcommand.
+  const CommandSpec* find(Words words);
+  // Returns the reply, which is valid until the next call. It replaces `words` by copies that belong to the record.
+  std::string_view call(std::span<std::string_view> words, size_t max_reply_bytes);
+
+ private:
+  std::string refusal(const CommandSpec* spec, Words words) const;
+  bool stays_in_shard(const CommandSpec& spec, Words words) const;
+  void run_without_connection(Call& call);
+  void publish(Call& call, bool sharded);
+
+  ScriptHost& host_;
+  CommandCache commands_;
+  Call script_;  // the template of each call
+  const ScriptShard* shard_ = nullptr;
+  bool may_write_ = false;
+  resp::Protocol protocol_ = resp::Protocol::kResp2;
+  resp::OutputBuffer reply_;
+};
+
+}  // namespace capstan::scripting

@@ -1,0 +1,96 @@
+#include "server/scripting/interpreter.h"
+
+#include "server/scripting/lua_values.h"
+#include "server/scripting/reply_conversion.h"
+
+namespace capstan::scripting {
+namespace {
+
+// Functions must not see the arguments of an earlier script.
+void clear_script_arguments(lua_State* lua) {
+  lua_pushnil(lua);
+  lua_pushnil(lua);
+  Sandbox::of(lua).set_keys_and_argv(lua);
+}
+
+}  // namespace
+
+Interpreter::Interpreter(ScriptHost& host) : gateway_(host) {
+  CHECK(sandbox_.protect([this](lua_State* lua) { open_redis(lua, binding_); }).ok());
+}
+
+// Returns a reference in the registry, which lasts as long as the sandbox.
+Result<int> Interpreter::compile(std::string_view source, const char* chunk_name, std::string_view error_prefix) {
+  ++compilations_;
+  int reference = LUA_NOREF;
+  const Result<> compiled = sandbox_.protect([&](lua_State* lua) {
+    if (!sandbox_.compile(lua, without_shebang(source), chunk_name))
+      raise_reply(lua, std::string(error_prefix).append(check_text(lua, -1)));
+    reference = luaL_ref(lua, LUA_REGISTRYINDEX);
+  });
+  if (!compiled) return compiled.error();
+  return reference;
+}
+
+Result<const Callable*> Interpreter::script(std::string_view sha, Source source) {
+  const auto found = scripts_.find(absl::string_view(sha.data(), sha.size()));
+  if (found != scripts_.end()) return &found->second;
+  const std::string_view text = source();
+  const Result<std::optional<ScriptFlags>> flags = parse_script_flags(text);
+  if (!flags) return flags.error();
+  const Result<int> reference = compile(text, "@user_script", "ERR Error compiling script (new function): ");
+  if (!reference) return reference.error();
+  return &(scripts_[std::string(sha)] = {.name = std::string(sha), .reference = *reference, .flags = *flags});
+}
+
+Result<const Library*> Interpreter::library(std::string_view sha, Source source) {
+  const auto found = libraries_.find(absl::string_view(sha.data(), sha.size()));
+  if (found != libraries_.end()) return &found->second;
+  return load_library(source());
+}
+
+Result<const Library*> Interpreter::load_library(std::string_view source) {
+  const Result<std::string> name = parse_library_name(source);
+  if (!name) return name.error();
+  const Result<int> reference = compile(source, "@user_function", "ERR Error compiling function: ");
+  if (!reference) return reference.error();
+  Library loaded{.name = *name, .sha = sha1_hex(source)};
+  binding_ = {.loading = &loaded};
+  const Result<> ran = sandbox_.protect([&](lua_State* lua) {
+    clear_script_arguments(lua);
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, *reference);
+    lua_call(lua, 0, 0);
+  });
+  binding_ = {};
+  if (!ran) return script_error("Error registering functions: " + ran.error().message);
+  if (loaded.functions.empty()) return script_error("No functions registered");
+  Library& cached = libraries_[loaded.sha];
+  return &(cached = std::move(loaded));
+}
+
+void Interpreter::run(const Callable& callable, Call& call, size_t keys, const ScriptShard& shard) {
+  const bool command_writes = (call.spec->flags & kWrite) != 0;
+  const bool script_writes = (callable.flags.value_or(0) & kNoWrites) == 0;
+  if (callable.flags && script_writes && !command_writes)
+    return call.reply().error("ERR Can not execute a script with write flag using *_ro command.");
+  gateway_.begin(call, shard, command_writes && script_writes);
+  binding_ = {.gateway = &gateway_};
+  const size_t reply_start = call.reply().position();
+  const Result<> ran = sandbox_.protect([&](lua_State* lua) {
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, callable.reference);
+    push_list(lua, call.args.subspan(3, keys));
+    push_list(lua, call.args.subspan(3 + keys));
+    callable.is_function ? clear_script_arguments(lua) : sandbox_.set_keys_and_argv(lua);
+    lua_call(lua, callable.is_function ? 2 : 0, 1);
+    pop_reply(lua, gateway_.protocol(), call.reply());
+  });
+  binding_ = {};
+  gateway_.end();
+  if (ran) return;
+  const std::string& location = sandbox_.error_location();
+  call.reply().out().truncate(reply_start);
+  call.reply().error(ran.error().message +
+                     (location.empty() ? "" : " script: " + callable.name + ", on " + location + "."));
+}
+
+}  // namespace capstan::scripting

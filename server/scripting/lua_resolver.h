@@ -1,0 +1,17 @@
+// The conflict policy `lua`: a script that merges siblings. It has no access to the server. Any thread may call these.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "base/result.h"
+#include "server/eval/resolve_rule.h"
+
+namespace capstan {
+
+Result<> check_lua_resolver(std::string_view source);
+// A ResolveRule::Merge. It logs why a script has failed.
+std::optional<std::string> run_lua_resolver(const std::string& source, std::string_view key,
+                                            std::span<const Sibling> siblings);
+
+}  // namespace capstan

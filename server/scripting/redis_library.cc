@@ -1,0 +1,191 @@
+#include "server/scripting/redis_library.h"
+
+#include <absl/container/inlined_vector.h>
+
+#include "resp/number.h"
+#include "server/process/log.h"
+#include "server/process/version.h"
+#include "server/scripting/lua_values.h"
+#include "server/scripting/readonly_table.h"
+#include "server/scripting/reply_conversion.h"
+#include "server/scripting/sandbox.h"
+#include "server/table/reply_limit.h"
+
+namespace capstan::scripting {
+namespace {
+
+using CommandWords = absl::InlinedVector<std::string_view, 16>;
+
+RedisBinding& binding_of(lua_State* lua) {
+  return *static_cast<RedisBinding*>(lua_touserdata(lua, lua_upvalueindex(1)));
+}
+
+CommandGateway& gateway_of(lua_State* lua) {
+  CommandGateway* const gateway = binding_of(lua).gateway;
+  expect(lua, gateway != nullptr, "commands cannot be used while a library is being loaded");
+  return *gateway;
+}
+
+int return_field(lua_State* lua, const char* field, std::string_view text) {
+  push_text(lua, text);
+  wrap_in_table(lua, field);
+  return 1;
+}
+
+// Returns the error, or nothing.
+std::string_view read_command(lua_State* lua, CommandWords& words) {
+  const int count = lua_gettop(lua);
+  if (count == 0) return "ERR Please specify at least one argument for this redis lib call";
+  size_t bytes = 0;
+  for (int i = 1; i <= count; ++i) {
+    if (const int type = lua_type(lua, i); type == LUA_TNUMBER) {
+      char digits[resp::kMaxDoubleBytes];  // Lua's own conversion keeps only 14 digits
+      push_text(lua, {digits, resp::store_double(digits, lua_tonumber(lua, i))});
+      lua_replace(lua, i);
+    } else if (type != LUA_TSTRING) {
+      return "ERR Lua redis lib command arguments must be strings or integers";
+    }
+    bytes += words.emplace_back(check_text(lua, i)).size();
+  }
+  Sandbox::of(lua).require_memory(lua, bytes);
+  return {};
+}
+
+// Pushes the reply, and returns false if it is an error.
+bool run_command(lua_State* lua) {
+  CommandWords words;
+  if (const std::string_view error = read_command(lua, words); !error.empty()) {
+    return_field(lua, "err", error);
+    return false;
+  }
+  const std::string_view reply = gateway_of(lua).call({words.data(), words.size()}, Sandbox::of(lua).memory_limit());
+  Sandbox::of(lua).require_memory(lua, reply == kReplyOverLimit ? Sandbox::of(lua).memory_limit() : reply.size());
+  lua_settop(lua, 0);
+  push_reply(lua, reply);
+  return reply[0] != '-';
+}
+
+int redis_call(lua_State* lua) { return run_command(lua) ? 1 : lua_error(lua); }
+
+int redis_pcall(lua_State* lua) {
+  run_command(lua);
+  return 1;
+}
+
+// The only user may run every command.
+int redis_acl_check_cmd(lua_State* lua) {
+  CommandWords words;
+  if (const std::string_view error = read_command(lua, words); !error.empty()) return raise_reply(lua, error);
+  const bool known = gateway_of(lua).find({words.data(), words.size()}) != nullptr;
+  expect(lua, known, "Invalid command passed to redis.acl_check_cmd()");
+  lua_pushboolean(lua, 1);
+  return 1;
+}
+
+constexpr std::string_view kNotOneString = "ERR wrong number or type of arguments";
+bool has_one_string(lua_State* lua) { return lua_gettop(lua) == 1 && lua_type(lua, 1) == LUA_TSTRING; }
+
+int redis_status_reply(lua_State* lua) {
+  return has_one_string(lua) ? return_field(lua, "ok", check_text(lua, 1)) : return_field(lua, "err", kNotOneString);
+}
+
+// The first word is the error code, unless it is the only word.
+int redis_error_reply(lua_State* lua) {
+  if (!has_one_string(lua)) return return_field(lua, "err", kNotOneString);
+  std::string text = lua_tostring(lua, 1);
+  if (text.starts_with('-')) text.erase(0, 1);
+  text.erase(text.find_last_not_of("\r\n") + 1);
+  return return_field(lua, "err", text.find(' ') == text.npos ? "ERR " + text : text);
+}
+
+int redis_sha1hex(lua_State* lua) {
+  expect(lua, lua_gettop(lua) == 1, "wrong number of arguments");
+  push_text(lua, sha1_hex(lua_isstring(lua, 1) ? check_text(lua, 1) : ""));
+  return 1;
+}
+
+int redis_setresp(lua_State* lua) {
+  expect(lua, lua_gettop(lua) == 1, "redis.setresp() requires one argument.");
+  const lua_Integer version = lua_tointeger(lua, 1);
+  expect(lua, version == 2 || version == 3, "RESP version must be 2 or 3.");
+  gateway_of(lua).set_protocol(static_cast<resp::Protocol>(version));
+  return 0;
+}
+
+int redis_log(lua_State* lua) {
+  expect(lua, lua_gettop(lua) >= 2, "redis.log() requires two arguments or more.");
+  expect(lua, lua_isnumber(lua, 1), "First argument must be a number (log level).");
+  const lua_Integer level = lua_tointeger(lua, 1);
+  expect(lua, level >= 0 && level <= 3, "Invalid debug level.");
+  std::string line = "script:";
+  for (int i = 2; i <= lua_gettop(lua) && line.size() < kMaxLogLineBytes; ++i) {
+    if (lua_isstring(lua, i)) line.append(" ").append(check_text(lua, i).substr(0, kMaxLogLineBytes));
+  }
+  (level == 3 ? log_warning : level == 2 ? log_info : log_verbose)(as_log_line(line));
+  return 0;
+}
+
+// Replicas must not diverge, so every write is replicated whatever the script asks for.
+int redis_set_repl(lua_State* lua) {
+  expect(lua, lua_gettop(lua) == 1, "redis.set_repl() requires two arguments.");
+  expect(lua, (lua_tointeger(lua, 1) & ~3) == 0,
+         "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.");
+  return 0;
+}
+
+int redis_register_function(lua_State* lua) {
+  Library* const library = binding_of(lua).loading;
+  expect(lua, library != nullptr, "redis.register_function can only be called on FUNCTION LOAD command");
+  register_function(lua, *library);
+  return 0;
+}
+
+template <bool kValue>
+int return_boolean(lua_State* lua) {
+  lua_pushboolean(lua, kValue);
+  return 1;
+}
+
+constexpr luaL_Reg kRedisFunctions[] = {
+    {"call", redis_call},
+    {"pcall", redis_pcall},
+    {"acl_check_cmd", redis_acl_check_cmd},
+    {"status_reply", redis_status_reply},
+    {"error_reply", redis_error_reply},
+    {"sha1hex", redis_sha1hex},
+    {"setresp", redis_setresp},
+    {"log", redis_log},
+    {"set_repl", redis_set_repl},
+    {"register_function", redis_register_function},
+    {"replicate_commands", return_boolean<true>},
+    // As in Redis outside a debugging session.
+    {"breakpoint", return_boolean<false>},
+    {"debug", [](lua_State*) { return 0; }},
+};
+
+static_assert(kRedisVersion == "7.0.15", "update REDIS_VERSION_NUM");
+constexpr std::pair<const char*, int> kRedisConstants[] = {
+    {"LOG_DEBUG", 0}, {"LOG_VERBOSE", 1}, {"LOG_NOTICE", 2},   {"LOG_WARNING", 3}, {"REPL_NONE", 0},
+    {"REPL_AOF", 1},  {"REPL_SLAVE", 2},  {"REPL_REPLICA", 2}, {"REPL_ALL", 3},    {"REDIS_VERSION_NUM", 0x07000f},
+};
+
+}  // namespace
+
+void open_redis(lua_State* lua, RedisBinding& binding) {
+  lua_newtable(lua);
+  for (const auto& [name, function] : kRedisFunctions) {
+    lua_pushlightuserdata(lua, &binding);
+    lua_pushcclosure(lua, function, 1);
+    lua_setfield(lua, -2, name);
+  }
+  for (const auto& [name, value] : kRedisConstants) {
+    lua_pushinteger(lua, value);
+    lua_setfield(lua, -2, name);
+  }
+  push_text(lua, kRedisVersion);
+  lua_setfield(lua, -2, "REDIS_VERSION");
+  make_readonly(lua);
+  Sandbox::of(lua).set_global(lua, "redis");
+}
+
+}  // namespace capstan::scripting

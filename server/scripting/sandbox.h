@@ -1,0 +1,96 @@
+// A Lua 5.1 state for untrusted code: no files, no bytecode, read-only globals, and limits on time and memory.
+// Lua is linked in its C++ build, so a Lua error is an exception and runs destructors. Belongs to one thread.
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include <cstdint>
+#include <lua.hpp>
+#include <string>
+#include <string_view>
+
+#include "base/result.h"
+
+namespace capstan::scripting {
+
+// A monotonic clock that is cheap enough to read at every Lua call. It advances in steps of a few milliseconds.
+int64_t coarse_ms();
+
+class Sandbox {
+ public:
+  struct Limits {
+    int64_t deadline_ms = INT64_MAX;  // of coarse_ms()
+    size_t memory_bytes = SIZE_MAX;
+    uint64_t polls = UINT64_MAX;  // limits the work independently of the machine's speed
+  };
+  enum class Exceeded : uint8_t { kNothing, kTime, kMemory };
+
+  // While it exists, no allocation fails: for C code that would leak on an error. Call require_memory() first.
+  class Uninterrupted {
+   public:
+    explicit Uninterrupted(Sandbox& sandbox) : sandbox_(sandbox) { sandbox_.interruptible_ = false; }
+    ~Uninterrupted() { sandbox_.interruptible_ = true; }
+
+   private:
+    Sandbox& sandbox_;
+  };
+
+  Sandbox();
+  ~Sandbox();
+  Sandbox(const Sandbox&) = delete;
+  static Sandbox& of(lua_State* lua);
+
+  void set_limits(const Limits& limits);
+  size_t used_bytes() const { return used_bytes_; }
+  size_t memory_limit() const { return limits_.memory_bytes; }
+  // A script cannot catch an exceeded limit. The sandbox runs nothing afterwards, and must be replaced.
+  Exceeded exceeded() const { return exceeded_; }
+  // Call it between scripts. It collects garbage if there is much. False: the sandbox must be replaced.
+  bool prepare_for_reuse();
+
+  // All use of the state goes through here. A Lua error becomes the text of an error reply.
+  Result<> protect(absl::FunctionRef<void(lua_State*)> body);
+  // Where the last error was raised, as "@user_script:3"; empty if that was outside Lua code.
+  const std::string& error_location() const { return error_location_; }
+
+  // --- within protect()
+  // Unwinds the script if it has exceeded a limit. Every long loop in C++ must call it.
+  void poll(lua_State* lua);
+  // The same, and `bytes` more must fit into the memory limit.
+  void require_memory(lua_State* lua, size_t bytes);
+  // Pushes the compiled function, or returns false and pushes the message.
+  bool compile(lua_State* lua, std::string_view source, const char* chunk_name);
+  // Pops a value into a global variable.
+  void set_global(lua_State* lua, const char* name) const;
+  // Pops two values into KEYS and ARGV.
+  void set_keys_and_argv(lua_State* lua) const {
+    set_global(lua, "ARGV");
+    set_global(lua, "KEYS");
+  }
+
+  // The generator of math.random: POSIX lrand48, as in Redis.
+  void seed_random(uint32_t seed) { random_ = uint64_t{seed} << 16 | 0x330E; }
+  uint32_t next_random();
+
+ private:
+  static void* allocate(void* self, void* block, size_t old_size, size_t size);
+  static int describe_error(lua_State* lua);
+  bool may_grow(size_t old_size, size_t size);
+  void check_limits(size_t more_bytes);
+  void seal_globals();
+
+  Limits limits_;
+  Exceeded exceeded_ = Exceeded::kNothing;
+  bool interruptible_ = true;
+  size_t used_bytes_ = 0;  // by Lua
+  size_t unchecked_bytes_ = 0;
+  size_t live_bytes_ = 0;        // after the last full collection
+  int64_t thread_baseline_ = 0;  // what the thread had allocated outside Lua at set_limits()
+  uint64_t random_ = 0;
+  int globals_ = LUA_NOREF;
+  std::string error_;
+  std::string error_location_;
+  lua_State* const lua_;  // last: creating it calls allocate()
+};
+
+}  // namespace capstan::scripting

@@ -1,0 +1,174 @@
+// EVAL, EVALSHA, their read-only forms, and SCRIPT.
+#include <algorithm>
+#include <array>
+
+#include "server/commands/data/help.h"
+#include "server/scripting/command_parts.h"
+#include "server/scripting/interpreter.h"
+#include "server/scripting/script_store.h"
+
+namespace capstan {
+namespace scripting {
+namespace {
+
+constexpr std::string_view kNoScript = "NOSCRIPT No matching script. Please use EVAL.";
+
+Result<const Callable*> compile_and_store(Call& call, std::string_view source) {
+  const std::string sha = sha1_hex(source);
+  Result<const Callable*> script = call.scripts->interpreter().script(sha, [source] { return source; });
+  ScriptStore store(call.eval());
+  // A read may add to the Raft log, but not to a writer's log.
+  const bool may_write = (call.spec->flags & kWrite) != 0 || call.eval().log().agreed();
+  if (script && may_write && store.writable()) store.add_script(sha, source);
+  return script;
+}
+
+Outcome run_script(Call& call, const Result<const Callable*>& script, size_t keys) {
+  if (!script) return reply_error(call, script.error().message);
+  call.scripts->interpreter().run(**script, call, keys, call.scripts->shard());
+  return Outcome::kDone;
+}
+
+Outcome eval(Call& call) {
+  const std::optional<int64_t> keys = integer_argument(call, 2);
+  if (!keys || !check_key_count(call, *keys)) return Outcome::kDone;
+  return run_script(call, compile_and_store(call, call.args[1]), *keys);
+}
+
+Outcome evalsha(Call& call) {
+  if (call.args[1].size() != kSha1Digits) return reply_error(call, kNoScript);
+  const std::optional<int64_t> keys = integer_argument(call, 2);
+  if (!keys || !check_key_count(call, *keys)) return Outcome::kDone;
+  std::array<char, kSha1Digits> digits;
+  std::transform(call.args[1].begin(), call.args[1].end(), digits.begin(), to_lower);
+  const std::string_view sha(digits.data(), digits.size());
+  ScriptStore store(call.eval());
+  if (!store.has_script(sha)) return reply_error(call, kNoScript);
+  return run_script(call, call.scripts->interpreter().script(sha, [&] { return store.script_source(sha); }), *keys);
+}
+
+Outcome script_load(Call& call) {
+  if (!ScriptStore(call.eval()).writable()) return reply_error(call, ScriptStore::kNotWritable);
+  const Result<const Callable*> script = compile_and_store(call, call.args[2]);
+  if (!script) return reply_error(call, script.error().message);
+  call.reply().bulk((*script)->name);
+  return Outcome::kDone;
+}
+
+Outcome script_exists(Call& call) {
+  call.reply().array(call.args.size() - 2);
+  for (const std::string_view sha : call.args.subspan(2)) {
+    call.reply().integer(sha.size() == kSha1Digits && ScriptStore(call.eval()).has_script(lower(sha)));
+  }
+  return Outcome::kDone;
+}
+
+Outcome script_flush(Call& call) {
+  if (!has_flush_mode_or_none(call)) return reply_error(call, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
+  ScriptStore store(call.eval());
+  if (!store.writable()) return reply_error(call, ScriptStore::kNotWritable);
+  store.remove_scripts();
+  return reply_ok(call);
+}
+
+Outcome script_debug(Call& call) {
+  if (same_word(call.args[2], "no")) return reply_ok(call);
+  const bool valid = same_word(call.args[2], "yes") || same_word(call.args[2], "sync");
+  return reply_error(call, valid ? "ERR the Lua debugger is not supported" : "ERR Use SCRIPT DEBUG YES/SYNC/NO");
+}
+
+Outcome script_help(Call& call) {
+  return reply_help(
+      call, "SCRIPT",
+      {"LOAD <script>", "    Stores a script on every shard and returns its SHA-1.", "EXISTS <sha1> [<sha1> ...]",
+       "    Tells for each script whether every shard has it.", "FLUSH [ASYNC|SYNC]", "    Removes all stored scripts.",
+       "KILL", "    Stops long-running scripts and discards their writes.", "DEBUG NO",
+       "    Does nothing: there is no debugger."});
+}
+
+constexpr std::string_view kOnAllNodes = "request_policy:all_nodes response_policy:all_succeeded";
+
+constexpr CommandSpec kSubcommands[] = {
+    subcommand_row({.name = "load",
+                    .arity = 3,
+                    .flags = kScripting | kWrite | kMayReplicate | kStale,
+                    .run = script_load,
+                    .since = "2.6.0",
+                    .complexity = "O(N) for a script of N bytes",
+                    .summary = "Stores a script for EVALSHA",
+                    .syntax = "<script:string>",
+                    .join = Join::kFirstShard,
+                    .tips = kOnAllNodes}),
+    subcommand_row({.name = "exists",
+                    .arity = -3,
+                    .flags = kScripting,
+                    .run = script_exists,
+                    .since = "2.6.0",
+                    .complexity = "O(N) for N scripts",
+                    .summary = "Tells which scripts are stored",
+                    .syntax = "<sha1:string> …",
+                    .join = Join::kAnd,
+                    .tips = "request_policy:all_shards response_policy:agg_logical_and"}),
+    subcommand_row({.name = "flush",
+                    .arity = -2,
+                    .flags = kScripting | kWrite | kMayReplicate,
+                    .run = script_flush,
+                    .since = "2.6.0",
+                    .summary = "Removes all stored scripts",
+                    .syntax = "[ASYNC|SYNC]",
+                    .join = Join::kOk,
+                    .tips = kOnAllNodes}),
+    kill_row("2.6.0"),
+    subcommand_row({.name = "debug",
+                    .arity = 3,
+                    .run = script_debug,
+                    .since = "3.2.0",
+                    .summary = "Accepts only NO: there is no debugger",
+                    .syntax = "(YES|SYNC|NO)"}),
+    subcommand_row(
+        {.name = "help", .arity = 2, .run = script_help, .since = "5.0.0", .summary = "Lists the subcommands"}),
+};
+
+constexpr std::string_view kEvalSyntax = "<script:string> <numkeys:integer> [<key:key> …] [<arg:string> …]";
+constexpr std::string_view kEvalshaSyntax = "<sha1:string> <numkeys:integer> [<key:key> …] [<arg:string> …]";
+
+constexpr CommandSpec kCommands[] = {
+    invocation_row({.name = "eval",
+                    .flags = kWrite,
+                    .run = eval,
+                    .since = "2.6.0",
+                    .summary = "Runs a Lua script atomically",
+                    .syntax = kEvalSyntax}),
+    invocation_row({.name = "eval_ro",
+                    .flags = kReadonly,
+                    .run = eval,
+                    .since = "7.0.0",
+                    .summary = "Runs a Lua script that only reads",
+                    .syntax = kEvalSyntax}),
+    invocation_row({.name = "evalsha",
+                    .flags = kWrite,
+                    .run = evalsha,
+                    .since = "2.6.0",
+                    .summary = "Runs a stored script atomically",
+                    .syntax = kEvalshaSyntax}),
+    invocation_row({.name = "evalsha_ro",
+                    .flags = kReadonly,
+                    .run = evalsha,
+                    .since = "7.0.0",
+                    .summary = "Runs a stored script that only reads",
+                    .syntax = kEvalshaSyntax}),
+    {.name = "script",
+     .arity = -2,
+     .group = "scripting",
+     .since = "2.6.0",
+     .complexity = "depends on the subcommand",
+     .summary = "Manages stored scripts",
+     .subcommands = kSubcommands},
+};
+
+}  // namespace
+}  // namespace scripting
+
+std::span<const CommandSpec> script_commands() { return scripting::kCommands; }
+
+}  // namespace capstan

@@ -1,0 +1,28 @@
+// What scripts need from the layers above them.
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include "server/table/command.h"
+
+namespace capstan {
+
+// The worker that runs the scripts.
+class ScriptHost {
+ public:
+  // For statistics and MONITOR.
+  virtual void script_called(const Call& call, int64_t elapsed_ns, std::string_view reply) = 0;
+  virtual size_t count_receivers(std::string_view channel, bool sharded) const = 0;
+
+ protected:
+  ~ScriptHost() = default;
+};
+
+// The shard whose record is being built.
+struct ScriptShard {
+  ShardId id;
+  // Adds a data command to the record.
+  absl::FunctionRef<Outcome(Call&)> run;
+};
+
+}  // namespace capstan
