@@ -25,6 +25,9 @@ using Database = uint8_t;
 inline constexpr Database kUserDatabases = 16;
 // Remembered results of STRONG ID (model: untouched by clear).
 inline constexpr Database kSessionDatabase = 16;
-inline constexpr Database kDatabases = 17;
+// Stored Lua code (server/scripting/script_store.h). Written only from kQuorumProtocol on.
+inline constexpr Database kScriptDatabase = 17;
+inline constexpr Database kFunctionDatabase = 18;
+inline constexpr Database kDatabases = 19;
 
 }  // namespace capstan

@@ -19,6 +19,7 @@ Writes compare.md, compare.json (every single number) and compare-*.svg into --o
 error reply.
 """
 import argparse
+import hashlib
 import json
 import os
 import pathlib
@@ -39,8 +40,11 @@ OWN_TESTS = {
     "zadd": ("ZADD", "probe:z", "1", "a"), "zpopmin": ("ZPOPMIN", "probe:z"),
 }
 VALUE = "x" * (VALUE_BYTES - 12) + "__rand_int__"
+SCRIPT = ("local old = redis.call('GET', KEYS[1]) redis.call('SET', KEYS[1], ARGV[1]) "
+          "redis.call('EXPIRE', KEYS[1], 100000) return old")
 # Commands written out, which are their own probe. Those that write change something each time.
 FURTHER_TESTS = {
+    "evalsha": ("EVALSHA", hashlib.sha1(SCRIPT.encode()).hexdigest(), "1", KEY, VALUE),
     "exists": ("EXISTS", KEY), "ttl": ("TTL", KEY), "mget_10": ("MGET",) + (KEY,) * 10, "getrange": ("GETRANGE", KEY, "8", "23"),
     "bitcount": ("BITCOUNT", KEY), "getset": ("GETSET", KEY, VALUE), "setex": ("SETEX", KEY, "100000", VALUE),
     "setrange": ("SETRANGE", KEY, "0", "__rand_int__"), "expire": ("EXPIRE", KEY, "1__rand_int__"),
@@ -64,6 +68,7 @@ def measure(contestants, test, pipeline, options):
     for server in contestants:
         server.command("FLUSHALL")
         servers.load(server, KEYS, VALUE_BYTES)
+        server.command("SCRIPT", "LOAD", SCRIPT)
     requests = options.requests or redis_benchmark.requests_for(contestants, ARGUMENTS[test], pipeline, options.seconds)
     medians = redis_benchmark.alternate(
         contestants, options.rounds, lambda server: redis_benchmark.run(server, ARGUMENTS[test], pipeline, requests))

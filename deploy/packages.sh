@@ -3,10 +3,12 @@
 
 # Every Debian package the project needs. To build and to talk to a server:
 build_packages=(g++ cmake ninja-build pkg-config ccache python3 libevent-dev liblmdb-dev libxxhash-dev libspdlog-dev
+  liblua5.1-0-dev lua-cjson-dev lua-bitop-dev liblzf-dev
   libfmt-dev libboost-test-dev libhiredis-dev libabsl-dev libjemalloc-dev libssl-dev nlohmann-json3-dev
   libcli11-dev redis-tools mold)
 # To test and to compare (nodejs and npm besides, unless `node` and `npm` are there already):
 test_packages=(redis-server python3-redis clang libclang-rt-dev clang-format clang-tidy iproute2 openssl flake8 mypy
+  python3-celery python3-rq ruby-sidekiq
   shellcheck python3-pytest python3-pytest-xdist python3-pytest-timeout)
 
 as_root() {
@@ -38,6 +40,9 @@ can_do_without() {  # package
     libcli11-dev) has_header CLI/CLI.hpp ;;
     libboost-test-dev) has_header boost/test/unit_test.hpp ;;
     nlohmann-json3-dev) has_header nlohmann/json.hpp ;;
+    liblua5.1-0-dev) has_library lua5.1-c++ ;;
+    lua-*-dev) has_library "lua5.1-${1:4:-4}" ;;
+    ruby-sidekiq) has_program sidekiq ;;
     libabsl-dev) has_library absl_base ;;
     lib*-dev) has_library "${1%-dev}" || has_library "${1:3:-4}" ;;
     *) has_program "$1" ;;

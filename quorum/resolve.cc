@@ -149,8 +149,8 @@ std::vector<Sibling> siblings_of(const Versions& versions, ElementKind kind) {
   return siblings;
 }
 
-Resolution resolve(Policy policy, const Versions& versions, ElementKind kind) {
-  CHECK(policy != Policy::kLua && !versions.empty());
+Resolution resolve(Policy policy, const Versions& versions, ElementKind kind, const MergeFunction& merge) {
+  CHECK((policy != Policy::kLua || merge) && !versions.empty());
   std::vector<Sibling> siblings = siblings_of(versions, kind);
   const auto same_value = [&](const Sibling& sibling) { return sibling.value == siblings.back().value; };
   const bool agree = std::all_of(siblings.begin(), siblings.end(), same_value);
@@ -167,6 +167,11 @@ Resolution resolve(Policy policy, const Versions& versions, ElementKind kind) {
     resolution.chosen = std::move(siblings[extreme(siblings, policy, kind)]);
   } else if ((policy == Policy::kUnion || policy == Policy::kConcat) && kind != ElementKind::kScore) {
     resolution.chosen = combine_siblings(siblings, policy);
+  } else if (policy == Policy::kLua && kind != ElementKind::kScore) {
+    std::optional<std::string> merged = merge(siblings);
+    resolution.refused = !merged;
+    resolution.chosen = {
+        std::move(merged).value_or(siblings.back().value), siblings.back().dot, siblings.back().hlc, {}};
   } else {
     resolution.chosen = std::move(siblings.back());
   }

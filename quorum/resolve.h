@@ -2,6 +2,7 @@
 // makes that choice permanent (docs/model.md, "Resolution"). Pure functions, so every replica answers alike.
 #pragma once
 
+#include <functional>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -17,7 +18,7 @@ enum class Policy : uint8_t {
   kMin,     // the lowest number, if all are numbers; else the first in byte order
   kUnion,   // values are lists of items with commas between them: every item once, in byte order
   kConcat,  // all values, oldest first
-  kLua,     // a script; the configuration rejects it
+  kLua,     // the caller's MergeFunction
   kManual,  // reads fail until a client resolves the conflict
 };
 
@@ -40,12 +41,15 @@ std::vector<Sibling> siblings_of(const Versions& versions, ElementKind kind);
 struct Resolution {
   Sibling chosen;
   bool all_equal = false;  // every version alone reads as the chosen value
-  bool refused = false;    // the policy is manual and the siblings differ
+  bool refused = false;    // the siblings differ, and the policy is manual or its MergeFunction failed
 };
 
-// List elements always use lww, and so do scores under union and concat. Stream elements always take the last value in
-// byte order. Precondition: there is a version.
-Resolution resolve(Policy policy, const Versions& versions, ElementKind kind);
+// Gets at least two siblings, oldest first. Returns nullopt if it fails.
+using MergeFunction = std::function<std::optional<std::string>(const std::vector<Sibling>&)>;
+
+// List elements always use lww, and so do scores under union, concat and lua. Stream elements always take the last
+// value in byte order. Precondition: there is a version.
+Resolution resolve(Policy policy, const Versions& versions, ElementKind kind, const MergeFunction& merge = {});
 
 // Returns the mutation after which no other sibling can surface, or nullopt if none is needed. It removes the losers by
 // dot and binds the winner's parts. It overwrites all versions instead, with a view of `chosen.value`, if that value is

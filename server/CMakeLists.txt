@@ -1,5 +1,9 @@
 pkg_check_modules(LIBEVENT REQUIRED IMPORTED_TARGET libevent_core)
 pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc)
+# Lua's C++ build raises errors as exceptions. The modules' pkg-config files would link its C build as well.
+pkg_check_modules(SCRIPTING REQUIRED IMPORTED_TARGET lua5.1-c++ liblzf libcrypto)
+find_library(LUA_CJSON lua5.1-cjson REQUIRED)
+find_library(LUA_BITOP lua5.1-bitop REQUIRED)
 find_package(spdlog REQUIRED)
 add_library(capstan-server process/log.cc)
 capstan_batch(capstan-server evaluation eval/changed_collection.cc eval/evaluation.cc eval/evaluation_elements.cc
@@ -7,6 +11,13 @@ capstan_batch(capstan-server evaluation eval/changed_collection.cc eval/evaluati
     eval/conflict_resolver.cc eval/version_editor.cc)
 capstan_batch(capstan-server requests execution/batch.cc table/command_table.cc table/gather.cc table/key_positions.cc
     table/level.cc table/once.cc stats/slow_log.cc client/subscriptions.cc)
+capstan_batch(capstan-server lua_sandbox scripting/cjson_library.cc scripting/cmsgpack_library.cc
+    scripting/function_dump.cc scripting/lua_resolver.cc scripting/pattern.cc scripting/readonly_table.cc
+    scripting/sandbox.cc scripting/standard_libraries.cc scripting/string_matching.cc scripting/struct_library.cc)
+capstan_batch(capstan-server scripting client/script_services.cc scripting/command_gateway.cc scripting/compiled_code.cc
+    scripting/function_commands.cc scripting/interpreter.cc scripting/redis_library.cc scripting/reply_conversion.cc
+    scripting/script_commands.cc scripting/script_engine.cc scripting/script_source.cc scripting/script_store.cc)
+target_link_libraries(capstan-server PRIVATE ${LUA_CJSON} ${LUA_BITOP} PkgConfig::SCRIPTING)
 capstan_batch(capstan-server raft replication/group_member.cc replication/raft_journal.cc replication/replica.cc
     replication/stored_group.cc)
 capstan_batch(capstan-server writers replication/record_log.cc replication/record_logs.cc

@@ -80,10 +80,12 @@ void write_memory(InfoText& text, const InfoContext& context) {
   const MemoryUse& use = context.memory;
   uint64_t rows = 0;
   uint64_t dirty = 0;
+  uint64_t scripts = 0;
   for (const WorkerReport& worker : context.report) {
     for (const ShardReport& shard : worker.shards) {
       rows += shard.memory_bytes;
       dirty += shard.dirty_bytes;
+      scripts = std::max(scripts, shard.scripts);
     }
   }
   const uint64_t dataset = std::min(rows, use.used_bytes);
@@ -100,6 +102,8 @@ void write_memory(InfoText& text, const InfoContext& context) {
   text.field("allocator_resident", use.mapped_bytes);
   text.bytes("total_system_memory", physical_memory_bytes());
   text.field("available_memory", context.settings.machine_memory);
+  text.bytes("used_memory_lua", total(context.report, &WorkerReport::lua_bytes));
+  text.field("number_of_cached_scripts", scripts);
   text.bytes("maxmemory", 0);
   text.field("maxmemory_policy", "noeviction");
   write_allocator(text, use);

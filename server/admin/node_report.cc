@@ -19,6 +19,7 @@ ShardReport report_shard(const Executor& executor, Shard& shard) {
     report.keys[database] = keyspace.keys(database);
     report.expiring_keys[database] = keyspace.expiring_keys(database);
   }
+  report.scripts = keyspace.keys(kScriptDatabase);
   report.memory_bytes = keyspace.memory_bytes();
   report.dirty_bytes = keyspace.dirty_bytes();
   report.rows = keyspace.rows();
@@ -66,6 +67,7 @@ WorkerReport report_worker(Worker& worker) {
   WorkerReport report;
   count(report, worker.stats().counters());
   report.waiting_tasks = worker.executor().waiting_tasks();
+  report.lua_bytes = worker.host().turn().scripts().lua_bytes();
   report.writes_parked = worker.executor().writes_parked();
   worker.clients().for_each([&report](Connection& connection) {
     report.largest_input_bytes = std::max<uint64_t>(report.largest_input_bytes, connection.input_bytes());

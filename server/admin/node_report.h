@@ -18,6 +18,7 @@ struct ShardReport {
   ShardStatus status;
   std::array<uint64_t, kUserDatabases> keys{};
   std::array<uint64_t, kUserDatabases> expiring_keys{};  // of them, those with a TTL
+  uint64_t scripts = 0;
   uint64_t memory_bytes = 0;
   uint64_t dirty_bytes = 0;
   uint64_t rows = 0;
@@ -65,6 +66,7 @@ struct WorkerReport {
   uint64_t blocked_clients = 0;  // in a blocking command, or postponed
   bool writes_parked = false;
   uint64_t largest_input_bytes = 0;
+  uint64_t lua_bytes = 0;
   uint64_t largest_output_bytes = 0;
   uint64_t client_memory_bytes = 0;
   Rates rates;

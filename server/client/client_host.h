@@ -16,6 +16,7 @@
 #include "server/client/monitor_feed.h"
 #include "server/client/pubsub.h"
 #include "server/client/redirector.h"
+#include "server/client/script_services.h"
 #include "server/client/shared_client_state.h"
 #include "server/execution/executor.h"
 
@@ -100,6 +101,7 @@ class ClientHost final : public ReplySink {
   Random random_;
   CommandStats stats_;
   Mailbox mailbox_;
+  ScriptServices scripts_{*this};
   Executor executor_;
   Dispatcher dispatcher_;
   Redirector redirector_;

@@ -376,7 +376,9 @@ void Dispatcher::reply_protocol_error(Connection& connection) {
 
 void Dispatcher::feed_monitors(const Session& session, const CommandSpec& spec, Database database,
                                std::span<const std::string_view> words) {
-  if ((host_.flags() & kMonitored) == 0 || (spec.flags & (kSkipMonitor | kAdmin)) != 0) return;
+  // Redis shows scripts although they have the flag.
+  const uint32_t hidden = (spec.flags & kScripting) != 0 ? uint32_t{kAdmin} : kSkipMonitor | kAdmin;
+  if ((host_.flags() & kMonitored) == 0 || (spec.flags & hidden) != 0) return;
   const std::string address = session.unix_socket ? "unix:" + host_.settings().unix_socket : session.peer_address;
   host_.monitors().send(monitor_line(wall_us(), database, address, redacted(spec, words)));
 }

@@ -151,6 +151,12 @@ void PubSub::publish(const Publication& publication, absl::AnyInvocable<void(siz
 void PubSub::publish_events(std::span<const Event> events) {
   if (!host_.settings().cluster && host_.shared().subscribed_workers() == 0) return;
   for (const Event& event : events) {
+    if (const bool sharded = event.event_class == EventClass::kShardMessage;
+        sharded || event.event_class == EventClass::kMessage) {
+      publish_elsewhere({event.key, event.message, sharded});
+      deliver_publication(event.key, event.message, sharded);
+      continue;
+    }
     publish_event(event, kKeyspaceChannels);
     publish_event(event, kKeyeventChannels);
   }

@@ -137,7 +137,7 @@ BOOST_AUTO_TEST_CASE(errors_name_file_line_and_directive) {
   BOOST_TEST(error_of_text("consistency nothing").starts_with("test.conf:1: consistency: unknown consistency level"));
   BOOST_TEST(error_of_text("user default off") == "test.conf:1: user: not supported");
   BOOST_TEST(error_of_text("tls-port 1234") == "test.conf:1: tls-port: not supported");
-  BOOST_TEST(error_of_text("resolve a* lua") == "test.conf:1: resolve: scripts are not supported");
+  BOOST_TEST(error_of_text("resolve a* lua") == "test.conf:1: resolve: the policy lua needs one script");
 }
 
 BOOST_AUTO_TEST_CASE(tls_between_nodes_needs_its_files) {

@@ -9,6 +9,7 @@
 #include "server/config/value_text.h"
 #include "server/eval/event.h"
 #include "server/process/text.h"
+#include "server/scripting/lua_resolver.h"
 
 namespace capstan {
 namespace {
@@ -151,10 +152,11 @@ void store_cluster(Settings& settings, std::string_view value) {
 Result<std::string> parse_resolutions(Words words, const std::string& old) {
   if (words.empty()) return std::string();
   return parse_rules(words, old, [](Words rule) -> Result<> {
+    if (rule.size() >= 2 && parse_policy(rule[1]) == Policy::kLua)
+      return rule.size() == 3 ? check_lua_resolver(rule[2]) : wrong("the policy lua needs one script");
     if (rule.size() != 2) return wrong("a pattern and a policy are needed");
     const std::optional<Policy> policy = parse_policy(rule[1]);
-    if (!policy) return wrong("the policy must be one of the following: lww, max, min, union, concat, manual");
-    if (*policy == Policy::kLua) return wrong("scripts are not supported");
+    if (!policy) return wrong("the policy must be one of the following: lww, max, min, union, concat, lua, manual");
     return {};
   });
 }
@@ -162,7 +164,8 @@ Result<std::string> parse_resolutions(Words words, const std::string& old) {
 void store_resolutions(Settings& settings, std::string_view value) {
   settings.resolutions.clear();
   for (const std::vector<std::string>& rule : rules_of(value)) {
-    settings.resolutions.emplace_back(rule[0], parse_policy(rule[1]).value());
+    settings.resolutions.push_back(
+        {rule[0], parse_policy(rule[1]).value(), rule.size() == 3 ? rule[2] : "", run_lua_resolver});
   }
 }
 
@@ -318,6 +321,10 @@ constexpr Directive kDirectives[] = {
     with(own("rename-command", "", parse_renaming, store_renamings), kFixed | kHidden | kRepeated),
     with(text("requirepass", "", [](S& s, V v) { s.require_pass = v; }), kSecret),
     with(own("resolve", "", parse_resolutions, store_resolutions), kListed | kRepeated),
+    memory("script-memory-limit", "536870912", 4 << 20, 1 << 30,
+           [](S& s, V v) { s.script_memory_limit = number_of<uint64_t>(v); }),
+    integer("script-time-limit", "5000", 100, kMaxInt,
+            [](S& s, V v) { s.script_time_limit_ms = number_of<int64_t>(v); }),
     with(own("sentinel", "", parse_sentinel, store_sentinel), kFixed | kHidden | kListed | kRepeated),
     with(integer("sentinel-port", "0", 0, 65535, [](S& s, V v) { s.sentinel_port = number_of<uint16_t>(v); }), kFixed),
     with(integer("shards", "1", 1, kSlots, [](S& s, V v) { s.shards = number_of<uint32_t>(v); }), kFixed),

@@ -15,9 +15,9 @@
 #include "cluster/nodes.h"
 #include "cluster/tls_context.h"
 #include "lmdb-store/journal/journal_recovery.h"
-#include "quorum/resolve.h"
 #include "server/config/listener.h"
 #include "server/config/sentinel_options.h"
+#include "server/eval/resolve_rule.h"
 #include "server/process/log.h"
 #include "server/table/level.h"
 
@@ -61,7 +61,7 @@ struct Settings {
   Access debug_access = Access::kNo;                                  // enable-debug-command
   std::vector<std::pair<std::string, std::string>> renamed_commands;  // to "": the command is taken away
   std::string config_file;                                            // absolute; empty: none
-  std::vector<std::pair<std::string, Policy>> resolutions;            // `resolve …` directives, first match wins
+  ResolveRules resolutions;                                           // `resolve …` directives, first match wins
   std::vector<std::string> cluster_lines;                             // the words of the `cluster …` directives
   std::optional<cluster::Nodes> cluster;                              // what they say; nullopt: a single node
   bool tls_cluster = false;                                           // the nodes talk to each other over TLS
@@ -94,6 +94,8 @@ struct Settings {
   uint64_t query_buffer_limit = 1ull << 30;
   OutputLimit output_limit_normal;
   OutputLimit output_limit_pubsub = {32 << 20, 8 << 20, 60};
+  int64_t script_time_limit_ms = 5000;
+  uint64_t script_memory_limit = 512ull << 20;
   int64_t slowlog_slower_than_us = 10000;  // negative: no slow log
   uint64_t slowlog_max_len = 128;
   int64_t latency_threshold_ms = 0;  // 0: no latency monitor

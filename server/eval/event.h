@@ -25,6 +25,9 @@ enum class EventClass : uint32_t {
   kStream = 512,    // t
   kEvicted = 1024,  // e: nothing is, here
   kModule = 2048,   // d: there are none
+  // No notifications, but the PUBLISH and SPUBLISH of a script, whose channel is Event::key.
+  kMessage = 4096,
+  kShardMessage = 8192,
 };
 
 // notify-keyspace-events as bits: classes, and which channels their events go to.
@@ -65,6 +68,7 @@ struct Event {
   Database database = 0;
   std::string_view name;  // "lpush"; a literal
   std::string key;
+  std::string message;
 };
 
 }  // namespace capstan

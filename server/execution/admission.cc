@@ -137,7 +137,7 @@ void Admission::begin_read(Task& task) {
   bool names_all_keys = true;
   task.for_each_command([&](const CommandSpec& spec, Database database, std::span<const std::string_view> words) {
     // Scans name no keys, SORT has patterns, and COPY and MOVE reach into other databases.
-    names_all_keys &= spec.scope != Scope::kEveryShard && (spec.flags & kWrite) == 0 &&
+    names_all_keys &= spec.scope != Scope::kEveryShard && (spec.flags & (kWrite | kScripting)) == 0 &&
                       spec.key_use.find('?') == std::string_view::npos;
     for_each_key(spec, words, [&](size_t i) { keys_.push_back({database, words[i]}); });
   });

@@ -24,6 +24,8 @@ class TurnContext {
   const Settings& settings() const { return *settings_; }
   // The settings must stay alive until the next call.
   void set_settings(const Settings& settings) { settings_ = &settings; }
+  ScriptEngine& scripts() const { return *scripts_; }
+  void set_scripts(ScriptEngine& scripts) { scripts_ = &scripts; }
 
   // The wall clock, for TTLs and for people.
   int64_t now_ms() {
@@ -50,6 +52,7 @@ class TurnContext {
     call.shards = settings_->shards;
     call.state = state;
     call.resolve_rules = &settings_->resolutions;
+    call.scripts = scripts_;
     return call;
   }
 
@@ -62,6 +65,7 @@ class TurnContext {
 
   const unsigned worker_;
   const Settings* settings_ = nullptr;
+  ScriptEngine* scripts_ = nullptr;
   bool begun_ = false;
   int64_t now_ms_ = 0;
   int64_t monotonic_now_ms_ = 0;

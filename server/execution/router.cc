@@ -25,7 +25,7 @@ void Router::complete_quorums(BasicConsistency& consistency, uint32_t flags) con
     return quorum.per_data_centre() ? replicas == 1 : quorum.needed(replicas) <= implied;
   };
   if ((flags & kWrite) == 0 || is_implied(consistency.write)) consistency.write = {};
-  if ((flags & kReadonly) == 0 || is_implied(consistency.read)) consistency.read = {};
+  if ((flags & (kReadonly | kScripting)) == 0 || is_implied(consistency.read)) consistency.read = {};
 }
 
 // Only ALL implies both a quorum per data centre and a different kind of quorum.

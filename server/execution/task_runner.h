@@ -19,7 +19,8 @@ class TaskRunner {
 
   // Outcomes are those of Shard::run(). A write with a quorum to wait for gives kHeld.
   Outcome run(Shard& shard, Call& call, const BasicConsistency& consistency) {
-    if (wanted_events_ == 0 && blocked_.empty() && !consistency.write.is_set()) [[likely]]
+    if (wanted_events_ == 0 && blocked_.empty() && !consistency.write.is_set() && (call.spec->flags & kScripting) == 0)
+        [[likely]]
       return shard.run(*call.spec, call, consistency.level);
     return run_and_notify(shard, call, consistency, false);
   }

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "server/execution/task_replies.h"
 #include "server/process/stopwatch.h"
+#include "server/scripting/script_engine.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan {
@@ -18,11 +19,29 @@ Outcome TransactionRunner::run() {
   if (const std::optional<Outcome> outcome = obstacle()) return *outcome;
   const Result<> begun = shard_.begin_transaction(task_.level(), host_.turn.now_ms(), task_.writes() || id);
   if (!begun) return refuse_task(task_, out_, begun.error().message);
-  id ? run_at_most_once(*id, *unchanged) : run_commands();
+  const auto evaluate = [&] { id ? run_at_most_once(*id, *unchanged) : run_commands(); };
+  if ((task_.flags() & kScripting) == 0) {
+    evaluate();
+  } else if (const std::optional<Outcome> stopped = attempt_with_scripts(evaluate)) {
+    return *stopped;
+  }
   const Result<Outcome> ended = shard_.end_transaction();
   if (ended) return *ended;
   out_.clear();  // nothing took effect, so the replies are not true
   return refuse_task(task_, out_, ended.error().message);
+}
+
+// Returns nullopt if the transaction is to be committed. A script that is stopped takes all its commands back.
+std::optional<Outcome> TransactionRunner::attempt_with_scripts(absl::FunctionRef<void()> evaluate) {
+  const auto run_command = [this](Call& call) { return shard_.run_in_transaction(*call.spec, call); };
+  const Result<Outcome> outcome = host_.turn.scripts().attempt(task_.state, {shard_.id(), run_command}, evaluate);
+  if (outcome && *outcome == Outcome::kDone) return std::nullopt;
+  shard_.discard_transaction();
+  out_.clear();
+  transaction_.reply_ends.clear();
+  transaction_.instead.clear();
+  if (outcome) return *outcome;
+  return refuse_task(task_, out_, "EXECABORT Transaction discarded because of: " + outcome.error().message);
 }
 
 // Returns nullopt if a key is not in memory.

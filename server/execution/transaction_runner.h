@@ -26,6 +26,7 @@ class TransactionRunner {
  private:
   std::optional<bool> watched_keys_unchanged();
   std::optional<Outcome> obstacle();
+  std::optional<Outcome> attempt_with_scripts(absl::FunctionRef<void()> evaluate);
   void run_commands();
   void run_at_most_once(const RequestId& id, bool unchanged);
   Call make_call(const TransactionCommand& command);

@@ -15,8 +15,8 @@ constexpr std::string_view kProtocolFile = "protocol";
 
 uint64_t digest_of_policies(const Settings& settings) {
   uint64_t digest = 0;
-  for (const auto& [pattern, policy] : settings.resolutions) {
-    digest = hash64(pattern, digest + static_cast<uint64_t>(policy));
+  for (const ResolveRule& rule : settings.resolutions) {
+    digest = hash64(rule.script, hash64(rule.pattern, digest + static_cast<uint64_t>(rule.policy)));
   }
   return digest;
 }

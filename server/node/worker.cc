@@ -79,6 +79,7 @@ void Worker::end_turn() {
   more_to_do_ |= clients().has_work() || host_.mailbox().has_work();
   clients().free_retired();
   arm_timer();
+  host_.turn().scripts().end_turn();
   host_.turn().end();
 }
 

@@ -89,6 +89,7 @@ void set_log_level(LogLevel level) {
   }
 }
 
+void log_verbose(std::string_view message) { spdlog::debug("{}", message); }
 void log_info(std::string_view message) { spdlog::info("{}", message); }
 void log_warning(std::string_view message) { spdlog::warn("{}", message); }
 

@@ -17,6 +17,7 @@ enum class LogFormat : uint8_t { kText, kJson };
 Result<> open_log(const std::string& path, LogFormat format = LogFormat::kText);
 void set_log_level(LogLevel level);
 
+void log_verbose(std::string_view message);
 void log_info(std::string_view message);
 void log_warning(std::string_view message);
 

@@ -25,6 +25,13 @@ uint64_t statistic(const char* name) {
   return mallctl(name, &value, &size, nullptr, 0) == 0 ? value : 0;
 }
 
+const uint64_t* thread_counter(const char* name) {
+  static const uint64_t kZero = 0;
+  const uint64_t* counter = nullptr;
+  size_t size = sizeof counter;
+  return mallctl != nullptr && mallctl(name, &counter, &size, nullptr, 0) == 0 ? counter : &kZero;
+}
+
 // statm's second figure, in pages (proc(5)).
 uint64_t resident_bytes() {
   std::ifstream file("/proc/self/statm");
@@ -55,6 +62,12 @@ MemoryUse memory_use() {
   startup.compare_exchange_strong(none, use.used_bytes);
   use.startup_bytes = startup.load();
   return use;
+}
+
+int64_t thread_allocated_bytes() {
+  thread_local const uint64_t* const allocated = thread_counter("thread.allocatedp");
+  thread_local const uint64_t* const freed = thread_counter("thread.deallocatedp");
+  return static_cast<int64_t>(*allocated - *freed);
 }
 
 std::string allocator_name() {

@@ -18,6 +18,8 @@ struct MemoryUse {
 
 // Any thread. Called about once per second for the peak.
 MemoryUse memory_use();
+// What this thread has allocated, less what it has freed; 0 without jemalloc. It takes a few nanoseconds.
+int64_t thread_allocated_bytes();
 // "jemalloc-5.3.0", or "libc".
 std::string allocator_name();
 // The allocator's own report; empty if it makes none.

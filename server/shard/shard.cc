@@ -123,6 +123,7 @@ Outcome Shard::run_in_transaction(const CommandSpec& spec, Call& call) {
 std::optional<Remembered> Shard::recall(const RequestId& id) { return impl_->runner.recall(id); }
 void Shard::remember(const RequestId& id, const Remembered& result) { impl_->runner.remember(id, result); }
 Result<Outcome> Shard::end_transaction() { return impl_->runner.end_transaction(); }
+void Shard::discard_transaction() { impl_->runner.discard_transaction(); }
 Outcome Shard::confirm(Level level) { return impl_->runner.confirm(level); }
 const Completion& Shard::completion() const { return impl_->runner.completion(); }
 ReplyFate Shard::fate(const Completion& completion) const { return impl_->runner.fate(completion); }

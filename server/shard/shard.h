@@ -113,6 +113,8 @@ class Shard {
   void remember(const RequestId& id, const Remembered& result);
   // kDone or kHeld. An error (it writes, and the journal has no room): nothing of the transaction took effect.
   Result<Outcome> end_transaction();
+  // Instead of end_transaction(): nothing takes effect.
+  void discard_transaction();
 
   // The effect of the command or transaction that was evaluated last. Valid as long as its arguments, and until the
   // next one begins.

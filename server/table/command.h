@@ -25,6 +25,7 @@ namespace capstan {
 
 class Session;
 class Node;
+class ScriptEngine;
 struct RequestId;
 
 // Where a command runs.
@@ -44,6 +45,10 @@ enum class Join : uint8_t {
   kConcat,  // kEveryShard: arrays, one behind the other
   kPick,    // kEveryShard: one of the replies that are not null, weighted by the shards' key counts (RANDOMKEY)
   kCursor,  // kEveryShard: args[1] is a cursor; runs on one shard after the other (SCAN)
+  // kEveryShard, for what all shards store alike:
+  kFirstShard,  // the first shard's reply
+  kAnd,         // arrays of 0 and 1: 1 where all have 1
+  kAnySuccess,  // a reply that is no error, if there is one
 };
 
 // Redis' command flags (COMMAND INFO), plus ours at the end.
@@ -68,6 +73,8 @@ enum CommandFlag : uint32_t {
   kAllowBusy = 1u << 17,
   kNoMandatoryKeys = 1u << 18,
   kNoAsyncLoading = 1u << 19,
+  // Runs under the ScriptEngine, and may use any key of its shard. With kMayReplicate, COMMAND does not show kWrite.
+  kScripting = 1u << 23,
   // Speaks of what the connection's earlier commands did: runs when they have all been answered.
   kAfterOthers = 1u << 24,
   // Passwords are among its arguments: all of them are, or those that monitor.h tells by what stands before them.
@@ -155,6 +162,7 @@ struct Call {
   const RequestId* once = nullptr;
   // The `resolve` directives; nullptr: none.
   const ResolveRules* resolve_rules = nullptr;
+  ScriptEngine* scripts = nullptr;  // of the worker
 
   resp::Writer& reply() { return *writer; }
   Evaluation& eval() { return *evaluation; }
@@ -249,6 +257,8 @@ std::span<const CommandSpec> expiry_commands();      // their TTLs
 std::span<const CommandSpec> object_commands();      // OBJECT
 std::span<const CommandSpec> keyspace_commands();    // databases as a whole: SCAN, DBSIZE, FLUSHALL, …
 std::span<const CommandSpec> transaction_commands();
+std::span<const CommandSpec> script_commands();
+std::span<const CommandSpec> function_commands();
 std::span<const CommandSpec> connection_commands();
 std::span<const CommandSpec> client_commands();   // CLIENT
 std::span<const CommandSpec> command_commands();  // COMMAND

@@ -64,6 +64,11 @@ std::vector<std::string> variable_use(const CommandSpec& spec, std::span<const s
   return {"RO", "access"};
 }
 
+// Scripts are routed as writes, but Redis does not call them so.
+uint32_t shown_flags(const CommandSpec& spec) {
+  return (spec.flags & kMayReplicate) != 0 ? spec.flags & ~kWrite : spec.flags;
+}
+
 }  // namespace
 
 std::vector<std::string_view> split_at(std::string_view text, std::string_view separator) {
@@ -79,7 +84,7 @@ std::vector<std::string_view> split_at(std::string_view text, std::string_view s
 std::vector<std::string_view> flag_names(const CommandSpec& spec) {
   std::vector<std::string_view> names;
   for (const FlagName& flag : kFlagNames) {
-    if ((spec.flags & flag.flag) != 0) names.push_back(flag.name);
+    if ((shown_flags(spec) & flag.flag) != 0) names.push_back(flag.name);
   }
   return names;
 }
@@ -88,10 +93,10 @@ std::vector<std::string_view> acl_categories(const CommandSpec& spec) {
   std::vector<std::string_view> categories = split_at(spec.categories, " ");
   const auto add = [&](uint32_t flag, std::string_view category) {
     const bool known = std::find(categories.begin(), categories.end(), category) != categories.end();
-    if ((spec.flags & flag) != 0 && !known) categories.push_back(category);
+    if ((shown_flags(spec) & flag) != 0 && !known) categories.push_back(category);
   };
   add(kWrite, "write");
-  add(kReadonly, "read");
+  if ((spec.flags & kScripting) == 0) add(kReadonly, "read");
   add(kAdmin, "admin");
   add(kAdmin, "dangerous");
   add(kPubsub, "pubsub");

@@ -29,6 +29,8 @@ constexpr Family kFamilies[] = {
     object_commands,
     keyspace_commands,
     transaction_commands,
+    script_commands,
+    function_commands,
     connection_commands,
     client_commands,
     command_commands,

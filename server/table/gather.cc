@@ -118,6 +118,7 @@ void Gather::write(resp::OutputBuffer& out) const {
   // Of several errors the one that says least: that a part had no effect is not to hide that another may have had one.
   const PartReply* error = nullptr;
   for (const PartReply& reply : replies_) {
+    if (reply.bytes[0] != '-' && join_ == Join::kAnySuccess) return out.append(reply.bytes);
     if (reply.bytes[0] != '-') continue;
     const bool kept =
         reply.bytes.starts_with("-NOREPLICAS") && !(error != nullptr && error->bytes.starts_with("-UNCERTAIN"));
@@ -137,6 +138,11 @@ void Gather::write(resp::OutputBuffer& out) const {
       return write_pick(out);
     case Join::kCursor:
       return out.append(continue_cursor(shard_map_, shard_, replies_[0].bytes));
+    case Join::kFirstShard:
+      return out.append(replies_[0].bytes);
+    case Join::kAnd:
+      return write_and(out);
+    case Join::kAnySuccess:
     case Join::kNone:
       break;
   }
@@ -147,6 +153,15 @@ void Gather::write_sum(resp::OutputBuffer& out) const {
   int64_t sum = 0;
   for (const PartReply& reply : replies_) sum += header_of(reply.bytes).number;
   resp::Writer(out, resp::Protocol::kResp2).integer(sum);
+}
+
+// The replies differ only in the digits 0 and 1.
+void Gather::write_and(resp::OutputBuffer& out) const {
+  std::string all = replies_[0].bytes;
+  for (const PartReply& reply : replies_) {
+    for (size_t i = 0; i < std::min(all.size(), reply.bytes.size()); ++i) all[i] = std::min(all[i], reply.bytes[i]);
+  }
+  out.append(all);
 }
 
 void Gather::write_array(resp::OutputBuffer& out) const {

@@ -64,6 +64,7 @@ class Gather {
     std::vector<uint32_t> keys;
   };
   void write_sum(resp::OutputBuffer& out) const;
+  void write_and(resp::OutputBuffer& out) const;
   void write_array(resp::OutputBuffer& out) const;
   void write_concat(resp::OutputBuffer& out) const;
   void write_pick(resp::OutputBuffer& out) const;

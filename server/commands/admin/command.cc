@@ -173,13 +173,17 @@ const CommandSpec* command_with_keys(Call& call, std::span<const std::string_vie
   return nullptr;
 }
 
-// Empty: the error is replied.
+// Empty: the reply is written.
 std::vector<UsedKey> keys_of_line(Call& call) {
   const std::span<const std::string_view> words = without_level(call.args.subspan(2));
   const CommandSpec* const spec = command_with_keys(call, words);
   if (spec == nullptr) return {};
   std::vector<UsedKey> keys = used_keys(*spec, words);
-  if (keys.empty()) reply_error(call, "ERR Invalid arguments specified for command");
+  if (keys.empty() && (spec->flags & kNoMandatoryKeys) != 0) {
+    call.reply().array(0);
+  } else if (keys.empty()) {
+    reply_error(call, "ERR Invalid arguments specified for command");
+  }
   return keys;
 }
 
