@@ -10,18 +10,23 @@
 #include <utility>
 
 #include "base/bytes.h"
+#include "lmdb-store/backend/lmdb_pages.h"
+#include "lmdb-store/backend/lmdb_rewrite.h"
 #include "lmdb-store/backend/lmdb_transactions.h"
+#include "lmdb-store/io/fault_guard.h"
 #include "lmdb-store/io/file.h"
 
 namespace capstan::lmdb_store {
 namespace {
 
-constexpr std::array<const char*, kTables> kTableNames = {"meta", "keys", "elements", "expiry", "slots"};
-constexpr std::string_view kFormatKey = "format";
-constexpr uint32_t kFormat = 2;
+constexpr uint32_t kFormat = 3;
+constexpr uint32_t kFormatWithoutChecksums = 2;
+constexpr int kNewerFormat = -1;  // beside the error codes of LMDB
 constexpr mdb_mode_t kFileMode = 0640;
 // So long reopen() waits for views to end by themselves before it lets new ones wait.
 constexpr std::chrono::milliseconds kPatience{20};
+
+std::atomic<uint64_t> pages_retained_by_all{0};
 
 ErrorCode code_of(int code) {
   switch (code) {
@@ -41,6 +46,11 @@ ErrorCode code_of(int code) {
     case MDB_INVALID:
     case MDB_VERSION_MISMATCH:
     case MDB_INCOMPATIBLE:
+    case MDB_BAD_DBI:
+    case MDB_BAD_TXN:
+    case MDB_CURSOR_FULL:
+    case MDB_PAGE_FULL:
+    case MDB_KEYEXIST:  // an append behind what seemed to be the last key
     case MDB_NOTFOUND:  // a table that must exist
       return ErrorCode::kCorrupt;
     default:
@@ -65,6 +75,18 @@ int reason_of_short_write(MDB_env* env) {
   return 0;
 }
 
+// LMDB leaves its lock file sparse and writes to it through a mapping, which would fault on a full disk.
+Result<> create_lock_file(const std::string& path, unsigned max_readers) {
+  constexpr size_t kBytesPerReader = 64;
+  if (::access(path.c_str(), F_OK) == 0) return {};
+  const auto file = posix_file_system().open(path, FileSystem::Open::kCreate);
+  if (!file) return file.error();
+  (*file)->prefer_in_place();
+  Result<> written = (*file)->pwrite(std::string((max_readers + 2) * kBytesPerReader, '\0'), 0);
+  if (!written) ::unlink(path.c_str());
+  return written;
+}
+
 }  // namespace
 
 LmdbEnvironment::LmdbEnvironment(std::string directory, const Options& options)
@@ -79,10 +101,14 @@ Result<std::unique_ptr<LmdbEnvironment>> LmdbEnvironment::open(std::string direc
   std::unique_ptr<LmdbEnvironment> environment(new LmdbEnvironment(std::move(directory), options));
   const std::string& path = environment->directory_;
   FileSystem& files = posix_file_system();
+  install_fault_handlers();
   if (!options.read_only) {
     if (Result<> made = files.make_directory(path); !made) return made.error();
+    if (Result<> made = create_lock_file(path + kLockFile, options.max_readers); !made) return made.error();
+    LmdbRewrite::remove_leftovers(path);
   }
   if (Result<> opened = environment->open_environment(options.min_map_bytes); !opened) return opened.error();
+  if (Result<> checked = environment->check_file(); !checked) return checked.error();
   if (!options.read_only) {
     // So that a new environment survives a power loss.
     if (Result<> synced = files.sync_directory(path); !synced) return synced.error();
@@ -93,62 +119,133 @@ Result<std::unique_ptr<LmdbEnvironment>> LmdbEnvironment::open(std::string direc
 
 Result<> LmdbEnvironment::open_environment(uint64_t map_bytes) {
   struct stat status {};
-  if (::stat((directory_ + "/data.mdb").c_str(), &status) == 0) {
+  if (::stat(data_path().c_str(), &status) == 0) {
     map_bytes = std::max(map_bytes, std::bit_ceil(2 * static_cast<uint64_t>(status.st_size)));
   }
   if (const int code = mdb_env_create(&env_); code != MDB_SUCCESS) return error(code, "create");
   // Pages are read one by one where a look-up needs them, so reading ahead would only push others out of the cache.
-  unsigned flags = MDB_NOTLS | MDB_NORDAHEAD | MDB_NOMEMINIT;
+  unsigned flags = MDB_NOTLS | MDB_NORDAHEAD;
   if (options_.read_only) flags |= MDB_RDONLY;
   int code = mdb_env_set_mapsize(env_, map_bytes);
   if (code == MDB_SUCCESS) code = mdb_env_set_maxreaders(env_, options_.max_readers);
   if (code == MDB_SUCCESS) code = mdb_env_set_maxdbs(env_, kTables);
-  if (code == MDB_SUCCESS) code = mdb_env_open(env_, directory_.c_str(), flags, kFileMode);
+  if (code == MDB_SUCCESS) code = mdb_env_set_assert(env_, [](MDB_env*, const char*) { fail_guard(); });
+  const auto open_files = [&] { code = mdb_env_open(env_, directory_.c_str(), flags, kFileMode); };
+  if (code == MDB_SUCCESS && !run_guarded(open_files)) code = disk_is_nearly_full(directory_) ? ENOSPC : MDB_INVALID;
   if (code == MDB_SUCCESS) code = open_tables();
-  if (code != MDB_SUCCESS) {
-    close_environment();
-    return error(code, "open");
+  if (code == MDB_SUCCESS) {
+    map_bytes_ = map_bytes;
+    update_size();
+    return {};
   }
-  map_bytes_ = map_bytes;
-  update_size();
-  return {};
+  close_environment();
+  if (code == kNewerFormat) return Error{ErrorCode::kInvalid, data_path() + " was written by a newer Capstan"};
+  if (code_of(code) != ErrorCode::kCorrupt) return error(code, "open");
+  return unusable(std::string("it is truncated or its header is damaged (") + mdb_strerror(code) + ')');
+}
+
+Error LmdbEnvironment::unusable(const std::string& why) const {
+  return {ErrorCode::kCorrupt, data_path() + " cannot be used: " + why +
+                                   ". Restore a single node's data directory from a backup. A node of a cluster can "
+                                   "start with an empty directory, and copies its data from the other replicas"};
 }
 
 // Opens the tables, or creates them and says of which format they are. Writes nothing to an environment that is there.
 int LmdbEnvironment::open_tables() {
   MDB_txn* txn = nullptr;
-  int code = mdb_txn_begin(env_, nullptr, options_.read_only ? MDB_RDONLY : 0, &txn);
-  if (code != MDB_SUCCESS) return code;
-  for (unsigned i = 0; i < kTables && code == MDB_SUCCESS; ++i) {
-    code = mdb_dbi_open(txn, kTableNames[i], options_.read_only ? 0 : MDB_CREATE, &tables_[i]);
-  }
-  if (code == MDB_SUCCESS) {
-    char format[sizeof kFormat];
-    store_le(format, kFormat);
-    MDB_val key = to_val(kFormatKey), value{};
-    const unsigned meta = tables_[index_of(Table::kMeta)];
+  int code = MDB_SUCCESS;
+  const auto open_all = [&] {
+    MDB_envinfo info{};
     MDB_stat stat{};
-    mdb_stat(txn, meta, &stat);
-    if (stat.ms_entries == 0 && !options_.read_only) {
-      value = to_val({format, sizeof format});
-      code = mdb_put(txn, meta, &key, &value, 0);
-    } else {
-      code = mdb_get(txn, meta, &key, &value);
-      if (code == MDB_SUCCESS && to_view(value) != std::string_view(format, sizeof format)) code = MDB_VERSION_MISMATCH;
+    mdb_env_info(env_, &info);
+    mdb_env_stat(env_, &stat);
+    page_bytes_ = stat.ms_psize;
+    const bool fresh = info.me_last_txnid == 0 && !options_.read_only;
+    code = mdb_txn_begin(env_, nullptr, fresh ? 0 : MDB_RDONLY, &txn);
+    for (unsigned i = 0, flags = 0; i < kTables && code == MDB_SUCCESS; ++i) {
+      code = mdb_dbi_open(txn, kTableNames[i], fresh ? MDB_CREATE : 0, &tables_[i]);
+      if (code == MDB_SUCCESS) code = mdb_dbi_flags(txn, tables_[i], &flags);
+      if (flags != 0) code = MDB_INCOMPATIBLE;
     }
-  }
+    if (code == MDB_SUCCESS) code = open_format(txn, fresh);
+  };
+  if (!run_guarded(open_all)) code = MDB_PAGE_NOTFOUND;
   if (code == MDB_SUCCESS) return mdb_txn_commit(txn);
   mdb_txn_abort(txn);
   return code;
 }
 
-void LmdbEnvironment::close_environment() {
-  for (MDB_txn* txn : idle_reads_) mdb_txn_abort(txn);
-  idle_reads_.clear();
-  if (env_ != nullptr) mdb_env_close(std::exchange(env_, nullptr));
+int LmdbEnvironment::open_format(MDB_txn* txn, bool fresh) {
+  const unsigned meta = tables_[index_of(Table::kMeta)];
+  char bytes[EntryChecksum::kBytes + sizeof kFormat];
+  const EntryChecksum checksum(Table::kMeta, kFormatKey, sizeof bytes);
+  MDB_val key = to_val(kFormatKey), value{};
+  if (fresh) {
+    checksums_ = options_.checksums;
+    store_le(bytes + EntryChecksum::kBytes, checksums_ ? kFormat : kFormatWithoutChecksums);
+    checksum.write(bytes, sizeof bytes);
+    value = to_val(std::string_view(bytes, sizeof bytes).substr(checksums_ ? 0 : EntryChecksum::kBytes));
+    return mdb_put(txn, meta, &key, &value, 0);
+  }
+  if (const int code = mdb_get(txn, meta, &key, &value); code != MDB_SUCCESS) return code;
+  const std::string_view stored = to_view(value);
+  checksums_ = stored.size() != sizeof kFormat;
+  if (!checksums_) return load_le<uint32_t>(stored.data()) == kFormatWithoutChecksums ? MDB_SUCCESS : MDB_INVALID;
+  if (stored.size() != sizeof bytes || !checksum.matches(stored)) return MDB_INVALID;
+  return load_le<uint32_t>(stored.data() + EntryChecksum::kBytes) == kFormat ? MDB_SUCCESS : kNewerFormat;
 }
 
-Result<> LmdbEnvironment::reopen(uint64_t map_bytes) {
+LmdbFile LmdbEnvironment::file() const {
+  int descriptor = -1;
+  mdb_env_get_fd(env_, &descriptor);
+  return {descriptor, page_bytes_, has_checksums()};
+}
+
+Result<> LmdbEnvironment::check_file() {
+  if (!headers_are_consecutive(file())) return unusable("its header is damaged");
+  const Result<MDB_txn*> txn = begin_read();
+  if (!txn) return txn.error();
+  LmdbView view(*this, *txn);
+  // LMDB does not write pages that a transaction has freed again, so a short file may still be whole.
+  const uint64_t bytes = file().size();
+  bool whole = true;
+  const auto entry = [&](std::string_view, std::string_view) { return whole; };
+  const auto damage = [&](std::string_view) { whole = false; };
+  for (unsigned i = 0; i < kTables && bytes < size_bytes(); ++i) view.walk(static_cast<Table>(i), {}, {entry, damage});
+  if (!whole) {
+    return unusable("it is truncated to " + std::to_string(bytes) + " of " + std::to_string(size_bytes()) + " bytes");
+  }
+  if (!view.free_list_is_valid() || ::access((directory_ + kDamageMarker).c_str(), F_OK) == 0) report_damage();
+  return {};
+}
+
+void LmdbEnvironment::with_lock_file(absl::FunctionRef<void()> call) const {
+  if (run_guarded(call)) return;
+  stop_for_storage_failure(disk_is_nearly_full(directory_)
+                               ? directory_ + kLockFile + kCannotOverwrite
+                               : unusable("it or its lock file was truncated, or cannot be read").message);
+}
+
+void LmdbEnvironment::close_environment() {
+  with_lock_file([this] {
+    for (MDB_txn* txn : idle_reads_) mdb_txn_abort(txn);
+    if (env_ != nullptr) mdb_env_close(std::exchange(env_, nullptr));
+  });
+  idle_reads_.clear();
+  set_retained_pages(0);
+}
+
+// The lock file is replaced too: a reader in another process would keep the old file's transaction number in it.
+Result<> LmdbEnvironment::move_files_from(const std::string& replacement) {
+  FileSystem& files = posix_file_system();
+  if (Result<> moved = files.rename(replacement + kDataFile, data_path()); !moved) return moved;
+  Result<> done = files.rename(replacement + kLockFile, directory_ + kLockFile);
+  if (done) done = files.sync_directory(directory_);
+  if (!done) stop_for_storage_failure(done.error().message);
+  return {};
+}
+
+Result<> LmdbEnvironment::reopen(uint64_t map_bytes, const std::string& replacement) {
   std::unique_lock lock(mutex_);
   const auto no_view = [this] { return views_ == 0; };
   if (!views_end_.wait_for(lock, kPatience, no_view)) {
@@ -156,12 +253,13 @@ Result<> LmdbEnvironment::reopen(uint64_t map_bytes) {
     views_end_.wait(lock, no_view);
   }
   close_environment();
+  const Result<> moved = replacement.empty() ? Result<>() : move_files_from(replacement);
   Result<> opened = open_environment(std::max(map_bytes, map_bytes_));
   // With the old map if there is no address space for a larger one, so that reads go on.
-  if (!opened) (void)open_environment(map_bytes_).ok();
+  if (!opened && !open_environment(map_bytes_) && !options_.read_only) stop_for_storage_failure(opened.error().message);
   gate_closed_ = false;
   gate_opens_.notify_all();
-  return opened;
+  return replacement.empty() ? opened : moved;
 }
 
 Result<MDB_txn*> LmdbEnvironment::begin_read() {
@@ -177,7 +275,9 @@ Result<MDB_txn*> LmdbEnvironment::begin_read() {
         idle_reads_.pop_back();
       }
     }
-    const int code = txn != nullptr ? mdb_txn_renew(txn) : mdb_txn_begin(env_, nullptr, MDB_RDONLY, &txn);
+    int code = MDB_SUCCESS;
+    with_lock_file(
+        [&] { code = txn != nullptr ? mdb_txn_renew(txn) : mdb_txn_begin(env_, nullptr, MDB_RDONLY, &txn); });
     if (code == MDB_SUCCESS) return txn;
     end_read(txn, false);
     // The process that writes has grown it beyond this one's map.
@@ -187,11 +287,7 @@ Result<MDB_txn*> LmdbEnvironment::begin_read() {
 }
 
 void LmdbEnvironment::end_read(MDB_txn* txn, bool reusable) {
-  if (reusable) {
-    mdb_txn_reset(txn);
-  } else if (txn != nullptr) {
-    mdb_txn_abort(txn);
-  }
+  if (txn != nullptr) with_lock_file([&] { reusable ? mdb_txn_reset(txn) : mdb_txn_abort(txn); });
   std::lock_guard lock(mutex_);
   if (reusable) idle_reads_.push_back(txn);
   if (--views_ == 0) views_end_.notify_all();
@@ -201,6 +297,12 @@ Result<std::unique_ptr<ReadView>> LmdbEnvironment::read() {
   Result<MDB_txn*> txn = begin_read();
   if (!txn) return txn.error();
   return std::unique_ptr<ReadView>(std::make_unique<LmdbView>(*this, *txn));
+}
+
+Result<std::unique_ptr<WalkableView>> LmdbEnvironment::read_walkable() {
+  Result<MDB_txn*> txn = begin_read();
+  if (!txn) return txn.error();
+  return std::unique_ptr<WalkableView>(std::make_unique<LmdbView>(*this, *txn));
 }
 
 Result<> LmdbEnvironment::make_room(uint64_t expected_bytes) {
@@ -217,19 +319,31 @@ Result<> LmdbEnvironment::make_room(uint64_t expected_bytes) {
 
 Result<std::unique_ptr<WriteBatch>> LmdbEnvironment::write(uint64_t expected_bytes) {
   CHECK(!options_.read_only);
-  CHECK(!writing_.exchange(true), "one writer at a time");
+  begin_write();
   Result<> ready = fatal_ ? Result<>(*fatal_) : make_room(expected_bytes);
   if (ready) {
-    // A process that died with a view open would keep old pages for ever.
-    int dead = 0;
-    mdb_reader_check(env_, &dead);
     MDB_txn* txn = nullptr;
-    const int code = mdb_txn_begin(env_, nullptr, 0, &txn);
+    int code = MDB_SUCCESS;
+    with_lock_file([&] {
+      // A process that died with a view open would keep old pages for ever.
+      mdb_reader_check(env_, nullptr);
+      code = mdb_txn_begin(env_, nullptr, 0, &txn);
+    });
     if (code == MDB_SUCCESS) return std::unique_ptr<WriteBatch>(std::make_unique<LmdbBatch>(*this, txn));
     ready = write_error(code, "begin a batch");
   }
   end_write();
   return ready.error();
+}
+
+void LmdbEnvironment::begin_write() {
+  CHECK(!writing_.exchange(true), "one writer at a time");
+  write_mutex_.lock();
+}
+
+void LmdbEnvironment::end_write() {
+  write_mutex_.unlock();
+  writing_.store(false, std::memory_order_release);
 }
 
 Error LmdbEnvironment::error(int code, const char* what) const {
@@ -243,16 +357,18 @@ Error LmdbEnvironment::write_error(int code, const char* what) {
   Error failure = error(code, what);
   batch_failed_ = true;
   if (code == MDB_MAP_FULL) map_was_full_ = true;
-  if (failure.code != ErrorCode::kFull) fatal_ = failure;
+  if (failure.code == ErrorCode::kCorrupt) {
+    report_damage();
+  } else if (failure.code != ErrorCode::kFull) {
+    fatal_ = failure;
+  }
   return failure;
 }
 
 void LmdbEnvironment::update_size() {
   MDB_envinfo info{};
-  MDB_stat stat{};
   mdb_env_info(env_, &info);
-  mdb_env_stat(env_, &stat);
-  file_bytes_.store((info.me_last_pgno + 1) * stat.ms_psize, std::memory_order_relaxed);
+  file_bytes_.store((info.me_last_pgno + 1) * page_bytes_, std::memory_order_relaxed);
 }
 
 Result<LmdbEnvironment::Statistics> LmdbEnvironment::statistics() {
@@ -264,7 +380,7 @@ Result<LmdbEnvironment::Statistics> LmdbEnvironment::statistics() {
   uint64_t pages = 0;
   for (unsigned i = 0; i < kTables; ++i) {
     MDB_stat stat{};
-    mdb_stat(*txn, tables_[i], &stat);
+    if (!run_guarded([&] { mdb_stat(*txn, tables_[i], &stat); })) report_damage();
     result.tables[i] = {stat.ms_entries, stat.ms_depth, stat.ms_branch_pages, stat.ms_leaf_pages,
                         stat.ms_overflow_pages};
     result.page_bytes = stat.ms_psize;
@@ -290,8 +406,18 @@ Result<> LmdbEnvironment::copy_to(const std::string& directory) {
   return files.sync_directory(directory + "/..");
 }
 
+void LmdbEnvironment::set_retained_pages(uint64_t pages) {
+  pages_retained_by_all += pages - retained_pages_.exchange(pages);
+}
+
+void LmdbEnvironment::trim_memory(uint64_t max_pages) {
+  constexpr uint64_t kNegligiblePages = 32;
+  // A damaged file may not open again, and its salvage holds a view.
+  if (retained_pages_ > kNegligiblePages && pages_retained_by_all > max_pages && !damaged()) (void)release_memory();
+}
+
 Result<> LmdbEnvironment::release_memory() {
-  CHECK(!writing_.exchange(true), "one writer at a time");
+  begin_write();
   Result<> reopened = reopen(0);
   end_write();
   return reopened;

@@ -6,10 +6,13 @@
 // after a batch that found it full. LMDB keeps the memory of its largest batch for the next one; release_memory() gives
 // it back.
 //
-// One process writes an environment; others may read it meanwhile (Options::read_only). A page that a read finds
-// corrupt stops the process: no answer would be right. Threads: as store.h says; the other functions may be called from
-// any thread unless they say otherwise.
+// One process writes an environment; others may read it meanwhile (Options::read_only). Every entry has checksums
+// (entry_checksum.h), except in a file of format 2, which is read and written as it is until it is rewritten
+// (lmdb_rewrite.h). Threads: as store.h says; the other functions may be called from any thread unless they say
+// otherwise.
 #pragma once
+
+#include <absl/functional/function_ref.h>
 
 #include <array>
 #include <atomic>
@@ -27,12 +30,35 @@ struct MDB_txn;
 
 namespace capstan::lmdb_store {
 
+// Paths within an environment's directory.
+inline constexpr const char* kDataFile = "/data.mdb";
+inline constexpr const char* kLockFile = "/lock.mdb";
+inline constexpr const char* kDamageMarker = "/damaged";  // damage has stopped the process
+// In Table::kMeta.
+inline constexpr std::string_view kFormatKey = "format";
+
+struct TableVisitor {
+  // An intact entry. Returning false ends the walk.
+  absl::FunctionRef<bool(std::string_view key, std::string_view value)> entry;
+  // Damage between the entries before and after. If it is one entry, `key` is its unverified key; else it is empty.
+  absl::FunctionRef<void(std::string_view key)> damage;
+};
+
+class WalkableView : public ReadView {
+ public:
+  // Visits the entries from `from` on in ascending order, and steps over damage. Returns true at the table's end.
+  virtual bool walk(Table table, std::string_view from, const TableVisitor& visitor) = 0;
+};
+
+struct LmdbFile;
+
 class LmdbEnvironment final : public Store {
  public:
   struct Options {
     uint64_t min_map_bytes = uint64_t{64} << 20;
     unsigned max_readers = 254;  // views open at one time, those of other processes included
     bool read_only = false;      // an environment that exists; write() is a CHECK
+    bool checksums = true;       // false: a new environment gets format 2
   };
   struct TableStatistics {
     uint64_t entries = 0;
@@ -50,7 +76,8 @@ class LmdbEnvironment final : public Store {
   };
 
   // Creates the directory (its parent must exist) and the environment if they are not there, unless read_only.
-  // Errors: kNotFound (read_only), kIo, kFull, kCorrupt (not an environment of ours, or of another format).
+  // Errors: kNotFound (read_only), kIo, kFull, kCorrupt (truncated, or its header is unreadable), kInvalid (a newer
+  // format).
   static Result<std::unique_ptr<LmdbEnvironment>> open(std::string directory, const Options& options);
   ~LmdbEnvironment() override;
 
@@ -58,6 +85,13 @@ class LmdbEnvironment final : public Store {
   Result<std::unique_ptr<WriteBatch>> write(uint64_t expected_bytes = 0) override;
   bool needs_growth() const override { return map_was_full_.load(std::memory_order_relaxed); }
   uint64_t size_bytes() const override { return file_bytes_.load(std::memory_order_relaxed); }
+  void trim_memory(uint64_t max_pages) override;
+
+  Result<std::unique_ptr<WalkableView>> read_walkable();
+  bool has_checksums() const { return checksums_.load(std::memory_order_relaxed); }
+  std::string data_path() const { return directory_ + kDataFile; }
+  // The error for a file that cannot be used at all. It names the file and the remedy.
+  Error unusable(const std::string& why) const;
 
   Result<Statistics> statistics();
   // Writes a compact, synced copy of the committed state into `directory`, which must not exist. That takes one long
@@ -70,21 +104,32 @@ class LmdbEnvironment final : public Store {
  private:
   friend class LmdbView;
   friend class LmdbBatch;
+  friend class LmdbCursor;
+  friend class LmdbRewrite;
 
   LmdbEnvironment(std::string directory, const Options& options);
 
   Result<> open_environment(uint64_t map_bytes);
   int open_tables();
+  int open_format(MDB_txn* txn, bool fresh);
+  Result<> check_file();
+  LmdbFile file() const;
   void close_environment();
   // Closes and opens again, with a map of at least `map_bytes`, at a moment without views.
-  Result<> reopen(uint64_t map_bytes);
+  // replacement: a directory whose files take the place of this one's meanwhile.
+  Result<> reopen(uint64_t map_bytes, const std::string& replacement = {});
+  Result<> move_files_from(const std::string& replacement);
+  // Runs an LMDB call that writes to the lock file's mapping.
+  void with_lock_file(absl::FunctionRef<void()> call) const;
   Result<> make_room(uint64_t expected_bytes);
   Result<MDB_txn*> begin_read();
   void end_read(MDB_txn* txn, bool reusable);
   Error error(int code, const char* what) const;
   // Remembers what the next write() has to do about it.
   Error write_error(int code, const char* what);
-  void end_write() { writing_.store(false, std::memory_order_release); }
+  void begin_write();
+  void end_write();
+  void set_retained_pages(uint64_t pages);
   void update_size();
 
   const std::string directory_;
@@ -94,11 +139,17 @@ class LmdbEnvironment final : public Store {
   MDB_env* env_ = nullptr;  // null if reopening failed
   std::array<unsigned, kTables> tables_{};
   uint64_t map_bytes_ = 0;
+  size_t page_bytes_ = 0;
+  std::atomic<bool> checksums_{true};
 
   std::atomic<uint64_t> file_bytes_{0};
   std::atomic<bool> map_was_full_{false};
   std::atomic<bool> writing_{false};
-  // The writer's.
+  std::atomic<uint64_t> commits_{0};
+  std::atomic<uint64_t> retained_pages_{0};  // LMDB's memory of its largest batch
+
+  std::mutex write_mutex_;  // held by a batch, or by a compaction; guards what follows
+  std::optional<std::vector<std::pair<Table, std::string>>> changed_keys_;  // collected during a compaction
   bool batch_failed_ = false;
   std::optional<Error> fatal_;  // no batch may follow
 

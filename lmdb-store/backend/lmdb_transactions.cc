@@ -2,6 +2,10 @@
 
 #include <utility>
 
+#include "lmdb-store/backend/lmdb_pages.h"
+#include "lmdb-store/io/fault_guard.h"
+#include "lmdb-store/io/file.h"
+
 namespace capstan::lmdb_store {
 namespace {
 
@@ -11,68 +15,25 @@ constexpr size_t kPageHeaderBytes = 16;
 constexpr size_t kNodeHeaderBytes = 10;   // of an entry, and its place in the page's index
 constexpr size_t kMaxInlineBytes = 2000;  // larger values lie on pages of their own
 
-class LmdbCursor final : public Cursor {
- public:
-  LmdbCursor(LmdbTransaction& transaction, Table table)
-      : transaction_(transaction), cursor_(transaction.open_cursor(table)) {
-    ++transaction_.cursors;
-  }
-  LmdbCursor(const LmdbCursor&) = delete;
-  ~LmdbCursor() override {
-    mdb_cursor_close(cursor_);
-    --transaction_.cursors;
-  }
+// LMDB's own databases.
+constexpr unsigned kFreeListDatabase = 0;
+constexpr unsigned kMainDatabase = 1;
 
-  bool seek(std::string_view key) override {
-    key_ = to_val(key);
-    return move(key.empty() ? MDB_FIRST : MDB_SET_RANGE);
+// u64 count, then so many page numbers in descending order. The first two pages are the file's header.
+bool is_page_list(std::string_view list, uint64_t pages) {
+  Decoder in(list);
+  uint64_t above = pages;
+  for (uint64_t left = in.u64(); left > 0; --left) {
+    const uint64_t page = in.u64();
+    if (!in.ok() || page < 2 || page >= std::exchange(above, page)) return false;
   }
-  bool last() override { return move(MDB_LAST); }
-  bool next() override {
-    check_position();
-    return move(MDB_NEXT);
-  }
-  bool previous() override {
-    check_position();
-    return move(MDB_PREV);
-  }
-  std::string_view key() const override {
-    check_position();
-    return to_view(key_);
-  }
-  std::string_view value() const override {
-    check_position();
-    return to_view(value_);
-  }
-
- private:
-  bool move(MDB_cursor_op operation) {
-    changes_ = transaction_.changes;
-    return positioned_ = transaction_.found(mdb_cursor_get(cursor_, &key_, &value_, operation));
-  }
-  void check_position() const {
-    CHECK(positioned_ && changes_ == transaction_.changes, "a cursor that stands nowhere");
-  }
-
-  LmdbTransaction& transaction_;
-  MDB_cursor* const cursor_;
-  MDB_val key_{};
-  MDB_val value_{};
-  uint64_t changes_ = 0;
-  bool positioned_ = false;
-};
+  return in.ok();
+}
 
 }  // namespace
 
-MDB_cursor* LmdbTransaction::open_cursor(Table table) const {
-  MDB_cursor* cursor = nullptr;
-  const int code = mdb_cursor_open(txn, tables[index_of(table)], &cursor);
-  CHECK(code == MDB_SUCCESS, mdb_strerror(code));
-  return cursor;
-}
-
 LmdbView::LmdbView(LmdbEnvironment& environment, MDB_txn* txn)
-    : environment_(environment), transaction_{txn, environment.tables_, environment.directory_} {}
+    : environment_(environment), transaction_{txn, environment, false} {}
 
 LmdbView::~LmdbView() {
   CHECK(transaction_.cursors == 0, "a cursor outlives its view");
@@ -81,27 +42,51 @@ LmdbView::~LmdbView() {
 
 std::optional<std::string_view> LmdbView::get(Table table, std::string_view key) {
   if (key.empty()) return {};
-  MDB_val wanted = to_val(key), value;
-  const int code = mdb_get(transaction_.txn, transaction_.tables[index_of(table)], &wanted, &value);
-  if (!transaction_.found(code)) return {};
-  return to_view(value);
+  LmdbCursor at(transaction_, table);
+  if (!at.find(key)) return {};
+  return at.value();
+}
+
+bool LmdbView::walk(Table table, std::string_view from, const TableVisitor& visitor) {
+  MDB_val name = to_val(kTableNames[index_of(table)]), record{};
+  int code = MDB_SUCCESS;
+  const bool found = run_guarded([&] { code = mdb_get(transaction_.txn, kMainDatabase, &name, &record); });
+  return TableWalk(environment_.file(), table, from, visitor).run(found && code == MDB_SUCCESS ? to_view(record) : "");
+}
+
+bool LmdbView::free_list_is_valid() {
+  MDB_cursor* lists = nullptr;
+  int code = MDB_SUCCESS;
+  const bool readable = run_guarded([&] {
+    MDB_envinfo info{};
+    mdb_env_info(environment_.env_, &info);
+    code = mdb_cursor_open(transaction_.txn, kFreeListDatabase, &lists);
+    for (MDB_val key{}, list{}; code == MDB_SUCCESS;) {
+      code = mdb_cursor_get(lists, &key, &list, MDB_NEXT);
+      if (code == MDB_SUCCESS && !is_page_list(to_view(list), info.me_last_pgno + 1)) code = MDB_CORRUPTED;
+    }
+  });
+  mdb_cursor_close(lists);
+  return readable && code == MDB_NOTFOUND;
 }
 
 std::unique_ptr<Cursor> LmdbView::cursor(Table table) { return std::make_unique<LmdbCursor>(transaction_, table); }
 
 LmdbBatch::LmdbBatch(LmdbEnvironment& environment, MDB_txn* txn)
-    : environment_(environment), transaction_{txn, environment.tables_, environment.directory_} {}
+    : environment_(environment), transaction_{txn, environment, true} {}
 
 LmdbBatch::~LmdbBatch() {
   if (transaction_.txn == nullptr) return;
-  check_ending();
-  mdb_txn_abort(transaction_.txn);
+  prepare_end();
+  environment_.with_lock_file([this] { mdb_txn_abort(transaction_.txn); });
   environment_.end_write();
 }
 
 std::optional<std::string_view> LmdbBatch::get(Table table, std::string_view key) {
   CHECK(usable());
-  return look_up(position_in(table), key);
+  Position& position = position_in(table);
+  if (!look_up(position, key)) return {};
+  return position.cursor->value();
 }
 
 std::unique_ptr<Cursor> LmdbBatch::cursor(Table table) {
@@ -115,10 +100,17 @@ Result<char*> LmdbBatch::reserve(Table table, std::string_view key, size_t size)
   if (!std::exchange(position.looked_up, false)) look_up(position, key);
   // MDB_APPEND fills pages to the brim instead of splitting them in halves; it is for keys above all others.
   const bool append = key > std::string_view(position.bound);
+  const size_t header_bytes = environment_.has_checksums() ? EntryChecksum::kBytes : 0;
+  size += header_bytes;
   MDB_val wanted = to_val(key), value{size, nullptr};
-  const int code = mdb_cursor_put(position.cursor, &wanted, &value, MDB_RESERVE | (append ? MDB_APPEND : 0u));
+  const unsigned flags = MDB_RESERVE | (append ? MDB_APPEND : 0u);
+  const int code = change([&] { return mdb_cursor_put(position.cursor->handle(), &wanted, &value, flags); });
   if (code != MDB_SUCCESS) return fail(code, "put");
-  ++transaction_.changes;
+  note_changed(table, key);
+  if (header_bytes != 0) {
+    transaction_.unsealed = value;
+    transaction_.unsealed_checksum = EntryChecksum(table, key, size);
+  }
   if (append) position.bound = key;
   if (size > kMaxInlineBytes) {
     touched_bytes_ += size + kPageHeaderBytes + kPageBytes / 2;  // the last of its pages is half full on average
@@ -127,7 +119,7 @@ Result<char*> LmdbBatch::reserve(Table table, std::string_view key, size_t size)
   } else {
     note_leaf(position, value.mv_data);
   }
-  return static_cast<char*>(value.mv_data);
+  return static_cast<char*>(value.mv_data) + header_bytes;
 }
 
 Result<> LmdbBatch::erase(Table table, std::string_view key) {
@@ -135,24 +127,42 @@ Result<> LmdbBatch::erase(Table table, std::string_view key) {
   Position& position = position_in(table);
   if (!look_up(position, key)) return {};
   position.looked_up = false;
-  if (const int code = mdb_cursor_del(position.cursor, 0); code != MDB_SUCCESS) return fail(code, "erase");
-  ++transaction_.changes;
+  note_changed(table, key);
+  MDB_cursor* const at = position.cursor->handle();
+  if (const int code = change([at] { return mdb_cursor_del(at, 0); }); code != MDB_SUCCESS) return fail(code, "erase");
   // The entry that took its place, if there is one on the page.
   MDB_val next_key{}, next_value{};
-  const int code = mdb_cursor_get(position.cursor, &next_key, &next_value, MDB_GET_CURRENT);
+  const int code = change([&] { return mdb_cursor_get(at, &next_key, &next_value, MDB_GET_CURRENT); });
   if (code == MDB_SUCCESS) note_leaf(position, next_key.mv_data);
   return {};
+}
+
+// LMDB may have overwritten other memory before it faulted, so the process cannot go on.
+int LmdbBatch::change(absl::FunctionRef<int()> call) {
+  transaction_.seal();
+  int code = MDB_SUCCESS;
+  if (run_guarded([&] { code = call(); })) return code;
+  const std::string& directory = environment_.directory_;
+  if (disk_is_nearly_full(directory)) stop_for_storage_failure(directory + kLockFile + kCannotOverwrite);
+  (void)posix_file_system().open(directory + kDamageMarker, FileSystem::Open::kCreate);
+  stop_for_storage_failure(environment_.data_path() + " has a damaged page. Start the server again to salvage it.");
+}
+
+void LmdbBatch::note_changed(Table table, std::string_view key) {
+  ++transaction_.changes;
+  if (environment_.changed_keys_) environment_.changed_keys_->emplace_back(table, key);
 }
 
 uint64_t LmdbBatch::touched_pages() const { return touched_bytes_ / kPageBytes; }
 
 Result<> LmdbBatch::commit() {
   CHECK(usable());
-  check_ending();
-  const int code = mdb_txn_commit(std::exchange(transaction_.txn, nullptr));
+  prepare_end();
+  const int code = change([this] { return mdb_txn_commit(std::exchange(transaction_.txn, nullptr)); });
   Result<> result;
   if (code == MDB_SUCCESS) {
     environment_.update_size();
+    ++environment_.commits_;
   } else {
     result = environment_.write_error(code, "commit");
   }
@@ -160,30 +170,28 @@ Result<> LmdbBatch::commit() {
   return result;
 }
 
-void LmdbBatch::check_ending() const {
+void LmdbBatch::prepare_end() {
+  environment_.set_retained_pages(std::max<uint64_t>(environment_.retained_pages_, touched_pages()));
+  for (Position& position : positions_) position.cursor.reset();
   CHECK(transaction_.cursors == 0, "a cursor outlives its batch");
   CHECK(thread_ == std::this_thread::get_id(), "LMDB's lock of the writer belongs to a thread");
 }
 
 LmdbBatch::Position& LmdbBatch::position_in(Table table) {
   Position& position = positions_[index_of(table)];
-  if (position.cursor == nullptr) [[unlikely]] {
-    position.cursor = transaction_.open_cursor(table);
-    MDB_val key, value;
-    if (transaction_.found(mdb_cursor_get(position.cursor, &key, &value, MDB_LAST))) position.bound = to_view(key);
+  if (!position.cursor) [[unlikely]] {
+    if (position.cursor.emplace(transaction_, table).last()) position.bound = position.cursor->key();
   }
   return position;
 }
 
-std::optional<std::string_view> LmdbBatch::look_up(Position& position, std::string_view key) {
+bool LmdbBatch::look_up(Position& position, std::string_view key) {
   position.looked_up = true;
   position.found = nullptr;
-  if (key.empty() || key > std::string_view(position.bound)) return {};
-  MDB_val at = to_val(key), value;
-  if (!transaction_.found(mdb_cursor_get(position.cursor, &at, &value, MDB_SET_RANGE))) return {};
-  position.found = static_cast<const char*>(at.mv_data);
-  if (to_view(at) != key) return {};
-  return to_view(value);
+  if (key.empty() || key > std::string_view(position.bound)) return false;
+  const bool found = position.cursor->find(key);
+  position.found = position.cursor->address();
+  return found;
 }
 
 // LMDB copies a page into memory of its own before the first change. So if an entry is far now from where its

@@ -10,33 +10,11 @@
 #include <string_view>
 #include <thread>
 
-#include "lmdb-store/backend/lmdb_environment.h"
+#include "lmdb-store/backend/lmdb_cursor.h"
 
 namespace capstan::lmdb_store {
 
-inline unsigned index_of(Table table) { return static_cast<unsigned>(table); }
-inline MDB_val to_val(std::string_view bytes) { return MDB_val{bytes.size(), const_cast<char*>(bytes.data())}; }
-inline std::string_view to_view(const MDB_val& val) { return {static_cast<const char*>(val.mv_data), val.mv_size}; }
-
-// What a view and a batch have in common.
-struct LmdbTransaction {
-  MDB_txn* txn;
-  const std::array<unsigned, kTables>& tables;
-  const std::string& directory;
-  uint64_t changes = 0;
-  unsigned cursors = 0;
-
-  // Whether there is a result; a failed read stops the process.
-  bool found(int code) const {
-    if (code == MDB_NOTFOUND) return false;
-    CHECK(code == MDB_SUCCESS, "cannot read the LMDB environment " + directory + ": " + mdb_strerror(code) +
-                                   "; restore it from a backup or another replica");
-    return true;
-  }
-  MDB_cursor* open_cursor(Table table) const;
-};
-
-class LmdbView final : public ReadView {
+class LmdbView final : public WalkableView {
  public:
   LmdbView(LmdbEnvironment& environment, MDB_txn* txn);
   LmdbView(const LmdbView&) = delete;
@@ -44,6 +22,9 @@ class LmdbView final : public ReadView {
 
   std::optional<std::string_view> get(Table table, std::string_view key) override;
   std::unique_ptr<Cursor> cursor(Table table) override;
+  bool walk(Table table, std::string_view from, const TableVisitor& visitor) override;
+  // Whether LMDB's lists of free pages, which have no checksums, are well-formed.
+  bool free_list_is_valid();
 
  private:
   LmdbEnvironment& environment_;
@@ -67,17 +48,20 @@ class LmdbBatch final : public WriteBatch {
 
  private:
   struct Position {
-    MDB_cursor* cursor = nullptr;  // ends with the transaction
-    std::string bound;             // no key of the table is above it
-    bool looked_up = false;        // since the last change
-    const char* found = nullptr;   // where the look-up found the first key that is not below, if there is one
+    std::optional<LmdbCursor> cursor;
+    std::string bound;            // no key of the table is above it
+    bool looked_up = false;       // since the last change
+    const void* found = nullptr;  // where the look-up found the key or a neighbour, if there is one
   };
 
   bool usable() const { return transaction_.txn != nullptr && !failed_; }
-  void check_ending() const;
+  void prepare_end();
+  // Runs an LMDB call that changes pages, and returns its code.
+  int change(absl::FunctionRef<int()> call);
+  void note_changed(Table table, std::string_view key);
   Position& position_in(Table table);
   // Leaves the cursor on the leaf where the key is or would be, so that a change does not search again.
-  std::optional<std::string_view> look_up(Position& position, std::string_view key);
+  static bool look_up(Position& position, std::string_view key);
   // An entry of the leaf that was just changed lies at `now`.
   void note_leaf(const Position& position, const void* now);
   Error fail(int code, const char* what);

@@ -79,13 +79,15 @@ bool ReadPool::run_next(std::unique_lock<std::mutex> lock) {
 
 void ReadPool::run(Task task) {
   Result<> result;
-  {
+  try {
     Result<std::unique_ptr<ReadView>> view = task.store->read();
     if (view) {
       task.job(**view);
     } else {
       result = view.error();
     }
+  } catch (const DamagedData& damage) {
+    result = damage.error();
   }
   // The job dies here, not on the worker; what `done` needs of it they share.
   task.job = nullptr;

@@ -32,6 +32,8 @@ class Completions {
   size_t drain();
   // Forgets the callbacks of all jobs, when there is nothing left that they could tell. After the pools have ended.
   void discard();
+  // Makes the worker run a loop iteration soon. Any thread.
+  void wake() const { wake_(); }
   // Jobs that were submitted and whose callbacks have not begun.
   size_t outstanding() const { return jobs_.load(std::memory_order_acquire); }
 
@@ -57,7 +59,7 @@ class ReadPool {
   static constexpr unsigned kDefaultThreads = 4;
   static constexpr size_t kDefaultCapacity = 1024;
   using Job = absl::AnyInvocable<void(ReadView&)>;
-  // Without an error the job ran; with one (the store's, from read()) it did not.
+  // Without an error the job ran; with one (the store's, from read()) it did not. kCorrupt: it met damage.
   using Done = absl::AnyInvocable<void(Result<>)>;
 
   // At most `capacity` jobs wait.

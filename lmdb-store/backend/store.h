@@ -9,10 +9,12 @@
 // being reused.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <cstring>
 #include <memory>
 #include <optional>
+#include <stdexcept>
 #include <string_view>
 
 #include "base/result.h"
@@ -28,6 +30,14 @@ enum class Table : uint8_t {
   kSlots = 4,     // [database][slot]: key count and sum of key digests (the Merkle leaves)
 };
 inline constexpr unsigned kTables = 5;
+inline constexpr const char* kTableNames[kTables] = {"meta", "keys", "elements", "expiry", "slots"};
+
+// Thrown by every read, also within a batch, that meets damage. It is the one exception that leaves this library,
+// because pages are loaded deep inside commands. Where nothing catches it, the process ends rather than use the data.
+struct DamagedData : std::runtime_error {
+  using std::runtime_error::runtime_error;
+  Error error() const { return {ErrorCode::kCorrupt, what()}; }
+};
 
 // LMDB's limit for keys; longer ids are shortened by row_key.h.
 inline constexpr size_t kMaxKeyBytes = 511;
@@ -85,13 +95,30 @@ class Store {
   virtual ~Store() = default;
   virtual Result<std::unique_ptr<ReadView>> read() = 0;
   // `expected_bytes`: about how many bytes of keys and values the batch will put; room for them is made beforehand.
-  // After a batch failed with kIo or kCorrupt every later write() does too: what is on disk is no longer known, so the
+  // After a batch failed with kIo every later write() does too: what is on disk is no longer known, so the
   // node must stop.
   virtual Result<std::unique_ptr<WriteBatch>> write(uint64_t expected_bytes = 0) = 0;
   // After kFull: it was the map that was full, not the disk. The next write() makes it larger, so do the batch again.
   virtual bool needs_growth() const = 0;
   // Bytes of the file(s), for deciding whether reads are likely to hit the page cache.
   virtual uint64_t size_bytes() const = 0;
+  // Frees the memory that this store keeps of past batches, if all stores together keep more than so many pages. From
+  // the writer, between batches.
+  virtual void trim_memory(uint64_t /*max_pages*/) {}
+
+  // Damage was found, and the store has not been salvaged since. Any thread.
+  bool damaged() const { return damaged_.load(std::memory_order_relaxed); }
+  void report_damage() { damaged_ = true; }
+  [[noreturn]] void fail_damaged(const std::string& what) {
+    report_damage();
+    throw DamagedData(what);
+  }
+
+ protected:
+  void clear_damage() { damaged_ = false; }
+
+ private:
+  std::atomic<bool> damaged_{false};
 };
 
 }  // namespace capstan::lmdb_store

@@ -19,9 +19,9 @@ Page* Collection::Pages::load(const PageRef& ref, bool /*at_once*/) {
   Result<std::unique_ptr<ReadView>> view = store_.read();
   CHECK(view.ok(), view.error().message);
   const auto row = (*view)->get(Table::kElements, page_row_key(generation_, ref.number));
-  CHECK(row, "a page of a collection is missing in LMDB");
+  if (!row) store_.fail_damaged("a page of a collection is missing in LMDB");
   Result<Page*> page = decode_page(ref, *row);
-  CHECK(page.ok(), page.error().message);
+  if (!page) store_.fail_damaged(page.error().message);
   return *page;
 }
 

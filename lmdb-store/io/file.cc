@@ -2,8 +2,10 @@
 
 #include <dirent.h>
 #include <fcntl.h>
+#include <linux/fs.h>
 #include <linux/magic.h>
 #include <sys/file.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
@@ -17,6 +19,8 @@
 #include <cstring>
 #include <utility>
 
+#include "lmdb-store/io/fault_guard.h"
+
 namespace capstan::lmdb_store {
 namespace {
 
@@ -24,9 +28,11 @@ Error failure(const char* what, const std::string& path) { return system_error(e
 
 constexpr uint64_t kPageBytes = 4096;
 
-// Where a page that was written once is overwritten in its place, it cannot run out of space.
+// linux/magic.h does not have them.
+constexpr long kXfs = 0x58465342, kZfs = 0x2fc12fc1, kBcachefs = 0xca451a4e;
+
+// A mapping pays off only where pages are normally overwritten in place.
 bool overwrites_in_place(int descriptor) {
-  constexpr long kXfs = 0x58465342;  // linux/magic.h does not have it
   struct statfs status {};
   if (::fstatfs(descriptor, &status) != 0) return false;
   return status.f_type == EXT4_SUPER_MAGIC || status.f_type == kXfs || status.f_type == TMPFS_MAGIC;
@@ -56,6 +62,7 @@ class Window {
     if (offset + size > end) return;
     usable_ = overwrites_in_place(descriptor);
     if (!usable_) return;
+    if (!std::exchange(guarded_, true)) install_fault_handlers();
     void* const mapped =
         ::mmap(nullptr, end - begin, PROT_READ | PROT_WRITE, MAP_SHARED, descriptor, static_cast<off_t>(begin));
     if (mapped == MAP_FAILED) return;
@@ -72,6 +79,7 @@ class Window {
   }
 
   bool usable_ = true;
+  bool guarded_ = false;
   char* bytes_ = nullptr;
   uint64_t begin_ = 0;
   uint64_t size_ = 0;
@@ -112,9 +120,17 @@ class PosixFile : public File {
     if (!small) small_writes_.store(0, std::memory_order_relaxed);
     const bool often = small && small_writes_.fetch_add(1, std::memory_order_relaxed) >= kWritesBeforeMapping;
     char* const to = often ? window_.at(descriptor_, offset, bytes.size()) : nullptr;
-    if (to == nullptr) return write_whole_pages(bytes, offset);
-    std::memcpy(to, bytes.data(), bytes.size());
-    return {};
+    if (to != nullptr && run_guarded([&] { std::memcpy(to, bytes.data(), bytes.size()); })) return {};
+    return write_whole_pages(bytes, offset);  // after a fault, this tells why
+  }
+
+  void prefer_in_place() override {
+    if (const Result<uint64_t> bytes = size(); bytes && *bytes > 0) {
+      (void)::fallocate(descriptor_, FALLOC_FL_UNSHARE_RANGE, 0, static_cast<off_t>(*bytes));
+    } else if (long flags = 0; ::ioctl(descriptor_, FS_IOC_GETFLAGS, &flags) == 0) {
+      flags |= FS_NOCOW_FL;
+      (void)::ioctl(descriptor_, FS_IOC_SETFLAGS, &flags);
+    }
   }
 
   Result<> datasync() override {
@@ -229,6 +245,19 @@ class PosixFileSystem : public FileSystem {
 FileSystem& posix_file_system() {
   static PosixFileSystem file_system;
   return file_system;
+}
+
+uint64_t free_disk_bytes(const std::string& path) {
+  struct statfs status {};
+  if (::statfs(path.c_str(), &status) != 0 || status.f_blocks == 0) return UINT64_MAX;
+  return status.f_bavail * static_cast<uint64_t>(status.f_bsize);
+}
+
+bool may_copy_on_write(const std::string& path) {
+  struct statfs status {};
+  if (::statfs(path.c_str(), &status) != 0) return false;
+  const long type = status.f_type;
+  return type == BTRFS_SUPER_MAGIC || type == kXfs || type == kZfs || type == kBcachefs;
 }
 
 DirectoryLock::DirectoryLock(DirectoryLock&& other) noexcept : descriptor_(std::exchange(other.descriptor_, -1)) {}

@@ -25,8 +25,7 @@ class File {
   // The same where bytes were written before, so that there is space, and where what follows is of no worth: up to the
   // end of the page it may become zeros, since a page that is written whole need not be read first. May copy little
   // into a mapping of the file instead of calling the system. From one thread at a time. What a power loss leaves of it
-  // are whole bytes, not whole writes. A disk that then cannot read the page that they lie on ends the process
-  // (SIGBUS).
+  // are whole bytes, not whole writes.
   virtual Result<> overwrite(std::string_view bytes, uint64_t offset) { return pwrite(bytes, offset); }
   // Makes everything written so far survive a power loss. After a failure nothing is known about it, and calling
   // again proves nothing (Rebello et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020).
@@ -35,6 +34,9 @@ class File {
   // of this file or another, then has less to write at once. A hint, which nothing depends on.
   virtual void write_back(uint64_t, uint64_t) {}
   virtual Result<uint64_t> size() = 0;
+  // Asks a copy-on-write file system to give the file blocks of its own and to overwrite them in place, so that
+  // overwriting needs no space. A hint: btrfs takes it for an empty file only, and a later snapshot undoes it.
+  virtual void prefer_in_place() {}
 };
 
 class FileSystem {
@@ -58,6 +60,16 @@ class FileSystem {
 };
 
 FileSystem& posix_file_system();
+
+// Of the file system that holds the path. UINT64_MAX if it cannot be asked.
+uint64_t free_disk_bytes(const std::string& path);
+inline bool disk_is_nearly_full(const std::string& path) { return free_disk_bytes(path) < uint64_t{16} << 20; }
+// Whether overwriting a file may need space there: btrfs, ZFS, bcachefs, and XFS, which has reflinks.
+bool may_copy_on_write(const std::string& path);
+// Follows a file's name in the message with which the server stops.
+inline constexpr const char* kCannotOverwrite =
+    ": the disk is full, and its copy-on-write file system needs space even to overwrite a file. Free some space or "
+    "delete a snapshot, then start the server again.";
 
 // Keeps a second process out of a data directory for as long as it lives (flock on <directory>/lock; the operating
 // system drops the lock when the process ends, however it ends).

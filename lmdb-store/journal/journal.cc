@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/clock.h"
 #include "lmdb-store/journal/journal_entry_reader.h"
 
 namespace capstan::lmdb_store {
@@ -46,6 +47,7 @@ Journal::Journal(FileSystem& files, const std::string& directory, const SegmentH
       first_segment_(header.start),
       options_(options),
       old_(std::move(old)),
+      failure_(options.space_is_low != nullptr),
       syncer_(options_, position_of(header.start - 1, options.segment_bytes), failure_),
       pool_(files, directory, header, options_, syncer_.synced_position(), failure_),
       batch_({header.identity, options.segment_bytes, options.frame_bytes}, header.start - 1),
@@ -75,7 +77,18 @@ Result<> Journal::make_room(uint64_t payload_bytes) {
   return {};
 }
 
+void Journal::measure_space() {
+  // Enough for elections, and less than any write asks for.
+  constexpr uint64_t kRoomWhileLow = 48 << 10;
+  const int64_t now_ms = monotonic_ms();
+  if (std::exchange(space_measured_ms_, now_ms) == now_ms) return;
+  const bool low = options_.space_is_low();
+  if (low && room_limit_ == UINT64_MAX) drop_spares();
+  room_limit_ = low ? kRoomWhileLow : UINT64_MAX;
+}
+
 Result<> Journal::reserve(uint64_t bytes) {
+  if (bytes > room_limit_) return Error{ErrorCode::kFull, "the disk is nearly full"};
   while (room() < bytes) {
     if (Result<> taken = take_segment(); !taken) return taken;
   }

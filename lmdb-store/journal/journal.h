@@ -94,7 +94,7 @@ class Journal {
   bool kept_for(ShardId shard) const;
 
   // Bytes that can certainly be appended and written without asking the disk for space; compare with entry_cost.
-  uint64_t room() const { return batch_.room() + pool_.ready() * batch_.segment_room(); }
+  uint64_t room() const { return std::min(batch_.room() + pool_.ready() * batch_.segment_room(), room_limit_); }
   uint64_t entry_cost(uint64_t payload_bytes) const { return batch_.entry_cost(payload_bytes); }
   uint64_t segment_room() const { return batch_.segment_room(); }
   // Makes room() so large, waiting for the disk if that is more than is prepared. kFull: it cannot be had.
@@ -108,8 +108,13 @@ class Journal {
   bool starved() const { return pool_.ready() == 0 && !full() && batch_.room() < batch_.segment_room() / 4; }
   // Deletes the segments that are kept for use again: others lack the space.
   void drop_spares() { pool_.drop_spares(); }
-  // The disk has no space for the next segments; it is tried again until it has. Any thread.
-  bool full() const { return pool_.full(); }
+  // The disk has no space for the next segments; it is tried again until it has.
+  bool full() const { return pool_.full() || room_limit_ != UINT64_MAX; }
+  // Call it before each loop iteration's commands. While JournalOptions::space_is_low, the journal counts as full.
+  void watch_space() {
+    if (options_.space_is_low) [[unlikely]]
+      measure_space();
+  }
   // Whether a write or sync has failed for good. Any thread.
   bool failed() const { return failure_.failed(); }
   Error failure() const { return failure_.error(); }
@@ -139,6 +144,7 @@ class Journal {
   Result<> take_segment();
   Result<> write_run(JournalBatch::Run& run);
   void retire_released();
+  void measure_space();
 
   FileSystem& files_;
   const std::string directory_;
@@ -153,6 +159,8 @@ class Journal {
   std::deque<Segment> taken_;  // the next ones, already part of the batch's room
   uint64_t promised_ = 0;
   uint64_t retained_ = 0;
+  uint64_t room_limit_ = UINT64_MAX;
+  int64_t space_measured_ms_ = 0;
   Position written_;
   std::deque<ClosedSegment> closed_;  // oldest first
   std::vector<Position> released_;    // by shard

@@ -70,6 +70,7 @@ Result<JournalRecovery> Recoverer::run() {
   for (size_t i = 0; i < journals_.size(); ++i) {
     if (Result<> done = recover(i); !done) return done.error();
   }
+  if (options_.read_only) return std::move(recovery_);
   if (Result<> done = remove_abandoned_directories(); !done) return done.error();
   recovery_.old = std::make_shared<OldJournals>(files_, std::move(old_));
   return std::move(recovery_);
@@ -165,8 +166,10 @@ Result<> Recoverer::recover(size_t index) {
   if (!end) return end.error();
   const Position position = position_of(journal.segments[end->segment].number, end->offset);
   recovery_.ends.back().position = position;
+  const bool damaged = end->impossible || position < end->synced;
+  if (options_.read_only) return damaged ? damage_error(journal, *end) : Result<>();
   Result<> done;
-  if (end->impossible || position < end->synced) {
+  if (damaged) {
     done = handle_damage(index, *end);
   } else if (end->frames_behind) {
     note(journal, *end, "a torn tail was cut off");

@@ -47,6 +47,8 @@ struct RecoveryOptions {
   // A position that some shard's state on disk contains: this start's journals begin above it, even if no segment is
   // left that says so.
   Position contained = 0;
+  // Only reads the entries and reports damage: nothing is cut, sealed or removed.
+  bool read_only = false;
 };
 
 struct JournalRecovery {

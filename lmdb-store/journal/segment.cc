@@ -4,6 +4,8 @@
 #include <chrono>
 #include <cstdio>
 
+#include "lmdb-store/io/fault_guard.h"
+
 namespace capstan::lmdb_store {
 namespace {
 
@@ -40,6 +42,7 @@ Error JournalFailure::error() const {
 }
 
 void JournalFailure::fail(Error error) {
+  if (stops_when_full_ && error.code == ErrorCode::kFull) stop_for_storage_failure(error.message + kCannotOverwrite);
   const std::lock_guard lock(mutex_);
   if (failed_.load(std::memory_order_relaxed)) return;
   error_ = std::move(error);
@@ -194,9 +197,11 @@ Result<Segment> SegmentPool::make_segment(uint32_t number, const std::optional<s
     if (!opened) return opened.error();
     auto size = (*opened)->size();
     if (!size) return size.error();
-    if (*size == options_.segment_bytes) file = std::move(*opened);
-    if (!file) {
-      if (Result<> gone = files_.unlink(*spare); !gone) return gone.error();
+    if (*size == options_.segment_bytes) {
+      file = std::move(*opened);
+      file->prefer_in_place();
+    } else if (Result<> gone = files_.unlink(*spare); !gone) {
+      return gone.error();
     }
   }
   const std::string path = file ? *spare : unfinished;
@@ -211,8 +216,11 @@ Result<Segment> SegmentPool::make_segment(uint32_t number, const std::optional<s
   Result<> done = file->pwrite(encode_segment_header(header), 0);
   if (done) done = file->datasync();
   if (done) done = files_.rename(path, segment_path(directory_, number));
+  if (!done && done.error().code == ErrorCode::kFull) {
+    (void)files_.unlink(path);
+    return done.error();
+  }
   if (done) done = files_.sync_directory(directory_);
-  // Here every block has been allocated before: this disk is not just full, something is wrong with it.
   if (!done) return Error{ErrorCode::kIo, done.error().message};
   return Segment{number, std::move(file)};
 }
@@ -220,6 +228,7 @@ Result<Segment> SegmentPool::make_segment(uint32_t number, const std::optional<s
 Result<std::unique_ptr<File>> SegmentPool::create_zero_filled(const std::string& path) {
   auto file = files_.open(path, FileSystem::Open::kCreate);
   if (!file) return file.error();
+  (*file)->prefer_in_place();
   const std::string zeros(std::min<uint64_t>(kFillBytes, options_.segment_bytes), '\0');
   Result<> done;
   for (uint64_t at = 0; done && at < options_.segment_bytes; at += zeros.size()) {
@@ -303,7 +312,8 @@ void SegmentPool::drop_spares() {
 void SegmentPool::delete_spares() {
   std::deque<std::string> spares;
   {
-    const std::lock_guard lock(mutex_);
+    Lock lock(mutex_);
+    while (!retired_.empty() && !failure_.failed()) discard(lock);
     spares.swap(spares_);
   }
   for (const std::string& path : spares) {

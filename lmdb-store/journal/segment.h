@@ -36,17 +36,22 @@ struct JournalOptions {
   // Called when synced() has moved after request_sync, when full() has changed, when a segment is ready after there was
   // none, and on failure; on any thread, so it may only wake the worker.
   std::function<void()> on_event;
+  // Set on a copy-on-write file system, where even a prepared segment may need space: whether the disk is nearly full.
+  // The process then ends with a message if a write or sync still runs out of space.
+  std::function<bool()> space_is_low = {};
 };
 
 // The first error that a journal met, for all its threads. A failed journal stays failed.
 class JournalFailure {
  public:
+  explicit JournalFailure(bool stops_when_full = false) : stops_when_full_(stops_when_full) {}
   bool failed() const { return failed_.load(std::memory_order_acquire); }
   // Only when failed().
   Error error() const;
   void fail(Error error);
 
  private:
+  const bool stops_when_full_;
   mutable std::mutex mutex_;
   std::atomic<bool> failed_{false};
   Error error_;

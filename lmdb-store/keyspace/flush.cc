@@ -13,6 +13,7 @@ constexpr std::string_view kStateKey = "state";
 constexpr std::string_view kLogsKey = "logs";
 constexpr std::string_view kNewestKey = "newest";
 constexpr std::string_view kRebuildKey = "rebuild";
+constexpr std::string_view kLostKey = "lost";
 // Marks of generations (FORMAT.md, "Collections").
 constexpr std::string_view kDead = "dead";
 constexpr std::string_view kBuilding = "building";
@@ -57,6 +58,9 @@ Result<StoredState> read_state(ReadView& view) {
     if (!in.done()) return Error{ErrorCode::kCorrupt, "the row \"newest\" in LMDB is malformed"};
   }
   if (view.get(Table::kMeta, kRebuildKey)) state.rebuild = Rebuild::kUnderWay;
+  std::optional<LostKeys> lost = LostKeys::decode(view.get(Table::kMeta, kLostKey).value_or(""));
+  if (!lost) return Error{ErrorCode::kCorrupt, "the list of lost keys in LMDB is malformed"};
+  state.lost = std::move(*lost);
   const auto stored = view.get(Table::kMeta, kStateKey);
   if (!stored) return state;
   Decoder in(*stored);
@@ -71,7 +75,7 @@ Result<StoredState> read_state(ReadView& view) {
   return state;
 }
 
-Result<> FlushJob::write_state() {
+Result<> write_state(WriteBatch& batch, const StoredState& state) {
   std::string value;
   Encoder out(value);
   state.applied.encode(out);
@@ -82,26 +86,39 @@ Result<> FlushJob::write_state() {
   out.u64(state.position);
   if (!state.group.empty()) out.bytes(state.group);
   if (state.rebuild == Rebuild::kEnded) {
-    if (Result<> done = batch_->erase(Table::kMeta, kRebuildKey); !done) return done;
+    if (Result<> done = batch.erase(Table::kMeta, kRebuildKey); !done) return done;
   }
-  return batch_->put(Table::kMeta, kStateKey, value);
+  return batch.put(Table::kMeta, kStateKey, value);
 }
 
 // With the first transaction: rows of any may name these. They only grow, so they are right whatever follows.
-Result<> FlushJob::write_names() {
+Result<> write_names(WriteBatch& batch, const StoredState& state) {
   std::string value;
   Encoder out(value);
   for (const LogId log : state.logs) out.u64(log.value);
-  if (Result<> done = batch_->put(Table::kMeta, kLogsKey, value); !done) return done;
+  if (Result<> done = batch.put(Table::kMeta, kLogsKey, value); !done) return done;
   value.clear();
   out.u64(state.next_generation);
   out.u64(state.newest_stamp.value);
   state.newest.encode(out);
   if (state.rebuild != Rebuild::kNone) {
-    if (Result<> done = batch_->put(Table::kMeta, kRebuildKey, {}); !done) return done;
+    if (Result<> done = batch.put(Table::kMeta, kRebuildKey, {}); !done) return done;
   }
-  return batch_->put(Table::kMeta, kNewestKey, value);
+  if (Result<> done = batch.put(Table::kMeta, kNewestKey, value); !done) return done;
+  if (state.lost.empty()) return batch.erase(Table::kMeta, kLostKey);
+  return batch.put(Table::kMeta, kLostKey, state.lost.encode());
 }
+
+std::string encode_slot(const SlotStatistic& statistic) {
+  std::string value;
+  Encoder out(value);
+  out.u64(statistic.digest);
+  out.u64(statistic.keys);
+  out.u64(statistic.expiring);
+  return value;
+}
+
+std::string dead_generation_key(uint64_t generation) { return mark_key(kDead, generation); }
 
 Result<> FlushJob::run() {
   for (const LogId log : state.logs) logs_.add(log);
@@ -112,17 +129,21 @@ Result<> FlushJob::run() {
     batch_.reset();
     if (result_ || result_.error().code != ErrorCode::kFull || !store_.needs_growth()) break;
   }
+  if (!result_ && result_.error().code == ErrorCode::kCorrupt) store_.report_damage();
+  // All shards together keep little more than one transaction's memory.
+  const bool clears = std::find(cleared.begin(), cleared.end(), true) != cleared.end();
+  store_.trim_memory(clears ? 0 : batch_pages_ + batch_pages_ / 2);
   done_.store(true, std::memory_order_release);
   return result_;
 }
 
-Result<> FlushJob::write_all() {
+Result<> FlushJob::write_all() try {
   rows_written_ = 0;
   slot_prefix_ = kNoSlot;
   slot_change_ = {};
   first_collection_ = next_collection_ = 0;
   if (Result<> begun = begin(); !begun) return begun;
-  if (Result<> done = write_names(); !done) return done;
+  if (Result<> done = write_names(*batch_, state); !done) return done;
   for (Database database = 0; database < kDatabases; ++database) {
     if (!cleared[database]) continue;
     if (Result<> done = clear_database(database); !done) return done;
@@ -139,9 +160,11 @@ Result<> FlushJob::write_all() {
   if (Result<> done = erase_marked(kDead); !done) return done;
   if (Result<> done = write_slot(); !done) return done;
   if (last) {
-    if (Result<> done = write_state(); !done) return done;
+    if (Result<> done = write_state(*batch_, state); !done) return done;
   }
   return commit();
+} catch (const DamagedData& damage) {
+  return damage.error();
 }
 
 Result<> FlushJob::begin() {
@@ -314,12 +337,7 @@ Result<> FlushJob::write_slot() {
   slot_prefix_ = kNoSlot;
   slot_change_ = {};
   if (statistic.keys == 0 && statistic.digest == 0) return batch_->erase(Table::kSlots, as_view(key));
-  std::string value;
-  Encoder out(value);
-  out.u64(statistic.digest);
-  out.u64(statistic.keys);
-  out.u64(statistic.expiring);
-  return batch_->put(Table::kSlots, as_view(key), value);
+  return batch_->put(Table::kSlots, as_view(key), encode_slot(statistic));
 }
 
 // A key row names it from now on.
@@ -337,7 +355,7 @@ Result<> FlushJob::forget_generation(const RowStanding& standing) {
     // A job that failed may have named it, and its database is cleared (again) now.
     const auto collection = by_generation_.find(standing.generation);
     if (collection != by_generation_.end()) collection->second->named = false;
-    return batch_->put(Table::kMeta, mark_key(kDead, standing.generation), {});
+    return batch_->put(Table::kMeta, dead_generation_key(standing.generation), {});
   }
   return erase_elements(standing.generation, 0, Together::kYes);
 }

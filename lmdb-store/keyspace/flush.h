@@ -31,6 +31,7 @@
 #include "lmdb-store/journal/journal_format.h"
 #include "lmdb-store/rows/dirty_set.h"
 #include "lmdb-store/rows/log_dictionary.h"
+#include "lmdb-store/rows/lost_keys.h"
 #include "lmdb-store/rows/row_key.h"
 #include "lmdb-store/rows/slot_statistics.h"
 #include "lmdb-store/rows/string_form.h"
@@ -85,8 +86,16 @@ struct StoredState {
   // No row is newer than these.
   Clock newest;
   Hlc newest_stamp;
+  LostKeys lost = {};
 };
 Result<StoredState> read_state(ReadView& view);
+// The fields from next_generation on, which every job stores, and those before, which a round's last job stores.
+Result<> write_names(WriteBatch& batch, const StoredState& state);
+Result<> write_state(WriteBatch& batch, const StoredState& state);
+// A value of Table::kSlots.
+std::string encode_slot(const SlotStatistic& statistic);
+// The key in Table::kMeta that has the next flush erase a generation's chunks or pages.
+std::string dead_generation_key(uint64_t generation);
 
 class FlushJob {
  public:
@@ -144,8 +153,6 @@ class FlushJob {
   Result<> count(uint64_t sort_key, const RowStanding& before, const RowStanding& after);
   Result<> update_expiry(std::string_view row_key, const RowStanding& before, const RowStanding& after);
   Result<> write_slot();
-  Result<> write_names();
-  Result<> write_state();
 
   Store& store_;
   const RowKeys& row_keys_;

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/slot.h"
+#include "lmdb-store/backend/lmdb_environment.h"
 #include "lmdb-store/collections/inline_elements.h"
 #include "quorum/element_value.h"
 
@@ -27,6 +28,24 @@ Result<std::unique_ptr<Keyspace>> Keyspace::open(Store& store, const Options& op
 }
 
 Result<> Keyspace::load() {
+  if (Result<> loaded = load_state(); !loaded) {
+    const auto* const environment = dynamic_cast<const LmdbEnvironment*>(&store_);
+    if (environment == nullptr || loaded.error().code != ErrorCode::kCorrupt) return loaded;
+    return environment->unusable(loaded.error().message);
+  }
+  try {
+    count_slots();
+    const auto view = store_.read();
+    if (!view) return view.error();
+    // Keys of which only a TTL is left count in no slot.
+    complete_ = !(*view)->cursor(Table::kSlots)->seek({}) && !(*view)->cursor(Table::kKeys)->seek({});
+  } catch (const DamagedData&) {
+    return salvage_now();
+  }
+  return {};
+}
+
+Result<> Keyspace::load_state() try {
   Result<RowKeys> row_keys = RowKeys::open(store_, new_row_secret());
   if (!row_keys) return row_keys.error();
   row_keys_ = std::make_unique<RowKeys>(*row_keys);
@@ -43,7 +62,18 @@ Result<> Keyspace::load() {
   rebuild_ = state->rebuild;
   note_newest(state->newest, state->newest_stamp);
   for (const LogId log : state->logs) logs_.add(log);
-  complete_ = true;
+  lost_ = state->lost;
+  stored_ = std::move(*state);
+  return {};
+} catch (const DamagedData&) {
+  return Error{ErrorCode::kCorrupt, "its metadata is damaged"};
+}
+
+// The stored statistics, plus the changes that are not flushed yet.
+void Keyspace::count_slots() {
+  slots_ = {};
+  const auto view = store_.read();
+  CHECK(view.ok(), view.error().message);
   const auto cursor = (*view)->cursor(Table::kSlots);
   for (bool more = cursor->seek({}); more; more = cursor->next()) {
     Decoder key(cursor->key()), value(cursor->value());
@@ -52,14 +82,20 @@ Result<> Keyspace::load() {
     const uint64_t digest = value.u64(), keys = value.u64(), expiring = value.u64();
     const unsigned slot = slot_high << 8 | slot_low;
     if (!key.done() || !value.done() || database >= kDatabases || slot >= kSlots) {
-      return Error{ErrorCode::kCorrupt, "a slot's statistics in LMDB are malformed"};
+      store_.fail_damaged("a slot's statistics in LMDB are malformed");
     }
-    slots_.add(database, static_cast<Slot>(slot), {digest, keys, expiring});
-    complete_ = false;
+    if (!cleared_[database]) slots_.add(database, static_cast<Slot>(slot), {digest, keys, expiring});
   }
-  // Keys of which only a TTL is left count in no slot.
-  if (complete_ && (*view)->cursor(Table::kKeys)->seek({})) complete_ = false;
-  return {};
+  for (size_t bucket = 0; bucket < DirtySet::kBuckets && !dirty_.empty(); ++bucket) {
+    for (const TableRow* const row : dirty_.sorted_key_rows(bucket)) {
+      const Database database = sort_key_database(row->sort_key);
+      const RowKey key = row_keys_->row_key(row->sort_key, row->key());
+      const uint64_t hash = hash64(row->key());
+      const auto stored = cleared_[database] ? std::nullopt : (*view)->get(Table::kKeys, key);
+      const RowStanding before = standing_of(stored ? row_payload(key, row->key(), *stored) : "", hash, logs_);
+      slots_.add(database, sort_key_slot(row->sort_key), slot_change(before, standing(row, hash)));
+    }
+  }
 }
 
 void Keyspace::note_newest(const Clock& newest, Hlc stamp) {
@@ -77,6 +113,8 @@ bool Keyspace::voided(Database database) const {
 }
 
 Keyspace::Found Keyspace::find(Database database, std::string_view key, uint64_t hash, bool at_once) {
+  if (!lost_.empty() && is_lost(database, key)) [[unlikely]]
+    throw DamagedData("a key was lost to damage");
   TableRow* row = keys_.find(database, key, hash);
   if (!row) [[unlikely]] {
     if (complete_ || voided(database)) return {};
@@ -241,9 +279,11 @@ uint64_t Keyspace::digest(const TableRow& row, uint64_t hash) const {
   return standing_of(row.payload(), hash, logs_).digest;
 }
 
-uint64_t Keyspace::key_digest(Database database, std::string_view key) {
+uint64_t Keyspace::key_digest(Database database, std::string_view key) try {
   const uint64_t hash = hash64(key);
   return standing(find(database, key, hash, true).row, hash).digest;
+} catch (const DamagedData&) {
+  return 0;
 }
 
 void Keyspace::set_stale(MerkleBucket bucket, bool stale) {

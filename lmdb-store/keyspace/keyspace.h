@@ -3,6 +3,9 @@
 //
 // Everything is called on the owning worker's thread. The flush thread and the read pool only touch what they were
 // handed (flush.h, ReadPool jobs).
+//
+// Reads and installs throw DamagedData for a key that is unreadable or lost. apply() does not: it marks the key as
+// lost.
 #pragma once
 
 #include <absl/container/btree_set.h>
@@ -35,6 +38,9 @@
 #include "quorum/retired_writers.h"
 
 namespace capstan::lmdb_store {
+
+class LmdbEnvironment;
+class Salvage;
 
 // A row that is wanted in memory. For key rows: database and key; for element rows: the row's own key.
 struct WantedRow {
@@ -89,6 +95,10 @@ class Keyspace {
   };
   // kUnknown: the row must be fetched first (large environments only; small ones are read here, all with at_once).
   Found find(Database database, std::string_view key, uint64_t hash, bool at_once = false);
+  // Whether find() would answer kUnknown. Reads nothing.
+  bool needs_fetch(Database database, std::string_view key, uint64_t hash) const {
+    return !reads_at_once() && !keys_.find(database, key, hash) && !voided(database);
+  }
   // Brings what find() and apply() will touch of these keys (hash64 of their names) into the processor's caches, for
   // all of them together: for a caller that has several commands in hand. Changes nothing.
   void prefetch(std::span<const uint64_t> hashes) const;
@@ -171,7 +181,7 @@ class Keyspace {
   double flush_progress() const;
   bool needs_flush() const {
     return !dirty_.empty() || cleared_any_ || clock_to_store() != flushed_ || agreed_ != flushed_agreed_ ||
-           group_ != flushed_group_ || rebuild_ == Rebuild::kEnded;
+           group_ != flushed_group_ || rebuild_ == Rebuild::kEnded || lost_ != stored_.lost;
   }
   // LMDB holds rows newer than what was applied: when the start is over, records are missing that they contain.
   bool has_newer_rows() const { return !applied_.covers(newest_); }
@@ -188,8 +198,30 @@ class Keyspace {
   // --- comparing with other replicas
   // Reports every applied record to `history`; nullptr ends that.
   void record_digests(DigestHistory* history) { history_ = history; }
-  // The key's share of its slot's digest, read on this thread.
+  // The key's share of its slot's digest, read on this thread; 0 if it is damaged.
   uint64_t key_digest(Database database, std::string_view key);
+
+  // --- damage (docs/storage.md)
+  // The store has damage of unknown extent.
+  bool needs_salvage() const { return store_.damaged(); }
+  bool damaged() const { return needs_salvage() || !lost_.empty(); }
+  // Reads of these keys fail, and records skip them, until a record or a state transfer replaces them.
+  const LostKeys& lost() const { return lost_; }
+  bool is_lost(Database database, std::string_view key) const;
+  void mark_lost(Database database, std::string_view key);
+  // Keys that the source of a state transfer has lost.
+  void install_lost(SortKeyRange range);
+  // The rows that are there count as the range's content again.
+  void forget_lost(SortKeyRange range) { lost_.remove(range); }
+  // See salvage.h. Precondition of all three: no flush job is under way.
+  std::unique_ptr<Salvage> begin_salvage(LmdbEnvironment& environment) const;
+  Result<> finish_salvage(Salvage& salvage);
+  Result<> salvage_now();
+  // Until this call, a replay that meets damage calls salvage_now().
+  void end_recovery() { salvages_in_replay_ = false; }
+  uint64_t salvages() const { return salvages_; }
+  // The number of FLUSHDB and FLUSHALL records applied since the start.
+  uint64_t clears() const { return clears_; }
 
   // --- rebuilding from another replica (model, "Rebuild")
   // Forgets every key, in LMDB with the next flush, and goes on from the source's clock. What is stored keeps the clock
@@ -222,7 +254,9 @@ class Keyspace {
   // failed, its rows become dirty again, and the next one begins a new round.
   bool finish_flush();
   // find() never answers kUnknown.
-  bool reads_at_once() const { return complete_ || store_.size_bytes() <= options_.inline_read_bytes; }
+  bool reads_at_once() const {
+    return complete_ || store_.size_bytes() <= options_.inline_read_bytes || needs_salvage();
+  }
   // What LMDB holds: a state that contains everything of the shard below this position of the journals.
   const Clock& flushed() const { return flushed_; }
   Position flushed_position() const { return flushed_position_; }
@@ -248,6 +282,14 @@ class Keyspace {
 
   Keyspace(Store& store, const Options& options);
   Result<> load();
+  Result<> load_state();
+  void count_slots();
+
+  // keyspace_damage.cc
+  void erase_row(Database database, std::string_view key);
+  void apply_to_lost(const KeyEffect& effect, const RecordHead& head, Replay replay);
+  void salvage_if_unreadable(const KeyEffect& effect);
+  void adopt_losses(const Salvage& salvage);
 
   // keyspace_join.cc
   void apply_clear(Database database, const RecordHead& head);
@@ -255,6 +297,7 @@ class Keyspace {
   // With the key's row, if there is one, in memory or on disk.
   Target target_of(Database database, std::string_view key);
   void apply_key(const KeyEffect& effect, const RecordHead& head, Replay replay);
+  void join_key(const KeyEffect& effect, const RecordHead& head, Replay replay);
   void remove_old(Target& target, const KeyEffect& effect, const RecordHead& head, Replay replay);
   bool join_string(Target& target, const KeyEffect& effect, const RecordHead& head, Replay replay);
   bool join_amend(StringForm& form, const ElementEffect& effect, const RecordHead& head, Replay replay, uint16_t log);
@@ -291,6 +334,8 @@ class Keyspace {
   struct Fetch;
   void take_collections(FlushJob& job);
   void add_fetched(const Fetch& fetch);
+  void read_if_intact(std::vector<WantedRow>& wanted);
+  void note_stored(const FlushJob& job);
   void finish_row(TableRow* row, bool failed);
   void drop_expiry(const TableRow& row);
 
@@ -369,6 +414,11 @@ class Keyspace {
   std::string flushed_group_;
   Position flushed_position_ = 0;
   SlotStatistics slots_;
+  LostKeys lost_;
+  StoredState stored_;  // what the table `meta` holds, or may hold after a failed job
+  uint64_t salvages_ = 0;
+  uint64_t clears_ = 0;
+  bool salvages_in_replay_ = true;
   std::vector<bool> stale_;  // by bucket; empty outside a partial rebuild
   DigestHistory* history_ = nullptr;
   uint64_t next_generation_ = 1;

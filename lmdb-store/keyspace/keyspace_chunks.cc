@@ -44,6 +44,7 @@ void Keyspace::splice_chunks(StringForm& form, uint64_t offset, std::string_view
     const std::string key = chunk_row_key(form.generation, index);
     TableRow* row = chunk(form.generation, index);
     std::string piece(row ? row->payload() : std::string_view());
+    if (begin + piece.size() < std::min(form.size, until)) store_.fail_damaged("a chunk of a string is missing");
     piece.resize(std::max<uint64_t>(piece.size(), until - begin));
     if (until > offset) {
       const uint64_t from = std::max(at, offset);
@@ -83,7 +84,7 @@ bool Keyspace::read_chunks(const StringForm& form, uint64_t offset, uint64_t siz
     if (found.presence == Presence::kUnknown) {
       missing.push_back(WantedRow{true, 0, chunk_row_key(form.generation, index)});
     } else {
-      CHECK(found.row && found.row->payload_bytes >= until - begin, "a chunk of a string is missing");
+      if (!found.row || found.row->payload_bytes < until - begin) store_.fail_damaged("a chunk of a string is missing");
       if (missing.size() == wanted_before) out.append(found.row->payload().substr(at - begin, until - at));
     }
     at = until;

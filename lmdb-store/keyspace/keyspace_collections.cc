@@ -276,7 +276,7 @@ void Keyspace::store_collection(Target& target, CollectionForm& form, Elements& 
   store_payload(target, payload_, before, standing_of(form));
 }
 
-void Keyspace::install_more(Database database, std::string_view key, const KeyState& state) {
+void Keyspace::install_more(Database database, std::string_view key, const KeyState& state) try {
   Target target = target_of(database, key);
   CollectionForm form;
   if (!target.row || !parse_collection_form(target.row->payload(), form)) {
@@ -294,6 +294,9 @@ void Keyspace::install_more(Database database, std::string_view key, const KeySt
   CollectionJoin join(form, elements, logs_, target.hash, applied_);
   for (const ElementState& element : state.elements()) join.install(element);
   store_collection(target, form, elements, before);
+} catch (const DamagedData&) {
+  erase_row(database, key);  // it is half changed
+  throw;
 }
 
 // False: the state is no collection, or newer than as_of (a row that LMDB had is replayed to).

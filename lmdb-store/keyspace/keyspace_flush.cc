@@ -39,6 +39,7 @@ std::shared_ptr<FlushJob> Keyspace::begin_flush(Position position, uint64_t byte
   take_collections(*job);
   job->state = round_;
   job->state.next_generation = next_generation_;
+  job->state.lost = lost_;
   job->state.logs = logs_.logs();
   // What LMDB held at the start may be newer than what is applied.
   job->state.newest = newest_;
@@ -121,9 +122,23 @@ bool Keyspace::finish_flush() {
       if (flushing_->state.rebuild == Rebuild::kEnded && !rebuilding()) rebuild_ = Rebuild::kNone;
     }
   }
+  note_stored(*flushing_);
   ++flushes_;
   flushing_.reset();
   return false;
+}
+
+void Keyspace::note_stored(const FlushJob& job) {
+  if (job.last && job.result()) {
+    stored_ = job.state;
+    return;
+  }
+  stored_.next_generation = job.state.next_generation;
+  stored_.logs = job.state.logs;
+  stored_.newest = job.state.newest;
+  stored_.newest_stamp = job.state.newest_stamp;
+  if (job.state.rebuild != Rebuild::kNone) stored_.rebuild = Rebuild::kUnderWay;
+  if (job.result()) stored_.lost = job.state.lost;
 }
 
 void Keyspace::drop_expiry(const TableRow& row) {
@@ -176,19 +191,24 @@ void Keyspace::fetch(std::vector<WantedRow> wanted, ReadPool& pool, Completions&
     }
   };
   auto done = [this, fetch](const Result<>& read) {
-    CHECK(read.ok(), read.error().message);
+    CHECK(read.ok() || read.error().code == ErrorCode::kCorrupt, read.error().message);
     // What was read may be older than a row that was flushed and evicted meanwhile. Flushes may end all the time.
-    if (fetch->flushes == flushes_) {
+    if (read && fetch->flushes == flushes_) {
       add_fetched(*fetch);
     } else {
-      read_now(fetch->wanted);
+      read_if_intact(fetch->wanted);
     }
     fetch->ready();
   };
   if (pool.submit(store_, job, completions, done)) return;
   // The pool's queue is full: better a short wait here than an unbounded queue.
-  read_now(fetch->wanted);
+  read_if_intact(fetch->wanted);
   fetch->ready();
+}
+
+// Damage is left for the command to meet: a store that needs a salvage is read at once.
+void Keyspace::read_if_intact(std::vector<WantedRow>& wanted) try { read_now(wanted); } catch (const DamagedData&) {
+  wanted.clear();
 }
 
 void Keyspace::read_now(std::vector<WantedRow>& wanted) {
@@ -197,7 +217,7 @@ void Keyspace::read_now(std::vector<WantedRow>& wanted) {
     if (row.element) {
       if (!elements_.find(static_cast<uint8_t>(row.key[0]), row.key, hash)) read_element_row(row.key, hash);
     } else {
-      find(row.database, row.key, hash, true);
+      target_of(row.database, row.key);
     }
   }
   wanted.clear();

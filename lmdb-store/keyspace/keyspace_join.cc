@@ -21,6 +21,7 @@ void Keyspace::apply(const Record& record, Replay replay) {
   // Where every version is covered nothing of the databases survives: what LMDB has of them need not be looked at.
   if (!record.clears.empty() && record.context.covers(applied_)) {
     drop_databases(record.clears);
+    ++clears_;
   } else {
     for (const Database database : record.clears) apply_clear(database, head);
   }
@@ -56,6 +57,17 @@ Keyspace::Target Keyspace::target_of(Database database, std::string_view key) {
 }
 
 void Keyspace::apply_key(const KeyEffect& effect, const RecordHead& head, Replay replay) {
+  if (replay == Replay::kYes && salvages_in_replay_ && !flushing_) salvage_if_unreadable(effect);
+  if (!lost_.empty() && is_lost(effect.database, effect.key)) [[unlikely]]
+    return apply_to_lost(effect, head, replay);
+  try {
+    join_key(effect, head, replay);
+  } catch (const DamagedData&) {
+    apply_to_lost(effect, head, replay);
+  }
+}
+
+void Keyspace::join_key(const KeyEffect& effect, const RecordHead& head, Replay replay) {
   Target target = target_of(effect.database, effect.key);
   if (effect.remove && !effect.elements.empty()) remove_old(target, effect, head, replay);
   if (join_string(target, effect, head, replay) || join_collection(target, effect, head, replay)) return;
@@ -312,7 +324,8 @@ bool Keyspace::compact(const KeyState& state, StringForm& form) {
 
 // --- clear(db)
 
-void Keyspace::apply_clear(Database database, const RecordHead& head) {
+void Keyspace::apply_clear(Database database, const RecordHead& head) try {
+  ++clears_;
   const auto clear_key = [&](std::string_view name) {
     const uint64_t hash = hash64(name);
     Target target{database, name, hash, keys_.find(database, name, hash)};
@@ -332,6 +345,10 @@ void Keyspace::apply_clear(Database database, const RecordHead& head) {
     if (position == 0) return;
     names.clear();
   }
+} catch (const DamagedData&) {
+  // Only another replica can tell which concurrent writes survive.
+  drop_databases({&database, 1});
+  lost_.add(SortKeyRange::of_database(database));
 }
 
 // The next flush erases all that LMDB has of the databases, so their rows need leave no trace here. No round of flushes
@@ -399,6 +416,7 @@ void Keyspace::drop_databases(std::span<const Database> databases) {
   for (const Database database : databases) {
     dropped[database] = cleared_[database] = cleared_any_ = true;
     slots_.clear(database);
+    lost_.remove(SortKeyRange::of_database(database));
     // Those of values that are no more, too, which no key row names.
     dirty_.for_each_element(database, [&](TableRow* row) { forget_row(elements_, row); });
   }

@@ -112,7 +112,7 @@ void Keyspace::scan(Database database, uint64_t position, size_t count, int64_t 
   next = 0;
 }
 
-bool Keyspace::expired_keys(int64_t now_ms, size_t count, std::vector<std::pair<Database, std::string>>& out) {
+bool Keyspace::expired_keys(int64_t now_ms, size_t count, std::vector<std::pair<Database, std::string>>& out) try {
   for (auto it = expiry_.begin(); it != expiry_.end() && it->first < now_ms && out.size() < count;) {
     bool due = false;
     keys_.for_each_at(it->second, [&](const TableRow* row) {
@@ -126,6 +126,8 @@ bool Keyspace::expired_keys(int64_t now_ms, size_t count, std::vector<std::pair<
     it = due ? std::next(it) : expiry_.erase(it);
   }
   return out.size() >= count || stored_expired_keys(now_ms, count, out);
+} catch (const DamagedData&) {
+  return false;  // the rest expires after the salvage
 }
 
 bool Keyspace::stored_expired_keys(int64_t now_ms, size_t count, std::vector<std::pair<Database, std::string>>& out) {
@@ -146,7 +148,7 @@ bool Keyspace::stored_expired_keys(int64_t now_ms, size_t count, std::vector<std
     const Result<StoredRow> row = decode_row(entry->id, *value);
     CHECK(row.ok(), row.error().message);
     const Database database = sort_key_database(row->word);
-    if (voided(database)) continue;
+    if (voided(database) || lost_.contains(row->word)) continue;
     const TableRow* changed = keys_.find(database, row->id, hash64(row->id));
     if (changed && changed->has(TableRow::kDirty)) continue;  // expiry_ has its TTL
     if (info(row->payload, now_ms).expired) out.emplace_back(database, row->id);

@@ -55,9 +55,13 @@ Result<RowKeys> RowKeys::open(Store& store, const RowSecret& secret) {
   }
   Result<std::unique_ptr<WriteBatch>> batch = store.write();
   if (!batch) return batch.error();
-  if (Result<> put = (*batch)->put(Table::kMeta, kSecretKey, {secret.data(), secret.size()}); !put) return put.error();
+  if (Result<> put = RowKeys(secret).write_secret(**batch); !put) return put.error();
   if (Result<> committed = (*batch)->commit(); !committed) return committed.error();
   return RowKeys(secret);
+}
+
+Result<> RowKeys::write_secret(WriteBatch& batch) const {
+  return batch.put(Table::kMeta, kSecretKey, {secret_.data(), secret_.size()});
 }
 
 RowKey RowKeys::row_key(uint64_t word, std::string_view id) const {

@@ -73,6 +73,7 @@ class RowKeys {
   // Does not write. kNotFound if the store has no secret yet.
   static Result<RowKeys> open(ReadView& view);
 
+  Result<> write_secret(WriteBatch& batch) const;
   RowKey row_key(uint64_t word, std::string_view id) const;
 
  private:

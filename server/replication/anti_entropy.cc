@@ -20,6 +20,7 @@ AntiEntropy::AntiEntropy(ShardId shard, GroupMember& member, const GroupMember::
       services_(services),
       rebuilds_(rebuilds),
       now_(now),
+      self_repair_(shard, member, services, rebuilds),
       participant_(*this),
       coordinator_(
           *this, participant_, [this](const RepairReport& report) { count(report); }, seed,
@@ -45,6 +46,7 @@ void AntiEntropy::drive(Time now) {
   participant_.tick(now / consensus::kMillisecond);
   coordinator_.tick(now / consensus::kMillisecond);
   for (; !to_self_.empty(); to_self_.pop_front()) deliver(self(), to_self_.front());
+  self_repair_.drive(now);
 }
 
 void AntiEntropy::deliver(std::string_view node, const RepairMessage& message) {
@@ -65,7 +67,8 @@ void AntiEntropy::send(std::string_view node, const RepairMessage& message) {
 }
 
 bool AntiEntropy::may_coordinate() const {
-  return member_.serves() && member_.votes() && member_.protocol_version() >= kQuorumProtocol;
+  return member_.serves() && member_.votes() && !services_.keyspace.damaged() &&
+         member_.protocol_version() >= kQuorumProtocol;
 }
 
 std::vector<std::string> AntiEntropy::voters() const {

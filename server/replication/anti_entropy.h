@@ -9,6 +9,7 @@
 #include "quorum/repair_coordinator.h"
 #include "server/replication/group_member.h"
 #include "server/replication/repair_wire.h"
+#include "server/replication/self_repair.h"
 
 namespace capstan {
 
@@ -31,6 +32,7 @@ class AntiEntropy final : private RepairHost {
   // Called once per loop iteration.
   void drive(Time now);
 
+  SelfRepair& self_repair() { return self_repair_; }
   bool repairing() const { return coordinator_.repairing(); }
   RepairCounters counters() const;
 
@@ -44,7 +46,7 @@ class AntiEntropy final : private RepairHost {
   bool may_coordinate() const override;
   std::vector<std::string> voters() const override;
   void transfer_leadership(std::string_view node) override;
-  bool whole() const override { return member_.whole(); }
+  bool whole() const override { return member_.whole() && !services_.keyspace.damaged(); }
   const Clock& applied() const override { return services_.keyspace.applied(); }
   std::vector<MerkleLeaf> leaves() const override { return services_.keyspace.slots().merkle_leaves(); }
   uint64_t key_digest(const QualifiedKey& key) override { return services_.keyspace.key_digest(key.first, key.second); }
@@ -63,6 +65,7 @@ class AntiEntropy final : private RepairHost {
   RepairCounters counters_;
   Answers local_answers_;
   std::deque<RepairMessage> to_self_;
+  SelfRepair self_repair_;
   RepairParticipant participant_;
   RepairCoordinator coordinator_;
 };

@@ -28,6 +28,7 @@ constexpr std::string_view kTree = "tree";
 constexpr std::string_view kPiece = "piece";
 constexpr std::string_view kGone = "gone";
 
+constexpr uint8_t kLostKeysFlag = 2;
 constexpr int64_t kPause = 2;  // times as long as a piece took
 constexpr int64_t kLongestPauseMs = 1000;
 constexpr size_t kKeysAtOnce = 16;        // that are looked up together
@@ -99,7 +100,7 @@ Result<bool> RebuildSource::answer_tree(uint64_t rebuild, WordReader& in, const 
   Helped* helped = find(rebuild);
   if (helped == nullptr && (nodes.empty() || nodes.front() == MerkleTree::kRoot)) {
     helped = &enrol(rebuild, has);
-    helped->tree.emplace(keyspace_.slots().merkle_leaves());
+    helped->tree.emplace(transfer_leaves(keyspace_, TransferSide::kSource));
     helped->tree_clock = keyspace_.applied();
   }
   if (helped == nullptr || !helped->tree) return false;
@@ -114,7 +115,7 @@ Result<bool> RebuildSource::answer_tree(uint64_t rebuild, WordReader& in, const 
 }
 
 Result<bool> RebuildSource::answer_keys(uint64_t rebuild, bool partial, WordReader& in, const Has& has,
-                                        resp::OutputBuffer& out) {
+                                        resp::OutputBuffer& out) try {
   const std::string_view from = in.next();
   const Clock clock = in.value<Clock>();
   const AscendingList buckets = partial ? in.value<AscendingList>() : AscendingList();
@@ -128,6 +129,8 @@ Result<bool> RebuildSource::answer_keys(uint64_t rebuild, bool partial, WordRead
   helped->tree.reset();
   return keyspace_.applied().covers(helped->has) && helped->has[log_] >= has.entries.base() &&
          has.writers.has_all_above(helped->has) && write_piece(*helped, std::move(walk), has, out);
+} catch (const lmdb_store::DamagedData&) {
+  return false;  // a piece is written only after all its keys were read
 }
 
 std::optional<Clock> RebuildSource::needed(Index base, int64_t now_ms) const {
@@ -189,6 +192,7 @@ bool RebuildSource::write_piece(const Helped& helped, Walk walk, const Has& has,
   while (sent == applied && walk.database < kDatabases && keys.size() < piece_bytes_) {
     walk.only != nullptr ? write_bucket(walk, keys) : write_keys(walk, kKeysAtOnce, slot_position(kSlots), keys);
   }
+  if (walk.database == kDatabases) write_lost(walk, keys);
   if (bytes > 0 && bytes + keys.size() > kMaxForwardedBytes) {  // each fits alone
     walk = before;
     keys.clear();
@@ -217,6 +221,20 @@ bool RebuildSource::write_piece(const Helped& helped, Walk walk, const Has& has,
     for (uint64_t number = from + 1; number <= end.number; ++number) message.word(record_of({end.log, number}));
   }
   return true;
+}
+
+void RebuildSource::write_lost(const Walk& walk, std::string& out) const {
+  lmdb_store::LostKeys lost = walk.only == nullptr ? keyspace_.lost() : lmdb_store::LostKeys();
+  for (size_t i = 0; walk.only != nullptr && i < walk.only->size(); ++i) {
+    for (const auto& range : keyspace_.lost().ranges(lmdb_store::SortKeyRange::of_bucket((*walk.only)[i])))
+      lost.add(range);
+  }
+  if (lost.empty()) return;
+  Encoder encoder(out);
+  encoder.u8(0);
+  encoder.bytes("");
+  encoder.u8(kLostKeysFlag);
+  encoder.bytes(lost.encode());
 }
 
 // Skips to the next bucket that was asked for, and writes a few of its keys.
@@ -263,6 +281,7 @@ void RebuildSource::write_keys(Walk& walk, size_t count, uint64_t end, std::stri
 // Leaves in `walk` where the key goes on, or nothing.
 void RebuildSource::write_key(Walk& walk, std::string_view key, std::string& out) {
   const std::optional<Walk::Part> before = std::exchange(walk.part, std::nullopt);
+  if (keyspace_.is_lost(walk.database, key)) return;
   std::optional<std::string_view> behind;
   if (before) behind = before->element;
   KeyState state;
@@ -287,7 +306,7 @@ Rebuild::Rebuild(ShardId shard, LogId log, uint64_t rebuild, std::string source,
     : shard_(shard), log_(log), rebuild_(rebuild), source_(std::move(source)), keyspace_(keyspace), hurry_(hurry) {}
 
 void Rebuild::keep_equal_buckets() {
-  descent_.emplace(std::make_shared<MerkleTree>(keyspace_.slots().merkle_leaves()));
+  descent_.emplace(std::make_shared<MerkleTree>(transfer_leaves(keyspace_, TransferSide::kTarget)));
 }
 
 void Rebuild::replace_only(std::vector<MerkleBucket> buckets) { named_ = std::move(buckets); }
@@ -313,7 +332,7 @@ void Rebuild::go_on(int64_t now_ms, resp::OutputBuffer& out) {
   question_.reset();
 }
 
-Result<> Rebuild::receive(std::span<const std::string_view> words, int64_t now_ms) {
+Result<> Rebuild::receive(std::span<const std::string_view> words, int64_t now_ms) try {
   WordReader in(words.subspan(3));
   const std::string_view kind = in.next();
   // Of a rebuild before this one.
@@ -325,6 +344,9 @@ Result<> Rebuild::receive(std::span<const std::string_view> words, int64_t now_m
   }
   if (kind != (needs_tree() ? kTree : kPiece)) return malformed();
   return needs_tree() ? take_tree(in) : take_piece(in.rest());
+} catch (const lmdb_store::DamagedData&) {
+  state_ = State::kFailed;  // it starts over after the salvage
+  return {};
 }
 
 Result<> Rebuild::take_tree(WordReader& in) {
@@ -344,7 +366,7 @@ Result<> Rebuild::take_tree(WordReader& in) {
   const bool rewound =
       keyspace_.rebuilding() || !clock.covers(keyspace_.applied()) || !clock.covers(keyspace_.newest());
   // The replica has gone on serving since the descent took its tree.
-  const MerkleTree own(keyspace_.slots().merkle_leaves());
+  const MerkleTree own(transfer_leaves(keyspace_, TransferSide::kTarget));
   if (begin_at(clock)) buckets_.emplace(keyspace_, differing_buckets(own, descent_->remote()), rewound);
   return {};
 }
@@ -442,7 +464,9 @@ bool Rebuild::install(std::string_view keys) {
   while (in.ok() && in.remaining() > 0) {
     const Database database = in.u8();
     const std::string_view name = in.bytes();
-    const bool more = in.u8() != 0;
+    const uint8_t flag = in.u8();
+    if (flag == kLostKeysFlag) return install_lost(in.bytes()) && in.done();
+    const bool more = flag != 0;
     Decoder state_in(in.bytes());
     KeyState state;
     if (!in.ok() || database >= kDatabases || !KeyState::decode(state_in, state) || !state_in.done()) return false;
@@ -455,6 +479,13 @@ bool Rebuild::install(std::string_view keys) {
     }
   }
   return in.ok();
+}
+
+bool Rebuild::install_lost(std::string_view encoded) {
+  const std::optional<lmdb_store::LostKeys> lost = lmdb_store::LostKeys::decode(encoded);
+  if (!lost) return false;
+  for (const auto& range : lost->ranges()) keyspace_.install_lost(range);
+  return true;
 }
 
 Rebuild::Outcome Rebuild::finish() {

@@ -20,7 +20,8 @@
 // is above it. <retired>: RetiredWriters. <since>: a clock, behind which the records begin: what was asked for; of
 // writers' logs at first what has settled, so that they come whole from there on ("no journal begins above settled").
 // <keys>: per key u8 database, bytes name, u8 (1: further elements of a key that the source began before), bytes state
-// (KeyState).
+// (KeyState). From protocol version 2 on, the last piece may end with the keys that the source has lost to damage: an
+// entry without a name, with the flag 2, whose state is LostKeys.
 //
 // A *partial* transfer (protocol version 2) keeps the replica's keys and replaces only some buckets: those in which the
 // source's Merkle tree differs, or those that a repair names. The records keep the other buckets current.
@@ -109,6 +110,7 @@ class RebuildSource {
   Result<bool> answer_keys(uint64_t rebuild, bool partial, WordReader& in, const Has& has, resp::OutputBuffer& out);
   // False: a value is too large for a message.
   bool write_piece(const Helped& helped, Walk walk, const Has& has, resp::OutputBuffer& out);
+  void write_lost(const Walk& walk, std::string& out) const;
   void write_bucket(Walk& walk, std::string& out);
   void write_keys(Walk& walk, size_t count, uint64_t end, std::string& out);
   void write_key(Walk& walk, std::string_view key, std::string& out);
@@ -181,6 +183,7 @@ class Rebuild {
   bool take_records(WordReader& in);
   void join(const Clock& clock, const RetiredWriters& retired);
   bool install(std::string_view keys);
+  bool install_lost(std::string_view encoded);
 
   const ShardId shard_;
   const LogId log_;

@@ -8,6 +8,12 @@ namespace capstan {
 
 using lmdb_store::Keyspace;
 
+std::vector<MerkleLeaf> transfer_leaves(const Keyspace& keyspace, TransferSide side) {
+  std::vector<MerkleLeaf> leaves = keyspace.slots().merkle_leaves();
+  for (const MerkleBucket bucket : keyspace.lost().buckets()) leaves.push_back({bucket, static_cast<uint64_t>(side)});
+  return leaves;
+}
+
 RebuildBuckets::RebuildBuckets(Keyspace& keyspace, std::span<const MerkleBucket> differing, bool rewound)
     : keyspace_(keyspace), rewound_(rewound) {
   for (const MerkleBucket bucket : differing) keyspace_.set_stale(bucket, true);
@@ -53,6 +59,7 @@ bool RebuildBuckets::erase_some() {
   }
   if (!finished) return false;
   keyspace_.set_stale(next_, false);
+  keyspace_.forget_lost(lmdb_store::SortKeyRange::of_bucket(next_));
   batch_.push_back(next_);
   return true;
 }

@@ -47,6 +47,10 @@ class RebuildBuckets {
   uint64_t changed_keys_ = 0;
 };
 
+// The leaves that a transfer compares. A bucket with lost keys differs from every bucket of the other side.
+enum class TransferSide : uint8_t { kSource = 1, kTarget = 2 };
+std::vector<MerkleLeaf> transfer_leaves(const lmdb_store::Keyspace& keyspace, TransferSide side);
+
 // The position at which Keyspace::scan() enters a slot.
 constexpr uint64_t slot_position(unsigned slot) { return uint64_t{slot} << (lmdb_store::kSortHashBits - 1); }
 

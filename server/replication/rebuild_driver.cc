@@ -74,7 +74,11 @@ Result<> RebuildDriver::receive(std::string_view node, std::span<const std::stri
   const int64_t now_ms = now / consensus::kMillisecond;
   if (words.size() > 3 && words[3].starts_with("ask")) {
     const WriterLogs& writers = services_.writers;
-    return source_.answer(words, services_.whole() && services_.replica.applied() > 0,
+    // An older node would take lost keys for absent ones.
+    const lmdb_store::Keyspace& keyspace = services_.keyspace;
+    const bool readable =
+        services_.protocol_version() >= kQuorumProtocol ? !keyspace.needs_salvage() : !keyspace.damaged();
+    return source_.answer(words, readable && services_.whole() && services_.replica.applied() > 0,
                           {group().log(), writers.logs(), writers.settled(), services_.retired, group().term()}, now_ms,
                           *out);
   }
@@ -97,7 +101,7 @@ void RebuildDriver::peer_lost(std::string_view node) {
 void RebuildDriver::drive(Time now) {
   if (rebuild_ && rebuild_->state() == Rebuild::State::kDone) return finish(now);
   if (!wanted()) return close();  // the transfer had not begun, and a new leader has the missing records
-  if (!rebuild_ && now >= retry_at_) start(now);
+  if (!rebuild_ && now >= retry_at_ && !services_.keyspace.needs_salvage()) start(now);
   if (rebuild_) advance(now);
 }
 

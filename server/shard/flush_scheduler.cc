@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "lmdb-store/io/fault_guard.h"
 
 namespace capstan {
 
@@ -18,6 +19,13 @@ namespace {
 constexpr int64_t kIdleFlush_ms = 10'000;
 constexpr int64_t kRetryFlush_ms = 1'000;
 constexpr double kFlushFrom = 0.6;  // of journal-limit
+
+// A full disk may get space again, and a damaged file is salvaged. What was not flushed stays in memory and in the
+// journal. Any other failure leaves it unknown what the disk holds.
+void stop_unless_temporary(const Error& error) {
+  if (error.code == ErrorCode::kFull || error.code == ErrorCode::kCorrupt) return;
+  lmdb_store::stop_for_storage_failure("flush failed: " + error.message);
+}
 
 }  // namespace
 
@@ -39,7 +47,7 @@ void FlushScheduler::notice_time(int64_t now_ms) {
 }
 
 bool FlushScheduler::wants_flush(int64_t now_ms) const {
-  if (now_ms < retry_flush_ms_) return false;
+  if (paused_ || now_ms < retry_flush_ms_) return false;
   if (flush_soon_) return true;
   const lmdb_store::Position flushed = shard_.keyspace->flushed_position();
   if (shard_.keyspace->needs_flush()) {
@@ -101,13 +109,8 @@ void FlushScheduler::end_flush(int64_t now_ms) {
   const Result<>& result = ended->result();
   shard_.stats.last_flush_failed = !result.ok();
   if (!result) {
-    // A full disk may get space again; what was not flushed stays in memory and in the journal. Any other failure
-    // leaves it unknown what the disk holds.
-    if (result.error().code != ErrorCode::kFull) {
-      spdlog::critical("shard {}: flush failed: {}", shard_.id, result.error().message);
-      CHECK(false, "LMDB could not be written");
-    }
-    spdlog::error("shard {}: no space for a flush, it is tried again: {}", shard_.id, result.error().message);
+    stop_unless_temporary(result.error());
+    spdlog::error("shard {}: a flush failed and will be retried: {}", shard_.id, result.error().message);
     retry_flush_ms_ = now_ms + kRetryFlush_ms;
     shard_.journal->drop_spares();
   } else {
@@ -143,7 +146,10 @@ Result<> FlushScheduler::flush_now(lmdb_store::Position position) {
   Result<> result = now->run();
   while (shard_.keyspace->finish_flush()) {
   }
-  return result;
+  // A replay flushes only to bound its memory, and does so again with its next record.
+  const bool salvaged = !result && result.error().code == ErrorCode::kCorrupt && shard_.journal == nullptr &&
+                        shard_.keyspace->salvage_now();
+  return salvaged ? Result<>() : result;
 }
 
 void FlushScheduler::wait_for_job() {
@@ -151,7 +157,7 @@ void FlushScheduler::wait_for_job() {
 }
 
 bool FlushScheduler::store_group(const StoredGroup& stored) {
-  if (job_) return false;
+  if (job_ || paused_) return false;
   shard_.keyspace->set_group_state(stored.encode());
   if (!shard_.keyspace->needs_flush()) return true;
   // Not by flush_now(), which would store the state as the group has it now.
@@ -159,9 +165,8 @@ bool FlushScheduler::store_group(const StoredGroup& stored) {
   const Result<> flushed = whole->run();
   while (shard_.keyspace->finish_flush()) {
   }
-  if (!flushed && flushed.error().code == ErrorCode::kFull) return false;
-  CHECK(flushed.ok(), "LMDB could be written");
-  return true;
+  if (!flushed) stop_unless_temporary(flushed.error());
+  return flushed.ok();
 }
 
 }  // namespace capstan

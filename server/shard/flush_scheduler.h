@@ -31,6 +31,9 @@ class FlushScheduler {
   // Once per loop iteration, with the time of the shard's clock. Returns true if there is more to do soon.
   bool turn(int64_t now_ms);
   void flush_soon() { flush_soon_ = true; }
+  // While paused, no flush starts.
+  void set_paused(bool paused) { paused_ = paused; }
+  bool idle() const { return job_ == nullptr; }
   // Calls `done` when the store has all records so far, or when the flush has failed.
   void checkpoint(std::function<void(Result<>)> done);
   // The store can cover the journal up to this position.
@@ -42,7 +45,7 @@ class FlushScheduler {
   void wait_for_job();
   // Precondition: no job is under way, and the shard's entries below `position` are applied.
   Result<> flush_now(lmdb_store::Position position);
-  // Flushes with the given state of the group. Returns false if a job is under way or the disk is full.
+  // Flushes with the given state of the group. Returns false if that is not possible now.
   bool store_group(const StoredGroup& stored);
 
  private:
@@ -69,6 +72,7 @@ class FlushScheduler {
   bool sync_requested_ = false;                // of the journal, up to job_position_
   bool submitted_ = false;                     // after that sync
   bool flush_soon_ = false;
+  bool paused_ = false;
   int64_t last_write_ms_ = 0;
   uint64_t applied_seen_ = 0;  // STRONG records, as of the last loop iteration
   int64_t retry_flush_ms_ = 0;

@@ -3,6 +3,9 @@
 #include <algorithm>
 #include <utility>
 
+#include "lmdb-store/backend/lmdb_rewrite.h"
+#include "server/process/log.h"
+
 namespace capstan {
 namespace {
 
@@ -43,12 +46,34 @@ Result<> HintStore::load() {
   auto environment = platform_.open_store(directory_);
   if (!environment) return environment.error();
   store_ = std::move(*environment);
+  Result<> counted = count();
+  return store_->damaged() ? salvage() : counted;
+}
+
+Result<> HintStore::salvage() {
+  auto& environment = dynamic_cast<lmdb_store::LmdbEnvironment&>(*store_);
+  const auto rewrite = lmdb_store::LmdbRewrite::begin(environment);
+  if (!rewrite) return rewrite.error();
+  auto view = environment.read_walkable();
+  if (!view) return view.error();
+  const auto copy = [&](std::string_view key, std::string_view hint) { return (*rewrite)->set(kHintTable, key, hint); };
+  (*view)->walk(kHintTable, {}, {copy, [](std::string_view) {}});
+  view->reset();
+  if (Result<> installed = (*rewrite)->install(); !installed) return installed;
+  log_warning(environment.data_path() + " was damaged: the unreadable hints are dropped");
+  return count();
+}
+
+Result<> HintStore::count() try {
+  totals_ = {};
   const auto view = store_->read();
   if (!view) return view.error();
   const auto cursor = (*view)->cursor(kHintTable);
   for (bool more = cursor->seek(hint_key({})); more; more = cursor->next())
     totals_.add(hint_dot(cursor->key()), cursor->value().size());
   return {};
+} catch (const lmdb_store::DamagedData& damage) {
+  return damage.error();
 }
 
 bool HintStore::contains(LogId log) const {
@@ -62,6 +87,11 @@ void HintStore::stage(RecordRun run) {
 }
 
 Result<> HintStore::commit(const Clock& obsolete) {
+  if (store_ && store_->damaged()) {
+    Result<> salvaged = salvage();
+    failing_ = !salvaged;
+    if (failing_) return salvaged;
+  }
   if (staged_.empty() && (obsolete.empty() || records() == 0)) return {};
   Result<> done = store_ ? Result<>() : load();
   if (done) done = write_batch(obsolete);
@@ -70,7 +100,7 @@ Result<> HintStore::commit(const Clock& obsolete) {
   return done;
 }
 
-Result<> HintStore::write_batch(const Clock& obsolete) {
+Result<> HintStore::write_batch(const Clock& obsolete) try {
   const auto batch = store_->write(staged_bytes_);
   if (!batch) return batch.error();
   Totals totals = totals_;
@@ -90,6 +120,8 @@ Result<> HintStore::write_batch(const Clock& obsolete) {
   staged_.clear();
   staged_bytes_ = 0;
   return {};
+} catch (const lmdb_store::DamagedData& damage) {
+  return damage.error();
 }
 
 Result<> HintStore::erase(lmdb_store::WriteBatch& batch, const Clock& obsolete, Totals& totals) {
@@ -109,7 +141,7 @@ Result<> HintStore::erase(lmdb_store::WriteBatch& batch, const Clock& obsolete, 
   return {};
 }
 
-RecordRun HintStore::read(Dot first, uint64_t max_bytes) const {
+RecordRun HintStore::read(Dot first, uint64_t max_bytes) const try {
   RecordRun run{first};
   if (!ends().covers(first)) return run;
   const auto view = store_->read();
@@ -121,6 +153,8 @@ RecordRun HintStore::read(Dot first, uint64_t max_bytes) const {
     bytes += run.records.emplace_back(cursor->value()).size();
   }
   return run;
+} catch (const lmdb_store::DamagedData&) {
+  return {first};  // the next commit() salvages the rest
 }
 
 }  // namespace capstan

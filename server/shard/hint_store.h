@@ -1,5 +1,6 @@
 // The hints of one shard on a fallback node, in an LMDB environment of their own that is created with the first hint
 // (FORMAT.md, "Hints"). Only the hints of the current loop iteration are in memory. Belongs to the shard's worker.
+// A damaged hint is dropped, as if this node had lost its disk.
 #pragma once
 
 #include <memory>
@@ -44,6 +45,8 @@ class HintStore {
 
   HintStore(ShardPlatform& platform, std::string directory) : platform_(platform), directory_(std::move(directory)) {}
   Result<> load();
+  Result<> count();
+  Result<> salvage();
   Result<> write_batch(const Clock& obsolete);
   static Result<> erase(lmdb_store::WriteBatch& batch, const Clock& obsolete, Totals& totals);
 

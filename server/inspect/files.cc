@@ -1,8 +1,7 @@
-// capstan-inspect: what is in a data directory, for people. Changes nothing, also beside a running server.
+// capstan-inspect files: the journal segments and the LMDB tables.
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <cctype>
 #include <cstdio>
 #include <string>
 #include <string_view>
@@ -13,52 +12,14 @@
 #include "lmdb-store/journal/journal_format.h"
 #include "lmdb-store/journal/journal_recovery.h"
 #include "lmdb-store/journal/segment.h"
-#include "lmdb-store/keyspace/flush.h"
+#include "lmdb-store/keyspace/stored_key.h"
 #include "lmdb-store/rows/row_key.h"
+#include "server/inspect/inspect.h"
 
-namespace capstan::lmdb_store {
+namespace capstan::inspect {
 namespace {
 
-constexpr std::string_view kUsage =
-    "usage: capstan-inspect [--rows] [--journal] DIRECTORY\n"
-    "  DIRECTORY   a server's data directory (its --dir)\n"
-    "  --journal   a line for each journal entry\n"
-    "  --rows      a line for each key row\n";
-
-struct Arguments {
-  std::string directory;
-  bool rows = false;
-  bool journal = false;
-};
-
-std::string printable(std::string_view bytes) {
-  constexpr size_t kMaxBytes = 200;
-  std::string text;
-  for (const char c : bytes.substr(0, kMaxBytes)) {
-    if (c == '"' || c == '\\') {
-      text += {'\\', c};
-    } else if (std::isprint(static_cast<unsigned char>(c))) {
-      text += c;
-    } else {
-      text += fmt::format("\\x{:02x}", static_cast<unsigned char>(c));
-    }
-  }
-  return '"' + text + '"' + (bytes.size() > kMaxBytes ? fmt::format("… ({} bytes)", bytes.size()) : "");
-}
-
-std::string megabytes(uint64_t bytes) { return fmt::format("{:.1f} MB", static_cast<double>(bytes) / 1e6); }
-
-std::string clock_text(const Clock& clock) {
-  std::string text;
-  for (const Dot& dot : clock)
-    text += fmt::format(" {}{:016x}:{}", dot.log.agreed() ? "R " : "", dot.log.value, dot.number);
-  return text.empty() ? " nothing" : text;
-}
-
-bool report(const std::string& what, const Error& error) {
-  fmt::print(stderr, "{}: {}\n", what, error.message);
-  return false;
-}
+using namespace lmdb_store;
 
 // --- journals
 
@@ -166,17 +127,16 @@ bool print_rows(ReadView& view) {
   for (bool more = cursor->seek(""); more; more = cursor->next()) {
     Result<StoredRow> row = decode_row(cursor->key(), cursor->value());
     if (!row) {
-      sound = report("  " + printable(cursor->key()), row.error());
+      sound = report("  " + quote_bytes(cursor->key()), row.error());
       continue;
     }
     fmt::print("  database {} slot {} {} {} bytes\n", sort_key_database(row->word), sort_key_slot(row->word),
-               printable(row->id), row->payload.size());
+               quote_bytes(row->id), row->payload.size());
   }
   return sound;
 }
 
 bool inspect_environment(const std::string& shard, const std::string& path, bool rows) {
-  constexpr std::string_view kNames[kTables] = {"meta", "keys", "elements", "expiry", "slots"};
   auto environment = LmdbEnvironment::open(path, {.read_only = true});
   if (!environment) return report("shard " + shard, environment.error());
   Result<LmdbEnvironment::Statistics> statistics = (*environment)->statistics();
@@ -186,8 +146,8 @@ bool inspect_environment(const std::string& shard, const std::string& path, bool
   for (unsigned i = 0; i < kTables; ++i) {
     const LmdbEnvironment::TableStatistics& table = statistics->tables[i];
     const uint64_t pages = table.branch_pages + table.leaf_pages + table.overflow_pages;
-    fmt::print("  {:8} {} entries, {}, depth {}\n", kNames[i], table.entries, megabytes(pages * statistics->page_bytes),
-               table.depth);
+    fmt::print("  {:8} {} entries, {}, depth {}\n", kTableNames[i], table.entries,
+               megabytes(pages * statistics->page_bytes), table.depth);
   }
   Result<std::unique_ptr<ReadView>> view = (*environment)->read();
   if (!view) return report("shard " + shard, view.error());
@@ -201,46 +161,14 @@ bool inspect_environment(const std::string& shard, const std::string& path, bool
   return !rows || print_rows(**view);
 }
 
-bool inspect_environments(FileSystem& files, const Arguments& arguments) {
-  const std::string parent = arguments.directory + "/shards";
-  Result<std::vector<std::string>> shards = files.list(parent);
-  if (!shards) return report(parent, shards.error());
-  bool sound = true;
-  for (const std::string& shard : *shards) {
-    sound = inspect_environment(shard, parent + '/' + shard, arguments.rows) && sound;
+}  // namespace
+
+bool show_files(const Arguments& arguments) {
+  bool sound = inspect_journals(posix_file_system(), arguments);
+  for (const ShardId shard : arguments.shards) {
+    sound &= inspect_environment(std::to_string(shard), arguments.shard_directory(shard), arguments.rows);
   }
   return sound;
 }
 
-int inspect(const std::vector<std::string_view>& words) {
-  Arguments arguments;
-  for (const std::string_view word : words) {
-    if (word == "--rows") {
-      arguments.rows = true;
-    } else if (word == "--journal") {
-      arguments.journal = true;
-    } else if (word.substr(0, 1) != "-" && arguments.directory.empty()) {
-      arguments.directory = word;
-    } else {
-      arguments.directory.clear();
-      break;
-    }
-  }
-  if (arguments.directory.empty()) {
-    fmt::print(stderr, "{}", kUsage);
-    return 2;
-  }
-  FileSystem& files = posix_file_system();
-  const bool journals = inspect_journals(files, arguments), environments = inspect_environments(files, arguments);
-  return journals && environments ? 0 : 1;
-}
-
-}  // namespace
-}  // namespace capstan::lmdb_store
-
-int main(int count, char** words) try {
-  return capstan::lmdb_store::inspect({words + std::min(count, 1), words + count});
-} catch (const std::exception& failure) {
-  std::fprintf(stderr, "capstan-inspect: %s\n", failure.what());
-  return 1;
-}
+}  // namespace capstan::inspect

@@ -1,0 +1,160 @@
+#include "lmdb-store/backend/lmdb_pages.h"
+
+#include <lmdb.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <optional>
+
+#include "lmdb-store/backend/entry_checksum.h"
+
+namespace capstan::lmdb_store {
+namespace {
+
+static_assert(MDB_VERSION_MAJOR == 0 && MDB_VERSION_MINOR == 9 && sizeof(size_t) == 8, "the page layout below");
+
+// page   u64 number, u16 unused, u16 kind, u16 end of the index, u16 start of the nodes, index: u16 offset per node
+// node   u32 size of the value, u16 flags (in a branch: u48 child page), u16 size of the key, key, value
+constexpr size_t kIndexOffset = 16;
+constexpr size_t kNodeKeyOffset = 8;
+constexpr uint16_t kBranchPage = 1, kLeafPage = 2, kOverflowPage = 4;
+constexpr uint16_t kValueOverflows = 1;  // the node holds the number of the value's first page
+constexpr size_t kTableRecordBytes = 48, kTableRootOffset = 40;
+constexpr size_t kHeaderTransactionOffset = 144;
+constexpr size_t kMaxTreeDepth = 32;
+
+uint16_t page_kind(std::string_view page) { return load_le<uint16_t>(page.data() + 10); }
+size_t index_end(std::string_view page) { return load_le<uint16_t>(page.data() + 12); }
+size_t nodes_start(std::string_view page) { return load_le<uint16_t>(page.data() + 14); }
+size_t node_count(std::string_view page) {
+  return (std::clamp(index_end(page), kIndexOffset, page.size()) - kIndexOffset) / 2;
+}
+
+struct PageNode {
+  uint32_t value_bytes;
+  uint16_t flags;
+  std::string_view key;
+  std::string_view rest;  // of the page
+
+  uint64_t child() const { return uint64_t{flags} << 32 | value_bytes; }
+  size_t inline_bytes() const { return flags == kValueOverflows ? sizeof(uint64_t) : value_bytes; }
+};
+
+std::optional<PageNode> node_at(std::string_view page, size_t index) {
+  const size_t offset = load_le<uint16_t>(page.data() + kIndexOffset + 2 * index);
+  if (offset < kIndexOffset || offset + kNodeKeyOffset > page.size()) return std::nullopt;
+  const char* const node = page.data() + offset;
+  const size_t key_bytes = load_le<uint16_t>(node + 6);
+  const std::string_view body = page.substr(offset + kNodeKeyOffset);
+  if (key_bytes > std::min(body.size(), kMaxKeyBytes)) return std::nullopt;
+  return PageNode{load_le<uint32_t>(node), load_le<uint16_t>(node + 4), body.substr(0, key_bytes),
+                  body.substr(key_bytes)};
+}
+
+}  // namespace
+
+uint64_t LmdbFile::size() const {
+  struct stat status {};
+  return ::fstat(descriptor, &status) == 0 ? static_cast<uint64_t>(status.st_size) : 0;
+}
+
+bool headers_are_consecutive(const LmdbFile& file) {
+  // Another process may commit between the two reads.
+  for (int attempt = 0; attempt < 3; ++attempt) {
+    uint64_t ids[2] = {};
+    for (size_t page = 0; page < 2; ++page) {
+      const auto offset = static_cast<off_t>(page * file.page_bytes + kHeaderTransactionOffset);
+      if (::pread(file.descriptor, &ids[page], sizeof(uint64_t), offset) <= 0) return false;
+    }
+    if (ids[0] + 1 == ids[1] || ids[1] + 1 == ids[0] || (ids[0] | ids[1]) == 0) return true;
+  }
+  return false;
+}
+
+bool leaf_is_complete(std::string_view page) {
+  size_t end = nodes_start(page);
+  for (size_t i = 0; i < node_count(page); ++i) {
+    const std::optional<PageNode> node = node_at(page, i);
+    if (!node) return false;
+    end += (kNodeKeyOffset + node->key.size() + node->inline_bytes() + 1) & ~size_t{1};
+  }
+  return end == page.size() && index_end(page) % 2 == 0;
+}
+
+bool TableWalk::run(std::string_view record) {
+  if (record.size() != kTableRecordBytes) {
+    visitor_.damage({});
+  } else if (const auto root = load_le<uint64_t>(record.data() + kTableRootOffset); root != UINT64_MAX) {
+    visit_page(root);
+  }
+  return !stopped_;
+}
+
+bool TableWalk::read(uint64_t page_number, uint64_t bytes, std::string& out) const {
+  const uint64_t offset = page_number * file_.page_bytes;
+  if (page_number > file_bytes_ / file_.page_bytes || offset + bytes > file_bytes_) return false;
+  out.resize(bytes);
+  for (size_t done = 0; done < bytes;) {
+    const ssize_t n = ::pread(file_.descriptor, out.data() + done, bytes - done, static_cast<off_t>(offset + done));
+    if (n <= 0) return false;
+    done += static_cast<size_t>(n);
+  }
+  // The entries' own checksums decide whether they are usable.
+  if (load_le<uint64_t>(out.data()) != page_number) visitor_.damage({});
+  return true;
+}
+
+void TableWalk::visit_page(uint64_t number) {
+  std::string page;
+  const bool cycle = path_.size() == kMaxTreeDepth || std::find(path_.begin(), path_.end(), number) != path_.end();
+  if (cycle || !read(number, file_.page_bytes, page) || node_count(page) == 0) return visitor_.damage({});
+  if (page_kind(page) == kBranchPage) {
+    path_.push_back(number);
+    visit_branch(page);
+    return path_.pop_back();
+  }
+  if (page_kind(page) != kLeafPage && !file_.checksums) return visitor_.damage({});
+  for (size_t i = 0; i < node_count(page) && !stopped_; ++i) visit_entry(page, i);
+  if (!stopped_ && (page_kind(page) != kLeafPage || !leaf_is_complete(page))) visitor_.damage({});
+}
+
+void TableWalk::visit_branch(std::string_view page) {
+  const size_t count = node_count(page);
+  if (index_end(page) > nodes_start(page) || nodes_start(page) > page.size()) visitor_.damage({});
+  for (size_t i = 0; i < count && !stopped_; ++i) {
+    if (last_key_.empty() && !from_.empty() && i + 1 < count) {
+      const std::optional<PageNode> next = node_at(page, i + 1);
+      if (next && next->key <= from_) continue;
+    }
+    const std::optional<PageNode> node = node_at(page, i);
+    if (!node || (i > 0 && node->key <= last_key_)) visitor_.damage({});
+    if (!node) continue;
+    if (i > 0) separator_ = node->key;
+    visit_page(node->child());
+  }
+}
+
+void TableWalk::visit_entry(std::string_view page, size_t index) {
+  const std::optional<PageNode> node = node_at(page, index);
+  if (!node) return visitor_.damage({});
+  if (last_key_.empty() && node->key < from_) return;
+  if (node->flags > kValueOverflows || node->inline_bytes() > node->rest.size()) return visitor_.damage(node->key);
+  std::string_view value = node->rest.substr(0, node->inline_bytes());
+  if (node->flags == kValueOverflows) {
+    const bool readable = read(load_le<uint64_t>(value.data()), kIndexOffset + node->value_bytes, overflow_);
+    if (!readable || page_kind(overflow_) != kOverflowPage) return visitor_.damage(node->key);
+    value = std::string_view(overflow_).substr(kIndexOffset);
+  }
+  if (file_.checksums) {
+    if (!EntryChecksum(table_, node->key, value.size()).matches(value)) return visitor_.damage(node->key);
+    value.remove_prefix(EntryChecksum::kBytes);
+  }
+  if (node->key <= last_key_) return visitor_.damage({});
+  if (node->key < separator_) visitor_.damage({});  // the entry is intact, but a search would miss it
+  separator_.clear();
+  last_key_ = node->key;
+  stopped_ = !visitor_.entry(node->key, value);
+}
+
+}  // namespace capstan::lmdb_store

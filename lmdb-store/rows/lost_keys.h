@@ -1,0 +1,57 @@
+// The keys whose content a replica has lost to damage, as ranges of sort keys (row_key.h). A key whose name is known is
+// a range of one. Where the name is lost too, the range covers every place at which the key may have been.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <vector>
+
+#include "base/bytes.h"
+#include "lmdb-store/rows/row_key.h"
+#include "quorum/merkle_tree.h"
+
+namespace capstan::lmdb_store {
+
+struct SortKeyRange {
+  uint64_t first = 0;
+  uint64_t last = 0;  // inclusive
+
+  static constexpr SortKeyRange of_bucket(MerkleBucket bucket) {
+    const uint64_t start = sort_key(bucket_database(bucket), bucket_slot(bucket), 0);
+    return {start, start | sort_key_hash(UINT64_MAX)};
+  }
+  static constexpr SortKeyRange of_database(Database database) {
+    return {sort_key(database, 0, 0), sort_key(database, kSlots - 1, UINT64_MAX)};
+  }
+};
+
+constexpr MerkleBucket sort_key_bucket(uint64_t key) {
+  return merkle_bucket(sort_key_database(key), sort_key_slot(key));
+}
+constexpr bool is_valid_sort_key(uint64_t key) {
+  return sort_key_database(key) < kDatabases && sort_key_slot(key) < kSlots;
+}
+
+class LostKeys {
+ public:
+  bool empty() const { return ranges_.empty(); }
+  size_t size() const { return ranges_.size(); }
+  bool contains(uint64_t key) const;
+  // The parts that lie within `bounds`, ascending.
+  std::vector<SortKeyRange> ranges(SortKeyRange bounds = {0, UINT64_MAX}) const;
+  // Ascending. Precondition: all ranges are of valid sort keys.
+  std::vector<MerkleBucket> buckets() const;
+
+  void add(SortKeyRange range);
+  void remove(SortKeyRange range);
+
+  std::string encode() const;
+  // Returns nullopt unless every range consists of valid sort keys of one database.
+  static std::optional<LostKeys> decode(std::string_view bytes);
+  bool operator==(const LostKeys&) const = default;
+
+ private:
+  std::map<uint64_t, uint64_t> ranges_;  // last -> first; disjoint
+};
+
+}  // namespace capstan::lmdb_store

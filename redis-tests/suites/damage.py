@@ -1,0 +1,227 @@
+"""Damaged data files: nothing wrong is served or copied, a cluster repairs itself, a single node fails per key."""
+
+import os
+import re
+import shutil
+
+from cluster import CALM, DEADLINE_S, error_word, local
+from data_files import PAGE_BYTES, data_file, flip, inspect, lmdb_field, maintain, overwrite
+from harness import ServerFailed, wait_for
+from released_data import SCENARIOS, directives
+from suites.cluster_hints import hints, homes_and_fallbacks, wait_until_delivered
+from suites.cluster_quorums import eventually
+from suites.cluster_rebuild import lose_disk
+from suites.released_data import unpack, wait_until_holds
+
+NO_SCRUB = {"scrub-rate": "0"}
+STRINGS = {"name-%03d" % i: b"value-%03d" % i + b"." * 60 for i in range(300)}
+STRINGS["long"] = b"a" * 66000 + b"in-a-chunk"
+ITEMS = [b"item-%04d" % i for i in range(1000)]
+READS = {**{("GET", key): value for key, value in STRINGS.items()}, ("LRANGE", "list", 0, -1): ITEMS}
+MARKERS = {"name-007": b"value-007", "long": b"in-a-chunk", "list": b"item-0999"}
+WRITES = [("MSET", *(word for pair in STRINGS.items() for word in pair)), ("RPUSH", "list", *ITEMS)]
+
+
+def filled_server(context, more=()):
+    """Its keys are on disk, and not in memory."""
+    context.require_capstan()
+    server = context.server({**NO_SCRUB, **dict(more)})
+    for command in (*WRITES, ("EXPIRE", "name-200", 10000)):
+        assert not server.call(*command).is_error
+    return server.restart()
+
+
+def refused_keys(server, level=lambda *command: command, errors=("CORRUPT",)):
+    """All other keys must have their right values."""
+    with server.connect() as client:
+        replies = dict(zip(READS, client.pipeline([level(*read) for read in READS])))
+    for read, reply in replies.items():
+        assert error_word(reply) in errors or reply.plain() == READS[read], (read, str(reply))
+    return {read[1] for read, reply in replies.items() if reply.is_error}
+
+
+def damage_values(server):
+    for marker in MARKERS.values():
+        flip(data_file(server), marker)
+
+
+def test_a_single_node_refuses_damaged_keys_until_they_are_replaced(context):
+    server = filled_server(context)
+    assert inspect(server, "verify").returncode == 0
+    damage_values(server)
+    verdict = inspect(server, "verify")
+    assert verdict.returncode == 1 and all('key "%s"' % key in verdict.stdout for key in MARKERS), verdict.stdout
+    assert refused_keys(server) == set(MARKERS)
+    assert maintain(server, "SCRUB")["lost-ranges"] == 3
+    assert os.path.exists("%s.damaged" % data_file(server))
+    server.crash()
+    assert refused_keys(server) == set(MARKERS)
+    assert server.call("DBSIZE").value == len(READS) - 3 and server.call("TTL", "name-200").value > 0
+    with server.connect() as client:
+        replies = client.pipeline([["MULTI"], ["SET", "other", 1], ["APPEND", "long", "x"], ["EXEC"], ["GET", "other"]])
+        assert error_word(replies[3]) == "CORRUPT" and replies[4].is_null
+        client.pipeline([["MULTI"], ["DEL", "list"], WRITES[1], ["EXEC"], ["SET", "long", STRINGS["long"], "EX", 9999]])
+        assert client.call("DEL", "name-007").value == 1 and client.call("GET", "name-007").is_null
+        client.call("APPEND", "name-007", STRINGS["name-007"])
+    server.crash()
+    assert not refused_keys(server) and server.call("DBSIZE").value == len(READS)
+    server.terminate()
+    assert inspect(server, "verify").returncode == 0
+
+
+def test_a_key_with_a_damaged_name_is_not_taken_for_absent(context):
+    server = filled_server(context)
+    flip(data_file(server), b"name-011", 1)
+    flip(data_file(server), b"name-150", -7)  # its slot, which misleads the search for its neighbours
+    assert refused_keys(server) >= {"name-011", "name-150"}
+    maintain(server, "SCRUB")
+    assert refused_keys(server) == {"name-011", "name-150"}
+    assert maintain(server, "SCRUB", "ACCEPT-LOSS")["accepted-ranges"] == 2
+    assert server.crash().call("MGET", "name-011", "name-150").plain() == [None, None]
+
+
+def test_the_journal_is_replayed_over_damage(context):
+    server = filled_server(context)
+    server.call("LSET", "list", -1, ITEMS[-1])
+    server.call("SETRANGE", "long", 66000, "i")
+    server.call("SET", "name-007", STRINGS["name-007"])
+    server.kill()
+    damage_values(server)
+    assert refused_keys(server.start()) >= {"list", "long"}
+    server.call("FLUSHALL")
+    assert maintain(server, "SCRUB")["lost-ranges"] == 0 and server.call("GET", "long").is_null
+
+
+def test_the_scrub_finds_damage_and_memory_replaces_it(context):
+    server = filled_server(context)
+    server.call("GET", "name-007")
+    flip(data_file(server), b"value-007")
+    flip(data_file(server), b"secret", 20)
+    server.call("CONFIG", "SET", "scrub-rate", "1mb")
+    wait_for(lambda: lmdb_field(server, "salvages"), "the file is salvaged", DEADLINE_S)
+    assert not refused_keys(server.restart())
+
+
+def test_an_unusable_file_is_named_with_the_remedy(context):
+    server = filled_server(context)
+    server.terminate()
+    path = data_file(server)
+    whole = path.read_bytes()
+    for content in (whole[:len(whole) // 2], whole[:100], whole.replace(b"state", b"stale"), bytes(99) + whole[99:]):
+        path.write_bytes(content)
+        os.remove(server.log_path)
+        server.spawn()
+        assert server.wait_exit() == 1 and str(path) in server.log() and "backup" in server.log(), server.log()
+        assert inspect(server, "verify").returncode == 1
+
+
+def test_random_damage_never_gives_a_wrong_answer(context):
+    server = filled_server(context, {"journal-segment-size": "1mb"})
+    maintain(server, "COMPACT")
+    server.terminate()
+    backup = shutil.copytree(server.directory, server.directory + ".backup")
+    size = data_file(server).stat().st_size
+    for _ in range(150 if context.deep else 10):
+        shutil.rmtree(server.directory)
+        shutil.copytree(backup, server.directory)
+        length = context.random.choice([8, 512, PAGE_BYTES])
+        offset = context.random.randrange(size // length) * length
+        overwrite(data_file(server), offset, context.random.choice([bytes, context.random.randbytes])(length))
+        os.remove(server.log_path)
+        try:
+            server.start()
+        except ServerFailed:
+            assert server.process.returncode == 1 and "data.mdb" in server.log(), (offset, length)
+            continue
+        refused = refused_keys(server)
+        maintain(server, "SCRUB")
+        assert refused_keys(server) <= refused, (offset, length)
+        server.call(*WRITES[0])
+        assert server.call("SAVE").value == b"OK" and refused_keys(server) <= {"list"}
+        server.kill()
+
+
+def test_a_released_directory_gets_checksums(context):
+    context.require_capstan()
+    server = context.server(directives(SCENARIOS["one_node_killed"][1]), start=False)
+    expected = unpack("b7cfa69", "one_node_killed", [server])
+    assert "format 2" in inspect(server, "status").stdout
+    server.start().crash()
+    wait_for(lambda: lmdb_field(server, "unchecksummed_shards") == 0, "all shards are migrated", DEADLINE_S)
+    wait_until_holds([server.crash()], "STRONG", expected)
+    server.terminate()
+    verdict = inspect(server, "verify")
+    assert verdict.stdout.startswith("OK") and "damaged" not in server.log(), verdict.stdout
+
+
+# -- clusters --------------------------------------------------------------------------------------------------------
+
+
+def wait_until_refuses(node, keys):
+    def matches():
+        return refused_keys(node, local, ("CORRUPT", "STALE", "CLUSTERDOWN")) == keys
+
+    wait_for(matches, "%s refuses exactly %s" % (node, keys), 2 * DEADLINE_S, 0.2)
+
+
+def filled_cluster(context):
+    cluster = context.cluster(3, {**CALM, **NO_SCRUB})
+    cluster.insist(cluster.nodes[0], *WRITES[0])
+    cluster.insist(cluster.nodes[0], "CONSISTENCY", "STRONG", "ID", "filler", 1, *WRITES[1])
+    for node in cluster.nodes:
+        eventually(node, "CONSISTENCY LOCAL LLEN list", len(ITEMS))
+    for node in cluster.nodes:
+        node.terminate()
+    return cluster
+
+
+def test_a_damaged_leader_hands_over_and_is_repaired(context):
+    cluster = filled_cluster(context)
+    cluster.start()
+    leader = cluster.settle()
+    cluster.insist(leader, "CONSISTENCY", "STRONG", "W", "ALL", "HSET", "logged", "a\nb", "c")
+    damage_values(leader)
+    flip(data_file(leader), b"name-150", -7)
+    assert cluster.insist(cluster.others(leader)[0], "GET", "name-007").value == STRINGS["name-007"]
+    wait_until_refuses(leader, set())
+    wait_for(lambda: lmdb_field(leader, "damaged_shards") == 0, "the repair is complete", DEADLINE_S)
+    leader.terminate()
+    assert inspect(leader, "verify").returncode == 0
+    assert re.search(r"replica +%s; voters( n\d){3}\n +term +\d" % leader, inspect(leader, "status").stdout)
+    assert re.search(r'index \d+ term \d+ .*\n  db 0 "logged" set field "a\\x0ab" "c"', inspect(leader, "log").stdout)
+
+
+def test_damage_on_every_replica_costs_only_the_keys_without_a_copy(context):
+    cluster = filled_cluster(context)
+    first, second, empty = cluster.nodes
+    damage_values(first)
+    flip(data_file(second), b"value-007")
+    flip(data_file(second), b"value-008")
+    lose_disk(empty)
+    cluster.start()
+    for node in cluster.nodes:
+        wait_until_refuses(node, {"name-007"})
+    cluster.insist(empty, "SET", "name-007", STRINGS["name-007"])
+    for node in cluster.nodes:
+        wait_until_refuses(node, set())
+
+
+def test_a_damaged_hint_is_not_delivered(context):
+    cluster, (writer, *away), fallbacks = homes_and_fallbacks(context)
+    for node in away:
+        node.kill()
+    eventually(writer, "CONSISTENCY EVENTUAL W 3 SET text hinted-value", b"OK")
+    writer.terminate()
+    for node in fallbacks:
+        assert hints(node)
+        node.kill()
+    damaged = fallbacks[0]
+    flip(data_file(damaged, "0/hints"), b"hinted-value")
+    assert "hints/data.mdb" in inspect(damaged, "verify").stdout
+    for node in (damaged, *away):
+        node.start()
+    wait_for(lambda: "hints are dropped" in damaged.log(), "the damage is found", DEADLINE_S)
+    cluster.start()
+    for node in away:
+        eventually(node, "CONSISTENCY LOCAL GET text", b"hinted-value")
+    wait_until_delivered(fallbacks)

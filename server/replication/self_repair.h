@@ -1,0 +1,40 @@
+// Restores the keys that this replica has lost to damage (docs/storage.md). A leader hands over first, and a follower
+// copies the affected buckets from the other voters in turn. They may have lost the same keys, so attempts back off,
+// and the replica serves its intact keys in between. Belongs to the shard's worker.
+#pragma once
+
+#include "server/replication/group_member.h"
+
+namespace capstan {
+
+class SelfRepair {
+ public:
+  using Time = consensus::Time;
+
+  SelfRepair(ShardId shard, GroupMember& member, const GroupMember::Services& services, RebuildDriver& rebuilds)
+      : shard_(shard), member_(member), services_(services), rebuilds_(rebuilds) {}
+
+  // Called once per loop iteration.
+  void drive(Time now);
+  // Returns true if this replica has begun to transfer its leadership.
+  bool hand_over(Time now);
+
+ private:
+  struct Backoff {
+    Time next = 0;
+    unsigned attempts = 0;
+    void tried(Time now);
+  };
+
+  // The other voters that are connected, the leader first.
+  std::vector<std::string> candidates() const;
+
+  const ShardId shard_;
+  GroupMember& member_;
+  const GroupMember::Services& services_;
+  RebuildDriver& rebuilds_;
+  Backoff hand_overs_;
+  Backoff copies_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,208 @@
+#include "server/shard/store_maintenance.h"
+
+#include <chrono>
+
+#include "base/clock.h"
+#include "lmdb-store/keyspace/salvage.h"
+#include "lmdb-store/keyspace/scrubber.h"
+#include "server/process/log.h"
+
+namespace capstan {
+namespace {
+
+std::atomic<unsigned> scrubs_in_process{0};
+std::atomic<unsigned> rewrites_in_process{0};
+
+constexpr uint64_t kWorthReclaimingBytes = 1 << 20;
+
+}  // namespace
+
+void StoreMaintenance::Requests::answer(const Result<>& result) {
+  for (const Done& done : std::exchange(running, {})) done(result);
+}
+
+StoreMaintenance::StoreMaintenance(ShardState& shard, FlushScheduler& flushes,
+                                   const lmdb_store::Completions& completions)
+    : shard_(shard),
+      flushes_(flushes),
+      environment_(dynamic_cast<lmdb_store::LmdbEnvironment*>(shard.store.get())),
+      scrub_task_(completions, scrubs_in_process),
+      rewrite_task_(completions, rewrites_in_process) {
+  if (environment_ != nullptr) update_stats();
+}
+
+StoreMaintenance::~StoreMaintenance() = default;
+
+void StoreMaintenance::stop() {
+  scrub_task_.stop();
+  rewrite_task_.stop();
+  salvage_.reset();
+  flushes_.set_paused(false);
+  for (Requests* const requests : {&scrubs_, &compactions_}) {
+    for (Done& done : std::exchange(requests->waiting, {})) requests->running.push_back(std::move(done));
+    requests->answer(Error{ErrorCode::kInvalid, "the shard is closing"});
+  }
+}
+
+void StoreMaintenance::scrub(Done done) {
+  scrubs_.waiting.push_back(std::move(done));
+  awaited_ = true;
+}
+
+// A failed flush is no obstacle: the compaction may free the space that it lacks.
+void StoreMaintenance::compact(Done done) {
+  flushes_.checkpoint([this, answer = std::move(done)](const Result<>&) {
+    compactions_.waiting.push_back(answer);
+    awaited_ = true;
+  });
+}
+
+void StoreMaintenance::accept_losses(Done done) {
+  if (shard_.keyspace->lost().empty()) return done({});
+  log_warning("shard " + std::to_string(shard_.id) + ": the loss of its damaged keys is accepted");
+  shard_.keyspace->forget_lost({0, UINT64_MAX});
+  update_stats();
+  flushes_.checkpoint(std::move(done));
+}
+
+// The caller's time only tells when to look again: it is a wall clock's.
+void StoreMaintenance::advance(int64_t now_ms, bool may_migrate) {
+  last_turn_ms_ = now_ms;
+  if (environment_ == nullptr) return;
+  now_ms = monotonic_ms();
+  shard_.keyspace->end_recovery();
+  if (std::optional<Result<>> result = rewrite_task_.take_result()) end_rewrite(std::move(*result), now_ms);
+  update_stats();
+  advance_scrub(now_ms);
+  reclaim_after_clear(now_ms);
+  environment_->damaged() ? start_salvage(now_ms) : start_compaction(now_ms, may_migrate);
+  awaited_ = !scrubs_.running.empty() || !scrubs_.waiting.empty() || !compactions_.running.empty();
+}
+
+void StoreMaintenance::update_stats() {
+  ShardStats& stats = shard_.stats;
+  stats.file_bytes = environment_->size_bytes();
+  stats.scrubbed_bytes = scrubbed_bytes_;
+  stats.salvages = shard_.keyspace->salvages();
+  stats.lost_ranges = shard_.keyspace->lost().size();
+  stats.damaged = shard_.keyspace->damaged();
+  stats.unchecksummed = !environment_->has_checksums();
+}
+
+// ---- scrubs
+
+void StoreMaintenance::advance_scrub(int64_t now_ms) {
+  if (const std::optional<Result<>> result = scrub_task_.take_result()) {
+    update_stats();
+    if (*result) {
+      ++shard_.stats.scrubs;
+      scrubbed_at_ms_ = now_ms;
+    } else {
+      scrubs_.answer(*result);
+    }
+  }
+  const bool requested = !scrubs_.waiting.empty();
+  if (scrub_task_.active()) {
+    if (scrubs_.running.empty() && (requested || scrub_rate_ == 0)) scrub_task_.cancel();
+    return;
+  }
+  if (environment_->damaged() && !(requested && scrubs_.running.empty())) return;
+  scrubs_.answer({});
+  const bool due = scrub_rate_ != 0 && (!scrubbed_at_ms_ || now_ms - *scrubbed_at_ms_ >= scrub_interval_ms_);
+  if (!requested && !due) return;
+  scrubs_.running = std::exchange(scrubs_.waiting, {});
+  scrub_task_.start(requested, [this, requested](const auto& cancelled) { return run_scrub(!requested, cancelled); });
+}
+
+// It ends at the first damage, because the salvage reads everything anyway.
+Result<> StoreMaintenance::run_scrub(bool throttled, const std::atomic<bool>& cancelled) {
+  constexpr uint64_t kStepBytes = 128 << 10;
+  constexpr int64_t kNapMs = 10;
+  using lmdb_store::Scrubber;
+  Scrubber scrubber(*environment_, Scrubber::Depth::kSlots, [this](const std::string& problem) {
+    if (!environment_->damaged()) log_warning("scrub of " + environment_->data_path() + ": " + problem);
+    environment_->report_damage();
+  });
+  for (int64_t allowance = 0; !scrubber.done() && !environment_->damaged();) {
+    if (cancelled) return Error{ErrorCode::kInvalid, "the scrub was interrupted"};
+    if (throttled && allowance < 0) {
+      std::this_thread::sleep_for(std::chrono::milliseconds(kNapMs));
+      allowance += static_cast<int64_t>(scrub_rate_ / (1000 / kNapMs)) + 1;
+      continue;
+    }
+    const Result<uint64_t> bytes = scrubber.step(kStepBytes);
+    if (!bytes) return bytes.error();
+    scrubbed_bytes_ += *bytes;
+    allowance -= static_cast<int64_t>(*bytes);
+  }
+  return {};
+}
+
+// ---- rewrites
+
+void StoreMaintenance::reclaim_after_clear(int64_t now_ms) {
+  constexpr int64_t kDelayMs = 1000;  // a series of clears costs one flush
+  if (clears_seen_ == shard_.keyspace->clears()) return;
+  if (!reclaim_at_ms_) reclaim_at_ms_ = now_ms + kDelayMs;
+  if (now_ms < *reclaim_at_ms_) return;
+  reclaim_at_ms_.reset();
+  clears_seen_ = shard_.keyspace->clears();
+  if (environment_->size_bytes() < kWorthReclaimingBytes && !shard_.journal->kept_for(shard_.id)) return;
+  flushes_.checkpoint([this](const Result<>& flushed) {
+    if (!flushed) clears_seen_ = 0;
+    const auto sizes = environment_->statistics();
+    if (!sizes) return;
+    mostly_free_ = sizes->file_bytes >= std::max(2 * sizes->used_bytes, kWorthReclaimingBytes);
+    if (mostly_free_ || sizes->used_bytes < kWorthReclaimingBytes) shard_.journal->drop_spares();
+  });
+}
+
+void StoreMaintenance::start_salvage(int64_t now_ms) {
+  if (salvage_ || now_ms < next_salvage_ms_) return;
+  if (rewrite_task_.active()) return rewrite_task_.cancel();
+  flushes_.set_paused(true);
+  if (!flushes_.idle()) return;
+  salvage_ = shard_.keyspace->begin_salvage(*environment_);
+  compactions_.running = std::exchange(compactions_.waiting, {});  // a salvage compacts too
+  rewrite_task_.start(true, [this](const auto& cancelled) { return salvage_->run(cancelled); });
+}
+
+void StoreMaintenance::start_compaction(int64_t now_ms, bool may_migrate) {
+  const bool requested = !compactions_.waiting.empty();
+  const bool migrates = may_migrate && !environment_->has_checksums();
+  const bool due = (mostly_free_ || migrates) && now_ms >= next_compaction_ms_;
+  if (rewrite_task_.active() || (!requested && !due)) return;
+  const auto work = [this, checksums = may_migrate || environment_->has_checksums()](const auto& cancelled) {
+    return lmdb_store::LmdbRewrite::compact(*environment_, checksums, cancelled);
+  };
+  if (!rewrite_task_.start(requested, work)) return;
+  if (migrates) log_info("adding checksums to " + environment_->data_path());
+  compactions_.running = std::exchange(compactions_.waiting, {});
+  mostly_free_ = false;
+}
+
+void StoreMaintenance::end_rewrite(Result<> result, int64_t now_ms) {
+  constexpr int64_t kRetryMs = 10'000;
+  constexpr int64_t kBetweenSalvagesMs = 1000;
+  const std::string path = environment_->data_path();
+  if (const std::unique_ptr<lmdb_store::Salvage> salvage = std::move(salvage_)) {
+    if (result) result = shard_.keyspace->finish_salvage(*salvage);
+    flushes_.set_paused(false);
+    flushes_.flush_soon();
+    next_salvage_ms_ = now_ms + (result ? kBetweenSalvagesMs : kRetryMs);
+    if (!result) scrubs_.answer(result);
+    const std::string lost = std::to_string(shard_.keyspace->lost().size());
+    if (result) log_warning("salvaged " + path + "; keys or key ranges lost on this node: " + lost);
+  } else if (result) {
+    ++shard_.stats.compactions;
+    shard_.journal->drop_spares();
+    log_info("compacted " + path + " to " + std::to_string(environment_->size_bytes()) + " bytes");
+  } else {
+    next_compaction_ms_ = now_ms + kRetryMs;
+  }
+  if (!result) log_warning("cannot rewrite " + path + ": " + result.error().message);
+  update_stats();
+  compactions_.answer(result);
+}
+
+}  // namespace capstan

@@ -1,0 +1,82 @@
+// Schedules the background work on a shard's data file (docs/storage.md): scrubs, the salvage of a damaged file, and
+// compactions, which also migrate format 2. A simulated store gets none of it. Belongs to the shard's worker.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <vector>
+
+#include "server/shard/background_task.h"
+#include "server/shard/flush_scheduler.h"
+
+namespace capstan {
+
+class StoreMaintenance {
+ public:
+  using Done = std::function<void(Result<>)>;
+
+  // The references outlive it.
+  StoreMaintenance(ShardState& shard, FlushScheduler& flushes, const lmdb_store::Completions& completions);
+  ~StoreMaintenance();
+
+  // A rate of 0 turns background scrubs off.
+  void configure_scrubs(uint64_t bytes_per_second, int64_t interval_ms) {
+    scrub_rate_ = bytes_per_second;
+    scrub_interval_ms_ = interval_ms;
+  }
+  // Once per loop iteration, before the flush scheduler's turn. may_migrate: no downgrade is possible any more.
+  void turn(int64_t now_ms, bool may_migrate) {
+    if (now_ms != last_turn_ms_ || awaited_) advance(now_ms, may_migrate);
+  }
+  // Ends all background work, before the shard closes.
+  void stop();
+
+  // Verifies the file at full speed, and salvages it if it is damaged.
+  void scrub(Done done);
+  // Flushes, and rewrites the file without its free pages.
+  void compact(Done done);
+  // Gives up the lost keys, durably: they count as absent again.
+  void accept_losses(Done done);
+
+ private:
+  // Requests that come while the work runs wait for the next run.
+  struct Requests {
+    std::vector<Done> waiting;
+    std::vector<Done> running;
+    void answer(const Result<>& result);
+  };
+
+  void advance(int64_t now_ms, bool may_migrate);
+  void advance_scrub(int64_t now_ms);
+  Result<> run_scrub(bool throttled, const std::atomic<bool>& cancelled);
+  void reclaim_after_clear(int64_t now_ms);
+  void start_salvage(int64_t now_ms);
+  void start_compaction(int64_t now_ms, bool may_migrate);
+  void end_rewrite(Result<> result, int64_t now_ms);
+  void update_stats();
+
+  ShardState& shard_;
+  FlushScheduler& flushes_;
+  lmdb_store::LmdbEnvironment* const environment_;  // nullptr: simulated
+  int64_t last_turn_ms_ = 0;
+  bool awaited_ = false;  // a client waits
+
+  std::atomic<uint64_t> scrub_rate_{0};
+  std::atomic<uint64_t> scrubbed_bytes_{0};
+  int64_t scrub_interval_ms_ = 0;
+  std::optional<int64_t> scrubbed_at_ms_;
+  Requests scrubs_;
+
+  uint64_t clears_seen_ = 0;
+  std::optional<int64_t> reclaim_at_ms_;
+  bool mostly_free_ = false;  // the file, after a clear
+  int64_t next_salvage_ms_ = 0;
+  int64_t next_compaction_ms_ = 0;
+  Requests compactions_;
+  std::unique_ptr<lmdb_store::Salvage> salvage_;  // set while rewrite_task_ runs it
+
+  BackgroundTask scrub_task_;
+  BackgroundTask rewrite_task_;
+};
+
+}  // namespace capstan
