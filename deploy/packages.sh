@@ -7,7 +7,8 @@ build_packages=(g++ cmake ninja-build pkg-config ccache python3 libevent-dev lib
   libfmt-dev libboost-test-dev libhiredis-dev libabsl-dev libjemalloc-dev libssl-dev nlohmann-json3-dev
   libcli11-dev redis-tools mold)
 # To test and to compare (nodejs and npm besides, unless `node` and `npm` are there already):
-test_packages=(redis-server python3-redis clang libclang-rt-dev clang-format clang-tidy iproute2 openssl flake8 mypy
+test_packages=(btrfs-progs xfsprogs
+  redis-server python3-redis clang libclang-rt-dev clang-format clang-tidy iproute2 openssl flake8 mypy
   python3-celery python3-rq ruby-sidekiq
   shellcheck python3-pytest python3-pytest-xdist python3-pytest-timeout)
 

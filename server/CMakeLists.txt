@@ -70,6 +70,8 @@ capstan_batch(capstan-server-admin info table/command_info.cc admin/compatibilit
     admin/info_sections.cc admin/info_storage.cc process/machine_memory.cc process/memory_use.cc admin/node_report.cc
     commands/admin/info.cc)
 capstan_batch(capstan-server-admin gossip admin/info_gossip.cc node/announcement.cc node/gossip_service.cc)
+capstan_batch(capstan-server-admin maintenance commands/admin/maintenance.cc replication/self_repair.cc
+    shard/store_maintenance.cc)
 capstan_batch(capstan-server-admin client_admin commands/admin/client.cc commands/admin/memory.cc
     commands/admin/slowlog.cc config/directive_values.cc table/syntax.cc config/value_text.cc
     config/config_rewrite.cc config/config_text.cc)
@@ -105,6 +107,12 @@ capstan_batch(capstan-admin tool tools/admin_main.cc tools/key.cc tools/leave.cc
 # The tool waits for the network, and optimising CLI11 and nlohmann-json would dominate its build.
 target_compile_options(capstan-admin PRIVATE -O0)
 target_link_libraries(capstan-admin PRIVATE capstan-base PkgConfig::HIREDIS CLI11::CLI11 nlohmann_json::nlohmann_json)
+
+add_executable(capstan-inspect)
+capstan_batch(capstan-inspect inspect inspect/files.cc inspect/log.cc inspect/main.cc inspect/status.cc
+    inspect/verify.cc)
+target_compile_options(capstan-inspect PRIVATE $<$<CONFIG:Release>:-O1>)
+target_link_libraries(capstan-inspect PRIVATE capstan-server)
 
 add_executable(capstan-server-bin main.cc)
 target_compile_options(capstan-server-bin PRIVATE $<$<CONFIG:Release>:-O1>)

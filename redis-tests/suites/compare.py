@@ -21,6 +21,8 @@ COVERED_ELSEWHERE = {
     "waitsettled": "cluster_quorums",
     "capstan|hints": "cluster_hints",
     "capstan|repair": "cluster_repair",
+    "capstan|scrub": "damage",
+    "capstan|compact": "disk_space",
     "capstan": "topology",
     "capstan|help": "topology",
     "capstan|nodes": "topology",

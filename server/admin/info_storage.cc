@@ -84,6 +84,19 @@ void write_lmdb(InfoText& text, const InfoContext& context) {
   text.field("lmdb_flushed_rows", rows);
   text.field("lmdb_last_flush_time", last_ms / 1000);
   text.field("lmdb_last_flush_status", failed ? "err" : "ok");
+  const auto sum = [&](std::string_view name, uint64_t ShardStats::*member) {
+    uint64_t total = 0;
+    for_each_shard(context, [&](const ShardReport& shard) { total += shard.stats.*member; });
+    text.field(name, total);
+  };
+  sum("lmdb_file_bytes", &ShardStats::file_bytes);
+  sum("lmdb_compactions", &ShardStats::compactions);
+  sum("lmdb_scrubs", &ShardStats::scrubs);
+  sum("lmdb_scrubbed_bytes", &ShardStats::scrubbed_bytes);
+  sum("lmdb_salvages", &ShardStats::salvages);
+  sum("lmdb_damaged_shards", &ShardStats::damaged);
+  sum("lmdb_lost_ranges", &ShardStats::lost_ranges);
+  sum("lmdb_unchecksummed_shards", &ShardStats::unchecksummed);
 }
 
 void write_shards(InfoText& text, const InfoContext& context) {

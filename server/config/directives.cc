@@ -327,6 +327,8 @@ constexpr Directive kDirectives[] = {
             [](S& s, V v) { s.script_time_limit_ms = number_of<int64_t>(v); }),
     with(own("sentinel", "", parse_sentinel, store_sentinel), kFixed | kHidden | kListed | kRepeated),
     with(integer("sentinel-port", "0", 0, 65535, [](S& s, V v) { s.sentinel_port = number_of<uint16_t>(v); }), kFixed),
+    integer("scrub-interval", "86400000", 1, kMaxLong, [](S& s, V v) { s.scrub_interval_ms = number_of<int64_t>(v); }),
+    memory("scrub-rate", "8388608", 0, kMaxLong, [](S& s, V v) { s.scrub_rate = number_of<uint64_t>(v); }),
     with(integer("shards", "1", 1, kSlots, [](S& s, V v) { s.shards = number_of<uint32_t>(v); }), kFixed),
     yes_no("sloppy", "yes", [](S& s, V v) { s.sloppy = v == "yes"; }),
     integer("slowlog-log-slower-than", "10000", -1, kMaxLong,

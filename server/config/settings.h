@@ -101,6 +101,8 @@ struct Settings {
   int64_t latency_threshold_ms = 0;  // 0: no latency monitor
   uint32_t notify_events = 0;        // notify-keyspace-events (event.h)
   int64_t anti_entropy_interval_ms = 60'000;
+  int64_t scrub_interval_ms = 86'400'000;
+  uint64_t scrub_rate = 8 << 20;  // bytes per second
   int64_t max_clock_skew_ms = 500;
   int64_t strong_timeout_ms = 5000;     // how long a STRONG command waits for a leader, and for its answer
   int64_t overload_timeout_ms = 10000;  // after which a parked write is answered -OVERLOADED

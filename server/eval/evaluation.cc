@@ -27,6 +27,7 @@ void Evaluation::begin(bool strong, int64_t now_ms, const RecordHead& head) {
   unsettled_ = strong && unsettled_keys_ != nullptr && !unsettled_keys_->empty() ? unsettled_keys_ : nullptr;
   saw_unsettled_ = false;
   use_ = true;
+  damage_ = Damage::kNone;
   now_ms_ = now_ms;
   forget();
   missing_.clear();
@@ -44,7 +45,25 @@ void Evaluation::settle() {
   context.set(dot_.log, dot_.number - 1);
 }
 
+void Evaluation::note_damage(Damage damage) {
+  damage_ = std::max(damage_, damage);
+  conflicts_.reset();
+  changed_.clear();
+  counted_.reset();
+  forget();
+}
+
 // --- seeing a key as this record has left it
+
+// A damaged key can be replaced.
+Keyspace::Found Evaluation::find_row(const KeyRef& key) try {
+  return keyspace_.find(key.database, key.name, key.hash, at_once_);
+} catch (const lmdb_store::DamagedData&) {
+  forget();
+  const KeyEffect* const effect = effects_.find(key.database, key.name);
+  if ((effect == nullptr || !effect->remove) && !effects_.clears(key.database)) throw;
+  return {};
+}
 
 const Evaluation::Sight& Evaluation::see(const KeyRef& key) {
   if (sight_.name == key.name.data() && sight_.size == key.name.size() && sight_.database == key.database &&
@@ -58,7 +77,7 @@ const Evaluation::Sight& Evaluation::see(const KeyRef& key) {
   sight_.changed = nullptr;
   sight_.kind = ElementKind::kString;
   sight_.expire_at_ms = kNeverExpires;
-  const Keyspace::Found found = keyspace_.find(key.database, key.name, key.hash, at_once_);
+  const Keyspace::Found found = find_row(key);
   sight_.row = found.row;
   const PendingKey* const pending = pending_ == nullptr ? nullptr : pending_->find(key.database, key.name);
   if (pending != nullptr) saw_pending_ = true;
@@ -309,8 +328,12 @@ uint64_t Evaluation::memory_bytes(const KeyRef& key) {
   return row_bytes + (chunked ? sight.form.size : 0);
 }
 
-bool Evaluation::remove(const KeyRef& key) {
+bool Evaluation::remove(const KeyRef& key) try {
   if (!see(key).exists) return false;
+  remove_whole(key);
+  forget();
+  return true;
+} catch (const lmdb_store::DamagedData&) {
   remove_whole(key);
   forget();
   return true;
@@ -400,9 +423,11 @@ void Evaluation::begin_life(const KeyRef& key, const Sight& sight) {
 }
 
 // Before a key is replaced that need not have been looked at: to tell whether it is a new one, or has expired.
-void Evaluation::notice_replacement(const KeyRef& key) {
+void Evaluation::notice_replacement(const KeyRef& key) try {
   const Sight& sight = see(key);
   if (!sight.exists) begin_life(key, sight);
+} catch (const lmdb_store::DamagedData&) {
+  forget();  // a damaged key counts as one that existed
 }
 
 Lookup Evaluation::copy(const KeyRef& from, const KeyRef& to) {
@@ -443,7 +468,7 @@ Lookup Evaluation::copy(const KeyRef& from, const KeyRef& to) {
 
 void Evaluation::clear(Database database) {
   see_unsettled();
-  if (count(database) == 0 && effects_.empty()) return;
+  if (!keyspace_.damaged() && count(database) == 0 && effects_.empty()) return;
   effects_.clear(database);
   changed_.clear();
   counted_.reset();

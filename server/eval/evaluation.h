@@ -102,6 +102,13 @@ class Evaluation {
   // instead.
   int64_t now_ms() const { return now_ms_; }
 
+  // --- damage
+  // What the record's commands have met. After kInWrite its effects are incomplete and must not be committed.
+  enum class Damage : uint8_t { kNone, kInRead, kInWrite };
+  Damage damage() const { return damage_; }
+  // Call it when lmdb_store::DamagedData has ended a command.
+  void note_damage(Damage damage);
+
   // --- any key
   // False: the key's row is not in memory, return kFetch. Only for keys that the command's KeyPositions do not name (in
   // another database); the rows of the others are there.
@@ -368,6 +375,7 @@ class Evaluation {
       settle();
   }
   void settle();
+  lmdb_store::Keyspace::Found find_row(const KeyRef& key);
   bool existed(const KeyRef& key);
   std::vector<PlacedKey> touched_keys(Database database, uint64_t from, uint64_t end);
   bool in_keyspace(const KeyRef& key, bool cleared);
@@ -406,6 +414,7 @@ class Evaluation {
   bool strong_ = true;
   bool keeps_expired_ = false;
   bool use_ = true;
+  Damage damage_ = Damage::kNone;
   bool at_once_ = false;
   int64_t now_ms_ = 0;
   uint64_t draws_ = 0;

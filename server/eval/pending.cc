@@ -9,8 +9,12 @@ namespace capstan {
 using lmdb_store::CollectionForm;
 using lmdb_store::TableRow;
 
-TableRow* PendingKeys::row(Database database, std::string_view key) {
+// The pending state of a damaged key is wrong unless a record replaces the key. Marking it as lost hides that state.
+TableRow* PendingKeys::row(Database database, std::string_view key) try {
   return keyspace_.find(database, key, hash64(key), true).row;
+} catch (const lmdb_store::DamagedData&) {
+  keyspace_.mark_lost(database, key);
+  return nullptr;
 }
 
 uint64_t PendingKey::digest(uint64_t key_hash, int64_t now_ms) const {
@@ -67,11 +71,15 @@ void PendingKeys::add(const Record& record) {
   for (const KeyEffect& effect : record.keys) add(record, effect);
 }
 
-void PendingKeys::add(const Record& record, const KeyEffect& effect) {
+void PendingKeys::add(const Record& record, const KeyEffect& effect) try {
   PendingKey& pending = touch(effect.database, effect.key);
   if (pending.collection_) pending.collection_->lay_over(row(effect.database, effect.key));
   join(pending, effect, {record.dot, record.hlc, record.context});
   pending.last_ = record.dot.number;
+} catch (const lmdb_store::DamagedData&) {
+  keyspace_.mark_lost(effect.database, effect.key);
+  keys_.erase(Name{effect.database, std::string(effect.key)});
+  add(record, effect);  // now on an absent row
 }
 
 void PendingKeys::join(PendingKey& pending, const KeyEffect& effect, const RecordHead& head) {
@@ -141,7 +149,11 @@ void PendingKeys::rejoin(EachPending each_pending) {
   absl::flat_hash_map<Name, PendingKey, Hash, Equal> anew;
   for (const Name& name : stale_) {
     PendingKey pending(keyspace_);
-    keyspace_.state_of(name.database, name.key, pending.state_);
+    try {
+      keyspace_.state_of(name.database, name.key, pending.state_);
+    } catch (const lmdb_store::DamagedData&) {
+      keyspace_.mark_lost(name.database, name.key);
+    }
     anew.emplace(name, std::move(pending));
   }
   stale_.clear();

@@ -219,6 +219,9 @@ Result<> Node::open_journals() {
     lmdb_store::JournalOptions options;
     options.segment_bytes = settings_->journal_segment_bytes;
     options.on_event = [&worker = *worker] { worker.wake(); };
+    if (lmdb_store::may_copy_on_write(settings_->directory)) {
+      options.space_is_low = [path = settings_->directory] { return lmdb_store::disk_is_nearly_full(path); };
+    }
     // What a flush releases is what the next one's journal needs: nothing is deleted and zero-filled again.
     options.spare_segments = static_cast<uint32_t>(settings_->journal_limit / options.segment_bytes);
     Result<std::unique_ptr<lmdb_store::Journal>> journal =

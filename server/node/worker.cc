@@ -5,6 +5,7 @@
 #include "server/node/memory_shares.h"
 #include "server/node/node.h"
 #include "server/process/log.h"
+#include "server/shard/store_maintenance.h"
 
 namespace capstan {
 namespace {
@@ -61,6 +62,7 @@ void Worker::run() {
 
 void Worker::end_turn() {
   stats().counters().turns.add();
+  journal_->watch_space();
   clients().process_received();
   host_.receive_batches();
   completions_.drain();
@@ -125,6 +127,8 @@ void Worker::tick() {
       node_.peers()->refresh_compatibility();
     }
   }
+  for (const auto& shard : executor().shards())
+    shard->maintenance().configure_scrubs(settings().scrub_rate, settings().scrub_interval_ms);
   stats().sample_rates(now);
   clients().tick(now);
 }

@@ -28,6 +28,7 @@ Replica::Replica(ShardId shard, const consensus::Options& options, Services serv
       services_(std::move(services)),
       applied_(recovered.applied),
       journaled_commit_(recovered.applied),
+      owes_log_base_(recovered.replaced || recovered.log.last_term() > recovered.hard_state.term),
       led_at_(now),
       group_(options, *this, std::move(recovered), seed, now),
       repeats_(services_.journal, services_.pinned_bytes) {
@@ -72,6 +73,7 @@ bool Replica::reserve_hard_state() {
 }
 
 void Replica::receive(const consensus::Message& message, Time now) {
+  if (owes_log_base_ && services_.journal.full()) return;
   using Kind = consensus::MessageKind;
   const bool asks_for_more = message.kind == Kind::kVote || message.kind == Kind::kTimeoutNow;
   if ((asks_for_more || message.term > group_.term()) && !reserve_hard_state()) return;
@@ -99,6 +101,8 @@ void Replica::consider_leading(Time now) {
 void Replica::end_turn(Time now) {
   Journal& journal = services_.journal;
   consider_leading(now);
+  if (owes_log_base_ && !reserve(0, 0, true)) return;
+  owes_log_base_ = false;
   const Ready ready = group_.take_ready(now);
   for (const consensus::Message& message : ready.messages) services_.send(message);
   if (ready.mark != 0) {

@@ -125,6 +125,8 @@ class Replica final : private consensus::Host {
   bool retired_ = false;
   consensus::Index applied_;
   consensus::Index journaled_commit_;
+  // A crash came between a state transfer and its journal entries. On a full disk the replica waits to write them.
+  bool owes_log_base_;
   consensus::Time led_at_;  // when a leader was known, last
   consensus::Group group_;
   std::deque<Unsynced> unsynced_;

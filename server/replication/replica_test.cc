@@ -340,6 +340,21 @@ BOOST_AUTO_TEST_CASE(a_lone_voter_that_starts_on_a_full_disk_leads_when_there_is
   disk.stop();
 }
 
+BOOST_AUTO_TEST_CASE(a_rebuilt_replica_that_starts_on_a_full_disk_journals_its_base_later) {
+  lmdb_store::TestNode disk(1);
+  disk.files.set_capacity(1);
+  BOOST_REQUIRE(disk.start().ok());
+  consensus::Options options;
+  options.self = 1;
+  const consensus::Log::Base base{5, 2, consensus::Configuration({{1, "n1"}, {2, "n2"}})};
+  Replica replica(kShard, options, {disk.journal(), {}, {}, {}, {}}, {{2, 0}, consensus::Log(base), 5, true}, 0, 1, 0);
+  replica.end_turn(0);
+  BOOST_TEST(!replica.awaits_sync());
+  disk.files.set_capacity(UINT64_MAX);
+  replica.end_turn(0);
+  BOOST_TEST(replica.awaits_sync());
+}
+
 BOOST_AUTO_TEST_CASE(the_shards_of_a_worker_share_the_room_that_a_full_disk_leaves) {
   lmdb_store::TestNode disk(1);
   disk.options.segment_bytes = 256 * 1024;

@@ -239,7 +239,9 @@ uint64_t WriterLogs::read_records(LogId log, uint64_t first, uint64_t max_bytes,
 void WriterLogs::spread(std::string_view leader, const std::optional<Clock>& needed, Time now) {
   const bool looks = now >= next_look_;
   if (looks) exchange_.set_others(services_.others());
-  exchange_.set_paused(paused_until_.has_value());
+  // On a full disk it asks for no records, which would be sent again and again.
+  const bool full = services_.journal.full() && !reserve_writers_entry(services_.journal, slice_bytes_);
+  exchange_.set_paused(paused_until_.has_value() || full);
   exchange_.flush(leader, now / consensus::kMillisecond);
   if (const uint64_t window = options_.log_bytes / 4; backlog_bytes_ > window) logs_.evict(settled_, window);
   if (looks) {

@@ -3,7 +3,9 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "base/clock.h"
 #include "resp/output_buffer.h"
+#include "server/replication/anti_entropy.h"
 #include "server/scripting/script_engine.h"
 #include "server/table/command_info.h"
 #include "server/table/key_positions.h"
@@ -61,6 +63,10 @@ bool meets_lock(Evaluation& evaluation, const CommandSpec& spec, const Call& cal
 }
 
 Result<> CommandRunner::propose() {
+  if (evaluation_.damage() == Evaluation::Damage::kInWrite) [[unlikely]] {
+    evaluation_.effects().reset();
+    return Error{ErrorCode::kInvalid, std::string(kCorruptError)};
+  }
   if (evaluation_.effects().empty()) return {};
   if (Result<> done = command_log_->commit(evaluation_.effects().record()); !done) return done;
   wrote_ = true;
@@ -88,10 +94,12 @@ void CommandRunner::count_lookups(const CommandSpec& spec, const Call& call) {
   if (lookups.misses > 0 && evaluation_.wants(EventClass::kKeyMiss)) notify_misses(spec, call);
 }
 
-void CommandRunner::notify_misses(const CommandSpec& spec, const Call& call) {
+void CommandRunner::notify_misses(const CommandSpec& spec, const Call& call) try {
   // Redis says nothing of the keys that OBJECT and MEMORY look for.
   if (command_full_name(spec).find('|') != std::string::npos) return;
   for_each_key(spec, call.args, [&](size_t i) { evaluation_.notify_if_missing(call.key(i)); });
+  evaluation_.take_lookups();
+} catch (const lmdb_store::DamagedData&) {
   evaluation_.take_lookups();
 }
 
@@ -99,8 +107,7 @@ void CommandRunner::collect(const CommandSpec& spec, const Call& call, Level lev
   if (shard_.keyspace->reads_at_once()) return;
   for_each_key(spec, call.args, [&](size_t i) {
     const KeyRef key = call.key(i);
-    const bool unknown =
-        shard_.keyspace->find(key.database, key.name, key.hash).presence == Keyspace::Presence::kUnknown;
+    const bool unknown = shard_.keyspace->needs_fetch(key.database, key.name, key.hash);
     // Other levels do not see what is pending.
     if (unknown && (level != Level::kStrong || !pending(key.database, key.name))) {
       wanted_.push_back(WantedRow{false, key.database, std::string(key.name)});
@@ -109,7 +116,7 @@ void CommandRunner::collect(const CommandSpec& spec, const Call& call, Level lev
 }
 
 // Outcome: it is not to be executed, or not now.
-std::optional<Outcome> CommandRunner::repeat(Call& call) {
+std::optional<Outcome> CommandRunner::repeat(Call& call) try {
   const StringRead read = evaluation_.string(KeyRef(kSessionDatabase, call.once->client));
   evaluation_.take_lookups();  // no user's key
   if (read.lookup == Lookup::kMissing) return std::nullopt;
@@ -128,6 +135,14 @@ std::optional<Outcome> CommandRunner::repeat(Call& call) {
     call.reply().error(*error);
   }
   return finish();
+} catch (const lmdb_store::DamagedData&) {
+  call.reply().error(kCorruptError);
+  return finish();
+}
+
+// The next leader probably has the key intact, so the command runs again there.
+bool CommandRunner::hands_over_for_damage(Level level) {
+  return level == Level::kStrong && shard_.member && shard_.member->anti_entropy().self_repair().hand_over(boot_ns());
 }
 
 void CommandRunner::remember(const RequestId& request, const Remembered& result) {
@@ -168,6 +183,10 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
   if (outcome != Outcome::kDone) {
     evaluation_.take_lookups();
     return outcome;
+  }
+  if (evaluation_.damage() != Evaluation::Damage::kNone && !at_once && hands_over_for_damage(level)) [[unlikely]] {
+    out.truncate(before);
+    return Outcome::kAgain;
   }
   count_lookups(spec, call);
   if (call.once != nullptr) [[unlikely]]
@@ -229,13 +248,16 @@ Outcome CommandRunner::run_in_transaction(const CommandSpec& spec, Call& call) {
   return outcome;
 }
 
-std::optional<Remembered> CommandRunner::recall(const RequestId& id) {
+std::optional<Remembered> CommandRunner::recall(const RequestId& id) try {
   const StringRead read = evaluation_.string(KeyRef(kSessionDatabase, id.client));
   evaluation_.take_lookups();
   if (read.lookup == Lookup::kMissing) return std::nullopt;
   std::optional<Remembered> last = Remembered::decode(read.value);
   CHECK(read.lookup == Lookup::kFound && last, "what is remembered of a client can be read");
   return last;
+} catch (const lmdb_store::DamagedData&) {
+  evaluation_.note_damage(Evaluation::Damage::kInWrite);
+  return std::nullopt;
 }
 
 Result<Outcome> CommandRunner::end_transaction() {
@@ -263,7 +285,7 @@ Outcome CommandRunner::confirm(Level level) {
   return finish({true, !shard_.member->unsettled().empty()});
 }
 
-std::optional<uint64_t> CommandRunner::digest(const KeyRef& key, Level level, int64_t now_ms) {
+std::optional<uint64_t> CommandRunner::digest(const KeyRef& key, Level level, int64_t now_ms) try {
   if (shard_.member && level == Level::kStrong && !shard_.member->pending().empty()) {
     if (const PendingKey* const proposed = shard_.member->pending().find(key.database, key.name)) {
       return proposed->digest(key.hash, now_ms);
@@ -277,6 +299,8 @@ std::optional<uint64_t> CommandRunner::digest(const KeyRef& key, Level level, in
   if (!found.row) return 0;
   const Keyspace::KeyInfo info = shard_.keyspace->info(*found.row, now_ms);
   return info.exists && !info.expired ? shard_.keyspace->digest(*found.row, key.hash) : 0;
+} catch (const lmdb_store::DamagedData&) {
+  return static_cast<uint64_t>(boot_ns());  // a damaged key never counts as unchanged
 }
 
 }  // namespace capstan

@@ -68,6 +68,7 @@ class CommandRunner {
   Outcome run(const CommandSpec& spec, Call& call, Level level, bool at_once);
   Outcome run_scripting(const CommandSpec& spec, Call& call, Level level);
   Outcome finish(GroupMember::Saw saw);
+  bool hands_over_for_damage(Level level);
   std::optional<Outcome> repeat(Call& call);
   bool may_write(const CommandSpec& spec) const { return (spec.flags & kWrite) == 0 || room(); }
   void count_lookups(const CommandSpec& spec, const Call& call);

@@ -7,6 +7,7 @@
 #include "server/shard/active_expiry.h"
 #include "server/shard/shard_quorums.h"
 #include "server/shard/shard_recovery.h"
+#include "server/shard/store_maintenance.h"
 
 namespace capstan {
 
@@ -31,6 +32,7 @@ struct Shard::Impl : ShardState {
   int64_t age_ms = 0;  // for OBJECT IDLETIME; it ignores backward steps of the wall clock
   FlushScheduler flushes{
       *this, services.flush_thread, services.completions, {options.journal_limit, options.flush_job_bytes}};
+  StoreMaintenance maintenance{*this, flushes, services.completions};
   std::unique_ptr<ShardRecovery> recovery = std::make_unique<ShardRecovery>(*this, flushes);  // until start()
   std::optional<consensus::PeerId> founded_as;
   std::unique_ptr<ShardQuorums> quorums;
@@ -87,6 +89,7 @@ Result<> Shard::close(bool flush) {
   }
   if (shard.quorums) shard.quorums->close();
   shard.flushes.wait_for_job();
+  shard.maintenance.stop();
   if (!flush || !shard.journal) return {};
   if (shard.member) shard.keyspace->set_group_state(shard.member->stored_state());
   if (!shard.options.group) {
@@ -149,10 +152,12 @@ void Shard::fetch(std::function<void()> ready) {
   impl_->keyspace->fetch(std::move(wanted), impl_->services.read_pool, impl_->services.completions, std::move(ready));
 }
 
-std::optional<uint64_t> Shard::applied_digest(const KeyRef& key) {
+std::optional<uint64_t> Shard::applied_digest(const KeyRef& key) try {
   const Keyspace::Found found = impl_->keyspace->find(key.database, key.name, key.hash);
   if (found.presence == Keyspace::Presence::kUnknown) return std::nullopt;
   return found.row ? impl_->keyspace->digest(*found.row, key.hash) : 0;
+} catch (const lmdb_store::DamagedData&) {
+  return std::nullopt;
 }
 
 // ---- background work
@@ -164,9 +169,11 @@ bool Shard::turn(int64_t now_ms) {
   shard.keyspace->set_clock(static_cast<uint32_t>(shard.age_ms / 1000));
   bool more = !shard.expiry_paused && shard.expiry.turn(now_ms);
   more |= shard.keyspace->evict(kEvictionSlice);
+  shard.maintenance.turn(now_ms, protocol_version() >= kQuorumProtocol);
   return shard.flushes.turn(shard.clock.time(now_ms)) || more;
 }
 
+StoreMaintenance& Shard::maintenance() { return impl_->maintenance; }
 void Shard::checkpoint(std::function<void(Result<>)> done) { impl_->flushes.checkpoint(std::move(done)); }
 
 bool Shard::overloaded() const {

@@ -35,6 +35,7 @@
 namespace capstan {
 
 class ShardQuorums;
+class StoreMaintenance;
 
 class Shard {
  public:
@@ -152,6 +153,7 @@ class Shard {
   // A write would have to wait for memory or for the journal's next segment: writers should be parked.
   bool overloaded() const;
 
+  StoreMaintenance& maintenance();
   // A durable checkpoint: flushes everything; done(result) is called on this thread.
   void checkpoint(std::function<void(Result<>)> done);
   // Waits for the flush that is under way, and, if asked to, flushes the rest (shutdown, on this thread, may block).

@@ -22,6 +22,15 @@ struct ShardStats {
   uint64_t flushed_rows = 0;
   int64_t last_flush_ms = 0;  // wall clock of the last flush that ended well; 0: none since the start
   bool last_flush_failed = false;
+  // Of the data file (store_maintenance.h).
+  uint64_t file_bytes = 0;
+  uint64_t scrubs = 0;
+  uint64_t scrubbed_bytes = 0;
+  uint64_t salvages = 0;
+  uint64_t compactions = 0;
+  uint64_t lost_ranges = 0;
+  uint64_t damaged = 0;        // 0 or 1
+  uint64_t unchecksummed = 0;  // 0 or 1
 };
 
 struct ShardState {

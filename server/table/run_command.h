@@ -7,22 +7,32 @@
 
 namespace capstan {
 
+inline constexpr std::string_view kCorruptError =
+    "CORRUPT a key is damaged on disk; unless another replica restores it, overwrite or delete it";
+
 // Use this instead of spec.run(call): it limits the reply, adds the fixes of STRONG reads to the record, and answers
-// CONFLICT.
+// CONFLICT and CORRUPT.
 inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
   ConflictResolver& conflicts = call.eval().conflicts();
   conflicts.begin_command(call.resolve_rules);
   const size_t reply_start = call.reply().position();
-  const Outcome outcome = spec.run(call);
-  if (call.reply().over_limit() && outcome == Outcome::kDone) [[unlikely]] {
+  try {
+    const Outcome outcome = spec.run(call);
+    if (call.reply().over_limit() && outcome == Outcome::kDone) [[unlikely]] {
+      call.reply().out().truncate(reply_start);
+      call.reply().raw(kReplyOverLimit);
+    }
+    if (!conflicts.has_outcome()) [[likely]]
+      return outcome;
+    const bool refused = conflicts.refused();
+    if (refused || outcome == Outcome::kDone) VersionEditor(call.eval()).finish_command();
+    if (!refused) return outcome;
+  } catch (const lmdb_store::DamagedData&) {
+    const bool writes = (spec.flags & kWrite) != 0 || call.once != nullptr || !call.eval().effects().empty();
+    call.eval().note_damage(writes ? Evaluation::Damage::kInWrite : Evaluation::Damage::kInRead);
     call.reply().out().truncate(reply_start);
-    call.reply().raw(kReplyOverLimit);
+    return reply_error(call, kCorruptError);
   }
-  if (!conflicts.has_outcome()) [[likely]]
-    return outcome;
-  const bool refused = conflicts.refused();
-  if (refused || outcome == Outcome::kDone) VersionEditor(call.eval()).finish_command();
-  if (!refused) return outcome;
   call.reply().out().truncate(reply_start);
   return reply_error(
       call, "CONFLICT concurrent values: list them with SIBLINGS key [FIELD field], then write one with RESOLVE");

@@ -1,5 +1,6 @@
 // CAPSTAN: about the cluster in its own words, for people.
 #include "server/client/session.h"
+#include "server/commands/admin/maintenance.h"
 #include "server/commands/admin/repair.h"
 #include "server/commands/admin/topology_reply.h"
 #include "server/commands/data/arguments.h"
@@ -70,6 +71,8 @@ Outcome transfer(Call& call) {
 Outcome help(Call& call) {
   return reply_help(call, "CAPSTAN",
                     {
+                        "COMPACT [<id>]",
+                        "    Returns the unused disk space of one shard on this node, or of all.",
                         "HINTS",
                         "    The hints that this node stores for unreachable replicas, by shard.",
                         "NODES",
@@ -78,6 +81,9 @@ Outcome help(Call& call) {
                         "REPAIR [<id>] [FORCE]",
                         "    Compares the replicas of a shard, or of all, and repairs those that differ from the",
                         "    majority. FORCE needs no majority: the most common content wins, the leader's in a tie.",
+                        "SCRUB [<id>] [ACCEPT-LOSS]",
+                        "    Verifies this node's data files. ACCEPT-LOSS instead gives up the keys that damage",
+                        "    has destroyed on this node.",
                         "SHARD <id>",
                         "    All that this node knows of a shard that it holds; its leader knows most.",
                         "SHARDS",
@@ -90,6 +96,16 @@ Outcome help(Call& call) {
 constexpr std::string_view kTips = "nondeterministic_output";
 
 constexpr CommandSpec kSubcommands[] = {
+    {.name = "compact",
+     .arity = -2,
+     .flags = kAdmin | kStale | kNoMulti | kNoscript | kAfterOthers,
+     .run = capstan_compact,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N bytes of data",
+     .summary = "Rewrites this node's data files to return unused disk space",
+     .syntax = "[<shard:integer>]",
+     .tips = kTips},
     {.name = "help",
      .arity = 2,
      .flags = kLoading | kStale,
@@ -125,6 +141,16 @@ constexpr CommandSpec kSubcommands[] = {
      .complexity = "O(N) for N shards and keys in differing buckets",
      .summary = "Compares the replicas of shards and repairs those that differ",
      .syntax = "[<shard:integer>] [FORCE]",
+     .tips = kTips},
+    {.name = "scrub",
+     .arity = -2,
+     .flags = kAdmin | kStale | kNoMulti | kNoscript,
+     .run = capstan_scrub,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N bytes of data",
+     .summary = "Verifies the checksums of this node's data files",
+     .syntax = "[<shard:integer>] [ACCEPT-LOSS]",
      .tips = kTips},
     {.name = "shard",
      .arity = 3,

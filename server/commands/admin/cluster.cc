@@ -105,12 +105,14 @@ void answer(const std::shared_ptr<SlotQuestion>& question) {
 }
 
 // On the worker of the slot's shard, turn by turn.
-void walk(Worker& owner, const std::shared_ptr<SlotQuestion>& question) {
+void walk(Worker& owner, const std::shared_ptr<SlotQuestion>& question) try {
   Keyspace* const keyspace = keyspace_of(owner, question->slot);
   if (keyspace != nullptr && question->walk.advance(*keyspace, owner.now_ms())) {
     return owner.post(owner.index(), [question](Worker& same) { walk(same, question); });
   }
   owner.post(question->home, [question](Worker&) { answer(question); });
+} catch (const lmdb_store::DamagedData&) {
+  owner.post(question->home, [question](Worker&) { question->later.send("-CORRUPT a key is damaged on disk\r\n"); });
 }
 
 Outcome getkeysinslot(Call& call) {

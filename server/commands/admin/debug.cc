@@ -101,7 +101,7 @@ Outcome object(Call& call) {
 
 // Returns the reply.
 std::string_view diverge_key(Shard& holder, Database database, const std::string& key,
-                             const std::optional<std::string>& source) {
+                             const std::optional<std::string>& source) try {
   GroupMember* const member = holder.member();
   if (member == nullptr) return "-ERR this node holds no cluster replica of the key's shard\r\n";
   if (!member->whole() || member->pending().find(database, key) != nullptr) {
@@ -111,6 +111,8 @@ std::string_view diverge_key(Shard& holder, Database database, const std::string
   if (source && !holder.keyspace().state_of(database, *source, state)) return "-ERR no such key in the same shard\r\n";
   holder.keyspace().install(database, key, state);
   return resp::kOk;
+} catch (const lmdb_store::DamagedData&) {
+  return "-CORRUPT the key is damaged on disk\r\n";
 }
 
 Outcome diverge(Call& call) {
