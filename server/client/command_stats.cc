@@ -8,7 +8,9 @@ constexpr size_t kMaxErrorCodes = 128;
 
 }  // namespace
 
-CommandStats::CommandStats(size_t commands) { counters_.by_command = std::vector<CommandCounters>(commands); }
+CommandStats::CommandStats(size_t commands) : operations_(commands) {
+  counters_.by_command = std::vector<CommandCounters>(commands);
+}
 
 void CommandStats::set_thresholds(int64_t slow_us, int64_t latency_ms) {
   constexpr int64_t kMaxMicroseconds = INT64_MAX / 1000;

@@ -9,6 +9,7 @@
 
 #include "server/stats/counters.h"
 #include "server/stats/latency_monitor.h"
+#include "server/stats/operation_stats.h"
 #include "server/stats/rate_meter.h"
 #include "server/stats/slow_log.h"
 
@@ -43,10 +44,11 @@ class CommandStats {
   // An error reply, for errorstats.
   void count_error(std::string_view reply);
   void sample_rates(int64_t now_ms);
-  // CONFIG RESETSTAT. Keeps the slow log and the latency monitor.
+  // CONFIG RESETSTAT. Keeps the operations, the slow log and the latency monitor.
   void reset();
 
   WorkerCounters& counters() { return counters_; }
+  OperationStats& operations() { return operations_; }
   const ErrorCounts& errors() const { return errors_; }
   SlowLog& slow_log() { return slow_log_; }
   LatencyMonitor& latency_monitor() { return latency_monitor_; }
@@ -54,6 +56,7 @@ class CommandStats {
 
  private:
   WorkerCounters counters_;
+  OperationStats operations_;
   ErrorCounts errors_;
   SlowLog slow_log_;
   LatencyMonitor latency_monitor_;

@@ -1,0 +1,246 @@
+#include "server/admin/metrics.h"
+
+#include <charconv>
+#include <map>
+#include <numeric>
+
+#include "server/node/node.h"
+#include "server/process/text.h"
+
+namespace capstan {
+namespace {
+
+class MetricsWriter {
+ public:
+  using Labels = std::initializer_list<std::pair<std::string_view, std::string>>;
+
+  // The name lacks the common prefix. Without a type, a name that ends in _total is a counter, and any other a gauge.
+  void family(std::string_view name, std::string_view description, std::string_view type = {}) {
+    name_ = "kvstore_" + std::string(name);
+    if (type.empty()) type = name.ends_with("_total") ? "counter" : "gauge";
+    text_.append("# HELP ").append(name_).append(" ").append(description).append("\n");
+    text_.append("# TYPE ").append(name_).append(" ").append(type).append("\n");
+  }
+  void sample(Labels labels, uint64_t value, std::string_view suffix = {}) {
+    sample(labels, std::to_string(value), suffix);
+  }
+  // Label values must not need escaping.
+  void sample(Labels labels, std::string_view value, std::string_view suffix = {}) {
+    text_.append(name_).append(suffix);
+    std::string_view separator = "{";
+    for (const auto& [label, text] : labels) {
+      text_.append(std::exchange(separator, ",")).append(label).append("=\"").append(text).append("\"");
+    }
+    text_.append(labels.size() > 0 ? "} " : " ").append(value).append("\n");
+  }
+  std::string take() { return std::move(text_); }
+
+ private:
+  std::string name_;
+  std::string text_;
+};
+
+std::string metric_seconds(int64_t microseconds) {
+  char text[32];
+  return {text,
+          std::to_chars(text, std::end(text), static_cast<double>(microseconds) / 1e6, std::chars_format::fixed).ptr};
+}
+
+std::string level_label(size_t level) { return lower(level_name(static_cast<Level>(level))); }
+
+// ---- fields of INFO
+
+struct InfoMetric {
+  std::string_view field;
+  std::string_view name;
+  std::string_view description;
+};
+
+constexpr InfoMetric kInfoMetrics[] = {
+    {"anti_entropy_differing_buckets", "consistency_violations_total",
+     "Merkle buckets that differed between replicas that had applied the same writes."},
+    {"quorum_failures", "quorum_failures_total", "Reads and writes that missed R or W."},
+    {"quorum_reads", "quorum_reads_total", "Quorum reads coordinated."},
+    {"quorum_writes", "quorum_writes_total", "Quorum writes coordinated."},
+    {"read_repairs", "read_repair_total", "Quorum reads that found differing replicas."},
+    {"hints", "hints", "Hinted writes stored for unreachable replicas."},
+    {"hint_bytes", "hint_bytes", "Size of the stored hints."},
+    {"anti_entropy_comparisons", "repair_comparisons_total", "Anti-entropy comparisons completed as leader."},
+    {"anti_entropy_repaired_keys", "repair_keys_total", "Keys repaired on this node."},
+    {"state_transfers", "state_transfers_total", "State transfers completed to this node."},
+    {"gossip_members_alive", "gossip_members_alive", "Members that gossip considers alive."},
+    {"gossip_members_suspect", "gossip_members_suspect", "Members that gossip suspects."},
+    {"gossip_members_dead", "gossip_members_dead", "Members that gossip has declared dead."},
+    {"gossip_messages_sent", "gossip_messages_sent_total", "Gossip messages sent."},
+    {"gossip_suspicions", "gossip_suspicions_total", "Times that a member became suspect."},
+    {"lmdb_damaged_shards", "damaged_shards", "Shards with damaged data on this node's disk."},
+    {"lmdb_file_bytes", "data_file_bytes", "Size of the LMDB files."},
+    {"aof_current_size", "journal_bytes", "Journal space in use."},
+    {"lmdb_flushes", "flushes_total", "Flushes to LMDB."},
+    {"used_memory", "memory_used_bytes", "Allocated memory."},
+    {"used_memory_rss", "memory_resident_bytes", "Resident memory, including mapped files."},
+    {"available_memory", "memory_limit_bytes", "Memory of the machine or its control group."},
+    {"cache_memory_used", "memory_cache_bytes", "Rows in memory."},
+    {"dirty_memory_used", "memory_dirty_bytes", "Rows that wait for a flush."},
+    {"connected_clients", "connections", "Open client connections."},
+    {"maxclients", "connections_limit", "The value of maxclients."},
+    {"total_connections_received", "connections_accepted_total", "Client connections accepted."},
+    {"rejected_connections", "connections_rejected_total", "Client connections refused because of maxclients."},
+    {"total_net_input_bytes", "network_received_bytes_total", "Bytes from clients."},
+    {"total_net_output_bytes", "network_sent_bytes_total", "Bytes to clients."},
+    {"forwarded_commands", "forwarded_commands_total", "Commands sent on to another node or worker."},
+    {"expired_keys", "expired_keys_total", "Keys removed at the end of their TTL."},
+    {"uptime_in_seconds", "uptime_seconds", "Time since the process started."},
+};
+
+// A single node lacks the fields about replication, which are 0 there.
+void write_info_metrics(MetricsWriter& out, const InfoContext& context) {
+  InfoText info;
+  for (const InfoSection& section : info_sections()) {
+    if (section.by_default) section.write(info, context);
+  }
+  const std::string_view text = info.text();
+  for (const InfoMetric& metric : kInfoMetrics) {
+    const std::string start = "\n" + std::string(metric.field) + ":";
+    const size_t at = text.find(start);
+    const std::string_view rest = at == std::string_view::npos ? "0" : text.substr(at + start.size());
+    out.family(metric.name, metric.description);
+    out.sample({}, rest.substr(0, rest.find('\r')));
+  }
+}
+
+// ---- operations
+
+uint64_t sum_over_workers(Node& node, absl::FunctionRef<uint64_t(const OperationStats&)> figure) {
+  uint64_t sum = 0;
+  for (unsigned i = 0; i < node.workers(); ++i) sum += figure(node.worker(i).stats().operations());
+  return sum;
+}
+
+// The common operations are listed from the start, because rate() misses the increase that creates a series.
+void write_operation_counts(MetricsWriter& out, Node& node) {
+  out.family("operations_total", "Data commands and transactions received from this node's clients.");
+  for (size_t level = 0; level < kLevelCount; ++level) {
+    std::map<std::string, uint64_t> counts = {{"get", 0}, {"set", 0}, {"put", 0}, {"delete", 0}};
+    for (size_t command = 0; command < command_count(); ++command) {
+      const uint64_t count =
+          sum_over_workers(node, [=](const auto& stats) { return stats.operations(command, level); });
+      if (count == 0) continue;
+      const std::string name = command_full_name(command_by_number(command));
+      counts[name.starts_with("kv.") ? name.substr(3) : name] += count;
+    }
+    for (const auto& [name, count] : counts)
+      out.sample({{"consistency_level", level_label(level)}, {"operation", name}}, count);
+  }
+}
+
+void write_operation_durations(MetricsWriter& out, Node& node) {
+  out.family("operation_duration_seconds", "Time to the reply, with forwarding, commit, quorum and fsync.",
+             "histogram");
+  const auto& bounds = DurationHistogram::kBoundsUs;
+  for (size_t level = 0; level < kLevelCount; ++level) {
+    const std::pair<std::string_view, std::string> label("consistency_level", level_label(level));
+    uint64_t count = 0;
+    for (size_t i = 0; i <= bounds.size(); ++i) {
+      count += sum_over_workers(node, [=](const auto& stats) { return stats.durations(level).buckets[i].get(); });
+      out.sample({label, {"le", i < bounds.size() ? metric_seconds(bounds[i]) : "+Inf"}}, count, "_bucket");
+    }
+    const uint64_t sum_us =
+        sum_over_workers(node, [=](const auto& stats) { return stats.durations(level).sum_us.get(); });
+    out.sample({label}, metric_seconds(static_cast<int64_t>(sum_us)), "_sum");
+    out.sample({label}, count, "_count");
+  }
+}
+
+void write_unavailable_operations(MetricsWriter& out, Node& node) {
+  out.family("operations_unavailable_total", "Operations that failed for lack of a leader, quorum or recent replica.");
+  for (size_t level = 0; level < kLevelCount; ++level) {
+    out.sample({{"consistency_level", level_label(level)}},
+               sum_over_workers(node, [=](const auto& stats) { return stats.unavailable(level); }));
+  }
+}
+
+// ---- shards, nodes and journals
+
+struct ShardMetric {
+  std::string_view name;
+  std::string_view description;
+  uint64_t (*value)(const ShardReport&);
+};
+
+constexpr ShardMetric kShardMetrics[] = {
+    {"raft_is_leader", "Whether this node leads the shard.",
+     [](const ShardReport& s) -> uint64_t { return s.status.leads; }},
+    {"raft_has_leader", "Whether this node knows a leader of the shard.",
+     [](const ShardReport& s) -> uint64_t { return s.status.leads || !s.status.leader.empty(); }},
+    {"raft_term", "The current Raft term.", [](const ShardReport& s) { return s.status.term; }},
+    {"raft_commit_index", "The last Raft entry known to be committed.",
+     [](const ShardReport& s) { return s.status.commit; }},
+    {"raft_applied_index", "The last Raft entry applied.", [](const ShardReport& s) { return s.status.applied; }},
+    {"unsettled_bytes", "EVENTUAL and LOCAL writes that are not settled through Raft yet.",
+     [](const ShardReport& s) { return s.status.backlog_bytes; }},
+    {"sibling_reads_total", "Values read that had differing siblings.",
+     [](const ShardReport& s) { return s.conflicts_read; }},
+    {"keys", "Keys in this node's replica.",
+     [](const ShardReport& s) { return std::accumulate(s.keys.begin(), s.keys.end(), uint64_t{0}); }},
+};
+
+void write_shard_metrics(MetricsWriter& out, const NodeReport& report) {
+  for (const ShardMetric& metric : kShardMetrics) {
+    out.family(metric.name, metric.description);
+    for (const WorkerReport& worker : report) {
+      for (const ShardReport& shard : worker.shards)
+        out.sample({{"shard", std::to_string(shard.id)}}, metric.value(shard));
+    }
+  }
+}
+
+void write_peer_metrics(MetricsWriter& out, const Topology& topology) {
+  out.family("replication_lag_entries", "Committed Raft entries that a replica lacks, reported by the leader.");
+  for (const ShardStatus& shard : topology.shards()) {
+    if (!shard.leads) continue;
+    for (const Topology::Holder& holder : topology.holders(shard)) {
+      out.sample({{"shard", std::to_string(shard.id)}, {"replica", holder.member->node->name}},
+                 shard.commit - std::min(shard.commit, holder.offset));
+    }
+  }
+  out.family("peer_up", "Whether this node reaches that node.");
+  for (const Topology::Member& member : topology.members()) out.sample({{"peer", member.node->name}}, !member.failing);
+}
+
+void write_journal_metrics(MetricsWriter& out, const NodeReport& report) {
+  int64_t sync_ns = 0;
+  uint64_t unsynced = 0;
+  bool full = false;
+  for (const WorkerReport& worker : report) {
+    sync_ns = std::max(sync_ns, worker.journal.last_sync_ns);
+    unsynced += worker.journal.written - std::min(worker.journal.synced, worker.journal.written);
+    full |= worker.journal.full;
+  }
+  out.family("journal_last_fsync_seconds", "Duration of the latest fdatasync; the longest among the workers.");
+  out.sample({}, metric_seconds(sync_ns / 1000));
+  out.family("journal_unsynced_bytes", "Journal bytes written but not synced.");
+  out.sample({}, unsynced);
+  out.family("journal_disk_full", "Whether the disk has no room for another journal segment.");
+  out.sample({}, full);
+}
+
+}  // namespace
+
+std::string metrics_text(const InfoContext& context) {
+  MetricsWriter out;
+  write_operation_counts(out, context.node);
+  write_operation_durations(out, context.node);
+  write_unavailable_operations(out, context.node);
+  write_info_metrics(out, context);
+  write_shard_metrics(out, context.report);
+  write_peer_metrics(out, context.topology);
+  write_journal_metrics(out, context.report);
+  out.family("trace_spans_exported_total", "Spans that the collector accepted.");
+  out.sample({}, SpanQueue::instance().exported.load());
+  out.family("trace_spans_dropped_total", "Spans lost to a full queue or a failed export.");
+  out.sample({}, SpanQueue::instance().dropped.load());
+  return out.take();
+}
+
+}  // namespace capstan

@@ -1,0 +1,12 @@
+// The node's metrics in Prometheus' text format (docs/monitoring.md).
+#pragma once
+
+#include <string>
+
+#include "server/admin/info_sections.h"
+
+namespace capstan {
+
+std::string metrics_text(const InfoContext& context);
+
+}  // namespace capstan

@@ -1,0 +1,25 @@
+// Serves another protocol than RESP on top of a Connection. The gateway owns the socket, passes commands to
+// Connection::process() and receives their replies once these may leave. So authentication, limits, routing and
+// durability are the same for every protocol.
+#pragma once
+
+#include <string_view>
+
+#include "server/stats/trace_context.h"
+
+namespace capstan {
+
+class Gateway {
+ public:
+  // The next bytes of the replies. It must not run commands from here.
+  virtual void on_replies(std::string_view bytes) = 0;
+  // The connection is dead, and makes no further call.
+  virtual void on_closed() = 0;
+  // The parent of the spans of the commands that run now.
+  virtual TraceContext trace() const = 0;
+
+ protected:
+  ~Gateway() = default;
+};
+
+}  // namespace capstan

@@ -1,0 +1,10 @@
+// POST /batch: the operations of each shard run as one transaction.
+#pragma once
+
+#include "server/http/routes.h"
+
+namespace capstan::http {
+
+Exchange post_batch(ApiCall& call);
+
+}  // namespace capstan::http

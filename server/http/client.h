@@ -1,0 +1,49 @@
+// An HTTP client as an ordinary client of the server. For one request at a time it authenticates, runs the endpoint's
+// commands on its Connection, and turns their replies into the response.
+#pragma once
+
+#include "resp/reply.h"
+#include "server/http/routes.h"
+#include "server/http/transport.h"
+
+namespace capstan::http {
+
+class Client final : public Gateway {
+ public:
+  Client(ClientHost& host, evhttp_connection* connection, uint64_t& buffered_bytes);
+  ~Client();
+
+  // By maxclients or protected mode.
+  bool refused() const { return refusal_.has_value(); }
+  void serve(evhttp_request* request);
+  void check_timeout() { transport_.check_timeout(); }
+
+  void on_replies(std::string_view bytes) override;
+  void on_closed() override;
+  TraceContext trace() const override { return span_ ? span_->context() : TraceContext(); }
+
+ private:
+  static void on_authenticated(evutil_socket_t, short, void* self);
+  void run_endpoint();
+  void begin_trace();
+  void run(Exchange exchange);
+  void finish_exchange();
+  void respond(const Response& response);
+
+  ClientHost& host_;
+  Transport transport_;
+  const EventOwner<event> authenticated_;
+  Connection* connection_ = nullptr;  // nullptr once it is closed
+  std::optional<Response> refusal_;
+
+  // Of the current request.
+  Request request_;
+  const Route* route_ = nullptr;
+  Exchange exchange_;  // without `respond` while AUTH runs
+  resp::ReplyParser reply_parser_;
+  resp::OutputBuffer reply_bytes_;
+  Json replies_;
+  std::unique_ptr<Span> span_;
+};
+
+}  // namespace capstan::http

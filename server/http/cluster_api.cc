@@ -1,0 +1,118 @@
+#include "server/http/cluster_api.h"
+
+#include <algorithm>
+
+#include "resp/number.h"
+#include "server/client/client_host.h"
+
+namespace capstan::http {
+namespace {
+
+// A node leads some shards and follows in others. Its term is the highest among its shards.
+Json describe_node(const Json& node, const Json& shards) {
+  const Json& name = node.at("name");
+  Json leads = Json::array();
+  int64_t term = 0;
+  for (const Json& shard : shards) {
+    const Json& replicas = shard.at("replicas");
+    if (shard.at("leader") == name) leads.push_back(shard.at("id"));
+    if (std::find(replicas.begin(), replicas.end(), name) != replicas.end())
+      term = std::max(term, shard.at("term").get<int64_t>());
+  }
+  const char* const state = node.at("health") == "failed" ? "down" : leads.empty() ? "follower" : "leader";
+  return {{"id", name},    {"address", node.at("address")}, {"zone", node.at("zone")}, {"state", state}, {"term", term},
+          {"leads", leads}};
+}
+
+// Takes the replies of CAPSTAN NODES and SHARDS. A single node is shown as a cluster of one.
+Json describe_cluster(Json& nodes, Json& shards, const std::string& own_address) {
+  if (nodes.empty()) {
+    nodes.push_back(
+        {{"name", "local"}, {"address", own_address}, {"zone", nullptr}, {"myself", true}, {"health", "online"}});
+    for (Json& shard : shards) shard["replicas"].push_back(shard["leader"] = "local");
+  }
+  Json status = {{"cluster_size", nodes.size()}};
+  for (const Json& node : nodes) {
+    status["nodes"].push_back(describe_node(node, shards));
+    if (node.at("myself") != true) continue;
+    status["local_node_id"] = node.at("name");
+    status["is_leader"] = !status["nodes"].back().at("leads").empty();
+  }
+  for (const Json& shard : shards) {
+    Json& entry = status["shards"].emplace_back();
+    for (const char* const name : {"id", "slots", "leader", "term", "replicas"}) entry[name] = shard.at(name);
+  }
+  return status;
+}
+
+Exchange from_cluster_status(ApiCall& call, const std::function<ApiResult(const Json& status)>& select) {
+  const std::string& local = call.session.local_address;
+  const std::string address = local.substr(0, local.rfind(':') + 1) + std::to_string(call.session.host.settings().port);
+  Exchange exchange;
+  exchange.add({"CAPSTAN", "NODES"});
+  exchange.add({"CAPSTAN", "SHARDS"});
+  exchange.respond = [address, select](Json& replies) {
+    const auto error = std::find_if(replies.begin(), replies.end(), is_error);
+    if (error != replies.end()) return api_error(*error).response();
+    return select(describe_cluster(replies.at(0), replies.at(1), address)).response();
+  };
+  return exchange;
+}
+
+ApiResult describe_leader(const Json& status, const Json& shard) {
+  for (const Json& node : status.at("nodes")) {
+    if (node.at("id") != shard.at("leader") || node.at("state") == "down") continue;
+    return {200,
+            {{"shard", shard.at("id")},
+             {"leader", node.at("id")},
+             {"address", node.at("address")},
+             {"term", shard.at("term")}}};
+  }
+  return api_error(503, "CLUSTERDOWN", "no leader for shard " + shard.at("id").dump());
+}
+
+}  // namespace
+
+Exchange get_cluster_status(ApiCall& call) {
+  return from_cluster_status(call, [](const Json& status) { return ApiResult{200, status}; });
+}
+
+Exchange get_cluster_nodes(ApiCall& call) {
+  return from_cluster_status(call, [](const Json& status) { return ApiResult{200, {{"nodes", status.at("nodes")}}}; });
+}
+
+Exchange get_cluster_leader(ApiCall& call) {
+  const ShardMap& map = call.session.host.dispatcher().shard_map();
+  const std::optional<std::string> key = call.parameters.take("key");
+  const int64_t shard =
+      key ? map.shard_of(*key) : resp::parse_integer(call.parameters.take("shard").value_or("0")).value_or(-1);
+  if (shard < 0 || shard >= map.shards()) throw Refusal("'shard' must be below " + std::to_string(map.shards()));
+  return from_cluster_status(call, [shard](const Json& status) {
+    return describe_leader(status, status.at("shards").at(static_cast<size_t>(shard)));
+  });
+}
+
+Exchange get_health(ApiCall&) {
+  return {.respond = [](Json&) { return ApiResult{200, {{"status", "healthy"}}}.response(); }};
+}
+
+Exchange get_ready(ApiCall& call) {
+  return from_cluster_status(call, [](const Json& status) {
+    for (const Json& shard : status.at("shards")) {
+      if (ApiResult leader = describe_leader(status, shard); leader.status != 200) return leader;
+    }
+    return ApiResult{200, {{"status", "ready"}}};
+  });
+}
+
+Exchange get_metrics(ApiCall&) {
+  Exchange exchange;
+  exchange.add({"CAPSTAN", "METRICS"});
+  exchange.respond = [](Json& replies) {
+    if (is_error(replies.at(0))) return api_error(replies.at(0)).response();
+    return Response{200, replies.at(0).get<std::string>(), "text/plain; version=0.0.4; charset=utf-8"};
+  };
+  return exchange;
+}
+
+}  // namespace capstan::http

@@ -1,0 +1,38 @@
+// The endpoints on one key: /kv, /siblings and /replicas.
+#pragma once
+
+#include "server/http/routes.h"
+
+namespace capstan::http {
+
+// A GET, PUT or DELETE, alone or in a batch.
+struct KeyOperation {
+  enum class Type : uint8_t { kGet, kPut, kDelete };
+
+  // Takes the key, the condition, and for a PUT the value and the TTL.
+  KeyOperation(Type its_type, Parameters& parameters);
+  Words command() const;
+  // Returns nullopt if the reply means success.
+  std::optional<ApiResult> failure(const Json& reply) const;
+  // Moves from the operation and from the reply.
+  ApiResult take_result(Json& reply);
+
+  Type type;
+  std::string key;
+  std::optional<std::string> if_version;
+  std::string value;
+  std::optional<int64_t> ttl_ms;
+};
+
+// Takes consistency, w, r and timeout, and returns them as a CONSISTENCY prefix; empty if none is given. Options
+// without a level amend the level that the directives give these keys.
+Words take_level(ApiCall& call, std::span<const std::string> keys);
+
+Exchange get_key(ApiCall& call);
+Exchange put_key(ApiCall& call);
+Exchange delete_key(ApiCall& call);
+Exchange get_siblings(ApiCall& call);
+Exchange put_siblings(ApiCall& call);
+Exchange get_replicas(ApiCall& call);
+
+}  // namespace capstan::http

@@ -1,0 +1,55 @@
+// HTTP requests and responses as plain values.
+#pragma once
+
+#include <stdexcept>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+namespace capstan::http {
+
+// The views are valid until the response is sent.
+struct Request {
+  std::string_view method;  // empty: one that no endpoint takes
+  std::string_view target;
+  std::vector<std::pair<std::string_view, std::string_view>> headers;
+  std::string_view body;
+
+  // Both are still percent-encoded.
+  std::string_view path() const { return target.substr(0, target.find('?')); }
+  std::string_view query() const;
+  // Returns an empty value if the header is missing.
+  std::string_view header(std::string_view name) const;
+  bool only_reads() const { return method == "GET" || method == "HEAD"; }
+};
+
+struct Header {
+  const char* name = nullptr;
+  std::string value;  // never text from a client
+};
+
+struct Response {
+  int status = 200;
+  std::string body;
+  const char* content_type = "application/json";
+  Header header;  // besides the usual ones
+};
+
+// Thrown for a request that is refused before any of its commands has run. It does not leave this folder.
+struct Refusal : std::runtime_error {
+  explicit Refusal(const std::string& message) : Refusal(400, "BAD_REQUEST", message) {}
+  Refusal(int http_status, const char* error_code, const std::string& message, Header its_header = {})
+      : std::runtime_error(message), status(http_status), code(error_code), header(std::move(its_header)) {}
+
+  int status;
+  const char* code;
+  Header header;
+};
+
+// Throws a Refusal for a malformed escape.
+std::string percent_decode(std::string_view text, bool plus_is_space);
+// A client's text in quotes, shortened for an error message.
+std::string in_quotes(std::string_view text);
+
+}  // namespace capstan::http

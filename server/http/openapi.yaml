@@ -1,0 +1,374 @@
+openapi: 3.0.3
+info:
+  title: Capstan HTTP API
+  version: "1"
+  description: Strings in database 0 at a consistency level per request, and the state of the cluster. See docs/http.md.
+servers:
+  - url: http://127.0.0.1:8081
+security: [{}, {basic: []}, {bearer: []}]
+
+paths:
+  /kv/{key}:
+    parameters:
+      - $ref: "#/components/parameters/key"
+      - $ref: "#/components/parameters/consistency"
+      - $ref: "#/components/parameters/w"
+      - $ref: "#/components/parameters/r"
+      - $ref: "#/components/parameters/timeout"
+      - name: if-version
+        in: query
+        description: Fail with 412 unless the key has this version. `none` requires a missing key.
+        schema: {type: string}
+    get:
+      operationId: getKey
+      summary: Read a value
+      responses:
+        "200":
+          description: The value and its version.
+          headers:
+            Capstan-Version: {description: The version of a raw response., schema: {type: string}}
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Entry"}}
+            application/octet-stream: {schema: {type: string, format: binary}}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      operationId: putKey
+      summary: Write a value
+      parameters:
+        - name: ttl
+          in: query
+          description: Seconds, or a duration such as `500ms` or `2h`.
+          schema: {type: string, example: "60"}
+      requestBody: {$ref: "#/components/requestBodies/Value"}
+      responses:
+        "200":
+          description: The value and its new version.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Entry"}}}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      operationId: deleteKey
+      summary: Delete a key of any type
+      responses:
+        "200":
+          description: The key is deleted, so its value and version are null.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Entry"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /batch:
+    post:
+      operationId: batch
+      summary: Run several operations, atomically within each shard
+      parameters:
+        - $ref: "#/components/parameters/consistency"
+        - $ref: "#/components/parameters/w"
+        - $ref: "#/components/parameters/r"
+        - $ref: "#/components/parameters/timeout"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {operations: [{type: PUT, key: a, value: "1"}, {type: GET, key: a}]}
+            schema:
+              type: object
+              required: [operations]
+              properties:
+                operations: {type: array, maxItems: 1000, items: {$ref: "#/components/schemas/Operation"}}
+      responses:
+        "200":
+          description: Every shard ran its operations.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [atomic, results]
+                properties:
+                  atomic: {type: boolean, description: All keys are in one shard.}
+                  results: {type: array, items: {$ref: "#/components/schemas/OperationResult"}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /siblings/{key}:
+    parameters:
+      - $ref: "#/components/parameters/key"
+      - $ref: "#/components/parameters/consistency"
+      - $ref: "#/components/parameters/w"
+      - $ref: "#/components/parameters/r"
+      - $ref: "#/components/parameters/timeout"
+      - {name: field, in: query, description: A hash field or sorted-set member., schema: {type: string}}
+    get:
+      operationId: listSiblings
+      summary: List concurrent values
+      responses:
+        "200":
+          description: The siblings, newest last; none for a missing key.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [key, context, siblings]
+                properties:
+                  key: {type: string}
+                  key_encoding: {$ref: "#/components/schemas/Encoding"}
+                  context: {type: string}
+                  siblings: {type: array, items: {$ref: "#/components/schemas/Sibling"}}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      operationId: resolveSiblings
+      summary: Replace the listed siblings with one value
+      parameters:
+        - {name: context, in: query, required: true, description: From listSiblings., schema: {type: string}}
+      requestBody: {$ref: "#/components/requestBodies/Value"}
+      responses:
+        "200":
+          description: The listed siblings are replaced. Any that arrived since then remain.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [key, resolved]
+                properties:
+                  key: {type: string}
+                  key_encoding: {$ref: "#/components/schemas/Encoding"}
+                  resolved: {type: boolean}
+        default: {$ref: "#/components/responses/Error"}
+
+  /replicas/{key}:
+    get:
+      operationId: listReplicas
+      summary: Show a key on each of its replicas, without repairing it
+      parameters:
+        - $ref: "#/components/parameters/key"
+      responses:
+        "200":
+          description: One entry per home replica.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [key, replicas]
+                properties:
+                  key: {type: string}
+                  key_encoding: {$ref: "#/components/schemas/Encoding"}
+                  replicas: {type: array, items: {$ref: "#/components/schemas/Replica"}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /cluster/status:
+    get:
+      operationId: clusterStatus
+      summary: The cluster as this node sees it
+      responses:
+        "200":
+          description: Nodes and shards.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [cluster_size, local_node_id, is_leader, nodes, shards]
+                properties:
+                  cluster_size: {type: integer}
+                  local_node_id: {type: string}
+                  is_leader: {type: boolean, description: This node leads at least one shard.}
+                  nodes: {type: array, items: {$ref: "#/components/schemas/Node"}}
+                  shards: {type: array, items: {$ref: "#/components/schemas/Shard"}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /cluster/nodes:
+    get:
+      operationId: clusterNodes
+      summary: List the nodes
+      responses:
+        "200":
+          description: The nodes, by name.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [nodes]
+                properties:
+                  nodes: {type: array, items: {$ref: "#/components/schemas/Node"}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /cluster/leader:
+    get:
+      operationId: clusterLeader
+      summary: The leader of one shard, by default shard 0
+      parameters:
+        - {name: shard, in: query, schema: {type: integer, example: 0}}
+        - {name: key, in: query, description: Selects the shard of this key instead., schema: {type: string}}
+      responses:
+        "200":
+          description: The leader.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [shard, leader, address, term]
+                properties:
+                  shard: {type: integer}
+                  leader: {type: string}
+                  address: {type: string}
+                  term: {type: integer}
+        default: {$ref: "#/components/responses/Error"}
+
+  /health:
+    get:
+      operationId: health
+      summary: Succeeds while the process serves
+      security: []
+      responses:
+        "200": {$ref: "#/components/responses/Probe"}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ready:
+    get:
+      operationId: ready
+      summary: Succeeds while this node reaches a leader of every shard
+      security: []
+      responses:
+        "200": {$ref: "#/components/responses/Probe"}
+        default: {$ref: "#/components/responses/Error"}
+
+  /metrics:
+    get:
+      operationId: metrics
+      summary: Metrics for Prometheus
+      responses:
+        "200":
+          description: The text exposition format.
+          content: {text/plain: {schema: {type: string}}}
+        default: {$ref: "#/components/responses/Error"}
+
+components:
+  securitySchemes:
+    basic: {type: http, scheme: basic, description: The user `default` and the password of `requirepass`.}
+    bearer: {type: http, scheme: bearer, description: The password of `requirepass`.}
+
+  parameters:
+    key: {name: key, in: path, required: true, description: Percent-encoded bytes., schema: {type: string}}
+    consistency:
+      name: consistency
+      in: query
+      description: The default comes from the `consistency` directives.
+      schema: {type: string, enum: [strong, eventual, local], example: eventual}
+    w:
+      name: w
+      in: query
+      description: Replicas that acknowledge a write. A number, `quorum`, `all`, `local_quorum` or `each_quorum`.
+      schema: {type: string, example: quorum}
+    r: {name: r, in: query, description: "Replicas that a read includes, as for w.", schema: {type: string, example: "1"}}
+    timeout:
+      name: timeout
+      in: query
+      description: Milliseconds, or a duration such as `2s`.
+      schema: {type: string, example: 2s}
+
+  requestBodies:
+    Value:
+      required: true
+      content:
+        application/json:
+          example: {value: apple}
+          schema:
+            type: object
+            required: [value]
+            properties:
+              value: {type: string}
+              encoding: {$ref: "#/components/schemas/Encoding"}
+        application/octet-stream: {schema: {type: string, format: binary}}
+
+  responses:
+    Probe:
+      description: The probe succeeded.
+      content: {application/json: {schema: {type: object, required: [status], properties: {status: {type: string}}}}}
+    Error:
+      description: >
+        400 bad input; 401 missing or wrong password; 403 protected mode, or a foreign Host or Origin; 404 no such key or
+        path; 405 wrong method; 409 siblings or another type; 412 another version; 413 too large; 503 unavailable and not
+        applied; 504 applied without its quorum, or perhaps applied.
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [code, error, applied]
+            properties:
+              code: {type: string}
+              error: {type: string}
+              applied: {type: boolean, nullable: true, description: Null if unknown or if only a part was applied.}
+              key: {type: string}
+              key_encoding: {$ref: "#/components/schemas/Encoding"}
+              atomic: {type: boolean}
+              results: {type: array, items: {$ref: "#/components/schemas/OperationResult"}}
+
+  schemas:
+    Encoding: {type: string, enum: [base64], description: Responses have it where the bytes are not UTF-8.}
+    Entry:
+      type: object
+      required: [key, value, version]
+      properties:
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+        value: {type: string, nullable: true}
+        encoding: {$ref: "#/components/schemas/Encoding"}
+        version: {type: string, nullable: true}
+    Operation:
+      type: object
+      required: [type, key]
+      properties:
+        type: {type: string, enum: [PUT, GET, DELETE]}
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+        value: {type: string}
+        encoding: {$ref: "#/components/schemas/Encoding"}
+        ttl: {type: number, description: Seconds.}
+    OperationResult:
+      type: object
+      description: The status and the body that the operation would get as a request of its own.
+      required: [status, key]
+      properties:
+        status: {type: integer}
+        key: {type: string}
+        key_encoding: {$ref: "#/components/schemas/Encoding"}
+        value: {type: string, nullable: true}
+        encoding: {$ref: "#/components/schemas/Encoding"}
+        version: {type: string, nullable: true}
+        code: {type: string}
+        error: {type: string}
+        applied: {type: boolean, nullable: true}
+    Sibling:
+      type: object
+      required: [value, writer, timestamp_ms]
+      properties:
+        value: {type: string, nullable: true}
+        encoding: {$ref: "#/components/schemas/Encoding"}
+        type: {type: string, description: Names a conflicting type. Its value is null.}
+        writer: {type: string}
+        timestamp_ms: {type: integer, format: int64}
+    Replica:
+      type: object
+      required: [node, error, type, version, ttl_ms, context, siblings]
+      properties:
+        node: {type: string}
+        error: {type: string, nullable: true, description: Why the replica did not answer.}
+        type: {type: string, nullable: true}
+        version: {type: string, nullable: true}
+        ttl_ms: {type: integer, format: int64, nullable: true}
+        context: {type: string, nullable: true}
+        siblings: {type: array, items: {$ref: "#/components/schemas/Sibling"}}
+    Node:
+      type: object
+      required: [id, address, zone, state, term, leads]
+      properties:
+        id: {type: string}
+        address: {type: string, description: For RESP clients.}
+        zone: {type: string, nullable: true}
+        state: {type: string, enum: [leader, follower, down]}
+        term: {type: integer, description: The highest Raft term among its shards.}
+        leads: {type: array, items: {type: integer}}
+    Shard:
+      type: object
+      required: [id, slots, leader, term, replicas]
+      properties:
+        id: {type: integer}
+        slots: {type: string}
+        leader: {type: string, nullable: true}
+        term: {type: integer}
+        replicas: {type: array, items: {type: string}}

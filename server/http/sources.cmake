@@ -1,0 +1,24 @@
+# The HTTP API and the trace exporter. Included by server/CMakeLists.txt.
+pkg_check_modules(EVHTTP REQUIRED IMPORTED_TARGET libevent_extra)
+find_package(nlohmann_json REQUIRED)
+capstan_batch(capstan-server-admin http http/batch_api.cc http/browser_guard.cc http/cluster_api.cc http/data_api.cc
+    http/exchange.cc http/client.cc http/message.cc http/parameters.cc http/routes.cc http/span_encoding.cc
+    http/listener.cc http/trace_exporter.cc http/transport.cc)
+target_sources(capstan-server-admin PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/http_assets.cc)
+target_link_libraries(capstan-server-admin PRIVATE nlohmann_json::nlohmann_json)
+target_link_libraries(capstan-server PUBLIC PkgConfig::EVHTTP absl::strings absl::time)
+
+# Generates the definition of http/assets.h.
+set(assets "")
+foreach(path console/index.html console/console.css console/console.js console/key_view.js console/metrics.js
+             console/page.js openapi.yaml)
+  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/${path})
+  file(READ ${CMAKE_CURRENT_LIST_DIR}/${path} content)
+  string(APPEND assets "  if (path == \"/${path}\") return R\"asset(${content})asset\";\n")
+endforeach()
+file(CONFIGURE OUTPUT http_assets.cc @ONLY CONTENT [[
+#include "server/http/assets.h"
+std::string_view capstan::http::find_asset(std::string_view path) {
+@assets@  return {};
+}
+]])

@@ -1,0 +1,170 @@
+#include "server/http/transport.h"
+
+#include <event2/bufferevent.h>
+#include <event2/keyvalq_struct.h>
+
+#include "server/http/exchange.h"
+#include "server/process/text.h"
+
+namespace capstan::http {
+namespace {
+
+constexpr size_t kMaxHeaderBytes = 16 << 10;
+constexpr size_t kMaxWriteBytes = 512 << 10;
+constexpr uint64_t kMaxBufferedBytes = 256 << 20;
+
+std::string_view method_name(evhttp_cmd_type type) {
+  constexpr std::pair<evhttp_cmd_type, std::string_view> kMethods[] = {{EVHTTP_REQ_GET, "GET"},
+                                                                       {EVHTTP_REQ_HEAD, "HEAD"},
+                                                                       {EVHTTP_REQ_PUT, "PUT"},
+                                                                       {EVHTTP_REQ_POST, "POST"},
+                                                                       {EVHTTP_REQ_DELETE, "DELETE"}};
+  for (const auto& [known, name] : kMethods) {
+    if (type == known) return name;
+  }
+  return {};
+}
+
+// If evhttp and a proxy disagreed about where the body ends, it could be taken for another request.
+bool has_clear_length(const Request& request) {
+  int lengths = 0;
+  for (const auto& [name, value] : request.headers) {
+    const bool encoding = same_word(name, "transfer-encoding");
+    if (name.find_first_of(" \t") != std::string_view::npos || (encoding && !same_word(value, "chunked"))) return false;
+    if (!encoding && !same_word(name, "content-length")) continue;
+    if (++lengths > 1 || (request.method == "HEAD" && value != "0")) return false;
+  }
+  return true;
+}
+
+}  // namespace
+
+Transport::Transport(ClientHost& host, evhttp_connection* connection, uint64_t& buffered_bytes)
+    : host_(host),
+      connection_(connection),
+      stream_(evhttp_connection_get_bufferevent(connection)),
+      deferred_(event_new(host.base(), -1, 0, on_deferred, this), event_free),
+      all_buffered_bytes_(buffered_bytes) {
+  evhttp_connection_set_max_headers_size(connection_, kMaxHeaderBytes);
+  bufferevent_set_max_single_write(stream_, kMaxWriteBytes);
+  evbuffer_add_cb(bufferevent_get_input(stream_), on_input, this);
+  evbuffer_add_cb(bufferevent_get_output(stream_), on_output, this);
+  restart_timeout();
+}
+
+Transport::~Transport() {
+  evbuffer_remove_cb(bufferevent_get_input(stream_), on_input, this);
+  evbuffer_remove_cb(bufferevent_get_output(stream_), on_output, this);
+  set_buffered(0);
+  // After a network error, evhttp leaves an unanswered request to its user.
+  if (request_ != nullptr && evhttp_request_get_connection(request_) == nullptr) evhttp_request_free(request_);
+}
+
+int Transport::descriptor() const { return bufferevent_getfd(stream_); }
+
+void Transport::restrict_to_one_request() { last_request_ = true; }
+
+Request Transport::receive(evhttp_request* request) {
+  request_ = request;
+  Request received{method_name(evhttp_request_get_command(request)), evhttp_request_get_uri(request)};
+  for (evkeyval* header = evhttp_request_get_input_headers(request)->tqh_first; header; header = header->next.tqe_next)
+    received.headers.emplace_back(header->key, header->value);
+  const bool clear = has_clear_length(received);
+  last_request_ |= !clear || received.method.empty();
+  if (!clear) throw Refusal("a body needs either one Content-Length or Transfer-Encoding: chunked");
+  evbuffer* const body = evhttp_request_get_input_buffer(request);
+  received.body = {reinterpret_cast<const char*>(evbuffer_pullup(body, -1)), evbuffer_get_length(body)};
+  return received;
+}
+
+void Transport::send(const Response& response) {
+  evkeyvalq* const headers = evhttp_request_get_output_headers(request_);
+  evhttp_add_header(headers, "Content-Type", response.content_type);
+  evhttp_add_header(headers, "Content-Length", std::to_string(response.body.size()).c_str());
+  evhttp_add_header(headers, "Cache-Control", "no-store");
+  evhttp_add_header(headers, "X-Content-Type-Options", "nosniff");
+  evhttp_add_header(headers, "Cross-Origin-Resource-Policy", "same-origin");
+  if (response.status == 401)
+    evhttp_add_header(headers, "WWW-Authenticate", R"(Basic realm="Capstan", charset="UTF-8")");
+  if (response.header.name != nullptr) evhttp_add_header(headers, response.header.name, response.header.value.c_str());
+  if (last_request_) evhttp_add_header(headers, "Connection", "close");
+  if (evhttp_request_get_command(request_) != EVHTTP_REQ_HEAD)
+    evbuffer_add(evhttp_request_get_output_buffer(request_), response.body.data(), response.body.size());
+  evhttp_send_reply(request_, response.status, nullptr, nullptr);
+  request_ = nullptr;
+  // evhttp would read on without a bound, and would drop the response of a client that has shut down its sending side.
+  bufferevent_disable(stream_, EV_READ);
+  set_buffered(0);
+  restart_timeout();
+}
+
+// Small requests are served even while large ones exhaust the shared bound.
+void Transport::on_input(evbuffer* input, const evbuffer_cb_info* change, void* self) {
+  if (change->n_added == 0) return;
+  auto& transport = *static_cast<Transport*>(self);
+  transport.host_.stats().counters().net_input_bytes.add(change->n_added);
+  if (transport.buffered_bytes_ == 0) transport.restart_timeout();
+  evhttp_connection_set_max_body_size(transport.connection_, static_cast<ev_ssize_t>(transport.max_body_bytes()));
+  const uint64_t most = transport.max_body_bytes() + kMaxHeaderBytes;
+  transport.set_buffered(std::min(transport.buffered_bytes_ + change->n_added, most));
+  const bool crowded = transport.all_buffered_bytes_ > std::max(kMaxBufferedBytes, 2 * most);
+  if (evbuffer_get_length(input) > most + kMaxHeaderBytes || (crowded && transport.buffered_bytes_ > kMaxHeaderBytes)) {
+    transport.host_.stats().counters().query_buffer_disconnections.add();
+    transport.close_soon();
+  }
+}
+
+// Output without a request comes from evhttp itself. It is sent in the next loop iteration, after on_deferred().
+void Transport::on_output(evbuffer*, const evbuffer_cb_info* change, void* self) {
+  auto& transport = *static_cast<Transport*>(self);
+  transport.host_.stats().counters().net_output_bytes.add(change->n_deleted);
+  if (change->n_added > 0 && transport.request_ == nullptr) event_active(transport.deferred_.get(), 0, 0);
+}
+
+void Transport::on_deferred(evutil_socket_t, short, void* self) {
+  auto& transport = *static_cast<Transport*>(self);
+  transport.closing_ ? evhttp_connection_free(transport.connection_) : transport.replace_error_page();
+}
+
+void Transport::replace_error_page() {
+  evbuffer* const output = bufferevent_get_output(stream_);
+  const std::string_view page(reinterpret_cast<const char*>(evbuffer_pullup(output, -1)), evbuffer_get_length(output));
+  if (!page.starts_with("HTTP/") || !page.ends_with("</HTML>\n")) return;
+  const bool too_large = page.find("<TITLE>413") != std::string_view::npos;
+  const ApiResult error = too_large ? api_error(413, "TOO_LARGE",
+                                                "the body has a malformed chunk or exceeds " +
+                                                    std::to_string(max_body_bytes()) + " bytes (http-max-body-size)")
+                                    : api_error(400, "BAD_REQUEST",
+                                                "the request is malformed, or its URL and headers exceed " +
+                                                    std::to_string(kMaxHeaderBytes) + " bytes");
+  const std::string body = error.response().body;
+  evbuffer_unfreeze(output, 1);
+  evbuffer_drain(output, page.size());
+  evbuffer_freeze(output, 1);
+  evbuffer_add_printf(
+      output, "HTTP/1.1 %s\r\nContent-Type: application/json\r\nContent-Length: %zu\r\nConnection: close\r\n\r\n%s",
+      too_large ? "413 Content Too Large" : "400 Bad Request", body.size(), body.c_str());
+  bufferevent_disable(stream_, EV_READ);
+}
+
+void Transport::close_soon() {
+  closing_ = true;
+  event_active(deferred_.get(), 0, 0);
+}
+
+void Transport::check_timeout() {
+  if (request_ == nullptr && host_.turn().monotonic_now_ms() > deadline_ms_) close_soon();
+}
+
+void Transport::set_buffered(uint64_t bytes) { all_buffered_bytes_ += bytes - std::exchange(buffered_bytes_, bytes); }
+
+void Transport::restart_timeout() {
+  deadline_ms_ = host_.turn().monotonic_now_ms() + host_.settings().http_timeout_s * 1000;
+}
+
+uint64_t Transport::max_body_bytes() const {
+  if (last_request_) return kMaxHeaderBytes;
+  return std::min(host_.settings().http_max_body_bytes, host_.settings().proto_max_bulk_bytes);
+}
+
+}  // namespace capstan::http

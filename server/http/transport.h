@@ -1,0 +1,52 @@
+// One evhttp connection, with the limits that evhttp lacks: deadlines for whole requests and responses, a bound on
+// buffered input, and JSON in place of its HTML error pages. It is destroyed from evhttp's close callback.
+#pragma once
+
+#include <event2/buffer.h>
+#include <event2/http.h>
+
+#include "server/client/client_host.h"
+#include "server/http/event_owner.h"
+#include "server/http/message.h"
+
+namespace capstan::http {
+
+class Transport {
+ public:
+  // `buffered_bytes` is shared by the worker's transports.
+  Transport(ClientHost& host, evhttp_connection* connection, uint64_t& buffered_bytes);
+  Transport(const Transport&) = delete;
+  ~Transport();
+
+  int descriptor() const;
+  // The client may send one small request, and the connection closes after the response.
+  void restrict_to_one_request();
+  // Throws a Refusal if the request's length is ambiguous. In either case send() must follow.
+  Request receive(evhttp_request* request);
+  void send(const Response& response);
+  // Never destroys this object before it returns.
+  void close_soon();
+  void check_timeout();
+
+ private:
+  static void on_input(evbuffer* input, const evbuffer_cb_info* change, void* self);
+  static void on_output(evbuffer* output, const evbuffer_cb_info* change, void* self);
+  static void on_deferred(evutil_socket_t, short, void* self);
+  void replace_error_page();
+  void set_buffered(uint64_t bytes);
+  void restart_timeout();
+  uint64_t max_body_bytes() const;
+
+  ClientHost& host_;
+  evhttp_connection* const connection_;
+  bufferevent* const stream_;
+  const EventOwner<event> deferred_;
+  uint64_t& all_buffered_bytes_;
+  uint64_t buffered_bytes_ = 0;
+  evhttp_request* request_ = nullptr;  // from receive() to send()
+  int64_t deadline_ms_ = 0;
+  bool last_request_ = false;
+  bool closing_ = false;
+};
+
+}  // namespace capstan::http
