@@ -130,6 +130,20 @@ prepare() {  # folder
   done
 }
 
+# Prints the configured HTTP port of a node that is down, or else a free one that no other node was given.
+choose_http_port() {  # folder
+  local folder port taken=' '
+  port=$(sed -n 's/^http-port //p' "$1/capstan.conf" 2>/dev/null | tail -n 1) || true
+  if [[ ! $port ]]; then
+    for folder in "${nodes[@]}"; do
+      [[ $folder == "$1" || ! -r $folder/capstan.http ]] || taken+="$(<"$folder/capstan.http") "
+    done
+    port=${FIRST_HTTP_PORT:-8081}
+    while [[ $taken == *" $port "* ]] || in_use "$port"; do port=$((port + 1)); done
+  fi
+  echo "$port"
+}
+
 launch() {  # folder
   local port=6379 words=("$1/capstan.conf")
   if [[ $1 == data ]]; then
@@ -138,6 +152,8 @@ launch() {  # folder
   else
     read -r port _ < <(ports "$1")
   fi
+  choose_http_port "$1" >"$1/capstan.http"
+  words+=(--http-port "$(<"$1/capstan.http")")
   setsid "$server" "${words[@]}" --dir "$1" </dev/null >>"$1/capstan.log" 2>&1 &
   echo "$! $port" >"$1/capstan.pid"
   started+=("$1")
@@ -210,6 +226,7 @@ how_to() {
     echo "  lose one: ./capstan kill 1, or pause 1; then status, and start 1"
   fi
   echo "  connect:  redis-cli -p $port"
+  if port=$(grep -sx '[1-9][0-9]*' "${nodes[0]}/capstan.http"); then echo "  console:  http://127.0.0.1:$port/"; fi
   echo "  stop:     ./capstan down"
 }
 

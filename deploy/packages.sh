@@ -11,6 +11,7 @@ test_packages=(btrfs-progs xfsprogs
   redis-server python3-redis clang libclang-rt-dev clang-format clang-tidy iproute2 openssl flake8 mypy
   python3-celery python3-rq ruby-sidekiq
   shellcheck python3-pytest python3-pytest-xdist python3-pytest-timeout)
+test_packages+=(curl prometheus openapi-specification python3-jsonschema python3-yaml)
 
 as_root() {
   if ((EUID == 0)); then "$@"; else sudo "$@"; fi
@@ -31,8 +32,9 @@ has_header() { printf '#if !__has_include(<%s>)\n#error\n#endif\n' "$1" | "${CXX
 # Succeeds if a package is optional, or if its contents are present, however they were installed.
 can_do_without() {  # package
   case $1 in
-    ccache | mold | iproute2 | libclang-rt-dev | etcd-*) ;;
+    ccache | mold | iproute2 | libclang-rt-dev | etcd-* | chromium* | python3-selenium) ;;
     g++) has_program "${CXX:-c++}" ;;
+    openapi-specification) [[ -d /usr/share/$1 ]] ;;
     ninja-build) has_program ninja ;;
     redis-tools) has_program redis-cli ;;
     nodejs) has_program node ;;
@@ -73,9 +75,10 @@ install_packages() {
     apt-get update -qq &&
       apt-get install -qq -y --no-install-recommends -o Dpkg::Use-Pty=0 -o DPkg::Lock::Timeout=600 "$@" >/dev/null' \
     sh "${wanted[@]}" </dev/null >&2 || status=$?
-  if [[ " ${wanted[*]} " == *" redis-server "* ]]; then
-    as_root update-rc.d redis-server disable >/dev/null 2>&1 || say "could not disable the redis-server service"
-  fi
+  for package in redis-server prometheus; do
+    [[ " ${wanted[*]} " == *" $package "* ]] || continue
+    as_root update-rc.d "$package" disable >/dev/null 2>&1 || say "could not disable the $package service"
+  done
   if [[ -n $(trap -p EXIT) ]]; then
     as_root rm -f "$policy"
     trap - EXIT

@@ -29,6 +29,8 @@ struct QuorumStatus {
 class ReadTicket {
  public:
   explicit operator bool() const { return round_ != nullptr; }
+  // The read has found differing digests.
+  bool repaired() const { return repaired_; }
 
  private:
   friend class QuorumCoordinator;

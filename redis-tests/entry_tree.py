@@ -117,7 +117,8 @@ class Tree:
 
     def environment(self):
         search_path = self.path("stubs") + ":" + self.search_path
-        return {**os.environ, "PATH": search_path, "TMPDIR": self.path("tmp"), "TEST_JOBS": "0"}
+        return {**os.environ, "PATH": search_path, "TMPDIR": self.path("tmp"), "TEST_JOBS": "0",
+                "FIRST_HTTP_PORT": str(next(filter(is_own_port, range(8200, 10000))))}
 
     def run(self, *words):
         """The command's exit status and what it says, to both streams."""

@@ -37,6 +37,8 @@ capstan_batch(capstan-server execution execution/admission.cc execution/blocked_
 capstan_batch(capstan-server client client/blocked_client.cc client/connection.cc client/dispatcher.cc
     client/command_checks.cc client/monitor.cc client/session.cc client/client_host.cc client/client_set.cc
     client/command_stats.cc client/finishing_transaction.cc client/mailbox.cc client/monitor_feed.cc client/pubsub.cc)
+capstan_batch(capstan-server telemetry stats/operation_stats.cc stats/span.cc stats/trace_context.cc
+    client/operation_meter.cc execution/task_tracing.cc commands/data/versioned.cc)
 capstan_batch(capstan-server worker node/peer_compatibility.cc node/peers.cc process/small_files.cc node/worker.cc
     node/peer_outbox.cc)
 capstan_batch(capstan-server directory node/history_file.cc node/peer_gate.cc node/write_handover.cc)
@@ -72,6 +74,8 @@ capstan_batch(capstan-server-admin info table/command_info.cc admin/compatibilit
 capstan_batch(capstan-server-admin gossip admin/info_gossip.cc node/announcement.cc node/gossip_service.cc)
 capstan_batch(capstan-server-admin maintenance commands/admin/maintenance.cc replication/self_repair.cc
     shard/store_maintenance.cc)
+capstan_batch(capstan-server-admin monitoring admin/metrics.cc commands/admin/replica_view.cc)
+include(http/sources.cmake)
 capstan_batch(capstan-server-admin client_admin commands/admin/client.cc commands/admin/memory.cc
     commands/admin/slowlog.cc config/directive_values.cc table/syntax.cc config/value_text.cc
     config/config_rewrite.cc config/config_text.cc)

@@ -15,6 +15,11 @@ DIRECTIVES = {"enable-debug-command": "yes", "slowlog-log-slower-than": "-1", "p
 COVERED_ELSEWHERE = {
     "consistency": "consistency",
     "version": "consistency",
+    "kv.get": "http_api",
+    "kv.put": "http_api",
+    "kv.delete": "http_api",
+    "capstan|key": "http_cluster",
+    "capstan|metrics": "monitoring",
     "siblings": "cluster_conflicts",
     "resolve": "cluster_conflicts",
     "waitaof": "consistency",

@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import socket
+import subprocess
 
 from entry_tree import NODES
 from harness import wait_for
@@ -83,6 +84,8 @@ def test_three_nodes(context):
     assert {state for _, _, state, _ in here.nodes().values()} == {"running"}
     assert here.call("n1", "SET", "k", "v").raw == b"+OK\r\n"
     assert here.call("n3", "GET", "k").value == b"v"
+    url = said.split("console:")[1].split()[0]
+    assert b'"value":"v"' in subprocess.check_output(["curl", "-s", "--noproxy", "*", url + "kv/k"])
     assert "already running" in here.succeeds("up")
     here.succeeds("down")
     assert here.pids() == []

@@ -25,6 +25,7 @@ ShardReport report_shard(const Executor& executor, Shard& shard) {
   report.rows = keyspace.rows();
   for (const Dot& dot : keyspace.applied())
     report.unflushed_records += dot.number - std::min(dot.number, keyspace.flushed()[dot.log]);
+  report.conflicts_read = shard.last_evaluation().conflicts().conflicts_read();
   report.stats = shard.stats();
   report.flushing = keyspace.flushing();
   return report;

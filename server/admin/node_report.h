@@ -24,6 +24,7 @@ struct ShardReport {
   uint64_t rows = 0;
   uint64_t unflushed_records = 0;
   bool on_redirect_port = false;  // its keys count there
+  uint64_t conflicts_read = 0;
   Shard::Stats stats;
   bool flushing = false;
 };

@@ -36,6 +36,7 @@ void ClientHost::adopt_settings(SettingsSnapshot settings) {
   hard_output_bytes_ = {bound(settings_->output_limit_normal), bound(settings_->output_limit_pubsub)};
   set_flag(kLevelRules, settings_->levels.has_patterns() || !settings_->levels.fallback().is_basic());
   executor_.want_events(pubsub_.wanted_event_classes());
+  dispatcher_.meter().schedule_sample();
   stats_.slow_log().trim(settings_->slowlog_max_len);
   stats_.set_thresholds(settings_->slowlog_slower_than_us, settings_->latency_threshold_ms);
 }

@@ -29,6 +29,7 @@ enum WorkerFlag : uint32_t {
   kPausedAll = 1u << 2,     // CLIENT PAUSE
   kLevelRules = 1u << 3,    // levels by key pattern, or a default with options
   kShuttingDown = 1u << 4,
+  kTraceNext = 1u << 8,  // the next operation may be sampled
 };
 
 class ClientHost final : public ReplySink {
@@ -77,6 +78,7 @@ class ClientHost final : public ReplySink {
   void deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) override;
   void finish_task(std::unique_ptr<Task> task, std::string_view reply) override;
   void task_blocked(const Task& task) override;
+  void trace_sync(const TraceContext& parent) override { stats_.operations().trace_sync(parent); }
   void count_forwarded() override { stats_.counters().forwarded_commands.add(); }
   void publish_events(std::span<const Event> events) override { pubsub_.publish_events(events); }
   void account(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,

@@ -46,21 +46,35 @@ void ClientSet::accept_all(int listener) {
   }
 }
 
-Connection* ClientSet::add(int descriptor, ListenerKind kind) {
+Connection* ClientSet::admit(int descriptor) {
   if (!host_.shared().admit_client(host_.settings().max_clients)) {
     host_.stats().counters().connections_rejected.add();
+    return nullptr;
+  }
+  host_.stats().counters().connections_received.add();
+  const uint64_t id = host_.shared().next_client_id();
+  return (connections_[id] = std::make_unique<Connection>(host_, descriptor, id)).get();
+}
+
+Connection* ClientSet::add(int descriptor, ListenerKind kind) {
+  Connection* const connection = admit(descriptor);
+  if (connection == nullptr) {
     constexpr std::string_view kRefusal = "-ERR max number of clients reached\r\n";
     [[maybe_unused]] const ssize_t sent = ::send(descriptor, kRefusal.data(), kRefusal.size(), MSG_NOSIGNAL);
     close(descriptor);
     return nullptr;
   }
-  host_.stats().counters().connections_received.add();
-  const uint64_t id = host_.shared().next_client_id();
-  auto& connection = connections_[id];
-  connection = std::make_unique<Connection>(host_, descriptor, id);
   connection->session.listener = kind;
   connection->open();
-  return connection.get();
+  return connection;
+}
+
+Connection* ClientSet::add_for(Gateway& gateway, int descriptor) {
+  Connection* const connection = admit(descriptor);
+  if (connection == nullptr) return nullptr;
+  connection->attach(gateway);
+  connection->open();
+  return connection;
 }
 
 Connection* ClientSet::find(uint64_t client) {

@@ -22,6 +22,8 @@ class ClientSet {
   // These two take the descriptor over. add() returns nullptr if it refused the client because of maxclients.
   void listen_on(int descriptor, ListenerKind kind);
   Connection* add(int descriptor, ListenerKind kind = ListenerKind::kPlain);
+  // As add(), but the socket stays with the gateway.
+  Connection* add_for(Gateway& gateway, int descriptor);
   // These two skip connections that have closed.
   Connection* find(uint64_t client);
   template <typename F>
@@ -70,6 +72,8 @@ class ClientSet {
  private:
   static void on_accept(evutil_socket_t listener, short, void* self);
   void accept_all(int listener);
+  // Returns nullptr if maxclients is reached.
+  Connection* admit(int descriptor);
 
   ClientHost& host_;
   std::vector<event*> accept_events_;

@@ -32,7 +32,13 @@ Connection::Connection(ClientHost& host, int descriptor, uint64_t id)
 Connection::~Connection() {
   event_free(read_event_);
   if (write_event_ != nullptr) event_free(write_event_);
-  close(descriptor_);
+  if (owns_descriptor_) close(descriptor_);
+}
+
+void Connection::attach(Gateway& gateway) {
+  want_reads(false);
+  gateway_ = &gateway;
+  owns_descriptor_ = false;
 }
 
 // ---- input
@@ -140,7 +146,7 @@ void Connection::resume() {
 }
 
 void Connection::want_reads(bool wanted) {
-  if (reading_ == wanted) return;
+  if (reading_ == wanted || gateway_ != nullptr) return;
   reading_ = wanted;
   CHECK((wanted ? event_add(read_event_, nullptr) : event_del(read_event_)) == 0);
 }
@@ -173,6 +179,7 @@ uint64_t Connection::open_place() {
   places_.emplace_back();
   places_.back().discard = (session.flags & (kReplyOff | kReplySkip)) != 0;
   places_.back().pending_write = std::exchange(next_command_writes_, false);
+  places_.back().operation = std::exchange(operation, {});
   return next_place() - 1;
 }
 
@@ -217,12 +224,13 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   if (const Unaccounted* const command = target.unaccounted.get()) {
     host_.account(*command->spec, command->arguments.words(), command->elapsed_ns, reply, session.id, host_.index());
   }
+  host_.stats().operations().finish(target.operation, reply);
   if (reply == kReplyOverLimit && !target.discard) return close_for_output_limit();
   const bool refused = is_retryable_error(reply);
   if (std::exchange(target.pending_write, false) && !refused) last_write_place_ = std::max(last_write_place_, number);
   // The rest of a departed client's pipeline must not run when the shard is back.
   if (refused && ended_) session.set(kClosing);
-  target.retryable = refused && !target.discard;
+  target.retryable = refused && !target.discard && gateway_ == nullptr;
   target.ready = !target.retryable;
   if (target.retryable) ++retryable_errors_;
   if (retryable_errors_ > 0) host_.clients().resume_later(*this);
@@ -320,6 +328,11 @@ void Connection::on_writable(evutil_socket_t, short, void* self) {
 void Connection::send() {
   if (dead_) return;
   size_t left = held_.empty() ? output_.size() : static_cast<size_t>(released_ - sent_);
+  if (gateway_ != nullptr) [[unlikely]] {
+    gateway_->on_replies(output_.view().substr(0, left));
+    output_.consume(left);
+    sent_ += std::exchange(left, 0);
+  }
   if (left > 0) {
     // To a client that reads as fast as this writes, one call could go on for milliseconds.
     const ssize_t bytes = ::send(descriptor_, output_.view().data(), std::min(left, kMaxSentBytes), MSG_NOSIGNAL);
@@ -381,6 +394,7 @@ void Connection::close_now() {
   if (writing_) want_writes(false);
   give_up_waiting();
   session.blocked.reset();
+  if (gateway_ != nullptr) std::exchange(gateway_, nullptr)->on_closed();
   host_.clients().retire(*this);
 }
 

@@ -18,7 +18,9 @@
 #include "lmdb-store/journal/journal_format.h"
 #include "resp/output_buffer.h"
 #include "resp/parser.h"
+#include "server/client/gateway.h"
 #include "server/client/session.h"
+#include "server/stats/operation_stats.h"
 #include "server/table/gather.h"
 
 namespace capstan {
@@ -36,9 +38,14 @@ class Connection {
 
   Session session;
   resp::Parser parser;
+  PendingOperation operation;  // of the command that is being dispatched
 
   // Once: addresses, socket options, whether the client may be here at all.
   void open();
+  // Before open(): the gateway reads, writes and closes the socket.
+  void attach(Gateway& gateway);
+  // nullptr: the client speaks RESP, or the connection is dead.
+  const Gateway* gateway() const { return gateway_; }
   // Whether AUTH has to come first.
   void require_authentication(bool required);
 
@@ -137,6 +144,7 @@ class Connection {
     std::unique_ptr<Gather> gather;
     std::unique_ptr<FinishingTransaction> finishing;
     std::unique_ptr<Unaccounted> unaccounted;
+    PendingOperation operation;
   };
   struct Held {
     lmdb_store::Position position;
@@ -175,6 +183,8 @@ class Connection {
 
   ClientHost& host_;
   const int descriptor_;
+  Gateway* gateway_ = nullptr;
+  bool owns_descriptor_ = true;
   event* read_event_;
   event* write_event_ = nullptr;
   bool reading_ = false;

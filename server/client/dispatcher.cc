@@ -61,13 +61,14 @@ std::string_view named_element(const CommandSpec& spec, std::span<const std::str
 }  // namespace
 
 Dispatcher::Dispatcher(ClientHost& host, uint32_t shards)
-    : host_(host), router_(host.turn(), host.executor().shards(), shards) {}
+    : host_(host), router_(host.turn(), host.executor().shards(), shards), meter_(host, host.stats().operations()) {}
 
 unsigned Dispatcher::owner(ShardId shard) const { return shard % host_.workers(); }
 
 size_t Dispatcher::process(Connection& connection, std::string_view input) {
   size_t done = 0;
   watch_.lap_ns();
+  meter_.set_start(watch_.lap_start_ns());
   while (connection.takes_commands() && take_batch(connection, input, done)) {
   }
   if (connection.has_output()) host_.clients().list_output(connection);
@@ -173,6 +174,7 @@ void Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   BasicConsistency consistency = host_.settings().levels.fallback();
   router_.complete(consistency, parsed.spec->flags);
   note_write(connection.session, *parsed.spec, consistency.level);
+  const OperationMeter::Dispatch measured = meter_.measure(connection, *parsed.spec, consistency.level);
   if (host_.executor().runs_at_once(*parsed.shard, *parsed.spec, consistency, connection.session.id) &&
       !consistency.read.is_set()) [[likely]] {
     return run_here(connection, *parsed.spec, parsed.words, *parsed.shard, consistency);
@@ -271,6 +273,7 @@ void Dispatcher::route(Connection& connection, Request& request) {
   router_.complete(request.consistency,
                    CommandChecks::flags_of(session, spec) | (reads_digests ? uint32_t{kReadonly} : 0));
   note_write(session, spec, request.consistency.level);
+  const OperationMeter::Dispatch measured = meter_.measure_and_trace(connection, spec, request.consistency);
   if (const Result<> possible = router_.check_read_quorum(request.consistency); !possible)
     return checks_.reject(connection, possible.error().message, &spec);
   if (spec.scope == Scope::kConnection) {
@@ -328,7 +331,7 @@ void Dispatcher::note_write(Session& session, const CommandSpec& spec, Level lev
 
 void Dispatcher::send_to_shard(Connection& connection, const Request& request, ShardId id) {
   Shard* const shard = host_.executor().shard(id);
-  if (shard != nullptr && request.consistency.is_basic() &&
+  if (shard != nullptr && !request.consistency.needs_task() &&
       host_.executor().runs_at_once(*shard, *request.spec, request.consistency, connection.session.id)) {
     return run_here(connection, *request.spec, request.words, *shard, request.consistency);
   }
@@ -355,7 +358,7 @@ void Dispatcher::scatter(Connection& connection, const Request& request, std::ve
 // To a place that is open already. To other workers as a message in the batch, where that can say everything.
 void Dispatcher::send_part(Connection& connection, const Request& request, ShardId shard,
                            std::span<const std::string_view> words, const RequestOrigin& origin) {
-  if (may_block(*request.spec, words) || host_.executor().shard(shard) != nullptr || !request.consistency.is_basic()) {
+  if (may_block(*request.spec, words) || host_.executor().shard(shard) != nullptr || request.consistency.needs_task()) {
     return host_.submit(owner(shard), begin_task(connection, request, shard, words, origin));
   }
   host_.mailbox().outgoing(owner(shard)).add_command({origin, request.spec, shard, 0, request.consistency}, words);

@@ -11,6 +11,7 @@
 #include "resp/parser.h"
 #include "server/client/command_checks.h"
 #include "server/client/connection.h"
+#include "server/client/operation_meter.h"
 #include "server/execution/router.h"
 #include "server/process/stopwatch.h"
 #include "server/shard/shard.h"
@@ -38,6 +39,7 @@ class Dispatcher {
   // then wait for memory together, too.
   void prefetch(std::span<const Received> received);
 
+  OperationMeter& meter() { return meter_; }
   const Router& router() const { return router_; }
   const ShardMap& shard_map() const { return router_.shard_map(); }
   // The worker that owns a shard.
@@ -95,6 +97,7 @@ class Dispatcher {
   std::vector<lmdb_store::Keyspace::ElementAhead> elements_;  // that these commands name
   std::span<const std::string_view> arguments_;               // of the command that is being run
   Stopwatch watch_;
+  OperationMeter meter_;
   CommandCache commands_;
   CommandChecks checks_{host_, router_, commands_};
 };

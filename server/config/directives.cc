@@ -194,6 +194,19 @@ Result<std::string> parse_sentinel(Words words, const std::string& old) {
   return parse_rules(words, old, [&so_far](Words rule) { return so_far.sentinel.add(rule); });
 }
 
+// ---- HTTP and tracing
+
+Result<std::string> parse_host_patterns(Words words, const std::string&) {
+  return words.size() == 1 && words[0].empty() ? std::string() : lower(join_words(words));
+}
+
+Result<std::string> parse_ratio(Words words, const std::string&) {
+  if (words.size() != 1) return wrong(kWrongCount);
+  const std::optional<double> ratio = resp::parse_double(words[0]);
+  if (!ratio || !(*ratio >= 0 && *ratio <= 1)) return wrong("argument must be a number from 0 to 1");
+  return std::string(words[0]);
+}
+
 // ---- notify-keyspace-events
 
 Result<std::string> parse_events(Words words, const std::string&) {
@@ -282,6 +295,12 @@ constexpr Directive kDirectives[] = {
         [](S& s, V v) { s.eventual_write_quorum = parse_quorum(v).value(); }),
     with(integer("heartbeat", "20", 1, 10'000, [](S& s, V v) { s.heartbeat_ms = number_of<int64_t>(v); }), kFixed),
     memory("hint-limit", "1073741824", 0, kMaxLong, [](S& s, V v) { s.hint_limit = number_of<uint64_t>(v); }),
+    with(own("http-allowed-hosts", "", parse_host_patterns, [](S& s, V v) { s.http_allowed_hosts = split(v); }),
+         kListed),
+    memory("http-max-body-size", "8388608", 1024, 1 << 29,
+           [](S& s, V v) { s.http_max_body_bytes = number_of<uint64_t>(v); }),
+    with(integer("http-port", "0", 0, 65535, [](S& s, V v) { s.http_port = number_of<uint16_t>(v); }), kFixed),
+    integer("http-timeout", "30", 1, kMaxInt, [](S& s, V v) { s.http_timeout_s = number_of<int64_t>(v); }),
     with(integer("io-threads", "", 1, 128, [](S& s, V v) { s.io_threads = number_of<unsigned>(v); }), kFixed),
     with(choice("journal-damage", "stop", "stop truncate",
                 [](S& s, V v) {
@@ -348,6 +367,10 @@ constexpr Directive kDirectives[] = {
     with(yes_no("tls-cluster", "no", [](S& s, V v) { s.tls_cluster = v == "yes"; }), kFixed),
     with(text("tls-key-file", "", [](S& s, V v) { s.tls.key_file = v; }), kFixed),
     with(text("tls-key-file-pass", "", [](S& s, V v) { s.tls.key_password = v; }), kFixed | kSecret),
+    with(text("trace-endpoint", "", [](S& s, V v) { s.trace_endpoint = v; }), kFixed),
+    with(choice("trace-format", "otlp", "otlp zipkin", [](S& s, V v) { s.trace_as_zipkin = v == "zipkin"; }), kFixed),
+    own("trace-sample-ratio", "0.001", parse_ratio,
+        [](S& s, V v) { s.trace_sample_ratio = resp::parse_double(v).value(); }),
     with(text("unixsocket", "", [](S& s, V v) { s.unix_socket = v; }), kFixed),
     with({.name = "unixsocketperm",
           .kind = ValueKind::kOctal,

@@ -45,6 +45,9 @@ struct Settings {
   uint16_t sentinel_port = 0;  // 0: none
   uint16_t announce_redirect_port = 0;
   SentinelOptions sentinel;
+  uint16_t http_port = 0;      // 0: no HTTP
+  std::string trace_endpoint;  // the collector's URL; empty: no tracing
+  bool trace_as_zipkin = false;
   std::string directory = "data";
   unsigned io_threads = 1;
   uint32_t shards = 1;
@@ -89,6 +92,10 @@ struct Settings {
   uint16_t announce_bus_port = 0;
   bool protected_mode = true;
   std::string require_pass;
+  std::vector<std::string> http_allowed_hosts;  // glob patterns, in lower case
+  uint64_t http_max_body_bytes = 8 << 20;
+  int64_t http_timeout_s = 30;
+  double trace_sample_ratio = 0.001;
   uint64_t proto_max_bulk_bytes = 64ull << 20;
   uint64_t proto_inline_max_bytes = 64 << 10;
   uint64_t query_buffer_limit = 1ull << 30;

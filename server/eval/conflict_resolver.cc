@@ -37,6 +37,7 @@ std::string ConflictResolver::choose(const KeyRef& key, ElementKind kind, std::s
   if (strong_ && !(resolution.all_equal && keep_equal)) {
     add_fix(key, kind, id, fix_winner(versions, resolution.chosen, by_dot_));
   }
+  conflicts_read_ += !resolution.all_equal;
   return std::move(resolution.chosen.value);
 }
 

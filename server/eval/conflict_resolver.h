@@ -74,6 +74,8 @@ class ConflictResolver {
   // Takes back the fixes from an earlier part of a long read.
   void restore_fixes(Fixes fixes);
   void reset();
+  // How many values with differing siblings were read since the start.
+  uint64_t conflicts_read() const { return conflicts_read_; }
 
  private:
   const ResolveRule& rule_of(const KeyRef& key) const;
@@ -88,6 +90,7 @@ class ConflictResolver {
   bool ignores_values_ = false;
   bool refused_ = false;
   Fixes fixes_;
+  uint64_t conflicts_read_ = 0;
 };
 
 }  // namespace capstan

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "server/execution/task_tracing.h"
 #include "server/process/stopwatch.h"
 #include "server/shard/shard_quorums.h"
 
@@ -74,7 +75,17 @@ void Executor::submit(std::unique_ptr<Task> task) {
   proceed(std::move(task), outcome, scratch_.view());
 }
 
+void Executor::submit_to(std::string_view node, std::unique_ptr<Task> task) {
+  const Shard& shard = shards_[task->shard];
+  const bool here = !shard.clustered() || node == host_.nodes().me;
+  task->pinned = !here || !shard.serves(Level::kLocal);
+  const std::optional<unsigned> peer = here ? std::nullopt : host_.find_node(node);
+  peer&& host_.peers.connected(*peer) ? forwarder_.send(std::move(task), *peer) : submit(std::move(task));
+}
+
 Outcome Executor::try_now(Task& task, resp::OutputBuffer& out) {
+  if (task.consistency.trace.sampled) [[unlikely]]
+    task.trace = std::make_unique<TaskTrace>(task.consistency.trace, task.shard, task.remote);
   return queues_.contains(ClientShard(task)) ? Outcome::kAgain : attempt(task, out);
 }
 
@@ -86,7 +97,9 @@ Outcome Executor::attempt(Task& task, resp::OutputBuffer& out) {
   }
   if (task.client_departed && waited_ms(task) >= kDepartedGraceMs && admission_.lacks_replica(task)) [[unlikely]]
     return refuse_task(task, out, "CLUSTERDOWN the client closed its connection while the shard was unavailable");
+  if (task.pinned) return refuse_task(task, out, "CLUSTERDOWN the replica is unreachable or still catching up");
   const Admission::Verdict verdict = admission_.check(task);
+  if (task.trace) trace_admission(task, verdict.kind == Admission::Verdict::Kind::kWait);
   if (verdict.kind == Admission::Verdict::Kind::kRefuse) return refuse_task(task, out, verdict.error);
   if (verdict.kind == Admission::Verdict::Kind::kWriteBlindly) return runner_.write_blindly(task, shard, out);
   if (verdict.kind == Admission::Verdict::Kind::kWait) {
@@ -103,7 +116,7 @@ Outcome Executor::attempt(Task& task, resp::OutputBuffer& out) {
   if (!reply_window().admits(task) && !task.state) [[unlikely]]
     return throttle(task, out);
   blocking_.serve();
-  return runner_.run(task, shard, out);
+  return task.trace ? run_traced(host_, runner_, task, shard, out) : runner_.run(task, shard, out);
 }
 
 // A calling node gives up after the timeout. The shard serves the task's level, so kWait does not forward it.

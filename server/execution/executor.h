@@ -56,6 +56,8 @@ class Executor {
   // --- tasks
   // The reply may be delivered before this returns.
   void submit(std::unique_ptr<Task> task);
+  // Runs a LOCAL read on that node's replica, or fails it. A single node ignores the name.
+  void submit_to(std::string_view node, std::unique_ptr<Task> task);
   // The two halves of submit(), for callers that handle kDone themselves.
   Outcome try_now(Task& task, resp::OutputBuffer& out);
   void proceed(std::unique_ptr<Task> task, Outcome outcome, std::string_view reply);

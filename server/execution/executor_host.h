@@ -85,6 +85,8 @@ class ReplySink {
   virtual void account(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
                        std::string_view reply, uint64_t client, unsigned client_worker) = 0;
   virtual void count_forwarded() = 0;
+  // Adds a span that lasts until the current journal batch is synced.
+  virtual void trace_sync(const TraceContext& /*parent*/) {}
 
  protected:
   ~ReplySink() = default;

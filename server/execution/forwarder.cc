@@ -57,6 +57,10 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
   last_call_ = (last_call_ + 1) & ((uint64_t{1} << kCallNumberBits) - 1);
   const uint64_t id = uint64_t{host_.turn.worker()} << kCallNumberBits | last_call_;
   const int64_t now_ms = host_.turn.monotonic_now_ms();
+  if (task->trace) [[unlikely]] {
+    task->consistency.trace = task->trace->enter("forward", SpanKind::kClient).context();
+    task->consistency.trace.sampled = shards_[task->shard].protocol_version() >= kQuorumProtocol;
+  }
   encode_call(id, *task, now_ms, host_.peers.to_peer(node));
   host_.sink.count_forwarded();
   const int64_t deadline_ms = now_ms + call_patience_ms(*task);

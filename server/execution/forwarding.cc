@@ -19,6 +19,7 @@ constexpr std::string_view kAfter = "after";
 constexpr std::string_view kMaxAge = "maxage";
 constexpr std::string_view kMaxReply = "maxreply";
 constexpr std::string_view kSeen = "seen";
+constexpr std::string_view kTraceOption = "trace";
 constexpr std::string_view kWriteQuorum = "w";
 constexpr std::string_view kReadQuorum = "r";
 constexpr std::string_view kInstead = "instead";
@@ -77,6 +78,10 @@ void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
   if (task.max_reply_bytes != resp::Writer::kNoLimit) {
     message.word(kMaxReply);
     message.number(task.max_reply_bytes);
+  }
+  if (task.consistency.trace.sampled) {
+    message.word(kTraceOption);
+    message.word(task.consistency.trace.traceparent());
   }
   if (task.seen) {
     message.word(kSeen);
@@ -163,6 +168,8 @@ bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task&
     (kind == kWriteQuorum ? task.consistency.write : task.consistency.read) = *quorum;
   } else if (kind == kMaxReply) {
     task.max_reply_bytes = std::min(words.number<size_t>(), resp::Writer::kNoLimit);
+  } else if (kind == kTraceOption) {
+    task.consistency.trace = TraceContext::parse(words.next()).value_or(TraceContext());
   } else if (kind == kSeen) {
     task.seen = words.value<Clock>();
   } else if (kind == kBlocked) {

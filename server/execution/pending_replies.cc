@@ -101,6 +101,7 @@ void PendingReplies::release_completed(Shard& shard, std::deque<Reply>& queue) {
     if (fate != ReplyFate::kTrue) {
       give_up(shard, reply, reply.completion.gate.wrote && fate == ReplyFate::kUnknown ? kLeaderLostError : kTryAgain);
     } else if (reply.write.is_set()) {
+      if (reply.task && reply.task->trace) reply.task->trace->enter("quorum.write");
       if (reply.round == 0 && shard.clustered()) reply.round = shard.quorums()->begin_write();
       std::deque<Reply>& next = quorum_queue(*by_shard_[shard.id()], reply.write, reply.level);
       next.push_back(std::move(reply));

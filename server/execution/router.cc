@@ -50,6 +50,7 @@ void Router::strengthen(Consistency& into, const Consistency& other) const {
   into.timeout_ms = tighter(into.timeout_ms, other.timeout_ms);
   into.max_age_ms = tighter(into.max_age_ms, other.max_age_ms);
   into.session |= other.session;
+  if (!into.trace.is_set()) into.trace = other.trace;
   into.after = merge_tokens(into.after, other.after);
 }
 

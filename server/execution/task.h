@@ -13,6 +13,7 @@
 #include "quorum/clock.h"
 #include "quorum/coordinator.h"
 #include "resp/writer.h"
+#include "server/stats/task_trace.h"
 #include "server/table/command.h"
 #include "server/table/level.h"
 #include "server/table/once.h"
@@ -91,6 +92,9 @@ struct Task : RequestOrigin {
   // Of another node's client: it is not sent on, and answered to that node (forwarding.h). reply_to.worker is then the
   // node's number, reply_to.part that of the connection to it.
   bool remote = false;
+  // It was meant for one node, and fails instead of running anywhere else.
+  bool pinned = false;
+  std::unique_ptr<TaskTrace> trace;  // if it is sampled
 
   // While it waits.
   std::unique_ptr<CommandState> state;

@@ -15,6 +15,8 @@
 
 #include "server/config/config.h"
 #include "server/config/descriptor_limit.h"
+#include "server/http/listener.h"
+#include "server/http/trace_exporter.h"
 #include "server/node/memory_shares.h"
 #include "server/process/log.h"
 #include "server/replication/replica.h"
@@ -91,6 +93,7 @@ Node::Node(SettingsSnapshot settings)
       last_save_ms_(started_ms_) {}
 
 Node::~Node() {
+  http_listeners_.clear();
   // The pools' jobs read and write the shards' environments; nobody waits for what they found.
   peers_.reset();
   flush_thread_.reset();
@@ -127,6 +130,9 @@ Result<> Node::start() {
   auto directory = DataDirectory::open(settings_->directory, {settings_->shards, clustered, truncates && !clustered});
   if (!directory) return directory.error();
   directory_ = std::move(*directory);
+  Result<std::unique_ptr<TraceExporter>> exporter = TraceExporter::start(*settings_);
+  if (!exporter) return exporter.error();
+  trace_exporter_ = std::move(*exporter);
   read_pool_ = std::make_unique<lmdb_store::ReadPool>(settings_->read_threads);
   flush_thread_ = std::make_unique<lmdb_store::FlushThread>();
   for (unsigned i = 0; i < settings_->io_threads; ++i) {
@@ -247,15 +253,27 @@ Result<> Node::open_listeners() {
   for (const auto& [port, kind] : ports) {
     if (port == 0) continue;
     for (const std::string& address : settings_->bind) {
-      const Result<> listening = listen_tcp(address, port, kind);
+      const auto take = [listener = kind](Worker& worker, int socket) { worker.clients().listen_on(socket, listener); };
+      const Result<> listening = listen_tcp(address, port, take);
       if (!listening) return listening.error();
     }
   }
+  if (Result<> listening = listen_http(); !listening) return listening;
   return settings_->unix_socket.empty() ? Result<>() : listen_unix();
 }
 
+Result<> Node::listen_http() {
+  if (settings_->http_port == 0) return {};
+  for (const auto& worker : workers_) http_listeners_.push_back(std::make_unique<http::Listener>(worker->host()));
+  const auto take = [this](Worker& worker, int descriptor) { http_listeners_[worker.index()]->listen_on(descriptor); };
+  for (const std::string& address : settings_->bind) {
+    if (Result<> listening = listen_tcp(address, settings_->http_port, take); !listening) return listening;
+  }
+  return {};
+}
+
 // "-" in front: an address that this machine does not have is left out. "*" and "::*" are the wildcards.
-Result<> Node::listen_tcp(const std::string& given, uint16_t port_number, ListenerKind kind) {
+Result<> Node::listen_tcp(const std::string& given, uint16_t port_number, absl::FunctionRef<void(Worker&, int)> take) {
   const bool optional = given.starts_with('-');
   const std::string address = given.substr(optional ? 1 : 0);
   const bool any = address == "*" || address == "::*";
@@ -276,7 +294,7 @@ Result<> Node::listen_tcp(const std::string& given, uint16_t port_number, Listen
     const int descriptor = open_socket(found->ai_addr, found->ai_addrlen, settings_->tcp_backlog, worker->index() == 0);
     if (descriptor < 0 && optional && (errno == EADDRNOTAVAIL || errno == EAFNOSUPPORT)) return {};
     if (descriptor < 0) return system_error(errno, "cannot bind " + name);
-    worker->clients().listen_on(descriptor, kind);
+    take(*worker, descriptor);
   }
   return {};
 }

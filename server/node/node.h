@@ -22,6 +22,11 @@
 
 namespace capstan {
 
+class TraceExporter;
+namespace http {
+class Listener;
+}
+
 class Node {
  public:
   // Locks the data directory, recovers the shards from the journals, binds the sockets. Nothing is served yet.
@@ -95,7 +100,9 @@ class Node {
   Result<> open_journals();
   std::optional<Shard::GroupOptions> group_options() const;
   Result<> open_listeners();
-  Result<> listen_tcp(const std::string& address, uint16_t port_number, ListenerKind kind);
+  Result<> listen_http();
+  // Opens one socket per worker, and passes each to `take`.
+  Result<> listen_tcp(const std::string& address, uint16_t port_number, absl::FunctionRef<void(Worker&, int)> take);
   Result<> listen_unix();
 
   mutable std::mutex settings_mutex_;
@@ -104,6 +111,8 @@ class Node {
   std::string run_id_;
   std::unique_ptr<DataDirectory> directory_;
   lmdb_store::JournalRecovery recovery_;
+  std::unique_ptr<TraceExporter> trace_exporter_;
+  std::vector<std::unique_ptr<http::Listener>> http_listeners_;  // by worker
   std::unique_ptr<lmdb_store::ReadPool> read_pool_;
   std::unique_ptr<lmdb_store::FlushThread> flush_thread_;
   ShardId shards_ = 0;

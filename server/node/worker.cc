@@ -74,6 +74,7 @@ void Worker::end_turn() {
   groups_written();
   serve_sync_waiters();
   release_held();
+  stats().operations().end_turn(journal_->written(), journal_->synced(), needs_sync);
   clients().send(journal_->written(), needs_sync);
   host_.mailbox().send(journal_->written(), needs_sync);
   more_to_do_ |= executor().turn(now_ms());

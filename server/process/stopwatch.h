@@ -17,6 +17,7 @@ class Stopwatch {
     since_ns_ = now_ns;
     return elapsed_ns;
   }
+  int64_t lap_start_ns() const { return since_ns_; }
 
  private:
   int64_t since_ns_;

@@ -225,6 +225,7 @@ const CommandSpec* find_subcommand(const CommandSpec& container, std::string_vie
 std::span<const CommandSpec> string_commands();     // strings as a whole
 std::span<const CommandSpec> substring_commands();  // parts of strings
 std::span<const CommandSpec> increment_commands();  // strings that are numbers
+std::span<const CommandSpec> versioned_commands();  // strings with their versions
 std::span<const CommandSpec> bitmap_commands();
 std::span<const CommandSpec> bitfield_commands();
 std::span<const CommandSpec> hyperloglog_commands();

@@ -22,6 +22,7 @@ constexpr Family kFamilies[] = {
     string_commands,
     substring_commands,
     increment_commands,
+    versioned_commands,
     bitmap_commands,
     bitfield_commands,
     key_commands,

@@ -18,7 +18,7 @@ constexpr std::pair<std::string_view, Quorum::Kind> kQuorumNames[] = {
 
 Error invalid(std::string message) { return Error{ErrorCode::kInvalid, "ERR " + std::move(message)}; }
 
-enum class Option { kNone, kWrite, kRead, kTimeout, kMaxAge, kAfter, kSession, kId };
+enum class Option { kNone, kWrite, kRead, kTimeout, kMaxAge, kAfter, kSession, kId, kTrace };
 
 // How many values follow the option's word.
 struct OptionSpec {
@@ -27,9 +27,10 @@ struct OptionSpec {
   size_t values;
 };
 constexpr OptionSpec kOptions[] = {
-    {"W", Option::kWrite, 1},       {"R", Option::kRead, 1},      {"TIMEOUT", Option::kTimeout, 1},
-    {"MAXAGE", Option::kMaxAge, 1}, {"AFTER", Option::kAfter, 1}, {"SESSION", Option::kSession, 0},
-    {"ID", Option::kId, 2},
+    {"W", Option::kWrite, 1},         {"R", Option::kRead, 1},
+    {"TIMEOUT", Option::kTimeout, 1}, {"MAXAGE", Option::kMaxAge, 1},
+    {"AFTER", Option::kAfter, 1},     {"SESSION", Option::kSession, 0},
+    {"ID", Option::kId, 2},           {"TRACEPARENT", Option::kTrace, 1},
 };
 
 const OptionSpec* find_option(std::string_view word) {
@@ -81,6 +82,9 @@ Result<> set_option(Consistency& to, const OptionSpec& spec, std::span<const std
       to.id = RequestId{std::string(values[0]), static_cast<uint64_t>(*serial)};
       return {};
     }
+    case Option::kTrace:
+      to.trace = TraceContext::parse(values[0]).value_or(TraceContext());
+      return to.trace.is_set() ? Result<>() : invalid("TRACEPARENT needs a W3C traceparent");
     case Option::kNone:
       break;
   }
@@ -147,6 +151,7 @@ std::string Consistency::to_string() const {
   if (max_age_ms >= 0) text += " MAXAGE " + std::to_string(max_age_ms);
   if (!after.empty()) text += " AFTER " + after;
   if (session) text += " SESSION";
+  if (trace.is_set()) text += " TRACEPARENT " + trace.traceparent();
   if (id) text += " ID " + id->client + " " + std::to_string(id->serial);
   return text;
 }

@@ -12,6 +12,7 @@
 
 #include "base/result.h"
 #include "quorum/preference_list.h"
+#include "server/stats/trace_context.h"
 #include "server/table/once.h"
 
 namespace capstan {
@@ -40,8 +41,10 @@ struct Consistency : BasicConsistency {
   bool session = false;
   std::string after;  // a token; empty: none
   std::optional<RequestId> id;
+  TraceContext trace;  // the parent of the spans that the request causes next
 
   bool is_basic() const { return max_age_ms < 0 && !session && after.empty() && !id; }
+  bool needs_task() const { return !is_basic() || trace.sampled; }
   // Nothing but the level is asked for.
   bool plain() const;
   // As a client would type it: "EVENTUAL W 2 TIMEOUT 100".

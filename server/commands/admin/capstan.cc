@@ -1,7 +1,9 @@
 // CAPSTAN: about the cluster in its own words, for people.
 #include "server/client/session.h"
+#include "server/commands/admin/info.h"
 #include "server/commands/admin/maintenance.h"
 #include "server/commands/admin/repair.h"
+#include "server/commands/admin/replica_view.h"
 #include "server/commands/admin/topology_reply.h"
 #include "server/commands/data/arguments.h"
 #include "server/commands/data/help.h"
@@ -75,6 +77,10 @@ Outcome help(Call& call) {
                         "    Returns the unused disk space of one shard on this node, or of all.",
                         "HINTS",
                         "    The hints that this node stores for unreachable replicas, by shard.",
+                        "KEY <key>",
+                        "    The key's type, version, TTL and siblings on each of its replicas.",
+                        "METRICS",
+                        "    This node's metrics in Prometheus' text format.",
                         "NODES",
                         "    The nodes as they are configured, and how many shards each leads and follows; none if",
                         "    this server is a single node.",
@@ -122,6 +128,27 @@ constexpr CommandSpec kSubcommands[] = {
      .since = "capstan",
      .complexity = "O(N) for N shards",
      .summary = "Lists the hints that this node stores for unreachable replicas",
+     .tips = kTips},
+    {.name = "key",
+     .arity = 3,
+     .flags = kStale | kNoMulti | kAfterOthers,
+     .keys = {2, 2, 1},
+     .run = capstan_key,
+     .key_use = "RO ACCESS",
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N replicas and siblings",
+     .summary = "Shows a key as each of its replicas has it",
+     .syntax = "<key:key>",
+     .tips = kTips},
+    {.name = "metrics",
+     .arity = 2,
+     .flags = kStale,
+     .run = capstan_metrics,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N shards and clients",
+     .summary = "Replies this node's metrics in Prometheus' text format",
      .tips = kTips},
     {.name = "nodes",
      .arity = 2,

@@ -94,7 +94,7 @@ constexpr CommandSpec kCommands[] = {
      .summary = "Chooses the consistency level of one command, or of the connection",
      .syntax = "GET|RESET|TOKEN|STRONG|EVENTUAL|LOCAL [W <replicas:string>] [R <replicas:string>] "
                "[TIMEOUT <milliseconds:integer>] [MAXAGE <milliseconds:integer>] [AFTER <token:string>] [SESSION] "
-               "[ID <client:string> <serial:integer>] [<command:string> …]"},
+               "[ID <client:string> <serial:integer>] [TRACEPARENT <traceparent:string>] [<command:string> …]"},
     {.name = "readonly",
      .arity = 1,
      .flags = kLoading | kStale | kFast,

@@ -1,4 +1,6 @@
 // INFO: asks every worker for its figures, then writes the sections that were asked for.
+#include "server/commands/admin/info.h"
+
 #include <algorithm>
 #include <memory>
 #include <set>
@@ -6,6 +8,7 @@
 #include <vector>
 
 #include "server/admin/info_sections.h"
+#include "server/admin/metrics.h"
 #include "server/commands/admin/topology_reply.h"
 #include "server/node/node.h"
 #include "server/process/text.h"
@@ -54,26 +57,32 @@ std::vector<ShardStatus> statuses(const NodeReport& report) {
   return all;
 }
 
-Outcome info(Call& call) {
+Outcome reply_from_report(Call& call, const std::function<std::string(const InfoContext&)>& text_of) {
   const SentinelView::Client client{call.session->listener, call.session->local_address};
-  const auto choose = client.listener == ListenerKind::kSentinel ? sentinel_sections : chosen_sections;
-  const std::vector<const InfoSection*> sections = choose(call.args.subspan(1));
   const LaterReply later(*call.session);
-  gather_report(worker_of(*call.session), [sections, client, later](Worker& worker, const NodeReport& report) {
-    InfoText text;
+  gather_report(worker_of(*call.session), [text_of, client, later](Worker& worker, const NodeReport& report) {
     const SettingsSnapshot settings = worker.node().settings();
     const Topology topology = topology_of(worker, statuses(report));
     const InfoContext context{worker.node(), *settings, report, topology, memory_use(), worker.now_ms(), client};
+    resp::OutputBuffer out;
+    resp::Writer writer(out, later.protocol());
+    const std::string text = text_of(context);
+    client.listener == ListenerKind::kSentinel ? writer.bulk(text) : writer.verbatim("txt", text);
+    later.send(out.view());
+  });
+  return Outcome::kLater;
+}
+
+Outcome info(Call& call) {
+  const auto choose = call.session->listener == ListenerKind::kSentinel ? sentinel_sections : chosen_sections;
+  return reply_from_report(call, [sections = choose(call.args.subspan(1))](const InfoContext& context) {
+    InfoText text;
     for (const InfoSection* const section : sections) {
       text.title(section->title);
       section->write(text, context);
     }
-    resp::OutputBuffer out;
-    resp::Writer writer(out, later.protocol());
-    client.listener == ListenerKind::kSentinel ? writer.bulk(text.text()) : writer.verbatim("txt", text.text());
-    later.send(out.view());
+    return text.text();
   });
-  return Outcome::kLater;
 }
 
 constexpr CommandSpec kCommands[] = {
@@ -91,6 +100,8 @@ constexpr CommandSpec kCommands[] = {
 };
 
 }  // namespace
+
+Outcome capstan_metrics(Call& call) { return reply_from_report(call, metrics_text); }
 
 std::span<const CommandSpec> info_commands() { return kCommands; }
 
