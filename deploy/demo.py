@@ -1,10 +1,8 @@
 #!/usr/bin/env python3
 """Shows the three consistency levels through a network partition, on a temporary cluster of three nodes."""
 import argparse
-import contextlib
 import os
 import pathlib
-import signal
 import sys
 from collections.abc import Callable
 
@@ -13,9 +11,8 @@ sys.path.insert(0, str(ROOT / "redis-tests"))
 from cluster import Cluster, Node  # noqa: E402
 from harness import wait_for  # noqa: E402
 from resp import Closed, Reply  # noqa: E402
+from temporary_cluster import temporary_cluster  # noqa: E402
 
-DIRECTIVES = {"bind": "127.0.0.1", "io-threads": 1, "journal-segment-size": "4mb", "election-timeout": 500}
-STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 DEADLINE_S = 30
 
 
@@ -97,29 +94,9 @@ def healed(cluster: Cluster) -> None:
     show(n3, "CONSISTENCY STRONG GET cart")
 
 
-def ignore_stop_signals() -> None:
-    """Keeps a second Ctrl-C from interrupting the clean-up."""
-    for number in STOP_SIGNALS:
-        signal.signal(number, signal.SIG_IGN)
-
-
 def run(server: str) -> None:
-    with contextlib.ExitStack() as cleanup:
-        # Signals are deferred until every directory and process is registered for the clean-up.
-        deferred: list[int] = []
-        for number in STOP_SIGNALS:
-            signal.signal(number, lambda received, _: deferred.append(received))
-        cluster = cleanup.enter_context(Cluster(server, 3, DIRECTIVES, network="proxies", start=False))
-        cleanup.callback(ignore_stop_signals)
-        for node in cluster.nodes:
-            node.spawn()
-        for number in STOP_SIGNALS:
-            signal.signal(number, lambda received, _: sys.exit(128 + received))
-        if deferred:
-            signal.raise_signal(deferred[0])
+    with temporary_cluster(server, 3) as cluster:
         narrate("Starting " + ", ".join(f"{node} on {node.host}:{node.port}" for node in cluster.nodes) + ".")
-        for node in cluster.nodes:
-            node.wait_ready()
         for scene in (healthy, partitioned, healed):
             scene(cluster)
     narrate("The cluster and its data are gone. `./capstan up --shards 1` starts one that stays.")
