@@ -59,3 +59,16 @@ def test_status_self_test_and_repair(context):
     wait_for(lambda: "node n3 has failed" in admin(context, first, "status").stdout, "n3 has failed", DEADLINE_S)
     assert not report(context, first, "self-test")["ok"]
     assert not report(context, first, "repair", "0")["ok"]
+
+
+def test_key_on_every_replica(context):
+    cluster = context.cluster(3, CALM)
+    first = cluster.nodes[0]
+    cluster.insist(first, "SET", "k", b"\x1b\xff")
+    cluster.wait_converged()
+    replicas = until_ok(context, first, "key", "k")["replicas"]
+    assert [replica["siblings"][0]["value"] for replica in replicas] == [{"hex": "1bff"}] * 3
+    assert "\\x1b\\xff" in admin(context, first, "key", "k").stdout
+    assert until_ok(context, first, "key", "-n", "1", "k")["replicas"][0]["type"] == "none"
+    cluster.nodes[2].kill()
+    assert "Not all replicas answered" in admin(context, first, "key", "k").stdout

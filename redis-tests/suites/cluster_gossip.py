@@ -41,6 +41,7 @@ def test_a_frozen_node_is_dead_and_one_behind_a_broken_link_is_alive(context):
     third.pause()
     for viewer in (first, second):
         wait_for_view(viewer, third, health="dead")
+    wait_for(lambda: b"failed" in first.call("CAPSTAN", "NODES").plain()[2], "n3 is reported", DEADLINE_S)
     cluster.bridge(second)
     third.resume()
     wait_for_view(first, third, health="alive")
@@ -63,9 +64,9 @@ def first_event(writer, subscriber, channel):
 
 
 def test_each_node_gets_the_keyspace_events_that_it_asks_for(context):
-    cluster = context.cluster(directives={"io-threads": "2", "shards": "4"})
+    cluster = context.cluster(directives={"io-threads": "2"})
     wait_until_linked(cluster)
-    leader = cluster.leader_of("k")
+    leader = cluster.wait_for_leader()
     first, second = cluster.others(leader)
     first.call("CONFIG", "SET", "notify-keyspace-events", "E$")
     assert first_event(leader, first, "*") == [b"__keyevent@0__:set", b"k"]
@@ -125,6 +126,7 @@ def test_a_node_is_found_at_its_announced_address(context):
     last.directives["cluster-announce-ip"] = last.host
     last.start()
     wait_until_linked(cluster)
+    wait_for(lambda: last.host.encode() in first.call("CLUSTER", "NODES").value, "clients learn it", DEADLINE_S)
     cluster.wait_until_serves()
 
 

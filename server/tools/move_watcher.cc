@@ -33,11 +33,13 @@ void MoveWatcher::wait(const Finished& finished) {
 }
 
 void MoveWatcher::show(const Json& moves) {
-  double remaining = 0;  // in shards
+  constexpr double kCopyShare = 0.9;  // the rest of a move is the membership change
+  double remaining = 0;               // in shards
   std::set<std::string> awaited;
   for (const Json& move : moves) {
     shards_.insert(move.at("shard").get<int64_t>());
-    remaining += 1 - std::min(1.0, move.at("keys-copied").get<double>() / std::max(1.0, move.at("keys").get<double>()));
+    remaining += 1 - kCopyShare * std::min(1.0, move.at("keys-copied").get<double>() /
+                                                    std::max(1.0, move.at("keys").get<double>()));
     for (const Json& node : move.at("waiting-for")) awaited.insert(node.get<std::string>());
   }
   if (shards_.empty()) return bar_.show(0, "waiting for the cluster");

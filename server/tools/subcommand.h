@@ -15,7 +15,7 @@ struct GlobalOptions {
   bool json = false;
 };
 
-struct Report {
+struct Report {    // NOLINT(bugprone-exception-escape): Json's null constructor does not throw
   bool ok = true;  // decides the exit status
   Json fields;     // for --json
   std::string text;
