@@ -1,0 +1,41 @@
+"""Unmodified job queues and a lock library on three nodes, before and after the leader is killed."""
+
+import os
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+from cluster import CALM
+
+from suites.clients import NODE, install_node_packages
+from suites.cluster_conflicts import wait_until_upgraded
+from suites.manual import output_of
+
+PROGRAMS = os.path.join(os.path.dirname(__file__), "..", "applications")
+# Each takes a URL and a number, and prints twice the number.
+JOBS = {
+    "Celery": [sys.executable, os.path.join(PROGRAMS, "celery_job.py")],
+    "RQ": [sys.executable, os.path.join(PROGRAMS, "rq_job.py")],
+    "Sidekiq": ["ruby", os.path.join(PROGRAMS, "sidekiq_job.rb")],
+    "BullMQ": ["node", os.path.join(NODE, "bullmq_job.mjs")],
+    "Redlock": ["node", os.path.join(NODE, "redlock_job.mjs")],
+}
+
+
+def run_jobs(node, number):
+    arguments = ["redis://%s:%d" % (node.host, node.port), str(number)]
+    with ThreadPoolExecutor(len(JOBS)) as pool:
+        printed = dict(zip(JOBS, pool.map(lambda command: output_of(command + arguments), JOBS.values())))
+    assert printed == dict.fromkeys(JOBS, "%d\n" % (2 * number))
+
+
+def test_jobs_run_before_and_after_a_failover(context):
+    install_node_packages()
+    cluster = context.cluster(directives={**CALM, "stall-timeout": "9000"})
+    leader = cluster.settle()
+    wait_until_upgraded(cluster)
+    cluster.wait_until_serves()
+    run_jobs(cluster.others(leader)[0], 10)
+    leader.kill()
+    successor = cluster.wait_for_leader()
+    cluster.wait_until_serves()
+    run_jobs(cluster.others(leader, successor)[0], 11)
