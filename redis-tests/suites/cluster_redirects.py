@@ -55,6 +55,16 @@ def test_moved(context):
             assert node.call("GET", key).value == (b"2" if node is leader else b"1")
 
 
+def test_functions_are_loaded_through_every_master(context):
+    _, leaders = emptied(context)
+    code = "#!lua name=lib\nredis.register_function('first', function(keys) return keys[1] end)"
+    for key, leader in zip(KEYS, leaders):
+        assert call(leader, REDIRECT, "FUNCTION", "LOAD", code).value == b"lib"
+        assert call(leader, REDIRECT, "FCALL", "first", 1, key).value == key
+    assert call(leaders[1], REDIRECT, "FCALL", "first", 1, KEYS[0]).raw == moved(SLOTS[0], leaders[0])
+    assert [call(leader, REDIRECT, "FUNCTION", "DELETE", "lib").value for leader in leaders] == [b"OK"] * 3
+
+
 def test_moved_aborts_a_transaction(context):
     _, leaders = emptied(context)
     with connect(leaders[1], REDIRECT) as client:
