@@ -52,7 +52,7 @@ class RedisPy:
         assert first_success(lambda attempt: self.aborts(prefix + "w", attempt))
 
     def push(self, key):
-        self.client.exists(key)  # a cluster pipeline does not look for a new primary
+        self.client.type(key)  # a cluster pipeline does not look for a new primary
         with self.client.pipeline(transaction=False) as pipe:
             for number in NUMBERS:
                 pipe.rpush(key, number)
@@ -62,7 +62,7 @@ class RedisPy:
     def aborts(self, key, value):
         owner = self.client
         if isinstance(owner, redis.RedisCluster):  # which has transactions only on a node's own connection
-            owner.exists(key)
+            owner.type(key)
             owner = owner.get_redis_connection(owner.get_node_from_key(key))
         with owner.pipeline() as pipe, contextlib.suppress(redis.WatchError):
             pipe.watch(key)
