@@ -14,6 +14,7 @@ endif()
 
 option(CAPSTAN_TESTS "build the unit tests" ON)
 option(CAPSTAN_WERROR "treat warnings as errors" OFF)
+option(CAPSTAN_FUZZ "build the fuzz targets (clang only)" OFF)
 set(CAPSTAN_SANITIZE "" CACHE STRING "sanitizers to build with: address,undefined or thread; empty for none")
 
 find_program(CCACHE ccache)
@@ -52,6 +53,10 @@ endif()
 if(CAPSTAN_SANITIZE)
   add_compile_options(-fsanitize=${CAPSTAN_SANITIZE} -fno-sanitize-recover=all)
   add_link_options(-fsanitize=${CAPSTAN_SANITIZE})
+endif()
+if(CAPSTAN_FUZZ)
+  add_compile_options(-fsanitize=fuzzer-no-link)
+  add_link_options(-fsanitize=fuzzer-no-link)
 endif()
 include_directories(${CMAKE_SOURCE_DIR})
 

@@ -35,7 +35,7 @@ MAY_INCLUDE = {
 # Subfolders, lowest layer first. Production code includes only its own subfolder and earlier ones.
 LAYERS = {
     "server": ["process", "stats", "eval", "table", "commands/data", "scripting", "config", "replication", "inspect",
-               "shard", "execution", "client", "http", "node", "admin", "commands/admin", "tools", "testing"],
+               "shard", "execution", "client", "http", "node", "admin", "commands/admin", "tools", "testing", "testing/fuzz"],
     "lmdb-store": ["io", "journal", "backend", "rows", "collections", "keyspace", "tools", "testing"],
 }
 

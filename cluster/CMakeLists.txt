@@ -12,5 +12,5 @@ target_link_libraries(capstan-cluster PUBLIC capstan-consensus capstan-resp caps
 capstan_tests(cluster handshake_test.cc link_test.cc links_test.cc tls_context_test.cc
     BATCH link_health_test.cc swim_test.cc
     BATCH address_test.cc channel_test.cc membership_planner_test.cc message_codec_test.cc replica_placement_test.cc
-          ring_test.cc version_negotiation_test.cc
+          ring_test.cc run_history_test.cc version_negotiation_test.cc
     BATCH founding_test.cc nodes_test.cc)

@@ -7,7 +7,6 @@ if(CAPSTAN_TESTS)
 endif()
 
 # cmake -DCAPSTAN_FUZZ=ON -DCMAKE_CXX_COMPILER=clang++ …; then bin/resp-parser-fuzz [corpus] [-max_total_time=60]
-option(CAPSTAN_FUZZ "build the fuzz targets (clang only)" OFF)
 if(CAPSTAN_FUZZ)
   add_executable(resp-parser-fuzz parser_fuzz.cc glob.cc inline.cc number.cc parser.cc reply.cc)
   target_link_libraries(resp-parser-fuzz PRIVATE capstan-base)

@@ -71,6 +71,22 @@ def test_backups_of_stopped_nodes(context):
     expect_rejoin(cluster, node, "in the copy", "later")
 
 
+def test_crashes_are_never_taken_for_missing_or_outdated_data(context):
+    """Also while a node starts, recycles segments or changes its number of workers."""
+    cluster = context.cluster(directives={"shards": 3, "journal-limit": "4mb", "journal-segment-size": "1mb"})
+    for _ in range(40 if context.deep else 3):
+        node = context.random.choice(cluster.nodes)
+        for key in range(context.random.randrange(40)):
+            cluster.insist(node, "SET", key, "v" * 200_000)
+        node.kill()
+        node.directives["io-threads"] = context.random.randint(1, 3)
+        node.spawn()
+        files = context.random.randint(4, 22)
+        wait_for(lambda: len(os.listdir("/proc/%d/fd" % node.pid)) >= files, "the start is under way", 60, 0.001)
+        cluster.wait_until_serves(node.crash())
+    assert not any("outdated" in node.log() for node in cluster.nodes)
+
+
 def test_another_number_of_shards_is_refused(context):
     cluster = context.cluster(directives={"shards": 2})
     node = cluster["n3"]
@@ -86,14 +102,15 @@ def test_another_number_of_shards_is_refused(context):
 
 def test_a_write_that_was_lost_with_its_only_copy(context):
     """WAITSETTLED does not confirm it, and the disk that has it cannot bring it back after its writer's retirement."""
-    cluster, (home, *others), (entry, spare) = homes_and_fallbacks(context, {"sloppy": "no"})
-    cluster.partition([home, entry], [*others, spare])
+    cluster, (home, *others), (entry, _) = homes_and_fallbacks(context, {"sloppy": "no"})
+    for node in others:
+        node.kill()
     with entry.connect() as client:
         wait_for(lambda: not client.call(*local("TIMEOUT", 500, "SET", "lost", "v")).is_error, "the write", 60)
         home.kill()
         copy_directory(home)
         lose_disk(home)
-        cluster.mend()
+        cluster.start()
         wait_for(lambda: votes(home), "the new disk votes", 60)
         assert wait_for(lambda: client.call("GET", "lost").is_null, "the writer is retired", 60)
         assert client.call("WAITSETTLED", 0).value == 0

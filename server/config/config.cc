@@ -196,6 +196,7 @@ std::vector<std::string_view> Configuration::unused_sentinel_options() const {
 Result<Settings> Configuration::settings(uint64_t machine_memory_bytes) const {
   DirectiveValues values = values_;
   std::string& directory = values[directive_number(*find_directive("dir"))];
+  if (directory.empty()) return wrong("dir must not be empty");
   directory = std::filesystem::absolute(directory).lexically_normal().string();
   Result<Settings> settings = make_settings(std::move(values), machine_memory_bytes);
   if (!settings) return settings;

@@ -222,6 +222,7 @@ std::vector<std::string> directive_lines(const Directive& directive, const std::
   if (value.empty()) return {name + " \"\""};
   std::vector<std::string> lines = {name};
   const std::vector<std::string> words = split_words(value).value();
+  if (words.size() == 1) return {name + " " + quote_word(value)};  // parse_value() splits a single word again
   for (const std::string& word : words) {
     if (word == ";" && directive.has(kRepeated)) {
       lines.push_back(name);

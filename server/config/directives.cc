@@ -103,14 +103,15 @@ std::vector<std::vector<std::string>> rules_of(std::string_view value) {
 // `check` sees the words of one rule.
 template <typename Check>
 Result<std::string> parse_rules(Words words, const std::string& old, Check check) {
-  const std::string added = join_words(words);
-  const std::vector<std::vector<std::string>> rules = rules_of(added);
+  const std::vector<std::vector<std::string>> rules = rules_of(join_words(words));
+  std::string value = old;
   if (rules.empty()) return wrong(kWrongCount);
   for (const std::vector<std::string>& rule : rules) {
     const Result<> checked = check(Words(views_of(rule)));
     if (!checked) return checked.error();
+    value += (value.empty() ? "" : " ; ") + join_words(views_of(rule));
   }
-  return old.empty() ? added : old + " ; " + added;
+  return value;
 }
 
 Result<std::string> parse_consistency_rules(Words words, const std::string& old) {

@@ -173,7 +173,7 @@ bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task&
   } else if (kind == kSeen) {
     task.seen = words.value<Clock>();
   } else if (kind == kBlocked) {
-    task.blocked_since_ms = now_ms - words.number<int64_t>();
+    task.blocked_since_ms = now_ms - std::max<int64_t>(words.number<int64_t>(), 0);
     task.state = std::make_unique<Awaited>();
   } else if (kind == kResume && task.state) {
     static_cast<Awaited&>(*task.state).resume_point = words.next();

@@ -1,0 +1,102 @@
+// Input: the words of a message between nodes, or the name and the bytes of a binary value that messages carry. It
+// covers decoding only: peers are authenticated, and Raft trusts a well-formed message.
+#include "cluster/message_codec.h"
+#include "cluster/run_history.h"
+#include "cluster/swim_message.h"
+#include "quorum/hint_messages.h"
+#include "quorum/probe.h"
+#include "quorum/repair_message.h"
+#include "server/execution/forwarding.h"
+#include "server/replication/writer_messages.h"
+#include "server/testing/fuzz/targets.h"
+
+namespace capstan::fuzz {
+namespace {
+
+template <typename T>
+bool survives_encoding(std::string_view input) {
+  Decoder in(input);
+  const T value = T::decode(in);
+  if (!in.done()) return false;
+  const std::string bytes = encoded(value);
+  Decoder again(bytes);
+  CHECK(encoded(T::decode(again)) == bytes && again.done());
+  return true;
+}
+
+bool run_value(std::string_view name, std::string_view bytes) {
+  if (name == "probe") return survives_encoding<Probe>(bytes);
+  if (name == "reply") return survives_encoding<ProbeReply>(bytes);
+  if (name == "hints") return survives_encoding<HintBatch>(bytes);
+  if (name == "repair") return survives_encoding<RepairMessage>(bytes);
+  if (name == "retired") return survives_encoding<RetiredWriters>(bytes);
+  if (name == "history") return survives_encoding<cluster::RunHistory>(bytes);
+  if (name == "gossip") return cluster::SwimMessage::decode(bytes).has_value();
+  return name == "members" && consensus::Configuration::decode(bytes).ok();
+}
+
+bool run_call(std::span<const std::string_view> words) {
+  resp::OutputBuffer out;
+  const Result<std::unique_ptr<Task>> task = decode_call(words, 1000);
+  if (task) encode_refusal(**task, out);
+  if (!task && task.error().code == ErrorCode::kNotFound) encode_unsupported(words, "n1", out);
+  return task.ok();
+}
+
+bool run_answer(std::span<const std::string_view> words) {
+  const Result<Answer> answer = decode_answer(words);
+  if (!answer) return false;
+  Task tasks[3];
+  tasks[0].payload = Transaction();
+  tasks[1].payload = DigestRequest();
+  tasks[2].payload = HoldersRequest();
+  for (Task& task : tasks) static_cast<void>(take_answer(*answer, task));
+  return true;
+}
+
+bool run_peer_message(std::string_view input) {
+  const std::vector<std::string_view> words = split_fields(input);
+  if (words.size() < 2) return false;  // the sizes here are those that Peers checks
+  if (cluster::ShardMessage raft; words[0] == cluster::kRaftMessage) return cluster::decode_message(words, raft).ok();
+  if (words[0] == kCallMessage) return run_call(words);
+  if (words[0] == kAnswerMessage) return run_answer(words);
+  if (words[0] == kUnblockMessage) return decode_unblock(words).ok();
+  if (words[0] == kWritersMessage) return words.size() >= 4 && decode_writer_message(words).ok();
+  return run_value(words[0], words[1]);
+}
+
+Inputs peer_message_samples() {
+  const Clock applied{{LogId{1}, 2}, {LogId{LogId::kAgreedBit | 1}, 3}};
+  const std::string clock = encoded(applied);
+  const std::string record = encoded(Record{.dot = {LogId{1}, 1}});
+  const std::string members = consensus::Configuration({{1, "n1"}}, {{2, "n2"}}).encode();
+  const std::string call = join_fields({"call", "1", "7", "8", "0", "strong", "2", "100"});
+  RetiredWriters retired;
+  retired.add({LogId{1}, 2}, 3);
+  return {
+      join_fields({"raft", "1", "0", "append", "1", "2", "3", "commit", "4", "entries", "1", "3", record, members}),
+      join_fields({call, "once", "me", "1", "seen", clock, "blocked", "5", "command", "0", "get", "GET", "k"}),
+      join_fields({call, "maxage", "5", "w", "2", "exec", "1", "0", "k", "9", "0", "incr", "2", "INCR", "k"}),
+      join_fields({call, "watch", "0", "k"}),
+      join_fields({"answer", "1", "7", "done", "0", clock, "+OK\r\n", "5", "2"}),
+      join_fields({"unblock", "1", "7", "timeout"}),
+      join_fields({"writers", "1", "0", "records", "0", "1", "1", record}),
+      join_fields({"writers", "1", "0", "holds", "1", "0", "1", encoded(Clock{{LogId{1}, 2}}), "3"}),
+      join_fields({"writers", "1", "0", "ends", "1", "1", "2", "0"}),
+      join_fields({"probe", encoded(Probe{.applied = applied, .keys = "\1\1k"})}),
+      join_fields({"reply", encoded(ProbeReply{.applied = applied, .digests = {1, 2}})}),
+      join_fields({"hints", encoded(HintBatch{1, applied, {{{LogId{1}, 1}, {record}}}})}),
+      join_fields({"repair", encoded(RepairMessage{.source = "n1", .clock = applied})}),
+      join_fields({"retired", encoded(retired)}),
+      join_fields({"history", encoded(cluster::RunHistory{1, {{2, {3, 4}}}})}),
+      join_fields(
+          {"gossip", cluster::SwimMessage{.origin = "n1", .target = "n2", .updates = {{"n3", 1, true, ""}}}.encode()}),
+      join_fields({"members", members}),
+  };
+}
+
+}  // namespace
+
+Target peer_messages() { return {run_peer_message, peer_message_samples}; }
+
+}  // namespace capstan::fuzz
