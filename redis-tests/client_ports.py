@@ -7,6 +7,7 @@ from harness import Server, free_port, wait_for
 from resp import Connection, Reply
 
 REDIRECT, SENTINEL = "redirect-port", "sentinel-port"
+PREFERRED_LEADERS = ("n2", "n1", "n3")  # by shard, of up to three shards on three nodes
 
 
 def cluster_with_ports(context: Any, directives: Optional[dict[str, Any]] = None, **more: Any) -> Cluster:
@@ -61,8 +62,8 @@ def hand_over(cluster: Cluster, node: Node, shard: int = 0) -> None:
 
 
 def settle(cluster: Cluster) -> list[Node]:
-    """Gives each of up to three shards on three nodes to its preferred leader, where it stays."""
-    leaders = [cluster[name] for name in ("n2", "n1", "n3")][: int(cluster.nodes[0].directives.get("shards", 1))]
+    """Gives each shard to its preferred leader, where it stays."""
+    leaders = [cluster[name] for name in PREFERRED_LEADERS][: int(cluster.nodes[0].directives.get("shards", 1))]
     for shard, node in enumerate(leaders):
         hand_over(cluster, node, shard)
     return leaders

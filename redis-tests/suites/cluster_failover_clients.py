@@ -9,7 +9,6 @@ import logging
 import os
 import subprocess
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import redis
@@ -17,7 +16,7 @@ from redis.exceptions import RedisClusterException
 from redis.sentinel import Sentinel
 
 from client_ports import SENTINEL, cluster_with_ports, settle, wait_for_ports
-from cluster import CALM
+from cluster import CALM, wait_until_right
 
 from suites.clients import NODE, install_node_packages
 from suites.cluster_clients import redis_cluster
@@ -29,14 +28,16 @@ RETRIED = (redis.RedisError, RedisClusterException, IndexError, AttributeError)
 
 
 def first_success(action):
-    deadline = time.monotonic() + 90
-    for attempt in itertools.count():
+    attempts, results = itertools.count(), []
+
+    def errors():
         try:
-            return action(attempt)
-        except RETRIED:
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.02)
+            results.append(action(next(attempts)))
+        except RETRIED as error:
+            yield repr(error)
+
+    wait_until_right(errors, "a reply that is no error", 90.0)
+    return results[0]
 
 
 class RedisPy:

@@ -72,6 +72,14 @@ def test_moved_aborts_a_transaction(context):
     assert queued.raw == moved(SLOTS[0], leaders[0]) and done.value.startswith(b"EXECABORT")
 
 
+def test_scripts_load_everywhere_and_follow_their_keys(context):
+    _, leaders = emptied(context)
+    script = ("EVALSHA", call(leaders[0], REDIRECT, "SCRIPT", "LOAD", "return redis.call('incr', KEYS[1])").value)
+    assert call(leaders[0], REDIRECT, *script, 1, KEYS[1]).raw == moved(SLOTS[1], leaders[1])
+    assert call(leaders[1], REDIRECT, *script, 1, KEYS[1]).value == 1
+    assert call(leaders[2], REDIRECT, "EVAL", "return 7", 0).value == 7
+
+
 def test_readonly_reads_are_current(context):
     _, leaders = emptied(context)
     with connect(leaders[0], REDIRECT) as writer, connect(leaders[1], REDIRECT) as reader:
