@@ -7,6 +7,7 @@ import shutil
 import socket
 import subprocess
 
+from client_ports import PREFERRED_LEADERS, fields
 from entry_tree import NODES
 from harness import wait_for
 from resp import Connection
@@ -97,7 +98,11 @@ def test_redis_benchmark(context):
     """All that it does by default, against any node and as a client of a cluster."""
     here = context.tree()
     here.succeeds("up")
-    wait_for(lambda: (leads := here.leads()) and len(set(leads.values())) == 1, "each leads one shard", 60.0)
+
+    def leaders():
+        return tuple((fields(row)["leader"] or b"").decode() for row in here.call("n1", "CAPSTAN", "SHARDS").plain())
+
+    wait_for(lambda: leaders() == PREFERRED_LEADERS, "each leads the shard that it will keep", 60.0)
     for name in NODES:
         here.benchmark(name)
     assert "3 master" in here.benchmark("n1", "--cluster")
