@@ -1,11 +1,13 @@
-// Decides how a leader changes its Raft group: which replicas to replace or promote, and when to try handing the
+// Decides how a leader changes its Raft group: which replicas to add, remove or promote, and when to try handing the
 // leadership back to the preferred node. It only plans; the caller asks the group. No I/O.
 #pragma once
 
-#include <span>
+#include <absl/functional/function_ref.h>
+
 #include <string>
 #include <vector>
 
+#include "cluster/cluster_map.h"
 #include "consensus/configuration.h"
 #include "consensus/types.h"
 
@@ -15,13 +17,16 @@ class MembershipPlanner {
  public:
   struct Change {
     consensus::Configuration target;
-    std::string replaced;  // the node that came back without its data; empty if a learner is promoted
+    std::string replaced;  // the node that came back without its data, if that is the reason
   };
 
-  // The changes to try in order, until the group accepts one. lives: the present disk of each of `nodes`, or kNoPeer if
-  // it is not known. A replica of an earlier disk is replaced by a learner, and learners become voters.
-  static std::vector<Change> plan(const consensus::Configuration& configuration, std::span<const std::string> nodes,
-                                  std::span<const consensus::PeerId> lives);
+  // Returns a node's present disk, or kNoPeer if it is not known.
+  using DiskOf = absl::FunctionRef<consensus::PeerId(std::string_view node)>;
+
+  // The changes to try in order, until the group accepts one. They lead to the members that the map names. A replica
+  // of an earlier disk is replaced by a learner, and no voter is demoted until all new ones vote.
+  static std::vector<Change> plan(const consensus::Configuration& configuration, const ShardPlacement& shard,
+                                  DiskOf disk_of);
 
   // Nobody is served during a hand-over, and the successor may refuse it, so attempts within a term back off.
   bool may_hand_over(consensus::Time now) const { return now >= next_hand_over_; }

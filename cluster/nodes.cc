@@ -8,6 +8,7 @@
 #include <optional>
 
 #include "base/check.h"
+#include "cluster/replica_placement.h"
 #include "resp/inline.h"
 
 namespace capstan::cluster {
@@ -51,23 +52,34 @@ class Reader {
     if (!resp::split_inline(line, words, unescaped)) return invalid("a quote is not closed");
     if (words.empty() || words[0].starts_with('#')) return {};
     if (words[0] == "node") return read_node(words);
+    if (words[0] == "join") return read_seed(words);
+    if (words[0] == "me" && words.size() % 2 == 0) return read_me(words);
+    if (PlacementPolicy::has_setting(words[0])) return read_placement(words);
     if (words.size() != 2) return invalid(quoted(words[0]) + " takes one word");
-    if (words[0] == "me") return read_once(me_, words[1]);
     if (words[0] == "name") return read_once(cluster_name_, words[1]);
     if (words[0] == "secret") return read_secret(words[1]);
-    if (words[0] == "replicas") return read_replicas(words[1]);
-    return invalid(quoted(words[0]) + " is not known here; it may be me, node, name, replicas or secret");
+    return invalid(quoted(words[0]) +
+                   " is not known here; it may be me, node, join, name, secret, replicas, voter-dcs or leader-zone");
   }
 
   Result<Nodes> finish() {
-    std::sort(nodes_.all.begin(), nodes_.all.end(), [](const Node& a, const Node& b) { return a.name < b.name; });
     if (!me_) return invalid("no line says which node this is; add \"me <name>\"");
     nodes_.me = *me_;
-    if (nodes_.find(nodes_.me) == nullptr)
-      return invalid("no \"node\" line lists " + nodes_.me + ", which is this node");
+    if (nodes_.find(nodes_.me) == nullptr) {
+      if (nodes_.seeds.empty()) return invalid("no \"node\" line lists " + nodes_.me + ", which is this node");
+      nodes_.all.emplace_back(unlisted_self_).name = nodes_.me;
+    } else if (unlisted_self_ != Node()) {
+      return invalid("the options of \"me\" belong on the \"node\" line of " + nodes_.me);
+    }
+    std::sort(nodes_.all.begin(), nodes_.all.end(), [](const Node& a, const Node& b) { return a.name < b.name; });
     if (cluster_name_) nodes_.cluster_name = *cluster_name_;
     if (secret_) nodes_.secret = *secret_;
-    if (replicas_) nodes_.replicas = *replicas_;
+    nodes_.replicas = policy_.replicas;
+    if (policy_.replicas_per_data_centre.empty()) nodes_.placement.erase(std::string(kReplicasSetting));
+    if (!nodes_.placement.empty() && nodes_.seeds.empty()) {
+      if (Result<> known = check_zones(nodes_.all, policy_); !known) return known.error();
+      if (const auto placed = place_replicas(nodes_.all, policy_, 1); !placed) return placed.error();
+    }
     return std::move(nodes_);
   }
 
@@ -86,16 +98,26 @@ class Reader {
     return {};
   }
 
-  Result<> read_replicas(std::string_view text) {
-    uint32_t count = 0;
-    const char* const end = text.data() + text.size();
-    const auto [stop, error] = std::from_chars(text.data(), end, count);
-    if (error != std::errc() || stop != end || count == 0 || count > kMaxNodes) {
-      return invalid(quoted(text) + " is no number from 1 to 1024");
+  Result<> read_me(const Words& words) {
+    if (Result<> read = read_once(me_, words[1]); !read) return read;
+    return read_options(words, 2, unlisted_self_);
+  }
+
+  Result<> read_seed(const Words& words) {
+    if (words.size() != 2 && (words.size() != 4 || words[2] != "cluster-port")) {
+      return invalid("it should be: join <host>:<port> [cluster-port <port>]");
     }
-    if (replicas_) return invalid("it was said before");
-    replicas_ = count;
-    return {};
+    Node& seed = nodes_.seeds.emplace_back();
+    if (Result<> read = read_address(words[1], seed); !read) return read;
+    if (Result<> read = read_options(words, 2, seed); !read) return read;
+    return choose_cluster_port(seed);
+  }
+
+  Result<> read_placement(const Words& words) {
+    std::string value;
+    for (size_t at = 1; at < words.size(); ++at) value.append(at == 1 ? "" : " ").append(words[at]);
+    if (Result<> set = policy_.set(words[0], value); !set) return set;
+    return nodes_.placement.emplace(words[0], value).second ? Result<>() : invalid("it was said before");
   }
 
   Result<> read_node(const Words& words) {
@@ -106,9 +128,7 @@ class Reader {
     Node node;
     node.name = words[1];
     if (Result<> read = read_address(words[2], node); !read) return read;
-    for (size_t at = 3; at < words.size(); at += 2) {
-      if (Result<> read = read_option(words[at], words[at + 1], node); !read) return read;
-    }
+    if (Result<> read = read_options(words, 3, node); !read) return read;
     if (Result<> complete = choose_cluster_port(node); !complete) return complete;
     return add(std::move(node));
   }
@@ -130,6 +150,13 @@ class Reader {
     node.host = host;
     if (host.empty() || host.size() > kMaxHostBytes || !made_of_names(host)) {
       return invalid(quoted(host) + " is neither an address nor the name of a host");
+    }
+    return {};
+  }
+
+  static Result<> read_options(const Words& words, size_t first, Node& node) {
+    for (size_t at = first; at < words.size(); at += 2) {
+      if (Result<> read = read_option(words[at], words[at + 1], node); !read) return read;
     }
     return {};
   }
@@ -181,15 +208,15 @@ class Reader {
   std::optional<std::string> me_;
   std::optional<std::string> cluster_name_;
   std::optional<std::string> secret_;
-  std::optional<uint32_t> replicas_;
+  Node unlisted_self_;
+  PlacementPolicy policy_{kDefaultReplicas};
 };
 
 }  // namespace
 
 const Node* Nodes::find(std::string_view name) const {
-  const auto found = std::lower_bound(all.begin(), all.end(), name,
-                                      [](const Node& node, std::string_view wanted) { return node.name < wanted; });
-  return found == all.end() || found->name != name ? nullptr : &*found;
+  const auto found = std::find_if(all.begin(), all.end(), [name](const Node& node) { return node.name == name; });
+  return found == all.end() || found->removed ? nullptr : &*found;
 }
 
 const Node& Nodes::self() const {

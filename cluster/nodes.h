@@ -1,8 +1,9 @@
-// The nodes of a cluster as the configuration lists them: every node has the same list, and knows which entry is its
-// own. Plain values; no thread, no I/O.
+// The nodes of a cluster as this process knows them: from the configuration, and later from the cluster map
+// (cluster_map.h). Plain values; no thread, no I/O.
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <span>
 #include <string>
 #include <string_view>
@@ -17,7 +18,8 @@ struct Node {
   std::string host;   // an address (IPv6 without brackets) or a name
   uint16_t port = 0;  // for clients
   uint16_t cluster_port = 0;
-  std::string zone;  // "dc1" or "dc1/rack2"; empty: not said
+  std::string zone;      // "dc1" or "dc1/rack2"; empty: not said
+  bool removed = false;  // it has left the cluster
   std::string_view data_centre() const { return std::string_view(zone).substr(0, zone.find('/')); }
   bool operator==(const Node&) const = default;
 };
@@ -28,12 +30,17 @@ inline constexpr uint32_t kDefaultReplicas = 3;
 
 struct Nodes {
   std::string me;
-  std::vector<Node> all;  // in order of their names, this node included
+  // The configured nodes in order of their names, this one included, then those that the map has added. A node's
+  // position is its number in this process, and never changes.
+  std::vector<Node> all;
   std::string cluster_name = "capstan";
   std::string secret;
-  uint32_t replicas = kDefaultReplicas;  // of each shard, where there are so many nodes
+  uint32_t replicas = kDefaultReplicas;          // of each shard, where there are so many nodes
+  std::map<std::string, std::string> placement;  // PlacementPolicy settings, other than a plain number of replicas
+  std::vector<Node> seeds;                       // the addresses of `join` lines
+  uint64_t map_epoch = 0;                        // 0: no map yet
 
-  // nullptr: no such node.
+  // nullptr: no such node, or it was removed.
   const Node* find(std::string_view name) const;
   // Precondition: `me` is in the list.
   const Node& self() const;
@@ -45,7 +52,9 @@ bool is_name(std::string_view text);
 bool is_zone(std::string_view text);
 
 // Reads the lines of the configuration, without the word "cluster" before them:
-//   me n1
+//   me n1 [cluster-port 17001] [zone dc1/a]                      (options only without a node line for it)
+//   join 127.0.0.1:7002 [cluster-port 17002]                     (any number; this node then needs no node line)
+//   replicas dc1 3 dc2 3, voter-dcs dc1, leader-zone dc1/a       (placement_policy.h)
 //   node n1 127.0.0.1:7001 [cluster-port 17001] [zone dc1/a]    (each node once; IPv6: [::1]:7001)
 //   name <cluster name>                                          (default "capstan")
 //   replicas <count>                                             (of each shard, default 3; the founding decides)

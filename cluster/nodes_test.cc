@@ -141,8 +141,10 @@ BOOST_AUTO_TEST_CASE(other_mistakes_are_named) {
   BOOST_TEST(error_of_line("node n4 10.0.0.4:7004 rack b").ends_with("may be cluster-port or zone"));
   BOOST_TEST(error_of_line("me").ends_with("\"me\" takes one word"));
   BOOST_TEST(error_of_line("name \"a b\"").ends_with("letters, digits, '.', '_' or '-'"));
-  BOOST_TEST(error_of_line("join 10.0.0.1:7001") ==
-             "cluster join: \"join\" is not known here; it may be me, node, name, replicas or secret");
+  BOOST_TEST(error_of_line("meet 10.0.0.1:7001").starts_with("cluster meet: \"meet\" is not known here"));
+  BOOST_TEST(error_of_line("join 10.0.0.1").ends_with("the port is missing in \"10.0.0.1\""));
+  BOOST_TEST(error_of_line("replicas dc1 2 dc1 3").ends_with("\"dc1\" is named twice"));
+  BOOST_TEST(error_of_line("voter-dcs mars").ends_with("no node is in data centre mars"));
   BOOST_TEST(error_of_line("replicas 0").ends_with("\"0\" is no number from 1 to 1024"));
   BOOST_TEST(error_of_line("replicas three").ends_with("\"three\" is no number from 1 to 1024"));
 }

@@ -1,8 +1,5 @@
-// Which nodes hold which shards, and which of them is wanted as the leader: a pure function of the founding document
-// (founding.h), hence alike on every node, whatever their configurations say. The ring (ring.h) chooses the replicas;
-// the leaders are spread evenly over them, which the ring alone would not do for a few shards.
-//
-// Any thread; a value that does not change.
+// Which nodes should hold which shards, and which of them should vote and lead. The ring (ring.h) chooses the replicas;
+// the leaders are spread evenly over them, which the ring alone would not do for a few shards. Pure functions.
 #pragma once
 
 #include <absl/functional/function_ref.h>
@@ -14,25 +11,17 @@
 #include <vector>
 
 #include "base/ids.h"
-#include "cluster/founding.h"
+#include "cluster/cluster_map.h"
+#include "cluster/placement_policy.h"
 
 namespace capstan::cluster {
 
-class ReplicaPlacement {
- public:
-  // Precondition: the document is not empty.
-  ReplicaPlacement(const Document& document, uint32_t shards);
-
-  // The names of the nodes that hold the shard, each once: the one that should lead it first.
-  const std::vector<std::string>& replicas(ShardId shard) const { return replicas_[shard]; }
-  bool holds(std::string_view node, ShardId shard) const;
-  // All other nodes, in ring order. They store hints while replicas are away.
-  const std::vector<std::string>& fallbacks(ShardId shard) const { return fallbacks_[shard]; }
-
- private:
-  std::vector<std::vector<std::string>> replicas_;   // by shard
-  std::vector<std::vector<std::string>> fallbacks_;  // by shard
-};
+// Returns each shard's replicas: fewer than the policy asks for if there are too few nodes. Fails if a shard would have
+// no voter.
+Result<std::vector<ReplicaSet>> place_replicas(const std::vector<Node>& nodes, const PlacementPolicy& policy,
+                                               uint32_t shards);
+// Fails if the policy names a zone without nodes, or wants leaders where there are no voters.
+Result<> check_zones(const std::vector<Node>& nodes, const PlacementPolicy& policy);
 
 // Best first. A suspect replica has refused or missed a request; a silent one does not answer pings.
 enum class Reach : uint8_t { kAnswering, kSuspect, kSilent, kDown };

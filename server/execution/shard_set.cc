@@ -4,31 +4,10 @@
 #include <utility>
 
 #include "base/check.h"
-#include "base/hash.h"
 #include "server/replication/words.h"
 #include "server/shard/shard_quorums.h"
 
 namespace capstan {
-namespace {
-
-// The log R of a shard is another one in every cluster that was founded.
-LogId log_of(const cluster::Nodes& nodes, const cluster::Document& document, ShardId shard) {
-  std::string text = nodes.cluster_name;
-  for (const cluster::Founder& founder : document.founders)
-    text += ' ' + founder.node + ' ' + std::to_string(founder.life);
-  return LogId{LogId::kAgreedBit | hash64(text, shard)};
-}
-
-consensus::Configuration first_voters(const cluster::Document& document, const std::vector<std::string>& replicas) {
-  std::vector<consensus::Member> voters;
-  for (const cluster::Founder& founder : document.founders) {
-    if (std::find(replicas.begin(), replicas.end(), founder.node) == replicas.end()) continue;
-    voters.push_back({founder.life, founder.node});
-  }
-  return consensus::Configuration(std::move(voters));
-}
-
-}  // namespace
 
 void ShardSet::add(std::unique_ptr<Shard> shard) {
   if (by_id_.size() <= shard->id()) by_id_.resize(shard->id() + 1);
@@ -38,60 +17,108 @@ void ShardSet::add(std::unique_ptr<Shard> shard) {
 
 // ---- placement and leaders
 
-Result<> ShardSet::set_placement(std::shared_ptr<const cluster::ReplicaPlacement> placement) {
-  CHECK(!placement_);
-  placement_ = std::move(placement);
+Result<> ShardSet::adopt_map(cluster::MapSnapshot map, consensus::PeerId disk) {
+  if (!placement_ || placement_->nodes != map->nodes)
+    ring_.emplace(std::vector<cluster::Node>(map->nodes.begin(), map->nodes.end()));
+  const cluster::MapSnapshot before = std::exchange(placement_, std::move(map));
+  disk_ = disk;
+  next_follow_ms_ = 0;
+  replicas_ = 0;
+  commit_quorum_ = UINT32_MAX;
+  for (const cluster::ShardPlacement& placed : placement_->shards) {
+    replicas_ = std::max(
+        replicas_, static_cast<uint32_t>(std::max({placed.replicas.size(), placed.next.size(), placed.target.size()})));
+    commit_quorum_ = std::min(commit_quorum_, placed.commit_quorum());
+  }
   for (const auto& shard : shards_) {
-    if (Result<> started = shard->start_quorums(preference_list(shard->id())); !started) return started;
+    Entry& entry = by_id_[shard->id()];
+    const cluster::ShardPlacement& placed = placement_->shards[shard->id()];
+    if (before && before->shards[shard->id()] == placed && before->nodes == placement_->nodes) continue;
+    if (!entry.replica) entry.replica.emplace(*shard, host_.nodes().me, disk);
+    // A move waits for a full disk; follow_map() tries again.
+    const Result<bool> created = entry.replica->create_if_missing(placed);
+    if (!created && placed.expects_data_on(host_.nodes().me)) return created.error();
+    if (Result<> done = place(*shard); !done) return done;
+    // After --force-new-cluster the terms may be lower than the removed leader's.
+    if (entry.announced_leader && host_.nodes().all[*entry.announced_leader].removed) entry.announced_term = 0;
+    for (unsigned node = 0; entry.group.serves && node < host_.nodes().all.size(); ++node) announce(shard->id(), node);
   }
   configure_quorums();
   return {};
 }
 
-// A start after a crash in the middle creates the remaining replicas.
-Result<> ShardSet::bootstrap(const cluster::Document& document, consensus::PeerId self) {
-  auto placed = std::make_shared<const cluster::ReplicaPlacement>(document, host_.turn.settings().shards);
-  for (const auto& shard : shards_) {
-    if (shard->founded_as()) continue;
-    const LogId log = log_of(host_.nodes(), document, shard->id());
-    if (!placed->holds(host_.nodes().me, shard->id())) {
-      shard->set_log(log);
-      continue;
-    }
-    Result<> founded = shard->found(self, log, first_voters(document, placed->replicas(shard->id())));
-    if (!founded) return founded;
-  }
-  return set_placement(std::move(placed));
+Result<> ShardSet::place(Shard& shard) {
+  Entry& entry = by_id_[shard.id()];
+  const cluster::ShardPlacement& placed = placement_->shards[shard.id()];
+  PreferenceList nodes = preference_list(shard.id());
+  entry.home = nodes.is_home(nodes.self());
+  entry.coordinators = placed.coordinators();
+  entry.replica->update_coordination(placed);
+  return shard.set_preference_list(std::move(nodes));
 }
 
 PreferenceList ShardSet::preference_list(ShardId id) const {
+  using Part = PreferenceList::Part;
+  const cluster::ShardPlacement& placed = placement_->shards[id];
   std::vector<PreferenceList::Member> members;
-  for (const auto* const names : {&placement_->replicas(id), &placement_->fallbacks(id)}) {
-    for (const std::string& name : *names) {
-      const cluster::Node* const node = host_.nodes().find(name);
-      members.push_back({name, std::string(node != nullptr ? node->data_centre() : "")});
-    }
+  for (const std::string& name : placed.homes()) {
+    const cluster::Node* const node = host_.nodes().find(name);
+    PreferenceList::Member& home = members.emplace_back();
+    // Until this node has created its replica, that counts as unreachable.
+    if (name != host_.nodes().me || by_id_[id].replica->exists(placed)) home.name = name;
+    if (node != nullptr) home.data_centre = node->data_centre();
+    if (replica_on(placed.replicas, name) == nullptr) home.part = Part::kNew;
+    if (placed.has_joint_quorums() && replica_on(placed.next, name) == nullptr) home.part = Part::kOld;
   }
-  // Nodes that were added to the configuration after the bootstrap are not on the ring.
-  for (const cluster::Node& node : host_.nodes().all) {
-    const auto is_node = [&node](const PreferenceList::Member& member) { return member.name == node.name; };
-    if (std::none_of(members.begin(), members.end(), is_node))
-      members.push_back({node.name, std::string(node.data_centre())});
+  const auto homes = static_cast<uint32_t>(members.size());
+  for (const std::string& name : ring_->preference_list(id, host_.turn.settings().shards, placement_->nodes.size())) {
+    if (std::none_of(members.begin(), members.begin() + homes, [&](const auto& home) { return home.name == name; }))
+      members.push_back({name, std::string(placement_->find(name)->data_centre())});
   }
-  return {std::move(members), replicas(), host_.nodes().me};
+  return {std::move(members), homes, host_.nodes().me};
 }
 
+std::optional<cluster::NodeProgress> ShardSet::follow_map(absl::FunctionRef<bool(ShardId)> has_pending_replies) {
+  constexpr int64_t kMovingIntervalMs = 5;
+  constexpr int64_t kIdleIntervalMs = 100;
+  if (!placement_ || host_.turn.monotonic_now_ms() < next_follow_ms_) return std::nullopt;
+  cluster::NodeProgress progress{placement_->epoch, placement_->find(host_.nodes().me)->leaving};
+  for (const auto& shard : shards_) follow_placement(*shard, !has_pending_replies(shard->id()), progress);
+  next_follow_ms_ = host_.turn.monotonic_now_ms() + (progress.keys.empty() ? kIdleIntervalMs : kMovingIntervalMs);
+  if (progress == progress_) return std::nullopt;
+  return progress_ = std::move(progress);
+}
+
+void ShardSet::follow_placement(Shard& shard, bool idle, cluster::NodeProgress& progress) {
+  Entry& entry = by_id_[shard.id()];
+  const cluster::ShardPlacement& placed = placement_->shards[shard.id()];
+  if (idle && entry.replica->delete_if_obsolete(placed)) entry.group = {};
+  if (const Result<bool> created = entry.replica->create_if_missing(placed); created && *created)
+    CHECK(place(shard).ok());
+  progress.drained = progress.drained && idle && shard.member() == nullptr && shard.quorums()->report().hint_bytes == 0;
+  if (placed.phase == cluster::MovePhase::kNone || shard.member() == nullptr) return;
+  mend_membership(shard);
+  if (entry.replica->advance(placed, idle, boot_ns())) progress.completed[shard.id()] = placed.phase_epoch;
+  for (Database database = 0; database < kUserDatabases; ++database)
+    progress.keys[shard.id()] += shard.keyspace().keys(database);
+}
+
+// A node that leaves, or becomes a home replica, must first get rid of its hints.
 void ShardSet::configure_quorums() {
   if (!placement_) return;
   const Settings& settings = host_.turn.settings();
+  const std::string& me = host_.nodes().me;
   for (const auto& shard : shards_) {
-    shard->quorums()->configure({settings.eventual_write_quorum, settings.sloppy, settings.hint_limit / settings.shards,
-                                 settings.append_fsync == Fsync::kAlways});
+    const cluster::ShardPlacement& placed = placement_->shards[shard->id()];
+    const bool takes_hints = !placement_->find(me)->leaving && placed.find(me) == nullptr;
+    shard->quorums()->configure({settings.eventual_write_quorum, settings.sloppy,
+                                 takes_hints ? settings.hint_limit / settings.shards : 0,
+                                 settings.append_fsync == Fsync::kAlways, placed.commit_quorum()});
   }
 }
 
 uint32_t ShardSet::replicas() const {
-  if (placement_) return static_cast<uint32_t>(placement_->replicas(0).size());
+  if (placement_) return replicas_;
   const std::optional<cluster::Nodes>& nodes = host_.turn.settings().cluster;
   return nodes ? std::min(nodes->replicas, static_cast<uint32_t>(nodes->all.size())) : 1;
 }
@@ -102,7 +129,8 @@ bool ShardSet::leads(ShardId id) const {
 }
 
 std::string_view ShardSet::leader_of(ShardId id) const {
-  if (const GroupMember* const member = (*this)[id].member()) return member->leader();
+  const GroupMember* const member = (*this)[id].member();
+  if (member != nullptr && !held_elsewhere(id)) return member->leader();
   const std::optional<unsigned> node = by_id_[id].announced_leader;
   return node ? std::string_view(host_.nodes().all[*node].name) : std::string_view();
 }
@@ -114,7 +142,7 @@ std::optional<unsigned> ShardSet::leader_elsewhere(ShardId id) const {
 }
 
 std::string_view ShardSet::current_leader(ShardId id) const {
-  const bool known = (*this)[id].member() != nullptr || by_id_[id].announcement_holds;
+  const bool known = !held_elsewhere(id) || by_id_[id].announcement_holds;
   return known && (leads(id) || leader_elsewhere(id)) ? leader_of(id) : std::string_view();
 }
 
@@ -126,16 +154,18 @@ bool ShardSet::leader_is_new(ShardId id) const {
 bool ShardSet::hear_leader(unsigned node, ShardId id, consensus::Term term) {
   Entry& entry = by_id_[id];
   if (term == 0 && entry.announced_leader == node) entry.announcement_holds = false;
-  if (term == 0 || term < entry.announced_term || entry.shard->member() != nullptr) return false;
+  if (term == 0 || term < entry.announced_term) return false;
   entry.announced_leader = node;
   entry.announced_term = term;
   entry.announcement_holds = true;
-  return true;
+  return !entry.home;
 }
 
-// A node without a replica has no other way to learn the leader.
+// A node without a replica has no other way to learn the leader. One whose replica moves away will need it.
 void ShardSet::announce(ShardId id, unsigned node) {
-  if (!placement_ || placement_->holds(host_.nodes().all[node].name, id) || !host_.peers.connected(node)) return;
+  if (!placement_ || !host_.peers.connected(node)) return;
+  const cluster::ShardPlacement& placed = placement_->shards[id];
+  if (placed.phase == cluster::MovePhase::kNone && placed.find(host_.nodes().all[node].name) != nullptr) return;
   MessageWriter message(host_.peers.to_peer(node));
   message.word(kLeadsMessage);
   message.word("1");
@@ -149,7 +179,9 @@ ShardStatus ShardSet::status(const Shard& shard) const {
   status.leader = current_leader(shard.id());
   status.last_leader = leader_of(shard.id());
   status.term = by_id_[shard.id()].announced_term;
-  for (const std::string& node : placement_->replicas(shard.id())) status.replicas.push_back({.node = node});
+  status.replicas.clear();
+  for (const cluster::PlacedReplica& replica : placement_->shards[shard.id()].replicas)
+    status.replicas.push_back({.node = replica.node, .voter = replica.voter});
   return status;
 }
 
@@ -198,25 +230,30 @@ bool ShardSet::has_stable_link(unsigned node) const {
          host_.turn.monotonic_now_ms() - connected_since_ms_[node] > kStableMs;
 }
 
+void ShardSet::mend_membership(Shard& shard) {
+  const auto disk_of = [this](std::string_view name) {
+    if (name == host_.nodes().me) return disk_;
+    const std::optional<unsigned> node = host_.find_node(name);
+    return node && *node < incarnations_.size() ? incarnations_[*node] : consensus::kNoPeer;
+  };
+  shard.member()->mend_membership(placement_->shards[shard.id()], disk_of, boot_ns());
+}
+
 bool ShardSet::mend_groups() {
   if (!placement_ || shards_.empty()) return false;
-  std::vector<std::string> names;
-  names.reserve(host_.nodes().all.size());
-  for (const cluster::Node& node : host_.nodes().all) names.push_back(node.name);
-  incarnations_.resize(names.size(), consensus::kNoPeer);
+  incarnations_.resize(host_.nodes().all.size(), consensus::kNoPeer);
   bool votes = true;
   for (const auto& shard : shards_) {
     GroupMember* const member = shard->member();
-    if (member == nullptr) {
-      votes = votes && !placement_->holds(host_.nodes().me, shard->id());
-      continue;
-    }
-    votes = votes && member->votes();
-    member->mend_membership(names, incarnations_, boot_ns());
+    const cluster::ShardPlacement& placed = placement_->shards[shard->id()];
+    const cluster::PlacedReplica* const own = replica_on(placed.target, host_.nodes().me);
+    if (own != nullptr && own->voter) votes = votes && member != nullptr && member->votes();
+    if (member == nullptr) continue;
+    mend_membership(*shard);
     if (host_.turn.monotonic_now_ms() < by_id_[shard->id()].keep_until_ms) continue;
-    const std::string& preferred = placement_->replicas(shard->id()).front();
+    const std::string& preferred = placed.target.front().node;
     const std::optional<unsigned> node = host_.find_node(preferred);
-    if (node && has_stable_link(*node)) member->prefer_leader(preferred, boot_ns());
+    if (node && placed.at_target() && has_stable_link(*node)) member->prefer_leader(preferred, boot_ns());
   }
   return votes;
 }

@@ -8,8 +8,11 @@
 #include <optional>
 #include <vector>
 
+#include "cluster/move_planner.h"
 #include "cluster/replica_placement.h"
+#include "cluster/ring.h"
 #include "server/execution/executor_host.h"
+#include "server/execution/local_replica.h"
 #include "server/shard/shard.h"
 
 namespace capstan {
@@ -32,16 +35,22 @@ class ShardSet {
 
   // --- placement and leaders
   // Returns nullptr on a single node, and until the cluster is bootstrapped.
-  const cluster::ReplicaPlacement* placement() const { return placement_.get(); }
-  // Call it once, after the shards that this node holds have their groups.
-  Result<> set_placement(std::shared_ptr<const cluster::ReplicaPlacement> placement);
-  // Creates the replicas that the bootstrap document gives this node, unless they exist, and sets the placement.
-  Result<> bootstrap(const cluster::Document& document, consensus::PeerId self);
+  const cluster::ClusterMap* placement() const { return placement_.get(); }
+  // Puts a newer map into effect. `disk` is the identity of this node's data directory.
+  Result<> adopt_map(cluster::MapSnapshot map, consensus::PeerId disk);
+  // Does this worker's part of the moves. Call it after journal_advanced(). Returns the progress if it has changed.
+  std::optional<cluster::NodeProgress> follow_map(absl::FunctionRef<bool(ShardId)> has_pending_replies);
   // Passes the current settings on to the shards' quorums.
   void configure_quorums();
-  // N: the number of home replicas of every shard.
+  // N: the number of home replicas of every shard. While it changes, the larger one.
   uint32_t replicas() const;
-  bool held_elsewhere(ShardId id) const { return placement_ && (*this)[id].member() == nullptr; }
+  // How many replicas have a committed STRONG write, at least.
+  uint32_t commit_quorum() const { return placement_ ? commit_quorum_ : replicas() / 2 + 1; }
+  bool held_elsewhere(ShardId id) const { return placement_ && !by_id_[id].home; }
+  // The nodes that evaluate the shard's weak commands.
+  const std::vector<std::string>& coordinators(ShardId id) const { return by_id_[id].coordinators; }
+  // See LocalReplica.
+  Clock last_served(ShardId id) const { return placement_ ? by_id_[id].replica->last_served() : Clock(); }
   bool leads(ShardId id) const;
   // The leader's node name; empty if none is known.
   std::string_view leader_of(ShardId id) const;
@@ -60,13 +69,13 @@ class ShardSet {
   // --- other nodes
   void peer_connected(unsigned node);
   void peer_lost(unsigned node);
-  // The replica id of the node's present disk; kNoPeer while the node is not connected.
+  // The node's present disk; kNoPeer while the node is not connected.
   void set_incarnation(unsigned node, consensus::PeerId peer);
   // Where messages for the node are appended; nullptr if it is not connected.
   resp::OutputBuffer* to_node(std::string_view name) const;
   void receive_raft(unsigned node, ShardId id, const consensus::Message& message);
-  // About ten times a second: leaders replace replicas whose disks were lost, and hand over to the preferred leader.
-  // Returns true if this node votes in all groups of which it has a replica.
+  // About ten times a second: leaders adjust their groups' members, and hand over to the preferred leader.
+  // Returns true if this node votes in all groups in which it should.
   bool mend_groups();
 
   // --- the loop
@@ -98,6 +107,9 @@ class ShardSet {
   };
   struct Entry {
     Shard* shard = nullptr;
+    std::optional<LocalReplica> replica;  // once there is a map
+    bool home = false;
+    std::vector<std::string> coordinators;
     GroupView group;  // as of the last loop iteration
     // The leader's announcement, if this node has no replica.
     std::optional<unsigned> announced_leader;
@@ -106,7 +118,10 @@ class ShardSet {
     int64_t keep_until_ms = 0;
   };
 
+  Result<> place(Shard& shard);
   PreferenceList preference_list(ShardId id) const;
+  void follow_placement(Shard& shard, bool idle, cluster::NodeProgress& progress);
+  void mend_membership(Shard& shard);
   bool advance_group(Shard& shard, consensus::Time now, const Listener& listener);
   bool has_stable_link(unsigned node) const;
   void announce(ShardId id, unsigned node);
@@ -117,7 +132,14 @@ class ShardSet {
   // By node.
   std::vector<consensus::PeerId> incarnations_;
   std::vector<int64_t> connected_since_ms_;
-  std::shared_ptr<const cluster::ReplicaPlacement> placement_;
+  consensus::PeerId disk_ = consensus::kNoPeer;
+  cluster::MapSnapshot placement_;
+  // These follow from the map.
+  std::optional<cluster::Ring> ring_;
+  uint32_t replicas_ = 0;
+  uint32_t commit_quorum_ = 0;
+  cluster::NodeProgress progress_;
+  int64_t next_follow_ms_ = 0;
 };
 
 }  // namespace capstan

@@ -37,19 +37,21 @@ Result<ProtocolVersion> PeerCompatibility::load_version(const std::string& direc
   return static_cast<ProtocolVersion>(*version);
 }
 
-PeerCompatibility::PeerCompatibility(const cluster::Nodes& nodes, std::string directory, ProtocolVersion stored)
-    : nodes_(nodes),
+PeerCompatibility::PeerCompatibility(const PeerStates& peers, unsigned self, std::string directory,
+                                     ProtocolVersion stored)
+    : peers_(peers),
+      self_(self),
       directory_(std::move(directory)),
-      negotiation_(nodes.all.size(), static_cast<unsigned>(&nodes.self() - nodes.all.data()), kNewestProtocol, stored),
+      negotiation_(peers.names().size(), self, kNewestProtocol, stored),
       version_(stored),
-      peer_policies_(nodes.all.size()),
-      policies_differ_(nodes.all.size()) {}
+      peer_policies_(PeerStates::kCapacity),
+      policies_differ_(PeerStates::kCapacity) {}
 
 std::string PeerCompatibility::nodes_with_other_policies() const {
   std::string names;
-  for (size_t node = 0; node < nodes_.all.size(); ++node) {
+  for (size_t node = 0; node < peers_.names().size(); ++node) {
     if (!policies_differ_[node].load(std::memory_order_relaxed)) continue;
-    names.append(names.empty() ? "" : ",").append(nodes_.all[node].name);
+    names.append(names.empty() ? "" : ",").append(peers_.names()[node]);
   }
   return names;
 }
@@ -78,7 +80,7 @@ Result<> PeerCompatibility::receive_version(unsigned node, std::span<const std::
   const ProtocolVersion active = stated ? in.number<ProtocolVersion>() : kReleasedProtocol;
   if (!in.ok() || active > supported) return Error{ErrorCode::kInvalid, "a malformed version message"};
   if (negotiation_.receive(node, supported, active)) return {};
-  const std::string& outdated = active > kNewestProtocol ? nodes_.me : nodes_.all[node].name;
+  const std::string& outdated = active > kNewestProtocol ? peers_.names()[self_] : peers_.names()[node];
   return Error{ErrorCode::kInvalid, "the cluster uses protocol version " +
                                         std::to_string(std::max(active, negotiation_.active())) + ", which " +
                                         outdated + " does not support: upgrade " + outdated};
@@ -98,10 +100,10 @@ void PeerCompatibility::peer_lost(unsigned node) { peer_policies_[node].reset();
 bool PeerCompatibility::refresh(const Settings& settings) {
   const uint64_t policies = digest_of_policies(settings);
   const bool new_policies = std::exchange(own_policies_, policies) != policies;
-  for (size_t node = 0; node < nodes_.all.size(); ++node) {
+  for (size_t node = 0; node < peers_.names().size(); ++node) {
     const bool differ = peer_policies_[node].value_or(policies) != policies;
     if (policies_differ_[node].exchange(differ, std::memory_order_relaxed) || !differ) continue;
-    log_warning("cluster: the resolve policies of " + nodes_.all[node].name +
+    log_warning("cluster: the resolve policies of " + peers_.names()[node] +
                 " differ from this node's, so the two may read different values from the same siblings");
   }
   // On a full disk the node keeps the old version and tries again at the next call.

@@ -13,9 +13,9 @@
 #include <vector>
 
 #include "base/result.h"
-#include "cluster/nodes.h"
 #include "cluster/version_negotiation.h"
 #include "server/config/settings.h"
+#include "server/node/peer_states.h"
 
 namespace capstan {
 
@@ -25,8 +25,8 @@ class PeerCompatibility {
  public:
   // Returns the active version that is stored in `directory`, or an error if this server does not support it.
   static Result<ProtocolVersion> load_version(const std::string& directory);
-  // `nodes` outlives this object.
-  PeerCompatibility(const cluster::Nodes& nodes, std::string directory, ProtocolVersion stored);
+  // `peers` outlives this object. `self` is this node's number.
+  PeerCompatibility(const PeerStates& peers, unsigned self, std::string directory, ProtocolVersion stored);
 
   // Any thread.
   ProtocolVersion version() const { return version_.load(std::memory_order_relaxed); }
@@ -39,11 +39,14 @@ class PeerCompatibility {
   Result<> receive_version(unsigned node, std::span<const std::string_view> words);
   Result<> receive_policies(unsigned node, std::span<const std::string_view> words);
   void peer_lost(unsigned node);
+  // The cluster is known to use at least this version.
+  void require(ProtocolVersion least) { CHECK(negotiation_.receive(self_, kNewestProtocol, least)); }
   // Stores a newly agreed version and compares the policies. Returns true if announcement() has changed.
   bool refresh(const Settings& settings);
 
  private:
-  const cluster::Nodes& nodes_;
+  const PeerStates& peers_;
+  const unsigned self_;
   const std::string directory_;
   cluster::VersionNegotiation negotiation_;
   std::atomic<ProtocolVersion> version_;

@@ -3,39 +3,58 @@
 #pragma once
 
 #include <algorithm>
+#include <array>
 #include <atomic>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
-#include <utility>
 #include <vector>
+
+#include "base/check.h"
 
 namespace capstan {
 
 class PeerStates {
  public:
-  explicit PeerStates(std::vector<std::string> names)
-      : names_(std::move(names)), connected_(names_.size()), crowded_(names_.size()) {}
+  // Of names in the life of a process, with those of removed nodes.
+  static constexpr size_t kCapacity = 4096;
 
-  const std::vector<std::string>& names() const { return names_; }
+  explicit PeerStates(const std::vector<std::string>& first_names) {
+    for (const std::string& name : first_names) add(name);
+  }
+
+  // By node number. Names are only ever added.
+  std::span<const std::string> names() const { return {names_.data(), size_.load(std::memory_order_acquire)}; }
   std::optional<unsigned> find(std::string_view name) const {
-    const auto found = std::find(names_.begin(), names_.end(), name);
-    if (found == names_.end()) return std::nullopt;
-    return static_cast<unsigned>(found - names_.begin());
+    const std::span<const std::string> known = names();
+    const auto found = std::find(known.begin(), known.end(), name);
+    if (found == known.end()) return std::nullopt;
+    return static_cast<unsigned>(found - known.begin());
   }
   bool connected(unsigned node) const { return connected_[node].load(std::memory_order_relaxed); }
   // So much waits for the node that publications, which nobody waits for, might cost it the connection.
   bool crowded(unsigned node) const { return crowded_[node].load(std::memory_order_relaxed); }
-  // By node, in the order of their names; never to itself.
-  std::vector<bool> connections() const { return {connected_.begin(), connected_.end()}; }
+  // By node; never to itself.
+  std::vector<bool> connections() const {
+    return std::vector<bool>(connected_.data(), connected_.data() + names().size());
+  }
 
+  // Does nothing if the name is known.
+  void add(const std::string& name) {
+    if (find(name)) return;
+    CHECK(size_ < kCapacity, "too many nodes have joined since the start; restart this node");
+    names_[size_] = name;
+    ++size_;
+  }
   void set_connected(unsigned node, bool on) { connected_[node].store(on, std::memory_order_relaxed); }
   void set_crowded(unsigned node, bool on) { crowded_[node].store(on, std::memory_order_relaxed); }
 
  private:
-  const std::vector<std::string> names_;
-  std::vector<std::atomic<bool>> connected_;
-  std::vector<std::atomic<bool>> crowded_;
+  std::vector<std::string> names_{kCapacity};
+  std::atomic<size_t> size_ = 0;
+  std::array<std::atomic<bool>, kCapacity> connected_{};
+  std::array<std::atomic<bool>, kCapacity> crowded_{};
 };
 
 }  // namespace capstan

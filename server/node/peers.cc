@@ -7,9 +7,10 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "cluster/message_codec.h"
+#include "server/node/map_startup.h"
+#include "server/node/membership.h"
 #include "server/node/node.h"
 #include "server/process/log.h"
-#include "server/process/small_files.h"
 #include "server/replication/words.h"
 #include "server/shard/quorum_links.h"
 #include "server/table/owned_arguments.h"
@@ -17,33 +18,12 @@
 namespace capstan {
 namespace {
 
-using cluster::Document;
 using cluster::Founding;
 using cluster::Identity;
-
-constexpr std::string_view kIdentityFile = "identity";
 
 uint64_t random_word() {
   std::random_device source;
   return uint64_t{source()} << 32 | source();
-}
-
-Result<> save_identity(const std::string& directory, const Identity& identity) {
-  return replace_file(directory, kIdentityFile, cluster::identity_text(identity));
-}
-
-Result<cluster::LinksOptions> links_options(const Settings& settings) {
-  cluster::LinksOptions options;
-  options.listen = peer_listen_options(settings);
-  // TCP may put off an acknowledgement for some 40 ms (RFC 1122, 4.2.3.2; Linux).
-  constexpr int64_t kLeastSilenceMs = 100;
-  options.link.silence_ms = std::max(settings.election_timeout_ms, kLeastSilenceMs);
-  if (settings.tls_cluster) {
-    Result<std::shared_ptr<const cluster::TlsContext>> tls = cluster::TlsContext::open(settings.tls);
-    if (!tls) return tls.error();
-    options.tls = std::move(*tls);
-  }
-  return options;
 }
 
 }  // namespace
@@ -51,19 +31,12 @@ Result<cluster::LinksOptions> links_options(const Settings& settings) {
 Result<std::unique_ptr<Peers>> Peers::open(Node& node, const cluster::Nodes& nodes, std::string directory) {
   Result<cluster::LinksOptions> options = links_options(*node.settings());
   if (!options) return options.error();
-  const Result<std::optional<std::string>> text = read_file(directory, kIdentityFile);
-  if (!text) return text.error();
-  Identity identity;
-  if (*text) {
-    Result<Identity> parsed = cluster::parse_identity(**text);
-    if (!parsed) {
-      return Error{parsed.error().code, directory + "/" + std::string(kIdentityFile) + ": " + parsed.error().message};
-    }
-    if (Result<> fits = cluster::check_identity(*parsed, nodes.me); !fits) return fits.error();
-    identity = std::move(*parsed);
-  } else {
+  const Result<std::optional<Identity>> stored = load_identity(*node.settings());
+  if (!stored) return stored.error();
+  Identity identity = stored->value_or(Identity());
+  if (!*stored) {
     identity.life = std::max<cluster::LifeId>(random_word(), 1);
-    if (Result<> saved = save_identity(directory, identity); !saved) return saved.error();
+    if (Result<> saved = store_identity(*node.settings(), identity); !saved) return saved.error();
   }
   const Result<ProtocolVersion> version = PeerCompatibility::load_version(directory);
   if (!version) return version.error();
@@ -74,14 +47,14 @@ Result<std::unique_ptr<Peers>> Peers::open(Node& node, const cluster::Nodes& nod
 Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, std::string directory,
              cluster::Identity identity, ProtocolVersion version)
     : node_(node),
-      nodes_(std::move(nodes)),
+      configured_(std::move(nodes)),
+      nodes_(configured_),
       states_(node.peer_states()),
-      directory_(std::move(directory)),
-      founding_(nodes_, std::move(identity)),
+      founding_(configured_, std::move(identity)),
       state_(founding_.state()),
-      compatibility_(nodes_, directory_, version),
-      version_known_(nodes_.all.size()),
-      lives_(nodes_.all.size(), consensus::kNoPeer),
+      compatibility_(states_, states_.find(nodes_.me).value(), std::move(directory), version),
+      version_known_(PeerStates::kCapacity),
+      lives_(PeerStates::kCapacity, consensus::kNoPeer),
       links_(nodes_, std::move(options),
              gate_.wrap({.up = [this](const std::string& name) { on_up(states_.find(name).value()); },
                          .down = [this](const std::string& name) { on_down(states_.find(name).value()); },
@@ -90,64 +63,59 @@ Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, st
                                on_message(states_.find(name).value(), words);
                              },
                          .report = [](const std::string& what) { log_info("cluster: " + what); },
-                         .guest = std::bind_front(&GossipService::answer_guest, &gossip_)}),
-             random_word()) {}
+                         .guest = std::bind_front(&Peers::answer_guest, this)}),
+             random_word()),
+      membership_(std::make_unique<Membership>(node, nodes_, links_, founding_.own())) {}
+
+Peers::~Peers() = default;
+
+std::vector<std::string> Peers::answer_guest(const cluster::Guest& guest, std::span<const std::string_view> request) {
+  return request[0] == kMapMessage ? membership_->answer_guest(guest, request) : gossip_.answer_guest(guest, request);
+}
 
 // ---- who the nodes are
 
 Result<> Peers::start() {
-  if (Result<> whole = check_shards(); !whole) return whole;
-  if (founding_.state() != Founding::State::kNewborn) found_shards();
+  if (configured_.seeds.empty()) save_founding();  // a cluster of one node is founded at once
+  Result<std::optional<cluster::ClusterMap>> map = starting_map(node_, founding_.document(), founding_.own());
+  if (!map) return map.error();
+  const auto is_single = [](const cluster::ShardPlacement& shard) { return shard.replicas.size() == 1; };
+  const bool only_copy = node_.settings()->forced_survivors ||
+                         (*map && std::any_of((*map)->shards.begin(), (*map)->shards.end(), is_single));
+  if (Result<> started = membership_->start(std::move(*map)); !started) return started;
+  founds_ = !membership_->has_stored_map();
+  if (!founds_) compatibility_.require(kQuorumProtocol);
   compatibility_.refresh(*node_.settings());
   node_.for_each_shard([this](Shard& shard) { shard.set_protocol_version(compatibility_.version()); });
-  const bool only_copy = founding_.document().replicas == 1;
   if (Result<> started = gate_.start(links_, founding_.own(), only_copy); !started) return started;
   if (Result<> started = links_.start(node_.worker(0).base()); !started) return started;
   advance_founding();
   return {};
 }
 
-// A shard whose data are gone while others' are there must not vote again as the replica that it was.
-Result<> Peers::check_shards() const {
-  Result<> result;
-  std::optional<cluster::ReplicaPlacement> placed;
-  if (founding_.state() != Founding::State::kNewborn) placed = placement();
-  bool old = false;
-  std::optional<ShardId> missing;
-  node_.for_each_shard([&](Shard& shard) {
-    const auto peer = shard.founded_as();
-    if (!peer && placed && placed->holds(nodes_.me, shard.id())) missing = shard.id();
-    if (peer && *peer != founding_.own()) {
-      result = Error{ErrorCode::kInvalid, "the data of shard " + std::to_string(shard.id()) + " are another node's"};
-    }
-    old |= shard.member() != nullptr && shard.member()->group().term() > 0;
-  });
-  if (result && old && missing) {
-    return Error{ErrorCode::kCorrupt, "the data of shard " + std::to_string(*missing) +
-                                          " are missing: remove the node's whole data directory, then it comes back "
-                                          "as a new member of the cluster"};
-  }
-  return result;
-}
-
-cluster::ReplicaPlacement Peers::placement() const { return {founding_.document(), node_.shards()}; }
-
-// Of those that are founded already nothing is done: a start after a crash in the middle founds the others.
-void Peers::found_shards() {
-  const auto document = std::make_shared<const Document>(founding_.document());
-  for (unsigned i = 0; i < node_.workers(); ++i) {
-    node_.worker(0).post(i, [document, self = founding_.own()](Worker& worker) {
-      const Result<> started = worker.executor().shards().bootstrap(*document, self);
-      CHECK(started.ok(), started.error().message);
+void Peers::follow_map(Worker& worker) {
+  constexpr int64_t kIntervalMs = 5;
+  if (std::optional<cluster::NodeProgress> progress = worker.executor().follow_map()) {
+    worker.post(0, [this, from = worker.index(), made = std::move(*progress)](Worker&) {
+      membership_->set_progress(from, made);
     });
   }
+  if (worker.index() != 0 || worker.monotonic_now_ms() < next_map_tick_ms_) return;
+  next_map_tick_ms_ = worker.monotonic_now_ms() + kIntervalMs;
+  membership_->tick();
+  tell_lives();
+}
+
+consensus::PeerId Peers::life_of(unsigned node) const {
+  const std::string& name = states_.names()[node];
+  if (membership_->has_stored_map()) return membership_->agent().disk_of(name);
+  return founds_with(node) && states_.connected(node) ? founding_.life_of(name) : consensus::kNoPeer;
 }
 
 void Peers::tell_lives() {
   for (unsigned node = 0; node < states_.names().size(); ++node) {
     if (states_.names()[node] == nodes_.me) continue;
-    const consensus::PeerId life =
-        states_.connected(node) ? founding_.life_of(states_.names()[node]) : consensus::kNoPeer;
+    const consensus::PeerId life = life_of(node);
     if (std::exchange(lives_[node], life) == life) continue;
     for (unsigned i = 0; i < node_.workers(); ++i) {
       node_.worker(0).post(i, [node, life](Worker& worker) { worker.executor().shards().set_incarnation(node, life); });
@@ -165,18 +133,24 @@ void Peers::admitted() {
   advance_founding();
 }
 
+// Nothing may be promised that is not on disk, and nobody can say what a disk holds that could not be written.
+void Peers::save_founding() {
+  if (founding_.to_save() == nullptr) return;
+  const Result<> saved = store_identity(*node_.settings(), *founding_.to_save());
+  CHECK(saved.ok(), "the node's identity can be written");
+  founding_.saved();
+}
+
 void Peers::advance_founding() {
-  if (founding_.to_save() != nullptr) {
-    // Nothing may be promised that is not on disk, and nobody can say what a disk holds that could not be written.
-    const Result<> saved = save_identity(directory_, *founding_.to_save());
-    CHECK(saved.ok(), "the node's identity can be written");
-    founding_.saved();
-  }
+  if (!founds_) return;
+  save_founding();
   if (founding_.state() != state_) {
     state_ = founding_.state();
     log_info(state_ == Founding::State::kFounded ? "cluster: founded"
                                                  : "cluster: it was founded without this disk, which joins it");
-    found_shards();
+    MapAgent& agent = membership_->agent();
+    if (!agent.map())
+      static_cast<void>(agent.offer(cluster::first_map(founding_.document(), configured_, node_.shards())));
   }
   tell_lives();
   const Founding::Messages messages = founding_.take_messages();
@@ -240,7 +214,8 @@ void Peers::accept_peer(unsigned node) {
   states_.set_connected(node, true);
   gossip_.greet(states_.names()[node]);
   log_info("cluster: connected to " + nodes_.all[node].name);
-  founding_.up(nodes_.all[node].name);
+  membership_->agent().peer_connected(nodes_.all[node].name);
+  if (founds_with(node)) founding_.up(nodes_.all[node].name);
   advance_founding();
   for (unsigned i = 0; i < node_.workers(); ++i) {
     node_.worker(0).post(i, [node](Worker& worker) { worker.executor().on_peer_connected(node); });
@@ -252,7 +227,9 @@ void Peers::on_down(unsigned node) {
   compatibility_.peer_lost(node);
   states_.set_connected(node, false);
   log_info("cluster: lost the connection to " + nodes_.all[node].name);
-  founding_.down(nodes_.all[node].name);
+  membership_->agent().peer_lost(nodes_.all[node].name);
+  if (founds_with(node)) founding_.down(nodes_.all[node].name);
+  tell_lives();
   advance_founding();
   for (unsigned i = 0; i < node_.workers(); ++i) {
     node_.worker(0).post(i, [node](Worker& worker) { worker.executor().on_peer_lost(node); });
@@ -284,6 +261,7 @@ const Peers::MessageType* Peers::find_message_type(std::string_view name) {
       {kUnblockMessage, "1", kReleasedProtocol, &Peers::take_unblock, OtherVersion::kResetLink},
       {kWindowMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {Founding::kFoundingMessage, "1", kReleasedProtocol, &Peers::take_founding, OtherVersion::kResetLink},
+      {kMapMessage, kMapMessageVersion, kQuorumProtocol, &Peers::take_map, OtherVersion::kIgnore},
       {kWritersMessage, kWritersVersion, kReleasedProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kRebuildMessage, kRebuildVersion, kReleasedProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kPublishMessage, "1", kReleasedProtocol, &Peers::take_publication, OtherVersion::kIgnore},
@@ -308,6 +286,11 @@ Result<> Peers::take_message(unsigned node, std::span<const std::string_view> wo
   if (words.empty()) return Error{ErrorCode::kInvalid, "an empty message"};
   const MessageType* const type = find_message_type(words[0]);
   if (type == nullptr) return {};  // from a newer release
+  // A removed node may still have a link, also under a name that a new member has taken. Its replicas are fenced off.
+  if (lives_[node] == consensus::kNoPeer && membership_->has_stored_map()) {
+    const auto handler = type->handler;
+    if (handler == &Peers::take_raft || handler == &Peers::take_for_replica || handler == &Peers::take_leads) return {};
+  }
   if (words.size() > 1 && words[1] == type->version) return (this->*type->handler)(node, words);
   if (words.size() > 1 && type->other_version == OtherVersion::kIgnore) return {};
   return Error{ErrorCode::kInvalid,
@@ -318,7 +301,15 @@ Result<> Peers::take_policies(unsigned node, std::span<const std::string_view> w
   return compatibility_.receive_policies(node, words);
 }
 
+Result<> Peers::take_map(unsigned node, std::span<const std::string_view> words) {
+  next_map_tick_ms_ = 0;
+  Result<> taken = membership_->agent().receive(states_.names()[node], words);
+  tell_lives();
+  return taken;
+}
+
 Result<> Peers::take_founding(unsigned node, std::span<const std::string_view> words) {
+  if (!founds_with(node)) return {};
   if (Result<> received = founding_.receive(nodes_.all[node].name, words); !received) return received;
   advance_founding();
   return {};

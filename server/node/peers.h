@@ -2,7 +2,7 @@
 // how the nodes of a new cluster agree who they are (cluster/founding.h). What this node is, is in a file of the data
 // directory, beside the shards that it is about.
 //
-// Nodes are numbered as the configuration lists them, in the order of their names. Belongs to worker 0, whose loop the
+// Nodes are numbered by their position in cluster::Nodes. Belongs to worker 0, whose loop the
 // links turn with, but for what says that any thread may call it.
 #pragma once
 
@@ -19,7 +19,6 @@
 #include "cluster/founding.h"
 #include "cluster/links.h"
 #include "cluster/nodes.h"
-#include "cluster/replica_placement.h"
 #include "server/node/gossip_service.h"
 #include "server/node/peer_compatibility.h"
 #include "server/node/peer_gate.h"
@@ -27,7 +26,9 @@
 
 namespace capstan {
 
+class Membership;
 class Node;
+class Worker;
 
 class Peers {
  public:
@@ -35,15 +36,19 @@ class Peers {
   // founded, and as whom. Reads the files that the node's settings name for TLS.
   static Result<std::unique_ptr<Peers>> open(Node& node, const cluster::Nodes& nodes, std::string directory);
   Peers(const Peers&) = delete;
+  ~Peers();
 
   // Before the node serves: founds shards that a crash has kept from it, then connects.
   Result<> start();
 
   // --- any thread
-  const cluster::Nodes& nodes() const { return nodes_; }
+  // Once per turn of each worker, after its journal was written.
+  void follow_map(Worker& worker);
   const PeerCompatibility& compatibility() const { return compatibility_; }
 
   // --- worker 0
+  const cluster::Nodes& nodes() const { return nodes_; }
+  Membership& membership() { return *membership_; }
   // Whole messages; lost if the node is not connected.
   void send(unsigned node, std::string_view messages, cluster::Link::Lane lane = cluster::Link::Lane::kOrdered);
   // Once per turn, after what the turn had to say.
@@ -95,17 +100,20 @@ class Peers {
   Result<> take_leads(unsigned node, std::span<const std::string_view> words);
   Result<> take_policies(unsigned node, std::span<const std::string_view> words);
   Result<> take_founding(unsigned node, std::span<const std::string_view> words);
+  Result<> take_map(unsigned node, std::span<const std::string_view> words);
+  std::vector<std::string> answer_guest(const cluster::Guest& guest, std::span<const std::string_view> request);
+  bool founds_with(unsigned node) const { return founds_ && node < configured_.all.size(); }
+  void save_founding();
   void advance_founding();
-  Result<> check_shards() const;
-  cluster::ReplicaPlacement placement() const;
-  void found_shards();
+  consensus::PeerId life_of(unsigned node) const;
   void tell_lives();
 
   Node& node_;
   PeerGate gate_{node_};
-  const cluster::Nodes nodes_;
+  const cluster::Nodes configured_;
+  cluster::Nodes nodes_;  // as of the cluster map
   PeerStates& states_;
-  const std::string directory_;
+  bool founds_ = true;  // false if it started with a stored map
   cluster::Founding founding_;
   cluster::Founding::State state_;  // as it was last acted on
   PeerCompatibility compatibility_;
@@ -114,6 +122,8 @@ class Peers {
   unsigned admitted_workers_ = 0;
   cluster::Links links_;
   GossipService gossip_{node_, links_, links_.own_process()};
+  const std::unique_ptr<Membership> membership_;
+  int64_t next_map_tick_ms_ = 0;
 };
 
 }  // namespace capstan

@@ -315,7 +315,7 @@ bool GroupMember::holds_context_of(std::string_view record) {
   if (!decode_record_head_into(log_, in, record_)) return false;  // flags of a newer version: it stands still
   Clock& context = record_.context;
   context.set(log_, 0);
-  if (context.empty() || writers_.held().covers(context)) return true;
+  if (context.empty() || writers_.held().covers(context) || writers_.held().covers(writers_of(context))) return true;
   writers_.want(context);
   return false;
 }
@@ -363,13 +363,17 @@ Result<> GroupMember::settle(Time now) {
   return unsettled().unproposed() ? propose(blank_record(next_number()), now) : Result<>();
 }
 
+void GroupMember::settle_all(Time now) {
+  if (serves()) static_cast<void>(propose(blank_record(next_number()), now));
+}
+
 // What nobody at STRONG has asked for settles by itself. Not before a majority holds it: log R would wait for that.
 void GroupMember::settle_in_time(Time now) {
   if (writers_.pace_catch_up(serves()) && settle(now)) return;
   if (!serves()) return;
   settler_.tick(now / consensus::kMillisecond, [&](const Clock& clock) {
     const auto holds = [&](PeerId peer) {
-      return peer == group().self() || writers_.held_by(node_of(peer)).covers(clock);
+      return peer == group().self() || writers_.held_by(node_of(peer)).covers(writers_of(clock));
     };
     if (!group().configuration().has_majority(holds)) return false;
     Record record = blank_record(next_number());
@@ -443,9 +447,14 @@ Time GroupMember::next_deadline() const {
 
 // ---- members
 
-void GroupMember::mend_membership(std::span<const std::string> nodes, std::span<const PeerId> lives, Time now) {
+void GroupMember::force_sole_voter(const std::string& node, Time now) {
+  if (!rebuilding() && replica_.make_room()) group().force_sole_voter(node, now);
+}
+
+void GroupMember::mend_membership(const cluster::ShardPlacement& placement, cluster::MembershipPlanner::DiskOf disk_of,
+                                  Time now) {
   if (!serves()) return;
-  for (const auto& [target, replaced] : cluster::MembershipPlanner::plan(group().configuration(), nodes, lives)) {
+  for (const auto& [target, replaced] : cluster::MembershipPlanner::plan(group().configuration(), placement, disk_of)) {
     const std::string prefix = "shard " + std::to_string(shard_) + ": ";
     if (!replaced.empty()) log_info(prefix + replaced + " came back without its data, it is replaced");
     // What cannot be done now is tried again later.

@@ -120,6 +120,8 @@ class GroupMember {
   const UnsettledKeys& unsettled() const { return settler_.unsettled(); }
   // Once the log's last entry has committed, all that is applied has settled. Errors: propose().
   Result<> settle(consensus::Time now);
+  // If it serves, it proposes a record that settles all that is applied, whether that has settled before or not.
+  void settle_all(consensus::Time now);
   // kFull: no room in the journal, or not the leader. kInvalid: larger than what a replica can be sent; the message is
   // for the client. Precondition: its number and context are the next ones.
   Result<> propose(const Record& record, consensus::Time now);
@@ -166,11 +168,11 @@ class GroupMember {
   const RetiredWriters& retired_writers() const { return retired_writers_; }
 
   // --- members
-  // Of a node's present life, as that node says it: a replica of an earlier life is replaced by a new one, which
-  // learns, is rebuilt and then votes. Names and lives in the order of the configuration's nodes; kNoPeer: not known.
-  // Now and then, by whoever leads.
-  void mend_membership(std::span<const std::string> nodes, std::span<const consensus::PeerId> lives,
+  // The leader takes the group one step towards the members that the map names. Call it now and then.
+  void mend_membership(const cluster::ShardPlacement& placement, cluster::MembershipPlanner::DiskOf disk_of,
                        consensus::Time now);
+  // See consensus::Group. It does nothing during a state transfer or on a full disk.
+  void force_sole_voter(const std::string& node, consensus::Time now);
   // Leaders are spread over the nodes: if this one leads, and that node can, it is handed over to it. Now and then.
   void prefer_leader(std::string_view node, consensus::Time now);
   Result<> transfer(std::string_view node, consensus::Time now);

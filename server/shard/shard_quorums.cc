@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "base/clock.h"
+
 namespace capstan {
 namespace {
 
@@ -11,8 +13,11 @@ constexpr int64_t kStartupGraceMs = 1500;
 }  // namespace
 
 ShardQuorums::ShardQuorums(Services services, PreferenceList nodes, std::unique_ptr<HintStore> hints, int64_t now_ms)
-    : shard_(services.shard),
-      links_{shard_.id(), std::move(nodes), std::move(services.to_node)},
+    : services_(std::move(services)),
+      hints_(std::move(hints)),
+      role_seed_(services_.seed),
+      shard_(services_.shard),
+      links_{shard_.id(), std::move(nodes), services_.to_node},
       hint_sender_(links_.nodes,
                    {
                        [this](Dot first, uint64_t bytes) {
@@ -20,16 +25,39 @@ ShardQuorums::ShardQuorums(Services services, PreferenceList nodes, std::unique_
                        },
                        [this](NodeIndex node, const HintBatch& batch) { links_.send(node, "hints", batch); },
                    },
-                   services.seed),
+                   services_.seed),
       startup_ends_ms_(now_ms + kStartupGraceMs) {
+  start_role();
+  read_links();
+}
+
+void ShardQuorums::start_role() {
+  home_.reset();
+  fallback_.reset();
+  const uint64_t seed = std::exchange(role_seed_, Random(role_seed_).next());
   if (links_.nodes.is_home(links_.nodes.self())) {
-    home_.emplace(shard_, services.journal, links_, settings_, std::move(services.marker), services.seed);
-  } else {
-    fallback_.emplace(links_, settings_, std::move(hints), services.seed);
+    home_.emplace(shard_, services_.journal, links_, settings_, services_.marker(), seed);
+    return;
   }
+  fallback_.emplace(links_, settings_, *hints_, seed);
+  if (shard_.member() != nullptr) shard_.member()->writers().set_retirement_check([](LogId) { return false; });
+}
+
+void ShardQuorums::read_links() {
   for (NodeIndex node = 0; node < links_.nodes.size(); ++node) {
     if (links_.to_node(links_.nodes.name(node)) != nullptr) links_.nodes.set_connected(node, true);
   }
+  if (startup_ends_ms_ == INT64_MAX) links_.nodes.end_startup();
+}
+
+void ShardQuorums::set_nodes(PreferenceList nodes) {
+  if (nodes.has_same_members(links_.nodes)) return;
+  if (fallback_) fallback_->flush(boot_ns() / consensus::kMillisecond);  // answers the batches that it has taken
+  const PreferenceList before = std::exchange(links_.nodes, std::move(nodes));
+  read_links();
+  hint_sender_.nodes_changed();
+  if (links_.nodes.is_home(links_.nodes.self()) != home_.has_value()) return start_role();
+  home_ ? home_->nodes_changed(before) : fallback_->nodes_changed();
 }
 
 QuorumRound ShardQuorums::begin_write() {
@@ -41,9 +69,9 @@ QuorumStatus ShardQuorums::check_write(QuorumRound round, const Quorum& quorum, 
   const PreferenceList& nodes = links_.nodes;
   const auto acknowledged = [&](NodeIndex node) { return home_ && coordinator().acknowledged(node, round); };
   WriteAcknowledgements write{nodes.tally(quorum, acknowledged)};
-  // A STRONG write has committed by now, so a majority has it.
-  if (level == Level::kStrong && !quorum.per_data_centre())
-    write.homes.count = std::max(write.homes.count, nodes.homes() / 2 + 1);
+  // A STRONG write has committed by now, so a majority of the voters has it.
+  if (level == Level::kStrong && !quorum.per_data_centre() && !nodes.joint())
+    write.homes.count = std::max(write.homes.count, settings_.commit_quorum);
   if (write.homes.met()) return {QuorumStatus::State::kMet, write.homes};
   // Even a failure says that the write is kept, so it waits until this node has stored it.
   if (home_ ? round > coordinator().last_round() : !fallback_->has_stored(round))
@@ -115,7 +143,9 @@ uint32_t ShardQuorums::hint_copies() {
   const PreferenceList& nodes = links_.nodes;
   if (!settings_.sloppy || nodes.size() == nodes.homes()) return 0;
   if (fallback_) return nodes.homes() - 1;
-  return nodes.tally({}, [this](NodeIndex node) { return !coordinator().responsive(node); }).count;
+  uint32_t away = 0;
+  for (NodeIndex node = 0; node < nodes.homes(); ++node) away += !coordinator().responsive(node);
+  return away;
 }
 
 void ShardQuorums::close() {

@@ -18,12 +18,14 @@ class ShardQuorums {
     Shard& shard;
     lmdb_store::Journal& journal;
     std::function<resp::OutputBuffer*(std::string_view node)> to_node;
-    LossMarker marker;
+    std::function<LossMarker()> marker;
     uint64_t seed;  // differs at every start
   };
 
   ShardQuorums(Services services, PreferenceList nodes, std::unique_ptr<HintStore> hints, int64_t now_ms);
   void configure(const QuorumSettings& settings) { settings_ = settings; }
+  // Open reads and writes go on with the new list. This node's own role should change only while there are none.
+  void set_nodes(PreferenceList nodes);
 
   // --- writes
   // Returns the round that covers the writes evaluated so far.
@@ -64,8 +66,13 @@ class ShardQuorums {
 
  private:
   bool enabled() const { return shard_.protocol_version() >= kQuorumProtocol; }
+  void start_role();
+  void read_links();
   uint32_t hint_copies();
 
+  const Services services_;
+  const std::unique_ptr<HintStore> hints_;
+  uint64_t role_seed_;
   Shard& shard_;
   QuorumLinks links_;
   QuorumSettings settings_;

@@ -34,7 +34,8 @@ GroupSimulator::GroupSimulator(uint64_t seed, SimulatedCluster::Options options,
       views_(options.nodes),
       source_(random_, seed % 2 == 0),
       cluster_(random_.next(), std::move(options), *this),
-      quorum_workload_(random_.next(), cluster_, history_, statistics) {
+      quorum_workload_(random_.next(), cluster_, history_, statistics),
+      membership_(~seed, cluster_) {
   for (const SimulatedNode* const node : cluster_.homes()) history_.served[node->index] = {};
 }
 
@@ -94,9 +95,13 @@ void GroupSimulator::joined(Shard& shard, const Record& record) {
 
 // An entry that is committed at one replica is the same at all others.
 void GroupSimulator::raft_advanced(const SimulatedNode& node, Shard& shard) {
-  if (!node.home) return;
+  if (shard.member() == nullptr) {
+    history_.served.erase(node.index);
+    return;
+  }
   const consensus::Group& group = shard.member()->group();
   ReplicaView& view = views_[node.index];
+  if (std::exchange(view.peer, group.self()) != group.self()) view.commit = 0;
   for (Index index = std::max(view.commit + 1, group.log().first()); index <= group.commit(); ++index) {
     const consensus::OwnedEntry entry(group.log().entry(index));
     const auto [there, added] = history_.committed.try_emplace(index, entry);
@@ -111,8 +116,11 @@ void GroupSimulator::raft_advanced(const SimulatedNode& node, Shard& shard) {
 // Only a rebuild stops a replica from serving, and its state never goes back.
 void GroupSimulator::turned(const SimulatedNode& node) {
   ++statistics_.turns;
-  if (!node.home) return;
   raft_advanced(node, node.process->shard());
+  if (node.member() == nullptr || !node.map->shards[0].expects_data_on(node.name)) {
+    history_.served.erase(node.index);
+    return;
+  }
   const GroupMember& member = *node.member();
   ReplicaView& view = views_[node.index];
   const int64_t latest_ms =
@@ -135,19 +143,21 @@ void GroupSimulator::trace(const std::string& event) const {
 
 void GroupSimulator::crash(SimulatedNode& node, bool power_fails) {
   trace(node.name + (power_fails ? " loses power " : " crashes ") + cluster_.describe());
-  if (node.home) {
+  const bool has_replica = node.member() != nullptr;
+  const bool founder = has_replica && cluster_.map()->shards[0].first_voters.is_member(node.member()->group().self());
+  statistics_.crashes_in_moves += has_replica && cluster_.map()->shards[0].phase != cluster::MovePhase::kNone;
+  if (has_replica) {
     for (const Dot& end : node.member()->writers().settled().without_retired()) history_.settled.merge(Clock{end});
   }
   cluster_.crash(node);
   views_[node.index].commit = 0;
   views_[node.index].rebuilding = false;
-  quorum_workload_.node_crashed(node,
-                                power_fails && node.home && cluster_.options().settings.append_fsync != Fsync::kAlways);
+  quorum_workload_.node_crashed(
+      node, power_fails && has_replica && cluster_.options().settings.append_fsync != Fsync::kAlways);
   ++statistics_.crashes;
   if (!power_fails) return;
   node.disk->lose_power();
   // It may have lost all that it had applied; a founder serves even then.
-  const bool founder = node.peer <= cluster_.nodes().size();
   if (history_.served.erase(node.index) == 1 && founder) history_.served[node.index] = {};
   ++statistics_.power_losses;
 }
@@ -155,6 +165,9 @@ void GroupSimulator::crash(SimulatedNode& node, bool power_fails) {
 // One replica's disk at a time: no other is down or being rebuilt, and all vote with their latest disk.
 bool GroupSimulator::may_lose_disk(const SimulatedNode& node) const {
   const std::vector<SimulatedNode*>& homes = cluster_.homes();
+  const cluster::ShardPlacement& placed = cluster_.map()->shards[0];
+  if (placed.replicas.size() < 3 || placed.has_joint_quorums() || node.map->epoch != cluster_.map()->epoch)
+    return false;
   return std::all_of(homes.begin(), homes.end(), [&](const SimulatedNode* other) {
     if (other == &node) return true;
     if (!other->process) return false;
@@ -162,8 +175,9 @@ bool GroupSimulator::may_lose_disk(const SimulatedNode& node) const {
     const consensus::Configuration& configuration = group.configuration();
     return !configuration.joint() && !group.rebuilding() && !group.needs_rebuild() &&
            configuration.voters().size() == homes.size() &&
-           std::all_of(homes.begin(), homes.end(),
-                       [&](const auto* each) { return configuration.is_voter(each->peer); });
+           std::all_of(homes.begin(), homes.end(), [&](const auto* each) {
+             return configuration.is_voter(placed.find(each->name)->peer_id(each->peer));
+           });
   });
 }
 
@@ -194,7 +208,7 @@ void GroupSimulator::disturb_nodes() {
   }
   SimulatedNode& node = any_node();
   if (!node.process) {
-    if (random_.chance(0.02)) restart(node);
+    if (node.map && random_.chance(0.02)) restart(node);
   } else if (random_.chance(0.001)) {
     crash(node, random_.chance(0.5));
     if (may_lose_disk(node) && random_.chance(0.5)) lose_disk(node);
@@ -202,7 +216,7 @@ void GroupSimulator::disturb_nodes() {
     cluster_.enter(node).shard().checkpoint([](const Result<>&) {});
   } else if (random_.chance(views_[node.index].rebuilding ? 0.05 : 0.0005)) {
     node.disk->fail_commits(random_.below(4), 1);
-  } else if (random_.chance(0.002) && node.home && node.member()->serves()) {
+  } else if (random_.chance(0.002) && node.member() != nullptr && node.member()->serves()) {
     cluster_.enter(node);
     static_cast<void>(node.member()->transfer(any_node().name, boot_ns()));
   }
@@ -312,6 +326,8 @@ bool GroupSimulator::quiet() {
   const Index last = history_.committed.empty() ? 0 : history_.committed.rbegin()->first;
   bool led = false;
   for (const SimulatedNode& node : cluster_.nodes()) {
+    if (!node.map) continue;
+    if (node.map->epoch != cluster_.map()->epoch || (node.member() != nullptr) != node.home) return false;
     if (!node.process || node.process->unanswered() > 0 || node.process->executor().waiting_tasks() > 0) return false;
     const QuorumReport quorums = node.process->shard().quorums()->report();
     if (quorums.hint_bytes > 0 || quorums.recovering) return false;
@@ -340,23 +356,34 @@ bool GroupSimulator::writers_quiet() const {
          });
 }
 
-std::string GroupSimulator::run(int milliseconds) {
+// Returns false if the changes of the map do not finish.
+bool GroupSimulator::run_with_faults(int milliseconds) {
+  constexpr consensus::Time kLongestMoves = 300'000 * kMillisecond;
   cluster_.set_crash_point([this](SimulatedNode& node) {
     const lmdb_store::Journal& journal = node.disk->journals().journal();
     if (journal.end() != journal.written() && random_.chance(0.0005)) crash(node, false);
   });
-  for (const consensus::Time end = cluster_.now() + milliseconds * kMillisecond; cluster_.now() < end;) {
+  for (const consensus::Time end = cluster_.now() + milliseconds * kMillisecond;
+       cluster_.now() < end || !membership_.done();) {
+    if (cluster_.now() > end + kLongestMoves) return false;
+    membership_.step();
     disturb_nodes();
     disturb_network();
     run_clients();
     cluster_.step(true);
   }
+  statistics_.map_changes += cluster_.map()->epoch - cluster::kFirstEpoch;
+  return true;
+}
+
+std::string GroupSimulator::run(int milliseconds) {
+  if (!run_with_faults(milliseconds)) return "the moves do not finish " + cluster_.describe();
   trace("the faults end");
   cluster_.set_crash_point({});
   cluster_.heal();
   for (SimulatedNode& node : cluster_.nodes()) {
     node.disk->fail_commits(0, 0);
-    if (!node.process) cluster_.start(node);
+    if (!node.process && node.map) cluster_.start(node);
   }
   const auto serves = [this, enough = statistics_.applied + 20] {
     if (strong_requests_ == 0) send_strong();

@@ -2,6 +2,7 @@
 // quorum_workload.h). Invariants of single replicas are checked after every loop iteration. A seed repeats its run.
 #pragma once
 
+#include "server/testing/membership_workload.h"
 #include "server/testing/quorum_workload.h"
 
 namespace capstan {
@@ -17,8 +18,8 @@ class GroupSimulator final : private SimulationObserver {
   // The number of nodes and replicas, and the settings, for a seed.
   static SimulatedCluster::Options options_of(uint64_t seed);
 
-  // Faults and commands for so many milliseconds; then everything is healed and must converge. A violation stops the
-  // process (CHECK) or is returned. An empty string means success.
+  // Faults and commands for so many milliseconds, and until MembershipWorkload is done; then everything is healed and
+  // must converge. A violation stops the process (CHECK) or is returned. An empty string means success.
   std::string run(int milliseconds);
 
   // --- for scripted runs
@@ -32,6 +33,7 @@ class GroupSimulator final : private SimulationObserver {
   using Operation = SimulationHistory::Operation;
   // As of the last look.
   struct ReplicaView {
+    consensus::PeerId peer = consensus::kNoPeer;
     consensus::Term led = 0;
     consensus::Index commit = 0;
     bool rebuilding = false;
@@ -52,6 +54,7 @@ class GroupSimulator final : private SimulationObserver {
   bool may_lose_disk(const SimulatedNode& node) const;
   void lose_disk(SimulatedNode& node);
 
+  bool run_with_faults(int milliseconds);
   void run_clients();
   void send_strong();
   void send_local();
@@ -72,6 +75,7 @@ class GroupSimulator final : private SimulationObserver {
   uint64_t local_requests_ = 0;  // sent
   SimulatedCluster cluster_;
   QuorumWorkload quorum_workload_;
+  MembershipWorkload membership_;
 };
 
 }  // namespace capstan

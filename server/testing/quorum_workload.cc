@@ -55,6 +55,12 @@ void QuorumWorkload::step() {
 void QuorumWorkload::send_write(Client& client, const Consistency& consistency) {
   const size_t index = writes_.size();
   writes_.push_back({{client.id, consistency, cluster_.now()}});
+  writes_.back().replicas = replicas_;
+  for (const SimulatedNode& node : cluster_.nodes()) {
+    if (!node.map) continue;
+    writes_.back().replicas =
+        std::min(writes_.back().replicas, static_cast<uint32_t>(node.map->shards[0].replicas.size()));
+  }
   const auto on_reply = [this, &client, index](const SimulatedReply& reply) {
     client.busy = false;
     note_write(index, reply);
@@ -94,18 +100,19 @@ void QuorumWorkload::note_write(size_t index, const SimulatedReply& reply) {
     return;
   }
   if (reply.bytes != ":1\r\n") return fail("write " + write.describe() + " was answered " + reply.bytes);
-  write.copies = write.home_copies = write.consistency.write.needed(replicas_);
+  write.copies = write.consistency.write.needed(write.replicas);
+  write.home_copies = write.consistency.write.needed(replicas_);  // a move preserves majorities and ALL
   if (write.consistency.level == Level::kStrong) return;
   statistics_.quorum_writes += write.copies > 1;
   statistics_.blind_writes += !cluster_.nodes()[reply.node].home;
   write.maybe_hinted =
-      cluster_.options().settings.sloppy && cluster_.nodes().size() > replicas_ && write.copies < replicas_;
+      cluster_.options().settings.sloppy && cluster_.nodes().size() > replicas_ && write.home_copies < replicas_;
   if (!write.maybe_hinted) return;
   // The reply does not say whether hints counted.
   const std::optional<Dot> dot = dot_of(index);
   uint32_t holders = 0;
   for (const auto& [node, applied] : history_.served) holders += dot && applied.covers(*dot);
-  write.home_copies = std::min(write.copies, holders);
+  write.home_copies = cluster_.options().elastic ? 0 : std::min(write.copies, holders);
   statistics_.hinted_writes += write.home_copies < write.copies;
 }
 
@@ -178,7 +185,9 @@ std::string QuorumWorkload::finish() {
       fail("write " + write.describe() + " with " + std::to_string(write.copies) + " copies is lost after " +
            std::to_string(write.losses.size()) + " nodes lost data");
   }
-  for (const Client& client : clients_) check_availability(client);
+  for (const Client& client : clients_) {
+    if (client.node->process) check_availability(client);
+  }
   return violation_;
 }
 

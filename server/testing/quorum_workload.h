@@ -45,6 +45,7 @@ class QuorumWorkload {
     consensus::Time end = INT64_MAX;
     uint32_t copies = 0;       // that the reply promised
     uint32_t home_copies = 0;  // of these
+    uint32_t replicas = 0;     // N when it was sent; it never falls
     bool maybe_hinted = false;
     bool refused = false;
     std::set<unsigned> losses;  // nodes that lost data before it settled

@@ -48,19 +48,29 @@ SimulatedCluster::SimulatedCluster(uint64_t seed, Options options, SimulationObs
       paths_(nodes_.size() * nodes_.size()) {
   CHECK(simulate_time(&clocks_) == nullptr);
   CHECK(open_log(std::getenv("CAPSTAN_STORY") != nullptr ? "" : "/dev/null").ok());
-  document_.replicas = options_.replicas;
+  cluster::Document document{{}, options_.replicas};
   for (SimulatedNode& node : nodes_) {
-    node.index = static_cast<unsigned>(document_.founders.size());
+    node.index = static_cast<unsigned>(&node - nodes_.data());
     node.name = "n" + std::to_string(node.index + 1);
     node.clock_rate = 1 + (random_.unit() - 0.5) * 0.04;
     node.clock_offset = random_.between(0, 1'000'000) * kMillisecond;
     replace_disk(node);
-    document_.founders.push_back({node.name, node.peer});
+    if (!options_.elastic || node.index == 0) document.founders.push_back({node.name, node.peer});
   }
-  const cluster::ReplicaPlacement placement(document_, 1);
-  for (const std::string& name : placement.replicas(0))
+  note_map(std::make_shared<const cluster::ClusterMap>(cluster::first_map(document, {}, 1)));
+  for (SimulatedNode& node : std::span(nodes_).first(document.founders.size())) {
+    node.map = map_;
+    start(node);
+  }
+}
+
+void SimulatedCluster::note_map(const cluster::MapSnapshot& adopted) {
+  CHECK(!map_ || adopted->epoch != map_->epoch || *adopted == *map_, "an epoch has one map");
+  if (map_ && adopted->epoch <= map_->epoch) return;
+  map_ = adopted;
+  for (SimulatedNode* const node : std::exchange(homes_, {})) node->home = false;
+  for (const std::string& name : map_->shards[0].homes())
     homes_.emplace_back(&nodes_[std::stoul(name.substr(1)) - 1])->home = true;
-  for (SimulatedNode& node : nodes_) start(node);
 }
 
 SimulatedCluster::~SimulatedCluster() {
@@ -121,7 +131,14 @@ void SimulatedCluster::start(SimulatedNode& node) {
   settings.cluster = std::move(members);
   set_clocks(node);
   node.process = std::make_unique<SimulatedProcess>(*node.disk, std::move(settings), random_limits(), hooks_of(node));
-  CHECK(node.process->executor().shards().bootstrap(document_, node.peer).ok());
+  const auto adopt = [this, &node](const cluster::MapSnapshot& adopted) {
+    note_map(adopted);
+    node.map = adopted;
+    CHECK(adopted->find(node.name) == nullptr || node.process->executor().adopt_map(adopted, node.peer).ok());
+    return true;
+  };
+  if (options_.elastic) node.process->start_map_agent(node.peer, adopt);
+  CHECK(options_.elastic ? node.process->map_agent().offer(*node.map).ok() : adopt(node.map));
 }
 
 void SimulatedCluster::crash(SimulatedNode& node) {
@@ -137,7 +154,7 @@ void SimulatedCluster::replace_disk(SimulatedNode& node) {
 SimulatedNode* SimulatedCluster::any_leader() {
   std::vector<SimulatedNode*> leaders;
   for (SimulatedNode* const node : homes_) {
-    if (node->process && node->member()->serves()) leaders.push_back(node);
+    if (node->member() != nullptr && node->member()->serves()) leaders.push_back(node);
   }
   return leaders.empty() ? nullptr : leaders[random_.below(leaders.size())];
 }
@@ -149,8 +166,10 @@ std::string SimulatedCluster::describe() const {
     if (!node.process) continue;
     const QuorumReport quorums = node.process->shard().status().quorums;
     text += " unanswered " + std::to_string(node.process->unanswered()) + (quorums.recovering ? " recovering" : "");
-    text += node.home ? describe_replica(*node.member(), node.keyspace().applied())
-                      : " hints " + std::to_string(quorums.hints);
+    text += " epoch " + std::to_string(node.map->epoch) + " phase " +
+            std::to_string(static_cast<int>(node.map->shards[0].phase));
+    text += node.member() ? describe_replica(*node.member(), node.keyspace().applied())
+                          : " hints " + std::to_string(quorums.hints);
   }
   return text;
 }

@@ -16,6 +16,7 @@ struct SimulatedNode {
   std::string name;
   bool home = false;                            // it holds a replica
   consensus::PeerId peer = consensus::kNoPeer;  // changes with the disk
+  cluster::MapSnapshot map;                     // the stored one; nullptr before the node joins and after it has left
   std::unique_ptr<SimulatedDisk> disk;
   std::unique_ptr<SimulatedProcess> process;  // nullptr while the node is down
   double clock_rate = 1;
@@ -48,9 +49,10 @@ class SimulatedCluster {
     uint64_t log_bytes = 0;        // Shard::GroupOptions; 0: random at each start, like the other limits
     double failure_detection = 1;  // the chance per step that a dead link is noticed
     double link_delays = 0.02;     // the chance that a link delays a batch of messages by up to 30 ms
+    bool elastic = false;          // only the first node founds the cluster, and the map can change
   };
 
-  // Starts all nodes. The observer outlives the cluster.
+  // Starts the founders. The observer outlives the cluster.
   SimulatedCluster(uint64_t seed, Options options, SimulationObserver& observer);
   SimulatedCluster(const SimulatedCluster&) = delete;
   ~SimulatedCluster();
@@ -60,7 +62,9 @@ class SimulatedCluster {
   // A node's wall clock is this plus its offset.
   int64_t true_wall_ms() const { return 10'000'000'000 + now_ / consensus::kMillisecond; }
   std::vector<SimulatedNode>& nodes() { return nodes_; }
-  // The preferred leader is the first.
+  // The newest map that a node has adopted.
+  const cluster::MapSnapshot& map() const { return map_; }
+  // By that map. The preferred leader is the first.
   const std::vector<SimulatedNode*>& homes() const { return homes_; }
   // A random node that leads or thinks so; nullptr if there is none.
   SimulatedNode* any_leader();
@@ -99,6 +103,7 @@ class SimulatedCluster {
 
   Path& path(unsigned from, unsigned to) { return paths_[from * nodes_.size() + to]; }
   void set_clocks(const SimulatedNode& node);
+  void note_map(const cluster::MapSnapshot& adopted);
   Shard::Options random_limits();
   SimulatedProcess::Hooks hooks_of(const SimulatedNode& node);
   Time arrival(double chance_of_delay);
@@ -112,7 +117,7 @@ class SimulatedCluster {
   SimulationObserver& observer_;
   Time now_ = 1000 * consensus::kMillisecond;
   SimulatedTime clocks_;
-  cluster::Document document_;
+  cluster::MapSnapshot map_;
   consensus::PeerId last_peer_ = 0;
   std::vector<SimulatedNode> nodes_;
   std::vector<SimulatedNode*> homes_;

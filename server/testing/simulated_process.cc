@@ -79,6 +79,23 @@ SimulatedProcess::~SimulatedProcess() {
   for (const auto& [place, on_reply] : requests_) on_reply({"-UNCERTAIN the connection was lost\r\n"});
 }
 
+void SimulatedProcess::start_map_agent(consensus::PeerId disk, std::function<bool(const cluster::MapSnapshot&)> adopt) {
+  const auto send = [this](const std::string& node, std::string_view messages) {
+    to_peer(host_.find_node(node).value()).append(messages);
+  };
+  map_agent_.emplace(executor_.shards(), host_.nodes().me, disk, MapAgent::Host{send, std::move(adopt)},
+                     random_.next());
+}
+
+void SimulatedProcess::follow_map() {
+  if (!map_agent_ || boot_ns() < next_map_tick_) return;
+  next_map_tick_ = boot_ns() + 5 * consensus::kMillisecond;
+  hooks_.raft_advanced(shard());
+  if (std::optional<cluster::NodeProgress> progress = executor_.follow_map())
+    map_agent_->set_own_progress(std::move(*progress));
+  map_agent_->tick();
+}
+
 // ---- clients
 
 void SimulatedProcess::submit(SimulatedRequest request, OnReply on_reply) {
@@ -144,6 +161,8 @@ void SimulatedProcess::dispatch(unsigned node, std::span<const std::string_view>
   } else if (words[0] == kUnblockMessage) {
     const UnblockRequest request = decode_unblock(words).value();
     executor_.unblock_call(node, request.id, request.how);
+  } else if (words[0] == kMapMessage) {
+    CHECK(map_agent().receive(host_.nodes().all[node].name, words).ok());
   } else if (words[0] == kLeadsMessage) {
     executor_.on_leads(node, 0, WordReader(words.subspan(3)).number<consensus::Term>());
   } else {
@@ -157,6 +176,8 @@ void SimulatedProcess::set_link(unsigned node, consensus::PeerId peer) {
   wake();
   connected_[node] = peer != consensus::kNoPeer;
   outboxes_[node].clear();
+  const std::string& name = host_.nodes().all[node].name;
+  if (map_agent_) connected_[node] ? map_agent_->peer_connected(name) : map_agent_->peer_lost(name);
   executor_.shards().set_incarnation(node, peer);
   connected_[node] ? executor_.on_peer_connected(node) : executor_.on_peer_lost(node);
 }
@@ -208,6 +229,7 @@ void SimulatedProcess::end_turn(bool syncs) {
   if (GroupMember* const member = shard().member()) member->journal_advanced(boot_ns());
   hooks_.raft_advanced(shard());
   executor_.journal_advanced();
+  follow_map();
   flush_outboxes();
   const bool more = executor_.turn(turn_.now_ms()) || executor_.can_go_on() || awaits_sync() ||
                     journal.end() != journal.written() || journal.synced() != synced;

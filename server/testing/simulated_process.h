@@ -10,6 +10,7 @@
 
 #include "server/execution/executor.h"
 #include "server/execution/router.h"
+#include "server/node/map_agent.h"
 #include "server/testing/command_model_testing.h"
 #include "server/testing/simulated_disk.h"
 
@@ -50,6 +51,9 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   // A crash. Unanswered requests get UNCERTAIN.
   ~SimulatedProcess();
 
+  // Makes the process take part in changes of the map. `adopt` is MapAgent::Host's.
+  void start_map_agent(consensus::PeerId disk, std::function<bool(const cluster::MapSnapshot&)> adopt);
+  MapAgent& map_agent() { return map_agent_.value(); }
   Executor& executor() { return executor_; }
   const Router& router() const { return router_; }
   Shard& shard() { return executor_.shards()[0]; }
@@ -87,6 +91,7 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
 
   void dispatch(unsigned node, std::span<const std::string_view> words);
   void tick();
+  void follow_map();
   void flush_outboxes();
 
   SimulatedDisk& disk_;
@@ -100,6 +105,7 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   const ExecutorHost host_{turn_, *this, *this};
   Executor executor_;
   Router router_;
+  std::optional<MapAgent> map_agent_;
   std::vector<bool> connected_;
   std::vector<resp::OutputBuffer> outboxes_;
   std::map<uint64_t, OnReply> requests_;                      // by place
@@ -108,6 +114,7 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   unsigned answering_node_ = 0;  // this one, except while an answer is received
   consensus::Time wake_at_ = 0;
   consensus::Time next_tick_ = 0;
+  consensus::Time next_map_tick_ = 0;
   uint64_t ticks_ = 0;
   size_t largest_message_ = 0;
 };

@@ -18,6 +18,7 @@ struct SimulationStatistics {
   uint64_t written = 0, retired = 0, orphans = 0;
   // Of QuorumWorkload. `required`: how often a read had to return a particular write.
   uint64_t quorum_writes = 0, hinted_writes = 0, blind_writes = 0, quorum_reads = 0, required = 0;
+  uint64_t map_changes = 0, crashes_in_moves = 0;
   bool operator==(const SimulationStatistics&) const = default;
 };
 
