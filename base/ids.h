@@ -28,6 +28,8 @@ inline constexpr Database kSessionDatabase = 16;
 // Stored Lua code (server/scripting/script_store.h). Written only from kQuorumProtocol on.
 inline constexpr Database kScriptDatabase = 17;
 inline constexpr Database kFunctionDatabase = 18;
-inline constexpr Database kDatabases = 19;
+// The cluster map, in shard 0.
+inline constexpr Database kMapDatabase = 19;
+inline constexpr Database kDatabases = 20;
 
 }  // namespace capstan

@@ -12,6 +12,7 @@ VersionNegotiation::VersionNegotiation(size_t nodes, unsigned self, ProtocolVers
 
 bool VersionNegotiation::receive(unsigned node, ProtocolVersion supported, ProtocolVersion active) {
   if (supported < active_ || active > supported_[self_]) return false;
+  if (node >= supported_.size()) supported_.resize(node + 1);  // it has joined since
   supported_[node] = supported;
   active_ = std::max(active_, active);
   raise_to_common_version();

@@ -141,6 +141,9 @@ class Group {
   void gate_opened(Time now);
   // Whether it wants to lead (it does at first). A node whose disk is full does not: it hands over if it leads.
   void set_willing(bool willing, Time now);
+  // Disaster recovery: appends a configuration with this replica as the only member, without anybody's consent. Entries
+  // that only others have are lost, and the caller must keep those others away. Precondition: it is not rebuilding.
+  void force_sole_voter(const std::string& node, Time now);
 
   // --- the leader's
   // Appends an entry. nullopt: not the leader, or it hands over its leadership: nothing happened.

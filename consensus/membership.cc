@@ -43,6 +43,16 @@ Result<> Group::change_members(const Configuration& target, Time now) {
   return {};
 }
 
+void Group::force_sole_voter(const std::string& node, Time now) {
+  take_time(now);
+  const Configuration alone({{options_.self, node}});
+  if (configuration() == alone) return;
+  become_follower(term() + 1, kNoPeer);
+  needs_rebuild_ = false;
+  append_own(host_.empty_record(log_.last() + 1), alone.encode());
+  check_invariants();
+}
+
 // After the commit index moved: the next step of a change.
 void Group::drive_configuration() {
   if (log_.configuration_index() > commit_) return;

@@ -61,7 +61,7 @@ QuorumStatus QuorumCoordinator::check_read(ReadTicket& ticket, const Quorum& quo
   if (tally.met()) {
     // The commit may depend on another data centre.
     const bool stays_local = quorum.kind == Quorum::Kind::kLocalQuorum && nodes_.spans_data_centres();
-    const bool waits = !stays_local && tally.needed > nodes_.homes() / 2 && awaits_raft_tail(round);
+    const bool waits = !stays_local && tally.needed > nodes_.replicas() / 2 && awaits_raft_tail(round);
     return {waits ? QuorumStatus::State::kWaiting : QuorumStatus::State::kMet, tally};
   }
   // With every home replica connected, a recovery ends within moments.
@@ -163,6 +163,13 @@ void QuorumCoordinator::link_changed(NodeIndex node) {
     std::optional<ProbeReply>& reply = round->replies[node];
     if (reply && !host_.has_applied(reply->applied)) reply.reset();
   }
+}
+
+void QuorumCoordinator::nodes_changed() {
+  replicas_.assign(nodes_.homes(), {.sent_ms = now_ms_ - kReprobeMs});
+  for (const std::shared_ptr<ReadRound>& round : open_reads_) round->replies.assign(nodes_.homes(), std::nullopt);
+  if (next_reads_) next_reads_->replies.resize(nodes_.homes());
+  if (last_write_round_ != 0) begin_write();
 }
 
 void QuorumCoordinator::flush(int64_t now_ms) {

@@ -89,6 +89,8 @@ class QuorumCoordinator {
 
   void receive(NodeIndex from, const ProbeReply& reply);
   void link_changed(NodeIndex node);
+  // The preference list was replaced. Open reads and writes are answered anew by the next round.
+  void nodes_changed();
   // Sends the next round. Call it once per loop iteration, after the journal was written.
   void flush(int64_t now_ms);
   int64_t deadline_ms() const;

@@ -27,6 +27,7 @@ class HintDelivery {
   void flush(int64_t now_ms);
   void receive_position(NodeIndex from, const Clock& held);
   void link_changed(NodeIndex node) { homes_[node] = {}; }
+  void nodes_changed() { homes_.assign(nodes_.homes(), Home()); }
 
   // How far a connected home replica's logs go.
   const Clock& held_by(NodeIndex node) const { return homes_[node].held; }

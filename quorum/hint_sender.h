@@ -33,6 +33,7 @@ class HintSender {
   void flush(uint32_t copies, const Backlog& backlog, int64_t now_ms);
   void receive_result(NodeIndex from, uint64_t id, bool stored);
   void link_changed(NodeIndex node) { fallbacks_[node] = {.acknowledged = fallbacks_[node].acknowledged}; }
+  void nodes_changed() { fallbacks_.assign(nodes_.size(), Fallback()); }
 
   // How many fallback nodes have stored the round; and how many have or still may.
   uint32_t acknowledgements(QuorumRound round) const;

@@ -25,6 +25,7 @@ class HomeMonitor {
   }
   // The replica has answered or connected.
   void heard(NodeIndex node) { unanswered_[node] = 0; }
+  void nodes_changed() { unanswered_.assign(nodes_.homes(), 0); }
 
   // For a second: commands should go to another replica.
   bool silent(NodeIndex node) const { return unanswered_[node] > 2; }

@@ -9,6 +9,18 @@ constexpr uint64_t kPushedBytes = uint64_t{16} << 20;  // that somebody has not 
 constexpr uint64_t kSlicesAtOnce = 4;                  // in one answer, of different logs
 }  // namespace
 
+void LogExchange::set_others(std::vector<std::string> others) {
+  if (others == others_) return;
+  left_.insert(others_.begin(), others_.end());
+  others_ = std::move(others);
+  for (const std::string& node : others_) left_.erase(node);
+}
+
+void LogExchange::restart() {
+  for (auto& [node, peer] : peers_) peer.awaits_got = false;
+  announced_.reset();
+}
+
 void LogExchange::peer_connected(std::string_view node) {
   peers_[std::string(node)] = {};
   hurry_.emplace_back(node);
@@ -117,7 +129,7 @@ void LogExchange::announce(std::string_view node, bool at_once) {
 void LogExchange::tick() {
   older_ = std::exchange(recent_, held());
   const bool asks = std::any_of(peers_.begin(), peers_.end(), [this](const auto& peer) {
-    return peer.second.owed_got || !held().covers(peer.second.holds);
+    return !has_left(peer.first) && (peer.second.owed_got || !held().covers(peer.second.holds));
   });
   if (!asks && announced_ == held() && announced_writer_ == records_.own_log()) return;
   announced_ = held();
@@ -138,8 +150,8 @@ Clock LogExchange::held_by(std::string_view node) const {
 }
 
 std::string_view LogExchange::node_of(LogId writer) const {
-  const auto peer =
-      std::find_if(peers_.begin(), peers_.end(), [&](const auto& p) { return p.second.writer == writer; });
+  const auto peer = std::find_if(peers_.begin(), peers_.end(),
+                                 [&](const auto& p) { return p.second.writer == writer && !has_left(p.first); });
   return peer == peers_.end() ? std::string_view() : std::string_view(peer->first);
 }
 
@@ -153,7 +165,8 @@ bool LogExchange::has_backlog(std::string_view node) const {
 }
 
 bool LogExchange::has_own_backlog() const {
-  const auto behind = std::count_if(peers_.begin(), peers_.end(), [](const auto& p) { return p.second.lacks_more; });
+  const auto behind = std::count_if(peers_.begin(), peers_.end(),
+                                    [this](const auto& p) { return p.second.lacks_more && !has_left(p.first); });
   return 2 * static_cast<size_t>(behind) > others_.size();
 }
 

@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -30,7 +31,9 @@ class LogExchange {
 
   // --- input
   // The other nodes that hold the shard.
-  void set_others(std::vector<std::string> others) { others_ = std::move(others); }
+  void set_others(std::vector<std::string> others);
+  // A replica may have been created or deleted behind a link that stayed up: it has missed all that was sent so far.
+  void restart();
   void peer_connected(std::string_view node);
   void receive(std::string_view node, Holdings holdings);
   // The node's answer to a request has arrived. usable: its first record is held now.
@@ -81,6 +84,7 @@ class LogExchange {
   };
 
   const Clock& held() const { return records_.held(); }
+  bool has_left(std::string_view node) const { return left_.contains(node); }
   void push();
   void announce(std::string_view node, bool at_once);
   void send_missing(std::string_view node, Peer& peer, const Clock& most);
@@ -91,6 +95,7 @@ class LogExchange {
   const uint64_t slice_bytes_;
   std::vector<std::string> others_;
   std::map<std::string, Peer, std::less<>> peers_;
+  std::set<std::string, std::less<>> left_;  // nodes that were among the others and are no more
   uint64_t known_retirement_ = 0;
   bool paused_ = false;
   uint64_t pushed_ = 0;             // of its own log

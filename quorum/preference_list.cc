@@ -19,6 +19,8 @@ uint32_t Quorum::needed(uint32_t replicas) const {
 PreferenceList::PreferenceList(std::vector<Member> members, uint32_t homes, std::string_view self)
     : members_(std::move(members)), homes_(homes), self_(find(self).value()), links_(members_.size()) {
   for (NodeIndex node = 0; node < homes_; ++node) {
+    replicas_ += members_[node].part != Part::kNew;
+    joint_ |= members_[node].part != Part::kBoth;
     const std::string& data_centre = members_[node].data_centre;
     if (std::count(data_centres_.begin(), data_centres_.end(), data_centre) == 0) data_centres_.push_back(data_centre);
   }
@@ -42,30 +44,49 @@ void PreferenceList::end_startup() {
 }
 
 QuorumTally PreferenceList::tally(const Quorum& quorum, absl::FunctionRef<bool(NodeIndex)> counts) const {
-  if (quorum.kind == Quorum::Kind::kLocalQuorum) return tally_in(members_[self_].data_centre, counts);
+  QuorumTally total = tally_without(Part::kNew, quorum, counts);
+  if (!joint_) return total;
+  // The count falls short by as much as in the worse of the two sets.
+  const QuorumTally next = tally_without(Part::kOld, quorum, counts);
+  total.count = std::min(total.count, std::max(total.needed + next.count, next.needed) - next.needed);
+  return total;
+}
+
+QuorumTally PreferenceList::tally_without(Part excluded, const Quorum& quorum,
+                                          absl::FunctionRef<bool(NodeIndex)> counts) const {
+  if (quorum.kind == Quorum::Kind::kLocalQuorum) {
+    const QuorumTally local = tally_in(members_[self_].data_centre, excluded, counts);
+    return {local.count, std::max(local.needed, 1u)};
+  }
   QuorumTally total;
   if (quorum.kind == Quorum::Kind::kEachQuorum) {
     for (const std::string& data_centre : data_centres_) {
-      const QuorumTally part = tally_in(data_centre, counts);
+      const QuorumTally part = tally_in(data_centre, excluded, counts);
       total.count += std::min(part.count, part.needed);
       total.needed += part.needed;
     }
     return total;
   }
-  total.needed = quorum.needed(homes_);
-  for (NodeIndex node = 0; node < homes_; ++node) total.count += counts(node);
+  uint32_t members = 0;
+  for (NodeIndex node = 0; node < homes_; ++node) {
+    if (members_[node].part == excluded) continue;
+    ++members;
+    total.count += counts(node);
+  }
+  total.needed = quorum.needed(members);
   return total;
 }
 
-QuorumTally PreferenceList::tally_in(const std::string& data_centre, absl::FunctionRef<bool(NodeIndex)> counts) const {
-  uint32_t replicas = 0;
+QuorumTally PreferenceList::tally_in(const std::string& data_centre, Part excluded,
+                                     absl::FunctionRef<bool(NodeIndex)> counts) const {
+  uint32_t members = 0;
   uint32_t count = 0;
   for (NodeIndex node = 0; node < homes_; ++node) {
-    if (members_[node].data_centre != data_centre) continue;
-    ++replicas;
+    if (members_[node].data_centre != data_centre || members_[node].part == excluded) continue;
+    ++members;
     count += counts(node);
   }
-  return {count, replicas / 2 + 1};
+  return {count, members == 0 ? 0 : members / 2 + 1};
 }
 
 }  // namespace capstan

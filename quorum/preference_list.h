@@ -36,9 +36,13 @@ using NodeIndex = uint32_t;
 
 class PreferenceList {
  public:
+  // While replicas move, the home replicas form an old and a new set, and a quorum must be met in each.
+  enum class Part : uint8_t { kBoth, kOld, kNew };
   struct Member {
     std::string name;
     std::string data_centre;
+    Part part = Part::kBoth;
+    bool operator==(const Member&) const = default;
   };
 
   // The first `homes` members are the home replicas. Precondition: `self` is a member.
@@ -47,6 +51,12 @@ class PreferenceList {
   uint32_t size() const { return static_cast<uint32_t>(members_.size()); }
   uint32_t homes() const { return homes_; }
   bool spans_data_centres() const { return data_centres_.size() > 1; }
+  // N: the size of the old set.
+  uint32_t replicas() const { return replicas_; }
+  bool joint() const { return joint_; }
+  bool has_same_members(const PreferenceList& other) const {
+    return homes_ == other.homes_ && members_ == other.members_;
+  }
   NodeIndex self() const { return self_; }
   bool is_home(NodeIndex node) const { return node < homes_; }
   const std::string& name(NodeIndex node) const { return members_[node].name; }
@@ -73,10 +83,14 @@ class PreferenceList {
  private:
   enum class Link : uint8_t { kUnknown, kUp, kDown };
 
-  QuorumTally tally_in(const std::string& data_centre, absl::FunctionRef<bool(NodeIndex)> counts) const;
+  QuorumTally tally_without(Part excluded, const Quorum& quorum, absl::FunctionRef<bool(NodeIndex)> counts) const;
+  // Needs nothing if the set has no replica there.
+  QuorumTally tally_in(const std::string& data_centre, Part excluded, absl::FunctionRef<bool(NodeIndex)> counts) const;
 
   std::vector<Member> members_;
   uint32_t homes_;
+  uint32_t replicas_ = 0;
+  bool joint_ = false;
   NodeIndex self_;
   std::vector<Link> links_;
   std::vector<bool> failed_ = std::vector<bool>(members_.size());

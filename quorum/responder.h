@@ -16,6 +16,15 @@ class QuorumResponder {
 
   void receive(NodeIndex from, Probe probe);
   void link_changed(NodeIndex node) { coordinators_[node] = {}; }
+  // Coordinators that are still home replicas keep their probes.
+  void nodes_changed(const PreferenceList& before, const PreferenceList& now) {
+    std::vector<Coordinator> kept(now.homes());
+    for (NodeIndex node = 0; node < now.homes(); ++node) {
+      const std::optional<NodeIndex> old = before.find(now.name(node));
+      if (old && before.is_home(*old)) kept[node] = std::move(coordinators_[*old]);
+    }
+    coordinators_ = std::move(kept);
+  }
   // Sends the replies. Call it once per loop iteration, after the journal was written.
   void flush(int64_t now_ms);
   int64_t deadline_ms() const;

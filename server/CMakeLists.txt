@@ -88,6 +88,8 @@ capstan_batch(capstan-server-admin cluster_admin commands/admin/cluster.cc comma
 capstan_batch(capstan-server-admin server_admin commands/admin/capstan.cc commands/admin/command.cc
     commands/admin/command_docs.cc commands/admin/config.cc commands/admin/debug.cc commands/admin/repair.cc
     config/directives_of_redis.cc node/node.cc node/repair_requests.cc)
+capstan_batch(capstan-server-admin cluster_map commands/admin/cluster_changes.cc execution/local_replica.cc
+    node/map_agent.cc node/map_startup.cc node/membership.cc)
 target_sources(capstan-server PRIVATE $<TARGET_OBJECTS:capstan-server-admin>)
 
 # Every command family uses the same names for its table. In a unity batch each file gets its own suffix.
@@ -144,7 +146,8 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/g
     BATCH replication/writer_logs_test.cc shard/shard_test.cc)
 if(CAPSTAN_TESTS)
   add_library(capstan-server-testing)
-  capstan_batch(capstan-server-testing nodes testing/simulated_cluster.cc testing/simulated_process.cc)
+  capstan_batch(capstan-server-testing nodes testing/membership_workload.cc testing/simulated_cluster.cc
+      testing/simulated_process.cc)
   capstan_batch(capstan-server-testing simulator testing/command_model_testing.cc testing/group_simulator.cc
       testing/quorum_workload.cc testing/simulation_checks.cc testing/simulation_scenarios.cc)
   target_compile_options(capstan-server-testing PRIVATE $<$<CONFIG:Release>:-O1>)

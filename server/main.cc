@@ -3,6 +3,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <csignal>
 #include <cstdio>
 #include <cstdlib>
@@ -28,6 +29,7 @@ namespace {
 constexpr std::string_view kUsage =
     "usage: capstan-server [file] [--directive value ...] ...\n"
     "       capstan-server --check-config [file] [--directive value ...] ...\n"
+    "       capstan-server [file] ... --force-new-cluster[=survivor,...]   (see docs/recovery.md)\n"
     "       capstan-server -v | --version\n"
     "       capstan-server -h | --help\n"
     "       capstan-server --print-compatibility\n"
@@ -120,13 +122,30 @@ int run(const std::vector<std::string>& warnings, const SettingsSnapshot& settin
   return node.value()->run();
 }
 
+// Removes --force-new-cluster[=name,…] from the words, and returns the names.
+std::optional<std::vector<std::string>> take_forced_survivors(std::vector<std::string_view>& words) {
+  constexpr std::string_view kFlag = "--force-new-cluster";
+  const auto flag =
+      std::find_if(words.begin(), words.end(), [&](auto word) { return word.substr(0, word.find('=')) == kFlag; });
+  if (flag == words.end()) return std::nullopt;
+  std::vector<std::string> names;
+  for (std::string_view rest = flag->substr(kFlag.size()); !rest.empty(); rest.remove_prefix(names.back().size())) {
+    rest.remove_prefix(1);
+    names.emplace_back(rest.substr(0, rest.find(',')));
+  }
+  words.erase(flag);
+  return names;
+}
+
 int serve(std::vector<std::string_view> words) {
   const bool only_checks = std::erase(words, "--check-config") > 0;
+  const auto forced_survivors = take_forced_survivors(words);
   Configuration configuration;
   const Result<> read = configuration.read_arguments(words, environ);
   if (!read) return fail(read.error().message);
-  const Result<Settings> settings = configuration.settings(available_memory_bytes());
+  Result<Settings> settings = configuration.settings(available_memory_bytes());
   if (!settings) return fail(settings.error().message);
+  settings->forced_survivors = forced_survivors;
   const Result<std::vector<std::string>> warnings = prepare_commands(configuration, *settings);
   if (!warnings) return fail(warnings.error().message);
   if (only_checks) return report_valid(*warnings);

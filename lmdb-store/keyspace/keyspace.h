@@ -242,6 +242,8 @@ class Keyspace {
   void install_more(Database database, std::string_view key, const KeyState& state);
   // All keys are here. No stamp that they name is above this one.
   void end_rebuild(Hlc newest_stamp);
+  // Forgets all keys and clocks, as a rebuild from an empty source does. A crash leaves an unfinished rebuild.
+  void erase_all();
   // A key with everything in it, read on this thread. False: there is none.
   bool state_of(Database database, std::string_view key, KeyState& state);
   // The same, but of a large collection no more than some `bytes`: its first elements, or those behind that one, in the

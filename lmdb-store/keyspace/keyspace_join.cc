@@ -380,6 +380,15 @@ void Keyspace::end_rebuild(Hlc newest_stamp) {
   last_stamp_ = std::max(last_stamp_, newest_stamp);
 }
 
+void Keyspace::erase_all() {
+  history_ = nullptr;
+  begin_rebuild({});
+  end_rebuild({});
+  logs_.set_replay_floor(0);
+  group_.clear();
+  ++clears_;
+}
+
 bool Keyspace::state_of(Database database, std::string_view key, KeyState& state) {
   const Found found = find(database, key, hash64(key), true);
   if (!found.row) return false;

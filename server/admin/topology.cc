@@ -74,9 +74,11 @@ Topology::Topology(const cluster::Nodes* nodes, const ShardMap& map, std::vector
   std::sort(shards_.begin(), shards_.end(), [](const auto& a, const auto& b) { return a.id < b.id; });
   if (nodes == nullptr) return;
   for (const cluster::Node& node : nodes->all) {
+    if (node.removed) continue;
     members_.push_back(
         {.node = &node, .id = node_id(nodes->cluster_name, node.name), .address = {node.host, node.port}});
   }
+  std::sort(members_.begin(), members_.end(), [](const auto& a, const auto& b) { return a.node->name < b.node->name; });
   self_ = find(nodes->me);
   CHECK(self_ != nullptr);
   for (const ShardStatus& shard : shards_) place_shard(shard);
@@ -84,7 +86,6 @@ Topology::Topology(const cluster::Nodes* nodes, const ShardMap& map, std::vector
   choose_masters();
 }
 
-// The configuration has them in this order.
 size_t Topology::index_of(std::string_view name) const {
   const auto found = std::lower_bound(members_.begin(), members_.end(), name,
                                       [](const Member& member, auto wanted) { return member.node->name < wanted; });
@@ -127,7 +128,8 @@ void Topology::find_failing(const std::vector<bool>& connected) {
   for (size_t i = 0; i < members_.size(); ++i) {
     // Of a leader that does not answer any more, its followers forget that it is one.
     if (answers[i] != 0 || !members_[i].leads.empty()) members_[i].failing = false;
-    if (i < connected.size() && !connected[i] && &members_[i] != self_) members_[i].failing = true;
+    const auto number = static_cast<size_t>(members_[i].node - nodes_->all.data());
+    if (number < connected.size() && !connected[number] && &members_[i] != self_) members_[i].failing = true;
   }
 }
 

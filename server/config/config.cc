@@ -257,6 +257,8 @@ Result<Settings> change_settings(const Settings& old, std::span<const std::strin
   Result<Settings> settings = make_settings(std::move(values), old.machine_memory);
   if (!settings) return change_failed(pairs[0], settings.error().message);
   settings->config_file = old.config_file;
+  settings->cluster = old.cluster;
+  settings->forced_survivors = old.forced_survivors;
   return settings;
 }
 

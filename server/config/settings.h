@@ -66,7 +66,8 @@ struct Settings {
   std::string config_file;                                            // absolute; empty: none
   ResolveRules resolutions;                                           // `resolve …` directives, first match wins
   std::vector<std::string> cluster_lines;                             // the words of the `cluster …` directives
-  std::optional<cluster::Nodes> cluster;                              // what they say; nullopt: a single node
+  std::optional<cluster::Nodes> cluster;                              // with the map's nodes; nullopt: a single node
+  std::optional<std::vector<std::string>> forced_survivors;           // --force-new-cluster, and the nodes it names
   bool tls_cluster = false;                                           // the nodes talk to each other over TLS
   cluster::TlsOptions tls;                                            // with these files
   uint16_t cluster_port = 0;                                          // to listen on; 0: as in the list of nodes

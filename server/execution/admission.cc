@@ -115,7 +115,7 @@ Admission::Verdict Admission::check_without_replica(Task& task, Shard& shard) co
   task.read_ticket = {};
   if (task.level() == Level::kStrong || task.remote) return {VerdictKind::kWait};
   const bool eventual = task.level() == Level::kEventual;
-  if (shard.member() != nullptr) {
+  if (shard.coordinates()) {
     return eventual ? Verdict{VerdictKind::kWait} : refused("STALE this replica has not caught up since its start");
   }
   if (shard.quorums()->blind_writes() != nullptr && is_blind(task)) return {VerdictKind::kWriteBlindly};

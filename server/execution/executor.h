@@ -83,6 +83,14 @@ class Executor {
   Result<> on_replica_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
   void on_peer_connected(unsigned node);
   void on_peer_lost(unsigned node);
+  // See ShardSet.
+  Result<> adopt_map(cluster::MapSnapshot map, consensus::PeerId disk) {
+    queues_.wake();
+    return shards_.adopt_map(std::move(map), disk);
+  }
+  std::optional<cluster::NodeProgress> follow_map() {
+    return shards_.follow_map([this](ShardId id) { return pending_.holds_any(id); });
+  }
 
   // --- the loop
   // Before the journal is written: runs the tasks that are ready. Returns can_go_on().

@@ -40,7 +40,7 @@ std::optional<unsigned> Forwarder::destination(Task& task) const {
 }
 
 std::optional<unsigned> Forwarder::nearest_replica(ShardId shard) const {
-  return cluster::nearest_replica(host_.nodes(), shards_.placement()->replicas(shard), [&](unsigned node) {
+  return cluster::nearest_replica(host_.nodes(), shards_.coordinators(shard), [&](unsigned node) {
     if (!host_.peers.connected(node)) return cluster::Reach::kDown;
     if (shards_[shard].quorums()->is_silent(host_.nodes().all[node].name)) return cluster::Reach::kSilent;
     return silent_.contains(node) ? cluster::Reach::kSuspect : cluster::Reach::kAnswering;

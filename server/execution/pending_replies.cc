@@ -210,10 +210,7 @@ bool PendingReplies::awaits_sync() const {
 }
 
 bool PendingReplies::empty() const {
-  return std::all_of(by_shard_.begin(), by_shard_.end(), [](const auto& held) {
-    return !held || (held->for_read_index.empty() && held->for_commit.empty() && held->for_sync.empty() &&
-                     held->for_quorum.empty());
-  });
+  return std::all_of(by_shard_.begin(), by_shard_.end(), [](const auto& held) { return !held || held->empty(); });
 }
 
 }  // namespace capstan

@@ -33,6 +33,7 @@ class PendingReplies {
   // The client has a STRONG command on that shard that is evaluated but not complete.
   bool has_strong_command(const ClientShard& key) const;
   bool awaits_sync() const;
+  bool holds_any(ShardId id) const { return id < by_shard_.size() && by_shard_[id] && !by_shard_[id]->empty(); }
   bool empty() const;
   void clear() { by_shard_.clear(); }
 
@@ -62,6 +63,9 @@ class PendingReplies {
     std::deque<Reply> for_commit;
     std::deque<Reply> for_sync;
     std::list<QuorumQueue> for_quorum;
+    bool empty() const {
+      return for_read_index.empty() && for_commit.empty() && for_sync.empty() && for_quorum.empty();
+    }
   };
 
   Reply& add(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view bytes);

@@ -20,7 +20,7 @@ BasicConsistency Router::with_default_quorums(BasicConsistency consistency) cons
 void Router::complete_quorums(BasicConsistency& consistency, uint32_t flags) const {
   consistency = with_default_quorums(consistency);
   const uint32_t replicas = shards_.replicas();
-  const uint32_t implied = consistency.level == Level::kStrong ? replicas / 2 + 1 : 1;
+  const uint32_t implied = consistency.level == Level::kStrong ? shards_.commit_quorum() : 1;
   const auto is_implied = [&](const Quorum& quorum) {
     return quorum.per_data_centre() ? replicas == 1 : quorum.needed(replicas) <= implied;
   };

@@ -57,7 +57,9 @@ bool SessionTracker::prepare_forwarding(Task& task) const {
   if (task.consistency.session) return fix_session(task);
   if (!follows_strong(task.level(), task.flags())) return true;
   if ((task.writes() ? client.calls : client.strong_calls + client.weak_writes) > 0) return false;
+  if (pending_.has_strong_command(key)) return false;
   task.seen = predecessors(client, shards_[task.shard].log());
+  task.seen->merge(shards_.last_served(task.shard));
   return true;
 }
 
@@ -75,7 +77,9 @@ std::optional<Clock> SessionTracker::unsettled_writes(const ClientShard& key) co
 
 Clock SessionTracker::seen_elsewhere(ShardId shard) const {
   const auto found = seen_elsewhere_.find(shard);
-  return found == seen_elsewhere_.end() ? Clock() : found->second;
+  Clock seen = found == seen_elsewhere_.end() ? Clock() : found->second;
+  seen.merge(shards_.last_served(shard));
+  return seen;
 }
 
 Clock SessionTracker::seen_by_clients(Shard& shard) const {

@@ -48,6 +48,7 @@ Announcement own_announcement(const Settings& settings) {
   own.cluster_host = settings.announce_ip;
   own.cluster_port = settings.announce_bus_port;
   own.notify_events = settings.notify_events;
+  if (settings.cluster) own.map_epoch = settings.cluster->map_epoch;
   return own;
 }
 

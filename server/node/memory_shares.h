@@ -10,7 +10,8 @@ namespace capstan {
 // An estimate: the placement is not known when the shards open.
 inline uint64_t held_shards(const Settings& settings) {
   if (!settings.cluster) return settings.shards;
-  const uint64_t nodes = settings.cluster->all.size();
+  uint64_t nodes = 0;
+  for (const cluster::Node& node : settings.cluster->all) nodes += !node.removed;
   const uint64_t replicas = std::min<uint64_t>(settings.cluster->replicas, nodes);
   return std::max<uint64_t>((settings.shards * replicas + nodes - 1) / nodes, 1);
 }

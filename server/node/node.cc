@@ -17,6 +17,7 @@
 #include "server/config/descriptor_limit.h"
 #include "server/http/listener.h"
 #include "server/http/trace_exporter.h"
+#include "server/node/map_startup.h"
 #include "server/node/memory_shares.h"
 #include "server/process/log.h"
 #include "server/replication/replica.h"
@@ -105,7 +106,9 @@ Node::~Node() {
 }
 
 Result<std::unique_ptr<Node>> Node::open(SettingsSnapshot settings) {
-  std::unique_ptr<Node> node(new Node(std::move(settings)));
+  Result<SettingsSnapshot> complete = complete_cluster_settings(std::move(settings));
+  if (!complete) return complete.error();
+  std::unique_ptr<Node> node(new Node(std::move(*complete)));
   const Result<> started = node->start();
   if (!started) return started.error();
   return node;
@@ -164,6 +167,7 @@ std::optional<Shard::GroupOptions> Node::group_options() const {
   options.log_bytes = std::max(kLogBytes / settings_->shards, kMinLogBytes);
   options.pinned_bytes = std::max(settings_->journal_limit / 2, 2 * settings_->shards * JournalRepeats::kMostBytes);
   options.backlog_limit = settings_->backlog_limit / settings_->shards;
+  options.adopts_single_node = settings_->cluster->all.size() == 1 && settings_->cluster->seeds.empty();
   options.max_clock_skew_ms = settings_->max_clock_skew_ms;
   return options;
 }

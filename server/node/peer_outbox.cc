@@ -4,10 +4,6 @@
 
 namespace capstan {
 
-PeerOutbox::PeerOutbox(const PeerStates& peers) : peers_(peers) {
-  for (auto& lane : buffers_) lane.resize(peers.names().size());
-}
-
 void PeerOutbox::send_raft(std::string_view to, ShardId shard, const consensus::Message& message) {
   // Heartbeats and votes must not wait behind entries, which may be large.
   const Lane lane = message.ordered || !message.entries.empty() ? Lane::kOrdered : Lane::kUrgent;

@@ -4,7 +4,7 @@
 #include <absl/functional/function_ref.h>
 
 #include <array>
-#include <vector>
+#include <deque>
 
 #include "cluster/link.h"
 #include "cluster/message_codec.h"
@@ -23,7 +23,7 @@ class PeerOutbox final : public PeerTransport {
  public:
   using Lane = cluster::Link::Lane;
 
-  explicit PeerOutbox(const PeerStates& peers);
+  explicit PeerOutbox(const PeerStates& peers) : peers_(peers) {}
 
   bool connected(unsigned node) const override { return peers_.connected(node); }
   resp::OutputBuffer& to_peer(unsigned node) override { return buffer(node, Lane::kOrdered); }
@@ -38,10 +38,14 @@ class PeerOutbox final : public PeerTransport {
   void flush(absl::FunctionRef<void(unsigned node, Lane, resp::OutputBuffer&)> send);
 
  private:
-  resp::OutputBuffer& buffer(unsigned node, Lane lane) { return buffers_[static_cast<size_t>(lane)][node]; }
+  resp::OutputBuffer& buffer(unsigned node, Lane lane) {
+    auto& by_node = buffers_[static_cast<size_t>(lane)];
+    if (node >= by_node.size()) by_node.resize(node + 1);
+    return by_node[node];
+  }
 
   const PeerStates& peers_;
-  std::array<std::vector<resp::OutputBuffer>, 2> buffers_;  // by lane, by node
+  std::array<std::deque<resp::OutputBuffer>, 2> buffers_;  // by lane, by node
 };
 
 }  // namespace capstan

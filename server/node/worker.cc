@@ -264,6 +264,7 @@ void Worker::end_group_turns() {
 void Worker::groups_written() {
   executor().journal_advanced();
   if (node_.peers() == nullptr) return;
+  node_.peers()->follow_map(*this);
   flush_to_peers();
   leader_watch_.poll();
   // What the groups gave the journal since is for the next turn, and so is whoever waited for them.

@@ -90,7 +90,9 @@ RebuildSource::Helped& RebuildSource::enrol(uint64_t rebuild, const Has& has) {
   Helped* const known = find(rebuild);
   Helped& helped = known != nullptr ? *known : helped_.emplace_back(Helped{rebuild});
   helped.has = has.settled;
-  helped.has.set(log_, keyspace_.applied()[log_]);
+  for (const Dot& end : keyspace_.applied().without_retired()) {
+    if (end.log.agreed()) helped.has.set(end.log, end.number);  // a former single node may have had several
+  }
   return helped;
 }
 

@@ -17,14 +17,6 @@ constexpr consensus::Time kLookInterval = 100 * consensus::kMillisecond;
 // So many times as much is kept while somebody is rebuilt.
 constexpr uint64_t kPatience = 4;
 
-// Of a clock that names log R, too.
-Clock writers_of(Clock clock) {
-  for (const Dot& end : clock.without_retired()) {
-    if (end.log.agreed()) clock.set(end.log, 0);
-  }
-  return clock;
-}
-
 // log_bytes is a shard's share of the node's, so the slices of all shards together keep a turn short.
 uint64_t slice_bytes_for(uint64_t log_bytes) {
   return std::min(log_bytes / 8 + 1,
@@ -32,6 +24,14 @@ uint64_t slice_bytes_for(uint64_t log_bytes) {
 }
 
 }  // namespace
+
+Clock writers_of(Clock clock) {
+  if (clock.agreed() == 0) return clock;
+  for (const Dot& end : clock.without_retired()) {
+    if (end.log.agreed()) clock.set(end.log, 0);
+  }
+  return clock;
+}
 
 // ---- a start
 

@@ -40,6 +40,9 @@
 
 namespace capstan {
 
+// The clock without log R, and without the logs that the shard had on a single node.
+Clock writers_of(Clock clock);
+
 class WriterLogs final : private HeldRecords {
  public:
   using Time = consensus::Time;
@@ -110,6 +113,10 @@ class WriterLogs final : private HeldRecords {
   // kInvalid: malformed. True: there are new records, for which others may have waited.
   Result<bool> receive(std::string_view node, std::span<const std::string_view> words, bool from_leader);
   void peer_connected(std::string_view node) { exchange_.peer_connected(node); }
+  void restart_exchange() {
+    exchange_.set_others(services_.others());
+    exchange_.restart();
+  }
   // Once per turn, when the journal was written: what is new leaves. needed: somebody is being rebuilt from this node,
   // and will need all above that.
   void spread(std::string_view leader, const std::optional<Clock>& needed, Time now);

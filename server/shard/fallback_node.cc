@@ -8,11 +8,10 @@
 
 namespace capstan {
 
-FallbackNode::FallbackNode(const QuorumLinks& links, const QuorumSettings& settings, std::unique_ptr<HintStore> hints,
-                           uint64_t seed)
+FallbackNode::FallbackNode(const QuorumLinks& links, const QuorumSettings& settings, HintStore& hints, uint64_t seed)
     : links_(links),
       settings_(settings),
-      hints_(std::move(hints)),
+      hints_(&hints),
       delivery_(links.nodes, {
                                  [this] { return hints_->ends(); },
                                  [this](Dot first, uint64_t max_bytes) { return read(first, max_bytes); },
@@ -94,6 +93,13 @@ void FallbackNode::link_changed(NodeIndex node) {
   if (!links_.nodes.is_home(node)) return;
   delivery_.link_changed(node);
   if (links_.nodes.connected(node)) home_heard(node);
+}
+
+void FallbackNode::nodes_changed() {
+  delivery_.nodes_changed();
+  homes_.nodes_changed();
+  unanswered_.clear();
+  writer_.reset();
 }
 
 void FallbackNode::flush(int64_t now_ms) {

@@ -20,8 +20,7 @@ namespace capstan {
 class FallbackNode {
  public:
   // The references outlive the object.
-  FallbackNode(const QuorumLinks& links, const QuorumSettings& settings, std::unique_ptr<HintStore> hints,
-               uint64_t seed);
+  FallbackNode(const QuorumLinks& links, const QuorumSettings& settings, HintStore& hints, uint64_t seed);
 
   const HomeMonitor& homes() const { return homes_; }
   // Makes one record of the blind commands that `evaluate` runs, and returns the end of this node's log. The message of
@@ -37,6 +36,7 @@ class FallbackNode {
   // A malformed message fails the reader. Unknown kinds are ignored.
   void receive(NodeIndex from, std::string_view kind, WordReader& in);
   void link_changed(NodeIndex node);
+  void nodes_changed();
   // Once per loop iteration.
   void flush(int64_t now_ms);
   void describe(QuorumReport& report) const;
@@ -50,7 +50,7 @@ class FallbackNode {
 
   const QuorumLinks& links_;
   const QuorumSettings& settings_;
-  const std::unique_ptr<HintStore> hints_;
+  HintStore* const hints_;
   HintDelivery delivery_;
   HomeMonitor homes_{links_.nodes};
   std::vector<std::pair<NodeIndex, uint64_t>> unanswered_;  // staged batches: sender and id

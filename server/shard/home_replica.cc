@@ -131,6 +131,14 @@ void HomeReplica::link_changed(NodeIndex node) {
   responder_.link_changed(node);
 }
 
+void HomeReplica::nodes_changed(const PreferenceList& before) {
+  retirement_.link_changed();
+  fetching_.assign(links_.nodes.homes(), false);
+  unsynced_replies_.clear();  // their coordinators probe again
+  coordinator_.nodes_changed();
+  responder_.nodes_changed(before, links_.nodes);
+}
+
 // ---- the loop
 
 void HomeReplica::flush(int64_t now_ms) {
@@ -165,7 +173,7 @@ void HomeReplica::report_unknown_logs() {
 void HomeReplica::maintain_marker() {
   constexpr int64_t kIdleMs = 1000;
   if (recovering_) {
-    const uint32_t write_quorum = std::max(settings_.write.needed(links_.nodes.homes()), 2u);
+    const uint32_t write_quorum = std::max(settings_.write.needed(links_.nodes.replicas()), 2u);
     if (!member_.whole() || !coordinator_.has_recovered(write_quorum)) return;
     recovering_ = false;
     acknowledged_position_ = journal_.end();

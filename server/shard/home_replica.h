@@ -31,6 +31,7 @@ class HomeReplica final : private QuorumHost {
   // A malformed message fails the reader. Unknown kinds are ignored.
   void receive(NodeIndex from, std::string_view kind, WordReader& in);
   void link_changed(NodeIndex node);
+  void nodes_changed(const PreferenceList& before);
   // Once per loop iteration, after the journal was written and new records were sent.
   void flush(int64_t now_ms);
   int64_t deadline_ms() const { return std::min(coordinator_.deadline_ms(), responder_.deadline_ms()); }

@@ -35,6 +35,8 @@ struct Shard::Impl : ShardState {
   StoreMaintenance maintenance{*this, flushes, services.completions};
   std::unique_ptr<ShardRecovery> recovery = std::make_unique<ShardRecovery>(*this, flushes);  // until start()
   std::optional<consensus::PeerId> founded_as;
+  bool coordinates = true;
+  std::optional<uint64_t> deleted_at_flush;  // stats.flushes when a replica was deleted
   std::unique_ptr<ShardQuorums> quorums;
 };
 
@@ -49,7 +51,10 @@ Result<std::unique_ptr<Shard>> Shard::open(ShardId id, const std::string& direct
   auto impl = std::make_unique<Impl>(ShardState{id, options.group.has_value(), std::move(*store), std::move(*keyspace)},
                                      directory, std::move(services), options);
   if (options.boot.empty()) impl->options.boot = impl->services.platform.boot_identity();
-  if (Result<> loaded = impl->recovery->load(options.recovery_window_bytes); !loaded) return loaded.error();
+  if (Result<> loaded =
+          impl->recovery->load(options.recovery_window_bytes, options.group && options.group->adopts_single_node);
+      !loaded)
+    return loaded.error();
   if (const std::optional<StoredGroup>& stored = impl->recovery->stored_group()) impl->founded_as = stored->self;
   return std::unique_ptr<Shard>(new Shard(std::move(impl)));
 }
@@ -75,6 +80,8 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
     Result<RecoveredGroup> group = recovery->finish_group();
     if (!group) return group.error();
     shard.join_group(std::move(*group));
+  } else if (shard.keyspace->has_newer_rows()) {
+    shard.keyspace->accept_newer_rows();  // of a single node whose journal lost its tail
   }
   if (shard.keyspace->needs_flush()) shard.flushes.flush_soon();
   journal.release(shard.id, shard.keyspace->flushed_position());
@@ -139,7 +146,7 @@ const Record& Shard::last_record() const { return impl_->runner.evaluation().eff
 bool Shard::serves(Level level) const {
   if (!clustered_) return true;
   const GroupMember* const member = impl_->member.get();
-  return member != nullptr && (level == Level::kStrong ? member->serves() : member->whole());
+  return member != nullptr && (level == Level::kStrong ? member->serves() : impl_->coordinates && member->whole());
 }
 
 bool Shard::has_applied(const Clock& clock) const {
@@ -220,31 +227,64 @@ void Shard::Impl::join_group(RecoveredGroup group) {
   runner.evaluation().set_pending(&member->pending(), &member->unsettled());
 }
 
-Result<> Shard::found(consensus::PeerId self, LogId log, const consensus::Configuration& configuration) {
+Result<> Shard::found(consensus::PeerId self, LogId log, const consensus::Configuration& configuration,
+                      bool replaces_disk) {
   Impl& shard = *impl_;
   CHECK(shard.options.group && !shard.founded_as && shard.journal && log.agreed());
-  // A new disk has lost all writes that its predecessor acknowledged.
-  if (!configuration.is_member(self)) {
-    if (Result<> marked = LossMarker(shard.services.platform.files(), shard.directory).set(); !marked) return marked;
+  if (shard.keyspace->needs_salvage()) return Error{ErrorCode::kCorrupt, shard.directory + " is damaged"};
+  LossMarker marker(shard.services.platform.files(), shard.directory);
+  if (!replaces_disk) marker.clear();
+  if (Result<> marked = replaces_disk ? marker.set() : Result<>(); !marked) return marked;
+  // The stored position must not lie beyond what the journal is sure to keep.
+  if (Result<lmdb_store::Position> written = shard.journal->write(); !written) return written.error();
+  if (shard.journal->synced() < shard.journal->written()) {
+    if (Result<> synced = shard.journal->sync(); !synced) return synced;
   }
-  consensus::Recovered nothing{{}, consensus::Log({0, 0, configuration}), 0, false, false};
-  shard.log = log;
-  shard.founded_as = self;
-  const StoredGroup stored{self, log, {0, 0, configuration}, {}};
+  shard.flushes.wait_for_job();
+  // The records of a single node count as a compacted log of term 1, so other replicas get them by a state transfer.
+  const consensus::Index base = shard.keyspace->applied()[log];
+  const consensus::Term term = base == 0 ? 0 : 1;
+  const StoredGroup stored{self, log, {base, term, configuration}, {term, consensus::kNoPeer}};
+  shard.keyspace->set_agreed_log({});
   shard.keyspace->set_group_state(stored.encode());
   // Durable before anything is promised in the group's name.
   if (Result<> flushed = shard.flushes.flush_now(shard.journal->end()); !flushed) return flushed;
-  shard.join_group({stored, std::move(nothing), WriterRecovery({}, {}), shard.journal->end()});
+  shard.journal->release(shard.id, shard.keyspace->flushed_position());
+  shard.log = log;
+  shard.founded_as = self;
+  consensus::Recovered empty{stored.hard_state, consensus::Log(stored.base), base, false, false};
+  shard.join_group({stored, std::move(empty), WriterRecovery({}, {}), shard.journal->end()});
   return {};
 }
 
-Result<> Shard::start_quorums(PreferenceList nodes) {
+// A crash before the flush ends leaves an incomplete replica, which is deleted again.
+void Shard::delete_replica() {
   Impl& shard = *impl_;
+  shard.runner.set_logs(nullptr, nullptr);
+  shard.runner.evaluation().set_pending(nullptr, nullptr);
+  shard.member.reset();
+  shard.founded_as.reset();
+  shard.keyspace->erase_all();
+  shard.deleted_at_flush = shard.stats.flushes;
+  shard.flushes.flush_soon();
+}
+
+bool Shard::is_erasing() const { return impl_->deleted_at_flush == impl_->stats.flushes; }
+bool Shard::coordinates() const { return impl_->member && impl_->coordinates; }
+void Shard::set_coordinates(bool on) { impl_->coordinates = on; }
+
+Result<> Shard::set_preference_list(PreferenceList nodes) {
+  Impl& shard = *impl_;
+  if (shard.quorums) {
+    shard.quorums->set_nodes(std::move(nodes));
+    return {};
+  }
   ShardPlatform& platform = shard.services.platform;
   Result<std::unique_ptr<HintStore>> hints = HintStore::open(platform, shard.directory + "/hints");
   if (!hints) return hints.error();
   ShardQuorums::Services services{*this, *shard.journal, shard.services.to_node,
-                                  LossMarker(platform.files(), shard.directory), platform.random_word()};
+                                  [&] { return LossMarker(platform.files(), shard.directory); },
+                                  platform.random_word()};
   shard.quorums = std::make_unique<ShardQuorums>(std::move(services), std::move(nodes), std::move(*hints),
                                                  boot_ns() / consensus::kMillisecond);
   return {};

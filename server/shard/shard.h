@@ -46,6 +46,7 @@ class Shard {
     uint64_t pinned_bytes = UINT64_MAX;   // Replica::Services
     int64_t max_clock_skew_ms = 500;      // GroupMember::Options
     uint64_t backlog_limit = UINT64_MAX;  // until set_backlog_limit()
+    bool adopts_single_node = false;      // found() may continue the data of a single node
   };
   struct Options {
     lmdb_store::Keyspace::Options keyspace;
@@ -166,17 +167,25 @@ class Shard {
   ProtocolVersion protocol_version() const;
   // The peer that this replica is, durably; nullopt: its group has not been founded here.
   std::optional<consensus::PeerId> founded_as() const;
-  // Founds the group: this is one of its first replicas. Durable when it returns. After start(); once in the life of
-  // the data.
-  Result<> found(consensus::PeerId self, LogId log, const consensus::Configuration& configuration);
+  // Creates this node's replica, whose log begins with `configuration`. Durable when it returns. After start().
+  // `replaces_disk`: an earlier disk of this node may have acknowledged writes.
+  Result<> found(consensus::PeerId self, LogId log, const consensus::Configuration& configuration,
+                 bool replaces_disk = false);
+  // Forgets the replica and its keys; the next flush erases them. Preconditions: no reply waits for the replica, it is
+  // no home replica, and no flush is under way.
+  void delete_replica();
+  bool is_erasing() const;
+  // Whether the replica evaluates weak commands. During a move, those that come or go do not.
+  bool coordinates() const;
+  void set_coordinates(bool on);
   // Another nodes' shard: only its name is known here.
   void set_log(LogId log);
   // The shard's log R; LogId{}: not known yet.
   LogId log() const;
   // nullptr: one voter, or not founded, or other nodes hold the shard.
   GroupMember* member();
-  // Call it once the placement is known, after found() or set_log().
-  Result<> start_quorums(PreferenceList nodes);
+  // Call it whenever the placement has changed, after found() or set_log().
+  Result<> set_preference_list(PreferenceList nodes);
   // nullptr until then.
   ShardQuorums* quorums();
   ShardStatus status() const;

@@ -9,7 +9,7 @@ namespace capstan {
 
 using lmdb_store::AgreedLog;
 
-Result<> ShardRecovery::load(uint64_t window_bytes) {
+Result<> ShardRecovery::load(uint64_t window_bytes, bool adopts_single_node) {
   shard_.log = shard_.keyspace->agreed_log().id;
   if (!shard_.keyspace->group_state().empty()) {
     Result<StoredGroup> stored = StoredGroup::decode(shard_.keyspace->group_state());
@@ -19,16 +19,18 @@ Result<> ShardRecovery::load(uint64_t window_bytes) {
     writers_.emplace(stored->writer, shard_.keyspace->applied(), window_bytes);
     stored_group_ = std::move(*stored);
   }
+  takes_single_node_data_ = !shard_.clustered || (adopts_single_node && !stored_group_);
   return check_kind_of_data();
 }
 
-// A node of a cluster does not go on with what a single node wrote, nor the other way round: nobody would know what
-// the other nodes have of it.
+// Only a cluster of one node can continue what a single node wrote: other founders would begin without it.
 Result<> ShardRecovery::check_kind_of_data() const {
   const bool of_cluster = stored_group_.has_value();
   const bool of_single_node = shard_.keyspace->agreed_log().id != LogId{};
-  if (shard_.clustered && of_single_node) {
-    return Error{ErrorCode::kInvalid, "the data are those of a single node: a node of a cluster begins without any"};
+  if (!takes_single_node_data_ && of_single_node) {
+    return Error{ErrorCode::kInvalid,
+                 "the data are those of a single node: to start a cluster from them, list only this node and let the "
+                 "others join"};
   }
   if (!shard_.clustered && of_cluster) {
     return Error{ErrorCode::kInvalid, "the data are those of a node of a cluster: give its `cluster` directives"};
@@ -49,7 +51,7 @@ Result<> ShardRecovery::replay(uint8_t entry_type, uint64_t position, std::strin
     if (position < stored_group_->log_position) return {};
     return raft_->replay(entry_type, position, payload);
   }
-  if (shard_.clustered) return corrupt("an entry of a single node in the journal of a cluster's node");
+  if (!takes_single_node_data_) return corrupt("an entry of a single node in the journal of a cluster's node");
   Decoder in(payload);
   if (entry_type == kIdentityEntry) {
     AgreedLog promise{LogId{in.u64()}, std::string(in.bytes()), in.u8() != 0};

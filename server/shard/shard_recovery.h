@@ -23,7 +23,7 @@ class ShardRecovery {
       : shard_(shard), flushes_(flushes), replay_flush_bytes_(shard.keyspace->options().dirty_bytes) {}
 
   // Reads the identities from the store. `window_bytes` of each writer log stay in memory.
-  Result<> load(uint64_t window_bytes);
+  Result<> load(uint64_t window_bytes, bool adopts_single_node = false);
   // nullopt: the store has no replica of a Raft group.
   const std::optional<StoredGroup>& stored_group() const { return stored_group_; }
   // Takes the shard's journal entries, in order.
@@ -43,6 +43,7 @@ class ShardRecovery {
   FlushScheduler& flushes_;
   uint64_t replay_flush_bytes_;  // dirty rows from which replay() flushes
   Record record_;                // scratch
+  bool takes_single_node_data_ = false;
   // All three or none.
   std::optional<StoredGroup> stored_group_;
   std::optional<RaftRecovery> raft_;

@@ -76,8 +76,8 @@ class Waiting : public BlockedCommand {
 // How many other nodes certainly hold all that this connection has been answered for, on their disks: of a majority all
 // but the one that answered. Single nodes have none.
 int64_t certain_replicas(const Session& session) {
-  const cluster::ReplicaPlacement* const placement = session.host.executor().shards().placement();
-  return placement != nullptr && !session.wrote_alone ? static_cast<int64_t>(placement->replicas(0).size() / 2) : 0;
+  const ShardSet& shards = session.host.executor().shards();
+  return shards.placement() != nullptr && !session.wrote_alone ? shards.commit_quorum() - 1 : 0;
 }
 
 // How safe writes are, or should be.
