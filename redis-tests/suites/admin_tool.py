@@ -72,3 +72,16 @@ def test_key_on_every_replica(context):
     assert until_ok(context, first, "key", "-n", "1", "k")["replicas"][0]["type"] == "none"
     cluster.nodes[2].kill()
     assert "Not all replicas answered" in admin(context, first, "key", "k").stdout
+
+
+def test_rebalance_and_leave_through_the_leaving_node(context):
+    cluster = context.cluster(4, {**CALM, "shards": "4"}, replicas=3)
+    first, *_, last = cluster.nodes
+    cluster.insist(first, "SET", "k", "v")
+    for node in cluster.nodes:
+        until_ok(context, node, "status")
+    assert until_ok(context, last, "rebalance")["finished"]
+    assert not report(context, first, "leave", "nobody")["ok"]
+    until_ok(context, last, "leave", last.name)
+    wait_for(lambda: len(report(context, first, "status")["nodes"]) == 3, "n1 knows that n4 has left", DEADLINE_S)
+    assert cluster.insist(first, "GET", "k").value == b"v"
