@@ -23,7 +23,7 @@ capstan_tests(lmdb-store rows/row_key_test.cc collections/sequence_test.cc
           journal/journal_failure_test.cc journal/journal_format_test.cc
     BATCH collections/inner_page_test.cc journal/journal_property_test.cc journal/journal_recovery_test.cc
           journal/journal_test.cc
-    BATCH backend/lmdb_rewrite_test.cc rows/lost_keys_test.cc
+    BATCH backend/lmdb_rewrite_test.cc keyspace/keyspace_damage_test.cc rows/lost_keys_test.cc
     BATCH collections/page_test.cc keyspace/keyspace_test.cc)
 if(CAPSTAN_TESTS)
   add_executable(capstan-journal-bench tools/journal_bench.cc)

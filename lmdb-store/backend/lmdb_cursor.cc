@@ -1,12 +1,20 @@
 #include "lmdb-store/backend/lmdb_cursor.h"
 
-#include "lmdb-store/backend/lmdb_pages.h"
 #include "lmdb-store/io/fault_guard.h"
 
 namespace capstan::lmdb_store {
 
+std::string_view LmdbTransaction::table_record(Table table) const {
+  constexpr unsigned kMainDatabase = 1;
+  MDB_val name = to_val(kTableNames[index_of(table)]), record{};
+  return mdb_get(txn, kMainDatabase, &name, &record) == MDB_SUCCESS ? to_view(record) : std::string_view();
+}
+
 LmdbCursor::LmdbCursor(LmdbTransaction& transaction, Table table)
-    : transaction_(transaction), table_(table), checksums_(transaction.environment.has_checksums()) {
+    : transaction_(transaction),
+      table_(table),
+      checksums_(transaction.environment.has_checksums()),
+      pages_{transaction.environment.map_, transaction.environment.page_bytes_} {
   const unsigned database = transaction.environment.tables_[index_of(table)];
   int code = MDB_SUCCESS;
   if (!run_guarded([&] { code = mdb_cursor_open(transaction.txn, database, &cursor_); }) || code != MDB_SUCCESS) fail();
@@ -36,21 +44,20 @@ bool LmdbCursor::move(MDB_cursor_op operation, std::string_view target) {
     key_ = to_view(found_key);
     stored_ = to_view(found_value);
     checksum_ = EntryChecksum(table_, key_, stored_.size());
-    intact = !checksums_ || checksum_.matches_key(stored_);
+    intact = pages_.has_valid_header(key_) && (!checksums_ || checksum_.matches_key(stored_));
   };
   if (!run_guarded(step) || !intact) fail();
   return positioned_;
 }
 
-// Both keys point into their pages. `after` is empty at the end of the table.
+// Both keys point into their pages. An empty one stands for an end of the table.
 void LmdbCursor::check_nothing_between(std::string_view before, std::string_view after) const {
   if (!after.empty() && after <= before) fail();
-  if (transaction_.writes) return;  // a batch's pages are not aligned
-  const size_t page_bytes = transaction_.environment.page_bytes_;
-  const auto page_of = [page_bytes](const char* at) { return at - reinterpret_cast<uintptr_t>(at) % page_bytes; };
-  if (!after.empty() && page_of(after.data()) == page_of(before.data())) return;
+  if (transaction_.writes || pages_.share_leaf(before, after)) return;  // a batch's tree is not all in the map
   bool complete = false;
-  if (!run_guarded([&] { complete = leaf_is_complete({page_of(before.data()), page_bytes}); }) || !complete) fail();
+  if (!run_guarded([&] { complete = pages_.are_adjacent(before, after, transaction_.table_record(table_)); }) ||
+      !complete)
+    fail();
 }
 
 // A damaged key hides its own entry and misleads the search for others. So a key counts as absent only between two
@@ -59,15 +66,15 @@ bool LmdbCursor::find(std::string_view key) {
   const std::string_view after = move(MDB_SET_RANGE, key) ? key_ : std::string_view();
   if (after == key) return true;
   if (!after.empty() && after < key) fail();
-  if (!move(after.empty() ? MDB_LAST : MDB_PREV)) return false;
-  if (key_ >= key) fail();
-  check_nothing_between(key_, after);
+  const std::string_view before = move(after.empty() ? MDB_LAST : MDB_PREV) ? key_ : std::string_view();
+  if (before >= key) fail();
+  check_nothing_between(before, after);
   return false;
 }
 
 bool LmdbCursor::seek(std::string_view key) {
-  if (key.empty()) return move(MDB_FIRST);
-  return find(key) || move(positioned_ ? MDB_NEXT : MDB_FIRST);
+  constexpr std::string_view kLowestKey("\0", 1);
+  return find(key.empty() ? kLowestKey : key) || move(positioned_ ? MDB_NEXT : MDB_FIRST);
 }
 
 bool LmdbCursor::last() { return move(MDB_LAST); }

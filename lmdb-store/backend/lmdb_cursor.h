@@ -7,7 +7,7 @@
 #include <string_view>
 
 #include "lmdb-store/backend/entry_checksum.h"
-#include "lmdb-store/backend/lmdb_environment.h"
+#include "lmdb-store/backend/lmdb_pages.h"
 
 namespace capstan::lmdb_store {
 
@@ -26,6 +26,8 @@ struct LmdbTransaction {
   MDB_val unsealed = {};
   EntryChecksum unsealed_checksum = {};
 
+  // The table's value in LMDB's main database; empty if it is missing. Call it under a guard.
+  std::string_view table_record(Table table) const;
   void seal() {
     if (unsealed.mv_data != nullptr) unsealed_checksum.write(static_cast<char*>(unsealed.mv_data), unsealed.mv_size);
     unsealed = {};
@@ -60,6 +62,7 @@ class LmdbCursor final : public Cursor {
   LmdbTransaction& transaction_;
   const Table table_;
   const bool checksums_;
+  const MappedPages pages_;
   MDB_cursor* cursor_ = nullptr;
   std::string_view key_;
   std::string_view stored_;

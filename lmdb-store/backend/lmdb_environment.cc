@@ -154,13 +154,14 @@ Error LmdbEnvironment::unusable(const std::string& why) const {
 int LmdbEnvironment::open_tables() {
   MDB_txn* txn = nullptr;
   int code = MDB_SUCCESS;
+  bool fresh = false;
   const auto open_all = [&] {
     MDB_envinfo info{};
     MDB_stat stat{};
     mdb_env_info(env_, &info);
     mdb_env_stat(env_, &stat);
     page_bytes_ = stat.ms_psize;
-    const bool fresh = info.me_last_txnid == 0 && !options_.read_only;
+    fresh = info.me_last_txnid == 0 && !options_.read_only;
     code = mdb_txn_begin(env_, nullptr, fresh ? 0 : MDB_RDONLY, &txn);
     for (unsigned i = 0, flags = 0; i < kTables && code == MDB_SUCCESS; ++i) {
       code = mdb_dbi_open(txn, kTableNames[i], fresh ? MDB_CREATE : 0, &tables_[i]);
@@ -170,9 +171,12 @@ int LmdbEnvironment::open_tables() {
     if (code == MDB_SUCCESS) code = open_format(txn, fresh);
   };
   if (!run_guarded(open_all)) code = MDB_PAGE_NOTFOUND;
-  if (code == MDB_SUCCESS) return mdb_txn_commit(txn);
-  mdb_txn_abort(txn);
-  return code;
+  if (code != MDB_SUCCESS) {
+    mdb_txn_abort(txn);
+    return code;
+  }
+  code = mdb_txn_commit(txn);
+  return fresh && code == MDB_SUCCESS ? open_tables() : code;
 }
 
 int LmdbEnvironment::open_format(MDB_txn* txn, bool fresh) {
@@ -189,6 +193,11 @@ int LmdbEnvironment::open_format(MDB_txn* txn, bool fresh) {
   }
   if (const int code = mdb_get(txn, meta, &key, &value); code != MDB_SUCCESS) return code;
   const std::string_view stored = to_view(value);
+  const char* const start = MappedPages::find_start(stored.data(), page_bytes_);
+  if (start == nullptr) return MDB_INVALID;
+  MDB_envinfo info{};
+  mdb_env_info(env_, &info);
+  map_ = {start, info.me_mapsize};
   checksums_ = stored.size() != sizeof kFormat;
   if (!checksums_) return load_le<uint32_t>(stored.data()) == kFormatWithoutChecksums ? MDB_SUCCESS : MDB_INVALID;
   if (stored.size() != sizeof bytes || !checksum.matches(stored)) return MDB_INVALID;
@@ -336,6 +345,10 @@ Result<std::unique_ptr<WriteBatch>> LmdbEnvironment::write(uint64_t expected_byt
   return ready.error();
 }
 
+void LmdbEnvironment::leave_damage_marker() const {
+  (void)posix_file_system().open(directory_ + kDamageMarker, FileSystem::Open::kCreate);
+}
+
 void LmdbEnvironment::begin_write() {
   CHECK(!writing_.exchange(true), "one writer at a time");
   write_mutex_.lock();
@@ -354,6 +367,7 @@ Error LmdbEnvironment::write_error(int code, const char* what) {
   if (code == EIO) {
     if (const int reason = reason_of_short_write(env_); reason != 0) code = reason;
   }
+  if (code == EIO || code == EFAULT) leave_damage_marker();  // a damaged page header can cause both
   Error failure = error(code, what);
   batch_failed_ = true;
   if (code == MDB_MAP_FULL) map_was_full_ = true;

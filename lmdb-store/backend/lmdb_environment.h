@@ -127,6 +127,8 @@ class LmdbEnvironment final : public Store {
   Error error(int code, const char* what) const;
   // Remembers what the next write() has to do about it.
   Error write_error(int code, const char* what);
+  // Has the next start salvage the file.
+  void leave_damage_marker() const;
   void begin_write();
   void end_write();
   void set_retained_pages(uint64_t pages);
@@ -140,6 +142,7 @@ class LmdbEnvironment final : public Store {
   std::array<unsigned, kTables> tables_{};
   uint64_t map_bytes_ = 0;
   size_t page_bytes_ = 0;
+  std::string_view map_;
   std::atomic<bool> checksums_{true};
 
   std::atomic<uint64_t> file_bytes_{0};

@@ -92,7 +92,7 @@ BOOST_AUTO_TEST_CASE(another_format_is_refused) {
   put_all(*open_environment(directory.path), Table::kMeta, {{"format", "next"}});
   auto refused = LmdbEnvironment::open(directory.path, {});
   BOOST_REQUIRE(!refused.ok());
-  BOOST_TEST((refused.error().code == ErrorCode::kCorrupt));
+  BOOST_TEST(refused.error().message.ends_with("was written by a newer Capstan"));
 }
 
 BOOST_AUTO_TEST_CASE(the_map_grows_under_a_batch_done_again) {

@@ -22,6 +22,7 @@ constexpr uint16_t kBranchPage = 1, kLeafPage = 2, kOverflowPage = 4;
 constexpr uint16_t kValueOverflows = 1;  // the node holds the number of the value's first page
 constexpr size_t kTableRecordBytes = 48, kTableRootOffset = 40;
 constexpr size_t kHeaderTransactionOffset = 144;
+constexpr uint32_t kHeaderMagic = 0xBEEFC0DE;
 constexpr size_t kMaxTreeDepth = 32;
 
 uint16_t page_kind(std::string_view page) { return load_le<uint16_t>(page.data() + 10); }
@@ -52,6 +53,29 @@ std::optional<PageNode> node_at(std::string_view page, size_t index) {
                   body.substr(key_bytes)};
 }
 
+// Whether the index accounts for all bytes in use. If not, nodes may have dropped out of it.
+bool page_is_complete(std::string_view page) {
+  size_t end = nodes_start(page);
+  for (size_t i = 0; i < node_count(page); ++i) {
+    const std::optional<PageNode> node = node_at(page, i);
+    if (!node) return false;
+    const size_t value_bytes = page_kind(page) == kBranchPage ? 0 : node->inline_bytes();
+    end += (kNodeKeyOffset + node->key.size() + value_bytes + 1) & ~size_t{1};
+  }
+  return end == page.size() && index_end(page) % 2 == 0;
+}
+
+// The index of the branch's child in which the key belongs.
+size_t child_for_key(std::string_view page, std::string_view key) {
+  size_t low = 0;
+  for (size_t high = node_count(page); low + 1 < high;) {
+    const size_t middle = (low + high) / 2;
+    const std::optional<PageNode> node = node_at(page, middle);
+    (node && node->key <= key ? low : high) = middle;
+  }
+  return low;
+}
+
 }  // namespace
 
 uint64_t LmdbFile::size() const {
@@ -72,14 +96,45 @@ bool headers_are_consecutive(const LmdbFile& file) {
   return false;
 }
 
-bool leaf_is_complete(std::string_view page) {
-  size_t end = nodes_start(page);
-  for (size_t i = 0; i < node_count(page); ++i) {
-    const std::optional<PageNode> node = node_at(page, i);
-    if (!node) return false;
-    end += (kNodeKeyOffset + node->key.size() + node->inline_bytes() + 1) & ~size_t{1};
+const char* MappedPages::find_start(const char* in_leaf, size_t bytes_per_page) {
+  const char* const leaf = in_leaf - reinterpret_cast<uintptr_t>(in_leaf) % bytes_per_page;
+  const char* const start = leaf - load_le<uint64_t>(leaf) * bytes_per_page;
+  return load_le<uint64_t>(start) == 0 && load_le<uint32_t>(start + kIndexOffset) == kHeaderMagic ? start : nullptr;
+}
+
+std::string_view MappedPages::leaf_of(std::string_view key) const {
+  const size_t offset = reinterpret_cast<uintptr_t>(key.data()) - reinterpret_cast<uintptr_t>(map.data());
+  return offset < map.size() ? map.substr(offset & ~(page_bytes - 1), page_bytes) : std::string_view();
+}
+
+bool MappedPages::has_valid_header(std::string_view key) const {
+  const std::string_view page = leaf_of(key);
+  return page.empty() ||
+         (page_kind(page) == kLeafPage && index_end(page) <= nodes_start(page) && nodes_start(page) < page.size());
+}
+
+std::optional<MappedPages::Bounds> MappedPages::bounds_of(std::string_view key, uint64_t root) const {
+  Bounds bounds;
+  if (key.empty()) return bounds;
+  for (uint64_t number = root, depth = 0; depth < kMaxTreeDepth && number < map.size() / page_bytes; ++depth) {
+    const std::string_view page = map.substr(number * page_bytes, page_bytes);
+    if (page.data() == leaf_of(key).data()) return bounds;
+    const size_t index = child_for_key(page, key);
+    const std::optional<PageNode> node = node_at(page, index);
+    const std::optional<PageNode> next = index + 1 < node_count(page) ? node_at(page, index + 1) : std::nullopt;
+    if (page_kind(page) != kBranchPage || !node || (!next && !page_is_complete(page))) break;
+    if (index > 0) bounds.low = node->key.data();
+    if (next) bounds.high = next->key.data();
+    number = node->child();
   }
-  return end == page.size() && index_end(page) % 2 == 0;
+  return std::nullopt;
+}
+
+bool MappedPages::are_adjacent(std::string_view before, std::string_view after, std::string_view table_record) const {
+  if (table_record.size() != kTableRecordBytes || (!before.empty() && !page_is_complete(leaf_of(before)))) return false;
+  const auto root = load_le<uint64_t>(table_record.data() + kTableRootOffset);
+  const std::optional<Bounds> left = bounds_of(before, root), right = bounds_of(after, root);
+  return left && right && left->high == right->low;
 }
 
 bool TableWalk::run(std::string_view record) {
@@ -116,23 +171,19 @@ void TableWalk::visit_page(uint64_t number) {
   }
   if (page_kind(page) != kLeafPage && !file_.checksums) return visitor_.damage({});
   for (size_t i = 0; i < node_count(page) && !stopped_; ++i) visit_entry(page, i);
-  if (!stopped_ && (page_kind(page) != kLeafPage || !leaf_is_complete(page))) visitor_.damage({});
+  if (!stopped_ && (page_kind(page) != kLeafPage || !page_is_complete(page))) visitor_.damage({});
 }
 
 void TableWalk::visit_branch(std::string_view page) {
   const size_t count = node_count(page);
-  if (index_end(page) > nodes_start(page) || nodes_start(page) > page.size()) visitor_.damage({});
-  for (size_t i = 0; i < count && !stopped_; ++i) {
-    if (last_key_.empty() && !from_.empty() && i + 1 < count) {
-      const std::optional<PageNode> next = node_at(page, i + 1);
-      if (next && next->key <= from_) continue;
-    }
+  for (size_t i = last_key_.empty() && !from_.empty() ? child_for_key(page, from_) : 0; i < count && !stopped_; ++i) {
     const std::optional<PageNode> node = node_at(page, i);
     if (!node || (i > 0 && node->key <= last_key_)) visitor_.damage({});
     if (!node) continue;
     if (i > 0) separator_ = node->key;
     visit_page(node->child());
   }
+  if (!stopped_ && !page_is_complete(page)) visitor_.damage({});
 }
 
 void TableWalk::visit_entry(std::string_view page, size_t index) {

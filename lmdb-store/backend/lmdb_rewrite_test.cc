@@ -5,7 +5,6 @@
 
 #include <boost/test/unit_test.hpp>
 #include <csignal>
-#include <map>
 #include <thread>
 
 #include "base/random.h"
@@ -20,7 +19,7 @@ namespace {
 
 Entries numbered_entries(uint64_t count, size_t value_bytes) {
   Entries entries;
-  for (uint64_t i = 0; i < count; ++i) entries.emplace_back(numbered(i), numbered(i) + std::string(value_bytes, 'v'));
+  for (uint64_t i = 0; i < count; ++i) entries.emplace(numbered(i), numbered(i) + std::string(value_bytes, 'v'));
   return entries;
 }
 
@@ -44,7 +43,7 @@ BOOST_AUTO_TEST_CASE(a_migration_keeps_concurrent_changes) {
   const auto environment = open_environment(directory.path, {.checksums = false});
   const Entries entries = numbered_entries(4000, 5000);
   put_all(*environment, Table::kKeys, entries);
-  std::map<std::string, std::string> model(entries.begin(), entries.end());
+  Entries model = entries;
   std::atomic<bool> done{false};
   std::jthread migration([&] {
     (void)LmdbRewrite::compact(*environment, true, std::atomic<bool>(false));
@@ -58,7 +57,7 @@ BOOST_AUTO_TEST_CASE(a_migration_keeps_concurrent_changes) {
     BOOST_REQUIRE(batch->erase(Table::kKeys, erased).ok() && batch->commit().ok());
   }
   BOOST_TEST(environment->has_checksums());
-  BOOST_TEST((rows_of(*environment, Table::kKeys) == Entries(model.begin(), model.end())));
+  BOOST_TEST((rows_of(*environment, Table::kKeys) == model));
 }
 
 BOOST_AUTO_TEST_CASE(a_migration_survives_being_killed_at_any_time) {
@@ -81,8 +80,8 @@ BOOST_AUTO_TEST_CASE(a_migration_survives_being_killed_at_any_time) {
   }
 }
 
-// Keys, values, node headers and the page header. Whatever a look-up refuses, a walk must report.
-BOOST_AUTO_TEST_CASE(no_damaged_byte_of_a_leaf_gives_a_wrong_answer) {
+// Keys, values and headers of a leaf and of the branch above it. Whatever a look-up refuses, a walk must report.
+BOOST_AUTO_TEST_CASE(no_damaged_byte_of_a_page_gives_a_wrong_answer) {
   TemporaryDirectory directory;
   const auto environment = open_environment(directory.path);
   const Entries entries = numbered_entries(36, 250);
@@ -91,12 +90,15 @@ BOOST_AUTO_TEST_CASE(no_damaged_byte_of_a_leaf_gives_a_wrong_answer) {
   std::string bytes(environment->size_bytes(), '\0');
   BOOST_REQUIRE((*file)->pread(bytes.data(), bytes.size(), 0).ok());
   const size_t page_bytes = environment->statistics()->page_bytes;
-  const size_t page = bytes.find(entries[18].second) / page_bytes * page_bytes;
+  const size_t page = bytes.find(entries.at(numbered(18))) / page_bytes * page_bytes;
   size_t noticed = 0;
-  for (size_t at = page; at < page + page_bytes; ++at) {
-    if (bytes[at] == 'v' && at % 50 != 0) continue;
-    for (const int bit : {2, 64}) {
-      BOOST_TEST_INFO_SCOPE("offset " << at - page << ", bit " << bit);
+  for (size_t at = 0; at < bytes.size(); ++at) {
+    const size_t start = at - at % page_bytes;
+    const bool in_branch = bytes[start + 10] == 1;
+    const bool filler = at > start + 32 && bytes.compare(at - 8, 9, std::string(9, bytes[at])) == 0 && at % 50 != 0;
+    if ((start != page && !in_branch) || filler) continue;
+    for (const int bit : {1, 2, 64}) {
+      BOOST_TEST_INFO_SCOPE("offset " << at << ", bit " << bit);
       BOOST_REQUIRE((*file)->pwrite(std::string(1, static_cast<char>(bytes[at] ^ bit)), at).ok());
       if (refused_entries(*environment, entries) == 0) continue;
       bool reported = false;
@@ -108,6 +110,31 @@ BOOST_AUTO_TEST_CASE(no_damaged_byte_of_a_leaf_gives_a_wrong_answer) {
     BOOST_REQUIRE((*file)->pwrite(bytes.substr(at, 1), at).ok());
   }
   BOOST_TEST(noticed > 500u);
+}
+
+BOOST_AUTO_TEST_CASE(splits_and_merges_never_look_like_damage) {
+  TemporaryDirectory directory;
+  const auto environment = open_environment(directory.path);
+  Random random(2);
+  for (int round = 0; round < 16; ++round) {
+    const auto batch = batch_of(*environment);
+    for (int change = 0; change < 1500; ++change) {
+      const uint64_t number = random.below(1500);
+      const std::string key = numbered(number) + std::string(number * 37 % 490, 'k');
+      const bool puts = random.chance(round % 8 < 3 ? 0.9 : 0.02);
+      BOOST_REQUIRE(
+          (puts ? batch->put(Table::kKeys, key, std::string(random.below(3000), 'v')) : batch->erase(Table::kKeys, key))
+              .ok());
+    }
+    BOOST_REQUIRE(batch->commit().ok());
+    Entries walked;
+    const auto entry = [&](std::string_view key, std::string_view value) {
+      walked.emplace(key, value);
+      return true;
+    };
+    (*environment->read_walkable())->walk(Table::kKeys, {}, {entry, [](std::string_view) { BOOST_FAIL("damage"); }});
+    BOOST_REQUIRE(walked == rows_of(*environment, Table::kKeys));
+  }
 }
 
 BOOST_AUTO_TEST_SUITE_END()

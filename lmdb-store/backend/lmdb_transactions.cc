@@ -15,9 +15,7 @@ constexpr size_t kPageHeaderBytes = 16;
 constexpr size_t kNodeHeaderBytes = 10;   // of an entry, and its place in the page's index
 constexpr size_t kMaxInlineBytes = 2000;  // larger values lie on pages of their own
 
-// LMDB's own databases.
 constexpr unsigned kFreeListDatabase = 0;
-constexpr unsigned kMainDatabase = 1;
 
 // u64 count, then so many page numbers in descending order. The first two pages are the file's header.
 bool is_page_list(std::string_view list, uint64_t pages) {
@@ -48,10 +46,9 @@ std::optional<std::string_view> LmdbView::get(Table table, std::string_view key)
 }
 
 bool LmdbView::walk(Table table, std::string_view from, const TableVisitor& visitor) {
-  MDB_val name = to_val(kTableNames[index_of(table)]), record{};
-  int code = MDB_SUCCESS;
-  const bool found = run_guarded([&] { code = mdb_get(transaction_.txn, kMainDatabase, &name, &record); });
-  return TableWalk(environment_.file(), table, from, visitor).run(found && code == MDB_SUCCESS ? to_view(record) : "");
+  std::string_view record;
+  const bool found = run_guarded([&] { record = transaction_.table_record(table); });
+  return TableWalk(environment_.file(), table, from, visitor).run(found ? record : "");
 }
 
 bool LmdbView::free_list_is_valid() {
@@ -144,7 +141,7 @@ int LmdbBatch::change(absl::FunctionRef<int()> call) {
   if (run_guarded([&] { code = call(); })) return code;
   const std::string& directory = environment_.directory_;
   if (disk_is_nearly_full(directory)) stop_for_storage_failure(directory + kLockFile + kCannotOverwrite);
-  (void)posix_file_system().open(directory + kDamageMarker, FileSystem::Open::kCreate);
+  environment_.leave_damage_marker();
   stop_for_storage_failure(environment_.data_path() + " has a damaged page. Start the server again to salvage it.");
 }
 

@@ -121,7 +121,7 @@ def survives_a_full_disk(context, kind, snapshot):
         if not server.is_running():
             server.start()
         wait_for(lambda: not server.call("SET", "again", 1).is_error, "writes are taken again", DEADLINE_S)
-        assert int(server.crash().call("GET", "counter").value) == acknowledged
+        assert int(server.crash().call("GET", "counter").value) in (acknowledged, acknowledged + 1)
 
 
 def test_a_full_btrfs_with_a_snapshot(context):

@@ -126,13 +126,13 @@ void FlushScheduler::end_flush(int64_t now_ms) {
 
 // The journal's positions are the worker's, so entries of other shards may lie below a waiter's.
 void FlushScheduler::end_waiting(const Result<>& result) {
-  const auto ended = [&](const Waiter& waiter) {
-    if (result.ok() && waiter.position > shard_.keyspace->flushed_position() && shard_.keyspace->needs_flush())
-      return false;
-    waiter.done(result);
-    return true;
-  };
-  std::erase_if(waiters_, ended);
+  for (Waiter& waiter : std::exchange(waiters_, {})) {
+    if (result.ok() && waiter.position > shard_.keyspace->flushed_position() && shard_.keyspace->needs_flush()) {
+      waiters_.push_back(std::move(waiter));
+    } else {
+      waiter.done(result);  // may ask for another checkpoint
+    }
+  }
 }
 
 void FlushScheduler::checkpoint(std::function<void(Result<>)> done) {

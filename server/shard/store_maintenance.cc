@@ -62,7 +62,8 @@ void StoreMaintenance::accept_losses(Done done) {
   log_warning("shard " + std::to_string(shard_.id) + ": the loss of its damaged keys is accepted");
   shard_.keyspace->forget_lost({0, UINT64_MAX});
   update_stats();
-  flushes_.checkpoint(std::move(done));
+  // The change has no journal position, so a flush that is already under way could end the first checkpoint.
+  flushes_.checkpoint([this, answer = std::move(done)](const Result<>&) { flushes_.checkpoint(answer); });
 }
 
 // The caller's time only tells when to look again: it is a wall clock's.

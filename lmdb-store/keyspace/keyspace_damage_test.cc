@@ -1,0 +1,70 @@
+#include <boost/test/unit_test.hpp>
+
+#include "base/hash.h"
+#include "lmdb-store/io/file.h"
+#include "lmdb-store/keyspace/keyspace.h"
+#include "lmdb-store/testing/store_testing.h"
+
+namespace capstan::lmdb_store {
+
+BOOST_AUTO_TEST_SUITE(keyspace_damage_test)
+
+namespace {
+
+// The keys "good" and "bad", on disk only and too large to be read on the worker.
+struct DamagedKeyspace {
+  DamagedKeyspace() {
+    set("good", "stays", keyspace->applied());
+    set("bad", "gets damaged", keyspace->applied());
+    BOOST_REQUIRE(keyspace->begin_flush(0, Keyspace::kWhole)->run().ok());
+    keyspace = open();
+    const auto file = posix_file_system().open(environment->data_path(), FileSystem::Open::kExisting);
+    std::string bytes(environment->size_bytes(), '\0');
+    BOOST_REQUIRE((*file)->pread(bytes.data(), bytes.size(), 0).ok());
+    BOOST_REQUIRE((*file)->pwrite("!", bytes.find("gets damaged")).ok());
+  }
+  std::unique_ptr<Keyspace> open() { return std::move(*Keyspace::open(*environment, {.inline_read_bytes = 0})); }
+  // Each record comes from a writer of its own.
+  void set(std::string_view key, std::string_view value, const Clock& context) {
+    Record record;
+    record.dot = {LogId{++writers}, 1};
+    record.context = context;
+    record.keys.push_back({0, true, key, {ElementEffect()}});
+    record.keys[0].elements[0].value = value;
+    keyspace->apply(record, Replay::kNo);
+  }
+  bool has(std::string_view key) { return keyspace->find(0, key, hash64(key)).row != nullptr; }
+
+  TemporaryDirectory directory;
+  std::unique_ptr<LmdbEnvironment> environment = open_environment(directory.path);
+  std::unique_ptr<Keyspace> keyspace = open();
+  uint64_t writers = 0;
+};
+
+}  // namespace
+
+BOOST_FIXTURE_TEST_CASE(damage_that_the_read_pool_meets_fails_only_its_key, DamagedKeyspace) {
+  Completions completions([] {});
+  ReadPool pool{WithoutThreads{}};
+  bool ready = false;
+  keyspace->fetch({{false, 0, "bad"}, {false, 0, "good"}}, pool, completions, [&ready] { ready = true; });
+  pool.run_next();
+  completions.drain();
+  BOOST_TEST((ready && has("good")));
+  BOOST_CHECK_THROW(has("bad"), DamagedData);
+  BOOST_REQUIRE(keyspace->salvage_now().ok());
+  BOOST_CHECK_THROW(has("bad"), DamagedData);
+}
+
+BOOST_FIXTURE_TEST_CASE(a_concurrent_write_does_not_restore_a_lost_key, DamagedKeyspace) {
+  set("bad", "may have a sibling", {});
+  BOOST_CHECK_THROW(has("bad"), DamagedData);
+  set("bad", "replaces all", keyspace->applied());
+  BOOST_REQUIRE(keyspace->salvage_now().ok());
+  BOOST_TEST((has("bad") && !keyspace->damaged()));
+  BOOST_TEST(keyspace->keys(0) == 2u);
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan::lmdb_store
