@@ -405,6 +405,7 @@ Result<> GroupMember::receive_writers(std::string_view node, std::span<const std
 
 // A new leader's first record settles all that it has applied, and commits only when a majority holds that.
 bool GroupMember::ready_to_lead(consensus::PeerId peer) const {
+  if (peer == group().self() && services_.keyspace.needs_salvage()) return false;  // it would hand over again
   return !(peer == group().self() ? writers_.exchange().has_own_backlog()
                                   : writers_.exchange().has_backlog(node_of(peer)));
 }
