@@ -77,15 +77,28 @@ def make_siblings(api, key):
         api.expect(200, "PUT /siblings/%s?consistency=local" % key, {"context": context, "value": value})
 
 
-def provoke_repairs(homes):
+@contextlib.contextmanager
+def stale_replica(cluster, homes, key):
+    """homes[0] lacks the key. It also lags behind homes[1], because replicas with equal clocks compare no digests."""
+    homes[0].call("DEBUG", "DIVERGE", key)
+    cluster.delay(150)
+    homes[1].call("CONSISTENCY", "LOCAL", "INCR", "in-flight")
+    yield
+    cluster.delay(0)
+
+
+def provoke_repairs(cluster, homes):
+    def read_at_stale_replica():
+        with stale_replica(cluster, homes, "k"):
+            api.send("GET /kv/k?consistency=eventual&r=all")
+
     node, api = homes[0], Api(homes[0])
     provoke(homes, "quorum_writes_total", lambda: api.eventually(200, "PUT /kv/k?consistency=eventual&w=all", "v"))
     provoke(homes, "quorum_reads_total", lambda: api.send("GET /kv/k?consistency=eventual"))
     make_siblings(api, "contested")
     provoke(homes, "sibling_reads_total", lambda: api.send("GET /kv/contested?consistency=local"))
     assert sum(Api(home).metric("consistency_violations_total") for home in homes) == 0
-    provoke(homes, "read_repair_total",
-            lambda: (node.call("DEBUG", "DIVERGE", "k"), api.send("GET /kv/k?consistency=eventual&r=all")))
+    provoke(homes, "read_repair_total", read_at_stale_replica)
     for name in ("consistency_violations_total", "repair_keys_total", "repair_comparisons_total",
                  "state_transfers_total"):
         provoke(homes, name, lambda: (node.call("DEBUG", "DIVERGE", "k"), node.call("CAPSTAN", "REPAIR")))
@@ -102,14 +115,14 @@ def provoke_failures(cluster, homes):
 
 
 def test_prometheus_scrapes_a_cluster(context):
-    cluster = http_cluster(context, 4, {"enable-debug-command": "yes", "anti-entropy-interval": 0})
+    cluster = http_cluster(context, 4, {"enable-debug-command": "yes", "anti-entropy-interval": 0}, network="proxies")
     homes = [cluster[one["node"]] for one in Api(cluster.nodes[0]).expect(200, "GET /replicas/k")["replicas"]]
     with prometheus(cluster.nodes) as wait_for_data:
         wait_for_data("sum(up) == 4")
         outsider = cluster.others(*homes)
         for level in LEVELS:
             provoke(outsider, "forwarded_commands_total", lambda: outsider[0].call("CONSISTENCY", level, "GET", "k"))
-        provoke_repairs(homes)
+        provoke_repairs(cluster, homes)
         provoke_failures(cluster, homes)
         for alert in ("NodeDown", "PeerUnreachable", "QuorumFailures", "ReplicasDiverged"):
             wait_for_data('ALERTS{alertname="Capstan%s"}' % alert)

@@ -14,7 +14,7 @@ from entry_tree import ROOT
 from harness import Skip, free_port, wait_for
 from http_client import Api, http_cluster, http_server
 from services import fetch_data, running
-from suites.monitoring import make_siblings
+from suites.monitoring import make_siblings, stale_replica
 
 CALLER = "00f067aa0ba902b7"
 
@@ -60,22 +60,23 @@ def span_paths(bodies, trace):
 
 
 def traced_cluster(context, endpoint, **directives):
-    """Returns a home replica, and the node that has none and so forwards everything."""
+    """Returns the cluster, the home replicas, and the node that has none and so forwards everything."""
     directives.update({"trace-endpoint": endpoint, "trace-sample-ratio": 0, "enable-debug-command": "yes"})
     cluster = http_cluster(context, 4, {**directives, "anti-entropy-interval": 0}, network="proxies")
     homes = [cluster[one["node"]] for one in Api(cluster.nodes[0]).expect(200, "GET /replicas/k")["replicas"]]
-    return homes[0], cluster.others(*homes)[0]
+    return cluster, homes, cluster.others(*homes)[0]
 
 
 def test_a_trace_crosses_nodes(context):
     with collector("/v1/traces") as (endpoint, bodies):
-        home, outsider = traced_cluster(context, endpoint)
+        cluster, homes, outsider = traced_cluster(context, endpoint)
 
-        def expect(node, line, path, body=None):
+        def expect(node, line, path, body=None, situation=contextlib.nullcontext):
             trace = context.random.getrandbits(128)
 
             def attempt():
-                Api(node).send(line, body, {"traceparent": traceparent(trace)})
+                with situation():
+                    Api(node).send(line, body, {"traceparent": traceparent(trace)})
                 return span_paths(bodies, trace).get(path)
 
             return wait_for(attempt, "a span " + path, DEADLINE_S, 0.3)
@@ -86,10 +87,10 @@ def test_a_trace_crosses_nodes(context):
             assert expect(outsider, "PUT /kv/k?" + query, put + " > shard > " + last) != outsider.name
         batch = {"operations": [{"type": "PUT", "key": "a", "value": "1"}]}
         expect(outsider, "POST /batch", "POST /batch > exec > shard > forward > shard > raft.commit", batch)
-        wait_for(lambda: not home.call("DEBUG", "DIVERGE", "probe").is_error, "the replica differs", DEADLINE_S)
-        expect(home, "GET /kv/probe?consistency=eventual&r=all", get + " > quorum.read > read_repair")
-        make_siblings(Api(home), "contested")
-        expect(home, "GET /kv/contested?consistency=local", get + " > evaluate > conflict.resolve")
+        expect(homes[0], "GET /kv/probe?consistency=eventual&r=all", get + " > quorum.read > read_repair",
+               situation=lambda: stale_replica(cluster, homes, "probe"))
+        make_siblings(Api(homes[0]), "contested")
+        expect(homes[0], "GET /kv/contested?consistency=local", get + " > evaluate > conflict.resolve")
         assert "secret" not in json.dumps(bodies)
 
 
@@ -149,7 +150,7 @@ def test_jaeger_receives_a_cross_node_trace(context):
     flags = ["--%shost-port=127.0.0.1:%d" % one for one in ports.items()]
     with running("jaeger-all-in-one", "--log-level=error", *flags):
         endpoint = "http://127.0.0.1:%d" % ports["collector.zipkin."]
-        _, outsider = traced_cluster(context, endpoint, **{"trace-format": "zipkin"})
+        *_, outsider = traced_cluster(context, endpoint, **{"trace-format": "zipkin"})
         trace = context.random.getrandbits(128)
 
         def nodes_by_span():
