@@ -75,6 +75,9 @@ capstan_batch(capstan-server-admin gossip admin/info_gossip.cc node/announcement
 capstan_batch(capstan-server-admin maintenance commands/admin/maintenance.cc replication/self_repair.cc
     shard/store_maintenance.cc)
 capstan_batch(capstan-server-admin monitoring admin/metrics.cc commands/admin/replica_view.cc)
+capstan_batch(capstan-server-admin http http/batch_api.cc http/browser_guard.cc http/cluster_api.cc http/data_api.cc
+    http/exchange.cc http/client.cc http/message.cc http/parameters.cc http/routes.cc http/span_encoding.cc
+    http/listener.cc http/trace_exporter.cc http/transport.cc)
 include(http/sources.cmake)
 capstan_batch(capstan-server-admin client_admin commands/admin/client.cc commands/admin/memory.cc
     commands/admin/slowlog.cc config/directive_values.cc table/syntax.cc config/value_text.cc

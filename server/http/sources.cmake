@@ -1,9 +1,6 @@
-# The HTTP API and the trace exporter. Included by server/CMakeLists.txt.
+# The libraries and embedded files of the HTTP API. Included by server/CMakeLists.txt.
 pkg_check_modules(EVHTTP REQUIRED IMPORTED_TARGET libevent_extra)
 find_package(nlohmann_json REQUIRED)
-capstan_batch(capstan-server-admin http http/batch_api.cc http/browser_guard.cc http/cluster_api.cc http/data_api.cc
-    http/exchange.cc http/client.cc http/message.cc http/parameters.cc http/routes.cc http/span_encoding.cc
-    http/listener.cc http/trace_exporter.cc http/transport.cc)
 target_sources(capstan-server-admin PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/http_assets.cc)
 target_link_libraries(capstan-server-admin PRIVATE nlohmann_json::nlohmann_json)
 target_link_libraries(capstan-server PUBLIC PkgConfig::EVHTTP absl::strings absl::time)
