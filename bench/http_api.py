@@ -12,7 +12,6 @@ import re
 import socket
 import statistics
 import threading
-import time
 from typing import Callable
 
 import servers
@@ -30,16 +29,16 @@ def http_rate(port: int) -> float:
     return float(re.findall(r"Requests/sec:\s*(\S+)", output)[0])
 
 
-def scrape_every_second(port: int) -> None:
+def scrape_every_second(port: int, done: threading.Event) -> None:
     connection = http.client.HTTPConnection("127.0.0.1", port)
-    while True:
+    while not done.wait(1):
         connection.request("GET", "/metrics")
         connection.getresponse().read()
-        time.sleep(1)
 
 
 def compare(title: str, measured: Callable[[], float], reference: Callable[[], float], rounds: int) -> None:
-    ours, theirs = map(statistics.median, zip(*((measured(), reference()) for _ in range(rounds))))
+    pairs = [(measured(), reference()) for _ in range(rounds)]
+    ours, theirs = (statistics.median(pair[side] for pair in pairs) for side in (0, 1))
     print(f"{title}: {ours:,.0f}/s against {theirs:,.0f}/s, {ours / theirs:.2f} x", flush=True)
 
 
@@ -56,13 +55,17 @@ def main() -> None:
         plain = servers.Server("baseline", os.path.abspath(options.baseline), [])
         for server in (monitored, plain):
             server.command("SET", "key", "v" * 64)
-        threading.Thread(target=scrape_every_second, args=(port,), daemon=True).start()
+        done = threading.Event()
+        scraper = threading.Thread(target=scrape_every_second, args=(port, done), daemon=True)
+        scraper.start()
         print(servers.machine())
         compare("HTTP GET against RESP GET (target 0.4 x)", lambda: http_rate(port),
                 lambda: resp_rate(monitored, options.requests, 1), options.rounds)
         compare("GET at pipeline 16, monitored against not (target 0.98 x)",
                 lambda: resp_rate(monitored, 10 * options.requests, 16),
                 lambda: resp_rate(plain, 10 * options.requests, 16), options.rounds)
+        done.set()
+        scraper.join()
 
 
 if __name__ == "__main__":

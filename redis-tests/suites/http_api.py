@@ -6,6 +6,7 @@ import json
 import re
 import select
 import socket
+import struct
 import subprocess
 from urllib.parse import quote, urlencode
 
@@ -117,6 +118,7 @@ def test_bad_requests_change_nothing(context):
     for headers in ({"If-Match": "x"}, {"Content-Encoding": "gzip"}, JSON):
         api.expect(400, "PUT /kv/k", "v", headers)
     api.expect(400, "PUT /kv/", "v")
+    api.expect(400, "PUT /kv/k", {"value": "v", "if-version": None})
     api.expect(400, "GET /kv/k?ttl=1")
     assert api.expect(404, "GET /nothing")["code"] == "NO_SUCH_PATH"
     assert api.send("POST /kv/k", "v").headers["Allow"] == "GET, PUT, DELETE"
@@ -224,6 +226,21 @@ def test_client_commands_and_maxclients_apply(context):
         admin.call("CLIENT", "UNPAUSE")
         assert statuses(read_until_closed(paused)) == [200]
         assert admin.call("KEYS", "*").plain() == [b"paused"]
+
+
+def test_clients_that_leave_at_any_point(context):
+    server, api = http_server(context, {**SHARDED, "requirepass": "p"})
+    request = b"PUT /kv/k HTTP/1.1\r\nAuthorization: Bearer p\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\nab"
+    for end in range(2 * len(request) + 1):
+        with api.connect() as client:
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", end % 2, 0))  # reset or close
+            client.sendall((request * 2)[:end])
+    assert statuses(exchange(api, request))[-1] == 200
+    with server.connect() as admin:
+        admin.call("AUTH", "p")
+        wait_for(lambda: info(admin)["connected_clients"] == "1", "all are closed", DEADLINE_S, 0.1)
+        assert admin.call("GET", "k").value == b"ab"
+    assert server.terminate() == 0
 
 
 def test_openapi_is_valid_and_every_operation_works(context):

@@ -30,7 +30,7 @@ Json decode_reply(std::string_view bytes);
 bool is_error(const Json& reply);
 
 // A status with its JSON body: the response to a request, or the result of one operation of a batch.
-struct ApiResult {
+struct ApiResult {  // NOLINT(bugprone-exception-escape): a null Json is constructed without throwing
   int status = 200;
   Json body;
 

@@ -68,6 +68,8 @@ void Parameters::add_query(std::string_view query) {
 void Parameters::add_members(Json object) {
   if (!object.is_object()) throw Refusal("a JSON object is required");
   for (auto& [name, value] : object.get_ref<Json::object_t&>()) {
+    // A null is an omitted member, except where that would drop a condition.
+    if (value.is_null() && name == "if-version") throw Refusal("'if-version' is null; 'none' requires a missing key");
     if (!value.is_null()) add(name, std::move(value));
   }
 }
