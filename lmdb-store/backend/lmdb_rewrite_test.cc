@@ -1,5 +1,6 @@
 #include "lmdb-store/backend/lmdb_rewrite.h"
 
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -36,6 +37,14 @@ size_t refused_entries(Store& store, const Entries& entries) {
   return refused;
 }
 
+// Returns false if the child has ended first.
+bool wait_until_written(pid_t child, const std::string& path, off_t bytes) {
+  for (struct stat status{}; ::stat(path.c_str(), &status) != 0 || status.st_size < bytes; ::usleep(100)) {
+    if (::waitpid(child, nullptr, WNOHANG) == child) return false;
+  }
+  return true;
+}
+
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(a_migration_keeps_concurrent_changes) {
@@ -49,13 +58,17 @@ BOOST_AUTO_TEST_CASE(a_migration_keeps_concurrent_changes) {
     (void)LmdbRewrite::compact(*environment, true, std::atomic<bool>(false));
     done = true;
   });
-  for (Random random(1); !done; std::this_thread::sleep_for(std::chrono::milliseconds(1))) {
+  Random random(1);
+  // Bounded, because batches without a pause may keep the migration from the write lock.
+  for (int batches = 0; batches < 2000 && !done; ++batches) {
+    std::this_thread::yield();
     const auto batch = batch_of(*environment);
     const std::string changed = numbered(random.below(5000)), erased = numbered(random.below(5000));
     BOOST_REQUIRE(batch->put(Table::kKeys, changed, model[changed] = erased).ok());
     model.erase(erased);
     BOOST_REQUIRE(batch->erase(Table::kKeys, erased).ok() && batch->commit().ok());
   }
+  migration.join();
   BOOST_TEST(environment->has_checksums());
   BOOST_TEST((rows_of(*environment, Table::kKeys) == model));
 }
@@ -65,14 +78,15 @@ BOOST_AUTO_TEST_CASE(a_migration_survives_being_killed_at_any_time) {
   const Entries entries = numbered_entries(2000, 5000);
   put_all(*open_environment(directory.path, {.checksums = false}), Table::kKeys, entries);
   bool migrated = false;
-  for (useconds_t delay = 1000; !migrated; delay += delay / 2) {
-    BOOST_REQUIRE(delay < 120'000'000);
+  for (off_t written = 0; !migrated; written += 2 << 20) {
+    BOOST_REQUIRE(written < 64 << 20);
     const pid_t child = ::fork();
     BOOST_REQUIRE(child >= 0);
     if (child == 0) ::_exit(!LmdbRewrite::compact(*open_environment(directory.path), true, std::atomic<bool>(false)));
-    ::usleep(delay);
-    ::kill(child, SIGKILL);
-    ::waitpid(child, nullptr, 0);
+    if (wait_until_written(child, directory.path + "/rewrite/data.mdb", written)) {
+      ::kill(child, SIGKILL);
+      ::waitpid(child, nullptr, 0);
+    }
     const auto environment = open_environment(directory.path);
     BOOST_REQUIRE(rows_of(*environment, Table::kKeys) == entries);
     BOOST_TEST(posix_file_system().list(directory.path)->size() == 2u);

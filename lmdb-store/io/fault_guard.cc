@@ -14,7 +14,9 @@ namespace {
 thread_local sigjmp_buf* current_guard = nullptr;
 struct sigaction previous_actions[NSIG];
 
-void on_fault(int number, siginfo_t* info, void*) {
+void on_fault(int number, siginfo_t* info, void* context) {
+  // A guard does not save the signal mask, which would take a system call.
+  ::pthread_sigmask(SIG_SETMASK, &static_cast<ucontext_t*>(context)->uc_sigmask, nullptr);
   const bool from_hardware = info->si_code > 0;
   if (from_hardware) fail_guard();
   // The faulting instruction runs again, and reaches the previous handler.
@@ -34,8 +36,7 @@ void install_fault_handlers() {
     previous_actions[number] = action;
     action = {};
     action.sa_sigaction = on_fault;
-    // SA_NODEFER: a guard does not save the signal mask, which would take a system call.
-    action.sa_flags = SA_SIGINFO | SA_NODEFER | SA_ONSTACK;
+    action.sa_flags = SA_SIGINFO | SA_ONSTACK;
     ::sigaction(number, &action, nullptr);
   }
 }
