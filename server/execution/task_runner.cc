@@ -124,6 +124,7 @@ Outcome TaskRunner::write_blindly(Task& task, Shard& shard, resp::OutputBuffer& 
     out.clear();
     return refuse_task(task, out, written.error().message);
   }
+  shard.confirm(task.level());  // forgets the completion of a replica that has moved away
   sessions_.wrote_blindly(task, *written);
   shard.events().swap(events);
   // Even W 1 waits: for this node's own hint store.
