@@ -32,6 +32,17 @@ void simulate(uint64_t seed, GroupSimulator::Statistics& sum, bool writers = fal
   BOOST_REQUIRE_MESSAGE(violation.empty(), "seed " << seed << ": " << violation);
 }
 
+void simulate_moves(uint64_t seed, GroupSimulator::Statistics& sum) {
+  BOOST_TEST_CHECKPOINT("seed " << seed);
+  SimulatedCluster::Options options = GroupSimulator::options_of(seed);
+  options.nodes = MembershipWorkload::kNodes;
+  options.replicas = 3;
+  options.elastic = true;
+  options.settings.sloppy = seed % 2 == 0;
+  const std::string violation = GroupSimulator(seed, std::move(options), true, sum).run(0);
+  BOOST_REQUIRE_MESSAGE(violation.empty(), "seed " << seed << ": " << violation);
+}
+
 void tell(const GroupSimulator::Statistics& s) {
   std::printf(
       "%lu turns, %lu records, commands: %lu applied (%lu after their leader), %lu unknown, %lu refused; %lu leaders, "
@@ -74,6 +85,20 @@ BOOST_AUTO_TEST_CASE(weak_levels_keep_their_promises) {
   BOOST_TEST(sum.blind_writes > 0u);
   BOOST_TEST(sum.quorum_reads > 0u);
   BOOST_TEST(sum.required > 0u);
+}
+
+BOOST_AUTO_TEST_CASE(all_levels_keep_their_promises_while_nodes_join_and_leave) {
+  GroupSimulator::Statistics sum;
+  for (uint64_t seed = 1; seed <= kRepeatedRuns; ++seed) simulate_moves(seed, sum);
+  tell(sum);
+  std::printf("%lu changes of the map, %lu crashes of moving replicas\n", sum.map_changes, sum.crashes_in_moves);
+  BOOST_TEST(sum.crashes_in_moves > 0u);
+  BOOST_TEST(sum.required > 0u);
+}
+
+BOOST_AUTO_TEST_CASE(moves_with_the_seed_that_is_asked_for) {
+  GroupSimulator::Statistics sum;
+  if (const char* const seed = std::getenv("CAPSTAN_SEED")) simulate_moves(std::stoull(seed), sum);
 }
 
 BOOST_AUTO_TEST_CASE(a_record_whose_cause_is_lost_is_joined) {

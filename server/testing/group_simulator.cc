@@ -201,7 +201,7 @@ void GroupSimulator::restart(SimulatedNode& node) {
 
 void GroupSimulator::disturb_nodes() {
   constexpr int64_t kWallJumpMs = 3'600'000;  // less than any TTL of the workload
-  if (weak_ && random_.chance(0.0003)) {
+  if (weak_ && random_.chance(cluster_.options().elastic ? 0.00005 : 0.0003)) {
     for (SimulatedNode& node : cluster_.nodes()) {
       if (node.process) crash(node, true);
     }
@@ -228,7 +228,8 @@ void GroupSimulator::disturb_nodes() {
 void GroupSimulator::disturb_network() {
   if (!random_.chance(0.006)) return;
   cluster_.heal();
-  if (random_.chance(0.6)) return trace("the network heals");
+  // A move needs all its replicas at once.
+  if (random_.chance(cluster_.options().elastic ? 0.9 : 0.6)) return trace("the network heals");
   const bool splits = random_.chance(0.5);
   const bool by_role = cluster_.homes().size() < cluster_.nodes().size() && random_.chance(0.5);
   const uint64_t sides = random_.next();
@@ -369,7 +370,8 @@ bool GroupSimulator::run_with_faults(int milliseconds) {
     membership_.step();
     disturb_nodes();
     disturb_network();
-    run_clients();
+    if (!cluster_.options().elastic || cluster_.map()->shards[0].has_joint_quorums() || random_.chance(0.3))
+      run_clients();
     cluster_.step(true);
   }
   statistics_.map_changes += cluster_.map()->epoch - cluster::kFirstEpoch;

@@ -53,7 +53,7 @@ SimulatedProcess::SimulatedProcess(SimulatedDisk& disk, Settings settings, const
   const auto to_node = [this](std::string_view name) { return executor_.shards().to_node(name); };
   const auto joined = [this](const Record& record) {
     executor_.note_joined(record);
-    if (!record.dot.log.agreed()) hooks_.joined(shard(), record);
+    record.dot.log.agreed() ? hooks_.raft_advanced(shard()) : hooks_.joined(shard(), record);
   };
   const Shard::Services services{read_pool_, flush_thread_, completions_, send_raft, to_node, joined, disk};
   executor_.add_shard(std::move(Shard::open(0, "data/shard", services, options).value()));
