@@ -58,7 +58,6 @@ Result<> ShardSet::place(Shard& shard) {
 }
 
 PreferenceList ShardSet::preference_list(ShardId id) const {
-  using Part = PreferenceList::Part;
   const cluster::ShardPlacement& placed = placement_->shards[id];
   std::vector<PreferenceList::Member> members;
   for (const std::string& name : placed.homes()) {
@@ -67,8 +66,8 @@ PreferenceList ShardSet::preference_list(ShardId id) const {
     // Until this node has created its replica, that counts as unreachable.
     if (name != host_.nodes().me || by_id_[id].replica->exists(placed)) home.name = name;
     if (node != nullptr) home.data_centre = node->data_centre();
-    if (replica_on(placed.replicas, name) == nullptr) home.part = Part::kNew;
-    if (placed.has_joint_quorums() && replica_on(placed.next, name) == nullptr) home.part = Part::kOld;
+    if (replica_on(placed.replicas, name) == nullptr) home.part = PreferenceList::Part::kNew;
+    if (placed.has_joint_quorums() && replica_on(placed.next, name) == nullptr) home.part = PreferenceList::Part::kOld;
   }
   const auto homes = static_cast<uint32_t>(members.size());
   for (const std::string& name : ring_->preference_list(id, host_.turn.settings().shards, placement_->nodes.size())) {

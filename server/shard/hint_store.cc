@@ -65,7 +65,8 @@ Result<> HintStore::salvage() {
 }
 
 Result<> HintStore::count() try {
-  totals_ = {};
+  totals_.ends.clear();
+  totals_.records = totals_.bytes = 0;
   const auto view = store_->read();
   if (!view) return view.error();
   const auto cursor = (*view)->cursor(kHintTable);
