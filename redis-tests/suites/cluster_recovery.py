@@ -4,7 +4,7 @@ import os
 
 from cluster import CALM, local
 from directories import copy_directory, restore_directory, set_aside
-from harness import wait_for
+from harness import info, wait_for
 from suites.cluster_hints import homes_and_fallbacks
 from suites.cluster_rebuild import lose_disk, votes
 from suites.recovery import expect_required
@@ -118,3 +118,17 @@ def test_a_write_that_was_lost_with_its_only_copy(context):
     restore_directory(home)
     home.spawn()
     expect_rejoin(cluster, home)
+
+
+def test_config_set_keeps_the_cache_where_nodes_outnumber_replicas(context):
+    """Each node holds one of three shards, and so that shard has the whole cache."""
+    cluster = context.cluster(replicas=1, directives={**CALM, "shards": 3, "cache-memory": "24mb"}, start=False)
+    for node in cluster.nodes:
+        node.start()
+    cluster.insist(cluster.nodes[0], "SET", "k", "v")
+    with cluster.leader_of("k").connect() as client:
+        client.call("CONFIG", "SET", "timeout", 0)
+        client.pipeline([["SET", "{k}%d" % number, "v" * 1000] for number in range(16000)])
+        assert not client.call("SAVE").is_error
+        client.pipeline([["STRLEN", "{k}%d" % number] for number in range(16000)])
+        assert int(info(client, "memory")["cache_memory_used"]) > 14 << 20

@@ -8,6 +8,7 @@ import time
 
 from directories import refused_start
 from harness import Skip, wait_for
+from suites.faults import give_fault, touch
 
 
 def setup(context):
@@ -109,3 +110,11 @@ def test_unusable_configuration_files_are_named(context):
         with open(server.config_file, "w", encoding="ascii") as file:
             file.write(text)
         assert expected in refused_start(server)
+
+
+def test_the_parent_of_a_new_directory_is_synced_first(context):
+    server = context.server(start=False)
+    parent, server.directory = server.root, os.path.join(server.root, "new")
+    touch(give_fault(context, server, "FSYNC_FAILS_WHEN"))
+    message = refused_start(server)
+    assert parent in message and server.directory not in message, message
