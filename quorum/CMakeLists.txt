@@ -13,7 +13,7 @@ target_link_libraries(capstan-quorum PUBLIC capstan-base absl::inlined_vector ab
 capstan_tests(quorum resolve_test.cc allocation_test.cc join_test.cc record_test.cc state_test.cc version_test.cc
     BATCH clock_test.cc coordinator_test.cc hints_test.cc hyperloglog_test.cc merkle_tree_test.cc number_test.cc
           position_test.cc retirement_test.cc token_test.cc unsettled_keys_test.cc
-          writer_protocol_test.cc
+          preference_list_test.cc writer_protocol_test.cc
     BATCH key_state_test.cc repair_coordinator_test.cc effects_test.cc)
 
 # The same sources with the mutants' switch (mutant.h), and the world that the model's properties are tested in.
