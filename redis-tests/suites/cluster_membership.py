@@ -150,6 +150,19 @@ def test_a_dead_node_is_replaced(context):
     has_all_keys(cluster)
 
 
+def test_a_member_restarts_at_another_address(context):
+    cluster = ElasticCluster(context, PATIENT).found([""], shards=1)
+    before = cluster.join("n2", "n1")
+    cluster.settle()
+    before.kill()
+    moved = cluster.members["n2"] = cluster.joiner("n2", "n1")
+    moved.directory = before.directory
+    moved.start()
+    wait_for(lambda: cluster.map("n1")["nodes"][1]["address"] == "127.0.0.1:%d" % moved.port, "the map has it",
+             MOVE_DEADLINE_S, 0.1)
+    fill(cluster, "n1")
+
+
 def test_a_leaving_node_delivers_its_hints_first(context):
     cluster = ElasticCluster(context, PATIENT).found([""] * 3, "replicas 1", shards=8)
     shards = cluster.settle()

@@ -4,7 +4,7 @@
 //   map 1 fetch <epoch>     →  is <map> <the caller's host>, if the map is newer; else wait <reason>
 //   map 1 join <node line>  →  the same once the map lists the caller; or refused <reason>
 //
-// These functions block.
+// A member adds its token and its node line to `fetch`, in case its address has changed. These functions block.
 #pragma once
 
 #include <optional>

@@ -22,6 +22,19 @@ cluster::Nodes configured_nodes(const Settings& settings) {
   return cluster::parse_nodes(settings.cluster_lines).value();
 }
 
+// Tells a member from an earlier node of the same name, and from a node of another cluster.
+std::string member_token(const ClusterMap& map, const cluster::MapNode& member) {
+  return std::to_string(map.cluster_id) + '-' + std::to_string(member.id);
+}
+
+Result<cluster::Node> parse_guest_line(const cluster::Guest& guest, std::string_view line) {
+  if (!line.starts_with("node ")) return Error{ErrorCode::kInvalid, "expected a node line"};
+  const std::string lines[] = {"me " + guest.name, std::string(line)};
+  const Result<cluster::Nodes> parsed = cluster::parse_nodes(lines);
+  if (!parsed) return parsed.error();
+  return parsed->self();
+}
+
 void warn_of_overridden_lines(const cluster::Nodes& configured, const ClusterMap& map) {
   for (const cluster::Node& node : configured.all) {
     if (map.find(node.name) == nullptr)
@@ -151,20 +164,24 @@ std::vector<std::string> Membership::answer_guest(const cluster::Guest& guest,
   WordReader in(request.subspan(3));
   const auto known = in.number<cluster::Epoch>();
   if (request[2] != "fetch" || !in.ok()) return {};
+  // A member with a new address needs a link before it can update the map.
+  const cluster::MapNode* const member = agent_.map()->find(guest.name);
+  if (member != nullptr && in.next() == member_token(*agent_.map(), *member)) {
+    const Result<cluster::Node> moved = parse_guest_line(guest, in.next());
+    if (moved && (moved->host != member->host || moved->cluster_port != member->cluster_port)) links_.add_peer(*moved);
+  }
   if (agent_.map()->epoch <= known) return {"wait", "there is no newer map"};
   return {"is", agent_.map()->encode(), guest.host};
 }
 
 std::vector<std::string> Membership::admit(const cluster::Guest& guest, std::string_view line) {
-  const std::string lines[] = {"me " + guest.name, std::string(line)};
-  const Result<cluster::Nodes> parsed = cluster::parse_nodes(lines);
-  if (!parsed || !line.starts_with("node ")) return {"refused", parsed ? "no node line" : parsed.error().message};
+  const Result<cluster::Node> parsed = parse_guest_line(guest, line);
+  if (!parsed) return {"refused", parsed.error().message};
   ClusterMap trial = *agent_.map();
-  if (const Result<> added = cluster::add_node(trial, parsed->self()); !added)
-    return {"refused", added.error().message};
+  if (const Result<> added = cluster::add_node(trial, *parsed); !added) return {"refused", added.error().message};
   if (has_stored_map() && agent_.map()->find(guest.name) != nullptr) return {"is", agent_.map()->encode(), guest.host};
   if (changing_.insert(guest.name).second) {
-    agent_.change([joiner = parsed->self()](ClusterMap& map, const auto&) { return cluster::add_node(map, joiner); },
+    agent_.change([joiner = *parsed](ClusterMap& map, const auto&) { return cluster::add_node(map, joiner); },
                   kOwnChangeTimeoutMs, [this, name = guest.name](const Result<>&) { changing_.erase(name); });
   }
   return {"wait", "waiting for a majority of shard 0 to add this node"};
@@ -205,7 +222,12 @@ void Membership::ask_unconnected_peer() {
     }
   };
   const cluster::Epoch known = agent_.map() ? agent_.map()->epoch : cluster::kFirstEpoch;
-  links_.call(asked.host, asked.cluster_port, fetch_map_request(known), on_reply);
+  std::vector<std::string> request = fetch_map_request(known);
+  if (has_stored_map()) {
+    request.push_back(member_token(*agent_.map(), *agent_.map()->find(nodes_.me)));
+    request.push_back(join_request(*node_.settings()).back());
+  }
+  links_.call(asked.host, asked.cluster_port, std::move(request), on_reply);
 }
 
 void Membership::update_own_entry() {
