@@ -1,0 +1,188 @@
+#include "server/backup/change_capture.h"
+
+#include <algorithm>
+
+#include "base/hash.h"
+#include "lmdb-store/collections/inline_elements.h"
+#include "quorum/resolve.h"
+#include "server/replication/rebuild_buckets.h"
+
+namespace capstan::backup {
+
+using lmdb_store::CollectionForm;
+using lmdb_store::Keyspace;
+using lmdb_store::StringForm;
+using lmdb_store::TableRow;
+
+const TableRow* ChangeCapture::row_of(Database database, std::string_view key) {
+  return keyspace_.find(database, key, hash64(key), true).row;
+}
+
+void ChangeCapture::finish(Change change, const TableRow* row, std::string& out) {
+  if (row != nullptr) {
+    // A TTL that a later write has voided does not expire the key even at the end of time.
+    const Keyspace::KeyInfo info = keyspace_.info(*row, INT64_MAX);
+    if (info.expired || info.expire_at_ms == INT64_MAX) change.expire_at_ms = info.expire_at_ms;
+  }
+  change.body = body_;
+  change.encode(out);
+  constexpr size_t kReusedBytes = 1 << 20;
+  body_.clear();
+  if (body_.capacity() > kReusedBytes) body_.shrink_to_fit();
+}
+
+// The target has other dots, so the timestamps alone must give the siblings' order.
+void ChangeCapture::add_versions(ElementKind kind, std::string_view id, const Versions& versions) {
+  if (kind == ElementKind::kTtl) return;
+  if (versions.size() == 1) {
+    std::string scratch;
+    return ElementImage{kind, id, {{versions[0].hlc, *value_of(versions, scratch, kind)}}}.encode(body_);
+  }
+  // The other kinds resolve alike under every policy.
+  const std::vector<Sibling> siblings =
+      holds_numbers(kind) ? siblings_of(versions, kind) : std::vector{resolve(Policy::kLww, versions, kind).chosen};
+  ElementImage image{kind, id, {}};
+  for (auto sibling = siblings.rbegin(); sibling != siblings.rend(); ++sibling) {
+    ElementImage::Value value{sibling->hlc, sibling->value};
+    if (!image.siblings.empty()) {
+      value.timestamp = std::min(value.timestamp, Hlc{image.siblings.back().timestamp.value - 1});
+      value.always_loses = std::any_of(versions.begin(), versions.end(), [&](const Version& version) {
+        return version.dot == sibling->dot && is_delta(version);
+      });
+    }
+    image.siblings.push_back(value);
+  }
+  image.encode(body_);
+}
+
+void ChangeCapture::add_key(Database database, std::string_view key, const TableRow* row, std::string& out) {
+  StringForm text;
+  if (row != nullptr && parse_string_form(row->payload(), text) && !text.has(lmdb_store::kShapeChunked)) {
+    ElementImage{ElementKind::kString, {}, {{text.hlc, text.value}}}.encode(body_);
+  } else if (KeyState state; row != nullptr && keyspace_.state_of(database, key, state)) {
+    for (const ElementState& element : state.elements()) add_versions(element.kind, element.id, element.versions);
+  }
+  finish({Change::Type::kReplace, database, key}, row, out);
+}
+
+// --- records
+
+bool ChangeCapture::add_record(const Record& record, size_t max_bytes, std::string& out) {
+  body_.clear();
+  for (const Database database : record.clears) {
+    if (!is_backed_up(database)) continue;
+    Change{Change::Type::kClear, database}.encode(out);
+    SnapshotPosition survivors{database};
+    add_snapshot(survivors, static_cast<Database>(database + 1), {}, max_bytes, out);
+    if (survivors.database == database) return false;
+  }
+  for (const KeyEffect& effect : record.keys) {
+    if (is_backed_up(effect.database)) add_effect(effect, out);
+  }
+  return true;
+}
+
+void ChangeCapture::add_effect(const KeyEffect& effect, std::string& out) {
+  const TableRow* const row = row_of(effect.database, effect.key);
+  if (row == nullptr || effect.remove) return add_key(effect.database, effect.key, row, out);
+  Change change{Change::Type::kUpdate, effect.database, effect.key};
+  if (CollectionForm form; parse_collection_form(row->payload(), form)) {
+    if (form.large) {
+      add_touched_elements(effect, form.kind, keyspace_.pages(form, row->sort_key));
+    } else {
+      lmdb_store::InlineElements elements(form);
+      add_touched_elements(effect, form.kind, elements);
+    }
+    return finish(change, row, out);
+  }
+  if (StringForm text; effect.elements.size() == 1 && parse_string_form(row->payload(), text)) {
+    const ElementEffect& only = effect.elements[0];
+    if (only.kind == ElementKind::kTtl) return finish(change, row, out);
+    if (only.action == ElementEffect::Action::kSplice && !only.has_over &&
+        only.anchor == Dot{keyspace_.logs().at(text.dot.log), text.dot.number}) {
+      change.type = Change::Type::kSplice;
+      Encoder(body_).varint(only.offset);
+      body_ += only.value;
+      return finish(change, row, out);
+    }
+  }
+  add_key(effect.database, effect.key, row, out);
+}
+
+void ChangeCapture::add_touched_elements(const KeyEffect& effect, ElementKind kind,
+                                         lmdb_store::ElementsReader& elements) {
+  for (const ElementEffect& touched : effect.elements) {
+    if (touched.kind == ElementKind::kTtl) continue;
+    lmdb_store::ElementView found;
+    if (touched.kind != kind || !elements.find(touched.id, found)) {
+      ElementImage{touched.kind, touched.id, {}}.encode(body_);
+    } else if (found.general) {
+      add_versions(kind, touched.id, versions_of(found, keyspace_.logs()));
+    } else {
+      ElementImage{kind, touched.id, {{found.hlc, found.value}}}.encode(body_);
+    }
+  }
+}
+
+// --- snapshots
+
+uint64_t ChangeCapture::add_snapshot(SnapshotPosition& at, Database end, SlotRange slots, size_t bytes,
+                                     std::string& out) {
+  body_.clear();
+  uint64_t keys = 0;
+  while (at.database < end && out.size() < bytes) {
+    const SlotRange wanted = holds_code(at.database) ? SlotRange() : slots;
+    if (!is_backed_up(at.database) || keyspace_.keys(at.database) == 0 || at.scan >= slot_position(wanted.end)) {
+      at = {static_cast<Database>(at.database + 1)};
+      continue;
+    }
+    at.scan = std::max(at.scan, slot_position(wanted.first));
+    const uint64_t added = add_some_keys(at, wanted, bytes, out);
+    if (at.database < kUserDatabases) keys += added;
+  }
+  return keys;
+}
+
+// Keys that share a scan position are taken in the order of their names.
+uint64_t ChangeCapture::add_some_keys(SnapshotPosition& at, SlotRange slots, size_t bytes, std::string& out) {
+  constexpr size_t kKeysPerScan = 512;
+  std::vector<Keyspace::ScannedKey> scanned;
+  uint64_t next = 0;
+  keyspace_.scan(at.database, at.scan, kKeysPerScan, Keyspace::kEverything, scanned, next);
+  std::vector<std::pair<uint64_t, std::string>> keys;
+  for (Keyspace::ScannedKey& key : scanned) {
+    const uint64_t sort_key = lmdb_store::sort_key(at.database, slot_of(key.name), hash64(key.name));
+    keys.emplace_back(lmdb_store::scan_position(sort_key), std::move(key.name));
+  }
+  std::sort(keys.begin(), keys.end());
+  uint64_t added = 0;
+  for (const auto& [position, name] : keys) {
+    if (position != at.scan) {
+      at = {at.database, position};
+      if (out.size() >= bytes || position >= slot_position(slots.end)) return added;
+    }
+    if (at.inside_key && name < at.key) continue;
+    add_key_part(at, name, bytes, out);
+    if (at.inside_key) return added;
+    ++added;
+  }
+  at = {at.database, next == 0 ? slot_position(kSlots) : next};
+  return added;
+}
+
+void ChangeCapture::add_key_part(SnapshotPosition& at, const std::string& key, size_t bytes, std::string& out) {
+  std::optional<std::string_view> behind;
+  if (std::exchange(at.inside_key, false) && at.key == key) behind = at.element;
+  const TableRow* const row = row_of(at.database, key);
+  if (row == nullptr || !lmdb_store::is_collection(row->payload())) return add_key(at.database, key, row, out);
+  KeyState state;
+  // The limit counts only ids and values, which are a fraction of a small element's encoding.
+  at.inside_key = keyspace_.part_of(at.database, key, behind, bytes / 4 + 1, state);
+  for (const ElementState& element : state.elements()) add_versions(element.kind, element.id, element.versions);
+  finish({behind ? Change::Type::kUpdate : Change::Type::kReplace, at.database, key}, row, out);
+  if (!at.inside_key) return;
+  at.key = key;
+  at.element = state.elements().back().id;
+}
+
+}  // namespace capstan::backup

@@ -1,0 +1,37 @@
+// Encodes a keyspace's content as changes: what a record has just written, or the next keys of a snapshot.
+// Both may throw lmdb_store::DamagedData.
+#pragma once
+
+#include <string>
+
+#include "lmdb-store/keyspace/keyspace.h"
+#include "server/backup/feed_messages.h"
+
+namespace capstan::backup {
+
+class ChangeCapture {
+ public:
+  explicit ChangeCapture(lmdb_store::Keyspace& keyspace) : keyspace_(keyspace) {}
+
+  // Precondition: the record is the last one applied. Returns false if it is a clear that concurrent writes of over
+  // `max_bytes` have survived.
+  bool add_record(const Record& record, size_t max_bytes, std::string& out);
+  // Appends keys until `out` has `bytes`, or `at` has reached the database `end`. Returns the number of users' keys.
+  uint64_t add_snapshot(SnapshotPosition& at, Database end, SlotRange slots, size_t bytes, std::string& out);
+
+ private:
+  void add_effect(const KeyEffect& effect, std::string& out);
+  void add_key(Database database, std::string_view key, const lmdb_store::TableRow* row, std::string& out);
+  void add_versions(ElementKind kind, std::string_view id, const Versions& versions);
+  void add_touched_elements(const KeyEffect& effect, ElementKind kind, lmdb_store::ElementsReader& elements);
+  // Appends a change with body_, and empties that.
+  void finish(Change change, const lmdb_store::TableRow* row, std::string& out);
+  uint64_t add_some_keys(SnapshotPosition& at, SlotRange slots, size_t bytes, std::string& out);
+  void add_key_part(SnapshotPosition& at, const std::string& key, size_t bytes, std::string& out);
+  const lmdb_store::TableRow* row_of(Database database, std::string_view key);
+
+  lmdb_store::Keyspace& keyspace_;
+  std::string body_;
+};
+
+}  // namespace capstan::backup

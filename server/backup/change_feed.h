@@ -1,0 +1,59 @@
+// One replica's change feed: the snapshot and the transactions behind backups, the archive and standby clusters
+// (docs/backup.md, "How it works"). While the shard has a subscriber, every replica buffers what it applies, so a
+// reader can continue at the next leader. Belongs to the shard's worker.
+#pragma once
+
+#include "base/result.h"
+#include "server/backup/change_buffer.h"
+#include "server/backup/change_capture.h"
+#include "server/backup/feed_control.h"
+#include "server/backup/feed_stats.h"
+#include "server/table/command.h"
+
+namespace capstan::backup {
+
+class ChangeFeed {
+ public:
+  explicit ChangeFeed(lmdb_store::Keyspace& keyspace) : keyspace_(keyspace), capture_(keyspace) {}
+
+  // Call it right after the keyspace has applied the record.
+  void applied(const Record& record) {
+    if (in_use()) [[unlikely]]
+      note(record);
+  }
+  // Call it after recovery, and once per loop iteration.
+  void turn(int64_t now_ms) {
+    if (in_use()) maintain(now_ms);
+  }
+
+  // Only a loader may change the users' keys. Not even expiry may, because the source may have extended the TTL.
+  bool read_only() const { return control_.read_only(); }
+  // Replies an error if the command may not run. Precondition: read_only().
+  bool refuses(const CommandSpec& spec, Call& call) const;
+
+  // Errors are replies for the client.
+  Result<Frame> read(const FeedCursor& cursor, SlotRange slots, int64_t now_ms);
+  FeedStats stats(int64_t now_ms) const;
+
+ private:
+  bool in_use() const { return control_digest_ != 0 || keyspace_.keys(kFeedDatabase) != 0; }
+  // Whether the keys are exactly those of the applied clock.
+  bool exact() const { return !keyspace_.rebuilding() && !keyspace_.has_newer_rows(); }
+  void note(const Record& record);
+  bool capture(const Record& record);
+  uint64_t stored_control_digest() const;
+  void load_control();
+  void maintain(int64_t now_ms);
+  Error gap(const Clock& reader) const;
+
+  lmdb_store::Keyspace& keyspace_;
+  ChangeCapture capture_;
+  ChangeBuffer buffer_;
+  FeedControl control_;
+  uint64_t control_digest_ = 0;
+  uint64_t buffer_limit_ = 0;  // 0: no subscriber
+  int64_t now_ms_ = 0;
+  std::string changes_;
+};
+
+}  // namespace capstan::backup

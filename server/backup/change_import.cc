@@ -1,0 +1,129 @@
+#include "server/backup/change_import.h"
+
+#include "base/hash.h"
+#include "quorum/element_value.h"
+#include "server/replication/rebuild_buckets.h"
+
+namespace capstan::backup {
+namespace {
+
+class KeyImport {
+ public:
+  KeyImport(const Change& change, lmdb_store::Keyspace& keyspace, Effects& effects)
+      : change_(change), keyspace_(keyspace), effects_(effects) {}
+
+  void run() {
+    if (change_.type == Change::Type::kSplice) return splice_string();
+    if (change_.type == Change::Type::kReplace) effects_.remove(change_.database, change_.key);
+    Decoder body(change_.body);
+    for (ElementImage element; element.decode(body);) write(element);
+    if (change_.type != Change::Type::kAddSibling) write_ttl();
+  }
+
+ private:
+  using Action = ElementEffect::Action;
+
+  void add(const ElementEffect& effect) { effects_.element(change_.database, change_.key, effect); }
+  const ElementEffect* earlier(ElementKind kind) const {
+    return effects_.find(change_.database, change_.key, kind, {});
+  }
+
+  // nullptr also if the record has removed the key.
+  const lmdb_store::TableRow* stored_row() const {
+    const KeyEffect* const effect = effects_.find(change_.database, change_.key);
+    if ((effect != nullptr && effect->remove) || effects_.clears(change_.database)) return nullptr;
+    return keyspace_.find(change_.database, change_.key, hash64(change_.key), true).row;
+  }
+
+  // Values keep their timestamps. With a new one, a TTL that has passed would no longer count.
+  void write(const ElementImage& element) {
+    if (element.siblings.empty()) return add({.action = Action::kRemove, .kind = element.kind, .id = element.id});
+    const ElementImage::Value& value = element.siblings[0];
+    add({.kind = element.kind,
+         .id = element.id,
+         .value = value.bytes,
+         .additive = value.always_loses,
+         .stamp = value.timestamp,
+         .has_over = change_.type == Change::Type::kAddSibling});
+  }
+
+  bool has_ttl() const {
+    if (earlier(ElementKind::kTtl) != nullptr) return true;
+    const lmdb_store::TableRow* const row = stored_row();
+    if (row == nullptr) return false;
+    const lmdb_store::Keyspace::KeyInfo info = keyspace_.info(*row, 0);
+    return !info.exists || info.expire_at_ms != kNeverExpires;
+  }
+
+  void write_ttl() {
+    if (change_.expire_at_ms != kNeverExpires) {
+      std::string time;
+      append_time(change_.expire_at_ms, time);
+      add({.kind = ElementKind::kTtl, .value = effects_.keep(time)});
+    } else if (change_.type == Change::Type::kUpdate && has_ttl()) {
+      add({.action = Action::kRemove, .kind = ElementKind::kTtl});
+    }
+  }
+
+  // Where the target has no plain string, the snapshot or a later change brings the whole key.
+  void splice_string() {
+    Decoder body(change_.body);
+    ElementEffect effect{.action = Action::kSplice, .anchor = effects_.record().dot, .offset = body.varint()};
+    effect.value = body.rest();
+    const ElementEffect* const before = earlier(ElementKind::kString);
+    if (before != nullptr && before->action == Action::kRemove) return;
+    if (before != nullptr && before->action == Action::kPut) return add(effect);
+    const lmdb_store::TableRow* const row = stored_row();
+    if (row == nullptr || lmdb_store::is_collection(row->payload())) return;
+    if (lmdb_store::StringForm text; parse_string_form(row->payload(), text)) {
+      effect.anchor = {keyspace_.logs().at(text.dot.log), text.dot.number};
+      if (effects_.may_amend(change_.database, change_.key, effect)) return add(effect);
+    }
+    rewrite_string(before, effect);
+  }
+
+  // A record cannot hold two separate splices of one string.
+  void rewrite_string(const ElementEffect* first, const ElementEffect& second) {
+    KeyState state;
+    keyspace_.state_of(change_.database, change_.key, state);
+    const ElementState* const text = state.find(ElementKind::kString);
+    if (text == nullptr || text->versions.size() != 1) return;
+    std::string value = text->versions[0].value;
+    if (first != nullptr) splice(value, first->offset, first->value);
+    splice(value, second.offset, second.value);
+    add({.value = effects_.keep(value), .stamp = text->versions[0].hlc});
+  }
+
+  const Change& change_;
+  lmdb_store::Keyspace& keyspace_;
+  Effects& effects_;
+};
+
+}  // namespace
+
+void import_changes(std::string_view changes, lmdb_store::Keyspace& keyspace, Effects& effects) {
+  Decoder in(changes);
+  for (Change change; change.decode(in);) {
+    if (change.type == Change::Type::kClear) {
+      effects.clear(change.database);
+    } else {
+      KeyImport(change, keyspace, effects).run();
+    }
+  }
+}
+
+uint64_t erase_some_keys(Database database, SlotRange slots, uint64_t position, lmdb_store::Keyspace& keyspace,
+                         Effects& effects) {
+  constexpr size_t kKeysPerRecord = 4096;
+  position = std::max(position, slot_position(slots.first));
+  if (position >= slot_position(slots.end)) return 0;
+  std::vector<lmdb_store::Keyspace::ScannedKey> keys;
+  uint64_t next = 0;
+  keyspace.scan(database, position, kKeysPerRecord, lmdb_store::Keyspace::kEverything, keys, next);
+  for (const auto& key : keys) {
+    if (slots.contains(slot_of(key.name))) effects.remove(database, effects.keep(key.name));
+  }
+  return next;
+}
+
+}  // namespace capstan::backup

@@ -1,0 +1,12 @@
+#pragma once
+
+#include "server/table/command.h"
+
+namespace capstan::backup {
+
+inline constexpr uint32_t kFeedCommandFlags = kChangeFeed | kAdmin | kNoscript | kNoMulti | kSkipSlowlog;
+
+// CAPSTAN PROMOTE [FORCE], on one shard.
+Outcome promote(Call& call);
+
+}  // namespace capstan::backup

@@ -1,0 +1,18 @@
+// What INFO reports of a shard's change feed.
+#pragma once
+
+#include <cstdint>
+
+namespace capstan::backup {
+
+struct FeedStats {
+  uint64_t subscribers = 0;
+  uint64_t buffer_bytes = 0;
+  int64_t archive_lag_ms = 0;
+  int64_t standby_lag_ms = 0;
+  bool archived = false;
+  bool standby = false;
+  bool loading = false;
+};
+
+}  // namespace capstan::backup

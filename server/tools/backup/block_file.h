@@ -1,0 +1,47 @@
+// The container of every backup file: compressed blocks with chained checksums (docs/backup.md, "Format").
+#pragma once
+
+#include <functional>
+#include <stdexcept>
+#include <string>
+
+#include "server/backup/feed_messages.h"
+#include "server/tools/backup/object_store.h"
+
+namespace capstan::backup {
+
+struct DamagedFile : std::runtime_error {
+  DamagedFile(const std::string& name, const std::string& fault) : runtime_error(name + " is damaged: " + fault) {}
+};
+
+class BlockEncoder {
+ public:
+  BlockEncoder();
+  // A message is never split over blocks.
+  template <typename Message>
+  void add(const Message& message) {
+    Encoder out(block_);
+    message.encode(out);
+    if (block_.size() >= kBlockBytes) end_block();
+  }
+  // Ends the file, and returns the checksum of all of it.
+  uint64_t finish();
+  // The file's bytes since the last call.
+  std::string take() { return std::exchange(file_, {}); }
+  size_t size() const { return file_.size(); }
+
+ private:
+  static constexpr size_t kBlockBytes = 256 << 10;
+  void end_block();
+
+  std::string block_;
+  std::string file_;
+  uint64_t checksum_ = 0;
+};
+
+// Calls `decode` until the file is used up; each call must consume one message. Returns the file's checksum.
+uint64_t read_messages(ObjectStore& store, const StoredObject& object, const std::function<void(Decoder&)>& decode);
+// The same for frames, whose changes it validates.
+uint64_t read_frames(ObjectStore& store, const StoredObject& object, const std::function<void(const Frame&)>& visit);
+
+}  // namespace capstan::backup

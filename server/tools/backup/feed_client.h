@@ -1,0 +1,73 @@
+// The client side of CHANGEFEED. Failures throw.
+#pragma once
+
+#include <functional>
+#include <stdexcept>
+#include <string>
+#include <vector>
+
+#include "server/backup/feed_messages.h"
+
+namespace capstan::backup {
+
+// The error replies GAP and PROMOTED.
+struct FeedGap : std::runtime_error {
+  using runtime_error::runtime_error;
+};
+struct Promoted : std::runtime_error {
+  using runtime_error::runtime_error;
+};
+
+// Runs a command, repeating it through failovers, and returns its string reply.
+using Transport = std::function<std::string(const std::vector<std::string>&)>;
+using Progress = std::function<void(double fraction, const std::string& detail)>;
+using Log = std::function<void(const std::string& line)>;
+
+class FeedClient {
+ public:
+  explicit FeedClient(Transport transport);
+
+  const ShardMap& map() const { return map_; }
+  uint32_t shards() const { return map_.shards(); }
+  std::string call(const char* subcommand, ShardId shard, std::vector<std::string> arguments);
+  FeedStatus status(ShardId shard);
+  Frame read(ShardId shard, const FeedCursor& cursor, SlotRange slots = {});
+  void promote() { transport_({"CAPSTAN", "PROMOTE"}); }
+
+ private:
+  Transport transport_;
+  ShardMap map_{1};
+  std::vector<std::string> routing_keys_{"0"};  // by shard
+};
+
+struct ReadOptions {
+  int buffer_mb = 256;    // for all shards together
+  int load_percent = 10;  // of one server thread, for snapshots
+
+  void pause_after(const Frame& frame) const;
+};
+
+// Makes all replicas of all shards buffer their changes.
+class Subscription {
+ public:
+  Subscription(FeedClient& source, std::string name, int64_t lease_ms, const ReadOptions& options)
+      : source_(source), name_(std::move(name)), lease_ms_(lease_ms), options_(options) {}
+
+  // Starts or extends the lease. The source may drop changes from before `acknowledged_ms`.
+  void renew(int64_t acknowledged_ms) { send(lease_ms_, acknowledged_ms); }
+  void renew_if_due(int64_t acknowledged_ms);
+  void cancel() { send(0, 0); }
+  // Leaves it to the lease if the source cannot be reached.
+  void try_cancel() noexcept;
+
+ private:
+  void send(int64_t lease_ms, int64_t acknowledged_ms);
+
+  FeedClient& source_;
+  const std::string name_;
+  const int64_t lease_ms_;
+  const ReadOptions options_;
+  int64_t renewed_ms_ = 0;
+};
+
+}  // namespace capstan::backup

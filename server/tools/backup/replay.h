@@ -1,0 +1,23 @@
+// Reads a backup, and then the archive up to a point in time. Throws at damage and at gaps.
+#pragma once
+
+#include "server/tools/backup/catalog.h"
+#include "server/tools/backup/feed_client.h"
+
+namespace capstan::backup {
+
+struct RecoveryPlan {
+  Backup backup;
+  std::vector<Segment> segments;
+  int64_t until_ms = 0;  // exclusive; 0: only the backup
+};
+
+// `id` and `until` are the command line's, and may be empty.
+RecoveryPlan plan_recovery(const Catalog& catalog, const std::string& id, const std::string& until);
+
+// Gets a source shard's changes in order. The time of a snapshot's changes is 0.
+using ChangeSink = std::function<void(ShardId shard, int64_t time_ms, std::string_view changes)>;
+
+void replay(ObjectStore& store, const RecoveryPlan& plan, const ChangeSink& sink, const Progress& progress);
+
+}  // namespace capstan::backup

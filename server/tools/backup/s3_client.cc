@@ -1,0 +1,140 @@
+#include "server/tools/backup/s3_client.h"
+
+#include <absl/strings/ascii.h>
+#include <absl/strings/escaping.h>
+#include <curl/curl.h>
+#include <openssl/sha.h>
+
+#include <algorithm>
+#include <pugixml.hpp>
+
+#include "server/tools/backup/interrupt.h"
+#include "server/tools/backup/s3_credentials.h"
+
+namespace capstan::backup {
+namespace {
+
+constexpr int kS3Attempts = 7;
+constexpr std::chrono::milliseconds kFirstBackoff(100);
+constexpr size_t kMaxResponseBytes = 16 << 20;
+
+bool is_unreserved(unsigned char c) { return absl::ascii_isalnum(c) || c == '-' || c == '_' || c == '.' || c == '~'; }
+
+// Older libcurl signs the URL as it is, so it must be in SigV4's canonical form.
+std::string percent_encoded(std::string_view text, bool keep_slashes) {
+  std::string out;
+  for (const char c : text) {
+    if (is_unreserved(static_cast<unsigned char>(c)) || (keep_slashes && c == '/')) {
+      out += c;
+    } else {
+      out += "%" + absl::AsciiStrToUpper(absl::BytesToHexString({&c, 1}));
+    }
+  }
+  return out;
+}
+
+std::string sha256_hex(std::string_view bytes) {
+  unsigned char digest[SHA256_DIGEST_LENGTH];
+  SHA256(reinterpret_cast<const unsigned char*>(bytes.data()), bytes.size(), digest);
+  return absl::BytesToHexString({reinterpret_cast<const char*>(digest), sizeof digest});
+}
+
+size_t collect_body(char* bytes, size_t, size_t size, void* target) {
+  auto& body = *static_cast<std::string*>(target);
+  if (body.size() + size > kMaxResponseBytes) return 0;
+  body.append(bytes, size);
+  return size;
+}
+
+auto request_headers(const S3Client::Request& request, const S3Credentials& credentials) {
+  curl_slist* list = curl_slist_append(nullptr, ("x-amz-content-sha256: " + sha256_hex(request.body)).c_str());
+  list = curl_slist_append(list, "Content-Type: application/octet-stream");
+  if (!credentials.session_token.empty())
+    list = curl_slist_append(list, ("x-amz-security-token: " + credentials.session_token).c_str());
+  return std::unique_ptr<curl_slist, void (*)(curl_slist*)>(list, &curl_slist_free_all);
+}
+
+// "Code: Message" of an error document, or empty.
+std::string s3_error_in(const std::string& body) {
+  pugi::xml_document document;
+  document.load_buffer(body.data(), body.size());
+  const pugi::xml_node error = document.child("Error");
+  return error.empty() ? "" : std::string(error.child_value("Code")) + ": " + error.child_value("Message");
+}
+
+}  // namespace
+
+S3Client::S3Client(const Location& location, const std::string& bucket)
+    : region_(location.s3_region), curl_(curl_easy_init(), &curl_easy_cleanup) {
+  if (curl_ == nullptr) throw std::runtime_error("cannot initialise libcurl");
+  if (region_.empty()) region_ = environment_or("AWS_REGION", environment_or("AWS_DEFAULT_REGION", "us-east-1"));
+  for (const std::string& name : {bucket, region_}) {
+    if (name.empty() || !std::all_of(name.begin(), name.end(), is_unreserved))
+      throw std::runtime_error("invalid S3 bucket or region '" + name + "'");
+  }
+  std::string endpoint = location.s3_endpoint;
+  if (endpoint.empty()) endpoint = environment_or("AWS_ENDPOINT_URL_S3", environment_or("AWS_ENDPOINT_URL", ""));
+  if (endpoint.empty()) endpoint = "https://s3." + region_ + ".amazonaws.com";
+  if (!endpoint.starts_with("http://") && !endpoint.starts_with("https://"))
+    throw std::runtime_error("the S3 endpoint must begin with http:// or https://");
+  bucket_url_ = endpoint + (endpoint.ends_with('/') ? "" : "/") + bucket;
+}
+
+std::string S3Client::url_of(const Request& request) const {
+  std::string url = bucket_url_ + (request.key.empty() ? "" : "/") + percent_encoded(request.key, true);
+  char separator = '?';
+  for (const auto& [name, value] : request.query)
+    url += std::exchange(separator, '&') + name + "=" + percent_encoded(value, false);
+  return url;
+}
+
+S3Client::Response S3Client::attempt(const Request& request) {
+  const S3Credentials credentials = find_s3_credentials();  // the file may have been rotated
+  const auto headers = request_headers(request, credentials);
+  Response response;
+  CURL* const curl = curl_.get();
+  curl_easy_reset(curl);
+  curl_easy_setopt(curl, CURLOPT_URL, url_of(request).c_str());
+  curl_easy_setopt(curl, CURLOPT_PATH_AS_IS, 1L);
+  curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, request.method.c_str());
+  curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers.get());
+  curl_easy_setopt(curl, CURLOPT_AWS_SIGV4, ("aws:amz:" + region_ + ":s3").c_str());
+  curl_easy_setopt(curl, CURLOPT_USERNAME, credentials.access_key.c_str());
+  curl_easy_setopt(curl, CURLOPT_PASSWORD, credentials.secret_key.c_str());
+  curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
+  curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT, 10L);
+  curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, 1L);
+  curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, request.method == "POST" ? 600L : 60L);
+  curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, &collect_body);
+  curl_easy_setopt(curl, CURLOPT_WRITEDATA, &response.body);
+  if (const std::string bundle = environment_or("AWS_CA_BUNDLE", ""); !bundle.empty())
+    curl_easy_setopt(curl, CURLOPT_CAINFO, bundle.c_str());
+  if (!request.range.empty()) curl_easy_setopt(curl, CURLOPT_RANGE, request.range.c_str());
+  if (request.method == "PUT" || request.method == "POST") {
+    curl_easy_setopt(curl, CURLOPT_POSTFIELDSIZE_LARGE, static_cast<curl_off_t>(request.body.size()));
+    curl_easy_setopt(curl, CURLOPT_POSTFIELDS, request.body.empty() ? "" : request.body.data());
+  }
+  if (const CURLcode code = curl_easy_perform(curl); code != CURLE_OK) return {0, curl_easy_strerror(code), ""};
+  curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &response.status);
+  if (curl_header* etag = nullptr; curl_easy_header(curl, "ETag", 0, CURLH_HEADER, -1, &etag) == CURLHE_OK)
+    response.etag = etag->value;
+  return response;
+}
+
+S3Client::Response S3Client::send(const Request& request) {
+  for (int attempts = 1;; ++attempts) {
+    Response response = attempt(request);
+    const long status = response.status;
+    // Completing a multipart upload can fail after the status 200 has been sent.
+    if (status / 100 == 2 && (request.method != "POST" || s3_error_in(response.body).empty())) return response;
+    const std::string error = status == 0 ? response.body : s3_error_in(response.body);
+    const bool transient = status < 300 || status >= 500 || status == 429 || error.starts_with("RequestTimeout");
+    if (!transient || attempts == kS3Attempts) {
+      throw std::runtime_error(request.method + " " + bucket_url_ + "/" + request.key +
+                               " failed: " + (status == 0 ? "" : "HTTP " + std::to_string(status) + " ") + error);
+    }
+    interruptible_sleep(kFirstBackoff * (1 << (attempts - 1)));
+  }
+}
+
+}  // namespace capstan::backup

@@ -1,0 +1,79 @@
+#include "server/tools/failover_connection.h"
+
+#include <algorithm>
+
+#include "base/clock.h"
+#include "server/tools/backup/feed_client.h"
+#include "server/tools/backup/interrupt.h"
+
+namespace capstan::tools {
+namespace {
+
+bool is_transient_reply(const ReplyError& error) {
+  const auto prefixes = {"TRYAGAIN", "UNCERTAIN", "CLUSTERDOWN", "NOREPLICAS", "OVERLOADED", "LOADING", "BUSY"};
+  return std::any_of(prefixes.begin(), prefixes.end(), [&](const char* prefix) { return error.has_prefix(prefix); });
+}
+
+}  // namespace
+
+FailoverConnection::FailoverConnection(const ConnectionOptions& options, const std::vector<std::string>& addresses) {
+  for (const std::string& address : addresses) nodes_.push_back(options.at(address));
+  if (nodes_.empty()) nodes_.push_back(options);
+  while (!server_) {
+    try {
+      server_.emplace(nodes_[current_]);
+      discover_nodes();
+    } catch (const ConnectionError&) {
+      next_node();
+      if (current_ == 0) throw;
+    }
+  }
+}
+
+// Behind a tunnel or NAT, the announced addresses could belong to other servers. So they are used only if this node
+// was reached at its own.
+void FailoverConnection::discover_nodes() {
+  const ConnectionOptions entry = nodes_[current_];
+  std::vector<ConnectionOptions> others;
+  for (const Json& row : server_->call_for_rows({"CAPSTAN", "NODES"})) {
+    if (row.at("myself") != 1) {
+      others.push_back(entry.at(row.at("address")));
+    } else if (row.at("address") != entry.address()) {
+      return;
+    }
+  }
+  nodes_.insert(nodes_.end(), others.begin(), others.end());
+}
+
+void FailoverConnection::next_node() {
+  server_.reset();
+  current_ = (current_ + 1) % nodes_.size();
+}
+
+std::string FailoverConnection::call(const std::vector<std::string>& command) {
+  constexpr int64_t kTimeoutsOfPatience = 6;
+  const int64_t deadline_ms = monotonic_ms() + kTimeoutsOfPatience * 1000 * nodes_[0].timeout_s;
+  for (bool first = true;; first = false) {
+    std::string failure;
+    try {
+      if (!server_) server_.emplace(nodes_[current_]);
+      return server_->call(command).get<std::string>();
+    } catch (const ConnectionError& error) {
+      failure = error.what();
+    } catch (const ReplyError& error) {
+      if (error.has_prefix("GAP")) throw backup::FeedGap(error.what());
+      if (error.has_prefix("PROMOTED")) throw backup::Promoted(error.what());
+      if (!is_transient_reply(error)) throw;
+      failure = error.what();
+    }
+    next_node();
+    if (handler_) {
+      handler_(failure, first);
+    } else if (monotonic_ms() >= deadline_ms) {
+      throw ConnectionError(failure);
+    }
+    backup::interruptible_sleep(std::chrono::milliseconds(100));
+  }
+}
+
+}  // namespace capstan::tools
