@@ -35,7 +35,8 @@ MAY_INCLUDE = {
 # Subfolders, lowest layer first. Production code includes only its own subfolder and earlier ones.
 LAYERS = {
     "server": ["process", "stats", "eval", "table", "commands/data", "scripting", "config", "replication", "inspect",
-               "shard", "execution", "client", "http", "node", "admin", "commands/admin", "tools", "testing", "testing/fuzz"],
+               "backup", "shard", "execution", "client", "http", "node", "admin", "commands/admin", "tools/backup",
+               "tools", "testing", "testing/fuzz"],
     "lmdb-store": ["io", "journal", "backend", "rows", "collections", "keyspace", "tools", "testing"],
 }
 
@@ -47,7 +48,8 @@ LIBRARIES = {
     "quorum": {"absl/"},
     "lmdb-store": {"lmdb.h", "absl/", "spdlog/", "fmt/"},
     "cluster": {"event2/", "absl/", "spdlog/", "fmt/", "openssl/"},
-    "server": {"event2/", "absl/", "spdlog/", "fmt/", "openssl/", "nlohmann/", "lua", "jemalloc/", "CLI/", "hiredis/"},
+    "server": {"event2/", "absl/", "spdlog/", "fmt/", "openssl/", "nlohmann/", "lua", "jemalloc/", "CLI/", "hiredis/",
+               "curl/", "pugixml.hpp"},
     "redis-tests": {"hiredis/", "event2/"},
     "bench": {"event2/", "absl/", "fmt/", "hiredis/"},
 }

@@ -30,6 +30,8 @@ inline constexpr Database kScriptDatabase = 17;
 inline constexpr Database kFunctionDatabase = 18;
 // The cluster map, in shard 0.
 inline constexpr Database kMapDatabase = 19;
-inline constexpr Database kDatabases = 20;
+// A shard's change feed subscribers and standby role (server/backup/feed_control.h). From kQuorumProtocol on.
+inline constexpr Database kFeedDatabase = 20;
+inline constexpr Database kDatabases = 21;
 
 }  // namespace capstan

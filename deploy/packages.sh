@@ -4,6 +4,7 @@
 # Every Debian package the project needs. To build and to talk to a server:
 build_packages=(g++ cmake ninja-build pkg-config ccache python3 libevent-dev liblmdb-dev libxxhash-dev libspdlog-dev
   liblua5.1-0-dev lua-cjson-dev lua-bitop-dev liblzf-dev
+  libcurl4-openssl-dev libpugixml-dev libzstd-dev
   libfmt-dev libboost-test-dev libhiredis-dev libabsl-dev libjemalloc-dev libssl-dev nlohmann-json3-dev
   libcli11-dev redis-tools mold)
 # To test and to compare (nodejs and npm besides, unless `node` and `npm` are there already):
@@ -46,6 +47,7 @@ can_do_without() {  # package
     liblua5.1-0-dev) has_library lua5.1-c++ ;;
     lua-*-dev) has_library "lua5.1-${1:4:-4}" ;;
     ruby-sidekiq) has_program sidekiq ;;
+    libcurl4-openssl-dev) has_library libcurl ;;
     libabsl-dev) has_library absl_base ;;
     lib*-dev) has_library "${1%-dev}" || has_library "${1:3:-4}" ;;
     *) has_program "$1" ;;

@@ -123,6 +123,29 @@ capstan_batch(capstan-inspect inspect inspect/files.cc inspect/log.cc inspect/ma
 target_compile_options(capstan-inspect PRIVATE $<$<CONFIG:Release>:-O1>)
 target_link_libraries(capstan-inspect PRIVATE capstan-server)
 
+# The change feed in the server, and the parts of capstan-admin that read and load it.
+add_library(capstan-feed-format)
+capstan_batch(capstan-feed-format feed_format backup/changes.cc backup/feed_messages.cc)
+target_link_libraries(capstan-feed-format PUBLIC capstan-quorum capstan-base)
+
+capstan_batch(capstan-server change_feed backup/change_buffer.cc backup/change_capture.cc backup/change_feed.cc
+    backup/change_import.cc backup/feed_commands.cc)
+target_link_libraries(capstan-server PUBLIC capstan-feed-format)
+
+pkg_check_modules(BACKUP_LIBRARIES REQUIRED IMPORTED_TARGET libcurl>=7.88 libcrypto libzstd pugixml)
+add_library(capstan-backup)
+capstan_batch(capstan-backup backup_stores tools/backup/directory_store.cc tools/backup/s3_client.cc
+    tools/backup/s3_credentials.cc tools/backup/s3_store.cc)
+capstan_batch(capstan-backup backup_jobs tools/backup/archiver.cc tools/backup/block_file.cc tools/backup/catalog.cc
+    tools/backup/feed_client.cc tools/backup/replay.cc tools/backup/restore.cc tools/backup/shard_loader.cc
+    tools/backup/standby_link.cc tools/backup/take_backup.cc tools/backup/verify.cc)
+target_compile_options(capstan-backup PRIVATE $<$<CONFIG:Release>:-O1>)
+target_link_libraries(capstan-backup PUBLIC capstan-feed-format
+    PRIVATE PkgConfig::BACKUP_LIBRARIES absl::strings absl::time Threads::Threads)
+
+capstan_batch(capstan-admin tool tools/backup_commands.cc tools/failover_connection.cc)
+target_link_libraries(capstan-admin PRIVATE capstan-backup)
+
 add_executable(capstan-server-bin main.cc)
 target_compile_options(capstan-server-bin PRIVATE $<$<CONFIG:Release>:-O1>)
 target_precompile_headers(capstan-server-bin REUSE_FROM precompiled)
@@ -146,7 +169,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/g
           replication/raft_journal_test.cc replication/rebuild_buckets_test.cc replication/rebuild_test.cc
     BATCH replication/replica_test.cc table/key_positions_test.cc table/level_test.cc table/once_test.cc
           table/syntax_test.cc
-    BATCH replication/writer_logs_test.cc shard/shard_test.cc)
+    BATCH backup/change_buffer_test.cc replication/writer_logs_test.cc shard/shard_test.cc)
 if(CAPSTAN_TESTS)
   add_library(capstan-server-testing)
   capstan_batch(capstan-server-testing nodes testing/membership_workload.cc testing/simulated_cluster.cc

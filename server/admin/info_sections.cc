@@ -177,6 +177,7 @@ constexpr InfoSection kSections[] = {
     {"gossip", "Gossip", true, write_gossip},
     {"journal", "Journal", true, write_journal},
     {"lmdb", "LMDB", true, write_lmdb},
+    {"backup", "Backup", true, write_backup},
     {"shards", "Shards", true, write_shards},
     {"keyspace", "Keyspace", true, write_keyspace},
 };

@@ -85,6 +85,7 @@ void write_gossip(InfoText& text, const InfoContext& context);
 void write_persistence(InfoText& text, const InfoContext& context);
 void write_journal(InfoText& text, const InfoContext& context);
 void write_lmdb(InfoText& text, const InfoContext& context);
+void write_backup(InfoText& text, const InfoContext& context);
 void write_shards(InfoText& text, const InfoContext& context);
 void write_keyspace(InfoText& text, const InfoContext& context);
 

@@ -99,6 +99,26 @@ void write_lmdb(InfoText& text, const InfoContext& context) {
   sum("lmdb_unchecksummed_shards", &ShardStats::unchecksummed);
 }
 
+void write_backup(InfoText& text, const InfoContext& context) {
+  using backup::FeedStats;
+  const auto highest = [&](auto member) {
+    uint64_t value = 0;
+    for_each_shard(
+        context, [&](const ShardReport& shard) { value = std::max(value, static_cast<uint64_t>(shard.feed.*member)); });
+    return value;
+  };
+  const auto seconds = [](uint64_t ms) { return std::to_string(ms / 1000) + "." + std::to_string(ms % 1000 / 100); };
+  uint64_t buffer_bytes = 0;
+  for_each_shard(context, [&](const ShardReport& shard) { buffer_bytes += shard.feed.buffer_bytes; });
+  text.field("feed_subscribers", highest(&FeedStats::subscribers));
+  text.field("feed_buffer_bytes", buffer_bytes);
+  text.field("feed_loading", highest(&FeedStats::loading));
+  text.field("archive_enabled", highest(&FeedStats::archived));
+  text.field("archive_lag_seconds", seconds(highest(&FeedStats::archive_lag_ms)));
+  text.field("standby", highest(&FeedStats::standby));
+  text.field("standby_lag_seconds", seconds(highest(&FeedStats::standby_lag_ms)));
+}
+
 void write_shards(InfoText& text, const InfoContext& context) {
   text.field("shards", context.settings.shards);
   for_each_shard(context, [&](const ShardReport& shard) {

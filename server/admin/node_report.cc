@@ -27,6 +27,7 @@ ShardReport report_shard(const Executor& executor, Shard& shard) {
     report.unflushed_records += dot.number - std::min(dot.number, keyspace.flushed()[dot.log]);
   report.conflicts_read = shard.last_evaluation().conflicts().conflicts_read();
   report.stats = shard.stats();
+  report.feed = shard.feed_stats();
   report.flushing = keyspace.flushing();
   return report;
 }

@@ -26,6 +26,7 @@ struct ShardReport {
   bool on_redirect_port = false;  // its keys count there
   uint64_t conflicts_read = 0;
   Shard::Stats stats;
+  backup::FeedStats feed;
   bool flushing = false;
 };
 

@@ -55,6 +55,7 @@ void Router::strengthen(Consistency& into, const Consistency& other) const {
 }
 
 Consistency Router::configured_level(const CommandSpec& spec, std::span<const std::string_view> words) const {
+  if ((spec.flags & kChangeFeed) != 0) return {{Level::kStrong}};
   const LevelPolicy& policy = turn_.settings().levels;
   if (!policy.has_patterns()) return policy.fallback();
   std::optional<Consistency> chosen;

@@ -43,6 +43,11 @@ bool meets_lock(Evaluation& evaluation, const CommandSpec& spec, const Call& cal
   return waits;
 }
 
+bool changes_user_keys(const Record& record) {
+  return std::any_of(record.keys.begin(), record.keys.end(),
+                     [](const KeyEffect& key) { return key.database < kUserDatabases; });
+}
+
 }  // namespace
 
 // --- records
@@ -52,7 +57,7 @@ bool meets_lock(Evaluation& evaluation, const CommandSpec& spec, const Call& cal
   const int64_t time_ms = shard_.clock.time(now_ms);
   const Hlc stamp = std::max(Hlc{shard_.clock.last().value + 1}, Hlc::at_ms(time_ms));
   command_log_ = (level == Level::kStrong ? strong_log_ : weak_log_).get();
-  wrote_ = false;
+  wrote_ = from_feed_ = false;
   const Dot dot = command_log_->next_dot(writes);
   Record& record = evaluation_.effects().record();
   // Empties the record; its head is set behind that.
@@ -68,7 +73,14 @@ Result<> CommandRunner::propose() {
     return Error{ErrorCode::kInvalid, std::string(kCorruptError)};
   }
   if (evaluation_.effects().empty()) return {};
+  // On a standby, reads remove neither expired keys nor losing siblings.
+  if (feed_.read_only() && !from_feed_ && changes_user_keys(evaluation_.effects().record())) [[unlikely]] {
+    evaluation_.effects().reset();
+    evaluation_.events().clear();
+    return {};
+  }
   if (Result<> done = command_log_->commit(evaluation_.effects().record()); !done) return done;
+  if (!shard_.member) feed_.applied(evaluation_.effects().record());
   wrote_ = true;
   ++shard_.stats.records;
   return {};
@@ -173,12 +185,14 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
       [[unlikely]]
     return Outcome::kAgain;
   begin(level, call.now_ms, (spec.flags & kWrite) != 0);
+  if (feed_.read_only() && feed_.refuses(spec, call)) [[unlikely]]
+    return finish();
   call.evaluation = &evaluation_;
   if (call.once != nullptr) [[unlikely]] {
     if (const std::optional<Outcome> repeated = repeat(call)) return *repeated;
   }
-  const Outcome outcome =
-      (spec.flags & kScripting) == 0 ? run_data_command(spec, call) : run_scripting(spec, call, level);
+  const bool special = (spec.flags & (kScripting | kChangeFeed)) != 0;
+  const Outcome outcome = special ? run_special(spec, call, level) : run_data_command(spec, call);
   if (outcome == Outcome::kFetch) wanted_ = std::move(evaluation_.missing_rows());
   if (outcome != Outcome::kDone) {
     evaluation_.take_lookups();
@@ -202,6 +216,13 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
     }
   }
   return finish();
+}
+
+[[gnu::noinline]] Outcome CommandRunner::run_special(const CommandSpec& spec, Call& call, Level level) {
+  if ((spec.flags & kScripting) != 0) return run_scripting(spec, call, level);
+  from_feed_ = true;
+  call.feed = &feed_;
+  return run_data_command(spec, call);
 }
 
 // A script is a transaction whose commands are not known in advance.
@@ -241,6 +262,8 @@ Result<> CommandRunner::begin_transaction(Level level, int64_t now_ms, bool writ
 }
 
 Outcome CommandRunner::run_in_transaction(const CommandSpec& spec, Call& call) {
+  if (feed_.read_only() && feed_.refuses(spec, call)) [[unlikely]]
+    return Outcome::kDone;
   call.evaluation = &evaluation_;
   evaluation_.take_lookups();  // of a stored script
   const Outcome outcome = run_data_command(spec, call);

@@ -7,6 +7,7 @@
 #include <utility>
 #include <vector>
 
+#include "server/backup/change_feed.h"
 #include "server/replication/replication_log.h"
 #include "server/shard/shard_state.h"
 #include "server/table/command.h"
@@ -24,6 +25,7 @@ class CommandRunner {
     weak_log_ = std::move(weak);
   }
   Evaluation& evaluation() { return evaluation_; }
+  backup::ChangeFeed& feed() { return feed_; }
 
   // --- commands
   Outcome run(const CommandSpec& spec, Call& call, Level level);
@@ -67,6 +69,7 @@ class CommandRunner {
 
   Outcome run(const CommandSpec& spec, Call& call, Level level, bool at_once);
   Outcome run_scripting(const CommandSpec& spec, Call& call, Level level);
+  Outcome run_special(const CommandSpec& spec, Call& call, Level level);
   Outcome finish(GroupMember::Saw saw);
   bool hands_over_for_damage(Level level);
   std::optional<Outcome> repeat(Call& call);
@@ -77,6 +80,7 @@ class CommandRunner {
 
   ShardState& shard_;
   Evaluation evaluation_;
+  backup::ChangeFeed feed_{*shard_.keyspace};
   std::shared_ptr<ReplicationLog> strong_log_;
   std::shared_ptr<ReplicationLog> weak_log_;
   std::vector<lmdb_store::WantedRow> wanted_;
@@ -84,6 +88,7 @@ class CommandRunner {
   // Of the last command.
   ReplicationLog* command_log_ = nullptr;
   bool wrote_ = false;
+  bool from_feed_ = false;
   Completion completion_;
 };
 

@@ -83,6 +83,7 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
   } else if (shard.keyspace->has_newer_rows()) {
     shard.keyspace->accept_newer_rows();  // of a single node whose journal lost its tail
   }
+  shard.runner.feed().turn(wall_ms());
   if (shard.keyspace->needs_flush()) shard.flushes.flush_soon();
   journal.release(shard.id, shard.keyspace->flushed_position());
   return {};
@@ -174,7 +175,8 @@ bool Shard::turn(int64_t now_ms) {
   shard.age_ms += std::max<int64_t>(now_ms - shard.last_turn_ms, 0);
   shard.last_turn_ms = now_ms;
   shard.keyspace->set_clock(static_cast<uint32_t>(shard.age_ms / 1000));
-  bool more = !shard.expiry_paused && shard.expiry.turn(now_ms);
+  shard.runner.feed().turn(now_ms);
+  bool more = !shard.expiry_paused && !shard.runner.feed().read_only() && shard.expiry.turn(now_ms);
   more |= shard.keyspace->evict(kEvictionSlice);
   shard.maintenance.turn(now_ms, protocol_version() >= kQuorumProtocol);
   return shard.flushes.turn(shard.clock.time(now_ms)) || more;
@@ -203,6 +205,7 @@ const HybridClock& Shard::clock() const { return impl_->clock; }
 ShardId Shard::id() const { return impl_->id; }
 Keyspace& Shard::keyspace() { return *impl_->keyspace; }
 const Shard::Stats& Shard::stats() const { return impl_->stats; }
+backup::FeedStats Shard::feed_stats() const { return impl_->runner.feed().stats(wall_ms()); }
 
 void Shard::reset_stats() { impl_->stats.expired_keys = impl_->stats.keyspace_hits = impl_->stats.keyspace_misses = 0; }
 
@@ -213,10 +216,14 @@ void Shard::Impl::join_group(RecoveredGroup group) {
   of_member.pinned_bytes = options.group->pinned_bytes;
   of_member.max_clock_skew_ms = options.group->max_clock_skew_ms;
   of_member.group.self = group.stored.self;
+  const auto applied = [this](const Record& record) {
+    runner.feed().applied(record);
+    if (services.joined) services.joined(record);
+  };
   GroupMember::Services services_of_member{
       *journal,      *keyspace,        clock,
       services.send, services.to_node, [this](const StoredGroup& stored) { return flushes.store_group(stored); },
-      wall_ms,       services.joined};
+      wall_ms,       applied};
   member = std::make_unique<GroupMember>(id, group.stored, of_member, std::move(services_of_member),
                                          std::move(group.raft), std::move(group.writers), group.first_unapplied,
                                          services.platform.random_word(), boot_ns());

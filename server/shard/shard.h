@@ -23,6 +23,7 @@
 #include "lmdb-store/journal/journal.h"
 #include "lmdb-store/keyspace/flush_thread.h"
 #include "lmdb-store/keyspace/keyspace.h"
+#include "server/backup/feed_stats.h"
 #include "server/replication/group_member.h"
 #include "server/replication/replication_log.h"
 #include "server/replication/shard_status.h"
@@ -201,6 +202,7 @@ class Shard {
   lmdb_store::Keyspace& keyspace();
   using Stats = ShardStats;
   const Stats& stats() const;
+  backup::FeedStats feed_stats() const;
   // CONFIG RESETSTAT: of what clients did.
   void reset_stats();
 

@@ -27,6 +27,9 @@ class Session;
 class Node;
 class ScriptEngine;
 struct RequestId;
+namespace backup {
+class ChangeFeed;
+}
 
 // Where a command runs.
 enum class Scope : uint8_t {
@@ -88,6 +91,8 @@ enum CommandFlag : uint32_t {
   kWhileSubscribed = 1u << 29,
   // Commands behind it do not wait for its reply if that comes later.
   kLetsOthersPass = 1u << 30,
+  // Gets Call::feed, and may change the keys of a standby.
+  kChangeFeed = 1u << 31,
 };
 
 // Positions of keys as Redis' COMMAND reports them: first, last (negative: from the end), step; first 0: no keys there.
@@ -163,6 +168,8 @@ struct Call {
   // The `resolve` directives; nullptr: none.
   const ResolveRules* resolve_rules = nullptr;
   ScriptEngine* scripts = nullptr;  // of the worker
+  // Of the shard, with the flag kChangeFeed.
+  backup::ChangeFeed* feed = nullptr;
 
   resp::Writer& reply() { return *writer; }
   Evaluation& eval() { return *evaluation; }
@@ -260,6 +267,7 @@ std::span<const CommandSpec> keyspace_commands();    // databases as a whole: SC
 std::span<const CommandSpec> transaction_commands();
 std::span<const CommandSpec> script_commands();
 std::span<const CommandSpec> function_commands();
+std::span<const CommandSpec> change_feed_commands();
 std::span<const CommandSpec> connection_commands();
 std::span<const CommandSpec> client_commands();   // CLIENT
 std::span<const CommandSpec> command_commands();  // COMMAND

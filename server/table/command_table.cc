@@ -32,6 +32,7 @@ constexpr Family kFamilies[] = {
     transaction_commands,
     script_commands,
     function_commands,
+    change_feed_commands,
     connection_commands,
     client_commands,
     command_commands,

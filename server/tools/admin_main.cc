@@ -22,6 +22,13 @@ constexpr Subcommand kSubcommands[] = {
     {"leave", "Move a node's replicas away, then remove it from the cluster", define_leave},
     {"rebalance", "Move replicas to the nodes that the ring assigns them to", define_rebalance},
     {"repair", "Compare the replicas of each shard, and repair differences", define_repair},
+    {"backup", "Write a backup of a running cluster", define_backup},
+    {"restore", "Load a backup, or recover to a point in time", define_restore},
+    {"verify", "Check backups and the archive for damage and gaps", define_verify},
+    {"list", "List backups and the times that they can recover", define_list},
+    {"prune", "Delete old backups and archive segments", define_prune},
+    {"archive", "Copy all changes continuously, for point-in-time recovery", define_archive},
+    {"standby", "Keep a read-only cluster up to date with another", define_standby},
     {"self-test", "Write and read temporary keys through every node at every level", define_self_test},
     {"key", "Show a key on each of its replicas", define_key},
 };

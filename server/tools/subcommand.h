@@ -29,6 +29,13 @@ Action define_status(CLI::App& command);
 Action define_leave(CLI::App& command);
 Action define_rebalance(CLI::App& command);
 Action define_repair(CLI::App& command);
+Action define_backup(CLI::App& command);
+Action define_restore(CLI::App& command);
+Action define_verify(CLI::App& command);
+Action define_list(CLI::App& command);
+Action define_prune(CLI::App& command);
+Action define_archive(CLI::App& command);
+Action define_standby(CLI::App& command);
 Action define_self_test(CLI::App& command);
 Action define_key(CLI::App& command);
 

@@ -1,4 +1,5 @@
 // CAPSTAN: about the cluster in its own words, for people.
+#include "server/backup/feed_commands.h"
 #include "server/client/session.h"
 #include "server/commands/admin/cluster_changes.h"
 #include "server/commands/admin/info.h"
@@ -95,6 +96,8 @@ Outcome help(Call& call) {
                         "NODES",
                         "    The nodes of the cluster, and how many shards each leads and follows; none if",
                         "    this server is a single node.",
+                        "PROMOTE [FORCE]",
+                        "    Makes a standby cluster writable. FORCE accepts an incomplete copy or restore.",
                         "REBALANCE",
                         "    Returns all replicas to their places on the ring.",
                         "REPAIR [<id>] [FORCE]",
@@ -217,6 +220,17 @@ constexpr CommandSpec kSubcommands[] = {
      .complexity = "O(N) for N nodes and shards",
      .summary = "Lists the nodes of the cluster, and how many shards they lead and follow",
      .tips = kTips},
+    {.name = "promote",
+     .arity = -2,
+     .flags = backup::kFeedCommandFlags | kWrite,
+     .scope = Scope::kEveryShard,
+     .run = backup::promote,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N shards",
+     .summary = "Makes a standby cluster writable",
+     .syntax = "[FORCE]",
+     .join = Join::kOk},
     {.name = "rebalance",
      .arity = 2,
      .flags = kAdmin | kNoscript | kStale | kNoMulti,
