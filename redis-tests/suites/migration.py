@@ -1,0 +1,340 @@
+"""Import, export, DUMP, RESTORE and MIGRATE, between Capstan and real servers on loopback."""
+
+import contextlib
+import os
+import pathlib
+import random
+import shutil
+import signal
+import socket
+import subprocess
+import threading
+
+from cluster import CALM
+from harness import Skip, free_port, info, wait_for
+from sample_data import FAR_MS, LIBRARY, assert_holds, contents, fill, run_all, value_of
+
+from suites.admin_tool import admin, report, until_ok
+
+DEADLINE_S = 120
+SOURCE = {"repl-diskless-sync-delay": "0", "appendonly": "no"}
+shared = {}
+
+
+def setup(context):
+    context.require_capstan()
+    shared["server"] = context.server({"shards": "4", "io-threads": "2"})
+    redis = shared["redis"] = context.reference_server(SOURCE)
+    fill(redis)
+    redis.call("FUNCTION", "LOAD", LIBRARY)
+    shared["contents"] = contents(redis)
+    shared["file"] = save(redis)
+
+
+def rdb_path(server):
+    return pathlib.Path(server.directory, "dump.rdb")
+
+
+def save(redis):
+    run_all(redis, [["SAVE"]])
+    return rdb_path(redis)
+
+
+def address(server):
+    return f"{server.host}:{server.port}"
+
+
+def emptied():
+    run_all(shared["server"], [["FLUSHALL"], ["FUNCTION", "FLUSH"]])
+    return shared["server"]
+
+
+def succeeds(context, server, *arguments):
+    fields = report(context, server, *arguments)
+    assert fields["ok"], fields
+    return fields
+
+
+def strict_redis(context):
+    return context.reference_server({"appendonly": "no", "sanitize-dump-payload": "yes"})
+
+
+def test_round_trip(context):
+    server, back = emptied(), strict_redis(context)
+    done = admin(context, server, "import", shared["file"])
+    assert f"Imported {len(shared['contents'])} keys" in done.stdout and "100% loading" in done.stderr, done
+    server.restart()
+    assert_holds(server, shared["contents"])
+    assert succeeds(context, server, "export", rdb_path(back))["keys"] == len(shared["contents"])
+    back.crash()
+    assert_holds(back, shared["contents"])
+    assert back.call("FCALL", "answer", 0).value == 42
+    rdb_path(back).unlink()
+    command = ["redis-cli", "-h", server.host, "-p", str(server.port), "--rdb", rdb_path(back)]
+    subprocess.run(command, check=True, capture_output=True, timeout=DEADLINE_S)
+    back.crash()
+    assert_holds(back, shared["contents"])
+    assert b"cannot replicate" in server.call("SYNC").value
+
+
+def test_round_trip_through_followers(context):
+    cluster, back = context.cluster(directives=CALM), strict_redis(context)
+    first, second = cluster.others(cluster.settle())
+    until_ok(context, first, "import", "--from", address(shared["redis"]), "--replace")
+    for key in ("events", "list:small", "zset:large"):
+        cluster.insist(first, "RESTORE", key, 0, shared["redis"].call("DUMP", key).value, "REPLACE")
+    until_ok(context, second, "export", rdb_path(back))
+    back.crash()
+    assert_holds(back, shared["contents"])
+    assert b"STRONG" in first.call("CONSISTENCY", "LOCAL", "RESTORE", "s", 0, back.call("DUMP", "events").value).value
+
+
+def test_target_with_keys(context):
+    server = emptied()
+    server.call("MSET", "own", 1, "list:small", "another type")
+    assert "--replace" in report(context, server, "import", shared["file"])["error"]
+    succeeds(context, server, "import", shared["file"], "--dry-run", "--replace")
+    assert server.call("DBSIZE").value == 2
+    succeeds(context, server, "import", shared["file"], "--merge")
+    assert_holds(server, {**shared["contents"], (0, b"own"): (-1, b"1")})
+    succeeds(context, server, "import", shared["file"], "--replace")
+    assert server.call("EXISTS", "own").value == 0
+    for arguments in ([], ["f", "--follow"], ["--from", "x"], ["f", "--merge", "--replace"]):
+        assert admin(context, server, "import", *arguments).returncode == 2, arguments
+
+
+def test_damaged_files_change_nothing(context):
+    server, good = emptied(), shared["file"].read_bytes()
+    server.call("SET", "own", 1)
+    path = shared["file"].with_name("damaged")
+    for data, problem in [
+        (b"", "unexpected end"),
+        (good[: len(good) // 2], "unexpected end"),
+        (good[:-1], "unexpected end"),
+        (good.replace(b"binary name", b"binary game"), "wrong checksum"),
+        (good + b"*1\r\n", "append-only"),
+        (b"REDIS0099" + good[9:], "version 99"),
+        (b"some other file", "not an RDB file"),
+        (b"REDIS0010\0\1k\x81" + b"\x7f" * 8, "proto-max-bulk-len, in the key k"),
+        (b"REDIS0010\x63\1k", "type 99, in the key k"),
+    ]:
+        path.write_bytes(data)
+        assert problem in report(context, server, "import", path, "--replace")["error"], problem
+    assert server.call("KEYS", "*").plain() == [b"own"]
+
+
+def test_unsupported_content_is_named(context):
+    server, redis = emptied(), context.reference_server({"databases": "32"})
+    run_all(redis, [["SET", "near", 1], ["SELECT", 20], ["SET", "far", 1]])
+    named = [{"unsupported": "databases above 15", "count": 1, "first-keys": ["far"]}]
+    refused = report(context, server, "import", save(redis))
+    assert not refused["ok"] and refused["unsupported"] == named and not contents(server)
+    assert succeeds(context, server, "import", rdb_path(redis), "--skip-unsupported")["unsupported"] == named
+    assert list(contents(server)) == [(0, b"near")]
+
+
+def test_log_names_the_import_command(context):
+    server = context.server()
+    assert "is not loaded" not in server.log()
+    shutil.copy(shared["file"], rdb_path(server))
+    os.mkdir(os.path.join(server.directory, "appendonlydir"))
+    server.restart()
+    hints = (f"import {rdb_path(server)}", "import --from")
+    wait_for(lambda: all(hint in server.log() for hint in hints), "the hints are logged", DEADLINE_S)
+
+
+@contextlib.contextmanager
+def following(context, server, redis):
+    program = os.path.join(os.path.dirname(context.program), "capstan-admin")
+    command = [program, "-h", server.host, "-p", str(server.port), "--timeout", "60", "--json", "import"]
+    command += ["--from", address(redis), "--follow", "--replace"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            line = process.stderr.readline()
+            assert "Following" in line, line
+            yield process
+        finally:
+            process.kill()
+
+
+def cut_over(process):
+    process.send_signal(signal.SIGINT)
+    assert process.wait(DEADLINE_S) == 0, process.stderr.read()
+
+
+def test_follow_until_cut_over(context):
+    for diskless in ("yes", "no"):
+        server, redis = emptied(), context.reference_server({**SOURCE, "repl-diskless-sync": diskless})
+        run_all(redis, [["SET", "session", 1, "EX", 5000], ["RPUSH", "queue", "a", "b"]])
+        with following(context, server, redis) as process:
+            assert server.call("PEXPIRETIME", "session").value > FAR_MS, "only the source may expire keys"
+            run_all(redis, [["MULTI"], ["INCR", "n"], ["LPOP", "queue"], ["EXEC"], ["SELECT", 3], ["INCR", "n"]])
+            wait_for(lambda: server.call("GET", "n").value == b"1", "the write arrives", DEADLINE_S)
+            assert redis.call("CLIENT", "KILL", "TYPE", "replica").value == 1
+            payload = shared["redis"].call("DUMP", "events").value
+            run_all(redis, [["SELECT", 3], ["INCR", "n"], ["EXPIRE", "n", 900], ["SETEX", "s", 900, "px"]])
+            run_all(redis, [["RESTORE", "r", 900_000, payload], ["FUNCTION", "LOAD", LIBRARY], ["PSETEX", "x", 1, 1]])
+            cut_over(process)
+        assert info(redis)["sync_partial_ok"] == "1"
+        assert_holds(server, contents(redis))
+        assert server.call("FCALL", "answer", 0).value == 42
+
+
+def test_follow_names_a_refused_command(context):
+    server, redis = emptied(), context.reference_server(SOURCE)
+    with following(context, server, redis) as process:
+        run_all(redis, [["SET", "a", 1], ["RENAME", "a", "b"]])
+        assert process.wait(DEADLINE_S) == 1 and "RENAME a failed: CROSSSLOT" in process.stderr.read()
+
+
+def test_export_of_a_changing_list(context):
+    server, back, done = emptied(), strict_redis(context), threading.Event()
+    items = [b"%01000d" % i for i in range(3000)]
+    server.call("RPUSH", "ring", *items)
+
+    def rotate():
+        with server.connect() as client:
+            while not done.is_set():
+                client.call("RPOPLPUSH", "ring", "ring")
+
+    writer = threading.Thread(target=rotate)
+    writer.start()
+    try:
+        with server.connect() as abandoned:
+            abandoned.call("REPLCONF", "rdb-only", 1)
+            abandoned.send("SYNC")
+            succeeds(context, server, "export", rdb_path(back))
+    finally:
+        done.set()
+        writer.join()
+    back.crash()
+    ring = back.call("LRANGE", "ring", 0, -1).plain()
+    start = int(ring[0])
+    assert ring == items[start:] + items[:start]
+
+
+def test_payloads_move_both_ways(context):
+    with emptied().connect() as ours, strict_redis(context).connect() as theirs:
+        for key in shared["redis"].call("KEYS", "*").plain():
+            for source, target in ((shared["redis"], ours), (ours, theirs)):
+                reply = target.call("RESTORE", "k", FAR_MS, source.call("DUMP", "k" if source is ours else key).value,
+                                    "REPLACE", "ABSTTL")
+                assert reply.value == b"OK", (key, reply)
+                assert value_of(target, "k") == shared["contents"][0, key][1], key
+                assert target.call("PEXPIRETIME", "k").value == FAR_MS
+
+
+def with_trailer(body):
+    data, crc = bytes(body) + b"\x09\0", 0
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ (crc & 1) * 0x95AC9329AC4BC9B5
+    return data + crc.to_bytes(8, "little")
+
+
+def test_old_encodings(context):
+    """Ziplists and text scores, which Redis 7 still reads but no longer writes."""
+    entries = [b"\1a", b"\xf5", b"\x41\x2c" + b"b" * 300, b"\xfe\x70", b"\xfe\x80", b"\xc0\1\2", b"\xc0\1\xf2"]
+    entries += [b"\xf0\1\2\3", b"\xf0\1\2\xf3", b"\xd0\1\2\3\4", b"\x80\0\0\x40\0" + b"c" * 16384, b"\xe0" + b"\1" * 8]
+    body, last = b"", b""
+    for entry in entries:
+        last = (bytes([len(last)]) if len(last) < 254 else b"\xfe" + len(last).to_bytes(4, "little")) + entry
+        body += last
+    size = len(body) + 11
+    header = size.to_bytes(4, "little") + (size - 1 - len(last)).to_bytes(4, "little") + bytes([len(entries), 0])
+    ziplist = b"\x80" + size.to_bytes(4, "big") + header + body + b"\xff"
+    server, redis = emptied(), strict_redis(context)
+    values = [head + ziplist for head in (b"\x0a", b"\x0c", b"\x0d", b"\x0e\1")] + [b"\3\2\1a\x031.5\1b\xff"]
+    commands = [["RESTORE", value[0], 0, with_trailer(value)] for value in values]
+    assert run_all(redis, commands) == run_all(server, commands)
+    assert_holds(server, contents(redis))
+
+
+def test_damaged_payloads(context):
+    """With a right checksum, damage either is refused and changes nothing, or yields a key that works."""
+    choose, refused = random.Random(1), 0
+    keys = ["events", "shorts", "infinite", "hash:small", "list:small", "set:small"]
+    bodies = [shared["redis"].call("DUMP", key).value[:-10] for key in keys]
+    with emptied().connect() as client:
+        for _ in range(400):
+            body = bytearray(choose.choice(bodies))
+            body[choose.randrange(len(body))] = choose.choice([0, 1, 0x81, 0xFF, choose.randrange(256)])
+            _, reply = client.pipeline([["SET", "k", "old"], ["RESTORE", "k", 0, with_trailer(body), "REPLACE"]])
+            refused += reply.is_error
+            assert reply.value == b"OK" or reply.value.startswith(b"ERR Bad data format"), reply
+            assert (value_of(client, "k") == b"old") == reply.is_error
+            assert client.call("RESTORE", "k", 0, client.call("DUMP", "k").value, "REPLACE").value == b"OK"
+        assert 0 < refused < 400
+        for body, problem in [(b"\2\2\1a\1a", b"duplicate"), (b"\1\0", b"empty"), (b"\7\1\0", b"module type")]:
+            assert problem in client.call("RESTORE", "new", 0, with_trailer(body)).value
+
+
+def test_migrate(context):
+    server, redis = emptied(), context.reference_server()
+    run_all(redis, [["ACL", "SETUSER", "keys", "on", ">secret", "~*", "+@all"], ["SET", "busy", "theirs"]])
+    run_all(server, [["SET", "a", 1, "EX", 5000], ["RPUSH", "b", 1, 2], ["SET", "busy", "ours"]])
+
+    def migrate(key, *options, source=server, target=redis, database=0):
+        return source.call("MIGRATE", target.host, target.port, key, database, 60_000, *options).value
+
+    assert migrate("missing") == b"NOKEY"
+    assert b"WRONGPASS" in migrate("a", "AUTH2", "keys", "wrong")
+    assert b"out of range" in migrate("a", database=99)
+    assert b"BUSYKEY" in migrate("", "AUTH2", "keys", "secret", "KEYS", "a", "busy", "missing", "b")
+    assert server.call("KEYS", "*").plain() == [b"busy"] and 4000 < redis.call("TTL", "a").value < 6000
+    assert migrate("busy", "COPY", "REPLACE") == b"OK" and redis.call("GET", "busy").value == b"ours"
+    assert migrate("b", source=redis, target=server) == migrate("b", target=server, database=2) == b"OK"
+    assert_holds(server, {(0, b"busy"): (-1, b"ours"), (2, b"b"): (-1, [b"1", b"2"])})
+    command = ["MIGRATE", redis.host, redis.port, "busy", 0, 1000]
+    assert b"transaction" in server.connect().pipeline([["MULTI"], command, ["EXEC"]])[2].raw
+    assert b"not allowed" in server.call("EVAL", "return redis.call(unpack(ARGV))", 0, *command).value
+
+
+def test_migrate_never_loses_a_key(context):
+    server, port = emptied(), free_port()
+    server.call("SET", "k", "old")
+    with socket.create_server(("127.0.0.1", port)) as target, server.connect() as client:
+        target.settimeout(DEADLINE_S)
+        client.send("MIGRATE", "127.0.0.1", port, "k", 0, 60_000)
+        with target.accept()[0] as link:
+            server.call("SET", "k", "new")
+            for expected in (b"SELECT", b"RESTORE"):
+                assert expected in link.recv(1000)
+                link.sendall(b"+OK\r\n")
+            assert b"MISMATCH" in client.read().value
+        assert client.call("MIGRATE", "127.0.0.1", port, "k", 0, 50).value.startswith(b"IOERR")
+        target.shutdown(socket.SHUT_RDWR)
+        assert b"connecting" in client.call("MIGRATE", "127.0.0.1", port, "k", 0, 60_000).value
+    assert server.call("GET", "k").value == b"new"
+
+
+def check_newer_content(context, server, other):
+    lines = """HSET h f v g w; HSET wide f %s; HEXPIRE h 900 FIELDS 1 f; HEXPIRE wide 900 FIELDS 1 f;
+        VADD vectors VALUES 1 1 e; ARSET array 3 a 12 1.5 a-longer-string; ARINSERT inserted a;
+        XADD once IDMP p i * f v; XNACK events g FAIL IDS 1 2-1""" % ("v" * 100)
+    accepted = [words for words in map(str.split, lines.split(";")) if not other.call(*words).is_error]
+    rows = succeeds(context, server, "import", save(other), "--replace", "--skip-unsupported")["unsupported"]
+    assert {key for row in rows for key in row["first-keys"]} == {words[1] for words in accepted[2:]}, rows
+    assert server.call("HGET", "h", "f").value == b"v"
+
+
+def test_other_versions(context):
+    """CAPSTAN_OTHER_SERVERS lists server programs of Redis 7 or later, or Valkey, separated by colons."""
+    context.require_deep()
+    programs = os.environ.get("CAPSTAN_OTHER_SERVERS") or shutil.which("valkey-server")
+    if not programs:
+        raise Skip("neither CAPSTAN_OTHER_SERVERS nor valkey-server")
+    for program in programs.split(":"):
+        server, other = emptied(), context.server(SOURCE, program=program)
+        with following(context, server, other) as process:
+            fill(other)
+            cut_over(process)
+        assert server.call("XPENDING", "events", "g").raw == other.call("XPENDING", "events", "g").raw
+        expected = contents(other)
+        succeeds(context, server, "import", save(other), "--replace")
+        assert_holds(server, expected)
+        succeeds(context, server, "export", rdb_path(other))
+        other.crash()
+        assert_holds(other, expected)
+        check_newer_content(context, server, other)

@@ -1,0 +1,235 @@
+// SYNC and REPLCONF, as far as `redis-cli --rdb` and capstan-admin export need them: all keys as one RDB file.
+//
+// Each key is exported as of one moment. A large key is read in pieces into a temporary file, because bytes that were
+// sent cannot be taken back. If it changes meanwhile, it is read again in a single command.
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <cstdio>
+
+#include "server/client/client_host.h"
+#include "server/commands/admin/shard_job.h"
+#include "server/commands/data/arguments.h"
+#include "server/process/log.h"
+#include "server/rdb/checksum.h"
+#include "server/rdb/output.h"
+
+namespace capstan {
+namespace {
+
+class RdbExport final : public ShardJob {
+ public:
+  explicit RdbExport(Session& session) : ShardJob(session) {
+    while (end_mark_.size() < rdb::kEndMarkBytes) end_mark_ += "0123456789abcdef"[session.host.random() % 16];
+    schedule([this] { advance(); });
+  }
+
+ private:
+  static constexpr size_t kWindowBytes = 256 << 10;
+  static constexpr int kMaxAttempts = 10;
+  static constexpr int64_t kRetryDelayMs = 300;
+  static constexpr std::string_view kWholeKey = "all";
+
+  void advance() {
+    if (session_.connection.output_bytes() > kWindowBytes) return schedule([this] { advance(); }, 2);
+    if (sent_ < unsent_.size()) return send_some();
+    if (!started_) return request({"function|dump"}, &RdbExport::on_functions);
+    if (spool_ != nullptr && key_cursor_ == "0") return read_spool();
+    if (!large_keys_.empty()) return request({"rdb.read", large_keys_.back(), key_cursor_}, &RdbExport::on_piece);
+    if (shard_done_) next_shard();
+    if (database_ < kUserDatabases) return request({"rdb.scan", scan_cursor_}, &RdbExport::on_keys);
+    std::string end;
+    rdb::Output(end).opcode(rdb::Opcode::kEnd);
+    Encoder(end).u64(rdb::crc64(end, crc_));
+    finish(end + end_mark_);
+  }
+
+  void next_shard() {
+    shard_done_ = false;
+    if (++shard_ < session_.host.dispatcher().shard_map().shards()) return;
+    shard_ = 0;
+    ++database_;
+  }
+
+  // Retries, so that the export survives a change of leader.
+  void request(std::initializer_list<std::string_view> words, void (RdbExport::*handle)(const resp::Reply&)) {
+    run_on_shard(shard_, database_, words, [this, handle](const resp::Reply& reply) {
+      failures_ = reply.is_error() ? failures_ + 1 : 0;
+      if (failures_ == kMaxAttempts) return fail(reply.text);
+      schedule([this] { advance(); }, failures_ > 0 ? kRetryDelayMs : 0);
+      if (failures_ == 0) (this->*handle)(reply);
+    });
+  }
+
+  void on_functions(const resp::Reply& reply) {
+    std::string head;
+    rdb::Output(head).file_header();
+    head += rdb::check_trailer(reply.text).value().body;
+    emit(std::move(head));
+    unsent_.insert(0, "$EOF:" + end_mark_ + "\r\n");
+    started_ = true;
+  }
+
+  void on_keys(const resp::Reply& reply) {
+    const std::vector<resp::Reply> parts = resp::array_items(reply);
+    scan_cursor_ = parts.at(0).text;
+    shard_done_ = scan_cursor_ == "0";
+    const std::vector<resp::Reply> items = resp::array_items(parts.at(1));
+    for (size_t i = 1; i < items.size(); ++i) large_keys_.emplace_back(items[i].text);
+    if (items.at(0).text.empty() && large_keys_.empty()) return;
+    emit(database_selector().append(items[0].text));
+  }
+
+  // It may be repeated between any two keys.
+  std::string database_selector() const {
+    std::string bytes;
+    rdb::Output(bytes).opcode(rdb::Opcode::kSelectDatabase);
+    rdb::Output(bytes).length(database_);
+    return bytes;
+  }
+
+  void on_piece(const resp::Reply& reply) {
+    if (reply.is_null) {
+      spool_.reset();
+      return end_key();
+    }
+    const DumpedPiece piece(reply);
+    if (spool_ != nullptr) return piece.version == version_ ? write_spool(piece.bytes, piece.cursor) : reread_whole();
+    std::string bytes;
+    rdb::Output(bytes).key(large_keys_.back(), piece.expire_at_ms, piece.bytes);
+    if (piece.cursor == "0") {
+      emit(std::move(bytes));
+      return end_key();
+    }
+    version_ = piece.version;
+    const int descriptor = open(session_.host.settings().directory.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+    if (descriptor >= 0) spool_.reset(fdopen(descriptor, "w+"));
+    write_spool(bytes, piece.cursor);
+  }
+
+  // A full disk must not prevent an export.
+  void write_spool(std::string_view bytes, std::string_view next_cursor) {
+    if (spool_ == nullptr || std::fwrite(bytes.data(), 1, bytes.size(), spool_.get()) != bytes.size() ||
+        std::fflush(spool_.get()) != 0) {
+      return reread_whole();
+    }
+    emit(database_selector());  // keeps the client from timing out
+    key_cursor_ = next_cursor;
+    if (key_cursor_ != "0") return;
+    std::rewind(spool_.get());
+    end_key();
+  }
+
+  void read_spool() {
+    std::string bytes(kWindowBytes, '\0');
+    bytes.resize(std::fread(bytes.data(), 1, bytes.size(), spool_.get()));
+    if (std::ferror(spool_.get()) != 0) return fail("cannot read a temporary file");
+    if (bytes.empty()) spool_.reset();
+    emit(std::move(bytes));
+    send_some();
+  }
+
+  void reread_whole() {
+    spool_.reset();
+    key_cursor_ = kWholeKey;
+  }
+
+  void end_key() {
+    large_keys_.pop_back();
+    key_cursor_ = "0";
+  }
+
+  // Precondition: all earlier bytes are sent.
+  void emit(std::string bytes) {
+    crc_ = rdb::crc64(bytes, crc_);
+    unsent_ = std::move(bytes);
+    sent_ = 0;
+  }
+
+  void send_some() {
+    const std::string_view part = std::string_view(unsent_).substr(sent_, kWindowBytes);
+    sent_ += part.size();
+    schedule([this] { advance(); });
+    session_.connection.push(part);  // may close the connection, and so destroy this
+  }
+
+  // Once the file has begun, only closing the connection can tell the client.
+  void fail(std::string_view error) override {
+    log_warning("RDB export to " + session_.peer_address + " failed: " + std::string(error));
+    if (started_ && !session_.connection.dead()) session_.connection.close_after_output();
+    ShardJob::fail(error);
+  }
+
+  std::string end_mark_;
+  bool started_ = false;
+  int failures_ = 0;
+  std::string unsent_;  // from sent_ on
+  size_t sent_ = 0;
+  uint64_t crc_ = 0;
+
+  Database database_ = 0;
+  ShardId shard_ = 0;
+  std::string scan_cursor_ = "0";
+  bool shard_done_ = false;
+
+  std::vector<std::string> large_keys_;  // the last one is being read
+  std::string key_cursor_ = "0";
+  std::string version_;
+  std::unique_ptr<FILE, int (*)(FILE*)> spool_{nullptr, std::fclose};
+};
+
+constexpr std::string_view kNoRedisReplicas =
+    "ERR Redis cannot replicate from Capstan; use redis-cli --rdb or capstan-admin export";
+
+Outcome sync_command(Call& call) {
+  Session& session = *call.session;
+  if (!session.wants_rdb_only || session.connection.gateway() != nullptr) return reply_error(call, kNoRedisReplicas);
+  session.connection.block(std::make_unique<RdbExport>(session));
+  return Outcome::kLater;
+}
+
+Outcome replconf(Call& call) {
+  if (call.args.size() % 2 == 0) return reply_syntax_error(call);
+  for (size_t i = 1; i < call.args.size(); i += 2) {
+    if (same_word(call.args[i], "rdb-only")) {
+      call.session->wants_rdb_only = call.args[i + 1] == "1";
+    } else if (!same_word(call.args[i], "capa")) {
+      return reply_error(call, "ERR Unrecognized REPLCONF option: " + std::string(call.args[i].substr(0, 128)));
+    }
+  }
+  call.reply().ok();
+  return Outcome::kDone;
+}
+
+constexpr CommandSpec kCommands[] = {
+    {.name = "sync",
+     .arity = 1,
+     .flags = kAdmin | kNoscript | kNoAsyncLoading | kNoMulti | kAfterOthers,
+     .keys = {},
+     .run = sync_command,
+     .categories = "",
+     .key_use = "",
+     .group = "server",
+     .since = "1.0.0",
+     .complexity = "O(N) for N keys",
+     .summary = "Sends all data as an RDB file, after REPLCONF rdb-only 1",
+     .syntax = ""},
+    {.name = "replconf",
+     .arity = -1,
+     .flags = kAdmin | kNoscript | kLoading | kStale | kAllowBusy,
+     .keys = {},
+     .run = replconf,
+     .categories = "",
+     .key_use = "",
+     .group = "server",
+     .since = "3.0.0",
+     .complexity = "O(1)",
+     .summary = "Prepares the connection for SYNC",
+     .syntax = "[CAPA <capability:string>] [RDB-ONLY <flag:integer>]"},
+};
+
+}  // namespace
+
+std::span<const CommandSpec> sync_commands() { return kCommands; }
+
+}  // namespace capstan

@@ -1,0 +1,244 @@
+// DUMP and RESTORE, and the RDB.* commands that SYNC, MIGRATE and capstan-admin import run on shards.
+#include "server/commands/data/arguments.h"
+#include "server/commands/data/restored_value.h"
+#include "server/commands/data/scan_options.h"
+#include "server/commands/data/stream_arguments.h"
+#include "server/commands/data/value_dump.h"
+#include "server/commands/data/version_text.h"
+#include "server/rdb/output.h"
+
+namespace capstan {
+namespace {
+
+constexpr size_t kDumpPieceBytes = 256 << 10;
+
+template <CommandFunction function>
+Outcome replying_format_errors(Call& call) try {
+  return function(call);
+} catch (const rdb::FormatError& error) {
+  return reply_error(call, std::string("ERR Bad data format: ") + error.what());
+}
+
+Outcome dump(Call& call) {
+  std::string payload;
+  uint64_t cursor = 0;
+  const Lookup lookup = dump_value(call.eval(), call.key(1), cursor, SIZE_MAX, payload);
+  rdb::append_trailer(payload);
+  return reply_string(call, {lookup, payload});
+}
+
+struct RestoreOptions {
+  bool replace = false;
+  bool absolute_ttl = false;
+};
+
+// IDLETIME and FREQ are only checked, as by a Redis whose eviction policy has no use for them. False: the error is
+// replied.
+bool parse_restore_options(Call& call, RestoreOptions& options) {
+  bool has_idle_time = false;
+  bool has_frequency = false;
+  for (size_t i = 4; i < call.args.size(); ++i) {
+    const bool has_value = i + 1 < call.args.size();
+    if (same_word(call.args[i], "replace")) {
+      options.replace = true;
+    } else if (same_word(call.args[i], "absttl")) {
+      options.absolute_ttl = true;
+    } else if (same_word(call.args[i], "idletime") && has_value && !has_frequency) {
+      has_idle_time = true;
+      const std::optional<int64_t> seconds = integer_argument(call, ++i);
+      if (!seconds) return false;
+      if (*seconds < 0) return reject_arguments(call, "ERR Invalid IDLETIME value, must be >= 0");
+    } else if (same_word(call.args[i], "freq") && has_value && !has_idle_time) {
+      has_frequency = true;
+      const std::optional<int64_t> count = integer_argument(call, ++i);
+      if (!count) return false;
+      if (*count < 0 || *count > 255) return reject_arguments(call, "ERR Invalid FREQ value, must be >= 0 and <= 255");
+    } else {
+      return reject_arguments(call, "ERR syntax error");
+    }
+  }
+  return true;
+}
+
+Outcome restore(Call& call) {
+  RestoreOptions options;
+  if (!parse_restore_options(call, options)) return Outcome::kDone;
+  const KeyRef key = call.key(1);
+  if (!options.replace && call.eval().exists(key)) return reply_error(call, "BUSYKEY Target key name already exists.");
+  const std::optional<int64_t> ttl = integer_argument(call, 2);
+  if (!ttl) return Outcome::kDone;
+  if (*ttl < 0) return reply_error(call, "ERR Invalid TTL value, must be >= 0");
+  const int64_t base_ms = options.absolute_ttl ? 0 : call.eval().now_ms();
+  if (*ttl > INT64_MAX - base_ms) return reply_error(call, "ERR invalid expire time in 'restore' command");
+  const std::optional<rdb::Payload> payload = rdb::check_trailer(call.args[3]);
+  if (!payload) return reply_error(call, "ERR DUMP payload version or checksum are wrong");
+  RestoredValue value(call, *payload);
+  if (value.is_stream() && !(require_stream_support(call) && require_strong(call, "restoring a stream")))
+    return Outcome::kDone;
+  if (*ttl == 0 || base_ms + *ttl > call.eval().now_ms()) {
+    value.store(key);
+    if (*ttl != 0) call.eval().set_expiry(key, base_ms + *ttl);
+    call.eval().notify(EventClass::kGeneric, "restore", key);
+  } else if (call.eval().remove(key)) {
+    call.eval().notify(EventClass::kGeneric, "del", key);
+  }
+  call.reply().ok();
+  return Outcome::kDone;
+}
+
+// nullopt: the error is replied.
+std::optional<uint64_t> dump_cursor(Call& call, std::string_view text) {
+  const std::optional<uint64_t> cursor = parse_cursor(text);
+  if (cursor && *cursor >> lmdb_store::Keyspace::kPositionBits == 0) return cursor;
+  reply_error(call, "ERR invalid cursor");
+  return std::nullopt;
+}
+
+// Replies the next cursor, the version, the expiry time and the bytes; or null.
+Outcome rdb_read(Call& call) {
+  const bool whole = same_word(call.args[2], "all");
+  std::optional<uint64_t> cursor = dump_cursor(call, whole ? "0" : call.args[2]);
+  if (!cursor) return Outcome::kDone;
+  call.eval().without_use();
+  const KeyRef key = call.key(1);
+  std::string bytes;
+  const Lookup lookup = dump_value(call.eval(), key, *cursor, whole ? SIZE_MAX : kDumpPieceBytes, bytes);
+  if (lookup != Lookup::kFound) return reply_string(call, {lookup, {}});
+  call.reply().array(4);
+  call.reply().bulk(std::to_string(*cursor));
+  call.reply().bulk(VersionText(call.eval().digest(key)).view());
+  call.reply().integer(call.eval().expire_at_ms(key));
+  call.reply().bulk(bytes);
+  return Outcome::kDone;
+}
+
+// Appends the key as an RDB file has it. False: it is too large, or not in memory whole.
+bool dump_small_key(Evaluation& evaluation, const KeyRef& key, std::string& out) {
+  if (out.size() >= kDumpPieceBytes) return false;
+  std::string value;
+  uint64_t cursor = 0;
+  if (dump_value(evaluation, key, cursor, kDumpPieceBytes / 16, value) != Lookup::kFound || cursor != 0) return false;
+  rdb::Output(out).key(key.name, evaluation.expire_at_ms(key), value);
+  return true;
+}
+
+// Replies like SCAN. The first item has the small keys in RDB format; the others name the keys left for RDB.READ.
+Outcome rdb_scan(Call& call) {
+  constexpr size_t kKeysPerCall = 256;
+  std::optional<uint64_t> cursor = dump_cursor(call, call.args[1]);
+  if (!cursor) return Outcome::kDone;
+  call.eval().without_use();
+  std::vector<Scanned> found;
+  if (call.eval().scan(call.database, *cursor, kKeysPerCall, found) == Lookup::kNotResident) return Outcome::kFetch;
+  for (Scanned& scanned : found) scanned.key = call.eval().keep(scanned.key);
+  bool resident = true;
+  for (const Scanned& scanned : found) resident &= call.eval().resident({call.database, scanned.key});
+  if (!resident) return Outcome::kFetch;
+  std::string bytes;
+  std::erase_if(found, [&](const Scanned& one) {
+    return dump_small_key(call.eval(), {call.database, one.key}, bytes);
+  });
+  call.reply().array(2);
+  call.reply().bulk(std::to_string(*cursor));
+  call.reply().array(1 + found.size());
+  call.reply().bulk(bytes);
+  for (const Scanned& scanned : found) call.reply().bulk(scanned.key);
+  return Outcome::kDone;
+}
+
+// Unlike XCLAIM, it keeps the consumer's idle time, and pending entries that were deleted from the stream.
+Outcome rdb_consumer(Call& call, Stream& stream) {
+  const auto number = [&](size_t index) { return resp::parse_integer(call.args[index]).value_or(-1); };
+  if ((call.args.size() - 5) % 3 != 0 || number(4) < 0) return reply_syntax_error(call);
+  rdb::Consumer consumer{std::string(call.args[3]), number(4), {}};
+  for (size_t i = 5; i < call.args.size(); i += 3) {
+    const std::optional<StreamId> id = parse_stream_id(call.args[i]);
+    if (!id || number(i + 1) < 0 || number(i + 2) < 0) return reply_syntax_error(call);
+    consumer.pending.push_back({{id->ms, id->sequence}, number(i + 1), static_cast<uint64_t>(number(i + 2))});
+  }
+  if (!require_strong(call)) return Outcome::kDone;
+  std::optional<ConsumerGroup> group = group_argument(call, stream, call.args[2]);
+  if (!group) return Outcome::kDone;
+  restore_consumer(*group, consumer);
+  stream.commit();
+  call.reply().ok();
+  return Outcome::kDone;
+}
+
+constexpr CommandSpec kCommands[] = {
+    {.name = "dump",
+     .arity = 2,
+     .flags = kReadonly,
+     .keys = {1, 1, 1},
+     .scope = Scope::kShard,
+     .run = replying_format_errors<dump>,
+     .categories = "keyspace",
+     .key_use = "RO ACCESS",
+     .group = "generic",
+     .since = "2.6.0",
+     .complexity = "O(N) for N elements",
+     .summary = "Serializes a key's value in Redis' format",
+     .syntax = "<key:key>",
+     .tips = "nondeterministic_output"},
+    {.name = "restore",
+     .arity = -4,
+     .flags = kWrite | kDenyOom,
+     .keys = {1, 1, 1},
+     .scope = Scope::kShard,
+     .run = replying_format_errors<restore>,
+     .categories = "keyspace dangerous",
+     .key_use = "OW UPDATE",
+     .group = "generic",
+     .since = "2.6.0",
+     .complexity = "O(N log N) for N elements",
+     .summary = "Creates a key from a DUMP of Capstan, Redis or Valkey",
+     .syntax = "<key:key> <ttl:integer> <serialized-value:string> [REPLACE] [ABSTTL] [IDLETIME <seconds:integer>] "
+               "[FREQ <frequency:integer>]"},
+    {.name = "rdb.read",
+     .arity = 3,
+     .flags = kReadonly | kAdmin | kNoscript,
+     .keys = {1, 1, 1},
+     .scope = Scope::kShard,
+     .run = replying_format_errors<rdb_read>,
+     .categories = "",
+     .key_use = "RO ACCESS",
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N elements",
+     .summary = "Internal to SYNC and MIGRATE: serializes a value or a piece of it",
+     .syntax = "<key:key> (<cursor:integer>|ALL)"},
+    {.name = "rdb.scan",
+     .arity = 2,
+     .flags = kReadonly | kAdmin | kNoscript | kNoMulti,
+     .keys = {},
+     .scope = Scope::kEveryShard,
+     .run = replying_format_errors<rdb_scan>,
+     .categories = "",
+     .key_use = "",
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(1) per call",
+     .summary = "Internal to SYNC: serializes the next keys of the database",
+     .syntax = "<cursor:integer>",
+     .join = Join::kCursor},
+    {.name = "rdb.consumer",
+     .arity = -5,
+     .flags = kWrite | kDenyOom | kAdmin | kNoscript,
+     .keys = {1, 1, 1},
+     .scope = Scope::kShard,
+     .run = on_stream<rdb_consumer>,
+     .categories = "",
+     .key_use = "RW UPDATE",
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(log N) per entry",
+     .summary = "Internal to capstan-admin import: restores a consumer and its pending entries",
+     .syntax = "<key:key> <group:string> <consumer:string> <seen-ms:integer> "
+               "[(<id:string> <delivered-ms:integer> <deliveries:integer>)…]"},
+};
+
+}  // namespace
+
+std::span<const CommandSpec> dump_commands() { return kCommands; }
+
+}  // namespace capstan

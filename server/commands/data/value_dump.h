@@ -1,0 +1,13 @@
+// Serializes a key's value in RDB format, whole or in pieces.
+#pragma once
+
+#include "server/eval/evaluation.h"
+
+namespace capstan {
+
+// Appends the piece at `cursor`, and moves the cursor; 0 is both the start and the end. The first piece begins with the
+// type. A piece ends soon after `out` reaches `target_bytes`. Pieces fit together only while the key does not change.
+// Returns kFound, or kMissing or kNotResident without appending. Throws rdb::FormatError if RDB cannot hold the value.
+Lookup dump_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, size_t target_bytes, std::string& out);
+
+}  // namespace capstan

@@ -1,0 +1,51 @@
+#include "server/rdb/checksum.h"
+
+#include <array>
+
+#include "base/bytes.h"
+#include "server/rdb/format.h"
+
+namespace capstan::rdb {
+namespace {
+
+// Slicing-by-8: table k has the CRC of a byte followed by k zero bytes.
+constexpr auto kCrcTables = [] {
+  std::array<std::array<uint64_t, 256>, 8> tables{};
+  for (size_t byte = 0; byte < 256; ++byte) {
+    uint64_t crc = byte;
+    for (auto& table : tables) {
+      for (int bit = 0; bit < 8; ++bit) crc = crc >> 1 ^ (crc & 1) * 0x95ac9329ac4bc9b5;
+      table[byte] = crc;
+    }
+  }
+  return tables;
+}();
+
+}  // namespace
+
+uint64_t crc64(std::string_view bytes, uint64_t crc) {
+  for (; bytes.size() >= 8; bytes.remove_prefix(8)) {
+    const uint64_t word = crc ^ load_le<uint64_t>(bytes.data());
+    crc = 0;
+#pragma GCC unroll 8
+    for (size_t i = 0; i < 8; ++i) crc ^= kCrcTables[7 - i][word >> 8 * i & 0xff];
+  }
+  for (const char byte : bytes) crc = kCrcTables[0][static_cast<uint8_t>(crc ^ byte)] ^ crc >> 8;
+  return crc;
+}
+
+void append_trailer(std::string& payload) {
+  Encoder(payload).u16(kWrittenVersion);
+  Encoder(payload).u64(crc64(payload));
+}
+
+std::optional<Payload> check_trailer(std::string_view payload) {
+  constexpr size_t kTrailerBytes = 10;
+  if (payload.size() < kTrailerBytes) return std::nullopt;
+  Decoder in(payload);
+  const Payload parts{in.raw(payload.size() - kTrailerBytes), in.u16()};
+  if (!is_known_version(parts.version) || in.u64() != crc64(payload.substr(0, payload.size() - 8))) return std::nullopt;
+  return parts;
+}
+
+}  // namespace capstan::rdb

@@ -1,0 +1,90 @@
+// Constants of RDB, the format of Redis' snapshots and DUMP payloads. This folder knows nothing of the server, and is
+// also linked into capstan-admin.
+#pragma once
+
+#include <compare>
+#include <cstdint>
+#include <stdexcept>
+#include <string_view>
+
+namespace capstan::rdb {
+
+// Every reader throws this for input that it cannot read.
+struct FormatError : std::runtime_error {
+  using runtime_error::runtime_error;
+};
+
+inline void require(bool condition, const char* problem) {
+  if (!condition) throw FormatError(problem);
+}
+
+inline constexpr unsigned kWrittenVersion = 10;      // Redis 7.0
+inline constexpr unsigned kNewestRedisVersion = 14;  // Redis 8.8
+inline constexpr unsigned kValkeyVersion = 80;       // Valkey 9
+constexpr bool is_known_version(uint64_t version) {
+  return version <= kNewestRedisVersion || version == kValkeyVersion;
+}
+
+enum class Type : uint8_t {
+  kString = 0,
+  kList = 1,
+  kSet = 2,
+  kSortedSetText = 3,
+  kHash = 4,
+  kSortedSet = 5,
+  kModule = 7,
+  kListZiplist = 10,
+  kSetIntset = 11,
+  kSortedSetZiplist = 12,
+  kHashZiplist = 13,
+  kListQuicklist = 14,
+  kStream1 = 15,
+  kHashListpack = 16,
+  kSortedSetListpack = 17,
+  kListQuicklist2 = 18,
+  kStream2 = 19,  // adds counters
+  kSetListpack = 20,
+  kStream3 = 21,  // adds the active time of consumers
+  kValkeyHashWithTtls = 22,
+  kHashWithTtls = 24,
+  kHashListpackWithTtls = 25,
+  kStream4 = 26,  // adds idempotent producers
+  kStream5 = 27,  // adds pending entries without a consumer
+  kArray = 28,
+};
+
+enum class Opcode : uint8_t {
+  kSlotInfo = 244,
+  kFunction = 245,
+  kModuleAux = 247,
+  kIdle = 248,
+  kFrequency = 249,
+  kAux = 250,
+  kResizeDatabase = 251,
+  kExpiryMs = 252,
+  kExpirySeconds = 253,
+  kSelectDatabase = 254,
+  kEnd = 255,
+};
+
+// The first byte of a length, or of a string with a special encoding.
+inline constexpr uint8_t kLength14Bits = 0x40;
+inline constexpr uint8_t kLength32Bits = 0x80;
+inline constexpr uint8_t kLength64Bits = 0x81;
+inline constexpr uint8_t kString8BitInteger = 0xc0;
+inline constexpr uint8_t kStringCompressed = 0xc3;
+
+// Flags of a stream entry.
+inline constexpr int64_t kEntryDeleted = 1;
+inline constexpr int64_t kEntrySameFields = 2;
+
+// A snapshot of unknown length is sent as "$EOF:<mark>\r\n<file><mark>".
+inline constexpr size_t kEndMarkBytes = 40;
+
+struct EntryId {
+  uint64_t ms = 0;
+  uint64_t sequence = 0;
+  auto operator<=>(const EntryId&) const = default;
+};
+
+}  // namespace capstan::rdb

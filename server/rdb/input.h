@@ -1,0 +1,61 @@
+// Reads the lengths and strings of RDB from memory or from a stream. Memory grows with the bytes that arrive, never
+// with a length that the input merely claims.
+#pragma once
+
+#include <functional>
+#include <string>
+
+#include "base/bytes.h"
+#include "server/rdb/format.h"
+
+namespace capstan::rdb {
+
+class Input {
+ public:
+  // Returns the next bytes, which stay valid until its next call; none at the end.
+  using Source = std::function<std::string_view()>;
+
+  Input(std::string_view bytes, uint64_t max_string_bytes) : max_string_bytes_(max_string_bytes), block_(bytes) {}
+  Input(Source source, uint64_t max_string_bytes) : source_(std::move(source)), max_string_bytes_(max_string_bytes) {}
+
+  // These two views are valid until the next read.
+  std::string_view raw(uint64_t size) {
+    if (size > block_.size() - used_) return raw_across_blocks(size);
+    used_ += size;
+    return {block_.data() + used_ - size, size};
+  }
+  std::string_view string();
+
+  uint8_t byte() { return static_cast<uint8_t>(raw(1)[0]); }
+  int64_t int64() { return static_cast<int64_t>(load_le<uint64_t>(raw(8).data())); }
+  uint64_t length() { return length_from(byte()); }
+  void skip_lengths(int count) {
+    for (; count > 0; --count) length();
+  }
+
+  bool at_end() { return used_ == block_.size() && !next_block(); }
+  // The number and the checksum of the bytes read so far.
+  uint64_t offset() const { return block_offset_ + used_; }
+  uint64_t checksum() const;
+
+ private:
+  bool next_block();
+  std::string_view raw_across_blocks(uint64_t size);
+  uint64_t length_from(uint8_t first);
+  uint64_t checked_size(uint64_t size) const;
+  std::string_view decompress();
+
+  Source source_;
+  const uint64_t max_string_bytes_;
+  std::string_view block_;
+  size_t used_ = 0;
+  uint64_t block_offset_ = 0;
+  uint64_t crc_ = 0;  // of earlier blocks
+  std::string joined_;
+  std::string decoded_;
+};
+
+// Reads a little-endian two's complement integer of up to 8 bytes.
+int64_t signed_integer(std::string_view bytes);
+
+}  // namespace capstan::rdb

@@ -1,0 +1,78 @@
+// Reads RDB values and files element by element, so that no collection is ever held whole.
+#pragma once
+
+#include <optional>
+#include <span>
+#include <vector>
+
+#include "server/rdb/input.h"
+
+namespace capstan::rdb {
+
+struct StreamCounters {
+  EntryId last_id;
+  EntryId max_deleted_id;
+  uint64_t entries_added = 0;
+};
+
+struct Delivery {
+  EntryId id;
+  int64_t time_ms = 0;
+  uint64_t count = 0;
+};
+
+struct Consumer {
+  std::string name;
+  int64_t seen_ms = 0;
+  std::vector<Delivery> pending;
+};
+
+struct Group {
+  std::string name;
+  EntryId last_delivered;
+  int64_t entries_read = -1;  // negative: unknown
+  std::vector<Consumer> consumers;
+};
+
+// Views are valid during the call.
+class ValueVisitor {
+ public:
+  virtual ~ValueVisitor() = default;
+  virtual void on_string(std::string_view /*value*/) {}
+  virtual void on_list_item(std::string_view /*item*/) {}
+  virtual void on_set_member(std::string_view /*member*/) {}
+  virtual void on_hash_field(std::string_view /*field*/, std::string_view /*value*/) {}
+  virtual void on_scored_member(std::string_view /*member*/, double /*score*/) {}
+  // A stream has its entries in ascending order, then its counters, then its groups.
+  virtual void on_stream_entry(EntryId /*id*/, std::span<const std::string_view> /*names_and_values*/) {}
+  virtual void on_stream_counters(const StreamCounters& /*counters*/) {}
+  virtual void on_stream_group(const Group& /*group*/) {}
+  // Content that Capstan cannot hold. The reader skips it, and goes on with the rest.
+  virtual void on_unsupported(std::string_view what) = 0;
+};
+
+struct Key {
+  uint64_t database = 0;
+  std::string name;
+  Type type = Type::kString;
+  std::optional<int64_t> expire_at_ms;
+};
+
+class FileVisitor : public ValueVisitor {
+ public:
+  // The key is valid until on_key_end().
+  virtual void on_key(const Key& /*key*/) {}
+  virtual void on_key_end() {}
+  virtual void on_function_library(std::string_view /*source*/) {}
+  virtual void on_aux_field(std::string_view /*name*/, std::string_view /*value*/) {}
+};
+
+void read_value(Input& in, Type type, unsigned version, ValueVisitor& visitor);
+// The checksum comes last, so the visitor may have seen damaged data when this throws.
+void read_file(Input& in, FileVisitor& visitor);
+
+// Parts of the two above.
+void read_stream(Input& in, Type type, ValueVisitor& visitor);
+void skip_module_data(Input& in, ValueVisitor& visitor);
+
+}  // namespace capstan::rdb

@@ -1,0 +1,161 @@
+// A stream is a sequence of nodes, each a base ID and a listpack of entries, followed by counters and consumer groups.
+#include <algorithm>
+#include <set>
+
+#include "server/rdb/packed.h"
+#include "server/rdb/reader.h"
+
+namespace capstan::rdb {
+namespace {
+
+constexpr const char* kBadNode = "invalid stream node";
+constexpr const char* kBadGroup = "invalid consumer group";
+constexpr size_t kRawIdBytes = 16;
+constexpr int64_t kMaxFields = 1 << 19;  // what one XADD can have
+
+EntryId raw_id(std::string_view bytes) {
+  require(bytes.size() == kRawIdBytes, kBadNode);
+  return {load_be64(bytes.data()), load_be64(bytes.data() + 8)};
+}
+
+size_t field_count(PackedReader& node) {
+  const int64_t count = node.next_integer();
+  require(count > 0 && count <= kMaxFields, kBadNode);
+  return static_cast<size_t>(count);
+}
+
+class StreamReader {
+ public:
+  StreamReader(Input& in, Type type, ValueVisitor& visitor) : in_(in), type_(type), visitor_(visitor) {}
+
+  void read() {
+    for (uint64_t left = in_.length(); left > 0; --left) read_node();
+    read_counters();
+    std::set<std::string> names;
+    for (uint64_t left = in_.length(); left > 0; --left) {
+      const Group group = read_group();
+      require(names.insert(group.name).second, kBadGroup);
+      visitor_.on_stream_group(group);
+    }
+    if (type_ >= Type::kStream4) skip_producers();
+  }
+
+ private:
+  EntryId read_id() { return {in_.length(), in_.length()}; }
+  int64_t read_time() { return std::max<int64_t>(in_.int64(), 0); }
+
+  void read_node() {
+    const EntryId base = raw_id(in_.string());
+    PackedReader node(Packing::kListpack, in_.string());
+    const uint64_t expected_length = length_ + static_cast<uint64_t>(node.next_integer());
+    node.next_integer();  // the number of deleted entries
+    std::vector<std::string> names;
+    for (size_t left = field_count(node); left > 0; --left) names.emplace_back(node.next());
+    require(node.next_integer() == 0, kBadNode);
+    while (!node.at_end()) read_entry(node, base, names);
+    require(length_ == expected_length, kBadNode);
+  }
+
+  void read_entry(PackedReader& node, EntryId id, const std::vector<std::string>& shared_names) {
+    const int64_t flags = node.next_integer();
+    id.ms += static_cast<uint64_t>(node.next_integer());
+    id.sequence += static_cast<uint64_t>(node.next_integer());
+    const bool shared = (flags & kEntrySameFields) != 0;
+    texts_.clear();
+    for (size_t left = shared ? shared_names.size() : 2 * field_count(node); left > 0; --left)
+      texts_.emplace_back(node.next());
+    node.next_integer();  // for walking backwards
+    if ((flags & kEntryDeleted) != 0) return;
+    require(id > last_entry_, "stream entries out of order");
+    last_entry_ = id;
+    ++length_;
+    fields_.clear();
+    for (size_t i = 0; i < texts_.size(); ++i) {
+      if (shared) fields_.emplace_back(shared_names[i]);
+      fields_.emplace_back(texts_[i]);
+    }
+    visitor_.on_stream_entry(id, fields_);
+  }
+
+  void read_counters() {
+    require(in_.length() == length_, "wrong stream length");
+    StreamCounters counters{read_id(), {}, length_};
+    if (type_ >= Type::kStream2) {
+      read_id();  // of the first entry
+      counters.max_deleted_id = std::min(read_id(), counters.last_id);
+      counters.entries_added = in_.length();
+    }
+    require(counters.last_id >= last_entry_ && counters.entries_added >= length_ && counters.entries_added <= INT64_MAX,
+            "invalid stream counters");
+    visitor_.on_stream_counters(counters);
+  }
+
+  Group read_group() {
+    Group group{std::string(in_.string()), read_id(), -1, {}};
+    if (type_ >= Type::kStream2) group.entries_read = std::max<int64_t>(static_cast<int64_t>(in_.length()), -1);
+    pending_.clear();
+    for (uint64_t left = in_.length(); left > 0; --left) {
+      const Delivery delivery{raw_id(in_.raw(kRawIdBytes)), read_time(), std::min<uint64_t>(in_.length(), INT64_MAX)};
+      require(pending_.empty() || pending_.back().id < delivery.id, kBadGroup);
+      pending_.push_back(delivery);
+    }
+    owned_.assign(pending_.size(), false);
+    std::set<std::string> names;
+    for (uint64_t left = in_.length(); left > 0; --left) {
+      Consumer consumer{std::string(in_.string()), read_time(), {}};
+      require(names.insert(consumer.name).second, kBadGroup);
+      if (type_ >= Type::kStream3) read_time();  // of its last successful read
+      consumer.pending = read_owned_entries();
+      group.consumers.push_back(std::move(consumer));
+    }
+    if (type_ >= Type::kStream5 && !read_owned_entries().empty())
+      visitor_.on_unsupported("pending entries released by XNACK");
+    require(std::find(owned_.begin(), owned_.end(), false) == owned_.end(), kBadGroup);
+    return group;
+  }
+
+  std::vector<Delivery> read_owned_entries() {
+    std::vector<Delivery> entries;
+    for (uint64_t left = in_.length(); left > 0; --left) {
+      const EntryId id = raw_id(in_.raw(kRawIdBytes));
+      const auto found = std::partition_point(pending_.begin(), pending_.end(),
+                                              [id](const Delivery& delivery) { return delivery.id < id; });
+      require(found != pending_.end() && found->id == id && !owned_[found - pending_.begin()], kBadGroup);
+      owned_[found - pending_.begin()] = true;
+      entries.push_back(*found);
+    }
+    return entries;
+  }
+
+  void skip_producers() {
+    in_.skip_lengths(2);  // limits
+    uint64_t producers = in_.length();
+    if (producers > 0) visitor_.on_unsupported("idempotency records of XADD IDMP");
+    for (; producers > 0; --producers) {
+      in_.string();
+      for (uint64_t left = in_.length(); left > 0; --left) {
+        in_.string();
+        read_id();
+      }
+    }
+    in_.skip_lengths(2);  // statistics
+  }
+
+  Input& in_;
+  const Type type_;
+  ValueVisitor& visitor_;
+  uint64_t length_ = 0;
+  EntryId last_entry_;
+  // Of the current entry.
+  std::vector<std::string> texts_;
+  std::vector<std::string_view> fields_;
+  // Of the current group.
+  std::vector<Delivery> pending_;
+  std::vector<bool> owned_;
+};
+
+}  // namespace
+
+void read_stream(Input& in, Type type, ValueVisitor& visitor) { StreamReader(in, type, visitor).read(); }
+
+}  // namespace capstan::rdb

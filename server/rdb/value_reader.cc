@@ -1,0 +1,164 @@
+#include <bit>
+#include <cmath>
+
+#include "resp/number.h"
+#include "server/rdb/packed.h"
+#include "server/rdb/reader.h"
+
+namespace capstan::rdb {
+namespace {
+
+constexpr std::string_view kFieldTtls = "TTLs of hash fields";
+
+double parse_score(std::string_view text) {
+  const std::optional<double> score = resp::parse_double(text);
+  require(score.has_value(), "invalid score");
+  return *score;
+}
+
+double read_score(Input& in, Type type) {
+  if (type == Type::kSortedSet) return std::bit_cast<double>(in.int64());
+  constexpr uint8_t kFirstSpecial = 253;
+  constexpr double kSpecial[] = {NAN, INFINITY, -INFINITY};
+  const uint8_t size = in.byte();
+  return size >= kFirstSpecial ? kSpecial[size - kFirstSpecial] : parse_score(in.raw(size));
+}
+
+Packing packing_of(Type type) {
+  if (type == Type::kSetIntset) return Packing::kIntset;
+  return type <= Type::kListQuicklist ? Packing::kZiplist : Packing::kListpack;
+}
+
+void read_packed_list(Input& in, Type type, ValueVisitor& visitor) {
+  for (PackedReader items(packing_of(type), in.string()); !items.at_end();) visitor.on_list_item(items.next());
+}
+
+void read_list(Input& in, Type type, ValueVisitor& visitor) {
+  constexpr uint64_t kPlain = 1;
+  constexpr uint64_t kPacked = 2;
+  for (uint64_t left = in.length(); left > 0; --left) {
+    const uint64_t node = type == Type::kListQuicklist2 ? in.length() : type == Type::kList ? kPlain : kPacked;
+    require(node == kPlain || node == kPacked, "invalid list node");
+    node == kPlain ? visitor.on_list_item(in.string()) : read_packed_list(in, type, visitor);
+  }
+}
+
+void read_set(Input& in, Type, ValueVisitor& visitor) {
+  for (uint64_t left = in.length(); left > 0; --left) visitor.on_set_member(in.string());
+}
+
+void read_packed_set(Input& in, Type type, ValueVisitor& visitor) {
+  for (PackedReader items(packing_of(type), in.string()); !items.at_end();) visitor.on_set_member(items.next());
+}
+
+void read_sorted_set(Input& in, Type type, ValueVisitor& visitor) {
+  std::string member;
+  for (uint64_t left = in.length(); left > 0; --left) {
+    member = in.string();
+    const double score = read_score(in, type);
+    require(!std::isnan(score), "invalid score");
+    visitor.on_scored_member(member, score);
+  }
+}
+
+void read_packed_sorted_set(Input& in, Type type, ValueVisitor& visitor) {
+  std::string member;
+  for (PackedReader items(packing_of(type), in.string()); !items.at_end();) {
+    member = items.next();
+    visitor.on_scored_member(member, parse_score(items.next()));
+  }
+}
+
+void read_hash(Input& in, Type type, ValueVisitor& visitor) {
+  if (type == Type::kHashWithTtls) in.int64();  // the earliest expiry
+  bool has_ttls = false;
+  std::string field;
+  for (uint64_t left = in.length(); left > 0; --left) {
+    if (type == Type::kHashWithTtls) has_ttls |= in.length() != 0;
+    field = in.string();
+    visitor.on_hash_field(field, in.string());
+    if (type == Type::kValkeyHashWithTtls) has_ttls |= in.int64() != -1;
+  }
+  if (has_ttls) visitor.on_unsupported(kFieldTtls);
+}
+
+void read_packed_hash(Input& in, Type type, ValueVisitor& visitor) {
+  if (type == Type::kHashListpackWithTtls) in.int64();  // the earliest expiry
+  bool has_ttls = false;
+  std::string field;
+  for (PackedReader items(packing_of(type), in.string()); !items.at_end();) {
+    field = items.next();
+    visitor.on_hash_field(field, items.next());
+    if (type == Type::kHashListpackWithTtls) has_ttls |= items.next_integer() != 0;
+  }
+  if (has_ttls) visitor.on_unsupported(kFieldTtls);
+}
+
+void skip_array(Input& in, Type, ValueVisitor& visitor) {
+  enum Tag : uint64_t { kText, kInteger, kReal, kShortText };
+  visitor.on_unsupported("the array type");
+  uint64_t left = in.length();
+  if (in.length() != 0) in.length();  // the insertion index
+  for (; left > 0; --left) {
+    in.length();  // the index
+    const uint64_t tag = in.length();
+    require(tag <= kShortText, "invalid array element");
+    tag == kText || tag == kShortText ? in.string() : in.raw(8);
+  }
+}
+
+constexpr std::pair<Type, void (*)(Input&, Type, ValueVisitor&)> kCollectionReaders[] = {
+    {Type::kList, read_list},
+    {Type::kListQuicklist, read_list},
+    {Type::kListQuicklist2, read_list},
+    {Type::kListZiplist, read_packed_list},
+    {Type::kSet, read_set},
+    {Type::kSetIntset, read_packed_set},
+    {Type::kSetListpack, read_packed_set},
+    {Type::kSortedSet, read_sorted_set},
+    {Type::kSortedSetText, read_sorted_set},
+    {Type::kSortedSetZiplist, read_packed_sorted_set},
+    {Type::kSortedSetListpack, read_packed_sorted_set},
+    {Type::kHash, read_hash},
+    {Type::kHashWithTtls, read_hash},
+    {Type::kValkeyHashWithTtls, read_hash},
+    {Type::kHashZiplist, read_packed_hash},
+    {Type::kHashListpack, read_packed_hash},
+    {Type::kHashListpackWithTtls, read_packed_hash},
+    {Type::kStream1, read_stream},
+    {Type::kStream2, read_stream},
+    {Type::kStream3, read_stream},
+    {Type::kStream4, read_stream},
+    {Type::kStream5, read_stream},
+    {Type::kArray, skip_array},
+};
+
+}  // namespace
+
+void skip_module_data(Input& in, ValueVisitor& visitor) {
+  constexpr std::string_view kAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+  enum Tag : uint64_t { kLast, kSigned, kUnsigned, kFloat, kDouble, kText };
+  const uint64_t id = in.length();  // nine letters of 6 bits, and a version of 10
+  std::string what = "the module type ";
+  for (int shift = 58; shift >= 10; shift -= 6) what += kAlphabet[id >> shift & 63];
+  visitor.on_unsupported(what);
+  for (uint64_t tag = in.length(); tag != kLast; tag = in.length()) {
+    require(tag <= kText, "invalid module data");
+    if (tag == kSigned || tag == kUnsigned) in.length();
+    if (tag == kFloat || tag == kDouble) in.raw(tag == kFloat ? 4 : 8);
+    if (tag == kText) in.string();
+  }
+}
+
+void read_value(Input& in, Type type, unsigned version, ValueVisitor& visitor) {
+  if (type == Type::kString) return visitor.on_string(in.string());
+  if (type == Type::kModule) return skip_module_data(in, visitor);
+  // Since their fork, Redis and Valkey give different meanings to the same numbers.
+  const bool defined = type <= Type::kStream3 || (type == Type::kValkeyHashWithTtls) == (version == kValkeyVersion);
+  for (const auto& [known, read] : kCollectionReaders) {
+    if (defined && known == type) return read(in, type, visitor);
+  }
+  throw FormatError("unknown value type " + std::to_string(static_cast<int>(type)));
+}
+
+}  // namespace capstan::rdb

@@ -1,0 +1,45 @@
+// capstan-admin export: downloads an RDB file by SYNC, and gives it its name once it is verified.
+#include <sys/stat.h>
+
+#include "server/tools/rdb_file.h"
+#include "server/tools/subcommand.h"
+
+namespace capstan::tools {
+namespace {
+
+Report export_rdb(const GlobalOptions& options, const std::string& path) {
+  if (struct stat status{}; lstat(path.c_str(), &status) == 0 && !S_ISREG(status.st_mode))
+    throw std::runtime_error(path + " exists and is not a regular file");
+  ServerConnection server(options.server);
+  server.call({"CONSISTENCY", "STRONG"});
+  const auto keys = static_cast<double>(std::max<uint64_t>(server.count_keys(), 1));
+  server.call({"REPLCONF", "capa", "eof", "rdb-only", "1"});
+  RespSocket socket(server.descriptor(), options.server.address(), options.server.timeout_s);
+  const std::string partial = path + ".partial";
+  RdbFile file = RdbFile::create(partial);
+  RdbSurvey survey;
+  ProgressBar bar(!options.json);
+  const auto progress = [&] { bar.show(static_cast<double>(survey.keys) / keys, "exporting"); };
+  try {
+    socket.send_command({"SYNC"});
+    survey_rdb(file.downloader(socket, progress), UINT64_MAX, survey);
+    file.publish(path);
+  } catch (const std::runtime_error& error) {
+    std::remove(partial.c_str());
+    throw std::runtime_error(std::string("the export failed: ") + error.what());
+  }
+  return {true,
+          {{"keys", survey.keys}, {"libraries", survey.libraries}, {"bytes", file.size()}},
+          "Exported " + std::to_string(survey.keys) + " keys and " + std::to_string(survey.libraries) +
+              " function libraries to " + printable(path) + ".\n"};
+}
+
+}  // namespace
+
+Action define_export(CLI::App& command) {
+  const auto path = std::make_shared<std::string>();
+  command.add_option("file", *path, "The RDB file to write")->required();
+  return [path](const GlobalOptions& options) { return export_rdb(options, *path); };
+}
+
+}  // namespace capstan::tools

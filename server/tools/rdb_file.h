@@ -1,0 +1,39 @@
+// A local RDB file, and its download from a server.
+#pragma once
+
+#include <cstdio>
+#include <memory>
+
+#include "server/tools/rdb_survey.h"
+#include "server/tools/resp_socket.h"
+
+namespace capstan::tools {
+
+class RdbFile {
+ public:
+  static RdbFile open(const std::string& path);
+  // Replaces an earlier file. Only the owner may read the new one.
+  static RdbFile create(const std::string& path);
+  // In TMPDIR, without a name.
+  static RdbFile temporary();
+
+  uint64_t size() const;
+  // Reads from the start. `progress` is told the fraction that was read.
+  rdb::Input::Source reader(std::function<void(double)> progress);
+  // Reads the snapshot that answers SYNC or PSYNC, and appends it to the file on the way.
+  rdb::Input::Source downloader(RespSocket& socket, std::function<void()> progress);
+  // Syncs the file, and renames it.
+  void publish(const std::string& path);
+
+ private:
+  RdbFile(int descriptor, const char* mode, std::string path);
+  void check(bool ok, const char* action) const;
+
+  std::unique_ptr<FILE, int (*)(FILE*)> file_;
+  std::string path_;
+};
+
+// Verifies the whole input.
+void survey_rdb(rdb::Input::Source source, uint64_t max_string_bytes, RdbSurvey& survey);
+
+}  // namespace capstan::tools
