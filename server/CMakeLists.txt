@@ -1,7 +1,7 @@
 pkg_check_modules(LIBEVENT REQUIRED IMPORTED_TARGET libevent_core)
 pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc)
 # Lua's C++ build raises errors as exceptions. The modules' pkg-config files would link its C build as well.
-pkg_check_modules(SCRIPTING REQUIRED IMPORTED_TARGET lua5.1-c++ liblzf libcrypto)
+pkg_check_modules(SCRIPTING REQUIRED IMPORTED_TARGET lua5.1-c++ libcrypto)
 find_library(LUA_CJSON lua5.1-cjson REQUIRED)
 find_library(LUA_BITOP lua5.1-bitop REQUIRED)
 find_package(spdlog REQUIRED)
@@ -146,6 +146,26 @@ target_link_libraries(capstan-backup PUBLIC capstan-feed-format
 capstan_batch(capstan-admin tool tools/backup_commands.cc tools/failover_connection.cc)
 target_link_libraries(capstan-admin PRIVATE capstan-backup)
 
+# The RDB format, and the commands and tools that use it.
+pkg_check_modules(LZF REQUIRED IMPORTED_TARGET liblzf)
+add_library(capstan-rdb)
+capstan_batch(capstan-rdb format rdb/checksum.cc rdb/file_reader.cc rdb/input.cc rdb/packed.cc rdb/stream_reader.cc
+    rdb/value_reader.cc)
+target_link_libraries(capstan-rdb PUBLIC capstan-resp capstan-base PRIVATE PkgConfig::LZF)
+
+capstan_batch(capstan-server-admin migration commands/data/dump.cc commands/data/restored_value.cc
+    commands/data/value_dump.cc commands/admin/migrate.cc commands/admin/shard_job.cc commands/admin/sync.cc
+    node/import_hint.cc)
+target_link_libraries(capstan-server PUBLIC capstan-rdb)
+
+# The work per key is a library, because capstan-admin itself is not optimised.
+add_library(capstan-import)
+capstan_batch(capstan-import import tools/expiry_hold.cc tools/rdb_file.cc tools/rdb_loader.cc tools/resp_socket.cc
+    tools/write_pipeline.cc)
+target_link_libraries(capstan-import PUBLIC capstan-rdb)
+capstan_batch(capstan-admin tool tools/export.cc tools/import.cc tools/redis_source.cc)
+target_link_libraries(capstan-admin PRIVATE capstan-import)
+
 add_executable(capstan-server-bin main.cc)
 target_compile_options(capstan-server-bin PRIVATE $<$<CONFIG:Release>:-O1>)
 target_precompile_headers(capstan-server-bin REUSE_FROM precompiled)
@@ -183,14 +203,14 @@ if(CAPSTAN_TESTS)
 
   add_library(capstan-fuzz)
   capstan_batch(capstan-fuzz fuzz testing/fuzz/config.cc testing/fuzz/journal.cc testing/fuzz/records.cc
-      testing/fuzz/peer_messages.cc)
+      testing/fuzz/peer_messages.cc testing/fuzz/rdb_files.cc)
   target_compile_options(capstan-fuzz PRIVATE $<$<CONFIG:Release>:-O1>)
   target_precompile_headers(capstan-fuzz REUSE_FROM precompiled)
   target_link_libraries(capstan-fuzz PUBLIC capstan-server capstan-lmdb-store-testing)
   capstan_tests(fuzz testing/fuzz/fuzz_test.cc)
 endif()
 if(CAPSTAN_FUZZ)
-  foreach(name config journal peer_messages records)
+  foreach(name config journal peer_messages rdb_files records)
     add_executable(${name}-fuzz testing/fuzz/libfuzzer_main.cc)
     target_compile_definitions(${name}-fuzz PRIVATE FUZZ_TARGET=${name})
     target_link_libraries(${name}-fuzz PRIVATE capstan-fuzz -fsanitize=fuzzer)

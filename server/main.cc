@@ -16,6 +16,7 @@
 
 #include "server/admin/compatibility.h"
 #include "server/config/config.h"
+#include "server/node/import_hint.h"
 #include "server/node/node.h"
 #include "server/process/log.h"
 #include "server/process/machine_memory.h"
@@ -117,6 +118,7 @@ int run(const std::vector<std::string>& warnings, const SettingsSnapshot& settin
     if (!settings->log_file.empty()) log_warning(node.error().message);
     return fail(node.error().message);
   }
+  log_import_hints(*settings);
   const PidFile pid_file(settings->pid_file);
   if (settings->supervised) notify_supervisor();
   return node.value()->run();

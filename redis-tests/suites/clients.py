@@ -169,7 +169,7 @@ def test_redis_cli_pipe(context):
 
 
 def test_data_come_from_redis(context):
-    """As docs/operations.md says, with all types that both have."""
+    """An append-only file without an RDB preamble loads through redis-cli --pipe."""
     redis_server = context.reference_server({"aof-use-rdb-preamble": "no"})
     for line in (
         "SET s text", "SET soon text EX 1000", "RPUSH l a b c", "HSET h f v g w", "SADD m a b", "ZADD z 1.5 a 2 b"

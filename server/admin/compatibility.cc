@@ -35,6 +35,9 @@ constexpr Difference kDifferences[] = {
      "an area with a pole in it spans all longitudes"},
     {"`SAVE`, `BGSAVE`, `LASTSAVE`", "write an RDB file", "flush all changes to LMDB",
      "data are durable by the journal already; a flush only shortens the next start"},
+    {"`MIGRATE`", "blocks the server", "blocks its client; not in transactions or scripts",
+     "see [migration.md](migration.md), also for `RESTORE`"},
+    {"`SYNC`, `REPLCONF`", "feed a replica", "serve only `redis-cli --rdb`", "nodes replicate by their own protocol"},
     {"`save`", "when to write an RDB file", "accepted, shown, no meaning", "the same"},
     {"`appendonly`", "`no` by default", "always `yes`",
      "the journal is always written; `appendfsync` says when it is synced"},
@@ -65,7 +68,7 @@ constexpr Difference kDifferences[] = {
     {"`DEBUG`", "many subcommands", "`SLEEP`, `OBJECT`, `SET-ACTIVE-EXPIRE`, `HELP`",
      "the rest speaks of Redis' inside; `SLEEP` stops one worker"},
     {"`DEBUG OBJECT`", "address and serialized length", "address 0; the length is that in memory",
-     "there is no RDB form"},
+     "values are not stored in RDB form"},
     {"`WAIT`", "waits for replicas that have the writes",
      "waits for nodes that have them on their disks; those of a majority have when a reply comes; one node has no "
      "others",

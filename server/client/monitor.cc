@@ -71,7 +71,8 @@ std::vector<std::string_view> redacted(const CommandSpec& spec, std::span<const 
   // A renamed command is not found: then everything behind the first word counts.
   for (size_t i = name == words.end() ? 1 : static_cast<size_t>(name - words.begin()) + 1; i < words.size(); ++i) {
     const Directive* const directive = find_directive(words[i - 1]);
-    const bool after_auth = same_word(words[i - 1], "auth") || (i > 1 && same_word(words[i - 2], "auth"));
+    const auto is_auth = [](std::string_view word) { return same_word(word, "auth") || same_word(word, "auth2"); };
+    const bool after_auth = is_auth(words[i - 1]) || (i > 1 && is_auth(words[i - 2]));
     if ((spec.flags & kAllSecret) != 0 || after_auth || (directive != nullptr && directive->has(kSecret))) {
       shown[i] = kRedacted;
     }

@@ -66,6 +66,7 @@ class Session {
 
   // It has written at another level than STRONG: that it was answered does not say that a majority has it.
   bool wrote_alone = false;
+  bool wants_rdb_only = false;  // REPLCONF rdb-only
 
   ListenerKind listener = ListenerKind::kPlain;  // the port that the client came through
   Database database = 0;

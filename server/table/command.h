@@ -102,6 +102,7 @@ struct KeyPositions {
   int step = 0;
   int numkeys = 0;  // the argument that says how many keys follow it; 0: there is none
   int streams = 0;  // the first argument that may be the word STREAMS; 0: the command has no such word
+  int listed = 0;   // the first argument that may be MIGRATE's word KEYS; 0: the command has no such word
 };
 
 // An option behind the arguments that a command always has. What follows its word is a key, or as many arguments that
@@ -252,6 +253,9 @@ std::span<const CommandSpec> stream_group_commands();
 std::span<const CommandSpec> stream_claim_commands();
 std::span<const CommandSpec> stream_info_commands();
 std::span<const CommandSpec> sort_commands();
+std::span<const CommandSpec> dump_commands();
+std::span<const CommandSpec> migrate_commands();
+std::span<const CommandSpec> sync_commands();
 std::span<const CommandSpec> sibling_commands();
 std::span<const CommandSpec> blocking_commands();    // what waits for elements
 std::span<const CommandSpec> key_commands();         // keys by name

@@ -28,6 +28,9 @@ constexpr Family kFamilies[] = {
     key_commands,
     expiry_commands,
     object_commands,
+    dump_commands,
+    migrate_commands,
+    sync_commands,
     keyspace_commands,
     transaction_commands,
     script_commands,
@@ -88,7 +91,8 @@ class CommandTable {
     for (size_t i = 0; i < top.size(); ++i) adopt_subcommands(i);
     for (CommandSpec& row : rows_) {
       if (row.arity > 0) row.flags |= kTrailingLevel;
-      const bool movable = row.keys.numkeys != 0 || row.keys.streams != 0 || !row.key_options.empty();
+      const bool movable =
+          row.keys.numkeys != 0 || row.keys.streams != 0 || row.keys.listed != 0 || !row.key_options.empty();
       CHECK(!movable || (row.flags & kMovableKeys) != 0, row.name);
     }
     for (size_t i = 0; i < top.size(); ++i) {

@@ -27,6 +27,14 @@ StreamKeys stream_keys(std::span<const std::string_view> words) {
   return {};
 }
 
+size_t first_listed_key(const CommandSpec& spec, std::span<const std::string_view> words) {
+  for (auto i = static_cast<size_t>(spec.keys.listed); i < words.size(); ++i) {
+    if (same_word(words[i], "keys")) return i + 1;
+    i += same_word(words[i], "auth") ? 1 : same_word(words[i], "auth2") ? 2 : 0;
+  }
+  return 0;
+}
+
 size_t key_of_option(const CommandSpec& spec, const KeyOption& option, std::span<const std::string_view> words) {
   if (option.other_arguments > 0) return 0;
   const std::span<const KeyOption> options = spec.key_options;

@@ -24,6 +24,9 @@ struct StreamKeys {
 };
 StreamKeys stream_keys(std::span<const std::string_view> words);
 
+// The index after MIGRATE's word KEYS; 0: the word is not there.
+size_t first_listed_key(const CommandSpec& spec, std::span<const std::string_view> words);
+
 // Whether the command may wait for elements. XREAD and XREADGROUP do so only with BLOCK.
 inline bool may_block(const CommandSpec& spec, std::span<const std::string_view> words) {
   return (spec.flags & kBlocking) != 0 && (spec.keys.streams == 0 || stream_keys(words).blocks);
@@ -33,6 +36,10 @@ inline bool may_block(const CommandSpec& spec, std::span<const std::string_view>
 template <typename F>
 void for_each_key(const CommandSpec& spec, std::span<const std::string_view> words, F f) {
   const KeyPositions& keys = spec.keys;
+  if (const size_t listed = keys.listed == 0 ? 0 : first_listed_key(spec, words); listed != 0) [[unlikely]] {
+    for (size_t i = listed; i < words.size(); ++i) f(i);
+    return;
+  }
   if (keys.first > 0) {
     const int count = static_cast<int>(words.size());
     const int last = keys.last < 0 ? count + keys.last : keys.last;

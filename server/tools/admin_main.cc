@@ -29,6 +29,8 @@ constexpr Subcommand kSubcommands[] = {
     {"prune", "Delete old backups and archive segments", define_prune},
     {"archive", "Copy all changes continuously, for point-in-time recovery", define_archive},
     {"standby", "Keep a read-only cluster up to date with another", define_standby},
+    {"import", "Load an RDB file, or copy a live Redis", define_import},
+    {"export", "Write all data to an RDB file that Redis loads", define_export},
     {"self-test", "Write and read temporary keys through every node at every level", define_self_test},
     {"key", "Show a key on each of its replicas", define_key},
 };

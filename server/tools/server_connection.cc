@@ -5,6 +5,8 @@
 #include <cerrno>
 #include <sstream>
 
+#include "base/ids.h"
+
 namespace capstan::tools {
 namespace {
 
@@ -82,6 +84,17 @@ std::map<std::string, std::string> ServerConnection::info(const std::string& sec
   }
   return fields;
 }
+
+uint64_t ServerConnection::count_keys() {
+  uint64_t keys = 0;
+  for (int database = kUserDatabases - 1; database >= 0; --database) {  // ends in database 0
+    call({"SELECT", std::to_string(database)});
+    keys += call({"DBSIZE"}).get<uint64_t>();
+  }
+  return keys;
+}
+
+int ServerConnection::descriptor() const { return context_->fd; }
 
 Json to_object(const Json& pairs) {
   Json object = Json::object();

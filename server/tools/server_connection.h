@@ -45,6 +45,10 @@ class ServerConnection {
   // For a command that replies an array of maps.
   Json call_for_rows(const std::vector<std::string>& command);
   std::map<std::string, std::string> info(const std::string& section);
+  // In all databases.
+  uint64_t count_keys();
+  // For a RespSocket, which may use the connection between calls.
+  int descriptor() const;
   // Of later replies; 0: none.
   void set_timeout(int seconds);
 

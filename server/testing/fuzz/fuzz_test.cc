@@ -53,6 +53,7 @@ BOOST_AUTO_TEST_SUITE(fuzz_test)
 BOOST_AUTO_TEST_CASE(mutated_peer_messages) { run_mutations(peer_messages(), 20'000); }
 BOOST_AUTO_TEST_CASE(mutated_records) { run_mutations(records(), 5000); }
 BOOST_AUTO_TEST_CASE(mutated_journals) { run_mutations(journal(), 1000); }
+BOOST_AUTO_TEST_CASE(mutated_rdb_files) { run_mutations(rdb_files(), 5000); }
 BOOST_AUTO_TEST_CASE(mutated_configurations) { run_mutations(config(), 5000); }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -23,6 +23,7 @@ Target peer_messages();
 Target records();
 Target journal();
 Target config();
+Target rdb_files();
 
 // An input may consist of several fields. Unlike length prefixes, separators survive most mutations.
 inline constexpr std::string_view kSeparator = "\x1f\x1e";
