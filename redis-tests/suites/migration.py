@@ -103,6 +103,14 @@ def test_target_with_keys(context):
         assert admin(context, server, "import", *arguments).returncode == 2, arguments
 
 
+def test_expired_keys_are_counted(context):
+    path = shared["file"].with_name("expired")
+    past = shared["file"].read_bytes().replace(FAR_MS.to_bytes(8, "little"), (1000).to_bytes(8, "little"))
+    path.write_bytes(past[:-8] + bytes(8))  # without a checksum
+    assert succeeds(context, emptied(), "import", path)["expired"] == 5
+    assert_holds(shared["server"], {key: value for key, value in shared["contents"].items() if value[0] == -1})
+
+
 def test_damaged_files_change_nothing(context):
     server, good = emptied(), shared["file"].read_bytes()
     server.call("SET", "own", 1)
@@ -334,6 +342,9 @@ def test_other_versions(context):
         expected = contents(other)
         succeeds(context, server, "import", save(other), "--replace")
         assert_holds(server, expected)
+        for each in (server, other):  # Redis versions disagree on the encoding of its 16,378 bytes
+            assert each.call("XDEL", "stream:long", "32769-1").value == 1
+        expected = contents(other)
         succeeds(context, server, "export", rdb_path(other))
         other.crash()
         assert_holds(other, expected)

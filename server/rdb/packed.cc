@@ -1,6 +1,7 @@
 #include "server/rdb/packed.h"
 
 #include <algorithm>
+#include <bit>
 #include <charconv>
 
 #include "base/number_text.h"
@@ -14,12 +15,10 @@ constexpr char kTerminator = '\xff';
 constexpr const char* kBadContainer = "invalid listpack, ziplist or intset";
 
 // A listpack entry ends with its own size, at 7 bits per byte.
-size_t back_length_bytes(uint64_t size) {
-  if (size < 128) return 1;
-  size_t bytes = 2;
-  while (bytes < 5 && size >= (uint64_t{1} << 7 * bytes) - 1) ++bytes;
-  return bytes;
-}
+size_t back_length_bytes(uint64_t size) { return (std::bit_width(size | 1) + 6) / 7; }
+
+// Redis 7.0 puts a zero byte before the sizes 2^14 - 1, 2^21 - 1 and 2^28 - 1. Redis 8.8 and Valkey 9 do not.
+size_t padded_back_length_bytes(uint64_t size) { return size < 128 ? 1 : back_length_bytes(size + 1); }
 
 }  // namespace
 
@@ -49,7 +48,7 @@ std::string_view PackedReader::next() {
   if (packing_ == Packing::kListpack) {
     const size_t before = in_.remaining();
     entry = listpack_content();
-    in_.raw(back_length_bytes(before - in_.remaining()));
+    if (in_.raw(back_length_bytes(before - in_.remaining())).starts_with('\0')) in_.u8();  // it was padded
   } else {
     entry = packing_ == Packing::kZiplist ? ziplist_entry() : text_of(signed_integer(in_.raw(intset_width_)));
   }
@@ -127,7 +126,7 @@ void ListpackWriter::add_integer(uint64_t bits) {
 void ListpackWriter::end_entry(size_t start) {
   require(bytes_.size() < UINT32_MAX, "a stream node exceeds 4 GiB");
   const size_t size = bytes_.size() - start;
-  const size_t groups = back_length_bytes(size);
+  const size_t groups = padded_back_length_bytes(size);
   for (size_t i = 1; i <= groups; ++i) Encoder(bytes_).u8((size >> 7 * (groups - i) & 0x7f) | (i > 1 ? 0x80 : 0));
   ++count_;
 }
