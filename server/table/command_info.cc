@@ -115,9 +115,8 @@ std::vector<KeySpecification> key_specifications(const CommandSpec& spec) {
   if (spec.key_use.empty()) return specifications;
   if (spec.keys.streams != 0) return {{Search::kOption, spec.keys.streams, -1, 1, 2, "STREAMS", use_of(spec.key_use)}};
   if (spec.keys.listed != 0) {
-    const std::vector<std::string_view> uses = split_at(spec.key_use, "; ");
-    return {{Search::kRange, spec.keys.first, 0, 1, 0, "", use_of(uses.at(0))},
-            {Search::kOption, -2, -1, 1, 0, "KEYS", use_of(uses.at(1))}};
+    return {{Search::kRange, spec.keys.first, 0, 1, 0, "", use_of(split_at(spec.key_use, "; ").at(0))},
+            {Search::kOption, -2, -1, 1, 0, "KEYS", use_of(split_at(spec.key_use, "; ").at(1))}};
   }
   for (const std::string_view use : split_at(spec.key_use, "; ")) {
     const bool unknown = use.starts_with(kUnknownPlace);
