@@ -46,6 +46,22 @@ def test_a_snapshot_of_a_running_node_rejoins_and_keeps_its_new_writes(context):
     expect_rejoin(cluster, node, "in the copy", "after the copy", "a", "b")
 
 
+def test_an_old_copy_keeps_its_new_writes_after_the_cluster_map_has_changed(context):
+    cluster = context.cluster(directives=CALM)
+    node = cluster["n3"]
+    cluster.insist(node, "CAPSTAN", "CONFIG", "SET", "sloppy", "no")
+    node.terminate()
+    copy_directory(node)
+    node.start()
+    wait_for(lambda: not node.call(*local("W", "ALL", "SET", "later", "v")).is_error, "both peers see this start", 60)
+    node.kill()
+    restore_directory(node)
+    cluster.isolate(node)
+    cluster.insist(node.start(), *local("SET", "only here", "v"))
+    cluster.heal()
+    expect_rejoin(cluster, node, "later", "only here")
+
+
 def test_backups_of_stopped_nodes(context):
     """Restoring all of them is fine. One alone is noticed, also by a peer that has restarted since."""
     cluster = context.cluster()

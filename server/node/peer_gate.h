@@ -34,6 +34,8 @@ class PeerGate {
   Result<> start(cluster::Links& links, uint64_t disk, bool trusted);
   // Before messages for the peer are appended to `out`.
   void report_progress(const std::string& name, resp::OutputBuffer& out);
+  // Whether this node or the peer is outdated, so that only weak writes pass.
+  bool in_handover(const std::string& name) { return handover_ || peers_[name].outdated; }
   void tick();
 
  private:

@@ -287,7 +287,9 @@ Result<> Peers::take_message(unsigned node, std::span<const std::string_view> wo
   const MessageType* const type = find_message_type(words[0]);
   if (type == nullptr) return {};  // from a newer release
   // A removed node may still have a link, also under a name that a new member has taken. Its replicas are fenced off.
-  if (lives_[node] == consensus::kNoPeer && membership_->has_stored_map()) {
+  // In a handover the gate drops the status message that would lift the fence.
+  if (lives_[node] == consensus::kNoPeer && membership_->has_stored_map() &&
+      (nodes_.all[node].removed || !gate_.in_handover(nodes_.all[node].name))) {
     const auto handler = type->handler;
     if (handler == &Peers::take_raft || handler == &Peers::take_for_replica || handler == &Peers::take_leads) return {};
   }
