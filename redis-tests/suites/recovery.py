@@ -45,6 +45,19 @@ def test_every_missing_part_stops_the_start(context):
     assert "shards/0/data.mdb is missing or empty" in refused_start(server)
 
 
+def test_a_release_without_manifests_has_run_in_between(context):
+    """A rolled back server recycles journal segments and leaves their markers."""
+    server = killed_after_a_flush(context)
+    manifest = os.path.join(server.directory, "manifest")
+    os.rename(manifest, manifest + ".before")
+    assert server.start().call("SET", "c", 1).value == b"OK"
+    server.kill()
+    shutil.rmtree(manifest)
+    os.rename(manifest + ".before", manifest)
+    expect_required(server, "journal", "shards/1/data.mdb")
+    assert server.start().crash().call("MGET", "a", "b", "c").plain() == [b"1"] * 3
+
+
 def test_a_lost_journal_can_be_given_up(context):
     server = killed_after_a_flush(context)
     shutil.rmtree(os.path.join(server.directory, "journal"))

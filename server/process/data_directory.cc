@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "base/number_text.h"
+#include "lmdb-store/journal/segment.h"
 #include "server/process/log.h"
 #include "server/process/rejoin.h"
 
@@ -24,6 +25,21 @@ bool path_exists(const std::string& path) { return ::access(path.c_str(), F_OK) 
 std::string parent_path(const std::string& path) {
   const size_t slash = path.rfind('/', path.find_last_not_of('/'));
   return slash == path.npos ? "." : path.substr(0, slash + 1);
+}
+
+// A release without manifests recycles segments and leaves their markers. Every start skips a segment number, so such
+// a start shows as a segment beyond all that have a marker.
+bool journal_is_newer_than(const std::vector<std::string>& markers, const std::string& directory) {
+  uint32_t last_marked = 0;
+  for (std::string_view name : markers) {
+    name = name.substr(name.rfind(kMarkerSlash) + 1);
+    const std::optional<uint32_t> number = lmdb_store::segment_number(name.substr(0, name.rfind(kMarkerSuffix)));
+    last_marked = std::max(last_marked, number.value_or(0));
+  }
+  const Result<std::vector<std::string>> names = posix_file_system().list(directory + "/journal/0");
+  return names && std::any_of(names->begin(), names->end(), [last_marked](const std::string& name) {
+           return lmdb_store::segment_number(name).value_or(0) > last_marked + 1;
+         });
 }
 
 // A segment appears by a rename, and disappears by a rename or an unlink.
@@ -129,12 +145,14 @@ void DataDirectory::record_stores() const {
 Result<> DataDirectory::check_manifest() {
   Result<std::vector<std::string>> markers = posix_file_system().list(path_ + "/manifest");
   if (!markers) return markers.error().code == ErrorCode::kNotFound ? Result<>() : markers.error();
+  const bool rolled_back = journal_is_newer_than(*markers, path_);
   for (std::string& name : *markers) {
     if (!name.ends_with(kMarkerSuffix)) continue;
     name.resize(name.size() - kMarkerSuffix.size());
     std::replace(name.begin(), name.end(), kMarkerSlash, '/');
     if (has(name)) continue;
-    if (Result<> accepted = report_missing(name); !accepted) return accepted;
+    const bool recycled = rolled_back && name.starts_with("journal/");
+    if (Result<> accepted = recycled ? forget(name) : report_missing(name); !accepted) return accepted;
   }
   return {};
 }
