@@ -44,6 +44,18 @@ def expect_send_and_close_to_work(node):
     wait_for(lambda: node.call("GET", "sent").value == b"2000", "all commands have run", DEADLINE_S)
 
 
+def expect_answers_after_a_half_close(node):
+    """An XREAD without BLOCK waits in the leader's queue behind a long read."""
+    node.call("DEL", "long", "stream")
+    node.call("RPUSH", "long", *range(50000))
+    node.call("XADD", "stream", "1-1", "f", "v")
+    with node.connect() as client:
+        client.send_raw(encode("LRANGE", "long", 0, -1) + encode("XREAD", "STREAMS", "stream", 0))
+        client.socket.shutdown(socket.SHUT_WR)
+        assert len(client.read().value) == 50000
+        assert client.read().plain() == [[b"stream", [[b"1-1", [b"f", b"v"]]]]]
+
+
 def test_on_one_node(context):
     server = context.server({"io-threads": "2"})
     expect_nothing_behind_a_blocked_command(server)
@@ -65,6 +77,7 @@ def test_at_the_leader_and_through_a_follower(context):
         expect_nothing_behind_a_blocked_command(node)
         expect_no_element_for_a_closed_client(node)
         expect_send_and_close_to_work(node)
+        expect_answers_after_a_half_close(node)
 
 
 def node_without_a_leader(context):

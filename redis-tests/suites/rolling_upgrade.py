@@ -152,6 +152,35 @@ def test_mixed_versions_exchange_every_type(context):
         wait_for(lambda: votes(rebuilt), "%s votes" % rebuilt, DEADLINE_S)
 
 
+def test_new_commands_are_not_forwarded_to_a_released_leader(context):
+    cluster = released_cluster(context, 1)
+    upgrade(context, cluster, cluster["n1"])
+    for command in ("EVAL return 0", "FUNCTION LIST", "XLEN s", "XINFO GROUPS s", "KV.GET k", "SIBLINGS k"):
+        cluster.settle()
+        reply = cluster["n1"].call(*command.split())
+        assert reply.is_error and reply.value.startswith(b"ERR") and b"upgrade" in reply.value, (command, reply)
+
+
+def test_a_node_is_rolled_back_and_upgraded_again(context):
+    cluster = released_cluster(context, 2)
+    first, second, third = cluster.nodes
+    upgrade(context, cluster, first)
+    for stop in ("terminate", "kill"):
+        upgrade(context, cluster, second, stop)
+        for level in ("STRONG", "LOCAL"):
+            write(second, level, creations("%s:%s:" % (stop, level)))
+        assert not second.call("CAPSTAN", "COMPACT").is_error
+        getattr(second, stop)()
+        second.program = released_server(context)
+        cluster.wait_until_serves(second.start())
+        wait_until_equal(cluster.nodes)
+    for node in (second, third):
+        upgrade(context, cluster, node)
+    wait_for_version_2(cluster)
+    wait_until_equal(cluster.nodes)
+    assert not any("outdated" in node.log() for node in cluster.nodes)
+
+
 def test_the_switch_waits_for_every_node_and_is_final(context):
     cluster = released_cluster(context, 1)
     first, second, third = cluster.nodes

@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "server/shard/shard_quorums.h"
+#include "server/table/key_positions.h"
 
 namespace capstan {
 namespace {
@@ -23,6 +24,17 @@ int64_t call_patience_ms(const Task& task) {
   // A weak read is tried at another replica, once.
   const bool may_retry = task.level() != Level::kStrong && !task.writes() && !task.forwarded;
   return may_retry ? std::min(patience_ms, kFirstReadMs) : patience_ms;
+}
+
+// A node of the previous release does not answer calls of commands that it lacks.
+bool needs_upgraded_peer(const Task& task) {
+  bool needs = false;
+  task.for_each_command([&needs](const CommandSpec& spec, Database, auto) {
+    needs |= (spec.flags & kScripting) != 0 || spec.group == "stream" || spec.name.starts_with("kv.") ||
+             spec.name == "siblings" || spec.name == "resolve" || spec.name == "dump" ||
+             spec.name.starts_with("restore");
+  });
+  return needs;
 }
 
 }  // namespace
@@ -53,7 +65,13 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
   if (task->argument_bytes > kMaxForwardedBytes) {
     return replies_.fail(std::move(task), "ERR the command is too large to be forwarded to the shard's leader");
   }
-  if (shards_[task->shard].protocol_version() < kQuorumProtocol) task->max_reply_bytes = resp::Writer::kNoLimit;
+  if (shards_[task->shard].protocol_version() < kQuorumProtocol) {
+    if (needs_upgraded_peer(*task)) {
+      return replies_.fail(std::move(task),
+                           "ERR this command cannot be forwarded until all nodes are upgraded to protocol version 2");
+    }
+    task->max_reply_bytes = resp::Writer::kNoLimit;
+  }
   last_call_ = (last_call_ + 1) & ((uint64_t{1} << kCallNumberBits) - 1);
   const uint64_t id = uint64_t{host_.turn.worker()} << kCallNumberBits | last_call_;
   const int64_t now_ms = host_.turn.monotonic_now_ms();
@@ -130,7 +148,7 @@ bool Forwarder::unblock(uint64_t client, Unblock how) {
 void Forwarder::client_departed(uint64_t client) {
   for (auto& [id, sent] : calls_) {
     if (sent.task->reply_to.client != client || std::exchange(sent.task->client_departed, true)) continue;
-    if ((sent.task->flags() & kBlocking) != 0)
+    if (sent.task->as<OwnedArguments>() && may_block(*sent.task->spec, sent.task->words()))
       encode_unblock({id, Unblock::kAsTimeout}, host_.peers.to_peer(sent.node));
   }
 }
