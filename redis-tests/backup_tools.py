@@ -145,7 +145,7 @@ def random_command(draw):
         ("ZINCRBY", "zset", 1.5, small % 9), ("ZPOPMIN", "zset"), ("LPUSH", "list", text, small), ("RPOP", "list"),
         ("XADD", "stream", "MAXLEN", 5, "*", "field", text), ("XGROUP CREATE", "stream", "g", 0, "MKSTREAM"),
         ("XREADGROUP GROUP g c STREAMS", "stream", ">"), ("DEL", ""), ("EXPIRE", "", 9000 + small), ("PERSIST", ""),
-        ("MOVE", "", 5),
+        ("MOVE", "", 5), ("SET", "mixed", text), ("SADD", "mixed", small), ("DEL", "mixed"),
     ])
     return (*name.split(), kind + str(key) if kind else anything, *arguments)
 

@@ -194,6 +194,12 @@ def test_retention_and_passwords(context):
         assert succeed(context, "prune", place, "--keep", 1, "--keep-days", 1)["deleted"] == []
         assert succeed(context, "prune", place, "--keep", 1)["deleted"] == ids[1:3]
         assert foreign.exists() and len(files(place, "*")) == 3
+        now_ms = time.time() * 1000
+        for number, end_ms in enumerate((1000, now_ms, now_ms + 1)):
+            pathlib.Path(place, "archive-%010d-1-%d-%d.data" % (number, end_ms, end_ms)).touch()
+        segments = files(place, "archive-*")
+        succeed(context, "prune", place, "--keep", 1)
+        assert files(place, "archive-*") == segments[1:]
 
 
 def test_interruption(context):

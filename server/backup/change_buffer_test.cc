@@ -35,7 +35,7 @@ CounterImages counters_at(const Clock& clock) {
 
 }  // namespace
 
-BOOST_AUTO_TEST_SUITE(change_buffer)
+BOOST_AUTO_TEST_SUITE(change_buffer_test)
 
 BOOST_AUTO_TEST_CASE(a_reader_that_switches_replicas_has_the_state_of_its_clock) {
   for (uint64_t seed = 1; seed <= 30; ++seed) {
