@@ -30,9 +30,8 @@ int64_t call_patience_ms(const Task& task) {
 bool needs_upgraded_peer(const Task& task) {
   bool needs = false;
   task.for_each_command([&needs](const CommandSpec& spec, Database, auto) {
-    needs |= (spec.flags & kScripting) != 0 || spec.group == "stream" || spec.name.starts_with("kv.") ||
-             spec.name == "siblings" || spec.name == "resolve" || spec.name == "dump" ||
-             spec.name.starts_with("restore");
+    needs |= (spec.flags & kScripting) != 0 || spec.group == "stream" || spec.name == "dump" ||
+             spec.name == "restore" || (spec.since == "capstan" && spec.name != "version");
   });
   return needs;
 }
