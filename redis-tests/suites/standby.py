@@ -1,5 +1,6 @@
 """Standby clusters, fed by capstan-admin standby."""
 
+import shutil
 import time
 
 from backup_tools import (LIBRARY, PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, repeatedly, run_all,
@@ -69,6 +70,30 @@ def test_expiry_restarts_and_gaps(context):
     with link(context, [context.server({"shards": "2"})], [target]) as tool:
         assert "different cluster" in tool.report()["error"]
     assert_same(dump(target), dump(source))
+
+
+def test_a_target_that_lost_its_last_writes_skips_nothing(context):
+    context.require_capstan()
+    source, target = context.server(), context.server({"journal-segment-size": "1mb"})
+    with link(context, [source], [target]) as tool:
+        catch_up(tool, source, target)
+        target.terminate()
+        older = shutil.copytree(target.directory, target.directory + ".older")
+        target.start()
+        source.call("SET", "lost", 1)
+        for _ in range(2):  # the link has then seen the first batch acknowledged
+            catch_up(tool, source, target)
+        target.kill()
+        shutil.rmtree(target.directory)
+        shutil.move(older, target.directory)
+        target.start()
+        source.call("SET", "later", 1)
+        wait_for(lambda: tool.process.poll() or target.call("EXISTS", "later").value, "the link reacts", PATIENCE_S)
+        assert target.call("MGET", "lost", "later").plain() == [None, None]
+        assert "lost writes" in tool.report()["error"]
+    with link(context, [source], [target]) as tool:
+        catch_up(tool, source, target)
+        assert_same(dump(target), dump(source))
 
 
 def test_resumes_after_failovers_with_concurrent_writes(context):

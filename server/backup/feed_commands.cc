@@ -31,13 +31,17 @@ Outcome with_control(Call& call) {
   return Handler(call, control);
 }
 
-Outcome store_control(Call& call, const FeedControl& control) {
+void write_control(Call& call, const FeedControl& control) {
   const KeyRef key(kFeedDatabase, kControlKey);
   if (control.read_only() || !control.subscribers.empty()) {
     call.eval().set_string(key, call.eval().keep(to_bytes(control)));
   } else {
     call.eval().remove(key);
   }
+}
+
+Outcome store_control(Call& call, const FeedControl& control) {
+  write_control(call, control);
   call.reply().ok();
   return Outcome::kDone;
 }
@@ -123,6 +127,9 @@ std::optional<Outcome> refuse_loader(Call& call, const FeedControl& control, con
   if (!control.read_only()) return reply_error(call, "PROMOTED the target has been promoted");
   if (sender.loader != control.target.loader || sender.serial < control.target.serial)
     return reply_error(call, "ERR another process has taken over the target");
+  // A single node can lose its last writes in a power failure, while the loader waits and then goes on.
+  if (sender.serial - control.target.serial > 1)
+    return reply_error(call, "ERR the target has lost writes that it had acknowledged; run the command again");
   if (call.eval().has_locks() && call.eval().waits_for_reader(nullptr)) return Outcome::kAgain;
   return std::nullopt;
 }
@@ -160,6 +167,8 @@ Outcome feed_erase(Call& call, FeedControl& control) {
   const uint64_t next =
       erase_some_keys(static_cast<Database>((*numbers)[0]), *slots, static_cast<uint64_t>((*numbers)[1]),
                       call.eval().keyspace(), call.eval().effects());
+  control.target.serial = sender->serial;
+  write_control(call, control);
   call.reply().bulk(std::to_string(next));
   return Outcome::kDone;
 }

@@ -104,6 +104,7 @@ void ShardLoader::erase(Database database, SlotRange slots) {
   std::string position = "0";
   do {
     throw_if_interrupted();
+    ++state_.serial;
     position = target_.call(
         "ERASE", shard_,
         {to_bytes(state_), std::to_string(database), position, std::to_string(slots.first), std::to_string(slots.end)});
