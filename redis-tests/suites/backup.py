@@ -9,7 +9,9 @@ import time
 from backup_tools import (LIBRARY, PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, moment, repeatedly,
                           run_all, siblings, succeed, write_randomly)
 from cluster import error_word, local
+from data_files import maintain
 from harness import wait_for
+from suites.damage import damage_values, filled_server
 
 
 def back_up(context, node, place, *more):
@@ -222,12 +224,35 @@ def test_interruption(context):
         assert target.call("DBSIZE").plain() == 1500
 
 
+def state(role, loader, serial, loading=False):
+    return bytes([role]) + loader.to_bytes(8, "little") + bytes([serial, loading, 0, 0])
+
+
+def test_lost_keys_fail_a_backup_and_an_export(context):
+    server = filled_server(context)
+    damage_values(server)
+    assert maintain(server, "SCRUB")["lost-ranges"] == 3
+    with tempfile.TemporaryDirectory() as place:
+        export = ("-h", server.host, "-p", server.port, "export", place + "/dump.rdb")
+        assert "CORRUPT" in attempt(context, "backup", "--from", address(server), "--to", place)["error"]
+        assert not attempt(context, *export)["ok"] and not files(place, "*")
+        maintain(server, "SCRUB", "ACCEPT-LOSS")
+        assert succeed(context, *export)["keys"] == server.call("DBSIZE").value
+
+
+def test_an_incomplete_shard_is_not_exported(context):
+    context.require_capstan()
+    server = context.server()
+    run_all(server, [("XGROUP", "CREATE", "k", "g", 0, "MKSTREAM"),
+                     ("CHANGEFEED", "ATTACH", "k", state(0, 0, 0), state(2, 1, 0, loading=True), 1)])
+    reads = [("RDB.SCAN", 0), ("RDB.READ", "k", "ALL")]
+    assert [error_word(server.call(*read)) for read in reads] == ["LOADING"] * 2
+    run_all(server, [("CHANGEFEED", "APPLY", "k", state(2, 1, 1)), *reads])
+    assert error_word(server.call("RDB.CONSUMER", "k", "g", "c", 0)) == "READONLY"
+
+
 def test_malformed_feed_commands(context):
     context.require_capstan()
-
-    def state(role, loader, serial):
-        return bytes([role]) + loader.to_bytes(8, "little") + bytes([serial, 0, 0, 0])
-
     with context.server().connect() as client:
         assert error_word(client.call("CHANGEFEED", "APPLY", "k", state(2, 1, 1))) == "PROMOTED"
         assert not client.call("CHANGEFEED", "ATTACH", "k", state(0, 0, 0), state(2, 1, 0), 0).is_error

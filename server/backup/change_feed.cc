@@ -66,7 +66,8 @@ void ChangeFeed::maintain(int64_t now_ms) {
 
 bool ChangeFeed::refuses(const CommandSpec& spec, Call& call) const {
   // The commands of a script are checked one by one.
-  if ((spec.flags & (kAdmin | kMayReplicate)) != 0) return false;
+  if ((spec.flags & (kChangeFeed | kMayReplicate)) != 0) return false;
+  if ((spec.flags & (kAdmin | kReadonly | kWrite)) == kAdmin) return false;
   if (!control_.target.loading && (spec.flags & kWrite) == 0) return false;
   call.reply().error(control_.target.loading ? kLoadingError : kStandbyError);
   return true;

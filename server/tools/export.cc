@@ -26,7 +26,7 @@ Report export_rdb(const GlobalOptions& options, const std::string& path) {
     file.publish(path);
   } catch (const std::runtime_error& error) {
     std::remove(partial.c_str());
-    throw std::runtime_error(std::string("the export failed: ") + error.what());
+    throw std::runtime_error(std::string("the export failed: ") + error.what() + "; see also the server's log");
   }
   return {true,
           {{"keys", survey.keys}, {"libraries", survey.libraries}, {"bytes", file.size()}},

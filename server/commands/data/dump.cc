@@ -127,6 +127,7 @@ Outcome rdb_scan(Call& call) {
   constexpr size_t kKeysPerCall = 256;
   std::optional<uint64_t> cursor = dump_cursor(call, call.args[1]);
   if (!cursor) return Outcome::kDone;
+  if (call.eval().keyspace().damaged()) throw lmdb_store::DamagedData("an export would lack the damaged keys");
   call.eval().without_use();
   std::vector<Scanned> found;
   if (call.eval().scan(call.database, *cursor, kKeysPerCall, found) == Lookup::kNotResident) return Outcome::kFetch;
