@@ -122,8 +122,10 @@ Result<> check_replicas(Node& node, const std::optional<ClusterMap>& map, consen
     used |= group.term() > 0 &&
             (group.configuration().voters().size() > 1 || group.hard_state().voted_for != consensus::kNoPeer);
     const bool moved_away = !expected && map && map->epoch > cluster::kFirstEpoch;
-    if (!moved_away && !(expected && shard.founded_as() == map->shards[id].find(me)->peer_id(disk)))
-      return cannot_start("the data of shard " + std::to_string(id) + " are another node's");
+    // A replaced disk has no map until it votes or meets a peer again.
+    const bool own =
+        map ? expected && shard.founded_as() == map->shards[id].find(me)->peer_id(disk) : shard.founded_as() == disk;
+    if (!moved_away && !own) return cannot_start("the data of shard " + std::to_string(id) + " are another node's");
   }
   if (!used || !missing) return {};
   return Error{ErrorCode::kCorrupt, "the data of shard " + std::to_string(*missing) +
@@ -244,8 +246,10 @@ Result<std::optional<ClusterMap>> starting_map(Node& node, const cluster::Docume
   Result<std::optional<ClusterMap>> map = load_map(*settings);
   if (!map) return map;
   if (!*map && !settings->cluster->seeds.empty()) {
-    if (Result<> empty = check_replicas(node, std::nullopt, disk); !empty)
-      return cannot_start("`cluster join` needs an empty directory, or else this node's `cluster node` lines");
+    for (ShardId id = 0; id < node.shards(); ++id) {
+      if (shard_of(node, id).founded_as())
+        return cannot_start("`cluster join` needs an empty directory, or else this node's `cluster node` lines");
+    }
     Result<SeedAnswer> joined = ask_seeds(*settings, join_request(*settings));
     if (!joined) return joined.error();
     *map = std::move(joined->map);
