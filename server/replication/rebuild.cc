@@ -331,7 +331,7 @@ void Rebuild::go_on(int64_t now_ms, resp::OutputBuffer& out) {
     message.value(records_.last());
     if (partial()) message.value(buckets_ ? AscendingList{buckets_->batch()} : AscendingList());
   }
-  question_.reset();
+  last_question_ = *std::exchange(question_, std::nullopt);
 }
 
 Result<> Rebuild::receive(std::span<const std::string_view> words, int64_t now_ms) try {
@@ -340,6 +340,13 @@ Result<> Rebuild::receive(std::span<const std::string_view> words, int64_t now_m
   // Of a rebuild before this one.
   if (in.number<uint64_t>() != rebuild_ || state_ != State::kCopying) return in.ok() ? Result<>() : malformed();
   ask_at_ms_ = now_ms + (hurry_ ? 0 : std::clamp<int64_t>(kPause * (now_ms - asked_ms_), 1, kLongestPauseMs));
+  if (kind == kGone && begun_ && retries_left_ > 0) {
+    constexpr int64_t kRetryMs = 100;
+    --retries_left_;
+    question_ = last_question_;
+    ask_at_ms_ = now_ms + kRetryMs;
+    return {};
+  }
   if (kind == kGone) {
     state_ = State::kFailed;
     return {};

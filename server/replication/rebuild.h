@@ -144,6 +144,9 @@ class Rebuild {
   // The replica keeps its clock and all other buckets, even those in which the source differs. Precondition: until
   // begun(), the keyspace holds exactly the records of its clock.
   void replace_only(std::vector<MerkleBucket> buckets);
+  // Once begun, a refused request is repeated for 15 seconds in all. The source may be salvaging or repairing its own
+  // file, and starting over would replace intact keys with the leader's losses.
+  void wait_for_source() { retries_left_ = 150; }
   // The source has applied every record that this replica has, so keys can be copied.
   bool aligned() const { return aligned_; }
   // Of a partial transfer: the keys that it added, removed or changed.
@@ -193,6 +196,8 @@ class Rebuild {
   const bool hurry_;
   State state_ = State::kCopying;
   std::optional<std::string> question_ = "";  // the next one: for a piece from there on
+  std::string last_question_;
+  unsigned retries_left_ = 0;
   int64_t asked_ms_ = 0;
   int64_t ask_at_ms_ = 0;
   uint64_t keys_ = 0;  // that were installed

@@ -40,6 +40,7 @@ bool RebuildDriver::start_repair(std::string_view source, const std::vector<Merk
     return false;
   rebuild_.emplace(shard_, log_, ++last_id_, std::string(source), services_.keyspace);
   rebuild_->replace_only(buckets);
+  if (services_.keyspace.damaged()) rebuild_->wait_for_source();
   repair_ = Repair{group().term(), now + kRepairAlignTimeout, totals_.bytes};
   retry_at_ = now;
   log_warning("shard " + std::to_string(shard_) + ": repairing " + std::to_string(buckets.size()) + " buckets from " +
@@ -78,7 +79,9 @@ Result<> RebuildDriver::receive(std::string_view node, std::span<const std::stri
     const lmdb_store::Keyspace& keyspace = services_.keyspace;
     const bool readable =
         services_.protocol_version() >= kQuorumProtocol ? !keyspace.needs_salvage() : !keyspace.damaged();
-    return source_.answer(words, readable && services_.whole() && services_.replica.applied() > 0,
+    // Two damaged replicas must not wait for each other.
+    const bool busy = repair_ && keyspace.damaged() && words[3] == "ask-tree";
+    return source_.answer(words, readable && !busy && services_.whole() && services_.replica.applied() > 0,
                           {group().log(), writers.logs(), writers.settled(), services_.retired, group().term()}, now_ms,
                           *out);
   }
