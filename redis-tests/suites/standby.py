@@ -6,6 +6,7 @@ import time
 from backup_tools import (LIBRARY, PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, repeatedly, run_all,
                           write_randomly)
 from cluster import error_word, local
+from directories import copy_directory, restore_directory
 from harness import wait_for
 
 MARKERS = ["marker:%d" % n for n in range(24)]  # in every pair of a source shard and a target shard
@@ -91,6 +92,23 @@ def test_a_target_that_lost_its_last_writes_skips_nothing(context):
         wait_for(lambda: tool.process.poll() or target.call("EXISTS", "later").value, "the link reacts", PATIENCE_S)
         assert target.call("MGET", "lost", "later").plain() == [None, None]
         assert "lost writes" in tool.report()["error"]
+    with link(context, [source], [target]) as tool:
+        catch_up(tool, source, target)
+        assert_same(dump(target), dump(source))
+
+
+def test_a_source_that_went_back_to_an_older_copy_is_copied_again(context):
+    context.require_capstan()
+    source, target = context.server(), context.server()
+    with link(context, [source], [target]) as tool:
+        catch_up(tool, source, target)
+        source.terminate()
+        copy_directory(source)
+        source.start().call("SET", "undone", 1)
+        catch_up(tool, source, target)
+    source.kill()
+    restore_directory(source)
+    run_all(source.start(), [("SET", "new:%d" % number, 1) for number in range(300)])
     with link(context, [source], [target]) as tool:
         catch_up(tool, source, target)
         assert_same(dump(target), dump(source))

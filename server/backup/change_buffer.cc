@@ -62,4 +62,17 @@ bool ChangeBuffer::read(const Clock& reader, size_t bytes, Frame& frame) const {
   return true;
 }
 
+int64_t ChangeBuffer::newest_covered_ms(const Clock& reader) const {
+  const auto after = std::partition_point(chunks_.begin(), chunks_.end(), [&](const Chunk& each) {
+    return reader.covers(each.start) && reader != each.start;
+  });
+  if (after == chunks_.begin()) return 0;
+  int64_t newest_ms = 0;
+  Decoder in(std::prev(after)->transactions);
+  for (Transaction transaction; transaction.decode(in);) {
+    if (reader.covers(transaction.dot)) newest_ms = std::max(newest_ms, transaction.time_ms);
+  }
+  return newest_ms;
+}
+
 }  // namespace capstan::backup

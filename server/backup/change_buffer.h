@@ -24,6 +24,8 @@ class ChangeBuffer {
   // therefore sent even if the reader has them, and the frame exceeds `bytes` until it includes all of those.
   // Returns false if transactions are missing.
   bool read(const Clock& reader, size_t bytes, Frame& frame) const;
+  // The latest time among the last few transactions that `reader` covers; 0 if none is buffered.
+  int64_t newest_covered_ms(const Clock& reader) const;
 
  private:
   struct Chunk {

@@ -87,6 +87,9 @@ Result<Frame> ChangeFeed::read(const FeedCursor& cursor, SlotRange slots, int64_
   Frame frame;
   if (!buffer_.read(cursor.clock.empty() ? buffer_.end() : cursor.clock, kFrameTransactionBytes, frame))
     return gap(cursor.clock);
+  if (buffer_.newest_covered_ms(cursor.clock) > cursor.newest_ms) return gap(cursor.clock);
+  frame.next.newest_ms = std::max(
+      {cursor.newest_ms, frame.time_ms, keyspace_.last_stamp().ms(), buffer_.newest_covered_ms(frame.next.clock)});
   frame.next.snapshot = cursor.snapshot;
   if (!frame.caught_up) return frame;
   frame.time_ms = std::max(frame.time_ms, now_ms);

@@ -4,6 +4,7 @@ namespace capstan::backup {
 
 void FeedCursor::encode(Encoder& out) const {
   clock.encode(out);
+  out.signed_varint(newest_ms);
   out.u8(snapshot.has_value());
   if (!snapshot) return;
   out.u8(snapshot->database);
@@ -14,7 +15,7 @@ void FeedCursor::encode(Encoder& out) const {
 }
 
 FeedCursor FeedCursor::decode(Decoder& in) {
-  FeedCursor cursor{Clock::decode(in), std::nullopt};
+  FeedCursor cursor{Clock::decode(in), std::nullopt, in.signed_varint()};
   if (in.u8() != 0) {
     cursor.snapshot =
         SnapshotPosition{in.u8(), in.varint(), in.u8() != 0, std::string(in.bytes()), std::string(in.bytes())};

@@ -26,6 +26,8 @@ struct SnapshotPosition {
 struct FeedCursor {
   Clock clock;                               // the records that the reader has; empty: start at the present
   std::optional<SnapshotPosition> snapshot;  // nullopt: complete, or not wanted
+  // No record of `clock` is later. A source that went back to an older copy of its directory reuses record numbers.
+  int64_t newest_ms = 0;
 
   void encode(Encoder& out) const;
   static FeedCursor decode(Decoder& in);
