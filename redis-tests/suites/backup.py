@@ -251,6 +251,15 @@ def test_an_incomplete_shard_is_not_exported(context):
     assert error_word(server.call("RDB.CONSUMER", "k", "g", "c", 0)) == "READONLY"
 
 
+def test_the_log_names_a_key_whose_siblings_stop_an_export(context):
+    context.require_capstan()
+    server = context.server({"resolve": "* manual"})
+    token, _ = server.call("SIBLINGS", "cart\n1").plain()
+    run_all(server, [("RESOLVE", "cart\n1", "CONTEXT", token, value) for value in "ab"])
+    assert error_word(server.call("RDB.SCAN", 0)) == "CONFLICT"
+    assert 'cannot export the key "cart\\n1"' in server.log()
+
+
 def test_malformed_feed_commands(context):
     context.require_capstan()
     with context.server().connect() as client:

@@ -80,11 +80,12 @@ constexpr Difference kDifferences[] = {
     {"`READONLY`, `READWRITE`", "an error without a cluster", "OK; reads are LOCAL, except on the redirect port",
      "they choose a level here"},
     {"`CLUSTER MEET`, `ADDSLOTS`, `SETSLOT`, `FAILOVER`, `RESET`, …", "change the topology", "unknown subcommands",
-     "the configuration says which nodes there are, elections which of them leads"},
+     "`cluster join` and `CAPSTAN LEAVE` change the members, and elections choose the leaders"},
     {"`CLUSTER NODES`, `SHARDS`, `ROLE`, `INFO replication`", "a node is a master or a replica",
      "a node that leads any shard is a master, one that leads none a replica; offsets are indices of the shards' logs",
      "a node leads some shards and follows in others"},
-    {"`CLUSTER INFO`", "counts the messages of its gossip", "these fields are left out", "there is none"},
+    {"`CLUSTER INFO`", "counts the messages of its gossip", "these fields are left out",
+     "`INFO gossip` has the counters"},
     {"`SELECT` in a cluster", "an error", "the 16 databases", "they are part of every shard"},
     {"`HELLO` in a cluster", "`role` may be `replica`", "always `master`", "every node takes every command"},
     {"`io-threads`", "threads that only read and write sockets", "workers that do everything",
@@ -184,12 +185,14 @@ void write_group(std::string& page, const RedisGroup& group) {
 
 void write_commands(std::string& page) {
   line(page, "## Commands\n");
-  line(page, "Of the " + std::to_string(count_redis_commands(false)) + " commands of Redis " +
-                 std::string(kRedisVersion) + ", " + std::to_string(count_redis_commands(true)) +
-                 " are there, with all options: at every consistency level on a single node, at STRONG and, to read, "
-                 "LOCAL in a cluster. The others answer `ERR unknown command`. `since` is the version of Redis that "
-                 "brought the command, or `capstan` for ours. The arguments are written in the grammar of "
-                 "`server/table/syntax.h`.");
+  line(page,
+       "Of the " + std::to_string(count_redis_commands(false)) + " commands of Redis " + std::string(kRedisVersion) +
+           ", " + std::to_string(count_redis_commands(true)) +
+           " are there, with all options. [consistency.md](consistency.md) and [streams.md](streams.md) name those "
+           "that need STRONG in a cluster. The others answer `ERR unknown command`. `since` is the version of Redis "
+           "that "
+           "brought the command, or `capstan` for ours. The arguments are written in the grammar of "
+           "`server/table/syntax.h`.");
   for (const RedisGroup& group : kRedisGroups) write_group(page, group);
   write_group(page, {"sentinel",
                      "sentinel|config sentinel|flushconfig sentinel|info-cache sentinel|monitor sentinel|remove "

@@ -96,7 +96,7 @@ rdb::Input::Source RdbFile::downloader(RespSocket& socket, std::function<void()>
 void RdbFile::publish(const std::string& path) {
   check(std::fflush(file_.get()) == 0 && fsync(fileno(file_.get())) == 0, "write");
   check(std::rename(path_.c_str(), path.c_str()) == 0, "rename");
-  const int directory = open((path.substr(0, path.rfind('/') + 1) + ".").c_str(), O_RDONLY | O_CLOEXEC);
+  const int directory = ::open((path.substr(0, path.rfind('/') + 1) + ".").c_str(), O_RDONLY | O_CLOEXEC);
   const bool synced = directory >= 0 && fsync(directory) == 0;
   if (directory >= 0) close(directory);
   check(synced, "sync the directory of");

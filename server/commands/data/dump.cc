@@ -1,10 +1,13 @@
 // DUMP and RESTORE, and the RDB.* commands that SYNC, MIGRATE and capstan-admin import run on shards.
+#include <absl/strings/escaping.h>
+
 #include "server/commands/data/arguments.h"
 #include "server/commands/data/restored_value.h"
 #include "server/commands/data/scan_options.h"
 #include "server/commands/data/stream_arguments.h"
 #include "server/commands/data/value_dump.h"
 #include "server/commands/data/version_text.h"
+#include "server/process/log.h"
 #include "server/rdb/output.h"
 
 namespace capstan {
@@ -94,6 +97,17 @@ std::optional<uint64_t> dump_cursor(Call& call, std::string_view text) {
   return std::nullopt;
 }
 
+// The CONFLICT error does not name the key, and the client of an export has not chosen it.
+Lookup export_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, size_t max_bytes, std::string& out) {
+  const bool refused = evaluation.conflicts().refused();
+  const Lookup lookup = dump_value(evaluation, key, cursor, max_bytes, out);
+  if (!refused && evaluation.conflicts().refused()) {
+    log_warning("cannot export the key \"" + absl::CHexEscape(std::string(key.name.substr(0, 200))) +
+                "\" of database " + std::to_string(key.database) + ": resolve its siblings first");
+  }
+  return lookup;
+}
+
 // Replies the next cursor, the version, the expiry time and the bytes; or null.
 Outcome rdb_read(Call& call) {
   const bool whole = same_word(call.args[2], "all");
@@ -102,7 +116,7 @@ Outcome rdb_read(Call& call) {
   call.eval().without_use();
   const KeyRef key = call.key(1);
   std::string bytes;
-  const Lookup lookup = dump_value(call.eval(), key, *cursor, whole ? SIZE_MAX : kDumpPieceBytes, bytes);
+  const Lookup lookup = export_value(call.eval(), key, *cursor, whole ? SIZE_MAX : kDumpPieceBytes, bytes);
   if (lookup != Lookup::kFound) return reply_string(call, {lookup, {}});
   call.reply().array(4);
   call.reply().bulk(std::to_string(*cursor));
@@ -117,7 +131,7 @@ bool dump_small_key(Evaluation& evaluation, const KeyRef& key, std::string& out)
   if (out.size() >= kDumpPieceBytes) return false;
   std::string value;
   uint64_t cursor = 0;
-  if (dump_value(evaluation, key, cursor, kDumpPieceBytes / 16, value) != Lookup::kFound || cursor != 0) return false;
+  if (export_value(evaluation, key, cursor, kDumpPieceBytes / 16, value) != Lookup::kFound || cursor != 0) return false;
   rdb::Output(out).key(key.name, evaluation.expire_at_ms(key), value);
   return true;
 }
