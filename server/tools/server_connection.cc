@@ -64,8 +64,11 @@ Json ServerConnection::call(const std::vector<std::string>& command) {
     throw ConnectionError(address_ + ": " + (timed_out ? "no reply in time" : context_->errstr));
   }
   const auto& reply = *static_cast<const redisReply*>(owned.get());
-  if (reply.type == REDIS_REPLY_ERROR) throw ReplyError(std::string(reply.str, reply.len));
-  return reply_to_json(reply);
+  if (reply.type != REDIS_REPLY_ERROR) return reply_to_json(reply);
+  const std::string error(reply.str, reply.len);
+  // Source and target have separate credentials.
+  throw ReplyError(error.starts_with("NOAUTH") || error.starts_with("WRONGPASS") ? error + " (" + address_ + ")"
+                                                                                 : error);
 }
 
 Json ServerConnection::call_for_rows(const std::vector<std::string>& command) {
