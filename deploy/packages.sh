@@ -3,16 +3,12 @@
 
 # Every Debian package the project needs. To build and to talk to a server:
 build_packages=(g++ cmake ninja-build pkg-config ccache python3 libevent-dev liblmdb-dev libxxhash-dev libspdlog-dev
-  liblua5.1-0-dev lua-cjson-dev lua-bitop-dev liblzf-dev
-  libcurl4-openssl-dev libpugixml-dev libzstd-dev
-  libfmt-dev libboost-test-dev libhiredis-dev libabsl-dev libjemalloc-dev libssl-dev nlohmann-json3-dev
-  libcli11-dev redis-tools mold)
+  libfmt-dev libboost-test-dev libhiredis-dev libabsl-dev libjemalloc-dev libssl-dev nlohmann-json3-dev libcli11-dev
+  liblua5.1-0-dev lua-cjson-dev lua-bitop-dev liblzf-dev libcurl4-openssl-dev libpugixml-dev libzstd-dev redis-tools mold)
 # To test and to compare (nodejs and npm besides, unless `node` and `npm` are there already):
-test_packages=(btrfs-progs xfsprogs
-  redis-server python3-redis clang libclang-rt-dev clang-format clang-tidy iproute2 openssl flake8 mypy
-  python3-celery python3-rq ruby-sidekiq
-  shellcheck python3-pytest python3-pytest-xdist python3-pytest-timeout)
-test_packages+=(curl prometheus openapi-specification python3-jsonschema python3-yaml)
+test_packages=(redis-server python3-redis clang libclang-rt-dev clang-format clang-tidy iproute2 openssl flake8 mypy
+  shellcheck python3-pytest python3-pytest-xdist python3-pytest-timeout python3-celery python3-rq ruby-sidekiq
+  btrfs-progs xfsprogs curl prometheus openapi-specification python3-jsonschema python3-yaml)
 
 as_root() {
   if ((EUID == 0)); then "$@"; else sudo "$@"; fi
@@ -33,7 +29,7 @@ has_header() { printf '#if !__has_include(<%s>)\n#error\n#endif\n' "$1" | "${CXX
 # Succeeds if a package is optional, or if its contents are present, however they were installed.
 can_do_without() {  # package
   case $1 in
-    ccache | mold | iproute2 | libclang-rt-dev | etcd-* | chromium* | python3-selenium) ;;
+    ccache | mold | iproute2 | libclang-rt-dev | etcd-* | chromium* | python3-selenium | btrfs-progs | xfsprogs) ;;
     g++) has_program "${CXX:-c++}" ;;
     openapi-specification) [[ -d /usr/share/$1 ]] ;;
     ninja-build) has_program ninja ;;
