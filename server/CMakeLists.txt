@@ -66,7 +66,10 @@ capstan_batch(capstan-server sorted_set_algebra commands/data/sorted_set_combina
 
 # Configuration, reports and administration are on no hot path, and compile faster with less optimisation.
 add_library(capstan-server-admin OBJECT)
-target_compile_options(capstan-server-admin PRIVATE $<$<CONFIG:Release>:-O1> $<$<BOOL:${CAPSTAN_SANITIZE}>:-O0>)
+target_compile_options(capstan-server-admin PRIVATE $<$<CONFIG:Release>:-O1>)
+if(CAPSTAN_SANITIZE)
+  target_compile_options(capstan-server-admin PRIVATE -O0)
+endif()
 capstan_batch(capstan-server-admin info table/command_info.cc admin/compatibility.cc config/config.cc
     client/connection_info.cc config/descriptor_limit.cc admin/info_cluster.cc admin/info_process.cc
     admin/info_sections.cc admin/info_storage.cc process/machine_memory.cc process/memory_use.cc admin/node_report.cc
