@@ -147,8 +147,7 @@ foreach(folder base resp consensus quorum lmdb-store cluster server bench redis-
     add_subdirectory(${folder})
   endif()
 endforeach()
-foreach(library consensus consensus-testing quorum quorum-testing lmdb-store lmdb-store-testing cluster server
-                server-admin)
+foreach(library consensus consensus-testing quorum quorum-testing lmdb-store lmdb-store-testing cluster server)
   if(TARGET capstan-${library})
     target_precompile_headers(capstan-${library} REUSE_FROM precompiled)
   endif()

@@ -69,6 +69,9 @@ add_library(capstan-server-admin OBJECT)
 target_compile_options(capstan-server-admin PRIVATE $<$<CONFIG:Release>:-O1>)
 if(CAPSTAN_SANITIZE)
   target_compile_options(capstan-server-admin PRIVATE -O0)
+  target_precompile_headers(capstan-server-admin PRIVATE ${THIRD_PARTY_HEADERS})
+else()
+  target_precompile_headers(capstan-server-admin REUSE_FROM precompiled)
 endif()
 capstan_batch(capstan-server-admin info table/command_info.cc admin/compatibility.cc config/config.cc
     client/connection_info.cc config/descriptor_limit.cc admin/info_cluster.cc admin/info_process.cc

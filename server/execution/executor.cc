@@ -80,7 +80,8 @@ void Executor::submit_to(std::string_view node, std::unique_ptr<Task> task) {
   const bool here = !shard.clustered() || node == host_.nodes().me;
   task->pinned = !here || !shard.serves(Level::kLocal);
   const std::optional<unsigned> peer = here ? std::nullopt : host_.find_node(node);
-  peer&& host_.peers.connected(*peer) ? forwarder_.send(std::move(task), *peer) : submit(std::move(task));
+  if (peer && host_.peers.connected(*peer)) return forwarder_.send(std::move(task), *peer);
+  submit(std::move(task));
 }
 
 Outcome Executor::try_now(Task& task, resp::OutputBuffer& out) {
