@@ -139,6 +139,9 @@ function(capstan_tests library)
     # Each x_test.cc holds exactly one BOOST_AUTO_TEST_SUITE(x_test).
     add_test(NAME ${folder}/${suite} COMMAND ${target} --run_test=${suite} --log_level=test_suite --color_output=no)
     set_tests_properties(${folder}/${suite} PROPERTIES DISABLED ${left_out})
+    if(suite MATCHES simulation)  # the longest tests start first, so that no core idles at the end
+      set_tests_properties(${folder}/${suite} PROPERTIES COST 1000)
+    endif()
   endforeach()
 endfunction()
 
