@@ -42,7 +42,7 @@ class FeedClient {
 
 struct ReadOptions {
   int buffer_mb = 256;    // for all shards together
-  int load_percent = 10;  // of one server thread, for snapshots
+  int load_percent = 3;  // of one server thread, for snapshots
 
   void pause_after(const Frame& frame) const;
 };
