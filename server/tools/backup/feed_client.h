@@ -41,7 +41,7 @@ class FeedClient {
 };
 
 struct ReadOptions {
-  int buffer_mb = 256;    // for all shards together
+  int buffer_mb = 256;   // for all shards together
   int load_percent = 3;  // of one server thread, for snapshots
 
   void pause_after(const Frame& frame) const;
