@@ -25,6 +25,7 @@ import statistics
 import sys
 import time
 
+import peers
 import redis_benchmark
 import servers
 import svg
@@ -230,7 +231,7 @@ def report(versions, small, large, whole, options):
     (options.out / "collections-others.svg").write_text(svg.bars(
         "GETs of others while a command runs: p99", "ms", [r["test"] for r in whole],
         {label: [r["servers"][label]["p99_ms"] for r in whole] for label in ("redis", "capstan")}))
-    text = ["# Collections beside Redis", "",
+    text = [f"# Collections beside {options.peer.name}", "",
             f"{versions}; {servers.machine()}. Durability everysec, one I/O thread, {redis_benchmark.CLIENTS} clients, "
             f"{redis_benchmark.VALUE_BYTES}-byte values; medians of {options.rounds} rounds in alternation. Columns: Redis / "
             f"Capstan; a ratio is Capstan's figure by Redis'. The aim: {AIMS[1]:.1f} × Redis' throughput at P 1, {AIMS[16]} × at "
@@ -244,24 +245,28 @@ def report(versions, small, large, whole, options):
     (options.out / "collections.json").write_text(json.dumps(everything, indent=1))
 
 
-def main():
+def parse():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=1.5, help="that one test takes on the fastest server")
     parser.add_argument("-n", "--requests", type=int, help="per test, instead of --seconds")
     parser.add_argument("--size", type=int, default=1_000_000, help="of the large collections")
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
-    options = parser.parse_args()
-    options.out.mkdir(parents=True, exist_ok=True)
-    contestants = [servers.redis("everysec"), servers.capstan("everysec", "--io-threads", "1")]
-    versions = f"redis-server {contestants[0].info('redis_version')}, capstan-server {contestants[1].info('capstan_version')}"
+    return peers.parse_args(parser)
+
+
+def main(options):
+    contestants = [servers.redis(options.peer, "everysec"), servers.capstan("everysec", "--io-threads", "1")]
+    versions = f"{options.peer.name}, capstan-server {contestants[1].info('capstan_version')}"
     small = [measure(contestants, test, pipeline, options) for test in TESTS for pipeline in (1, 16)]
     large = list(measure_large(contestants, options))
     whole = [measure_whole(contestants, test, options) for test in WHOLE]
+    for server in contestants:
+        server.discard()
     report(versions, small, large, whole, options)
     print((options.out / "collections.md").read_text())
     return 1 if any(m["errors"] for r in small + large for m in r["servers"].values()) else 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(peers.run_each(main, parse()))

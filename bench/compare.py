@@ -21,10 +21,10 @@ error reply.
 import argparse
 import hashlib
 import json
-import os
 import pathlib
 import sys
 
+import peers
 import redis_benchmark
 import servers
 import svg
@@ -77,7 +77,7 @@ def measure(contestants, test, pipeline, options):
 
 def contest(durability, options):
     """All tests at one durability: a list of measure()'s results, and the memory of each server at the end."""
-    contestants = [servers.redis(durability), servers.capstan(durability, "--io-threads", "1", label="capstan 1")]
+    contestants = [servers.redis(options.peer, durability), servers.capstan(durability, "--io-threads", "1", label="capstan 1")]
     if options.default_threads > 1:
         contestants.append(servers.capstan(durability, label="capstan"))
     results = []
@@ -148,7 +148,7 @@ def head(versions, options):
 
 
 def report(versions, everything, memories, options):
-    text = ["# Capstan beside Redis", "", head(versions, options), ""]
+    text = [f"# Capstan beside {options.peer.name}", "", head(versions, options), ""]
     for durability in options.durabilities:
         for pipeline in options.pipelines:
             chosen = [r for r in everything if r["durability"] == durability and r["pipeline"] == pipeline]
@@ -178,7 +178,7 @@ def parse():
     parser.add_argument("--durabilities", default=",".join(DURABILITIES))
     parser.add_argument("--pipelines", default="1,16")
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
-    options = parser.parse_args()
+    options = peers.parse_args(parser)
     options.tests = list(TESTS) if options.tests == "all" else options.tests.split(",")
     options.durabilities = options.durabilities.split(",")
     options.pipelines = [int(p) for p in options.pipelines.split(",")]
@@ -188,11 +188,9 @@ def parse():
     return options
 
 
-def main():
-    options = parse()
-    os.makedirs(options.out, exist_ok=True)
-    probes = [servers.redis("none"), servers.capstan("none")]
-    versions = f"redis-server {probes[0].info('redis_version')}, capstan-server {probes[1].info('capstan_version')}"
+def main(options):
+    probes = [servers.redis(options.peer, "none"), servers.capstan("none")]
+    versions = f"{options.peer.name}, capstan-server {probes[1].info('capstan_version')}"
     options.default_threads = int(probes[1].command("CONFIG", "GET", "io-threads")[1])
     for probe in probes:
         probe.discard()
@@ -206,4 +204,4 @@ def main():
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(peers.run_each(main, parse()))

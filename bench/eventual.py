@@ -8,24 +8,33 @@ Writes eventual.md and eventual.json into --out.
 """
 import os
 
+import comparison
 import levels
+import peers
 import servers
+from comparison import Load, Row
 
 
 def main() -> None:
-    parser = levels.argument_parser(__doc__)
+    parser = comparison.argument_parser(__doc__)
     parser.add_argument("--baseline", metavar="BINARY", help="a capstan-server to compare STRONG commands with")
-    options = parser.parse_args()
+    options = peers.parse_args(parser)
     if options.baseline and not os.access(options.baseline, os.X_OK):
         parser.error(f"{options.baseline} is not an executable")
-    redis = levels.loaded(servers.redis_replicated("everysec", 2), options)
-    capstan = levels.loaded(servers.capstan_cluster(3), options)
+    others = comparison.replicated_peers(options)
+    capstan = comparison.loaded(servers.capstan_cluster(3), options)
     rows = []
     if options.baseline:  # first, while both clusters have the same history
         group = servers.capstan_cluster(3, label="baseline", binary=os.path.abspath(options.baseline))
-        baseline = levels.Side("baseline", levels.loaded(group, options), ("consistency", "strong"))
-        rows = [levels.Row(command, levels.at_level(capstan, "strong"), baseline, 0.9) for command in ("SET", "GET")]
-    levels.compare("eventual", rows + levels.eventual_rows(capstan, redis), options)
+        baseline = comparison.Side("baseline", comparison.loaded(group, options), {"consistency": "strong"})
+        rows = [Row(Load(command, pipeline), comparison.at_level(capstan, "strong"), [baseline], 0.9)
+                for command in ("SET", "GET") for pipeline in options.pipelines]
+    for pipeline in options.pipelines:
+        rows += levels.eventual_rows(capstan, others, pipeline)
+    report = comparison.Report("eventual", options, comparison.describe_pairs(options))
+    for row in rows:
+        report.compare("EVENTUAL on three nodes", row)
+    print(report)
 
 
 if __name__ == "__main__":

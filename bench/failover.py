@@ -13,7 +13,7 @@ A rolling restart stops each node with SIGTERM, starts it again, and goes on whe
 time without an acknowledgement for a client of a node that stays up, and what errors these clients got.
 
 The aim: after SIGKILL a median of at most the lease (75 ms) + 50 ms, with lease-reads no 50 ms; after a silent cut 400
-ms; no pause above 100 ms in rolling restarts, and nothing but retryable errors.
+ms; after SIGSTOP 500 ms; no pause above 100 ms in rolling restarts, and nothing but retryable errors.
 
 Writes failover.md and failover.json into --out.
 """
@@ -185,7 +185,7 @@ def main():
     os.makedirs(options.out, exist_ok=True)
     lost = [lost_leaders("killed", "kill", LEASE_MS + 50, (), options),
             lost_leaders("killed (lease-reads no)", "kill", 50, {"lease-reads": "no"}, options),
-            lost_leaders("stopped", "stop", None, (), options),
+            lost_leaders("stopped", "stop", 500, (), options),
             lost_leaders("cut off silently", "cut", 400, (), options)]
     report(lost, rolling_restarts(options), options)
     print((options.out / "failover.md").read_text())

@@ -22,9 +22,11 @@ namespace {
 constexpr const char* kUsage = R"(usage: capstan-bench [options]
 
   --host H, --port N     the server (127.0.0.1, 6379)
-  --workload W           set | get | incr | mixed (set)
+  --workload W           set | get | incr | mixed | hset | lpush (set); hset uses the keys as fields of one hash,
+                         and lpush extends one list
   --load                 SET every key once, in order, and stop
   --keys K               how many keys (100000), named <prefix><12 digits>
+  --zipfian              draw keys from YCSB's Zipfian distribution instead of uniformly
   --key-prefix P         (key:; counter: for incr)
   --value-size B         bytes per value (64)
   --get-percent G        share of GETs in mixed (50)
@@ -74,6 +76,7 @@ void set_option(Options& options, const std::string& name, const char* value) {
   if (name == "workload") options.workload = value;
   if (name == "load") options.load = true;
   if (name == "keys") workload.keys = get(1, 999'999'999'999);
+  if (name == "zipfian") workload.zipfian = true;
   if (name == "key-prefix") options.key_prefix = value;
   if (name == "value-size") workload.value_bytes = get(0, 512'000'000);
   if (name == "get-percent") workload.get_percent = static_cast<uint32_t>(get(0, 100));
@@ -93,7 +96,7 @@ Options parse(int argc, char** argv) {
   for (const char* name : {"host", "port", "workload", "keys", "key-prefix", "value-size", "get-percent", "clients",
                            "pipeline", "wait-replicas", "threads", "seconds", "requests", "seed", "csv"})
     known.push_back({name, required_argument, nullptr, 'o'});
-  for (const char* name : {"load", "json", "help"}) known.push_back({name, no_argument, nullptr, 'o'});
+  for (const char* name : {"load", "zipfian", "json", "help"}) known.push_back({name, no_argument, nullptr, 'o'});
   known.push_back({nullptr, 0, nullptr, 0});
   Options options;
   int index = 0;
@@ -108,9 +111,9 @@ Options parse(int argc, char** argv) {
   }
   if (optind < argc) fail(std::string("unexpected argument: ") + argv[optind]);
   WorkloadOptions& workload = options.driver.workload;
-  const std::vector<std::string> names = {"set", "get", "incr", "mixed"};
+  const std::vector<std::string> names = {"set", "get", "incr", "mixed", "hset", "lpush"};
   auto named = std::find(names.begin(), names.end(), options.workload);
-  if (named == names.end()) fail("--workload " + options.workload + ": not one of set, get, incr, mixed");
+  if (named == names.end()) fail("--workload " + options.workload + ": not one of set, get, incr, mixed, hset, lpush");
   workload.operation = options.load ? Operation::kSet : static_cast<Operation>(named - names.begin());
   workload.sequential = options.load;
   if (options.load) options.workload = "load", options.requests = workload.keys;

@@ -18,6 +18,7 @@ import pathlib
 import random
 import sys
 
+import peers
 import servers
 import svg
 
@@ -87,9 +88,9 @@ def report(results, options):
     start = capstan["start after kill -9"]
     aims = verdicts(redis, capstan, "RSS") + verdicts(redis, capstan, "anonymous")
     aims.append(("start after kill -9 in under 3 s", f"{start:.2f} s", start < 3))
-    text = ["# Memory and start-up beside Redis", "",
+    text = [f"# Memory and start-up beside {options.peer.name}", "",
             f"{options.keys:,} keys with values of {options.value_size} bytes, durability everysec; {servers.machine()}.", "",
-            "| | Redis | Capstan |", "|---|---:|---:|"]
+            f"| | {options.peer.name} | Capstan |", "|---|---:|---:|"]
     for name, value in redis.items():
         cells = [f"{v[name]:.2f}" if isinstance(value, float) else v[name] or "nothing" for v in (redis, capstan)]
         unit = "" if not isinstance(value, float) else ", s" if name.startswith("start") else ", MiB"
@@ -105,14 +106,16 @@ def report(results, options):
         {label: [figures[f"RSS {moment}"] for moment in moments] for label, figures in results.items()}))
 
 
-def main():
+def parse():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--keys", type=int, default=1_000_000)
     parser.add_argument("--value-size", type=int, default=64)
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
-    options = parser.parse_args()
-    options.out.mkdir(parents=True, exist_ok=True)
-    results = {"redis": measure(lambda: servers.redis("everysec"), options),
+    return peers.parse_args(parser)
+
+
+def main(options):
+    results = {"redis": measure(lambda: servers.redis(options.peer, "everysec"), options),
                "capstan": measure(lambda: servers.capstan("everysec"), options)}
     report(results, options)
     print((options.out / "memory.md").read_text())
@@ -120,4 +123,4 @@ def main():
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(peers.run_each(main, parse()))

@@ -7,6 +7,7 @@ import pathlib
 import subprocess
 import time
 
+import peers
 import servers
 
 
@@ -21,13 +22,16 @@ def run_admin(server: servers.Server, *arguments: str) -> tuple[float, float]:
     return time.monotonic() - start, usage.ru_maxrss / 1024
 
 
-def main() -> None:
+def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--keys", type=int, default=1_000_000)
     parser.add_argument("--value-bytes", type=int, default=100)
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
-    options = parser.parse_args()
-    redis = servers.redis("none", "--enable-debug-command", "yes")
+    return peers.parse_args(parser)
+
+
+def main(options: argparse.Namespace) -> None:
+    redis = servers.redis(options.peer, "none", "--enable-debug-command", "yes")
     redis.command("DEBUG", "POPULATE", options.keys, "key", options.value_bytes)
     redis.command("SAVE")
     redis.stop()
@@ -35,16 +39,17 @@ def main() -> None:
     redis.stop()
     capstan = servers.capstan("everysec")
     lines = [f"{servers.machine()}; {options.keys:,} strings of {options.value_bytes} bytes.", ""]
-    lines += ["| | seconds | ratio | tool's RSS, MiB |", "|---|---:|---:|---:|", f"| Redis loads | {load_s:.2f} | | |"]
+    lines += ["| | seconds | ratio | tool's RSS, MiB |", "|---|---:|---:|---:|"]
+    lines.append(f"| {options.peer.name} loads | {load_s:.2f} | | |")
     for action in ("import", "export"):
         seconds, memory = run_admin(capstan, action, str(redis.directory / "dump.rdb"))
         lines.append(f"| {action} | {seconds:.2f} | {seconds / load_s:.1f} | {memory:.0f} |")
     if capstan.command("DBSIZE") != options.keys:
         raise SystemExit("keys are missing after the import")
-    options.out.mkdir(parents=True, exist_ok=True)
+    capstan.discard()
     (options.out / "migration.md").write_text("\n".join(lines) + "\n")
     print("\n".join(lines))
 
 
 if __name__ == "__main__":
-    main()
+    peers.run_each(main, parse())

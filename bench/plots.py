@@ -8,14 +8,13 @@ import matplotlib
 from matplotlib.figure import Figure
 
 DOCS = pathlib.Path(__file__).resolve().parent.parent / "docs"
-CAPSTAN = {"Capstan": "#1f5f9f"}
-FOLLOWER = {"Capstan through a follower": "#8fb8de"}
-REDIS = {"Redis": "#d9822b"}
+PAIR = {"Capstan": "#1f5f9f", "the fastest peer": "#d9822b"}
+LEVELS = {"STRONG": "#1f5f9f", "EVENTUAL": "#5a8fc2", "LOCAL": "#a5c6e5"}
 
 
 @dataclasses.dataclass
 class Plot:
-    """A bar chart of the column "thousand/s" in the table under a heading."""
+    """A bar chart of the column "thousand/s" in the first table under a heading."""
 
     name: str
     heading: str
@@ -24,14 +23,16 @@ class Plot:
 
 
 PLOTS = [
-    Plot("strong", "STRONG, pipeline 1", "{command}, clients: {clients}", CAPSTAN | FOLLOWER | REDIS),
-    Plot("one-node", "One node, pipeline 16", "{command}", CAPSTAN | REDIS),
+    Plot("one-node", "One node", "{command}, P {P}", PAIR),
+    Plot("three-nodes", "Three nodes", "{command}, P {P}", PAIR),
+    Plot("mixed", "Mixed workloads", "{workload}, P {P}", LEVELS),
 ]
 
 
 def table(page: str, heading: str) -> list[dict[str, str]]:
     section = page.partition(f"# {heading}\n")[2].partition("\n#")[0]
-    rows = [[cell.strip() for cell in line.split("|")[1:-1]] for line in section.splitlines() if line.startswith("|")]
+    lines = section[section.find("\n|"):].partition("\n\n")[0].splitlines()
+    rows = [[cell.strip(" *") for cell in line.split("|")[1:-1]] for line in lines if line.startswith("|")]
     if not rows:
         raise SystemExit(f'performance.md has no table under "{heading}"')
     return [dict(zip(rows[0], row)) for row in rows[2:]]

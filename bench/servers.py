@@ -221,8 +221,8 @@ class Server(Process):
         return "?"
 
 
-def redis(durability, *arguments, **options):
-    return Server("redis", "redis-server", REDIS_DURABILITY[durability] + list(arguments), **options)
+def redis(peer, durability, *arguments, **options):
+    return Server("redis", peer.binary, REDIS_DURABILITY[durability] + list(arguments), **options)
 
 
 def capstan(durability, *arguments, label="capstan", **options):
@@ -243,12 +243,12 @@ class Group:
             member.discard()
 
 
-def redis_replicated(durability, replicas, label="redis"):
+def redis_replicated(peer, durability, replicas):
     """A master, at the front, with so many replicas that are in step."""
-    master = redis(durability)
-    group = Group(label, [master])
+    master = redis(peer, durability)
+    group = Group(peer.name, [master])
     for _ in range(replicas):
-        group.members.append(redis(durability, "--replicaof", "127.0.0.1", str(master.port)))
+        group.members.append(redis(peer, durability, "--replicaof", "127.0.0.1", str(master.port)))
     wait_until(lambda: all(r.info("master_link_status") == "up" for r in group.members[1:]), 60, "the replicas are in step")
     return group
 

@@ -8,6 +8,7 @@ import pathlib
 import sys
 from typing import Any
 
+import peers
 import redis_benchmark
 import servers
 
@@ -62,23 +63,28 @@ def speed_rows(contestants: list[servers.Server], test: str, pipeline: int, opti
     ]
 
 
-def main() -> None:
+def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("-n", "--requests", type=int, default=25_000, help="per round without pipelining")
     parser.add_argument("--entries", type=int, default=1_000_000, help="of the stream whose memory is measured")
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
-    options = parser.parse_args()
-    contestants = [servers.redis("everysec"), servers.capstan("everysec", "--io-threads", "1")]
+    return peers.parse_args(parser)
+
+
+def main(options: argparse.Namespace) -> None:
+    contestants = [servers.redis(options.peer, "everysec"), servers.capstan("everysec", "--io-threads", "1")]
     lines = [f"{servers.machine()}; medians of {options.rounds} rounds.", ""]
-    lines += ["| | Redis | Capstan | ratio |", "|---|---:|---:|---:|", *memory_rows(contestants, options.entries)]
+    lines += [f"| | {options.peer.name} | Capstan | ratio |", "|---|---:|---:|---:|"]
+    lines += memory_rows(contestants, options.entries)
     for test in TESTS:
         for pipeline in (1, 16):
             lines += speed_rows(contestants, test, pipeline, options)
-    options.out.mkdir(parents=True, exist_ok=True)
+    for server in contestants:
+        server.discard()
     (options.out / "streams.md").write_text("\n".join(lines) + "\n")
     print("\n".join(lines))
 
 
 if __name__ == "__main__":
-    main()
+    peers.run_each(main, parse())

@@ -10,8 +10,6 @@ medians over the rounds. Everything runs on this one machine, which three nodes 
 
 etcd answers `etcdctl check perf`, its own load of 1,000 clients, which offers at most 15,000 writes per second.
 
-Growth: SET with 50 clients and a pipeline of 16 with more shards, and with more nodes.
-
 Who does more in the same time uses more of the machine, which shows in the slowest commands: 20 clients of Capstan's get
 about what 50 of Redis' do.
 
@@ -30,6 +28,7 @@ import statistics
 import subprocess
 import sys
 
+import peers
 import servers
 
 KEYS, VALUE_BYTES = 100_000, 64
@@ -60,7 +59,7 @@ def terms(group):
 
 def beside_redis(options):
     """A list of results, one for each operation, number of clients and pipeline."""
-    redis = servers.redis_replicated("always", 2)
+    redis = servers.redis_replicated(options.peer, "always", 2)
     capstan = servers.capstan_cluster(3)
     try:
         follower = next(member for member in capstan.members if member is not capstan.front)
@@ -124,11 +123,11 @@ def etcd_cluster():
     cluster = ",".join(f"{name}=http://127.0.0.1:{peer}" for name, _, peer in ports)
     members = []
     for name, client, peer in ports:
-        ours, peers = f"http://127.0.0.1:{client}", f"http://127.0.0.1:{peer}"
+        ours, cluster_url = f"http://127.0.0.1:{client}", f"http://127.0.0.1:{peer}"
         members.append(servers.Process(name, [
             "etcd", "--name", name, "--data-dir", "data", "--log-level", "error", "--initial-cluster", cluster,
             "--listen-client-urls", ours, "--advertise-client-urls", ours,
-            "--listen-peer-urls", peers, "--initial-advertise-peer-urls", peers]))
+            "--listen-peer-urls", cluster_url, "--initial-advertise-peer-urls", cluster_url]))
     endpoints = ",".join(f"http://127.0.0.1:{client}" for _, client, _ in ports)
     group = servers.Group("etcd", members)
     servers.wait_until(lambda: etcdctl(endpoints, "endpoint", "health").returncode == 0, 60, "etcd is healthy")
@@ -138,25 +137,6 @@ def etcd_cluster():
 def etcdctl(endpoints, *words):
     return subprocess.run(["etcdctl", "--endpoints", endpoints, *words], env={**os.environ, "ETCDCTL_API": "3"},
                           stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=300)
-
-
-# ---- growth
-
-
-def growth(options):
-    """SETs per second by (nodes, shards)."""
-    found = []
-    for nodes, shards in [(3, count) for count in options.shards] + [(count, 1) for count in options.nodes if count != 3]:
-        group = servers.capstan_cluster(nodes, "--shards", str(shards))
-        try:
-            servers.load(group.front, KEYS, VALUE_BYTES)
-            contestant = Contestant("capstan", group)
-            runs = [contestant.measure("set", 50, 16, options.seconds) for _ in range(options.rounds)]
-        finally:
-            group.discard()
-        found.append({"nodes": nodes, "shards": shards, **{name: statistics.median(r[name] for r in runs) for name in FIGURES}})
-        print(f"{nodes} nodes, {shards} shards: {found[-1]['per_second']:,.0f}/s", file=sys.stderr)
-    return found
 
 
 # ---- the report
@@ -206,8 +186,8 @@ def table(results, etcd_runs):
     return lines
 
 
-def report(versions, results, calm, etcd_runs, grown, options):
-    text = ["# Three nodes beside Redis with WAIT, and etcd", "",
+def report(versions, results, calm, etcd_runs, options):
+    text = [f"# Three nodes beside {options.peer.name} with WAIT, and etcd", "",
             f"{versions}; {servers.machine()}. capstan-bench, {KEYS:,} random keys, {VALUE_BYTES}-byte values; medians of "
             f"{options.rounds} rounds of {options.seconds} s in alternation. Figures: Redis with two replicas, appendfsync "
             "always and WAIT 1 0 after each batch of writes / Capstan's leader / Capstan through a follower. CPU: of all "
@@ -217,13 +197,9 @@ def report(versions, results, calm, etcd_runs, grown, options):
     if etcd_runs:
         text += ["", "## etcd", "", "`etcdctl check perf --load xl`, three nodes: " + "; ".join(
             f"{run['per_second']:,} writes/s ({run['cpu_us']:.0f} µs CPU each, slowest {run['slowest_s']} s)" for run in etcd_runs) + "."]
-    if grown:
-        text += ["", "## Growth: SET, 50 clients, P 16", "", "| nodes | shards | thousand/s | p99 ms | CPU µs |", "|---:|---:|---:|---:|---:|"]
-        text += [f"| {g['nodes']} | {g['shards']} | {g['per_second'] / 1000:.1f} | {g['p99_us'] / 1000:.2f} | {g['cpu_us']:.1f} |"
-                 for g in grown]
     (options.out / "strong.md").write_text("\n".join(text) + "\n")
     (options.out / "strong.json").write_text(json.dumps(
-        {"versions": versions, "results": results, "no_election": calm, "etcd": etcd_runs, "growth": grown}, indent=1))
+        {"versions": versions, "results": results, "no_election": calm, "etcd": etcd_runs}, indent=1))
 
 
 def parse():
@@ -237,10 +213,8 @@ def parse():
     parser.add_argument("--clients", type=numbers, default=[1, 20, 50, 500])
     parser.add_argument("--pipelines", type=numbers, default=[1, 16])
     parser.add_argument("--etcd", type=int, default=3, help="runs of etcdctl check perf; 0: none")
-    parser.add_argument("--shards", type=numbers, default=[1, 4, 16, 64])
-    parser.add_argument("--nodes", type=numbers, default=[3, 5])
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
-    options = parser.parse_args()
+    options = peers.parse_args(parser)
     options.operations = options.operations.split(",")
     return options
 
@@ -253,19 +227,16 @@ def version_of(words, pattern):
     return (re.search(pattern, done.stdout + done.stderr) or ["?", "?"])[1]
 
 
-def main():
-    options = parse()
-    os.makedirs(options.out, exist_ok=True)
-    versions = (f"redis-server {version_of(['redis-server', '--version'], r'v=([0-9.]+)')}, capstan-server "
+def main(options):
+    versions = (f"{options.peer.name}, capstan-server "
                 f"{version_of([servers.CAPSTAN, '--version'], r'([0-9][0-9.]*)')}, etcd "
                 f"{version_of(['etcd', '--version'], r'Version: ([0-9.]+)')}")
     results, calm = beside_redis(options)
     etcd_runs = etcd(options)
-    grown = growth(options)
-    report(versions, results, calm, etcd_runs, grown, options)
+    report(versions, results, calm, etcd_runs, options)
     print((options.out / "strong.md").read_text())
     return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(peers.run_each(main, parse()))

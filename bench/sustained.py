@@ -14,18 +14,20 @@ in a unit that a machine whose speed changes does not change: worst / best is sh
 group where this process may make one (it counts the page cache too), else by RLIMIT_DATA; the report says which. There
 must be no error and no growth.
 
-The aim: the worst 10 s not under half of the best, p99.9 under 20 ms, in all 1.5 × Redis. Writes sustained.md,
+The aim: the worst 10 s not under 0.6 of the best, p99.9 under 20 ms, in all 1.5 × Redis. Writes sustained.md,
 sustained.json, sustained.csv and two SVGs into --out (sustained-limited.* with --memory-fraction); exit status 1 if a
 command failed.
 """
 import argparse
 import csv
+import functools
 import json
 import pathlib
 import subprocess
 import sys
 import time
 
+import peers
 import servers
 import svg
 
@@ -108,7 +110,8 @@ def limit_of(options):
 def starters(options):
     """label → a function that starts the server."""
     if options.memory_fraction is None:
-        return {"redis": lambda: servers.redis("everysec"), "capstan": lambda: servers.capstan("everysec")}
+        others = {peer.name: functools.partial(servers.redis, peer, "everysec") for peer in options.peers}
+        return {**({} if options.alone else others), "capstan": lambda: servers.capstan("everysec")}
     limit = servers.limited_to(limit_of(options))
     print(f"memory limit: {limit_of(options) / servers.MIB:.0f} MiB by {limit.description}", file=sys.stderr)
     cache = options.cache_memory or str(limit_of(options) // 2)
@@ -140,14 +143,14 @@ def contest(options):
     return done
 
 
-def aims(figures):
+def aims(figures, limited):
     capstan = figures["capstan"]
-    found = [("worst 10 s not under half of the best", capstan["worst / best"] >= 0.5),
+    found = [("worst 10 s not under 0.6 of the best", capstan["worst / best"] >= 0.6),
              ("p99.9 under 20 ms", capstan["p99.9, ms"] < 20), ("no error", capstan["errors"] == 0)]
-    if "redis" in figures:
-        ratio = capstan["SETs per second"] / figures["redis"]["SETs per second"]
-        found.append((f"1.5 × Redis (is {ratio:.2f} ×)", ratio >= 1.5))
-    else:
+    if rates := [result["SETs per second"] for label, result in figures.items() if label != "capstan"]:
+        ratio = capstan["SETs per second"] / max(rates)
+        found.append((f"1.5 × the fastest peer (is {ratio:.2f} ×)", ratio >= 1.5))
+    if limited:
         grown = capstan["RSS at the end, MiB"] / capstan["RSS after a tenth of the time, MiB"]
         found.append((f"no growth of memory (is {grown:.2f} × that after a tenth of the time)", grown <= 1.1))
     return found
@@ -168,7 +171,7 @@ def report(done, options):
     for figure in figures["capstan"]:
         values = [result[figure] for result in figures.values()]
         text.append(f"| {figure} | " + " | ".join(f"{v:,.0f}" if v >= 1000 else f"{v:.2f}" for v in values) + " |")
-    text += ["", "| aim | met |", "|---|---|"] + [f"| {aim} | {'yes' if met else 'NO'} |" for aim, met in aims(figures)]
+    text += ["", "| aim | met |", "|---|---|"] + [f"| {aim} | {'yes' if met else 'NO'} |" for aim, met in aims(figures, bool(limit))]
     text += ["", f"![throughput]({name}.svg)", "", f"![memory]({name}-memory.svg)"]
     (options.out / f"{name}.md").write_text("\n".join(text) + "\n")
     (options.out / f"{name}.json").write_text(json.dumps(
@@ -200,7 +203,8 @@ def main():
     parser.add_argument("--memory-fraction", type=float, help="of the data, as the limit of Capstan's memory")
     parser.add_argument("--cache-memory", help="with --memory-fraction: instead of half of the limit")
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
-    options = parser.parse_args()
+    parser.add_argument("--alone", action="store_true", help="measure only Capstan")
+    options = peers.parse_args(parser)
     if options.seconds // options.slices < 2:
         parser.error("a turn needs at least 2 seconds")
     options.out.mkdir(parents=True, exist_ok=True)

@@ -11,15 +11,26 @@
 
 namespace capstan::bench {
 
-enum class Operation { kSet, kGet, kIncr, kMixed };
+enum class Operation { kSet, kGet, kIncr, kMixed, kHset, kLpush };
 
 struct WorkloadOptions {
   Operation operation = Operation::kSet;
   bool sequential = false;  // every key once, in order, instead of random ones
+  bool zipfian = false;     // random keys are skewed as in YCSB
   uint64_t keys = 100'000;
   size_t value_bytes = 64;
   uint32_t get_percent = 50;  // of a mixed workload; the rest are SETs
   std::string key_prefix = "key:";
+};
+
+// Draws rank k of 0 … count - 1 with a probability proportional to (k + 1)^-0.99, by rejection-inversion sampling.
+class Zipfian {
+ public:
+  explicit Zipfian(uint64_t count);
+  uint64_t draw(Random& random) const;
+
+ private:
+  double low_, high_;  // the integral of the density, at both ends
 };
 
 // Appends commands to output buffers. One per thread; shares nothing.
@@ -31,7 +42,7 @@ class CommandWriter {
   void append(uint64_t index, std::string& out);
 
  private:
-  // A command whose key digits, and value if it has one, are overwritten after copying.
+  // A command whose key digits and value, if it has them, are overwritten after copying.
   struct Template {
     std::string text;
     size_t digits_at = 0;
@@ -40,13 +51,15 @@ class CommandWriter {
   static constexpr size_t kDigits = 12;
   static constexpr size_t kNoise = size_t{1} << 20;
 
-  Template make_template(const std::string& name, bool with_value) const;
+  Template make_template(Operation operation) const;
+  uint64_t next_key(uint64_t index);
   void fill_value(char* at);
 
   WorkloadOptions options_;
   Random random_;
+  Zipfian zipfian_;
   std::string noise_;  // values are random windows of it, so that they do not compress into one another
-  Template set_, get_, incr_;
+  Template command_, get_;
 };
 
 // Hands out the commands of a run to all threads, until they are used up or stop() is called.

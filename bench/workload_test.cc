@@ -1,7 +1,9 @@
 #include "bench/workload.h"
 
 #include <boost/test/unit_test.hpp>
+#include <cmath>
 #include <set>
+#include <vector>
 
 namespace capstan::bench {
 
@@ -27,6 +29,23 @@ BOOST_AUTO_TEST_CASE(values_have_their_size_and_differ) {
     values.insert(out.substr(head.size()));
   }
   BOOST_TEST(values.size() > 5u);
+}
+
+BOOST_AUTO_TEST_CASE(collection_workloads_write_to_one_key) {
+  std::string hset, lpush;
+  CommandWriter({.operation = Operation::kHset, .sequential = true, .value_bytes = 0}, 1).append(7, hset);
+  BOOST_TEST(hset == "*4\r\n$4\r\nHSET\r\n$6\r\nmyhash\r\n$16\r\nkey:000000000007\r\n$0\r\n\r\n");
+  CommandWriter({.operation = Operation::kLpush, .value_bytes = 0}, 1).append(7, lpush);
+  BOOST_TEST(lpush == "*3\r\n$5\r\nLPUSH\r\n$6\r\nmylist\r\n$0\r\n\r\n");
+}
+
+BOOST_AUTO_TEST_CASE(zipfian_frequencies_follow_the_power_law) {
+  Random random(1);
+  std::vector<double> counts(10);
+  const Zipfian zipfian(counts.size());
+  for (int i = 0; i < 300'000; ++i) ++counts.at(zipfian.draw(random));
+  for (size_t rank = 1; rank < counts.size(); ++rank)
+    BOOST_CHECK_CLOSE(counts[0] / counts[rank], std::pow(rank + 1, 0.99), 4);
 }
 
 BOOST_AUTO_TEST_CASE(a_budget_hands_out_every_command_once) {
