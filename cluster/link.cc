@@ -19,6 +19,7 @@ constexpr size_t kReadBytes = 64 << 10;
 constexpr char kArray = '*';
 // A transaction that a client may send has more words than a command; its bytes are limited.
 constexpr uint32_t kMaxWords = uint32_t{1} << 30;
+constexpr std::string_view kEncodedKeepalive = "*1\r\n$5\r\nalive\r\n";
 constexpr int64_t kPingIntervalMs = 250;
 constexpr int64_t kHandshakeRoundTrips = 12;  // four with TLS, and retransmissions
 
@@ -65,7 +66,10 @@ Link::~Link() {
 void Link::close(const Error& why) {
   if (dead()) return;
   for (event* const each : {read_event_, write_event_, deadline_}) CHECK(event_del(each) == 0);
-  channel_.close();
+  {
+    const std::lock_guard lock(channel_mutex_);
+    channel_.close();
+  }
   owner_.on_broken(*this, why);
 }
 
@@ -114,6 +118,7 @@ void Link::advance_handshake(size_t bytes) {
     set_deadline(limits_.guest_timeout_ms * 1000);
   } else {
     schedule_look();
+    if (limits_.freeze_ms > 0) send_alive({"within", std::to_string(limits_.freeze_ms)});
   }
   received_.parser.set_authenticated(true);
   owner_.on_proven(*this);
@@ -125,7 +130,7 @@ void Link::schedule_look() { set_deadline(limits_.silence_ms * 1000 / LinkHealth
 
 void Link::look_for_life() {
   const int64_t now_ms = monotonic_ms();
-  const bool bulk = in_parts_ > 0 || !output_.empty() || !pieced_.input.empty();
+  const bool bulk = in_parts_ > 0 || unsent_ > 0 || !pieced_.input.empty();
   if (!health_.check(sample_tcp(channel_.descriptor()), bulk, now_ms)) {
     return close(Error{ErrorCode::kIo, "its machine does not answer"});
   }
@@ -135,8 +140,16 @@ void Link::look_for_life() {
   } else if (silent_) {
     send_alive({});
   }
-  silent_ = true;
   schedule_look();
+  if (health_.peer_froze(std::exchange(silent_, true))) owner_.on_frozen(*this);
+}
+
+void Link::keep_alive() {
+  const std::lock_guard lock(channel_mutex_);
+  if (dead() || !handshake_queued_ || std::exchange(sent_recently_, false)) return;
+  // The rest of a partly sent message serves as a keepalive too.
+  if (output_.empty() && channel_.unsent() == 0) output_.append(kEncodedKeepalive);
+  write_channel();  // after a failure, the owner's next read or write fails as well
 }
 
 void Link::send_alive(std::initializer_list<std::string_view> arguments) {
@@ -147,10 +160,11 @@ void Link::send_alive(std::initializer_list<std::string_view> arguments) {
 }
 
 void Link::take_alive(const resp::Arguments& words) {
-  const std::optional<int64_t> sent_ns = words.size() == 3 ? resp::parse_integer(words[2]) : std::nullopt;
-  if (!sent_ns || *sent_ns < 0) return;
+  const std::optional<int64_t> number = words.size() == 3 ? resp::parse_integer(words[2]) : std::nullopt;
+  if (!number || *number < 0) return;
+  if (words[1] == "within") return health_.expect_keepalives(std::max(*number, limits_.freeze_ms));
   if (words[1] == "ping") return send_alive({"pong", words[2]});
-  const int64_t elapsed_ns = monotonic_ns() - *sent_ns;
+  const int64_t elapsed_ns = monotonic_ns() - *number;
   if (words[1] == "pong" && elapsed_ns >= 0) health_.add_round_trip(elapsed_ns / 1000);
 }
 
@@ -158,17 +172,18 @@ void Link::take_alive(const resp::Arguments& words) {
 
 void Link::on_readable(evutil_socket_t, short, void* self) {
   auto* const link = static_cast<Link*>(self);
+  link->silent_ = false;  // even if only part of a TLS record has arrived
   do {
     link->receive();
-  } while (!link->dead() && link->channel_.holds_more());
+  } while (!link->dead() && link->more_to_read_);
 }
 
 void Link::receive() {
   if (!received_.input.empty()) return receive_into_own();
   const std::span<char> room = owner_.receive_room();
-  const ssize_t bytes = channel_.receive(room);
-  if (!received(bytes)) return;
-  const std::string_view input(room.data(), static_cast<size_t>(bytes));
+  const size_t bytes = read_channel(room);
+  if (bytes == 0) return;
+  const std::string_view input(room.data(), bytes);
   const size_t done = process(received_, input);
   if (!dead()) received_.input.append(input.substr(done));
 }
@@ -177,20 +192,25 @@ void Link::receive() {
 void Link::receive_into_own() {
   resp::OutputBuffer& input = received_.input;
   const size_t wanted = proven() ? std::max(received_.parser.needed(), kReadBytes) : kMaxHandshakeBytes;
-  const ssize_t bytes = channel_.receive({input.prepare(wanted), wanted});
-  if (!received(bytes)) return;
-  input.commit(static_cast<size_t>(bytes));
+  const size_t bytes = read_channel({input.prepare(wanted), wanted});
+  if (bytes == 0) return;
+  input.commit(bytes);
   input.consume(process(received_, input.view()));
 }
 
-bool Link::received(ssize_t result) {
-  if (result > 0) [[likely]] {
-    silent_ = false;
-    return true;
-  }
-  if (result < 0 && would_block(errno)) return false;
-  close(ended(result == 0 ? Error{ErrorCode::kIo, "it closed the connection"} : channel_.failure("cannot receive")));
-  return false;
+// Returns 0 if nothing has arrived, or if the link broke.
+size_t Link::read_channel(std::span<char> room) {
+  std::unique_lock lock(channel_mutex_);
+  const ssize_t result = channel_.receive(room);
+  more_to_read_ = result > 0 && channel_.holds_more();
+  if (result > 0) [[likely]]
+    return static_cast<size_t>(result);
+  if (result < 0 && would_block(errno)) return 0;
+  const Error why =
+      result == 0 ? Error{ErrorCode::kIo, "it closed the connection"} : channel_.failure("cannot receive");
+  lock.unlock();
+  close(ended(why));
+  return 0;
 }
 
 // Takes the messages that are complete; returns how many bytes they are.
@@ -271,6 +291,7 @@ void Link::note_frame() {
 // What the socket gets next: all that is urgent, and behind it what is ordered, or a piece of it.
 void Link::fill_output() {
   std::swap(output_, urgent_);
+  handshake_queued_ = proven();
   if (in_parts_ == 0 && ordered_.size() > kPartBytes) in_parts_ = ordered_.size();
   if (in_parts_ > 0) {
     take_piece();
@@ -293,21 +314,35 @@ void Link::take_piece() {
   in_parts_ -= bytes;
 }
 
+// Returns false if the channel has failed. Precondition: channel_mutex_ is held.
+bool Link::write_channel() {
+  const ssize_t bytes = channel_.send(output_.view());
+  if (bytes < 0) return would_block(errno);
+  output_.consume(static_cast<size_t>(bytes));
+  return true;
+}
+
 void Link::send() {
   if (dead() || state_ == State::kConnecting) return;
   note_frame();
+  std::unique_lock lock(channel_mutex_);
   if (output_.empty() && channel_.unsent() == 0) fill_output();
   if (!output_.empty() || channel_.unsent() > 0) {
-    const ssize_t bytes = channel_.send(output_.view());
-    if (bytes < 0 && !would_block(errno)) return close(ended(channel_.failure("cannot send")));
-    if (bytes > 0) output_.consume(static_cast<size_t>(bytes));
+    sent_recently_ = true;
+    if (!write_channel()) {
+      const Error why = channel_.failure("cannot send");
+      lock.unlock();
+      return close(ended(why));
+    }
   }
-  if (backlog() == 0) largest_frame_bytes_ = 0;
-  if (overflowed_ || overflows()) {
-    return close(Error{ErrorCode::kFull, "it does not read: " + std::to_string(backlog()) + " bytes wait"});
-  }
+  unsent_ = output_.size() + channel_.unsent();
   // Not while TLS waits for the other side: the socket is writable all the time.
   want_writes(channel_.unsent() > 0 || (backlog() > 0 && !channel_.handshaking()));
+  lock.unlock();
+  if (backlog() == 0) largest_frame_bytes_ = 0;
+  if (overflowed_ || overflows()) {
+    close(Error{ErrorCode::kFull, "it does not read: " + std::to_string(backlog()) + " bytes wait"});
+  }
 }
 
 // A writable socket only wakes the loop: send() follows at the end of the turn.

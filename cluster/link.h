@@ -11,6 +11,9 @@
 // `alive ping <time>` is answered with `alive pong <time>`, which measures the round trip. Nodes of protocol version 1
 // read it as `alive`.
 //
+// `alive within <ms>` promises that the sender is never silent for that long while its process runs, because a
+// KeepaliveThread serves the link. Only a peer that has made this promise can be reported as frozen.
+//
 // Thread: the owner's, which turns the event base and calls send() once per turn; that also sends what the handshake
 // says. A link that is broken stays dead and calls nobody any more; the owner frees it, but not in a call that it got
 // from that link.
@@ -19,6 +22,7 @@
 #include <event2/event.h>
 
 #include <cstdint>
+#include <mutex>
 #include <span>
 #include <string>
 #include <string_view>
@@ -49,6 +53,9 @@ struct LinkLimits {
   // The other machine has not acknowledged (TCP) for so long what was sent: more breaks the link. A process may take
   // far longer over a command, and its machine still answers. LinkHealth extends it on a slow network.
   int64_t silence_ms = 1000;
+  // A peer counts as frozen when nothing has arrived for this long, or for the peer's own value if that is larger.
+  // Above 0, the owner must call keep_alive() several times within this time.
+  int64_t freeze_ms = 0;
 };
 
 class Link {
@@ -64,6 +71,8 @@ class Link {
     virtual void on_message(Link& link, std::span<const std::string_view> words) = 0;
     // The link is dead, its socket closed; also by close().
     virtual void on_broken(Link& link, const Error& why) = 0;
+    // The peer's keepalives have stopped. Called once per silence; the link stays open.
+    virtual void on_frozen(Link&) {}
 
     Congestion congestion;
   };
@@ -90,6 +99,8 @@ class Link {
   void append(std::span<const std::string> words);
   // Sends what the socket takes.
   void send();
+  // Sends something, unless send() has done so since the last call. The only method that another thread may call.
+  void keep_alive();
   // Breaks the link. The owner's on_broken() is called before this returns.
   void close(const Error& why);
 
@@ -100,7 +111,7 @@ class Link {
   const std::string& peer() const { return handshake_.peer(); }
   uint64_t peer_process() const { return handshake_.peer_process(); }
   const std::string& where() const { return where_; }
-  size_t backlog() const { return output_.size() + urgent_.size() + ordered_.size() + channel_.unsent(); }
+  size_t backlog() const { return unsent_ + urgent_.size() + ordered_.size(); }
   // More waits than a peer that keeps up leaves: what may be left out should be, before that breaks the link.
   bool crowded() const { return backlog() > limits_.max_backlog_bytes / 2 + largest_frame_bytes_; }
   // The other side has sent at least a byte.
@@ -125,7 +136,8 @@ class Link {
   void finish_connecting();
   void receive();
   void receive_into_own();
-  bool received(ssize_t result);
+  size_t read_channel(std::span<char> room);
+  bool write_channel();
   size_t process(Stream& stream, std::string_view input);
   bool take(Stream& stream, size_t bytes);
   void take_part(const resp::Arguments& words);
@@ -140,6 +152,10 @@ class Link {
 
   Owner& owner_;
   const LinkLimits& limits_;
+  // Guards what keep_alive() uses: I/O on channel_, output_ and the two flags. Never held during a call to the owner.
+  std::mutex channel_mutex_;
+  bool handshake_queued_ = false;  // its last message has reached output_, so that keepalives may follow
+  bool sent_recently_ = false;
   Channel channel_;  // closed: dead
   State state_;
   const std::string where_;
@@ -149,7 +165,8 @@ class Link {
   event* write_event_;
   event* deadline_;  // of the handshake; then of the next look_for_life()
   bool writing_ = false;
-  bool silent_ = false;  // nothing was received since the last look
+  bool more_to_read_ = false;  // in the channel's buffer
+  bool silent_ = false;        // nothing was received since the last look
   bool handshake_extended_ = false;
   int64_t next_ping_ms_ = 0;
   LinkHealth health_;
@@ -160,6 +177,7 @@ class Link {
   resp::OutputBuffer output_;  // what the socket gets next, whole messages at its end
   resp::OutputBuffer urgent_;  // what overtakes ordered_
   resp::OutputBuffer ordered_;
+  size_t unsent_ = 0;               // in output_ and the channel, after the last send()
   size_t in_parts_ = 0;             // so much at the front of ordered_ leaves in parts
   size_t frame_begin_ = 0;          // of the latest message, in ordered_
   size_t largest_frame_bytes_ = 0;  // of those since nothing waited

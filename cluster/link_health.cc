@@ -28,6 +28,21 @@ bool LinkHealth::check(const TcpSample& tcp, bool bulk, int64_t now_ms) {
   return waited_ms_ < timeout_ms(tcp, now_ms);
 }
 
+bool LinkHealth::peer_froze(bool silent) {
+  if (!silent) {
+    silent_samples_ = 0;
+    frozen_ = false;
+    return false;
+  }
+  if (frozen_ || freeze_ms_ == 0) return false;
+  // Counting samples leaves out the time in which this node itself was paused, busy or starved.
+  const int64_t silent_ms = ++silent_samples_ * silence_ms_ / kSamplesPerSilence;
+  // Twice the link's extension: a lost segment holds back all later data, but not later acknowledgements.
+  const int64_t extension_ms = 2 * (timeout_ms(previous_, checked_ms_) - silence_ms_);
+  frozen_ = silent_ms - extension_ms >= freeze_ms_;
+  return frozen_;
+}
+
 // A partition also causes retransmissions and a backlog. They count only if the link made progress afterwards.
 void LinkHealth::note_conditions(const TcpSample& tcp, bool bulk, int64_t now_ms) {
   if (tcp.acknowledged_bytes > previous_.acknowledged_bytes) {

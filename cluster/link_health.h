@@ -1,4 +1,5 @@
-// Decides when a link has failed, and estimates its round trip. No sockets and no clock: Link supplies the samples.
+// Decides when a link has failed or its peer is frozen, and estimates its round trip. No sockets and no clock: Link
+// supplies the samples.
 #pragma once
 
 #include <cstdint>
@@ -33,6 +34,11 @@ class LinkHealth {
   // `bulk`: a large transfer is under way in either direction. Returns false if the link has failed.
   bool check(const TcpSample& tcp, bool bulk, int64_t now_ms);
 
+  // From now on, the peer counts as frozen after a silence of `freeze_ms`, or longer on a slow network.
+  void expect_keepalives(int64_t freeze_ms) { freeze_ms_ = freeze_ms; }
+  // Call after each check(). `silent`: nothing has arrived since the previous call. Returns true once per freeze.
+  bool peer_froze(bool silent);
+
   void add_round_trip(int64_t microseconds);
   // The least of the recent measurements, so that a busy peer does not count as a distant one. 0 without any.
   int64_t round_trip_us() const;
@@ -48,6 +54,9 @@ class LinkHealth {
   bool previous_bulk_ = false;
   int64_t checked_ms_ = 0;
   int64_t waited_ms_ = 0;  // for an acknowledgement
+  int64_t freeze_ms_ = 0;  // 0: the peer has promised no keepalives
+  int64_t silent_samples_ = 0;
+  bool frozen_ = false;
   int64_t counted_losses_ = 0;
   std::deque<int64_t> loss_times_ms_;  // of the recent samples that showed new losses
 };

@@ -25,6 +25,14 @@ struct SampledLink {
     } while (health.check(tcp, true, now_ms += kIntervalMs));
     return tcp.since_acknowledgement_ms - 1;
   }
+  // The peer's machine acknowledges, but its process sends nothing. 0: it is not reported within a minute.
+  int64_t time_to_freeze_ms() {
+    for (int64_t silent_ms = kIntervalMs; silent_ms < 60'000; silent_ms += kIntervalMs) {
+      work(1);
+      if (health.peer_froze(true)) return silent_ms;
+    }
+    return 0;
+  }
 
   Congestion congestion;
   LinkHealth health{kSilenceMs, congestion};
@@ -79,6 +87,32 @@ BOOST_AUTO_TEST_CASE(loss_and_congestion_are_forgotten) {
   for (; tcp.lost_segments < 4; ++tcp.lost_segments) work(2, true);
   work(300);
   BOOST_TEST(time_to_fail_ms() == kSilenceMs);
+}
+
+BOOST_AUTO_TEST_CASE(a_peer_that_promised_no_keepalives_is_never_frozen) { BOOST_TEST(time_to_freeze_ms() == 0); }
+
+BOOST_AUTO_TEST_CASE(each_freeze_is_reported_once) {
+  health.expect_keepalives(320);
+  BOOST_TEST(time_to_freeze_ms() == 320);
+  BOOST_TEST(time_to_freeze_ms() == 0);
+  BOOST_TEST(!health.peer_froze(false));
+  BOOST_TEST(time_to_freeze_ms() == 320);
+}
+
+BOOST_AUTO_TEST_CASE(a_pause_of_the_receiver_is_no_freeze_of_the_peer) {
+  health.expect_keepalives(320);
+  work(1);
+  now_ms += 10'000;
+  BOOST_TEST(time_to_freeze_ms() == 320);
+}
+
+BOOST_AUTO_TEST_CASE(congestion_and_distance_extend_the_freeze_timeout) {
+  health.expect_keepalives(320);
+  work(2, true);
+  BOOST_TEST(time_to_freeze_ms() >= 200 + 400 + 800);
+  health.peer_froze(false);
+  tcp.min_round_trip_ms = tcp.smoothed_round_trip_ms = 250;
+  BOOST_TEST(time_to_freeze_ms() >= 450 + 900 + 1800);
 }
 
 BOOST_AUTO_TEST_SUITE_END()

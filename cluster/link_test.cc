@@ -110,8 +110,8 @@ struct MixedWorld {
 
   // The other end becomes a link.
   void connect() {
-    connecting =
-        std::make_unique<End>(loop, LinkLimits{}, std::move(*stranger), Role::kConnecting, Link::State::kConnecting);
+    connecting = std::make_unique<End>(loop, LinkLimits{.silence_ms = limits.silence_ms}, std::move(*stranger),
+                                       Role::kConnecting, Link::State::kConnecting);
   }
   void prove() {
     connect();
@@ -192,7 +192,7 @@ BOOST_AUTO_TEST_CASE_TEMPLATE(the_side_that_is_proven_first_may_send_at_once, Wo
 }
 
 BOOST_AUTO_TEST_CASE_TEMPLATE(pieces_do_not_matter, World, Worlds) {
-  World world;
+  World world(LinkLimits{.silence_ms = 600'000});  // no ping may come between the bytes
   world.prove();
   const std::string bytes = array({"one", "word"}) + array({"two", std::string(1000, 'x')});
   for (const char byte : bytes) {

@@ -6,12 +6,15 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "cluster/guest_call.h"
+#include "cluster/keepalive_thread.h"
 
 namespace capstan::cluster {
 namespace {
 
 constexpr size_t kReceiveBytes = 256 << 10;
 constexpr int64_t kLookupPollMs = 20;
+// A link is silent for at most two intervals, which leaves four for scheduling delays.
+constexpr int64_t kKeepalivesPerFreeze = 6;
 // Anybody can make connections that fail, and shall not fill the log with them.
 constexpr int64_t kStrangerReportMs = 1000;
 constexpr int64_t kSameStrangerReportMs = 60'000;
@@ -48,6 +51,9 @@ Result<> Links::start(event_base* base) {
     return opened;
   }
   base_ = base;
+  if (options_.link.freeze_ms > 0) {
+    keepalives_ = std::make_unique<KeepaliveThread>(options_.link.freeze_ms / kKeepalivesPerFreeze);
+  }
   for (Peer& peer : peers_) start_dialing(peer);
   return {};
 }
@@ -260,6 +266,7 @@ void Links::on_proven(Link& link) {
     return link.close(removed);
   }
   peer->link = std::move(proven);
+  if (keepalives_) keepalives_->add(link);
   peer->up_since_ms = monotonic_ms();
   peer->reported.clear();
   notify(callbacks_.up, peer->name);
@@ -283,6 +290,7 @@ void Links::on_broken(Link& link, const Error& why) {
   }
   Peer& peer = *place;
   const bool was_up = peer.link.get() == &link;
+  if (was_up && keepalives_) keepalives_->remove(link);
   bury(was_up ? peer.link : peer.dialing);
   // A link that breaks again and again (two processes with one name, say) is not made again at full speed.
   if (was_up && monotonic_ms() - peer.up_since_ms >= options_.reconnect_max_ms) {

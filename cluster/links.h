@@ -50,6 +50,7 @@ struct Guest {
 };
 using GuestReply = Result<std::vector<std::string>>;
 class GuestCall;
+class KeepaliveThread;
 
 class Links : private Link::Owner {
  public:
@@ -65,6 +66,8 @@ class Links : private Link::Owner {
     // Returns the reply to a guest's request, which is never empty. An empty reply, or no callback, disconnects the
     // guest.
     std::function<std::vector<std::string>(const Guest& guest, std::span<const std::string_view> request)> guest;
+    // The node is still connected, but its keepalives have stopped (LinkLimits::freeze_ms). May be empty.
+    std::function<void(const std::string& node)> frozen;
   };
 
   // The seed is for jitter alone. Precondition: nodes.me is in the list.
@@ -139,6 +142,7 @@ class Links : private Link::Owner {
   void on_proven(Link& link) override;
   void on_message(Link& link, std::span<const std::string_view> words) override;
   void on_broken(Link& link, const Error& why) override;
+  void on_frozen(Link& link) override { notify(callbacks_.frozen, link.peer()); }
 
   static void on_retry(evutil_socket_t, short, void* peer);
   void create_peer(const Node& node);
@@ -186,6 +190,8 @@ class Links : private Link::Owner {
   std::string last_stranger_;  // what was reported of them last
   int64_t last_stranger_ms_ = 0;
   uint64_t strangers_unreported_ = 0;
+
+  std::unique_ptr<KeepaliveThread> keepalives_;  // last, so that it stops before the links are destroyed
 };
 
 }  // namespace capstan::cluster

@@ -667,6 +667,34 @@ BOOST_AUTO_TEST_CASE_TEMPLATE(each_lane_keeps_its_order, World, Worlds) {
   });
 }
 
+BOOST_AUTO_TEST_CASE_TEMPLATE(keepalives_damage_neither_handshakes_nor_partly_sent_messages, World, Worlds) {
+  World world;
+  LinksOptions options = World::options();
+  options.link.freeze_ms = 6;  // a keepalive every millisecond
+  Member& sender = world.add(world.loop, nodes_as("n1", 2), options);
+  Member& receiver = world.add(world.other_loop, nodes_as("n2", 2), options);
+  // Each node stands still for a few turns of the other, so that sockets fill up and the thread takes over.
+  const auto alternate_until = [&](const std::function<bool()>& done) {
+    unsigned turns = 0;
+    BOOST_TEST_REQUIRE(world.loop.until([&] {
+      if (++turns % 8 != 0) return false;
+      for (int i = 0; i < 8; ++i) world.other_loop.turn();
+      return done();
+    }));
+  };
+  std::string value(size_t{2} << 20, ' ');
+  Random random(1);
+  for (char& byte : value) byte = static_cast<char>(random.next());
+  for (size_t round = 1; round <= 3; ++round) {
+    alternate_until([&] { return world.all_connected(); });
+    BOOST_TEST_REQUIRE(sender.send("n2", {value}));
+    alternate_until([&] { return receiver.messages.size() == round; });
+    BOOST_TEST((receiver.messages.back() == "n1: " + value));
+    BOOST_TEST(!sender.has_reported("proof"));
+    sender.links.reset("n2", "next round");
+  }
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::cluster
