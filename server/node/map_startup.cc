@@ -209,6 +209,7 @@ Result<cluster::LinksOptions> links_options(const Settings& settings) {
   // TCP may put off an acknowledgement for some 40 ms (RFC 1122, 4.2.3.2; Linux).
   constexpr int64_t kLeastSilenceMs = 100;
   options.link.silence_ms = std::max(settings.election_timeout_ms, kLeastSilenceMs);
+  options.link.freeze_ms = std::max(2 * options.link.silence_ms, settings.stall_timeout_ms / 10);
   if (settings.tls_cluster) {
     Result<std::shared_ptr<const cluster::TlsContext>> tls = cluster::TlsContext::open(settings.tls);
     if (!tls) return tls.error();

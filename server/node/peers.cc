@@ -26,6 +26,20 @@ uint64_t random_word() {
   return uint64_t{source()} << 32 | source();
 }
 
+// The link stays, so that nothing in flight is lost if the node resumes.
+void replace_frozen_leader(Node& node, const std::string& name) {
+  log_info("cluster: " + name + " seems frozen: it sends no keepalives");
+  for (unsigned i = 0; i < node.workers(); ++i) {
+    node.worker(0).post(i, [name](Worker& worker) {
+      for (const auto& shard : worker.executor().shards()) {
+        GroupMember* const member = shard->member();
+        if (member != nullptr && member->leader() == name)
+          member->group().peer_lost(member->group().leader(), boot_ns());
+      }
+    });
+  }
+}
+
 }  // namespace
 
 Result<std::unique_ptr<Peers>> Peers::open(Node& node, const cluster::Nodes& nodes, std::string directory) {
@@ -63,7 +77,8 @@ Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, st
                                on_message(states_.find(name).value(), words);
                              },
                          .report = [](const std::string& what) { log_info("cluster: " + what); },
-                         .guest = std::bind_front(&Peers::answer_guest, this)}),
+                         .guest = std::bind_front(&Peers::answer_guest, this),
+                         .frozen = [this](const std::string& name) { replace_frozen_leader(node_, name); }}),
              random_word()),
       membership_(std::make_unique<Membership>(node, nodes_, links_, founding_.own())) {}
 

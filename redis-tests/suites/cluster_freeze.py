@@ -1,0 +1,45 @@
+"""A frozen leader is replaced long before stall-timeout, and a busy one only after it."""
+
+import re
+
+from cluster import CALM
+from harness import wait_for
+
+FROZEN = "cluster: %s seems frozen"
+
+
+def newest_term(cluster):
+    return max(int(term) for node in cluster.nodes for term in re.findall(r", term (\d+)", node.log()))
+
+
+def test_a_busy_leader_stays_and_a_frozen_one_is_replaced(context):
+    """Here a node counts as frozen after 3 s, and as stalled after 30 s."""
+    directives = {**CALM, "stall-timeout": "30000", "enable-debug-command": "yes", "io-threads": "1"}
+    cluster = context.cluster(directives={**directives, **context.authority("ca").directives("node")})
+    leader = cluster.settle()
+    cluster.wait_until_serves()
+    followers, term = cluster.others(leader), newest_term(cluster)
+    followers[0].pause()
+    with leader.connect(timeout=60) as client:
+        assert client.call("DEBUG", "SLEEP", "4").value == b"OK"
+    followers[0].resume()
+    cluster.wait_until_serves()
+    assert newest_term(cluster) == term
+    assert not any(FROZEN % leader.name in node.log() for node in followers)
+
+    leader.pause()
+    wait_for(lambda: newest_term(cluster) > term, "an election begins before stall-timeout", 28, 0.05)
+    cluster.insist(followers[0], "SET", "k", "new")
+    leader.resume()
+    assert cluster.insist(leader, "GET", "k").value == b"new"
+    assert FROZEN % followers[1].name not in leader.log()
+
+
+def test_keepalives_do_not_protect_a_leader_beyond_stall_timeout(context):
+    cluster = context.cluster(directives={"stall-timeout": "500", "enable-debug-command": "yes", "io-threads": "1"})
+    leader = cluster.wait_for_leader()
+    cluster.wait_until_serves()
+    with leader.connect() as client:
+        client.send("DEBUG", "SLEEP", "600")
+        cluster.wait_for_leader(among=cluster.others(leader))
+        leader.kill()
