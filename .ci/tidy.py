@@ -321,6 +321,9 @@ def translation_units(build, sources):
     yield from sorted(left)
 
 
+WITH_JEMALLOC = ["env", "LD_PRELOAD=libjemalloc.so.2", "MALLOC_CONF=thp:always"]  # clang-tidy runs faster with it
+
+
 def clang_tidy_is_content(tree):
     checked = linters.checked_files(tree.files)
     sources = {f"{ROOT}/{path}" for path in tree.cpp() if path.endswith(".cc") and (path in checked or not is_test(path))}
@@ -332,7 +335,7 @@ def clang_tidy_is_content(tree):
     if configured.returncode != 0:
         yield f"clang-tidy: cmake failed: {configured.stderr[-2000:]}"
         return
-    result = subprocess.run(["xargs", "-P2", "-n1", "clang-tidy", "-p", build, "--quiet"], cwd=ROOT,
+    result = subprocess.run(["xargs", "-P2", "-n1", *WITH_JEMALLOC, "clang-tidy", "-p", build, "--quiet"], cwd=ROOT,
                             input="\n".join(translation_units(build, sources)), capture_output=True, text=True)
     exempt = tuple(f"{ROOT}/{path}:" for path in tree.cpp() if is_test(path) and path not in checked)
     # What cannot be compiled counts wherever it stands: a template of a library, say, that our code fills in.
