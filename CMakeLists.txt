@@ -30,7 +30,7 @@ if(CAPSTAN_WERROR)
 endif()
 include(CheckLinkerFlag)
 check_linker_flag(CXX -fuse-ld=mold HAVE_MOLD)
-if(HAVE_MOLD AND NOT CAPSTAN_SANITIZE)
+if(HAVE_MOLD)
   add_link_options(-fuse-ld=mold)
 endif()
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
@@ -53,6 +53,14 @@ endif()
 if(CAPSTAN_SANITIZE)
   add_compile_options(-fsanitize=${CAPSTAN_SANITIZE} -fno-sanitize-recover=all)
   add_link_options(-fsanitize=${CAPSTAN_SANITIZE})
+  # The linker keeps the first copy of an inline function, and the tests' copies are unoptimised. With the libraries
+  # first, an order that mold accepts, the simulations take half the time.
+  if(HAVE_MOLD)
+    string(REGEX REPLACE "<OBJECTS>(.*)<LINK_LIBRARIES>" "<LINK_LIBRARIES>\\1<OBJECTS>" CMAKE_CXX_LINK_EXECUTABLE
+           "${CMAKE_CXX_LINK_EXECUTABLE}")
+  endif()
+  # clang compiles faster with jemalloc and huge pages.
+  list(PREPEND CMAKE_CXX_COMPILER_LAUNCHER env LD_PRELOAD=libjemalloc.so.2 MALLOC_CONF=thp:always)
 endif()
 if(CAPSTAN_FUZZ)
   add_compile_options(-fsanitize=fuzzer-no-link)

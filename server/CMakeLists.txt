@@ -70,6 +70,9 @@ target_compile_options(capstan-server-admin PRIVATE $<$<CONFIG:Release>:-O1>)
 if(CAPSTAN_SANITIZE)
   target_compile_options(capstan-server-admin PRIVATE -O0)
   target_precompile_headers(capstan-server-admin PRIVATE ${THIRD_PARTY_HEADERS})
+  # Moves these objects to the end of the archive, so that the linker prefers optimised copies of inline functions.
+  add_custom_command(TARGET capstan-server POST_BUILD COMMAND_EXPAND_LISTS VERBATIM
+      COMMAND ${CMAKE_AR} m $<TARGET_FILE:capstan-server> "$<FILTER:$<TARGET_OBJECTS:capstan-server-admin>,INCLUDE,[.]o$>")
 else()
   target_precompile_headers(capstan-server-admin REUSE_FROM precompiled)
 endif()
