@@ -1,14 +1,15 @@
 #include "cluster/channel.h"
 
+#include <poll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
-#include <climits>
 #include <utility>
 
 #include "base/check.h"
+#include "base/clock.h"
 #include "cluster/openssl.h"
 #include "resp/output_buffer.h"
 
@@ -19,7 +20,9 @@ namespace {
 constexpr size_t kRecordBytes = SSL3_RT_MAX_PLAIN_LENGTH;
 // Of one call of send(): a socket takes what is encrypted as fast as it comes, and others wait for the loop.
 constexpr size_t kMaxSendBytes = 1 << 20;
-// A record, and what TLS itself has to say. Who makes it say much and does not read is not waited for.
+// Records that leave in one system call.
+constexpr size_t kBurstBytes = 4 * kRecordBytes;
+// A burst, and what TLS itself has to say. Who makes it say much and does not read is not waited for.
 constexpr size_t kMaxUnsentBytes = 256 << 10;
 
 // What a record begins with.
@@ -36,6 +39,11 @@ ssize_t failed_with(int error) {
   return -1;
 }
 
+// SSL_get_error() needs an empty queue, and looking costs much less than clearing.
+void clear_openssl_errors() {
+  if (ERR_peek_error() != 0) ERR_clear_error();
+}
+
 }  // namespace
 
 bool begins_as_tls(std::string_view bytes) {
@@ -46,7 +54,7 @@ bool begins_as_tls(std::string_view bytes) {
 // OpenSSL over a socket. What it writes is always taken, so that it never has to be called again for it: a call that
 // reads need not wait until it may write.
 struct Channel::Tls {
-  Tls(int socket, const TlsContext& context, Side side);
+  Tls(int socket, const TlsContext& context, Side side, const std::string& host);
   Tls(const Tls&) = delete;
 
   ssize_t receive(std::span<char> room);
@@ -56,6 +64,7 @@ struct Channel::Tls {
   void renew_key();
   ssize_t stopped(int result);
   std::string reason() const;
+  std::string hint() const { return between_nodes ? "; is tls-cluster the same on both nodes?" : ""; }
   bool broken() const { return system_error_number != 0 || !trouble.empty(); }
 
   static BIO_METHOD* socket_method();
@@ -65,8 +74,10 @@ struct Channel::Tls {
 
   int descriptor;  // the channel's
   const uint64_t records_per_key;
+  const bool between_nodes;
   uint64_t records = 0;  // sent with the key of now
   bool may_receive = false;
+  bool corked = false;  // more records follow at once
   bool holds_more = false;
   bool heard = false;
   bool ended = false;  // the other side's bytes
@@ -77,18 +88,16 @@ struct Channel::Tls {
   OwnedTls ssl;
 };
 
-Channel::Tls::Tls(int socket, const TlsContext& context, Side side)
-    : descriptor(socket), records_per_key(context.records_per_key()), ssl(SSL_new(context.get())) {
+Channel::Tls::Tls(int socket, const TlsContext& context, Side side, const std::string& host)
+    : descriptor(socket),
+      records_per_key(context.records_per_key()),
+      between_nodes(context.role() == TlsRole::kPeer),
+      ssl(context.new_connection(side, host)) {
   BIO* const bio = BIO_new(socket_method());
-  CHECK(ssl != nullptr && bio != nullptr);
+  CHECK(bio != nullptr);
   BIO_set_data(bio, this);
   BIO_set_init(bio, 1);
   SSL_set_bio(ssl.get(), bio, bio);
-  if (side == Side::kConnecting) {
-    SSL_set_connect_state(ssl.get());
-  } else {
-    SSL_set_accept_state(ssl.get());
-  }
 }
 
 // ---- the socket, as OpenSSL sees it
@@ -115,7 +124,7 @@ int Channel::Tls::read_socket(BIO* bio, char* to, int size) {
   } else if (bytes == 0) {
     tls.ended = true;
   } else if (!std::exchange(tls.heard, true) && !begins_as_tls({to, static_cast<size_t>(bytes)})) {
-    tls.trouble = "it does not speak TLS; is tls-cluster the same on both nodes?";
+    tls.trouble = "it does not speak TLS" + tls.hint();
     ::send(tls.descriptor, kUnexpectedMessage.data(), kUnexpectedMessage.size(), MSG_NOSIGNAL);
     return -1;
   }
@@ -126,7 +135,7 @@ int Channel::Tls::write_socket(BIO* bio, const char* from, int size) {
   Tls& tls = *static_cast<Tls*>(BIO_get_data(bio));
   BIO_clear_retry_flags(bio);
   std::string_view bytes(from, static_cast<size_t>(size));
-  if (tls.unsent.empty()) {
+  if (tls.unsent.empty() && !tls.corked) {
     const ssize_t sent = ::send(tls.descriptor, bytes.data(), bytes.size(), MSG_NOSIGNAL);
     if (sent < 0 && !would_block(errno)) {
       tls.system_error_number = errno;
@@ -147,14 +156,26 @@ long Channel::Tls::control_socket(BIO*, int command, long, void*) { return comma
 
 // ---- receiving and sending
 
+// Decrypts all records that one recv() has brought, as far as there is room.
 ssize_t Channel::Tls::receive(std::span<char> room) {
+  may_receive = !std::exchange(holds_more, false);
   if (broken()) return failed_with(EPROTO);
-  may_receive = !holds_more;
-  ERR_clear_error();
-  const int bytes = SSL_read(ssl.get(), room.data(), static_cast<int>(std::min(room.size(), size_t{INT_MAX})));
-  may_receive = false;
-  holds_more = bytes > 0;
-  return bytes > 0 ? bytes : stopped(bytes);
+  clear_openssl_errors();
+  size_t total = 0;
+  do {
+    size_t bytes = 0;
+    const int status = SSL_read_ex(ssl.get(), room.data() + total, room.size() - total, &bytes);
+    may_receive = false;
+    if (status != 1) {
+      const ssize_t result = stopped(status);
+      if (total == 0) return result;
+      holds_more = result == 0 || broken();  // the next call reports it
+      break;
+    }
+    total += bytes;
+    holds_more = SSL_has_pending(ssl.get()) != 0;
+  } while (holds_more && total < room.size());
+  return static_cast<ssize_t>(total);
 }
 
 ssize_t Channel::Tls::send(std::string_view bytes) {
@@ -175,26 +196,30 @@ bool Channel::Tls::send_unsent() {
   return unsent.empty();
 }
 
-// Until the socket has no room for a whole one.
+// Until the socket has no room for a whole burst.
 ssize_t Channel::Tls::send_records(std::string_view bytes) {
   size_t sent = 0;
-  while (sent < bytes.size() && unsent.empty()) {
+  clear_openssl_errors();
+  while (sent < bytes.size()) {
     const std::string_view record = bytes.substr(sent, kRecordBytes);
-    ERR_clear_error();
+    corked = bytes.size() > kRecordBytes;
     const int taken = SSL_write(ssl.get(), record.data(), static_cast<int>(record.size()));
+    corked = false;
     if (taken <= 0) {
       const ssize_t result = stopped(taken);
       return sent > 0 && !broken() ? static_cast<ssize_t>(sent) : result;
     }
     sent += static_cast<size_t>(taken);
     if (++records == records_per_key) renew_key();
+    if ((sent == bytes.size() || unsent.size() >= kBurstBytes) && !send_unsent()) break;
   }
-  return static_cast<ssize_t>(sent);
+  return broken() ? failed_with(EPROTO) : static_cast<ssize_t>(sent);
 }
 
 void Channel::Tls::renew_key() {
   records = 0;
-  CHECK(SSL_key_update(ssl.get(), SSL_KEY_UPDATE_NOT_REQUESTED) == 1);
+  // TLS 1.2 has no key updates.
+  if (SSL_key_update(ssl.get(), SSL_KEY_UPDATE_NOT_REQUESTED) != 1) return ERR_clear_error();
   // Tells the other side; if that fails, the next call does as well.
   SSL_do_handshake(ssl.get());
 }
@@ -213,18 +238,20 @@ std::string Channel::Tls::reason() const {
   const unsigned long error = ERR_peek_error();
   const std::string text = take_openssl_error();
   const int reason = ERR_GET_LIB(error) == ERR_LIB_SSL ? ERR_GET_REASON(error) : 0;
-  if (const long verified = SSL_get_verify_result(ssl.get()); verified != X509_V_OK) {
+  const long verified = SSL_get_verify_result(ssl.get());
+  if (verified != X509_V_OK && SSL_get_verify_mode(ssl.get()) != SSL_VERIFY_NONE) {
     return std::string("its certificate is refused: ") + X509_verify_cert_error_string(verified);
   }
   if (reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE) return "it shows no certificate";
-  if (reason > SSL_AD_REASON_OFFSET) return "it refuses to speak TLS with this node: " + text;
+  if (reason > SSL_AD_REASON_OFFSET)
+    return (between_nodes ? "it refuses to speak TLS with this node: " : "it refuses the TLS connection: ") + text;
   return "TLS fails: " + text;
 }
 
 // ---- the channel
 
-Channel::Channel(int descriptor, const TlsContext* tls, Side side)
-    : descriptor_(descriptor), tls_(tls == nullptr ? nullptr : std::make_unique<Tls>(descriptor, *tls, side)) {}
+Channel::Channel(int descriptor, const TlsContext* tls, Side side, const std::string& host)
+    : descriptor_(descriptor), tls_(tls == nullptr ? nullptr : std::make_unique<Tls>(descriptor, *tls, side, host)) {}
 
 Channel::Channel(Channel&& other) noexcept
     : descriptor_(std::exchange(other.descriptor_, -1)), heard_(other.heard_), tls_(std::move(other.tls_)) {}
@@ -235,6 +262,36 @@ void Channel::close() {
   if (descriptor_ < 0) return;
   ::close(std::exchange(descriptor_, -1));
   if (tls_ != nullptr) tls_->descriptor = -1;
+}
+
+void Channel::notify_close() {
+  if (tls_ == nullptr || tls_->broken() || handshaking()) return;
+  SSL_shutdown(tls_->ssl.get());
+  clear_openssl_errors();
+}
+
+bool Channel::await(short events, int timeout_ms) const {
+  if ((events & POLLIN) != 0 && holds_more()) return true;
+  pollfd state{descriptor_, events, 0};
+  while (poll(&state, 1, timeout_ms) < 0) CHECK(errno == EINTR);
+  return state.revents != 0;
+}
+
+Result<> Channel::await_handshake(int timeout_ms) {
+  const int64_t deadline_ms = monotonic_ms() + timeout_ms;
+  while (handshaking()) {
+    clear_openssl_errors();
+    tls_->may_receive = true;
+    const int status = SSL_do_handshake(tls_->ssl.get());
+    tls_->may_receive = false;
+    if (status != 1 && tls_->stopped(status) == 0) return unfinished();
+    tls_->send_unsent();
+    if (tls_->broken()) return failure("the TLS handshake failed");
+    tls_->holds_more = status == 1 && SSL_has_pending(tls_->ssl.get()) != 0;
+    const int left_ms = timeout_ms < 0 ? -1 : static_cast<int>(std::max<int64_t>(deadline_ms - monotonic_ms(), 0));
+    if (status != 1 && !await(unsent() > 0 ? POLLOUT : POLLIN, left_ms)) return unfinished();
+  }
+  return {};
 }
 
 ssize_t Channel::receive(std::span<char> room) {
@@ -262,7 +319,7 @@ size_t Channel::unsent() const { return tls_ == nullptr ? 0 : tls_->unsent.size(
 bool Channel::handshaking() const { return tls_ != nullptr && SSL_in_init(tls_->ssl.get()) != 0; }
 
 Error Channel::unfinished() const {
-  return Error{ErrorCode::kInvalid, "it did not finish the TLS handshake; is tls-cluster the same on both nodes?"};
+  return Error{ErrorCode::kInvalid, "it did not finish the TLS handshake" + (tls_ == nullptr ? "" : tls_->hint())};
 }
 
 bool Channel::heard() const { return tls_ == nullptr ? heard_ : tls_->heard; }

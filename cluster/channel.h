@@ -1,5 +1,5 @@
-// What a link sends and receives through: a non-blocking socket, plain or with TLS (tls_context.h) over it. The calls
-// mean what recv() and send() mean, so that a link need not know which of the two it has; a plain one is these calls.
+// A non-blocking socket, plain or with TLS (tls_context.h), for peer links, clients and tools. The calls mean what
+// recv() and send() mean, so that its user need not know which of the two it has; a plain one is these calls.
 //
 // With TLS the socket is asked once per readiness and what it says is kept, so that neither direction ever waits for
 // the other; close() is no more polite than that of a socket, and the end of the other side's bytes is its end, however
@@ -25,11 +25,11 @@ namespace capstan::cluster {
 class Channel {
  public:
   // Which end of the connection this is.
-  enum class Side : uint8_t { kConnecting, kAccepting };
+  using Side = ConnectionSide;
 
   // Takes the descriptor over. nullptr: plain. The context is needed during this call alone. The TLS handshake begins
-  // with the first call of send() or receive(), and goes on in both.
-  Channel(int descriptor, const TlsContext* tls, Side side);
+  // with the first call of send() or receive(), and goes on in both. `host`: see TlsContext::new_connection().
+  Channel(int descriptor, const TlsContext* tls, Side side, const std::string& host = {});
   Channel(Channel&& other) noexcept;
   ~Channel();
   Channel& operator=(Channel&&) = delete;
@@ -37,6 +37,14 @@ class Channel {
   // −1: closed. For nothing but to wait for it.
   int descriptor() const { return descriptor_; }
   void close();
+  // Gives the descriptor of a plain channel up without closing it.
+  void release() { descriptor_ = -1; }
+  // Before close(): sends TLS' close_notify, if the socket has room.
+  void notify_close();
+
+  // For programs without an event loop; a negative timeout is none. `events` are those of poll(). False: timed out.
+  bool await(short events, int timeout_ms) const;
+  Result<> await_handshake(int timeout_ms);
 
   // How many bytes were received, of those that there is room for; 0: the other side has closed the connection. −1:
   // errno is EAGAIN where the call would block, else failure() says what is wrong, and the channel is of no use any

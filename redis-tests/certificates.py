@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import ssl
 import subprocess
 import tempfile
 
@@ -26,23 +27,41 @@ class Authority:
         )
         assert done.returncode == 0, "openssl %s: %s" % (" ".join(words), done.stderr.decode())
 
-    def issue(self, name):
+    def issue(self, name, days=2, usage="serverAuth,clientAuth"):
         """The paths of a certificate that it signs, and of the key."""
         if not os.path.exists(self.path(name + ".crt")):
-            self.openssl("req", *NEW_KEY, "-subj", "/CN=" + name, "-keyout", name + ".key", "-out", name + ".csr")
-            signer = ["-CA", "ca.crt", "-CAkey", "ca.key", "-CAcreateserial"]
-            self.openssl("x509", "-req", "-in", name + ".csr", *signer, "-days", "2", "-out", name + ".crt")
+            subject = ["-subj", "/CN=" + name, "-addext", "subjectAltName=IP:127.0.0.1"]
+            subject += ["-addext", "extendedKeyUsage=" + usage]
+            self.openssl("req", *NEW_KEY, *subject, "-keyout", name + ".key", "-out", name + ".csr")
+            signer = ["-CA", "ca.crt", "-CAkey", "ca.key", "-CAcreateserial", "-copy_extensions", "copy"]
+            self.openssl("x509", "-req", "-in", name + ".csr", *signer, "-days", str(days), "-out", name + ".crt")
         return self.path(name + ".crt"), self.path(name + ".key")
 
-    def directives(self, name):
-        """With which a node has such a certificate, and trusts those of this authority."""
+    def files(self, name):
+        """The directives with which a server has such a certificate, and trusts those of this authority."""
         certificate, key = self.issue(name)
-        return {
-            "tls-cluster": "yes",
-            "tls-cert-file": certificate,
-            "tls-key-file": key,
-            "tls-ca-cert-file": self.certificate,
-        }
+        return {"tls-cert-file": certificate, "tls-key-file": key, "tls-ca-cert-file": self.certificate}
+
+    def directives(self, name):
+        return {"tls-cluster": "yes", **self.files(name)}
+
+    def client(self, with_certificate=True):
+        context = ssl.create_default_context(cafile=self.certificate)
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        if with_certificate:
+            context.load_cert_chain(*self.issue("client"))
+        return context
+
+    def flags(self, prefix="--"):
+        """For redis-cli and our tools."""
+        certificate, key = self.issue("client")
+        return [prefix + "tls", prefix + "cacert", self.certificate, prefix + "cert", certificate, prefix + "key", key]
+
+    def secure(self, server, name="server"):
+        """Makes the port of a server that has not started a TLS port."""
+        server.directives = {"port": 0, "tls-port": server.port, **self.files(name), **server.directives}
+        server.tls = self.client()
+        return server
 
     def end_of_log(self):
         return ""

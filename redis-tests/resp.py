@@ -72,8 +72,8 @@ def to_bytes(arg):
 class Connection:
     """A blocking client socket. Every wait has a deadline; a missed one raises TimeoutError."""
 
-    def __init__(self, port, host="127.0.0.1", protocol=2, timeout=30.0, path=None):
-        """`path`: of the Unix socket to connect to, instead."""
+    def __init__(self, port, host="127.0.0.1", protocol=2, timeout=30.0, path=None, tls=None):
+        """`path`: of the Unix socket to connect to, instead. `tls`: an ssl.SSLContext."""
         self.timeout = timeout
         if path:
             self.socket = socket.socket(socket.AF_UNIX)
@@ -85,6 +85,8 @@ class Connection:
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self.address = "%s:%d" % self.socket.getsockname()[:2]
             self.peer = "%s:%d" % self.socket.getpeername()[:2]
+            if tls:
+                self.socket = tls.wrap_socket(self.socket, server_hostname=host, suppress_ragged_eofs=False)
         self.buffer = bytearray()
         self.position = 0
         if protocol == 3:

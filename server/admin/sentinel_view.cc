@@ -50,7 +50,9 @@ SentinelView::SentinelView(const Topology& topology, const Settings& settings, c
     : settings_(settings) {
   if (!topology.clustered()) {
     own_id_ = node_id(settings.master_name(), "");
-    master_ = {.id = own_id_, .host = host_of_socket(client.local_address), .port = settings.port};
+    master_ = {.id = own_id_,
+               .host = host_of_socket(client.local_address),
+               .port = client.tls ? settings.tls_port : settings.main_port()};
     voters_ = reachable_voters_ = 1;
     return;
   }

@@ -25,6 +25,7 @@ class SentinelView {
   struct Client {
     ListenerKind listener = ListenerKind::kPlain;
     std::string local_address = {};  // as Session has it
+    bool tls = false;
   };
 
   SentinelView(const Topology& topology, const Settings& settings, const Client& client);

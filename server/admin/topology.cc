@@ -330,9 +330,10 @@ std::vector<Topology::Holder> advertised(std::vector<Topology::Holder> holders, 
 void write_shard_node(const Topology::Holder& holder, resp::Writer& writer) {
   const ClientAddress& node = holder.member->address;
   const bool named = !is_address(node.host);
-  writer.map(named ? 8 : 7);
+  writer.map(7 + (named ? 1 : 0) + (node.tls ? 1 : 0));
   write_field(writer, "id", holder.member->id);
   write_number(writer, "port", node.port_for_cluster_clients());
+  if (node.tls) write_number(writer, "tls-port", node.port_for_cluster_clients());
   write_field(writer, "ip", named ? std::string_view() : node.host);
   write_field(writer, "endpoint", node.host);
   if (named) write_field(writer, "hostname", node.host);

@@ -1,8 +1,6 @@
 #include "server/client/connection.h"
 
 #include <poll.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -10,20 +8,21 @@
 
 #include "server/client/client_host.h"
 #include "server/client/finishing_transaction.h"
+#include "server/config/tls_contexts.h"
+#include "server/process/log.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan {
-namespace {
 
-// Client libraries repeat a command that gets one of these.
-bool is_retryable_error(std::string_view reply) {
-  return reply.starts_with('-') && (reply.starts_with("-CLUSTERDOWN ") || reply.starts_with("-TRYAGAIN "));
-}
-
-}  // namespace
-
-Connection::Connection(ClientHost& host, int descriptor, uint64_t id)
-    : session(*this, host, id), parser(host.limits()), host_(host), descriptor_(descriptor) {
+Connection::Connection(ClientHost& host, int descriptor, uint64_t id, ClientPort port)
+    : session(*this, host, id),
+      parser(host.limits()),
+      host_(host),
+      descriptor_(descriptor),
+      channel_(descriptor, port.tls ? host.settings().tls_contexts->clients.get() : nullptr,
+               cluster::Channel::Side::kAccepting) {
+  session.listener = port.kind;
+  session.tls = port.tls;
   read_event_ = event_new(host.base(), descriptor, EV_READ | EV_PERSIST, &Connection::on_readable, this);
   CHECK(read_event_ != nullptr);
   want_reads(true);
@@ -32,13 +31,13 @@ Connection::Connection(ClientHost& host, int descriptor, uint64_t id)
 Connection::~Connection() {
   event_free(read_event_);
   if (write_event_ != nullptr) event_free(write_event_);
-  if (owns_descriptor_) close(descriptor_);
+  channel_.notify_close();
 }
 
 void Connection::attach(Gateway& gateway) {
   want_reads(false);
   gateway_ = &gateway;
-  owns_descriptor_ = false;
+  channel_.release();
 }
 
 // ---- input
@@ -49,7 +48,7 @@ void Connection::receive() {
   if (dead_) return;
   if (!input_.empty() || !takes_commands()) return receive_into_own(parser.needed());
   const std::span<char> room = host_.clients().receive_room();
-  const ssize_t bytes = recv(descriptor_, room.data(), room.size(), 0);
+  const ssize_t bytes = channel_.receive(room);
   if (received(bytes)) host_.clients().add_received(*this, static_cast<size_t>(bytes));
 }
 
@@ -60,7 +59,7 @@ void Connection::receive_into_own(size_t wanted) {
       session.blocked ? std::min<size_t>(kBlockedReadAhead, host_.settings().query_buffer_limit / 2) : kReadAhead;
   if (!takes_commands() && input_.size() >= read_ahead) return want_reads(false);
   const size_t room = std::max(wanted, kReadAhead);
-  const ssize_t bytes = recv(descriptor_, input_.prepare(room), room, 0);
+  const ssize_t bytes = channel_.receive({input_.prepare(room), room});
   if (!received(bytes)) return;
   input_.commit(static_cast<size_t>(bytes));
   if (input_.size() > host_.settings().query_buffer_limit) {
@@ -68,17 +67,26 @@ void Connection::receive_into_own(size_t wanted) {
     return close_now();
   }
   resume();
+  receive_held_input();
+}
+
+// Input that TLS has buffered does not make the socket readable. Precondition: earlier input has been processed.
+void Connection::receive_held_input() {
+  if (session.tls && reading_ && channel_.holds_more()) event_active(read_event_, EV_READ, 0);
 }
 
 bool Connection::received(ssize_t result) {
+  const int error = result < 0 ? errno : 0;
+  // Receiving drives the TLS handshake, which has output of its own and holds back ours.
+  if (session.tls && (channel_.unsent() > 0 || !output_.empty())) host_.clients().list_output(*this);
   if (result > 0) [[likely]] {
     host_.stats().counters().net_input_bytes.add(static_cast<uint64_t>(result));
     session.last_interaction_ms = host_.turn().monotonic_now_ms();
     return true;
   }
-  if (result < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR)) return false;
-  if (result < 0) {
-    close_now();
+  if (error == EAGAIN || error == EINTR) return false;
+  if (result < 0 || channel_.handshaking()) {
+    error == EPROTO ? close_for_tls(channel_.failure("cannot receive")) : close_now();
     if (outstanding() > 0) host_.executor().client_departed(session.id);
   } else {
     end_of_input();
@@ -112,7 +120,7 @@ void Connection::announce_departure() {
 void Connection::block(std::unique_ptr<BlockedCommand> command) {
   session.blocked = std::move(command);
   push({});
-  if (retryable_errors_ > 0) host_.clients().resume_later(*this);
+  if (retryable_.any_held()) host_.clients().resume_later(*this);
   ended_ ? give_up_waiting() : want_reads(true);
 }
 
@@ -127,10 +135,11 @@ void Connection::process(std::string_view bytes) {
   if (dead_) return;
   const size_t done = host_.dispatcher().process(*this, bytes);
   if (done < bytes.size() && (session.flags & kClosing) == 0) input_.append(bytes.substr(done));
+  receive_held_input();
 }
 
 void Connection::resume() {
-  if (retryable_errors_ > 0 && !dead_) release_retryable_errors();
+  if (retryable_.any_held() && !dead_) release_retryable_errors();
   if (dead_ || !takes_commands()) return;
   want_reads(!ended_);
   if (!input_.empty()) {
@@ -140,7 +149,7 @@ void Connection::resume() {
   if (!ended_) return;
   if (!takes_commands()) return give_up_waiting();
   // At once where nothing is left to say, so that its place is free for whoever comes in this turn.
-  if (output_.empty() && outstanding() == 0) return close_now();
+  if (all_sent()) return close_now();
   announce_departure();
   close_after_output();
 }
@@ -149,6 +158,7 @@ void Connection::want_reads(bool wanted) {
   if (reading_ == wanted || gateway_ != nullptr) return;
   reading_ = wanted;
   CHECK((wanted ? event_add(read_event_, nullptr) : event_del(read_event_)) == 0);
+  receive_held_input();
 }
 
 // ---- the order of replies
@@ -157,7 +167,7 @@ resp::OutputBuffer& Connection::begin_reply_slowly() { return host_.clients().re
 
 void Connection::end_reply_slowly() {
   resp::OutputBuffer& reply = host_.clients().reply_scratch();
-  if (!reply.empty() && std::exchange(next_command_writes_, false)) last_write_place_ = next_place();
+  if (!reply.empty()) retryable_.answer_at_once(next_place());
   if ((session.flags & (kReplyOff | kReplySkip)) == 0 && !reply.empty()) {
     if (places_.empty()) {
       output_.append(reply.view());
@@ -178,7 +188,7 @@ void Connection::keep(Place& place, std::string_view reply) {
 uint64_t Connection::open_place() {
   places_.emplace_back();
   places_.back().discard = (session.flags & (kReplyOff | kReplySkip)) != 0;
-  places_.back().pending_write = std::exchange(next_command_writes_, false);
+  places_.back().retry = retryable_.begin_command();
   places_.back().operation = std::exchange(operation, {});
   return next_place() - 1;
 }
@@ -202,7 +212,7 @@ void Connection::deliver(uint64_t number, uint32_t part, std::string_view reply,
   Place& target = place(number);
   if (target.finishing) return continue_transaction(*this, number, reply);
   if (target.gather) {
-    if (target.pending_write && !is_retryable_error(reply)) last_write_place_ = std::max(last_write_place_, number);
+    retryable_.answer_part(target.retry, number, reply);
     if (!target.gather->add(part, reply, weight)) {
       target.gathered_bytes += reply.size();
       place_bytes_ += reply.size();
@@ -226,14 +236,11 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   }
   host_.stats().operations().finish(target.operation, reply);
   if (reply == kReplyOverLimit && !target.discard) return close_for_output_limit();
-  const bool refused = is_retryable_error(reply);
-  if (std::exchange(target.pending_write, false) && !refused) last_write_place_ = std::max(last_write_place_, number);
   // The rest of a departed client's pipeline must not run when the shard is back.
-  if (refused && ended_) session.set(kClosing);
-  target.retryable = refused && !target.discard && gateway_ == nullptr;
-  target.ready = !target.retryable;
-  if (target.retryable) ++retryable_errors_;
-  if (retryable_errors_ > 0) host_.clients().resume_later(*this);
+  if (ended_ && RetryableErrors::is_retryable(reply)) session.set(kClosing);
+  retryable_.answer(target.retry, number, reply, !target.discard && gateway_ == nullptr);
+  target.ready = !target.retry.held;
+  if (retryable_.any_held()) host_.clients().resume_later(*this);
   if (number != first_place_ || !target.ready) {
     if (!target.discard) keep(target, reply);
   } else {
@@ -244,27 +251,17 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   if (output_bytes() > host_.hard_output_bytes(session.has(kSubscribed))) check_output_limit();
 }
 
-// Some clients repeat a whole pipeline after a retryable error. So such an error waits for the writes that had arrived
-// behind it, and becomes UNCERTAIN unless they were all refused too.
 void Connection::release_retryable_errors() {
-  const bool more_to_come = session.blocked || (!input_.empty() && !session.has(kClosing));
-  uint64_t pending_write = UINT64_MAX;
+  using Verdict = RetryableErrors::Verdict;
+  RetryableErrors::Pass pass{next_place(), session.blocked || (!input_.empty() && !session.has(kClosing))};
   for (uint64_t number = next_place(); number-- > first_place_;) {
     Place& error = place(number);
-    if (error.pending_write) pending_write = number;
-    if (!error.retryable) continue;
-    if (error.pipeline_end == 0) error.pipeline_end = next_place();
-    if (more_to_come || last_write_place_ > number) {
-      const resp::OutputBuffer original = std::exchange(error.bytes, {});
-      place_bytes_ -= original.size();
-      keep(error, "-UNCERTAIN a later write of this pipeline may take effect, although this command failed:");
-      keep(error, original.view().substr(original.view().find(' ')));
-    } else if (pending_write < error.pipeline_end) {
-      continue;
-    }
-    error.retryable = false;
-    error.ready = true;
-    --retryable_errors_;
+    const Verdict verdict = retryable_.examine(error.retry, number, pass);
+    error.ready |= verdict != Verdict::kUnchanged;
+    if (verdict != Verdict::kReleaseAsUncertain) continue;
+    const resp::OutputBuffer original = std::exchange(error.bytes, {});
+    place_bytes_ -= original.size();
+    keep(error, RetryableErrors::as_uncertain(original.view()));
   }
   if (!places_[head_].ready) return;
   move_ready_places();
@@ -333,9 +330,9 @@ void Connection::send() {
     output_.consume(left);
     sent_ += std::exchange(left, 0);
   }
-  if (left > 0) {
+  if (left > 0 || channel_.unsent() > 0) {
     // To a client that reads as fast as this writes, one call could go on for milliseconds.
-    const ssize_t bytes = ::send(descriptor_, output_.view().data(), std::min(left, kMaxSentBytes), MSG_NOSIGNAL);
+    const ssize_t bytes = channel_.send(output_.view().substr(0, std::min(left, kMaxSentBytes)));
     if (bytes < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) return close_now();
     if (bytes > 0) {
       output_.consume(static_cast<size_t>(bytes));
@@ -344,8 +341,8 @@ void Connection::send() {
       host_.stats().counters().net_output_bytes.add(static_cast<uint64_t>(bytes));
     }
   }
-  want_writes(left > 0);
-  if (session.has(kClosing) && output_.empty() && outstanding() == 0) return close_now();
+  want_writes(session.tls ? channel_.unsent() > 0 || (left > 0 && !channel_.handshaking()) : left > 0);
+  if (session.has(kClosing) && all_sent()) return close_now();
   if (left > 0) check_output_limit();
 }
 
@@ -398,11 +395,18 @@ void Connection::close_now() {
   host_.clients().retire(*this);
 }
 
+void Connection::close_for_tls(const Error& error) {
+  log_verbose("closing TLS client " + session.peer_address + ": " + error.message);
+  close_now();
+}
+
 void Connection::check_limits() {
+  const int64_t idle_ms = host_.turn().monotonic_now_ms() - session.last_interaction_ms;
+  if (channel_.handshaking() && idle_ms > host_.settings().tls_handshake_timeout_ms)
+    return close_for_tls(channel_.unfinished());
   const int64_t timeout_ms = host_.settings().timeout_s * 1000;
   const bool waits_for_us = (session.flags & (kMonitoring | kSubscribed | kPostponed)) != 0 || outstanding() > 0;
-  if (timeout_ms > 0 && !waits_for_us && host_.turn().monotonic_now_ms() - session.last_interaction_ms > timeout_ms)
-    return close_now();
+  if (timeout_ms > 0 && !waits_for_us && idle_ms > timeout_ms) return close_now();
   notice_hangup();
   check_output_limit();
 }

@@ -15,10 +15,12 @@
 #include <utility>
 #include <vector>
 
+#include "cluster/channel.h"
 #include "lmdb-store/journal/journal_format.h"
 #include "resp/output_buffer.h"
 #include "resp/parser.h"
 #include "server/client/gateway.h"
+#include "server/client/retryable_errors.h"
 #include "server/client/session.h"
 #include "server/stats/operation_stats.h"
 #include "server/table/gather.h"
@@ -31,7 +33,7 @@ struct FinishingTransaction;
 class Connection {
  public:
   // Takes the descriptor over.
-  Connection(ClientHost& host, int descriptor, uint64_t id);
+  Connection(ClientHost& host, int descriptor, uint64_t id, ClientPort port);
   ~Connection();
   Connection(const Connection&) = delete;
   Connection& operator=(const Connection&) = delete;
@@ -66,8 +68,8 @@ class Connection {
   uint64_t next_place() const { return first_place_ + (places_.size() - head_); }
   // A reply to come.
   uint64_t open_place();
-  // Call it before a command that follows outstanding ones: see release_retryable_errors().
-  void next_command_writes(bool writes) { next_command_writes_ = writes; }
+  // Call it before a command that follows outstanding ones: see retryable_errors.h.
+  void next_command_writes(bool writes) { retryable_.next_command_writes(writes); }
   // The place waits for several parts.
   void gather_at(uint64_t place, std::unique_ptr<Gather> gather);
   // The place's command is counted when its reply is there.
@@ -135,9 +137,7 @@ class Connection {
   struct Place {
     bool ready = false;
     bool discard = false;  // CLIENT REPLY OFF or SKIP
-    bool pending_write = false;
-    bool retryable = false;     // `bytes` is a retryable error that has not been released
-    uint64_t pipeline_end = 0;  // of a retryable error: next_place() when it was first examined
+    RetryableErrors::Command retry;
     size_t gathered_bytes = 0;
     resp::OutputBuffer bytes;
     std::string pushed;  // sent behind it
@@ -163,6 +163,9 @@ class Connection {
   void receive();
   void receive_into_own(size_t bytes);
   bool received(ssize_t result);
+  void receive_held_input();
+  void close_for_tls(const Error& error);
+  bool all_sent() const { return output_.empty() && outstanding() == 0 && channel_.unsent() == 0; }
   void end_of_input();
   void give_up_waiting();
   void announce_departure();
@@ -183,8 +186,8 @@ class Connection {
 
   ClientHost& host_;
   const int descriptor_;
+  cluster::Channel channel_;
   Gateway* gateway_ = nullptr;
-  bool owns_descriptor_ = true;
   event* read_event_;
   event* write_event_ = nullptr;
   bool reading_ = false;
@@ -199,9 +202,7 @@ class Connection {
   uint64_t first_place_ = 0;  // the number of places_[head_]
   size_t outstanding_bytes_ = 0;
   size_t place_bytes_ = 0;  // of what places_ hold
-  bool next_command_writes_ = false;
-  uint64_t last_write_place_ = 0;  // of the latest write that may have taken effect
-  size_t retryable_errors_ = 0;    // in places_
+  RetryableErrors retryable_;
 
   uint64_t sent_ = 0;  // bytes ever sent
   std::vector<Held> held_;

@@ -4,7 +4,9 @@
 #include <event2/http.h>
 
 #include "server/client/client_host.h"
+#include "server/config/tls_contexts.h"
 #include "server/http/client.h"
+#include "server/http/stream.h"
 
 namespace capstan::http {
 namespace {
@@ -14,8 +16,9 @@ constexpr size_t kMaxRefusedClients = 4;
 
 }  // namespace
 
-Listener::Listener(ClientHost& host)
+Listener::Listener(ClientHost& host, bool tls)
     : host_(host),
+      tls_(tls),
       accepted_event_(event_new(host.base(), -1, 0, on_accepted, this), event_free),
       second_event_(event_new(host.base(), -1, EV_PERSIST, on_second, this), event_free),
       server_(evhttp_new(host.base()), evhttp_free) {
@@ -36,8 +39,8 @@ void Listener::listen_on(int descriptor) { CHECK(evhttp_accept_socket(server_.ge
 // loop iteration, before anything is read, and finds the connection as the argument of the bufferevent's callbacks.
 bufferevent* Listener::on_accept(event_base* base, void* self) {
   auto& listener = *static_cast<Listener*>(self);
-  bufferevent* const stream = bufferevent_socket_new(base, -1, BEV_OPT_CLOSE_ON_FREE);
-  CHECK(stream != nullptr);
+  const auto* const tls = listener.tls_ ? listener.host_.settings().tls_contexts->clients.get() : nullptr;
+  bufferevent* const stream = new_stream(base, -1, tls, cluster::ConnectionSide::kAccepting);
   bufferevent_incref(stream);
   listener.accepted_.push_back(stream);
   event_active(listener.accepted_event_.get(), 0, 0);

@@ -1,4 +1,4 @@
-// The HTTP port of one worker: an evhttp server on the worker's event loop, and its clients. Belongs to the worker.
+// The HTTP or HTTPS port of one worker: an evhttp server on the worker's event loop, and its clients.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -24,7 +24,7 @@ class Client;
 class Listener {
  public:
   // `host` outlives the listener.
-  explicit Listener(ClientHost& host);
+  Listener(ClientHost& host, bool tls);
   ~Listener();
 
   // Takes the descriptor over.
@@ -39,6 +39,7 @@ class Listener {
   void adopt(evhttp_connection* connection);
 
   ClientHost& host_;
+  const bool tls_;
   std::vector<bufferevent*> accepted_;  // each with a reference, until on_accepted()
   uint64_t buffered_bytes_ = 0;         // of all clients' requests
   size_t refused_clients_ = 0;          // that stay until they have been told why

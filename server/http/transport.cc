@@ -4,6 +4,8 @@
 #include <event2/keyvalq_struct.h>
 
 #include "server/http/exchange.h"
+#include "server/http/stream.h"
+#include "server/process/log.h"
 #include "server/process/text.h"
 
 namespace capstan::http {
@@ -53,6 +55,9 @@ Transport::Transport(ClientHost& host, evhttp_connection* connection, uint64_t& 
 }
 
 Transport::~Transport() {
+  if (const std::string failure = tls_failure(stream_); !failure.empty())
+    log_verbose("closing an HTTPS client: " + failure);
+  notify_close(stream_);
   evbuffer_remove_cb(bufferevent_get_input(stream_), on_input, this);
   evbuffer_remove_cb(bufferevent_get_output(stream_), on_output, this);
   set_buffered(0);
@@ -140,7 +145,7 @@ void Transport::replace_error_page() {
   const std::string body = error.response().body;
   evbuffer_unfreeze(output, 1);
   evbuffer_drain(output, page.size());
-  evbuffer_freeze(output, 1);
+  if (!uses_tls(stream_)) evbuffer_freeze(output, 1);  // only a plain stream unfreezes it to write
   evbuffer_add_printf(
       output, "HTTP/1.1 %s\r\nContent-Type: application/json\r\nContent-Length: %zu\r\nConnection: close\r\n\r\n%s",
       too_large ? "413 Content Too Large" : "400 Bad Request", body.size(), body.c_str());
@@ -153,14 +158,15 @@ void Transport::close_soon() {
 }
 
 void Transport::check_timeout() {
-  if (request_ == nullptr && host_.turn().monotonic_now_ms() > deadline_ms_) close_soon();
+  const Settings& settings = host_.settings();
+  const int64_t timeout_ms =
+      in_tls_handshake(stream_) ? settings.tls_handshake_timeout_ms : settings.http_timeout_s * 1000;
+  if (request_ == nullptr && host_.turn().monotonic_now_ms() - waiting_since_ms_ > timeout_ms) close_soon();
 }
 
 void Transport::set_buffered(uint64_t bytes) { all_buffered_bytes_ += bytes - std::exchange(buffered_bytes_, bytes); }
 
-void Transport::restart_timeout() {
-  deadline_ms_ = host_.turn().monotonic_now_ms() + host_.settings().http_timeout_s * 1000;
-}
+void Transport::restart_timeout() { waiting_since_ms_ = host_.turn().monotonic_now_ms(); }
 
 uint64_t Transport::max_body_bytes() const {
   if (last_request_) return kMaxHeaderBytes;

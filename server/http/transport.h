@@ -44,7 +44,7 @@ class Transport {
   uint64_t& all_buffered_bytes_;
   uint64_t buffered_bytes_ = 0;
   evhttp_request* request_ = nullptr;  // from receive() to send()
-  int64_t deadline_ms_ = 0;
+  int64_t waiting_since_ms_ = 0;
   bool last_request_ = false;
   bool closing_ = false;
 };

@@ -46,12 +46,14 @@ void define_global_options(CLI::App& app, GlobalOptions& options) {
   app.add_option("--timeout", options.server.timeout_s, "Seconds to wait for a connection or a reply")
       ->check(CLI::Range(1, 86'400))
       ->capture_default_str();
+  options.tls.define(app, "--");
   app.add_flag("--json", options.json, "Print one JSON object instead of tables");
 }
 
-int run_action(const Action& action, const GlobalOptions& options) {
+int run_action(const Action& action, GlobalOptions& options) {
   Report report;
   try {
+    options.server.tls = options.tls.load();
     report = action(options);
   } catch (const std::exception& error) {
     report = {false, {{"error", error.what()}}, ""};

@@ -20,6 +20,7 @@ struct BackupArguments {
   std::vector<std::string> target;
   std::string target_user;
   std::string target_password;
+  TlsArguments target_tls;
   backup::Location location;
   backup::ReadOptions read;
   backup::Retention retention;
@@ -152,6 +153,7 @@ Report run_standby(const GlobalOptions& options, const BackupArguments& argument
   ConnectionOptions target_options = options.server;
   if (!arguments.target_user.empty()) target_options.user = arguments.target_user;
   if (!arguments.target_password.empty()) target_options.password = arguments.target_password;
+  if (arguments.target_tls.given()) target_options.tls = arguments.target_tls.load();
   FeedEndpoint source(options.server, arguments.source);
   FeedEndpoint target(target_options, arguments.target);
   backup::StandbyLink link(source.client, target.client, arguments.read, log_feed_event);
@@ -278,6 +280,7 @@ Action define_standby(CLI::App& command) {
     command.add_option("--to-user", arguments.target_user, "The user name at the standby, if it differs");
     command.add_option("--to-pass", arguments.target_password, "The password at the standby, if it differs")
         ->envname("STANDBY_AUTH");
+    arguments.target_tls.define(command, "--to-");
   });
 }
 

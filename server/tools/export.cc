@@ -14,7 +14,7 @@ Report export_rdb(const GlobalOptions& options, const std::string& path) {
   server.call({"CONSISTENCY", "STRONG"});
   const auto keys = static_cast<double>(std::max<uint64_t>(server.count_keys(), 1));
   server.call({"REPLCONF", "capa", "eof", "rdb-only", "1"});
-  RespSocket socket(server.descriptor(), options.server.address(), options.server.timeout_s);
+  RespSocket& socket = server.socket();
   const std::string partial = path + ".partial";
   RdbFile file = RdbFile::create(partial);
   RdbSurvey survey;

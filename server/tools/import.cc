@@ -16,6 +16,7 @@ struct ImportArguments {
   std::string file;
   std::string source_address;
   ConnectionOptions source;
+  TlsArguments source_tls;
   bool follow = false;
   bool replace = false;
   bool merge = false;
@@ -33,10 +34,7 @@ void request_cut_over(int signal_number) {
 class Import {
  public:
   Import(const GlobalOptions& options, const ImportArguments& arguments)
-      : options_(options),
-        arguments_(arguments),
-        server_(options.server),
-        socket_(server_.descriptor(), options.server.address(), options.server.timeout_s) {
+      : options_(options), arguments_(arguments), server_(options.server) {
     server_.call({"CONSISTENCY", "STRONG", "TIMEOUT", std::to_string(options.server.timeout_s * 900)});
     max_string_bytes_ = std::stoull(server_.call({"CONFIG", "GET", "proto-max-bulk-len"}).at(1).get<std::string>());
   }
@@ -73,6 +71,7 @@ class Import {
   RdbFile download() {
     ConnectionOptions source = arguments_.source.at(arguments_.source_address);
     source.timeout_s = options_.server.timeout_s;
+    source.tls = arguments_.source_tls.load();
     double keys = 0;
     for (const auto& [database, counts] : ServerConnection(source).info("keyspace"))
       keys += std::stod(counts.substr(counts.find('=') + 1));
@@ -139,7 +138,7 @@ class Import {
       idle = last_write_ms_ + kIdleMs <= asked_ms;
     }
     source_.reset();
-    hold_.release(socket_, target_);
+    hold_.release(server_.socket(), target_);
   }
 
   std::string lag_text() const {
@@ -174,8 +173,7 @@ class Import {
   const GlobalOptions& options_;
   const ImportArguments& arguments_;
   ServerConnection server_;
-  RespSocket socket_;
-  WritePipeline target_{socket_};
+  WritePipeline target_{server_.socket()};
   uint64_t max_string_bytes_ = 0;
   RdbSurvey survey_;
 
@@ -205,6 +203,8 @@ Action define_import(CLI::App& command) {
   });
   command.add_option("--from-user", arguments->source.user, "Its user name")->needs(from);
   command.add_option("--from-pass", arguments->source.password, "Its password")->envname("REDIS_SOURCE_AUTH");
+  arguments->source_tls.define(command, "--from-");
+  command.get_option("--from-tls")->needs(from);
   CLI::Option* const follow =
       command.add_flag("--follow", arguments->follow, "Apply its writes until Ctrl-C")->needs(from);
   CLI::Option* const replace =

@@ -17,9 +17,8 @@ RedisSource::RedisSource(ConnectionOptions options) : options_(std::move(options
 std::string RedisSource::request_sync(const std::string& from_offset) {
   connection_.emplace(options_);
   connection_->call({"REPLCONF", "capa", "eof"});
-  socket_.emplace(connection_->descriptor(), options_.address(), options_.timeout_s);
-  socket_->send_command({"PSYNC", replication_id_, from_offset});
-  return socket_->read_line();
+  socket().send_command({"PSYNC", replication_id_, from_offset});
+  return socket().read_line();
 }
 
 void RedisSource::resume() {
@@ -42,8 +41,8 @@ void RedisSource::keep_alive() {
   if (monotonic_ms() - kept_alive_ms_ < 500) return;
   kept_alive_ms_ = monotonic_ms();
   try {
-    socket_->send("\n");
-  } catch (const SocketError&) {
+    socket().send("\n");
+  } catch (const ConnectionError&) {
     resume();
   }
 }
@@ -52,14 +51,14 @@ void RedisSource::poll(const std::function<void(Words)>& apply) {
   constexpr int kWaitMs = 100;
   constexpr size_t kMaxPollBytes = 1 << 20;
   try {
-    socket_->send_command({"REPLCONF", "ACK", std::to_string(offset_)});
-    bool more = socket_->receive_within(kWaitMs);
-    while (more && socket_->input().size() < kMaxPollBytes) more = socket_->receive_within(0);
-  } catch (const SocketError&) {
+    socket().send_command({"REPLCONF", "ACK", std::to_string(offset_)});
+    bool more = socket().receive_within(kWaitMs);
+    while (more && socket().input().size() < kMaxPollBytes) more = socket().receive_within(0);
+  } catch (const ConnectionError&) {
     resume();
   }
   std::vector<std::string_view> words;
-  for (resp::Reply command; socket_->take_reply(command); offset_ += static_cast<int64_t>(command.bytes.size())) {
+  for (resp::Reply command; socket().take_reply(command); offset_ += static_cast<int64_t>(command.bytes.size())) {
     words.clear();
     for (const resp::Reply& word : resp::array_items(command)) words.push_back(word.text);
     if (command.type != '*' || words.empty())

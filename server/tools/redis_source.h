@@ -14,7 +14,7 @@ class RedisSource {
   // Requests a full synchronization. The snapshot is next on socket().
   explicit RedisSource(ConnectionOptions options);
 
-  RespSocket& socket() { return *socket_; }
+  RespSocket& socket() { return connection_->socket(); }
   // Keeps the source from timing out while its snapshot is loaded.
   void keep_alive();
   // Acknowledges all earlier commands, waits briefly for more, and passes them on. Resumes a broken link.
@@ -30,7 +30,6 @@ class RedisSource {
 
   const ConnectionOptions options_;
   std::optional<ServerConnection> connection_;
-  std::optional<RespSocket> socket_;
   std::string replication_id_ = "?";
   int64_t offset_ = 0;
   int64_t kept_alive_ms_ = 0;

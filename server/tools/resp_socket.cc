@@ -1,11 +1,15 @@
 #include "server/tools/resp_socket.h"
 
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <sys/socket.h>
 
 #include <cerrno>
 #include <charconv>
 #include <cstring>
+
+#include "cluster/address.h"
 
 namespace capstan::tools {
 namespace {
@@ -17,7 +21,52 @@ void append_header(std::string& out, char type, size_t number) {
   out.append(line, static_cast<size_t>(end + 2 - line));
 }
 
+// Some commands wait without a timeout, and must still notice a dead machine.
+void enable_keepalive(int descriptor) {
+  const auto set = [descriptor](int level, int option, int value) {
+    setsockopt(descriptor, level, option, &value, sizeof value);
+  };
+  set(SOL_SOCKET, SO_KEEPALIVE, 1);
+  set(IPPROTO_TCP, TCP_KEEPIDLE, 15);
+  set(IPPROTO_TCP, TCP_KEEPINTVL, 5);
+  set(IPPROTO_TCP, TCP_KEEPCNT, 3);
+}
+
+// Tries each address of the host.
+cluster::Channel connect_channel(const ConnectionOptions& options) {
+  const std::string failed = "cannot connect to " + options.address() + ": ";
+  const auto addresses = cluster::resolve(options.host, static_cast<uint16_t>(options.port));
+  if (!addresses) throw ConnectionError(failed + addresses.error().message);
+  std::string problem;
+  for (const cluster::SocketAddress& address : *addresses) {
+    const Result<int> descriptor = cluster::connect_to(address);
+    if (!descriptor) {
+      problem = descriptor.error().message;
+      continue;
+    }
+    cluster::Channel channel(*descriptor, options.tls.get(), cluster::Channel::Side::kConnecting, options.host);
+    int error = ETIMEDOUT;
+    socklen_t size = sizeof error;
+    if (channel.await(POLLOUT, options.timeout_s * 1000)) getsockopt(*descriptor, SOL_SOCKET, SO_ERROR, &error, &size);
+    if (error == 0) return channel;
+    problem = std::strerror(error);
+  }
+  throw ConnectionError(failed + problem);
+}
+
 }  // namespace
+
+std::string ConnectionOptions::address() const {
+  return (host.find(':') == std::string::npos ? host : "[" + host + "]") + ":" + std::to_string(port);
+}
+
+ConnectionOptions ConnectionOptions::at(const std::string& other) const {
+  const size_t colon = other.rfind(':');
+  ConnectionOptions options = *this;
+  options.host = other.starts_with('[') ? other.substr(1, colon - 2) : other.substr(0, colon);
+  options.port = std::stoi(other.substr(colon + 1));
+  return options;
+}
 
 void append_array_header(std::string& out, size_t count) { append_header(out, '*', count); }
 
@@ -26,19 +75,29 @@ void append_bulk(std::string& out, std::string_view word) {
   out.append(word).append("\r\n");
 }
 
-bool RespSocket::await(short events, int timeout_ms) const {
-  pollfd state{descriptor_, events, 0};
-  while (poll(&state, 1, timeout_ms) < 0) {
-    if (errno != EINTR) fail(std::strerror(errno));
-  }
-  return state.revents != 0;
+RespSocket::RespSocket(const ConnectionOptions& options)
+    : address_(options.address()), channel_(connect_channel(options)), timeout_ms_(options.timeout_s * 1000) {
+  enable_keepalive(channel_.descriptor());
+  if (const Result<> secured = channel_.await_handshake(timeout_ms_); !secured) fail(secured.error().message);
+}
+
+void RespSocket::fail(const std::string& problem) {
+  channel_.close();
+  throw ConnectionError(address_ + ": " + problem);
+}
+
+bool RespSocket::await(short events, int timeout_ms) {
+  if (channel_.descriptor() < 0) fail("the connection is closed");
+  return channel_.await(events, timeout_ms);
 }
 
 void RespSocket::send(std::string_view bytes) {
-  while (!bytes.empty()) {
+  while (!bytes.empty() || channel_.unsent() > 0) {
+    // A server that refuses our certificate says so after the handshake, and closes the connection.
+    if (input_.empty() && await(POLLRDHUP, 0)) receive_within(0);
     if (!await(POLLOUT, timeout_ms_)) fail("cannot send in time");
-    const ssize_t sent = ::send(descriptor_, bytes.data(), bytes.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
-    if (sent < 0 && errno != EAGAIN) fail(std::strerror(errno));
+    const ssize_t sent = channel_.send(bytes);
+    if (sent < 0 && errno != EAGAIN) fail(channel_.failure("cannot send").message);
     if (sent > 0) bytes.remove_prefix(static_cast<size_t>(sent));
   }
 }
@@ -51,10 +110,14 @@ void RespSocket::send_command(std::initializer_list<std::string_view> words) {
 }
 
 bool RespSocket::receive_within(int timeout_ms) {
-  if (!await(POLLIN, timeout_ms)) return false;
   char block[64 << 10];
-  const ssize_t size = recv(descriptor_, block, sizeof block, 0);
-  if (size <= 0) fail(size == 0 ? "the server closed the connection; see its log" : std::strerror(errno));
+  ssize_t size = 0;
+  do {
+    if (!await(POLLIN, timeout_ms)) return false;
+    size = channel_.receive(block);
+  } while (size < 0 && errno == EAGAIN);
+  if (size <= 0)
+    fail(size == 0 ? "the server closed the connection; see its log" : channel_.failure("cannot receive").message);
   input_.erase(0, used_).append(block, static_cast<size_t>(size));
   used_ = 0;
   return true;
@@ -65,8 +128,9 @@ void RespSocket::receive() {
 }
 
 bool RespSocket::take_reply(resp::Reply& reply) {
+  if (cluster::begins_as_tls(input())) fail("this port needs TLS");
   const resp::ReplyParser::Outcome outcome = parser_.next(input(), reply);
-  if (outcome == resp::ReplyParser::Outcome::kMalformed) throw std::runtime_error(address_ + ": protocol error");
+  if (outcome == resp::ReplyParser::Outcome::kMalformed) fail("protocol error");
   if (outcome == resp::ReplyParser::Outcome::kIncomplete) return false;
   consume(reply.bytes.size());
   return true;

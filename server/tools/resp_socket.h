@@ -1,25 +1,44 @@
-// Buffered RESP on an open socket, for transfers that do not fit ServerConnection's one reply per request.
+// A blocking connection, plain or with TLS, with buffered RESP input. After a ConnectionError it stays closed.
 #pragma once
 
 #include <span>
 #include <stdexcept>
 #include <string>
 
+#include "cluster/channel.h"
 #include "resp/reply_items.h"
 
 namespace capstan::tools {
 
 using Words = std::span<const std::string_view>;
 
-struct SocketError : std::runtime_error {
+// The node cannot be reached, or did not answer in time.
+struct ConnectionError : std::runtime_error {
   using runtime_error::runtime_error;
+};
+
+struct ConnectionOptions {
+  std::string host = "127.0.0.1";
+  int port = 6379;
+  std::string user;
+  std::string password;
+  std::shared_ptr<const cluster::TlsContext> tls;  // nullptr: plain
+  int timeout_s = 10;
+
+  std::string address() const;
+  // The same options for "host:port" or "[IPv6]:port".
+  ConnectionOptions at(const std::string& other) const;
 };
 
 class RespSocket {
  public:
-  // Does not own the descriptor. `address` is for errors.
-  RespSocket(int descriptor, std::string address, int timeout_s)
-      : descriptor_(descriptor), address_(std::move(address)), timeout_ms_(timeout_s * 1000) {}
+  // Connects, but does not authenticate.
+  explicit RespSocket(const ConnectionOptions& options);
+  ~RespSocket() { channel_.notify_close(); }
+
+  const std::string& address() const { return address_; }
+  // 0: none.
+  void set_timeout(int seconds) { timeout_ms_ = seconds == 0 ? -1 : seconds * 1000; }
 
   void send(std::string_view bytes);
   void send_command(std::initializer_list<std::string_view> words);
@@ -37,12 +56,12 @@ class RespSocket {
   std::string read_line();
 
  private:
-  [[noreturn]] void fail(const std::string& problem) const { throw SocketError(address_ + ": " + problem); }
-  bool await(short events, int timeout_ms) const;
+  [[noreturn]] void fail(const std::string& problem);
+  bool await(short events, int timeout_ms);
 
-  const int descriptor_;
   const std::string address_;
-  const int timeout_ms_;
+  cluster::Channel channel_;
+  int timeout_ms_;
   std::string input_;
   size_t used_ = 0;
   resp::ReplyParser parser_;

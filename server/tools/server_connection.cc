@@ -1,8 +1,5 @@
 #include "server/tools/server_connection.h"
 
-#include <hiredis/hiredis.h>
-
-#include <cerrno>
 #include <sstream>
 
 #include "base/ids.h"
@@ -10,36 +7,20 @@
 namespace capstan::tools {
 namespace {
 
-Json reply_to_json(const redisReply& reply) {
-  if (reply.type == REDIS_REPLY_NIL) return nullptr;
-  if (reply.type == REDIS_REPLY_INTEGER) return reply.integer;
-  if (reply.type != REDIS_REPLY_ARRAY) return std::string(reply.str, reply.len);
+Json reply_to_json(const resp::Reply& reply, int depth = 0) {
+  constexpr int kMaxDepth = 16;
+  if (depth > kMaxDepth) throw ConnectionError("a reply is nested too deeply");
+  if (reply.is_null) return nullptr;
+  if (reply.type == ':') return std::stoll(std::string(reply.text));
+  if (reply.type != '*') return std::string(reply.text);
   Json elements = Json::array();
-  for (size_t i = 0; i < reply.elements; ++i) elements.push_back(reply_to_json(*reply.element[i]));
+  for (const resp::Reply& item : resp::array_items(reply)) elements.push_back(reply_to_json(item, depth + 1));
   return elements;
 }
 
 }  // namespace
 
-std::string ConnectionOptions::address() const {
-  return (host.find(':') == std::string::npos ? host : "[" + host + "]") + ":" + std::to_string(port);
-}
-
-ConnectionOptions ConnectionOptions::at(const std::string& other) const {
-  const size_t colon = other.rfind(':');
-  ConnectionOptions options = *this;
-  options.host = other.starts_with('[') ? other.substr(1, colon - 2) : other.substr(0, colon);
-  options.port = std::stoi(other.substr(colon + 1));
-  return options;
-}
-
-ServerConnection::ServerConnection(const ConnectionOptions& options)
-    : address_(options.address()),
-      context_(redisConnectWithTimeout(options.host.c_str(), options.port, {options.timeout_s, 0}), &redisFree) {
-  if (context_ == nullptr) throw std::bad_alloc();
-  if (context_->err != 0) throw ConnectionError("cannot connect to " + address_ + ": " + context_->errstr);
-  redisEnableKeepAlive(context_.get());
-  set_timeout(options.timeout_s);
+ServerConnection::ServerConnection(const ConnectionOptions& options) : socket_(options) {
   if (!options.user.empty()) {
     call({"AUTH", options.user, options.password});
   } else if (!options.password.empty()) {
@@ -47,28 +28,17 @@ ServerConnection::ServerConnection(const ConnectionOptions& options)
   }
 }
 
-void ServerConnection::set_timeout(int seconds) { redisSetTimeout(context_.get(), {seconds, 0}); }
-
 Json ServerConnection::call(const std::vector<std::string>& command) {
-  std::vector<const char*> arguments;
-  std::vector<size_t> lengths;
-  for (const std::string& argument : command) {
-    arguments.push_back(argument.data());
-    lengths.push_back(argument.size());
-  }
-  const std::unique_ptr<void, void (*)(void*)> owned(
-      redisCommandArgv(context_.get(), static_cast<int>(command.size()), arguments.data(), lengths.data()),
-      &freeReplyObject);
-  if (owned == nullptr) {
-    const bool timed_out = context_->err == REDIS_ERR_IO && errno == EAGAIN;
-    throw ConnectionError(address_ + ": " + (timed_out ? "no reply in time" : context_->errstr));
-  }
-  const auto& reply = *static_cast<const redisReply*>(owned.get());
-  if (reply.type != REDIS_REPLY_ERROR) return reply_to_json(reply);
-  const std::string error(reply.str, reply.len);
+  std::string request;
+  append_array_header(request, command.size());
+  for (const std::string& argument : command) append_bulk(request, argument);
+  socket_.send(request);
+  const resp::Reply reply = socket_.read_reply();
+  if (!reply.is_error()) return reply_to_json(reply);
+  const std::string error(reply.text);
   // Source and target have separate credentials.
-  throw ReplyError(error.starts_with("NOAUTH") || error.starts_with("WRONGPASS") ? error + " (" + address_ + ")"
-                                                                                 : error);
+  throw ReplyError(
+      error.starts_with("NOAUTH") || error.starts_with("WRONGPASS") ? error + " (" + socket_.address() + ")" : error);
 }
 
 Json ServerConnection::call_for_rows(const std::vector<std::string>& command) {
@@ -96,8 +66,6 @@ uint64_t ServerConnection::count_keys() {
   }
   return keys;
 }
-
-int ServerConnection::descriptor() const { return context_->fd; }
 
 Json to_object(const Json& pairs) {
   Json object = Json::object();

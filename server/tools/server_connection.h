@@ -1,39 +1,22 @@
-// A blocking connection to one node, on hiredis. Replies are JSON values: strings, integers, null and arrays.
+// A blocking connection to one node. Replies are JSON values: strings, integers, null and arrays.
 #pragma once
 
 #include <map>
-#include <memory>
 #include <nlohmann/json.hpp>
 #include <stdexcept>
 #include <string>
 #include <vector>
 
-struct redisContext;
+#include "server/tools/resp_socket.h"
 
 namespace capstan::tools {
 
 using Json = nlohmann::ordered_json;
 
-// The node cannot be reached, or did not answer in time.
-struct ConnectionError : std::runtime_error {
-  using runtime_error::runtime_error;
-};
 // An error reply.
 struct ReplyError : std::runtime_error {
   using runtime_error::runtime_error;
   bool has_prefix(std::string_view prefix) const { return std::string_view(what()).starts_with(prefix); }
-};
-
-struct ConnectionOptions {
-  std::string host = "127.0.0.1";
-  int port = 6379;
-  std::string user;
-  std::string password;
-  int timeout_s = 10;
-
-  std::string address() const;
-  // The same options for "host:port" or "[IPv6]:port".
-  ConnectionOptions at(const std::string& other) const;
 };
 
 class ServerConnection {
@@ -47,14 +30,13 @@ class ServerConnection {
   std::map<std::string, std::string> info(const std::string& section);
   // In all databases.
   uint64_t count_keys();
-  // For a RespSocket, which may use the connection between calls.
-  int descriptor() const;
+  // For transfers between calls that do not fit one reply per request.
+  RespSocket& socket() { return socket_; }
   // Of later replies; 0: none.
-  void set_timeout(int seconds);
+  void set_timeout(int seconds) { socket_.set_timeout(seconds); }
 
  private:
-  std::string address_;
-  std::unique_ptr<redisContext, void (*)(redisContext*)> context_;
+  RespSocket socket_;
 };
 
 // Converts a RESP2 map, in which names and values alternate.

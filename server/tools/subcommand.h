@@ -7,11 +7,13 @@
 
 #include "server/tools/output.h"
 #include "server/tools/server_connection.h"
+#include "server/tools/tls_arguments.h"
 
 namespace capstan::tools {
 
 struct GlobalOptions {
   ConnectionOptions server;
+  TlsArguments tls;
   bool json = false;
 };
 

@@ -9,6 +9,8 @@
 #include "server/client/client_host.h"
 #include "server/commands/admin/shard_job.h"
 #include "server/commands/data/arguments.h"
+#include "server/config/tls_contexts.h"
+#include "server/http/stream.h"
 #include "server/rdb/checksum.h"
 #include "server/table/key_positions.h"
 
@@ -17,6 +19,7 @@ namespace {
 
 struct MigrateOptions {
   cluster::Endpoint target;
+  TlsContexts::Context tls;
   std::deque<std::vector<std::string>> handshake;  // AUTH and SELECT
   std::deque<std::string> keys;
   int64_t timeout_ms = 0;
@@ -72,12 +75,12 @@ class KeyMigration final : public ShardJob {
     if (!addresses || tried_addresses_ == addresses->size()) return fail(kCannotConnect);
     const Result<int> descriptor = cluster::connect_to((*addresses)[tried_addresses_++]);
     if (!descriptor) return connect_next_address();
-    socket_.reset(bufferevent_socket_new(session_.host.base(), *descriptor, BEV_OPT_CLOSE_ON_FREE));
-    CHECK(socket_ != nullptr);
+    socket_.reset(new_stream(session_.host.base(), *descriptor, options_.tls.get(),
+                             cluster::ConnectionSide::kConnecting, options_.target.host));
     bufferevent_setcb(
         socket_.get(), [](bufferevent*, void* self) { static_cast<KeyMigration*>(self)->on_readable(); },
         [](bufferevent*, void* self) { static_cast<KeyMigration*>(self)->on_sent(); },
-        [](bufferevent*, short, void* self) { static_cast<KeyMigration*>(self)->on_socket_error(); }, this);
+        [](bufferevent*, short what, void* self) { static_cast<KeyMigration*>(self)->on_socket_event(what); }, this);
     const timeval timeout{options_.timeout_ms / 1000, options_.timeout_ms % 1000 * 1000};
     bufferevent_set_timeouts(socket_.get(), &timeout, &timeout);
     send_next();
@@ -106,7 +109,12 @@ class KeyMigration final : public ShardJob {
     bufferevent_enable(socket_.get(), EV_READ);
   }
 
-  void on_socket_error() { connected_ ? fail(kNoAnswer) : connect_next_address(); }
+  void on_socket_event(short what) {
+    if (what == BEV_EVENT_CONNECTED) return;
+    if (const std::string failure = tls_failure(socket_.get()); !failure.empty())
+      return fail("IOERR TLS with the target instance failed: " + failure);
+    connected_ ? fail(kNoAnswer) : connect_next_address();
+  }
 
   void on_readable() {
     evbuffer* const input = bufferevent_get_input(socket_.get());
@@ -178,6 +186,9 @@ Outcome migrate(Call& call) {
   const std::optional<int64_t> timeout_ms = resp::parse_integer(call.args[5]);
   if (port < 1 || port > UINT16_MAX || !timeout_ms || !resp::parse_integer(call.args[4]))
     return reply_not_integer(call);
+  const Result<TlsContexts::Context>& tls = call.session->host.settings().tls_contexts->migrate;
+  if (!tls) return reply_error(call, "ERR " + tls.error().message);
+  options.tls = *tls;
   options.target = {std::string(call.args[1]), static_cast<uint16_t>(port)};
   options.timeout_ms = *timeout_ms <= 0 ? kDefaultTimeoutMs : std::min<int64_t>(*timeout_ms, INT32_MAX);
   options.handshake.push_back({"SELECT", std::string(call.args[4])});
