@@ -29,7 +29,7 @@ MAY_INCLUDE = {
     "cluster": {"cluster", "resp", "consensus", "quorum", "base"},
     "server": {"server", "cluster", "lmdb-store", "consensus", "quorum", "resp", "base"},
     "redis-tests": set(),
-    "bench": {"bench", "resp", "base"},
+    "bench": {"bench", "cluster", "resp", "consensus", "quorum", "base"},
 }
 
 # Subfolders, lowest layer first. Production code includes only its own subfolder and earlier ones.
@@ -48,7 +48,7 @@ LIBRARIES = {
     "quorum": {"absl/"},
     "lmdb-store": {"lmdb.h", "absl/", "spdlog/", "fmt/"},
     "cluster": {"event2/", "absl/", "spdlog/", "fmt/", "openssl/"},
-    "server": {"event2/", "absl/", "spdlog/", "fmt/", "openssl/", "nlohmann/", "lua", "jemalloc/", "CLI/", "hiredis/",
+    "server": {"event2/", "absl/", "spdlog/", "fmt/", "openssl/", "nlohmann/", "lua", "jemalloc/", "CLI/",
                "curl/", "pugixml.hpp"},
     "redis-tests": {"hiredis/", "event2/"},
     "bench": {"event2/", "absl/", "fmt/", "hiredis/"},

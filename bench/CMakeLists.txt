@@ -1,5 +1,5 @@
 add_library(capstan-bench driver.cc workload.cc)
-target_link_libraries(capstan-bench PUBLIC capstan-resp Threads::Threads)
+target_link_libraries(capstan-bench PUBLIC capstan-cluster capstan-resp Threads::Threads)
 add_executable(bench-main load.cc)
 set_target_properties(bench-main PROPERTIES OUTPUT_NAME capstan-bench)
 target_link_libraries(bench-main PRIVATE capstan-bench)

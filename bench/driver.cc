@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <sys/epoll.h>
 #include <unistd.h>
 
@@ -10,10 +11,10 @@
 #include <array>
 #include <cerrno>
 #include <charconv>
-#include <cstring>
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "resp/writer.h"
 
 namespace capstan::bench {
 
@@ -40,8 +41,6 @@ Driver::Driver(const DriverOptions& options, Budget& budget)
       received_(kReceiveBytes) {}
 
 Driver::~Driver() {
-  for (Client& client : clients_)
-    if (client.fd >= 0) ::close(client.fd);
   if (epoll_fd_ >= 0) ::close(epoll_fd_);
 }
 
@@ -52,16 +51,48 @@ Result<> Driver::connect() {
   for (uint32_t i = 0; i < options_.clients; ++i) {
     int fd = socket(options_.address.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (fd < 0) return system_error(errno, "socket");
-    clients_[i].fd = fd;
+    auto& channel = clients_[i].channel;
+    channel =
+        std::make_unique<cluster::Channel>(fd, options_.tls.get(), cluster::Channel::Side::kConnecting, options_.host);
     if (::connect(fd, reinterpret_cast<sockaddr*>(&options_.address), options_.address_bytes) != 0)
       return system_error(errno, "connect");
     int on = 1;
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     if (fcntl(fd, F_SETFL, O_NONBLOCK) != 0) return system_error(errno, "fcntl");
+    if (const Result<> secured = channel->await_handshake(kPatience_ms); !secured)
+      return Error{ErrorCode::kIo, options_.host + ": " + secured.error().message};
+    if (Result<> authenticated = authenticate(*channel); !authenticated) return authenticated;
     epoll_event event{.events = EPOLLIN, .data = {.u32 = i}};
     if (epoll_ctl(epoll_fd_, EPOLL_CTL_ADD, fd, &event) != 0) return system_error(errno, "epoll_ctl");
   }
   return {};
+}
+
+Result<> Driver::authenticate(cluster::Channel& channel) {
+  if (options_.user.empty() && options_.password.empty()) return {};
+  resp::OutputBuffer request;
+  resp::Writer writer(request, resp::Protocol::kResp2);
+  writer.array(options_.user.empty() ? 2 : 3);
+  writer.bulk("AUTH");
+  if (!options_.user.empty()) writer.bulk(options_.user);
+  writer.bulk(options_.password);
+  std::string reply;
+  while (!reply.ends_with("\r\n") && reply.size() < kReceiveBytes) {
+    const bool sends = !request.empty() || channel.unsent() > 0;
+    if (!channel.await(sends ? POLLOUT : POLLIN, kPatience_ms)) return Error{ErrorCode::kIo, "AUTH: no reply"};
+    const ssize_t bytes = sends ? channel.send(request.view()) : channel.receive(received_);
+    if (bytes < 0 && errno == EAGAIN) continue;
+    if (bytes < 0) return channel.failure("AUTH");
+    if (sends) {
+      request.consume(static_cast<size_t>(bytes));
+    } else if (bytes > 0) {
+      reply.append(received_.data(), static_cast<size_t>(bytes));
+    } else {
+      return Error{ErrorCode::kIo, "AUTH: the server closed the connection"};
+    }
+  }
+  if (reply == "+OK\r\n") return {};
+  return Error{ErrorCode::kInvalid, "AUTH: " + reply.substr(1, reply.find('\r') - 1)};
 }
 
 void Driver::run(int64_t start_ns) {
@@ -79,8 +110,9 @@ void Driver::run(int64_t start_ns) {
     for (int i = 0; i < ready; ++i) {
       Client& client = clients_[events[static_cast<size_t>(i)].data.u32];
       uint32_t what = events[static_cast<size_t>(i)].events;
-      if (client.fd >= 0 && (what & EPOLLOUT)) flush(client);
-      if (client.fd >= 0 && (what & (EPOLLIN | EPOLLHUP | EPOLLERR))) receive(client);
+      if (client.channel && (what & EPOLLOUT)) flush(client);
+      if (client.channel && (what & (EPOLLIN | EPOLLHUP | EPOLLERR))) receive(client);
+      while (client.channel && client.channel->holds_more()) receive(client);
     }
   }
 }
@@ -103,12 +135,11 @@ void Driver::next_batch(Client& client) {
 }
 
 void Driver::flush(Client& client) {
-  while (client.written < client.out.size()) {
-    ssize_t sent =
-        send(client.fd, client.out.data() + client.written, client.out.size() - client.written, MSG_NOSIGNAL);
+  while (client.written < client.out.size() || client.channel->unsent() > 0) {
+    ssize_t sent = client.channel->send(std::string_view(client.out).substr(client.written));
     if (sent < 0 && errno == EINTR) continue;
     if (sent < 0 && errno == EAGAIN) return watch_writable(client, true);
-    if (sent < 0) return close(client, std::strerror(errno));
+    if (sent < 0) return close(client, client.channel->failure("send").message);
     client.written += static_cast<size_t>(sent);
   }
   watch_writable(client, false);
@@ -119,13 +150,14 @@ void Driver::watch_writable(Client& client, bool on) {
   client.watches_writable = on;
   epoll_event event{.events = EPOLLIN | (on ? EPOLLOUT : 0u),
                     .data = {.u32 = static_cast<uint32_t>(&client - clients_.data())}};
-  CHECK(epoll_ctl(epoll_fd_, EPOLL_CTL_MOD, client.fd, &event) == 0);
+  CHECK(epoll_ctl(epoll_fd_, EPOLL_CTL_MOD, client.channel->descriptor(), &event) == 0);
 }
 
 void Driver::receive(Client& client) {
-  ssize_t size = recv(client.fd, received_.data(), received_.size(), 0);
+  ssize_t size = client.channel->receive(received_);
   if (size < 0 && (errno == EAGAIN || errno == EINTR)) return;
-  if (size <= 0) return close(client, size == 0 ? "the server closed the connection" : std::strerror(errno));
+  if (size <= 0)
+    return close(client, size == 0 ? "the server closed the connection" : client.channel->failure("receive").message);
   std::string_view input(received_.data(), static_cast<size_t>(size));
   if (!client.received.empty()) input = client.received.append(input);
   if (!read_replies(client, input)) return close(client, "not the replies asked for");
@@ -165,9 +197,7 @@ void Driver::count(Client& client, const resp::Reply& reply, int64_t now_ns) {
 }
 
 void Driver::close(Client& client, const std::string& why) {
-  if (client.fd < 0) return;
-  ::close(client.fd);
-  client.fd = -1;
+  client.channel.reset();
   if (!client.busy) return;
   client.busy = false;
   --busy_;

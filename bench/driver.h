@@ -5,6 +5,7 @@
 #include <sys/socket.h>
 
 #include <cstdint>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -12,6 +13,7 @@
 #include "base/result.h"
 #include "bench/histogram.h"
 #include "bench/workload.h"
+#include "cluster/channel.h"
 #include "resp/reply.h"
 
 namespace capstan::bench {
@@ -19,6 +21,10 @@ namespace capstan::bench {
 struct DriverOptions {
   sockaddr_storage address{};
   socklen_t address_bytes = 0;
+  std::string host = "127.0.0.1";
+  std::shared_ptr<const cluster::TlsContext> tls;  // nullptr: plain
+  std::string user;
+  std::string password;
   uint32_t clients = 50;  // of this driver
   uint32_t pipeline = 1;
   uint32_t wait_replicas =
@@ -58,10 +64,10 @@ class Driver {
   static constexpr size_t kReceiveBytes = 256 * 1024;
 
   struct Client {
-    int fd = -1;
-    bool busy = false;      // from the sending of a batch until its last reply
-    uint32_t waiting = 0;   // replies still to come for the batch
-    uint32_t commands = 0;  // of the batch, WAIT aside
+    std::unique_ptr<cluster::Channel> channel;  // nullptr: closed
+    bool busy = false;                          // from the sending of a batch until its last reply
+    uint32_t waiting = 0;                       // replies still to come for the batch
+    uint32_t commands = 0;                      // of the batch, WAIT aside
     int64_t sent_ns = 0;
     std::string out;  // the batch; [written, size) is still to be sent
     size_t written = 0;
@@ -70,6 +76,7 @@ class Driver {
     std::string received;  // the beginning of a reply whose end has not come yet
   };
 
+  Result<> authenticate(cluster::Channel& channel);
   void next_batch(Client& client);
   void flush(Client& client);
   void receive(Client& client);

@@ -22,6 +22,9 @@ namespace {
 constexpr const char* kUsage = R"(usage: capstan-bench [options]
 
   --host H, --port N     the server (127.0.0.1, 6379)
+  --user U, --pass P     for AUTH; the password also as -a P or in REDISCLI_AUTH
+  --tls                  connect with TLS; as in redis-cli, with --cacert FILE, --cacertdir DIR, --cert FILE,
+                         --key FILE, --sni NAME, --insecure, --tls-ciphers LIST and --tls-ciphersuites LIST
   --workload W           set | get | incr | mixed | hset | lpush (set); hset uses the keys as fields of one hash,
                          and lpush extends one list
   --load                 SET every key once, in order, and stop
@@ -44,14 +47,26 @@ Exit status 1 if a command got an error reply or none.
 )";
 
 struct Options {
-  std::string host = "127.0.0.1", port = "6379", csv;
+  std::string port = "6379", csv;
   DriverOptions driver;
   std::string workload = "set", key_prefix;
   bool load = false, json = false;
   uint64_t requests = 0;
   uint64_t seconds = 10;
   uint32_t threads = 1;
+  bool use_tls = false;
+  std::string tls_flag;  // any that needs --tls
+  cluster::TlsOptions tls{.flag_prefix = "--"};
 };
+
+constexpr std::pair<const char*, std::string cluster::TlsOptions::*> kTlsFlags[] = {
+    {"cacert", &cluster::TlsOptions::ca_cert_file},
+    {"cacertdir", &cluster::TlsOptions::ca_cert_dir},
+    {"cert", &cluster::TlsOptions::cert_file},
+    {"key", &cluster::TlsOptions::key_file},
+    {"sni", &cluster::TlsOptions::server_name},
+    {"tls-ciphers", &cluster::TlsOptions::ciphers},
+    {"tls-ciphersuites", &cluster::TlsOptions::ciphersuites}};
 
 [[noreturn]] void fail(const std::string& why) {
   std::fprintf(stderr, "capstan-bench: %s\n", why.c_str());
@@ -71,8 +86,14 @@ uint64_t number(const char* name, const char* text, uint64_t low, uint64_t high)
 void set_option(Options& options, const std::string& name, const char* value) {
   WorkloadOptions& workload = options.driver.workload;
   auto get = [&](uint64_t low, uint64_t high) { return number(name.c_str(), value, low, high); };
-  if (name == "host") options.host = value;
+  if (name == "host") options.driver.host = value;
   if (name == "port") options.port = value;
+  if (name == "user") options.driver.user = value;
+  if (name == "pass") options.driver.password = value;
+  if (name == "tls") options.use_tls = true;
+  if (name == "insecure") options.tls.insecure = true, options.tls_flag = name;
+  for (const auto& [flag, field] : kTlsFlags)
+    if (name == flag) options.tls.*field = value, options.tls_flag = name;
   if (name == "workload") options.workload = value;
   if (name == "load") options.load = true;
   if (name == "keys") workload.keys = get(1, 999'999'999'999);
@@ -93,16 +114,20 @@ void set_option(Options& options, const std::string& name, const char* value) {
 
 Options parse(int argc, char** argv) {
   std::vector<option> known;
-  for (const char* name : {"host", "port", "workload", "keys", "key-prefix", "value-size", "get-percent", "clients",
-                           "pipeline", "wait-replicas", "threads", "seconds", "requests", "seed", "csv"})
+  for (const char* name :
+       {"host", "port", "user", "pass", "workload", "keys", "key-prefix", "value-size", "get-percent", "clients",
+        "pipeline", "wait-replicas", "threads", "seconds", "requests", "seed", "csv"})
     known.push_back({name, required_argument, nullptr, 'o'});
-  for (const char* name : {"load", "zipfian", "json", "help"}) known.push_back({name, no_argument, nullptr, 'o'});
+  for (const auto& flag : kTlsFlags) known.push_back({flag.first, required_argument, nullptr, 'o'});
+  for (const char* name : {"tls", "insecure", "load", "zipfian", "json", "help"})
+    known.push_back({name, no_argument, nullptr, 'o'});
   known.push_back({nullptr, 0, nullptr, 0});
   Options options;
+  if (const char* password = std::getenv("REDISCLI_AUTH")) options.driver.password = password;
   int index = 0;
-  for (int code; (code = getopt_long(argc, argv, "", known.data(), &index)) != -1;) {
+  for (int code; (code = getopt_long(argc, argv, "a:", known.data(), &index)) != -1;) {
     if (code == '?') std::exit(2);
-    std::string name = known[static_cast<size_t>(index)].name;
+    std::string name = code == 'a' ? "pass" : known[static_cast<size_t>(index)].name;
     if (name == "help") {
       std::fputs(kUsage, stdout);
       std::exit(0);
@@ -125,11 +150,19 @@ Options parse(int argc, char** argv) {
 void resolve(Options& options) {
   addrinfo hints{}, *found = nullptr;
   hints.ai_socktype = SOCK_STREAM;
-  int code = getaddrinfo(options.host.c_str(), options.port.c_str(), &hints, &found);
-  if (code != 0) fail(options.host + ":" + options.port + ": " + gai_strerror(code));
+  int code = getaddrinfo(options.driver.host.c_str(), options.port.c_str(), &hints, &found);
+  if (code != 0) fail(options.driver.host + ":" + options.port + ": " + gai_strerror(code));
   std::memcpy(&options.driver.address, found->ai_addr, found->ai_addrlen);
   options.driver.address_bytes = found->ai_addrlen;
   freeaddrinfo(found);
+}
+
+void load_tls(Options& options) {
+  if (!options.use_tls && !options.tls_flag.empty()) fail("--" + options.tls_flag + " needs --tls");
+  if (!options.use_tls) return;
+  const auto context = cluster::TlsContext::open(options.tls, cluster::TlsRole::kClient);
+  if (!context) fail(context.error().message);
+  options.driver.tls = *context;
 }
 
 struct Report {
@@ -234,6 +267,7 @@ int main_of(int argc, char** argv) {
   Options options = parse(argc, argv);
   if (options.driver.clients < options.threads) options.threads = options.driver.clients;
   resolve(options);
+  load_tls(options);
   Report report = run(options);
   if (!options.csv.empty()) write_csv(report, options.csv);
   print(options, report);

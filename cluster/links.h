@@ -86,6 +86,8 @@ class Links : private Link::Owner {
   void remove_peer(std::string_view name);
   // Sets the address that a peer has announced. Attempts to connect alternate between it and the listed one.
   void set_announced(std::string_view name, std::optional<Endpoint> endpoint);
+  // For connections from now on.
+  void set_tls(std::shared_ptr<const TlsContext> tls) { options_.tls = std::move(tls); }
   // This node and its current peers.
   const Nodes& nodes() const { return nodes_; }
   // Makes a guest call. `done` is called from flush(). Precondition: started.
@@ -170,7 +172,7 @@ class Links : private Link::Owner {
   }
 
   Nodes nodes_;
-  const LinksOptions options_;
+  LinksOptions options_;
   const Callbacks callbacks_;
   Random random_;
   const uint64_t process_;

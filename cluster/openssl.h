@@ -1,4 +1,4 @@
-// OpenSSL's objects as owned pointers, and its errors in words. For channel.cc, tls_context.cc and their tests.
+// OpenSSL's objects as owned pointers, and its errors in words.
 #pragma once
 
 #include <openssl/bio.h>

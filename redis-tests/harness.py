@@ -87,6 +87,7 @@ class Server:
     """
 
     host = "127.0.0.1"  # where its clients reach it
+    tls = None  # an ssl.SSLContext, if `port` is a TLS port
 
     def __init__(
         self, program, directives=(), directory=None, config_file=None, wrap=(), environment=None, start=True
@@ -145,7 +146,7 @@ class Server:
             code = self.process.returncode
             raise ServerFailed("%s ended with %d at start:\n%s" % (self.program, code, self.log()[-3000:]))
         try:
-            with Connection(self.port, self.host, timeout=5.0) as client:
+            with Connection(self.port, self.host, timeout=5.0, tls=self.tls) as client:
                 reply = client.call("PING")
                 return reply.value == b"PONG" or reply.value.startswith(b"NOAUTH")  # not LOADING, BUSY …
         except (OSError, Closed):
@@ -196,7 +197,7 @@ class Server:
     # -- use -----------------------------------------------------------------------------------------------------
 
     def connect(self, protocol=2, timeout=30.0):
-        return Connection(self.port, self.host, protocol=protocol, timeout=timeout)
+        return Connection(self.port, self.host, protocol=protocol, timeout=timeout, tls=self.tls)
 
     def call(self, *args):
         with self.connect() as client:

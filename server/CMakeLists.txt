@@ -88,6 +88,7 @@ capstan_batch(capstan-server-admin http http/batch_api.cc http/browser_guard.cc 
     http/exchange.cc http/client.cc http/message.cc http/parameters.cc http/routes.cc http/span_encoding.cc
     http/listener.cc http/trace_exporter.cc http/transport.cc)
 include(http/sources.cmake)
+capstan_batch(capstan-server-admin tls config/tls_contexts.cc config/tls_directives.cc http/stream.cc)
 capstan_batch(capstan-server-admin client_admin commands/admin/client.cc commands/admin/memory.cc
     commands/admin/slowlog.cc config/directive_values.cc table/syntax.cc config/value_text.cc
     config/config_rewrite.cc config/config_text.cc)
@@ -116,15 +117,15 @@ foreach(target capstan-server capstan-server-admin)
       capstan-base absl::btree absl::flat_hash_map absl::any_invocable PkgConfig::LIBEVENT spdlog::spdlog Threads::Threads)
 endforeach()
 
-pkg_check_modules(HIREDIS REQUIRED IMPORTED_TARGET hiredis)
 find_package(CLI11 REQUIRED)
 find_package(nlohmann_json REQUIRED)
 add_executable(capstan-admin)
 capstan_batch(capstan-admin tool tools/admin_main.cc tools/key.cc tools/leave.cc tools/move_watcher.cc tools/output.cc
-    tools/rebalance.cc tools/repair.cc tools/selftest.cc tools/server_connection.cc tools/status.cc)
+    tools/rebalance.cc tools/repair.cc tools/selftest.cc tools/server_connection.cc tools/status.cc
+    tools/tls_arguments.cc)
 # The tool waits for the network, and optimising CLI11 and nlohmann-json would dominate its build.
 target_compile_options(capstan-admin PRIVATE -O0)
-target_link_libraries(capstan-admin PRIVATE capstan-base PkgConfig::HIREDIS CLI11::CLI11 nlohmann_json::nlohmann_json)
+target_link_libraries(capstan-admin PRIVATE capstan-base CLI11::CLI11 nlohmann_json::nlohmann_json)
 
 add_executable(capstan-inspect)
 capstan_batch(capstan-inspect inspect inspect/files.cc inspect/log.cc inspect/main.cc inspect/status.cc
@@ -171,7 +172,7 @@ target_link_libraries(capstan-server PUBLIC capstan-rdb)
 add_library(capstan-import)
 capstan_batch(capstan-import import tools/expiry_hold.cc tools/rdb_file.cc tools/rdb_loader.cc tools/resp_socket.cc
     tools/write_pipeline.cc)
-target_link_libraries(capstan-import PUBLIC capstan-rdb)
+target_link_libraries(capstan-import PUBLIC capstan-rdb capstan-cluster)
 capstan_batch(capstan-admin tool tools/export.cc tools/import.cc tools/redis_source.cc)
 target_link_libraries(capstan-admin PRIVATE capstan-import)
 

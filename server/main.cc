@@ -16,6 +16,7 @@
 
 #include "server/admin/compatibility.h"
 #include "server/config/config.h"
+#include "server/config/tls_contexts.h"
 #include "server/node/import_hint.h"
 #include "server/node/node.h"
 #include "server/process/log.h"
@@ -64,6 +65,8 @@ Result<std::vector<std::string>> prepare_commands(const Configuration& configura
   warn_of("directives that have no meaning here (docs/compatibility.md says why): ", configuration.without_meaning());
   warn_of("sentinel options that have no effect (see docs/sentinel.md): ", configuration.unused_sentinel_options());
   warn_of("ignored environment variables: ", configuration.ignored_variables());
+  if (const Result<> valid = settings.tls_contexts->check_validity_periods(); !valid)
+    warnings.push_back(valid.error().message);
   return warnings;
 }
 
@@ -148,6 +151,7 @@ int serve(std::vector<std::string_view> words) {
   Result<Settings> settings = configuration.settings(available_memory_bytes());
   if (!settings) return fail(settings.error().message);
   settings->forced_survivors = forced_survivors;
+  if (const Result<> loaded = load_tls(*settings); !loaded) return fail(loaded.error().message);
   const Result<std::vector<std::string>> warnings = prepare_commands(configuration, *settings);
   if (!warnings) return fail(warnings.error().message);
   if (only_checks) return report_valid(*warnings);

@@ -274,11 +274,9 @@ def test_wrong_files_stop_the_start(context):
         assert text in node.log(), "no %r in the log:\n%s" % (text, node.log())
     node.directives.update(right)
     node.start()
-    for name in ("tls-key-file-pass", *right):
-        reply = node.call("CONFIG", "SET", name, "no")
-        assert reply.value == (
-            "ERR CONFIG SET failed (possibly related to argument '%s') - can't set immutable config" % name
-        ).encode(), show(reply)
+    assert node.call("CONFIG", "SET", "tls-cluster", "no").value.endswith(b"can't set immutable config")
+    for text, directives in wrong.items():
+        assert text.encode() in node.call("CONFIG", "SET", *directives.popitem()).value
 
 
 def test_an_encrypted_key(context):

@@ -42,6 +42,13 @@ def test_encodings_line_ends_and_white_space(context):
         server.kill()
 
 
+def test_log_directives_of_newer_servers(context):
+    server, _ = unstarted(context, b"loglevel nothing\nlog-format legacy\nhz 20\n")
+    assert server.start().log() == ""
+    assert server.call("CONFIG", "SET", "loglevel", "notice").value == b"OK"
+    assert server.terminate() == 0 and " info: bye" in server.log()
+
+
 def test_all_errors_are_reported_at_once(context):
     _, path = unstarted(context, b'nosuch 1\nport 1\ntimeout x\nrequirepass "hunter2\n')
     result = check(context, "--include", path, "--maxclients", "0")

@@ -63,7 +63,9 @@ void write_server(InfoText& text, const InfoContext& context) {
   text.field("process_id", getpid());
   text.field("process_supervised", context.settings.supervised ? "systemd" : "no");
   text.field("run_id", context.node.run_id());
-  text.field("tcp_port", sentinel ? context.settings.sentinel_port : context.settings.port);
+  const uint16_t sentinel_port =
+      context.client.tls ? context.settings.tls_sentinel_port : context.settings.sentinel_port;
+  text.field("tcp_port", sentinel ? sentinel_port : context.settings.main_port());
   text.field("server_time_usec", context.now_ms * 1000);
   text.field("uptime_in_seconds", uptime_ms / 1000);
   text.field("uptime_in_days", uptime_ms / kDayMs);

@@ -27,8 +27,8 @@ ClientSet::~ClientSet() {
   }
 }
 
-void ClientSet::listen_on(int descriptor, ListenerKind kind) {
-  listener_kinds_[descriptor] = kind;
+void ClientSet::listen_on(int descriptor, ClientPort port) {
+  ports_[descriptor] = port;
   event* const accept_event = event_new(host_.base(), descriptor, EV_READ | EV_PERSIST, &ClientSet::on_accept, this);
   CHECK(accept_event != nullptr && event_add(accept_event, nullptr) == 0);
   accept_events_.push_back(accept_event);
@@ -42,29 +42,29 @@ void ClientSet::accept_all(int listener) {
   for (int i = 0; i < kMaxAccepts; ++i) {
     const int descriptor = accept4(listener, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (descriptor < 0) return;
-    add(descriptor, listener_kinds_.at(listener));
+    add(descriptor, ports_.at(listener));
   }
 }
 
-Connection* ClientSet::admit(int descriptor) {
+Connection* ClientSet::admit(int descriptor, ClientPort port) {
   if (!host_.shared().admit_client(host_.settings().max_clients)) {
     host_.stats().counters().connections_rejected.add();
     return nullptr;
   }
   host_.stats().counters().connections_received.add();
   const uint64_t id = host_.shared().next_client_id();
-  return (connections_[id] = std::make_unique<Connection>(host_, descriptor, id)).get();
+  return (connections_[id] = std::make_unique<Connection>(host_, descriptor, id, port)).get();
 }
 
-Connection* ClientSet::add(int descriptor, ListenerKind kind) {
-  Connection* const connection = admit(descriptor);
+Connection* ClientSet::add(int descriptor, ClientPort port) {
+  Connection* const connection = admit(descriptor, port);
   if (connection == nullptr) {
     constexpr std::string_view kRefusal = "-ERR max number of clients reached\r\n";
-    [[maybe_unused]] const ssize_t sent = ::send(descriptor, kRefusal.data(), kRefusal.size(), MSG_NOSIGNAL);
+    // A TLS client could be told only after a handshake, which the limit is there to prevent.
+    if (!port.tls) ::send(descriptor, kRefusal.data(), kRefusal.size(), MSG_NOSIGNAL);
     close(descriptor);
     return nullptr;
   }
-  connection->session.listener = kind;
   connection->open();
   return connection;
 }

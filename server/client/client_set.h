@@ -20,8 +20,8 @@ class ClientSet {
   ~ClientSet();
 
   // These two take the descriptor over. add() returns nullptr if it refused the client because of maxclients.
-  void listen_on(int descriptor, ListenerKind kind);
-  Connection* add(int descriptor, ListenerKind kind = ListenerKind::kPlain);
+  void listen_on(int descriptor, ClientPort port);
+  Connection* add(int descriptor, ClientPort port = {});
   // As add(), but the socket stays with the gateway.
   Connection* add_for(Gateway& gateway, int descriptor);
   // These two skip connections that have closed.
@@ -73,11 +73,11 @@ class ClientSet {
   static void on_accept(evutil_socket_t listener, short, void* self);
   void accept_all(int listener);
   // Returns nullptr if maxclients is reached.
-  Connection* admit(int descriptor);
+  Connection* admit(int descriptor, ClientPort port = {});
 
   ClientHost& host_;
   std::vector<event*> accept_events_;
-  absl::flat_hash_map<int, ListenerKind> listener_kinds_;  // by descriptor
+  absl::flat_hash_map<int, ClientPort> ports_;  // by descriptor
   std::vector<char> receive_buffer_;
   size_t received_bytes_ = 0;  // of it in use
   std::vector<Received> received_;

@@ -42,12 +42,14 @@ struct OwnedPublication {
   std::string message;
   bool sharded;
   bool sentinel_event;
+  bool for_tls;
   explicit OwnedPublication(const Publication& publication)
       : channel(publication.channel),
         message(publication.message),
         sharded(publication.sharded),
-        sentinel_event(publication.sentinel_event) {}
-  Publication view() const { return {channel, message, sharded, std::nullopt, sentinel_event}; }
+        sentinel_event(publication.sentinel_event),
+        for_tls(publication.for_tls) {}
+  Publication view() const { return {channel, message, sharded, std::nullopt, sentinel_event, for_tls}; }
 };
 
 // Touched on the publisher's worker alone.
@@ -62,6 +64,7 @@ struct Tally {
 };
 
 bool may_receive(const Session& session, const Publication& publication, const Topic* pattern) {
+  if (publication.sentinel_event && publication.for_tls != session.tls) return false;
   if (session.listener == ListenerKind::kSentinel) return publication.sentinel_event;
   // An application that subscribes to all its channels does not expect these.
   if (publication.sentinel_event) return pattern == nullptr || pattern->name != "*";

@@ -63,7 +63,7 @@ Redirector::Verdict Redirector::check_slot(const Session& session, const Command
   if (route.has_replica && session.has(kLocalReads) && (spec.flags & kReadonly) != 0) return {};
   // After MOVED a client would repeat the transaction on another connection, without the WATCH.
   if (!session.watched.empty() && map.shard_of(session.watched.front().name) == shard) return {};
-  const std::string address = route.leader.empty() ? std::string() : address_of_(route.leader);
+  const std::string address = route.leader.empty() ? std::string() : address_of_(route.leader, session.tls);
   if (!address.empty()) return {.error = "MOVED " + std::to_string(slot) + " " + address};
   return consistency.level == Level::kStrong ? without_leader(shard, consistency) : Verdict{};
 }

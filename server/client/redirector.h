@@ -27,7 +27,7 @@ class Redirector {
     std::string error = {};
   };
   // Returns the host:port at which cluster clients reach a node, or nothing if the node is unknown.
-  using AddressOf = std::function<std::string(std::string_view node)>;
+  using AddressOf = std::function<std::string(std::string_view node, bool tls)>;
 
   Redirector(ClientHost& host, uint32_t shards);
 

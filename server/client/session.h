@@ -69,6 +69,7 @@ class Session {
   bool wants_rdb_only = false;  // REPLCONF rdb-only
 
   ListenerKind listener = ListenerKind::kPlain;  // the port that the client came through
+  bool tls = false;                              // a RESP client on a TLS port
   Database database = 0;
   resp::Protocol protocol = resp::Protocol::kResp2;
   // Where the reply of the command that runs goes if it returns Outcome::kLater.

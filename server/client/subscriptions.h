@@ -36,6 +36,7 @@ struct Publication {
   bool sharded = false;               // SPUBLISH: to a shard channel
   std::optional<unsigned> only_node;  // when sent to other nodes; nullopt: to all
   bool sentinel_event = false;
+  bool for_tls = false;  // a sentinel event names ports, so it goes either to TLS clients or to the others
 };
 
 // What somebody listens to: it is there as long as it has a subscriber.

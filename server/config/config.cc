@@ -258,6 +258,7 @@ Result<Settings> change_settings(const Settings& old, std::span<const std::strin
   if (!settings) return change_failed(pairs[0], settings.error().message);
   settings->config_file = old.config_file;
   settings->cluster = old.cluster;
+  settings->tls_contexts = old.tls_contexts;
   settings->forced_survivors = old.forced_survivors;
   return settings;
 }

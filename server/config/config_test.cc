@@ -136,7 +136,6 @@ BOOST_AUTO_TEST_CASE(errors_name_file_line_and_directive) {
   BOOST_TEST(error_of_text("port 99999") == "test.conf:1: port: argument must be between 0 and 65535 inclusive");
   BOOST_TEST(error_of_text("consistency nothing").starts_with("test.conf:1: consistency: unknown consistency level"));
   BOOST_TEST(error_of_text("user default off") == "test.conf:1: user: not supported");
-  BOOST_TEST(error_of_text("tls-port 1234") == "test.conf:1: tls-port: not supported");
   BOOST_TEST(error_of_text("resolve a* lua") == "test.conf:1: resolve: the policy lua needs one script");
 }
 
@@ -158,11 +157,9 @@ BOOST_AUTO_TEST_CASE(tls_between_nodes_needs_its_files) {
   BOOST_TEST(error_of(without + "tls-cert-file a\ntls-key-file b\n") == "tls-cluster yes needs tls-ca-cert-file");
   // Files alone are no wish.
   BOOST_TEST(!settings_of_text("tls-cert-file a\n")->tls_cluster);
-  for (const char* const name :
-       {"tls-cluster", "tls-cert-file", "tls-key-file", "tls-key-file-pass", "tls-ca-cert-file"}) {
-    BOOST_TEST(change_error({name, "no"}) == "ERR CONFIG SET failed (possibly related to argument '" +
-                                                 std::string(name) + "') - can't set immutable config");
-  }
+  BOOST_TEST(change_error({"tls-cluster", "no"}) ==
+             "ERR CONFIG SET failed (possibly related to argument 'tls-cluster') - can't set immutable config");
+  BOOST_TEST(error_of("tls-port 1234\n") == "a TLS port needs tls-cert-file");
 }
 
 BOOST_AUTO_TEST_CASE(a_file_that_is_not_there_is_an_error) {
@@ -366,7 +363,8 @@ BOOST_AUTO_TEST_CASE(the_annotated_file_says_what_the_defaults_are) {
     const bool directory = directive->name == "dir";
     if (parsed && !directory && !examples.contains((*words)[0])) BOOST_TEST(parsed.value() == initial, line);
   }
-  for (const Directive& directive : own_directives()) {
+  for (const Directive& directive : all_directives()) {
+    if (directive.means_nothing()) continue;
     BOOST_TEST(named.contains(std::string(directive.name)), std::string(directive.name) + " is not explained");
   }
 }

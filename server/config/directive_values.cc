@@ -4,6 +4,7 @@
 
 #include "resp/number.h"
 #include "server/config/directives.h"
+#include "server/config/tls_directives.h"
 #include "server/config/value_text.h"
 #include "server/process/machine_memory.h"
 #include "server/process/text.h"
@@ -23,6 +24,7 @@ Error wrong(std::string_view message) { return {ErrorCode::kInvalid, std::string
 const std::vector<Directive>& table() {
   static const std::vector<Directive> sorted = [] {
     std::vector<Directive> all(own_directives().begin(), own_directives().end());
+    all.insert(all.end(), tls_directives().begin(), tls_directives().end());
     all.insert(all.end(), directives_of_redis().begin(), directives_of_redis().end());
     std::sort(all.begin(), all.end(), [](const auto& a, const auto& b) { return a.name < b.name; });
     return all;
@@ -150,17 +152,6 @@ Result<> check_client_ports(const Settings& settings) {
   return {};
 }
 
-Result<> check_tls(const Settings& settings) {
-  if (!settings.tls_cluster) return {};
-  const std::pair<std::string_view, const std::string&> needed[] = {{"tls-cert-file", settings.tls.cert_file},
-                                                                    {"tls-key-file", settings.tls.key_file},
-                                                                    {"tls-ca-cert-file", settings.tls.ca_cert_file}};
-  for (const auto& [name, file] : needed) {
-    if (file.empty()) return wrong("tls-cluster yes needs " + std::string(name));
-  }
-  return {};
-}
-
 }  // namespace
 
 std::span<const Directive> all_directives() { return table(); }
@@ -205,14 +196,13 @@ Result<Settings> make_settings(DirectiveValues values, uint64_t machine_memory_b
   }
   const Result<> chosen = choose_memory(settings, machine_memory_bytes);
   if (!chosen) return chosen.error();
-  for (std::string* const path : {&settings.log_file, &settings.pid_file, &settings.unix_socket,
-                                  &settings.tls.cert_file, &settings.tls.key_file, &settings.tls.ca_cert_file}) {
+  for (std::string* const path : {&settings.log_file, &settings.pid_file, &settings.unix_socket}) {
     if (!path->empty()) *path = (std::filesystem::path(settings.directory) / *path).string();
   }
   if (const Result<> distinct = check_client_ports(settings); !distinct) return distinct.error();
   settings.values = std::move(values);
   if (const Result<> chosen_cluster = choose_cluster(settings); !chosen_cluster) return chosen_cluster.error();
-  if (const Result<> complete = check_tls(settings); !complete) return complete.error();
+  if (const Result<> complete = complete_tls_settings(settings); !complete) return complete.error();
   return settings;
 }
 

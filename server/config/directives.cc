@@ -235,9 +235,16 @@ Fsync fsync_of(std::string_view value) {
   return value == "always" ? Fsync::kAlways : value == "no" ? Fsync::kNo : Fsync::kEverySecond;
 }
 
+// "nothing" came with Redis 7.2. The error is that of 7.0, which does not list it.
+Result<std::string> parse_log_level(Words words, const std::string& old) {
+  if (words.size() == 1 && same_word(words[0], "nothing")) return lower(words[0]);
+  return parse_value(choice("loglevel", "", "debug verbose notice warning"), words, old, false);
+}
+
 LogLevel log_level_of(std::string_view value) {
   if (value == "debug") return LogLevel::kDebug;
   if (value == "verbose") return LogLevel::kVerbose;
+  if (value == "nothing") return LogLevel::kNothing;
   return value == "warning" ? LogLevel::kWarning : LogLevel::kNotice;
 }
 
@@ -319,11 +326,11 @@ constexpr Directive kDirectives[] = {
             [](S& s, V v) { s.latency_threshold_ms = number_of<int64_t>(v); }),
     with(integer("lease-duration", "75", 1, 200, [](S& s, V v) { s.lease_ms = number_of<int64_t>(v); }), kFixed),
     with(yes_no("lease-reads", "yes", [](S& s, V v) { s.lease_reads = v == "yes"; }), kFixed),
-    with(choice("log-format", "text", "text json",
+    with(choice("log-format", "text", "text json legacy",
                 [](S& s, V v) { s.log_format = v == "json" ? LogFormat::kJson : LogFormat::kText; }),
          kFixed),
     with(text("logfile", "", [](S& s, V v) { s.log_file = v; }), kFixed),
-    choice("loglevel", "notice", "debug verbose notice warning", [](S& s, V v) { s.log_level = log_level_of(v); }),
+    own("loglevel", "notice", parse_log_level, [](S& s, V v) { s.log_level = log_level_of(v); }),
     with(integer("max-clock-skew", "500", 0, kMaxInt, [](S& s, V v) { s.max_clock_skew_ms = number_of<int64_t>(v); }),
          kFixed),
     integer("maxclients", "10000", 1, UINT32_MAX, [](S& s, V v) { s.max_clients = number_of<uint32_t>(v); }),
@@ -363,11 +370,6 @@ constexpr Directive kDirectives[] = {
     with(integer("tcp-backlog", "511", 0, kMaxInt, [](S& s, V v) { s.tcp_backlog = number_of<int>(v); }), kFixed),
     integer("tcp-keepalive", "300", 0, kMaxInt, [](S& s, V v) { s.tcp_keepalive_s = number_of<int>(v); }),
     integer("timeout", "0", 0, kMaxInt, [](S& s, V v) { s.timeout_s = number_of<int64_t>(v); }),
-    with(text("tls-ca-cert-file", "", [](S& s, V v) { s.tls.ca_cert_file = v; }), kFixed),
-    with(text("tls-cert-file", "", [](S& s, V v) { s.tls.cert_file = v; }), kFixed),
-    with(yes_no("tls-cluster", "no", [](S& s, V v) { s.tls_cluster = v == "yes"; }), kFixed),
-    with(text("tls-key-file", "", [](S& s, V v) { s.tls.key_file = v; }), kFixed),
-    with(text("tls-key-file-pass", "", [](S& s, V v) { s.tls.key_password = v; }), kFixed | kSecret),
     with(text("trace-endpoint", "", [](S& s, V v) { s.trace_endpoint = v; }), kFixed),
     with(choice("trace-format", "otlp", "otlp zipkin", [](S& s, V v) { s.trace_as_zipkin = v == "zipkin"; }), kFixed),
     own("trace-sample-ratio", "0.001", parse_ratio,

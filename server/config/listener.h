@@ -12,4 +12,9 @@ enum class ListenerKind : uint8_t {
   kSentinel,  // acts as a Redis Sentinel, without access to data
 };
 
+struct ClientPort {
+  ListenerKind kind = ListenerKind::kPlain;
+  bool tls = false;
+};
+
 }  // namespace capstan

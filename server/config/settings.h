@@ -23,6 +23,8 @@
 
 namespace capstan {
 
+struct TlsContexts;
+
 enum class Fsync : uint8_t { kAlways, kEverySecond, kNo };
 // Who may use a command that does harm in wrong hands; kLocal: clients of this machine.
 enum class Access : uint8_t { kNo, kYes, kLocal };
@@ -44,6 +46,10 @@ struct Settings {
   uint16_t redirect_port = 0;  // 0: none
   uint16_t sentinel_port = 0;  // 0: none
   uint16_t announce_redirect_port = 0;
+  uint16_t tls_port = 0;
+  uint16_t tls_redirect_port = 0;
+  uint16_t tls_sentinel_port = 0;
+  uint16_t tls_http_port = 0;
   SentinelOptions sentinel;
   uint16_t http_port = 0;      // 0: no HTTP
   std::string trace_endpoint;  // the collector's URL; empty: no tracing
@@ -69,7 +75,6 @@ struct Settings {
   std::optional<cluster::Nodes> cluster;                              // with the map's nodes; nullopt: a single node
   std::optional<std::vector<std::string>> forced_survivors;           // --force-new-cluster, and the nodes it names
   bool tls_cluster = false;                                           // the nodes talk to each other over TLS
-  cluster::TlsOptions tls;                                            // with these files
   uint16_t cluster_port = 0;                                          // to listen on; 0: as in the list of nodes
   int64_t heartbeat_ms = 20;
   int64_t election_timeout_ms = 150;  // the shorter; the longer is twice as long
@@ -91,6 +96,12 @@ struct Settings {
   std::string announce_hostname;
   uint16_t announce_port = 0;
   uint16_t announce_bus_port = 0;
+  uint16_t announce_tls_port = 0;
+  uint16_t announce_tls_redirect_port = 0;
+  cluster::TlsOptions tls;
+  std::shared_ptr<const TlsContexts> tls_contexts;  // set by load_tls() before the node starts
+  bool tls_replication = false;
+  int64_t tls_handshake_timeout_ms = 10'000;
   bool protected_mode = true;
   std::string require_pass;
   std::vector<std::string> http_allowed_hosts;  // glob patterns, in lower case
@@ -127,6 +138,9 @@ struct Settings {
   const std::string& password_of(ListenerKind listener) const {
     return listener == ListenerKind::kSentinel && sentinel.password ? *sentinel.password : require_pass;
   }
+  bool has_tls_port() const { return (tls_port | tls_redirect_port | tls_sentinel_port | tls_http_port) != 0; }
+  // The port that identifies the node.
+  uint16_t main_port() const { return port != 0 ? port : tls_port; }
   // The name under which SENTINEL reports the master.
   std::string master_name() const {
     if (!sentinel.master_name.empty()) return sentinel.master_name;

@@ -47,7 +47,8 @@ Json describe_cluster(Json& nodes, Json& shards, const std::string& own_address)
 
 Exchange from_cluster_status(ApiCall& call, const std::function<ApiResult(const Json& status)>& select) {
   const std::string& local = call.session.local_address;
-  const std::string address = local.substr(0, local.rfind(':') + 1) + std::to_string(call.session.host.settings().port);
+  const std::string address =
+      local.substr(0, local.rfind(':') + 1) + std::to_string(call.session.host.settings().main_port());
   Exchange exchange;
   exchange.add({"CAPSTAN", "NODES"});
   exchange.add({"CAPSTAN", "SHARDS"});

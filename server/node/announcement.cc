@@ -45,6 +45,12 @@ Announcement own_announcement(const Settings& settings) {
   };
   add_port("redirect", settings.announce_redirect_port, settings.redirect_port);
   add_port("sentinel", settings.sentinel.announce_port, settings.sentinel_port);
+  // Without a plain port, the node's ordinary address is that of its TLS port.
+  add_port("tls", settings.announce_tls_port, settings.port == 0 && own.port != 0 ? own.port : settings.tls_port);
+  add_port("tls-redirect", settings.announce_tls_redirect_port, settings.tls_redirect_port);
+  if (settings.tls_sentinel_port != 0)
+    add_port("tls-sentinel", settings.sentinel_port == 0 ? settings.sentinel.announce_port : 0,
+             settings.tls_sentinel_port);
   own.cluster_host = settings.announce_ip;
   own.cluster_port = settings.announce_bus_port;
   own.notify_events = settings.notify_events;

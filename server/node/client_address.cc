@@ -4,13 +4,14 @@
 
 namespace capstan {
 
-std::optional<ClientAddress> client_address(Worker& worker, std::string_view node) {
+std::optional<ClientAddress> client_address(Worker& worker, std::string_view node, bool tls) {
   const cluster::Node* const listed = worker.settings().cluster->find(node);
   if (listed == nullptr) return std::nullopt;
   Announcement announced = worker.node().members().find(node).announcement;
-  return ClientAddress{announced.host.empty() ? listed->host : announced.host,
-                       announced.port == 0 ? listed->port : announced.port, announced.ports["redirect"],
-                       announced.ports["sentinel"]};
+  if (tls && announced.ports["tls"] != 0) announced.port = announced.ports["tls"];
+  return ClientAddress{
+      announced.host.empty() ? listed->host : announced.host, announced.port == 0 ? listed->port : announced.port,
+      announced.ports[tls ? "tls-redirect" : "redirect"], announced.ports[tls ? "tls-sentinel" : "sentinel"], tls};
 }
 
 }  // namespace capstan

@@ -8,7 +8,8 @@
 namespace capstan {
 
 void log_import_hints(const Settings& settings) {
-  const std::string command = "capstan-admin -p " + std::to_string(settings.port) + " import ";
+  const std::string command =
+      "capstan-admin -p " + std::to_string(settings.main_port()) + (settings.port == 0 ? " --tls import " : " import ");
   for (const std::string_view directive : {"dbfilename", "appendfilename", "appenddirname"}) {
     const std::string& name = settings.values.at(find_directive(directive) - all_directives().data());
     const std::string path = settings.directory + "/" + name;

@@ -8,8 +8,8 @@
 namespace capstan {
 
 LeaderWatch::LeaderWatch(Worker& worker) : worker_(worker), routes_(worker.settings().shards) {
-  worker.host().redirector().set_addresses([&worker](std::string_view node) {
-    const std::optional<ClientAddress> address = client_address(worker, node);
+  worker.host().redirector().set_addresses([&worker](std::string_view node, bool tls) {
+    const std::optional<ClientAddress> address = client_address(worker, node, tls);
     return address ? address->host + ":" + std::to_string(address->port_for_cluster_clients()) : std::string();
   });
 }
@@ -25,20 +25,25 @@ void LeaderWatch::poll() {
     for (unsigned i = 0; i < worker_.node().workers(); ++i) {
       worker_.post(i, [id, route = routes_[id]](Worker& each) { each.host().redirector().set_route(id, route); });
     }
-    if (id == kSentinelShard) note_master(leader);
+    if (id != kSentinelShard || leader.empty() || leader == master_node_) continue;
+    for (const bool tls : {false, true}) note_master(leader, tls);
+    master_node_ = leader;
   }
 }
 
-void LeaderWatch::note_master(std::string_view node) {
-  const std::optional<ClientAddress> now = client_address(worker_, node);
+void LeaderWatch::note_master(std::string_view node, bool tls) {
+  const std::optional<ClientAddress> now = client_address(worker_, node, tls);
   if (!now) return;
-  const std::optional<ClientAddress> before = std::exchange(master_, now);
+  std::optional<ClientAddress> before = std::exchange(tls ? tls_master_ : master_, now);
+  // The old master may have announced its ports after it was elected.
+  if (auto announced = client_address(worker_, master_node_, tls)) before = std::move(announced);
   const auto text = [](const ClientAddress& address) {
     return " " + address.host + " " + std::to_string(address.port);
   };
   if (!before || text(*before) == text(*now)) return;
   const std::string message = worker_.settings().master_name() + text(*before) + text(*now);
-  worker_.pubsub().publish({.channel = "+switch-master", .message = message, .sentinel_event = true}, [](size_t) {});
+  worker_.pubsub().publish({.channel = "+switch-master", .message = message, .sentinel_event = true, .for_tls = tls},
+                           [](size_t) {});
 }
 
 Result<> LeaderWatch::fail_over_to(std::string_view node) {

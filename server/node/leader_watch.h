@@ -26,11 +26,13 @@ class LeaderWatch {
   Result<> fail_over_to(std::string_view node);
 
  private:
-  void note_master(std::string_view node);
+  void note_master(std::string_view node, bool tls);
 
   Worker& worker_;
   std::vector<Redirector::Route> routes_;  // by shard, as last reported
   std::optional<ClientAddress> master_;
+  std::optional<ClientAddress> tls_master_;
+  std::string master_node_;
 };
 
 }  // namespace capstan

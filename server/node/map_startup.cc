@@ -9,6 +9,7 @@
 
 #include "cluster/guest_call.h"
 #include "server/config/directives.h"
+#include "server/config/tls_contexts.h"
 #include "server/node/map_agent.h"
 #include "server/node/node.h"
 #include "server/process/log.h"
@@ -97,7 +98,7 @@ Result<> fill_in(Settings& settings, const ClusterMap& map, const std::string& o
     return address.find('*') != std::string::npos || address[0] == '-' || address == "0.0.0.0" || address == "::";
   };
   self.host = settings.bind.size() == 1 && !is_wildcard(settings.bind[0]) ? settings.bind[0] : own_host;
-  self.port = settings.port;
+  self.port = settings.main_port();
   if (self.cluster_port == 0) self.cluster_port = settings.cluster_port;
   if (self.cluster_port != 0) return {};
   if (self.port > UINT16_MAX - cluster::kClusterPortOffset)
@@ -210,11 +211,7 @@ Result<cluster::LinksOptions> links_options(const Settings& settings) {
   constexpr int64_t kLeastSilenceMs = 100;
   options.link.silence_ms = std::max(settings.election_timeout_ms, kLeastSilenceMs);
   options.link.freeze_ms = std::max(2 * options.link.silence_ms, settings.stall_timeout_ms / 10);
-  if (settings.tls_cluster) {
-    Result<std::shared_ptr<const cluster::TlsContext>> tls = cluster::TlsContext::open(settings.tls);
-    if (!tls) return tls.error();
-    options.tls = std::move(*tls);
-  }
+  options.tls = settings.tls_contexts->peers;
   return options;
 }
 

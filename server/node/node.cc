@@ -15,6 +15,7 @@
 
 #include "server/config/config.h"
 #include "server/config/descriptor_limit.h"
+#include "server/config/tls_contexts.h"
 #include "server/http/listener.h"
 #include "server/http/trace_exporter.h"
 #include "server/node/map_startup.h"
@@ -59,6 +60,22 @@ void on_signal(evutil_socket_t, short, void* argument) {
   auto* const node = static_cast<Node*>(argument);
   log_info("a signal asks to shut down");
   node->shut_down(node->worker(0), true);
+}
+
+void on_hangup(evutil_socket_t, short, void* argument) {
+  auto* const node = static_cast<Node*>(argument);
+  const auto settings = std::make_shared<Settings>(*node->settings());
+  if (node->shutting_down() || !(settings->has_tls_port() || settings->tls_cluster || settings->tls_replication))
+    return;
+  if (const Result<> loaded = reload_tls(*settings); !loaded)
+    return log_warning("keeping the old TLS certificates: " + loaded.error().message);
+  node->publish(node->worker(0), settings, [](Worker&) { log_info("reloaded the TLS certificates"); });
+}
+
+std::string ports_text(const Settings& settings) {
+  std::string plain = "port " + std::to_string(settings.port);
+  if (settings.tls_port == 0) return plain;
+  return (settings.port == 0 ? "" : plain + " and ") + "TLS port " + std::to_string(settings.tls_port);
 }
 
 std::vector<std::string> node_names(const Settings& settings) {
@@ -246,14 +263,17 @@ Result<> Node::open_journals() {
 }
 
 Result<> Node::open_listeners() {
-  if (settings_->cluster && settings_->redirect_port == 0) {
+  if (settings_->cluster && settings_->redirect_port == 0 && settings_->tls_redirect_port == 0) {
     log_warning("redirect-port is not set: Redis Cluster clients get no MOVED and count keys once per master");
   }
   // A single node leads all shards, so it has nothing to redirect.
-  const std::pair<uint16_t, ListenerKind> ports[] = {
-      {settings_->port, ListenerKind::kPlain},
-      {settings_->redirect_port, settings_->cluster ? ListenerKind::kRedirect : ListenerKind::kPlain},
-      {settings_->sentinel_port, ListenerKind::kSentinel}};
+  const ListenerKind redirect = settings_->cluster ? ListenerKind::kRedirect : ListenerKind::kPlain;
+  const std::pair<uint16_t, ClientPort> ports[] = {{settings_->port, {ListenerKind::kPlain, false}},
+                                                   {settings_->redirect_port, {redirect, false}},
+                                                   {settings_->sentinel_port, {ListenerKind::kSentinel, false}},
+                                                   {settings_->tls_port, {ListenerKind::kPlain, true}},
+                                                   {settings_->tls_redirect_port, {redirect, true}},
+                                                   {settings_->tls_sentinel_port, {ListenerKind::kSentinel, true}}};
   for (const auto& [port, kind] : ports) {
     if (port == 0) continue;
     for (const std::string& address : settings_->bind) {
@@ -262,16 +282,20 @@ Result<> Node::open_listeners() {
       if (!listening) return listening.error();
     }
   }
-  if (Result<> listening = listen_http(); !listening) return listening;
+  if (Result<> listening = listen_http(settings_->http_port, false); !listening) return listening;
+  if (Result<> listening = listen_http(settings_->tls_http_port, true); !listening) return listening;
   return settings_->unix_socket.empty() ? Result<>() : listen_unix();
 }
 
-Result<> Node::listen_http() {
-  if (settings_->http_port == 0) return {};
-  for (const auto& worker : workers_) http_listeners_.push_back(std::make_unique<http::Listener>(worker->host()));
-  const auto take = [this](Worker& worker, int descriptor) { http_listeners_[worker.index()]->listen_on(descriptor); };
+Result<> Node::listen_http(uint16_t port, bool tls) {
+  if (port == 0) return {};
+  const size_t first = http_listeners_.size();
+  for (const auto& worker : workers_) http_listeners_.push_back(std::make_unique<http::Listener>(worker->host(), tls));
+  const auto take = [this, first](Worker& worker, int descriptor) {
+    http_listeners_[first + worker.index()]->listen_on(descriptor);
+  };
   for (const std::string& address : settings_->bind) {
-    if (Result<> listening = listen_tcp(address, settings_->http_port, take); !listening) return listening;
+    if (Result<> listening = listen_tcp(address, port, take); !listening) return listening;
   }
   return {};
 }
@@ -314,7 +338,7 @@ Result<> Node::listen_unix() {
       open_socket(reinterpret_cast<const sockaddr*>(&address), sizeof address, settings_->tcp_backlog, true);
   if (descriptor < 0) return system_error(errno, "cannot listen on " + path);
   if (settings_->unix_socket_mode != 0) chmod(path.c_str(), settings_->unix_socket_mode);
-  workers_[0]->clients().listen_on(descriptor, ListenerKind::kPlain);
+  workers_[0]->clients().listen_on(descriptor, {});
   return {};
 }
 
@@ -322,14 +346,16 @@ int Node::run() {
   std::signal(SIGPIPE, SIG_IGN);
   event* const terminate = evsignal_new(workers_[0]->base(), SIGTERM, &on_signal, this);
   event* const interrupt = evsignal_new(workers_[0]->base(), SIGINT, &on_signal, this);
-  CHECK(event_add(terminate, nullptr) == 0 && event_add(interrupt, nullptr) == 0);
-  log_info("ready to accept connections on port " + std::to_string(settings_->port));
+  event* const hangup = evsignal_new(workers_[0]->base(), SIGHUP, &on_hangup, this);
+  CHECK(event_add(terminate, nullptr) == 0 && event_add(hangup, nullptr) == 0 && event_add(interrupt, nullptr) == 0);
+  log_info("ready to accept connections on " + ports_text(*settings_));
   std::vector<std::thread> threads;
   for (unsigned i = 1; i < workers(); ++i) threads.emplace_back([this, i] { workers_[i]->run(); });
   workers_[0]->run();
   for (std::thread& thread : threads) thread.join();
   event_free(terminate);
   event_free(interrupt);
+  event_free(hangup);
   if (!settings_->unix_socket.empty()) unlink(settings_->unix_socket.c_str());
   log_info("bye");
   return 0;

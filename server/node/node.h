@@ -100,7 +100,7 @@ class Node {
   Result<> open_journals();
   std::optional<Shard::GroupOptions> group_options() const;
   Result<> open_listeners();
-  Result<> listen_http();
+  Result<> listen_http(uint16_t port, bool tls);
   // Opens one socket per worker, and passes each to `take`.
   Result<> listen_tcp(const std::string& address, uint16_t port_number, absl::FunctionRef<void(Worker&, int)> take);
   Result<> listen_unix();
@@ -112,7 +112,7 @@ class Node {
   std::unique_ptr<DataDirectory> directory_;
   lmdb_store::JournalRecovery recovery_;
   std::unique_ptr<TraceExporter> trace_exporter_;
-  std::vector<std::unique_ptr<http::Listener>> http_listeners_;  // by worker
+  std::vector<std::unique_ptr<http::Listener>> http_listeners_;  // by port, then by worker
   std::unique_ptr<lmdb_store::ReadPool> read_pool_;
   std::unique_ptr<lmdb_store::FlushThread> flush_thread_;
   ShardId shards_ = 0;

@@ -33,7 +33,7 @@ class Worker;
 class Peers {
  public:
   // Reads or makes the node's identity under `directory`, which holds the shards; found there: whether they were
-  // founded, and as whom. Reads the files that the node's settings name for TLS.
+  // founded, and as whom.
   static Result<std::unique_ptr<Peers>> open(Node& node, const cluster::Nodes& nodes, std::string directory);
   Peers(const Peers&) = delete;
   ~Peers();
@@ -54,6 +54,7 @@ class Peers {
   // Once per turn, after what the turn had to say.
   void flush() { links_.flush(); }
   PeerGate& gate() { return gate_; }
+  void set_tls(std::shared_ptr<const cluster::TlsContext> tls) { links_.set_tls(std::move(tls)); }
   GossipService& gossip() { return gossip_; }
   // A few times per second.
   void look_at_backlogs();

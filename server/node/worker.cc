@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "server/config/tls_contexts.h"
 #include "server/node/memory_shares.h"
 #include "server/node/node.h"
 #include "server/process/log.h"
@@ -299,7 +300,10 @@ void Worker::flush_to_peers() {
 
 void Worker::adopt_settings(SettingsSnapshot snapshot) {
   host_.adopt_settings(std::move(snapshot));
-  if (index() == 0 && node_.peers() != nullptr) node_.peers()->gossip().refresh();
+  if (index() == 0 && node_.peers() != nullptr) {
+    node_.peers()->set_tls(settings().tls_contexts->peers);
+    node_.peers()->gossip().refresh();
+  }
   for (const auto& shard : executor().shards()) {
     shard->set_tail_may_be_lost(settings().append_fsync != Fsync::kAlways);
     shard->set_backlog_limit(settings().backlog_limit / settings().shards);

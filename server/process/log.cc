@@ -86,6 +86,8 @@ void set_log_level(LogLevel level) {
       return spdlog::set_level(spdlog::level::info);
     case LogLevel::kWarning:
       return spdlog::set_level(spdlog::level::warn);
+    case LogLevel::kNothing:
+      return spdlog::set_level(spdlog::level::off);
   }
 }
 

@@ -9,7 +9,7 @@
 
 namespace capstan {
 
-enum class LogLevel : uint8_t { kDebug, kVerbose, kNotice, kWarning };
+enum class LogLevel : uint8_t { kDebug, kVerbose, kNotice, kWarning, kNothing };
 enum class LogFormat : uint8_t { kText, kJson };
 
 // Before the first line: to a file (appended to), or to standard output if the path is empty. A file that is renamed or

@@ -11,6 +11,7 @@
 #include "server/commands/data/help.h"
 #include "server/config/config_rewrite.h"
 #include "server/config/descriptor_limit.h"
+#include "server/config/tls_contexts.h"
 #include "server/node/node.h"
 #include "server/node/worker.h"
 #include "server/process/log.h"
@@ -59,6 +60,19 @@ Error too_many_clients(uint32_t possible) {
               std::to_string(possible)};
 }
 
+// Setting a TLS directive reads the files again, even if its value stays.
+Result<> apply_tls_changes(Settings& settings, std::span<const std::string_view> pairs) {
+  for (size_t i = 0; i < pairs.size(); i += 2) {
+    const std::string name(find_directive(pairs[i])->name);
+    if (!name.starts_with("tls-")) continue;
+    const Result<> loaded = reload_tls(settings);
+    if (loaded) break;
+    return Error{ErrorCode::kInvalid, "ERR CONFIG SET failed (possibly related to argument '" + name +
+                                          "') - Unable to update TLS configuration: " + loaded.error().message};
+  }
+  return {};
+}
+
 Outcome set(Call& call) {
   if (call.args.size() % 2 != 0) return reply_syntax_error(call);
   Worker& worker = worker_of(*call.session);
@@ -66,6 +80,8 @@ Outcome set(Call& call) {
   worker.post(0, [to = worker.index(), later, pairs = OwnedArguments(call.args.subspan(2))](Worker& zero) {
     Result<Settings> settings = change_settings(*zero.node().settings(), pairs.words());
     if (!settings) return send_from(zero, to, later, error_reply(settings.error()));
+    if (const Result<> applied = apply_tls_changes(*settings, pairs.words()); !applied)
+      return send_from(zero, to, later, error_reply(applied.error()));
     const uint32_t possible = clients_possible(*settings);
     if (possible < settings->max_clients && settings->max_clients != zero.settings().max_clients) {
       return send_from(zero, to, later, error_reply(too_many_clients(possible)));

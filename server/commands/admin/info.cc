@@ -58,11 +58,11 @@ std::vector<ShardStatus> statuses(const NodeReport& report) {
 }
 
 Outcome reply_from_report(Call& call, const std::function<std::string(const InfoContext&)>& text_of) {
-  const SentinelView::Client client{call.session->listener, call.session->local_address};
+  const SentinelView::Client client{call.session->listener, call.session->local_address, call.session->tls};
   const LaterReply later(*call.session);
   gather_report(worker_of(*call.session), [text_of, client, later](Worker& worker, const NodeReport& report) {
     const SettingsSnapshot settings = worker.node().settings();
-    const Topology topology = topology_of(worker, statuses(report));
+    const Topology topology = topology_of(worker, statuses(report), client.tls);
     const InfoContext context{worker.node(), *settings, report, topology, memory_use(), worker.now_ms(), client};
     resp::OutputBuffer out;
     resp::Writer writer(out, later.protocol());

@@ -18,7 +18,7 @@ std::vector<ShardStatus> all_of(const ByWorker& workers) {
 
 }  // namespace
 
-Topology topology_of(Worker& worker, std::vector<ShardStatus> shards) {
+Topology topology_of(Worker& worker, std::vector<ShardStatus> shards, bool tls_ports) {
   const auto& nodes = worker.settings().cluster;
   std::vector<bool> reachable = worker.node().peer_states().connections();
   for (size_t i = 0; i < reachable.size(); ++i) {
@@ -27,7 +27,7 @@ Topology topology_of(Worker& worker, std::vector<ShardStatus> shards) {
   }
   Topology topology(nodes ? &*nodes : nullptr, worker.dispatcher().shard_map(), std::move(shards), reachable);
   for (size_t i = 0; i < topology.members().size(); ++i) {
-    if (auto address = client_address(worker, topology.members()[i].node->name))
+    if (auto address = client_address(worker, topology.members()[i].node->name, tls_ports))
       topology.set_address(i, std::move(*address));
   }
   return topology;
@@ -44,8 +44,8 @@ Outcome reply_from_topology(Call& call, std::function<void(const Topology&, resp
               (*gathered)[worker.index()].push_back(executor.shards().status(*shard));
             }
           },
-          [gathered, later, write = std::move(write)](Worker& worker) {
-            const Topology topology = topology_of(worker, all_of(*gathered));
+          [gathered, later, tls = call.session->tls, write = std::move(write)](Worker& worker) {
+            const Topology topology = topology_of(worker, all_of(*gathered), tls);
             resp::OutputBuffer out;
             resp::Writer writer(out, later.protocol());
             write(topology, writer);
