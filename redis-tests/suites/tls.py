@@ -103,7 +103,7 @@ def test_client_certificates(context):
 
 
 def test_versions_and_ciphers(context):
-    server, ours = start(context), shared["ours"]
+    server = start(context)
     configure(server, "tls-protocols", "TLSv1.3", "tls-ciphersuites", "TLS_CHACHA20_POLY1305_SHA256")
     assert cipher(server) == "TLS_CHACHA20_POLY1305_SHA256" and not served(server, tls12())
     short, long = "ECDHE-ECDSA-AES128-GCM-SHA256", "ECDHE-ECDSA-AES256-GCM-SHA384"
@@ -112,12 +112,18 @@ def test_versions_and_ciphers(context):
     for preference, chosen in (("no", long), ("yes", short)):
         configure(server, "tls-prefer-server-ciphers", preference)
         assert cipher(server, tls12(long + ":" + short)) == chosen
+
+
+def test_rsa_key_and_dh_parameters(context):
+    server, ours = start(context), shared["ours"]
     ours.openssl("req", "-x509", "-newkey", "rsa:2048", "-noenc", "-subj", "/CN=rsa", "-keyout", "key", "-out", "rsa")
     ours.openssl("genpkey", "-genparam", "-algorithm", "DH", "-pkeyopt", "group:ffdhe3072", "-out", "dh")
-    configure(server, "tls-cert-file", ours.path("rsa"), "tls-key-file", ours.path("key"), "tls-ciphers", "DHE",
+    configure(server, "tls-cert-file", ours.path("rsa"), "tls-key-file", ours.path("key"), "tls-protocols", "TLSv1.2",
               "tls-dh-params-file", ours.path("dh"), "tls-auth-clients", "no")
-    address = "127.0.0.1:%d" % server.directives["tls-port"]
-    assert "DH, 3072 bits" in output_of(["openssl", "s_client", "-connect", address], input="")
+    client = ["openssl", "s_client", "-connect", "127.0.0.1:%d" % server.directives["tls-port"]]
+    assert "ECDHE-RSA" in output_of(client, input="")
+    if ":DHE-RSA" in output_of(["openssl", "ciphers"]):  # some builds of OpenSSL have none
+        assert "DH, 3072 bits" in output_of([*client, "-cipher", "DHE"], input="")
 
 
 def test_session_resumption(context):
