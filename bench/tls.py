@@ -8,6 +8,7 @@ import argparse
 import contextlib
 import json
 import statistics
+from typing import Callable
 
 import servers
 from certificates import Authority
@@ -25,7 +26,8 @@ def measure(server: servers.Server, flags: list[object]) -> tuple[float, float]:
 def compare(authority: Authority, rounds: int, seconds: int) -> None:
     files = [word for name, path in authority.files("server").items() for word in ("--" + name, path)]
     sides = []
-    for start in (servers.capstan, servers.redis):
+    starters: list[Callable[..., servers.Server]] = [servers.capstan, servers.redis]
+    for start in starters:
         port = servers.free_port()
         sides.append((start("everysec", "--tls-port", port, *files), ["--port", port, *authority.flags()]))
     print(servers.machine())
@@ -35,7 +37,8 @@ def compare(authority: Authority, rounds: int, seconds: int) -> None:
             measure(server, [*flags, *data, "--load", "--clients", 1, "--pipeline", 64])
         load = [*data, "--workload", workload, "--pipeline", pipeline, "--seconds", seconds]
         runs = [[measure(server, flags + load) for server, flags in sides] for _ in range(rounds)]
-        (ours, our_us), (theirs, their_us) = (map(statistics.median, zip(*side)) for side in zip(*runs))
+        ours, our_us, theirs, their_us = (statistics.median(run[side][figure] for run in runs)
+                                          for side in (0, 1) for figure in (0, 1))
         print(f"{workload.upper()} of {size} bytes, pipeline {pipeline}: {ours:,.0f}/s against {theirs:,.0f}/s, "
               f"{ours / theirs:.2f} x; CPU {our_us:.2f} us against {their_us:.2f} us", flush=True)
 
