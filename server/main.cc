@@ -142,7 +142,15 @@ std::optional<std::vector<std::string>> take_forced_survivors(std::vector<std::s
   return names;
 }
 
+// The first process of a container gets only the signals that it handles. Until the node installs its own handlers, as
+// during recovery or while it waits to join, these stand in for the default action.
+void exit_on_stop_signals() {
+  constexpr int kKilledBySignal = 128;
+  for (const int each : {SIGTERM, SIGINT}) std::signal(each, [](int number) { _exit(kKilledBySignal + number); });
+}
+
 int serve(std::vector<std::string_view> words) {
+  if (getpid() == 1) exit_on_stop_signals();
   const bool only_checks = std::erase(words, "--check-config") > 0;
   const auto forced_survivors = take_forced_survivors(words);
   Configuration configuration;
