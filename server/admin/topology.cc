@@ -412,7 +412,7 @@ void write_capstan_nodes(const Topology& topology, resp::Writer& writer) {
 void write_capstan_shards(const Topology& topology, resp::Writer& writer) {
   writer.array(topology.shards().size());
   for (const ShardStatus& shard : topology.shards()) {
-    writer.map(6);
+    writer.map(7);
     write_number(writer, "id", shard.id);
     write_field(writer, "slots", range_text(topology.slots(shard.id)));
     write_name_or_null(writer, "leader", shard.leader);
@@ -421,6 +421,7 @@ void write_capstan_shards(const Topology& topology, resp::Writer& writer) {
     writer.bulk("replicas");
     writer.array(shard.replicas.size());
     for (const ReplicaStatus& replica : shard.replicas) writer.bulk(replica.node);
+    write_truth(writer, "catching-up", shard.catching_up);
   }
 }
 

@@ -266,10 +266,10 @@ BOOST_AUTO_TEST_CASE(capstan_shards) {
   shards[1].leader.clear();
   shards[1].leads = false;
   BOOST_CHECK_EQUAL(View("n1", shards).write(write_capstan_shards),
-                    "*2 %6 $2 id :0 $5 slots $6 0-5461 $6 leader $2 n1 $5 leads #t $4 term :5 "
-                    "$8 replicas *3 $2 n1 $2 n2 $2 n3 "
-                    "%6 $2 id :2 $5 slots $11 10923-16383 $6 leader _ $5 leads #f $4 term :6 "
-                    "$8 replicas *3 $2 n1 $2 n2 $2 n3 ");
+                    "*2 %7 $2 id :0 $5 slots $6 0-5461 $6 leader $2 n1 $5 leads #t $4 term :5 "
+                    "$8 replicas *3 $2 n1 $2 n2 $2 n3 $11 catching-up #f "
+                    "%7 $2 id :2 $5 slots $11 10923-16383 $6 leader _ $5 leads #f $4 term :6 "
+                    "$8 replicas *3 $2 n1 $2 n2 $2 n3 $11 catching-up #f ");
 }
 
 BOOST_AUTO_TEST_CASE(capstan_shard) {

@@ -11,9 +11,21 @@ namespace capstan {
 using cluster::MovePhase;
 using cluster::ShardPlacement;
 
+constexpr consensus::Time kTolerableLag = 3000 * consensus::kMillisecond;
+
 bool LocalReplica::exists(const ShardPlacement& placement) const {
   const cluster::PlacedReplica* const placed = placement.find(node_);
   return placed != nullptr && shard_.founded_as() == placed->peer_id(disk_);
+}
+
+bool LocalReplica::is_catching_up(const ShardPlacement& placement, consensus::Time now) const {
+  const bool switching = placement.phase == MovePhase::kSwitching;
+  const cluster::PlacedReplica* const own = cluster::replica_on(switching ? placement.next : placement.replicas, node_);
+  if (own == nullptr) return false;
+  if (!exists(placement)) return true;
+  const GroupMember& member = *shard_.member();
+  const bool lacks_vote = own->voter && !switching && !member.votes();
+  return lacks_vote || !member.whole() || !member.group().current_since(now - kTolerableLag);
 }
 
 Result<bool> LocalReplica::create_if_missing(const ShardPlacement& placement) {
@@ -77,7 +89,6 @@ bool LocalReplica::advance(const ShardPlacement& placement, bool idle, consensus
 }
 
 bool LocalReplica::has_completed(const ShardPlacement& placement, bool idle, consensus::Time now) {
-  constexpr consensus::Time kTolerableLag = 3000 * consensus::kMillisecond;
   const GroupMember& member = *shard_.member();
   const bool stays = cluster::replica_on(placement.next, node_) != nullptr;
   if (placement.phase == MovePhase::kJoint) return earlier_writes_have_settled(stays);

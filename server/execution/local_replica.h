@@ -29,6 +29,8 @@ class LocalReplica {
 
   // What local clients may have seen on this replica before their commands began to be forwarded; else empty.
   Clock last_served() const;
+  // The shard counts on this replica, but it lags, is in a state transfer or cannot vote yet.
+  bool is_catching_up(const cluster::ShardPlacement& placement, consensus::Time now) const;
 
  private:
   bool has_completed(const cluster::ShardPlacement& placement, bool idle, consensus::Time now);

@@ -174,6 +174,8 @@ void ShardSet::announce(ShardId id, unsigned node) {
 
 ShardStatus ShardSet::status(const Shard& shard) const {
   ShardStatus status = shard.status();
+  if (const std::optional<LocalReplica>& local = by_id_[shard.id()].replica)
+    status.catching_up = local->is_catching_up(placement_->shards[shard.id()], boot_ns());
   if (!held_elsewhere(shard.id())) return status;
   status.leader = current_leader(shard.id());
   status.last_leader = leader_of(shard.id());

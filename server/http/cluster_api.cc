@@ -41,6 +41,7 @@ Json describe_cluster(Json& nodes, Json& shards, const std::string& own_address)
   for (const Json& shard : shards) {
     Json& entry = status["shards"].emplace_back();
     for (const char* const name : {"id", "slots", "leader", "term", "replicas"}) entry[name] = shard.at(name);
+    entry["catching_up"] = shard.at("catching-up");
   }
   return status;
 }
@@ -101,6 +102,8 @@ Exchange get_ready(ApiCall& call) {
   return from_cluster_status(call, [](const Json& status) {
     for (const Json& shard : status.at("shards")) {
       if (ApiResult leader = describe_leader(status, shard); leader.status != 200) return leader;
+      if (shard.at("catching_up") == true)
+        return api_error(503, "STALE", "this node's replica of shard " + shard.at("id").dump() + " is catching up");
     }
     return ApiResult{200, {{"status", "ready"}}};
   });

@@ -221,7 +221,7 @@ paths:
   /ready:
     get:
       operationId: ready
-      summary: Succeeds while this node reaches a leader of every shard
+      summary: Succeeds while this node reaches a leader of every shard and its replicas have caught up
       security: []
       responses:
         "200": {$ref: "#/components/responses/Probe"}
@@ -372,3 +372,4 @@ components:
         leader: {type: string, nullable: true}
         term: {type: integer}
         replicas: {type: array, items: {type: string}}
+        catching_up: {type: boolean, description: The replica on this node lags or cannot vote yet.}

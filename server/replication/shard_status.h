@@ -61,6 +61,7 @@ struct ShardStatus {
   std::vector<WriterStatus> writers;     // in order of their logs
   QuorumReport quorums;
   RepairCounters repair;
+  bool catching_up = false;  // see LocalReplica::is_catching_up
 };
 
 }  // namespace capstan
