@@ -5,6 +5,7 @@
 build_packages=(g++ cmake ninja-build pkg-config ccache python3 libevent-dev liblmdb-dev libxxhash-dev libspdlog-dev
   libfmt-dev libboost-test-dev libhiredis-dev libabsl-dev libjemalloc-dev libssl-dev nlohmann-json3-dev libcli11-dev
   liblua5.1-0-dev lua-cjson-dev lua-bitop-dev liblzf-dev libcurl4-openssl-dev libpugixml-dev libzstd-dev redis-tools mold)
+packaging_packages=(dpkg-dev file)
 # To test and to compare (nodejs and npm besides, unless `node` and `npm` are there already):
 test_packages=(redis-server python3-redis clang libclang-rt-dev clang-format clang-tidy iproute2 openssl flake8 mypy
   shellcheck python3-pytest python3-pytest-xdist python3-pytest-timeout python3-celery python3-rq ruby-sidekiq
@@ -30,6 +31,7 @@ has_header() { printf '#if !__has_include(<%s>)\n#error\n#endif\n' "$1" | "${CXX
 can_do_without() {  # package
   case $1 in
     ccache | mold | iproute2 | libclang-rt-dev | etcd-* | chromium* | python3-selenium | btrfs-progs | xfsprogs) ;;
+    dpkg-dev | debootstrap | qemu-*) ;;
     g++) has_program "${CXX:-c++}" ;;
     openapi-specification) [[ -d /usr/share/$1 ]] ;;
     ninja-build) has_program ninja ;;
@@ -89,5 +91,5 @@ install_build_packages() { install_packages "${build_packages[@]}"; }
 install_test_packages() {
   local node=()
   if ! command -v node >/dev/null || ! command -v npm >/dev/null; then node=(nodejs npm); fi
-  install_packages "${build_packages[@]}" "${test_packages[@]}" "${node[@]}"
+  install_packages "${build_packages[@]}" "${packaging_packages[@]}" "${test_packages[@]}" "${node[@]}"
 }

@@ -1,0 +1,25 @@
+# From the root of the checkout: docker build -f deploy/docker/Dockerfile -t capstan:0.1.0 .
+FROM debian:12-slim AS build
+WORKDIR /src
+COPY . .
+RUN --mount=type=cache,target=/root/.cache/ccache ./capstan package
+
+FROM debian:12-slim
+RUN --mount=from=build,source=/src/build/package,target=/package \
+    groupadd --gid 10001 capstan \
+    && useradd --uid 10001 --gid capstan --home-dir /data --shell /usr/sbin/nologin capstan \
+    && apt-get update \
+    && apt-get install --yes --no-install-recommends /package/capstan_*.deb ca-certificates curl redis-tools \
+    && rm -rf /var/lib/apt/lists/* \
+    && install -d -o capstan -g capstan /data
+COPY --chmod=755 deploy/docker/capstan-entrypoint /usr/local/bin/
+
+ENV CAPSTAN_DIR=/data CAPSTAN_HTTP_PORT=8080
+USER 10001:10001
+WORKDIR /data
+VOLUME /data
+EXPOSE 6379 8080 16379
+# Not /ready: Swarm publishes only the names of healthy tasks, and nodes need these names to become ready.
+HEALTHCHECK --interval=10s --timeout=10s --retries=6 --start-period=1h \
+    CMD curl --fail --silent --noproxy '*' "http://127.0.0.1:$CAPSTAN_HTTP_PORT/health" || exit 1
+ENTRYPOINT ["capstan-entrypoint"]

@@ -1,0 +1,17 @@
+# The AWS resources for deploy/kubernetes/eks. See docs/deployment.md.
+terraform {
+  required_version = ">= 1.8"
+  required_providers {
+    aws = {
+      source  = "hashicorp/aws"
+      version = "~> 5.100"
+    }
+  }
+}
+
+provider "aws" {
+  region = var.region
+  default_tags {
+    tags = { Application = var.name }
+  }
+}

@@ -1,0 +1,53 @@
+variable "region" {
+  description = "An AWS region with at least three availability zones."
+  type        = string
+}
+
+variable "admin_cidrs" {
+  description = "The networks that may reach the Kubernetes API from outside the VPC. Empty: none."
+  type        = list(string)
+  validation {
+    condition     = alltrue([for cidr in var.admin_cidrs : can(cidrnetmask(cidr))])
+    error_message = "Each entry must be an IPv4 CIDR block, such as 203.0.113.7/32."
+  }
+}
+
+variable "name" {
+  description = "The name of the EKS cluster, and the prefix of the other resources."
+  type        = string
+  default     = "capstan"
+  validation {
+    condition     = can(regex("^[a-z][a-z0-9-]{0,22}[a-z0-9]$", var.name))
+    error_message = "The name must have 2 to 24 lower-case letters, digits or inner hyphens."
+  }
+}
+
+variable "kubernetes_version" {
+  description = "Pods learn their zone from version 1.35 on."
+  type        = string
+  default     = "1.35"
+}
+
+variable "vpc_cidr" {
+  description = "The address range of the new VPC."
+  type        = string
+  default     = "10.0.0.0/16"
+}
+
+variable "instance_type" {
+  description = "An x86-64 instance type for the machines."
+  type        = string
+  default     = "m6i.large"
+}
+
+variable "machines_per_zone" {
+  description = "The number of machines in each of the three zones."
+  type        = number
+  default     = 1
+}
+
+variable "log_retention_days" {
+  description = "How long CloudWatch keeps logs."
+  type        = number
+  default     = 30
+}

@@ -1,0 +1,36 @@
+#!/bin/bash
+# Tests the package's service. It runs in a virtual machine, whose /package holds the installed .deb.
+set -euxo pipefail
+trap 'journalctl --no-pager -u capstan; cat /var/log/capstan/capstan.log' ERR
+main_pid() { systemctl show --value --property MainPID capstan; }
+wait_for_reply() { until [[ $(redis-cli "${@:2}") == "$1" ]]; do sleep 1; done; }
+
+[[ $(main_pid) == 0 ]]
+printf '%s\n' 'journal-segment-size 4mb' 'cluster me n1' 'cluster node n1 localhost:6379' >>/etc/capstan/capstan.conf
+systemctl enable --now capstan
+[[ $(stat -c %U "/proc/$(main_pid)") == capstan ]]
+grep -P '^Seccomp:\t2' "/proc/$(main_pid)/status"
+wait_for_reply OK EVAL 'return redis.call("SET", KEYS[1], "kept")' 1 key
+redis-cli -e CONFIG SET timeout 77
+systemctl reload capstan
+redis-cli -e CONFIG REWRITE
+[[ $(stat -c %U:%a /etc/capstan/capstan.conf) == capstan:640 ]]
+
+logrotate --force /etc/logrotate.d/capstan
+capstan-server --port 6380 --dir /tmp/n2 --journal-segment-size 4mb --cluster 'me n2' --cluster 'join localhost:6379' &
+wait_for_reply kept -p 6380 GET key
+grep 'n2 has joined' /var/log/capstan/capstan.log
+grep 'ready to accept' /var/log/capstan/capstan.log.1
+
+kill -KILL "$(main_pid)"
+wait_for_reply kept GET key
+[[ $(redis-cli CONFIG GET timeout) == *77 ]]
+
+pid=$(main_pid)
+dpkg --install /package/capstan_*.deb
+[[ $(main_pid) == "$pid" ]]
+dpkg --remove capstan
+grep bye /var/log/capstan/capstan.log
+[[ $(dpkg --purge capstan) == *'/var/lib/capstan is kept'* ]]
+[[ -s /var/lib/capstan/shards/0/data.mdb && ! -e /etc/capstan && ! -e /var/log/capstan ]]
+echo 'the service works'

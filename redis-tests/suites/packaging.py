@@ -1,0 +1,139 @@
+"""`cmake --install` and the Debian package. Only the tests of a clone compile; the others use the existing build."""
+
+import gzip
+import os
+import pathlib
+import platform
+import re
+import shutil
+
+from container_specs import image_instruction
+from entry_tree import ROOT
+from harness import Skip, free_port
+from programs import offline, output, require, scratch_folder
+
+SCRIPTS = pathlib.Path(ROOT, "redis-tests/installed")
+PROGRAMS = ["capstan-admin", "capstan-bench", "capstan-inspect", "capstan-server"]
+CONDA_GCC = platform.machine() + "-conda-linux-gnu-g++"
+
+
+def existing_build(context):
+    build = pathlib.Path(context.program).parent.parent
+    if not (build / "CPackConfig.cmake").exists():
+        raise Skip("the server is not in a build folder")
+    return build
+
+
+def make_package(context, folder):
+    require("dpkg-shlibdeps", "file")
+    output("cpack", "--config", existing_build(context) / "CPackConfig.cmake", "-B", folder)
+    package, = folder.glob("capstan_*.deb")
+    return package
+
+
+def run_three_nodes(*shell):
+    ports = [free_port() for _ in range(6)]
+    assert "9 of 9 checks passed" in output(*shell, "-s", *ports, input=(SCRIPTS / "three_nodes.sh").read_text())
+
+
+def check_installation(prefix):
+    assert sorted(os.listdir(prefix / "bin")) == PROGRAMS
+    for name, text in [*((program + ".1", "sage: capstan") for program in PROGRAMS), ("capstan.conf.5", "appendfsync")]:
+        assert text in gzip.decompress((prefix / f"share/man/man{name[-1]}/{name}.gz").read_bytes()).decode()
+    run_three_nodes("env", "-i", f"PATH={prefix}/bin:/usr/bin:/bin", "bash")
+
+
+def test_cmake_install(context):
+    with scratch_folder() as folder:
+        output("env", f"DESTDIR={folder}", "cmake", "--install", existing_build(context), "--prefix", "/a prefix")
+        assert os.listdir(folder) == ["a prefix"]
+        check_installation(folder / "a prefix")
+
+
+def test_debian_package(context):
+    with scratch_folder() as folder:
+        package, root = make_package(context, folder), folder / "root"
+        output("dpkg-deb", "--raw-extract", package, root)
+        control = dict(re.findall(r"(?m)^(\w+): (.*)", (root / "DEBIAN/control").read_text()))
+        server = root / "usr/bin/capstan-server"
+        assert control["Package"] == "capstan" and "liblmdb" in control["Depends"]
+        assert f"v={control['Version']} " in output(server, "--version")
+        in_etc = {f"/{file.relative_to(root)}" for file in root.glob("etc/*/*")}
+        assert in_etc == set((root / "DEBIAN/conffiles").read_text().split())
+        unit = (root / "usr/lib/systemd/system/capstan.service").read_text()
+        program, file, flags = re.findall(r"ExecStart=/(\S+) /(\S+) (.*)", unit)[0]
+        output(root / program, "--check-config", root / file, *flags.split())
+
+
+def in_root(root, script):
+    return output("chroot", root, "env", "DEBIAN_FRONTEND=noninteractive", "LC_ALL=C", "sh", "-ec", script)
+
+
+def boot(root, folder):
+    """Runs service.sh under systemd in an emulated machine without a network, and returns its console output."""
+    in_root(root, """
+        apt-get update && apt-get install --yes --no-install-recommends systemd logrotate && apt-get clean
+        apt-get download $(apt-cache depends linux-image-cloud-amd64 | sed -n 's/ *Depends: //p')
+        dpkg-deb --fsys-tarfile linux-image-*.deb | tar -x ./boot
+        echo 127.0.0.1 localhost >/etc/hosts""")
+    shutil.copy(SCRIPTS / "service.sh", root)
+    output("mkfs.ext4", "-d", root, folder / "disk", "3G")
+    options = "root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet panic=-1 init=/lib/systemd/systemd"
+    return output(
+        "qemu-system-x86_64", "-accel", "tcg", "-m", "1G", "-nographic", "-no-reboot", "-nic", "none",
+        "-drive", f"file={folder}/disk,format=raw,if=none,id=disk,cache=unsafe", "-device", "nvme,drive=disk,serial=1",
+        "-kernel", next(root.glob("boot/vmlinuz-*")), "-append", options + " systemd.run=/service.sh", timeout=1800)
+
+
+def test_package_in_a_minimal_debian(context):
+    context.require_deep()
+    require("debootstrap")
+    release = platform.freedesktop_os_release()
+    if release["ID"] != "debian":
+        raise Skip("a package for Debian must be built on Debian")
+    with scratch_folder() as folder, offline(folder) as prefix:
+        root = folder / "root"
+        make_package(context, root / "package")
+        output("unshare", "--mount", "debootstrap", "--variant=minbase", release["VERSION_CODENAME"], root)
+        in_root(root, "apt-get update && apt-get install --yes --no-install-recommends /package/capstan_*.deb")
+        assert in_root(root, "stat -c %U:%a /var/lib/capstan /etc/capstan").split() == ["capstan:750"] * 2
+        run_three_nodes(*prefix, "chroot", "--userspec=capstan:capstan", root, "bash")
+        in_root(root, "dpkg --purge capstan; userdel capstan; test ! -e /var/lib/capstan")
+        in_root(root, re.sub(r"--mount=\S+", "", image_instruction("RUN")))
+        assert in_root(root, "stat -c %u:%g /data").strip() == image_instruction("USER")
+        if platform.machine() != "x86_64" or not shutil.which("qemu-system-x86_64"):
+            return context.note("the systemd unit was not run: that needs QEMU on x86-64")
+        console = boot(root, folder)
+        assert "the service works" in console, console
+
+
+def install_from_clone(name, *options):
+    """Builds the committed HEAD. The clone has a fixed path for the sake of ccache, and is gone when the nodes run."""
+    clone = pathlib.Path(ROOT, "build", name)
+    if not os.path.exists(os.path.join(ROOT, ".git")):
+        raise Skip("this is not a git repository")
+    shutil.rmtree(clone, ignore_errors=True)
+    output("git", "clone", pathlib.Path(ROOT).as_uri(), clone)
+    output("cmake", "-B", "build", "-G", "Ninja", "-DCAPSTAN_TESTS=OFF", *options, cwd=clone)
+    output("cmake", "--build", "build", "-j", os.environ.get("JOBS", os.cpu_count()), cwd=clone)
+    with scratch_folder() as prefix:
+        output("cmake", "--install", "build", "--prefix", prefix, cwd=clone)
+        shutil.rmtree(clone)
+        check_installation(prefix)
+
+
+def test_install_from_a_clone(context):
+    context.require_deep()
+    install_from_clone("clone")
+
+
+def test_current_gcc(context):
+    """conda-forge's compiler and libstdc++, with the system's C library and other libraries."""
+    context.require_deep()
+    require(CONDA_GCC)
+    multiarch = output("cc", "-print-multiarch").strip()
+    runtime = pathlib.Path(output(CONDA_GCC, "-print-file-name=libstdc++.so").strip()).resolve().parent
+    install_from_clone(
+        "clone-gcc", "-DCMAKE_CXX_COMPILER=" + CONDA_GCC, "-DCAPSTAN_WERROR=ON", "-DCMAKE_BUILD_TYPE=None",
+        f"-DCMAKE_CXX_FLAGS=--sysroot=/ -idirafter /usr/include/{multiarch} -B/usr/lib/{multiarch}",
+        f"-DCMAKE_EXE_LINKER_FLAGS=-Wl,-rpath,{runtime},-rpath-link,/usr/lib/{multiarch}")
