@@ -45,6 +45,9 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   add_compile_options(-Wno-maybe-uninitialized -Wno-array-bounds -Wno-stringop-overflow -Wno-stringop-overread
                       -Wno-restrict)
   add_compile_options(-Wno-subobject-linkage)  # it takes the files of a unity batch for headers
+  if(CMAKE_CXX_COMPILER_VERSION VERSION_GREATER_EQUAL 15)
+    add_compile_options(-Wno-cpp)  # older Abseil includes <ciso646>, which now has a #warning
+  endif()
 endif()
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   add_compile_options(-fsized-deallocation)  # as GCC does by default
@@ -158,6 +161,7 @@ foreach(folder base resp consensus quorum lmdb-store cluster server bench redis-
     add_subdirectory(${folder})
   endif()
 endforeach()
+include(deploy/install.cmake)
 foreach(library consensus consensus-testing quorum quorum-testing lmdb-store lmdb-store-testing cluster server)
   if(TARGET capstan-${library})
     target_precompile_headers(capstan-${library} REUSE_FROM precompiled)
