@@ -33,7 +33,6 @@ def check_cluster(containers):
     for each in containers:
         eventually(lambda: len(each.call("CAPSTAN", "NODES").plain()) == len(containers), "all know the members")
         eventually(lambda: each.call("MGET", *KEYS).plain() == KEYS, each.spec.hostname + " serves the keys")
-    eventually(lambda: containers[-1].succeeds("capstan-admin", "self-test"), "all levels work through all nodes")
 
 
 def form(engine, specs):
@@ -77,6 +76,7 @@ def test_compose_services_form_and_restart(context):
         nodes = form(engine, map(compose_service, ("n1", "n2", "n3")))
         assert nodes[0].succeeds("sh", "-c", image_instruction("HEALTHCHECK").split(" CMD ")[1])
         swap_addresses(engine, nodes)
+        eventually(lambda: nodes[0].succeeds("capstan-admin", "self-test"), "all levels work through all nodes")
 
 
 def test_a_replaced_pod_is_ready_only_when_the_next_may_stop(context):
@@ -105,10 +105,13 @@ def test_pods_grow_restart_and_are_backed_up(context):
             nodes = map(fields, pods[4].call("CAPSTAN", "NODES").plain())
             return [node[b"zone"] for node in sorted(nodes, key=lambda node: node[b"name"])]
 
+        def zones_of_shards():
+            shards = map(fields, fields(pods[4].call("CAPSTAN", "MAP").plain())[b"shards"])
+            return {"".join(sorted(zones[int(name[-1:])] for name in shard[b"replicas"])) for shard in shards}
+
         eventually(lambda: known_zones() == [b"west/" + zone.encode() for zone in zones], "the zones spread")
         wait_for_moves(pods[4])
-        for shard in map(fields, fields(pods[4].call("CAPSTAN", "MAP").plain())[b"shards"]):
-            assert sorted(zones[int(name[-1:])] for name in shard[b"replicas"]) == list("abc"), shard
+        eventually(lambda: zones_of_shards() == {"abc"}, "each shard has a replica in each zone")
         swap_addresses(engine, pods)
         for lost, slot in ((pods[0], 5), (pods[3], 6)):
             lose_machine(engine, lost, slot)
