@@ -255,7 +255,8 @@ bool CollectionJoin::join_ttl(const ElementEffect& effect, const RecordHead& hea
 CollectionJoin::Joined CollectionJoin::join(const ElementView* old, const ElementEffect& effect, const RecordHead& head,
                                             Replay replay) {
   Joined joined;
-  const bool nothing_stays = !effect.has_over && (old == nullptr || (!old->general && covers(*old, head.context)));
+  const bool nothing_stays =
+      old == nullptr ? effect.binds.empty() : !effect.has_over && !old->general && covers(*old, head.context);
   if (nothing_stays && effect.action == Action::kRemove) {
     joined.changed = old != nullptr;
     return joined;

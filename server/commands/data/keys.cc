@@ -1,5 +1,6 @@
 // Keys of any type, one or several by name.
 #include "server/commands/data/arguments.h"
+#include "server/commands/data/bulk_commands.h"
 #include "server/commands/data/kind_name.h"
 #include "server/commands/data/version_text.h"
 
@@ -50,8 +51,7 @@ bool refuse_weak_stream_copy(Call& call) {
 Outcome rename_key(Call& call) {
   const KeyRef from = call.key(1);
   const KeyRef to = call.key(2);
-  const Lookup copied = call.eval().copy(from, to);
-  if (copied != Lookup::kFound) return refuse(call, copied);
+  if (const Outcome copied = copy_key(call, from, to); copied != Outcome::kDone) return copied;
   call.eval().remove(from);
   call.eval().notify(EventClass::kGeneric, "rename_from", from);
   call.eval().notify(EventClass::kGeneric, "rename_to", to);
@@ -63,18 +63,18 @@ Outcome reply_no_such_key(Call& call) { return reply_error(call, "ERR no such ke
 Outcome rename(Call& call) {
   if (!call.eval().exists(call.key(1))) return reply_no_such_key(call);
   if (call.args[1] != call.args[2] && refuse_weak_stream_copy(call)) return Outcome::kDone;
-  if (call.args[1] != call.args[2] && rename_key(call) == Outcome::kFetch) return Outcome::kFetch;
-  call.reply().ok();
-  return Outcome::kDone;
+  const Outcome outcome = call.args[1] != call.args[2] ? rename_key(call) : Outcome::kDone;
+  if (outcome == Outcome::kDone) call.reply().ok();
+  return outcome;
 }
 
 Outcome renamenx(Call& call) {
   if (!call.eval().exists(call.key(1))) return reply_no_such_key(call);
   const bool renames = call.args[1] != call.args[2] && !call.eval().exists(call.key(2));
   if (renames && refuse_weak_stream_copy(call)) return Outcome::kDone;
-  if (renames && rename_key(call) == Outcome::kFetch) return Outcome::kFetch;
-  call.reply().integer(renames);
-  return Outcome::kDone;
+  const Outcome outcome = renames ? rename_key(call) : Outcome::kDone;
+  if (outcome == Outcome::kDone) call.reply().integer(renames);
+  return outcome;
 }
 
 Outcome reply_same_key(Call& call) { return reply_error(call, "ERR source and destination objects are the same"); }
@@ -113,8 +113,7 @@ Outcome copy(Call& call) {
   const bool copies = call.eval().exists(from) && (options->replace || !call.eval().exists(to));
   if (copies) {
     if (refuse_weak_stream_copy(call)) return Outcome::kDone;
-    const Lookup copied = call.eval().copy(from, to);
-    if (copied != Lookup::kFound) return refuse(call, copied);
+    if (const Outcome copied = copy_key(call, from, to); copied != Outcome::kDone) return copied;
     call.eval().notify(EventClass::kGeneric, "copy_to", to);
   }
   call.reply().integer(copies);
@@ -131,8 +130,7 @@ Outcome move(Call& call) {
   const bool moves = call.eval().exists(from) && !call.eval().exists(to);
   if (moves) {
     if (refuse_weak_stream_copy(call)) return Outcome::kDone;
-    const Lookup copied = call.eval().copy(from, to);
-    if (copied != Lookup::kFound) return refuse(call, copied);
+    if (const Outcome copied = copy_key(call, from, to); copied != Outcome::kDone) return copied;
     call.eval().remove(from);
     call.eval().notify(EventClass::kGeneric, "move_from", from);
     call.eval().notify(EventClass::kGeneric, "move_to", to);

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "server/commands/data/arguments.h"
+#include "server/commands/data/bulk_commands.h"
 #include "server/commands/data/collection.h"
 #include "server/commands/data/collection_scan.h"
 #include "server/commands/data/long_read.h"
@@ -140,50 +141,44 @@ Outcome srandmember(Call& call) {
 
 enum class Operation : uint8_t { kUnion, kIntersection, kDifference };
 
-// The sizes of the sets args[first, last); nullopt: refused, `outcome` says how.
-std::optional<std::vector<uint64_t>> set_sizes(Call& call, size_t first, size_t last, Outcome& outcome) {
-  std::vector<uint64_t> sizes;
+// The sets args[first, last); of an intersection, the smallest comes first. nullopt: refused, `outcome` says how.
+std::optional<SlicedInput> read_sets(Call& call, Operation operation, size_t first, size_t last, Outcome& outcome) {
+  SlicedInput input;
+  auto& sets = input.sources;
   for (size_t i = first; i < last; ++i) {
-    const CollectionRead read = call.eval().collection(call.key(i), kMember);
-    sizes.push_back(read.size);
-    if (is_usable(read.lookup)) continue;
-    outcome = refuse(call, read.lookup);
-    return std::nullopt;
+    const KeyRef key = call.key(i);
+    const CollectionRead read = call.eval().collection(key, kMember);
+    if (!is_usable(read.lookup)) {
+      outcome = refuse(call, read.lookup);
+      return std::nullopt;
+    }
+    sets.push_back({key, read.size});
+    input.work += read.size;
+    if (operation == Operation::kIntersection && read.size < sets.front().size) std::swap(sets.front(), sets.back());
   }
-  return sizes;
+  if (operation != Operation::kUnion) input.work = sets.front().size * sets.size();
+  return input;
 }
 
-Members members_of(Call& call, const KeyRef& key) {
-  Members members;
-  call.eval().for_each_element(key, [&](const Element& element) { members.push_back(call.eval().keep(element.id)); });
-  return members;
-}
-
-bool in_all(Call& call, std::string_view member, size_t first, size_t last, size_t but) {
-  for (size_t i = first; i < last; ++i) {
-    if (i != but && !call.eval().element(call.key(i), member)) return false;
-  }
-  return true;
-}
-
-// limit: this many members are enough; 0: all are wanted.
-Members intersect(Call& call, const std::vector<uint64_t>& sizes, size_t first, uint64_t limit = 0) {
-  const auto smallest = std::min_element(sizes.begin(), sizes.end());
-  if (*smallest == 0) return {};
-  const size_t from = first + static_cast<size_t>(smallest - sizes.begin());
+// The members of the first set that all others have, or that none has. Stops at `limit` members, unless that is 0.
+Members filter_first(Call& call, const SlicedInput& input, Slice slice, bool in_others, uint64_t limit = 0) {
+  Members candidates;
+  for_each_in_slice(call, input.sources.front().key, slice,
+                    [&](const Element& element) { candidates.push_back(call.eval().keep(element.id)); });
   Members found;
-  for (const std::string_view member : members_of(call, call.key(from))) {
-    if (in_all(call, member, first, first + sizes.size(), from)) found.push_back(member);
+  for (const std::string_view member : candidates) {
+    const auto agrees = [&](const auto& set) { return call.eval().element(set.key, member).has_value() == in_others; };
+    if (std::all_of(input.sources.begin() + 1, input.sources.end(), agrees)) found.push_back(member);
     if (limit != 0 && found.size() == limit) break;
   }
   return found;
 }
 
-Members unite(Call& call, size_t first, size_t last) {
+Members unite(Call& call, const SlicedInput& input, Slice slice) {
   absl::flat_hash_set<std::string_view> seen;
   Members found;
-  for (size_t i = first; i < last; ++i) {
-    call.eval().for_each_element(call.key(i), [&](const Element& element) {
+  for (const SlicedInput::Source& set : input.sources) {
+    for_each_in_slice(call, set.key, slice, [&](const Element& element) {
       if (seen.contains(element.id)) return;
       found.push_back(call.eval().keep(element.id));
       seen.insert(found.back());
@@ -192,40 +187,33 @@ Members unite(Call& call, size_t first, size_t last) {
   return found;
 }
 
-Members subtract(Call& call, size_t first, size_t last) {
-  const auto in_another = [&](std::string_view member) {
-    for (size_t i = first + 1; i < last; ++i) {
-      if (call.eval().element(call.key(i), member)) return true;
-    }
-    return false;
-  };
-  Members found = members_of(call, call.key(first));
-  std::erase_if(found, in_another);
-  return found;
-}
-
-std::optional<Members> combine(Call& call, Operation operation, size_t first, Outcome& outcome) {
-  const size_t last = call.args.size();
-  const auto sizes = set_sizes(call, first, last, outcome);
-  if (!sizes) return std::nullopt;
-  switch (operation) {
-    case Operation::kUnion:
-      return unite(call, first, last);
-    case Operation::kIntersection:
-      return intersect(call, *sizes, first);
-    case Operation::kDifference:
-      return subtract(call, first, last);
-  }
-  return std::nullopt;
+Members combine(Call& call, Operation operation, const SlicedInput& input, Slice slice) {
+  if (operation == Operation::kUnion) return unite(call, input, slice);
+  return filter_first(call, input, slice, operation == Operation::kIntersection);
 }
 
 template <Operation operation>
 Outcome reply_combined(Call& call) {
   Outcome outcome = Outcome::kDone;
-  const std::optional<Members> members = combine(call, operation, 1, outcome);
-  if (!members) return outcome;
-  call.reply().set(members->size());
-  for (const std::string_view member : *members) call.reply().bulk(member);
+  const std::optional<SlicedInput> input = read_sets(call, operation, 1, call.args.size(), outcome);
+  if (!input) return outcome;
+  SlicedCommand* const command = SlicedCommand::resume(call, *input);
+  if (command != nullptr && !command->is_ready()) return command->pause(call);
+  const Members members = combine(call, operation, *input, command != nullptr ? command->take_slice() : Slice());
+  const auto write = [&] {
+    for (const std::string_view member : members) call.reply().bulk(member);
+  };
+  if (command == nullptr) {
+    call.reply().set(members.size());
+    write();
+    return Outcome::kDone;
+  }
+  auto& reply = command->result<SlicedReply>();
+  reply.items += members.size();
+  if (reply.append(call, write) && command->has_slices()) return command->pause(call);
+  command->finish(call);
+  call.reply().set(reply.items);
+  reply.send(call);
   return Outcome::kDone;
 }
 
@@ -244,14 +232,14 @@ constexpr std::string_view store_event(Operation operation) {
 template <Operation operation>
 Outcome store_combined(Call& call) {
   Outcome outcome = Outcome::kDone;
-  const std::optional<Members> members = combine(call, operation, 2, outcome);
-  if (!members) return outcome;
+  const std::optional<SlicedInput> input = read_sets(call, operation, 2, call.args.size(), outcome);
+  if (!input) return outcome;
   for (size_t i = 2; i < call.args.size(); ++i) call.eval().notify_if_missing(call.key(i));
-  std::vector<Element> elements;
-  for (const std::string_view member : *members) elements.push_back({member, {}});
-  store_elements(call, call.key(1), kMember, elements, store_event(operation));
-  call.reply().integer(static_cast<int64_t>(elements.size()));
-  return Outcome::kDone;
+  return store_result(call, *input, call.key(1), kMember, store_event(operation), [&](Slice slice) {
+    std::vector<Element> elements;
+    for (const std::string_view member : combine(call, operation, *input, slice)) elements.push_back({member, {}});
+    return elements;
+  });
 }
 
 Outcome sintercard(Call& call) {
@@ -265,11 +253,10 @@ Outcome sintercard(Call& call) {
   const std::optional<uint64_t> limit = limit_argument(call, last);
   if (!limit) return Outcome::kDone;
   Outcome outcome = Outcome::kDone;
-  const auto sizes = set_sizes(call, kFirstKey, last, outcome);
-  if (!sizes) return outcome;
-  const uint64_t found = intersect(call, *sizes, kFirstKey, *limit).size();
-  call.reply().integer(static_cast<int64_t>(found));
-  return Outcome::kDone;
+  const std::optional<SlicedInput> input = read_sets(call, Operation::kIntersection, kFirstKey, last, outcome);
+  if (!input) return outcome;
+  return reply_sliced_count(call, *input, *limit,
+                            [&](Slice slice) { return filter_first(call, *input, slice, true, *limit).size(); });
 }
 
 constexpr KeyPositions kFirst = {1, 1, 1};

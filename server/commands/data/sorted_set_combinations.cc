@@ -1,4 +1,5 @@
 // Unions, intersections and differences of sorted sets, and of sets, whose members count as scored 1.
+#include <absl/container/btree_set.h>
 #include <absl/container/flat_hash_map.h>
 
 #include <algorithm>
@@ -7,6 +8,7 @@
 #include <vector>
 
 #include "server/commands/data/arguments.h"
+#include "server/commands/data/bulk_commands.h"
 #include "server/commands/data/sorted_set.h"
 
 namespace capstan {
@@ -40,10 +42,10 @@ std::optional<double> score_in(Call& call, const Source& source, std::string_vie
 
 double number_or_zero(double value) { return std::isnan(value) ? 0 : value; }
 
-Members members_of(Call& call, const Source& source) {
+Members members_of(Call& call, const Source& source, Slice slice) {
   Members members;
-  members.reserve(source.size);
-  call.eval().for_each_element(source.key, [&](const Element& element) {
+  members.reserve(source.size / slice.count);
+  for_each_in_slice(call, source.key, slice, [&](const Element& element) {
     members.push_back({call.eval().keep(element.id), number_or_zero(score_in(source, element))});
   });
   return members;
@@ -69,12 +71,12 @@ void sort_by_size(Sources& sources) {
   std::stable_sort(sources.begin(), sources.end(), [](const Source& a, const Source& b) { return a.size < b.size; });
 }
 
-Members unite(Call& call, Sources& sources, Aggregate aggregate) {
+Members unite(Call& call, Sources& sources, Aggregate aggregate, Slice slice) {
   sort_by_size(sources);
   Members found;
   absl::flat_hash_map<std::string_view, size_t> places;
   for (const Source& source : sources) {
-    call.eval().for_each_element(source.key, [&](const Element& element) {
+    for_each_in_slice(call, source.key, slice, [&](const Element& element) {
       const double score = number_or_zero(score_in(source, element));
       if (const auto place = places.find(element.id); place != places.end()) {
         double& joined = found[place->second].score;
@@ -89,7 +91,7 @@ Members unite(Call& call, Sources& sources, Aggregate aggregate) {
 }
 
 // Stops at `limit` members; 0: at none.
-Members intersect(Call& call, Sources& sources, Aggregate aggregate, uint64_t limit = 0) {
+Members intersect(Call& call, Sources& sources, Aggregate aggregate, Slice slice, uint64_t limit = 0) {
   sort_by_size(sources);
   const auto in_others = [&](ScoredMember& member) {
     for (const Source& source : std::span(sources).subspan(1)) {
@@ -100,35 +102,47 @@ Members intersect(Call& call, Sources& sources, Aggregate aggregate, uint64_t li
     return true;
   };
   Members found;
-  for (ScoredMember& member : members_of(call, sources.front())) {
+  for (ScoredMember& member : members_of(call, sources.front(), slice)) {
     if (in_others(member)) found.push_back(member);
     if (limit != 0 && found.size() == limit) break;
   }
   return found;
 }
 
-Members subtract(Call& call, const Sources& sources) {
+Members subtract(Call& call, const Sources& sources, Slice slice) {
   const auto in_another = [&](const ScoredMember& member) {
     for (const Source& source : std::span(sources).subspan(1)) {
       if (call.eval().element(source.key, member.member)) return true;
     }
     return false;
   };
-  Members found = members_of(call, sources.front());
+  Members found = members_of(call, sources.front(), slice);
   std::erase_if(found, in_another);
   return found;
 }
 
-Members combine(Call& call, Operation operation, Sources& sources, Aggregate aggregate) {
+Members combine(Call& call, Operation operation, Sources& sources, Aggregate aggregate, Slice slice) {
   switch (operation) {
     case Operation::kUnion:
-      return unite(call, sources, aggregate);
+      return unite(call, sources, aggregate, slice);
     case Operation::kIntersection:
-      return intersect(call, sources, aggregate);
+      return intersect(call, sources, aggregate, slice);
     case Operation::kDifference:
       break;
   }
-  return subtract(call, sources);
+  return subtract(call, sources, slice);
+}
+
+SlicedInput input_of(Operation operation, const Sources& sources) {
+  SlicedInput input;
+  uint64_t candidates = sources.front().size;
+  for (const Source& source : sources) {
+    input.sources.push_back({source.key, source.size});
+    input.work += source.size;
+    if (operation == Operation::kIntersection) candidates = std::min(candidates, source.size);
+  }
+  if (operation != Operation::kUnion) input.work = candidates * sources.size();
+  return input;
 }
 
 // --- arguments
@@ -215,6 +229,33 @@ bool read_options(Call& call, size_t at, Operation operation, bool stores, Sourc
 
 // --- commands
 
+struct SortedReply final : SlicedReply {
+  absl::btree_set<std::pair<double, std::string>> unwritten;
+};
+
+// Sorts the members as the slices produce them, then writes them a slice at a time.
+Outcome reply_in_slices(Call& call, SlicedCommand& command, bool with_scores, absl::FunctionRef<Members(Slice)> read) {
+  if (!command.is_ready()) return command.pause(call);
+  auto& reply = command.result<SortedReply>();
+  auto& unwritten = reply.unwritten;
+  if (command.has_slices()) {
+    for (const ScoredMember& member : read(command.take_slice())) unwritten.emplace(member.score, member.member);
+    reply.items = unwritten.size();
+    return command.pause(call);
+  }
+  const bool fits = reply.append(call, [&] {
+    auto next = unwritten.begin();
+    for (uint64_t left = SlicedCommand::slice_elements(call); left > 0 && next != unwritten.end(); --left, ++next)
+      reply_member(call, {next->second, next->first}, with_scores);
+    unwritten.erase(unwritten.begin(), next);
+  });
+  if (fits && !unwritten.empty()) return command.pause(call);
+  command.finish(call);
+  begin_members(call, reply.items, with_scores);
+  reply.send(call);
+  return Outcome::kDone;
+}
+
 template <Operation operation>
 Outcome reply_combined(Call& call) {
   Outcome outcome = Outcome::kDone;
@@ -222,7 +263,10 @@ Outcome reply_combined(Call& call) {
   Sources sources = read_sources(call, 1, outcome);
   if (sources.empty()) return outcome;
   if (!read_options(call, 2 + sources.size(), operation, false, sources, options)) return Outcome::kDone;
-  Members members = combine(call, operation, sources, options.aggregate);
+  const auto read = [&](Slice slice) { return combine(call, operation, sources, options.aggregate, slice); };
+  if (SlicedCommand* const command = SlicedCommand::resume(call, input_of(operation, sources)))
+    return reply_in_slices(call, *command, options.with_scores, read);
+  Members members = read({});
   std::sort(members.begin(), members.end(), [](const ScoredMember& a, const ScoredMember& b) {
     return std::tie(a.score, a.member) < std::tie(b.score, b.member);
   });
@@ -251,8 +295,13 @@ Outcome store_combined(Call& call) {
   if (sources.empty()) return outcome;
   if (!read_options(call, 3 + sources.size(), operation, true, sources, options)) return Outcome::kDone;
   for (const Source& source : sources) call.eval().notify_if_missing(source.key);
-  const Members members = combine(call, operation, sources, options.aggregate);
-  return store_members(call, call.key(1), members, store_event(operation));
+  const SlicedInput input = input_of(operation, sources);
+  return store_result(call, input, call.key(1), ElementKind::kScore, store_event(operation), [&](Slice slice) {
+    std::vector<Element> elements;
+    for (const ScoredMember& member : combine(call, operation, sources, options.aggregate, slice))
+      elements.push_back({member.member, keep_score(call, member.score)});
+    return elements;
+  });
 }
 
 Outcome zintercard(Call& call) {
@@ -261,8 +310,9 @@ Outcome zintercard(Call& call) {
   if (sources.empty()) return outcome;
   const std::optional<uint64_t> limit = limit_argument(call, 2 + sources.size());
   if (!limit) return Outcome::kDone;
-  call.reply().integer(static_cast<int64_t>(intersect(call, sources, Aggregate::kSum, *limit).size()));
-  return Outcome::kDone;
+  return reply_sliced_count(call, input_of(Operation::kIntersection, sources), *limit, [&](Slice slice) {
+    return intersect(call, sources, Aggregate::kSum, slice, *limit).size();
+  });
 }
 
 // --- the table

@@ -8,6 +8,7 @@
 
 #include "lmdb-store/collections/element_codec.h"
 #include "server/commands/data/arguments.h"
+#include "server/commands/data/bulk_commands.h"
 #include "server/commands/data/long_read.h"
 #include "server/commands/data/sorted_set.h"
 
@@ -42,12 +43,6 @@ struct Range {
 
 // --- which members a range has
 
-// They stand next to each other; `first` counts from the lowest member.
-struct Ranks {
-  uint64_t first = 0;
-  uint64_t count = 0;
-};
-
 // How many members stand before the bound; behind: and at it.
 uint64_t members_before(Call& call, const KeyRef& key, uint64_t size, const Bound& bound, bool behind) {
   using lmdb_store::ordered_score;
@@ -69,7 +64,7 @@ uint64_t members_before(Call& call, const KeyRef& key, uint64_t size, const Boun
   return size;
 }
 
-Ranks clip_ranks(const Range& range, uint64_t size) {
+RankRange clip_ranks(const Range& range, uint64_t size) {
   const auto count = static_cast<int64_t>(size);
   const int64_t start = std::max<int64_t>(range.start < 0 ? range.start + count : range.start, 0);
   const int64_t end = std::min(range.end < 0 ? range.end + count : range.end, count - 1);
@@ -119,7 +114,7 @@ std::pair<uint64_t, uint64_t> ranks_of_bounds(Call& call, const KeyRef& key, uin
           members_before(call, key, size, range.high, !range.high.exclusive)};
 }
 
-Ranks ranks_in(Call& call, const KeyRef& key, uint64_t size, const Range& range) {
+RankRange ranks_in(Call& call, const KeyRef& key, uint64_t size, const Range& range) {
   if (size == 0) return {};
   if (range.by == By::kRank) return clip_ranks(range, size);
   const auto [first, last] = ranks_of_bounds(call, key, size, range);
@@ -128,17 +123,6 @@ Ranks ranks_in(Call& call, const KeyRef& key, uint64_t size, const Range& range)
   const uint64_t left = found - skipped;
   const uint64_t count = range.limit < 0 ? left : std::min(left, static_cast<uint64_t>(range.limit));
   return {range.reverse ? last - skipped - count : first + skipped, count};
-}
-
-// Calls f(element) for the range's members, in its order.
-template <typename F>
-void for_each_in(Call& call, const KeyRef& key, const Ranks& ranks, bool reverse, F f) {
-  uint64_t left = ranks.count;
-  if (left == 0) return;
-  call.eval().walk_elements(key, reverse ? ranks.first + left - 1 : ranks.first, reverse, [&](const Element& element) {
-    f(element);
-    return --left > 0;
-  });
 }
 
 // --- arguments; "false": refused, the error is replied
@@ -256,7 +240,7 @@ Outcome zrange(Call& call) {
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collection(key, kKind);
   if (!is_usable(lookup)) return refuse(call, lookup);
-  const Ranks ranks = ranks_in(call, key, size, options.range);
+  const RankRange ranks = ranks_in(call, key, size, options.range);
   const bool backwards = options.range.reverse;
   const ElementRun run{backwards ? ranks.first + ranks.count - 1 : ranks.first, ranks.count, backwards};
   const auto head = [&] { begin_members(call, ranks.count, options.with_scores); };
@@ -272,11 +256,14 @@ Outcome zrangestore(Call& call) {
   const auto [lookup, size] = call.eval().collection(source, kKind);
   if (!is_usable(lookup)) return refuse(call, lookup);
   call.eval().notify_if_missing(source);  // it writes, so nobody else says it
-  std::vector<ScoredMember> members;
-  for_each_in(call, source, ranks_in(call, source, size, options.range), false, [&](const Element& element) {
-    members.push_back({call.eval().keep(element.id), score_of(element)});
+  const RankRange ranks = ranks_in(call, source, size, options.range);
+  return store_result(call, {{{source, size}}, ranks.count}, call.key(1), kKind, "zrangestore", [&](Slice slice) {
+    std::vector<Element> members;
+    for_each_in_slice(call, source, ranks, slice, [&](const Element& element) {
+      members.push_back({call.eval().keep(element.id), keep_score(call, score_of(element))});
+    });
+    return members;
   });
-  return store_members(call, call.key(1), members, "zrangestore");
 }
 
 template <By by>
@@ -309,13 +296,11 @@ Outcome zremrange(Call& call) {
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collection(key, kKind);
   if (!is_usable(lookup)) return refuse(call, lookup);
-  const Ranks ranks = ranks_in(call, key, size, range);
-  std::vector<std::string_view> gone;
-  gone.reserve(ranks.count);
-  for_each_in(call, key, ranks, false, [&](const Element& element) { gone.push_back(call.eval().keep(element.id)); });
-  if (!gone.empty()) take_elements(call, key, kKind, gone, removal_event(by));
-  call.reply().integer(static_cast<int64_t>(gone.size()));
-  return Outcome::kDone;
+  const RankRange ranks = ranks_in(call, key, size, range);
+  const Outcome outcome =
+      ranks.count == 0 ? Outcome::kDone : remove_ranges(call, key, kKind, {&ranks, 1}, removal_event(by));
+  if (outcome == Outcome::kDone) call.reply().integer(static_cast<int64_t>(ranks.count));
+  return outcome;
 }
 
 // --- the table

@@ -1,0 +1,57 @@
+#include "server/eval/bulk_format.h"
+
+#include "quorum/element_value.h"
+
+namespace capstan {
+
+std::string BulkIntent::encode() const {
+  std::string bytes;
+  Encoder out(bytes);
+  out.u8(static_cast<uint8_t>(action));
+  out.u8(database);
+  out.u8(static_cast<uint8_t>(kind));
+  out.varint(chunks);
+  out.u64(timestamp.value);
+  context.encode(out);
+  return bytes;
+}
+
+std::optional<BulkIntent> BulkIntent::decode(std::string_view bytes) {
+  Decoder in(bytes);
+  BulkIntent intent;
+  intent.action = static_cast<BulkAction>(in.u8());
+  intent.database = in.u8();
+  intent.kind = static_cast<ElementKind>(in.u8());
+  intent.chunks = in.varint();
+  intent.timestamp = Hlc{in.u64()};
+  intent.context = Clock::decode(in);
+  const bool valid = in.done() && intent.action <= BulkAction::kRemove && intent.database < kUserDatabases &&
+                     lmdb_store::is_collection(intent.kind);
+  return valid ? std::optional(std::move(intent)) : std::nullopt;
+}
+
+std::optional<BulkIntent> BulkIntent::read(Evaluation& evaluation, const KeyRef& staging) {
+  if (evaluation.collection(staging, ElementKind::kField).lookup != Lookup::kFound) return std::nullopt;
+  const std::optional<std::string_view> bytes = evaluation.element(staging, kBulkIntentField);
+  return bytes ? decode(*bytes) : std::nullopt;
+}
+
+void append_to_bulk_chunk(const Element& element, std::string& chunk) {
+  Encoder out(chunk);
+  out.bytes(element.id);
+  out.bytes(element.value);
+}
+
+bool decode_bulk_chunk(std::string_view chunk, BulkAction action, ElementKind kind, std::vector<Element>& out) {
+  Decoder in(chunk);
+  while (in.remaining() > 0) {
+    const Element element{in.bytes(), in.bytes()};
+    const std::string_view id = element.id;
+    if (ordered_by_id(kind) && (id.empty() || (id.size() <= 8 && id.back() == '\0'))) return false;
+    if (action == BulkAction::kReplace && !is_value_of(kind, element.value)) return false;
+    out.push_back(element);
+  }
+  return in.done();
+}
+
+}  // namespace capstan

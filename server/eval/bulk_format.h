@@ -1,0 +1,44 @@
+// The stored form of a bulk write (docs/model.md and lmdb-store/FORMAT.md, "Bulk writes").
+//
+// Its staging key is a hash in kBulkDatabase with the name, and so the slot, of the key that is written.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "server/eval/evaluation.h"
+
+namespace capstan {
+
+// A staging key has one of these two fields, and one for each chunk.
+inline constexpr std::string_view kBulkOwnerField = "owner";
+inline constexpr std::string_view kBulkIntentField = "intent";
+inline std::string bulk_chunk_field(uint64_t number) { return std::to_string(number); }
+
+enum class BulkAction : uint8_t { kReplace = 0, kRemove = 1 };
+
+// Marks a bulk write as committed.
+struct BulkIntent {
+  BulkAction action = BulkAction::kReplace;
+  Database database = 0;
+  ElementKind kind = ElementKind::kMember;
+  uint64_t chunks = 0;  // staged in all, numbered from 0
+  // Of the commit record.
+  Hlc timestamp;
+  Clock context;
+
+  std::string encode() const;
+  // nullopt: malformed.
+  static std::optional<BulkIntent> decode(std::string_view bytes);
+  // nullopt: the staging key is missing, uncommitted or malformed. Precondition: it is resident.
+  static std::optional<BulkIntent> read(Evaluation& evaluation, const KeyRef& staging);
+};
+
+void append_to_bulk_chunk(const Element& element, std::string& chunk);
+// Appends views of `chunk`. False: it is malformed.
+[[nodiscard]] bool decode_bulk_chunk(std::string_view chunk, BulkAction action, ElementKind kind,
+                                     std::vector<Element>& out);
+
+}  // namespace capstan

@@ -1,0 +1,64 @@
+// Stages and commits one bulk write (docs/model.md, "Bulk writes") for a command that runs over many loop iterations.
+// Destroying it before commit() abandons the write; BulkApplier then deletes what was staged.
+#pragma once
+
+#include <deque>
+#include <memory>
+#include <string>
+
+#include "server/eval/bulk_format.h"
+
+namespace capstan {
+
+class BulkWriter {
+ public:
+  // Whether the record under construction may belong to a bulk write.
+  static bool is_available(Evaluation& evaluation);
+
+  BulkWriter(const KeyRef& key, ElementKind kind, BulkAction action, uint64_t chunk_elements);
+  BulkWriter(const BulkWriter&) = delete;
+
+  // Reserves the staging key. Call it first in every evaluation. False: another command is staging there. Throws
+  // KeyBusy while a committed write still uses it.
+  bool claim(Evaluation& evaluation);
+  // False: a change of leader has lost or replaced staged chunks, and the write must start again.
+  bool is_intact(Evaluation& evaluation) const;
+
+  // The ids of all elements must differ. A list's new elements are given positions in this order.
+  void add(Element element);
+  uint64_t elements() const { return elements_; }
+  // Whether the buffer should be staged before more is added.
+  bool is_full() const;
+  // Asks the shard for a staging record, unless the previous one is still pending.
+  void request_staging(Evaluation& evaluation) { wants_staging_ = evaluation.settled(staging_); }
+
+  // After the last add(). False: more must be staged and applied first, so call it again in a later evaluation.
+  bool prepare_commit(Evaluation& evaluation);
+  // Makes the write part of the record. Preconditions: prepare_commit(); elements() > 0; a removal leaves some.
+  void commit(Evaluation& evaluation);
+
+  // --- for the shard, after the command has returned kAgain
+  bool wants_staging() const { return wants_staging_; }
+  // Writes buffered chunks into a new record. If that is not accepted, the command must fail.
+  void stage(Evaluation& evaluation);
+
+ private:
+  const std::string name_;
+  const KeyRef key_;
+  const KeyRef staging_;
+  const ElementKind kind_;
+  const BulkAction action_;
+  const uint64_t chunk_elements_;
+  std::unique_ptr<Evaluation::Lock> claim_;
+  std::string owner_;
+  std::string first_chunk_;         // goes into the commit record
+  std::deque<std::string> buffer_;  // further chunks that are not staged yet
+  uint64_t buffered_bytes_ = 0;
+  uint64_t room_in_chunk_;  // elements
+  uint64_t staged_ = 0;     // chunks
+  uint64_t elements_ = 0;
+  std::string position_;  // of a list's last element
+  bool wants_staging_ = false;
+};
+
+}  // namespace capstan

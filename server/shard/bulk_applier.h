@@ -1,0 +1,43 @@
+// Rolls committed bulk writes forward, one chunk per record and loop iteration, and deletes abandoned staging keys
+// (docs/model.md, "Bulk writes"). All progress is in the keyspace, so a restarted node or a new leader continues the
+// work. Belongs to the shard's worker.
+#pragma once
+
+#include <deque>
+#include <string>
+#include <vector>
+
+#include "server/eval/bulk_format.h"
+#include "server/shard/command_runner.h"
+
+namespace capstan {
+
+class BulkApplier {
+ public:
+  // Both outlive it.
+  BulkApplier(ShardState& shard, CommandRunner& runner) : shard_(shard), runner_(runner) {}
+
+  // Returns true if it has written a record.
+  bool turn(int64_t now_ms);
+  // Whether this replica can be expected to end the locks by itself.
+  bool makes_progress() const;
+  // DEBUG SET-BULK-APPLY
+  void set_enabled(bool on) { enabled_ = on; }
+
+ private:
+  bool may_write() const;
+  bool advance(const std::string& name, int64_t now_ms);
+  void build_record(const KeyRef& staging);
+  void move_chunks(const KeyRef& staging, const KeyRef& target, const BulkIntent& intent);
+  ElementEffect effect_of(const KeyRef& target, const Element& element, const BulkIntent& intent);
+  void cancel(const KeyRef& target);
+
+  ShardState& shard_;
+  CommandRunner& runner_;
+  Evaluation& evaluation_ = runner_.evaluation();
+  std::vector<std::string> round_;  // staging keys that have not had their turn
+  std::deque<uint64_t> in_flight_;  // Raft indexes
+  bool enabled_ = true;
+};
+
+}  // namespace capstan
