@@ -32,6 +32,8 @@ inline constexpr Database kFunctionDatabase = 18;
 inline constexpr Database kMapDatabase = 19;
 // A shard's change feed subscribers and standby role (server/backup/feed_control.h). From kQuorumProtocol on.
 inline constexpr Database kFeedDatabase = 20;
-inline constexpr Database kDatabases = 21;
+// Staged bulk writes (server/eval/bulk_format.h). From kQuorumProtocol on.
+inline constexpr Database kBulkDatabase = 23;
+inline constexpr Database kDatabases = 24;
 
 }  // namespace capstan

@@ -27,6 +27,8 @@ capstan_batch(capstan-server rebuild replication/anti_entropy.cc replication/reb
     replication/rebuild_driver.cc)
 capstan_batch(capstan-server shard shard/active_expiry.cc shard/command_runner.cc shard/flush_scheduler.cc
     replication/replication_log.cc shard/shard.cc shard/shard_platform.cc shard/shard_recovery.cc)
+capstan_batch(capstan-server bulk commands/data/bulk_commands.cc commands/data/sliced_command.cc eval/bulk_format.cc
+    eval/bulk_writer.cc shard/bulk_applier.cc shard/bulk_guard.cc)
 capstan_batch(capstan-server quorums shard/blind_writer.cc shard/fallback_node.cc shard/hint_store.cc
     shard/home_replica.cc shard/shard_quorums.cc)
 capstan_batch(capstan-server execution execution/admission.cc execution/blocked_tasks.cc execution/blocking_queue.cc

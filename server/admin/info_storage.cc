@@ -89,6 +89,7 @@ void write_lmdb(InfoText& text, const InfoContext& context) {
     for_each_shard(context, [&](const ShardReport& shard) { total += shard.stats.*member; });
     text.field(name, total);
   };
+  sum("bulk_writes_in_progress", &ShardStats::bulk_writes);
   sum("lmdb_file_bytes", &ShardStats::file_bytes);
   sum("lmdb_compactions", &ShardStats::compactions);
   sum("lmdb_scrubs", &ShardStats::scrubs);

@@ -17,7 +17,9 @@ namespace capstan::backup {
 
 // Every shard has its own copy of these databases, whatever the slots of their keys.
 constexpr bool holds_code(Database database) { return database == kScriptDatabase || database == kFunctionDatabase; }
-constexpr bool is_backed_up(Database database) { return database < kUserDatabases || holds_code(database); }
+constexpr bool is_backed_up(Database database) {
+  return database < kUserDatabases || database == kBulkDatabase || holds_code(database);
+}
 
 struct SlotRange {
   Slot first = 0;

@@ -162,7 +162,8 @@ Outcome feed_erase(Call& call, FeedControl& control) {
   const auto sender = from_bytes<TargetState>(call.args[3]);
   const auto numbers = trailing_numbers<4>(call);
   const auto slots = trailing_slots(call);
-  if (!sender || !numbers || !slots || (*numbers)[0] >= kUserDatabases) return reply_error(call, kMalformedArgument);
+  if (!sender || !numbers || !slots || ((*numbers)[0] >= kUserDatabases && (*numbers)[0] != kBulkDatabase))
+    return reply_error(call, kMalformedArgument);
   if (const auto refused = refuse_loader(call, control, *sender)) return *refused;
   const uint64_t next =
       erase_some_keys(static_cast<Database>((*numbers)[0]), *slots, static_cast<uint64_t>((*numbers)[1]),

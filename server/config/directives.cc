@@ -259,6 +259,7 @@ constexpr Directive kDirectives[] = {
     memory("backlog-limit", "4294967296", 1 << 20, kMaxLong,
            [](S& s, V v) { s.backlog_limit = number_of<uint64_t>(v); }),
     with(own("bind", "* -::*", parse_bind, store_bind), kListed | kFixedValue),
+    integer("bulk-threshold", "8192", 0, kMaxInt, [](S& s, V v) { s.bulk_threshold = number_of<uint32_t>(v); }),
     {.name = "cache-memory",
      .kind = ValueKind::kAutoMemory,
      .initial = "auto",

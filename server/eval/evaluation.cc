@@ -70,6 +70,8 @@ const Evaluation::Sight& Evaluation::see(const KeyRef& key) {
       sight_.name != nullptr) {
     return sight_;
   }
+  if (guard_ != nullptr) [[unlikely]]
+    guard_->check(key);
   look_for_unsettled(key);
   sight_.resident = true;
   sight_.exists = sight_.whole = sight_.collection = sight_.shown = sight_.lingers = sight_.leftover = false;

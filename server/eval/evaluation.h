@@ -191,6 +191,12 @@ class Evaluation {
   // HSCAN, SSCAN, ZSCAN: shows at least `count` elements from the cursor (53 bits) on, if there are so many, and
   // returns the next one; 0 is the start and the end. What is there from the first call to the last is shown.
   uint64_t scan_elements(const KeyRef& key, uint64_t cursor, uint64_t count, absl::FunctionRef<void(const Element&)> f);
+  // Of a hash, set or sorted set: visits the elements whose ids have a hash in [first, last].
+  void for_each_hashed(const KeyRef& key, uint64_t first, uint64_t last, absl::FunctionRef<void(const Element&)> f);
+  // An element's versions, without a choice among them; also of a type that is hidden.
+  Versions versions(const KeyRef& key, ElementKind kind, std::string_view id);
+  // Whether every access decodes the whole key, as with a type conflict.
+  bool is_decoded(const KeyRef& key) { return see(key).whole; }
   // Puts elements, makes the key if need be; its TTL stays. Returns how many different ids among them this record had
   // not put. What is passed must outlive the record (keep()). Precondition: the key is missing or a collection of that
   // kind.
@@ -241,6 +247,7 @@ class Evaluation {
   // nullptr: not now, a writer waits for the key.
   std::unique_ptr<Lock> lock(const KeyRef& key);
   bool has_locks() const { return !locks_.empty(); }
+  bool is_locked(const KeyRef& key) const;
   // Whether a write to the key has to wait for a reader. nullptr stands for all keys.
   bool waits_for_reader(const KeyRef* key);
   // The key is as the keyspace has it: neither a pending record nor this one has changed it.
@@ -274,6 +281,11 @@ class Evaluation {
     uint32_t misses = 0;
   };
   Lookups take_lookups() { return std::exchange(lookups_, {}); }
+  // The guard is asked before each key is read. nullptr: none.
+  void set_guard(KeyGuard* guard) {
+    guard_ = guard;
+    forget();
+  }
   // Something that it read was pending.
   bool saw_pending() const { return saw_pending_; }
   // Something that it saw or changed had not settled; the record's context covers it now.
@@ -401,6 +413,7 @@ class Evaluation {
   ProtocolVersion protocol_version_ = kNewestProtocol;
   PendingKeys* pending_keys_ = nullptr;
   PendingKeys* pending_ = nullptr;  // of this record
+  KeyGuard* guard_ = nullptr;
   bool saw_pending_ = false;
   const UnsettledKeys* unsettled_keys_ = nullptr;
   const UnsettledKeys* unsettled_ = nullptr;  // of this record, until it has met one of them

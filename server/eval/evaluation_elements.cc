@@ -127,6 +127,28 @@ uint64_t Evaluation::scan_elements(const KeyRef& key, uint64_t cursor, uint64_t 
   return next;
 }
 
+void Evaluation::for_each_hashed(const KeyRef& key, uint64_t first, uint64_t last,
+                                 absl::FunctionRef<void(const Element&)> f) {
+  if (!see(key).exists) return;
+  const ElementKind kind = sight_.kind;
+  elements(sight_).scan(first, [&](const ElementView& element) {
+    if (element.place.word > last) return false;
+    f({element.place.id, value(key, element, kind)});
+    return true;
+  });
+}
+
+Versions Evaluation::versions(const KeyRef& key, ElementKind kind, std::string_view id) {
+  if (!see(key).exists) return {};
+  if (sight_.whole) {
+    const ElementState* const element = sight_.state->find(kind, id);
+    return element != nullptr ? element->versions : Versions();
+  }
+  ElementView found;
+  if (sight_.kind != kind || !elements(sight_).find(id, found)) return {};
+  return lmdb_store::versions_of(found, keyspace_.logs());
+}
+
 // --- reads that take several turns
 
 Evaluation::Lock::Lock(Evaluation& evaluation, const KeyRef& key)
@@ -141,6 +163,10 @@ std::unique_ptr<Evaluation::Lock> Evaluation::lock(const KeyRef& key) {
     if (other->holds(key) && other->writer_waits) return nullptr;
   }
   return std::make_unique<Lock>(*this, key);
+}
+
+bool Evaluation::is_locked(const KeyRef& key) const {
+  return std::any_of(locks_.begin(), locks_.end(), [&key](const Lock* lock) { return lock->holds(key); });
 }
 
 bool Evaluation::waits_for_reader(const KeyRef* key) {

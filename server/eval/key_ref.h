@@ -16,4 +16,16 @@ struct KeyRef {
   uint64_t hash;  // hash64(name)
 };
 
+// Ends an evaluation that has met a key in the middle of a bulk write. The command runs again later.
+struct KeyBusy {};
+
+class KeyGuard {
+ public:
+  // Throws KeyBusy if the key may not be read now.
+  virtual void check(const KeyRef& key) = 0;
+
+ protected:
+  ~KeyGuard() = default;
+};
+
 }  // namespace capstan

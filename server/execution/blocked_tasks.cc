@@ -73,6 +73,12 @@ void BlockedTasks::note(const Record& record) {
   }
 }
 
+void BlockedTasks::retry_deferred() {
+  for (const Key& key : std::exchange(deferred_, {})) {
+    if (const auto queue = queues_.find(key); queue != queues_.end()) make_ready(key, queue->second);
+  }
+}
+
 std::optional<BlockedTasks::Key> BlockedTasks::next_ready() {
   if (ready_.empty()) return std::nullopt;
   Key key = std::move(ready_.front());

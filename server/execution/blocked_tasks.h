@@ -6,6 +6,7 @@
 #include <absl/container/btree_map.h>
 #include <absl/container/btree_set.h>
 #include <absl/container/flat_hash_map.h>
+#include <absl/container/flat_hash_set.h>
 
 #include <compare>
 #include <cstdint>
@@ -49,6 +50,9 @@ class BlockedTasks {
   // What a record did: keys that it gave elements for which somebody waits become ready. So do streams that it
   // removed, or that lost a consumer group.
   void note(const Record& record);
+  // A waiter for the key has met a bulk write. The key becomes ready again with retry_deferred().
+  void defer(const Key& key) { deferred_.insert(key); }
+  void retry_deferred();
   bool any_ready() const { return !ready_.empty(); }
   // Takes the key out that became ready first.
   std::optional<Key> next_ready();
@@ -90,6 +94,7 @@ class BlockedTasks {
   absl::flat_hash_map<Caller, Turn> callers_;
   absl::btree_set<std::pair<int64_t, Turn>> deadlines_;
   std::deque<Key> ready_;
+  absl::flat_hash_set<Key> deferred_;
   uint64_t last_number_ = 0;
 };
 

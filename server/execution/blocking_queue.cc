@@ -33,7 +33,8 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
     reply_.clear();
     const Outcome outcome = runner_.run(*task, shard, reply_);
     state.woken_by.reset();  // the task may outlive `key`
-    if (outcome == Outcome::kBlock) continue;
+    if (outcome == Outcome::kWait) blocked_.defer(key);
+    if (outcome == Outcome::kBlock || outcome == Outcome::kWait) continue;
     std::unique_ptr<Task> served = blocked_.take(turn);
     if (const std::optional<RequestId>& id = served->consistency.id) {
       // A client that lost its connection may have sent the request again. The copies get the remembered reply.

@@ -5,6 +5,7 @@
 
 #include "server/execution/task_tracing.h"
 #include "server/process/stopwatch.h"
+#include "server/shard/bulk_applier.h"
 #include "server/shard/shard_quorums.h"
 
 namespace capstan {
@@ -117,7 +118,17 @@ Outcome Executor::attempt(Task& task, resp::OutputBuffer& out) {
   if (!reply_window().admits(task) && !task.state) [[unlikely]]
     return throttle(task, out);
   blocking_.serve();
-  return task.trace ? run_traced(host_, runner_, task, shard, out) : runner_.run(task, shard, out);
+  const Outcome outcome = task.trace ? run_traced(host_, runner_, task, shard, out) : runner_.run(task, shard, out);
+  return outcome == Outcome::kWait ? await_bulk_write(task, out) : outcome;
+}
+
+// Another node's call is refused shortly before that node would give up and answer UNCERTAIN.
+Outcome Executor::await_bulk_write(Task& task, resp::OutputBuffer& out) {
+  const int64_t timeout_ms = task.consistency.timeout_ms;
+  const bool overdue = task.remote
+                           ? waited_ms(task) > timeout_ms - timeout_ms / 5
+                           : waited_ms(task) > timeout_ms && !shards_[task.shard].bulk_applier().makes_progress();
+  return overdue ? refuse_task(task, out, "TRYAGAIN a large write to the key is still being applied") : Outcome::kWait;
 }
 
 // A calling node gives up after the timeout. The shard serves the task's level, so kWait does not forward it.
@@ -160,8 +171,8 @@ void Executor::enqueue(std::unique_ptr<Task> task, Outcome why) {
 
 void Executor::wait(const ClientShard& key, Outcome why) {
   if (why == Outcome::kWait) {
-    // A single node has no timer that wakes queues, and only the reply window makes them wait there.
-    if (shards_[key.shard].clustered()) queues_.sleep(key);
+    // A single node has no timer that wakes queues, and the reply window resumes its own.
+    if (shards_[key.shard].clustered() || shards_[key.shard].bulk_guard().active()) queues_.sleep(key);
     return;
   }
   if (why == Outcome::kAgain) return queues_.retry_soon(key);
@@ -283,6 +294,11 @@ bool Executor::turn(int64_t now_ms) {
     // Keys have expired.
     if (!shard->events().empty()) shard->clustered() ? pending_.hold_events(*shard) : runner_.publish_events(*shard);
     parked |= shard->overloaded();
+    if (shard->bulk_guard().should_retry(now_ms)) {
+      blocked_.retry_deferred();
+      queues_.wake();
+      more = true;
+    }
   }
   more |= writes_parked_ && !parked;
   writes_parked_ = parked;

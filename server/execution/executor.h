@@ -114,6 +114,7 @@ class Executor {
  private:
   Outcome attempt(Task& task, resp::OutputBuffer& out);
   Result<> on_quorum_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
+  Outcome await_bulk_write(Task& task, resp::OutputBuffer& out);
   Outcome throttle(Task& task, resp::OutputBuffer& out);
   void enqueue(std::unique_ptr<Task> task, Outcome why);
   void wait(const ClientShard& key, Outcome why);

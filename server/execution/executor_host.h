@@ -50,6 +50,7 @@ class TurnContext {
     call.writer = &writer;
     call.max_string_bytes = settings_->proto_max_bulk_bytes;
     call.shards = settings_->shards;
+    call.bulk_threshold = settings_->bulk_threshold;
     call.state = state;
     call.resolve_rules = &settings_->resolutions;
     call.scripts = scripts_;

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "server/execution/transaction_runner.h"
 #include "server/process/stopwatch.h"
+#include "server/shard/bulk_guard.h"
 #include "server/shard/shard_quorums.h"
 #include "server/table/run_command.h"
 
@@ -67,6 +68,7 @@ Outcome TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuffer& ou
   const bool woken = task.blocked_since_ms != 0 && static_cast<Awaited&>(*task.state).woken_by;
   const Outcome outcome = run_and_notify(shard, call, task.consistency, woken);
   task.elapsed_ns += watch.lap_ns();
+  if (outcome == Outcome::kHeld && task.state && task.state->holds_locks()) task.state.reset();
   if (outcome == Outcome::kDone || outcome == Outcome::kHeld)
     host_.account(task, call, task.elapsed_ns, out.view().substr(before));
   return outcome;
@@ -85,6 +87,8 @@ Outcome TaskRunner::run_transaction(Task& task, Shard& shard, resp::OutputBuffer
 
 Outcome TaskRunner::read_digests(Task& task, Shard& shard) {
   for (WatchedKey& key : task.as<DigestRequest>()->keys) {
+    if (shard.bulk_guard().blocks(KeyRef(key.database, key.name), task.level() == Level::kStrong))
+      return Outcome::kWait;
     const std::optional<uint64_t> digest =
         shard.digest(KeyRef(key.database, key.name), task.level(), host_.turn.now_ms());
     if (!digest) return Outcome::kFetch;

@@ -4,6 +4,7 @@
 #include "server/execution/task_replies.h"
 #include "server/process/stopwatch.h"
 #include "server/scripting/script_engine.h"
+#include "server/shard/bulk_guard.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan {
@@ -26,6 +27,7 @@ Outcome TransactionRunner::run() {
     return *stopped;
   }
   const Result<Outcome> ended = shard_.end_transaction();
+  if (ended && *ended == Outcome::kWait) discard_replies();
   if (ended) return *ended;
   out_.clear();  // nothing took effect, so the replies are not true
   return refuse_task(task_, out_, ended.error().message);
@@ -37,11 +39,15 @@ std::optional<Outcome> TransactionRunner::attempt_with_scripts(absl::FunctionRef
   const Result<Outcome> outcome = host_.turn.scripts().attempt(task_.state, {shard_.id(), run_command}, evaluate);
   if (outcome && *outcome == Outcome::kDone) return std::nullopt;
   shard_.discard_transaction();
+  discard_replies();
+  if (outcome) return *outcome;
+  return refuse_task(task_, out_, "EXECABORT Transaction discarded because of: " + outcome.error().message);
+}
+
+void TransactionRunner::discard_replies() {
   out_.clear();
   transaction_.reply_ends.clear();
   transaction_.instead.clear();
-  if (outcome) return *outcome;
-  return refuse_task(task_, out_, "EXECABORT Transaction discarded because of: " + outcome.error().message);
 }
 
 // Returns nullopt if a key is not in memory.
@@ -55,8 +61,13 @@ std::optional<bool> TransactionRunner::watched_keys_unchanged() {
   return true;
 }
 
-// A transaction cannot pause, so it waits for rows and for long reads before it begins.
+// A transaction cannot pause, so it waits for rows, long reads and bulk writes before it begins.
 std::optional<Outcome> TransactionRunner::obstacle() {
+  BulkGuard& guard = shard_.bulk_guard();
+  const bool strong = task_.level() == Level::kStrong;
+  for (const WatchedKey& key : transaction_.watched) {
+    if (guard.blocks(KeyRef(key.database, key.name), strong)) return Outcome::kWait;
+  }
   bool resident = true;
   for (const TransactionCommand& command : transaction_.commands) {
     const Call call = make_call(command);
@@ -64,6 +75,7 @@ std::optional<Outcome> TransactionRunner::obstacle() {
     resident = first ? shard_.resident(*command.spec, call, task_.level())
                      : shard_.also_resident(*command.spec, call, task_.level());
     if (shard_.waits_for_reader(*command.spec, call)) return Outcome::kAgain;
+    if (guard.blocks(*command.spec, call, strong)) return Outcome::kWait;
   }
   if (resident) return std::nullopt;
   return Outcome::kFetch;

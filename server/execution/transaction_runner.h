@@ -28,6 +28,7 @@ class TransactionRunner {
   std::optional<Outcome> obstacle();
   std::optional<Outcome> attempt_with_scripts(absl::FunctionRef<void()> evaluate);
   void run_commands();
+  void discard_replies();
   void run_at_most_once(const RequestId& id, bool unchanged);
   Call make_call(const TransactionCommand& command);
 

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "resp/output_buffer.h"
+#include "server/eval/bulk_writer.h"
 #include "server/replication/anti_entropy.h"
 #include "server/scripting/script_engine.h"
 #include "server/table/command_info.h"
@@ -33,6 +34,7 @@ Remembered result_of(const Call& call, std::string_view reply) {
 }
 
 bool meets_lock(Evaluation& evaluation, const CommandSpec& spec, const Call& call) {
+  if (call.state != nullptr && *call.state && (*call.state)->holds_locks()) return false;
   // FLUSHALL and its like name no key and mean all.
   if (!has_keys(spec)) return evaluation.waits_for_reader(nullptr);
   bool waits = false;
@@ -79,6 +81,8 @@ Result<> CommandRunner::propose() {
     evaluation_.events().clear();
     return {};
   }
+  if (bulk_guard_.active() && !from_feed_) [[unlikely]]
+    bulk_guard_.cancel_overwritten(evaluation_.effects());
   if (Result<> done = command_log_->commit(evaluation_.effects().record()); !done) return done;
   if (!shard_.member) feed_.applied(evaluation_.effects().record());
   wrote_ = true;
@@ -191,12 +195,12 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
   if (call.once != nullptr) [[unlikely]] {
     if (const std::optional<Outcome> repeated = repeat(call)) return *repeated;
   }
-  const bool special = (spec.flags & (kScripting | kChangeFeed)) != 0;
+  const bool special = (spec.flags & (kScripting | kChangeFeed)) != 0 || bulk_guard_.active();
   const Outcome outcome = special ? run_special(spec, call, level) : run_data_command(spec, call);
   if (outcome == Outcome::kFetch) wanted_ = std::move(evaluation_.missing_rows());
   if (outcome != Outcome::kDone) {
     evaluation_.take_lookups();
-    return outcome;
+    return outcome == Outcome::kAgain ? stage_bulk_write(call, level) : outcome;
   }
   if (evaluation_.damage() != Evaluation::Damage::kNone && !at_once && hands_over_for_damage(level)) [[unlikely]] {
     out.truncate(before);
@@ -219,10 +223,36 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
 }
 
 [[gnu::noinline]] Outcome CommandRunner::run_special(const CommandSpec& spec, Call& call, Level level) {
+  if ((spec.flags & kChangeFeed) == 0 && bulk_guard_.active()) return run_guarded(spec, call, level);
   if ((spec.flags & kScripting) != 0) return run_scripting(spec, call, level);
   from_feed_ = true;
   call.feed = &feed_;
   return run_data_command(spec, call);
+}
+
+Outcome CommandRunner::run_guarded(const CommandSpec& spec, Call& call, Level level) {
+  if (bulk_guard_.blocks(spec, call, level == Level::kStrong)) return Outcome::kWait;
+  const size_t reply_start = call.reply().position();
+  const Outcome outcome =
+      (spec.flags & kScripting) != 0 ? run_scripting(spec, call, level) : bulk_guard_.run(spec, call);
+  const bool blocked = bulk_guard_.take_interrupted() ||
+                       (outcome == Outcome::kDone && bulk_guard_.blocks(evaluation_.effects().record()));
+  if (!blocked) return outcome;
+  call.reply().out().truncate(reply_start);
+  discard_transaction();
+  return Outcome::kWait;
+}
+
+// The command has paused, and may have chunks for a record of their own.
+[[gnu::noinline]] Outcome CommandRunner::stage_bulk_write(Call& call, Level level) {
+  BulkWriter* const writer = call.state != nullptr && *call.state ? (*call.state)->bulk_writer() : nullptr;
+  if (writer == nullptr || !writer->wants_staging()) return Outcome::kAgain;
+  begin(level, call.now_ms, true);
+  writer->stage(evaluation_);
+  const Result<> proposed = propose();
+  if (proposed) return Outcome::kAgain;
+  call.reply().error(refusal(proposed.error()));
+  return finish();
 }
 
 // A script is a transaction whose commands are not known in advance.
@@ -266,7 +296,7 @@ Outcome CommandRunner::run_in_transaction(const CommandSpec& spec, Call& call) {
     return Outcome::kDone;
   call.evaluation = &evaluation_;
   evaluation_.take_lookups();  // of a stored script
-  const Outcome outcome = run_data_command(spec, call);
+  const Outcome outcome = bulk_guard_.active() ? bulk_guard_.run(spec, call) : run_data_command(spec, call);
   count_lookups(spec, call);
   return outcome;
 }
@@ -284,6 +314,10 @@ std::optional<Remembered> CommandRunner::recall(const RequestId& id) try {
 }
 
 Result<Outcome> CommandRunner::end_transaction() {
+  if (bulk_guard_.active() && (bulk_guard_.take_interrupted() || bulk_guard_.blocks(evaluation_.effects().record()))) {
+    discard_transaction();
+    return Outcome::kWait;
+  }
   evaluation_.read_at_once(false);
   if (Result<> proposed = propose(); !proposed) {
     evaluation_.events().clear();
@@ -293,6 +327,7 @@ Result<Outcome> CommandRunner::end_transaction() {
 }
 
 void CommandRunner::discard_transaction() {
+  bulk_guard_.take_interrupted();
   evaluation_.read_at_once(false);
   evaluation_.effects().reset();
   evaluation_.events().clear();

@@ -9,6 +9,7 @@
 
 #include "server/backup/change_feed.h"
 #include "server/replication/replication_log.h"
+#include "server/shard/bulk_guard.h"
 #include "server/shard/shard_state.h"
 #include "server/table/command.h"
 #include "server/table/level.h"
@@ -26,6 +27,7 @@ class CommandRunner {
   }
   Evaluation& evaluation() { return evaluation_; }
   backup::ChangeFeed& feed() { return feed_; }
+  BulkGuard& bulk_guard() { return bulk_guard_; }
 
   // --- commands
   Outcome run(const CommandSpec& spec, Call& call, Level level);
@@ -70,6 +72,8 @@ class CommandRunner {
   Outcome run(const CommandSpec& spec, Call& call, Level level, bool at_once);
   Outcome run_scripting(const CommandSpec& spec, Call& call, Level level);
   Outcome run_special(const CommandSpec& spec, Call& call, Level level);
+  Outcome run_guarded(const CommandSpec& spec, Call& call, Level level);
+  Outcome stage_bulk_write(Call& call, Level level);
   Outcome finish(GroupMember::Saw saw);
   bool hands_over_for_damage(Level level);
   std::optional<Outcome> repeat(Call& call);
@@ -90,6 +94,7 @@ class CommandRunner {
   bool wrote_ = false;
   bool from_feed_ = false;
   Completion completion_;
+  BulkGuard bulk_guard_{shard_};
 };
 
 }  // namespace capstan

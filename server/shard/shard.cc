@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "server/shard/active_expiry.h"
+#include "server/shard/bulk_applier.h"
 #include "server/shard/shard_quorums.h"
 #include "server/shard/shard_recovery.h"
 #include "server/shard/store_maintenance.h"
@@ -26,6 +27,7 @@ struct Shard::Impl : ShardState {
   const Services services;
   Options options;
   CommandRunner runner{*this};
+  BulkApplier bulk_applier{*this, runner};
   ActiveExpiry expiry{*this, runner};
   bool expiry_paused = false;
   int64_t last_turn_ms = INT64_MAX;
@@ -161,6 +163,7 @@ void Shard::fetch(std::function<void()> ready) {
 }
 
 std::optional<uint64_t> Shard::applied_digest(const KeyRef& key) try {
+  if (bulk_guard().blocks(key, false)) return std::nullopt;
   const Keyspace::Found found = impl_->keyspace->find(key.database, key.name, key.hash);
   if (found.presence == Keyspace::Presence::kUnknown) return std::nullopt;
   return found.row ? impl_->keyspace->digest(*found.row, key.hash) : 0;
@@ -176,12 +179,17 @@ bool Shard::turn(int64_t now_ms) {
   shard.last_turn_ms = now_ms;
   shard.keyspace->set_clock(static_cast<uint32_t>(shard.age_ms / 1000));
   shard.runner.feed().turn(now_ms);
+  shard.stats.bulk_writes = shard.keyspace->keys(kBulkDatabase);
+  const bool applied_bulk = shard.stats.bulk_writes != 0 && !overloaded() && shard.bulk_applier.turn(now_ms);
+  if (applied_bulk && !events().empty()) return true;  // another record would replace the events
   bool more = !shard.expiry_paused && !shard.runner.feed().read_only() && shard.expiry.turn(now_ms);
   more |= shard.keyspace->evict(kEvictionSlice);
   shard.maintenance.turn(now_ms, protocol_version() >= kQuorumProtocol);
-  return shard.flushes.turn(shard.clock.time(now_ms)) || more;
+  return shard.flushes.turn(shard.clock.time(now_ms)) || more || applied_bulk;
 }
 
+BulkGuard& Shard::bulk_guard() { return impl_->runner.bulk_guard(); }
+BulkApplier& Shard::bulk_applier() { return impl_->bulk_applier; }
 StoreMaintenance& Shard::maintenance() { return impl_->maintenance; }
 void Shard::checkpoint(std::function<void(Result<>)> done) { impl_->flushes.checkpoint(std::move(done)); }
 

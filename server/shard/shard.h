@@ -35,6 +35,8 @@
 
 namespace capstan {
 
+class BulkApplier;
+class BulkGuard;
 class ShardQuorums;
 class StoreMaintenance;
 
@@ -96,6 +98,7 @@ class Shard {
   // kFetch if not. On kDone the reply is written (to be released after the journal's write of this turn) and the effect
   // is appended and joined. A write that the journal or memory has no room for answers -MISCONF or -OVERLOADED.
   // kHeld: as kDone, but the reply has to be taken back from the connection and held until fate(completion()) is known.
+  // kWait: nothing was done, because a bulk write has locked a key; BulkGuard::should_retry() tells when to try again.
   // With call.once a repetition is answered with what is remembered, instead.
   // Precondition: serves(level).
   Outcome run(const CommandSpec& spec, Call& call, Level level);
@@ -114,7 +117,7 @@ class Shard {
   // What is remembered of the client; nullopt: nothing. And what is to be: part of the transaction's record.
   std::optional<Remembered> recall(const RequestId& id);
   void remember(const RequestId& id, const Remembered& result);
-  // kDone or kHeld. An error (it writes, and the journal has no room): nothing of the transaction took effect.
+  // kDone or kHeld. kWait, or an error (the journal has no room): nothing of the transaction took effect.
   Result<Outcome> end_transaction();
   // Instead of end_transaction(): nothing takes effect.
   void discard_transaction();
@@ -142,7 +145,7 @@ class Shard {
 
   // The key's digest as WATCH remembers it (0 for a missing or expired key); nullopt: fetch() first.
   std::optional<uint64_t> digest(const KeyRef& key, Level level, int64_t now_ms);
-  // The digest of the key's applied state, also if it has expired; nullopt: its row is not in memory.
+  // The digest of the key's applied state, also if it has expired; nullopt: its row is not in memory, or locked.
   std::optional<uint64_t> applied_digest(const KeyRef& key);
 
   // Called once per loop turn after the batch was written: bounded slices of background work (expiry, eviction, marking
@@ -155,6 +158,8 @@ class Shard {
   // A write would have to wait for memory or for the journal's next segment: writers should be parked.
   bool overloaded() const;
 
+  BulkGuard& bulk_guard();
+  BulkApplier& bulk_applier();
   StoreMaintenance& maintenance();
   // A durable checkpoint: flushes everything; done(result) is called on this thread.
   void checkpoint(std::function<void(Result<>)> done);

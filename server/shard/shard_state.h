@@ -18,6 +18,7 @@ struct ShardStats {
   uint64_t keyspace_hits = 0;  // keys that commands which only read found, or did not find
   uint64_t keyspace_misses = 0;
   uint64_t records = 0;
+  uint64_t bulk_writes = 0;  // being staged or applied now
   uint64_t flushes = 0;
   uint64_t flushed_rows = 0;
   int64_t last_flush_ms = 0;  // wall clock of the last flush that ended well; 0: none since the start

@@ -23,6 +23,7 @@
 
 namespace capstan {
 
+class BulkWriter;
 class Session;
 class Node;
 class ScriptEngine;
@@ -119,7 +120,7 @@ enum class Outcome : uint8_t {
   kAgain,  // nothing replied yet: more work, in the next turn (Call::state keeps what is needed)
   kLater,  // nothing replied: somebody else will (LaterReply)
   kHeld,   // of a shard, not of commands: replied, but the reply may not leave yet (Shard::completion)
-  kWait,   // of an executor, not of commands: nothing replied, no leader; run again when the shard has one
+  kWait,   // not of commands: nothing replied; run again when the shard has a leader, or a bulk write has ended
   kBlock,  // nothing replied, no effect: it waits for its keys (Call::state is an Awaited) and is run again when one of
            // them gets elements
 };
@@ -127,6 +128,10 @@ enum class Outcome : uint8_t {
 // What a command that goes on over several turns keeps between them.
 struct CommandState {
   virtual ~CommandState() = default;
+  // True: the command does not wait for Evaluation::Locks any more, which could be its own.
+  virtual bool holds_locks() const { return false; }
+  // The bulk write that it is staging, if any.
+  virtual BulkWriter* bulk_writer() { return nullptr; }
 };
 
 // … and what a blocking command waits for. A command that finds it there has waited before: a key of another type is
@@ -162,6 +167,8 @@ struct Call {
   uint64_t max_string_bytes = uint64_t{64} << 20;
   // Into how many the keyspace is divided (gather.h, ShardMap).
   uint32_t shards = 1;
+  // bulk-threshold: a command on more elements works in slices; 0: never.
+  uint32_t bulk_threshold = 0;
   // nullptr: the command must finish in this turn (it is part of a transaction).
   std::unique_ptr<CommandState>* state = nullptr;
   // CONSISTENCY STRONG ID: the shard's matter (once.h).

@@ -12,6 +12,7 @@
 #include "server/node/node.h"
 #include "server/node/worker.h"
 #include "server/process/text.h"
+#include "server/shard/bulk_applier.h"
 
 namespace capstan {
 namespace {
@@ -33,17 +34,20 @@ Outcome sleep(Call& call) {
   return Outcome::kDone;
 }
 
-Outcome set_active_expiry(Call& call) {
+Outcome switch_on_every_shard(Call& call, void (*set)(Shard&, bool on)) {
   const bool on = std::strtol(std::string(call.args[2]).c_str(), nullptr, 10) != 0;
   const LaterReply later(*call.session);
   worker_of(*call.session)
       .on_every_worker(
-          [on](Worker& worker) {
-            for (const auto& shard : worker.executor().shards()) shard->set_active_expiry(on);
+          [set, on](Worker& worker) {
+            for (const auto& shard : worker.executor().shards()) set(*shard, on);
           },
           [later](Worker&) { later.send(resp::kOk); });
   return Outcome::kLater;
 }
+
+void set_active_expiry(Shard& shard, bool on) { shard.set_active_expiry(on); }
+void set_bulk_apply(Shard& shard, bool on) { shard.bulk_applier().set_enabled(on); }
 
 // ---- OBJECT: put together from what other commands say of the key
 
@@ -138,6 +142,8 @@ Outcome help(Call& call) {
                         "    How a key is stored; serializedlength is its size in memory.",
                         "SET-ACTIVE-EXPIRE <0|1>",
                         "    Whether keys that expired are removed in the background.",
+                        "SET-BULK-APPLY <0|1>",
+                        "    Whether this node applies committed bulk writes. Until one does, their keys stay locked.",
                         "SLEEP <seconds>",
                         "    Stops this connection's worker for a time.",
                     });
@@ -156,7 +162,8 @@ Outcome debug(Call& call) {
   if (call.args.size() == 3) {
     if (same_word(subcommand, "sleep")) return sleep(call);
     if (same_word(subcommand, "object")) return object(call);
-    if (same_word(subcommand, "set-active-expire")) return set_active_expiry(call);
+    if (same_word(subcommand, "set-active-expire")) return switch_on_every_shard(call, set_active_expiry);
+    if (same_word(subcommand, "set-bulk-apply")) return switch_on_every_shard(call, set_bulk_apply);
   }
   return reply_wrong_subcommand(call, "DEBUG");
 }

@@ -8,6 +8,7 @@
 
 #include "quorum/position.h"
 #include "server/commands/data/arguments.h"
+#include "server/commands/data/bulk_commands.h"
 #include "server/commands/data/collection.h"
 #include "server/commands/data/list_ends.h"
 #include "server/commands/data/long_read.h"
@@ -176,21 +177,11 @@ Outcome ltrim(Call& call) {
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collection(key, kPosition);
   if (!is_usable(lookup)) return refuse(call, lookup);
-  call.reply().ok();
-  if (size == 0) return Outcome::kDone;
   const Ranks kept = ranks_of(*start, *stop, size);
-  std::vector<std::string_view> gone;
-  const auto take = [&](uint64_t first, uint64_t end) {
-    if (first == end) return;
-    call.eval().walk_elements(key, first, false, [&](const Element& element) {
-      gone.push_back(call.eval().keep(element.id));
-      return ++first < end;
-    });
-  };
-  take(0, kept.first);
-  take(kept.end, size);
-  take_elements(call, key, kPosition, gone, "ltrim");
-  return Outcome::kDone;
+  const RankRange gone[] = {{0, kept.first}, {kept.end, size - kept.end}};
+  const Outcome outcome = size == 0 ? Outcome::kDone : remove_ranges(call, key, kPosition, gone, "ltrim");
+  if (outcome == Outcome::kDone) call.reply().ok();
+  return outcome;
 }
 
 // --- LPOS
