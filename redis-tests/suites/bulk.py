@@ -5,6 +5,7 @@ import tempfile
 from backup_tools import PATIENCE_S, address, assert_same, dump, run_all, succeed
 from bulk_writes import KINDS, SLICED, add, in_progress, large_write, set_applying, wait_for_in_progress
 from cluster import error_word, local, strong
+from data_files import data_file, flip, maintain
 from harness import info, wait_for
 
 
@@ -138,6 +139,35 @@ def test_concurrent_commands_on_the_same_keys(context):
             assert min(replies[1::3]) > 200 and replies[2::3] == [1] * 5
     assert len(server.call("SUNION", "a", "b").plain()) == 220
     assert run_all(server, [("SCARD", "copy")], database=5)[0] > 200
+
+
+def test_a_source_that_changes_is_read_again(context):
+    """A script that does not declare its key passes the locks, as a weak write from another node does."""
+    server = sliced_server(context)
+    rotate = ("EVAL", "return redis.call('LMOVE', 'ring', 'ring', 'LEFT', 'RIGHT')", 0)
+    run_all(server, [add("list", "ring", range(2000))])
+    with server.connect(timeout=PATIENCE_S) as copier, server.connect() as client:
+        for changes in (1, 1, 20):
+            copier.send("COPY", "ring", "copy", "REPLACE")
+            for _ in range(changes):
+                in_progress(server)  # lets a few slices pass
+                assert not client.call(*rotate).is_error
+            assert copier.read().plain() == 1
+            copy = [int(item) for item in copier.call("LRANGE", "copy", 0, -1).plain()]
+            assert copy == [(copy[0] + n) % 2000 for n in range(2000)]
+    wait_for_in_progress(0, server)
+
+
+def test_a_damaged_chunk_does_not_expose_a_partial_key(context):
+    server = sliced_server(context, scrub_rate="0", strong_timeout="600000")
+    set_applying(False, server)
+    run_all(server, [add("list", "from", ["item-%04d" % n for n in range(1000)]), ("RENAME", "from", "to")])
+    server.terminate()
+    flip(data_file(server), b"item-0900")
+    assert error_word(server.start().call("LLEN", "to")) == "CORRUPT"
+    assert maintain(server, "SCRUB")["lost-ranges"] == 1
+    assert error_word(server.restart().call("LLEN", "to")) == "CORRUPT"
+    assert run_all(server, [("DEL", "to"), ("RPUSH", "to", "new")]) == [1, 1]
 
 
 def test_crashes_leave_one_whole_key(context):
