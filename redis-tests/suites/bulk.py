@@ -8,6 +8,8 @@ from cluster import error_word, local, strong
 from data_files import data_file, flip, maintain
 from harness import info, wait_for
 
+from suites.standby import catch_up, link
+
 
 def sliced_server(context, **directives):
     context.require_capstan()
@@ -184,6 +186,21 @@ def test_crashes_leave_one_whole_key(context):
             server.crash()
         assert list(dump(server).values()) == expected
         wait_for_in_progress(0, server)
+
+
+def test_a_promoted_standby_completes_the_write(context):
+    source, target = sliced_server(context, shards="2"), sliced_server(context)
+    with link(context, [source], [target]) as tool:
+        catch_up(tool, source, target)
+        run_all(source, [add("set", "{a}1", range(300)), ("COPY", "{a}1", "{a}2"), ("SCARD", "{a}2")])
+        set_applying(False, source)
+        run_all(source, [("RENAME", "{a}1", "{a}3")])
+        catch_up(tool, source, target)
+    assert target.call("SCARD", "{a}2").plain() == 300
+    assert error_word(target.call(*strong(1, "SCARD", "{a}3"))) == "TRYAGAIN"
+    assert run_all(target, [("CAPSTAN", "PROMOTE")]) == [b"OK"]
+    set_applying(True, source)
+    assert_same(dump(target), dump(source))
 
 
 def test_a_restored_backup_completes_the_write(context):

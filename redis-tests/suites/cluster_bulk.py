@@ -3,7 +3,7 @@
 import contextlib
 import random
 
-from backup_tools import PATIENCE_S, READERS, moment, repeatedly, run_all
+from backup_tools import PATIENCE_S, READERS, moment, repeatedly, run_all, siblings
 from bulk_writes import KINDS, SLICED, add, in_progress, large_write, set_applying, wait_for_in_progress
 from cluster import CALM, error_word, local
 from cluster_load import transferring
@@ -90,6 +90,27 @@ def test_merges_with_weak_writes_as_one_record_would(context):
         with node.connect(timeout=PATIENCE_S) as client:
             for bulk, record in (pair for twins in all_twins for pair in zip(*twins.keys)):
                 assert local_state(client, bulk) == local_state(client, record), (node, bulk)
+
+
+def test_slices_follow_the_conflict_policy(context):
+    cluster = context.cluster(directives={**PATIENT, **CALM, "resolve": "manual* manual"})
+    keys = ("manual", "lww")
+    cluster.settle()
+    leader = cluster.wait_for_leader()
+    loner = cluster.others(leader)[0]
+    wait_until_spread(cluster, leader, "started")
+    cluster.isolate(loner)
+    run_all(leader, [add("hash", key, range(100)) for key in keys])
+    moment()
+    run_all(loner, [local(*add("hash", key, range(5), 1000)) for key in keys])
+    cluster.heal()
+    wait_until_spread(cluster, loner, "healed")
+    assert error_word(leader.call("RENAME", "manual", "to")) == "CONFLICT"
+    assert run_all(leader, [("HLEN", "manual"), ("COPY", "lww", "to")]) == [100, 1]
+    for field in range(5):
+        for key in ("to", "lww"):
+            assert siblings(leader, key, "FIELD", field) == [b"%d" % (1000 + field)]
+    wait_for_in_progress(0, leader)
 
 
 def test_a_lock_survives_a_lost_disk_and_its_leader(context):
