@@ -183,7 +183,7 @@ Outcome promote_shard(Call& call, FeedControl& control) {
   return store_control(call, control);
 }
 
-constexpr CommandSpec feed_row(std::string_view name, int arity, uint32_t flags, CommandFunction run,
+constexpr CommandSpec feed_row(std::string_view name, int arity, uint32_t flags, AllKeys all_keys, CommandFunction run,
                                std::string_view summary, std::string_view syntax) {
   return {.name = name,
           .arity = arity,
@@ -196,20 +196,25 @@ constexpr CommandSpec feed_row(std::string_view name, int arity, uint32_t flags,
           .since = "capstan",
           .complexity = "O(N) for N bytes of changes",
           .summary = summary,
-          .syntax = syntax};
+          .syntax = syntax,
+          .all_keys = all_keys};
 }
 
 constexpr CommandSpec kSubcommands[] = {
-    feed_row("apply", -4, kWrite, with_control<feed_apply>, "Applies a batch of changes to a read-only shard",
-             "<shard:key> <state:string> [<changes:string>…]"),
-    feed_row("attach", 6, kWrite, with_control<feed_attach>, "Makes a shard read-only, and the caller its loader",
+    feed_row("apply", -4, kWrite, AllKeys::kWrites, with_control<feed_apply>,
+             "Applies a batch of changes to a read-only shard", "<shard:key> <state:string> [<changes:string>…]"),
+    feed_row("attach", 6, kWrite, AllKeys::kWrites, with_control<feed_attach>,
+             "Makes a shard read-only, and the caller its loader",
              "<shard:key> <expected:string> <state:string> <replace:integer>"),
-    feed_row("erase", 8, kWrite, with_control<feed_erase>, "Removes keys of some slots from a read-only shard",
+    feed_row("erase", 8, kWrite, AllKeys::kWrites, with_control<feed_erase>,
+             "Removes keys of some slots from a read-only shard",
              "<shard:key> <state:string> <db:integer> <cursor:integer> <first:integer> <end:integer>"),
-    feed_row("read", 6, 0, with_control<feed_read>, "Returns the next frame of a shard's change feed",
+    feed_row("read", 6, 0, AllKeys::kReads, with_control<feed_read>, "Returns the next frame of a shard's change feed",
              "<shard:key> <cursor:string> <first:integer> <end:integer>"),
-    feed_row("status", 3, 0, with_control<feed_status>, "Returns a shard's size and role", "<shard:key>"),
-    feed_row("subscribe", 7, kWrite, with_control<feed_subscribe>, "Starts, renews or ends the buffering of changes",
+    feed_row("status", 3, 0, AllKeys::kReads, with_control<feed_status>, "Returns a shard's size and role",
+             "<shard:key>"),
+    feed_row("subscribe", 7, kWrite, AllKeys::kReads, with_control<feed_subscribe>,
+             "Starts, renews or ends the buffering of changes",
              "<shard:key> <name:string> <lease:integer> <bytes:integer> <acknowledged:integer>"),
 };
 

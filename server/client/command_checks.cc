@@ -127,6 +127,8 @@ CommandChecks::Next CommandChecks::check(Connection& connection, Request& reques
     error = wrong_arity(spec);
   } else if (session.has(kStranger) && (spec.flags & kNoAuth) == 0) {
     error = "NOAUTH Authentication required.";
+  } else if (!AccessControl::allows(session, spec, request.words)) {
+    error = host_.access().refusal(connection.session, spec, request.words);
   } else if (lost_among_messages(session, spec)) {
     error = "ERR Can't execute '" + command_full_name(spec) +
             "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";

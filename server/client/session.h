@@ -64,6 +64,7 @@ class Session {
   bool has(SessionFlag flag) const { return (flags & flag) != 0; }
   void set(SessionFlag flag, bool on = true) { flags = on ? flags | flag : flags & ~flag; }
 
+  bool restricted = false;  // `user` lacks some permission
   // It has written at another level than STRONG: that it was answered does not say that a majority has it.
   bool wrote_alone = false;
   bool wants_rdb_only = false;  // REPLCONF rdb-only
@@ -81,6 +82,10 @@ class Session {
   // While it listens to anything (PubSub::subscribe).
   std::unique_ptr<Subscriber> subscriber;
   size_t subscriptions(TopicKind kind) const { return subscriber ? subscriber->count(kind) : 0; }
+
+  // Kept up to date by AccessControl.
+  std::shared_ptr<const acl::User> user;
+  std::shared_ptr<const acl::ScriptCaller> script_caller;
 
   // CLIENT SETNAME, SETINFO, NO-EVICT.
   std::string name;

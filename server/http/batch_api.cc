@@ -35,6 +35,13 @@ KeyOperation parse_operation(Json object, size_t index) {
   }
 }
 
+// Checked ahead, because a refusal would leave other shards' parts applied, or the operations outside a transaction.
+void require_permission(Session& session, const Words& command) {
+  const std::vector<std::string_view> words(command.begin(), command.end());
+  const std::string error = session.host.access().refusal(session, command_by_full_name(lower(words[0])), words);
+  if (!error.empty()) throw Refusal(403, "NOPERM", error.substr(error.find(' ') + 1));
+}
+
 Response batch_response(BatchPlan& plan, Json& replies) {
   Json results(plan.operations.size(), Json());
   ApiResult whole;
@@ -73,6 +80,10 @@ Exchange post_batch(ApiCall& call) {
   for (size_t i = 0; i < list.size(); ++i) {
     keys.push_back(plan.operations.emplace_back(parse_operation(std::move(list[i]), i)).key);
     plan.by_shard[call.session.host.dispatcher().shard_map().shard_of(keys.back())].push_back(i);
+  }
+  if (call.session.restricted) {
+    for (const char* const name : {"MULTI", "EXEC"}) require_permission(call.session, {name});
+    for (const KeyOperation& operation : plan.operations) require_permission(call.session, operation.command());
   }
   const Words level = take_level(call, keys);
   Exchange exchange;

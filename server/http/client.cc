@@ -65,8 +65,11 @@ void Client::serve(evhttp_request* request) try {
   check_host_and_origin(request_, host_.settings().http_allowed_hosts);
   route_ = &find_route(request_);
   if (!route_->needs_password && !request_.body.empty()) throw Refusal("this request takes no body");
-  connection_->require_authentication(route_->needs_password && !host_.settings().require_pass.empty());
-  if (!connection_->session.has(kStranger)) return run_endpoint();
+  Session& session = connection_->session;
+  host_.access().reset(session);
+  if (!route_->needs_password) AccessControl::trust(session);
+  const bool has_credentials = route_->needs_password && !request_.header("authorization").empty();
+  if (!has_credentials && !session.has(kStranger)) return run_endpoint();
   Exchange login;
   login.add(auth_command(request_.header("authorization")));
   run(std::move(login));

@@ -57,8 +57,8 @@ void set_bytes(Json& object, const char* name, const char* encoding_name, std::s
 }
 
 constexpr std::pair<std::string_view, int> kErrorStatuses[] = {
-    {"ERR", 400},      {"EXECABORT", 400}, {"NOAUTH", 401},   {"WRONGPASS", 401}, {"DENIED", 403},
-    {"CONFLICT", 409}, {"WRONGTYPE", 409}, {"MISMATCH", 412}, {"UNCERTAIN", 504},
+    {"ERR", 400},    {"EXECABORT", 400}, {"NOAUTH", 401},    {"WRONGPASS", 401}, {"DENIED", 403},
+    {"NOPERM", 403}, {"CONFLICT", 409},  {"WRONGTYPE", 409}, {"MISMATCH", 412},  {"UNCERTAIN", 504},
 };
 
 }  // namespace

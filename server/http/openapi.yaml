@@ -239,8 +239,8 @@ paths:
 
 components:
   securitySchemes:
-    basic: {type: http, scheme: basic, description: The user `default` and the password of `requirepass`.}
-    bearer: {type: http, scheme: bearer, description: The password of `requirepass`.}
+    basic: {type: http, scheme: basic, description: An ACL user and its password.}
+    bearer: {type: http, scheme: bearer, description: The password of the user `default`.}
 
   parameters:
     key: {name: key, in: path, required: true, description: Percent-encoded bytes., schema: {type: string}}
@@ -281,7 +281,7 @@ components:
       content: {application/json: {schema: {type: object, required: [status], properties: {status: {type: string}}}}}
     Error:
       description: >
-        400 bad input; 401 missing or wrong password; 403 protected mode, or a foreign Host or Origin; 404 no such key or
+        400 bad input; 401 missing or wrong password; 403 no permission, protected mode, or a foreign Host or Origin; 404 no such key or
         path; 405 wrong method; 409 siblings or another type; 412 another version; 413 too large; 503 unavailable and not
         applied; 504 applied without its quorum, or perhaps applied.
       content:

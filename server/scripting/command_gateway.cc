@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "cluster/shard_map.h"
+#include "server/acl/user.h"
 #include "server/commands/data/arguments.h"
 #include "server/process/stopwatch.h"
 #include "server/table/arity.h"
@@ -29,11 +30,19 @@ const CommandSpec* CommandGateway::find(Words words) {
   return spec == nullptr || spec->subcommands.empty() || words.size() < 2 ? spec : find_subcommand(*spec, words[1]);
 }
 
+std::optional<acl::Denial> CommandGateway::check_permissions(const CommandSpec& spec, Words words) const {
+  return script_.caller == nullptr ? std::nullopt : script_.caller->user->check(spec, words);
+}
+
 // Returns the error, or nothing if the script may run the command.
 std::string CommandGateway::refusal(const CommandSpec* spec, Words words) const {
   if (spec == nullptr) return "ERR Unknown Redis command called from script";
   if (!arity_fits(*spec, words.size())) return "ERR Wrong number of args calling Redis command from script";
   if ((spec->flags & (kNoscript | kAdmin)) != 0) return kNotFromScript;
+  if (const std::optional<acl::Denial> denial = check_permissions(*spec, words)) {
+    host_.script_denied(*script_.caller, *denial);
+    return denial->script_error();
+  }
   if ((spec->flags & (kWrite | kMayReplicate)) != 0 && !may_write_)
     return "ERR Write commands are not allowed from read-only scripts.";
   if (spec->keys.streams != 0 && may_block(*spec, words))

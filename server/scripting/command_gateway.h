@@ -5,6 +5,7 @@
 #include <string>
 #include <string_view>
 
+#include "server/acl/denial.h"
 #include "server/scripting/script_host.h"
 #include "server/table/command_cache.h"
 
@@ -26,6 +27,8 @@ class CommandGateway {
 
   // Returns nullptr if there is no such command or subcommand.
   const CommandSpec* find(Words words);
+  // Checks the permissions of the script's caller. Precondition: the arity fits.
+  std::optional<acl::Denial> check_permissions(const CommandSpec& spec, Words words) const;
   // Returns the reply, which is valid until the next call. It replaces `words` by copies that belong to the record.
   std::string_view call(std::span<std::string_view> words, size_t max_reply_bytes);
 

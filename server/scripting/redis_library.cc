@@ -9,6 +9,7 @@
 #include "server/scripting/readonly_table.h"
 #include "server/scripting/reply_conversion.h"
 #include "server/scripting/sandbox.h"
+#include "server/table/arity.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan::scripting {
@@ -72,13 +73,13 @@ int redis_pcall(lua_State* lua) {
   return 1;
 }
 
-// The only user may run every command.
 int redis_acl_check_cmd(lua_State* lua) {
   CommandWords words;
   if (const std::string_view error = read_command(lua, words); !error.empty()) return raise_reply(lua, error);
-  const bool known = gateway_of(lua).find({words.data(), words.size()}) != nullptr;
-  expect(lua, known, "Invalid command passed to redis.acl_check_cmd()");
-  lua_pushboolean(lua, 1);
+  const CommandSpec* const spec = gateway_of(lua).find({words.data(), words.size()});
+  expect(lua, spec != nullptr, "Invalid command passed to redis.acl_check_cmd()");
+  expect(lua, arity_fits(*spec, words.size()), "Wrong number of args for redis.acl_check_cmd()");
+  lua_pushboolean(lua, !gateway_of(lua).check_permissions(*spec, {words.data(), words.size()}));
   return 1;
 }
 

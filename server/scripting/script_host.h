@@ -7,11 +7,17 @@
 
 namespace capstan {
 
+namespace acl {
+struct Denial;
+}
+
 // The worker that runs the scripts.
 class ScriptHost {
  public:
   // For statistics and MONITOR.
   virtual void script_called(const Call& call, int64_t elapsed_ns, std::string_view reply) = 0;
+  // For ACL LOG.
+  virtual void script_denied(const acl::ScriptCaller& caller, const acl::Denial& denial) = 0;
   virtual size_t count_receivers(std::string_view channel, bool sharded) const = 0;
 
  protected:

@@ -28,6 +28,10 @@ class Session;
 class Node;
 class ScriptEngine;
 struct RequestId;
+namespace acl {
+class User;
+struct ScriptCaller;
+}  // namespace acl
 namespace backup {
 class ChangeFeed;
 }
@@ -114,6 +118,9 @@ struct KeyOption {
   size_t other_arguments = 0;  // 0: a key follows
 };
 
+// Whether a command reaches the values of keys that it does not name. A user then needs that access to all keys.
+enum class AllKeys : uint8_t { kNo, kReads, kWrites };
+
 enum class Outcome : uint8_t {
   kDone,   // replied (exactly one reply was written)
   kFetch,  // nothing replied, no effect: rows are missing (Evaluation::missing_rows); run again when they are in memory
@@ -176,6 +183,8 @@ struct Call {
   // The `resolve` directives; nullptr: none.
   const ResolveRules* resolve_rules = nullptr;
   ScriptEngine* scripts = nullptr;  // of the worker
+  // Whose permissions a script's commands need; nullptr: they are not restricted.
+  const acl::ScriptCaller* caller = nullptr;
   // Of the shard, with the flag kChangeFeed.
   backup::ChangeFeed* feed = nullptr;
 
@@ -213,6 +222,9 @@ struct CommandSpec {
   // Redis' command tips, space separated: "nondeterministic_output request_policy:all_shards".
   std::string_view tips = {};
   std::span<const KeyOption> key_options = {};
+  AllKeys all_keys = AllKeys::kNo;
+  // Nodes with protocol version 1 lack the command. The table sets this for whole families.
+  bool needs_upgraded_peer = false;
 };
 
 // The whole table, sorted by name; built once from the families. It holds copies of their rows: what it returns, and
@@ -280,6 +292,7 @@ std::span<const CommandSpec> script_commands();
 std::span<const CommandSpec> function_commands();
 std::span<const CommandSpec> change_feed_commands();
 std::span<const CommandSpec> connection_commands();
+std::span<const CommandSpec> acl_commands();
 std::span<const CommandSpec> client_commands();   // CLIENT
 std::span<const CommandSpec> command_commands();  // COMMAND
 std::span<const CommandSpec> config_commands();   // CONFIG

@@ -37,6 +37,7 @@ constexpr Family kFamilies[] = {
     function_commands,
     change_feed_commands,
     connection_commands,
+    acl_commands,
     client_commands,
     command_commands,
     config_commands,
@@ -74,13 +75,21 @@ constexpr Family kFamilies[] = {
     geo_search_commands,
 };
 
+// Their commands for shards came with protocol version 2.
+constexpr Family kQuorumProtocolFamilies[] = {
+    capstan_commands,      change_feed_commands, dump_commands,         function_commands,
+    script_commands,       sibling_commands,     stream_claim_commands, stream_commands,
+    stream_group_commands, stream_info_commands, stream_read_commands,  versioned_commands,
+};
+
 class CommandTable {
  public:
   CommandTable() {
     std::vector<CommandSpec> top;
     for (const Family family : kFamilies) {
-      const std::span<const CommandSpec> rows = family();
-      top.insert(top.end(), rows.begin(), rows.end());
+      const bool is_new =
+          std::count(std::begin(kQuorumProtocolFamilies), std::end(kQuorumProtocolFamilies), family) > 0;
+      for (const CommandSpec& row : family()) top.emplace_back(row).needs_upgraded_peer |= is_new;
     }
     std::sort(top.begin(), top.end(), [](const auto& a, const auto& b) { return a.name < b.name; });
     size_t count = top.size();
@@ -133,7 +142,7 @@ class CommandTable {
     const size_t first = rows_.size();
     for (const CommandSpec& subcommand : spec.subcommands) {
       containers_[rows_.size()] = &spec;
-      rows_.push_back(subcommand);
+      rows_.emplace_back(subcommand).needs_upgraded_peer |= spec.needs_upgraded_peer;
     }
     spec.subcommands = std::span(&rows_[first], rows_.size() - first);
   }

@@ -2,7 +2,8 @@
 #include "server/client/connection.h"
 
 #include "resp/number.h"
-#include "server/client/password.h"
+#include "server/acl/user.h"
+#include "server/client/client_name.h"
 #include "server/commands/data/arguments.h"
 #include "server/node/node.h"
 #include "server/node/worker.h"
@@ -11,8 +12,6 @@
 
 namespace capstan {
 namespace {
-
-constexpr std::string_view kWrongPassword = "WRONGPASS invalid username-password pair or user is disabled.";
 
 Outcome ping(Call& call) {
   if (call.args.size() > 2) return reply_wrong_arity(call, *call.spec);
@@ -48,26 +47,16 @@ Outcome select(Call& call) {
   return Outcome::kDone;
 }
 
-// The only user is "default"; without a password it takes any.
-bool authenticate(Call& call, std::string_view user, std::string_view password) {
-  const std::string& required = call.session->host.settings().password_of(call.session->listener);
-  if (user != "default" || (!required.empty() && !same_secret(required, password))) return false;
-  call.session->connection.require_authentication(false);
-  return true;
-}
-
 Outcome auth(Call& call) {
   if (call.args.size() > 3) return reply_syntax_error(call);
   const bool with_user = call.args.size() == 3;
-  if (!with_user && call.session->host.settings().password_of(call.session->listener).empty()) {
+  AccessControl& access = call.session->host.access();
+  if (!with_user && access.default_user(*call.session).nopass()) {
     return reply_error(call,
                        "ERR AUTH <password> called without any password configured for the default user. Are you "
                        "sure your configuration is correct?");
   }
-  if (!authenticate(call, with_user ? call.args[1] : "default", call.args.back())) {
-    return reply_error(call, kWrongPassword);
-  }
-  call.reply().ok();
+  if (access.authenticate(call, with_user ? call.args[1] : acl::kDefaultUser, call.args.back())) call.reply().ok();
   return Outcome::kDone;
 }
 
@@ -76,10 +65,7 @@ bool apply_hello_options(Call& call) {
   for (size_t i = 2; i < call.args.size(); ++i) {
     const size_t more = call.args.size() - i - 1;
     if (same_word(call.args[i], "auth") && more >= 2) {
-      if (!authenticate(call, call.args[i + 1], call.args[i + 2])) {
-        reply_error(call, kWrongPassword);
-        return false;
-      }
+      if (!call.session->host.access().authenticate(call, call.args[i + 1], call.args[i + 2])) return false;
       i += 2;
     } else if (same_word(call.args[i], "setname") && more >= 1) {
       if (!valid_client_name(call.args[i + 1])) {
@@ -152,7 +138,7 @@ Outcome reset(Call& call) {
   session.set(kReplyOff, false);
   session.host.monitors().remove(session.connection);
   session.host.pubsub().unsubscribe_all(session.connection);
-  session.connection.require_authentication(!session.host.settings().password_of(session.listener).empty());
+  session.host.access().reset(session);
   call.reply().simple("RESET");
   return Outcome::kDone;
 }

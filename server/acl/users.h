@@ -1,0 +1,20 @@
+// A set of users, and its text: the format of Redis' ACL files, which also serves for storing them.
+#pragma once
+
+#include "server/acl/user.h"
+
+namespace capstan::acl {
+
+// By name. The default user is absent unless somebody has defined it.
+using Users = std::map<std::string, UserSnapshot, std::less<>>;
+
+// Errors quote no password.
+Result<UserSnapshot> parse_user(std::string_view name, Words rules, bool all_channels);
+// The error lists the wrong lines of `source`.
+Result<Users> parse_users(std::string_view text, const std::string& source, bool all_channels);
+std::string describe_users(const Users& users);
+
+// The default user as clients meet it: `requirepass` is its password if its definition says nopass.
+User effective_default_user(const Users& users, std::string_view requirepass);
+
+}  // namespace capstan::acl

@@ -1,0 +1,71 @@
+// A worker's copy of the ACL users. It authenticates the worker's connections, checks their commands, and applies
+// changes of users to them.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+
+#include "server/client/session.h"
+
+namespace capstan {
+
+namespace acl {
+enum class Context : uint8_t;
+struct Denial;
+}  // namespace acl
+
+class AccessControl {
+ public:
+  using Words = std::span<const std::string_view>;
+  using UserSnapshot = std::shared_ptr<const acl::User>;
+  using Users = std::map<std::string, UserSnapshot, std::less<>>;
+
+  explicit AccessControl(ClientHost& host) : host_(host) {}
+
+  // Both disconnect the clients whose user is gone, or who subscribe to a channel that they have lost.
+  void adopt_users(Users defined);
+  void adopt_settings();
+  // With `requirepass` applied, and with the recovery user.
+  const Users& users() const { return users_; }
+
+  // --- authentication
+  const acl::User& default_user(const Session& session) const;
+  // Gives the session the default user, and requires AUTH unless that is enabled and has no password.
+  void reset(Session& session);
+  // For AUTH and HELLO. Returns false after replying the error.
+  bool authenticate(Call& call, std::string_view name, std::string_view password);
+  // Lifts all checks until reset(), for commands that the server itself chooses.
+  static void trust(Session& session);
+  static const std::string& user_name(const Session& session);
+
+  // --- permissions. `words` has no consistency options, and its arity fits.
+  static bool allows(const Session& session, const CommandSpec& spec, Words words) {
+    return !session.restricted || user_allows(session, spec, words);
+  }
+  // For the fast path. A restricted user's script cannot take it, because it needs a Task for its caller.
+  static bool allows_fast(const Session& session, const CommandSpec& spec, Words words) {
+    if (!session.restricted) [[likely]]
+      return true;
+    return (spec.flags & kScripting) == 0 && user_allows(session, spec, words);
+  }
+  // Returns the error and logs it, or returns nothing.
+  std::string refusal(Session& session, const CommandSpec& spec, Words words);
+  // At EXEC: each queued command that has lost its permission is replaced by one that replies the error.
+  void recheck_queue(Session& session);
+  // Returns nullptr if the session's scripts need no checks.
+  static std::shared_ptr<const acl::ScriptCaller> script_caller(Session& session);
+  void log(const acl::Denial& denial, acl::Context context, std::string_view user, std::string client_info);
+
+ private:
+  static bool user_allows(const Session& session, const CommandSpec& spec, Words words);
+  UserSnapshot find(const Session& session, std::string_view name) const;
+  void update(Connection& connection);
+
+  ClientHost& host_;
+  Users defined_;
+  Users users_;
+  UserSnapshot sentinel_default_;  // if the sentinel port has its own password
+};
+
+}  // namespace capstan

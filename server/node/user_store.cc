@@ -1,0 +1,190 @@
+#include "server/node/user_store.h"
+
+#include "base/hash.h"
+#include "server/config/config_rewrite.h"
+#include "server/config/configured_users.h"
+#include "server/node/membership.h"
+#include "server/node/node.h"
+#include "server/process/log.h"
+#include "server/process/small_files.h"
+
+namespace capstan {
+namespace {
+
+constexpr const char* kUsersFile = "users";
+constexpr const char* kUsersManifestName = "shards/users";
+// Half of what a cluster map may have.
+constexpr size_t kMaxUsersBytes = 256 << 10;
+
+std::string with_checksum_line(const std::string& text) {
+  return "# checksum " + std::to_string(hash64(text)) + '\n' + text;
+}
+
+Result<> as_reply(const Result<>& result) {
+  return result ? result : Error{result.error().code, "ERR " + result.error().message};
+}
+
+}  // namespace
+
+std::string UserStore::directory() const { return node_.settings()->directory + "/shards"; }
+
+// A change made through a node with a laxer configuration must not open the default user on the others.
+acl::Users UserStore::current() const {
+  acl::Users users = stored_.value_or(configured_);
+  if (const auto own = configured_.find(acl::kDefaultUser); own != configured_.end()) users.insert(*own);
+  return users;
+}
+
+// ---- start-up and new maps
+
+Result<> UserStore::open() {
+  Result<acl::Users> configured = read_configured_users(*node_.settings());
+  if (!configured) return configured.error();
+  configured_ = std::move(*configured);
+  const Result<std::optional<std::string>> file = read_file(directory(), kUsersFile);
+  if (!file) return file.error();
+  if (!*file) return {};
+  const std::string path = directory() + '/' + kUsersFile;
+  const std::string text = (*file)->substr((*file)->find('\n') + 1);
+  if (with_checksum_line(text) == **file) return take_stored(text, path);
+  return Error{ErrorCode::kCorrupt, path +
+                                        " fails its checksum. To start with the users of the configuration, delete "
+                                        "it and manifest/shards+users.required"};
+}
+
+void UserStore::start() {
+  started_ = true;
+  const SettingsSnapshot settings = node_.settings();
+  const acl::Users users = current();
+  for (unsigned i = 0; i < node_.workers(); ++i) node_.worker(i).host().access().adopt_users(users);
+  if (!configured_.empty() && acl::describe_users(configured_) != acl::describe_users(users))
+    log_warning("the stored ACL users differ from those of the configuration, and take precedence (see docs/acl.md)");
+  const std::string& password = settings->require_pass;
+  if (!password.empty() && !acl::effective_default_user(users, password).has_password(password))
+    log_warning("requirepass has no effect, because the ACL user `default` is not `nopass`");
+  if (!settings->acl_recovery_password.empty())
+    log_warning("acl-recovery-password is set: the user capstan-recovery has all permissions on this node");
+}
+
+Result<> UserStore::take_stored(const std::string& text, const std::string& source) {
+  Result<acl::Users> users = acl::parse_users(text, source, false);
+  if (!users) return users.error();
+  stored_ = std::move(*users);
+  stored_text_ = text;
+  return {};
+}
+
+Result<> UserStore::adopt(const cluster::ClusterMap& map) {
+  const auto entry = map.settings.find(kUsersSetting);
+  if (entry != map.settings.end() && (!stored_ || entry->second.value != stored_text_)) {
+    if (Result<> taken = take_stored(entry->second.value, "the cluster's users"); !taken) return taken;
+    // A node with an empty directory has admitted its clients without knowing the users.
+    if (started_) publish(!has_map_);
+  }
+  has_map_ = true;
+  return {};
+}
+
+bool UserStore::copy_into(cluster::ClusterMap& map) const {
+  if (stored_) map.settings[std::string(kUsersSetting)] = {stored_text_, map.epoch};
+  return stored_.has_value();
+}
+
+void UserStore::publish(bool disconnect_all) {
+  const auto take = [users = current(), disconnect_all](Worker& worker) {
+    worker.host().access().adopt_users(users);
+    if (!disconnect_all) return;
+    worker.clients().for_each([](Connection& connection) { connection.close_now(); });
+    worker.executor().fail_waiting_tasks("NOAUTH Authentication required.");
+  };
+  for (unsigned i = 0; i < node_.workers(); ++i) node_.worker(0).post(i, take);
+}
+
+// ---- changes
+
+Result<std::string> UserStore::edited_text(const Edit& edit) const {
+  acl::Users users = current();
+  if (const Result<> edited = edit(users); !edited) return edited.error();
+  std::string text = acl::describe_users(users);
+  if (text.size() > kMaxUsersBytes) return Error{ErrorCode::kFull, "the rules of all users would exceed 256 KiB"};
+  return text;
+}
+
+Result<> UserStore::change_locally(const Edit& edit) {
+  const Result<std::string> text = edited_text(edit);
+  if (!text) return text.error();
+  if (*text == acl::describe_users(current())) return {};
+  if (Result<> written = replace_file(directory(), kUsersFile, with_checksum_line(*text)); !written) return written;
+  node_.directory().record(kUsersManifestName);
+  if (Result<> taken = take_stored(*text, kUsersFile); !taken) return taken;
+  publish(false);
+  return {};
+}
+
+void UserStore::change(const Edit& edit, const Done& done) {
+  const auto finish = [this, done](const Result<>& result) {
+    node_.worker(0).on_every_worker([](Worker&) {}, [done, result](Worker&) { done(result); });
+  };
+  if (node_.peers() == nullptr) return finish(as_reply(change_locally(edit)));
+  // The agent edits the successor of the adopted map, so current() has that map's users.
+  const auto edit_map = [this, edit](cluster::ClusterMap& map, const cluster::IsUp&) -> Result<> {
+    const Result<std::string> text = edited_text(edit);
+    if (!text) return text.error();
+    map.settings[std::string(kUsersSetting)] = {*text, map.epoch};
+    return {};
+  };
+  node_.peers()->membership().agent().change(edit_map, node_.settings()->strong_timeout_ms, finish);
+}
+
+void UserStore::follow_requirepass(const Done& done) {
+  if (acl::effective_default_user(current(), "").nopass()) return done({});
+  const auto edit = [password = node_.settings()->require_pass](acl::Users& users) {
+    auto user = std::make_shared<acl::User>(acl::effective_default_user(users, ""));
+    user->set_password(password);
+    users[user->name()] = user;
+    return Result<>();
+  };
+  change(edit, done);
+}
+
+// ---- the configuration's files
+
+// A single node then needs no stored users, and later edits of its files take effect at a restart.
+Result<> UserStore::configuration_is_current() {
+  configured_ = current();
+  if (node_.peers() != nullptr || !stored_) return {};
+  Result<> removed = node_.directory().forget(kUsersManifestName);
+  if (removed) removed = lmdb_store::posix_file_system().unlink(directory() + '/' + kUsersFile);
+  if (!removed) return removed;
+  stored_.reset();
+  return lmdb_store::posix_file_system().sync_directory(directory());
+}
+
+void UserStore::load_acl_file(const Done& done) {
+  Result<acl::Users> loaded = read_configured_users(*node_.settings());
+  if (!loaded) return done(as_reply(loaded.error()));
+  if (configured_.contains(acl::kDefaultUser))
+    loaded->emplace(acl::kDefaultUser, std::make_shared<acl::User>(acl::User::superuser(acl::kDefaultUser)));
+  const auto replace = [replacement = *loaded](acl::Users& users) {
+    users = replacement;
+    return Result<>();
+  };
+  change(replace, [this, done, text = acl::describe_users(*loaded)](const Result<>& changed) {
+    done(changed && text == stored_text_ ? as_reply(configuration_is_current()) : changed);
+  });
+}
+
+Result<> UserStore::save_acl_file() {
+  const Result<> saved = replace_config_file(node_.settings()->acl_file, acl::describe_users(current()));
+  return as_reply(saved ? configuration_is_current() : saved);
+}
+
+Result<> UserStore::rewrite_configuration() {
+  const SettingsSnapshot settings = node_.settings();
+  if (!settings->acl_file.empty()) return {};
+  const Result<bool> complete = rewrite_user_lines(*settings, configured_, current());
+  if (!complete) return complete.error();
+  return *complete ? configuration_is_current() : Result<>();
+}
+
+}  // namespace capstan
