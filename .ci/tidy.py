@@ -34,9 +34,9 @@ MAY_INCLUDE = {
 
 # Subfolders, lowest layer first. Production code includes only its own subfolder and earlier ones.
 LAYERS = {
-    "server": ["process", "stats", "rdb", "eval", "table", "commands/data", "scripting", "config", "replication",
-               "inspect", "backup", "shard", "execution", "client", "http", "node", "admin", "commands/admin",
-               "tools/backup", "tools", "testing", "testing/fuzz"],
+    "server": ["process", "stats", "rdb", "eval", "table", "acl", "commands/data", "scripting", "config",
+               "replication", "inspect", "backup", "shard", "execution", "client", "http", "node", "admin",
+               "commands/admin", "tools/backup", "tools", "testing", "testing/fuzz"],
     "lmdb-store": ["io", "journal", "backend", "rows", "collections", "keyspace", "tools", "testing"],
 }
 

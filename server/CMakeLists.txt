@@ -11,6 +11,8 @@ capstan_batch(capstan-server evaluation eval/changed_collection.cc eval/evaluati
     eval/conflict_resolver.cc eval/version_editor.cc)
 capstan_batch(capstan-server requests execution/batch.cc table/command_table.cc table/gather.cc table/key_positions.cc
     table/level.cc table/once.cc stats/slow_log.cc client/subscriptions.cc)
+capstan_batch(capstan-server acl acl/command_rules.cc acl/command_traits.cc acl/denial.cc acl/denial_log.cc
+    acl/selector.cc acl/user.cc acl/users.cc)
 capstan_batch(capstan-server lua_sandbox scripting/cjson_library.cc scripting/cmsgpack_library.cc
     scripting/function_dump.cc scripting/lua_resolver.cc scripting/pattern.cc scripting/readonly_table.cc
     scripting/sandbox.cc scripting/standard_libraries.cc scripting/string_matching.cc scripting/struct_library.cc)
@@ -82,6 +84,8 @@ capstan_batch(capstan-server-admin info table/command_info.cc admin/compatibilit
     client/connection_info.cc config/descriptor_limit.cc admin/info_cluster.cc admin/info_process.cc
     admin/info_sections.cc admin/info_storage.cc process/machine_memory.cc process/memory_use.cc admin/node_report.cc
     commands/admin/info.cc)
+capstan_batch(capstan-server-admin users client/access_control.cc commands/admin/acl.cc config/configured_users.cc
+    node/user_store.cc)
 capstan_batch(capstan-server-admin gossip admin/info_gossip.cc node/announcement.cc node/gossip_service.cc)
 capstan_batch(capstan-server-admin maintenance commands/admin/maintenance.cc replication/self_repair.cc
     shard/store_maintenance.cc)

@@ -16,6 +16,7 @@
 
 #include "server/admin/compatibility.h"
 #include "server/config/config.h"
+#include "server/config/configured_users.h"
 #include "server/config/tls_contexts.h"
 #include "server/node/import_hint.h"
 #include "server/node/node.h"
@@ -162,6 +163,7 @@ int serve(std::vector<std::string_view> words) {
   if (const Result<> loaded = load_tls(*settings); !loaded) return fail(loaded.error().message);
   const Result<std::vector<std::string>> warnings = prepare_commands(configuration, *settings);
   if (!warnings) return fail(warnings.error().message);
+  if (const Result<acl::Users> users = read_configured_users(*settings); !users) return fail(users.error().message);
   if (only_checks) return report_valid(*warnings);
   // The log file may lie in it.
   if (const Result<> made = create_durable_directory(settings->directory); !made) return fail(made.error().message);

@@ -3,10 +3,10 @@
 #include <algorithm>
 #include <vector>
 
-#include "server/admin/redis_commands.h"
 #include "server/config/directives.h"
 #include "server/process/version.h"
 #include "server/table/command_info.h"
+#include "server/table/redis_commands.h"
 
 namespace capstan {
 namespace {
@@ -97,9 +97,11 @@ constexpr Difference kDifferences[] = {
     {"`CONFIG SET tls-cluster`, `tls-port`", "possible", "an error", "the sockets are opened at the start"},
     {"`tls-replication`", "TLS to the master", "TLS for MIGRATE", "`tls-cluster` covers replication"},
     {"`CONFIG SET consistency`", "-", "replaces all rules; a word `;` stands between two", "ours"},
-    {"`user`, `aclfile`, `cluster-enabled`, `replicaof`, `loadmodule`", "possible",
+    {"`cluster-enabled`, `replicaof`, `loadmodule`", "possible",
      "an error at the start, unless they say that there is none",
      "not there yet, and ignoring them would leave a server open, or alone"},
+    {"`ACL SETUSER`, `ACL DELUSER`, `ACL LOAD`", "one server, until it restarts", "stored, and shared by the cluster",
+     "[acl.md](acl.md) has the details and the other differences"},
     {"`INFO latencystats`, `LATENCY HISTOGRAM`", "exact to two digits", "powers of two",
      "a counter per power is enough"},
     {"`SHUTDOWN NOSAVE`", "loses what was not saved", "leaves out the flush; nothing is lost", "the journal has it"},

@@ -26,6 +26,7 @@ ClientHost::ClientHost(SharedClientState& shared, unsigned index, event_base* ba
 void ClientHost::adopt_settings(SettingsSnapshot settings) {
   settings_ = std::move(settings);
   turn_.set_settings(*settings_);
+  access_.adopt_settings();
   scripts_.configure(*settings_);
   executor_.shards().configure_quorums();
   limits_.max_bulk_bytes = settings_->proto_max_bulk_bytes;

@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "base/random.h"
+#include "server/client/access_control.h"
 #include "server/client/client_set.h"
 #include "server/client/command_stats.h"
 #include "server/client/dispatcher.h"
@@ -46,6 +47,7 @@ class ClientHost final : public ReplySink {
   TurnContext& turn() { return turn_; }
   CommandStats& stats() { return stats_; }
   Mailbox& mailbox() { return mailbox_; }
+  AccessControl& access() { return access_; }
   Executor& executor() { return executor_; }
   Dispatcher& dispatcher() { return dispatcher_; }
   Redirector& redirector() { return redirector_; }
@@ -103,6 +105,7 @@ class ClientHost final : public ReplySink {
   Random random_;
   CommandStats stats_;
   Mailbox mailbox_;
+  AccessControl access_{*this};
   ScriptServices scripts_{*this};
   Executor executor_;
   Dispatcher dispatcher_;

@@ -67,8 +67,8 @@ void Connection::open() {
     set_option(descriptor_, IPPROTO_TCP, TCP_NODELAY, 1);
     keep_alive(descriptor_, settings.tcp_keepalive_s);
   }
-  require_authentication(!settings.password_of(session.listener).empty());
-  if (settings.protected_mode && settings.password_of(session.listener).empty() && !peer.loopback) {
+  host_.access().reset(session);
+  if (settings.protected_mode && !session.has(kStranger) && !peer.loopback) {
     push(
         "-DENIED this server has no password and is in protected mode: it serves clients of this machine only. "
         "Set requirepass, or protected-mode no where the network is trusted.\r\n");
@@ -133,7 +133,7 @@ std::string Connection::describe() const {
   field("tot-mem", total);
   field("events", events);
   field("cmd", session.last_command == nullptr ? std::string("NULL") : command_full_name(*session.last_command));
-  field("user", "default");
+  field("user", AccessControl::user_name(session));
   field("redir", -1);
   field("resp", static_cast<int>(session.protocol));
   return line;

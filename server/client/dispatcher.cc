@@ -93,7 +93,8 @@ bool Dispatcher::take_batch(Connection& connection, std::string_view input, size
     limit_fast_path(connection.session.listener, count);
   for (size_t i = 0; i < count; ++i) {
     arguments_ = ahead_[i].words;
-    if (ordinary && ahead_[i].fast && (connection.session.flags | host_.flags()) == 0) {
+    if (ordinary && ahead_[i].fast && (connection.session.flags | host_.flags()) == 0 &&
+        AccessControl::allows_fast(connection.session, *ahead_[i].spec, ahead_[i].words)) {
       run_fast(connection, ahead_[i]);
     } else if (!connection.takes_commands() || !run_slowly(connection)) {
       connection.parser.restart();
@@ -330,6 +331,11 @@ void Dispatcher::note_write(Session& session, const CommandSpec& spec, Level lev
 }
 
 void Dispatcher::send_to_shard(Connection& connection, const Request& request, ShardId id) {
+  if (Session& session = connection.session; session.restricted && (request.spec->flags & kScripting) != 0) {
+    auto task = begin_task(connection, request, id, request.words, session.origin(connection.open_place()));
+    task->caller = AccessControl::script_caller(session);
+    return host_.submit(owner(id), std::move(task));
+  }
   Shard* const shard = host_.executor().shard(id);
   if (shard != nullptr && !request.consistency.needs_task() &&
       host_.executor().runs_at_once(*shard, *request.spec, request.consistency, connection.session.id)) {

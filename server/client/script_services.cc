@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "server/acl/user.h"
 #include "server/client/client_host.h"
 #include "server/client/monitor.h"
 
@@ -19,6 +20,10 @@ void ScriptServices::script_called(const Call& call, int64_t elapsed_ns, std::st
   host_.stats().count_command(command_number(*call.spec), elapsed_ns, reply);
   if ((host_.flags() & kMonitored) != 0)
     host_.monitors().send(monitor_line(wall_us(), call.database, "lua", call.args));
+}
+
+void ScriptServices::script_denied(const acl::ScriptCaller& caller, const acl::Denial& denial) {
+  host_.access().log(denial, acl::Context::kScript, caller.user->name(), caller.client_info);
 }
 
 size_t ScriptServices::count_receivers(std::string_view channel, bool sharded) const {

@@ -7,6 +7,8 @@
 #include <span>
 #include <vector>
 
+#include "server/acl/denial_log.h"
+
 namespace capstan {
 
 class ClientHost;
@@ -23,6 +25,7 @@ class SharedClientState {
   void register_host(unsigned worker, ClientHost& host) { hosts_[worker] = &host; }
   ClientHost& host(unsigned worker) const { return *hosts_[worker]; }
   std::span<Mailbox*> mailboxes() { return mailboxes_; }
+  acl::DenialLog& denials() { return denials_; }
 
   uint64_t next_client_id() { return next_client_id_.fetch_add(1, std::memory_order_relaxed); }
   uint64_t next_slow_log_id() { return next_slow_log_id_.fetch_add(1, std::memory_order_relaxed); }
@@ -46,6 +49,7 @@ class SharedClientState {
   Node* const node_;
   std::vector<ClientHost*> hosts_;
   std::vector<Mailbox*> mailboxes_;
+  acl::DenialLog denials_;
   alignas(64) std::atomic<uint64_t> next_client_id_{1};
   std::atomic<uint64_t> next_slow_log_id_{0};
   std::atomic<uint32_t> clients_{0};

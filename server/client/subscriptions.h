@@ -54,6 +54,7 @@ class Subscriber {
 
   Connection* const connection;
   size_t count(TopicKind kind) const { return topics_[static_cast<size_t>(kind)].size(); }
+  const absl::flat_hash_set<Topic*>& topics(TopicKind kind) const { return topics_[static_cast<size_t>(kind)]; }
   bool idle() const;
 
  private:

@@ -68,6 +68,8 @@ bool copy_permissions(const std::string& path, int descriptor) {
   return !same_group || fchmod(descriptor, old.st_mode & 0777) == 0;
 }
 
+}  // namespace
+
 Result<> replace_config_file(const std::string& path, std::string_view content) {
   std::string temporary = path + ".XXXXXX";
   const int descriptor = mkostemp(temporary.data(), O_CLOEXEC);
@@ -82,8 +84,6 @@ Result<> replace_config_file(const std::string& path, std::string_view content) 
   unlink(temporary.c_str());
   return system_error(error_number, "cannot write " + path);
 }
-
-}  // namespace
 
 Result<> rewrite_config_file(const Settings& settings, const char* const* environment) {
   // A file that is gone is written anew; one that cannot be read must not lose its lines.

@@ -9,5 +9,7 @@ namespace capstan {
 
 // Replaces settings.config_file atomically, and keeps its mode and owner. `environment`: like environ(7), or nullptr.
 Result<> rewrite_config_file(const Settings& settings, const char* const* environment);
+// Replaces any file in that way. `path` is absolute.
+Result<> replace_config_file(const std::string& path, std::string_view content);
 
 }  // namespace capstan

@@ -135,7 +135,8 @@ BOOST_AUTO_TEST_CASE(errors_name_file_line_and_directive) {
   BOOST_TEST(error_of_text("requirepass \"a") == "test.conf:1: requirepass: unbalanced quotes");
   BOOST_TEST(error_of_text("port 99999") == "test.conf:1: port: argument must be between 0 and 65535 inclusive");
   BOOST_TEST(error_of_text("consistency nothing").starts_with("test.conf:1: consistency: unknown consistency level"));
-  BOOST_TEST(error_of_text("user default off") == "test.conf:1: user: not supported");
+  BOOST_TEST(error_of_text("user a >two words") ==
+             "test.conf:1: user: Error in ACL SETUSER modifier number 2: Syntax error");
   BOOST_TEST(error_of_text("resolve a* lua") == "test.conf:1: resolve: the policy lua needs one script");
 }
 
@@ -345,8 +346,8 @@ BOOST_AUTO_TEST_CASE(the_annotated_file_says_what_the_defaults_are) {
   BOOST_REQUIRE_MESSAGE(plain.ok(), why(plain));
   // Every directive that is commented out is one, and stands with its default or, where it is an example, with words
   // that are right.
-  const std::set<std::string> examples = {"cluster",        "consistency", "resolve",
-                                          "rename-command", "io-threads",  "sentinel"};
+  const std::set<std::string> examples = {"cluster",    "consistency", "resolve", "rename-command",
+                                          "io-threads", "sentinel",    "user"};
   std::set<std::string> named;
   const DirectiveValues defaults = default_values();
   for (size_t at = 0; at < text.size(); at = text.find('\n', at) + 1) {

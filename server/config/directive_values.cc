@@ -196,7 +196,7 @@ Result<Settings> make_settings(DirectiveValues values, uint64_t machine_memory_b
   }
   const Result<> chosen = choose_memory(settings, machine_memory_bytes);
   if (!chosen) return chosen.error();
-  for (std::string* const path : {&settings.log_file, &settings.pid_file, &settings.unix_socket}) {
+  for (std::string* const path : {&settings.log_file, &settings.pid_file, &settings.unix_socket, &settings.acl_file}) {
     if (!path->empty()) *path = (std::filesystem::path(settings.directory) / *path).string();
   }
   if (const Result<> distinct = check_client_ports(settings); !distinct) return distinct.error();

@@ -5,6 +5,7 @@
 #include "cluster/address.h"
 #include "quorum/record.h"
 #include "resp/number.h"
+#include "server/acl/users.h"
 #include "server/config/directive_rows.h"
 #include "server/config/value_text.h"
 #include "server/eval/event.h"
@@ -195,6 +196,13 @@ Result<std::string> parse_sentinel(Words words, const std::string& old) {
   return parse_rules(words, old, [&so_far](Words rule) { return so_far.sentinel.add(rule); });
 }
 
+Result<std::string> parse_user_lines(Words words, const std::string& old) {
+  return parse_rules(words, old, [](Words line) -> Result<> {
+    const Result<acl::UserSnapshot> user = acl::parse_user(line[0], line.subspan(1), false);
+    return user ? Result<>() : user.error();
+  });
+}
+
 // ---- HTTP and tracing
 
 Result<std::string> parse_host_patterns(Words words, const std::string&) {
@@ -253,6 +261,11 @@ using V = std::string_view;
 constexpr uint32_t kFixed = kAtStartOnly;
 
 constexpr Directive kDirectives[] = {
+    choice("acl-pubsub-default", "resetchannels", "allchannels resetchannels",
+           [](S& s, V v) { s.acl_all_channels = v == "allchannels"; }),
+    with(text("acl-recovery-password", "", [](S& s, V v) { s.acl_recovery_password = v; }), kFixed | kHidden | kSecret),
+    with(text("aclfile", "", [](S& s, V v) { s.acl_file = v; }), kFixed),
+    integer("acllog-max-len", "128", 0, kMaxLong, [](S& s, V v) { s.acl_log_max_len = number_of<uint64_t>(v); }),
     integer("anti-entropy-interval", "60000", 0, kMaxInt,
             [](S& s, V v) { s.anti_entropy_interval_ms = number_of<int64_t>(v); }),
     choice("appendfsync", "everysec", "everysec always no", [](S& s, V v) { s.append_fsync = fsync_of(v); }),
@@ -382,6 +395,8 @@ constexpr Directive kDirectives[] = {
           .high = 0777,
           .store = [](S& s, V v) { s.unix_socket_mode = number_of<mode_t>(v, 8); }},
          kFixed),
+    with(own("user", "", parse_user_lines, [](S& s, V v) { s.user_lines = rules_of(v); }),
+         kFixed | kHidden | kListed | kRepeated),
 };
 
 }  // namespace

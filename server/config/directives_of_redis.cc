@@ -45,8 +45,6 @@ Result<std::string> append_only(std::span<const std::string_view> words, const s
 }
 
 constexpr Directive kDirectives[] = {
-    choice("acl-pubsub-default", "resetchannels", "allchannels resetchannels"),
-    integer("acllog-max-len", "128", 0, kMaxLong),
     integer("active-defrag-cycle-max", "25", 1, 99),
     integer("active-defrag-cycle-min", "1", 1, 99),
     memory("active-defrag-ignore-bytes", "104857600", 1, kMaxLong),
@@ -160,7 +158,6 @@ constexpr Directive kDirectives[] = {
     integer("tracking-table-max-keys", "1000000", 0, kMaxLong),
     also_named(integer("zset-max-listpack-entries", "128", 0, kMaxLong), "zset-max-ziplist-entries"),
     also_named(memory("zset-max-listpack-value", "64", 0, kMaxLong), "zset-max-ziplist-value"),
-    with(own("aclfile", "", only_nothing), kAtStartOnly),
     with(own("appendonly", "yes", append_only), kRepeated),
     with(own("cluster-enabled", "no", only_nothing), kAtStartOnly),
     with(integer("databases", "16", 1, kUserDatabases), kAtStartOnly),
@@ -169,7 +166,6 @@ constexpr Directive kDirectives[] = {
     with(own("oom-score-adj-values", "0 200 800", any_words), kListed),
     with(also_named(own("replicaof", "", only_nothing), "slaveof"), kAtStartOnly),
     with(own("save", "", save_points), kListed | kRepeated),
-    with(own("user", "", nothing_at_all), kAtStartOnly | kHidden),
 
     // Redis 7.2 to 8 and Valkey
     integer("active-defrag-cycle-us", "500", -1, kMaxLong),

@@ -82,6 +82,13 @@ struct Settings {
   int64_t lease_ms = 75;
   bool lease_reads = true;
 
+  // --- ACL
+  std::vector<std::vector<std::string>> user_lines;  // each a name and its rules
+  std::string acl_file;                              // empty: none
+  std::string acl_recovery_password;                 // empty: no recovery user
+  bool acl_all_channels = false;                     // acl-pubsub-default
+  uint64_t acl_log_max_len = 128;
+
   // --- may change at run time
   Fsync append_fsync = Fsync::kEverySecond;
   uint64_t cache_memory = 0;    // bytes of rows in memory, of all shards together; 0: the keyspace's own default
@@ -135,10 +142,6 @@ struct Settings {
   // What CONFIG GET shows, by directive_number(); empty in settings that no configuration made.
   std::vector<std::string> values;
 
-  // Empty: clients of that port need none.
-  const std::string& password_of(ListenerKind listener) const {
-    return listener == ListenerKind::kSentinel && sentinel.password ? *sentinel.password : require_pass;
-  }
   bool has_tls_port() const { return (tls_port | tls_redirect_port | tls_sentinel_port | tls_http_port) != 0; }
   // The port that identifies the node.
   uint16_t main_port() const { return port != 0 ? port : tls_port; }

@@ -312,6 +312,13 @@ void Executor::check_deadlines(int64_t now_ms) {
   queues_.wake();
 }
 
+void Executor::fail_waiting_tasks(std::string_view error) {
+  const auto waits = [this](const Task& task) {
+    return !task.remote && queues_.runnable_front(ClientShard(task)) == &task;
+  };
+  while (const Task* const task = queues_.find_if(waits)) replies_.fail(queues_.pop(ClientShard(*task)), error);
+}
+
 bool Executor::groups_retired() const {
   const auto leads = [this](const auto& shard) { return shards_.leads(shard->id()); };
   return !queues_.any_ready() && pending_.empty() && forwarder_.idle() &&

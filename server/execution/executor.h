@@ -104,6 +104,8 @@ class Executor {
   bool turn(int64_t now_ms);
   // About ten times a second, in a cluster.
   void check_deadlines(int64_t now_ms);
+  // Answers the queued tasks of this node's clients with the error.
+  void fail_waiting_tasks(std::string_view error);
   // After ShardSet::retire_groups(): this node leads nothing and owes no answer that it could give.
   bool groups_retired() const;
 

@@ -29,10 +29,7 @@ int64_t call_patience_ms(const Task& task) {
 // A node of the previous release does not answer calls of commands that it lacks.
 bool needs_upgraded_peer(const Task& task) {
   bool needs = false;
-  task.for_each_command([&needs](const CommandSpec& spec, Database, auto) {
-    needs |= (spec.flags & kScripting) != 0 || spec.group == "stream" || spec.name == "dump" ||
-             spec.name == "restore" || (spec.since == "capstan" && spec.name != "version");
-  });
+  task.for_each_command([&needs](const CommandSpec& spec, Database, auto) { needs |= spec.needs_upgraded_peer; });
   return needs;
 }
 

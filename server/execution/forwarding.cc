@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <string>
 
+#include "server/acl/users.h"
 #include "server/replication/words.h"
 #include "server/table/arity.h"
 
@@ -16,6 +17,7 @@ constexpr std::string_view kWatch = "watch";
 constexpr std::string_view kHolders = "holders";
 constexpr std::string_view kOnce = "once";
 constexpr std::string_view kAfter = "after";
+constexpr std::string_view kCallerOption = "caller";
 constexpr std::string_view kMaxAge = "maxage";
 constexpr std::string_view kMaxReply = "maxreply";
 constexpr std::string_view kSeen = "seen";
@@ -52,6 +54,21 @@ void write_transaction(MessageWriter& message, const Transaction& transaction) {
     message.number(command.arguments.words().size());
     for (const std::string_view word : command.arguments.words()) message.word(word);
   }
+}
+
+// The permissions travel along, because the receiver may not have the latest version of the user.
+void write_caller(MessageWriter& message, const acl::ScriptCaller& caller) {
+  message.word(kCallerOption);
+  message.word(caller.user->name());
+  message.word(caller.user->describe_permissions());
+  message.word(caller.client_info);
+}
+
+bool read_caller(WordReader& words, Task& task) {
+  const std::string_view name = words.next();
+  const Result<acl::UserSnapshot> user = acl::parse_user(name, acl::split_rules(words.next()), false);
+  if (user) task.caller = std::make_shared<acl::ScriptCaller>(acl::ScriptCaller{*user, std::string(words.next())});
+  return user.ok();
 }
 
 // What is asked besides the command.
@@ -166,6 +183,8 @@ bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task&
     const std::optional<Quorum> quorum = parse_quorum(words.next());
     if (!quorum) return false;
     (kind == kWriteQuorum ? task.consistency.write : task.consistency.read) = *quorum;
+  } else if (kind == kCallerOption) {
+    if (!read_caller(words, task)) return false;
   } else if (kind == kMaxReply) {
     task.max_reply_bytes = std::min(words.number<size_t>(), resp::Writer::kNoLimit);
   } else if (kind == kTraceOption) {
@@ -198,6 +217,7 @@ uint64_t forwarded_bytes(const Task& task) {
   };
   uint64_t bytes = task.consistency.after.size();
   if (task.as<OwnedArguments>()) bytes += bytes_of(*task.as<OwnedArguments>());
+  if (task.caller) bytes += task.caller->user->describe().size() + task.caller->client_info.size();
   if (task.consistency.id) bytes += task.consistency.id->client.size();
   if (task.as<DigestRequest>()) bytes += bytes_of_keys(task.as<DigestRequest>()->keys);
   if (!task.as<Transaction>()) return bytes;
@@ -217,6 +237,7 @@ void encode_call(uint64_t id, const Task& task, int64_t now_ms, resp::OutputBuff
   message.number(static_cast<uint64_t>(task.protocol));
   message.number(static_cast<uint64_t>(task.consistency.timeout_ms));
   write_options(message, task, now_ms);
+  if (task.caller) write_caller(message, *task.caller);
   if (task.as<Transaction>()) return write_transaction(message, *task.as<Transaction>());
   if (task.as<DigestRequest>()) {
     message.word(kWatch);

@@ -4,6 +4,7 @@
 //   call 1 <id> <client> <shard> <level> <protocol> <timeout ms> [once <client's own id> <serial>]
 //                                                [after <token>] [maxage <ms>] [w <quorum>] [r <quorum>] [seen <clock>]
 //                                                [maxreply <bytes>] [trace <traceparent>]
+//                                                [caller <user> <permissions> <client info>]
 //                                                [blocked <ms that it has waited for elements> [resume <point>]]
 //                                                then one of
 //                                                command <database> <name> <word>…

@@ -86,6 +86,7 @@ struct Task : RequestOrigin {
   Consistency consistency;            // with the defaults filled in (Router::complete)
   const CommandSpec* spec = nullptr;  // of a transaction: EXEC's
   Payload payload;
+  std::shared_ptr<const acl::ScriptCaller> caller;  // if it has scripts of a restricted user
   // What to do with the outcome, on the worker of reply_to, instead of delivering the reply there.
   absl::AnyInvocable<void(ClientHost&, Task&, std::string_view reply)> on_done;
 

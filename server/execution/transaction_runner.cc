@@ -118,7 +118,9 @@ void TransactionRunner::run_at_most_once(const RequestId& id, bool unchanged) {
 }
 
 Call TransactionRunner::make_call(const TransactionCommand& command) {
-  return host_.turn.make_call(*command.spec, command.arguments.words(), command.database, writer_, nullptr);
+  Call call = host_.turn.make_call(*command.spec, command.arguments.words(), command.database, writer_, nullptr);
+  call.caller = task_.caller.get();
+  return call;
 }
 
 }  // namespace capstan

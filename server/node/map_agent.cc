@@ -64,6 +64,10 @@ Result<> MapAgent::offer(ClusterMap offered) {
 }
 
 void MapAgent::adopt_newest() {
+  // Changes requested before this node knew the cluster were not checked against its ACL users.
+  if (!map_ && newest_->epoch > cluster::kFirstEpoch) {
+    for (Request& request : requests_) request.deadline_ms = 0;
+  }
   if (host_.adopt(newest_)) map_ = newest_;
   adopted_ms_ = monotonic_ms();
   if (map_ && map_->epoch > cluster::kFirstEpoch) spread_status();

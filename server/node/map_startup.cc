@@ -12,6 +12,7 @@
 #include "server/config/tls_contexts.h"
 #include "server/node/map_agent.h"
 #include "server/node/node.h"
+#include "server/node/user_store.h"
 #include "server/process/log.h"
 #include "server/process/small_files.h"
 
@@ -144,6 +145,7 @@ Result<> keep_single_node_logs(Node& node, ClusterMap& map) {
       map.epoch = cluster::kFirstEpoch + 1;
     }
   }
+  if (map.nodes.size() == 1 && node.users().copy_into(map)) map.epoch = cluster::kFirstEpoch + 1;
   return map.epoch == cluster::kFirstEpoch ? Result<>() : store_map(*node.settings(), map);
 }
 

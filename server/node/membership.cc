@@ -6,6 +6,7 @@
 #include "server/config/config.h"
 #include "server/node/map_startup.h"
 #include "server/node/node.h"
+#include "server/node/user_store.h"
 #include "server/process/log.h"
 #include "server/replication/words.h"
 
@@ -65,6 +66,7 @@ Membership::Membership(Node& node, cluster::Nodes& nodes, cluster::Links& links,
 Result<> Membership::start(std::optional<ClusterMap> map) {
   if (map) {
     warn_of_overridden_lines(configured_, *map);
+    if (Result<> readable = node_.users().adopt(*map); !readable) return readable;
     if (Result<> adopted = agent_.offer(std::move(*map)); !adopted) return adopted;
   }
   for (unsigned i = 0; agent_.map() && i < node_.workers(); ++i) {
@@ -95,6 +97,7 @@ bool Membership::adopt(const cluster::MapSnapshot& map) {
     node_.shut_down(node_.worker(0), true);
     return !name_reused;
   }
+  if (stored) stored = node_.users().adopt(*map);
   if (!stored) {
     if (std::exchange(warned_epoch_, map->epoch) != map->epoch)
       log_warning("cluster: cannot adopt the cluster map: " + stored.error().message);

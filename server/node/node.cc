@@ -20,6 +20,7 @@
 #include "server/http/trace_exporter.h"
 #include "server/node/map_startup.h"
 #include "server/node/memory_shares.h"
+#include "server/node/user_store.h"
 #include "server/process/log.h"
 #include "server/replication/replica.h"
 
@@ -150,6 +151,8 @@ Result<> Node::start() {
   auto directory = DataDirectory::open(settings_->directory, {settings_->shards, clustered, truncates && !clustered});
   if (!directory) return directory.error();
   directory_ = std::move(*directory);
+  users_ = std::make_unique<UserStore>(*this);
+  if (Result<> read = users_->open(); !read) return read;
   Result<std::unique_ptr<TraceExporter>> exporter = TraceExporter::start(*settings_);
   if (!exporter) return exporter.error();
   trace_exporter_ = std::move(*exporter);
@@ -165,7 +168,9 @@ Result<> Node::start() {
   if (!opened) return opened.error();
   if (Result<> recovered = open_journals(); !recovered) return recovered;
   directory_->record_stores();
-  return peers_ ? peers_->start() : Result<>();
+  if (Result<> started = peers_ ? peers_->start() : Result<>(); !started) return started;
+  users_->start();
+  return {};
 }
 
 // Of a shard; nullopt: a single node.

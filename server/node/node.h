@@ -23,6 +23,7 @@
 namespace capstan {
 
 class TraceExporter;
+class UserStore;
 namespace http {
 class Listener;
 }
@@ -61,6 +62,7 @@ class Node {
   SharedClientState& client_state() { return client_state_; }
   PeerStates& peer_states() { return peer_states_; }
   MemberDirectory& members() { return members_; }
+  UserStore& users() { return *users_; }
 
   // SAVE and BGSAVE: one at a time. begin_save() is false while one is under way.
   bool begin_save() { return !saving_.exchange(true); }
@@ -120,6 +122,7 @@ class Node {
   PeerStates peer_states_;
   MemberDirectory members_;
   std::vector<std::unique_ptr<Worker>> workers_;
+  std::unique_ptr<UserStore> users_;
   std::unique_ptr<Peers> peers_;
   std::atomic<bool> saving_{false};
   std::atomic<bool> rewriting_{false};

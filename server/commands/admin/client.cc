@@ -5,8 +5,8 @@
 #include <memory>
 
 #include "resp/number.h"
+#include "server/client/client_name.h"
 #include "server/client/connection.h"
-#include "server/client/password.h"
 #include "server/commands/admin/client_filter.h"
 #include "server/commands/data/help.h"
 #include "server/node/node.h"
@@ -20,7 +20,7 @@ bool ClientFilter::matches(const Session& session, uint64_t me) const {
   if (type && *type != (session.has(kSubscribed) ? ClientType::kPubsub : ClientType::kNormal)) return false;
   if (address && *address != session.peer_address) return false;
   if (local_address && *local_address != session.local_address) return false;
-  if (user && *user != "default") return false;
+  if (user && *user != AccessControl::user_name(session)) return false;
   return ids.empty() || std::find(ids.begin(), ids.end(), session.id) != ids.end();
 }
 
@@ -209,7 +209,8 @@ bool parse_kill_filter(Call& call, std::string_view name, std::string_view value
   } else if (same_word(name, "laddr")) {
     filter.local_address = value;
   } else if (same_word(name, "user")) {
-    if (value != "default") return refuse_with("ERR No such user '" + std::string(value) + "'");
+    if (!call.session->host.access().users().contains(value))
+      return refuse_with("ERR No such user '" + std::string(value) + "'");
     filter.user = value;
   } else if (same_word(name, "skipme") && same_word(value, "yes")) {
     filter.skip_me = true;

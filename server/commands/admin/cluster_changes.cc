@@ -10,6 +10,7 @@
 #include "server/config/config.h"
 #include "server/node/membership.h"
 #include "server/node/node.h"
+#include "server/node/user_store.h"
 #include "server/process/text.h"
 
 namespace capstan {
@@ -135,6 +136,7 @@ bool is_cluster_wide(std::string_view name) {
 Outcome get_cluster_settings(Call& call) {
   return show_map(call, [pattern = std::string(call.args[3])](const MapAgent& agent, resp::Writer& writer) {
     auto found = agent.map()->settings;
+    found.erase(std::string(kUsersSetting));
     std::erase_if(found,
                   [&](const auto& each) { return !resp::glob_match(pattern, each.first, resp::LetterCase::kIgnored); });
     writer.map(found.size());

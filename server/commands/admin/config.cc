@@ -13,6 +13,7 @@
 #include "server/config/descriptor_limit.h"
 #include "server/config/tls_contexts.h"
 #include "server/node/node.h"
+#include "server/node/user_store.h"
 #include "server/node/worker.h"
 #include "server/process/log.h"
 #include "server/table/owned_arguments.h"
@@ -47,10 +48,15 @@ Outcome get(Call& call) {
 
 // ---- SET
 
-void publish(Worker& zero, Settings settings, unsigned to, const LaterReply& later) {
+void publish(Worker& zero, Settings settings, bool sets_password, unsigned to, const LaterReply& later) {
   set_log_level(settings.log_level);
+  const auto reply = [&zero, to, later](const Result<>& result) {
+    send_from(zero, to, later, result ? std::string(resp::kOk) : error_reply(result.error()));
+  };
   zero.node().publish(zero, std::make_shared<const Settings>(std::move(settings)),
-                      [to, later](Worker& done) { send_from(done, to, later, std::string(resp::kOk)); });
+                      [reply, sets_password](Worker& done) {
+                        sets_password ? done.node().users().follow_requirepass(reply) : reply({});
+                      });
 }
 
 Error too_many_clients(uint32_t possible) {
@@ -86,12 +92,14 @@ Outcome set(Call& call) {
     if (possible < settings->max_clients && settings->max_clients != zero.settings().max_clients) {
       return send_from(zero, to, later, error_reply(too_many_clients(possible)));
     }
+    bool sets_password = false;
     for (size_t i = 0; i < pairs.words().size(); i += 2) {
       const Directive& directive = *find_directive(pairs.words()[i]);
+      sets_password |= directive.name == "requirepass";
       if (directive.means_nothing())
         log_warning("CONFIG SET " + std::string(directive.name) + " has no effect in Capstan");
     }
-    publish(zero, std::move(settings.value()), to, later);
+    publish(zero, std::move(settings.value()), sets_password, to, later);
   });
   return Outcome::kLater;
 }
@@ -105,7 +113,8 @@ Outcome rewrite(Call& call) {
     return reply_error(call, "ERR The server is running without a config file");
   const LaterReply later(*call.session);
   worker.post(0, [to = worker.index(), later](Worker& zero) {
-    const Result<> done = rewrite_config_file(*zero.node().settings(), environ);
+    Result<> done = rewrite_config_file(*zero.node().settings(), environ);
+    if (done) done = zero.node().users().rewrite_configuration();
     if (!done) log_warning("CONFIG REWRITE: " + done.error().message);
     std::string reply(resp::kOk);
     if (!done) reply = error_reply({ErrorCode::kIo, "ERR Rewriting config file: " + done.error().message});

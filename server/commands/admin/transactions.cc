@@ -46,7 +46,10 @@ std::unique_ptr<Task> task_for(const Call& call, ShardId shard, Task::Payload pa
 }
 
 std::unique_ptr<Task> exec_task(const Call& call, ShardId shard, std::vector<TransactionCommand> commands) {
-  return task_for(call, shard, Transaction{std::move(commands), std::move(call.session->watched)});
+  auto task = task_for(call, shard, Transaction{std::move(commands), std::move(call.session->watched)});
+  if (call.session->restricted && (task->flags() & kScripting) != 0)
+    task->caller = AccessControl::script_caller(*call.session);
+  return task;
 }
 
 // MONITOR sees the commands of a transaction that was not aborted when they have run, then EXEC itself.
@@ -154,6 +157,7 @@ Outcome exec(Call& call) {
   Session& session = *call.session;
   if (!session.has(kInMulti)) return reply_error(call, "ERR EXEC without MULTI");
   const bool failed = session.queue_failed;
+  if (session.restricted && !failed) session.host.access().recheck_queue(session);
   const std::optional<ShardId> shard = only_shard(session, session.host.dispatcher().shard_map());
   std::vector<TransactionCommand> queue = std::move(session.queue);
   session.leave_multi();
