@@ -8,6 +8,7 @@
 #include "server/client/client_name.h"
 #include "server/client/connection.h"
 #include "server/commands/admin/client_filter.h"
+#include "server/commands/admin/tracking.h"
 #include "server/commands/data/help.h"
 #include "server/node/node.h"
 #include "server/node/worker.h"
@@ -333,6 +334,7 @@ Outcome help(Call& call);
 constexpr std::string_view kDangerous = "dangerous connection";
 
 constexpr CommandSpec kSubcommands[] = {
+    kClientCaching,
     {.name = "getname",
      .arity = 2,
      .flags = kFlags,
@@ -342,6 +344,7 @@ constexpr CommandSpec kSubcommands[] = {
      .since = "2.6.9",
      .complexity = "O(1)",
      .summary = "Replies the connection's name"},
+    kClientGetredir,
     {.name = "help",
      .arity = 2,
      .flags = kLoading | kStale,
@@ -443,6 +446,8 @@ constexpr CommandSpec kSubcommands[] = {
      .complexity = "O(1)",
      .summary = "Names the connection",
      .syntax = "<connection-name:string>"},
+    kClientTracking,
+    kClientTrackinginfo,
     {.name = "unblock",
      .arity = -3,
      .flags = kFlags | kAdmin,

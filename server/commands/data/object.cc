@@ -67,22 +67,30 @@ Outcome refcount(Call& call) {
   return Outcome::kDone;
 }
 
+KeyUsage::History usage_history(Call& call) {
+  const KeyUsage* const usage = call.eval().usage();
+  return usage != nullptr ? usage->history(call.key(2)) : KeyUsage::History();
+}
+
 Outcome idletime(Call& call) {
   call.eval().without_use();
   const KeyRef key = call.key(2);
   if (call.eval().exists(key)) {
-    call.reply().integer(call.eval().idle_s(key));
+    call.reply().integer(usage_history(call).idle_s.value_or(call.eval().idle_s(key)));
   } else {
     call.reply().null();
   }
   return Outcome::kDone;
 }
 
-// There is no LFU policy here: rows are evicted by recency.
 Outcome freq(Call& call) {
   call.eval().without_use();
   if (!call.eval().exists(call.key(2))) {
     call.reply().null();
+    return Outcome::kDone;
+  }
+  if (const std::optional<uint8_t> frequency = usage_history(call).frequency) {
+    call.reply().integer(*frequency);
     return Outcome::kDone;
   }
   return reply_error(call,
@@ -96,7 +104,7 @@ Outcome help(Call& call) {
       "ENCODING <key>",
       "    The name of the form in which Redis would hold the value.",
       "FREQ <key>",
-      "    How often the key is used; needs an LFU policy, which there is none.",
+      "    How often the key is used; needs an LFU policy.",
       "IDLETIME <key>",
       "    Seconds since the key was last used.",
       "REFCOUNT <key>",
@@ -137,7 +145,7 @@ constexpr CommandSpec kSubcommands[] = {
      .group = "generic",
      .since = "4.0.0",
      .complexity = "O(1)",
-     .summary = "Replies an error: uses are not counted",
+     .summary = "Replies the key's logarithmic counter of uses, under an LFU policy",
      .syntax = "<key:key>",
      .tips = "nondeterministic_output"},
     {.name = "help",

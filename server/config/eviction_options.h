@@ -1,0 +1,44 @@
+// maxmemory and the directives that go with it (docs/caching.md).
+#pragma once
+
+#include <cstdint>
+#include <string_view>
+
+namespace capstan {
+
+struct EvictionPolicy {
+  enum class Order : uint8_t { kNone, kLru, kLfu, kRandom, kTtl };
+
+  std::string_view name;
+  Order order;
+  bool volatile_only;  // only keys with a TTL may be evicted
+};
+
+inline constexpr EvictionPolicy kEvictionPolicies[] = {
+    {"noeviction", EvictionPolicy::Order::kNone, false},
+    {"allkeys-lru", EvictionPolicy::Order::kLru, false},
+    {"allkeys-lfu", EvictionPolicy::Order::kLfu, false},
+    {"allkeys-random", EvictionPolicy::Order::kRandom, false},
+    {"volatile-lru", EvictionPolicy::Order::kLru, true},
+    {"volatile-lfu", EvictionPolicy::Order::kLfu, true},
+    {"volatile-random", EvictionPolicy::Order::kRandom, true},
+    {"volatile-ttl", EvictionPolicy::Order::kTtl, true},
+};
+
+struct EvictionOptions {
+  uint64_t max_bytes = 0;  // 0: no limit
+  EvictionPolicy policy = kEvictionPolicies[0];
+  uint32_t samples = 5;
+  uint32_t lfu_log_factor = 10;
+  uint32_t lfu_decay_minutes = 1;
+  bool evicts_old_data = false;
+
+  bool evicts() const { return max_bytes != 0 && policy.order != EvictionPolicy::Order::kNone; }
+  void set_policy(std::string_view name) {
+    for (const EvictionPolicy& known : kEvictionPolicies) {
+      if (known.name == name) policy = known;
+    }
+  }
+};
+
+}  // namespace capstan
