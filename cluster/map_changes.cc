@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/hash.h"
+#include "base/identity_tag.h"
 #include "cluster/address.h"
 #include "cluster/replica_placement.h"
 #include "cluster/shard_map.h"
@@ -118,6 +119,9 @@ ClusterMap first_map(const Document& document, const Nodes& configured, uint32_t
   }
   map.cluster_id = hash64(founders);
   map.settings[std::string(kReplicasSetting)] = {std::to_string(document.replicas)};
+  // A founder of an older release derives the logs without the tag.
+  const bool tagged = std::all_of(document.founders.begin(), document.founders.end(),
+                                  [](const Founder& founder) { return has_identity_tag(founder.life); });
   map.shards.resize(shards);
   CHECK(update_targets(map).ok());
   for (ShardId id = 0; id < shards; ++id) {
@@ -125,6 +129,7 @@ ClusterMap first_map(const Document& document, const Nodes& configured, uint32_t
     shard.first_slot = ShardMap(shards).first_slot(id);
     shard.last_slot = static_cast<Slot>(ShardMap(shards).first_slot(id + 1) - 1);
     shard.log = LogId{LogId::kAgreedBit | hash64(founders, id)};
+    if (tagged) shard.log.value = with_identity_tag(shard.log.value);
     shard.replicas = shard.target;
     std::vector<consensus::Member> voters;
     for (const Founder& founder : document.founders) {

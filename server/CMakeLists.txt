@@ -31,6 +31,9 @@ capstan_batch(capstan-server shard shard/active_expiry.cc shard/command_runner.c
     replication/replication_log.cc shard/shard.cc shard/shard_platform.cc shard/shard_recovery.cc)
 capstan_batch(capstan-server bulk commands/data/bulk_commands.cc commands/data/sliced_command.cc eval/bulk_format.cc
     eval/bulk_writer.cc shard/bulk_applier.cc shard/bulk_guard.cc)
+capstan_batch(capstan-server caching shard/change_notices.cc shard/eviction_index.cc shard/eviction_ranking.cc
+    shard/evictor.cc shard/key_catalog.cc client/client_tracking.cc client/invalidation_queue.cc
+    client/tracking_relay.cc client/tracking_table.cc)
 capstan_batch(capstan-server quorums shard/blind_writer.cc shard/fallback_node.cc shard/hint_store.cc
     shard/home_replica.cc shard/shard_quorums.cc)
 capstan_batch(capstan-server execution execution/admission.cc execution/blocked_tasks.cc execution/blocking_queue.cc
@@ -98,6 +101,7 @@ capstan_batch(capstan-server-admin tls config/tls_contexts.cc config/tls_directi
 capstan_batch(capstan-server-admin client_admin commands/admin/client.cc commands/admin/memory.cc
     commands/admin/slowlog.cc config/directive_values.cc table/syntax.cc config/value_text.cc
     config/config_rewrite.cc config/config_text.cc)
+capstan_batch(capstan-server-admin client_admin commands/admin/tracking.cc)
 capstan_batch(capstan-server-admin sentinel admin/sentinel_view.cc commands/admin/sentinel.cc
     config/sentinel_options.cc client/redirector.cc node/client_address.cc node/leader_watch.cc
     node/subscriber_counts.cc)

@@ -128,6 +128,13 @@ class Keyspace {
     row.set(TableRow::kUsed);
   }
   uint32_t idle_s(const TableRow& row) const { return clock_s_ - row.used_s; }
+  void set_idle_s(TableRow& row, uint32_t seconds) const { row.used_s = clock_s_ - seconds; }
+  // The row in memory of a key with that sort key; nullptr if there is none.
+  TableRow* cached_row(uint64_t sort) const {
+    TableRow* found = nullptr;
+    keys_.for_each_at(sort, [&found](TableRow* row) { found = row->absent() ? found : row; });
+    return found;
+  }
   LogDictionary& logs() { return logs_; }
 
   // Reads rows on this thread, and empties the list.
@@ -229,6 +236,7 @@ class Keyspace {
   // applied here, so what was installed is always as of applied(); what that leaves of other keys is replaced later.
   // With keep_keys the keys stay, and the caller replaces the buckets that differ from the source's.
   void begin_rebuild(const Clock& applied, bool keep_keys = false);
+  uint64_t rebuilds() const { return rebuilds_; }  // begun since the start
   // Records skip the keys of stale buckets. The beginning and the end of a rebuild clear all marks.
   void set_stale(MerkleBucket bucket, bool stale);
   bool stale(MerkleBucket bucket) const { return !stale_.empty() && stale_[bucket]; }
@@ -396,6 +404,7 @@ class Keyspace {
   size_t finished_row_ = 0;
   size_t finished_collection_ = 0;
   Rebuild rebuild_ = Rebuild::kNone;
+  uint64_t rebuilds_ = 0;
   // The round of flushes that is under way: its state, the rows there were to write, and what was taken of them.
   StoredState round_;
   size_t round_rows_ = 0;

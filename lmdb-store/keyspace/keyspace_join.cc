@@ -358,6 +358,7 @@ void Keyspace::begin_rebuild(const Clock& applied, bool keep_keys) {
   applied_ = applied;
   note_newest({}, {});
   rebuild_ = Rebuild::kUnderWay;
+  ++rebuilds_;
   next_bucket_ = 0;
   stale_.clear();
   if (keep_keys) return;

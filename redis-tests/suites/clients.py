@@ -418,5 +418,9 @@ def test_ioredis(context):
     run_node(context, "ioredis.mjs", restarts=1)
 
 
+def test_node_redis_client_side_cache(context):
+    run_node(context, "node_redis_cache.mjs", restarts=0)
+
+
 def test_node_redis(context):
     run_node(context, "node_redis.mjs", restarts=2)

@@ -106,8 +106,10 @@ void write_memory(InfoText& text, const InfoContext& context) {
   text.field("available_memory", context.settings.machine_memory);
   text.bytes("used_memory_lua", total(context.report, &WorkerReport::lua_bytes));
   text.field("number_of_cached_scripts", scripts);
-  text.bytes("maxmemory", 0);
-  text.field("maxmemory_policy", "noeviction");
+  text.bytes("maxmemory", context.settings.eviction.max_bytes);
+  text.field("maxmemory_policy", context.settings.eviction.policy.name);
+  text.field("maxmemory_used", total(context.report, &ShardStats::maxmemory_used));
+  text.field("maxmemory_unconfirmed_shards", total(context.report, &ShardStats::eviction_unconfirmed));
   write_allocator(text, use);
   text.field("mem_clients_normal", total(context.report, &WorkerReport::client_memory_bytes));
   text.zeros({"mem_clients_slaves", "mem_not_counted_for_evict", "mem_replication_backlog", "active_defrag_running",

@@ -5,6 +5,7 @@
 #include <cmath>
 #include <map>
 
+#include "server/client/client_tracking.h"
 #include "server/node/node.h"
 #include "server/table/command.h"
 
@@ -49,7 +50,7 @@ void write_clients(InfoText& text, const InfoContext& context) {
   text.field("client_recent_max_input_buffer", largest(context.report, &WorkerReport::largest_input_bytes));
   text.field("client_recent_max_output_buffer", largest(context.report, &WorkerReport::largest_output_bytes));
   text.field("blocked_clients", total(context.report, &WorkerReport::blocked_clients));
-  text.field("tracking_clients", 0);
+  text.field("tracking_clients", context.node.client_state().tracking_clients());
   text.field("clients_in_timeout_table", 0);
   text.field("parked_commands", total(context.report, &WorkerReport::waiting_tasks));
   text.field("writes_parked", largest(context.report, &WorkerReport::writes_parked));
@@ -90,7 +91,7 @@ void write_stats(InfoText& text, const InfoContext& context) {
   text.field("rejected_connections", total(report, &WorkerReport::connections_rejected));
   text.zeros({"sync_full", "sync_partial_ok", "sync_partial_err"});
   text.field("expired_keys", traffic.expired);
-  text.field("evicted_keys", 0);  // what leaves memory stays on disk
+  text.field("evicted_keys", total(report, &ShardStats::evicted_keys));
   text.field("evicted_clients", 0);
   text.field("keyspace_hits", traffic.hits);
   text.field("keyspace_misses", traffic.misses);
@@ -100,8 +101,11 @@ void write_stats(InfoText& text, const InfoContext& context) {
   text.zeros({"latest_fork_usec", "total_forks", "total_eviction_exceeded_time", "current_eviction_exceeded_time",
               "expired_time_cap_reached_count", "migrate_cached_sockets", "slave_expires_tracked_keys",
               "active_defrag_hits", "active_defrag_misses", "active_defrag_key_hits", "active_defrag_key_misses",
-              "total_active_defrag_time", "current_active_defrag_time", "tracking_total_keys", "tracking_total_items",
-              "tracking_total_prefixes"});
+              "total_active_defrag_time", "current_active_defrag_time"});
+  const ClientTracking::Totals tracking = context.node.client_state().host(0).tracking().node_totals();
+  text.field("tracking_total_keys", tracking.keys);
+  text.field("tracking_total_items", tracking.items);
+  text.field("tracking_total_prefixes", tracking.prefixes);
   text.field("unexpected_error_replies", 0);
   text.field("total_error_replies", total(report, &WorkerReport::error_replies));
   text.field("client_query_buffer_limit_disconnections", total(report, &WorkerReport::query_buffer_disconnections));

@@ -93,6 +93,7 @@ constexpr InfoMetric kInfoMetrics[] = {
     {"total_net_output_bytes", "network_sent_bytes_total", "Bytes to clients."},
     {"forwarded_commands", "forwarded_commands_total", "Commands sent on to another node or worker."},
     {"expired_keys", "expired_keys_total", "Keys removed at the end of their TTL."},
+    {"evicted_keys", "evicted_keys_total", "Keys deleted because of maxmemory."},
     {"uptime_in_seconds", "uptime_seconds", "Time since the process started."},
 };
 

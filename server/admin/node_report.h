@@ -98,4 +98,13 @@ uint64_t total(const NodeReport& report, T WorkerReport::*figure) {
   return sum;
 }
 
+// The same over all shards.
+inline uint64_t total(const NodeReport& report, uint64_t ShardStats::*figure) {
+  uint64_t sum = 0;
+  for (const WorkerReport& worker : report) {
+    for (const ShardReport& shard : worker.shards) sum += shard.stats.*figure;
+  }
+  return sum;
+}
+
 }  // namespace capstan

@@ -1,6 +1,7 @@
 #include "server/client/client_host.h"
 
 #include "server/client/blocked_client.h"
+#include "server/client/client_tracking.h"
 #include "server/client/monitor.h"
 
 namespace capstan {
@@ -17,11 +18,14 @@ ClientHost::ClientHost(SharedClientState& shared, unsigned index, event_base* ba
       dispatcher_(*this, settings->shards),
       redirector_(*this, settings->shards),
       pubsub_(*this, std::move(broadcast)),
+      tracking_(std::make_unique<ClientTracking>(*this, peers)),
       monitors_(*this, shared.workers()),
       clients_(*this) {
   shared_.register_host(index, *this);
   adopt_settings(std::move(settings));
 }
+
+ClientHost::~ClientHost() = default;
 
 void ClientHost::adopt_settings(SettingsSnapshot settings) {
   settings_ = std::move(settings);

@@ -23,6 +23,8 @@
 
 namespace capstan {
 
+class ClientTracking;
+
 // Why commands of this worker cannot take the fast path; zero in the ordinary state.
 enum WorkerFlag : uint32_t {
   kMonitored = 1u << 0,     // some connection of the node runs MONITOR
@@ -39,6 +41,7 @@ class ClientHost final : public ReplySink {
   ClientHost(SharedClientState& shared, unsigned index, event_base* base, SettingsSnapshot settings,
              PeerTransport& peers, PubSub::Broadcast broadcast);
   ClientHost(const ClientHost&) = delete;
+  ~ClientHost();
 
   unsigned index() const { return turn_.worker(); }
   unsigned workers() const { return shared_.workers(); }
@@ -52,6 +55,7 @@ class ClientHost final : public ReplySink {
   Dispatcher& dispatcher() { return dispatcher_; }
   Redirector& redirector() { return redirector_; }
   PubSub& pubsub() { return pubsub_; }
+  ClientTracking& tracking() { return *tracking_; }
   MonitorFeed& monitors() { return monitors_; }
   ClientSet& clients() { return clients_; }
   uint64_t random() { return random_.next(); }
@@ -111,6 +115,7 @@ class ClientHost final : public ReplySink {
   Dispatcher dispatcher_;
   Redirector redirector_;
   PubSub pubsub_;
+  const std::unique_ptr<ClientTracking> tracking_;
   MonitorFeed monitors_;
   ClientSet clients_;  // last: a connection may use the other parts while it is destroyed
 };

@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "server/client/client_host.h"
+#include "server/client/client_tracking.h"
 
 namespace capstan {
 namespace {
@@ -144,6 +145,7 @@ void ClientSet::free_retired() {
   for (const uint64_t id : retired_) {
     const auto connection = connections_.find(id);
     host_.pubsub().unsubscribe_all(*connection->second);
+    host_.tracking().disable(connection->second->session);
     connections_.erase(connection);
   }
   retired_.clear();

@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "server/client/client_host.h"
+#include "server/client/client_tracking.h"
 #include "server/client/connection.h"
 
 namespace capstan {
@@ -89,6 +90,8 @@ std::string Connection::describe() const {
   if (session.blocked || session.has(kPostponed)) flags += 'b';
   const bool transaction = session.has(kInMulti) || session.exec_commands > 0;
   if (transaction) flags += 'x';
+  const TrackedClient* const tracked = host_.tracking().find(session.id);
+  if (tracked != nullptr) flags += tracked->flag_letters();
   if (session.unix_socket) flags += 'U';
   if (session.has(kLocalReads)) flags += 'r';
   if (session.no_evict) flags += 'e';
@@ -134,7 +137,7 @@ std::string Connection::describe() const {
   field("events", events);
   field("cmd", session.last_command == nullptr ? std::string("NULL") : command_full_name(*session.last_command));
   field("user", AccessControl::user_name(session));
-  field("redir", -1);
+  field("redir", redirect_id(tracked));
   field("resp", static_cast<int>(session.protocol));
   return line;
 }

@@ -4,6 +4,7 @@
 
 #include "server/client/blocked_client.h"
 #include "server/client/client_host.h"
+#include "server/client/client_tracking.h"
 #include "server/client/monitor.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
@@ -201,7 +202,7 @@ void Dispatcher::run_here(Connection& connection, const CommandSpec& spec, std::
   resp::Writer writer(out, session.protocol, host_.hard_output_bytes(session.has(kSubscribed)));
   Call call = host_.turn().make_call(spec, words, session.database, writer, &state);
   const size_t before = out.size();
-  const Outcome outcome = host_.executor().run(shard, call, consistency);
+  const Outcome outcome = host_.executor().run(shard, call, consistency, session.id);
   if (outcome != Outcome::kDone && outcome != Outcome::kHeld) [[unlikely]] {
     const Request request{words, &spec, false, {consistency}};
     std::unique_ptr<Task> task =
@@ -262,6 +263,7 @@ bool Dispatcher::run_slowly(Connection& connection) {
     }
   }
   session.set(kReplySkip, false);
+  if (session.has(kTracking)) host_.tracking().after_command(session, request.spec);
   return true;
 }
 
@@ -277,6 +279,7 @@ void Dispatcher::route(Connection& connection, Request& request) {
   const OperationMeter::Dispatch measured = meter_.measure_and_trace(connection, spec, request.consistency);
   if (const Result<> possible = router_.check_read_quorum(request.consistency); !possible)
     return checks_.reject(connection, possible.error().message, &spec);
+  if (session.has(kTracking)) host_.tracking().before_command(session, spec, request.words, request.consistency.level);
   if (spec.scope == Scope::kConnection) {
     session.effective = request.consistency;
     return run_connection_command(connection, spec, request.words);

@@ -34,6 +34,7 @@ enum SessionFlag : uint32_t {
   kStalled = 1u << 6,        // no command is taken before all replies are out
   kPostponed = 1u << 7,      // no command is taken before CLIENT PAUSE ends, or a redirect has a leader to name
   kMonitoring = 1u << 8,
+  kTracking = 1u << 16,
   kOwnLevel = 1u << 9,     // Session::consistency is set
   kLocalReads = 1u << 10,  // READONLY
   kClosing = 1u << 11,     // no command is taken; closed when the output is sent (or at once, if it is dead)

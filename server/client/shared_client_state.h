@@ -45,6 +45,9 @@ class SharedClientState {
     one_more ? subscribed_workers_.fetch_add(1) : subscribed_workers_.fetch_sub(1);
   }
 
+  uint32_t tracking_clients() const { return tracking_clients_.load(); }
+  void count_tracking_client(bool one_more) { one_more ? ++tracking_clients_ : --tracking_clients_; }
+
  private:
   Node* const node_;
   std::vector<ClientHost*> hosts_;
@@ -55,6 +58,7 @@ class SharedClientState {
   std::atomic<uint32_t> clients_{0};
   // Every PUBLISH looks at it: not beside what changes all the time.
   alignas(64) std::atomic<uint32_t> subscribed_workers_{0};
+  std::atomic<uint32_t> tracking_clients_{0};
 };
 
 }  // namespace capstan

@@ -15,6 +15,7 @@
 #include "cluster/nodes.h"
 #include "cluster/tls_context.h"
 #include "lmdb-store/journal/journal_recovery.h"
+#include "server/config/eviction_options.h"
 #include "server/config/listener.h"
 #include "server/config/sentinel_options.h"
 #include "server/eval/resolve_rule.h"
@@ -94,6 +95,8 @@ struct Settings {
   uint64_t cache_memory = 0;    // bytes of rows in memory, of all shards together; 0: the keyspace's own default
   uint64_t dirty_memory = 0;    // of these, bytes of changed rows from which a flush starts; 0: the same
   uint64_t machine_memory = 0;  // bytes that the process may use; 0: not known
+  EvictionOptions eviction;
+  uint64_t tracking_table_max_keys = 1'000'000;  // 0: no limit
   LogLevel log_level = LogLevel::kNotice;
   uint32_t max_clients = 10000;
   int64_t timeout_s = 0;  // of idle clients; 0: never

@@ -32,6 +32,7 @@
 #include "server/eval/conflict_resolver.h"
 #include "server/eval/event.h"
 #include "server/eval/key_ref.h"
+#include "server/eval/key_usage.h"
 #include "server/eval/pending.h"
 #include "server/eval/state_elements.h"
 
@@ -126,6 +127,12 @@ class Evaluation {
   uint64_t memory_bytes(const KeyRef& key);
   // Read without counting as use (TOUCH, OBJECT, TTL …): holds until the next begin().
   void without_use() { use_ = false; }
+  // Whether the last command counted as a use. It ends without_use().
+  bool take_use() { return std::exchange(use_, true); }
+  // nullptr if the keyspace is no shard's.
+  KeyUsage* usage() const { return usage_; }
+  void set_usage(KeyUsage& of_shard) { usage_ = &of_shard; }
+  bool out_of_memory() const { return usage_ != nullptr && usage_->out_of_memory(); }
   // While it is on, STRONG records hide expired keys without removing them, as weak ones do.
   void keep_expired(bool on) { keeps_expired_ = on; }
 
@@ -410,6 +417,7 @@ class Evaluation {
   std::string& scratch() { return scratch_.emplace_back(); }
 
   lmdb_store::Keyspace& keyspace_;
+  KeyUsage* usage_ = nullptr;
   ProtocolVersion protocol_version_ = kNewestProtocol;
   PendingKeys* pending_keys_ = nullptr;
   PendingKeys* pending_ = nullptr;  // of this record

@@ -23,7 +23,7 @@ enum class EventClass : uint32_t {
   kNewKey = 128,    // n
   kKeyMiss = 256,   // m
   kStream = 512,    // t
-  kEvicted = 1024,  // e: nothing is, here
+  kEvicted = 1024,  // e
   kModule = 2048,   // d: there are none
   // No notifications, but the PUBLISH and SPUBLISH of a script, whose channel is Event::key.
   kMessage = 4096,

@@ -6,6 +6,7 @@
 #include "server/execution/task_tracing.h"
 #include "server/process/stopwatch.h"
 #include "server/shard/bulk_applier.h"
+#include "server/shard/evictor.h"
 #include "server/shard/shard_quorums.h"
 
 namespace capstan {
@@ -62,7 +63,7 @@ void Executor::run_forwarded(const ForwardedCommand& command, std::span<const st
   resp::Writer writer = command.reply_writer(scratch_);
   Call call = host_.turn.make_call(*command.spec, arguments, command.database, writer, &state);
   Stopwatch watch;
-  const Outcome outcome = run(shard, call, command.consistency);
+  const Outcome outcome = run(shard, call, command.consistency, command.reply_to.client);
   if (outcome != Outcome::kDone && outcome != Outcome::kHeld) return proceed(as_task(), outcome, {});
   host_.sink.account(*command.spec, arguments, watch.lap_ns(), scratch_.view(), command.reply_to.client,
                      command.reply_to.worker);
@@ -219,7 +220,7 @@ void Executor::note_joined(const Record& record) {
 
 // The high bits tell other nodes' clients from this node's, and from each other.
 void Executor::on_call(unsigned node, std::unique_ptr<Task> task) {
-  constexpr unsigned kClientBits = 48;
+  constexpr unsigned kClientBits = ChangeNotices::kClientIdBits;
   ReplyAddress& caller = task->reply_to;
   caller.client = (caller.client & ((uint64_t{1} << kClientBits) - 1)) | uint64_t{node + 1} << kClientBits;
   caller.worker = node;
@@ -242,6 +243,10 @@ Result<> Executor::on_quorum_message(unsigned node, ShardId shard, std::span<con
 Result<> Executor::on_replica_message(unsigned node, ShardId shard, std::span<const std::string_view> words) {
   if (words[0] == kWindowMessage) return replies_.on_window_message(node, shard, words);
   if (words[0] == kQuorumMessage) return on_quorum_message(node, shard, words);
+  if (words[0] == kReadsMessage) {
+    shards_[shard].add_shared_reads(words[3]);
+    return {};
+  }
   GroupMember* const member = shards_[shard].member();
   if (member == nullptr) return {};
   const std::string& name = host_.nodes().all[node].name;
@@ -288,10 +293,10 @@ bool Executor::turn(int64_t now_ms) {
   bool more = false;
   bool parked = false;
   for (const auto& shard : shards_) {
-    const uint64_t expired_before = shard->stats().expired_keys;
+    const uint64_t records_before = shard->stats().records;
     more |= shard->turn(now_ms);
-    if (shard->stats().expired_keys != expired_before && !blocked_.empty()) blocked_.note(shard->last_record());
-    // Keys have expired.
+    if (shard->stats().records != records_before && !blocked_.empty()) blocked_.note(shard->last_record());
+    // Keys have expired or were evicted.
     if (!shard->events().empty()) shard->clustered() ? pending_.hold_events(*shard) : runner_.publish_events(*shard);
     parked |= shard->overloaded();
     if (shard->bulk_guard().should_retry(now_ms)) {

@@ -43,8 +43,9 @@ class Executor {
   }
   // Precondition: runs_at_once(). After kHeld, take the reply back and hold() it. After any other outcome but kDone,
   // nothing was replied: make a task and proceed() with it.
-  Outcome run(Shard& shard, Call& call, const BasicConsistency& consistency) {
+  Outcome run(Shard& shard, Call& call, const BasicConsistency& consistency, uint64_t client) {
     blocking_.serve();
+    shard.notices().set_caller(client, consistency.level);
     return runner_.run(shard, call, consistency);
   }
   void hold(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view reply) {

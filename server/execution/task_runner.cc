@@ -43,6 +43,7 @@ Outcome TaskRunner::run_and_notify(Shard& shard, Call& call, const BasicConsiste
 // Messages to other nodes leave before the journal is written. So an answer that may show an unwritten weak write is
 // held, without any further condition.
 Outcome TaskRunner::run(Task& task, Shard& shard, resp::OutputBuffer& out) {
+  shard.notices().set_caller(task.reply_to.client, task.level());
   const Outcome outcome = run_payload(task, shard, out);
   const bool answers_peer = task.remote && task.level() != Level::kStrong && outcome == Outcome::kDone;
   if (!answers_peer || !shard.member()->writers().unwritten()) return outcome;

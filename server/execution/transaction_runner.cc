@@ -82,6 +82,10 @@ std::optional<Outcome> TransactionRunner::obstacle() {
 }
 
 void TransactionRunner::run_commands() {
+  if (shard_.last_evaluation().out_of_memory() && (task_.flags() & kDenyOom) != 0) {
+    refuse_task(task_, out_, "EXECABORT Transaction discarded because of: " + std::string(kOutOfMemoryError));
+    return;
+  }
   for (const TransactionCommand& command : transaction_.commands) {
     Call call = make_call(command);
     const size_t before = out_.size();
@@ -101,6 +105,7 @@ void TransactionRunner::run_at_most_once(const RequestId& id, bool unchanged) {
       last ? check_repetition(*last, id.serial, hash, task_.protocol) : std::nullopt;
   if (!error) {
     if (unchanged) run_commands();
+    if (transaction_.refused) return;
     transaction_.aborted = !unchanged;
     shard_.remember(id, {.serial = id.serial,
                          .command = hash,

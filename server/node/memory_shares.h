@@ -16,4 +16,10 @@ inline uint64_t held_shards(const Settings& settings) {
   return std::max<uint64_t>((settings.shards * replicas + nodes - 1) / nodes, 1);
 }
 
+inline EvictionOptions shard_eviction_options(const Settings& settings) {
+  EvictionOptions options = settings.eviction;
+  if (options.max_bytes != 0) options.max_bytes = std::max<uint64_t>(options.max_bytes / held_shards(settings), 1);
+  return options;
+}
+
 }  // namespace capstan

@@ -213,6 +213,7 @@ Result<> Node::open_shards() {
     Result<std::unique_ptr<Shard>> shard =
         Shard::open(id, directory + "/" + std::to_string(id), std::move(services), options);
     if (!shard) return shard.error();
+    (*shard)->configure_eviction(shard_eviction_options(*settings_));
     owner.executor().add_shard(std::move(*shard));
   }
   if (!settings_->cluster) return {};

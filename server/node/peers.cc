@@ -6,12 +6,15 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/identity_tag.h"
 #include "cluster/message_codec.h"
+#include "server/client/client_tracking.h"
 #include "server/node/map_startup.h"
 #include "server/node/membership.h"
 #include "server/node/node.h"
 #include "server/process/log.h"
 #include "server/replication/words.h"
+#include "server/shard/evictor.h"
 #include "server/shard/quorum_links.h"
 #include "server/table/owned_arguments.h"
 
@@ -40,6 +43,13 @@ void replace_frozen_leader(Node& node, const std::string& name) {
   }
 }
 
+// Each worker hears of it before the link's next message, which worker 0 handles at once.
+void reset_tracking(Node& node, unsigned peer) {
+  const auto reset = [peer](Worker& worker) { worker.host().tracking().relay().link_changed(peer); };
+  reset(node.worker(0));
+  for (unsigned i = 1; i < node.workers(); ++i) node.worker(0).post(i, reset);
+}
+
 }  // namespace
 
 Result<std::unique_ptr<Peers>> Peers::open(Node& node, const cluster::Nodes& nodes, std::string directory) {
@@ -49,7 +59,7 @@ Result<std::unique_ptr<Peers>> Peers::open(Node& node, const cluster::Nodes& nod
   if (!stored) return stored.error();
   Identity identity = stored->value_or(Identity());
   if (!*stored) {
-    identity.life = std::max<cluster::LifeId>(random_word(), 1);
+    identity.life = with_identity_tag(random_word());
     if (Result<> saved = store_identity(*node.settings(), identity); !saved) return saved.error();
   }
   const Result<ProtocolVersion> version = PeerCompatibility::load_version(directory);
@@ -227,6 +237,7 @@ Result<> Peers::take_version(unsigned node, std::span<const std::string_view> wo
 
 void Peers::accept_peer(unsigned node) {
   states_.set_connected(node, true);
+  reset_tracking(node_, node);
   gossip_.greet(states_.names()[node]);
   log_info("cluster: connected to " + nodes_.all[node].name);
   membership_->agent().peer_connected(nodes_.all[node].name);
@@ -241,6 +252,7 @@ void Peers::on_down(unsigned node) {
   if (!states_.connected(node)) return;
   compatibility_.peer_lost(node);
   states_.set_connected(node, false);
+  reset_tracking(node_, node);
   log_info("cluster: lost the connection to " + nodes_.all[node].name);
   membership_->agent().peer_lost(nodes_.all[node].name);
   if (founds_with(node)) founding_.down(nodes_.all[node].name);
@@ -281,6 +293,8 @@ const Peers::MessageType* Peers::find_message_type(std::string_view name) {
       {kRebuildMessage, kRebuildVersion, kReleasedProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kPublishMessage, "1", kReleasedProtocol, &Peers::take_publication, OtherVersion::kIgnore},
       {kSubscribersMessage, "1", kQuorumProtocol, &Peers::take_subscribers, OtherVersion::kIgnore},
+      {kTrackingMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kReadsMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kFailoverMessage, "1", kQuorumProtocol, &Peers::take_failover, OtherVersion::kIgnore},
       {kTransferMessage, "1", kReleasedProtocol, &Peers::take_transfer, OtherVersion::kIgnore},
       {kLeadsMessage, "1", kReleasedProtocol, &Peers::take_leads, OtherVersion::kIgnore},
@@ -303,7 +317,7 @@ Result<> Peers::take_message(unsigned node, std::span<const std::string_view> wo
   if (type == nullptr) return {};  // from a newer release
   // A removed node may still have a link, also under a name that a new member has taken. Its replicas are fenced off.
   // In a handover the gate drops the status message that would lift the fence.
-  if (lives_[node] == consensus::kNoPeer && membership_->has_stored_map() &&
+  if (lives_[node] == consensus::kNoPeer && membership_->has_stored_map() && type->name != kTrackingMessage &&
       (nodes_.all[node].removed || !gate_.in_handover(nodes_.all[node].name))) {
     const auto handler = type->handler;
     if (handler == &Peers::take_raft || handler == &Peers::take_for_replica || handler == &Peers::take_leads) return {};

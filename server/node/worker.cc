@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "server/client/client_tracking.h"
 #include "server/config/tls_contexts.h"
 #include "server/node/memory_shares.h"
 #include "server/node/node.h"
@@ -231,6 +232,10 @@ void Worker::send_raft(ShardId shard, const consensus::Message& message) {
 
 Result<> Worker::receive_for_replica(unsigned node, ShardId shard, std::span<const std::string_view> words) {
   if (repairs_.receive(words)) return {};
+  if (words[0] == kTrackingMessage) {
+    host_.tracking().relay().receive(node, shard, words);
+    return {};
+  }
   return executor().on_replica_message(node, shard, words);
 }
 
@@ -264,6 +269,7 @@ void Worker::end_group_turns() {
 
 void Worker::groups_written() {
   executor().journal_advanced();
+  host_.tracking().end_turn();
   if (node_.peers() == nullptr) return;
   node_.peers()->follow_map(*this);
   flush_to_peers();
@@ -307,6 +313,7 @@ void Worker::adopt_settings(SettingsSnapshot snapshot) {
   for (const auto& shard : executor().shards()) {
     shard->set_tail_may_be_lost(settings().append_fsync != Fsync::kAlways);
     shard->set_backlog_limit(settings().backlog_limit / settings().shards);
+    shard->configure_eviction(shard_eviction_options(settings()));
     if (settings().cache_memory == 0) continue;
     shard->keyspace().set_limits(settings().cache_memory / held_shards(settings()),
                                  settings().dirty_memory / held_shards(settings()));

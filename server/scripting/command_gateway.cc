@@ -16,12 +16,14 @@ constexpr const char* kNotFromScript = "ERR This Redis command is not allowed fr
 
 }  // namespace
 
-void CommandGateway::begin(const Call& script, const ScriptShard& shard, bool may_write) {
+void CommandGateway::begin(const Call& script, const ScriptShard& shard, bool may_write, bool allow_oom) {
   script_ = script;
+  script_.from_script = true;
   script_.state = nullptr;
   script_.once = nullptr;
   shard_ = &shard;
   may_write_ = may_write;
+  allow_oom_ = allow_oom;
   protocol_ = resp::Protocol::kResp2;
 }
 
@@ -45,6 +47,8 @@ std::string CommandGateway::refusal(const CommandSpec* spec, Words words) const 
   }
   if ((spec->flags & (kWrite | kMayReplicate)) != 0 && !may_write_)
     return "ERR Write commands are not allowed from read-only scripts.";
+  if ((spec->flags & kDenyOom) != 0 && !allow_oom_ && script_.evaluation->out_of_memory())
+    return std::string(kOutOfMemoryError);
   if (spec->keys.streams != 0 && may_block(*spec, words))
     return "ERR " + std::string(words[0]) + " command is not allowed with BLOCK option from scripts";
   const auto too_long = [this](std::string_view word) { return word.size() > script_.max_string_bytes; };
@@ -71,6 +75,7 @@ std::string_view CommandGateway::call(std::span<std::string_view> words, size_t 
   }
   // Effects view their arguments, and Evaluation recognises a key by its address, which Lua may reuse.
   for (std::string_view& word : words.subspan(1)) word = script_.eval().keep(word);
+  allow_oom_ |= (spec->flags & kWrite) != 0;
   Call command = script_;
   command.spec = spec;
   command.args = words;

@@ -18,7 +18,7 @@ class CommandGateway {
   explicit CommandGateway(ScriptHost& host) : host_(host) {}
 
   // `script` is the EVAL or FCALL. `shard` stays alive until the script ends.
-  void begin(const Call& script, const ScriptShard& shard, bool may_write);
+  void begin(const Call& script, const ScriptShard& shard, bool may_write, bool allow_oom);
   // Frees a large last reply.
   void end() { reply_.clear(); }
 
@@ -43,6 +43,7 @@ class CommandGateway {
   Call script_;  // the template of each call
   const ScriptShard* shard_ = nullptr;
   bool may_write_ = false;
+  bool allow_oom_ = false;  // also after its first write, so that it does not stop halfway
   resp::Protocol protocol_ = resp::Protocol::kResp2;
   resp::OutputBuffer reply_;
 };

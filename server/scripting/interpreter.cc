@@ -73,7 +73,10 @@ void Interpreter::run(const Callable& callable, Call& call, size_t keys, const S
   const bool script_writes = (callable.flags.value_or(0) & kNoWrites) == 0;
   if (callable.flags && script_writes && !command_writes)
     return call.reply().error("ERR Can not execute a script with write flag using *_ro command.");
-  gateway_.begin(call, shard, command_writes && script_writes);
+  const bool allow_oom = (callable.flags.value_or(0) & kAllowOom) != 0;
+  if (callable.flags && script_writes && !allow_oom && call.eval().out_of_memory())
+    return call.reply().error(kOutOfMemoryError);
+  gateway_.begin(call, shard, command_writes && script_writes, allow_oom);
   binding_ = {.gateway = &gateway_};
   const size_t reply_start = call.reply().position();
   const Result<> ran = sandbox_.protect([&](lua_State* lua) {

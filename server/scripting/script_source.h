@@ -11,11 +11,12 @@
 
 namespace capstan::scripting {
 
-// Bit i stands for kScriptFlagNames[i]. All but no-writes concern states of Redis that do not exist here.
+// Bit i stands for kScriptFlagNames[i]. The last three concern states of Redis that do not exist here.
 using ScriptFlags = uint32_t;
 inline constexpr std::array<std::string_view, 5> kScriptFlagNames = {"no-writes", "allow-oom", "allow-stale",
                                                                      "no-cluster", "allow-cross-slot-keys"};
 inline constexpr ScriptFlags kNoWrites = 1;
+inline constexpr ScriptFlags kAllowOom = 2;
 // Returns 0 if there is no such flag.
 ScriptFlags script_flag(std::string_view name);
 

@@ -60,6 +60,7 @@ bool changes_user_keys(const Record& record) {
   const Hlc stamp = std::max(Hlc{shard_.clock.last().value + 1}, Hlc::at_ms(time_ms));
   command_log_ = (level == Level::kStrong ? strong_log_ : weak_log_).get();
   wrote_ = from_feed_ = false;
+  is_write_ = writes;
   const Dot dot = command_log_->next_dot(writes);
   Record& record = evaluation_.effects().record();
   // Empties the record; its head is set behind that.
@@ -83,8 +84,10 @@ Result<> CommandRunner::propose() {
   }
   if (bulk_guard_.active() && !from_feed_) [[unlikely]]
     bulk_guard_.cancel_overwritten(evaluation_.effects());
+  if (notices_.active() && is_write_) [[unlikely]]
+    notices_.proposed(evaluation_.effects().record());
   if (Result<> done = command_log_->commit(evaluation_.effects().record()); !done) return done;
-  if (!shard_.member) feed_.applied(evaluation_.effects().record());
+  if (!shard_.member) applied(evaluation_.effects().record());
   wrote_ = true;
   ++shard_.stats.records;
   return {};
@@ -104,10 +107,20 @@ ReplyFate CommandRunner::fate(const Completion& of) const {
 
 void CommandRunner::count_lookups(const CommandSpec& spec, const Call& call) {
   const Evaluation::Lookups lookups = evaluation_.take_lookups();
+  if (catalog_.counts_reads()) [[unlikely]]
+    note_reads(spec, call);
   if ((spec.flags & (kReadonly | kScripting)) != kReadonly) return;  // a script's commands count for themselves
   shard_.stats.keyspace_hits += lookups.hits;
   shard_.stats.keyspace_misses += lookups.misses;
   if (lookups.misses > 0 && evaluation_.wants(EventClass::kKeyMiss)) notify_misses(spec, call);
+}
+
+// A key that changes counts as used when the record is applied.
+void CommandRunner::note_reads(const CommandSpec& spec, const Call& call) {
+  if (!evaluation_.take_use() || (spec.flags & kScripting) != 0) return;
+  for_each_key(spec, call.args, [&](size_t i) {
+    if (evaluation_.effects().find(call.database, call.args[i]) == nullptr) catalog_.note_read(call.key(i));
+  });
 }
 
 void CommandRunner::notify_misses(const CommandSpec& spec, const Call& call) try {
@@ -195,7 +208,8 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
   if (call.once != nullptr) [[unlikely]] {
     if (const std::optional<Outcome> repeated = repeat(call)) return *repeated;
   }
-  const bool special = (spec.flags & (kScripting | kChangeFeed)) != 0 || bulk_guard_.active();
+  const bool special =
+      (spec.flags & (kScripting | kChangeFeed)) != 0 || bulk_guard_.active() || catalog_.out_of_memory();
   const Outcome outcome = special ? run_special(spec, call, level) : run_data_command(spec, call);
   if (outcome == Outcome::kFetch) wanted_ = std::move(evaluation_.missing_rows());
   if (outcome != Outcome::kDone) {
@@ -224,7 +238,9 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
 
 [[gnu::noinline]] Outcome CommandRunner::run_special(const CommandSpec& spec, Call& call, Level level) {
   if ((spec.flags & kChangeFeed) == 0 && bulk_guard_.active()) return run_guarded(spec, call, level);
+  if (catalog_.out_of_memory() && (spec.flags & kDenyOom) != 0) return reply_error(call, kOutOfMemoryError);
   if ((spec.flags & kScripting) != 0) return run_scripting(spec, call, level);
+  if ((spec.flags & kChangeFeed) == 0) return run_data_command(spec, call);
   from_feed_ = true;
   call.feed = &feed_;
   return run_data_command(spec, call);
@@ -296,6 +312,8 @@ Outcome CommandRunner::run_in_transaction(const CommandSpec& spec, Call& call) {
     return Outcome::kDone;
   call.evaluation = &evaluation_;
   evaluation_.take_lookups();  // of a stored script
+  if (call.from_script && notices_.active() && (spec.flags & kReadonly) != 0)
+    for_each_key(spec, call.args, [&](size_t i) { notices_.read_by_script(call.args[i]); });
   const Outcome outcome = bulk_guard_.active() ? bulk_guard_.run(spec, call) : run_data_command(spec, call);
   count_lookups(spec, call);
   return outcome;

@@ -10,6 +10,8 @@
 #include "server/backup/change_feed.h"
 #include "server/replication/replication_log.h"
 #include "server/shard/bulk_guard.h"
+#include "server/shard/change_notices.h"
+#include "server/shard/key_catalog.h"
 #include "server/shard/shard_state.h"
 #include "server/table/command.h"
 #include "server/table/level.h"
@@ -19,7 +21,9 @@ namespace capstan {
 class CommandRunner {
  public:
   // `shard` outlives the runner.
-  explicit CommandRunner(ShardState& shard) : shard_(shard), evaluation_(*shard.keyspace) {}
+  explicit CommandRunner(ShardState& shard) : shard_(shard), evaluation_(*shard.keyspace) {
+    evaluation_.set_usage(catalog_);
+  }
   // Call it before the first command. A single node has one log for all levels.
   void set_logs(std::shared_ptr<ReplicationLog> strong, std::shared_ptr<ReplicationLog> weak) {
     strong_log_ = std::move(strong);
@@ -28,6 +32,15 @@ class CommandRunner {
   Evaluation& evaluation() { return evaluation_; }
   backup::ChangeFeed& feed() { return feed_; }
   BulkGuard& bulk_guard() { return bulk_guard_; }
+  KeyCatalog& catalog() { return catalog_; }
+  ChangeNotices& notices() { return notices_; }
+  // Passes on every record that was applied to the keyspace.
+  void applied(const Record& record) {
+    feed_.applied(record);
+    catalog_.applied(record);
+    if (notices_.active()) [[unlikely]]
+      notices_.applied(record);
+  }
 
   // --- commands
   Outcome run(const CommandSpec& spec, Call& call, Level level);
@@ -79,12 +92,15 @@ class CommandRunner {
   std::optional<Outcome> repeat(Call& call);
   bool may_write(const CommandSpec& spec) const { return (spec.flags & kWrite) == 0 || room(); }
   void count_lookups(const CommandSpec& spec, const Call& call);
+  void note_reads(const CommandSpec& spec, const Call& call);
   void notify_misses(const CommandSpec& spec, const Call& call);
   void collect(const CommandSpec& spec, const Call& call, Level level);
 
   ShardState& shard_;
   Evaluation evaluation_;
   backup::ChangeFeed feed_{*shard_.keyspace};
+  KeyCatalog catalog_{shard_};
+  ChangeNotices notices_{shard_};
   std::shared_ptr<ReplicationLog> strong_log_;
   std::shared_ptr<ReplicationLog> weak_log_;
   std::vector<lmdb_store::WantedRow> wanted_;
@@ -92,6 +108,7 @@ class CommandRunner {
   // Of the last command.
   ReplicationLog* command_log_ = nullptr;
   bool wrote_ = false;
+  bool is_write_ = false;
   bool from_feed_ = false;
   Completion completion_;
   BulkGuard bulk_guard_{shard_};

@@ -4,8 +4,10 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/identity_tag.h"
 #include "server/shard/active_expiry.h"
 #include "server/shard/bulk_applier.h"
+#include "server/shard/evictor.h"
 #include "server/shard/shard_quorums.h"
 #include "server/shard/shard_recovery.h"
 #include "server/shard/store_maintenance.h"
@@ -22,6 +24,7 @@ struct Shard::Impl : ShardState {
         services(std::move(its_services)),
         options(std::move(its_options)) {}
   void join_group(RecoveredGroup group);
+  bool remove_keys(int64_t now_ms);
 
   const std::string directory;
   const Services services;
@@ -29,6 +32,8 @@ struct Shard::Impl : ShardState {
   CommandRunner runner{*this};
   BulkApplier bulk_applier{*this, runner};
   ActiveExpiry expiry{*this, runner};
+  Evictor evictor{*this, runner, services.to_node};
+  bool expired_last_turn = false;
   bool expiry_paused = false;
   int64_t last_turn_ms = INT64_MAX;
   int64_t age_ms = 0;  // for OBJECT IDLETIME; it ignores backward steps of the wall clock
@@ -61,7 +66,8 @@ Result<std::unique_ptr<Shard>> Shard::open(ShardId id, const std::string& direct
   return std::unique_ptr<Shard>(new Shard(std::move(impl)));
 }
 
-Shard::Shard(std::unique_ptr<Impl> impl) : impl_(std::move(impl)), clustered_(impl_->clustered) {}
+Shard::Shard(std::unique_ptr<Impl> impl)
+    : impl_(std::move(impl)), clustered_(impl_->clustered), notices_(impl_->runner.notices()) {}
 Shard::~Shard() = default;
 
 Result<> Shard::replay(uint8_t entry_type, uint64_t position, std::string_view payload) {
@@ -73,7 +79,7 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
   shard.journal = &journal;
   const std::unique_ptr<ShardRecovery> recovery = std::move(shard.recovery);
   if (!clustered_) {
-    const LogId fresh_log{LogId::kAgreedBit | shard.services.platform.random_word()};
+    const LogId fresh_log{LogId::kAgreedBit | with_identity_tag(shard.services.platform.random_word())};
     if (Result<> done = recovery->finish_single_node(tail_cut, shard.options.boot, fresh_log); !done) return done;
     const auto only_log = std::make_shared<SingleNodeLog>(shard.id, shard.log, journal, *shard.keyspace, shard.clock,
                                                           shard.options.boot, shard.options.tail_may_be_lost);
@@ -86,6 +92,7 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
     shard.keyspace->accept_newer_rows();  // of a single node whose journal lost its tail
   }
   shard.runner.feed().turn(wall_ms());
+  shard.evictor.turn(shard.age_ms);
   if (shard.keyspace->needs_flush()) shard.flushes.flush_soon();
   journal.release(shard.id, shard.keyspace->flushed_position());
   return {};
@@ -173,6 +180,25 @@ std::optional<uint64_t> Shard::applied_digest(const KeyRef& key) try {
 
 // ---- background work
 
+// At most one record per turn, because the executor reads it afterwards.
+bool Shard::Impl::remove_keys(int64_t now_ms) {
+  if (expiry_paused || runner.feed().read_only()) return false;
+  runner.notices().clear_caller();
+  if (std::exchange(expired_last_turn, false) && evictor.due() && evictor.evict_slice(now_ms)) return true;
+  const uint64_t records = stats.records;
+  const bool more = expiry.turn(now_ms);
+  expired_last_turn = stats.records != records;
+  if (expired_last_turn) return more || evictor.due() || runner.notices().active();
+  return (evictor.due() && evictor.evict_slice(now_ms)) || more;
+}
+
+void Shard::configure_eviction(const EvictionOptions& options) {
+  impl_->runner.catalog().configure(options);
+  if (impl_->journal != nullptr) impl_->evictor.turn(impl_->age_ms);
+}
+
+void Shard::add_shared_reads(std::string_view reads) { impl_->runner.catalog().add_shared_reads(reads); }
+
 bool Shard::turn(int64_t now_ms) {
   Impl& shard = *impl_;
   shard.age_ms += std::max<int64_t>(now_ms - shard.last_turn_ms, 0);
@@ -182,7 +208,8 @@ bool Shard::turn(int64_t now_ms) {
   shard.stats.bulk_writes = shard.keyspace->keys(kBulkDatabase);
   const bool applied_bulk = shard.stats.bulk_writes != 0 && !overloaded() && shard.bulk_applier.turn(now_ms);
   if (applied_bulk && !events().empty()) return true;  // another record would replace the events
-  bool more = !shard.expiry_paused && !shard.runner.feed().read_only() && shard.expiry.turn(now_ms);
+  bool more = shard.evictor.turn(shard.age_ms);
+  more |= shard.remove_keys(now_ms);
   more |= shard.keyspace->evict(kEvictionSlice);
   shard.maintenance.turn(now_ms, protocol_version() >= kQuorumProtocol);
   return shard.flushes.turn(shard.clock.time(now_ms)) || more || applied_bulk;
@@ -196,7 +223,7 @@ void Shard::checkpoint(std::function<void(Result<>)> done) { impl_->flushes.chec
 bool Shard::overloaded() const {
   // While flushes catch up, or when they fail, as much again may get dirty.
   const Keyspace& keyspace = *impl_->keyspace;
-  return impl_->journal->starved() || (impl_->member && impl_->member->overloaded()) ||
+  return impl_->journal->starved() || (impl_->member && impl_->member->overloaded()) || impl_->evictor.holds_writes() ||
          keyspace.dirty_bytes() + keyspace.flushing_bytes() >= 2 * keyspace.options().dirty_bytes;
 }
 
@@ -215,7 +242,9 @@ Keyspace& Shard::keyspace() { return *impl_->keyspace; }
 const Shard::Stats& Shard::stats() const { return impl_->stats; }
 backup::FeedStats Shard::feed_stats() const { return impl_->runner.feed().stats(wall_ms()); }
 
-void Shard::reset_stats() { impl_->stats.expired_keys = impl_->stats.keyspace_hits = impl_->stats.keyspace_misses = 0; }
+void Shard::reset_stats() {
+  impl_->stats.expired_keys = impl_->stats.evicted_keys = impl_->stats.keyspace_hits = impl_->stats.keyspace_misses = 0;
+}
 
 // ---- the group
 
@@ -225,7 +254,7 @@ void Shard::Impl::join_group(RecoveredGroup group) {
   of_member.max_clock_skew_ms = options.group->max_clock_skew_ms;
   of_member.group.self = group.stored.self;
   const auto applied = [this](const Record& record) {
-    runner.feed().applied(record);
+    runner.applied(record);
     if (services.joined) services.joined(record);
   };
   GroupMember::Services services_of_member{

@@ -27,6 +27,7 @@
 #include "server/replication/group_member.h"
 #include "server/replication/replication_log.h"
 #include "server/replication/shard_status.h"
+#include "server/shard/change_notices.h"
 #include "server/shard/shard_platform.h"
 #include "server/shard/shard_state.h"
 #include "server/table/command.h"
@@ -39,6 +40,7 @@ class BulkApplier;
 class BulkGuard;
 class ShardQuorums;
 class StoreMaintenance;
+struct EvictionOptions;
 
 class Shard {
  public:
@@ -93,6 +95,10 @@ class Shard {
   void set_tail_may_be_lost(bool may_be_lost);
   // This shard's share of backlog-limit.
   void set_backlog_limit(uint64_t bytes);
+  // With this shard's share of maxmemory.
+  void configure_eviction(const EvictionOptions& options);
+  // The keys that another replica has read (evictor.h).
+  void add_shared_reads(std::string_view reads);
 
   // Evaluates one command as one record. Before anything else it makes sure that the rows of its keys are in memory:
   // kFetch if not. On kDone the reply is written (to be released after the journal's write of this turn) and the effect
@@ -201,6 +207,7 @@ class Shard {
   void want_events(uint32_t classes);
   // What the last command, transaction or turn did, if it took effect; to be taken before the next one.
   std::vector<Event>& events();
+  ChangeNotices& notices() { return notices_; }
 
   ShardId id() const;
   const HybridClock& clock() const;
@@ -216,6 +223,7 @@ class Shard {
   explicit Shard(std::unique_ptr<Impl> impl);
   std::unique_ptr<Impl> impl_;
   const bool clustered_;
+  ChangeNotices& notices_;
 };
 
 }  // namespace capstan

@@ -15,7 +15,10 @@ inline constexpr size_t kEvictionSlice = 2'000;
 
 struct ShardStats {
   uint64_t expired_keys = 0;
-  uint64_t keyspace_hits = 0;  // keys that commands which only read found, or did not find
+  uint64_t evicted_keys = 0;
+  uint64_t maxmemory_used = 0;        // bytes; 0 without an eviction policy
+  uint64_t eviction_unconfirmed = 0;  // 0 or 1
+  uint64_t keyspace_hits = 0;         // keys that commands which only read found, or did not find
   uint64_t keyspace_misses = 0;
   uint64_t records = 0;
   uint64_t bulk_writes = 0;  // being staged or applied now

@@ -163,6 +163,7 @@ struct Call {
   // args[0] is the command's name as the client wrote it.
   std::span<const std::string_view> args;
   Database database = 0;
+  bool from_script = false;
   int64_t now_ms = 0;  // the node's wall clock at the start of the turn
   // Scopes kShard, kSplit, kEveryShard; nullptr for kConnection.
   Evaluation* evaluation = nullptr;

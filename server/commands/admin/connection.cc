@@ -4,6 +4,7 @@
 #include "resp/number.h"
 #include "server/acl/user.h"
 #include "server/client/client_name.h"
+#include "server/client/client_tracking.h"
 #include "server/commands/data/arguments.h"
 #include "server/node/node.h"
 #include "server/node/worker.h"
@@ -136,6 +137,7 @@ Outcome reset(Call& call) {
   session.set(kOwnLevel, false);
   session.set(kLocalReads, false);
   session.set(kReplyOff, false);
+  session.host.tracking().disable(session);
   session.host.monitors().remove(session.connection);
   session.host.pubsub().unsubscribe_all(session.connection);
   session.host.access().reset(session);

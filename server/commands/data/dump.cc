@@ -33,29 +33,27 @@ Outcome dump(Call& call) {
 struct RestoreOptions {
   bool replace = false;
   bool absolute_ttl = false;
+  KeyUsage::History history;
 };
 
-// IDLETIME and FREQ are only checked, as by a Redis whose eviction policy has no use for them. False: the error is
-// replied.
+// False: the error is replied.
 bool parse_restore_options(Call& call, RestoreOptions& options) {
-  bool has_idle_time = false;
-  bool has_frequency = false;
   for (size_t i = 4; i < call.args.size(); ++i) {
     const bool has_value = i + 1 < call.args.size();
     if (same_word(call.args[i], "replace")) {
       options.replace = true;
     } else if (same_word(call.args[i], "absttl")) {
       options.absolute_ttl = true;
-    } else if (same_word(call.args[i], "idletime") && has_value && !has_frequency) {
-      has_idle_time = true;
+    } else if (same_word(call.args[i], "idletime") && has_value && !options.history.frequency) {
       const std::optional<int64_t> seconds = integer_argument(call, ++i);
       if (!seconds) return false;
       if (*seconds < 0) return reject_arguments(call, "ERR Invalid IDLETIME value, must be >= 0");
-    } else if (same_word(call.args[i], "freq") && has_value && !has_idle_time) {
-      has_frequency = true;
+      options.history.idle_s = seconds;
+    } else if (same_word(call.args[i], "freq") && has_value && !options.history.idle_s) {
       const std::optional<int64_t> count = integer_argument(call, ++i);
       if (!count) return false;
       if (*count < 0 || *count > 255) return reject_arguments(call, "ERR Invalid FREQ value, must be >= 0 and <= 255");
+      options.history.frequency = static_cast<uint8_t>(*count);
     } else {
       return reject_arguments(call, "ERR syntax error");
     }
@@ -81,6 +79,8 @@ Outcome restore(Call& call) {
   if (*ttl == 0 || base_ms + *ttl > call.eval().now_ms()) {
     value.store(key);
     if (*ttl != 0) call.eval().set_expiry(key, base_ms + *ttl);
+    if (KeyUsage* const usage = call.eval().usage(); usage && (options.history.idle_s || options.history.frequency))
+      usage->restore_history(key, options.history);
     call.eval().notify(EventClass::kGeneric, "restore", key);
   } else if (call.eval().remove(key)) {
     call.eval().notify(EventClass::kGeneric, "del", key);
