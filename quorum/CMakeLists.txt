@@ -1,6 +1,6 @@
 set(RECORD_SOURCES clock.cc effects.cc element_value.cc hyperloglog.cc number.cc record_codec.cc retired_writers.cc)
 set(JOIN_SOURCES bit_patch.cc contribution_folding.cc join.cc key_state.cc position.cc resolve.cc state.cc version.cc
-    version_codec.cc)
+    version_codec.cc long_string.cc splice_list.cc)
 add_library(capstan-quorum)
 capstan_batch(capstan-quorum records ${RECORD_SOURCES})
 capstan_batch(capstan-quorum join ${JOIN_SOURCES})

@@ -40,10 +40,20 @@ class PatchReader {
   }
   // Skips the entries below `word` and returns their bytes.
   std::string_view take_below(uint32_t word) {
-    const std::string_view all = entries_;
-    while (next_word() < word) entries_.remove_prefix(kPatchEntryBytes);
-    return all.substr(0, all.size() - entries_.size());
+    size_t low = 0;
+    for (size_t high = next_word() < word ? entries_.size() / kPatchEntryBytes : 0; low < high;) {
+      const size_t middle = (low + high) / 2;
+      if (load_le<uint32_t>(entries_.data() + middle * kPatchEntryBytes) < word) {
+        low = middle + 1;
+      } else {
+        high = middle;
+      }
+    }
+    const std::string_view below = entries_.substr(0, low * kPatchEntryBytes);
+    entries_.remove_prefix(below.size());
+    return below;
   }
+  size_t remaining_bytes() const { return entries_.size(); }
 
  private:
   uint32_t length_ = 0;
@@ -91,15 +101,39 @@ bool is_bit_patch(std::string_view bytes) {
   return patch.length() <= kMaxValueBytes;
 }
 
+uint64_t bit_patch_length(std::string_view patch) { return PatchReader(patch).length(); }
+
+std::string slice_bit_patch(std::string_view patch, uint64_t begin, uint64_t end) {
+  PatchReader reader(patch);
+  std::string slice;
+  Encoder(slice).u32(static_cast<uint32_t>(std::min<uint64_t>(reader.length(), end)));
+  reader.take_below(static_cast<uint32_t>(begin / 8));
+  slice += reader.take_below(static_cast<uint32_t>((end + 7) / 8));
+  return slice;
+}
+
+void for_each_patched_block(std::string_view patch, uint64_t block_bytes, absl::FunctionRef<void(uint32_t)> visit) {
+  PatchReader reader(patch);
+  for (uint64_t end = 0; end < reader.length();) {
+    // The last block carries the length, even if no bit changes in it.
+    const uint64_t block = (reader.done() ? reader.length() - 1 : uint64_t{reader.next_word()} * 8) / block_bytes;
+    visit(static_cast<uint32_t>(block));
+    end = (block + 1) * block_bytes;
+    reader.take_below(static_cast<uint32_t>(end / 8));
+  }
+}
+
+// Rewrites only the entries between the patch's first and last word.
 void add_bit_patch(std::string& sum, std::string_view patch) {
   if (patch.empty()) return;
+  if (sum.empty()) sum.resize(kPatchHeaderBytes);
   PatchReader left(sum);
   PatchReader right(patch);
+  store_le(sum.data(), std::max(left.length(), right.length()));
+  const size_t begin = kPatchHeaderBytes + left.take_below(right.next_word()).size();
   std::string result;
-  result.reserve(sum.size() + patch.size());
   Encoder out(result);
-  out.u32(std::max(left.length(), right.length()));
-  while (!left.done() || !right.done()) {
+  while (!right.done()) {
     const uint32_t word = left.next_word();
     if (word != right.next_word()) {
       result += left.take_below(right.next_word());
@@ -111,30 +145,40 @@ void add_bit_patch(std::string& sum, std::string_view patch) {
     add_word_counters(right, word, counters);
     write_word_counters(word, counters, out);
   }
-  sum = std::move(result);
+  sum.replace(begin, sum.size() - left.remaining_bytes() - begin, result);
 }
 
 void apply_bit_patch(std::string_view patch, std::string& value) {
-  PatchReader reader(patch);
-  const size_t length = std::max<size_t>(value.size(), reader.length());
-  value.resize(length + sizeof(uint64_t));  // the last word may be partial
-  while (!reader.done()) {
+  value.resize(std::max(value.size(), bit_patch_length(patch)));
+  apply_bit_patch(patch, 0, value);
+}
+
+void apply_bit_patch(std::string_view patch, uint64_t offset, std::span<char> bytes) {
+  for (PatchReader reader(patch); !reader.done();) {
     const PatchEntry entry = reader.take();
-    char* const at = value.data() + size_t{entry.word} * sizeof entry.mask;
     const bool sets = static_cast<int32_t>(entry.counter) > 0;
-    store_be64(at, sets ? load_be64(at) | entry.mask : load_be64(at) & ~entry.mask);
+    char mask[8];
+    store_be64(mask, entry.mask);
+    const uint64_t first = uint64_t{entry.word} * 8;
+    for (uint64_t at = std::max(first, offset); at < std::min(first + 8, offset + bytes.size()); ++at) {
+      char& byte = bytes[at - offset];
+      byte = static_cast<char>(sets ? byte | mask[at - first] : byte & ~mask[at - first]);
+    }
   }
-  value.resize(length);
 }
 
 std::string bit_patch_for(std::string_view base, std::string_view current, uint64_t offset, bool on) {
+  return bit_patch_over_byte(offset / 8 < base.size() ? base[offset / 8] : '\0', current, offset, on);
+}
+
+std::string bit_patch_over_byte(char base, std::string_view current, uint64_t offset, bool on) {
   const auto word = static_cast<uint32_t>(offset / kPatchWordBits);
   const uint64_t position = kPatchWordBits - 1 - offset % kPatchWordBits;
   PatchReader reader(current);
   reader.take_below(word);
   WordCounters counters{};
   add_word_counters(reader, word, counters);
-  const bool in_base = offset / 8 < base.size() && (static_cast<uint8_t>(base[offset / 8]) >> position % 8 & 1) != 0;
+  const bool in_base = (static_cast<uint8_t>(base) >> position % 8 & 1) != 0;
   const uint32_t change = uint32_t{on} - uint32_t{in_base} - counters[position];
   std::string patch;
   Encoder out(patch);

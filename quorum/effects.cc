@@ -8,6 +8,7 @@
 #include "quorum/element_value.h"
 #include "quorum/join.h"
 #include "quorum/mutant.h"
+#include "quorum/splice_list.h"
 
 namespace capstan {
 
@@ -123,9 +124,15 @@ void Effects::extend(ElementEffect& earlier, const ElementEffect& effect) {
     return;
   }
   std::string& value = own_value(earlier);
+  if (earlier.action == Action::kSplice && !overlap_or_touch(earlier, effect)) {
+    append_splice(value, std::exchange(earlier.offset, 0), std::exchange(value, {}));
+    earlier.action = Action::kSplices;
+  }
   const uint64_t from = earlier.action == Action::kSplice ? earlier.offset : 0;
   if (effect.action == Action::kBits) {
     add_bit_patch(value, effect.value);
+  } else if (earlier.action == Action::kSplices) {
+    append_splice(value, effect.offset, effect.value);
   } else if (effect.offset < from) {
     // Both touch, so what the later one does not cover is the earlier one's end.
     const uint64_t covered = splice_end(effect) - from;
@@ -148,6 +155,7 @@ bool Effects::extends(const ElementEffect& earlier, const ElementEffect& amend) 
   if (earlier.action == Action::kPut) {
     return amend.anchor == record_.dot && (amend.action == Action::kBits) == (earlier.origin == Origin::kBitmap);
   }
+  if (splice_lists_ && earlier.splices() && amend.action == Action::kSplice) return earlier.anchor == amend.anchor;
   if (earlier.action != amend.action || earlier.anchor != amend.anchor) return false;
   if (amend.action == Action::kSplice) return overlap_or_touch(earlier, amend);
   return amend.action == Action::kBits || may_sum(earlier.addend, amend.addend, record_.dot.log);

@@ -35,6 +35,8 @@ class Effects {
   // a gap between them; a put and an amend of another version than the one it puts; in log R two additions of which one
   // is a float (R adds them in its order, each sum rounded). Precondition: record().dot is set.
   bool may_amend(Database database, std::string_view key, const ElementEffect& amend) const;
+  // Lets splices with gaps between them become one list. All nodes must support kQuorumProtocol.
+  void allow_splice_lists(bool allowed) { splice_lists_ = allowed; }
   // What this record does to that element so far; nullptr if nothing. Valid until the next change.
   const ElementEffect* find(Database database, std::string_view key, ElementKind kind, std::string_view id) const;
   // What it does to that key so far (removal and elements); nullptr if nothing but perhaps a clear of its database.
@@ -83,6 +85,7 @@ class Effects {
   };
 
   Record record_;
+  bool splice_lists_ = false;
   absl::flat_hash_map<std::pair<Database, std::string_view>, size_t> keys_;
   absl::flat_hash_map<std::tuple<size_t, ElementKind, std::string_view>, size_t> elements_;
   Arena kept_;

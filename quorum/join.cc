@@ -7,6 +7,7 @@
 #include "quorum/contribution_folding.h"
 #include "quorum/element_value.h"
 #include "quorum/mutant.h"
+#include "quorum/splice_list.h"
 
 namespace capstan {
 
@@ -110,9 +111,9 @@ bool join_amend(Versions& versions, const ElementEffect& amend, const RecordHead
   }
   if (version->origin == Origin::kBitmap) return true;  // its value is a patch, which nothing changes in place
   const bool agreed = head.dot.log.agreed();
-  if (amend.action == ElementEffect::Action::kSplice) {
+  if (amend.splices()) {
     CHECK(agreed, "a splice of a writer's log");
-    splice(version->value, amend.offset, amend.value);
+    for_each_splice(amend, [&](uint64_t offset, std::string_view bytes) { splice(version->value, offset, bytes); });
     return true;
   }
   if (agreed) add_in_place(amend.kind, version->value, amend.addend);

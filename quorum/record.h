@@ -57,7 +57,7 @@ enum class Origin : uint8_t {
 
 // A mutation of one element: put, remove or amend (which is add, splice or bits).
 struct ElementEffect {
-  enum class Action : uint8_t { kPut = 0, kRemove = 1, kAdd = 2, kSplice = 3, kBits = 4 };
+  enum class Action : uint8_t { kPut = 0, kRemove = 1, kAdd = 2, kSplice = 3, kBits = 4, kSplices = 5 };
 
   Action action = Action::kPut;
   ElementKind kind = ElementKind::kString;
@@ -66,7 +66,7 @@ struct ElementEffect {
   uint32_t amended = 0;
   std::string_view id;
   // put: the new value. splice: the bytes written at `offset` (the value is padded with zero bytes up to there).
-  // bits: the bit patch to add; only strings.
+  // bits: the bit patch to add; only strings. splices: a list of splices (splice_list.h).
   std::string_view value;
   // put: an increment of an absent element made it. Only kinds that hold numbers.
   bool additive = false;
@@ -86,6 +86,7 @@ struct ElementEffect {
   // splice: byte offset. Only strings, only in R; offset + size ≤ kMaxValueBytes.
   uint64_t offset = 0;
 
+  bool splices() const { return action == Action::kSplice || action == Action::kSplices; }
   bool amends() const { return action != Action::kPut && action != Action::kRemove; }
 };
 

@@ -5,6 +5,7 @@
 #include "quorum/bit_patch.h"
 #include "quorum/element_value.h"
 #include "quorum/record.h"
+#include "quorum/splice_list.h"
 
 namespace capstan {
 
@@ -31,7 +32,13 @@ constexpr uint8_t kOwnAnchor = 0x20;
 // byte has no room for. The prefix is followed by a byte of ExtensionFlags.
 constexpr uint8_t kPlainSetHead = 7 << kKindShift;
 constexpr uint8_t kExtensionHead = kPlainSetHead | 1;
-enum ExtensionFlag : uint8_t { kExtensionOrigin = 3, kExtensionOver = 4, kExtensionBinds = 8, kExtensionBits = 16 };
+enum ExtensionFlag : uint8_t {
+  kExtensionOrigin = 3,
+  kExtensionOver = 4,
+  kExtensionBinds = 8,
+  kExtensionBits = 16,
+  kExtensionSplices = 128
+};
 
 bool names_a_record(const Dot& dot) { return dot.log != LogId() && dot.number != 0; }
 
@@ -48,6 +55,7 @@ bool is_amend(const ElementEffect& effect, LogId log) {
   if (!names_a_record(effect.anchor)) return false;
   if (effect.action == Action::kAdd) return holds_numbers(effect.kind);
   if (effect.action == Action::kBits) return effect.kind == ElementKind::kString && is_bit_patch(effect.value);
+  if (effect.action == Action::kSplices && !is_splice_list(effect.value)) return false;
   const bool fits = effect.offset <= kMaxValueBytes && effect.value.size() <= kMaxValueBytes - effect.offset;
   return fits && log.agreed() && effect.kind == ElementKind::kString;
 }
@@ -141,7 +149,8 @@ uint8_t extension_flags(const ElementEffect& effect) {
   const int binds = effect.has_over && !effect.binds.empty() ? kExtensionBinds : 0;
   if (effect.action == Action::kPut) return static_cast<uint8_t>(binds | static_cast<int>(effect.origin));
   return static_cast<uint8_t>(binds | (effect.has_over ? kExtensionOver : 0) |
-                              (effect.action == Action::kBits ? kExtensionBits : 0));
+                              (effect.action == Action::kBits ? kExtensionBits : 0) |
+                              (effect.action == Action::kSplices ? kExtensionSplices : 0));
 }
 
 void encode_extension(const ElementEffect& effect, uint8_t flags, Writer& out) {
@@ -158,7 +167,7 @@ void encode_element(const ElementEffect& effect, LogId log, Writer& out) {
     return out.bytes(effect.value);
   }
   if (const uint8_t flags = extension_flags(effect); flags != 0) encode_extension(effect, flags, out);
-  const Action action = effect.action == Action::kBits ? Action::kSplice : effect.action;
+  const Action action = effect.action == Action::kBits || effect.splices() ? Action::kSplice : effect.action;
   const bool amend = effect.amends();
   const bool own_anchor = amend && effect.anchor.log == log;
   uint8_t head = static_cast<uint8_t>(action) | static_cast<uint8_t>(effect.kind) << kKindShift;
@@ -231,6 +240,7 @@ void decode_mutation(Decoder& in, uint8_t head, uint8_t extension, LogId log, El
   const uint8_t kind = head >> kKindShift & 7;
   effect.action = static_cast<Action>(head & 3);
   if ((extension & kExtensionBits) != 0 && effect.action == Action::kSplice) effect.action = Action::kBits;
+  if ((extension & kExtensionSplices) != 0 && effect.action == Action::kSplice) effect.action = Action::kSplices;
   if (kind >= kElementKinds) in.fail();
   effect.kind = static_cast<ElementKind>(kind);
   if (has_id(effect.kind)) effect.id = in.bytes();

@@ -8,7 +8,7 @@ find_package(spdlog REQUIRED)
 add_library(capstan-server process/log.cc)
 capstan_batch(capstan-server evaluation eval/changed_collection.cc eval/evaluation.cc eval/evaluation_elements.cc
     eval/evaluation_scan.cc eval/event.cc eval/overlay_elements.cc eval/pending.cc eval/state_elements.cc
-    eval/conflict_resolver.cc eval/version_editor.cc)
+    eval/conflict_resolver.cc eval/version_editor.cc eval/changed_string.cc eval/overlay_order.cc)
 capstan_batch(capstan-server requests execution/batch.cc table/command_table.cc table/gather.cc table/key_positions.cc
     table/level.cc table/once.cc stats/slow_log.cc client/subscriptions.cc)
 capstan_batch(capstan-server acl acl/command_rules.cc acl/command_traits.cc acl/denial.cc acl/denial_log.cc
@@ -204,6 +204,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/g
           commands/data/lcs_test.cc commands/data/set_options_test.cc commands/data/slot_walk_test.cc
           commands/data/version_text_test.cc eval/event_test.cc execution/batch_test.cc process/machine_memory_test.cc
     BATCH commands/data/bitfield_test.cc commands/data/scan_options_test.cc eval/conflict_resolver_test.cc
+          eval/changed_string_test.cc
           eval/evaluation_test.cc execution/blocked_tasks_test.cc execution/forwarding_test.cc table/gather_test.cc
     BATCH commands/data/expiry_time_test.cc config/directives_test.cc eval/pending_test.cc node/worker_parts_test.cc
           replication/raft_journal_test.cc replication/rebuild_buckets_test.cc replication/rebuild_test.cc

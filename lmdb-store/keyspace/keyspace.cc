@@ -7,7 +7,7 @@
 #include "base/slot.h"
 #include "lmdb-store/backend/lmdb_environment.h"
 #include "lmdb-store/collections/inline_elements.h"
-#include "quorum/element_value.h"
+#include "lmdb-store/keyspace/stored_string.h"
 
 namespace capstan::lmdb_store {
 
@@ -241,9 +241,10 @@ RowStanding standing_of(std::string_view payload, uint64_t hash, const LogDictio
   if (parse_collection_form(payload, collection)) return standing_of(collection);
   RowStanding standing;
   KeyState state;
-  Decoder in(payload.substr(1));
+  Decoder in = key_state_decoder(payload);
   CHECK(KeyState::decode(in, state) && in.done(), "a key row is malformed");
   standing.exists = state.exists();
+  standing.generation = string_rows(payload).value_or(StringRows{}).generation;
   standing.digest = state.digest(hash);
   standing.expire_at_ms = state.expire_at_ms();
   return standing;
@@ -265,7 +266,7 @@ Keyspace::KeyInfo Keyspace::info(std::string_view payload, int64_t now_ms) const
   if (parse_collection_form(payload, collection)) return info(collection, now_ms);
   KeyInfo info;
   KeyState state;
-  Decoder in(payload.substr(1));
+  Decoder in = key_state_decoder(payload);
   CHECK(KeyState::decode(in, state) && in.done(), "a key row is malformed");
   info.exists = state.exists();
   if (!info.exists) return info;
@@ -319,27 +320,15 @@ bool Keyspace::decode(const TableRow& row, KeyState& out, std::vector<WantedRow>
     account_pages(large);
     return true;
   }
-  if (!parse_string_form(row.payload(), form)) {
-    Decoder in(row.payload().substr(1));
+  if (string_rows(row.payload())) {
+    StoredString string(*this, row);
+    if (!string.resident(0, UINT64_MAX, missing)) return false;
+    out = string.state();
+  } else if (parse_string_form(row.payload(), form)) {
+    out = string_state(form, logs_);
+  } else {
+    Decoder in = key_state_decoder(row.payload());
     CHECK(KeyState::decode(in, out) && in.done(), "a key row is malformed");
-    return true;
-  }
-  Version version;
-  version.dot = Dot{logs_.at(form.dot.log), form.dot.number};
-  version.hlc = form.hlc;
-  version.additive = form.has(kShapeAdditive);
-  version.origin = form.origin();
-  version.value = form.value;
-  if (form.has(kShapeAmended)) version.amendments.push_back(Amendment{version.dot.log, form.amended_last, {}});
-  if (form.has(kShapeChunked) && !read_chunks(form, 0, form.size, version.value, missing)) return false;
-  out = {};
-  out.add(ElementState{ElementKind::kString, {}, {std::move(version)}});
-  if (form.has(kShapeTtl)) {
-    Version ttl;
-    ttl.dot = Dot{logs_.at(form.ttl_dot.log), form.ttl_dot.number};
-    ttl.hlc = form.ttl_hlc;
-    append_time(form.expire_at_ms, ttl.value);
-    out.add(ElementState{ElementKind::kTtl, {}, {std::move(ttl)}});
   }
   return true;
 }

@@ -28,6 +28,7 @@
 #include "lmdb-store/keyspace/flush.h"
 #include "lmdb-store/rows/dirty_set.h"
 #include "lmdb-store/rows/log_dictionary.h"
+#include "lmdb-store/rows/outline_form.h"
 #include "lmdb-store/rows/row_key.h"
 #include "lmdb-store/rows/row_table.h"
 #include "lmdb-store/rows/slot_statistics.h"
@@ -41,12 +42,16 @@ namespace capstan::lmdb_store {
 
 class LmdbEnvironment;
 class Salvage;
+class StoredString;
+
+using ReadAhead = std::function<void(ReadView&)>;  // read_ahead.h
 
 // A row that is wanted in memory. For key rows: database and key; for element rows: the row's own key.
 struct WantedRow {
   bool element = false;
   Database database = 0;
   std::string key;
+  ReadAhead read_ahead = {};  // if set, it is run instead, and no row is loaded
 };
 
 // [generation, big-endian][chunk number, big-endian]: the key of a chunk's row in the table of element rows.
@@ -267,11 +272,15 @@ class Keyspace {
   bool reads_at_once() const {
     return complete_ || store_.size_bytes() <= options_.inline_read_bytes || needs_salvage();
   }
+  // Whether range reads are worth a trip through the read pool.
+  bool reads_ahead() const;
   // What LMDB holds: a state that contains everything of the shard below this position of the journals.
   const Clock& flushed() const { return flushed_; }
   Position flushed_position() const { return flushed_position_; }
 
  private:
+  friend class StoredString;
+
   // A large collection of which something is in memory.
   struct Large {
     Database database = 0;
@@ -361,7 +370,14 @@ class Keyspace {
   void write_chunks(uint64_t generation, std::string_view value, size_t bucket);
   void splice_chunks(StringForm& form, uint64_t offset, std::string_view bytes, size_t bucket);
   // The chunks of a value that is no more.
-  void drop_chunks(const StringForm& form, size_t bucket);
+  void drop_chunks(const TableRow& key_row);
+  // The element rows of a string that are in memory.
+  std::vector<TableRow*> cached_chunks(const TableRow& key_row);
+  // False while the previous release must be able to read the store.
+  bool writes_outlines() const;
+  bool join_long_string(Target& target, const KeyEffect& effect, const RecordHead& head, Replay replay);
+  bool store_as_long_string(Target& target, const KeyState& state, const RowStanding& before);
+  void store_outline(Target& target, const StoredString& string, const RowStanding& before);
   TableRow* chunk(uint64_t generation, uint32_t index);
 
   // keyspace.cc

@@ -181,7 +181,9 @@ void Keyspace::fetch(std::vector<WantedRow> wanted, ReadPool& pool, Completions&
   const auto job = [fetch, keys = row_keys_.get()](ReadView& view) {
     for (const WantedRow& row : fetch->wanted) {
       std::string_view payload;
-      if (row.element) {
+      if (row.read_ahead) {
+        row.read_ahead(view);
+      } else if (row.element) {
         payload = view.get(Table::kElements, row.key).value_or(std::string_view());
       } else {
         const RowKey key = keys->row_key(sort_key(row.database, slot_of(row.key), hash64(row.key)), row.key);
@@ -213,6 +215,7 @@ void Keyspace::read_if_intact(std::vector<WantedRow>& wanted) try { read_now(wan
 
 void Keyspace::read_now(std::vector<WantedRow>& wanted) {
   for (const WantedRow& row : wanted) {
+    if (row.read_ahead) continue;
     const uint64_t hash = hash64(row.key);
     if (row.element) {
       if (!elements_.find(static_cast<uint8_t>(row.key[0]), row.key, hash)) read_element_row(row.key, hash);
@@ -226,6 +229,7 @@ void Keyspace::read_now(std::vector<WantedRow>& wanted) {
 void Keyspace::add_fetched(const Fetch& fetch) {
   for (size_t i = 0; i < fetch.wanted.size(); ++i) {
     const WantedRow& row = fetch.wanted[i];
+    if (row.read_ahead) continue;
     const uint64_t hash = hash64(row.key);
     const auto word = row.element ? load_be64(row.key.data()) : sort_key(row.database, slot_of(row.key), hash);
     RowTable& table = row.element ? elements_ : keys_;

@@ -71,7 +71,7 @@ void Keyspace::join_key(const KeyEffect& effect, const RecordHead& head, Replay 
   Target target = target_of(effect.database, effect.key);
   if (effect.remove && !effect.elements.empty()) remove_old(target, effect, head, replay);
   if (join_string(target, effect, head, replay) || join_collection(target, effect, head, replay)) return;
-  join_general(target, effect, head, replay);
+  if (!join_long_string(target, effect, head, replay)) join_general(target, effect, head, replay);
 }
 
 // What a record puts something of another kind in the place of goes first, if nothing of it can stay: the general join
@@ -166,7 +166,7 @@ bool Keyspace::join_string(Target& target, const KeyEffect& effect, const Record
   }
   if (form.has(kShapeTtl) && (!exists || form.hides_ttl())) return false;
   if (present && old.has(kShapeChunked) && !(form.has(kShapeChunked) && form.generation == old.generation)) {
-    drop_chunks(old, DirtySet::bucket_of(target.row->sort_key));
+    drop_chunks(*target.row);
   }
   if (!exists) {
     if (target.row) store_absent(target, before);
@@ -256,10 +256,9 @@ void Keyspace::join_general(Target& target, const KeyEffect& effect, const Recor
 // The compact form where it can say all of it, else the general one. as_of: what the state contains.
 void Keyspace::store_state(Target& target, const KeyState& state, const Clock& as_of) {
   const RowStanding before = standing(target.row, target.hash);
-  StringForm old;
   CollectionForm old_collection;
-  if (target.row && parse_string_form(target.row->payload(), old) && old.has(kShapeChunked)) {
-    drop_chunks(old, DirtySet::bucket_of(target.row->sort_key));
+  if (target.row && string_rows(target.row->payload())) {
+    drop_chunks(*target.row);
   } else if (target.row && parse_collection_form(target.row->payload(), old_collection) && old_collection.large) {
     drop_collection(old_collection.generation);
   }
@@ -269,7 +268,7 @@ void Keyspace::store_state(Target& target, const KeyState& state, const Clock& a
   }
   StringForm form;
   if (compact(state, form)) return store_form(target, form, before);
-  if (store_as_collection(target, state, as_of, before)) return;
+  if (store_as_collection(target, state, as_of, before) || store_as_long_string(target, state, before)) return;
   general_payload(state, payload_);
   store_payload(target, payload_, before, standing_of(payload_, target.hash, logs_));
 }
@@ -435,14 +434,7 @@ void Keyspace::drop_databases(std::span<const Database> databases) {
     if (dropped[sort_key_database(row->sort_key)]) rows.push_back(row);
   });
   for (TableRow* row : rows) {
-    StringForm form;
-    if (parse_string_form(row->payload(), form) && form.has(kShapeChunked)) {
-      for (uint64_t at = 0; at < form.size; at += kChunkBytes) {
-        const std::string key = chunk_row_key(form.generation, static_cast<uint32_t>(at / kChunkBytes));
-        TableRow* chunk = elements_.find(static_cast<uint8_t>(form.generation >> 56), key, hash64(key));
-        if (chunk) forget_row(elements_, chunk);
-      }
-    }
+    for (TableRow* const cached : cached_chunks(*row)) forget_row(elements_, cached);
     forget_row(keys_, row);
   }
   std::vector<uint64_t> generations;

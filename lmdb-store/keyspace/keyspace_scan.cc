@@ -11,8 +11,6 @@ namespace {
 
 constexpr uint64_t kEnd = std::numeric_limits<uint64_t>::max();
 
-constexpr uint64_t first_at(Database database, uint64_t position) { return uint64_t{database} << 56 | position << 1; }
-
 // LMDB's key rows from one on, a sort key at a time.
 class StoredRows {
  public:
@@ -35,6 +33,11 @@ class StoredRows {
 };
 
 }  // namespace
+
+bool Keyspace::reads_ahead() const {
+  constexpr uint64_t kSmallStoreBytes = 1 << 20;
+  return store_.size_bytes() > kSmallStoreBytes && !needs_salvage();
+}
 
 bool Keyspace::visible(std::string_view payload, int64_t now_ms, ElementKind& kind) const {
   if (payload.empty()) return false;
@@ -77,7 +80,7 @@ void Keyspace::scan(Database database, uint64_t position, size_t count, int64_t 
   const FlushJob* const flushed = flushing_ && !flushing_->done() ? flushing_.get() : nullptr;
   Result<std::unique_ptr<ReadView>> view = store_.read();
   CHECK(view.ok(), view.error().message);
-  const uint64_t from = first_at(database, position);
+  const uint64_t from = first_sort_key_at(database, position);
   // Not voided(): what a job that has ended wrote behind its clear is only there.
   const bool erased = cleared_[database] || (flushed && flushed->cleared[database]);
   StoredRows stored(**view, erased ? kEnd : from);

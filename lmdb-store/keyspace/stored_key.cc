@@ -18,9 +18,9 @@ bool is_well_formed(std::string_view payload, const LogDictionary& logs) {
     return std::max(form.dot.log, form.ttl_dot.log) < logs.logs().size();
   }
   if (CollectionForm form; parse_collection_form(payload, form)) return form.large || InlineElements::valid(form);
-  Decoder in(payload);
+  Decoder in = key_state_decoder(payload);
   KeyState state;
-  return in.u8() == kShapeGeneral && KeyState::decode(in, state) && in.done();
+  return KeyState::decode(in, state) && in.done();
 }
 
 bool tree_is_complete(ReadView& view, uint64_t generation, const PageRef& ref) {
@@ -53,11 +53,15 @@ bool StoredKey::is_complete(ReadView& view) const try {
     return complete(form.by_id, LeafForm::kElements) &&
            (!form.ordered_by_score() || complete(form.by_score, LeafForm::kPlaces));
   }
-  StringForm form;
-  CHECK(parse_string_form(row.payload, form));
-  for (uint32_t index = 0; index * kChunkBytes < form.size; ++index) {
-    const auto chunk = view.get(Table::kElements, chunk_row_key(form.generation, index));
-    if (!chunk || chunk->size() < std::min(kChunkBytes, form.size - index * kChunkBytes)) return false;
+  const StringRows rows = string_rows(row.payload).value();
+  for (uint32_t index = 0; index * kChunkBytes < rows.base_size; ++index) {
+    const auto chunk = view.get(Table::kElements, chunk_row_key(rows.generation, index));
+    if (!chunk || chunk->size() < std::min(kChunkBytes, rows.base_size - index * kChunkBytes)) return false;
+  }
+  const auto cursor = view.cursor(Table::kElements);
+  for (uint64_t i = 0; i < rows.patch_rows; ++i) {
+    const bool found = i == 0 ? cursor->seek(chunk_row_key(rows.generation, kFirstPatchRow)) : cursor->next();
+    if (!found || load_be64(cursor->key().data()) != rows.generation) return false;
   }
   return true;
 } catch (const DamagedData&) {

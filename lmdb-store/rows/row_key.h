@@ -33,6 +33,9 @@ inline constexpr uint64_t sort_key_hash(uint64_t sort_key) { return sort_key & (
 // Where a scan stands in a database: the sort key without the lowest bit of the hash, 14 + 39 bits, which every
 // client's number type can hold (FORMAT.md).
 inline constexpr uint64_t scan_position(uint64_t sort_key) { return (sort_key & ((uint64_t{1} << 54) - 1)) >> 1; }
+constexpr uint64_t first_sort_key_at(Database database, uint64_t position) {
+  return uint64_t{database} << 56 | position << 1;
+}
 
 // The bytes of an LMDB key, without an allocation.
 class RowKey {

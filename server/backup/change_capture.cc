@@ -4,7 +4,10 @@
 
 #include "base/hash.h"
 #include "lmdb-store/collections/inline_elements.h"
+#include "lmdb-store/keyspace/stored_string.h"
+#include "quorum/bit_patch.h"
 #include "quorum/resolve.h"
+#include "quorum/splice_list.h"
 #include "server/replication/rebuild_buckets.h"
 
 namespace capstan::backup {
@@ -95,18 +98,36 @@ void ChangeCapture::add_effect(const KeyEffect& effect, std::string& out) {
     }
     return finish(change, row, out);
   }
-  if (StringForm text; effect.elements.size() == 1 && parse_string_form(row->payload(), text)) {
-    const ElementEffect& only = effect.elements[0];
-    if (only.kind == ElementKind::kTtl) return finish(change, row, out);
-    if (only.action == ElementEffect::Action::kSplice && !only.has_over &&
-        only.anchor == Dot{keyspace_.logs().at(text.dot.log), text.dot.number}) {
-      change.type = Change::Type::kSplice;
-      Encoder(body_).varint(only.offset);
-      body_ += only.value;
-      return finish(change, row, out);
+  if (!add_string_changes(effect, *row, out)) add_key(effect.database, effect.key, row, out);
+}
+
+// Describes a new TTL and changed ranges. Returns false if the effect needs an image of the whole key.
+bool ChangeCapture::add_string_changes(const KeyEffect& effect, const TableRow& row, std::string& out) {
+  std::optional<lmdb_store::StoredString> long_string;
+  StringForm text;
+  if (lmdb_store::string_rows(row.payload())) long_string.emplace(keyspace_, row);
+  if (!long_string && !parse_string_form(row.payload(), text)) return false;
+  const auto is_partial = [](const ElementEffect& element) {
+    const bool patches = element.action == ElementEffect::Action::kBits;
+    return element.kind == ElementKind::kTtl || ((element.splices() || patches) && !element.has_over);
+  };
+  if (!std::all_of(effect.elements.begin(), effect.elements.end(), is_partial)) return false;
+  const auto add_range = [&](uint64_t offset, uint64_t count) {
+    if (offset > (long_string ? long_string->size() : text.size)) return;  // the amended version is gone
+    Encoder(body_).varint(offset);
+    body_ += long_string ? long_string->read(offset, count) : std::string(text.value.substr(offset, count));
+    finish({Change::Type::kSplice, effect.database, effect.key}, &row, out);
+  };
+  for (const ElementEffect& element : effect.elements) {
+    if (element.kind == ElementKind::kTtl) {
+      finish({Change::Type::kUpdate, effect.database, effect.key}, &row, out);
+    } else if (element.splices()) {
+      for_each_splice(element, [&](uint64_t offset, std::string_view bytes) { add_range(offset, bytes.size()); });
+    } else {
+      for_each_patched_block(element.value, 8, [&](uint32_t word) { add_range(uint64_t{word} * 8, 8); });
     }
   }
-  add_key(effect.database, effect.key, row, out);
+  return true;
 }
 
 void ChangeCapture::add_touched_elements(const KeyEffect& effect, ElementKind kind,

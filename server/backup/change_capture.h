@@ -23,6 +23,7 @@ class ChangeCapture {
   void add_effect(const KeyEffect& effect, std::string& out);
   void add_key(Database database, std::string_view key, const lmdb_store::TableRow* row, std::string& out);
   void add_versions(ElementKind kind, std::string_view id, const Versions& versions);
+  bool add_string_changes(const KeyEffect& effect, const lmdb_store::TableRow& row, std::string& out);
   void add_touched_elements(const KeyEffect& effect, ElementKind kind, lmdb_store::ElementsReader& elements);
   // Appends a change with body_, and empties that.
   void finish(Change change, const lmdb_store::TableRow* row, std::string& out);

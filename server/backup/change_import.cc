@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "quorum/element_value.h"
+#include "quorum/splice_list.h"
 #include "server/replication/rebuild_buckets.h"
 
 namespace capstan::backup {
@@ -82,14 +83,15 @@ class KeyImport {
     rewrite_string(before, effect);
   }
 
-  // A record cannot hold two separate splices of one string.
+  // For a splice that the record cannot take as an amendment.
   void rewrite_string(const ElementEffect* first, const ElementEffect& second) {
     KeyState state;
     keyspace_.state_of(change_.database, change_.key, state);
     const ElementState* const text = state.find(ElementKind::kString);
     if (text == nullptr || text->versions.size() != 1) return;
     std::string value = text->versions[0].value;
-    if (first != nullptr) splice(value, first->offset, first->value);
+    if (first != nullptr)
+      for_each_splice(*first, [&](uint64_t at, std::string_view bytes) { splice(value, at, bytes); });
     splice(value, second.offset, second.value);
     add({.value = effects_.keep(value), .stamp = text->versions[0].hlc});
   }

@@ -16,6 +16,7 @@ using lmdb_store::WantedRow;
 void Evaluation::begin(bool strong, int64_t now_ms, const RecordHead& head) {
   effects_.reset();
   if (!changed_.empty()) changed_.clear();
+  scan_index_.reset();
   counted_.reset();
   dot_ = head.dot;
   stamp_ = head.hlc;
@@ -77,6 +78,7 @@ const Evaluation::Sight& Evaluation::see(const KeyRef& key) {
   sight_.exists = sight_.whole = sight_.collection = sight_.shown = sight_.lingers = sight_.leftover = false;
   sight_.undecided = sight_.ordered = false;
   sight_.changed = nullptr;
+  sight_.long_string = nullptr;
   sight_.kind = ElementKind::kString;
   sight_.expire_at_ms = kNeverExpires;
   const Keyspace::Found found = find_row(key);
@@ -96,6 +98,8 @@ const Evaluation::Sight& Evaluation::see(const KeyRef& key) {
   } else if (!effects_.empty() && effects_.clears(key.database)) {
     static const KeyState kNothing;
     see_state(key, kNothing);
+  } else if (pending != nullptr && pending->long_string() != nullptr) {
+    see_long_string(key, *pending->long_string());
   } else if (pending != nullptr) {
     pending->collection() != nullptr ? see_collection(key, *pending->collection()) : see_state(key, pending->decoded());
   } else if (found.row) {
@@ -113,6 +117,8 @@ void Evaluation::see_row(const KeyRef& key) {
   const bool text = lmdb_store::parse_string_form(payload, sight_.form);
   sight_.collection = !text && lmdb_store::parse_collection_form(payload, sight_.collection_form);
   const bool whole = !text && !sight_.collection;
+  if (whole && lmdb_store::string_rows(payload))
+    return see_long_string(key, stored_string_.emplace(keyspace_, *sight_.row));
   const Keyspace::KeyInfo info = text                ? Keyspace::info(sight_.form, now_ms_)
                                  : sight_.collection ? keyspace_.info(sight_.collection_form, now_ms_)
                                                      : keyspace_.info(payload, now_ms_);
@@ -134,9 +140,30 @@ void Evaluation::see_changed(const KeyRef& key, const PendingKey* pending, const
   const auto [found, fresh] = changed_.try_emplace({key.database, effect.key});
   Changed& changed = found->second;
   if (fresh) changed.collection = changed_collection(key, pending, effect);
-  const bool joined = !fresh || changed.collection || join_state(pending, effect, changed.state);
+  if (fresh && !changed.collection) changed.long_string = changed_string(pending, effect);
+  const bool joined = !fresh || changed.collection || changed.long_string || join_state(pending, effect, changed.state);
   if (!joined) return static_cast<void>(changed_.erase(found));
+  if (ChangedString::reads_faster_than(changed.state))
+    changed.long_string = std::make_unique<ChangedString>(std::exchange(changed.state, {}));
+  if (changed.long_string) return see_long_string(key, *changed.long_string);
   changed.collection ? see_collection(key, *changed.collection) : see_state(key, changed.state);
+}
+
+// nullptr: the effect is no amendment of a long string.
+std::unique_ptr<ChangedString> Evaluation::changed_string(const PendingKey* pending, const KeyEffect& effect) {
+  if (effect.remove || effects_.clears(effect.database)) return nullptr;
+  std::unique_ptr<ChangedString> changed;
+  if (pending != nullptr) {
+    if (pending->long_string() != nullptr) changed = std::make_unique<ChangedString>(pending->long_string());
+  } else if (lmdb_store::StoredString::can_open(keyspace_, sight_.row)) {
+    changed = std::make_unique<ChangedString>(keyspace_, *sight_.row);
+  }
+  return changed && changed->apply(effect, head()) ? std::move(changed) : nullptr;
+}
+
+void Evaluation::see_long_string(const KeyRef& key, ChangedString& string) {
+  sight_.long_string = &string;
+  see_state(key, string.outline());
 }
 
 // False: part of it is not in memory.
@@ -180,8 +207,10 @@ void Evaluation::add_effect(const KeyRef& key, const ElementEffect& effect) {
   effects_.element(key.database, key.name, effect);
   const ElementEffect& now = *effects_.find(key.database, key.name, effect.kind, effect.id);
   ChangedCollection* const collection = found->second.collection.get();
-  const bool kept_up =
-      collection != nullptr ? collection->change(now, head()) : change_state(found->second.state, effect, again);
+  ChangedString* const long_string = found->second.long_string.get();
+  const bool kept_up = collection != nullptr    ? collection->change(now, head())
+                       : long_string != nullptr ? long_string->change(effect, head(), again)
+                                                : change_state(found->second.state, effect, again);
   if (!kept_up) changed_.erase(found);
 }
 
@@ -326,8 +355,7 @@ uint64_t Evaluation::memory_bytes(const KeyRef& key) {
   if (parse_collection_form(sight.row->payload(), form)) {
     return row_bytes + (form.large ? keyspace_.pages(form, sight.row->sort_key).memory_bytes() : 0);
   }
-  const bool chunked = !sight.whole && sight.form.has(lmdb_store::kShapeChunked);
-  return row_bytes + (chunked ? sight.form.size : 0);
+  return row_bytes + lmdb_store::string_rows(sight.row->payload()).value_or(lmdb_store::StringRows{}).size;
 }
 
 bool Evaluation::remove(const KeyRef& key) try {
@@ -438,7 +466,9 @@ Lookup Evaluation::copy(const KeyRef& from, const KeyRef& to) {
   const ElementKind kind = sight.kind;
   const int64_t expiry = expire_at_ms(from);
   KeyState state;
-  if (sight.whole || sight.changed != nullptr) {
+  if (sight.long_string != nullptr) {
+    state = sight.long_string->state();
+  } else if (sight.whole || sight.changed != nullptr) {
     state = sight.whole ? *sight.state : sight.changed->state();
   } else if (!read(*sight.row, state)) {
     return Lookup::kNotResident;
@@ -472,6 +502,7 @@ void Evaluation::clear(Database database) {
   see_unsettled();
   if (!keyspace_.damaged() && count(database) == 0 && effects_.empty()) return;
   effects_.clear(database);
+  scan_index_.reset();
   changed_.clear();
   counted_.reset();
   forget();
@@ -488,6 +519,7 @@ Lookup Evaluation::string_size(const KeyRef& key, uint64_t& size) {
   if (!sight.exists) return Lookup::kMissing;
   if (sight.kind != ElementKind::kString) return Lookup::kWrongType;
   size = sight.whole ? conflicts_.read_string(key, *sight.state, sight.expire_at_ms, joined_).size() : sight.form.size;
+  if (sight.long_string != nullptr) size = sight.long_string->size();
   return Lookup::kFound;
 }
 
@@ -499,6 +531,10 @@ StringRead Evaluation::string_range(const KeyRef& key, uint64_t offset, uint64_t
   std::string_view all = sight.form.value;
   if (sight.whole) {
     all = conflicts_.read_string(key, *sight.state, sight.expire_at_ms, joined_);
+    if (sight.long_string != nullptr) {
+      if (!at_once_ && !sight.long_string->resident(offset, size, missing_)) return {Lookup::kNotResident, {}};
+      return {Lookup::kFound, scratch() = sight.long_string->read(offset, size)};
+    }
   } else if (sight.form.has(lmdb_store::kShapeChunked)) {
     std::string& out = scratch();
     if (!read_chunks(sight.form, offset, size, out)) return {Lookup::kNotResident, {}};
@@ -559,6 +595,8 @@ Lookup Evaluation::splice(const KeyRef& key, uint64_t offset, std::string_view b
   effect.value = bytes;
   effect.anchor = sight.exists ? anchor(sight, true) : Dot{};
   if (effect.anchor.number != 0 && effects_.may_amend(key.database, key.name, effect)) {
+    if (sight.long_string && !at_once_ && !sight.long_string->resident(offset, bytes.size(), missing_))
+      return Lookup::kNotResident;
     if (!sight.whole && sight.form.has(lmdb_store::kShapeChunked)) {
       // The chunks that change, and the last one if a gap is to be filled, must be there for the join.
       std::string ignored;

@@ -14,6 +14,7 @@
 #include <deque>
 #include <memory>
 #include <optional>
+#include <set>
 #include <span>
 #include <string>
 #include <string_view>
@@ -80,7 +81,7 @@ struct StringRead {
 
 class Evaluation {
  public:
-  explicit Evaluation(lmdb_store::Keyspace& keyspace) : keyspace_(keyspace) {}
+  explicit Evaluation(lmdb_store::Keyspace& keyspace) : keyspace_(keyspace) { set_protocol_version(kNewestProtocol); }
 
   // What a leader's pending records leave of keys: strong records are evaluated on it. nullptr: there is no such thing
   // (one voter). Outlives this.
@@ -92,7 +93,10 @@ class Evaluation {
 
   // The protocol version that all nodes support. Newer messages and record kinds are accepted, but not produced.
   ProtocolVersion protocol_version() const { return protocol_version_; }
-  void set_protocol_version(ProtocolVersion version) { protocol_version_ = version; }
+  void set_protocol_version(ProtocolVersion version) {
+    protocol_version_ = version;
+    effects_.allow_splice_lists(version >= kQuorumProtocol);
+  }
 
   // Starts a record. strong: expired keys that are met are removed by the record. now_ms: the later of the node's own
   // clock and the record's stamp. head: dot, stamp and context that the record will have if it has an effect.
@@ -155,7 +159,19 @@ class Evaluation {
   // object. kFound, or kNotResident: nothing appended.
   Lookup scan(Database database, uint64_t& cursor, size_t count, std::vector<Scanned>& out);
   // A live key drawn at random; kMissing if there is none. The view is valid until the next call of this object.
-  Lookup random_key(Database database, std::string_view& key);
+  Lookup random_key(Database database, std::string_view& key) {
+    return random_key(database, random_cursor(database), key);
+  }
+  // The same in two steps, so that the caller can read ahead from the cursor.
+  uint64_t random_cursor(Database database);
+  Lookup random_key(Database database, uint64_t cursor, std::string_view& key);
+
+  // --- reading ahead
+  // True: the range may have to come from the disk, and the read pool is asked for it. The command then returns kFetch,
+  // and notes in its state that it must not ask for this range again.
+  bool read_ahead_keys(Database database, uint64_t cursor, uint64_t count);
+  // Precondition: the key is a collection that has these ranks.
+  bool read_ahead_elements(const KeyRef& key, uint64_t rank, uint64_t count);
 
   // --- strings
   // The whole value.
@@ -260,6 +276,7 @@ class Evaluation {
   // The key is as the keyspace has it: neither a pending record nor this one has changed it.
   bool settled(const KeyRef& key) {
     const Sight& sight = see(key);
+    if (stored_string_ && sight.long_string == &*stored_string_) return true;
     return sight.changed == nullptr && (!sight.whole || sight.state == &sight.decoded);
   }
 
@@ -334,13 +351,15 @@ class Evaluation {
     lmdb_store::CollectionForm collection_form;
     std::optional<lmdb_store::InlineElements> small;  // collection_form's
     const KeyState* state = nullptr;
-    KeyState decoded;      // the row's, where it has to be decoded
-    StateElements states;  // state's
+    ChangedString* long_string = nullptr;  // if set, it has the bytes, and `state` is only its outline
+    KeyState decoded;                      // the row's, where it has to be decoded
+    StateElements states;                  // state's
   };
 
   // A key that this record has changed and looked at again, as it leaves it.
   struct Changed {
     std::unique_ptr<ChangedCollection> collection;  // nullptr: it is no collection of one kind, but state
+    std::unique_ptr<ChangedString> long_string;     // likewise
     KeyState state;
   };
   // The keys of a database at the last count, so that the next one looks only at those that changed since.
@@ -354,6 +373,8 @@ class Evaluation {
     uint64_t position;  // scan()'s
     std::string name;
   };
+  // Keys of the record, by database and position.
+  using ScanIndex = std::set<std::tuple<Database, uint64_t, std::string_view>>;
 
   lmdb_store::ElementsReader& elements(Sight& sight);
   lmdb_store::ElementsReader& ordered_elements(const KeyRef& key);
@@ -377,6 +398,8 @@ class Evaluation {
   void see_row(const KeyRef& key);
   void see_collection(const KeyRef& key, ChangedCollection& changed);
   void see_state(const KeyRef& key, const KeyState& state);
+  void see_long_string(const KeyRef& key, ChangedString& string);
+  std::unique_ptr<ChangedString> changed_string(const PendingKey* pending, const KeyEffect& effect);
   void see_changed(const KeyRef& key, const PendingKey* pending, const KeyEffect& effect);
   std::unique_ptr<ChangedCollection> changed_collection(const KeyRef& key, const PendingKey* pending,
                                                         const KeyEffect& effect);
@@ -396,7 +419,8 @@ class Evaluation {
   void settle();
   lmdb_store::Keyspace::Found find_row(const KeyRef& key);
   bool existed(const KeyRef& key);
-  std::vector<PlacedKey> touched_keys(Database database, uint64_t from, uint64_t end);
+  std::vector<PlacedKey> touched_keys(Database database, uint64_t from, uint64_t end, size_t count);
+  bool is_touched(Database database, std::string_view name);
   bool in_keyspace(const KeyRef& key, bool cleared);
   Lookup random_pending_key(Database database, std::string_view& key);
   void hide_if_expired(const KeyRef& key, bool expired);
@@ -429,6 +453,7 @@ class Evaluation {
   Effects effects_;
   absl::flat_hash_map<std::pair<Database, std::string_view>, Changed> changed_;
   std::optional<Counted> counted_;
+  std::optional<ScanIndex> scan_index_;  // as of the last scan
   Dot dot_;
   Hlc stamp_;
   const Clock* context_ = nullptr;
@@ -440,6 +465,7 @@ class Evaluation {
   int64_t now_ms_ = 0;
   uint64_t draws_ = 0;
   Sight sight_;
+  std::optional<ChangedString> stored_string_;  // sight_'s, if nothing has changed it
   ConflictResolver conflicts_;
   std::optional<OverlayElements> reordered_;  // a sorted set with the scores that its policy chooses
   Lookups lookups_;

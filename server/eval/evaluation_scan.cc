@@ -4,6 +4,7 @@
 
 #include "base/hash.h"
 #include "base/slot.h"
+#include "lmdb-store/keyspace/read_ahead.h"
 #include "lmdb-store/rows/row_key.h"
 #include "server/eval/evaluation.h"
 
@@ -12,6 +13,8 @@ namespace capstan {
 using lmdb_store::Keyspace;
 
 namespace {
+
+constexpr uint64_t kPositionsPerSlot = (uint64_t{1} << Keyspace::kPositionBits) / kSlots;
 
 uint64_t position_of(Database database, std::string_view name) {
   return lmdb_store::scan_position(lmdb_store::sort_key(database, slot_of(name), hash64(name)));
@@ -60,8 +63,14 @@ uint64_t Evaluation::count(Database database) {
   return counted_->keys;
 }
 
-// What pending records and this one touch, from a position on and before another one (0: to the last).
-std::vector<Evaluation::PlacedKey> Evaluation::touched_keys(Database database, uint64_t from, uint64_t end) {
+bool Evaluation::is_touched(Database database, std::string_view name) {
+  return effects_.find(database, name) != nullptr || (pending_ != nullptr && pending_->find(database, name) != nullptr);
+}
+
+// What pending records and this one touch, from a position on and before another one (0: to the last). It may stop one
+// position after the first `count` keys.
+std::vector<Evaluation::PlacedKey> Evaluation::touched_keys(Database database, uint64_t from, uint64_t end,
+                                                            size_t count) {
   std::vector<PlacedKey> touched;
   const auto add = [&](std::string_view name) {
     const uint64_t position = position_of(database, name);
@@ -73,8 +82,16 @@ std::vector<Evaluation::PlacedKey> Evaluation::touched_keys(Database database, u
       if (effects_.find(database, name) == nullptr) add(name);
     });
   }
-  for (const KeyEffect& effect : effects_.record().keys) {
-    if (effect.database == database) add(effect.key);
+  ScanIndex& index = scan_index_ ? *scan_index_ : scan_index_.emplace();
+  for (const KeyEffect& effect : std::span(effects_.record().keys).subspan(index.size())) {
+    index.emplace(effect.database, position_of(effect.database, effect.key), effect.key);
+  }
+  size_t positions = 0;
+  for (auto at = index.lower_bound({database, from, {}}); at != index.end() && positions <= count; ++at) {
+    const auto& [in_database, position, name] = *at;
+    if (in_database != database || (end != 0 && position >= end)) break;
+    positions += positions == 0 || touched.back().position != position;
+    touched.push_back({position, std::string(name)});
   }
   std::sort(touched.begin(), touched.end(), [](const auto& a, const auto& b) { return a.position < b.position; });
   return touched;
@@ -88,15 +105,13 @@ Lookup Evaluation::scan(Database database, uint64_t& cursor, size_t count, std::
   if (!cleared) keyspace_.scan(database, cursor, count, now_ms_, scanned_, next);
   if (pending_ != nullptr || !effects_.empty()) {
     // A key comes with the piece that its position lies in, whether it is applied by then or not.
-    std::vector<PlacedKey> touched = touched_keys(database, cursor, next);
+    std::vector<PlacedKey> touched = touched_keys(database, cursor, next, count);
     size_t end = std::min(count, touched.size());
     while (end > 0 && end < touched.size() && touched[end].position == touched[end - 1].position) ++end;
     if (end < touched.size()) next = touched[end].position;
     touched.resize(end);
     std::erase_if(scanned_, [&](const auto& key) {
-      return effects_.find(database, key.name) != nullptr ||
-             (pending_ != nullptr && pending_->find(database, key.name) != nullptr) ||
-             (next != 0 && position_of(database, key.name) >= next);
+      return is_touched(database, key.name) || (next != 0 && position_of(database, key.name) >= next);
     });
     for (PlacedKey& key : touched) {
       const Sight& sight = see(KeyRef(database, key.name));
@@ -109,9 +124,34 @@ Lookup Evaluation::scan(Database database, uint64_t& cursor, size_t count, std::
   return Lookup::kFound;
 }
 
-Lookup Evaluation::random_key(Database database, std::string_view& key) {
+bool Evaluation::read_ahead_keys(Database database, uint64_t cursor, uint64_t count) {
+  if (at_once_ || !keyspace_.reads_ahead()) return false;
+  missing_.emplace_back().read_ahead = lmdb_store::read_ahead_keys(database, cursor, count);
+  return true;
+}
+
+bool Evaluation::read_ahead_elements(const KeyRef& key, uint64_t rank, uint64_t count) {
+  const Sight& sight = see(key);
+  const lmdb_store::CollectionForm& form = sight.collection_form;
+  if (at_once_ || count == 0 || !sight.collection || sight.changed || !form.large || !keyspace_.reads_ahead())
+    return false;
+  auto job = lmdb_store::read_ahead_elements(keyspace_.pages(form, sight.row->sort_key), form, rank, count);
+  if (!job) return false;
+  missing_.emplace_back().read_ahead = std::move(job);
+  return true;
+}
+
+// A slot by its number of keys, and a random hash in it.
+uint64_t Evaluation::random_cursor(Database database) {
+  const uint64_t keys = keyspace_.keys(database);
+  if (keys == 0) return 0;
+  const uint64_t slot = keyspace_.slots().slot_of_key(database, draw(keys));
+  return slot * kPositionsPerSlot + draw(kPositionsPerSlot);
+}
+
+Lookup Evaluation::random_key(Database database, uint64_t cursor, std::string_view& key) {
   see_unsettled();
-  const auto pick = [&](uint64_t from, uint64_t number) {
+  const auto pick = [&](uint64_t from) {
     // On past what has expired or is removed by then, in pieces that grow: their costs add up to that of one scan.
     for (size_t count = 1;; count *= 2) {
       scanned_.clear();
@@ -120,28 +160,20 @@ Lookup Evaluation::random_key(Database database, std::string_view& key) {
       // Names of different scans may lie in the same place.
       std::erase_if(scanned_, [&](const auto& found) {
         forget();
-        return !exists(KeyRef(database, found.name));
+        return is_touched(database, found.name) && !exists(KeyRef(database, found.name));
       });
       forget();
       if (!scanned_.empty() || next == 0) break;
       from = next;
     }
     if (scanned_.empty()) return false;
-    key = scanned_[number % scanned_.size()].name;
+    key = scanned_[draw(scanned_.size())].name;
     return true;
   };
   const uint64_t keys = keyspace_.keys(database);
   const bool cleared = effects_.clears(database) || (pending_ != nullptr && pending_->clears(database));
-  if (keys > 0 && !cleared) {
-    // A slot by its number of keys, then the next key from a random hash in that slot on.
-    const uint64_t number = mix64(stamp_.value, ++draws_);
-    const uint64_t slot = keyspace_.slots().slot_of_key(database, number % keys);
-    const uint64_t hash_bits = Keyspace::kPositionBits - 14;
-    const uint64_t first = slot << hash_bits;
-    if (pick(first | (mix64(number, draws_) >> (64 - hash_bits)), number) || pick(first, number) || pick(0, number)) {
-      return Lookup::kFound;
-    }
-  }
+  if (keys > 0 && !cleared && (pick(cursor) || pick(cursor - cursor % kPositionsPerSlot) || pick(0)))
+    return Lookup::kFound;
   for (const KeyEffect& effect : effects_.record().keys) {
     if (effect.database != database || !exists(KeyRef(database, effect.key))) continue;
     key = effect.key;

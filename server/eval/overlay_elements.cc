@@ -18,6 +18,8 @@ namespace {
 // Hashes and sets are in the order that they have below, which their ranks there say; what is new stands behind that.
 constexpr uint64_t kNew = uint64_t{1} << 63;
 
+Place scan_place(std::string_view id) { return place_by_id(ElementKind::kMember, id); }
+
 }  // namespace
 
 // --- changes
@@ -29,12 +31,7 @@ OverlayElements::Change& OverlayElements::change(std::string_view id) {
   Change& change = added->second;
   change.id = added->first;
   change.arrival = arrivals_++;
-  if (!placed_) return change;
-  locate_below(change);
-  if (change.below) {
-    mark_at(place(change, change.word_below)).hides = true;
-    --difference_;
-  }
+  if (placed_) hide_below(change);
   return change;
 }
 
@@ -48,11 +45,13 @@ void OverlayElements::put(const ElementView& element, const ElementView* /*old*/
   changed.exists = true;
   changed.record = record_;
   if (placed_) show(changed);
+  if (scan_order_) scan_order_->insert(scan_place(changed.id));
 }
 
 void OverlayElements::erase(const ElementView& old) {
   Change& changed = change(old.place.id);
   if (placed_ && changed.exists) unshow(changed);
+  if (scan_order_) scan_order_->erase(scan_place(changed.id));
   changed.exists = false;
   changed.record = record_;
 }
@@ -60,7 +59,9 @@ void OverlayElements::erase(const ElementView& old) {
 void OverlayElements::settle(std::string_view id, uint64_t number) {
   placed_ = false;
   const auto found = changes_.find(id);
-  if (found != changes_.end() && found->second.record <= number) changes_.erase(found);
+  if (found == changes_.end() || found->second.record > number) return;
+  if (scan_order_) scan_order_->erase(scan_place(id));
+  changes_.erase(found);
 }
 
 void OverlayElements::contested_members(std::vector<std::string>& out) {
@@ -77,7 +78,7 @@ Place OverlayElements::place(const Change& change, uint64_t word) const {
   return {word, ordered_by_id(kind_) ? place_by_id(kind_, change.id).id : std::string_view()};
 }
 
-void OverlayElements::locate_below(Change& change) {
+void OverlayElements::hide_below(Change& change) {
   ElementView found;
   change.below = base_ != nullptr && base_->find(change.id, found);
   if (!change.below) return;
@@ -87,9 +88,12 @@ void OverlayElements::locate_below(Change& change) {
   } else {
     change.word_below = ordered_by_id(kind_) ? by_id.word : base_->rank(by_id);
   }
+  OverlayOrder::Mark mark = mark_at(place(change, change.word_below));
+  mark.hides = true;
+  order_.set(mark);
 }
 
-// Precondition: it exists, and locate_below() was there.
+// Precondition: it exists, and hide_below() was there.
 uint64_t OverlayElements::word_of(const Change& change) const {
   if (kind_ == ElementKind::kScore) return lmdb_store::ordered_score(lmdb_store::score_in(change.element));
   if (ordered_by_id(kind_)) return place_by_id(kind_, change.id).word;
@@ -98,123 +102,32 @@ uint64_t OverlayElements::word_of(const Change& change) const {
 
 void OverlayElements::show(Change& change) {
   change.word = word_of(change);
-  mark_at(place(change, change.word)).shows = &change;
-  ++difference_;
+  OverlayOrder::Mark mark = mark_at(place(change, change.word));
+  mark.shows = &change.element;
+  order_.set(mark);
 }
 
 void OverlayElements::unshow(const Change& change) {
-  const auto before = [](const Mark& mark, const Place& at) { return mark.place < at; };
-  const auto mark = std::lower_bound(marks_.begin(), marks_.end(), place(change, change.word), before);
-  CHECK(mark != marks_.end() && mark->shows == &change);
-  mark->shows = nullptr;
-  --difference_;
-  if (!mark->hides) marks_.erase(mark);
+  OverlayOrder::Mark mark = mark_at(place(change, change.word));
+  CHECK(mark.shows == &change.element);
+  mark.shows = nullptr;
+  order_.set(mark);
 }
 
-OverlayElements::Mark& OverlayElements::mark_at(const Place& at) {
-  const auto before = [](const Mark& mark, const Place& place) { return mark.place < place; };
-  const auto found = std::lower_bound(marks_.begin(), marks_.end(), at, before);
-  const bool there = found != marks_.end() && found->place == at;
-  first_run_ = std::min(first_run_, static_cast<size_t>(found - marks_.begin()));
-  last_run_ = std::min(last_run_, static_cast<size_t>(marks_.end() - found) - (there ? 1 : 0));
-  if (there) return *found;
-  Mark mark{.place = at};
-  if (!ordered()) {
-    mark.rank_below = std::min(at.word, base_size_);
-  } else if (base_ != nullptr) {
-    mark.rank_below = base_->rank(at);
-  }
-  return *marks_.insert(found, mark);
+OverlayOrder::Mark OverlayElements::mark_at(const Place& at) {
+  if (const OverlayOrder::Mark* const found = order_.find(at)) return *found;
+  if (!ordered()) return {at, std::min(at.word, base_size_)};
+  return {at, base_ != nullptr ? base_->rank(at) : 0};
 }
 
 void OverlayElements::place_all() {
   if (placed_) return;
-  marks_.clear();
-  first_run_ = last_run_ = 0;
-  difference_ = 0;
-  std::vector<std::pair<Place, Change*>> hidden, shown;
+  order_.clear();
   for (auto& [id, change] : changes_) {
-    locate_below(change);
-    if (change.below) hidden.emplace_back(place(change, change.word_below), &change);
-    if (change.exists) shown.emplace_back(place(change, word_of(change)), &change);
+    hide_below(change);
+    if (change.exists) show(change);
   }
-  // Sorted, few marks are moved when others are put before them.
-  std::sort(hidden.begin(), hidden.end());
-  std::sort(shown.begin(), shown.end());
-  for (const auto& [at, change] : hidden) mark_at(at).hides = true;
-  difference_ -= static_cast<int64_t>(hidden.size());
-  for (const auto& [at, change] : shown) show(*change);
   placed_ = true;
-}
-
-void OverlayElements::extend_runs() {
-  const size_t size = marks_.size();
-  const auto continues = [](const Mark& mark, uint64_t rank) { return mark.only_hides() && mark.rank_below == rank; };
-  while (first_run_ < size && continues(marks_[first_run_], first_run_)) ++first_run_;
-  while (last_run_ < size && continues(marks_[size - 1 - last_run_], base_size_ - 1 - last_run_)) ++last_run_;
-}
-
-// Where the element of that rank, or the end, is next.
-OverlayElements::Spot OverlayElements::spot_of(uint64_t rank) {
-  const auto size = static_cast<uint64_t>(static_cast<int64_t>(base_size_) + difference_);
-  CHECK(rank <= size);
-  extend_runs();
-  if (rank <= size / 2) {
-    Spot spot{first_run_, first_run_};
-    for (; spot.mark < marks_.size(); ++spot.mark) {
-      const Mark& mark = marks_[spot.mark];
-      const uint64_t between = mark.rank_below - spot.below;
-      if (rank < between || (rank == between && mark.shows != nullptr)) break;
-      rank -= between + (mark.shows != nullptr ? 1 : 0);
-      spot.below = mark.rank_below + (mark.hides ? 1 : 0);
-    }
-    spot.below += rank;
-    return spot;
-  }
-  uint64_t left = size - rank;
-  Spot spot{marks_.size() - last_run_, base_size_ - last_run_};
-  for (; spot.mark > 0 && left > 0; --spot.mark) {
-    const Mark& mark = marks_[spot.mark - 1];
-    const uint64_t between = spot.below - mark.rank_below - (mark.hides ? 1 : 0);
-    if (left <= between) break;
-    left -= between + (mark.shows != nullptr ? 1 : 0);
-    spot.below = mark.rank_below;
-  }
-  spot.below -= left;
-  return spot;
-}
-
-bool OverlayElements::walk_on(Spot& spot, Visitor f) {
-  const uint64_t end = spot.mark < marks_.size() ? marks_[spot.mark].rank_below : base_size_;
-  if (spot.below < end) {
-    bool more = true;
-    base_->walk(spot.below, false, [&](const ElementView& element) {
-      more = f(element);
-      return more && ++spot.below < end;
-    });
-    if (!more) return false;
-  }
-  if (spot.mark == marks_.size()) return false;
-  const Mark& mark = marks_[spot.mark++];
-  spot.below += mark.hides ? 1 : 0;
-  return mark.shows == nullptr || f(mark.shows->element);
-}
-
-bool OverlayElements::walk_back(Spot& spot, Visitor f) {
-  const Mark* const mark = spot.mark > 0 ? &marks_[spot.mark - 1] : nullptr;
-  const uint64_t begin = mark == nullptr ? 0 : mark->rank_below + (mark->hides ? 1 : 0);
-  if (spot.below > begin) {
-    bool more = true;
-    base_->walk(spot.below - 1, true, [&](const ElementView& element) {
-      more = f(element);
-      return more && --spot.below > begin;
-    });
-    if (!more) return false;
-  }
-  if (mark == nullptr) return false;
-  --spot.mark;
-  spot.below = mark->rank_below;
-  return mark->shows == nullptr || f(mark->shows->element);
 }
 
 // --- reading
@@ -247,16 +160,22 @@ void OverlayElements::visit(absl::FunctionRef<void(const ElementView&)> f) {
 
 void OverlayElements::walk(uint64_t rank, bool backwards, Visitor f) {
   place_all();
-  const auto size = static_cast<uint64_t>(static_cast<int64_t>(base_size_) + difference_);
-  if (size == 0 || (!backwards && rank >= size)) return;
-  if (backwards) {
-    Spot spot = spot_of(std::min(rank, size - 1) + 1);
-    while (walk_back(spot, f)) {
+  const uint64_t size = base_size_ + static_cast<uint64_t>(order_.difference());
+  if (backwards) rank = std::min(rank, size - 1);
+  bool more = rank < size;
+  const auto step = [&](const ElementView& element) { more = f(element) && (backwards ? rank-- > 0 : ++rank < size); };
+  while (more) {
+    const OverlayOrder::Location at = order_.locate(rank);
+    if (at.shown != nullptr) {
+      step(*at.shown);
+      continue;
     }
-  } else {
-    Spot spot = spot_of(rank);
-    while (walk_on(spot, f)) {
-    }
+    uint64_t left = backwards ? at.rank_below - at.begin + 1 : at.end - at.rank_below;
+    base_->walk(at.rank_below, backwards, [&](const ElementView& element) {
+      step(element);
+      return more && --left > 0;
+    });
+    CHECK(!more || left == 0, "a collection has fewer elements than its size");
   }
 }
 
@@ -271,31 +190,24 @@ uint64_t OverlayElements::rank(const Place& at) {
     target = {found == changes_.end() ? base_->rank(at) : found->second.word, {}};
     below = std::min(target.word, base_size_);
   }
-  const auto before = [](const Mark& mark, const Place& place) { return mark.place < place; };
-  const auto end = std::lower_bound(marks_.begin(), marks_.end(), target, before);
-  int64_t difference = 0;
-  if (end - marks_.begin() <= marks_.end() - end) {
-    for (auto mark = marks_.begin(); mark != end; ++mark) difference += mark->difference();
-  } else {
-    difference = difference_;
-    for (auto mark = end; mark != marks_.end(); ++mark) difference -= mark->difference();
-  }
-  return static_cast<uint64_t>(static_cast<int64_t>(below) + difference);
+  return below + static_cast<uint64_t>(order_.difference_before(target));
 }
 
 void OverlayElements::scan(uint64_t word, Visitor f) {
-  std::vector<ElementView> above;
-  for (const auto& [id, change] : changes_) {
-    if (!change.exists) continue;
-    above.push_back(change.element);
-    above.back().place = place_by_id(ElementKind::kMember, id);
-    if (above.back().place.word < word) above.pop_back();
+  if (!scan_order_) {
+    scan_order_.emplace();
+    for (const auto& [id, change] : changes_) {
+      if (change.exists) scan_order_->insert(scan_place(id));
+    }
   }
-  std::sort(above.begin(), above.end(), [](const ElementView& a, const ElementView& b) { return a.place < b.place; });
-  auto next = above.begin();
+  auto next = scan_order_->lower_bound({word, {}});
   bool more = true;
   const auto show_until = [&](uint64_t end) {
-    while (more && next != above.end() && next->place.word <= end) more = f(*next++);
+    for (; more && next != scan_order_->end() && next->word <= end; ++next) {
+      ElementView element = changes_.find(next->id)->second.element;
+      element.place = *next;
+      more = f(element);
+    }
   };
   if (base_ != nullptr) {
     base_->scan(word, [&](const ElementView& element) {

@@ -1,18 +1,20 @@
 // A collection's elements with changes over them that are not applied yet: a leader's pending records', or those of the
-// record under construction. Reads cost what they cost below, and some steps per change that stands before the place
-// that is asked for, counted from the nearer end. Belongs to the shard's worker.
+// record under construction. Reads cost what they cost below, plus the logarithm of the number of changes. Belongs to
+// the shard's worker.
 #pragma once
 
 #include <absl/container/node_hash_map.h>
 
 #include <cstdint>
-#include <deque>
 #include <functional>
+#include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 
 #include "base/hash.h"
 #include "lmdb-store/collections/collection_join.h"
+#include "server/eval/overlay_order.h"
 
 namespace capstan {
 
@@ -61,47 +63,25 @@ class OverlayElements final : public lmdb_store::Elements {
     uint64_t word_below = 0;
     uint64_t word = 0;
   };
-  // A place at which the order differs from the one below, or an element does.
-  struct Mark {
-    lmdb_store::Place place;
-    uint64_t rank_below = 0;  // elements below that stand before it
-    bool hides = false;       // one below, at that place
-    const Change* shows = nullptr;
-    int difference() const { return (shows != nullptr ? 1 : 0) - (hides ? 1 : 0); }
-    bool only_hides() const { return hides && shows == nullptr; }
-  };
-  // Between two elements: the next mark, and how many elements below were passed.
-  struct Spot {
-    size_t mark = 0;
-    uint64_t below = 0;
-  };
 
   bool ordered() const { return is_ordered(kind_); }
   Change& change(std::string_view id);
   lmdb_store::Place place(const Change& change, uint64_t word) const;
   void place_all();
-  void locate_below(Change& change);
   uint64_t word_of(const Change& change) const;
   void show(Change& change);
   void unshow(const Change& change);
-  Mark& mark_at(const lmdb_store::Place& place);
-  void extend_runs();
-  Spot spot_of(uint64_t rank);
-  bool walk_on(Spot& spot, Visitor f);
-  bool walk_back(Spot& spot, Visitor f);
+  void hide_below(Change& change);
+  OverlayOrder::Mark mark_at(const lmdb_store::Place& place);
 
   const ElementKind kind_;
   lmdb_store::ElementsReader* base_ = nullptr;
   uint64_t base_size_ = 0;
   uint64_t record_ = 0;
   absl::node_hash_map<std::string, Change, HashId, std::equal_to<>> changes_;
-  // In the collection's order; made when somebody asks for an order.
-  std::deque<Mark> marks_;
-  // Marks from either end on that hide one element below after the other, as pops leave them: nothing stands there.
-  size_t first_run_ = 0;
-  size_t last_run_ = 0;
+  OverlayOrder order_;  // built on demand; valid while placed_
   bool placed_ = false;
-  int64_t difference_ = 0;  // of all marks
+  std::optional<std::set<lmdb_store::Place>> scan_order_;  // of the changes that exist; built on demand
   uint64_t arrivals_ = 0;
 };
 

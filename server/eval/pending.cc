@@ -9,6 +9,16 @@ namespace capstan {
 using lmdb_store::CollectionForm;
 using lmdb_store::TableRow;
 
+namespace {
+
+// Such an effect needs nothing of what the key was.
+bool replaces_by_string(const KeyEffect& effect) {
+  return effect.remove && !effect.elements.empty() && effect.elements[0].kind == ElementKind::kString &&
+         effect.elements[0].action == ElementEffect::Action::kPut;
+}
+
+}  // namespace
+
 // The pending state of a damaged key is wrong unless a record replaces the key. Marking it as lost hides that state.
 TableRow* PendingKeys::row(Database database, std::string_view key) try {
   return keyspace_.find(database, key, hash64(key), true).row;
@@ -19,9 +29,31 @@ TableRow* PendingKeys::row(Database database, std::string_view key) try {
 
 uint64_t PendingKey::digest(uint64_t key_hash, int64_t now_ms) const {
   if (!exists()) return 0;
-  if (!collection_) return state_.expired(now_ms) ? 0 : state_.digest(key_hash);
+  if (!collection_) return decoded().expired(now_ms) ? 0 : decoded().digest(key_hash);
   CollectionForm form = collection_->form();
   return keyspace_->info(form, now_ms).expired ? 0 : form.digest;
+}
+
+void PendingKey::load(const TableRow* row, Database database, std::string_view key) {
+  if (lmdb_store::StoredString::can_open(*keyspace_, row)) {
+    string_ = std::make_unique<ChangedString>(*keyspace_, *row);
+  } else {
+    keyspace_->state_of(database, key, state_);
+  }
+}
+
+void PendingKey::join(const KeyEffect& effect, const RecordHead& head) {
+  if (string_) {
+    if (string_->apply(effect, head)) return;
+    state_ = std::exchange(string_, nullptr)->state();
+  }
+  state_.apply(effect, head, Replay::kNo);
+  // A key that is amended all the time stays pending, and every transaction would copy its state.
+  if (!LongString::can_hold(state_)) return;
+  const bool amends = std::any_of(effect.elements.begin(), effect.elements.end(), std::mem_fn(&ElementEffect::amends));
+  const bool chunked = state_.find(ElementKind::kString)->versions[0].value.size() > lmdb_store::kChunkBytes;
+  if ((amends && chunked) || ChangedString::reads_faster_than(state_))
+    string_ = std::make_unique<ChangedString>(std::exchange(state_, {}));
 }
 
 const PendingKey* PendingKeys::find(Database database, std::string_view key) {
@@ -39,7 +71,7 @@ PendingKey PendingKeys::begin(Database database, std::string_view key) {
   const bool there = applied != nullptr && !applied->absent();
   CollectionForm form;
   if (there && !parse_collection_form(applied->payload(), form)) {
-    keyspace_.state_of(database, key, begun.state_);
+    begun.load(applied, database, key);
     return begun;
   }
   begun.collection_ = std::make_unique<ChangedCollection>(keyspace_, hash64(key));
@@ -59,6 +91,7 @@ void PendingKeys::clear(Database database, const Record& record) {
   for (auto& [name, pending] : keys_) {
     if (name.database != database) continue;
     pending.collection_.reset();
+    pending.string_.reset();
     pending.state_ = {};
     pending.last_ = record.dot.number;
   }
@@ -72,6 +105,13 @@ void PendingKeys::add(const Record& record) {
 }
 
 void PendingKeys::add(const Record& record, const KeyEffect& effect) try {
+  if (replaces_by_string(effect)) {
+    PendingKey fresh(keyspace_);
+    fresh.state_.apply(effect, {record.dot, record.hlc, record.context}, Replay::kNo);
+    fresh.last_ = record.dot.number;
+    keys_.insert_or_assign(Name{effect.database, std::string(effect.key)}, std::move(fresh));
+    return;
+  }
   PendingKey& pending = touch(effect.database, effect.key);
   if (pending.collection_) pending.collection_->lay_over(row(effect.database, effect.key));
   join(pending, effect, {record.dot, record.hlc, record.context});
@@ -86,10 +126,11 @@ void PendingKeys::join(PendingKey& pending, const KeyEffect& effect, const Recor
   // The record was evaluated on all that is here, so its context covers it: what was no collection may become one, and
   // what was one need not be read to become something else.
   if (effect.remove) {
+    pending.string_.reset();
     pending.state_ = {};
     if (!effect.elements.empty() && !lmdb_store::collection_put_by(effect)) pending.collection_.reset();
   }
-  if (!pending.collection_ && pending.state_.empty()) {
+  if (!pending.collection_ && pending.decoded().empty()) {
     pending.collection_ = std::make_unique<ChangedCollection>(keyspace_, hash64(effect.key));
   }
   if (pending.collection_) {
@@ -97,7 +138,7 @@ void PendingKeys::join(PendingKey& pending, const KeyEffect& effect, const Recor
     pending.state_ = pending.collection_->state();
     pending.collection_.reset();
   }
-  pending.state_.apply(effect, head, Replay::kNo);
+  pending.join(effect, head);
 }
 
 void PendingKeys::note_joined(const Record& joined) {
@@ -142,6 +183,15 @@ void PendingKeys::rejoin_collections(EachPending each_pending) {
   each_effect([this](const Record& record, const KeyEffect& effect, auto) { add(record, effect); });
 }
 
+void PendingKeys::rejoin(PendingKey& pending, const KeyEffect& effect, const Record& record) try {
+  pending.last_ = record.dot.number;
+  pending.join(effect, {record.dot, record.hlc, record.context});
+} catch (const lmdb_store::DamagedData&) {
+  keyspace_.mark_lost(effect.database, effect.key);
+  pending = PendingKey(keyspace_);
+  rejoin(pending, effect, record);
+}
+
 // By the general join, as the keyspace will do it: their contexts do not cover the writers' records.
 void PendingKeys::rejoin(EachPending each_pending) {
   rejoin_collections(each_pending);
@@ -150,26 +200,22 @@ void PendingKeys::rejoin(EachPending each_pending) {
   for (const Name& name : stale_) {
     PendingKey pending(keyspace_);
     try {
-      keyspace_.state_of(name.database, name.key, pending.state_);
+      pending.load(row(name.database, name.key), name.database, name.key);
     } catch (const lmdb_store::DamagedData&) {
       keyspace_.mark_lost(name.database, name.key);
     }
     anew.emplace(name, std::move(pending));
   }
   stale_.clear();
-  each_pending([&anew](const Record& record) {
+  each_pending([&](const Record& record) {
     for (const Database database : record.clears) {
       for (auto& [name, pending] : anew) {
-        if (name.database != database) continue;
-        pending.state_.apply_clear(record.context);
-        pending.last_ = record.dot.number;
+        if (name.database == database) rejoin(pending, {.database = database, .remove = true, .key = name.key}, record);
       }
     }
     for (const KeyEffect& effect : record.keys) {
       const auto found = anew.find(NameView{effect.database, effect.key});
-      if (found == anew.end()) continue;
-      found->second.state_.apply(effect, {record.dot, record.hlc, record.context}, Replay::kNo);
-      found->second.last_ = record.dot.number;
+      if (found != anew.end()) rejoin(found->second, effect, record);
     }
   });
   for (auto& [name, pending] : anew) keys_.insert_or_assign(name, std::move(pending));
@@ -191,6 +237,8 @@ void PendingKeys::applied(const Record& record) {
       keys_.erase(pending);
     } else if (pending->second.collection_) {
       pending->second.collection_->applied(effect, record.dot.number);
+    } else if (pending->second.string_) {
+      pending->second.string_->applied(keyspace_, row(effect.database, effect.key), record.dot.number);
     }
   }
 }

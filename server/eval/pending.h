@@ -2,8 +2,8 @@
 // applied; meanwhile STRONG commands are evaluated on it (model, "Levels"), and nobody else sees it. When leadership is
 // lost all of it is taken back by forgetting it: the keyspace never had it.
 //
-// Holds strings that were touched, and what was changed of collections, so it is as large as what is under way. Belongs
-// to the shard's worker.
+// Holds short strings that were touched, and what was changed of other keys, so it is as large as what is under way.
+// Belongs to the shard's worker.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -23,6 +23,7 @@
 #include "quorum/key_state.h"
 #include "quorum/record.h"
 #include "server/eval/changed_collection.h"
+#include "server/eval/changed_string.h"
 
 namespace capstan {
 
@@ -33,19 +34,27 @@ class PendingKey {
 
   // nullptr: it is no collection of one kind, but state().
   ChangedCollection* collection() const { return collection_.get(); }
-  bool exists() const { return collection_ ? collection_->exists() : state_.exists(); }
-  // Decodes a collection.
-  KeyState state() const { return collection_ ? collection_->state() : state_; }
-  // What state() gives, not copied. Precondition: it is no collection().
-  const KeyState& decoded() const { return state_; }
+  // nullptr: it is no long string.
+  ChangedString* long_string() const { return string_.get(); }
+  bool exists() const { return collection_ ? collection_->exists() : decoded().exists(); }
+  // Decodes a collection or a long string.
+  KeyState state() const { return collection_ ? collection_->state() : string_ ? string_->state() : state_; }
+  // What state() gives, not copied; of a long string only the outline. Precondition: it is no collection().
+  const KeyState& decoded() const { return string_ ? string_->outline() : state_; }
   // 0 for a key that does not exist, or has expired by then.
   uint64_t digest(uint64_t key_hash, int64_t now_ms) const;
 
  private:
   friend class PendingKeys;
 
+  // Starts from the applied key, in any form but collection().
+  void load(const lmdb_store::TableRow* row, Database database, std::string_view key);
+  // Precondition: it is no collection().
+  void join(const KeyEffect& effect, const RecordHead& head);
+
   lmdb_store::Keyspace* keyspace_;
   std::unique_ptr<ChangedCollection> collection_;
+  std::unique_ptr<ChangedString> string_;
   KeyState state_;
   uint64_t last_ = 0;  // the number of the last record that touched it
 };
@@ -118,6 +127,7 @@ class PendingKeys {
   PendingKey begin(Database database, std::string_view key);
   void add(const Record& record, const KeyEffect& effect);
   void rejoin_collections(EachPending each_pending);
+  void rejoin(PendingKey& pending, const KeyEffect& effect, const Record& record);
   void join(PendingKey& pending, const KeyEffect& effect, const RecordHead& head);
   void clear(Database database, const Record& record);
   void clear_applied(Database database, uint64_t number);

@@ -12,7 +12,7 @@ Lookup VersionEditor::read(const KeyRef& key, std::optional<std::string_view> id
   if (!sight.exists) return Lookup::kMissing;
   visible = sight.kind;
   if (sight.whole) {
-    out = *sight.state;
+    out = sight.long_string != nullptr ? sight.long_string->state() : *sight.state;
   } else if (!sight.collection) {
     if (!evaluation_.read(*sight.row, out)) return Lookup::kNotResident;
   } else if (!id || !holds_numbers(visible)) {
@@ -50,7 +50,6 @@ Lookup VersionEditor::set_bit(const KeyRef& key, uint64_t offset, bool on, char 
     const Evaluation::Sight& sight = evaluation_.see(key);
     const bool splices = sight.exists ? evaluation_.anchor(sight, true).number != 0 : evaluation_.log().agreed();
     if (!splices) return patch_bit(key, offset, on, kept);
-    if (extend_splice_to(key, offset / 8) == Lookup::kNotResident) return Lookup::kNotResident;
   }
   return evaluation_.splice(key, offset / 8, kept);
 }
@@ -59,14 +58,8 @@ Lookup VersionEditor::patch_bit(const KeyRef& key, uint64_t offset, bool on, std
   const Evaluation::Sight& sight = evaluation_.see(key);
   ElementEffect effect;
   if (sight.exists) {
-    KeyState decoded;
-    if (!sight.whole && !evaluation_.read(*sight.row, decoded)) return Lookup::kNotResident;
-    const Versions& versions = (sight.whole ? *sight.state : decoded).find(ElementKind::kString)->versions;
-    ConflictResolver& conflicts = evaluation_.conflicts();
-    const Dot anchor = versions.size() == 1 ? versions[0].dot : conflicts.chosen(key, effect.kind, versions).dot;
-    effect = set_bit_effect(versions, anchor, offset, on, evaluation_.scratch());
-    const bool amends = conflicts.anchor(key, versions, evaluation_.log(), {}, effect) &&
-                        evaluation_.effects_.may_amend(key.database, key.name, effect);
+    const bool amends =
+        amend_bit(key, offset, on, effect) && evaluation_.effects_.may_amend(key.database, key.name, effect);
     if (!amends) return evaluation_.splice(key, offset / 8, byte);
   } else {
     evaluation_.begin_life(key, sight);
@@ -78,18 +71,25 @@ Lookup VersionEditor::patch_bit(const KeyRef& key, uint64_t offset, bool on, std
   return Lookup::kFound;
 }
 
-// A record holds one splice per string. Rewriting the bytes in between lets a transaction change two distant bytes.
-Lookup VersionEditor::extend_splice_to(const KeyRef& key, uint64_t offset) {
-  const ElementEffect* const earlier = evaluation_.effects_.find(key.database, key.name, ElementKind::kString, {});
-  if (earlier == nullptr || earlier->action != ElementEffect::Action::kSplice) return Lookup::kFound;
-  const uint64_t begin = std::min(offset + 1, earlier->offset + earlier->value.size());
-  const uint64_t end = std::max(offset, earlier->offset);
-  if (begin >= end) return Lookup::kFound;
-  const StringRead between = evaluation_.string_range(key, begin, end - begin);
-  if (between.lookup != Lookup::kFound) return between.lookup;
-  std::string& bytes = evaluation_.scratch().assign(between.value);
-  bytes.resize(end - begin);
-  return evaluation_.splice(key, begin, bytes);
+// Makes the effect a bit patch of the existing string. False: later reads would not show it.
+bool VersionEditor::amend_bit(const KeyRef& key, uint64_t offset, bool on, ElementEffect& effect) {
+  const Evaluation::Sight& sight = evaluation_.see(key);
+  effect.action = ElementEffect::Action::kBits;
+  if (!sight.whole) {
+    const std::string_view old = evaluation_.string_range(key, offset / 8, 1).value;
+    effect.value = evaluation_.keep(bit_patch_over_byte(old.empty() ? '\0' : old[0], {}, offset, on));
+    effect.anchor = evaluation_.anchor(sight, false);
+    return true;
+  }
+  const Versions& versions = evaluation_.text(sight)->versions;
+  ConflictResolver& conflicts = evaluation_.conflicts();
+  if (sight.long_string != nullptr) {
+    effect.value = evaluation_.keep(sight.long_string->patch_for(offset, on));
+  } else {
+    const Dot anchor = versions.size() == 1 ? versions[0].dot : conflicts.chosen(key, effect.kind, versions).dot;
+    effect = set_bit_effect(versions, anchor, offset, on, evaluation_.scratch());
+  }
+  return conflicts.anchor(key, versions, evaluation_.log(), {}, effect);
 }
 
 // Weak PFADDs replace versions from writers' logs, so a splice of one of those could be lost.

@@ -26,7 +26,8 @@ class VersionEditor {
   // Removes an element of a type that has lost a conflict.
   void remove(const KeyRef& key, ElementKind kind, std::string_view id);
 
-  // SETBIT. `byte` is the new content of the byte that holds the bit. Preconditions and result as Evaluation::splice.
+  // SETBIT. `byte` is the new content of the byte that holds the bit, which the command has read.
+  // Preconditions and result as Evaluation::splice.
   Lookup set_bit(const KeyRef& key, uint64_t offset, bool on, char byte);
   // Whether PFADD may splice registers of the dense HyperLogLog at `key`.
   bool may_splice_registers(const KeyRef& key);
@@ -38,7 +39,7 @@ class VersionEditor {
 
  private:
   Lookup patch_bit(const KeyRef& key, uint64_t offset, bool on, std::string_view byte);
-  Lookup extend_splice_to(const KeyRef& key, uint64_t offset);
+  bool amend_bit(const KeyRef& key, uint64_t offset, bool on, ElementEffect& effect);
   void apply_fix(const KeyRef& key, const ElementEffect& fix);
 
   Evaluation& evaluation_;

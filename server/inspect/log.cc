@@ -6,6 +6,7 @@
 
 #include "lmdb-store/keyspace/stored_key.h"
 #include "quorum/element_value.h"
+#include "quorum/splice_list.h"
 #include "server/inspect/log_entry.h"
 #include "server/replication/raft_journal.h"
 #include "server/replication/replication_log.h"
@@ -38,13 +39,18 @@ std::string value_text(const ElementEffect& effect) {
 }
 
 std::string effect_text(const ElementEffect& effect) {
-  constexpr std::string_view kActions[] = {"set", "remove", "increment", "overwrite", "change bits of"};
+  constexpr std::string_view kActions[] = {"set", "remove", "increment", "overwrite", "change bits of", "overwrite"};
   constexpr std::string_view kKinds[kElementKinds] = {"string",    "field",        "member", "score",
                                                       "list item", "stream entry", "expiry"};
   std::string text =
       fmt::format("{} {}", kActions[static_cast<size_t>(effect.action)], kKinds[static_cast<size_t>(effect.kind)]);
   if (has_id(effect.kind)) text += ' ' + quote_bytes(effect.id);
-  if (effect.action == ElementEffect::Action::kSplice) text += fmt::format(" at {}", effect.offset);
+  if (effect.splices()) {
+    for_each_splice(effect, [&](uint64_t offset, std::string_view bytes) {
+      text += fmt::format(" at {} {}", offset, quote_bytes(bytes));
+    });
+    return text;
+  }
   const bool has_value = effect.action != ElementEffect::Action::kRemove && effect.kind != ElementKind::kMember;
   return has_value ? text + ' ' + value_text(effect) : text;
 }

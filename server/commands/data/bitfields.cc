@@ -163,7 +163,7 @@ Outcome run_operations(Call& call, const Operations& operations) {
   Extent touched;
   for (const Operation& operation : operations) touched.add(operation);
   // Those at both ends of a long string must not take all of it with them.
-  constexpr uint64_t kTogether = 64 * 1024;
+  constexpr uint64_t kTogether = 1024;
   const size_t count = touched.empty() || touched.end - touched.first <= kTogether ? operations.size() : 1;
   Results results;
   bool changed = false;

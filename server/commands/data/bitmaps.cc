@@ -129,12 +129,20 @@ Outcome bitpos(Call& call) {
   const std::optional<BitRange> range = bit_range(call, 3, size, RangeOf::kBitpos);
   if (!range) return Outcome::kDone;
   if (range->empty) return reply_position(call, kNone);
-  const StringRead read = call.eval().string_range(key, range->first_byte(), range->bytes());
-  if (read.lookup != Lookup::kFound) return refuse(call, read.lookup);
-  const std::optional<uint64_t> found =
-      find_bit(read.value, *bit == 1, range->first_in_bytes(), range->last_in_bytes());
-  call.eval().drop(read);
-  if (found) return reply_position(call, static_cast<int64_t>(range->first_byte() * 8 + *found));
+  // Pieces of growing size, so that the cost follows the distance to the bit.
+  for (uint64_t first = range->first, bits = 4096; first <= range->last; first += bits, bits *= 4) {
+    const BitRange piece{first, std::min(range->last, first + bits - 1)};
+    const StringRead read = call.eval().string_range(key, piece.first_byte(), piece.bytes());
+    if (read.lookup == Lookup::kNotResident) {
+      // The command starts over, so the earlier pieces must be in memory together with the rest.
+      call.eval().string_range(key, piece.last / 8, range->last / 8 - piece.last / 8 + 1);
+    }
+    if (read.lookup != Lookup::kFound) return refuse(call, read.lookup);
+    const std::optional<uint64_t> found =
+        find_bit(read.value, *bit == 1, piece.first_in_bytes(), piece.last_in_bytes());
+    call.eval().drop(read);
+    if (found) return reply_position(call, static_cast<int64_t>(piece.first_byte() * 8 + *found));
+  }
   // Where no end is given, zeros follow the string.
   const bool has_end = call.args.size() > 4;
   return reply_position(call, *bit == 1 || has_end ? kNone : static_cast<int64_t>(size * 8));

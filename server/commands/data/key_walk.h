@@ -33,7 +33,8 @@ class KeyWalk final : public CommandState {
 
   uint64_t cursor_;
   uint64_t remaining_;
-  uint64_t stride_;  // positions to look at next
+  uint64_t stride_;          // positions to look at next
+  bool read_ahead_ = false;  // the read pool has been asked for them
   // Names from earlier turns, as they are in the reply, and how many.
   resp::OutputBuffer names_;
   size_t kept_ = 0;

@@ -36,9 +36,20 @@ Outcome scan(Call& call) {
   return walk_keys(call, *cursor, options.count, options.filter, write_cursor);
 }
 
+struct RandomKeyDraw final : CommandState {
+  explicit RandomKeyDraw(uint64_t drawn) : cursor(drawn) {}
+  uint64_t cursor;
+};
+
 Outcome randomkey(Call& call) {
+  const auto* const drawn = call.state != nullptr ? static_cast<RandomKeyDraw*>(call.state->get()) : nullptr;
+  const uint64_t cursor = drawn != nullptr ? drawn->cursor : call.eval().random_cursor(call.database);
+  if (call.state != nullptr && drawn == nullptr && call.eval().read_ahead_keys(call.database, cursor, 1)) {
+    *call.state = std::make_unique<RandomKeyDraw>(cursor);
+    return Outcome::kFetch;
+  }
   std::string_view key;
-  const Lookup lookup = call.eval().random_key(call.database, key);
+  const Lookup lookup = call.eval().random_key(call.database, cursor, key);
   if (lookup == Lookup::kFound) {
     call.reply().bulk(key);
   } else if (lookup == Lookup::kMissing) {

@@ -17,6 +17,7 @@ struct LongRead final : CommandState {
   uint64_t digest = 0;       // of the key that it is about
   uint64_t done = 0;         // elements
   unsigned beginnings = 0;
+  bool read_ahead = false;        // the read pool has been asked for the next piece
   ConflictResolver::Fixes fixes;  // for the elements so far; only the last piece makes a record
 };
 
@@ -36,6 +37,14 @@ void move_reply(resp::OutputBuffer& reply, resp::OutputBuffer& out) {
   } else {
     out.append(reply.view());
   }
+}
+
+// True: the next piece has to wait for the read pool.
+bool reads_piece_ahead(Call& call, const KeyRef& key, const ElementRun& run, LongRead& read) {
+  if (std::exchange(read.read_ahead, false) || read.done >= run.count) return false;
+  const uint64_t count = std::min(run.count - read.done, kElementsPerTurn);
+  const uint64_t first = run.backwards ? run.rank + 1 - read.done - count : run.rank + read.done;
+  return read.read_ahead = call.eval().read_ahead_elements(key, first, count);
 }
 
 // nullptr: somebody waits to write to the key.
@@ -63,6 +72,7 @@ Outcome reply_elements(Call& call, const KeyRef& key, const ElementRun& run, abs
   LongRead* const read = begun(call, key);
   // The order of elements may change when a pending record is applied.
   if (read == nullptr || !call.eval().settled(key)) return Outcome::kAgain;
+  if (reads_piece_ahead(call, key, run, *read)) return Outcome::kFetch;
   resp::OutputBuffer& out = call.reply().out();
   const size_t before = out.size();
   const uint64_t digest = call.eval().digest(key);
