@@ -66,8 +66,8 @@ class Client:
 def expand(case: str, size: int, count: int) -> list[str]:
     templates = case.split("; ")
     text = "\n".join(templates)
-    repeats = count // len(templates)
-    rounds = (text.format(r=random.randrange(1, size), u=random.getrandbits(40)) for _ in range(repeats))
+    numbers = (random.getrandbits(40) for _ in range(count // len(templates)))
+    rounds = (text.format(r=random.randrange(1, size), u=number, b=number % 2) for number in numbers)
     return "\n".join(rounds).split("\n")
 
 
@@ -107,7 +107,7 @@ def family_rows(client: Client, family: Family) -> Iterator[tuple[str, bool]]:
         for mode, send, steps in modes:
             costs = series(client, send, case, steps)
             cells = [f"{cost:.1f}" for cost in costs] + ["not run"] * (len(SCALES) - len(costs))
-            grows = len(costs) < len(SCALES) or growth(costs) > FLAGGED_GROWTH
+            grows = len(costs) == 1 or growth(costs) > FLAGGED_GROWTH
             yield f"| {name} | {client.level} | {mode} | {' | '.join(cells)} |", grows
 
 

@@ -1,7 +1,7 @@
 """The commands that scaling.py measures. In Redis, none of them costs more than the logarithm of the key's size.
 
-A case is a few commands that repeat. {r} is a random number below the key's size, and {u} is a new number. Reads follow
-a write, so that they meet uncommitted changes.
+A case is a few commands that repeat. {r} is a random number below the key's size, {u} a new number and {b} a bit.
+Reads follow a write, so that they meet uncommitted changes.
 """
 from collections.abc import Callable
 from typing import NamedTuple
@@ -37,8 +37,8 @@ FAMILIES = {
         "APPEND k x",
     ), batch_database=0),
     "bitmaps": Family(fill_string, (
-        "SETBIT k {r}000 1; GETBIT k {r}",
-        "SETBIT k {r}001 1; BITCOUNT k {r}0 {r}9; BITPOS k 0; EXPIRE k 1000{r}; STRLEN k",
+        "SETBIT k {r}000 {b}; GETBIT k {r}",
+        "SETBIT k {r}001 {b}; BITCOUNT k {r}0 {r}9; BITPOS k 0; EXPIRE k 1000{r}; STRLEN k",
         "BITFIELD k INCRBY u8 #{r}000 1 INCRBY u8 0 1",
     ), batch_database=0),
     "hyperloglogs": Family(filled_by("PFADD k", "{0}"), ("PFADD k {u}",)),
