@@ -10,6 +10,7 @@ import os
 import pathlib
 import random
 import socket
+import time
 from collections.abc import Callable, Iterable, Iterator
 
 import servers
@@ -51,16 +52,17 @@ class Client:
     def multi(self, commands: Iterable[str]) -> None:
         self.pipeline(["MULTI", *commands, "EXEC"])
 
-    def wait_for_replicas(self) -> None:
+    def total_cpu_s(self) -> float:
+        """Waits until all replicas have applied the commands so far."""
         if self.level != SINGLE:
             self.pipeline(["CONSISTENCY EVENTUAL W ALL TIMEOUT 60000 SET barrier 1"])
+        time.sleep(0.001)  # the clock of a thread that is still running lags behind
+        return float(sum(servers.own_cpu_s(member.pid) for member in self.group.members))
 
     def cpu_s(self, send: Callable[[list[str]], None], commands: list[str]) -> float:
-        self.wait_for_replicas()
-        before = sum(servers.own_cpu_s(member.pid) for member in self.group.members)
+        before = self.total_cpu_s()
         send(commands)
-        self.wait_for_replicas()
-        return float(sum(servers.own_cpu_s(member.pid) for member in self.group.members) - before)
+        return max(self.total_cpu_s() - before, 1e-6)
 
 
 def expand(case: str, size: int, count: int) -> list[str]:
