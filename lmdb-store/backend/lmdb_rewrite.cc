@@ -6,6 +6,7 @@
 #include <thread>
 #include <utility>
 
+#include "lmdb-store/backend/chunk_checksum.h"
 #include "lmdb-store/io/file.h"
 
 namespace capstan::lmdb_store {
@@ -44,7 +45,8 @@ void LmdbRewrite::remove_leftovers(const std::string& source_directory) {
 }
 
 bool LmdbRewrite::set(Table table, std::string_view key, std::optional<std::string_view> value) {
-  if (!result_ || (table == Table::kMeta && key == kFormatKey)) return result_.ok();
+  const bool written_by_target = table == Table::kMeta && (key == kFormatKey || key.starts_with(kChunkChecksumPrefix));
+  if (!result_ || written_by_target) return result_.ok();
   changes_.push_back({table, std::string(key), std::optional<std::string>(value)});
   change_bytes_ += sizeof(Change) + key.size() + (value ? value->size() : 0);
   return change_bytes_ < 2 * kRewriteSliceBytes || commit().ok();

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "lmdb-store/backend/chunk_checksum.h"
 #include "lmdb-store/backend/lmdb_pages.h"
 #include "lmdb-store/io/fault_guard.h"
 #include "lmdb-store/io/file.h"
@@ -42,13 +43,28 @@ std::optional<std::string_view> LmdbView::get(Table table, std::string_view key)
   if (key.empty()) return {};
   LmdbCursor at(transaction_, table);
   if (!at.find(key)) return {};
-  return at.value();
+  const std::string_view value = at.value();
+  if (is_outdated(table, key, value)) environment_.fail_damaged(environment_.data_path() + " has an outdated chunk");
+  return value;
+}
+
+bool LmdbView::is_outdated(Table table, std::string_view key, std::string_view value) try {
+  if (!is_chunk(table, key)) return false;
+  const std::optional<std::string_view> expected = get(Table::kMeta, chunk_checksum_key(key));
+  return expected && *expected != chunk_checksum(value);
+} catch (const DamagedData&) {
+  return false;  // the chunk has its own checksum, and the salvage replaces the second one
 }
 
 bool LmdbView::walk(Table table, std::string_view from, const TableVisitor& visitor) {
   std::string_view record;
   const bool found = run_guarded([&] { record = transaction_.table_record(table); });
-  return TableWalk(environment_.file(), table, from, visitor).run(found ? record : "");
+  const auto entry = [&](std::string_view key, std::string_view value) {
+    if (!is_outdated(table, key, value)) return visitor.entry(key, value);
+    visitor.damage(key);
+    return true;
+  };
+  return TableWalk(environment_.file(), table, from, {entry, visitor.damage}).run(found ? record : "");
 }
 
 bool LmdbView::free_list_is_valid() {
@@ -147,13 +163,27 @@ int LmdbBatch::change(absl::FunctionRef<int()> call) {
 
 void LmdbBatch::note_changed(Table table, std::string_view key) {
   ++transaction_.changes;
+  if (is_chunk(table, key) && environment_.has_checksums()) changed_chunks_.emplace_back(key);
   if (environment_.changed_keys_) environment_.changed_keys_->emplace_back(table, key);
 }
 
 uint64_t LmdbBatch::touched_pages() const { return touched_bytes_ / kPageBytes; }
 
+Result<> LmdbBatch::write_chunk_checksums() try {
+  for (const std::string& key : changed_chunks_) {
+    const std::optional<std::string_view> chunk = get(Table::kElements, key);
+    const std::string name = chunk_checksum_key(key);
+    if (Result<> done = chunk ? put(Table::kMeta, name, chunk_checksum(*chunk)) : erase(Table::kMeta, name); !done)
+      return done;
+  }
+  return {};
+} catch (const DamagedData& damage) {
+  return damage.error();
+}
+
 Result<> LmdbBatch::commit() {
   CHECK(usable());
+  if (Result<> done = write_chunk_checksums(); !done) return done;
   prepare_end();
   const int code = change([this] { return mdb_txn_commit(std::exchange(transaction_.txn, nullptr)); });
   Result<> result;

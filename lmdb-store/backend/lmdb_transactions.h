@@ -9,6 +9,7 @@
 #include <string>
 #include <string_view>
 #include <thread>
+#include <vector>
 
 #include "lmdb-store/backend/lmdb_cursor.h"
 
@@ -27,6 +28,8 @@ class LmdbView final : public WalkableView {
   bool free_list_is_valid();
 
  private:
+  bool is_outdated(Table table, std::string_view key, std::string_view value);
+
   LmdbEnvironment& environment_;
   LmdbTransaction transaction_;
 };
@@ -55,6 +58,7 @@ class LmdbBatch final : public WriteBatch {
   };
 
   bool usable() const { return transaction_.txn != nullptr && !failed_; }
+  Result<> write_chunk_checksums();
   void prepare_end();
   // Runs an LMDB call that changes pages, and returns its code.
   int change(absl::FunctionRef<int()> call);
@@ -69,6 +73,7 @@ class LmdbBatch final : public WriteBatch {
   LmdbEnvironment& environment_;
   LmdbTransaction transaction_;
   std::array<Position, kTables> positions_;
+  std::vector<std::string> changed_chunks_;
   uint64_t touched_bytes_ = 0;
   bool failed_ = false;
   const std::thread::id thread_ = std::this_thread::get_id();
