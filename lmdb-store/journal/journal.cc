@@ -23,13 +23,7 @@ uint64_t random_identity() {
 
 Result<std::unique_ptr<Journal>> Journal::open(FileSystem& files, const std::string& data_directory, uint32_t worker,
                                                const JournalOptions& options, const JournalRecovery& recovery) {
-  const std::string parent = journal_directory(data_directory);
   const std::string directory = journal_directory(data_directory, worker);
-  Result<> made = files.make_directory(parent);
-  if (made) made = files.make_directory(directory);
-  if (made) made = files.sync_directory(parent);
-  if (made) made = files.sync_directory(data_directory);
-  if (!made) return made.error();
   SegmentHeader header;
   header.identity = random_identity();
   CHECK(recovery.base < UINT32_MAX);

@@ -229,8 +229,13 @@ Result<> Recoverer::cut(JournalFiles& journal, const JournalEnd& end) {
   auto file = files_.open(segment_path(journal.directory, last.number), FileSystem::Open::kExisting);
   if (!file) return file.error();
   const std::string zeros(std::min<uint64_t>(kMaxFrameBytes, last.header->segment_bytes), '\0');
+  std::string found = zeros;
   for (uint64_t at = end.offset; at < last.header->segment_bytes; at += zeros.size()) {
-    const uint64_t size = std::min<uint64_t>(zeros.size(), last.header->segment_bytes - at);
+    // Holes and the missing end of a short file read as zeros, and writing them would need space.
+    const Result<size_t> read = (*file)->pread(found.data(), found.size(), at);
+    if (!read) return read.error();
+    const size_t size = std::string_view(found.data(), *read).find_last_not_of('\0') + 1;
+    if (size == 0) continue;
     if (Result<> done = (*file)->pwrite(std::string_view(zeros).substr(0, size), at); !done) return done;
   }
   if (Result<> done = (*file)->datasync(); !done) return done;
@@ -247,6 +252,7 @@ Result<> Recoverer::seal(const JournalFiles& journal, const JournalEnd& end) {
   const Position position = position_of(journal.segments[end.segment].number, end.offset);
   seal_frame(frame.data(), journal.identity, position, 0, false, position);
   Result<> done = (*file)->pwrite(frame, end.offset);
+  if (!done && done.error().code == ErrorCode::kFull) return {};  // the next start seals it
   if (done) done = (*file)->datasync();
   return done;
 }

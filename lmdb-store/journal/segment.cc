@@ -80,8 +80,21 @@ SegmentPool::~SegmentPool() {
   if (thread_.joinable()) thread_.join();
 }
 
+// <data directory>/journal/<worker>
+Result<> SegmentPool::make_directory() {
+  if (has_directory_) return {};
+  const std::string parent = directory_.substr(0, directory_.rfind('/'));
+  Result<> made = files_.make_directory(parent);
+  if (made) made = files_.make_directory(directory_);
+  if (made) made = files_.sync_directory(parent);
+  if (made) made = files_.sync_directory(parent.substr(0, parent.rfind('/')));
+  has_directory_ = made.ok();
+  return made;
+}
+
 Result<> SegmentPool::start() {
-  auto names = files_.list(directory_);
+  if (Result<> made = make_directory(); !made && made.error().code != ErrorCode::kFull) return made;
+  const auto names = has_directory_ ? files_.list(directory_) : std::vector<std::string>();
   if (!names) return names.error();
   for (const std::string& name : *names) {
     if (spare_number(name)) spares_.push_back(directory_ + '/' + name);
@@ -190,6 +203,7 @@ void SegmentPool::prepared(Lock& lock, Result<Segment> segment) {
 // Under its final name a segment is complete and synced: whatever recovery finds under such a name and cannot read is
 // damage, never a preparation that a crash has cut short.
 Result<Segment> SegmentPool::make_segment(uint32_t number, const std::optional<std::string>& spare) {
+  if (Result<> made = make_directory(); !made) return made.error();
   const std::string unfinished = directory_ + '/' + kUnfinishedName;
   std::unique_ptr<File> file;
   if (spare) {

@@ -78,7 +78,7 @@ class SegmentPool {
               const std::atomic<Position>& synced, JournalFailure& failure);
   ~SegmentPool();
 
-  // Finds spare segments in the directory and begins to prepare.
+  // Creates the directory (on a full disk: later), finds spare segments in it and begins to prepare.
   Result<> start();
   // The next segment, waiting for it when none is ready; kFull when the disk is, or the journal's failure.
   Result<Segment> take();
@@ -107,6 +107,7 @@ class SegmentPool {
   void discard(Lock& lock);
   void delete_spares();
   void prepared(Lock& lock, Result<Segment> segment);
+  Result<> make_directory();
   Result<Segment> make_segment(uint32_t number, const std::optional<std::string>& spare);
   Result<std::unique_ptr<File>> create_zero_filled(const std::string& path);
   Result<> put_away(uint32_t number, bool keep);
@@ -118,6 +119,7 @@ class SegmentPool {
   const JournalOptions& options_;
   const std::atomic<Position>& synced_;
   JournalFailure& failure_;
+  bool has_directory_ = false;
 
   std::mutex mutex_;
   std::condition_variable work_;   // for the thread
