@@ -78,7 +78,7 @@ Result<> Keyspace::finish_salvage(Salvage& salvage) try {
   ++flushes_;  // the read pool's jobs have seen the old file
   next_bucket_ = 0;
   expiry_position_.clear();
-  for (const SortKeyRange& range : salvage.lost().ranges()) stored_.lost.add(range);
+  stored_.lost.merge(salvage.lost());
   adopt_losses(salvage);
   count_slots();
   return {};
@@ -97,18 +97,29 @@ void Keyspace::adopt_losses(const Salvage& salvage) {
   keys_.for_each([&](TableRow* row) {
     if (lost.contains(row->sort_key) && (!row->absent() || row->has(TableRow::kDirty))) known.push_back(row);
   });
+  // Rows may stem from an outdated page, unless they add up to their slot's digest.
+  std::map<MerkleBucket, uint64_t> sums;
+  for (const TableRow* const row : known) sums[sort_key_bucket(row->sort_key)] += digest(*row, hash64(row->key()));
+  std::erase_if(known, [&](const TableRow* row) {
+    const MerkleBucket bucket = sort_key_bucket(row->sort_key);
+    return salvage.is_outdated(bucket) &&
+           sums[bucket] != slots_.at(bucket_database(bucket), bucket_slot(bucket)).digest;
+  });
   for (TableRow* const row : known) {
     const std::string key(row->key());
     Target target{sort_key_database(row->sort_key), key, hash64(key), row};
     const RowStanding now = standing(row, target.hash);
+    if (row->has(TableRow::kDirty)) lost.forget_digests({row->sort_key, row->sort_key});  // the file's is outdated
     if (salvage.is_broken(now.generation)) {
       store_state(target, {}, applied_);
     } else {
+      const std::optional<uint64_t> sum = lost.digest(sort_key_bucket(row->sort_key));
       lost.remove({row->sort_key, row->sort_key});
+      if (sum) lost.set_digest(sort_key_bucket(row->sort_key), *sum - now.digest);
       store_payload(target, std::string(row->payload()), now, now);
     }
   }
-  for (const SortKeyRange& range : lost.ranges()) lost_.add(range);
+  lost_.merge(lost);
 }
 
 }  // namespace capstan::lmdb_store

@@ -108,7 +108,10 @@ void Salvage::find_unnamed_losses() {
     const bool known = unknown.empty() || !unknown.contains(whole.first);
     if (known && difference[bucket] == 0) continue;
     for (const SortKeyRange& gap : key_gaps_.ranges(whole)) lost_.add(gap);
-    if (known && lost_.ranges(whole).empty()) lost_.add(whole);
+    if (known) lost_.set_digest(bucket, difference[bucket]);
+    if (!known || !lost_.ranges(whole).empty()) continue;
+    lost_.add(whole);
+    outdated_.insert(bucket);
   }
 }
 
@@ -118,7 +121,7 @@ Result<> Salvage::write_metadata() {
   }
   for (const uint64_t generation : broken_) rewrite_->set(Table::kMeta, dead_generation_key(generation), "");
   if (Result<> done = rewrite_->commit(); !done) return done;
-  for (const SortKeyRange& range : lost_.ranges()) state_.lost.add(range);
+  state_.lost.merge(lost_);
   const auto batch = rewrite_->target().write();
   if (!batch) return batch.error();
   Result<> done = row_keys_.write_secret(**batch);

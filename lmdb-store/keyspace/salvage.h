@@ -28,6 +28,8 @@ class Salvage {
   const LostKeys& lost() const { return lost_; }
   // Whether chunks or pages of this generation are missing.
   bool is_broken(uint64_t generation) const { return broken_.contains(generation); }
+  // Whether the bucket's rows have valid checksums but contradict its digest.
+  bool is_outdated(MerkleBucket bucket) const { return outdated_.contains(bucket); }
 
  private:
   // Adds the unreadable stretches to `gaps`, as ranges of the keys' first eight bytes.
@@ -48,6 +50,7 @@ class Salvage {
   LostKeys key_gaps_;
   LostKeys lost_;
   absl::flat_hash_set<uint64_t> broken_;
+  absl::flat_hash_set<uint64_t> outdated_;
 };
 
 }  // namespace capstan::lmdb_store

@@ -1,5 +1,8 @@
 // The keys whose content a replica has lost to damage, as ranges of sort keys (row_key.h). A key whose name is known is
 // a range of one. Where the name is lost too, the range covers every place at which the key may have been.
+//
+// A bucket may also have the sum of its lost keys' digests. By it, a lagging replica can tell that its own copies of
+// these keys are still current.
 #pragma once
 
 #include <cstdint>
@@ -42,8 +45,17 @@ class LostKeys {
   // Ascending. Precondition: all ranges are of valid sort keys.
   std::vector<MerkleBucket> buckets() const;
 
+  // Both forget the digests of the buckets whose losses they touch.
   void add(SortKeyRange range);
   void remove(SortKeyRange range);
+  // Adds the losses of other keys in these buckets, with their digests.
+  void merge(const LostKeys& more, const std::vector<MerkleBucket>& in_buckets);
+  void merge(const LostKeys& more) { merge(more, more.buckets()); }
+
+  std::optional<uint64_t> digest(MerkleBucket bucket) const;
+  // Does nothing for a bucket without losses.
+  void set_digest(MerkleBucket bucket, uint64_t sum);
+  void forget_digests(SortKeyRange range);
 
   std::string encode() const;
   // Returns nullopt unless every range consists of valid sort keys of one database.
@@ -51,7 +63,8 @@ class LostKeys {
   bool operator==(const LostKeys&) const = default;
 
  private:
-  std::map<uint64_t, uint64_t> ranges_;  // last -> first; disjoint
+  std::map<uint64_t, uint64_t> ranges_;   // last -> first; disjoint
+  std::map<uint64_t, uint64_t> digests_;  // by the last sort key of the bucket
 };
 
 }  // namespace capstan::lmdb_store

@@ -1,12 +1,22 @@
 #include "server/replication/rebuild_buckets.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "base/hash.h"
 
 namespace capstan {
 
 using lmdb_store::Keyspace;
+using lmdb_store::LostKeys;
+using namespace rebuild_wire;
+
+namespace {
+
+constexpr uint64_t kBatchKeys = 2048;
+constexpr uint64_t kScanKeys = 256;
+
+}  // namespace
 
 std::vector<MerkleLeaf> transfer_leaves(const Keyspace& keyspace, TransferSide side) {
   std::vector<MerkleLeaf> leaves = keyspace.slots().merkle_leaves();
@@ -14,80 +24,158 @@ std::vector<MerkleLeaf> transfer_leaves(const Keyspace& keyspace, TransferSide s
   return leaves;
 }
 
-RebuildBuckets::RebuildBuckets(Keyspace& keyspace, std::span<const MerkleBucket> differing, bool rewound)
-    : keyspace_(keyspace), rewound_(rewound) {
-  for (const MerkleBucket bucket : differing) keyspace_.set_stale(bucket, true);
+RebuildBuckets::RebuildBuckets(Keyspace& keyspace, std::span<const MerkleBucket> differing, bool rewound, Scope scope)
+    : keyspace_(keyspace), rewound_(rewound), scope_(scope), wanted_(kMerkleBuckets) {
+  for (const MerkleBucket bucket : differing) {
+    wanted_[bucket] = true;
+    if (scope == Scope::kAllKeys) keyspace_.set_stale(bucket, true);
+  }
 }
+
+uint64_t RebuildBuckets::scan(Range range, uint64_t count, int64_t now_ms, Visit visit) {
+  const Database database = lmdb_store::sort_key_database(range.first);
+  const lmdb_store::SlotStatistic content = keyspace_.slots().at(database, lmdb_store::sort_key_slot(range.first));
+  if (content.empty()) return range.last + 1;
+  Cursor at{database, lmdb_store::scan_position(range.first)};
+  const uint64_t step = std::min({content.keys + 1, range.last - range.first + 1, kScanKeys});
+  for (uint64_t scanned = 0; scanned < count; scanned += step) {
+    std::vector<Keyspace::ScannedKey> keys;
+    keyspace_.scan(database, at.position, step, now_ms, keys, at.position);
+    work_ += step;
+    for (const Keyspace::ScannedKey& key : keys) {
+      const uint64_t sort_key = sort_key_of(database, key.name);
+      if (range.first <= sort_key && sort_key <= range.last) visit(database, key);
+    }
+    if (at.position == 0 || at.sort_key() > range.last) return range.last + 1;
+  }
+  return at.sort_key();
+}
+
+// ---- planning
 
 void RebuildBuckets::next_batch() {
-  constexpr size_t kBatchKeys = 2048;
   constexpr size_t kBatchBuckets = 1024;
-  if (!batch_.empty()) {
-    absl::erase_if(erased_, [this](const auto& entry) {
-      const bool fetched = entry.first.first <= batch_.back();
-      if (fetched && entry.second != 0) ++changed_keys_;
-      return fetched;
-    });
-    batch_.clear();
-  }
+  for (const auto& [sort_key, difference] : std::exchange(erased_, {})) changed_keys_ += difference != 0 ? 1 : 0;
+  batch_.clear();
+  emptied_ = {};
   for (work_ = 0; next_ < kMerkleBuckets && work_ < kBatchKeys && batch_.size() < kBatchBuckets;) {
-    const bool finished = keyspace_.stale(next_) ? erase_some() : !rewound_ || inspect_some();
-    if (!finished) continue;
+    if (wanted_[next_] || rewound_) {
+      const Range whole = Range::of_bucket(next_), rest{std::max(planned_, whole.first), whole.last};
+      planned_ = wanted_[next_] ? add_to_batch(rest) : inspect(rest);
+      if (planned_ <= whole.last) continue;
+    }
     ++next_;
-    position_ = 0;
   }
 }
 
-bool RebuildBuckets::scan_some(int64_t now_ms, std::vector<Keyspace::ScannedKey>& keys) {
-  constexpr uint64_t kScanKeys = 256;
-  const Slot slot = bucket_slot(next_);
-  const lmdb_store::SlotStatistic content = keyspace_.slots().at(bucket_database(next_), slot);
-  if (content.empty()) return true;
-  const size_t count = std::min(content.keys + 1, kScanKeys);
-  work_ += count;
-  keyspace_.scan(bucket_database(next_), std::max(position_, slot_position(slot)), count, now_ms, keys, position_);
-  std::erase_if(keys, [slot](const Keyspace::ScannedKey& key) { return slot_of(key.name) != slot; });
-  return position_ == 0 || position_ >= slot_position(slot + 1u);
-}
-
-bool RebuildBuckets::erase_some() {
-  std::vector<Keyspace::ScannedKey> keys;
-  const bool finished = scan_some(Keyspace::kEverything, keys);
-  for (const Keyspace::ScannedKey& key : keys) {
-    erased_[{next_, hash64(key.name)}] = keyspace_.key_digest(bucket_database(next_), key.name);
-    keyspace_.install(bucket_database(next_), key.name, {});
-  }
-  if (!finished) return false;
-  keyspace_.set_stale(next_, false);
-  keyspace_.forget_lost(lmdb_store::SortKeyRange::of_bucket(next_));
+// A batch holds few enough of the old keys to erase them in one turn.
+uint64_t RebuildBuckets::add_to_batch(Range rest) {
+  if (batch_.empty()) start_ = {bucket_database(next_), lmdb_store::scan_position(rest.first)};
   batch_.push_back(next_);
-  return true;
+  const uint64_t keys = keyspace_.slots().at(bucket_database(next_), bucket_slot(next_)).keys;
+  work_ += keys;
+  end_ = keys <= kBatchKeys ? rest.last + 1 : scan(rest, kBatchKeys, Keyspace::kEverything, [](auto&&...) {});
+  return end_;
+}
+
+uint64_t RebuildBuckets::inspect(Range rest) {
+  // At time 0 no key has expired.
+  const uint64_t reached = scan(rest, 1, 0, [this](Database database, const Keyspace::ScannedKey& key) {
+    if (key.kind != ElementKind::kString && is_ahead(database, key.name)) wanted_[next_] = true;
+  });
+  if (!wanted_[next_]) return reached;
+  keyspace_.set_stale(next_, true);
+  return 0;
 }
 
 // A collection remembers the last records that changed it, and recovery skips those. One that names records beyond the
 // clock must be replaced even though its elements equal the source's, because these records will be applied again.
-bool RebuildBuckets::inspect_some() {
-  std::vector<Keyspace::ScannedKey> keys;
-  const bool finished = scan_some(0, keys);  // at time 0 no key has expired
-  const auto ahead = [this](const Keyspace::ScannedKey& key) {
-    if (key.kind == ElementKind::kString) return false;
-    const Keyspace::Found found = keyspace_.find(bucket_database(next_), key.name, hash64(key.name), true);
-    lmdb_store::CollectionForm form;
-    return found.row != nullptr && parse_collection_form(found.row->payload(), form) &&
-           !form.covered_by(keyspace_.applied(), keyspace_.logs());
-  };
-  if (std::none_of(keys.begin(), keys.end(), ahead)) return finished;
-  keyspace_.set_stale(next_, true);
-  position_ = 0;
-  return false;
+bool RebuildBuckets::is_ahead(Database database, std::string_view key) {
+  const Keyspace::Found found = keyspace_.find(database, key, hash64(key), true);
+  lmdb_store::CollectionForm form;
+  return found.row != nullptr && parse_collection_form(found.row->payload(), form) &&
+         !form.covered_by(keyspace_.applied(), keyspace_.logs());
 }
 
-void RebuildBuckets::note_installed(const QualifiedKey& key, const KeyState& part, bool continued) {
-  const uint64_t hash = hash64(key.second);
-  const auto erased = erased_.find(std::pair(merkle_bucket(key.first, slot_of(key.second)), hash));
+// ---- replacing
+
+uint64_t RebuildBuckets::usable_digest(Database database, std::string_view key) {
+  const uint64_t digest = keyspace_.key_digest(database, key);
+  return digest != 0 && rewound_ && is_ahead(database, key) ? 0 : digest;
+}
+
+// Of all keys that the source has lost in the bucket.
+bool RebuildBuckets::has_current_copies(MerkleBucket bucket, const LostKeys& lost) {
+  const std::optional<uint64_t> expected = lost.digest(bucket);
+  if (!expected) return false;
+  if (verified_ == std::pair(bucket, *expected)) return true;
+  uint64_t sum = 0;
+  const auto add = [&](Database database, const Keyspace::ScannedKey& key) {
+    sum += usable_digest(database, key.name);
+  };
+  for (const Range& range : lost.ranges(Range::of_bucket(bucket))) scan(range, UINT64_MAX, Keyspace::kEverything, add);
+  if (sum == *expected) verified_ = {bucket, sum};
+  return sum == *expected;
+}
+
+// The range lies within one bucket. `inherited` gets the source's losses of which no current copy is here.
+void RebuildBuckets::sweep(Range range, const LostKeys& source_lost, LostKeys& inherited) {
+  const std::vector<Range> missing = source_lost.ranges(range);
+  const bool all = scope_ == Scope::kAllKeys;
+  const bool keep =
+      !all || (!missing.empty() && has_current_copies(lmdb_store::sort_key_bucket(range.first), source_lost));
+  LostKeys replaced;
+  for (const Range& part : all ? std::vector{range} : keyspace_.lost().ranges(range)) replaced.add(part);
+  for (const Range& part : missing) keep ? replaced.remove(part) : inherited.add(part);
+  if (all) {
+    // The digest has matched without this replica's own losses, so they hold no key.
+    for (const Range& part : keyspace_.lost().ranges(range)) replaced.add(part);
+  }
+  for (const Range& part : replaced.ranges()) {
+    scan(part, UINT64_MAX, Keyspace::kEverything, [this](Database database, const Keyspace::ScannedKey& key) {
+      if (kept_ && kept_->first == database && kept_->second == key.name) return;
+      erased_[sort_key_of(database, key.name)] += keyspace_.key_digest(database, key.name);
+      keyspace_.install(database, key.name, {});
+    });
+    keyspace_.forget_lost(part);
+    emptied_.add(part);
+  }
+}
+
+void RebuildBuckets::make_way(Piece& piece, const Cursor& next) {
+  const LostKeys source_lost = std::exchange(piece.lost, {});
+  if (half_copied_) {
+    for (const Range& part : source_lost.ranges(*std::exchange(half_copied_, std::nullopt))) piece.lost.add(part);
+  }
+  std::erase_if(piece.keys, [this](const Piece::Key& key) {
+    if (key.flag == kWholeKey) return false;
+    const QualifiedKey name{key.database, std::string(key.name)};
+    if (key.flag == kFirstPart && usable_digest(key.database, key.name) == key.digest) kept_ = name;
+    return kept_ == name;
+  });
+  const uint64_t end = std::min(end_, next.sort_key() + (next.part ? 2 : 0));
+  for (const MerkleBucket bucket : batch_) {
+    const Range whole = Range::of_bucket(bucket);
+    const uint64_t from = std::max(swept_, whole.first), until = std::min(end, whole.last + 1);
+    if (from < until) sweep({from, until - 1}, source_lost, piece.lost);
+  }
+  swept_ = std::max(swept_, end);
+  keyspace_.set_stale_from(swept_);
+  std::erase_if(piece.keys,
+                [this](const Piece::Key& key) { return !emptied_.contains(sort_key_of(key.database, key.name)); });
+  for (const Piece::Key& key : piece.keys) count_change(key);
+  if (next.part && !piece.keys.empty() && piece.keys.back().database == next.database &&
+      piece.keys.back().name == next.part->key) {
+    const uint64_t sort_key = sort_key_of(next.database, next.part->key);
+    half_copied_ = Range{sort_key, sort_key};
+  }
+}
+
+void RebuildBuckets::count_change(const Piece::Key& key) {
+  const auto erased = erased_.find(sort_key_of(key.database, key.name));
   if (erased != erased_.end()) {
-    erased->second -= part.digest(hash);
-  } else if (!continued) {
+    erased->second -= key.state.digest(hash64(key.name));
+  } else if (key.flag != kFurtherPart) {
     ++changed_keys_;
   }
 }

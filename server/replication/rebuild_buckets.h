@@ -1,57 +1,83 @@
-// The buckets that a partial state transfer (rebuild.h) has to replace. Empties them a slice at a time, hands them out
-// in batches to be fetched, and counts the keys that come back different.
+// The buckets that a partial state transfer (rebuild.h) has to replace. Hands them out in batches to be fetched, and
+// counts the keys that come back different. An old key is erased only when the piece that replaces it has arrived, so
+// damage that the source finds on the way costs no intact copy.
 //
-// Until a bucket is emptied it is *stale*, and records skip it. A digest covers only the number of a version's last
+// Until then the key is *stale*, and records skip it. A digest covers only the number of a version's last
 // amendment, so an increment applied to an outdated counter would give a wrong value the right digest, and a transfer
 // that restarts after a crash would keep it.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
+#include <absl/functional/function_ref.h>
 
 #include <span>
 #include <vector>
 
 #include "lmdb-store/keyspace/keyspace.h"
+#include "server/replication/rebuild_wire.h"
 
 namespace capstan {
 
 class RebuildBuckets {
  public:
+  // With kLostKeys, the buckets' other keys are current and stay.
+  enum class Scope : uint8_t { kAllKeys, kLostKeys };
+
   // Precondition: keyspace.rebuilding(). rewound: rows may have seen records beyond the keyspace's new clock.
-  RebuildBuckets(lmdb_store::Keyspace& keyspace, std::span<const MerkleBucket> differing, bool rewound);
+  RebuildBuckets(lmdb_store::Keyspace& keyspace, std::span<const MerkleBucket> differing, bool rewound,
+                 Scope scope = Scope::kAllKeys);
 
   // Ends the current batch and prepares the next with a bounded amount of work. It may be empty although !done().
   void next_batch();
   const std::vector<MerkleBucket>& batch() const { return batch_; }
+  // A batch may begin and end inside a large bucket. The end is a sort key, and exclusive.
+  const rebuild_wire::Cursor& batch_start() const { return start_; }
+  uint64_t batch_end() const { return end_; }
   bool done() const { return batch_.empty() && next_ == kMerkleBuckets; }
 
-  // A key of the batch, or with `continued` a further part of it, was installed.
-  void note_installed(const QualifiedKey& key, const KeyState& part, bool continued);
+  // Erases the old keys up to `next`, where the piece ends. Leaves in the piece the keys and losses to be installed.
+  void make_way(rebuild_wire::Piece& piece, const rebuild_wire::Cursor& next);
   // The keys that were added, removed or changed by the batches that have ended.
   uint64_t changed_keys() const { return changed_keys_; }
 
  private:
-  // Each handles some keys of the bucket next_, and returns whether the bucket is finished.
-  bool erase_some();
-  bool inspect_some();
-  bool scan_some(int64_t now_ms, std::vector<lmdb_store::Keyspace::ScannedKey>& keys);
+  using Range = lmdb_store::SortKeyRange;
+  using Visit = absl::FunctionRef<void(Database, const lmdb_store::Keyspace::ScannedKey&)>;
+
+  // Visits at least `count` keys of a range within one bucket, if it has so many. Returns the sort key to go on from.
+  uint64_t scan(Range range, uint64_t count, int64_t now_ms, Visit visit);
+  // Each handles some keys at the start of the range, and returns the sort key to go on from.
+  uint64_t add_to_batch(Range rest);
+  uint64_t inspect(Range rest);
+  bool is_ahead(Database database, std::string_view key);
+  // 0 for a key that cannot be kept.
+  uint64_t usable_digest(Database database, std::string_view key);
+  bool has_current_copies(MerkleBucket bucket, const lmdb_store::LostKeys& lost);
+  void sweep(Range range, const lmdb_store::LostKeys& source_lost, lmdb_store::LostKeys& inherited);
+  void count_change(const rebuild_wire::Piece::Key& key);
 
   lmdb_store::Keyspace& keyspace_;
   const bool rewound_;
+  const Scope scope_;
+  std::vector<bool> wanted_;  // by bucket
   MerkleBucket next_ = 0;
-  uint64_t position_ = 0;  // of the scan inside next_; 0: its start
-  size_t work_ = 0;        // keys scanned for this batch
+  uint64_t planned_ = 0;  // the sort key that next_batch() has reached
+  size_t work_ = 0;       // keys counted for this batch
   std::vector<MerkleBucket> batch_;
-  // By bucket and key hash: the digest of an erased key, less the digests of its installed parts.
-  absl::flat_hash_map<std::pair<MerkleBucket, uint64_t>, uint64_t> erased_;
+  rebuild_wire::Cursor start_;
+  uint64_t end_ = 0;
+  uint64_t swept_ = 0;                // the sort key that make_way() has reached
+  lmdb_store::LostKeys emptied_;      // the ranges of the batch that take the source's keys
+  std::optional<Range> half_copied_;  // a large collection whose last part has not come
+  std::optional<QualifiedKey> kept_;  // one that is equal here, so that its parts are ignored
+  std::pair<MerkleBucket, uint64_t> verified_{kMerkleBuckets, 0};  // the last digest of lost keys that matched
+  // By sort key: the digest of an erased key, less the digests of its installed parts.
+  absl::flat_hash_map<uint64_t, uint64_t> erased_;
   uint64_t changed_keys_ = 0;
 };
 
 // The leaves that a transfer compares. A bucket with lost keys differs from every bucket of the other side.
 enum class TransferSide : uint8_t { kSource = 1, kTarget = 2 };
 std::vector<MerkleLeaf> transfer_leaves(const lmdb_store::Keyspace& keyspace, TransferSide side);
-
-// The position at which Keyspace::scan() enters a slot.
-constexpr uint64_t slot_position(unsigned slot) { return uint64_t{slot} << (lmdb_store::kSortHashBits - 1); }
 
 }  // namespace capstan

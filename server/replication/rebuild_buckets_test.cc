@@ -79,6 +79,12 @@ void expect_converged(Source& source, Replica& replica) {
   BOOST_REQUIRE(source.keyspace->slots().merkle_leaves() == replica.keyspace->slots().merkle_leaves());
 }
 
+// As a salvage leaves it, but without a digest.
+void lose(Replica& replica, std::string_view key) {
+  const uint64_t sort_key = rebuild_wire::sort_key_of(0, key);
+  replica.keyspace->install_lost({sort_key, sort_key});
+}
+
 // False: it was interrupted.
 bool attempt_transfer(Source& source, Replica& old, uint64_t seed, uint64_t id, double interruption) {
   Random& random = source.records.random();
@@ -230,6 +236,102 @@ BOOST_AUTO_TEST_CASE(a_repair_waits_until_the_source_has_the_replicas_writes) {
   transfer.rebuild.release_source(end);
   source.answer(end);
   BOOST_TEST(!source.side.needed(0, 0));
+}
+
+BOOST_AUTO_TEST_CASE(a_self_repair_keeps_the_keys_that_its_source_has_lost) {
+  Source source(1, 100);
+  Replica damaged;
+  for (int i = 0; i < 20; ++i) put(source, "{a}" + std::to_string(i), "0");
+  catch_up(source, damaged);
+  for (const char* const key : {"{a}1", "{a}3"}) lose(damaged, key);
+  for (const char* const key : {"{a}2", "{a}3"}) lose(source, key);
+  Transfer transfer(source, damaged);
+  transfer.rebuild.restore_lost_keys();
+  while (transfer.step()) {
+    for (const char* const key : {"{a}1", "{a}4"}) increment(source, key);
+  }
+  BOOST_TEST(damaged.keyspace->keys(0) == 19u);
+  BOOST_TEST((damaged.keyspace->lost().size() == 1 && damaged.keyspace->is_lost(0, "{a}3")));
+  lose(damaged, "{a}2");
+  expect_converged(source, damaged);
+}
+
+BOOST_AUTO_TEST_CASE(a_collection_that_the_source_loses_halfway_is_kept_only_if_it_was_equal) {
+  for (const bool equal : {true, false}) {
+    Source source(1, 100);
+    Replica old;
+    for (int i = 0; i < 500; ++i) {
+      const std::string member = std::to_string(i);
+      Record record = record_on("set", {.kind = ElementKind::kMember, .id = member});
+      source.commit(record);
+      if (i == (equal ? 499 : 498)) catch_up(source, old);
+    }
+    put(source, "{set}other", "v");
+    const uint64_t digest = source.keyspace->key_digest(0, "set");
+    Transfer transfer(source, old);
+    transfer.rebuild.keep_equal_buckets();
+    while (!transfer.rebuild.aligned()) transfer.step();
+    for (int i = 0; i < 3; ++i) BOOST_REQUIRE(transfer.step());
+    lose(source, "set");
+    transfer.run();
+    BOOST_TEST(old.keyspace->is_lost(0, "set") == !equal);
+    BOOST_TEST(old.keyspace->key_digest(0, "set") == (equal ? digest : 0));
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_source_notices_rows_that_contradict_their_digest) {
+  for (const bool partial : {false, true}) {
+    Source source(1, 100);
+    for (int i = 0; i < 20; ++i) put(source, "{a}" + std::to_string(i), "v");
+    source.forget_rows();
+    const auto batch = source.store.write();
+    std::string row;
+    if (const auto cursor = (*batch)->cursor(lmdb_store::Table::kKeys); cursor->seek({})) row = cursor->key();
+    BOOST_REQUIRE(((*batch)->erase(lmdb_store::Table::kKeys, row).ok() && (*batch)->commit().ok()));
+    Replica empty;
+    Rebuild rebuild(kShard, kAgreed, 1, "n1", *empty.keyspace);
+    if (partial) rebuild.keep_equal_buckets();
+    for (int64_t now_ms = 0; rebuild.state() == Rebuild::State::kCopying; now_ms += 2000) {
+      resp::OutputBuffer question;
+      rebuild.go_on(now_ms, question);
+      resp::OutputBuffer answer = source.answer(question);
+      BOOST_REQUIRE(rebuild.receive(Message(answer).words, now_ms).ok());
+    }
+    BOOST_TEST((rebuild.state() == Rebuild::State::kFailed && source.keyspace->needs_salvage()));
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_large_bucket_converges_under_writes) {
+  Source source(1, 20'000);
+  Replica old;
+  const auto write = [&source](int count) {
+    while (count-- > 0) increment(source, "{tag}" + std::to_string(source.records.random().below(6000)));
+  };
+  write(6000);
+  catch_up(source, old);
+  write(500);
+  Transfer transfer(source, old);
+  transfer.rebuild.keep_equal_buckets();
+  while (transfer.step()) write(100);
+  expect_converged(source, old);
+}
+
+BOOST_AUTO_TEST_CASE(an_erased_replica_frees_its_rows_in_slices) {
+  Source source(1);
+  Keyspace& keyspace = *source.keyspace;
+  for (int i = 0; i < 3000; ++i) put(source, std::to_string(i), std::string(i % 500 == 0 ? 70'000 : 1, 'v'));
+  const auto job = keyspace.begin_flush(0, 100'000);
+  for (int i = 0; i < 100; ++i) put(source, std::to_string(i), "newer");
+  keyspace.erase_all();
+  BOOST_REQUIRE(job->run().ok());
+  while (keyspace.finish_flush()) {
+  }
+  BOOST_TEST((keyspace.keys(0) == 0 && keyspace.key_digest(0, "1") == 0 && keyspace.dirty_bytes() == 0));
+  int slices = 0;
+  while (keyspace.evict(100)) ++slices;
+  BOOST_TEST((slices > 5 && keyspace.row_bytes() == 0));
+  source.forget_rows();
+  BOOST_TEST(Keyspace::open(source.store, {}).value()->keys(0) == 0u);
 }
 
 BOOST_AUTO_TEST_CASE(a_restarted_source_ends_the_transfer) {

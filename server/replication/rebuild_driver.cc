@@ -40,11 +40,16 @@ bool RebuildDriver::start_repair(std::string_view source, const std::vector<Merk
     return false;
   rebuild_.emplace(shard_, log_, ++last_id_, std::string(source), services_.keyspace);
   rebuild_->replace_only(buckets);
-  if (services_.keyspace.damaged()) rebuild_->wait_for_source();
   repair_ = Repair{group().term(), now + kRepairAlignTimeout, totals_.bytes};
   retry_at_ = now;
   log_warning("shard " + std::to_string(shard_) + ": repairing " + std::to_string(buckets.size()) + " buckets from " +
               std::string(source));
+  return true;
+}
+
+bool RebuildDriver::start_self_repair(std::string_view source, Time now) {
+  if (!start_repair(source, services_.keyspace.lost().buckets(), now)) return false;
+  rebuild_->restore_lost_keys();
   return true;
 }
 

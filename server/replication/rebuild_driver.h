@@ -12,6 +12,7 @@
 #include "base/protocol_version.h"
 #include "quorum/repair_message.h"
 #include "server/replication/rebuild.h"
+#include "server/replication/rebuild_source.h"
 #include "server/replication/replica.h"
 #include "server/replication/writer_logs.h"
 
@@ -65,6 +66,8 @@ class RebuildDriver {
   // Starts to replace these buckets with the source's. False: not possible now. If the transfer fails after it has
   // changed the keyspace, an ordinary transfer from the leader follows.
   bool start_repair(std::string_view source, const std::vector<MerkleBucket>& buckets, Time now);
+  // The same for the keys that this replica has lost.
+  bool start_self_repair(std::string_view source, Time now);
   // The outcome of the last start_repair(); nullopt while it runs.
   std::optional<RepairReport> repair_outcome() const { return repair_ ? std::nullopt : std::optional(repair_outcome_); }
 

@@ -45,8 +45,7 @@ void SelfRepair::drive(Time now) {
   if (!possible || now < copies_.next || member_.leader().empty()) return;
   const std::vector<std::string> nodes = candidates();
   if (nodes.empty()) return;
-  if (rebuilds_.start_repair(nodes[copies_.attempts % nodes.size()], keyspace.lost().buckets(), now))
-    copies_.tried(now);
+  if (rebuilds_.start_self_repair(nodes[copies_.attempts % nodes.size()], now)) copies_.tried(now);
 }
 
 }  // namespace capstan
