@@ -51,6 +51,8 @@ void run_mutations(const Target& target, uint64_t runs) {
 BOOST_AUTO_TEST_SUITE(fuzz_test)
 
 BOOST_AUTO_TEST_CASE(mutated_peer_messages) { run_mutations(peer_messages(), 20'000); }
+BOOST_AUTO_TEST_CASE(mutated_cluster_messages) { run_mutations(cluster_messages(), 15'000); }
+BOOST_AUTO_TEST_CASE(mutated_state_transfers) { run_mutations(state_transfer(), 500); }
 BOOST_AUTO_TEST_CASE(mutated_records) { run_mutations(records(), 5000); }
 BOOST_AUTO_TEST_CASE(mutated_journals) { run_mutations(journal(), 1000); }
 BOOST_AUTO_TEST_CASE(mutated_rdb_files) { run_mutations(rdb_files(), 5000); }

@@ -1,6 +1,7 @@
 // Input: the words of a message between nodes, or the name and the bytes of a binary value that messages carry. It
 // covers decoding only: peers are authenticated, and Raft trusts a well-formed message.
 #include "cluster/message_codec.h"
+#include "cluster/move_planner.h"
 #include "cluster/run_history.h"
 #include "cluster/swim_message.h"
 #include "quorum/hint_messages.h"
@@ -31,6 +32,7 @@ bool run_value(std::string_view name, std::string_view bytes) {
   if (name == "repair") return survives_encoding<RepairMessage>(bytes);
   if (name == "retired") return survives_encoding<RetiredWriters>(bytes);
   if (name == "history") return survives_encoding<cluster::RunHistory>(bytes);
+  if (name == "progress") return survives_encoding<cluster::NodeProgress>(bytes);
   if (name == "gossip") return cluster::SwimMessage::decode(bytes).has_value();
   return name == "members" && consensus::Configuration::decode(bytes).ok();
 }
@@ -91,6 +93,7 @@ Inputs peer_message_samples() {
       join_fields({"history", encoded(cluster::RunHistory{1, {{2, {3, 4}}}})}),
       join_fields(
           {"gossip", cluster::SwimMessage{.origin = "n1", .target = "n2", .updates = {{"n3", 1, true, ""}}}.encode()}),
+      join_fields({"progress", encoded(cluster::NodeProgress{2, false, {{1, 2}}, {{1, 9}}})}),
       join_fields({"members", members}),
   };
 }

@@ -7,7 +7,9 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/check.h"
 #include "quorum/record.h"
+#include "resp/parser.h"
 
 namespace capstan::fuzz {
 
@@ -20,6 +22,8 @@ struct Target {
 };
 
 Target peer_messages();
+Target cluster_messages();
+Target state_transfer();
 Target records();
 Target journal();
 Target config();
@@ -41,6 +45,16 @@ inline std::vector<std::string_view> split_fields(std::string_view input) {
   }
   fields.push_back(input);
   return fields;
+}
+
+// The words of one RESP array, as fields.
+inline std::string fields_of_message(std::string_view message) {
+  std::string bytes(message);
+  const resp::Limits limits;
+  resp::Parser parser(limits);
+  resp::Arguments words;
+  CHECK(parser.next(bytes, words).outcome == resp::Outcome::kCommand);
+  return join_fields(Inputs(words.begin(), words.end()));
 }
 
 template <typename T>

@@ -1,0 +1,88 @@
+// Input: a byte for the kind of transfer, a byte for the number of a message, and the words that replace this message.
+// Both sides run on real keyspaces, and the transfer goes on afterwards.
+#include "lmdb-store/backend/memory_store.h"
+#include "server/replication/rebuild.h"
+#include "server/replication/rebuild_source.h"
+#include "server/testing/fuzz/targets.h"
+
+namespace capstan::fuzz {
+namespace {
+
+enum TransferKind : uint8_t { kFullTransfer, kMerkleTransfer, kRepairTransfer, kTransferKinds };
+constexpr LogId kTransferLog{LogId::kAgreedBit | 1};
+
+struct TransferReplica {
+  // Writes a string, and adds to a set. Its long members put the set into pages, so it is sent in parts.
+  void write() {
+    const uint64_t index = log.last() + 1;
+    const std::string text = std::to_string(index), member = text + std::string(64, 'm');
+    Record record{.dot = {kTransferLog, index}, .hlc = Hlc{index}, .context = keyspace->applied()};
+    record.keys.push_back({.database = 0, .key = "{a}text", .elements = {{.value = text}}});
+    record.keys.push_back({.database = 0, .key = "{a}set", .elements = {{.kind = ElementKind::kMember, .id = member}}});
+    keyspace->apply(record, Replay::kNo);
+    log.append({1, encoded(record), {}});
+  }
+
+  lmdb_store::MemoryStore store;
+  std::unique_ptr<lmdb_store::Keyspace> keyspace = std::move(lmdb_store::Keyspace::open(store, {}).value());
+  consensus::Log log{{0, 0, consensus::Configuration({{1, "n1"}})}};
+};
+
+// Passes every message through `tamper`. Returns whether the transfer completes.
+bool transfer(uint8_t kind, const std::function<void(std::string&)>& tamper) {
+  TransferReplica from, to;
+  for (TransferReplica* const replica : {&to, &from, &from, &from}) replica->write();
+  from.keyspace->mark_lost(0, "{a}lost");
+  RebuildSource source(0, kTransferLog, *from.keyspace, 100);
+  Rebuild rebuild(0, kTransferLog, 1, "n1", *to.keyspace);
+  if (kind == kMerkleTransfer) rebuild.keep_equal_buckets();
+  if (kind == kRepairTransfer) rebuild.replace_only(from.keyspace->lost().buckets());
+  while (kind == kRepairTransfer && to.log.last() < from.log.last()) to.write();
+  resp::OutputBuffer out;
+  for (int64_t step = 0; step < 40 && rebuild.state() == Rebuild::State::kCopying; ++step) {
+    const int64_t now_ms = step * 2000;
+    rebuild.go_on(now_ms, out);
+    if (out.size() == 0) return false;
+    std::string message = fields_of_message(out.view());
+    out.clear();
+    tamper(message);
+    const std::vector<std::string_view> words = split_fields(message);
+    if (words.size() < 4) return false;  // Peers checks this
+    if (step == 2) from.write();
+    const bool asks = step % 2 == 0;
+    if (!(asks ? source.answer(words, true, {from.log, {}, {}, {}, 1}, now_ms, out) : rebuild.receive(words, now_ms)))
+      return false;
+  }
+  if (rebuild.state() != Rebuild::State::kDone) return false;
+  const Rebuild::Outcome outcome = rebuild.finish();
+  CHECK(outcome.base.term <= outcome.source_term && outcome.base.index == to.keyspace->applied()[kTransferLog]);
+  CHECK(to.keyspace->begin_flush(0, lmdb_store::Keyspace::kWhole)->run().ok());
+  return true;
+}
+
+bool run_state_transfer(std::string_view input) {
+  if (input.size() < 2) return false;
+  return transfer(static_cast<uint8_t>(input[0]) % kTransferKinds,
+                  [input, left = int{input[1]}](std::string& message) mutable {
+                    if (left-- == 0) message = input.substr(2);
+                  });
+}
+
+Inputs state_transfer_samples() {
+  Inputs samples;
+  for (uint8_t kind = 0; kind < kTransferKinds; ++kind) {
+    char number = 0;
+    transfer(kind, [&](const std::string& message) {
+      const bool repeats_tree = number > 3 && split_fields(message)[3].ends_with("tree");
+      if (!repeats_tree) samples.push_back(std::string{static_cast<char>(kind), number} + message);
+      ++number;
+    });
+  }
+  return samples;
+}
+
+}  // namespace
+
+Target state_transfer() { return {run_state_transfer, state_transfer_samples}; }
+
+}  // namespace capstan::fuzz
