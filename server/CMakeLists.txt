@@ -21,12 +21,12 @@ capstan_batch(capstan-server scripting client/script_services.cc scripting/comma
     scripting/script_commands.cc scripting/script_engine.cc scripting/script_source.cc scripting/script_store.cc)
 target_link_libraries(capstan-server PRIVATE ${LUA_CJSON} ${LUA_BITOP} PkgConfig::SCRIPTING)
 capstan_batch(capstan-server raft replication/group_member.cc replication/raft_journal.cc replication/replica.cc
-    replication/stored_group.cc)
+    replication/stored_group.cc replication/vote_file.cc)
 capstan_batch(capstan-server writers replication/record_log.cc replication/record_logs.cc
     replication/record_relocator.cc replication/writer_logs.cc replication/writer_messages.cc
     replication/writer_recovery.cc)
 capstan_batch(capstan-server rebuild replication/anti_entropy.cc replication/rebuild.cc replication/rebuild_buckets.cc
-    replication/rebuild_driver.cc)
+    replication/rebuild_driver.cc replication/rebuild_source.cc replication/rebuild_wire.cc replication/transfer_audit.cc)
 capstan_batch(capstan-server shard shard/active_expiry.cc shard/command_runner.cc shard/flush_scheduler.cc
     replication/replication_log.cc shard/shard.cc shard/shard_platform.cc shard/shard_recovery.cc)
 capstan_batch(capstan-server bulk commands/data/bulk_commands.cc commands/data/sliced_command.cc eval/bulk_format.cc
@@ -224,14 +224,15 @@ if(CAPSTAN_TESTS)
 
   add_library(capstan-fuzz)
   capstan_batch(capstan-fuzz fuzz testing/fuzz/config.cc testing/fuzz/journal.cc testing/fuzz/records.cc
-      testing/fuzz/peer_messages.cc testing/fuzz/rdb_files.cc)
+      testing/fuzz/peer_messages.cc testing/fuzz/rdb_files.cc testing/fuzz/cluster_messages.cc
+      testing/fuzz/state_transfer.cc)
   target_compile_options(capstan-fuzz PRIVATE $<$<CONFIG:Release>:-O1>)
   target_precompile_headers(capstan-fuzz REUSE_FROM precompiled)
   target_link_libraries(capstan-fuzz PUBLIC capstan-server capstan-lmdb-store-testing)
   capstan_tests(fuzz testing/fuzz/fuzz_test.cc)
 endif()
 if(CAPSTAN_FUZZ)
-  foreach(name config journal peer_messages rdb_files records)
+  foreach(name cluster_messages config journal peer_messages rdb_files records state_transfer)
     add_executable(${name}-fuzz testing/fuzz/libfuzzer_main.cc)
     target_compile_definitions(${name}-fuzz PRIVATE FUZZ_TARGET=${name})
     target_link_libraries(${name}-fuzz PRIVATE capstan-fuzz -fsanitize=fuzzer)

@@ -19,6 +19,7 @@ Keyspace::~Keyspace() {
   const auto free_all = [](RowTable& table) { table.for_each([](TableRow* row) { TableRow::free(row); }); };
   free_all(keys_);
   free_all(elements_);
+  for (const auto& table : discarded_) free_all(*table);
 }
 
 Result<std::unique_ptr<Keyspace>> Keyspace::open(Store& store, const Options& options) {
@@ -187,6 +188,31 @@ void Keyspace::free_row(TableRow* row) {
   TableRow::free(row);
 }
 
+// The rows that a flush is writing are left for it to free.
+void Keyspace::discard_rows() {
+  for (size_t index = finished_bucket_; flushing_ && index < flushing_->buckets.size(); ++index) {
+    const DirtySet::Bucket& bucket = flushing_->buckets[index];
+    for (size_t i = index == finished_bucket_ ? finished_row_ : 0; i < bucket.size(); ++i) {
+      const bool is_key = i < bucket.keys.size();
+      TableRow* const row = is_key ? bucket.keys[i] : bucket.elements[i - bucket.keys.size()];
+      if (!row->has(TableRow::kReplaced)) forget_row(is_key ? keys_ : elements_, row);
+    }
+  }
+  for (Database database = 0; database < kDatabases; ++database) dirty_.drop(database);
+  for (RowTable* const table : {&keys_, &elements_}) discarded_.push_back(table->take_all());
+  expiry_.clear();
+}
+
+bool Keyspace::free_discarded(size_t rows) {
+  if (discarded_.empty()) return false;
+  discarded_.back()->sweep(rows, [this](TableRow* row) {
+    free_row(row);
+    return true;
+  });
+  if (discarded_.back()->size() == 0) discarded_.pop_back();
+  return !discarded_.empty();
+}
+
 void Keyspace::forget_row(RowTable& table, TableRow* row) {
   table.erase(row, hash64(row->key()));
   if (in_flush(*row)) return row->set(TableRow::kReplaced);
@@ -298,7 +324,8 @@ void Keyspace::apply_watched(const Record& record, const RecordHead& head, Repla
   if (history_ != nullptr && !record.clears.empty()) history_->invalidate();
   for (const KeyEffect& effect : record.keys) {
     const Slot slot = slot_of(effect.key);
-    if (stale(merkle_bucket(effect.database, slot))) continue;
+    const bool marked = stale(merkle_bucket(effect.database, slot));
+    if (marked && sort_key(effect.database, slot, hash64(effect.key)) >= stale_from_) continue;
     const uint64_t before = slots_.at(effect.database, slot).digest;
     apply_key(effect, head, replay);
     if (history_ == nullptr) continue;
@@ -345,7 +372,7 @@ bool Keyspace::evict(size_t rows) {
   // CLOCK passes a page twice before it frees it.
   const uint64_t added_pages = 2 * std::exchange(added_pages_, 0);
   unpassed_pages_ += added_pages;
-  const bool more_dropped = free_dropped(rows / 8 + 1 + added_pages);
+  const bool more_dropped = free_dropped(rows / 8 + 1 + added_pages) || free_discarded(rows);
   rows += 2 * std::exchange(added_rows_, 0);
   if (memory_bytes() <= options_.cache_bytes) {
     unpassed_pages_ = 0;

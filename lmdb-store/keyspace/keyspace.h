@@ -201,6 +201,8 @@ class Keyspace {
   const Clock& newest() const { return newest_; }
   // Takes these records for applied, so that contexts cover what the rows name.
   void accept_newer_rows();
+  // No flush has stored that yet, so a start could not replay further records.
+  bool has_unflushed_gap() const { return accepted_newer_rows_ && !flushed_.covers(newest_); }
   // Log R as the node goes on with it; stored with the state.
   const AgreedLog& agreed_log() const { return agreed_; }
   void set_agreed_log(AgreedLog log) { agreed_ = std::move(log); }
@@ -216,6 +218,7 @@ class Keyspace {
   // --- damage (docs/storage.md)
   // The store has damage of unknown extent.
   bool needs_salvage() const { return store_.damaged(); }
+  void report_damage() { store_.report_damage(); }
   bool damaged() const { return needs_salvage() || !lost_.empty(); }
   // Reads of these keys fail, and records skip them, until a record or a state transfer replaces them.
   const LostKeys& lost() const { return lost_; }
@@ -245,6 +248,8 @@ class Keyspace {
   // Records skip the keys of stale buckets. The beginning and the end of a rebuild clear all marks.
   void set_stale(MerkleBucket bucket, bool stale);
   bool stale(MerkleBucket bucket) const { return !stale_.empty() && stale_[bucket]; }
+  // Keys below this sort key are current again, whatever their bucket's mark.
+  void set_stale_from(uint64_t sort_key) { stale_from_ = sort_key; }
   // The keys are those of no clock: it has not ended, or a crash came before its end was stored.
   bool rebuilding() const { return rebuild_ == Rebuild::kUnderWay; }
   // What the next flush says is applied: while it is rebuilt, what was before.
@@ -394,6 +399,9 @@ class Keyspace {
   TableRow* add_clean(RowTable& table, uint64_t sort_key, std::string_view key, uint64_t hash, std::string_view payload,
                       bool element);
   void free_row(TableRow* row);
+  void discard_rows();
+  // True if more are left.
+  bool free_discarded(size_t rows);
   bool voided(Database database) const;
 
   Store& store_;
@@ -401,6 +409,7 @@ class Keyspace {
   std::unique_ptr<const RowKeys> row_keys_;
   RowTable keys_;
   RowTable elements_;
+  std::vector<std::unique_ptr<RowTable>> discarded_;  // by erase_all(); evict() frees their rows
   DirtySet dirty_;
   Collections collections_;
   Large* recent_ = nullptr;  // the one that was looked for last, nearly always the next one, too
@@ -434,6 +443,7 @@ class Keyspace {
   Hlc last_stamp_;
   Clock newest_;  // of the rows that LMDB held when it was opened
   Hlc newest_stamp_;
+  bool accepted_newer_rows_ = false;
   LogId ahead_;  // the one log in which they were newer than the clock; none if there are several
   AgreedLog agreed_;
   AgreedLog flushed_agreed_;
@@ -447,6 +457,7 @@ class Keyspace {
   uint64_t clears_ = 0;
   bool salvages_in_replay_ = true;
   std::vector<bool> stale_;  // by bucket; empty outside a partial rebuild
+  uint64_t stale_from_ = 0;
   DigestHistory* history_ = nullptr;
   uint64_t next_generation_ = 1;
   uint64_t row_bytes_ = 0;

@@ -158,6 +158,7 @@ void Keyspace::drop_expiry(const TableRow& row) {
 }
 
 void Keyspace::accept_newer_rows() {
+  accepted_newer_rows_ = true;
   applied_.merge(newest_);
   last_stamp_ = std::max(last_stamp_, newest_stamp_);
 }

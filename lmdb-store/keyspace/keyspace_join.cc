@@ -325,6 +325,7 @@ bool Keyspace::compact(const KeyState& state, StringForm& form) {
 
 void Keyspace::apply_clear(Database database, const RecordHead& head) try {
   ++clears_;
+  lost_.forget_digests(SortKeyRange::of_database(database));
   const auto clear_key = [&](std::string_view name) {
     const uint64_t hash = hash64(name);
     Target target{database, name, hash, keys_.find(database, name, hash)};
@@ -360,6 +361,7 @@ void Keyspace::begin_rebuild(const Clock& applied, bool keep_keys) {
   ++rebuilds_;
   next_bucket_ = 0;
   stale_.clear();
+  stale_from_ = 0;
   if (keep_keys) return;
   std::array<Database, kDatabases> all{};
   std::iota(all.begin(), all.end(), Database{0});
@@ -382,6 +384,7 @@ void Keyspace::end_rebuild(Hlc newest_stamp) {
 
 void Keyspace::erase_all() {
   history_ = nullptr;
+  discard_rows();
   begin_rebuild({});
   end_rebuild({});
   logs_.set_replay_floor(0);

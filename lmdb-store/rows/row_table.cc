@@ -71,6 +71,14 @@ void RowTable::erase(const TableRow* row, uint64_t hash) {
   --size_;
 }
 
+std::unique_ptr<RowTable> RowTable::take_all() {
+  auto taken = std::make_unique<RowTable>();
+  parts_.swap(taken->parts_);
+  std::swap(size_, taken->size_);
+  std::swap(index_bytes_, taken->index_bytes_);
+  return taken;
+}
+
 // By a quarter, rounded up to an allocator's size class: on average 7 % of the index is slack, and what is erased goes.
 void RowTable::grow(Part& part) {
   uint32_t live_entries = 0;

@@ -43,6 +43,9 @@ class RowTable {
   // Precondition: row is in the table.
   void erase(const TableRow* row, uint64_t hash);
 
+  // Moves all rows to a new table without visiting them.
+  std::unique_ptr<RowTable> take_all();
+
   size_t size() const { return size_; }
   // Bytes of the index itself.
   size_t index_bytes() const { return index_bytes_ + parts_.size() * sizeof(Part); }

@@ -36,6 +36,7 @@ bool SingleNodeLog::identity_is_journaled() const {
 // The entry must be durable before the first record. If both were lost, the next start would reuse the lost dots. So
 // the worker waits for the disk here, once per start.
 Result<> SingleNodeLog::journal_identity() {
+  if (keyspace_.has_unflushed_gap()) return Error{ErrorCode::kFull, "the truncated state is not stored yet"};
   const lmdb_store::AgreedLog next{next_.log, boot_, tail_may_be_lost_};
   Encoder out(journal_.begin_entry(kIdentityEntry, shard_));
   out.u64(next.id.value);

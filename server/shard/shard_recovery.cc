@@ -104,7 +104,8 @@ Result<> ShardRecovery::finish_single_node(bool tail_cut, std::string_view boot,
   }
   if (newer_rows) {
     shard_.keyspace->accept_newer_rows();
-    if (Result<> flushed = flushes_.flush_now(shard_.journal->end()); !flushed) return flushed;
+    Result<> flushed = flushes_.flush_now(shard_.journal->end());
+    if (!flushed && flushed.error().code != ErrorCode::kFull) return flushed;
   }
   shard_.clock.advance_to(shard_.keyspace->last_stamp());
   return {};

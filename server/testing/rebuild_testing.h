@@ -15,6 +15,7 @@
 #include "quorum/testing/random_record.h"
 #include "resp/parser.h"
 #include "server/replication/rebuild.h"
+#include "server/replication/rebuild_source.h"
 
 namespace capstan::rebuild_testing {
 
