@@ -171,6 +171,11 @@ void Group::become_leader() {
   transfer_to_ = kNoPeer;
   term_start_ = log_.last() + 1;
   adopt_configuration();
+  begin_term();
+}
+
+void Group::begin_term() {
+  if (term_begun() || transfer_to_ != kNoPeer || !host_.reserve_empty_record()) return;
   append_own(host_.empty_record(term_start_), {});
 }
 

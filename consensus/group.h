@@ -58,6 +58,8 @@ class Host {
   virtual bool holds_context_of(Index index, std::string_view record) = 0;
   // Whether that peer could serve at once as the leader. A leader that hands over by itself prefers those.
   virtual bool ready_to_lead(PeerId) { return true; }
+  // Reserves journal space for one empty_record(). A new leader that gets none delays the first entry of its term.
+  virtual bool reserve_empty_record() { return true; }
 };
 
 struct Options {
@@ -251,6 +253,8 @@ class Group {
   void reject(const Message& append);
   Index take_entries(Index previous, const std::vector<Entry>& entries, bool ask_gate);
   void append_entry(const Entry& entry);
+  void begin_term();
+  bool term_begun() const { return log_.last() >= term_start_; }
   void append_own(std::string_view record, const std::string& configuration);
   void truncate_from(Index index);
   uint64_t promised() const { return static_cast<uint64_t>(options_.lease); }

@@ -23,7 +23,7 @@ constexpr Time kCheckAfterHeartbeats = 2;
 
 std::optional<Index> Group::propose(std::string_view record, Time now) {
   take_time(now);
-  if (!leads() || transfer_to_ != kNoPeer) return std::nullopt;
+  if (!leads() || transfer_to_ != kNoPeer || !term_begun()) return std::nullopt;
   append_own(record, {});
   return log_.last();
 }
@@ -256,6 +256,7 @@ bool Group::disk_stalled() const { return !written_.empty() && now_ - written_.f
 void Group::tick_leader() {
   if (now_ < check_at_) return;
   check_at_ = now_ + options_.heartbeat;
+  begin_term();
   const Time since = now_ - longest_silence();
   // Thesis §6.2: a leader that nobody hears gives its clients an answer.
   if (silent_since_ <= since && !majority_heard_since(since)) return become_follower(term(), kNoPeer);

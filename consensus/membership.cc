@@ -37,6 +37,7 @@ Result<> Group::change_members(const Configuration& target, Time now) {
     if (learner == nullptr) return refused(voter.node + " has to be a learner first");
     if (learner->match() + options_.max_promotion_lag < commit_) return refused(voter.node + " has not caught up");
   }
+  if (!host_.reserve_empty_record()) return refused("the disk is full");
   const bool same_voters = target.voters() == configuration().voters();
   append_own(host_.empty_record(log_.last() + 1), (same_voters ? target : configuration().joint_with(target)).encode());
   check_invariants();
@@ -55,7 +56,7 @@ void Group::force_sole_voter(const std::string& node, Time now) {
 
 // After the commit index moved: the next step of a change.
 void Group::drive_configuration() {
-  if (log_.configuration_index() > commit_) return;
+  if (log_.configuration_index() > commit_ || !term_begun()) return;
   if (configuration().joint()) {
     append_own(host_.empty_record(log_.last() + 1), configuration().left().encode());
   }
@@ -117,7 +118,7 @@ void Group::drive_transfer() {
     return;
   }
   // With all of the log committed, nobody who waits for it is left without an answer.
-  if (transfer_asked_ || successor->match() < log_.last() || commit_ < log_.last()) return;
+  if (transfer_asked_ || successor->match() < log_.last() || (commit_ < log_.last() && term_begun())) return;
   transfer_asked_ = lease_over_ = true;
   outbox_.push_back(message(MessageKind::kTimeoutNow, transfer_to_));
 }

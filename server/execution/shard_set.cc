@@ -286,7 +286,7 @@ bool ShardSet::advance_group(Shard& shard, consensus::Time now, const Listener& 
   const consensus::Group& group = member.group();
   GroupView& view = by_id_[shard.id()].group;
   const GroupView before = std::exchange(
-      view, {group.leader(), group.term(), member.serves(), shard.keyspace().applied(), group.heard_at()});
+      view, {group.leader(), group.term(), member.serves_reads(), shard.keyspace().applied(), group.heard_at()});
   const bool new_term = view.term != before.term;
   if (new_term || (before.serves && !view.serves)) listener.stopped_serving(shard.id());
   if (view.leader != consensus::kNoPeer && view.leader != before.leader) {

@@ -84,7 +84,7 @@ ClusterMap MapAgent::successor() const {
 // A serving leader has applied all that it inherited, so only its own write can be uncommitted.
 bool MapAgent::leads_with_latest_map() {
   Shard& shard = shards_[0];
-  if (!enabled() || !shard.serves(Level::kStrong)) return false;
+  if (!enabled() || shard.member() == nullptr || !shard.member()->serves()) return false;
   const consensus::Term term = shard.member()->group().term();
   if (term == read_term_ && shard.member()->applied() < written_index_) return false;
   if ((term != read_term_ || written_index_ != 0) && shard.keyspace().keys(kMapDatabase) > 0) {

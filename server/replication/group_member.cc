@@ -9,6 +9,7 @@
 #include "server/process/log.h"
 #include "server/process/rejoin.h"
 #include "server/replication/anti_entropy.h"
+#include "server/replication/undecided_records.h"
 
 namespace capstan {
 
@@ -64,6 +65,7 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    options.pinned_bytes,
                    [this](PeerId peer) { return ready_to_lead(peer); },
                    [this] { return protocol_version_ >= kQuorumProtocol; },
+                   services_.vote_file,
                },
                std::move(recovered), first_unapplied, seed, now),
       rebuilds_(shard, stored.log, rebuild_services(), seed),
@@ -133,6 +135,7 @@ bool GroupMember::serves() const {
 
 Result<> GroupMember::propose(const Record& record, Time now) {
   CHECK(record.dot.number == next_number());
+  if (replica_.applied() < inherited_) return Error{ErrorCode::kFull, "the leader serves only reads"};
   encoded_.clear();
   Encoder out(encoded_);
   encode_record(record, retired_writers_.shorten(record.context), out);
@@ -156,7 +159,8 @@ ReplyGate GroupMember::reply_gate(bool wrote, Saw saw, Time now) {
   if (!wrote && saw.unsettled && !settle(now)) return kNever;
   const Index last = group().log().last();
   const bool waits = saw.pending || saw.unsettled;
-  const ReadPoint point = wrote ? ReadPoint{last, 0} : group().read(waits ? last : 0, now);
+  ReadPoint point = wrote ? ReadPoint{last, 0} : group().read(waits ? last : 0, now);
+  if (!waits && replica_.applied() < inherited_ && leads_in(read_only_term_)) point.index = 0;
   return {group().term(), point, wrote};
 }
 
@@ -244,7 +248,16 @@ void GroupMember::notice_leadership(Time now) {
   if (!leads || led_term_ != 0) return;
   led_term_ = group().term();
   planner_.became_leader(now);
-  inherited_ = group().log().last();
+  leads_since_ = now;
+  inherited_ = group().log().last() + (group().log().last_term() == led_term_ ? 0 : 1);
+}
+
+void GroupMember::consider_read_only(Time now) {
+  if (led_term_ == 0 || led_term_ == read_only_term_ || !services_.journal.full() || !whole()) return;
+  if (now - leads_since_ < group().election_timeout_max()) return;
+  read_only_term_ = led_term_;
+  mark_undecided_keys(group().log(), {log_, replica_.applied()}, writers_, settler_);
+  log_warning("shard " + std::to_string(shard_) + ": the disk is full and nothing commits; serving only reads");
 }
 
 // ---- the turn
@@ -260,6 +273,7 @@ void GroupMember::end_turn(Time now) {
   replica_.end_turn(now);
   notice_leadership(now);
   if (!services_.keyspace.rebuilding()) join_writers();
+  if (replica_.applied() < inherited_) consider_read_only(now);
   settle_in_time(now);
   anti_entropy_->drive(now);
   cut_log(now);

@@ -72,6 +72,7 @@ class GroupMember {
     // A start repeats those that no flush contained; what a rebuild brings is not reported. The record's views end with
     // the call, which must not call back. May be empty.
     std::function<void(const Record&)> applied = {};
+    std::shared_ptr<VoteFile> vote_file = nullptr;
   };
   struct Options {
     consensus::Options group;
@@ -112,6 +113,8 @@ class GroupMember {
   // --- leading
   // It leads, and what it inherited is applied: commands can be evaluated on applied and pending state.
   bool serves() const;
+  // Also true while a new leader on a full disk cannot commit (undecided_records.h). It then proposes nothing.
+  bool serves_reads() const { return serves() || (leads_in(read_only_term_) && replica_.applied() < inherited_); }
   // Of the record that propose() takes next.
   uint64_t next_number() const { return group().log().last() + 1; }
   // What it has in its context at least. Where it was evaluated on keys that have not settled, it has to be all that is
@@ -232,6 +235,7 @@ class GroupMember {
   void apply(consensus::Index index, const consensus::Entry& entry);
   Record last_head() const;
   void notice_leadership(consensus::Time now);
+  void consider_read_only(consensus::Time now);
   void cut_log(consensus::Time now);
   RebuildDriver::Services rebuild_services();
   StoredGroup state_at(consensus::Log::Base base) const;
@@ -252,8 +256,10 @@ class GroupMember {
   consensus::Term led_term_ = 0;  // whose pending state this is; 0: it does not lead
   consensus::PeerId leader_seen_ = consensus::kNoPeer;
   std::string last_leader_;                                        // its node's name
-  consensus::Index inherited_ = 0;                                 // the last entry that it had when it began to lead
+  consensus::Index inherited_ = 0;                                 // the first entry of its term, perhaps still to come
   absl::flat_hash_map<consensus::PeerId, std::string> strangers_;  // peers that the configuration does not name yet
+  consensus::Time leads_since_ = 0;
+  consensus::Term read_only_term_ = 0;
   cluster::MembershipPlanner planner_;
   Replica replica_;
   RebuildDriver rebuilds_;

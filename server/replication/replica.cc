@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "server/replication/vote_file.h"
 
 namespace capstan {
 
@@ -29,6 +30,7 @@ Replica::Replica(ShardId shard, const consensus::Options& options, Services serv
       applied_(recovered.applied),
       journaled_commit_(recovered.applied),
       owes_log_base_(recovered.replaced || recovered.log.last_term() > recovered.hard_state.term),
+      owes_hard_state_(services_.vote_file && services_.vote_file->restore(recovered.hard_state)),
       led_at_(now),
       group_(options, *this, std::move(recovered), seed, now),
       repeats_(services_.journal, services_.pinned_bytes) {
@@ -60,23 +62,32 @@ bool Replica::holds_context_of(Index index, std::string_view record) {
   // Entries without an effect are of this size, and a new leader needs one.
   constexpr size_t kSmall = 64;
   const uint64_t spare = record.size() <= kSmall ? kSpareRoom / 2 : kSpareRoom;
-  return services_.holds_context_of(index, record) && reserve(record.size(), spare, false);
+  if (!services_.holds_context_of(index, record)) return false;
+  if (reserve(record.size(), spare, false)) return true;
+  awaited_room_ = services_.journal.entry_cost(record.size() + kEntryOverhead) + spare;
+  return false;
 }
 
-bool Replica::reserve_hard_state() {
-  Journal& journal = services_.journal;
-  const uint64_t cost = journal.entry_cost(sizeof(consensus::HardState));
-  if (!journal.reserve(journal.promised() + cost)) return false;
-  promised_ += cost;
-  journal.promise(cost);
-  return true;
+// Keeps the gate closed in acknowledgements, or the leader would send the refused entries after every heartbeat.
+void Replica::hold_back_leader(std::span<consensus::Message> messages) {
+  const Journal& journal = services_.journal;
+  if (!journal.full() || journal.room() >= awaited_room_) {
+    awaited_room_ = 0;
+    return;
+  }
+  for (consensus::Message& message : messages) {
+    if (message.kind == consensus::MessageKind::kAppendReply && !message.rejected) message.gated = true;
+  }
+}
+
+bool Replica::reserve_empty_record() {
+  constexpr size_t kUsualBytes = 256;  // a larger one takes from the spare room
+  return reserve(kUsualBytes, kSpareRoom / 4, true);
 }
 
 void Replica::receive(const consensus::Message& message, Time now) {
   if (owes_log_base_ && services_.journal.full()) return;
-  using Kind = consensus::MessageKind;
-  const bool asks_for_more = message.kind == Kind::kVote || message.kind == Kind::kTimeoutNow;
-  if ((asks_for_more || message.term > group_.term()) && !reserve_hard_state()) return;
+  if (message.term > group_.term()) awaited_room_ = 0;  // another leader may have other entries
   group_.receive(message, now);
 }
 
@@ -91,7 +102,8 @@ void Replica::consider_leading(Time now) {
   // Where all disks are full, somebody has to lead all the same, for those who read.
   constexpr Time kWithoutLeader = 2000 * consensus::kMillisecond;
   if (group_.leader() != consensus::kNoPeer) led_at_ = now;
-  const uint64_t enough = now - led_at_ > kWithoutLeader ? kSpareRoom / 2 : 2 * kSpareRoom;
+  uint64_t enough = 2 * kSpareRoom;
+  if (now - led_at_ > kWithoutLeader) enough = has_vote_file() ? 0 : kSpareRoom / 2;
   // A replica that could not serve at once leaves the first rounds of an election to the others.
   constexpr Time kHeadStart = 500 * consensus::kMillisecond;
   const bool defers = !group_.leads() && now - led_at_ < kHeadStart && !ready_to_lead(group_.self());
@@ -103,16 +115,10 @@ void Replica::end_turn(Time now) {
   consider_leading(now);
   if (owes_log_base_ && !reserve(0, 0, true)) return;
   owes_log_base_ = false;
-  const Ready ready = group_.take_ready(now);
+  Ready ready = group_.take_ready(now);
+  if (awaited_room_ != 0) hold_back_leader(ready.messages);
   for (const consensus::Message& message : ready.messages) services_.send(message);
-  if (ready.mark != 0) {
-    // A journal that cannot be written at all stops the node (Worker::make_durable).
-    const lmdb_store::Position begin = journal.end();
-    const Result<> appended = append_ready(ready, group_.log(), shard_, journal);
-    CHECK(appended.ok(), "the journal had room");
-    if (ready.first_new != 0) note_unapplied(ready.first_new, ready.last_new, begin);
-    unsynced_.push_back({journal.end(), ready.mark});
-  }
+  if (ready.mark != 0 || owes_hard_state_) persist(ready);
   journal.redeem(std::exchange(promised_, 0));
   journal_commit(ready.commit);
   // Given to the journal before they are applied: a flush, which syncs it first, never covers what it may lose.
@@ -121,6 +127,26 @@ void Replica::end_turn(Time now) {
   }
   while (!unapplied_.empty() && unapplied_.front().last <= applied_) unapplied_.pop_front();
   repeat_unapplied();
+}
+
+// Entries have reserved their room, which includes a hard state. A hard state alone may find none.
+void Replica::persist(Ready& ready) {
+  owes_hard_state_ |= ready.hard_state.has_value();
+  if (ready.mark != 0) unsaved_mark_ = ready.mark;
+  if (ready.first_new == 0 && !ready.replaced && !reserve(0, has_vote_file() ? kSpareRoom / 4 : 0, true)) {
+    if (unsaved_mark_ != 0 && has_vote_file() && services_.vote_file->save(group_.hard_state())) {
+      unsynced_.push_back({0, std::exchange(unsaved_mark_, 0)});
+    }
+    return;
+  }
+  if (std::exchange(owes_hard_state_, false)) ready.hard_state = group_.hard_state();
+  // A journal that cannot be written at all stops the node (Worker::make_durable).
+  Journal& journal = services_.journal;
+  const lmdb_store::Position begin = journal.end();
+  const Result<> appended = append_ready(ready, group_.log(), shard_, journal);
+  CHECK(appended.ok(), "the journal had room");
+  if (ready.first_new != 0) note_unapplied(ready.first_new, ready.last_new, begin);
+  if (unsaved_mark_ != 0) unsynced_.push_back({journal.end(), std::exchange(unsaved_mark_, 0)});
 }
 
 // Lets a replica that restarts alone apply what it had applied. The entry is written with the turn's batch, before the

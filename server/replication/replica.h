@@ -8,7 +8,7 @@
 //   journal.write(), sync    the worker's
 //   journal_advanced()       what is durable counts; messages that waited for it leave with the next end_turn()
 //
-// A full journal stops no reads and no heartbeats: such a replica takes no entries (to its leader it looks like one
+// A full journal stops no reads, heartbeats or votes: such a replica takes no entries (to its leader it looks like one
 // whose context is missing) and does not lead if another one can.
 //
 // Belongs to the shard's worker, as everything in it.
@@ -17,6 +17,7 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
+#include <memory>
 #include <optional>
 #include <span>
 #include <string>
@@ -30,6 +31,8 @@
 #include "server/replication/shard_status.h"
 
 namespace capstan {
+
+class VoteFile;
 
 class Replica final : private consensus::Host {
  public:
@@ -49,6 +52,8 @@ class Replica final : private consensus::Host {
     std::function<bool(consensus::PeerId)> ready_to_lead = [](consensus::PeerId) { return true; };
     // Whether the commit index is journaled: kReleasedProtocol does not know the entry.
     std::function<bool()> journals_commit = [] { return true; };
+    // Used only if journals_commit(), for the same reason. Without it, votes wait until the journal has room.
+    std::shared_ptr<VoteFile> vote_file = nullptr;
   };
 
   // Applied is recovered.applied; replaying what is committed above it is the group's matter. first_unapplied: a
@@ -61,8 +66,6 @@ class Replica final : private consensus::Host {
   const consensus::Group& group() const { return group_; }
   consensus::Index applied() const { return applied_; }
 
-  // Of what may have to be followed by a new term or a vote, nothing is taken that the journal has no room for: it is
-  // as good as lost on its way, so a node whose disk is full goes on serving reads.
   void receive(const consensus::Message& message, consensus::Time now);
   // Appends a record to log R. nullopt: this is not the leader, it hands over, or the journal has no room.
   std::optional<consensus::Index> propose(std::string_view record, consensus::Time now);
@@ -117,7 +120,10 @@ class Replica final : private consensus::Host {
   // `spare`: what must be left of the journal's room.
   // waits: for the disk, if that is needed.
   bool reserve(size_t record_bytes, uint64_t spare, bool waits);
-  bool reserve_hard_state();
+  bool reserve_empty_record() override;
+  bool has_vote_file() const { return services_.vote_file && services_.journals_commit(); }
+  void persist(consensus::Ready& ready);
+  void hold_back_leader(std::span<consensus::Message> messages);
 
   const ShardId shard_;
   const Services services_;
@@ -127,7 +133,10 @@ class Replica final : private consensus::Host {
   consensus::Index journaled_commit_;
   // A crash came between a state transfer and its journal entries. On a full disk the replica waits to write them.
   bool owes_log_base_;
-  consensus::Time led_at_;  // when a leader was known, last
+  bool owes_hard_state_;              // to the journal, which must have it before any further entry
+  consensus::Mark unsaved_mark_ = 0;  // of a hard state that is not in the vote file either
+  uint64_t awaited_room_ = 0;         // for an entry that was refused on a full disk
+  consensus::Time led_at_;            // when a leader was known, last
   consensus::Group group_;
   std::deque<Unsynced> unsynced_;
   std::deque<Unapplied> unapplied_;

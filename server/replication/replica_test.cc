@@ -11,6 +11,7 @@
 #include "base/random_testing.h"
 #include "consensus/testing/journal_testing.h"
 #include "lmdb-store/testing/journal_testing.h"
+#include "server/replication/vote_file.h"
 
 namespace capstan {
 
@@ -70,6 +71,9 @@ struct World {
         [](Index, std::string_view) { return true; },
         pinned_bytes,
     };
+    if (vote_files) {
+      services.vote_file = std::make_shared<VoteFile>(node.disk.files, "data/journal", peer);
+    }
     node.replica = std::make_unique<Replica>(kShard, options, std::move(services), recovery.take(), 0,
                                              seed * 1000 + peer * 100 + ++node.lives, now);
   }
@@ -79,6 +83,18 @@ struct World {
     node.replica.reset();
     node.disk.stop();
     if (power_fails) node.disk.files.lose_power();
+  }
+
+  // After a power loss, and without the segments that were prepared.
+  void restart_without_room(PeerId peer) {
+    stop(peer, true);
+    auto& files = nodes.at(peer).disk.files;
+    files.set_capacity(1);
+    std::vector<std::string> segments = files.paths();
+    std::erase_if(segments, [](const std::string& path) { return !path.ends_with(".wal"); });
+    for (size_t i = 1; i < segments.size(); ++i) BOOST_REQUIRE(files.unlink(segments[i]).ok());
+    start(peer);
+    BOOST_REQUIRE_EQUAL(nodes.at(peer).disk.journal().room(), 0u);
   }
 
   // One turn of everybody's loop.
@@ -122,6 +138,7 @@ struct World {
   }
 
   uint64_t seed;
+  bool vote_files = false;
   uint64_t pinned_bytes = seed % 2 == 0 ? 0 : UINT64_MAX;
   Time now = 1000 * kMillisecond;
   std::map<PeerId, Node> nodes;
@@ -272,6 +289,47 @@ BOOST_AUTO_TEST_CASE(where_all_disks_are_full_the_leader_stays) {
   BOOST_TEST(world.run_until(serves_again), "another one takes its place");
 }
 
+BOOST_AUTO_TEST_CASE(votes_need_no_room_and_survive_a_power_loss) {
+  World world;
+  world.vote_files = true;
+  BOOST_REQUIRE(world.run_until([&] { return world.all_applied("-"); }));
+  for (int round = 0; round < 3; ++round) {
+    for (const PeerId peer : {1, 2, 3}) {
+      const consensus::HardState before = world.at(peer).group().hard_state();
+      world.restart_without_room(peer);
+      BOOST_TEST((world.at(peer).group().hard_state() == before));
+    }
+    BOOST_REQUIRE(world.run_until([&] { return world.leader() != 0; }));
+  }
+  // The leader has no entry of its term, and hands over to a node that has space again.
+  const PeerId full = world.leader();
+  for (auto& [peer, node] : world.nodes) node.disk.files.set_capacity(peer == full ? 1 : UINT64_MAX);
+  BOOST_REQUIRE(
+      world.run_until([&] { return world.leader() != 0 && world.at(world.leader()).propose("after", world.now); }));
+  world.nodes.at(full).disk.files.set_capacity(UINT64_MAX);
+  BOOST_REQUIRE(world.run_until([&] { return world.all_applied("after"); }));
+  world.vote_files = false;  // the journal has the term before its entries
+  world.stop(full, true);
+  world.start(full);
+}
+
+BOOST_AUTO_TEST_CASE(entries_are_not_resent_to_a_full_follower) {
+  World world;
+  BOOST_REQUIRE(world.run_until([&] { return world.all_applied("-"); }));
+  const PeerId full = world.leader() % 3 + 1;
+  world.restart_without_room(full);
+  BOOST_REQUIRE(world.at(world.leader()).propose("refused", world.now));
+  size_t sent = 0;
+  for (int i = 0; i < 2000; ++i) {
+    world.turn();
+    for (const Parcel& parcel : world.wire) sent += parcel.head.to == full ? parcel.view().entries.size() : 0;
+  }
+  BOOST_TEST((sent >= 1 && sent <= 3), sent);
+  world.nodes.at(full).disk.files.set_capacity(UINT64_MAX);
+  BOOST_REQUIRE(world.at(full).make_room());
+  BOOST_TEST(world.run_until([&] { return world.all_applied("refused"); }));
+}
+
 // It begins without any room, where the group's next term would have to be written.
 BOOST_AUTO_TEST_CASE(a_node_that_starts_on_a_full_disk_outlives_an_election) {
   World world;
@@ -279,14 +337,7 @@ BOOST_AUTO_TEST_CASE(a_node_that_starts_on_a_full_disk_outlives_an_election) {
   const PeerId first = world.leader();
   const PeerId full = first % 3 + 1;
   const PeerId second = full % 3 + 1;
-  world.stop(full, false);
-  auto& files = world.nodes.at(full).disk.files;
-  files.set_capacity(1);
-  // It has used up the segments that were prepared.
-  const std::vector<std::string> segments = files.paths();
-  for (size_t i = 1; i < segments.size(); ++i) BOOST_REQUIRE(files.unlink(segments[i]).ok());
-  world.start(full);
-  BOOST_REQUIRE_EQUAL(world.nodes.at(full).disk.journal().room(), 0u);
+  world.restart_without_room(full);
   BOOST_REQUIRE(world.at(first).group().transfer(second, world.now).ok());
   BOOST_REQUIRE(world.run_until([&] { return world.leader() == second; }));
   const std::string after = "after";

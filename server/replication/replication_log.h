@@ -63,7 +63,7 @@ class SingleNodeLog final : public ReplicationLog {
   const bool& tail_may_be_lost_;
 };
 
-// STRONG in a cluster. Precondition of all methods: member.serves().
+// STRONG in a cluster. Precondition of all methods: member.serves_reads().
 class RaftLog final : public ReplicationLog {
  public:
   explicit RaftLog(GroupMember& member) : member_(member) {}

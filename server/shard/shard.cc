@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/identity_tag.h"
+#include "server/replication/vote_file.h"
 #include "server/shard/active_expiry.h"
 #include "server/shard/bulk_applier.h"
 #include "server/shard/evictor.h"
@@ -156,7 +157,8 @@ const Record& Shard::last_record() const { return impl_->runner.evaluation().eff
 bool Shard::serves(Level level) const {
   if (!clustered_) return true;
   const GroupMember* const member = impl_->member.get();
-  return member != nullptr && (level == Level::kStrong ? member->serves() : impl_->coordinates && member->whole());
+  return member != nullptr &&
+         (level == Level::kStrong ? member->serves_reads() : impl_->coordinates && member->whole());
 }
 
 bool Shard::has_applied(const Clock& clock) const {
@@ -261,6 +263,7 @@ void Shard::Impl::join_group(RecoveredGroup group) {
       *journal,      *keyspace,        clock,
       services.send, services.to_node, [this](const StoredGroup& stored) { return flushes.store_group(stored); },
       wall_ms,       applied};
+  services_of_member.vote_file = std::make_shared<VoteFile>(services.platform.files(), directory, group.stored.self);
   member = std::make_unique<GroupMember>(id, group.stored, of_member, std::move(services_of_member),
                                          std::move(group.raft), std::move(group.writers), group.first_unapplied,
                                          services.platform.random_word(), boot_ns());
