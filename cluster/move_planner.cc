@@ -84,7 +84,9 @@ bool remove_drained_nodes(ClusterMap& map, const ProgressOf& progress_of) {
   const auto is_drained = [&](const MapNode& node) {
     const NodeProgress* const progress = progress_of(node.name);
     return node.leaving && progress != nullptr && progress->drained &&
-           std::none_of(map.shards.begin(), map.shards.end(), [&](const auto& shard) { return shard.find(node.name); });
+           std::none_of(map.shards.begin(), map.shards.end(), [&](const auto& shard) {
+             return shard.find(node.name) || replica_on(shard.target, node.name);
+           });
   };
   return std::erase_if(map.nodes, is_drained) > 0;
 }
