@@ -63,7 +63,8 @@ BOOST_AUTO_TEST_CASE(every_number_comes_back_exactly) {
   Random random(1);
   for (const int64_t value : {int64_t{0}, int64_t{1}, int64_t{-1}, kMax, kMin}) round_trips(Number::integer(value));
   using Limits = std::numeric_limits<long double>;
-  for (const long double value : {0.0L, 0.5L, 0.1L, Limits::max(), Limits::min(), Limits::denorm_min(), kInfinity}) {
+  for (const long double value :
+       {0.0L, 0.5L, 0xc.ccccccccccccccdp-7L, 0xf.fffffffffffffffp16380L, Limits::min(), 0x1p-16445L, kInfinity}) {
     round_trips(Number::real(value));
     round_trips(Number::real(-value));
   }
@@ -110,6 +111,37 @@ BOOST_AUTO_TEST_CASE(any_bytes_decode_or_fail) {
     const Number number = Number::decode(in);
     if (in.ok()) round_trips(number);
   }
+}
+
+// The expected values are those of redis-server on x86-64. Unrounded binary128, as on aarch64, gives others.
+BOOST_AUTO_TEST_CASE(float_increments_are_the_same_on_every_platform) {
+  const auto increment = [](std::string_view value, std::string_view addend) {
+    std::string wire, sum;
+    Encoder out(wire);
+    Number::parse(addend)->encode(out);
+    Decoder in(wire);
+    (*Number::parse(value) + Number::decode(in)).append_to(sum);
+    return sum;
+  };
+  constexpr std::string_view kCases[][3] = {
+      {"1000.1", "0.2", "1000.29999999999999999"},
+      {"10.5", "0.1", "10.6"},
+      {"1e20", "0.7", "100000000000000000000"},
+      {"9223372036854775807", "1.5", "9223372036854775808"},
+      {"18446744073709551616", "1", "18446744073709551616"},
+      {"18446744073709551616", "3", "18446744073709551620"},
+      {"-123456.789", "1e-9", "-123456.78899999900000495"},
+      {"1e30", "1", "1000000000000000000024696061952"},
+      {"0x1.8p1", "1e-4940", "3"},
+  };
+  for (const auto& row : kCases) BOOST_TEST(increment(row[0], row[1]) == row[2]);
+  std::string counter = "0";
+  uint64_t checksum = 0;
+  for (int i = 0; i < 5000; ++i) {
+    counter = increment(counter, std::to_string(i * 7919 % 100003 - 50000) + "e-" + std::to_string(i % 23));
+    for (const char digit : counter) checksum = checksum * 31 + static_cast<uint64_t>(digit);
+  }
+  BOOST_TEST(checksum == 5212814624599091573u);
 }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -1,6 +1,7 @@
 """Looks at a server's data files, and damages them."""
 
 import os
+import re
 import subprocess
 from pathlib import Path
 
@@ -26,6 +27,14 @@ def flip(path: Path, marker: bytes, distance: int = 0) -> None:
     while offset >= 0:
         overwrite(path, offset + distance, bytes([content[offset + distance] ^ 0x40]))
         offset = content.find(marker, offset + 1)
+
+
+def lose_write(path: Path, before: bytes, old: bytes, new: bytes, pages: int = 1) -> None:
+    """Gives the pages that hold `new` the content that those with `old` had `before`, like a dropped write."""
+    source = before.index(old) // PAGE_BYTES * PAGE_BYTES
+    for found in re.finditer(re.escape(new), path.read_bytes()):
+        target = found.start() // PAGE_BYTES * PAGE_BYTES
+        overwrite(path, target + 8, before[source + 8:source + pages * PAGE_BYTES])  # after the page's number
 
 
 def inspect(server: Server, *arguments: str) -> "subprocess.CompletedProcess[str]":

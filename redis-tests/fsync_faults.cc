@@ -4,8 +4,12 @@
 //                      what was written
 //   FSYNC_WAITS_WHILE  as long as it exists, they wait for files named data.mdb: a disk that does not keep up with
 //   flushes
+//   FSYNC_FINDS_NO_SPACE_WHEN  the file system claims to be btrfs; once that file exists, they fail with ENOSPC
+//   FLUSH_FINDS_NO_SPACE_WHILE  as long as it exists, they fail with ENOSPC for files named data.mdb
 
+#include <linux/magic.h>
 #include <sys/syscall.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -38,10 +42,19 @@ int sync(long system_call, int descriptor) {
     errno = EIO;
     return -1;
   }
+  if (exists("FSYNC_FINDS_NO_SPACE_WHEN") || (exists("FLUSH_FINDS_NO_SPACE_WHILE") && is_lmdb(descriptor))) {
+    errno = ENOSPC;
+    return -1;
+  }
   return static_cast<int>(syscall(system_call, descriptor));
 }
 
 }  // namespace
 
+extern "C" int statfs(const char* path, struct statfs* status) noexcept {
+  const auto result = static_cast<int>(syscall(SYS_statfs, path, status));
+  if (std::getenv("FSYNC_FINDS_NO_SPACE_WHEN") != nullptr) status->f_type = BTRFS_SUPER_MAGIC;
+  return result;
+}
 extern "C" int fsync(int descriptor) { return sync(SYS_fsync, descriptor); }
 extern "C" int fdatasync(int descriptor) { return sync(SYS_fdatasync, descriptor); }

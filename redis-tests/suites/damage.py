@@ -5,7 +5,7 @@ import re
 import shutil
 
 from cluster import CALM, DEADLINE_S, error_word, local
-from data_files import PAGE_BYTES, data_file, flip, inspect, lmdb_field, maintain, overwrite
+from data_files import PAGE_BYTES, data_file, flip, inspect, lmdb_field, lose_write, maintain, overwrite
 from harness import ServerFailed, wait_for
 from released_data import SCENARIOS, directives
 from suites.cluster_hints import hints, homes_and_fallbacks, wait_until_delivered
@@ -103,6 +103,34 @@ def test_the_scrub_finds_damage_and_memory_replaces_it(context):
     server.call("CONFIG", "SET", "scrub-rate", "1mb")
     wait_for(lambda: lmdb_field(server, "salvages"), "the file is salvaged", DEADLINE_S)
     assert not refused_keys(server.restart())
+
+
+def test_outdated_chunks_and_pages_are_noticed(context):
+    server = filled_server(context)
+    keys = [b"read", b"scrubbed"]
+    for key in keys:
+        server.call("SET", key, b"old-" + key + bytes(70000))
+    server.call("SAVE")
+    before = data_file(server).read_bytes()
+    for key in keys:
+        server.call("SETRANGE", key, 0, "new")
+    server.call("SET", "name-007", "changed")
+    maintain(server, "COMPACT")
+    server.terminate()
+    lose_write(data_file(server), before, b"old-read", b"new-read", 17)
+    assert error_word(server.start().call("GETRANGE", "read", 0, 3)) == "CORRUPT"
+    assert maintain(server, "SCRUB")["lost-ranges"] == 1
+    lose_write(data_file(server), before, b"old-scrubbed", b"new-scrubbed", 17)
+    assert maintain(server, "SCRUB")["lost-ranges"] == 2
+
+    before = data_file(server).read_bytes()
+    server.call("SET", "name-007", "CHANGED")
+    server.terminate()
+    lose_write(data_file(server), before, b"changed", b"CHANGED")
+    del server.directives["scrub-rate"]
+    server.start()
+    wait_for(lambda: lmdb_field(server, "salvages"), "the scrub after the start finds it", DEADLINE_S)
+    assert refused_keys(server) == {"name-007"}
 
 
 def test_an_unusable_file_is_named_with_the_remedy(context):
@@ -209,6 +237,49 @@ def test_damage_on_every_replica_costs_only_the_keys_without_a_copy(context):
     cluster.insist(empty, "SET", "name-007", STRINGS["name-007"])
     for node in cluster.nodes:
         wait_until_refuses(node, set())
+
+
+def test_replicas_that_lost_different_keys_of_a_slot_repair_each_other(context):
+    cluster = context.cluster(3, CALM)
+    values = {"{slot}%d" % i: b"only-copy-%d" % i for i in range(3)}
+    cluster.insist(cluster.nodes[0], "MSET", *(word for pair in values.items() for word in pair))
+    read = "CONSISTENCY LOCAL MGET " + " ".join(values)
+    for node in cluster.nodes:
+        eventually(node, read, list(values.values()))
+    for node, kept in zip(cluster.nodes, values.values()):
+        node.terminate()
+        for value in set(values.values()) - {kept}:
+            flip(data_file(node), value)
+    cluster.start()
+    for node in cluster.nodes:
+        wait_for(lambda: node.call(*read.split()).plain() == list(values.values()), "all is back", 4 * DEADLINE_S, 0.1)
+
+
+def test_a_state_transfer_spreads_no_damage(context):
+    cluster = context.cluster(3, {**CALM, **NO_SCRUB})
+    lagging, source, gone = cluster.nodes
+    cluster.insist(source, "MSET", "{a}same", "same-value", "{a}other", 1, "changed", 1, "stale", "stale-1")
+    for node in cluster.nodes:
+        eventually(node, "CONSISTENCY LOCAL GET changed", b"1")
+        wait_for(lambda: os.path.exists(node.directory + "/shards/protocol"), "the version is agreed", DEADLINE_S)
+    lagging.terminate()
+    cluster.insist(source, "MSET", "{a}other", 2, "changed", "changed-value")
+    eventually(source, "CONSISTENCY LOCAL GET {a}other", b"2")
+    maintain(source, "COMPACT")
+    before = data_file(source).read_bytes()
+    cluster.insist(source, "SET", "stale", "stale-2")
+    for node in (source, gone):
+        eventually(node, "CONSISTENCY LOCAL GET stale", b"stale-2")
+    source.terminate()  # its flush compacts the log
+    gone.terminate()
+    lose_write(data_file(source), before, b"stale-1", b"stale-2")
+    for marker in (b"same-value", b"changed-value"):
+        flip(data_file(source), marker)
+    for node in (source, lagging):
+        node.start()
+    for node in (lagging, source):
+        eventually(node, "CONSISTENCY LOCAL MGET {a}same {a}other", [b"same-value", b"2"])
+        assert all(node.call(*local("GET", key)).is_error for key in ("changed", "stale"))
 
 
 def test_a_damaged_hint_is_not_delivered(context):

@@ -4,6 +4,7 @@ import concurrent.futures
 import contextlib
 import os
 import shutil
+import signal
 import subprocess
 from pathlib import Path
 
@@ -11,7 +12,7 @@ from cluster import DEADLINE_S, error_word
 from data_files import data_file, inspect, lmdb_field, maintain
 from harness import Skip, info, wait_for
 from resp import Closed
-from suites.faults import MEGABYTE, fill_up
+from suites.faults import MEGABYTE, fill_up, server_with_fsync, touch
 
 
 def write_keys(server, count, value):
@@ -130,3 +131,30 @@ def test_a_full_btrfs_with_a_snapshot(context):
 
 def test_a_full_xfs_with_reflinks(context):
     survives_a_full_disk(context, "xfs", ["sh", "-c", "cp -r --reflink=always data copy; test -d copy/journal"])
+
+
+def test_a_failed_overwrite_stops_the_server_with_the_reason(context):
+    server, trigger = server_with_fsync(context, "FSYNC_FINDS_NO_SPACE_WHEN", {"appendfsync": "always"})
+    assert server.call("SET", "kept", 1).value == b"OK"
+    touch(trigger)
+    with contextlib.suppress(Closed, OSError):
+        assert server.call("SET", "refused", 1).is_error
+    assert server.wait_exit() == 1 and "needs space even to overwrite" in server.log(), server.log()
+    os.remove(trigger)
+    assert server.start().call("GET", "kept").value == b"1"
+
+
+def test_a_full_xfs_cannot_overwrite_a_shared_lock_file(context):
+    with server_on(context, "xfs") as (server, path):
+        write_keys(server, 100, "flushed")
+        os.kill(server.pid, signal.SIGSTOP)
+        subprocess.run(["cp", "-r", "--reflink=always", "data/shards", "copy"], cwd=path, check=True)
+        ballast = fill_up(path)
+        os.kill(server.pid, signal.SIGCONT)
+        with contextlib.suppress(Closed, OSError):
+            server.call("SCAN", 0)
+            raise Skip("XFS still had a block for the copy")
+        assert server.wait_exit() == 1 and "lock.mdb: the disk is full" in server.log(), server.log()
+        os.remove(ballast)
+        subprocess.run(["sync", "-f", path], check=False)
+        assert server.start().call("DBSIZE").value == 100
