@@ -10,7 +10,8 @@ capstan_batch(capstan-lmdb-store integrity io/fault_guard.cc keyspace/keyspace_d
     keyspace/scrubber.cc keyspace/stored_key.cc rows/lost_keys.cc)
 capstan_batch(capstan-lmdb-store keyspace rows/dirty_set.cc keyspace/flush.cc keyspace/flush_thread.cc
     keyspace/keyspace.cc keyspace/keyspace_chunks.cc keyspace/keyspace_collections.cc keyspace/keyspace_flush.cc
-    keyspace/keyspace_join.cc keyspace/keyspace_scan.cc keyspace/read_ahead.cc keyspace/stored_string.cc)
+    keyspace/keyspace_join.cc keyspace/keyspace_scan.cc keyspace/read_ahead.cc keyspace/stored_string.cc
+    keyspace/prefetcher.cc)
 capstan_batch(capstan-lmdb-store collections collections/collection.cc collections/collection_form.cc
     collections/collection_join.cc collections/element_codec.cc collections/inline_elements.cc collections/inner_page.cc
     backend/memory_store.cc rows/row_table.cc)

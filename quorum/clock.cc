@@ -8,7 +8,14 @@ namespace capstan {
 
 namespace {
 constexpr auto kByLog = [](const Dot& entry, LogId log) { return entry.log < log; };
+
+// Field by field: copying a Dot that was just built stalls on store forwarding.
+void append(auto& entries, LogId log, uint64_t number) {
+  Dot& entry = entries.emplace_back();
+  entry.log = log;
+  entry.number = number;
 }
+}  // namespace
 
 Clock::Clock(std::initializer_list<Dot> dots) {
   for (const Dot& dot : dots) set(dot.log, dot.number);
@@ -42,7 +49,7 @@ bool Clock::all_entries(size_t skipped, Predicate predicate) const {
   return true;
 }
 
-uint64_t Clock::search(LogId log) const {
+[[gnu::noinline]] uint64_t Clock::search(LogId log) const {
   const auto* const at =
       std::partition_point(entries_.begin(), entries_.end(), [log](const Dot& entry) { return entry.log < log; });
   if (at != entries_.end() && at->log == log) return at->number;
@@ -91,7 +98,7 @@ Clock Clock::without_retired(uint64_t index) const {
   return rest;
 }
 
-bool Clock::covers(const Clock& other) const {
+[[gnu::flatten]] bool Clock::covers(const Clock& other) const {
   return other.all_entries(common_retired(other), [this](const Dot& theirs) { return covers(theirs); });
 }
 
@@ -111,6 +118,13 @@ Clock Clock::ahead_of(const Clock& other) const {
 }
 
 void Clock::set(LogId log, uint64_t number) {
+  if (number != 0 && entries_.size() <= kLinearSearch) {
+    for (Dot& entry : entries_) {
+      if (entry.log != log) continue;
+      entry.number = number;
+      return;
+    }
+  }
   if (retired_at(log) != 0) {
     if (search(log) == number) return;
     unshare(table_->rank(log));
@@ -122,7 +136,7 @@ void Clock::set(LogId log, uint64_t number) {
   } else if (named) {
     at->number = number;
   } else if (at == entries_.end()) {
-    entries_.push_back(Dot{log, number});
+    append(entries_, log, number);
   } else {
     entries_.insert(at, Dot{log, number});
   }
@@ -151,10 +165,13 @@ void Clock::intersect(const Clock& other) {
 
 void Clock::encode(Encoder& out) const {
   out.varint(size());
-  for (const Dot& entry : *this) {
-    out.u64(entry.log.value);
-    out.varint(entry.number);
-  }
+  const auto encode_entry = [&out](const Dot& entry) {
+    char bytes[sizeof entry.log.value + kMaxVarintBytes];
+    store_le(bytes, entry.log.value);
+    out.raw({bytes, store_varint(bytes + sizeof entry.log.value, entry.number)});
+  };
+  retired_ == 0 ? std::for_each(entries_.begin(), entries_.end(), encode_entry)
+                : std::for_each(begin(), end(), encode_entry);
 }
 
 Clock Clock::decode(Decoder& in) {
@@ -169,7 +186,7 @@ void Clock::decode_from(Decoder& in) {
   for (uint64_t left = in.varint(); left != 0 && in.ok(); --left) {
     const Dot entry{LogId{in.u64()}, in.varint()};
     if (entry.log <= before || entry.number == 0) in.fail();
-    if (in.ok()) entries_.push_back(entry);
+    if (in.ok()) append(entries_, entry.log, entry.number);
     before = entry.log;
   }
 }

@@ -128,5 +128,7 @@ Result<Record> decode_record(LogId log, Decoder& in);
 [[nodiscard]] bool decode_record_into(LogId log, Decoder& in, Record& out);
 // All but its keys, which stay what they were.
 [[nodiscard]] bool decode_record_head_into(LogId log, Decoder& in, Record& out);
+// A hint for prefetching: the first key of an encoded record, or empty.
+std::string_view peek_first_key(std::string_view record);
 
 }  // namespace capstan

@@ -63,7 +63,9 @@ bool is_amend(const ElementEffect& effect, LogId log) {
 // Gathers what is small, so that a record of one SET costs one append.
 class Writer {
  public:
-  explicit Writer(std::string& out) : out_(out) {}
+  // The buffer is a separate object, so that the compiler can keep the position in a register.
+  using Buffer = char[192];
+  Writer(std::string& out, Buffer& buffer) : out_(out), buffer_(buffer) {}
   ~Writer() { flush(); }
 
   void u8(uint8_t value) {
@@ -107,7 +109,7 @@ class Writer {
   }
 
   std::string& out_;
-  char buffer_[192];
+  Buffer& buffer_;
   char* at_ = buffer_;
 };
 
@@ -314,8 +316,9 @@ void decode_retires(Decoder& in, Record& out) {
 
 }  // namespace
 
-void encode_dots(const std::vector<Dot>& dots, Encoder& out) {
-  Writer writer(out.out());
+[[gnu::noinline]] void encode_dots(const std::vector<Dot>& dots, Encoder& out) {
+  Writer::Buffer buffer;
+  Writer writer(out.out(), buffer);
   writer.varint(dots.size());
   Dot before;
   for (const Dot& dot : dots) {
@@ -335,7 +338,8 @@ void decode_dots(Decoder& in, std::vector<Dot>& out) {
 
 [[gnu::flatten]] void encode_record(const Record& record, const Clock& context, Encoder& encoder) {
   CHECK(names_a_record(record.dot));
-  Writer out(encoder.out());
+  Writer::Buffer buffer;
+  Writer out(encoder.out(), buffer);
   const bool own = is_own(context, record.dot.log, record.dot.number);
   out.varint(record.dot.number);
   out.u64(record.hlc.value);
@@ -380,6 +384,18 @@ bool decode_record_into(LogId log, Decoder& in, Record& out) {
   }
   out.keys.resize(read);
   return in.ok();
+}
+
+std::string_view peek_first_key(std::string_view record) {
+  Decoder in(record);
+  in.varint();  // number
+  in.u64();     // timestamp
+  const uint8_t flags = in.u8();
+  if ((flags & ~kOwnContext) != 0) return {};
+  for (uint64_t dots = flags == kOwnContext ? 0 : in.varint(); dots != 0 && in.ok(); --dots) decode_dot(in);
+  in.varint();  // number of keys
+  in.u8();      // database
+  return in.bytes();
 }
 
 Result<Record> decode_record(LogId log, Decoder& in) {

@@ -5,8 +5,11 @@
 
 #include <absl/container/flat_hash_map.h>
 
+#include <algorithm>
 #include <cstdint>
 #include <deque>
+#include <utility>
+#include <vector>
 
 #include "base/hash.h"
 #include "quorum/record.h"
@@ -18,6 +21,7 @@ class UnsettledKeys {
   bool empty() const { return groups_.empty(); }
   // hash: hash64 of the key's name.
   bool contains(uint64_t hash) const {
+    if (unindexed_ != 0) build_index();
     if (all_in_ >= first_) return true;
     const auto found = groups_of_keys_.find(hash);
     return found != groups_of_keys_.end() && found->second >= first_;
@@ -26,14 +30,11 @@ class UnsettledKeys {
   bool unproposed() const { return !groups_.empty() && groups_.back().index == 0; }
 
   void add(const Record& record) {
-    constexpr size_t kMostKeys = 100'000;
     if (groups_.empty() || groups_.back().old || groups_.back().index != 0) groups_.push_back({});
-    const uint64_t group = first_ + groups_.size() - 1;
-    for (const KeyEffect& key : record.keys) groups_of_keys_[hash64(key.key)] = group;
-    if (groups_of_keys_.size() > kMostKeys || !record.clears.empty()) {
-      all_in_ = group;
-      groups_of_keys_ = {};
-    }
+    for (const KeyEffect& key : record.keys) groups_.back().unindexed.push_back(hash64(key.key));
+    unindexed_ += record.keys.size();
+    if (unindexed_ > kMostKeys) build_index();
+    if (!record.clears.empty()) include_all_keys(first_ + groups_.size() - 1);
   }
   // The log's entry at the index has all of them in its context, or those that were there at the last call of age().
   void proposed(uint64_t index, bool only_old) {
@@ -48,6 +49,7 @@ class UnsettledKeys {
   // All entries up to there have committed.
   void committed(uint64_t index) {
     for (; !groups_.empty() && groups_.front().index != 0 && groups_.front().index <= index; ++first_) {
+      unindexed_ -= groups_.front().unindexed.size();
       groups_.pop_front();
     }
     if (groups_.empty() && !groups_of_keys_.empty()) groups_of_keys_ = {};
@@ -55,6 +57,7 @@ class UnsettledKeys {
   void clear() {
     first_ += groups_.size();
     groups_.clear();
+    unindexed_ = 0;
     groups_of_keys_ = {};
   }
 
@@ -63,11 +66,33 @@ class UnsettledKeys {
   struct Group {
     uint64_t index = 0;  // of the entry that settles it; 0: none yet
     bool old = false;
+    mutable std::vector<uint64_t> unindexed = {};  // hashes that groups_of_keys_ does not have yet
   };
+  static constexpr size_t kMostKeys = 100'000;
+
+  // Keys that settle before any STRONG command asks are never indexed.
+  [[gnu::noinline]] void build_index() const {
+    for (size_t i = groups_.size(); unindexed_ != 0;) {
+      const uint64_t group = first_ + --i;
+      std::vector<uint64_t>& hashes = groups_[i].unindexed;
+      for (size_t at = 0; at < hashes.size() && all_in_ < group; ++at) {
+        uint64_t& last = groups_of_keys_[hashes[at]];
+        last = std::max(last, group);
+        if (groups_of_keys_.size() > kMostKeys) include_all_keys(first_ + groups_.size() - 1);
+      }
+      unindexed_ -= std::exchange(hashes, {}).size();
+    }
+  }
+  void include_all_keys(uint64_t last_group) const {
+    all_in_ = last_group;
+    groups_of_keys_ = {};
+  }
+
   std::deque<Group> groups_;
-  uint64_t first_ = 1;                                      // the number of the first one
-  uint64_t all_in_ = 0;                                     // the last one in which all keys count
-  absl::flat_hash_map<uint64_t, uint64_t> groups_of_keys_;  // by hash, the last one
+  uint64_t first_ = 1;                                              // the number of the first one
+  mutable size_t unindexed_ = 0;                                    // in all groups
+  mutable uint64_t all_in_ = 0;                                     // the last one in which all keys count
+  mutable absl::flat_hash_map<uint64_t, uint64_t> groups_of_keys_;  // by hash, the last one
 };
 
 }  // namespace capstan

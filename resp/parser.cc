@@ -21,6 +21,24 @@ void prepare(Arguments& arguments) {
     Arguments().swap(arguments);
 }
 
+// A whole array of bulk strings with ordinary headers. Returns its size, or 0 if it needs the general parser.
+[[gnu::flatten]] size_t parse_whole_array(std::string_view input, const Limits& limits, Arguments& arguments) {
+  size_t at = 0;
+  int64_t count = 0;
+  if (!input.starts_with('*') || !read_common_header(input, at, count)) return 0;
+  if (count <= 0 || count > std::min<int64_t>(limits.max_arguments, kKeptArguments)) return 0;
+  const uint64_t max_bytes = limits.max_bulk_bytes;
+  for (; count > 0; --count) {
+    int64_t length = 0;
+    if (at == input.size() || input[at] != '$' || !read_common_header(input, at, length)) return 0;
+    const auto size = static_cast<size_t>(length);
+    if (size > max_bytes || at + size + kLineEnd.size() > input.size()) return 0;
+    arguments.emplace_back(input.data() + at, size);
+    at += size + kLineEnd.size();
+  }
+  return at;
+}
+
 }  // namespace
 
 Parsed Parser::next(std::string_view input, Arguments& arguments) {
@@ -29,6 +47,10 @@ Parsed Parser::next(std::string_view input, Arguments& arguments) {
     return {Outcome::kError, 0};
   if (text_.capacity() > kKeptTextBytes) [[unlikely]]
     std::string().swap(text_);
+  if (authenticated_ && expected_ == 0 && searched_ == 0) [[likely]] {
+    if (const size_t size = parse_whole_array(input, *limits_, arguments)) return {Outcome::kCommand, size};
+    arguments.clear();
+  }
   size_t skipped = 0;
   while (skipped < input.size()) {
     const std::string_view command = input.substr(skipped);

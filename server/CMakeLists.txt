@@ -47,7 +47,7 @@ capstan_batch(capstan-server client client/blocked_client.cc client/connection.c
 capstan_batch(capstan-server telemetry stats/operation_stats.cc stats/span.cc stats/trace_context.cc
     client/operation_meter.cc execution/task_tracing.cc commands/data/versioned.cc)
 capstan_batch(capstan-server worker node/peer_compatibility.cc node/peers.cc process/small_files.cc node/worker.cc
-    node/peer_outbox.cc)
+    node/deadline_timer.cc node/peer_outbox.cc)
 capstan_batch(capstan-server directory node/history_file.cc node/peer_gate.cc node/write_handover.cc)
 capstan_batch(capstan-server data_directory process/data_directory.cc process/rejoin.cc)
 capstan_batch(capstan-server session_commands commands/admin/connection.cc commands/admin/consistency.cc

@@ -108,7 +108,7 @@ bool is_collection(std::string_view payload) {
   return !payload.empty() && (static_cast<uint8_t>(payload[0]) & (kShapeInline | kShapeLarge)) != 0;
 }
 
-bool parse_collection_form(std::string_view payload, CollectionForm& form) {
+[[gnu::flatten]] bool parse_collection_form(std::string_view payload, CollectionForm& form) {
   if (!is_collection(payload) || payload.size() < 3) return false;
   const auto shape = static_cast<uint8_t>(payload[0]);
   form.large = (shape & kShapeLarge) != 0;

@@ -44,10 +44,10 @@ char* write_raw(char* to, std::string_view bytes) { return std::copy(bytes.begin
 
 Place place_by_id(ElementKind kind, std::string_view id) {
   if (!ordered_by_id(kind)) return {hash64(id), id};
-  char word[kWordBytes] = {};
-  const size_t in_word = std::min(id.size(), kWordBytes);
-  std::copy_n(id.data(), in_word, word);
-  return {load_be64(word), id.substr(in_word)};
+  if (id.size() >= kWordBytes) return {load_be64(id.data()), id.substr(kWordBytes)};
+  uint64_t word = 0;
+  for (size_t i = 0; i < id.size(); ++i) word |= uint64_t{static_cast<uint8_t>(id[i])} << (56 - 8 * i);
+  return {word, id.substr(id.size())};
 }
 
 Place place_by_score(double score, std::string_view member) { return {ordered_score(score), member}; }
@@ -115,7 +115,7 @@ std::string_view element_id(const char* at) {
   return {at, size};
 }
 
-ElementView read_element(const char* at, uint64_t word, const ElementBase& base) {
+[[gnu::flatten]] ElementView read_element(const char* at, uint64_t word, const ElementBase& base) {
   const auto bits = static_cast<uint8_t>(*at++);
   const uint64_t size = load_varint(at);
   const char* const end = at + size;

@@ -31,7 +31,7 @@ size_t InnerPage::child_for(const Place& place) const {
   size_t below = 0;
   for (size_t left = count; left > 0;) {  // without branches that depend on what is compared
     const size_t half = (left + 1) / 2;
-    below += words[below + half - 1] <= place.word ? half : 0;
+    below += half & -static_cast<size_t>(words[below + half - 1] <= place.word);
     left -= half;
   }
   // Only those of the very word of the place are told apart by their ids.

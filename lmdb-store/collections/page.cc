@@ -13,6 +13,7 @@ namespace {
 
 enum LeafBit : uint8_t { kAlone = 1, kPlacesOnly = 2, kAllBits = 3 };
 
+constexpr size_t kFrontBytes = 512;  // the header and most slots, which the descent prefetches
 constexpr size_t kCacheLineBytes = 64;
 
 // Allocations of leaves that may grow, headers included; jemalloc's size classes.
@@ -42,7 +43,7 @@ size_t first_not(size_t count, Before before) {
   size_t first = 0;
   for (size_t left = count; left > 0;) {
     const size_t half = (left + 1) / 2;
-    first += before(first + half - 1) ? half : 0;
+    first += half & -static_cast<size_t>(before(first + half - 1));
     left -= half;
   }
   return first;
@@ -124,20 +125,22 @@ size_t LeafPage::first_of(uint64_t word) const {
   if (word > word_at(count - size_t{1})) return count;
   // A search of slots that are in no cache would wait for one line after the other; so it waits for all of them at
   // once.
-  for (size_t at = 0; at < slots_bytes(); at += kCacheLineBytes) __builtin_prefetch(body() + at);
+  for (size_t at = kFrontBytes - kCacheLineBytes; at < slots_bytes(); at += kCacheLineBytes)
+    __builtin_prefetch(body() + at);
   return first_not(count, [&](size_t i) { return word_at(i) < word; });
 }
 
 void LeafPage::prefetch_front(const Page* leaf) {
   if (leaf == nullptr) return;
-  constexpr size_t kFrontBytes = 512;  // the header and most slots
   const char* const front = reinterpret_cast<const char*>(leaf);
   for (size_t at = 0; at < kFrontBytes; at += kCacheLineBytes) __builtin_prefetch(front + at);
 }
 
 void LeafPage::prefetch_element(const Place& place) const {
   const size_t slot = first_of(place.word);
-  if (slot < count) __builtin_prefetch(element_at(slot));
+  if (slot == count) return;
+  __builtin_prefetch(element_at(slot));
+  __builtin_prefetch(element_at(slot) + kCacheLineBytes);
 }
 
 LeafPage::Found LeafPage::find(const Place& place) const {

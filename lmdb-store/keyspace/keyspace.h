@@ -104,15 +104,6 @@ class Keyspace {
   bool needs_fetch(Database database, std::string_view key, uint64_t hash) const {
     return !reads_at_once() && !keys_.find(database, key, hash) && !voided(database);
   }
-  // Brings what find() and apply() will touch of these keys (hash64 of their names) into the processor's caches, for
-  // all of them together: for a caller that has several commands in hand. Changes nothing.
-  void prefetch(std::span<const uint64_t> hashes) const;
-  // The same for elements that will be looked for by their ids, where the keys are large hashes, sets or sorted sets.
-  struct ElementAhead {
-    uint64_t key_hash;
-    std::string_view id;
-  };
-  void prefetch_elements(std::span<const ElementAhead> elements);
   Found find_element(uint64_t generation, uint32_t chunk);
   KeyInfo info(const TableRow& row, int64_t now_ms) const { return info(row.payload(), now_ms); }
   KeyInfo info(std::string_view payload, int64_t now_ms) const;
@@ -285,6 +276,8 @@ class Keyspace {
 
  private:
   friend class StoredString;
+
+  friend class Prefetcher;
 
   // A large collection of which something is in memory.
   struct Large {

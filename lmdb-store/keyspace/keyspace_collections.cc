@@ -102,25 +102,6 @@ Keyspace::Large& Keyspace::large_of(const CollectionForm& form, uint64_t sort_ke
   return large;
 }
 
-void Keyspace::prefetch_elements(std::span<const ElementAhead> elements) {
-  absl::InlinedVector<std::pair<const LeafPage*, Place>, 16> leaves;
-  const TableRow* row = nullptr;
-  CollectionForm form;
-  Large* large = nullptr;
-  for (const ElementAhead& element : elements) {
-    // Commands in a row are often about one key.
-    if (const TableRow* const next = keys_.prefetch_row(element.key_hash); next != row) {
-      row = next;
-      const bool pages = row != nullptr && parse_collection_form(row->payload(), form) && form.large;
-      large = pages && !ordered_by_id(form.kind) ? find_large(form.generation) : nullptr;
-    }
-    if (large == nullptr) continue;
-    const Place place = place_by_id(form.kind, element.id);
-    if (const LeafPage* const leaf = large->collection->by_id().prefetch(place)) leaves.emplace_back(leaf, place);
-  }
-  for (const auto& [leaf, place] : leaves) leaf->prefetch_element(place);
-}
-
 Collection& Keyspace::pages(const CollectionForm& form, uint64_t sort_key) {
   account_read_pages();
   read_generation_ = form.generation;

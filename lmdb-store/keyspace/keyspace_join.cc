@@ -78,14 +78,15 @@ void Keyspace::join_key(const KeyEffect& effect, const RecordHead& head, Replay 
 // would read all of a large collection, or look for each new element among all the others.
 void Keyspace::remove_old(Target& target, const KeyEffect& effect, const RecordHead& head, Replay replay) {
   if (!target.row || target.row->absent()) return;
+  if (is_collection(target.row->payload()) == collection_put_by(effect).has_value()) return;
   const KeyEffect removal{.database = target.database, .remove = true, .key = target.key, .elements = {}};
   StringForm text;
   CollectionForm collection;
   if (parse_string_form(target.row->payload(), text)) {
-    if (!collection_put_by(effect) || (replay == Replay::kYes && contains(text, head.dot))) return;
+    if (replay == Replay::kYes && contains(text, head.dot)) return;
     join_string(target, removal, head, replay);
   } else if (parse_collection_form(target.row->payload(), collection)) {
-    if (collection_put_by(effect) || !collection.covered_by(head.context, logs_)) return;
+    if (!collection.covered_by(head.context, logs_)) return;
     if (replay == Replay::kYes && collection.contains(head.dot, logs_)) return;
     join_collection(target, removal, head, replay);
   }

@@ -32,13 +32,10 @@ class LogDictionary {
 
   // The number of log, a new one if need be; nullopt when the dictionary is full (the row then takes the general form,
   // which names logs in full).
-  std::optional<uint16_t> index_of(LogId log) {
+  [[gnu::always_inline]] std::optional<uint16_t> index_of(LogId log) {
     // The last one asked for is nearly always the next one, too: log R.
-    if (last_ < logs_.size() && logs_[last_] == log) return last_;
-    if (const auto found = indexes_.find(log.value); found != indexes_.end()) return last_ = found->second;
-    if (logs_.size() == kLimit) return std::nullopt;
-    add(log);
-    return last_ = static_cast<uint16_t>(logs_.size() - 1);
+    if ((last_ < logs_.size() && logs_[last_] == log) || select(log)) return last_;
+    return std::nullopt;
   }
 
   // A start replays no record of the writers that log R retired at or before this index, so collections need not
@@ -52,6 +49,14 @@ class LogDictionary {
   }
 
  private:
+  // Sets last_ to the log's number. Returns false if the dictionary is full.
+  [[gnu::noinline]] bool select(LogId log) {
+    if (logs_.size() < kLimit && !indexes_.contains(log.value)) add(log);
+    const auto found = indexes_.find(log.value);
+    if (found != indexes_.end()) last_ = found->second;
+    return found != indexes_.end();
+  }
+
   std::vector<LogId> logs_;
   absl::flat_hash_map<uint64_t, uint16_t> indexes_;
   uint16_t last_ = 0;

@@ -70,7 +70,7 @@ inline size_t string_head_bytes(uint8_t shape) {
 }
 
 // False if the payload is in another form, or (on bytes from disk) shorter than its head.
-inline bool parse_string_form(std::string_view payload, StringForm& form) {
+[[gnu::always_inline]] inline bool parse_string_form(std::string_view payload, StringForm& form) {
   if (payload.empty()) return false;
   form.shape = static_cast<uint8_t>(payload[0]);
   if ((form.shape & kNoString) != 0 || payload.size() < string_head_bytes(form.shape)) return false;

@@ -24,6 +24,8 @@ bool plainly_fits(const CommandSpec& spec, size_t words) {
   return (spec.flags & kTrailingLevel) == 0 || words <= words_needed(spec) + 1;
 }
 
+bool is_fast_level(const Consistency& level) { return level.is_basic() && !level.trace.is_set(); }
+
 // A number below 1000 and its line end, taken off the front; 0 if that is not what is there.
 size_t take_small_number(std::string_view& bytes) {
   size_t number = 0;
@@ -78,24 +80,23 @@ size_t Dispatcher::process(Connection& connection, std::string_view input) {
 
 // Parses some commands, then runs them. False: the input is used up, or the connection takes no more of it now.
 bool Dispatcher::take_batch(Connection& connection, std::string_view input, size_t& done) {
-  const bool ordinary = (connection.session.flags | host_.flags()) == 0;
+  const size_t most = connection.session.has(kStranger) ? 1 : kAhead;  // AUTH lifts the parser's limits
   resp::Parsed parsed{};
   size_t at = done;
   size_t count = 0;
-  while (count < (ordinary ? kAhead : 1)) {
+  while (count < most) {
     parsed = connection.parser.next(input.substr(at), ahead_[count].words);
     at += parsed.consumed;
     if (parsed.outcome != resp::Outcome::kCommand) break;
     ahead_[count++].end = at;
     if (parsed.in_parser) break;
   }
-  if (ordinary) look_ahead(count);
-  if (ordinary && connection.session.listener != ListenerKind::kPlain)
-    limit_fast_path(connection.session.listener, count);
+  look_ahead(count);
+  if (connection.session.listener != ListenerKind::kPlain) limit_fast_path(connection.session.listener, count);
   for (size_t i = 0; i < count; ++i) {
     arguments_ = ahead_[i].words;
-    if (ordinary && ahead_[i].fast && (connection.session.flags | host_.flags()) == 0 &&
-        AccessControl::allows_fast(connection.session, *ahead_[i].spec, ahead_[i].words)) {
+    if (runs_fast(connection.session, ahead_[i]) &&
+        AccessControl::allows_fast(connection.session, *ahead_[i].spec, ahead_[i].command)) {
       run_fast(connection, ahead_[i]);
     } else if (!connection.takes_commands() || !run_slowly(connection)) {
       connection.parser.restart();
@@ -120,44 +121,64 @@ bool Dispatcher::take_batch(Connection& connection, std::string_view input, size
 }
 
 void Dispatcher::prefetch(std::span<const Received> received) {
-  Shard* const shard = host_.executor().first_shard();
-  if (shard == nullptr || shard_map().shards() > 1) return;
-  hashes_.clear();
-  for (const Received& one : received) {
+  for (const Received& one : received.first(std::min(received.size(), kMaxPrefetchedKeys))) {
     const std::string_view key = second_word(one.bytes);
-    if (!key.empty() && hashes_.size() < kMaxPrefetchedKeys) hashes_.push_back(hash64(key));
+    if (key.empty()) continue;
+    Shard* const shard = host_.executor().shard(shard_map().shard_of(key));
+    if (shard != nullptr) prefetcher_.add(shard->keyspace(), key, true);
   }
-  shard->keyspace().prefetch(hashes_);
+  prefetcher_.run();
 }
 
-// Finds out which commands can take the fast path, and has the memory that these will need on its way.
+// Finds out which commands can take the fast path, and prefetches their keys.
 void Dispatcher::look_ahead(size_t commands) {
-  hashes_.clear();
-  elements_.clear();
-  Shard* const first = host_.executor().first_shard();
+  size_t keys = 0;
   for (Parsed& parsed : std::span(ahead_).first(commands)) {
-    parsed.shard = nullptr;
-    parsed.spec = commands_.look_up(parsed.words[0]);
-    parsed.fast = parsed.spec != nullptr && plainly_fits(*parsed.spec, parsed.words.size());
-    if (!parsed.fast) continue;
-    if (parsed.spec->scope == Scope::kConnection) {
-      parsed.fast = (parsed.spec->flags & (kFast | kAfterOthers)) == kFast && parsed.spec->subcommands.empty() &&
-                    parsed.spec->keys.first == 0;  // keys need a level
-      continue;
-    }
-    if (parsed.spec->scope == Scope::kShard || parsed.spec->scope == Scope::kSplit) {
-      parsed.shard = local_shard(*parsed.spec, parsed.words);
-    }
-    parsed.fast = parsed.shard != nullptr;
-    if (commands == 1 || parsed.shard == nullptr || parsed.shard != first) continue;
-    for_each_key(*parsed.spec, parsed.words, [&](size_t key) {
-      if (hashes_.size() < kMaxPrefetchedKeys) hashes_.push_back(hash64(parsed.words[key]));
+    classify(parsed);
+    if (commands == 1 || parsed.shard == nullptr) continue;
+    const CommandSpec& spec = *parsed.spec;
+    const std::string_view element = named_element(spec, parsed.command);
+    for_each_key(spec, parsed.command, [&](size_t key) {
+      if (++keys <= kMaxPrefetchedKeys)
+        prefetcher_.add(parsed.shard->keyspace(), parsed.command[key], (spec.flags & kWrite) != 0, element);
     });
-    const std::string_view element = named_element(*parsed.spec, parsed.words);
-    if (!element.empty() && !hashes_.empty()) elements_.push_back({hashes_.back(), element});
   }
-  if (hashes_.size() > 1) first->keyspace().prefetch(hashes_);
-  if (elements_.size() > 1) first->keyspace().prefetch_elements(elements_);
+  prefetcher_.run();
+}
+
+[[gnu::always_inline]] inline void Dispatcher::classify(Parsed& parsed) {
+  parsed.shard = nullptr;
+  parsed.level.reset();
+  parsed.command = parsed.words;
+  parsed.spec = commands_.look_up(parsed.words[0]);
+  if (parsed.spec != nullptr && parsed.spec->scope == Scope::kConnection) take_level_prefix(parsed);
+  parsed.fast = parsed.spec != nullptr && plainly_fits(*parsed.spec, parsed.command.size());
+  if (!parsed.fast) return;
+  const CommandSpec& spec = *parsed.spec;
+  if (spec.scope == Scope::kConnection) {
+    parsed.fast = (spec.flags & (kFast | kAfterOthers)) == kFast && spec.subcommands.empty() && !parsed.level &&
+                  spec.keys.first == 0;  // keys need a level
+    return;
+  }
+  if (spec.scope == Scope::kShard || spec.scope == Scope::kSplit) parsed.shard = local_shard(spec, parsed.command);
+  parsed.fast = parsed.shard != nullptr;
+}
+
+// A prefix with an error, or with options that need a Task, is left to the slow path.
+void Dispatcher::take_level_prefix(Parsed& parsed) {
+  if (parsed.words.size() < 3 || parsed.spec->name != "consistency") return;
+  const Result<ParsedConsistency> prefix = parse_consistency(parsed.command.subspan(1));
+  if (!prefix || 1 + prefix->used == parsed.words.size() || !is_fast_level(prefix->consistency)) return;
+  parsed.level = prefix->consistency;
+  parsed.command = parsed.command.subspan(1 + prefix->used);
+  parsed.spec = commands_.look_up(parsed.command[0]);
+}
+
+[[gnu::always_inline]] inline bool Dispatcher::runs_fast(const Session& session, const Parsed& parsed) const {
+  if (!parsed.fast || (session.flags | host_.flags()) == 0) return parsed.fast;
+  // These flags only choose a level, and a prefix or the connection's own level takes precedence.
+  if ((session.flags & ~(kOwnLevel | kLocalReads)) != 0 || (host_.flags() & ~kLevelRules) != 0) return false;
+  return parsed.shard != nullptr && (parsed.level || (session.has(kOwnLevel) && is_fast_level(session.consistency)));
 }
 
 void Dispatcher::limit_fast_path(ListenerKind listener, size_t commands) {
@@ -173,18 +194,21 @@ void Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
     note_write(connection.session, *parsed.spec, Level::kStrong);
     return run_connection_command(connection, *parsed.spec, parsed.words);
   }
-  BasicConsistency consistency = host_.settings().levels.fallback();
+  const BasicConsistency& default_level =
+      connection.session.has(kOwnLevel) ? connection.session.consistency : host_.settings().levels.fallback();
+  BasicConsistency consistency = parsed.level ? *parsed.level : default_level;
   router_.complete(consistency, parsed.spec->flags);
   note_write(connection.session, *parsed.spec, consistency.level);
   const OperationMeter::Dispatch measured = meter_.measure(connection, *parsed.spec, consistency.level);
   if (host_.executor().runs_at_once(*parsed.shard, *parsed.spec, consistency, connection.session.id) &&
       !consistency.read.is_set()) [[likely]] {
-    return run_here(connection, *parsed.spec, parsed.words, *parsed.shard, consistency);
+    return run_here(connection, *parsed.spec, parsed.command, *parsed.shard, consistency);
   }
   if (const Result<> possible = router_.check_read_quorum(consistency); !possible)
     return checks_.reject(connection, possible.error().message, parsed.spec);
-  const Request request{parsed.words, parsed.spec, false, {consistency}};
-  send_part(connection, request, parsed.shard->id(), parsed.words, connection.session.origin(connection.open_place()));
+  const Request request{parsed.command, parsed.spec, false, {consistency}};
+  send_part(connection, request, parsed.shard->id(), parsed.command,
+            connection.session.origin(connection.open_place()));
 }
 
 inline Shard* Dispatcher::local_shard(const CommandSpec& spec, std::span<const std::string_view> words) {

@@ -4,10 +4,12 @@
 
 #include <array>
 #include <cstdint>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
 
+#include "lmdb-store/keyspace/prefetcher.h"
 #include "resp/parser.h"
 #include "server/client/command_checks.h"
 #include "server/client/connection.h"
@@ -60,7 +62,9 @@ class Dispatcher {
   // A command that has been parsed, with what was found out about it ahead of its turn.
   struct Parsed {
     resp::Arguments words;
-    size_t end = 0;  // of its bytes in the input
+    std::span<const std::string_view> command;  // `words` without a CONSISTENCY prefix
+    std::optional<BasicConsistency> level;      // of that prefix
+    size_t end = 0;                             // of its bytes in the input
     const CommandSpec* spec = nullptr;
     bool fast = false;       // it needs none of run_slowly()'s looks
     Shard* shard = nullptr;  // where it runs if it is fast; nullptr: on the connection
@@ -71,6 +75,9 @@ class Dispatcher {
 
   bool take_batch(Connection& connection, std::string_view input, size_t& done);
   void look_ahead(size_t commands);
+  void classify(Parsed& parsed);
+  void take_level_prefix(Parsed& parsed);
+  bool runs_fast(const Session& session, const Parsed& parsed) const;
   void limit_fast_path(ListenerKind listener, size_t commands);
   void run_fast(Connection& connection, const Parsed& parsed);
   // False: the command is postponed, nothing has happened.
@@ -93,9 +100,8 @@ class Dispatcher {
   ClientHost& host_;
   const Router router_;
   std::array<Parsed, kAhead> ahead_;
-  std::vector<uint64_t> hashes_;                              // of the keys of ahead_
-  std::vector<lmdb_store::Keyspace::ElementAhead> elements_;  // that these commands name
-  std::span<const std::string_view> arguments_;               // of the command that is being run
+  lmdb_store::Prefetcher prefetcher_;
+  std::span<const std::string_view> arguments_;  // of the command that is being run
   Stopwatch watch_;
   OperationMeter meter_;
   CommandCache commands_;

@@ -25,9 +25,8 @@ class Executor {
   void add_shard(std::unique_ptr<Shard> shard);
   ShardSet& shards() { return shards_; }
   const ShardSet& shards() const { return shards_; }
-  // These return nullptr if this worker has no such shard.
+  // Returns nullptr if this worker has no such shard.
   Shard* shard(ShardId id) { return shards_.find(id); }
-  Shard* first_shard() { return shards_.empty() ? nullptr : shards_.begin()->get(); }
   SessionTracker& sessions() { return sessions_; }
   ReplyWindow& reply_window() { return replies_.window(); }
   // Keyspace notifications of these classes (event.h) are published; 0: none.

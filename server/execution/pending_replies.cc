@@ -55,6 +55,7 @@ PendingReplies::Reply& PendingReplies::add(Shard& shard, const RequestOrigin& or
   const bool committed = raft && completion.gate.point.index <= shard.member()->group().commit();
   Reply& reply = (!raft ? held->for_sync : committed ? held->for_read_index : held->for_commit).emplace_back();
   reply.origin = origin;
+  if (raft && origin.reply_to.client != 0) ++held->strong_commands[origin.reply_to.client];
   reply.level = consistency.level;
   reply.write = consistency.write;
   reply.completion = completion;
@@ -97,6 +98,7 @@ void PendingReplies::release_completed(Shard& shard, std::deque<Reply>& queue) {
     queue.pop_front();
     if (fate == ReplyFate::kTrue && !reply.events.empty()) host_.sink.publish_events(reply.events);
     if (reply.only_events()) continue;
+    if (reply.completion.kind == Completion::Kind::kRaft) end_strong_command(shard, reply);
     if (reply.level == Level::kStrong) queues_.wake();  // the client's weak commands may wait for this one
     if (fate != ReplyFate::kTrue) {
       give_up(shard, reply, reply.completion.gate.wrote && fate == ReplyFate::kUnknown ? kLeaderLostError : kTryAgain);
@@ -109,6 +111,12 @@ void PendingReplies::release_completed(Shard& shard, std::deque<Reply>& queue) {
       send(shard, reply);
     }
   }
+}
+
+void PendingReplies::end_strong_command(const Shard& shard, const Reply& reply) {
+  auto& counts = by_shard_[shard.id()]->strong_commands;
+  const auto count = counts.find(reply.origin.reply_to.client);
+  if (count != counts.end() && --count->second == 0) counts.erase(count);
 }
 
 void PendingReplies::release_acknowledged(Shard& shard, QuorumQueue& queue) {
@@ -179,6 +187,7 @@ void PendingReplies::expire_uncommitted(Shard& shard, std::deque<Reply>& queue, 
   }
   std::erase_if(queue, [](const Reply& reply) { return reply.only_events() && reply.events.empty(); });
   for (Reply& reply : overdue) {
+    end_strong_command(shard, reply);
     const ReplyGate& gate = reply.completion.gate;
     const bool leads = shard.member()->leads_in(gate.term);
     give_up(shard, reply, gate.wrote ? (leads ? kNotAgreed : kLeaderLostError) : leads ? kNotConfirmed : kTryAgain);
@@ -197,9 +206,7 @@ void PendingReplies::expire_unacknowledged(Shard& shard, std::deque<Reply>& queu
 
 bool PendingReplies::has_strong_command(const ClientShard& key) const {
   const ShardReplies* const held = key.shard < by_shard_.size() ? by_shard_[key.shard].get() : nullptr;
-  const auto of_client = [&key](const Reply& reply) { return reply.origin.reply_to.client == key.client; };
-  return held != nullptr && (std::any_of(held->for_commit.begin(), held->for_commit.end(), of_client) ||
-                             std::any_of(held->for_read_index.begin(), held->for_read_index.end(), of_client));
+  return held != nullptr && !held->strong_commands.empty() && held->strong_commands.contains(key.client);
 }
 
 bool PendingReplies::awaits_sync() const {

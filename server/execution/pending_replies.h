@@ -3,6 +3,8 @@
 // Belongs to the worker.
 #pragma once
 
+#include <absl/container/flat_hash_map.h>
+
 #include <deque>
 #include <list>
 #include <memory>
@@ -63,6 +65,7 @@ class PendingReplies {
     std::deque<Reply> for_commit;
     std::deque<Reply> for_sync;
     std::list<QuorumQueue> for_quorum;
+    absl::flat_hash_map<uint64_t, uint32_t> strong_commands;  // in the first two queues, by client
     bool empty() const {
       return for_read_index.empty() && for_commit.empty() && for_sync.empty() && for_quorum.empty();
     }
@@ -71,6 +74,7 @@ class PendingReplies {
   Reply& add(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view bytes);
   std::deque<Reply>& quorum_queue(ShardReplies& replies, const Quorum& write, Level level);
   void release_completed(Shard& shard, std::deque<Reply>& queue);
+  void end_strong_command(const Shard& shard, const Reply& reply);
   void release_acknowledged(Shard& shard, QuorumQueue& queue);
   void expire_uncommitted(Shard& shard, std::deque<Reply>& queue, int64_t now_ms);
   void expire_unacknowledged(Shard& shard, std::deque<Reply>& queue, int64_t now_ms);

@@ -50,6 +50,13 @@ void reset_tracking(Node& node, unsigned peer) {
   for (unsigned i = 1; i < node.workers(); ++i) node.worker(0).post(i, reset);
 }
 
+Result<> receive_raft(Worker& owner, unsigned node, std::span<const std::string_view> words) {
+  cluster::ShardMessage decoded;
+  if (Result<> done = cluster::decode_message(words, decoded); !done) return done;
+  owner.executor().shards().receive_raft(node, decoded.shard, decoded.message);
+  return {};
+}
+
 }  // namespace
 
 Result<std::unique_ptr<Peers>> Peers::open(Node& node, const cluster::Nodes& nodes, std::string directory) {
@@ -270,11 +277,13 @@ void Peers::on_message(unsigned node, std::span<const std::string_view> words) {
       return links_.reset(states_.names()[node], taken.error().message);
     if (states_version) return;
   }
-  const Result<> taken = take_message(node, words);
-  // kNotFound: of a newer version; it is ignored.
-  if (taken || taken.error().code == ErrorCode::kNotFound) return;
-  log_warning("cluster: " + nodes_.all[node].name + " sent something that makes no sense: " + taken.error().message);
-  links_.reset(nodes_.all[node].name, taken.error().message);
+  if (const Result<> taken = take_message(node, words); !taken) reject_message(node, taken.error());
+}
+
+void Peers::reject_message(unsigned node, const Error& error) {
+  if (error.code == ErrorCode::kNotFound) return;  // from a newer release
+  log_warning("cluster: " + nodes_.all[node].name + " sent something that makes no sense: " + error.message);
+  links_.reset(nodes_.all[node].name, error.message);
 }
 
 // ---- messages
@@ -409,18 +418,14 @@ Result<> Peers::take_for_replica(unsigned node, std::span<const std::string_view
 }
 
 Result<> Peers::take_raft(unsigned node, std::span<const std::string_view> words) {
-  cluster::ShardMessage decoded;
-  if (Result<> done = cluster::decode_message(words, decoded); !done) return done;
-  if (decoded.shard >= node_.shards()) return Error{ErrorCode::kInvalid, "a message of a shard that there is not"};
-  const unsigned owner = decoded.shard % node_.workers();
-  if (owner == 0) {
-    node_.worker(0).executor().shards().receive_raft(node, decoded.shard, decoded.message);
-    return {};
-  }
-  node_.worker(0).post(owner, [node, kept = OwnedArguments(words)](Worker& worker) {
-    cluster::ShardMessage again;
-    CHECK(cluster::decode_message(kept.words(), again).ok());
-    worker.executor().shards().receive_raft(node, again.shard, again.message);
+  WordReader in(words.subspan(2));
+  const auto shard = in.number<ShardId>();
+  if (!in.ok() || shard >= node_.shards()) return Error{ErrorCode::kInvalid, "a Raft message for an unknown shard"};
+  const unsigned owner = shard % node_.workers();
+  if (owner == 0) return receive_raft(node_.worker(0), node, words);
+  node_.worker(0).post(owner, [this, node, kept = OwnedArguments(words)](Worker& worker) {
+    if (const Result<> taken = receive_raft(worker, node, kept.words()); !taken)
+      worker.post(0, [this, node, error = taken.error()](Worker&) { reject_message(node, error); });
   });
   return {};
 }

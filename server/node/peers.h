@@ -86,6 +86,7 @@ class Peers {
   Result<> take_version(unsigned node, std::span<const std::string_view> words);
   void accept_peer(unsigned node);
   void on_down(unsigned node);
+  void reject_message(unsigned node, const Error& error);
   void on_message(unsigned node, std::span<const std::string_view> words);
   Result<> take_message(unsigned node, std::span<const std::string_view> words);
   Result<> take_raft(unsigned node, std::span<const std::string_view> words);

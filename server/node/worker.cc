@@ -35,7 +35,6 @@ Worker::Worker(Node& node, unsigned index, SettingsSnapshot settings)
             [this](const Publication& publication) { outbox_.publish(publication); }) {
   wake_event_ = event_new(base(), host_.mailbox().wake_descriptor(), EV_READ | EV_PERSIST, &Worker::on_wake, this);
   tick_event_ = event_new(base(), -1, EV_PERSIST, &Worker::on_tick, this);
-  timer_ = evtimer_new(base(), &Worker::on_timer, this);
   const timeval interval{0, kTickMs * 1000};
   CHECK(event_add(wake_event_, nullptr) == 0 && event_add(tick_event_, &interval) == 0);
 }
@@ -44,7 +43,6 @@ Worker::~Worker() {
   journal_.reset();  // its threads wake this one
   event_free(wake_event_);
   event_free(tick_event_);
-  event_free(timer_);
 }
 
 void Worker::take_journal(std::unique_ptr<lmdb_store::Journal> journal) { journal_ = std::move(journal); }
@@ -65,7 +63,7 @@ void Worker::run() {
 void Worker::end_turn() {
   stats().counters().turns.add();
   journal_->watch_space();
-  clients().process_received();
+  run_received_commands();
   host_.receive_batches();
   completions_.drain();
   clients().resume_connections();
@@ -88,21 +86,28 @@ void Worker::end_turn() {
   host_.turn().end();
 }
 
+// Where replies wait for no sync and no peer, the first clients get theirs while the commands of the others run.
+void Worker::run_received_commands() {
+  constexpr uint64_t kCommandsPerSlice = 128;
+  const auto replies_early = [this] { return node_.peers() == nullptr && settings().append_fsync != Fsync::kAlways; };
+  while (clients().process_received(kCommandsPerSlice)) {
+    if (replies_early() && make_durable()) clients().send(journal_->written(), false);
+  }
+}
+
 // For what has to be done at its time. A worker with groups turns at least once per heartbeat: a group that was not
 // turned for longer takes that for a standstill of the process, and does not campaign (Group::tick).
 void Worker::arm_timer() {
-  int64_t wait_us = kTickMs * 1000;
-  if (node_.peers() != nullptr) {
-    wait_us =
-        std::min({wait_us, settings().heartbeat_ms * 1000, (executor().shards().next_deadline() - boot_ns()) / 1000});
-  } else if (executor().next_timeout_ms() == INT64_MAX) {
-    return;
-  }
-  if (const int64_t next_ms = executor().next_timeout_ms(); next_ms != INT64_MAX) {
-    wait_us = std::min(wait_us, std::min(next_ms - monotonic_ms(), kTickMs) * 1000);
-  }
-  const timeval time{0, static_cast<suseconds_t>(std::max<int64_t>(wait_us, 0))};
-  CHECK(event_add(timer_, &time) == 0);
+  const int64_t timeout_ms = executor().next_timeout_ms();
+  if (more_to_do_ || (node_.peers() == nullptr && timeout_ms == INT64_MAX)) return;
+  int64_t wait_ms = node_.peers() != nullptr ? std::min(kTickMs, settings().heartbeat_ms) : kTickMs;
+  if (timeout_ms != INT64_MAX) wait_ms = std::clamp<int64_t>(timeout_ms - monotonic_ms(), 0, wait_ms);
+  const int64_t now = boot_ns();
+  const int64_t deadline = std::min(now + wait_ms * consensus::kMillisecond, executor().shards().next_deadline());
+  more_to_do_ = deadline <= now;
+  // Rounded up, so that the deadlines of many shards share a wake-up.
+  constexpr int64_t kTimerStepNs = consensus::kMillisecond / 2;
+  if (!more_to_do_) timer_.wake_by((deadline / kTimerStepNs + 1) * kTimerStepNs);
 }
 
 void Worker::on_wake(evutil_socket_t, short, void* self) { static_cast<Worker*>(self)->host_.mailbox().clear_wake(); }

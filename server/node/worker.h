@@ -16,6 +16,7 @@
 #include "lmdb-store/backend/read_pool.h"
 #include "lmdb-store/journal/journal.h"
 #include "server/client/client_host.h"
+#include "server/node/deadline_timer.h"
 #include "server/node/leader_watch.h"
 #include "server/node/peer_outbox.h"
 #include "server/node/repair_requests.h"
@@ -95,10 +96,10 @@ class Worker {
 
   static void on_wake(evutil_socket_t, short, void* self);
   static void on_tick(evutil_socket_t, short, void* self);
-  static void on_timer(evutil_socket_t, short, void*) {}  // it only turns the loop
   Worker& worker_at(unsigned index);
   void tick();
   void end_turn();
+  void run_received_commands();
   // Writes and, if need be, syncs the journal. False: replies of this turn have to wait for a sync.
   bool make_durable();
   bool sync_now_or_soon(lmdb_store::Position before);
@@ -118,7 +119,7 @@ class Worker {
   const std::unique_ptr<event_base, void (*)(event_base*)> base_;
   event* wake_event_ = nullptr;
   event* tick_event_ = nullptr;
-  event* timer_ = nullptr;
+  DeadlineTimer timer_{base()};
   std::unique_ptr<lmdb_store::Journal> journal_;
   lmdb_store::Completions completions_;
   PeerOutbox outbox_;

@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "lmdb-store/keyspace/prefetcher.h"
 #include "quorum/contribution_folding.h"
 #include "server/process/log.h"
 #include "server/process/rejoin.h"
@@ -31,6 +32,16 @@ const Member* find_member(const Configuration& configuration, PeerId peer) {
     }
   }
   return nullptr;
+}
+
+// Prefetches the keys of the next committed entries. Returns the index of the last one.
+Index prefetch_entries(const consensus::Group& group, Index first, lmdb_store::Keyspace& keyspace) {
+  constexpr Index kEntries = 16;
+  const Index last = std::min(group.commit(), first + kEntries - 1);
+  lmdb_store::Prefetcher prefetcher;
+  for (Index i = first; i <= last; ++i) prefetcher.add(keyspace, peek_first_key(group.log().entry(i).record), true);
+  prefetcher.run();
+  return last;
 }
 
 }  // namespace
@@ -286,6 +297,7 @@ void GroupMember::journal_advanced(Time now) {
 }
 
 void GroupMember::apply(Index index, const Entry& entry) {
+  if (index > prefetched_) prefetched_ = prefetch_entries(group(), index, services_.keyspace);
   Decoder in(entry.record);
   CHECK(decode_record_into(log_, in, record_), "a record of log R can be read");
   lmdb_store::Keyspace& keyspace = services_.keyspace;

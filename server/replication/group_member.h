@@ -250,6 +250,7 @@ class GroupMember {
   WriterLogs writers_;
   Settler settler_;
   PendingKeys pending_;
+  consensus::Index prefetched_ = 0;
   Record record_;                 // scratch
   std::string encoded_;           // scratch
   bool skew_told_ = false;        // that some clock is wrong

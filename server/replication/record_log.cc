@@ -28,8 +28,12 @@ uint64_t RecordLog::Records::checksum() const { return hash64(bytes, ends.size()
 const RecordLog::Chunk& RecordLog::chunk_of(uint64_t number) const {
   CHECK(number > base_ && number <= last_, "the record is in the log");
   if (number >= chunks_.back().first) return chunks_.back();
-  return *std::partition_point(chunks_.begin(), chunks_.end(),
-                               [number](const Chunk& chunk) { return chunk.last < number; });
+  const Chunk& recent = chunks_[std::min(recent_chunk_, chunks_.size() - 1)];
+  if (number >= recent.first && number <= recent.last) return recent;
+  const auto found = std::partition_point(chunks_.begin(), chunks_.end(),
+                                          [number](const Chunk& chunk) { return chunk.last < number; });
+  recent_chunk_ = static_cast<size_t>(found - chunks_.begin());
+  return *found;
 }
 
 std::string_view RecordLog::at(uint64_t number) const {
@@ -66,9 +70,11 @@ void RecordLog::load(const Chunk& chunk) const {
 void RecordLog::add(std::string_view record, Position position) {
   // The records of one entry stay in one chunk.
   const bool same_entry = position != 0 && position == last_position_;
-  if (!sealed_ && !same_entry && chunks_.back().bytes + record.size() > kChunkBytes) seal();
+  const bool full = !sealed_ && !same_entry && chunks_.back().bytes + record.size() > kChunkBytes;
+  if (full) seal();
   if (std::exchange(sealed_, false)) {
     chunks_.push_back({.first = last_ + 1, .bytes_before = added_bytes_, .position = position});
+    if (full) chunks_.back().records.bytes.reserve(kChunkBytes);
   } else if (position != last_position_) {
     Encoder(chunks_.back().deltas).varint(position - last_position_);
   }

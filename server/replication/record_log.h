@@ -92,6 +92,7 @@ class RecordLog {
   uint64_t base_;
   uint64_t last_;
   std::deque<Chunk> chunks_;
+  mutable size_t recent_chunk_ = 0;  // a hint for sequential reads
   bool sealed_ = true;
   uint64_t added_bytes_ = 0;
   lmdb_store::Position last_position_ = 0;

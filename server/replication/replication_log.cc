@@ -51,8 +51,9 @@ Result<> SingleNodeLog::journal_identity() {
 
 Result<> RaftLog::commit(const Record& record) { return member_.propose(record, boot_ns()); }
 
+// Only reads need the time.
 Completion RaftLog::completion(bool wrote, GroupMember::Saw saw) {
-  return {.kind = Completion::Kind::kRaft, .gate = member_.reply_gate(wrote, saw, boot_ns())};
+  return {.kind = Completion::Kind::kRaft, .gate = member_.reply_gate(wrote, saw, wrote ? 0 : boot_ns())};
 }
 
 // With appendfsync always, a command without an effect also waits for this node's earlier writes, which it may show.

@@ -4,7 +4,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
-#include "base/hash.h"
+#include "lmdb-store/keyspace/prefetcher.h"
 #include "quorum/contribution_folding.h"
 
 namespace capstan {
@@ -83,7 +83,11 @@ Result<> WriterLogs::write(const Record& record) {
                                           std::to_string(options_.record_bytes) + " bytes"};
   }
   if (Result<> done = journal(record.dot, encoded_); !done) return done;
-  join_context(Clock{record.dot});
+  // It was evaluated on the applied state, so its causes are there, and it need not be decoded again.
+  lmdb_store::Keyspace& keyspace = services_.keyspace;
+  CHECK(keyspace.applied()[record.dot.log] + 1 == record.dot.number);
+  keyspace.apply(record, keyspace.has_newer_rows() ? Replay::kYes : Replay::kNo);
+  services_.joined(record);
   return {};
 }
 
@@ -309,8 +313,7 @@ Result<bool> WriterLogs::take_records(std::string_view node, const ReceivedRecor
   Dot dot = message.first;
   uint64_t taken = 0;
   // The join follows at once, so its cache misses are taken here, several at a time.
-  constexpr size_t kPrefetchedKeys = 32;
-  absl::InlinedVector<uint64_t, kPrefetchedKeys> hashes;
+  lmdb_store::Prefetcher prefetcher;
   for (const std::string_view bytes : message.records) {
     Decoder record_in(bytes);
     if (!decode_record_into(log, record_in, record_) || !record_in.done() || record_.dot != dot) {
@@ -320,12 +323,11 @@ Result<bool> WriterLogs::take_records(std::string_view node, const ReceivedRecor
       // Behind a gap, or without room, it is as good as lost on its way.
       if (dot.number != held()[log] + 1 || retirement_.is_void(dot) || !journal(dot, bytes)) break;
       taken += bytes.size();
-      if (hashes.size() == kPrefetchedKeys) services_.keyspace.prefetch(std::exchange(hashes, {}));
-      if (!record_.keys.empty()) hashes.push_back(hash64(record_.keys[0].key));
+      if (!record_.keys.empty()) prefetcher.add(services_.keyspace, record_.keys[0].key, true);
     }
     ++dot.number;
   }
-  services_.keyspace.prefetch(hashes);
+  prefetcher.run();
   received_bytes_ += taken;
   if (message.asked != Asked::kNo) exchange_.receive_answer(node, message.asked == Asked::kMore, dot != message.first);
   if (message.asked == Asked::kMore) fetched_bytes_ += slice_bytes_;

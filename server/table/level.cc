@@ -130,7 +130,7 @@ std::string_view level_name(Level level) {
   CHECK(false);
 }
 
-std::optional<Level> parse_level(std::string_view word) {
+[[gnu::flatten]] std::optional<Level> parse_level(std::string_view word) {
   for (const Level level : {Level::kStrong, Level::kEventual, Level::kLocal}) {
     if (same_word(word, level_name(level))) return level;
   }
