@@ -237,8 +237,8 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
 }
 
 [[gnu::noinline]] Outcome CommandRunner::run_special(const CommandSpec& spec, Call& call, Level level) {
-  if ((spec.flags & kChangeFeed) == 0 && bulk_guard_.active()) return run_guarded(spec, call, level);
   if (catalog_.out_of_memory() && (spec.flags & kDenyOom) != 0) return reply_error(call, kOutOfMemoryError);
+  if ((spec.flags & kChangeFeed) == 0 && bulk_guard_.active()) return run_guarded(spec, call, level);
   if ((spec.flags & kScripting) != 0) return run_scripting(spec, call, level);
   if ((spec.flags & kChangeFeed) == 0) return run_data_command(spec, call);
   from_feed_ = true;

@@ -185,7 +185,6 @@ std::optional<uint64_t> Shard::applied_digest(const KeyRef& key) try {
 // At most one record per turn, because the executor reads it afterwards.
 bool Shard::Impl::remove_keys(int64_t now_ms) {
   if (expiry_paused || runner.feed().read_only()) return false;
-  runner.notices().clear_caller();
   if (std::exchange(expired_last_turn, false) && evictor.due() && evictor.evict_slice(now_ms)) return true;
   const uint64_t records = stats.records;
   const bool more = expiry.turn(now_ms);
@@ -207,6 +206,7 @@ bool Shard::turn(int64_t now_ms) {
   shard.last_turn_ms = now_ms;
   shard.keyspace->set_clock(static_cast<uint32_t>(shard.age_ms / 1000));
   shard.runner.feed().turn(now_ms);
+  shard.runner.notices().clear_caller();
   shard.stats.bulk_writes = shard.keyspace->keys(kBulkDatabase);
   const bool applied_bulk = shard.stats.bulk_writes != 0 && !overloaded() && shard.bulk_applier.turn(now_ms);
   if (applied_bulk && !events().empty()) return true;  // another record would replace the events
