@@ -115,7 +115,7 @@ def install_from_clone(name, *options):
     shutil.rmtree(clone, ignore_errors=True)
     output("git", "clone", pathlib.Path(ROOT).as_uri(), clone)
     output("cmake", "-B", "build", "-G", "Ninja", "-DCAPSTAN_TESTS=OFF", *options, cwd=clone)
-    output("cmake", "--build", "build", "-j", os.environ.get("JOBS", os.cpu_count()), cwd=clone)
+    output("cmake", "--build", "build", "-j", os.environ.get("JOBS", os.cpu_count()), "--", "-k0", cwd=clone)
     with scratch_folder() as prefix:
         output("cmake", "--install", "build", "--prefix", prefix, cwd=clone)
         shutil.rmtree(clone)
