@@ -20,7 +20,7 @@ import time
 
 import servers  # first: it adds redis-tests to the module path
 from cluster import Cluster, Node, local
-from levels import CLIENTS, VALUE_BYTES, positive_integer
+from comparison import CLIENTS, VALUE_BYTES, positive_integer
 
 MEMORY_TARGET_MB, PAUSE_TARGET_MS = 100, 500
 DEADLINE_S = 300

@@ -78,6 +78,8 @@ BOOST_AUTO_TEST_CASE(records_of_every_kind_come_back_as_they_were) {
     BOOST_REQUIRE(in.done());
     BOOST_REQUIRE_MESSAGE(same(record, reused), "record " << i);
     BOOST_REQUIRE(encoded(reused) == bytes);
+    const bool plain = !record.keys.empty() && record.clears.empty() && !record.retires;
+    BOOST_REQUIRE(peek_first_key(bytes) == (plain ? record.keys[0].key : ""));
   }
 }
 

@@ -1,7 +1,10 @@
 #include "quorum/unsettled_keys.h"
 
 #include <boost/test/unit_test.hpp>
+#include <map>
 #include <string>
+
+#include "base/random.h"
 
 namespace capstan {
 
@@ -70,6 +73,22 @@ BOOST_AUTO_TEST_CASE(where_there_are_too_many_all_count) {
   BOOST_TEST(keys.contains(hash64("any")));
   keys.clear();
   BOOST_TEST(keys.empty());
+}
+
+BOOST_AUTO_TEST_CASE(answers_do_not_depend_on_when_they_are_asked_for) {
+  Random random(1);
+  UnsettledKeys keys;
+  std::map<std::string, uint64_t> settled_by;
+  uint64_t proposed = 0;
+  uint64_t committed = 0;
+  for (int step = 0; step < 20000; ++step) {
+    const std::string key = std::to_string(random.below(12));
+    if (random.chance(0.1)) BOOST_REQUIRE_EQUAL(keys.contains(hash64(key)), settled_by[key] > committed);
+    keys.add(record_of(key));
+    settled_by[key] = proposed + 1;
+    if (random.chance(0.3)) keys.proposed(++proposed, false);
+    if (random.chance(0.4) && committed < proposed) keys.committed(++committed);
+  }
 }
 
 BOOST_AUTO_TEST_SUITE_END()
