@@ -48,7 +48,9 @@ void read_touched(Decoder& in, CollectionForm& form) {
   for (size_t at = 0; at < all.size(); at += kLogNumberBytes) {
     const LogNumber read = load_log_number(all.data() + at);
     if (!form.touched.empty() && form.touched.back().log >= read.log) in.fail();
-    form.touched.push_back(read);
+    LogNumber& added = form.touched.emplace_back();  // copying `read` whole stalls on store forwarding
+    added.log = read.log;
+    added.number = read.number;
   }
 }
 

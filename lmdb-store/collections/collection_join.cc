@@ -273,8 +273,8 @@ CollectionJoin::Joined CollectionJoin::join(const ElementView* old, const Elemen
       return joined;
     }
   }
-  if (old != nullptr && add(*old, effect, head, replay, joined)) return joined;
-  return join_versions(old, effect, head, replay);
+  if (old == nullptr || !add(*old, effect, head, replay, joined)) joined = join_versions(old, effect, head, replay);
+  return joined;  // the same object on every path, so that it is not copied
 }
 
 // Log R's addition to a version that no other log amended; false: it is none.

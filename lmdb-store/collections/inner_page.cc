@@ -6,6 +6,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "base/prefetch.h"
 
 namespace capstan::lmdb_store {
 
@@ -27,6 +28,8 @@ size_t InnerPage::allocated_bytes() const {
 
 size_t InnerPage::child_for(const Place& place) const {
   const uint64_t* const words = words_.data();
+  constexpr size_t kWordsPerLine = 8;
+  for (size_t i = 0; i < count; i += kWordsPerLine) prefetch_line(words + i);
   // How many separators are at or below the place. The first one always is.
   size_t below = 0;
   for (size_t left = count; left > 0;) {  // without branches that depend on what is compared

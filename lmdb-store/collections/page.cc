@@ -4,6 +4,7 @@
 #include <new>
 
 #include "base/check.h"
+#include "base/prefetch.h"
 #include "lmdb-store/collections/inner_page.h"
 #include "lmdb-store/rows/row.h"
 
@@ -125,22 +126,21 @@ size_t LeafPage::first_of(uint64_t word) const {
   if (word > word_at(count - size_t{1})) return count;
   // A search of slots that are in no cache would wait for one line after the other; so it waits for all of them at
   // once.
-  for (size_t at = kFrontBytes - kCacheLineBytes; at < slots_bytes(); at += kCacheLineBytes)
-    __builtin_prefetch(body() + at);
+  for (size_t at = kFrontBytes - kCacheLineBytes; at < slots_bytes(); at += kCacheLineBytes) prefetch_line(body() + at);
   return first_not(count, [&](size_t i) { return word_at(i) < word; });
 }
 
 void LeafPage::prefetch_front(const Page* leaf) {
   if (leaf == nullptr) return;
   const char* const front = reinterpret_cast<const char*>(leaf);
-  for (size_t at = 0; at < kFrontBytes; at += kCacheLineBytes) __builtin_prefetch(front + at);
+  for (size_t at = 0; at < kFrontBytes; at += kCacheLineBytes) prefetch_line(front + at);
 }
 
 void LeafPage::prefetch_element(const Place& place) const {
   const size_t slot = first_of(place.word);
   if (slot == count) return;
-  __builtin_prefetch(element_at(slot));
-  __builtin_prefetch(element_at(slot) + kCacheLineBytes);
+  prefetch_line(element_at(slot));
+  prefetch_line(element_at(slot) + kCacheLineBytes);
 }
 
 LeafPage::Found LeafPage::find(const Place& place) const {

@@ -5,6 +5,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/prefetch.h"
 
 namespace capstan::lmdb_store {
 namespace {
@@ -30,7 +31,7 @@ DirtySet::Rows in_order(const DirtySet::Rows& rows) {
   std::vector<std::pair<uint64_t, TableRow*>> sorted;
   sorted.reserve(rows.size());
   for (size_t i = 0; i < rows.size(); ++i) {
-    if (i + kAhead < rows.size()) __builtin_prefetch(rows[i + kAhead]);
+    if (i + kAhead < rows.size()) prefetch_line(rows[i + kAhead]);
     sorted.emplace_back(rows[i]->sort_key, rows[i]);
   }
   std::sort(sorted.begin(), sorted.end(), [](const auto& a, const auto& b) {

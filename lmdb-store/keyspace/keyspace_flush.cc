@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/prefetch.h"
 #include "base/slot.h"
 #include "lmdb-store/keyspace/keyspace.h"
 
@@ -91,7 +92,7 @@ bool Keyspace::finish_flush() {
     const DirtySet::Bucket& bucket = flushing_->buckets[finished_bucket_];
     for (; finished_row_ < bucket.size(); ++finished_row_) {
       if (left-- == 0) return true;
-      if (finished_row_ + kAhead < bucket.keys.size()) __builtin_prefetch(bucket.keys[finished_row_ + kAhead], 1);
+      if (finished_row_ + kAhead < bucket.keys.size()) prefetch_line(bucket.keys[finished_row_ + kAhead]);
       const size_t element = finished_row_ - bucket.keys.size();
       finish_row(finished_row_ < bucket.keys.size() ? bucket.keys[finished_row_] : bucket.elements[element], failed);
     }

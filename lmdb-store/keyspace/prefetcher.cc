@@ -6,8 +6,7 @@
 
 namespace capstan::lmdb_store {
 
-// Flattened, because GCC drops the call of a function that only prefetches.
-[[gnu::flatten]] void Prefetcher::run() {
+void Prefetcher::run() {
   const std::span<Key> keys(keys_.data(), std::exchange(size_, 0));
   const bool has_elements = std::exchange(has_elements_, false);
   if (keys.size() < 2) return;
@@ -22,7 +21,7 @@ namespace capstan::lmdb_store {
   if (has_elements) prefetch_elements(keys);
 }
 
-[[gnu::noinline]] void Prefetcher::prefetch_elements(std::span<const Key> keys) {
+void Prefetcher::prefetch_elements(std::span<const Key> keys) {
   absl::InlinedVector<std::pair<const LeafPage*, Place>, kBatch> leaves;
   const TableRow* row = nullptr;
   CollectionForm form;

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "base/ids.h"
+#include "base/prefetch.h"
 #include "base/slot.h"
 #include "lmdb-store/rows/row.h"
 
@@ -46,7 +47,7 @@ class DirtySet {
   // Brings into the processor's caches what add() writes.
   void prefetch(size_t bucket) const {
     const auto& database = databases_[bucket / kBucketsPerDatabase];
-    if (database) __builtin_prefetch(std::to_address(database->buckets[bucket % kBucketsPerDatabase].keys.end()), 1);
+    if (database) prefetch_line(std::to_address(database->buckets[bucket % kBucketsPerDatabase].keys.end()));
   }
 
   // The bucket's rows; it is empty then.

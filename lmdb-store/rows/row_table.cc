@@ -1,5 +1,7 @@
 #include "lmdb-store/rows/row_table.h"
 
+#include "base/prefetch.h"
+
 namespace capstan::lmdb_store {
 
 namespace {
@@ -31,8 +33,8 @@ const TableRow* RowTable::prefetch_row(uint64_t hash) const {
     if (entry == 0) return nullptr;
     if (entry >> 48 != tag || !live(entry)) continue;
     const TableRow* const row = row_of(entry);
-    __builtin_prefetch(row);
-    __builtin_prefetch(reinterpret_cast<const char*>(row) + kCacheLineBytes);
+    prefetch_line(row);
+    prefetch_line(reinterpret_cast<const char*>(row) + kCacheLineBytes);
     return row;
   }
 }

@@ -10,6 +10,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/prefetch.h"
 #include "lmdb-store/rows/row.h"
 
 namespace capstan::lmdb_store {
@@ -26,10 +27,10 @@ class RowTable {
   TableRow* find(uint8_t database, std::string_view key, uint64_t hash) const;
   // What find() reads, step by step: a caller with several keys in hand takes each step for all of them before the
   // next, and waits for memory once rather than once per key and step.
-  void prefetch_part(uint64_t hash) const { __builtin_prefetch(&parts_[part_of(hash)]); }
+  void prefetch_part(uint64_t hash) const { prefetch_line(&parts_[part_of(hash)]); }
   void prefetch_entry(uint64_t hash) const {
     const Part& part = parts_[part_of(hash)];
-    if (part.capacity != 0) __builtin_prefetch(&part.entries[home(tag_of(hash), part.capacity)]);
+    if (part.capacity != 0) prefetch_line(&part.entries[home(tag_of(hash), part.capacity)]);
   }
   // The first row that may be the key's; nullptr if there is none.
   const TableRow* prefetch_row(uint64_t hash) const;

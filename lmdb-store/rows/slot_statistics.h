@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "base/ids.h"
+#include "base/prefetch.h"
 #include "base/slot.h"
 #include "quorum/merkle_tree.h"
 
@@ -39,7 +40,7 @@ class SlotStatistics {
     all.expiring += change.expiring;
   }
   void prefetch(Database database, Slot slot) const {
-    if (databases_[database]) __builtin_prefetch(&databases_[database]->slots[slot], 1);
+    if (databases_[database]) prefetch_line(&databases_[database]->slots[slot]);
   }
   SlotStatistic at(Database database, Slot slot) const {
     return databases_[database] ? databases_[database]->slots[slot] : SlotStatistic{};

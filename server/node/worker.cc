@@ -105,9 +105,10 @@ void Worker::arm_timer() {
   const int64_t now = boot_ns();
   const int64_t deadline = std::min(now + wait_ms * consensus::kMillisecond, executor().shards().next_deadline());
   more_to_do_ = deadline <= now;
-  // Rounded up, so that the deadlines of many shards share a wake-up.
-  constexpr int64_t kTimerStepNs = consensus::kMillisecond / 2;
-  if (!more_to_do_) timer_.wake_by((deadline / kTimerStepNs + 1) * kTimerStepNs);
+  // Every turn visits all shards. So the more there are, the more deadlines share a wake-up.
+  const int64_t shards = executor().shards().end() - executor().shards().begin();
+  const int64_t step = std::clamp<int64_t>(shards, 2, 16) * consensus::kMillisecond / 4;
+  if (!more_to_do_) timer_.wake_by((deadline / step + 1) * step);
 }
 
 void Worker::on_wake(evutil_socket_t, short, void* self) { static_cast<Worker*>(self)->host_.mailbox().clear_wake(); }
