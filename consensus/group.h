@@ -195,6 +195,7 @@ class Group {
   // An election takes two round trips, and a lost segment delays it by about two more.
   Time election_timeout_min() const { return options_.election_timeout_min + 4 * round_trip_; }
   Time election_timeout_max() const { return options_.election_timeout_max + 8 * round_trip_; }
+  Time round_trip() const { return round_trip_; }  // 0 in a LAN
   // The next moment at which tick() has something to do.
   Time next_deadline() const;
 
