@@ -9,6 +9,10 @@ namespace capstan {
 
 void BlockingQueue::block(std::unique_ptr<Task> task) {
   if (task->remote && !host_.peers.connected(task->reply_to.worker)) return;
+  // A read-only leader may have inherited a push, which wakes nobody when it commits.
+  Shard& shard = shards_[task->shard];
+  if (shard.member() != nullptr && !shard.member()->serves() && shard.last_evaluation().saw_unsettled())
+    return replies_.fail(std::move(task), "TRYAGAIN an earlier write to the key has not committed yet");
   if (task->blocked_since_ms == 0) task->blocked_since_ms = host_.turn.monotonic_now_ms();
   if (task->client_departed) return end(std::move(task), Unblock::kAsTimeout);
   if (task->remote) {
