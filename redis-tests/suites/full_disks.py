@@ -7,6 +7,7 @@ import shutil
 from cluster import DEADLINE_S, error_word, local, strong
 from harness import wait_for
 from suites.cluster_quorums import eventually
+from suites.cluster_restarts import shard_field
 from suites.disk_space import server_on
 from suites.faults import change_byte, fill_up, find_in_journal, give_fault, journal_files, small_filesystem
 
@@ -65,6 +66,20 @@ def test_a_new_leader_serves_reads_although_the_logs_differ(context):
         assert cluster.insist(lost, "MGET", "key", "weak", "after").plain() == [b"new", b"new", b"1"]
 
 
+def check_reads_while_space_returns(leader, follower):
+    """The inherited write commits after the commands were evaluated. They may fail, but must not miss it."""
+    last = shard_field(leader, b"last")
+    free(leader)
+    wait_for(lambda: shard_field(leader, b"last") > last, "the leader begins its term", DEADLINE_S)
+    with leader.connect(timeout=120) as reader, leader.connect(timeout=120) as consumer:
+        reader.send(*strong(60000, "GET", "undecided"))
+        consumer.send("BLPOP", "queue", 30)
+        leader.call("PING")
+        free(follower)
+        replies = reader.read(), consumer.read()
+    assert not any(reply.is_null for reply in replies), [str(reply) for reply in replies]
+
+
 def test_nothing_is_resent_to_a_full_node_and_no_undecided_key_is_served(context):
     cluster = context.cluster(3, {**SMALL, "election-timeout": 300}, start=False, network="proxies")
     with small_disks(*cluster.nodes):
@@ -83,15 +98,15 @@ def test_nothing_is_resent_to_a_full_node_and_no_undecided_key_is_served(context
         def leave_an_entry_uncommitted():
             leader = cluster.start().wait_for_leader(others)
             cluster.others(full, leader)[0].kill()
-            return error_word(leader.call(*strong(300, "SET", "undecided", 1))) == "UNCERTAIN" and leader
+            script = "redis.call('SET', 'undecided', 1) redis.call('RPUSH', 'queue', 1)"
+            return error_word(leader.call(*strong(300, "EVAL", script, 0))) == "UNCERTAIN" and leader
 
         leader = wait_for(leave_an_entry_uncommitted, "a write finds no majority", 2 * DEADLINE_S)
         restart_without_room(leader)
         eventually(leader, "GET strong", b"payload")
         for command in (["GET", "undecided"], ["DBSIZE"]):
             assert error_word(leader.call(*strong(300, *command))) in ("TRYAGAIN", "CLUSTERDOWN")
-        free(full)
-        free(leader)
+        check_reads_while_space_returns(leader, full)
         eventually(full, "CONSISTENCY LOCAL MGET strong weak", [b"payload"] * 2)
 
 

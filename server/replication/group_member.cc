@@ -167,7 +167,8 @@ Result<> GroupMember::propose(const Record& record, Time now) {
 // (model, "Levels").
 ReplyGate GroupMember::reply_gate(bool wrote, Saw saw, Time now) {
   constexpr ReplyGate kNever{0, {0, 1}, false};
-  if (!wrote && saw.unsettled && !settle(now)) return kNever;
+  // A read-only leader has evaluated without its inherited entries, so their commit would not make the reply true.
+  if (!wrote && saw.unsettled && (replica_.applied() < inherited_ || !settle(now))) return kNever;
   const Index last = group().log().last();
   const bool waits = saw.pending || saw.unsettled;
   ReadPoint point = wrote ? ReadPoint{last, 0} : group().read(waits ? last : 0, now);
