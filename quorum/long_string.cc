@@ -124,7 +124,8 @@ KeyState LongString::state() {
       const PatchSlice slice = PatchSlice::decode(in);
       Version* const version = find_by(versions, &Version::dot, slice.version);
       Amendment* const amendment = version ? find_by(version->amendments, &Amendment::log, slice.log) : nullptr;
-      CHECK(amendment || (version && slice.log == LogId()), "a bit patch belongs to no version");
+      // A dropped write can leave the outline older than its blocks. The slot's digest reveals that.
+      if (!amendment && !(version && slice.log == LogId())) continue;
       add_bit_patch(amendment ? amendment->bits : version->value, slice.patch);
     }
   }

@@ -42,25 +42,33 @@ LmdbView::~LmdbView() {
 std::optional<std::string_view> LmdbView::get(Table table, std::string_view key) {
   if (key.empty()) return {};
   LmdbCursor at(transaction_, table);
-  if (!at.find(key)) return {};
-  const std::string_view value = at.value();
+  const std::optional<std::string_view> value = at.find(key) ? std::optional(at.value()) : std::nullopt;
   if (is_outdated(table, key, value)) environment_.fail_damaged(environment_.data_path() + " has an outdated chunk");
   return value;
 }
 
-bool LmdbView::is_outdated(Table table, std::string_view key, std::string_view value) try {
+// Rows of bit patches are sparse, so only the second checksum shows that one is missing.
+bool LmdbView::is_outdated(Table table, std::string_view key, std::optional<std::string_view> value) try {
   if (!is_chunk(table, key)) return false;
   const std::optional<std::string_view> expected = get(Table::kMeta, chunk_checksum_key(key));
-  return expected && *expected != chunk_checksum(value);
+  return expected && (!value || *expected != chunk_checksum(*value));
 } catch (const DamagedData&) {
   return false;  // the chunk has its own checksum, and the salvage replaces the second one
+}
+
+bool LmdbView::names_missing_chunk(Table table, std::string_view key) try {
+  if (table != Table::kMeta || !key.starts_with(kChunkChecksumPrefix)) return false;
+  key.remove_prefix(kChunkChecksumPrefix.size());
+  return is_chunk(Table::kElements, key) && !LmdbCursor(transaction_, Table::kElements).find(key);
+} catch (const DamagedData&) {
+  return false;  // the walk of the elements reports it
 }
 
 bool LmdbView::walk(Table table, std::string_view from, const TableVisitor& visitor) {
   std::string_view record;
   const bool found = run_guarded([&] { record = transaction_.table_record(table); });
   const auto entry = [&](std::string_view key, std::string_view value) {
-    if (!is_outdated(table, key, value)) return visitor.entry(key, value);
+    if (!is_outdated(table, key, value) && !names_missing_chunk(table, key)) return visitor.entry(key, value);
     visitor.damage(key);
     return true;
   };

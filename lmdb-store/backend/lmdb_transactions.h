@@ -28,7 +28,8 @@ class LmdbView final : public WalkableView {
   bool free_list_is_valid();
 
  private:
-  bool is_outdated(Table table, std::string_view key, std::string_view value);
+  bool is_outdated(Table table, std::string_view key, std::optional<std::string_view> value);
+  bool names_missing_chunk(Table table, std::string_view key);
 
   LmdbEnvironment& environment_;
   LmdbTransaction transaction_;

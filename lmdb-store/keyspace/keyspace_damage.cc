@@ -95,15 +95,17 @@ void Keyspace::adopt_losses(const Salvage& salvage) {
   }
   std::vector<TableRow*> known;
   keys_.for_each([&](TableRow* row) {
-    if (lost.contains(row->sort_key) && (!row->absent() || row->has(TableRow::kDirty))) known.push_back(row);
+    if (!lost.contains(row->sort_key)) return;
+    if (!row->absent() || row->has(TableRow::kDirty) || salvage.is_outdated(sort_key_bucket(row->sort_key)))
+      known.push_back(row);
   });
+  complete_ = false;  // an outdated page may bring deleted rows back
   // Rows may stem from an outdated page, unless they add up to their slot's digest.
   std::map<MerkleBucket, uint64_t> sums;
   for (const TableRow* const row : known) sums[sort_key_bucket(row->sort_key)] += digest(*row, hash64(row->key()));
-  std::erase_if(known, [&](const TableRow* row) {
-    const MerkleBucket bucket = sort_key_bucket(row->sort_key);
-    return salvage.is_outdated(bucket) &&
-           sums[bucket] != slots_.at(bucket_database(bucket), bucket_slot(bucket)).digest;
+  std::erase_if(sums, [&](const auto& entry) {
+    const auto [bucket, sum] = entry;
+    return salvage.is_outdated(bucket) && sum != slots_.at(bucket_database(bucket), bucket_slot(bucket)).digest;
   });
   for (TableRow* const row : known) {
     const std::string key(row->key());
@@ -112,12 +114,15 @@ void Keyspace::adopt_losses(const Salvage& salvage) {
     if (row->has(TableRow::kDirty)) lost.forget_digests({row->sort_key, row->sort_key});  // the file's is outdated
     if (salvage.is_broken(now.generation)) {
       store_state(target, {}, applied_);
-    } else {
+      continue;
+    }
+    if (sums.contains(sort_key_bucket(row->sort_key))) {
       const std::optional<uint64_t> sum = lost.digest(sort_key_bucket(row->sort_key));
       lost.remove({row->sort_key, row->sort_key});
       if (sum) lost.set_digest(sort_key_bucket(row->sort_key), *sum - now.digest);
-      store_payload(target, std::string(row->payload()), now, now);
     }
+    // Also if the key stays lost: the slot's statistics require that a clean row equals the file's.
+    store_payload(target, std::string(row->payload()), now, now);
   }
   lost_.merge(lost);
 }

@@ -133,6 +133,21 @@ def test_outdated_chunks_and_pages_are_noticed(context):
     assert refused_keys(server) == {"name-007"}
 
 
+def test_keys_are_counted_correctly_after_a_dropped_write(context):
+    context.require_capstan()
+    server = context.server(NO_SCRUB)
+    server.call("MSET", "{s}cold", "cold-value", "{s}deleted", 1)
+    server.restart().call("SAVE")
+    before = data_file(server).read_bytes()
+    server.call("MSET", "{s}a", "added-value", "{s}b", 1)
+    server.call("DEL", "{s}deleted")
+    server.call("SAVE")
+    lose_write(data_file(server), before, b"cold-value", b"added-value")
+    assert maintain(server, "SCRUB")["lost-ranges"] == 1
+    server.call("DEL", "{s}cold", "{s}deleted", "{s}a", "{s}b")
+    assert server.call("DBSIZE").value == 0
+
+
 def test_an_unusable_file_is_named_with_the_remedy(context):
     server = filled_server(context)
     server.terminate()
@@ -280,6 +295,38 @@ def test_a_state_transfer_spreads_no_damage(context):
     for node in (lagging, source):
         eventually(node, "CONSISTENCY LOCAL MGET {a}same {a}other", [b"same-value", b"2"])
         assert all(node.call(*local("GET", key)).is_error for key in ("changed", "stale"))
+
+
+def bitmap_with_a_dropped_write(context, marker):
+    """The page with the marker misses the second of two weak writes, which patch different blocks."""
+    cluster = context.cluster(1, {**CALM, **NO_SCRUB})
+    node = cluster.nodes[0]
+    wait_for(lambda: os.path.exists(node.directory + "/shards/protocol"), "the version is agreed", DEADLINE_S)
+    wait_for(lambda: lmdb_field(node, "unchecksummed_shards") == 0, "the file has checksums", DEADLINE_S)
+    mask = int.from_bytes(b"bit-mask", "little")
+    bits = [80063 - bit for bit in range(64) if mask >> bit & 1]
+    script = "for _, bit in ipairs(ARGV) do redis.call('SETBIT', KEYS[1], bit, 1) end"
+    cluster.insist(node, *local("EVAL", script, 1, "the-bitmap", *bits))
+    node.call("SAVE")
+    before = data_file(node).read_bytes()
+    cluster.insist(node, *local("SETBIT", "the-bitmap", 0, 1))
+    cluster.insist(node, "STRLEN", "the-bitmap")
+    node.terminate()
+    lose_write(data_file(node), before, marker, marker)
+    eventually(node.start(), "EXISTS other", 0)
+    return node
+
+
+def test_a_missing_row_of_bit_patches_is_noticed(context):
+    read, scrubbed = (bitmap_with_a_dropped_write(context, b"bit-mask") for _ in range(2))
+    assert error_word(read.call(*local("GETBIT", "the-bitmap", 0))) == "CORRUPT"
+    assert maintain(scrubbed, "SCRUB")["lost-ranges"] == 1
+
+
+def test_an_outdated_key_row_of_a_bitmap_does_not_stop_the_node(context):
+    node = bitmap_with_a_dropped_write(context, b"the-bitmap")
+    node.call(*local("COPY", "the-bitmap", "copy"))
+    assert maintain(node, "SCRUB")["lost-ranges"] > 0
 
 
 def test_a_damaged_hint_is_not_delivered(context):
