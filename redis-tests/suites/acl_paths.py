@@ -10,8 +10,9 @@ from acl_users import basic, login, ok
 from backup_tools import address, attempt
 from cluster import CALM
 from elastic_cluster import ElasticCluster, fields
-from harness import command_names
+from harness import command_names, wait_for
 from http_client import http_server, openapi
+from resp import encode
 from suites.backup import back_up, restore
 
 CALL = "return redis.pcall(unpack(ARGV))"
@@ -169,6 +170,23 @@ def test_every_http_route(context):
         ok(client, "ACL SETUSER default on nopass")
     api.expect(403, "GET /kv/own:1")
     api.expect(200, "GET /kv/own:1", None, basic("app"))
+
+
+def test_probes_need_no_login_while_settings_change(context):
+    server, api = http_server(context, {"io-threads": 1, "user": ["default off ; admin on >secret +@all"]})
+    with login(server, "admin") as admin:
+        for _ in range(10):
+            admin.send_raw(encode("CONFIG", "SET", "timeout", 0) * 50)
+            api.expect(200, "GET /ready")
+            assert not any(admin.read().is_error for _ in range(50))
+
+
+def test_the_admin_tool_reports_missing_permissions(context):
+    set_rules("n1", "+@all -capstan|moves")
+    server = shared["cluster"]["n1"]
+    walker = ("-h", server.host, "-p", server.port, "--user", "walker", "-a", "secret")
+    assert "NOPERM" in attempt(context, *walker, "status")["error"]
+    wait_for(lambda: "was accepted" in attempt(context, *walker, "rebalance")["error"], "it is accepted", 60, 0.5)
 
 
 def test_backups_need_all_keys_and_carry_no_users(context):

@@ -18,6 +18,12 @@ acl::UserSnapshot superuser_with_password(std::string_view name, std::string_vie
   return user;
 }
 
+// Of trusted sessions. Changes of the default user do not apply to it.
+const acl::UserSnapshot& trusted_user() {
+  static const acl::UserSnapshot user = superuser_with_password(acl::kDefaultUser, "");
+  return user;
+}
+
 void assign_user(Session& session, acl::UserSnapshot user) {
   session.restricted = !user->unrestricted();
   session.user = std::move(user);
@@ -61,6 +67,7 @@ void AccessControl::adopt_settings() {
 
 void AccessControl::update(Connection& connection) {
   Session& session = connection.session;
+  if (session.user == trusted_user()) return;
   if (UserSnapshot user = find(session, user_name(session))) {
     assign_user(session, std::move(user));
     if (keeps_subscriptions(session)) return;
@@ -104,7 +111,7 @@ bool AccessControl::authenticate(Call& call, std::string_view name, std::string_
 }
 
 void AccessControl::trust(Session& session) {
-  session.restricted = false;
+  assign_user(session, trusted_user());
   session.connection.require_authentication(false);
 }
 

@@ -22,7 +22,7 @@ void MoveWatcher::wait(const Finished& finished) {
         show(moves);
         failures = 0;
       }
-    } catch (const ConnectionError& error) {
+    } catch (const std::runtime_error& error) {  // a lost connection or an error reply
       if (++failures == nodes_.size()) {
         throw ConnectionError(std::string("the change was accepted, but no node reports its progress: ") +
                               error.what());

@@ -18,7 +18,8 @@ void add_round_trips(ServerConnection& server, Json& nodes) {
 Json current_moves(ServerConnection& server) {
   try {
     return server.call_for_rows({"CAPSTAN", "MOVES"});
-  } catch (const ReplyError&) {
+  } catch (const ReplyError& error) {
+    if (error.has_prefix("NOPERM")) throw;
     return Json::array();
   }
 }
