@@ -79,6 +79,19 @@ def test_noloop_and_scripts_are_forwarded(context):
             wait_for(pushes_without_a_leader_change, "only the other client's write is reported", 60)
 
 
+def test_new_resolve_rules_invalidate_all_caches(context):
+    context.require_capstan()
+    cluster = shared["cluster"]
+    with tracking_clients(cluster.nodes, ["STRONG"]) as clients:
+        for rules in ["other max", ""] * 5:  # repeated, because a new leader has the same effect
+            for client in clients:
+                client.pushes.clear()
+                client.call("GET", KEYS[0])
+            assert not cluster.nodes[0].call("CONFIG", "SET", "resolve", rules).is_error
+            for client in clients:
+                wait_for(lambda: [b"invalidate", None] in client.poll(), "the cache is dropped", 60, 0.05)
+
+
 def test_a_replica_moves(context):
     context.require_capstan()
     cluster = shared["cluster"]

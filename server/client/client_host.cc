@@ -1,10 +1,22 @@
 #include "server/client/client_host.h"
 
+#include <algorithm>
+
 #include "server/client/blocked_client.h"
 #include "server/client/client_tracking.h"
 #include "server/client/monitor.h"
 
 namespace capstan {
+namespace {
+
+bool same_resolve_rules(const Settings& before, const Settings& after) {
+  return std::equal(before.resolutions.begin(), before.resolutions.end(), after.resolutions.begin(),
+                    after.resolutions.end(), [](const ResolveRule& a, const ResolveRule& b) {
+                      return a.pattern == b.pattern && a.policy == b.policy && a.script == b.script;
+                    });
+}
+
+}  // namespace
 
 ClientHost::ClientHost(SharedClientState& shared, unsigned index, event_base* base, SettingsSnapshot settings,
                        PeerTransport& peers, PubSub::Broadcast broadcast)
@@ -28,6 +40,8 @@ ClientHost::ClientHost(SharedClientState& shared, unsigned index, event_base* ba
 ClientHost::~ClientHost() = default;
 
 void ClientHost::adopt_settings(SettingsSnapshot settings) {
+  // Other rules give keys with siblings other values.
+  if (settings_ && !same_resolve_rules(*settings_, *settings)) tracking_->relay().invalidate_all_caches();
   settings_ = std::move(settings);
   turn_.set_settings(*settings_);
   access_.adopt_settings();

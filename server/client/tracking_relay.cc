@@ -7,6 +7,15 @@
 #include "server/replication/words.h"
 
 namespace capstan {
+namespace {
+
+std::string reset_notice() {
+  std::string encoded;
+  ChangeNotice{ChangeNotice::Kind::kReset, kAllReaders}.encode(encoded);
+  return encoded;
+}
+
+}  // namespace
 
 void TrackingRelay::poll() {
   if (subscribed_ != (host_.shared().tracking_clients() > 0)) update_subscriptions();
@@ -52,9 +61,15 @@ void TrackingRelay::link_changed(unsigned node) {
   for (const auto& shard : host_.executor().shards()) shard->notices().set_subscribed(node + 1, false);
   if (!subscribed_ || host_.executor().shards().empty()) return;
   send_subscriptions(node);
-  std::string reset;
-  ChangeNotice{ChangeNotice::Kind::kReset, kAllReaders}.encode(reset);
-  distribute(std::move(reset));
+  distribute(reset_notice());
+}
+
+void TrackingRelay::invalidate_all_caches() {
+  for (const auto& shard : host_.executor().shards()) {
+    if (!shard->notices().active()) continue;
+    for (const unsigned node : nodes_) send(node, shard->id(), {"notices", reset_notice()});
+    return distribute(reset_notice());
+  }
 }
 
 void TrackingRelay::distribute(std::string notices) {

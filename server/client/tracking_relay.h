@@ -24,6 +24,8 @@ class TrackingRelay {
   void receive(unsigned node, ShardId shard, std::span<const std::string_view> words);
   // The link to the node has come up or gone down.
   void link_changed(unsigned node);
+  // On every node. For a change of what this worker's shards return that is not a record.
+  void invalidate_all_caches();
 
  private:
   void update_subscriptions();
