@@ -1,10 +1,12 @@
 """CLIENT TRACKING on one node, mostly compared with redis-server."""
 
+import contextlib
 import functools
 import shlex
 
 from caching_client import CachingClient
 from harness import info, wait_for
+from resp import encode
 
 # Steps are separated by ";" and their commands by ",". A step that starts with ">" is another client's.
 SCENARIOS = {
@@ -22,6 +24,8 @@ SCENARIOS = {
     "noloop": "CLIENT TRACKING on NOLOOP; MGET a b c; SET a 1; MULTI, SET b 1, EXEC; > SET c 1",
     "script": """CLIENT TRACKING on; EVAL "return redis.call(unpack(ARGV))" 1 a GET a; > SET a 1; """
               """GET b; > EVAL "return redis.call(unpack(ARGV))" 0 SET b 1""",
+    "limited_user": "> ACL SETUSER app on nopass +@all ~a; AUTH app x, CLIENT TRACKING on; GET a, GET b; "
+                    "> MSET a 1 b 1; CLIENT TRACKING off, CLIENT TRACKING on BCAST; > SET b 2",
     "reset": "CLIENT TRACKING on; GET a; RESET; CLIENT GETREDIR; > SET a 1",
 }
 shared = {}
@@ -116,3 +120,21 @@ def test_a_blocked_read_is_invalidated_after_its_reply(context):
     server.call("DEL", "stream")
     wait_for(lambda: client.poll() and not client.cache, "the reply is invalidated", 30)
     client.connection.close()
+
+
+def test_a_busy_server_sends_a_writes_invalidation_with_its_reply(context):
+    context.require_capstan()
+    server = context.server({"io-threads": 1, "enable-debug-command": "yes"})
+    client = tracking_client(server)
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(client.connection)
+        first, busy, last = (stack.enter_context(server.connect()) for _ in range(3))
+        for _ in range(3):
+            client.call("GET", "k")
+            first.send("DEBUG", "SLEEP", 0.05)  # so that the rest arrives in one loop iteration
+            client.connection.send("SET", "k", "v")
+            busy.send_raw(encode("PING") * 200)
+            last.send("DEBUG", "SLEEP", 0.05)
+            assert client.read().value == b"OK" and b"invalidate" in client.connection.buffer
+            for connection in [first, last] + [busy] * 200:
+                assert not connection.read().is_error

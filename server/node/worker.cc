@@ -91,7 +91,9 @@ void Worker::run_received_commands() {
   constexpr uint64_t kCommandsPerSlice = 128;
   const auto replies_early = [this] { return node_.peers() == nullptr && settings().append_fsync != Fsync::kAlways; };
   while (clients().process_received(kCommandsPerSlice)) {
-    if (replies_early() && make_durable()) clients().send(journal_->written(), false);
+    // A client that gets its write's reply before the invalidation would read the old value from its cache.
+    if (replies_early() && !host_.tracking().has_clients() && make_durable())
+      clients().send(journal_->written(), false);
   }
 }
 
