@@ -120,15 +120,17 @@ Outcome Executor::attempt(Task& task, resp::OutputBuffer& out) {
     return throttle(task, out);
   blocking_.serve();
   const Outcome outcome = task.trace ? run_traced(host_, runner_, task, shard, out) : runner_.run(task, shard, out);
+  // Time spent in or behind a sliced command that advances does not count towards the timeouts.
+  const bool advances = outcome == Outcome::kAgain ? shard.last_evaluation().has_locks()
+                                                   : outcome == Outcome::kWait && shard.bulk_applier().makes_progress();
+  if (advances && !task.remote) task.parked_since_ms = host_.turn.monotonic_now_ms();
   return outcome == Outcome::kWait ? await_bulk_write(task, out) : outcome;
 }
 
 // Another node's call is refused shortly before that node would give up and answer UNCERTAIN.
 Outcome Executor::await_bulk_write(Task& task, resp::OutputBuffer& out) {
   const int64_t timeout_ms = task.consistency.timeout_ms;
-  const bool overdue = task.remote
-                           ? waited_ms(task) > timeout_ms - timeout_ms / 5
-                           : waited_ms(task) > timeout_ms && !shards_[task.shard].bulk_applier().makes_progress();
+  const bool overdue = waited_ms(task) > (task.remote ? timeout_ms - timeout_ms / 5 : timeout_ms);
   return overdue ? refuse_task(task, out, "TRYAGAIN a large write to the key is still being applied") : Outcome::kWait;
 }
 
