@@ -1,8 +1,20 @@
 #include "server/shard/bulk_applier.h"
 
+#include <algorithm>
+
 #include "server/process/log.h"
 
 namespace capstan {
+namespace {
+
+// Other clients' writes queue behind these records. But between distant nodes, a few per round trip would keep the key
+// locked for longer than commands wait.
+size_t max_chunks_in_flight(const consensus::Group& group) {
+  constexpr consensus::Time kTimePerChunk = 2 * consensus::kMillisecond;
+  return static_cast<size_t>(std::min<consensus::Time>(3 + group.round_trip() / kTimePerChunk, 64));
+}
+
+}  // namespace
 
 bool BulkApplier::may_write() const {
   return enabled_ && runner_.room() && !runner_.feed().read_only() &&
@@ -14,13 +26,11 @@ bool BulkApplier::makes_progress() const {
 }
 
 bool BulkApplier::turn(int64_t now_ms) try {
-  // Other clients' writes queue behind these records.
-  constexpr size_t kMaxInFlight = 3;
   if (!may_write()) return false;
   std::erase_if(in_flight_, [this](uint64_t index) {
     return index <= shard_.member->applied() || index >= shard_.member->next_number();
   });
-  if (in_flight_.size() >= kMaxInFlight) return false;
+  if (shard_.member && in_flight_.size() >= max_chunks_in_flight(shard_.member->group())) return false;
   for (bool refilled = false; !round_.empty() || !std::exchange(refilled, true);) {
     if (round_.empty()) round_ = runner_.bulk_guard().staging_keys();
     if (round_.empty()) break;
