@@ -4,6 +4,7 @@ import tempfile
 
 from backup_tools import PATIENCE_S, address, assert_same, dump, run_all, succeed
 from bulk_writes import KINDS, SLICED, add, in_progress, large_write, set_applying, wait_for_in_progress
+from caching_client import CachingClient
 from cluster import error_word, local, strong
 from data_files import data_file, flip, maintain
 from harness import info, wait_for
@@ -107,6 +108,51 @@ def test_deletion_and_expiry_cancel_the_rest(context):
         wait_for_in_progress(0, server)
     set_applying(True, server)
     assert run_all(server, [("SADD", "to", "new"), ("SMEMBERS", "to")])[1] == [b"new"]
+
+
+def test_an_expired_source_counts_as_empty(context):
+    server = sliced_server(context)
+    run_all(server, [("DEBUG", "SET-ACTIVE-EXPIRE", 0), add("set", "large", range(100))])
+    for command in (("SUNIONSTORE", "to"), ("ZDIFFSTORE", "to", 2)):
+        run_all(server, [("SADD", "expired", 1, "x"), ("PEXPIRE", "expired", 1), ("DEBUG", "SLEEP", 0.01)])
+        assert server.call(*command, "large", "expired").plain() == 100
+
+
+def test_counts_with_a_limit(context):
+    server = sliced_server(context)
+    run_all(server, [add("set", "a", range(500)), add("set", "b", range(495, 1000))])
+    for name in ("SINTERCARD", "ZINTERCARD"):
+        counts = run_all(server, [(name, 2, "a", key, "LIMIT", limit) for key in "ab" for limit in (1, 9, 1 << 62)])
+        assert counts == [1, 9, 500, 1, 5, 5]
+
+
+def test_chunks_cause_no_invalidations(context):
+    server = sliced_server(context)
+    with server.connect(3) as connection:
+        client = CachingClient(connection)
+        client.call("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "t")
+        run_all(server, [add("set", "from", range(200)), ("RENAME", "from", "to"), ("SCARD", "to"), ("SET", "tail", 1)])
+        wait_for(lambda: any(b"tail" in keys for _, keys in client.poll()), "the last invalidation", PATIENCE_S)
+        assert sum(keys.count(b"to") for _, keys in client.pushes) in (1, 2)
+
+
+def test_eviction_of_the_source_and_the_destination(context):
+    server = sliced_server(context, maxmemory="1mb", maxmemory_policy="volatile-lru", overload_timeout="600000")
+    members = ["%0150d" % n for n in range(4000)]
+    set_applying(False, server)
+    run_all(server, [add("set", "from", members), ("EXPIRE", "from", 5000)])
+    with server.connect(timeout=PATIENCE_S) as copier:
+        copier.send("COPY", "from", "to")
+        wait_for(lambda: in_progress(server), "the COPY has begun", PATIENCE_S, 0.001)
+        run_all(server, [("SETRANGE", "persistent", 900_000, "x")])
+        assert copier.read().plain() in (0, 1)
+        set_applying(True, server)
+        wait_for(lambda: copier.call("KEYS", "*").plain() == [b"persistent"], "both are evicted", PATIENCE_S)
+    run_all(server, [("FLUSHALL",), add("set", "from", members),
+                     ("EXPIRE", "from", 5000), ("COPY", "from", "to"), ("PERSIST", "from")])
+    wait_for(lambda: server.call("DBSIZE").plain() == 1, "one is evicted", PATIENCE_S)
+    assert sorted(run_all(server, [("SCARD", "from"), ("SCARD", "to")])) == [0, 4000]
+    wait_for_in_progress(0, server)
 
 
 def test_blocked_and_watching_clients(context):

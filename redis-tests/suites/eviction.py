@@ -204,3 +204,12 @@ def test_cluster(context):
     for node in cluster.up():
         wait_until_fits(node)
     wait_for(lambda: cluster.insist(follower, "DBSIZE").value < 520, "the new leader evicts", 60)
+
+
+def test_long_bitmaps_count_in_a_cluster(context):
+    cluster = context.cluster(3, {**CALM, "maxmemory": LIMIT, "maxmemory-policy": "allkeys-lru"})
+    leader = cluster.settle()
+    for key in names("bitmap", 12):
+        for offset in (8 * 300_000, 5):
+            cluster.insist(leader, *local("SETBIT", key, offset, 1))
+    wait_for(lambda: cluster.insist(leader, "DBSIZE").value <= 6, "bitmaps are evicted", 60)

@@ -1,8 +1,21 @@
 #include "server/shard/change_notices.h"
 
+#include <algorithm>
 #include <utility>
 
 namespace capstan {
+namespace {
+
+// The record takes a chunk from a staging key and leaves further ones, so no client can read the elements it changes.
+bool continues_bulk_write(const Record& record) {
+  if (record.keys.size() != 2) return false;
+  const KeyEffect& last = record.keys.back();
+  const auto removes = [](const ElementEffect& chunk) { return chunk.action == ElementEffect::Action::kRemove; };
+  return last.database == kBulkDatabase && record.keys.front().key == last.key && !last.remove &&
+         std::all_of(last.elements.begin(), last.elements.end(), removes);
+}
+
+}  // namespace
 
 void ChangeNotice::encode(std::string& out) const {
   Encoder encoder(out);
@@ -55,6 +68,7 @@ void ChangeNotices::applied(const Record& record) {
   for (const Database database : record.clears) {
     if (database < kUserDatabases) broadcast({ChangeNotice::Kind::kFlushed, readers});
   }
+  if (continues_bulk_write(record)) return;
   for (const KeyEffect& effect : record.keys) {
     if (effect.database < kUserDatabases)
       broadcast({ChangeNotice::Kind::kChanged, readers, author ? author.mapped() : 0, effect.key});

@@ -50,9 +50,11 @@ bool Evictor::due() const {
 
 bool Evictor::evict_slice(int64_t now_ms) {
   Evaluation& evaluation = runner_.evaluation();
-  const std::vector<KeyCatalog::Victim> victims = catalog_.choose_victims([&](const KeyRef& key) {
-    return !runner_.pending(key.database, key.name) && !evaluation.waits_for_reader(&key);
-  });
+  const auto is_applied = [&](const KeyRef& key) { return !runner_.pending(key.database, key.name); };
+  std::vector<KeyCatalog::Victim> victims =
+      catalog_.choose_victims([&](const KeyRef& key) { return is_applied(key) && !evaluation.waits_for_reader(&key); });
+  // A bulk write that waits for eviction would never unlock its sources. It notices that one is gone, as after expiry.
+  if (victims.empty() && holds_writes()) victims = catalog_.choose_victims(is_applied);
   if (victims.empty()) return false;
   runner_.begin(Level::kStrong, now_ms, true);
   evaluation.see_unsettled();

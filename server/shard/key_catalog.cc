@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/bytes.h"
+#include "lmdb-store/rows/outline_form.h"
 
 namespace capstan {
 namespace {
@@ -131,8 +132,8 @@ void KeyCatalog::store(const KeyRef& key, uint32_t rank, std::optional<uint64_t>
   const Keyspace::KeyInfo info = row != nullptr ? keyspace.info(*row, 0) : Keyspace::KeyInfo();
   if (!info.exists) return index_->erase(catalog_id(key));
   uint64_t size = row->allocated_bytes() + kKeyIndexBytes;
-  if (lmdb_store::StringForm text; parse_string_form(row->payload(), text)) {
-    if (text.has(lmdb_store::kShapeChunked)) size += text.size;
+  if (const std::optional<lmdb_store::StringRows> chunks = lmdb_store::string_rows(row->payload())) {
+    size += chunks->size;
   } else if (lmdb_store::CollectionForm form; parse_collection_form(row->payload(), form) && form.large) {
     if (provisional_bytes) unmeasured_.try_emplace(row->sort_key, key.name);
     size =

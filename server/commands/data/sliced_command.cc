@@ -15,6 +15,13 @@ uint64_t plan_slices(Call& call, const SlicedInput& input) {
   return std::max<uint64_t>(input.work / std::max(intended, overhead), 1);
 }
 
+// A low limit is often reached within a few elements, which needs neither locks nor further runs.
+bool reaches_limit_in_sample(const SlicedInput& input, uint64_t limit, absl::FunctionRef<uint64_t(Slice)> count) {
+  constexpr uint64_t kMaxLookups = 4096;
+  const uint64_t lookups = (4 * std::min(limit, kMaxLookups) + 16) * input.sources.size();
+  return lookups <= kMaxLookups && input.work / lookups > 1 && count({0, input.work / lookups}) >= limit;
+}
+
 struct SlicedCount final : CommandState {
   uint64_t sum = 0;
 };
@@ -104,7 +111,10 @@ Outcome reply_sliced_count(Call& call, const SlicedInput& input, uint64_t limit,
                            absl::FunctionRef<uint64_t(Slice)> count) {
   if (limit == 0) limit = UINT64_MAX;
   uint64_t sum = 0;
-  if (SlicedCommand* const command = SlicedCommand::resume(call, input)) {
+  const bool first_run = call.state == nullptr || *call.state == nullptr;
+  if (first_run && reaches_limit_in_sample(input, limit, count)) {
+    sum = limit;
+  } else if (SlicedCommand* const command = SlicedCommand::resume(call, input)) {
     if (!command->is_ready()) return command->pause(call);
     sum = command->result<SlicedCount>().sum += count(command->take_slice());
     if (command->has_slices() && sum < limit) return command->pause(call);
