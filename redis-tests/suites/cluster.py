@@ -299,6 +299,8 @@ def test_a_follower_answers_as_redis_does(context):
     for case in all_cases():
         waits = any(step.words[0].upper() == b"WAIT" for step in case.steps)  # for replicas, which redis-server has not
         says_mode = any(step.words[0].upper() == b"HELLO" for step in case.steps)  # standalone or cluster
+        if any(b"allkeys-lfu" in step.words for step in case.steps):  # CONFIG SET does not reach the leader
+            continue
         if case.file in KEYSPACE_CASES and commands.issuperset(case.needs) and not waits and not says_mode:
             for protocol in case.protocols if context.deep else case.protocols[:1]:
                 mismatches += comparison.run(case, protocol)

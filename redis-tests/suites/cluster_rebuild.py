@@ -3,8 +3,9 @@
 import os
 import re
 import shutil
+import time
 
-from cluster import error_word, local
+from cluster import CALM, error_word, local
 from cluster_load import Book, fill
 from harness import wait_for
 from resp import show
@@ -123,18 +124,26 @@ def expect_the_journal_to_be_released(node, writer):
 
 def test_a_moment_away(context):
     """What a follower misses in a moment is more than a shard's log keeps: it gets it all the same, as entries."""
-    cluster = context.cluster(directives={"shards": 64})
+    cluster = context.cluster(directives={**CALM, "shards": 64})
     cluster.insist(cluster.nodes[0], "SET", "{tag}", "")  # by now its shard has a leader
     follower, other = cluster.others(cluster.leader_of("{tag}"))
     value = "x" * 100_000
+
+    def misses_a_moment():
+        """The leader keeps entries for a second, so a round that took longer proves nothing."""
+        rebuilds, began = follower.log().count("rebuilding this replica"), time.monotonic()
+        follower.pause()
+        replies = client.pipeline([["SET", "{tag}%d" % number, value] for number in range(40)])
+        follower.resume()
+        assert all(reply.raw == b"+OK\r\n" for reply in replies), show(replies[-1])
+        assert client.call("WAIT", "2", "0").value == 2
+        brief = time.monotonic() - began < 0.9
+        assert not brief or follower.log().count("rebuilding this replica") == rebuilds, follower.log()
+        return brief
+
     with other.connect() as client:
         for _ in range(10):
-            follower.pause()
-            replies = client.pipeline([["SET", "{tag}%d" % number, value] for number in range(40)])
-            follower.resume()
-            assert all(reply.raw == b"+OK\r\n" for reply in replies), show(replies[-1])
-            assert client.call("WAIT", "2", "0").value == 2
-    assert "rebuilding this replica" not in follower.log(), follower.log()
+            wait_for(misses_a_moment, "the follower was away for less than a second", 60)
 
 
 def test_a_rebuild_is_interrupted(context):

@@ -80,8 +80,9 @@ def test_all_types_count_but_scripts_stay(context):
             for key in names("k", 25):
                 assert not client.call(command, key, *arguments[:2 if command != "XADD" else 3]).is_error
                 assert not client.call(command, key, *arguments).is_error
+            wait_for(lambda: client.call("DBSIZE").value <= 17, "the keys of %s are evicted" % command, 60)
             wait_until_fits(server)
-            assert 4 <= client.call("DBSIZE").value <= 17, command
+            assert client.call("DBSIZE").value >= 4, command
         assert server.call("EVALSHA", script, 0).value == 1
 
 

@@ -426,7 +426,7 @@ void write_capstan_shards(const Topology& topology, resp::Writer& writer) {
 }
 
 void write_capstan_shard(const Topology& topology, const ShardStatus& shard, resp::Writer& writer) {
-  writer.map(shard.rebuilt_keys ? 15 : 14);
+  writer.map(shard.rebuilt_keys ? 16 : 15);
   write_number(writer, "id", shard.id);
   write_field(writer, "slots", range_text(topology.slots(shard.id)));
   write_name_or_null(writer, "leader", shard.leader);
@@ -462,6 +462,7 @@ void write_capstan_shard(const Topology& topology, const ShardStatus& shard, res
     write_truth(writer, "retired", its.retired);
   }
   write_number(writer, "backlog-bytes", shard.backlog_bytes);
+  write_truth(writer, "catching-up", shard.catching_up);
 }
 
 }  // namespace capstan

@@ -283,21 +283,22 @@ BOOST_AUTO_TEST_CASE(capstan_shard) {
   shards[0].replicas[1].rebuilding = true;
   shards[0].writers = {{LogId{17}, "n1", 8, false}, {LogId{18}, "", 3, true}};
   const std::string figures = "$4 term :5 $6 commit :10 $7 applied :9 $5 first :3 $4 last :12 $9 log-bytes :400 ";
-  BOOST_CHECK_EQUAL(write(View("n1", shards)),
-                    "%14 $2 id :0 $5 slots $6 0-5461 $6 leader $2 n1 $5 leads #t $6 serves #t " + figures +
-                        "$8 replicas *2 "
-                        "%6 $4 node $2 n1 $4 peer $3 101 $5 voter #t $5 match :12 $6 active #t $10 rebuilding #f "
-                        "%6 $4 node $2 n3 $4 peer $3 103 $5 voter #f $5 match :11 $6 active #t $10 rebuilding #t "
-                        "$7 writers *2 %4 $2 id $2 17 $4 node $2 n1 $7 records :8 $7 retired #f "
-                        "%4 $2 id $2 18 $4 node $0  $7 records :3 $7 retired #t $13 backlog-bytes :0 ");
+  BOOST_CHECK_EQUAL(
+      write(View("n1", shards)),
+      "%15 $2 id :0 $5 slots $6 0-5461 $6 leader $2 n1 $5 leads #t $6 serves #t " + figures +
+          "$8 replicas *2 "
+          "%6 $4 node $2 n1 $4 peer $3 101 $5 voter #t $5 match :12 $6 active #t $10 rebuilding #f "
+          "%6 $4 node $2 n3 $4 peer $3 103 $5 voter #f $5 match :11 $6 active #t $10 rebuilding #t "
+          "$7 writers *2 %4 $2 id $2 17 $4 node $2 n1 $7 records :8 $7 retired #f "
+          "%4 $2 id $2 18 $4 node $0  $7 records :3 $7 retired #t $13 backlog-bytes :0 $11 catching-up #f ");
   ShardStatus rebuilt = shard_of_three(0, "n1", 5);
   rebuilt.rebuilt_keys = 7;
   BOOST_CHECK(write(View("n3", {rebuilt})).find("log-bytes :400 $12 rebuilt-keys :7 $8 replicas") != std::string::npos);
   BOOST_CHECK_EQUAL(write(View("n3", {shard_of_three(0, "n1", 5)})),
-                    "%14 $2 id :0 $5 slots $6 0-5461 $6 leader $2 n1 $5 leads #f $6 serves #f " + figures +
+                    "%15 $2 id :0 $5 slots $6 0-5461 $6 leader $2 n1 $5 leads #f $6 serves #f " + figures +
                         "$8 replicas *3 %3 $4 node $2 n1 $4 peer $3 101 $5 voter #t "
                         "%3 $4 node $2 n2 $4 peer $3 102 $5 voter #t %3 $4 node $2 n3 $4 peer $3 103 $5 voter #t "
-                        "$7 writers *0 $13 backlog-bytes :0 ");
+                        "$7 writers *0 $13 backlog-bytes :0 $11 catching-up #f ");
 }
 
 BOOST_AUTO_TEST_CASE(a_node_whose_replica_is_replaced_counts_once) {
