@@ -93,16 +93,11 @@ void ClientSet::add_received(Connection& connection, size_t bytes) {
   received_bytes_ += bytes;
 }
 
-bool ClientSet::process_received(uint64_t max_commands) {
-  if (processed_ == 0 && received_.size() > 1) host_.dispatcher().prefetch(received_);
-  const auto& commands = host_.stats().counters().commands;
-  for (const uint64_t before = commands.get(); processed_ < received_.size(); ++processed_) {
-    if (commands.get() > before && commands.get() - before >= max_commands) return true;
-    received_[processed_].connection->process(received_[processed_].bytes);
-  }
+void ClientSet::process_received() {
+  if (received_.size() > 1) host_.dispatcher().prefetch(received_);
+  for (const Received& received : received_) received.connection->process(received.bytes);
   received_.clear();
-  received_bytes_ = processed_ = 0;
-  return false;
+  received_bytes_ = 0;
 }
 
 void ClientSet::resume_later(Connection& connection) { resumable_.push_back(connection.session.id); }

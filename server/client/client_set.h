@@ -58,8 +58,7 @@ class ClientSet {
   resp::OutputBuffer& reply_scratch() { return reply_scratch_; }
 
   // --- for the event loop, in this order
-  // Stops at the next connection after about that many commands. Returns true if connections are left.
-  bool process_received(uint64_t max_commands = UINT64_MAX);
+  void process_received();
   void resume_connections();
   // Sends the held output that needed the journal synced up to this position.
   void release(lmdb_store::Position synced);
@@ -82,7 +81,6 @@ class ClientSet {
   std::vector<char> receive_buffer_;
   size_t received_bytes_ = 0;  // of it in use
   std::vector<Received> received_;
-  size_t processed_ = 0;  // of received_
   resp::OutputBuffer reply_scratch_;
   absl::flat_hash_map<uint64_t, std::unique_ptr<Connection>> connections_;
   std::vector<Connection*> with_output_;

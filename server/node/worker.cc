@@ -63,7 +63,7 @@ void Worker::run() {
 void Worker::end_turn() {
   stats().counters().turns.add();
   journal_->watch_space();
-  run_received_commands();
+  clients().process_received();
   host_.receive_batches();
   completions_.drain();
   clients().resume_connections();
@@ -84,17 +84,6 @@ void Worker::end_turn() {
   arm_timer();
   host_.turn().scripts().end_turn();
   host_.turn().end();
-}
-
-// Where replies wait for no sync and no peer, the first clients get theirs while the commands of the others run.
-void Worker::run_received_commands() {
-  constexpr uint64_t kCommandsPerSlice = 128;
-  const auto replies_early = [this] { return node_.peers() == nullptr && settings().append_fsync != Fsync::kAlways; };
-  while (clients().process_received(kCommandsPerSlice)) {
-    // A client that gets its write's reply before the invalidation would read the old value from its cache.
-    if (replies_early() && !host_.tracking().has_clients() && make_durable())
-      clients().send(journal_->written(), false);
-  }
 }
 
 // For what has to be done at its time. A worker with groups turns at least once per heartbeat: a group that was not

@@ -99,7 +99,6 @@ class Worker {
   Worker& worker_at(unsigned index);
   void tick();
   void end_turn();
-  void run_received_commands();
   // Writes and, if need be, syncs the journal. False: replies of this turn have to wait for a sync.
   bool make_durable();
   bool sync_now_or_soon(lmdb_store::Position before);
