@@ -129,7 +129,7 @@ BOOST_AUTO_TEST_CASE(a_source_keeps_what_will_be_asked_for_and_not_for_ever) {
 
 // However long it takes, and whatever is written meanwhile: it would else start over, and over again.
 BOOST_AUTO_TEST_CASE(a_source_may_cut_what_was_told) {
-  Source source(1, 1000);
+  Source source(1, 100);  // random clears leave few keys
   for (int i = 0; i < 3000; ++i) source.change();
   Replica other;
   int cuts = 0;
