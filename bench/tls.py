@@ -6,10 +6,12 @@ the server's CPU time per command is printed as well.
 """
 import argparse
 import contextlib
+import functools
 import json
 import statistics
 from typing import Callable
 
+import peers
 import servers
 from certificates import Authority
 
@@ -23,14 +25,14 @@ def measure(server: servers.Server, flags: list[object]) -> tuple[float, float]:
     return report["per_second"], (server.cpu_s() - before) * 1e6 / report["operations"]
 
 
-def compare(authority: Authority, rounds: int, seconds: int) -> None:
+def compare(authority: Authority, peer: peers.Peer, rounds: int, seconds: int) -> None:
     files = [word for name, path in authority.files("server").items() for word in ("--" + name, path)]
     sides = []
-    starters: list[Callable[..., servers.Server]] = [servers.capstan, servers.redis]
+    starters: list[Callable[..., servers.Server]] = [servers.capstan, functools.partial(servers.redis, peer)]
     for start in starters:
         port = servers.free_port()
         sides.append((start("everysec", "--tls-port", port, *files), ["--port", port, *authority.flags()]))
-    print(servers.machine())
+    print(f"{servers.machine()}; beside {peer.name}")
     for workload, pipeline, size in CASES:
         data = ["--value-size", size, "--keys", min(10_000, (8 << 20) // size)]
         for server, flags in sides:
@@ -41,15 +43,18 @@ def compare(authority: Authority, rounds: int, seconds: int) -> None:
                                           for side in (0, 1) for figure in (0, 1))
         print(f"{workload.upper()} of {size} bytes, pipeline {pipeline}: {ours:,.0f}/s against {theirs:,.0f}/s, "
               f"{ours / theirs:.2f} x; CPU {our_us:.2f} us against {their_us:.2f} us", flush=True)
+    for server, _ in sides:
+        server.discard()
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=1, help="per run")
-    options = parser.parse_args()
+    options = peers.parse_args(parser)
     with contextlib.closing(Authority("bench")) as authority:
-        compare(authority, options.rounds, options.seconds)
+        for peer in options.peers:
+            compare(authority, peer, options.rounds, options.seconds)
 
 
 if __name__ == "__main__":
