@@ -9,6 +9,7 @@ import os
 import random
 import socket
 
+import peers
 import servers
 
 BATCH = 100
@@ -36,21 +37,13 @@ def limit_to_keys(redis: servers.Server, count: int) -> None:
     redis.command("FLUSHALL")
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--binary", default=servers.CAPSTAN)
-    parser.add_argument("--policy", default="allkeys-lru", choices=["allkeys-lru", "allkeys-lfu", "allkeys-random"])
-    parser.add_argument("--maxmemory", default="16mb")
-    parser.add_argument("--keys", type=int, default=1_000_000)
-    parser.add_argument("--requests", type=int, default=1_000_000, help="to warm up, to measure, and to flood")
-    parser.add_argument("--exponent", type=float, default=0.99)
-    options = parser.parse_args()
+def compare(peer: peers.Peer, options: argparse.Namespace) -> None:
     weights = list(itertools.accumulate(rank ** -options.exponent for rank in range(1, options.keys + 1)))
     warm_up, measured = (random.Random(seed).choices(range(options.keys), cum_weights=weights, k=options.requests)
                          for seed in (1, 2))
     policy = ["--maxmemory-policy", options.policy]
     capstan = servers.Server("capstan", os.path.abspath(options.binary), [*policy, "--maxmemory", options.maxmemory])
-    redis = servers.Server("redis", "redis-server", [*policy, "--save", ""])
+    redis = servers.Server(peer.name, peer.binary, [*policy, "--save", ""])
     print("| server | keys | hit rate | flood: SET/s | keys | RssAnon, MB | disk, MB |\n|---|---|---|---|---|---|---|")
     for server in (capstan, redis):
         hit_rate(server, warm_up)
@@ -63,6 +56,19 @@ def main() -> None:
         print(f"| {server.label} | {held} | {rate:.1f} % | {per_second:.0f} | {server.command('DBSIZE')} "
               f"| {server.memory()[1] >> 20} | {server.disk_bytes() >> 20} |")
         server.discard()
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--binary", default=servers.CAPSTAN)
+    parser.add_argument("--policy", default="allkeys-lru", choices=["allkeys-lru", "allkeys-lfu", "allkeys-random"])
+    parser.add_argument("--maxmemory", default="16mb")
+    parser.add_argument("--keys", type=int, default=1_000_000)
+    parser.add_argument("--requests", type=int, default=1_000_000, help="to warm up, to measure, and to flood")
+    parser.add_argument("--exponent", type=float, default=0.99)
+    options = peers.parse_args(parser)
+    for peer in options.peers:
+        compare(peer, options)
 
 
 if __name__ == "__main__":
