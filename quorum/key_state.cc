@@ -80,15 +80,12 @@ void KeyState::apply(const KeyEffect& effect, const RecordHead& head, Replay rep
   if (effect.elements.size() > kSearchedLinearly) return apply_many(effect, head, replay);
   for (const ElementEffect& part : effect.elements) {
     ElementState* element = find_element(elements_, part.kind, part.id);
-    if (element != nullptr) {
-      join_element(element->versions, part, head, replay);
-      if (element->versions.empty()) elements_.erase(elements_.begin() + (element - elements_.data()));
-    } else if (part.action == ElementEffect::Action::kPut) {  // nothing else makes an element
-      ElementState& created = elements_.emplace_back();
-      created.kind = part.kind;
-      created.id = part.id;
-      join_element(created.versions, part, head, replay);
+    if (element == nullptr) {
+      if (part.action != ElementEffect::Action::kPut) continue;  // nothing else makes an element
+      element = &elements_.emplace_back(ElementState{part.kind, std::string(part.id), {}});
     }
+    join_element(element->versions, part, head, replay);
+    if (element->versions.empty()) elements_.erase(elements_.begin() + (element - elements_.data()));
   }
 }
 

@@ -91,6 +91,19 @@ BOOST_AUTO_TEST_CASE(a_ttl_alone_does_not_make_a_key_exist) {
   BOOST_TEST(!key.state.expired(1000));
 }
 
+BOOST_AUTO_TEST_CASE(a_put_that_is_bound_to_a_removed_version_creates_no_element) {
+  const Dot removed{kA, 1}, own{kB, 1};
+  for (const ElementKind kind : {ElementKind::kString, ElementKind::kField}) {
+    KeyEffect effect;
+    effect.elements.push_back({.kind = kind, .value = "1"});
+    effect.elements.back().has_over = true;
+    effect.elements.back().binds = {removed, own};
+    KeyState state;
+    state.apply(effect, RecordHead{own, Hlc::at_ms(1), Clock{{kA, 2}}}, Replay::kNo);
+    BOOST_TEST(state.empty());
+  }
+}
+
 BOOST_AUTO_TEST_CASE(removal_takes_what_it_covers_of_all_elements_the_ttl_too) {
   Key key;
   key.put(ElementKind::kString, {}, "v", {kA, 1}, 1);

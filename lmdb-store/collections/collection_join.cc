@@ -307,6 +307,8 @@ CollectionJoin::Joined CollectionJoin::join_versions(const ElementView* old, con
   Joined joined;
   joined.changed = capstan::join_element(versions, effect, head, replay);
   joined.exists = !versions.empty();
+  // A put that is bound to a removed version leaves an absent element absent.
+  if (old == nullptr) joined.changed = joined.exists;
   if (joined.changed && joined.exists) joined.element = view_of(effect.id, versions, logs_, value_);
   return joined;
 }

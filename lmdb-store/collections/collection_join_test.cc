@@ -61,11 +61,11 @@ class KeyLife {
     KeyEffect& key = record.keys.emplace_back();
     key.key = kKey;
     key.remove = random_.chance(0.03);
-    for (uint64_t left = random_.below(5) + (key.remove ? 0 : 1); left > 0; --left) add_effect(key);
+    for (uint64_t left = random_.below(5) + (key.remove ? 0 : 1); left > 0; --left) add_effect(key, record.dot);
     return record;
   }
 
-  void add_effect(KeyEffect& key) {
+  void add_effect(KeyEffect& key, const Dot& own) {
     ElementEffect effect;
     effect.kind = random_.chance(0.1) ? ElementKind::kTtl : kind_;
     if (has_id(effect.kind)) effect.id = text(draw_id());
@@ -81,6 +81,9 @@ class KeyLife {
       if (random_.chance(0.1)) effect.stamp = Hlc{stamp_ / 2};
       effect.has_over = random_.chance(0.05);
       if (effect.has_over && old != nullptr) effect.over.push_back(old->versions[0].dot);
+      if (effect.has_over && random_.chance(0.5)) {
+        add_dots(effect.binds, {own, old != nullptr ? old->versions.back().dot : Dot{own.log, own.number - 1}});
+      }
     } else if (effect.action == Action::kAdd) {
       effect.anchor = old->versions[random_.below(old->versions.size())].dot;
       effect.addend = random_.chance(0.5) ? Number::integer(static_cast<int64_t>(random_.below(100)))
