@@ -10,7 +10,7 @@
 namespace capstan {
 
 // Calls run(seed) for `usual` new seeds in a row, times the environment's CAPSTAN_RUNS, and prints the first. A fifth
-// of them under sanitizers, where each takes ten times as long or more.
+// of them under sanitizers, where each takes ten times as long or more. CAPSTAN_FIRST_SEED repeats a run.
 template <typename Run>
 void with_new_seeds(uint64_t usual, Run&& run) {
 #ifdef CAPSTAN_SANITIZED
@@ -18,7 +18,8 @@ void with_new_seeds(uint64_t usual, Run&& run) {
 #endif
   const char* const wanted = std::getenv("CAPSTAN_RUNS");
   const uint64_t runs = usual * (wanted == nullptr ? 1 : std::stoull(wanted));
-  const uint64_t first = std::random_device()();
+  const char* const given = std::getenv("CAPSTAN_FIRST_SEED");
+  const uint64_t first = given == nullptr ? std::random_device()() : std::stoull(given);
   std::printf("%lu new seeds from %lu on\n", runs, first);
   for (uint64_t seed = first; seed < first + runs; ++seed) run(seed);
 }
