@@ -73,7 +73,24 @@ Result<JournalEnd> JournalReader::read() {
     }
   }
   if (Result<> looked = look_behind_end(); !looked) return looked.error();
+  if (Result<> checked = check_file_size(); !checked) return checked.error();
   return end_;
+}
+
+// A segment has its full size before it gets its name, so no crash shortens it. The missing part may have held any
+// number of synced frames, unless an earlier recovery has sealed the journal before it.
+Result<> JournalReader::check_file_size() {
+  if (end_.impossible || (end_.sealed && !end_.frames_behind)) return {};
+  const SegmentFile& last = journal_.segments[end_.segment];
+  auto file = files_.open(segment_path(journal_.directory, last.number), FileSystem::Open::kExisting);
+  const Result<uint64_t> size = file ? (*file)->size() : file.error();
+  if (!size) return size.error();
+  end_.file_is_short = *size < last.header->segment_bytes;
+  if (!end_.file_is_short) return {};
+  end_.impossible = true;
+  end_.why =
+      "the file has only " + std::to_string(*size) + " of its " + std::to_string(last.header->segment_bytes) + " bytes";
+  return {};
 }
 
 void JournalReader::stop(size_t segment, uint64_t offset, std::string why, bool impossible) {

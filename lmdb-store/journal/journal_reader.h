@@ -35,6 +35,7 @@ struct JournalEnd {
   // Why nothing can be read there. `impossible`: not even a crash before the next sync leaves this behind.
   std::string why;
   bool impossible = false;
+  bool file_is_short = false;  // the segment was truncated
   bool sealed = false;         // the last frame says that all before it is synced
   bool frames_behind = false;  // something of this journal lies behind the end
   Position synced = 0;         // the newest position that any frame or header, also behind the end, knows to be synced
@@ -66,6 +67,7 @@ class JournalReader {
   bool next_is_missing();
   Result<> look_behind_end();
   Result<> look_from(uint64_t offset);
+  Result<> check_file_size();
 
   FileSystem& files_;
   const JournalFiles& journal_;

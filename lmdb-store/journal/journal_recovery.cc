@@ -194,8 +194,9 @@ Error Recoverer::damage_error(const JournalFiles& journal, const JournalEnd& end
   return {ErrorCode::kCorrupt,
           "the journal is damaged in " + segment_path(journal.directory, journal.segments[end.segment].number) +
               " at offset " + std::to_string(end.offset) + ": " + end.why +
-              ", although what follows had been synced. Restore this node from its replicas or from a backup; or start "
-              "it once with --journal-damage truncate, which drops everything after this place for good"};
+              (end.file_is_short ? "" : ", although what follows had been synced") +
+              ". Restore this node from its replicas or from a backup; or start it once with --journal-damage "
+              "truncate, which drops everything after this place for good"};
 }
 
 void Recoverer::note(const JournalFiles& journal, const JournalEnd& end, const std::string& what) {
@@ -252,7 +253,8 @@ Result<> Recoverer::seal(const JournalFiles& journal, const JournalEnd& end) {
   const Position position = position_of(journal.segments[end.segment].number, end.offset);
   seal_frame(frame.data(), journal.identity, position, 0, false, position);
   Result<> done = (*file)->pwrite(frame, end.offset);
-  if (!done && done.error().code == ErrorCode::kFull) return {};  // the next start seals it
+  // The next start seals it. But it would take an unsealed short file for new damage.
+  if (!done && done.error().code == ErrorCode::kFull && !end.file_is_short) return {};
   if (done) done = (*file)->datasync();
   return done;
 }

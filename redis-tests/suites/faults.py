@@ -8,6 +8,7 @@ import shutil
 import subprocess
 
 from cluster_load import Book
+from directories import refused_start
 from harness import Skip, durable, wait_for
 from load import Load
 from resp import Closed, encode
@@ -311,10 +312,16 @@ def test_torn_tail_is_cut_off(context):
 
 
 def test_journal_cut_short(context):
-    """The file ends within the last record."""
+    """No crash shortens a segment, so acknowledged writes may be missing."""
     server = killed_with_a_journal(context)
     path, offset = find_in_journal(server, b"LAST-MARKER-")
-    os.truncate(path, offset + 20)
+    for size in (offset + 20, offset - 20):
+        os.truncate(path, size)
+        said = refused_start(server)
+        assert path in said and "has only %d of its" % size in said, said
+    server.directives["journal-damage"] = "truncate"
+    server.start().kill()
+    del server.directives["journal-damage"]
     server.start()
     assert prefix_length(server) == 3000
     assert server.call("GET", "last").is_null
