@@ -364,8 +364,11 @@ Error LmdbEnvironment::error(int code, const char* what) const {
 }
 
 Error LmdbEnvironment::write_error(int code, const char* what) {
-  if (code == EIO) {
+  if (code == EIO && errno != EIO) {  // no system call has failed, so a write came short
+    // By now the file system may have released reserved blocks, or the journal an unfinished segment.
+    constexpr uint64_t kMaxTransientBytes = uint64_t{1} << 30;
     if (const int reason = reason_of_short_write(env_); reason != 0) code = reason;
+    if (code == EIO && free_disk_bytes(directory_) < kMaxTransientBytes) code = ENOSPC;
   }
   if (code == EIO || code == EFAULT) leave_damage_marker();  // a damaged page header can cause both
   Error failure = error(code, what);

@@ -162,6 +162,7 @@ Result<> LmdbBatch::erase(Table table, std::string_view key) {
 int LmdbBatch::change(absl::FunctionRef<int()> call) {
   transaction_.seal();
   int code = MDB_SUCCESS;
+  errno = 0;  // write_error() tells a short write from a failed one by it
   if (run_guarded([&] { code = call(); })) return code;
   const std::string& directory = environment_.directory_;
   if (disk_is_nearly_full(directory)) stop_for_storage_failure(directory + kLockFile + kCannotOverwrite);

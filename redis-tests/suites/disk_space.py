@@ -82,10 +82,10 @@ def test_unstored_request_bytes_stay_out_of_the_data_file(context):
 
 
 @contextlib.contextmanager
-def server_on(context, kind):
+def server_on(context, kind, directives=()):
     """A running server on a small file system of its own, and the mount point."""
     context.require_capstan()
-    server = context.server({"io-threads": 1}, start=False)
+    server = context.server({"io-threads": 1, **dict(directives)}, start=False)
     image, path = server.root + "/image", server.root + "/mount"
     os.mkdir(path)
     for step in (["truncate", "-s", "300M", image], ["mkfs." + kind, image], ["mount", "-o", "loop", image, path]):
@@ -123,6 +123,18 @@ def survives_a_full_disk(context, kind, snapshot):
             server.start()
         wait_for(lambda: not server.call("SET", "again", 1).is_error, "writes are taken again", DEADLINE_S)
         assert int(server.crash().call("GET", "counter").value) in (acknowledged, acknowledged + 1)
+
+
+def test_a_flush_that_fills_ext4_is_no_damage(context):
+    """ext4 cuts the write short, and has a little room again right afterwards."""
+    with server_on(context, "ext4", {"cache-memory": "128mb", "journal-segment-size": "16mb"}) as (server, _):
+        with server.connect() as client:
+            count = next(i for i in range(20000) if client.call("SET", i, b"v" * 50000).is_error)
+            for _ in range(3):
+                assert client.call("SAVE").is_error
+            assert client.call("DBSIZE").value == count
+        assert lmdb_field(server, "damaged_shards") == 0
+        assert server.crash().call("DBSIZE").value == count
 
 
 def test_a_full_btrfs_with_a_snapshot(context):
