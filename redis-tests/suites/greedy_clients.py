@@ -56,6 +56,22 @@ def test_the_output_limit_holds_at_the_leader_and_through_a_follower(context):
     expect_disconnections([leader, cluster.others(leader)[0]], cluster.nodes)
 
 
+def test_values_beyond_the_limit_are_not_read_from_disk(context):
+    context.require_capstan()
+    server = context.server({**LIMIT, "cache-memory": "8mb"})
+    keys = range(120)
+    for key in keys:
+        server.call("SET", key, VALUE)
+    assert server.call("SAVE").value == b"OK"
+    reads = b"".join(encode("GET", key) for key in keys)
+    for request in (encode("MGET", *keys), encode("MULTI") + reads + encode("EXEC")):
+        before = server.restart().peak_rss_bytes()
+        with server.connect() as client:
+            client.send_raw(request)
+            wait_for(lambda: statistic(server, "client_output_buffer_limit_disconnections") == 1, "it is closed", 60)
+        assert server.peak_rss_bytes() - before < 80 * MB
+
+
 def test_a_transaction_over_the_limit_takes_effect_whole(context):
     server = context.server(LIMIT)
     server.call("SET", "big", VALUE)

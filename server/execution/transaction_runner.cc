@@ -90,7 +90,12 @@ void TransactionRunner::run_commands() {
     Call call = make_call(command);
     const size_t before = out_.size();
     Stopwatch watch;
-    CHECK(shard_.run_in_transaction(*command.spec, call) == Outcome::kDone);
+    // Further reads would only load values for a reply that is dropped.
+    if (transaction_.instead == kReplyOverLimit && (command.spec->flags & (kReadonly | kScripting)) == kReadonly) {
+      out_.append(kReplyOverLimit);
+    } else {
+      CHECK(shard_.run_in_transaction(*command.spec, call) == Outcome::kDone);
+    }
     host_.account(task_, call, watch.lap_ns(), out_.view().substr(before));
     if (out_.view().substr(before) == kReplyOverLimit) transaction_.instead = kReplyOverLimit;
     transaction_.reply_ends.push_back(out_.size());

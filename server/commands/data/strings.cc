@@ -164,7 +164,7 @@ Outcome mget(Call& call) {
   // Nothing may be replied before all values are known to be in memory.
   const size_t position = call.reply().position();
   call.reply().array(call.args.size() - 1);
-  for (size_t i = 1; i < call.args.size(); ++i) {
+  for (size_t i = 1; i < call.args.size() && !call.reply().over_limit(); ++i) {
     const StringRead read = call.eval().string(call.key(i));
     if (read.lookup == Lookup::kNotResident) {
       call.reply().out().truncate(position);
