@@ -276,6 +276,10 @@ def test_an_old_majority_cannot_return_under_names_that_were_reused(context):
     for server in old:
         server.spawn()
     assert [server.wait_exit(MOVE_DEADLINE_S) for server in old] == [0, 0]
+    survivor.kill()
+    fails_to_start(survivor, "the previous start had this flag too")
+    del survivor.directives["force-new-cluster"]
+    survivor.start()
     cluster.settle()
     has_all_keys(cluster)
 

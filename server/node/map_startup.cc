@@ -24,6 +24,7 @@ namespace {
 
 constexpr std::string_view kMapFile = "map";
 constexpr std::string_view kIdentityFile = "identity";
+constexpr std::string_view kForcedFile = "forced";  // exists until the first start without --force-new-cluster
 
 std::string shards_directory(const Settings& settings) { return settings.directory + "/shards"; }
 Error cannot_start(std::string reason) { return {ErrorCode::kInvalid, std::move(reason)}; }
@@ -162,6 +163,13 @@ Result<> force_map(Node& node, ClusterMap& map) {
   const std::vector<cluster::MapNode> members = map.nodes;
   const Result<cluster::ForcedShards> forced = cluster::force_new_cluster(map, survivors);
   if (!forced) return forced.error();
+  const Result<std::optional<std::string>> repeated = read_node_file(*settings, kForcedFile);
+  if (!repeated) return repeated.error();
+  if (*repeated && map.nodes != members) {
+    return cannot_start(
+        "the previous start had this flag too, and it would now remove further members. Start without "
+        "it. To force the cluster again, add it at the start after that");
+  }
   if (survivors.size() == 1 && !forced->without_replica.empty()) {
     return cannot_start("this node has no replica of shards" + shard_list(forced->without_replica) +
                         ". Name all surviving nodes, as in --force-new-cluster=" + survivors[0] +
@@ -183,7 +191,8 @@ Result<> force_map(Node& node, ClusterMap& map) {
     if (map.find(member.name) != nullptr) continue;
     log_warning("force-new-cluster: " + member.name + " is removed, and can return only with an empty directory");
   }
-  return store_map(*settings, map);
+  const Result<> stored = store_map(*settings, map);
+  return stored ? replace_file(shards_directory(*settings), kForcedFile, "") : stored;
 }
 
 }  // namespace
@@ -259,7 +268,10 @@ Result<std::optional<ClusterMap>> starting_map(Node& node, const cluster::Docume
     if (Result<> kept = keep_single_node_logs(node, **map); !kept) return kept.error();
   }
   if (Result<> complete = check_replicas(node, *map, disk); !complete) return complete.error();
-  if (!settings->forced_survivors) return map;
+  if (!settings->forced_survivors) {
+    ::unlink((shards_directory(*settings) + '/' + std::string(kForcedFile)).c_str());
+    return map;
+  }
   const Result<> forced = *map ? force_map(node, **map) : cannot_start("the directory has no data of a cluster");
   if (!forced) return cannot_start("--force-new-cluster: " + forced.error().message);
   return map;
