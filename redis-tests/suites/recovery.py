@@ -6,6 +6,7 @@ import os
 import shutil
 import time
 
+from data_files import inspect
 from directories import refused_start
 from harness import Skip, wait_for
 from suites.faults import give_fault, touch
@@ -16,6 +17,7 @@ def setup(context):
 
 
 def expect_required(server, *patterns):
+    checks = os.path.exists(os.path.join(server.directory, "manifest"))
     for pattern in patterns:
         paths = glob.glob(os.path.join(server.directory, pattern))
         assert paths, pattern
@@ -23,6 +25,7 @@ def expect_required(server, *patterns):
         os.rename(min(paths), away)
         said = refused_start(server)
         assert "incomplete" in said and min(paths) in said, (pattern, said)
+        assert not checks or inspect(server, "verify").returncode == 1, pattern
         os.rename(away, min(paths))
 
 
@@ -56,6 +59,26 @@ def test_a_release_without_manifests_has_run_in_between(context):
     os.rename(manifest + ".before", manifest)
     expect_required(server, "journal", "shards/1/data.mdb")
     assert server.start().crash().call("MGET", "a", "b", "c").plain() == [b"1"] * 3
+
+
+def test_an_older_or_misplaced_data_file_stops_the_start(context):
+    server = context.server({"shards": 2}, start=False)
+    first, second = (os.path.join(server.directory, "shards/%d/data.mdb" % shard) for shard in range(2))
+    older, current = (os.path.join(server.root, name) for name in ("older", "current"))
+    for value, copy in ((1, older), (2, current)):
+        assert server.start().call("MSET", "a", value, "b", value).value == b"OK"
+        assert server.terminate() == 0
+        shutil.copy(first, copy)
+    shutil.copy(older, first)
+    assert first + " is older than the rest" in refused_start(server)
+    assert "is older" in inspect(server, "verify").stdout
+    shutil.copy(second, older)
+    shutil.copy(current, second)
+    shutil.copy(older, first)
+    assert "holds the keys of shard" in refused_start(server)
+    shutil.copy(current, first)
+    shutil.copy(older, second)
+    assert server.start().call("MGET", "a", "b").plain() == [b"2", b"2"]
 
 
 def test_a_lost_journal_can_be_given_up(context):

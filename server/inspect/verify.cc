@@ -1,10 +1,13 @@
 // capstan-inspect verify: reads every journal frame and every entry of every data file.
 #include <fmt/format.h>
 
+#include <algorithm>
+
 #include "base/clock.h"
 #include "lmdb-store/keyspace/flush.h"
 #include "lmdb-store/keyspace/scrubber.h"
 #include "server/inspect/inspect.h"
+#include "server/process/data_directory.h"
 
 namespace capstan::inspect {
 namespace {
@@ -13,8 +16,10 @@ using lmdb_store::Scrubber;
 
 class Verifier {
  public:
+  void check_manifest(const std::string& directory);
   void check_journals(const std::string& directory);
-  void check_environment(const std::string& directory, Scrubber::Depth depth);
+  void check_environment(const std::string& directory, Scrubber::Depth depth, lmdb_store::Position flushed = 0);
+  lmdb_store::Position recorded_flush(ShardId shard) { return manifest_.flushed[shard]; }
   bool print_verdict() const;
 
  private:
@@ -22,6 +27,7 @@ class Verifier {
   void advance(uint64_t bytes);
   void problem(const std::string& text);
 
+  Manifest manifest_;
   std::string path_;
   uint64_t file_bytes_ = 0;  // 0: unknown
   uint64_t verified_bytes_ = 0;
@@ -52,6 +58,17 @@ void Verifier::problem(const std::string& text) {
   fmt::print("{}{}\n", text.starts_with(path_) ? "" : path_ + ": ", text);
 }
 
+// A running server may remove a segment just after its marker was listed, so a file must be missing twice.
+void Verifier::check_manifest(const std::string& directory) {
+  begin(directory + "/manifest");
+  const Result<Manifest> first = Manifest::read(directory), second = Manifest::read(directory);
+  if (!first || !second) return problem((first ? second : first).error().message);
+  manifest_ = *second;
+  for (const std::string& name : second->missing) {
+    if (std::count(first->missing.begin(), first->missing.end(), name) > 0) problem(name + " is missing or empty");
+  }
+}
+
 // A running server may write or recycle a segment while it is read. Only real damage gives the same error twice.
 void Verifier::check_journals(const std::string& directory) {
   begin(lmdb_store::journal_directory(directory));
@@ -67,7 +84,8 @@ void Verifier::check_journals(const std::string& directory) {
   fmt::print("{}: not fully verified, because a server is writing it\n", path_);
 }
 
-void Verifier::check_environment(const std::string& directory, Scrubber::Depth depth) try {
+void Verifier::check_environment(const std::string& directory, Scrubber::Depth depth,
+                                 lmdb_store::Position flushed) try {
   constexpr uint64_t kStepBytes = 4 << 20;
   begin(directory + lmdb_store::kDataFile);
   const auto opened = lmdb_store::LmdbEnvironment::open(directory, {.read_only = true});
@@ -84,6 +102,7 @@ void Verifier::check_environment(const std::string& directory, Scrubber::Depth d
   const auto view = environment.read();
   const Result<lmdb_store::StoredState> state = view ? lmdb_store::read_state(**view) : view.error();
   if (!state) return problem(state.error().message);
+  if (state->position < flushed) problem("it is older than the rest of the directory");
   if (!state->lost.empty()) problem(fmt::format("keys or key ranges lost to earlier damage: {}", state->lost.size()));
 } catch (const lmdb_store::DamagedData& damage) {
   problem(damage.what());
@@ -102,9 +121,11 @@ bool Verifier::print_verdict() const {
 
 bool verify(const Arguments& arguments) {
   Verifier verifier;
+  verifier.check_manifest(arguments.directory);
   verifier.check_journals(arguments.directory);
   for (const ShardId shard : arguments.shards) {
-    verifier.check_environment(arguments.shard_directory(shard), Scrubber::Depth::kKeys);
+    verifier.check_environment(arguments.shard_directory(shard), Scrubber::Depth::kKeys,
+                               verifier.recorded_flush(shard));
     const std::string hints = arguments.shard_directory(shard) + "/hints";
     if (lmdb_store::posix_file_system().list(hints)) verifier.check_environment(hints, Scrubber::Depth::kEntries);
   }

@@ -86,6 +86,21 @@ std::vector<std::string> node_names(const Settings& settings) {
   return names;
 }
 
+// A data file that was copied to the wrong shard would make all its keys seem absent.
+Result<> check_slots(Shard& shard, const Settings& settings) {
+  const ShardMap map(settings.shards);
+  std::optional<ShardId> owner;
+  for (const MerkleLeaf& leaf : shard.keyspace().slots().merkle_leaves()) {
+    if (bucket_database(leaf.bucket) >= kUserDatabases) break;
+    owner = map.shard_of(bucket_slot(leaf.bucket));
+    if (owner == shard.id()) return {};
+  }
+  if (!owner) return {};
+  return Error{ErrorCode::kCorrupt, "the data directory is inconsistent: " + settings.directory + "/shards/" +
+                                        std::to_string(shard.id()) + "/data.mdb holds the keys of shard " +
+                                        std::to_string(*owner) + ". Put each file back in its place"};
+}
+
 // Memory is shared out evenly; 0 leaves the keyspace's own defaults.
 void set_memory_options(lmdb_store::Keyspace::Options& options, const Settings& settings) {
   const uint64_t shards = held_shards(settings);
@@ -213,6 +228,8 @@ Result<> Node::open_shards() {
     Result<std::unique_ptr<Shard>> shard =
         Shard::open(id, directory + "/" + std::to_string(id), std::move(services), options);
     if (!shard) return shard.error();
+    if (Result<> own = check_slots(**shard, *settings_); !own) return own;
+    if (Result<> current = directory_->check_flushed(id, (*shard)->flushed_position()); !current) return current;
     (*shard)->configure_eviction(shard_eviction_options(*settings_));
     owner.executor().add_shard(std::move(*shard));
   }

@@ -82,7 +82,7 @@ class Node {
   // When the last save ended well; before the first, when the server started.
   int64_t last_save_ms() const { return last_save_ms_.load(); }
 
-  const DataDirectory& directory() const { return *directory_; }
+  DataDirectory& directory() { return *directory_; }
   const lmdb_store::JournalRecovery& journal_recovery() const { return recovery_; }
   lmdb_store::ReadPool& read_pool() { return *read_pool_; }
 

@@ -127,8 +127,10 @@ void Worker::tick() {
       node_.peers()->refresh_compatibility();
     }
   }
-  for (const auto& shard : executor().shards())
+  for (const auto& shard : executor().shards()) {
     shard->maintenance().configure_scrubs(settings().scrub_rate, settings().scrub_interval_ms);
+    node_.directory().record_flushed(shard->id(), shard->flushed_position());
+  }
   stats().sample_rates(now);
   clients().tick(now);
 }
@@ -334,6 +336,7 @@ void Worker::close_shards() {
   for (const auto& shard : executor().shards()) {
     const Result<> closed = shard->close(node_.flush_at_end());
     if (!closed) log_warning("a shard could not be flushed, the journal has its data: " + closed.error().message);
+    node_.directory().record_flushed(shard->id(), shard->flushed_position());
   }
   const Result<> synced = journal_->sync();
   if (!synced) fail_stop(synced.error());

@@ -18,9 +18,25 @@ using lmdb_store::FileSystem;
 using lmdb_store::posix_file_system;
 
 constexpr std::string_view kMarkerSuffix = ".required";
+constexpr std::string_view kFlushMarkerPrefix = "flushed-";
 constexpr char kMarkerSlash = '+';
 
 bool path_exists(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
+
+// LMDB would take an empty file for a new store.
+bool has_content(const std::string& path) {
+  struct stat status {};
+  return ::stat(path.c_str(), &status) == 0 && status.st_size > 0;
+}
+
+std::string remedy(bool clustered, bool can_give_up_journal) {
+  if (clustered) return "start with an empty directory to rejoin the cluster as a new member";
+  const std::string restore = "restore the whole directory from a backup";
+  if (!can_give_up_journal) return restore;
+  return restore +
+         ". To give up the writes that the data files lack instead, move journal/ away and start once with "
+         "--journal-damage truncate";
+}
 
 std::string parent_path(const std::string& path) {
   const size_t slash = path.rfind('/', path.find_last_not_of('/'));
@@ -89,11 +105,36 @@ Result<> create_durable_directory(const std::string& path) {
   return done ? posix_file_system().sync_directory(parent) : done;
 }
 
+Result<Manifest> Manifest::read(const std::string& directory) {
+  Manifest manifest;
+  Result<std::vector<std::string>> markers = posix_file_system().list(directory + "/manifest");
+  if (!markers && markers.error().code == ErrorCode::kNotFound) return manifest;
+  if (!markers) return markers.error();
+  const bool rolled_back = journal_is_newer_than(*markers, directory);
+  for (std::string& name : *markers) {
+    if (name.starts_with(kFlushMarkerPrefix)) {
+      const std::string_view numbers = std::string_view(name).substr(kFlushMarkerPrefix.size());
+      const std::optional<int64_t> shard = parse_integer(numbers.substr(0, numbers.find('-')));
+      const std::optional<int64_t> position = parse_integer(numbers.substr(numbers.find('-') + 1));
+      if (!shard || !position) continue;
+      lmdb_store::Position& newest = manifest.flushed[static_cast<ShardId>(*shard)];
+      newest = std::max(newest, static_cast<uint64_t>(*position));
+    }
+    if (!name.ends_with(kMarkerSuffix)) continue;
+    name.resize(name.size() - kMarkerSuffix.size());
+    std::replace(name.begin(), name.end(), kMarkerSlash, '/');
+    if (has_content(directory + "/" + name)) continue;
+    (rolled_back && name.starts_with("journal/") ? manifest.recycled : manifest.missing).push_back(name);
+  }
+  return manifest;
+}
+
 DataDirectory::DataDirectory(std::string path, const Options& options, lmdb_store::DirectoryLock lock)
     : path_(std::move(path)),
       options_(options),
       lock_(std::move(lock)),
-      journal_files_(std::make_unique<SegmentTracker>(*this, path_.size() + 1)) {}
+      journal_files_(std::make_unique<SegmentTracker>(*this, path_.size() + 1)),
+      flushed_(options.shards) {}
 
 Result<std::unique_ptr<DataDirectory>> DataDirectory::open(const std::string& path, const Options& options) {
   if (Result<> made = create_durable_directory(path); !made) return made.error();
@@ -115,10 +156,31 @@ std::string DataDirectory::marker_path(std::string name) const {
   return path_ + "/manifest/" + name + std::string(kMarkerSuffix);
 }
 
-// LMDB would take an empty file for a new store.
-bool DataDirectory::has(const std::string& name) const {
-  struct stat status {};
-  return ::stat((path_ + "/" + name).c_str(), &status) == 0 && status.st_size > 0;
+std::string DataDirectory::flush_marker_path(ShardId shard, lmdb_store::Position position) const {
+  return path_ + "/manifest/" + std::string(kFlushMarkerPrefix) + std::to_string(shard) + '-' +
+         std::to_string(position);
+}
+
+Result<> DataDirectory::check_flushed(ShardId shard, lmdb_store::Position position) {
+  if (position >= flushed_[shard]) return {};
+  const std::string problem = "the data directory is inconsistent: " + path_ + "/shards/" + std::to_string(shard) +
+                              "/data.mdb is older than the rest. ";
+  if (options_.accept_missing_journal) {
+    log_warning(problem + "Later writes may be lost");
+    lost_journal_ = true;
+    return {};
+  }
+  return Error{ErrorCode::kCorrupt, problem + "Put the current file back, or " + remedy(options_.clustered, true)};
+}
+
+// Not synced: a marker that lags behind only notices less.
+void DataDirectory::record_flushed(ShardId shard, lmdb_store::Position position) {
+  if (position == flushed_[shard]) return;
+  const std::string path = flush_marker_path(shard, position);
+  const bool recorded = flushed_[shard] == 0
+                            ? posix_file_system().open(path, FileSystem::Open::kCreate).ok()
+                            : posix_file_system().rename(flush_marker_path(shard, flushed_[shard]), path).ok();
+  if (recorded) flushed_[shard] = position;
 }
 
 void DataDirectory::record(const std::string& name) const {
@@ -133,9 +195,10 @@ Result<> DataDirectory::forget(const std::string& name) const {
 
 void DataDirectory::record_stores() const {
   const auto record_if_present = [this](const std::string& name) {
-    if (!path_exists(marker_path(name)) && has(name)) record(name);
+    if (!path_exists(marker_path(name)) && has_content(path_ + "/" + name)) record(name);
   };
-  for (const char* const name : {"shards/identity", "shards/history", "shards/map"}) record_if_present(name);
+  for (const char* const name : {"shards/identity", "shards/history", "shards/map", "shards/protocol"})
+    record_if_present(name);
   for (ShardId id = 0; id < options_.shards; ++id) {
     for (const char* const store : {"/data.mdb", "/hints/data.mdb"})
       record_if_present("shards/" + std::to_string(id) + store);
@@ -143,16 +206,16 @@ void DataDirectory::record_stores() const {
 }
 
 Result<> DataDirectory::check_manifest() {
-  Result<std::vector<std::string>> markers = posix_file_system().list(path_ + "/manifest");
-  if (!markers) return markers.error().code == ErrorCode::kNotFound ? Result<>() : markers.error();
-  const bool rolled_back = journal_is_newer_than(*markers, path_);
-  for (std::string& name : *markers) {
-    if (!name.ends_with(kMarkerSuffix)) continue;
-    name.resize(name.size() - kMarkerSuffix.size());
-    std::replace(name.begin(), name.end(), kMarkerSlash, '/');
-    if (has(name)) continue;
-    const bool recycled = rolled_back && name.starts_with("journal/");
-    if (Result<> accepted = recycled ? forget(name) : report_missing(name); !accepted) return accepted;
+  const Result<Manifest> manifest = Manifest::read(path_);
+  if (!manifest) return manifest.error();
+  for (const std::string& name : manifest->recycled) {
+    if (Result<> forgotten = forget(name); !forgotten) return forgotten;
+  }
+  for (const std::string& name : manifest->missing) {
+    if (Result<> accepted = report_missing(name); !accepted) return accepted;
+  }
+  for (const auto& [shard, position] : manifest->flushed) {
+    if (shard < options_.shards) flushed_[shard] = position;
   }
   return {};
 }
@@ -172,7 +235,8 @@ Result<> DataDirectory::check_shards() {
   }
   if (!path_exists(path_ + "/journal/0")) return {};
   for (ShardId id = 0; id < options_.shards; ++id) {
-    if (const std::string name = "shards/" + std::to_string(id) + "/data.mdb"; !has(name)) return report_missing(name);
+    const std::string name = "shards/" + std::to_string(id) + "/data.mdb";
+    if (!has_content(path_ + "/" + name)) return report_missing(name);
   }
   return {};
 }
@@ -189,14 +253,7 @@ Result<> DataDirectory::report_missing(const std::string& name) {
     lost_journal_ = true;
     return forget(name);
   }
-  std::string remedy = options_.clustered ? "start with an empty directory to rejoin the cluster as a new member"
-                                          : "restore the whole directory from a backup";
-  if (of_journal && !options_.clustered) {
-    remedy +=
-        ". To give up the writes since the last flush instead, move journal/ away and start once with "
-        "--journal-damage truncate";
-  }
-  return Error{ErrorCode::kCorrupt, problem + "Put it back, or " + remedy};
+  return Error{ErrorCode::kCorrupt, problem + "Put it back, or " + remedy(options_.clustered, of_journal)};
 }
 
 }  // namespace capstan

@@ -2,8 +2,11 @@
 //
 // `manifest/` has an empty marker file for each file that the directory must contain. A marker is created after its
 // file is durable, and removed before the file is. Markers need no data blocks, so this works on a full disk.
+// A further marker per shard has the journal position of a completed flush in its name, which exposes an older
+// data.mdb.
 #pragma once
 
+#include <map>
 #include <memory>
 #include <string>
 #include <vector>
@@ -11,11 +14,21 @@
 #include "base/ids.h"
 #include "base/result.h"
 #include "lmdb-store/io/file.h"
+#include "lmdb-store/journal/journal_format.h"
 
 namespace capstan {
 
 // Creates the directory and its missing parents. They survive a power loss when it returns.
 Result<> create_durable_directory(const std::string& path);
+
+// What a directory's markers say. It is empty if there are none.
+struct Manifest {
+  static Result<Manifest> read(const std::string& directory);
+
+  std::vector<std::string> missing;   // required files that are absent or empty
+  std::vector<std::string> recycled;  // segments that a release without manifests has removed
+  std::map<ShardId, lmdb_store::Position> flushed;
+};
 
 // Any thread. File names are relative to the directory.
 class DataDirectory {
@@ -37,6 +50,11 @@ class DataDirectory {
   // Adds the stores and the cluster's files that exist by now to the manifest.
   void record_stores() const;
 
+  // Fails if the shard's data.mdb, which has this flushed position, is older than one that was recorded.
+  Result<> check_flushed(ShardId shard, lmdb_store::Position position);
+  // On the shard's worker, once data.mdb has this position durably.
+  void record_flushed(ShardId shard, lmdb_store::Position position);
+
   // A failure only leaves the file unchecked.
   void record(const std::string& name) const;
   // Call it before the file is removed.
@@ -45,7 +63,7 @@ class DataDirectory {
  private:
   DataDirectory(std::string path, const Options& options, lmdb_store::DirectoryLock lock);
   std::string marker_path(std::string name) const;
-  bool has(const std::string& name) const;
+  std::string flush_marker_path(ShardId shard, lmdb_store::Position position) const;
   Result<> check_manifest();
   Result<> check_shards();
   Result<> report_missing(const std::string& name);
@@ -55,6 +73,7 @@ class DataDirectory {
   const lmdb_store::DirectoryLock lock_;
   const std::unique_ptr<lmdb_store::FileSystem> journal_files_;
   bool lost_journal_ = false;
+  std::vector<lmdb_store::Position> flushed_;  // in the markers, by shard; 0: there is no marker
 };
 
 }  // namespace capstan

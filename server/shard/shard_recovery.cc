@@ -64,8 +64,10 @@ Result<> ShardRecovery::replay(uint8_t entry_type, uint64_t position, std::strin
   if (!decode_record_into(shard_.log, in, record_)) return corrupt("malformed record");
   const uint64_t applied = shard_.keyspace->applied()[shard_.log];
   if (record_.dot.number <= applied) return {};
-  if (!shard_.keyspace->applied().covers(record_.context)) return corrupt("a record before its context");
-  if (record_.dot.number != applied + 1) return corrupt("a gap in log R before " + std::to_string(record_.dot.number));
+  if (!shard_.keyspace->applied().covers(record_.context) || record_.dot.number != applied + 1) {
+    return corrupt("the data directory is inconsistent: shards/" + std::to_string(shard_.id) +
+                   "/data.mdb lacks the writes before this record. Restore the whole directory from a backup");
+  }
   return apply_record(position);
 }
 
