@@ -219,3 +219,22 @@ def test_isolated_and_emptied_nodes_stay_closed(context):
         wait_for(lambda: not client.call("ACL", "SETUSER", "late").is_error, "users can change", DEADLINE_S)
         wait_for(lambda: client.call("EXISTS", "unchecked").value == 0, "the write was dropped", DEADLINE_S)
     assert not accepts(n3, "unchecked")
+
+
+def test_a_deleted_user_cannot_return_through_a_node_that_was_down(context):
+    cluster = ElasticCluster(context).found(["", "", ""], shards=1)
+    n1, n2, n3 = servers = cluster.members.values()
+    create = ["ACL", "SETUSER", "gone", "on", ">secret", "+@all"]
+    wait_for(lambda: not n1.call(*create).is_error, "the user is stored", DEADLINE_S)
+    wait_for_user(servers, "gone")
+    n3.kill()
+    wait_for(lambda: not n1.call("ACL", "DELUSER", "gone").is_error, "the user is deleted", DEADLINE_S)
+    n1.kill()
+    n2.kill()
+    n3.directives["strong-timeout"] = 600_000
+    with login(n3.start(), "gone") as client:
+        client.send(*create)
+        n1.start()
+        n2.start()
+        assert b"own user has changed" in client.read().raw
+    wait_for(lambda: not any(accepts(server, "gone") for server in servers), "no node has the user", DEADLINE_S)

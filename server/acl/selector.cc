@@ -43,6 +43,7 @@ Result<> Selector::apply(std::string_view rule) {
   if (same_word(rule, "nocommands")) return apply("-@all");
   if (same_word(rule, "allkeys")) return apply("~*");
   if (same_word(rule, "allchannels")) return apply("&*");
+  if (same_word(rule, "alldbs")) return {};  // Valkey writes it; every user has all databases here
   if (same_word(rule, "resetkeys")) {
     keys_.clear();
     all_keys_ = 0;

@@ -46,6 +46,10 @@ std::string describe_users(const Users& users) {
   return text;
 }
 
+Author::Author(const Users& users, std::string_view user_name) : name(user_name) {
+  if (const auto found = users.find(name); found != users.end()) definition = found->second->describe();
+}
+
 User effective_default_user(const Users& users, std::string_view requirepass) {
   const auto defined = users.find(kDefaultUser);
   User user = defined != users.end() ? *defined->second : User::superuser(kDefaultUser);

@@ -14,6 +14,15 @@ Result<UserSnapshot> parse_user(std::string_view name, Words rules, bool all_cha
 Result<Users> parse_users(std::string_view text, const std::string& source, bool all_channels);
 std::string describe_users(const Users& users);
 
+// The user who asks for a change, as the client's node knew it.
+struct Author {
+  Author(const Users& users, std::string_view user_name);
+  bool operator==(const Author&) const = default;
+
+  std::string name;
+  std::string definition;  // empty if the user is built in
+};
+
 // The default user as clients meet it: `requirepass` is its password if its definition says nopass.
 User effective_default_user(const Users& users, std::string_view requirepass);
 

@@ -117,6 +117,8 @@ void AccessControl::trust(Session& session) {
 
 const std::string& AccessControl::user_name(const Session& session) { return session.user->name(); }
 
+acl::Author AccessControl::author(const Session& session) const { return {defined_, user_name(session)}; }
+
 // ---- permissions
 
 bool AccessControl::user_allows(const Session& session, const CommandSpec& spec, Words words) {

@@ -12,6 +12,7 @@ namespace capstan {
 
 namespace acl {
 enum class Context : uint8_t;
+struct Author;
 struct Denial;
 }  // namespace acl
 
@@ -38,6 +39,7 @@ class AccessControl {
   // Lifts all checks until reset(), for commands that the server itself chooses.
   static void trust(Session& session);
   static const std::string& user_name(const Session& session);
+  acl::Author author(const Session& session) const;
 
   // --- permissions. `words` has no consistency options, and its arity fits.
   static bool allows(const Session& session, const CommandSpec& spec, Words words) {

@@ -121,13 +121,15 @@ Result<> UserStore::change_locally(const Edit& edit) {
   return {};
 }
 
-void UserStore::change(const Edit& edit, const Done& done) {
+void UserStore::change(const acl::Author& author, const Edit& edit, const Done& done) {
   const auto finish = [this, done](const Result<>& result) {
     node_.worker(0).on_every_worker([](Worker&) {}, [done, result](Worker&) { done(result); });
   };
   if (node_.peers() == nullptr) return finish(as_reply(change_locally(edit)));
   // The agent edits the successor of the adopted map, so current() has that map's users.
-  const auto edit_map = [this, edit](cluster::ClusterMap& map, const cluster::IsUp&) -> Result<> {
+  const auto edit_map = [this, author, edit](cluster::ClusterMap& map, const cluster::IsUp&) -> Result<> {
+    if (acl::Author(current(), author.name) != author)
+      return Error{ErrorCode::kInvalid, "not applied, because this connection's own user has changed meanwhile"};
     const Result<std::string> text = edited_text(edit);
     if (!text) return text.error();
     map.settings[std::string(kUsersSetting)] = {*text, map.epoch};
@@ -136,7 +138,7 @@ void UserStore::change(const Edit& edit, const Done& done) {
   node_.peers()->membership().agent().change(edit_map, node_.settings()->strong_timeout_ms, finish);
 }
 
-void UserStore::follow_requirepass(const Done& done) {
+void UserStore::follow_requirepass(const acl::Author& author, const Done& done) {
   if (acl::effective_default_user(current(), "").nopass()) return done({});
   const auto edit = [password = node_.settings()->require_pass](acl::Users& users) {
     auto user = std::make_shared<acl::User>(acl::effective_default_user(users, ""));
@@ -144,7 +146,7 @@ void UserStore::follow_requirepass(const Done& done) {
     users[user->name()] = user;
     return Result<>();
   };
-  change(edit, done);
+  change(author, edit, done);
 }
 
 // ---- the configuration's files
@@ -160,7 +162,7 @@ Result<> UserStore::configuration_is_current() {
   return lmdb_store::posix_file_system().sync_directory(directory());
 }
 
-void UserStore::load_acl_file(const Done& done) {
+void UserStore::load_acl_file(const acl::Author& author, const Done& done) {
   Result<acl::Users> loaded = read_configured_users(*node_.settings());
   if (!loaded) return done(as_reply(loaded.error()));
   if (configured_.contains(acl::kDefaultUser))
@@ -169,7 +171,7 @@ void UserStore::load_acl_file(const Done& done) {
     users = replacement;
     return Result<>();
   };
-  change(replace, [this, done, text = acl::describe_users(*loaded)](const Result<>& changed) {
+  change(author, replace, [this, done, text = acl::describe_users(*loaded)](const Result<>& changed) {
     done(changed && text == stored_text_ ? as_reply(configuration_is_current()) : changed);
   });
 }

@@ -37,11 +37,12 @@ class UserStore {
   // For a single node that becomes a cluster. Returns false if it has stored no users.
   bool copy_into(cluster::ClusterMap& map) const;
 
-  void change(const Edit& edit, const Done& done);
+  // Fails if the cluster has changed the author meanwhile, for example while this node was down.
+  void change(const acl::Author& author, const Edit& edit, const Done& done);
   // After CONFIG SET requirepass: replaces the default user's own passwords, if it has any.
-  void follow_requirepass(const Done& done);
+  void follow_requirepass(const acl::Author& author, const Done& done);
   // ACL LOAD, ACL SAVE and CONFIG REWRITE.
-  void load_acl_file(const Done& done);
+  void load_acl_file(const acl::Author& author, const Done& done);
   Result<> save_acl_file();
   Result<> rewrite_configuration();
 

@@ -33,6 +33,15 @@ Outcome with_user_store(Call& call, std::function<void(UserStore&, const UserSto
   return Outcome::kLater;
 }
 
+acl::Author author_of(const Call& call) { return call.session->host.access().author(*call.session); }
+
+Outcome edit_users(Call& call, const UserStore::Edit& edit, const std::shared_ptr<int64_t>& count = nullptr) {
+  const auto change = [author = author_of(call), edit](UserStore& store, const UserStore::Done& done) {
+    store.change(author, edit, done);
+  };
+  return with_user_store(call, change, count);
+}
+
 // Rules apply to the user as clients see it. `requirepass` stays each node's own unless they change the passwords.
 Result<> change_default_user(acl::Users& users, acl::Words rules, const Settings& settings) {
   auto user = std::make_shared<acl::User>(acl::effective_default_user(users, settings.require_pass));
@@ -57,7 +66,7 @@ Outcome acl_setuser(Call& call) {
   const auto edit = [line = std::make_shared<OwnedArguments>(call.args), node = call.node](acl::Users& users) {
     return change_user(users, line->words()[2], line->words().subspan(3), *node->settings());
   };
-  return with_user_store(call, [edit](UserStore& store, const UserStore::Done& done) { store.change(edit, done); });
+  return edit_users(call, edit);
 }
 
 Outcome acl_deluser(Call& call) {
@@ -70,8 +79,7 @@ Outcome acl_deluser(Call& call) {
     for (const std::string& name : names) *deleted += static_cast<int64_t>(users.erase(name));
     return Result<>();
   };
-  return with_user_store(
-      call, [edit](UserStore& store, const UserStore::Done& done) { store.change(edit, done); }, deleted);
+  return edit_users(call, edit, deleted);
 }
 
 constexpr std::string_view kNoAclFile =
@@ -80,7 +88,9 @@ constexpr std::string_view kNoAclFile =
 
 Outcome acl_load(Call& call) {
   if (call.session->host.settings().acl_file.empty()) return reply_error(call, kNoAclFile);
-  return with_user_store(call, &UserStore::load_acl_file);
+  return with_user_store(call, [author = author_of(call)](UserStore& store, const UserStore::Done& done) {
+    store.load_acl_file(author, done);
+  });
 }
 
 Outcome acl_save(Call& call) {

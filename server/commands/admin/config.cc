@@ -48,14 +48,15 @@ Outcome get(Call& call) {
 
 // ---- SET
 
-void publish(Worker& zero, Settings settings, bool sets_password, unsigned to, const LaterReply& later) {
+void publish(Worker& zero, Settings settings, const std::optional<acl::Author>& sets_password, unsigned to,
+             const LaterReply& later) {
   set_log_level(settings.log_level);
   const auto reply = [&zero, to, later](const Result<>& result) {
     send_from(zero, to, later, result ? std::string(resp::kOk) : error_reply(result.error()));
   };
   zero.node().publish(zero, std::make_shared<const Settings>(std::move(settings)),
                       [reply, sets_password](Worker& done) {
-                        sets_password ? done.node().users().follow_requirepass(reply) : reply({});
+                        sets_password ? done.node().users().follow_requirepass(*sets_password, reply) : reply({});
                       });
 }
 
@@ -83,7 +84,8 @@ Outcome set(Call& call) {
   if (call.args.size() % 2 != 0) return reply_syntax_error(call);
   Worker& worker = worker_of(*call.session);
   const LaterReply later(*call.session);
-  worker.post(0, [to = worker.index(), later, pairs = OwnedArguments(call.args.subspan(2))](Worker& zero) {
+  worker.post(0, [to = worker.index(), later, author = call.session->host.access().author(*call.session),
+                  pairs = OwnedArguments(call.args.subspan(2))](Worker& zero) {
     Result<Settings> settings = change_settings(*zero.node().settings(), pairs.words());
     if (!settings) return send_from(zero, to, later, error_reply(settings.error()));
     if (const Result<> applied = apply_tls_changes(*settings, pairs.words()); !applied)
@@ -92,10 +94,10 @@ Outcome set(Call& call) {
     if (possible < settings->max_clients && settings->max_clients != zero.settings().max_clients) {
       return send_from(zero, to, later, error_reply(too_many_clients(possible)));
     }
-    bool sets_password = false;
+    std::optional<acl::Author> sets_password;
     for (size_t i = 0; i < pairs.words().size(); i += 2) {
       const Directive& directive = *find_directive(pairs.words()[i]);
-      sets_password |= directive.name == "requirepass";
+      if (directive.name == "requirepass") sets_password = author;
       if (directive.means_nothing())
         log_warning("CONFIG SET " + std::string(directive.name) + " has no effect in Capstan");
     }
