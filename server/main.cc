@@ -63,12 +63,38 @@ Result<std::vector<std::string>> prepare_commands(const Configuration& configura
     for (const auto& name : names) list.append(list.empty() ? "" : ", ").append(name);
     if (!list.empty()) warnings.push_back(heading + list);
   };
-  warn_of("directives that have no meaning here (docs/compatibility.md says why): ", configuration.without_meaning());
+  warn_of("directives that have no meaning here (see docs/compatibility.md): ", configuration.without_meaning());
   warn_of("sentinel options that have no effect (see docs/sentinel.md): ", configuration.unused_sentinel_options());
   warn_of("ignored environment variables: ", configuration.ignored_variables());
-  if (const Result<> valid = settings.tls_contexts->check_validity_periods(); !valid)
-    warnings.push_back(valid.error().message);
   return warnings;
+}
+
+Result<> check_listeners(const Settings& settings) {
+  const bool listens = (settings.port | settings.redirect_port | settings.sentinel_port | settings.http_port) != 0 ||
+                       settings.has_tls_port() || !settings.unix_socket.empty() || settings.cluster;
+  return listens ? Result<>() : Error{ErrorCode::kInvalid, "port is 0, and no other port or unixsocket is set"};
+}
+
+// Reads the configuration and the files that it names. The error has a line for each mistake.
+Result<Settings> read_settings(const std::vector<std::string_view>& words, std::vector<std::string>& warnings) {
+  std::string errors;
+  const auto passes = [&errors](const auto& result) {
+    if (!result) errors.append(errors.empty() ? "" : "\n").append(result.error().message);
+    return result.ok();
+  };
+  Configuration configuration;
+  passes(configuration.read_arguments(words, environ));
+  Result<Settings> settings = configuration.settings(available_memory_bytes());
+  if (passes(settings)) {
+    passes(check_listeners(*settings));
+    passes(load_tls(*settings));
+    if (auto prepared = prepare_commands(configuration, *settings); passes(prepared)) warnings = std::move(*prepared);
+    passes(read_configured_users(*settings));
+  }
+  if (!errors.empty()) return Error{ErrorCode::kInvalid, errors};
+  if (const Result<> valid = settings->tls_contexts->check_validity_periods(); !valid)
+    warnings.push_back(valid.error().message);
+  return settings;
 }
 
 int report_valid(const std::vector<std::string>& warnings) {
@@ -154,17 +180,11 @@ int serve(std::vector<std::string_view> words) {
   if (getpid() == 1) exit_on_stop_signals();
   const bool only_checks = std::erase(words, "--check-config") > 0;
   const auto forced_survivors = take_forced_survivors(words);
-  Configuration configuration;
-  const Result<> read = configuration.read_arguments(words, environ);
-  if (!read) return fail(read.error().message);
-  Result<Settings> settings = configuration.settings(available_memory_bytes());
+  std::vector<std::string> warnings;
+  Result<Settings> settings = read_settings(words, warnings);
   if (!settings) return fail(settings.error().message);
   settings->forced_survivors = forced_survivors;
-  if (const Result<> loaded = load_tls(*settings); !loaded) return fail(loaded.error().message);
-  const Result<std::vector<std::string>> warnings = prepare_commands(configuration, *settings);
-  if (!warnings) return fail(warnings.error().message);
-  if (const Result<acl::Users> users = read_configured_users(*settings); !users) return fail(users.error().message);
-  if (only_checks) return report_valid(*warnings);
+  if (only_checks) return report_valid(warnings);
   // The log file may lie in it.
   if (const Result<> made = create_durable_directory(settings->directory); !made) return fail(made.error().message);
   const Result<> logging = open_log(settings->log_file, settings->log_format);
@@ -173,7 +193,7 @@ int serve(std::vector<std::string_view> words) {
   enable_rejoin(settings->directory, words);
   if (settings->daemonize && !restarted_to_rejoin() && daemon(1, 0) != 0) return fail("cannot go to the background");
   std::signal(SIGHUP, SIG_IGN);  // the terminal that it was started from may go
-  return run(*warnings, std::make_shared<Settings>(settings.value()));
+  return run(warnings, std::make_shared<Settings>(settings.value()));
 }
 
 int main_function(const std::vector<std::string_view>& words) {

@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import re
 import subprocess
 
 TEXT = 'timeout 12\n# a comment\nrequirepass "pa\u00a0ss"\nmaxclients 321\n'
@@ -92,3 +93,42 @@ def test_variables_and_secret_files_stay_out_of_a_rewrite(context):
     assert check(context, *cluster).returncode == 0
     secret.write_text("\n")
     assert "is empty" in check(context, *cluster).stderr
+
+
+def test_a_rewrite_saves_neither_secret_files_nor_the_recovery_flag(context):
+    server, path = unstarted(context, b"timeout 12\n")
+    secret = path.with_name("password")
+    secret.write_text("old-secret")
+    server.directives.update({"requirepass-file": secret, "journal-damage": "truncate"})
+    with server.start().connect() as client:
+        secret.write_text("new-secret")
+        commands = [["AUTH", "old-secret"], ["CONFIG", "SET", "timeout", 13], ["CONFIG", "REWRITE"]]
+        assert not any(reply.is_error for reply in client.pipeline(commands))
+        assert "timeout 13" in path.read_text() and not re.search("-secret|journal-damage", path.read_text())
+        client.pipeline([["CONFIG", "SET", "requirepass", "chosen"], ["CONFIG", "REWRITE"]])
+        assert "requirepass chosen" in path.read_text()
+
+
+def test_variables_and_flags_override_a_rule_of_the_file(context):
+    lines = b"requirepass p\nconsistency a:* local\nconsistency b:* local\nresolve c:* max\n"
+    server, _ = unstarted(context, lines, wrap=["env", "CAPSTAN_CONSISTENCY=a:* strong ; d:* eventual"])
+    server.directives["resolve"] = "c:* min"
+    for _ in range(2):
+        assert values(server.start(), "p", "consistency", "resolve") == [
+            "strong ; a:* strong ; b:* local ; d:* eventual", "c:* min"]
+        with server.connect() as client:
+            assert client.pipeline([["AUTH", "p"], ["CONFIG", "REWRITE"]])[1].value == b"OK"
+        server.kill()
+
+
+def test_errors_in_named_files_and_ports_are_reported_with_the_others(context):
+    _, path = unstarted(context, b"nosuch 1\nport 0\naclfile absent.acl\nrename-command GET SET\n")
+    result = check(context, path)
+    for text in (":1: nosuch", "port is 0", "absent.acl", "the new name is taken"):
+        assert result.returncode == 1 and text in result.stderr, result
+    assert "must differ" in check(context, "--port", "7000", "--http-port", "7000").stderr
+
+
+def test_the_default_user_as_valkey_rewrites_it(context):
+    server, _ = unstarted(context, b"user default on nopass sanitize-payload ~* &* alldbs +@all\n")
+    assert server.start().call("SET", "k", 1).value == b"OK"

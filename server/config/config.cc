@@ -54,10 +54,13 @@ Result<> Configuration::take(std::string_view name, std::span<const std::string_
   }
   const size_t number = directive_number(*directive);
   const bool clears = directive->has(kRepeated) && !directive->has(kHidden) && words.size() == 1 && words[0].empty();
-  const Result<std::string> value = clears ? std::string() : parse_value(*directive, words, values_[number], true);
+  const bool overrides = directive->has(kByPattern) && open_files_.empty();  // a variable or a flag
+  const Result<std::string> value =
+      clears ? std::string() : parse_value(*directive, words, values_[number], !overrides);
   if (!value) return value.error();
-  values_[number] = value.value();
+  values_[number] = overrides && !value->empty() ? override_rules(values_[number], *value) : *value;
   given_[number] = true;
+  std::erase(secrets_from_files_, number);
   return {};
 }
 
@@ -67,7 +70,10 @@ Result<> Configuration::take_secret_file(std::string_view name, std::string_view
   if (!text) return text.error();
   const std::string_view secret = std::string_view(*text).substr(0, text->find_last_not_of("\r\n") + 1);
   if (secret.empty()) return wrong(std::string(path) + " is empty");
-  return take(name, std::span(&secret, 1));
+  const Result<> taken = take(name, std::span(&secret, 1));
+  if (const Directive* const directive = find_directive(name); taken && directive != nullptr)
+    secrets_from_files_.push_back(directive_number(*directive));
+  return taken;
 }
 
 void Configuration::report(const std::string& place, const Result<>& result) {
@@ -201,6 +207,7 @@ Result<Settings> Configuration::settings(uint64_t machine_memory_bytes) const {
   Result<Settings> settings = make_settings(std::move(values), machine_memory_bytes);
   if (!settings) return settings;
   settings->config_file = config_file_;
+  settings->secrets_from_files = secrets_from_files_;
   return settings;
 }
 
@@ -257,6 +264,9 @@ Result<Settings> change_settings(const Settings& old, std::span<const std::strin
   Result<Settings> settings = make_settings(std::move(values), old.machine_memory);
   if (!settings) return change_failed(pairs[0], settings.error().message);
   settings->config_file = old.config_file;
+  for (const size_t number : old.secrets_from_files) {
+    if (settings->values[number] == old.values[number]) settings->secrets_from_files.push_back(number);
+  }
   settings->cluster = old.cluster;
   settings->tls_contexts = old.tls_contexts;
   settings->forced_survivors = old.forced_survivors;

@@ -53,6 +53,7 @@ class Configuration {
 
   DirectiveValues values_;
   std::vector<bool> given_ = std::vector<bool>(all_directives().size());
+  std::vector<size_t> secrets_from_files_;
   std::string config_file_;
   std::vector<std::string> open_files_;
   std::vector<std::string> errors_;

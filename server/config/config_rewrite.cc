@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdio>
 #include <set>
@@ -27,7 +28,10 @@ Result<DirectiveSet> outdated_directives(std::string_view content, const Setting
   DirectiveSet outdated;
   for (const Directive& directive : all_directives()) {
     const size_t number = directive_number(directive);
-    if (!directive.has(kHidden) && reloaded.values()[number] != settings.values[number]) outdated.insert(&directive);
+    const bool from_file =
+        std::count(settings.secrets_from_files.begin(), settings.secrets_from_files.end(), number) > 0;
+    if (directive.has(kHidden) || directive.has(kOneStart) || from_file) continue;
+    if (reloaded.values()[number] != settings.values[number]) outdated.insert(&directive);
   }
   return outdated;
 }

@@ -147,11 +147,19 @@ Result<> choose_cluster(Settings& settings) {
 }
 
 Result<> check_client_ports(const Settings& settings) {
-  const uint16_t redirect = settings.redirect_port;
-  const uint16_t sentinel = settings.sentinel_port;
-  if ((redirect != 0 && redirect == settings.port) ||
-      (sentinel != 0 && (sentinel == settings.port || sentinel == redirect))) {
-    return wrong("port, redirect-port and sentinel-port must differ");
+  const std::pair<std::string, uint16_t> ports[] = {{"tls-port", settings.tls_port},
+                                                    {"tls-redirect-port", settings.tls_redirect_port},
+                                                    {"tls-sentinel-port", settings.tls_sentinel_port},
+                                                    {"tls-http-port", settings.tls_http_port},
+                                                    {"port", settings.port},
+                                                    {"redirect-port", settings.redirect_port},
+                                                    {"sentinel-port", settings.sentinel_port},
+                                                    {"http-port", settings.http_port}};
+  for (const auto& [name, port] : ports) {
+    for (const auto& [other_name, other_port] : ports) {
+      if (port != 0 && port == other_port && name != other_name)
+        return Error{ErrorCode::kInvalid, name + " and " + other_name + " must differ; 0 turns a port off"};
+    }
   }
   return {};
 }

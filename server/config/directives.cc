@@ -294,7 +294,8 @@ constexpr Directive kDirectives[] = {
     with(integer("cluster-announce-redirect-port", "0", 0, 65535,
                  [](S& s, V v) { s.announce_redirect_port = number_of<uint16_t>(v); }),
          kFixed),
-    with(own("consistency", "strong", parse_consistency_rules, store_consistency_rules), kListed | kRepeated),
+    with(own("consistency", "strong", parse_consistency_rules, store_consistency_rules),
+         kListed | kRepeated | kByPattern),
     with(yes_no("daemonize", "no", [](S& s, V v) { s.daemonize = v == "yes"; }), kFixed),
     with(text("dir", "data", [](S& s, V v) { s.directory = v; }), kProtected),
     {.name = "dirty-memory",
@@ -329,7 +330,7 @@ constexpr Directive kDirectives[] = {
                   s.journal_damage =
                       v == "truncate" ? lmdb_store::JournalDamage::kTruncate : lmdb_store::JournalDamage::kStop;
                 }),
-         kFixed),
+         kFixed | kOneStart),
     with(memory("journal-limit", "4294967296", 1 << 20, kMaxLong,
                 [](S& s, V v) { s.journal_limit = number_of<uint64_t>(v); }),
          kFixed),
@@ -370,7 +371,7 @@ constexpr Directive kDirectives[] = {
     with(integer("redirect-port", "0", 0, 65535, [](S& s, V v) { s.redirect_port = number_of<uint16_t>(v); }), kFixed),
     with(own("rename-command", "", parse_renaming, store_renamings), kFixed | kHidden | kRepeated),
     with(text("requirepass", "", [](S& s, V v) { s.require_pass = v; }), kSecret),
-    with(own("resolve", "", parse_resolutions, store_resolutions), kListed | kRepeated),
+    with(own("resolve", "", parse_resolutions, store_resolutions), kListed | kRepeated | kByPattern),
     memory("script-memory-limit", "536870912", 4 << 20, 1 << 30,
            [](S& s, V v) { s.script_memory_limit = number_of<uint64_t>(v); }),
     integer("script-time-limit", "5000", 100, kMaxInt,
@@ -411,6 +412,24 @@ constexpr Directive kDirectives[] = {
 };
 
 }  // namespace
+
+std::string override_rules(const std::string& value, const std::string& added) {
+  using Rule = std::vector<std::string>;
+  // The default level has no pattern, and its last rule wins anyway.
+  const auto has_pattern = [](const Rule& rule) {
+    return rule.size() >= 2 && (parse_level(rule[1]) || parse_policy(rule[1]));
+  };
+  std::vector<Rule> rules = rules_of(value);
+  for (Rule& rule : rules_of(added)) {
+    const auto earlier = std::find_if(rules.begin(), rules.end(), [&](const Rule& other) {
+      return has_pattern(rule) && has_pattern(other) && other[0] == rule[0];
+    });
+    (earlier != rules.end() ? *earlier : rules.emplace_back()) = std::move(rule);
+  }
+  std::string text;
+  for (const Rule& rule : rules) text += (text.empty() ? "" : " ; ") + join_words(views_of(rule));
+  return text;
+}
 
 std::span<const Directive> own_directives() { return kDirectives; }
 

@@ -36,6 +36,8 @@ enum DirectiveFlag : uint32_t {
   kRepeated = 1u << 4,     // every line of a file adds to it; CONFIG SET replaces the whole
   kHidden = 1u << 5,       // unknown to CONFIG
   kSecret = 1u << 6,       // a password: shown to nobody who asks what others do (monitor.h)
+  kOneStart = 1u << 7,     // meant for a single start, so CONFIG REWRITE does not save it
+  kByPattern = 1u << 8,    // a list of rules that begin with a key pattern
 };
 
 // How a kOwn directive is read. words: the directive's words. old: the value so far, in text, or, where the new words
@@ -82,6 +84,9 @@ Result<std::string> parse_value(const Directive& directive, std::span<const std:
 // What values mean. The machine's memory chooses where a value says "auto"; relative paths count from `dir`. Errors:
 // directives that do not go together.
 Result<Settings> make_settings(DirectiveValues values, uint64_t machine_memory_bytes);
+
+// Adds rules to a kByPattern value. Each takes the place of the first one with its pattern, which would hide it.
+std::string override_rules(const std::string& value, const std::string& added);
 
 // The lines with which a file would give the directive this value.
 std::vector<std::string> directive_lines(const Directive& directive, const std::string& value);

@@ -70,13 +70,14 @@ struct Settings {
   std::string log_file;                                               // empty: standard output
   Access debug_access = Access::kNo;                                  // enable-debug-command
   std::vector<std::pair<std::string, std::string>> renamed_commands;  // to "": the command is taken away
-  std::string config_file;                                            // absolute; empty: none
-  ResolveRules resolutions;                                           // `resolve …` directives, first match wins
-  std::vector<std::string> cluster_lines;                             // the words of the `cluster …` directives
-  std::optional<cluster::Nodes> cluster;                              // with the map's nodes; nullopt: a single node
-  std::optional<std::vector<std::string>> forced_survivors;           // --force-new-cluster, and the nodes it names
-  bool tls_cluster = false;                                           // the nodes talk to each other over TLS
-  uint16_t cluster_port = 0;                                          // to listen on; 0: as in the list of nodes
+  std::vector<size_t> secrets_from_files;                    // directive numbers; CONFIG REWRITE leaves them alone
+  std::string config_file;                                   // absolute; empty: none
+  ResolveRules resolutions;                                  // `resolve …` directives, first match wins
+  std::vector<std::string> cluster_lines;                    // the words of the `cluster …` directives
+  std::optional<cluster::Nodes> cluster;                     // with the map's nodes; nullopt: a single node
+  std::optional<std::vector<std::string>> forced_survivors;  // --force-new-cluster, and the nodes it names
+  bool tls_cluster = false;                                  // the nodes talk to each other over TLS
+  uint16_t cluster_port = 0;                                 // to listen on; 0: as in the list of nodes
   int64_t heartbeat_ms = 20;
   int64_t election_timeout_ms = 150;  // the shorter; the longer is twice as long
   int64_t stall_timeout_ms = 3000;

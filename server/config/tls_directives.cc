@@ -58,26 +58,6 @@ constexpr Directive kTlsDirectives[] = {
     yes_no("tls-session-caching", "yes", [](Settings& s, std::string_view v) { s.tls.session_caching = v == "yes"; }),
 };
 
-Result<> check_tls_ports(const Settings& settings) {
-  const std::pair<std::string, uint16_t> ports[] = {{"tls-port", settings.tls_port},
-                                                    {"tls-redirect-port", settings.tls_redirect_port},
-                                                    {"tls-sentinel-port", settings.tls_sentinel_port},
-                                                    {"tls-http-port", settings.tls_http_port},
-                                                    {"port", settings.port},
-                                                    {"redirect-port", settings.redirect_port},
-                                                    {"sentinel-port", settings.sentinel_port},
-                                                    {"http-port", settings.http_port}};
-  for (const auto& [name, port] : ports) {
-    for (const auto& [other_name, other_port] : ports) {
-      if (port != 0 && port == other_port && name != other_name)
-        return Error{ErrorCode::kInvalid, name + " and " + other_name + " must differ; 0 turns a port off"};
-    }
-  }
-  if (settings.tls_sentinel_port != 0 && settings.tls_port == 0)
-    return Error{ErrorCode::kInvalid, "tls-sentinel-port needs tls-port"};
-  return {};
-}
-
 }  // namespace
 
 std::span<const Directive> tls_directives() { return kTlsDirectives; }
@@ -100,7 +80,9 @@ Result<> complete_tls_settings(Settings& settings) {
     if (tls.client_certificate != ClientCertificate::kIgnored)
       return needs("tls-ca-cert-file or tls-ca-cert-dir, or else tls-auth-clients no");
   }
-  return check_tls_ports(settings);
+  if (settings.tls_sentinel_port != 0 && settings.tls_port == 0)
+    return Error{ErrorCode::kInvalid, "tls-sentinel-port needs tls-port"};
+  return {};
 }
 
 }  // namespace capstan
