@@ -54,6 +54,8 @@ constexpr Difference kDifferences[] = {
     {"`LOLWUT VERSION 5`, `6`", "a picture and the version", "the version", "tools read only that"},
     {"`CLIENT PAUSE WRITE` in a cluster", "no key is removed by expiry", "a STRONG read removes an expired key",
      "another leader must not show it again"},
+    {"`CLIENT PAUSE` in a cluster", "holds all clients of the master", "holds the clients of one node",
+     "send it to every node"},
     {"`OBJECT ENCODING`", "how the value is stored", "how Redis would store it as it is",
      "what changed in place is not stored otherwise here"},
     {"the order of a hash's fields", "that of their coming, up to 512 short ones", "the same, but up to 128",

@@ -8,6 +8,7 @@
 #include "server/backup/change_feed.h"
 #include "server/backup/change_import.h"
 #include "server/commands/data/arguments.h"
+#include "server/commands/data/help.h"
 
 namespace capstan::backup {
 namespace {
@@ -183,6 +184,12 @@ Outcome promote_shard(Call& call, FeedControl& control) {
   return store_control(call, control);
 }
 
+Outcome feed_help(Call& call) {
+  return reply_help(
+      call, "CHANGEFEED",
+      {"APPLY, ATTACH, ERASE, READ, STATUS, SUBSCRIBE", "    Internal to capstan-admin; see docs/backup.md."});
+}
+
 constexpr CommandSpec feed_row(std::string_view name, int arity, uint32_t flags, AllKeys all_keys, CommandFunction run,
                                std::string_view summary, std::string_view syntax) {
   return {.name = name,
@@ -209,6 +216,14 @@ constexpr CommandSpec kSubcommands[] = {
     feed_row("erase", 8, kWrite, AllKeys::kWrites, with_control<feed_erase>,
              "Removes keys of some slots from a read-only shard",
              "<shard:key> <state:string> <db:integer> <cursor:integer> <first:integer> <end:integer>"),
+    {.name = "help",
+     .arity = 2,
+     .flags = kLoading | kStale,
+     .run = feed_help,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(1)",
+     .summary = "Lists the subcommands"},
     feed_row("read", 6, 0, AllKeys::kReads, with_control<feed_read>, "Returns the next frame of a shard's change feed",
              "<shard:key> <cursor:string> <first:integer> <end:integer>"),
     feed_row("status", 3, 0, AllKeys::kReads, with_control<feed_status>, "Returns a shard's size and role",
