@@ -20,7 +20,8 @@ LIBRARY = "#!lua name=walk\nredis.register_function('call', function(_, words) r
 SCRIPT_DENIED = b"-ERR The user executing the script can't "
 NOT_QUEUED = ("multi", "exec", "discard", "watch")
 # These reach keys that they do not name.
-ALL_KEYS = ("sync", "rdb.scan", "changefeed|", "capstan|promote")
+ALL_KEYS = ("sync", "rdb.scan", "capstan|promote",
+            *("changefeed|" + name for name in "apply attach erase read status subscribe".split()))
 
 shared = {}
 

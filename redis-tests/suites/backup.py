@@ -248,6 +248,7 @@ def test_an_incomplete_shard_is_not_exported(context):
     reads = [("RDB.SCAN", 0), ("RDB.READ", "k", "ALL")]
     assert [error_word(server.call(*read)) for read in reads] == ["LOADING"] * 2
     run_all(server, [("CHANGEFEED", "APPLY", "k", state(2, 1, 1)), *reads])
+    assert b"SUBSCRIBE" in server.call("CHANGEFEED", "HELP").raw
     assert error_word(server.call("RDB.CONSUMER", "k", "g", "c", 0)) == "READONLY"
 
 

@@ -27,7 +27,7 @@ COVERED_ELSEWHERE = {
     "capstan|metrics": "monitoring",
     "capstan|promote": "standby",
     "changefeed": "backup",
-    **{"changefeed|" + name: "backup" for name in "apply attach erase read status subscribe".split()},
+    **{"changefeed|" + name: "backup" for name in "apply attach erase help read status subscribe".split()},
     "siblings": "cluster_conflicts",
     "resolve": "cluster_conflicts",
     "waitaof": "consistency",
