@@ -261,8 +261,9 @@ def test_replicas_that_lost_different_keys_of_a_slot_repair_each_other(context):
     read = "CONSISTENCY LOCAL MGET " + " ".join(values)
     for node in cluster.nodes:
         eventually(node, read, list(values.values()))
+        assert node.call("SAVE").value == b"OK"
+    cluster.kill_all()  # after a graceful hand-over the old leader would lag, and could not prove its copy current
     for node, kept in zip(cluster.nodes, values.values()):
-        node.terminate()
         for value in set(values.values()) - {kept}:
             flip(data_file(node), value)
     cluster.start()

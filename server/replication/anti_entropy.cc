@@ -20,7 +20,7 @@ AntiEntropy::AntiEntropy(ShardId shard, GroupMember& member, const GroupMember::
       services_(services),
       rebuilds_(rebuilds),
       now_(now),
-      self_repair_(shard, member, services, rebuilds),
+      self_repair_(shard, member, services, rebuilds, seed),
       participant_(*this),
       coordinator_(
           *this, participant_, [this](const RepairReport& report) { count(report); }, seed,

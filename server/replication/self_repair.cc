@@ -1,13 +1,25 @@
 #include "server/replication/self_repair.h"
 
+#include <algorithm>
+
 #include "server/process/log.h"
 
 namespace capstan {
 
-void SelfRepair::Backoff::tried(Time now) {
+const std::string& SelfRepair::Backoff::choose(const std::vector<std::string>& nodes) const {
+  if (attempts == 0) return nodes.front();
+  return *std::min_element(nodes.begin(), nodes.end(), [this](const std::string& a, const std::string& b) {
+    return std::pair(a <= last_node, a) < std::pair(b <= last_node, b);
+  });
+}
+
+// Replicas that retried at the same moment would find each other busy every time.
+void SelfRepair::Backoff::tried(const std::string& node, Time now, Random& random) {
   constexpr Time kFirstPause = 1000 * consensus::kMillisecond;
   constexpr unsigned kMaxDoublings = 8;
-  next = now + (kFirstPause << std::min(attempts++, kMaxDoublings));
+  const Time pause = kFirstPause << std::min(attempts++, kMaxDoublings);
+  next = now + pause - static_cast<Time>(random.below(static_cast<uint64_t>(pause / 2)));
+  last_node = node;
 }
 
 std::vector<std::string> SelfRepair::candidates() const {
@@ -26,9 +38,9 @@ bool SelfRepair::hand_over(Time now) {
   if (now < hand_overs_.next || !member_.serves()) return false;
   const std::vector<std::string> nodes = candidates();
   if (nodes.empty()) return false;
-  const std::string& successor = nodes[hand_overs_.attempts % nodes.size()];
+  const std::string& successor = hand_overs_.choose(nodes);
   if (!member_.transfer(successor, now)) return false;
-  hand_overs_.tried(now);
+  hand_overs_.tried(successor, now, random_);
   log_warning("shard " + std::to_string(shard_) + ": this replica is damaged, transferring leadership to " + successor);
   return true;
 }
@@ -45,7 +57,8 @@ void SelfRepair::drive(Time now) {
   if (!possible || now < copies_.next || member_.leader().empty()) return;
   const std::vector<std::string> nodes = candidates();
   if (nodes.empty()) return;
-  if (rebuilds_.start_self_repair(nodes[copies_.attempts % nodes.size()], now)) copies_.tried(now);
+  const std::string& source = copies_.choose(nodes);
+  if (rebuilds_.start_self_repair(source, now)) copies_.tried(source, now, random_);
 }
 
 }  // namespace capstan

@@ -3,6 +3,7 @@
 // and the replica serves its intact keys in between. Belongs to the shard's worker.
 #pragma once
 
+#include "base/random.h"
 #include "server/replication/group_member.h"
 
 namespace capstan {
@@ -11,8 +12,9 @@ class SelfRepair {
  public:
   using Time = consensus::Time;
 
-  SelfRepair(ShardId shard, GroupMember& member, const GroupMember::Services& services, RebuildDriver& rebuilds)
-      : shard_(shard), member_(member), services_(services), rebuilds_(rebuilds) {}
+  SelfRepair(ShardId shard, GroupMember& member, const GroupMember::Services& services, RebuildDriver& rebuilds,
+             uint64_t seed)
+      : shard_(shard), member_(member), services_(services), rebuilds_(rebuilds), random_(seed) {}
 
   // Called once per loop iteration.
   void drive(Time now);
@@ -23,7 +25,10 @@ class SelfRepair {
   struct Backoff {
     Time next = 0;
     unsigned attempts = 0;
-    void tried(Time now);
+    std::string last_node;
+    // The first node, and from then on each in turn, however the list is ordered.
+    const std::string& choose(const std::vector<std::string>& nodes) const;
+    void tried(const std::string& node, Time now, Random& random);
   };
 
   // The other voters that are connected, the leader first.
@@ -33,6 +38,7 @@ class SelfRepair {
   GroupMember& member_;
   const GroupMember::Services& services_;
   RebuildDriver& rebuilds_;
+  Random random_;
   Backoff hand_overs_;
   Backoff copies_;
 };
