@@ -4,9 +4,8 @@
 //
 // Damage (a frame that fails its checksum, a missing or unreadable segment):
 // - At or behind the last position known to be synced it is a torn tail, what a crash leaves: it is cut off and noted.
-// - Before that, or in a file that has been shortened, it stops the recovery with kCorrupt, unless the caller has asked
-// to truncate: then the journal is cut
-//   there, and all journals of later starts, which build on what is lost, are dropped.
+// - Before that, or in a shortened file, it stops the recovery with kCorrupt, unless the caller has asked to truncate:
+//   then the journal is cut there, and all journals of later starts, which build on what is lost, are dropped.
 // When recovery returns, everything it has read is synced, and reading again yields the same.
 #pragma once
 
