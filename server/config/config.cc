@@ -70,7 +70,7 @@ Result<> Configuration::take_secret_file(std::string_view name, std::string_view
   if (!text) return text.error();
   const std::string_view secret = std::string_view(*text).substr(0, text->find_last_not_of("\r\n") + 1);
   if (secret.empty()) return wrong(std::string(path) + " is empty");
-  const Result<> taken = take(name, std::span(&secret, 1));
+  Result<> taken = take(name, std::span(&secret, 1));
   if (const Directive* const directive = find_directive(name); taken && directive != nullptr)
     secrets_from_files_.push_back(directive_number(*directive));
   return taken;

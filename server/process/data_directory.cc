@@ -31,7 +31,7 @@ bool has_content(const std::string& path) {
 
 std::string remedy(bool clustered, bool can_give_up_journal) {
   if (clustered) return "start with an empty directory to rejoin the cluster as a new member";
-  const std::string restore = "restore the whole directory from a backup";
+  std::string restore = "restore the whole directory from a backup";
   if (!can_give_up_journal) return restore;
   return restore +
          ". To give up the writes that the data files lack instead, move journal/ away and start once with "
