@@ -162,8 +162,7 @@ class Server:
 
     def kill(self):
         """kill −9: nothing that the process still had in its own memory survives."""
-        if self.is_running():
-            os.kill(self.pid, signal.SIGKILL)
+        self.process.kill()  # unlike os.kill, it allows for another thread that has just reaped the process
         self.process.wait()
 
     def terminate(self, timeout=60.0):
