@@ -81,6 +81,21 @@ def test_an_older_or_misplaced_data_file_stops_the_start(context):
     assert server.start().call("MGET", "a", "b").plain() == [b"2", b"2"]
 
 
+def test_an_older_data_file_can_be_accepted(context):
+    server = context.server(start=False)
+    path, older = os.path.join(server.directory, "shards/0/data.mdb"), os.path.join(server.root, "older")
+    assert server.start().call("SET", "a", 1).value == b"OK" and server.terminate() == 0
+    shutil.copy(path, older)
+    assert server.start().call("SET", "b", 1).value == b"OK" and server.terminate() == 0
+    shutil.copy(older, path)
+    assert "move journal/ away" in refused_start(server)
+    shutil.rmtree(os.path.join(server.directory, "journal"))
+    server.directives["journal-damage"] = "truncate"
+    assert server.start().call("SET", "c", 1).value == b"OK" and server.terminate() == 0
+    del server.directives["journal-damage"]
+    assert server.start().call("MGET", "a", "b", "c").plain() == [b"1", None, b"1"]
+
+
 def test_a_lost_journal_can_be_given_up(context):
     server = killed_after_a_flush(context)
     shutil.rmtree(os.path.join(server.directory, "journal"))
