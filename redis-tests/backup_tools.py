@@ -1,6 +1,7 @@
 """What the tests of backups and standby clusters share: running capstan-admin, a workload, and a dump to compare."""
 
 import contextlib
+import datetime
 import json
 import os
 import random
@@ -91,6 +92,16 @@ def moment():
     time_s = time.time() + 0.003
     wait_for(lambda: time.time() > time_s + 0.003, "the clock advances", interval=0.003)
     return time_s
+
+
+def wait_archived(context, archiver, place):
+    now = moment()
+
+    def reached():
+        ends = [each["recoverable-until"] for each in succeed(context, "list", place)["backups"]]
+        return any(end and datetime.datetime.fromisoformat(end).timestamp() > now for end in ends)
+
+    archiver.wait_for(reached, "the archive reaches the present")
 
 
 def run_all(node, commands, database=0):

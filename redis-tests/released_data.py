@@ -2,7 +2,8 @@
 """Saves data directories written by a released server, for suites/released_data.py to open with today's server.
 
 Each archive holds the nodes' directories and expected.json, which describes every key as the released server itself
-reads it after a restart. Run this once per release; never regenerate the archives of an earlier one.
+reads it after a restart. The backup archive holds a backup with archived changes instead of the directories.
+Run this once per release; never regenerate the archives of an earlier one.
 
 Recovery depends on whether the machine has rebooted since the data were written. To get archives that behave alike on
 every machine, run this under `unshare -m` with a file of your own bound over /proc/sys/kernel/random/boot_id.
@@ -15,7 +16,9 @@ import json
 import os
 import subprocess
 import tempfile
+import types
 
+from backup_tools import LIBRARY, Tool, address, wait_archived
 from cluster import CALM, Cluster, NotNow, local, wait_until_right
 from harness import Server
 
@@ -37,7 +40,10 @@ READS = {
     b"set": ("SMEMBERS",),
     b"list": ("LRANGE", 0, -1),
     b"zset": ("ZRANGE", 0, -1, "WITHSCORES"),
+    b"stream": ("XRANGE", "-", "+"),
 }
+SCRIPT = "return 'stored'"
+USER = ("released", "on", ">secret", "~strong:*", "+get")
 
 
 def directives(shards):
@@ -85,6 +91,19 @@ def changes(prefix, tag):
         yield "SREM", key + "set", "member:2"
         yield "LINSERT", key + "list", "BEFORE", "member:3", tag
         yield "LPOP", key + "list"
+
+
+def later_features():
+    """Commands that store what the first release could not."""
+    for key, count in (("small:stream", 5), ("large:stream", LARGE)):
+        for number in range(1, count + 1):
+            yield "XADD", key, "%d-0" % number, "field", number
+        yield "XGROUP", "CREATE", key, "group", 0
+        yield "XREADGROUP", "GROUP", "group", "consumer", "COUNT", count - 1, "STREAMS", key, ">"
+        yield "XACK", key, "group", "1-0"
+        yield "XDEL", key, "2-0"
+    yield "SCRIPT", "LOAD", SCRIPT
+    yield "FUNCTION", "LOAD", LIBRARY
 
 
 def conflicts(prefix, side):
@@ -136,6 +155,8 @@ def describe_key(ask, key):
         value = sorted(zip(value[::2], value[1::2]))
     elif kind == b"set":
         value = sorted(value)
+    elif kind == b"stream":
+        value.append(ask("XPENDING", key, "group"))
     text = repr(value)
     if len(text) > 200:
         text = hashlib.sha256(text.encode()).hexdigest()
@@ -167,6 +188,7 @@ def populate(system, nodes):
     write(nodes[0], "STRONG", creations("strong:"))
     write(nodes[-1], "LOCAL", creations("local:"))
     write(nodes[0], "STRONG", [("SET", "flushed", 1), ("FLUSHDB",), ("SET", "database", 1)], database=1)
+    write(nodes[0], "STRONG", [*later_features(), ("ACL", "SETUSER", *USER)])
     if len(nodes) > 1:
         write_conflicts(system, "siblings:")
         system.heal()
@@ -197,22 +219,44 @@ def save(program, scenario, archive):
             system.heal()
         system.start()
         wait_until_equal(nodes)
-        with open(os.path.join(staging, "expected.json"), "w", encoding="ascii") as file:
-            json.dump(describe(nodes[0], "LOCAL"), file, sort_keys=True)
-        owner = ["--owner=0", "--group=0", "--numeric-owner"]
-        subprocess.run(["tar", "-I", "xz -9e", "--sparse", *owner, "-cf", archive, "-C", staging, "."], check=True)
+        pack(staging, nodes[0], archive)
+
+
+def save_backup(program, archive):
+    """The base backup has the creations. The changes and the siblings are only in the archived feed."""
+    context = types.SimpleNamespace(program=program, require_capstan=lambda: None)
+    with Cluster(program, 3, directives(3)) as cluster, tempfile.TemporaryDirectory() as staging:
+        node, place = cluster.nodes[0], os.path.join(staging, "backup")
+        write(node, "STRONG", [*creations("strong:"), *later_features()])
+        with Tool(context, "archive", "--from", address(node), "--to", place, "--interval", 0.1) as archiver:
+            wait_archived(context, archiver, place)
+            write(node, "STRONG", changes("strong:", "released"))
+            write_conflicts(cluster, "siblings:")
+            cluster.heal()
+            wait_until_equal(cluster.nodes)
+            wait_archived(context, archiver, place)
+            assert archiver.stop()["ok"]
+        pack(staging, node, archive)
+
+
+def pack(staging, node, archive):
+    with open(os.path.join(staging, "expected.json"), "w", encoding="ascii") as file:
+        json.dump(describe(node, "LOCAL"), file, sort_keys=True)
+    owner = ["--owner=0", "--group=0", "--numeric-owner"]
+    subprocess.run(["tar", "-I", "xz -9e", "--sparse", *owner, "-cf", archive, "-C", staging, "."], check=True)
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("release", help="name of the folder to create in released/")
-    parser.add_argument("server", type=os.path.abspath, help="capstan-server of that release")
+    parser.add_argument("server", type=os.path.abspath, help="capstan-server of that release, beside its capstan-admin")
     options = parser.parse_args()
     os.makedirs(os.path.join(ARCHIVES, options.release))
     for scenario in SCENARIOS:
         archive = os.path.join(ARCHIVES, options.release, scenario + ".tar.xz")
         save(options.server, scenario, archive)
         print("%s: %d bytes" % (archive, os.path.getsize(archive)))
+    save_backup(options.server, os.path.join(ARCHIVES, options.release, "backup.tar.xz"))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The server of the last release, built from git history into build/."""
+"""The servers of the releases, built from git history into build/."""
 
 import os
 import shutil
@@ -7,8 +7,9 @@ import subprocess
 from entry_tree import ROOT
 from harness import Skip
 
-COMMIT = "b7cfa69eb8cafaeca8acd35a2fda80e0d3fe3208"
-VARIABLE = "CAPSTAN_RELEASED_SERVER"
+FIRST = "b7cfa69eb8cafaeca8acd35a2fda80e0d3fe3208"
+LAST = "35fb93537c1e4e36755d7860563c59b085913653"
+PROTOCOL_VERSIONS = {FIRST: 1, LAST: 2}
 
 
 def run(*command, **options):
@@ -18,24 +19,25 @@ def run(*command, **options):
     return done.stdout
 
 
-def has_commit():
-    command = ["git", "cat-file", "-e", COMMIT + "^{commit}"]
+def has_commit(commit):
+    command = ["git", "cat-file", "-e", commit + "^{commit}"]
     return shutil.which("git") and subprocess.run(command, cwd=ROOT, capture_output=True).returncode == 0
 
 
-def released_server(context):
+def released_server(context, commit):
     """Returns the binary that the environment names. Without one, builds it for --deep and skips the test otherwise."""
-    if named := os.environ.get(VARIABLE):
-        assert os.access(named, os.X_OK), "%s=%s is not an executable" % (VARIABLE, named)
+    variable = "CAPSTAN_SERVER_" + commit[:7].upper()
+    if named := os.environ.get(variable):
+        assert os.access(named, os.X_OK), "%s=%s is not an executable" % (variable, named)
         return os.path.abspath(named)
     context.require_deep()
-    folder = os.path.join(ROOT, "build", "released-" + COMMIT[:7])
+    folder = os.path.join(ROOT, "build", "released-" + commit[:7])
     program = os.path.join(folder, "build/bin/capstan-server")
     if not os.access(program, os.X_OK):
-        if not has_commit():
-            raise Skip("commit %s is not in this clone; fetch the full history or set %s" % (COMMIT[:7], VARIABLE))
+        if not has_commit(commit):
+            raise Skip("commit %s is not in this clone; fetch the full history or set %s" % (commit[:7], variable))
         os.makedirs(folder, exist_ok=True)
-        run("tar", "-x", cwd=folder, input=run("git", "archive", COMMIT, cwd=ROOT))
+        run("tar", "-x", cwd=folder, input=run("git", "archive", commit, cwd=ROOT))
         run("cmake", "-B", "build", "-G", "Ninja", "-DCAPSTAN_TESTS=OFF", cwd=folder)
         jobs = os.environ.get("JOBS", str(os.cpu_count()))
         run("cmake", "--build", "build", "-j", jobs, "--target", "bin/capstan-server", cwd=folder)

@@ -1,13 +1,12 @@
 """Backup, restore and point-in-time recovery in a directory."""
 
-import datetime
 import pathlib
 import signal
 import tempfile
 import time
 
 from backup_tools import (LIBRARY, PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, moment, repeatedly,
-                          run_all, siblings, succeed, write_randomly)
+                          run_all, siblings, succeed, wait_archived, write_randomly)
 from cluster import error_word, local
 from data_files import maintain
 from harness import wait_for
@@ -24,16 +23,6 @@ def restore(context, place, node, *more):
 
 def archive(context, node, place):
     return Tool(context, "archive", "--from", address(node), "--to", place, "--interval", 0.1, "--buffer-mb", 64)
-
-
-def wait_archived(context, archiver, place):
-    now = moment()
-
-    def reached():
-        ends = [each["recoverable-until"] for each in succeed(context, "list", place)["backups"]]
-        return any(end and datetime.datetime.fromisoformat(end).timestamp() > now for end in ends)
-
-    archiver.wait_for(reached, "the archive reaches the present")
 
 
 def files(place, pattern):
@@ -74,7 +63,7 @@ def test_under_load_while_the_leader_is_killed(context):
     run_all(cluster.nodes[0], [("SET", "filler:%d" % n, "%01000d" % n) for n in range(3000)])
     cluster.wait_converged()
     for node in cluster.nodes:
-        wait_for(lambda: b"protocol_version:2" in node.call("INFO").value, "the nodes agree on a version", PATIENCE_S)
+        wait_for(lambda: b"protocol_version:1" not in node.call("INFO").value, "the nodes agree on a version", PATIENCE_S)
     cluster.isolate(*cluster.nodes)
     for node in cluster.nodes:
         run_all(node, [local("SET", "disputed", node.name), local("HSET", "h", "f", node.name), local("INCR", "sum")])

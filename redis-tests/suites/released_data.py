@@ -1,15 +1,19 @@
-"""Data directories written by released servers open whole and take writes. ../released_data.py made them."""
+"""Data directories and backups written by released servers open whole and take writes. ../released_data.py made them."""
 
 import functools
+import hashlib
 import json
 import os
 import tarfile
 import tempfile
 
+from backup_tools import address, succeed
 from cluster import local, wait_until_right
 from released_data import (
-    ARCHIVES, IDEMPOTENT_INCREMENT, SCENARIOS, changes, creations, describe, differences, directives, write,
+    ARCHIVES, IDEMPOTENT_INCREMENT, SCENARIOS, SCRIPT, USER, changes, creations, describe, differences, directives,
+    write,
 )
+from released_server import FIRST
 
 PREFIXES = ("strong:", "local:")
 
@@ -18,17 +22,25 @@ def tests(context):
     for release in sorted(os.listdir(ARCHIVES)):
         for scenario in SCENARIOS:
             yield "%s_%s" % (release, scenario), functools.partial(opens_and_takes_writes, release, scenario)
+        if not FIRST.startswith(release):
+            yield release + "_backup", functools.partial(backup_is_restored, release)
+
+
+def extract(release, name, staging):
+    """Returns the expected description of the keys."""
+    with tarfile.open(os.path.join(ARCHIVES, release, name + ".tar.xz")) as archive:
+        archive.extractall(staging)
+    with open(os.path.join(staging, "expected.json"), encoding="ascii") as file:
+        return json.load(file)
 
 
 def unpack(release, scenario, nodes):
     """Gives the nodes their directories and returns the expected description of the keys."""
     with tempfile.TemporaryDirectory() as staging:
-        with tarfile.open(os.path.join(ARCHIVES, release, scenario + ".tar.xz")) as archive:
-            archive.extractall(staging)
+        expected = extract(release, scenario, staging)
         for number, node in enumerate(nodes, 1):
             os.rename("%s/n%d" % (staging, number), node.directory)
-        with open(os.path.join(staging, "expected.json"), encoding="ascii") as file:
-            return json.load(file)
+        return expected
 
 
 def wait_until_holds(nodes, level, expected):
@@ -36,12 +48,30 @@ def wait_until_holds(nodes, level, expected):
         wait_until_right(lambda: differences(describe(node, level), expected), "%s holds all at %s" % (node, level))
 
 
-def expect_siblings(node):
+def expect_siblings(node, prefixes=("siblings:", "unsettled:")):
     """Must precede the STRONG reads, which discard the losing siblings."""
-    for prefix in ("siblings:", "unsettled:"):
+    for prefix in prefixes:
         for target in ([prefix + "string"], [prefix + "hash", "FIELD", "field"]):
             _, siblings = node.call(*local("SIBLINGS", *target)).plain()
             assert sorted(value for value, _, _ in siblings) == [b"minority", b"the majority"], (target, siblings)
+
+
+def expect_stored_code(node):
+    assert node.call("EVALSHA", hashlib.sha1(SCRIPT.encode()).hexdigest(), 1, "key").value == b"stored"
+    assert node.call("FCALL", "hello", 1, "key").value == b"hello"
+
+
+def backup_is_restored(release, context):
+    context.require_capstan()
+    target = context.cluster(2, {"shards": 2}).nodes[0]
+    with tempfile.TemporaryDirectory() as staging:
+        expected = extract(release, "backup", staging)
+        place = os.path.join(staging, "backup")
+        succeed(context, "verify", place)
+        succeed(context, "restore", "--from", place, "--to", address(target), "--replace", "--until", "latest")
+    wait_until_holds([target], "LOCAL", expected)
+    expect_siblings(target, ["siblings:"])
+    expect_stored_code(target)
 
 
 def after_changes(context):
@@ -65,6 +95,9 @@ def opens_and_takes_writes(release, scenario, context):
     if count > 1:
         expect_siblings(nodes[0])
     wait_until_holds(nodes[:1], "STRONG", expected)
+    if not FIRST.startswith(release):
+        expect_stored_code(nodes[-1])
+        assert nodes[-1].call("AUTH", USER[0], "secret").value == b"OK"
 
     assert nodes[-1].call(*IDEMPOTENT_INCREMENT).value == 5, "a repeated request ID was executed again"
     write(nodes[-1], "LOCAL", changes("strong:", "today"))

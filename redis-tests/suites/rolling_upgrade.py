@@ -1,7 +1,8 @@
-"""A cluster of the last release is upgraded one node at a time, under STRONG and LOCAL load."""
+"""A cluster of each release is upgraded one node at a time, under STRONG and LOCAL load."""
 
 import concurrent.futures
 import contextlib
+import functools
 import itertools
 import threading
 
@@ -9,12 +10,13 @@ from cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, local, outcome, stron
 from cluster_load import Book, Readers
 from harness import info, wait_for
 from released_data import changes, creations, describe, differences, wait_until_equal, write, write_conflicts
-from released_server import released_server
+from released_server import FIRST, PROTOCOL_VERSIONS, released_server
 from resp import Closed
 
 from suites.cluster_rebuild import lose_disk, votes
 
-SMALL_SEGMENTS = False  # the released server lacks the directive
+SMALL_SEGMENTS = False  # the first release lacks the directive
+NEWEST_VERSION = 3
 NEEDS_VERSION_2 = [
     ("CONSISTENCY", "EVENTUAL", "SET", "quorum", "v"),
     ("CONSISTENCY", "EVENTUAL", "GET", "quorum"),
@@ -63,12 +65,22 @@ class LocalWriters:
                 if fate == (REFUSED if e in found else APPLIED)]
 
 
-def released_cluster(context, shards):
-    program = released_server(context)
+def tests(context):
+    for release in PROTOCOL_VERSIONS:
+        for test in (with_clean_stops, with_kills_and_three_shards, mixed_versions_exchange_every_type,
+                     a_node_is_rolled_back_and_upgraded_again, the_switch_waits_for_every_node_and_is_final):
+            yield "%s_%s" % (release[:7], test.__name__), functools.partial(test, release)
+
+
+def released_cluster(context, release, shards):
+    program = released_server(context, release)
     cluster = context.cluster(directives={"shards": shards}, start=False)
     for node in cluster.nodes:
         node.program = program
-    return cluster.start()
+    cluster.start()
+    if release != FIRST:  # which does not report its version
+        wait_for_version(cluster, PROTOCOL_VERSIONS[release])
+    return cluster
 
 
 def protocol_version(node):
@@ -83,21 +95,29 @@ def upgrade(context, cluster, node, stop="terminate"):
     cluster.wait_until_serves()
 
 
-def expect_version_1(node):
-    assert protocol_version(node) == 1
+def expect_version_of(release, cluster, node):
+    assert protocol_version(node) == PROTOCOL_VERSIONS[release]
+    if release != FIRST:
+        return expect_quorums(cluster, node)
     for command in NEEDS_VERSION_2:
         reply = node.call(*command)
         assert reply.is_error and b"upgrade" in reply.value, "%s answers %s to %s" % (node, reply, command)
     assert node.call(*local("EXISTS", "quorum")).value == 0
 
 
-def wait_for_version_2(cluster):
+def expect_quorums(cluster, node):
+    wait_until_right(lambda: [str(reply) for reply in (node.call(*each) for each in NEEDS_VERSION_2) if reply.is_error],
+                     "%s reaches its quorums" % node)
+    assert [cluster.insist(node, *command).value for command in NEEDS_VERSION_2] == [b"OK", b"v"] * 2
+
+
+def wait_for_version(cluster, version=NEWEST_VERSION):
     for node in cluster.nodes:
-        wait_for(lambda: protocol_version(node) == 2, "%s switches to protocol version 2" % node, DEADLINE_S)
+        wait_for(lambda: protocol_version(node) == version, "%s uses protocol version %d" % (node, version), DEADLINE_S)
 
 
-def upgrade_under_load(context, shards, stop):
-    cluster = released_cluster(context, shards)
+def upgrade_under_load(context, release, shards, stop):
+    cluster = released_cluster(context, release, shards)
     order = context.random.sample(cluster.nodes, 3)
     with Book(cluster.nodes, 3) as book, Readers(cluster) as readers, contextlib.closing(LocalWriters(order)) as weak:
 
@@ -113,9 +133,9 @@ def upgrade_under_load(context, shards, stop):
         for done, node in enumerate(order):
             let_every_node_lead()
             for upgraded in order[:done]:
-                expect_version_1(upgraded)
+                expect_version_of(release, cluster, upgraded)
             upgrade(context, cluster, node, stop)
-        wait_for_version_2(cluster)
+        wait_for_version(cluster)
         let_every_node_lead()
     book.check(cluster)
     wait_until_right(weak.complaints, "every node has exactly the LOCAL writes that were taken")
@@ -123,17 +143,17 @@ def upgrade_under_load(context, shards, stop):
         assert [cluster.insist(node, *command).value for command in NEEDS_VERSION_2] == [b"OK", b"v"] * 2
 
 
-def test_with_clean_stops(context):
-    upgrade_under_load(context, 1, "terminate")
+def with_clean_stops(release, context):
+    upgrade_under_load(context, release, 1, "terminate")
 
 
-def test_with_kills_and_three_shards(context):
-    upgrade_under_load(context, 3, "kill")
+def with_kills_and_three_shards(release, context):
+    upgrade_under_load(context, release, 3, "kill")
 
 
-def test_mixed_versions_exchange_every_type(context):
+def mixed_versions_exchange_every_type(release, context):
     """By log and by state transfer, first from released nodes to a new one and then the other way."""
-    cluster = released_cluster(context, 1)
+    cluster = released_cluster(context, release, 1)
     first, second, third = cluster.nodes
     for upgraded, rebuilt in ((first, first), (second, third)):
         upgrade(context, cluster, upgraded)
@@ -153,7 +173,7 @@ def test_mixed_versions_exchange_every_type(context):
 
 
 def test_new_commands_are_not_forwarded_to_a_released_leader(context):
-    cluster = released_cluster(context, 1)
+    cluster = released_cluster(context, FIRST, 1)
     upgrade(context, cluster, cluster["n1"])
     for command in ("EVAL return 0", "FUNCTION LIST", "XLEN s", "XINFO GROUPS s", "KV.GET k", "SIBLINGS k"):
         cluster.settle()
@@ -161,8 +181,8 @@ def test_new_commands_are_not_forwarded_to_a_released_leader(context):
         assert reply.is_error and reply.value.startswith(b"ERR") and b"upgrade" in reply.value, (command, reply)
 
 
-def test_a_node_is_rolled_back_and_upgraded_again(context):
-    cluster = released_cluster(context, 2)
+def a_node_is_rolled_back_and_upgraded_again(release, context):
+    cluster = released_cluster(context, release, 2)
     first, second, third = cluster.nodes
     upgrade(context, cluster, first)
     for stop in ("terminate", "kill"):
@@ -171,36 +191,36 @@ def test_a_node_is_rolled_back_and_upgraded_again(context):
             write(second, level, creations("%s:%s:" % (stop, level)))
         assert not second.call("CAPSTAN", "COMPACT").is_error
         getattr(second, stop)()
-        second.program = released_server(context)
+        second.program = released_server(context, release)
         cluster.wait_until_serves(second.start())
         wait_until_equal(cluster.nodes)
     for node in (second, third):
         upgrade(context, cluster, node)
-    wait_for_version_2(cluster)
+    wait_for_version(cluster)
     wait_until_equal(cluster.nodes)
     assert not any("outdated" in node.log() for node in cluster.nodes)
 
 
-def test_the_switch_waits_for_every_node_and_is_final(context):
-    cluster = released_cluster(context, 1)
+def the_switch_waits_for_every_node_and_is_final(release, context):
+    cluster = released_cluster(context, release, 1)
     first, second, third = cluster.nodes
     third.terminate()
     for node in (first, second):
         upgrade(context, cluster, node)
     for node in (first, second):
-        expect_version_1(node)
+        expect_version_of(release, cluster, node)
     upgrade(context, cluster, third)
-    wait_for_version_2(cluster)
+    wait_for_version(cluster)
 
     cluster.kill_all()
     for node in (first, second):
-        assert protocol_version(node.start()) == 2
+        assert protocol_version(node.start()) == NEWEST_VERSION
     cluster.insist(first, "SET", "after", "the upgrade")
     lose_disk(third)
-    third.program = released_server(context)
+    third.program = released_server(context, release)
     third.start()
     assert third.call(*strong(3000, "GET", "after")).is_error, "the released server was accepted as a peer"
-    assert [protocol_version(node) for node in (first, second)] == [2, 2]
+    assert [protocol_version(node) for node in (first, second)] == [NEWEST_VERSION] * 2
     upgrade(context, cluster, third)
-    wait_for_version_2(cluster)
+    wait_for_version(cluster)
     assert cluster.insist(third, "GET", "after").value == b"the upgrade"
