@@ -10,6 +10,7 @@ using ProtocolVersion = uint32_t;
 
 inline constexpr ProtocolVersion kReleasedProtocol = 1;  // Raft, forwarding, LOCAL writes, full state transfer
 inline constexpr ProtocolVersion kQuorumProtocol = 2;    // quorums, hints, sibling resolution, Merkle repair
-inline constexpr ProtocolVersion kNewestProtocol = kQuorumProtocol;
+inline constexpr ProtocolVersion kRelayProtocol = 3;     // relayed calls, subscriptions known to other nodes
+inline constexpr ProtocolVersion kNewestProtocol = kRelayProtocol;
 
 }  // namespace capstan
