@@ -4,7 +4,8 @@
 
 namespace capstan::cluster {
 
-KeepaliveThread::KeepaliveThread(int64_t interval_ms) : thread_([this, interval_ms] { run(interval_ms); }) {}
+KeepaliveThread::KeepaliveThread(int64_t interval_ms, std::function<bool()> computing)
+    : computing_(std::move(computing)), thread_([this, interval_ms] { run(interval_ms); }) {}
 
 KeepaliveThread::~KeepaliveThread() {
   {
@@ -28,7 +29,8 @@ void KeepaliveThread::remove(Link& link) {
 void KeepaliveThread::run(int64_t interval_ms) {
   std::unique_lock lock(mutex_);
   while (!wake_.wait_for(lock, std::chrono::milliseconds(interval_ms), [this] { return stopping_; })) {
-    for (Link* const link : links_) link->keep_alive();
+    const bool computing = computing_ && computing_();
+    for (Link* const link : links_) link->keep_alive(computing);
   }
 }
 

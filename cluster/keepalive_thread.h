@@ -4,6 +4,7 @@
 
 #include <condition_variable>
 #include <cstdint>
+#include <functional>
 #include <mutex>
 #include <thread>
 #include <vector>
@@ -14,7 +15,8 @@ class Link;
 
 class KeepaliveThread {
  public:
-  explicit KeepaliveThread(int64_t interval_ms);
+  // `computing` is called on the thread, once per interval. It may be empty.
+  KeepaliveThread(int64_t interval_ms, std::function<bool()> computing);
   ~KeepaliveThread();
 
   // The link must live until remove() has returned or this object is destroyed.
@@ -24,6 +26,7 @@ class KeepaliveThread {
  private:
   void run(int64_t interval_ms);
 
+  const std::function<bool()> computing_;
   std::mutex mutex_;
   std::condition_variable wake_;
   std::vector<Link*> links_;

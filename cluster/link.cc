@@ -20,6 +20,7 @@ constexpr char kArray = '*';
 // A transaction that a client may send has more words than a command; its bytes are limited.
 constexpr uint32_t kMaxWords = uint32_t{1} << 30;
 constexpr std::string_view kEncodedKeepalive = "*1\r\n$5\r\nalive\r\n";
+constexpr std::string_view kEncodedComputing = "*3\r\n$5\r\nalive\r\n$9\r\ncomputing\r\n$1\r\n0\r\n";
 constexpr int64_t kPingIntervalMs = 250;
 constexpr int64_t kHandshakeRoundTrips = 12;  // four with TLS, and retransmissions
 
@@ -144,11 +145,11 @@ void Link::look_for_life() {
   if (health_.peer_froze(std::exchange(silent_, true))) owner_.on_frozen(*this);
 }
 
-void Link::keep_alive() {
+void Link::keep_alive(bool computing) {
   const std::lock_guard lock(channel_mutex_);
-  if (dead() || !handshake_queued_ || std::exchange(sent_recently_, false)) return;
+  if (dead() || !handshake_queued_ || (std::exchange(sent_recently_, false) && !computing)) return;
   // The rest of a partly sent message serves as a keepalive too.
-  if (output_.empty() && channel_.unsent() == 0) output_.append(kEncodedKeepalive);
+  if (output_.empty() && channel_.unsent() == 0) output_.append(computing ? kEncodedComputing : kEncodedKeepalive);
   write_channel();  // after a failure, the owner's next read or write fails as well
 }
 
@@ -163,6 +164,7 @@ void Link::take_alive(const resp::Arguments& words) {
   const std::optional<int64_t> number = words.size() == 3 ? resp::parse_integer(words[2]) : std::nullopt;
   if (!number || *number < 0) return;
   if (words[1] == "within") return health_.expect_keepalives(std::max(*number, limits_.freeze_ms));
+  if (words[1] == "computing") return owner_.on_computing(*this);
   if (words[1] == "ping") return send_alive({"pong", words[2]});
   const int64_t elapsed_ns = monotonic_ns() - *number;
   if (words[1] == "pong" && elapsed_ns >= 0) health_.add_round_trip(elapsed_ns / 1000);

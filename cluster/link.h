@@ -12,7 +12,8 @@
 // read it as `alive`.
 //
 // `alive within <ms>` promises that the sender is never silent for that long while its process runs, because a
-// KeepaliveThread serves the link. Only a peer that has made this promise can be reported as frozen.
+// KeepaliveThread serves the link. Only a peer that has made this promise can be reported as frozen. That thread sends
+// `alive computing 0` while an event loop of the sender is in a long computation. Older nodes read it as `alive`.
 //
 // Thread: the owner's, which turns the event base and calls send() once per turn; that also sends what the handshake
 // says. A link that is broken stays dead and calls nobody any more; the owner frees it, but not in a call that it got
@@ -73,6 +74,8 @@ class Link {
     virtual void on_broken(Link& link, const Error& why) = 0;
     // The peer's keepalives have stopped. Called once per silence; the link stays open.
     virtual void on_frozen(Link&) {}
+    // The peer is in a long computation. Called for each of its keepalives.
+    virtual void on_computing(Link&) {}
 
     Congestion congestion;
   };
@@ -99,8 +102,9 @@ class Link {
   void append(std::span<const std::string> words);
   // Sends what the socket takes.
   void send();
-  // Sends something, unless send() has done so since the last call. The only method that another thread may call.
-  void keep_alive();
+  // Sends something, unless send() has done so since the last call and there is no computation to report. The only
+  // method that another thread may call.
+  void keep_alive(bool computing);
   // Breaks the link. The owner's on_broken() is called before this returns.
   void close(const Error& why);
 

@@ -52,7 +52,7 @@ Result<> Links::start(event_base* base) {
   }
   base_ = base;
   if (options_.link.freeze_ms > 0) {
-    keepalives_ = std::make_unique<KeepaliveThread>(options_.link.freeze_ms / kKeepalivesPerFreeze);
+    keepalives_ = std::make_unique<KeepaliveThread>(options_.link.freeze_ms / kKeepalivesPerFreeze, options_.computing);
   }
   for (Peer& peer : peers_) start_dialing(peer);
   return {};

@@ -41,6 +41,8 @@ struct LinksOptions {
   // Between attempts to connect; doubled from one to the next, with jitter, until a link has lived for the longer one.
   int64_t reconnect_min_ms = 20;
   int64_t reconnect_max_ms = 250;
+  // Whether peers should be told that this node is in a long computation. The keepalive thread calls it. May be empty.
+  std::function<bool()> computing;
 };
 
 // A caller that has proved the secret, but need not be a member (guest_call.h).
@@ -68,6 +70,8 @@ class Links : private Link::Owner {
     std::function<std::vector<std::string>(const Guest& guest, std::span<const std::string_view> request)> guest;
     // The node is still connected, but its keepalives have stopped (LinkLimits::freeze_ms). May be empty.
     std::function<void(const std::string& node)> frozen;
+    // The node reports a long computation (LinksOptions::computing). Repeated while that lasts. May be empty.
+    std::function<void(const std::string& node)> computing;
   };
 
   // The seed is for jitter alone. Precondition: nodes.me is in the list.
@@ -145,6 +149,7 @@ class Links : private Link::Owner {
   void on_message(Link& link, std::span<const std::string_view> words) override;
   void on_broken(Link& link, const Error& why) override;
   void on_frozen(Link& link) override { notify(callbacks_.frozen, link.peer()); }
+  void on_computing(Link& link) override { notify(callbacks_.computing, link.peer()); }
 
   static void on_retry(evutil_socket_t, short, void* peer);
   void create_peer(const Node& node);

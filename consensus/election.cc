@@ -192,7 +192,7 @@ bool Group::bound_by_promise(const Message& request) const {
   const bool beyond_lease = options_.lease == 0 || options_.stall_timeout > 0;
   // A leader that asks for votes does not lead any more, and says so before anybody notices.
   return beyond_lease && request.kind == MessageKind::kPreVote && request.from != leader_ && follows_connected() &&
-         heard_at_ >= since - options_.stall_timeout;
+         std::max(heard_at_, excused_at_) >= since - options_.stall_timeout;
 }
 
 // Thesis §3.6.1. The base counts where everything was cut.

@@ -385,6 +385,27 @@ BOOST_AUTO_TEST_CASE(one_that_was_cut_off_disturbs_nobody_when_it_comes_back) {
 
 // --- check-quorum, stalls
 
+BOOST_AUTO_TEST_CASE(excused_silence_ends_no_term_and_confirms_nothing) {
+  Options options;
+  options.stall_timeout = 1000 * kMillisecond;
+  TestGroups groups(3, options);
+  groups.elect(1);
+  const Term term = groups[1].term();
+  groups.isolate(1);
+  const Time isolated_at = groups.now;
+  for (int round = 0; round < 10; ++round) {
+    groups.run_for(options.stall_timeout / 2);
+    groups[1].excuse_silence(2, groups.now);
+    groups[2].excuse_silence(1, groups.now);
+  }
+  BOOST_TEST(groups[1].leads());
+  BOOST_TEST(groups[2].term() == term, "though node 3 has campaigned");
+  BOOST_TEST(!groups[1].current_since(isolated_at + options.stall_timeout));
+  groups.run_for(options.stall_timeout + 4 * options.election_timeout_max);
+  BOOST_TEST(!groups[1].leads());
+  BOOST_TEST((groups[2].leads() || groups[3].leads()));
+}
+
 BOOST_AUTO_TEST_CASE(a_leader_without_a_majority_steps_down) {
   TestGroups groups(3);
   groups.elect(1);

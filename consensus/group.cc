@@ -135,6 +135,18 @@ void Group::peer_connected(PeerId peer, Time now) {
   if (const auto found = peers_.find(peer); found != peers_.end()) found->second.restart();
 }
 
+void Group::excuse_silence(PeerId peer, Time now) {
+  take_time(now);
+  if (peer == options_.self) {
+    for (Written& written : written_) written.since = std::max(written.since, now_);
+  } else if (const auto found = peers_.find(peer); found != peers_.end()) {
+    found->second.excuse(now_);
+  } else if (peer == leader_ && follows_connected()) {
+    excused_at_ = now_;
+    draw_election_time();
+  }
+}
+
 void Group::gate_opened(Time now) {
   take_time(now);
   if (std::exchange(gated_, false)) acknowledgement_due_ = true;
@@ -221,7 +233,7 @@ Ready Group::take_ready(Time now) {
       first_new_ = 0;
     }
     ready.mark = ++last_mark_;
-    written_.push_back({ready.mark, log_.last(), now});
+    written_.push_back({ready.mark, log_.last(), now + time_to_write(ready.first_new, ready.last_new)});
   }
   ready.commit = commit_told_ = commit_;
   check_invariants();

@@ -77,7 +77,8 @@ struct Options {
   Time lease = 75 * kMillisecond;
   // By how much of it two nodes' monotonic clocks may run apart during a lease.
   double max_drift = 0.05;
-  // A leader whose disk has not made something durable for so long hands over to a follower that has all.
+  // A leader whose disk has not made something durable for so long hands over to a follower that has all. Large
+  // entries get more time.
   Time disk_stall = 1000 * kMillisecond;
   uint64_t max_message_bytes = 64 * 1024;  // of entries in one message; one larger entry fills one
   // While entries are on their way to a peer, further ones wait until these are answered, or until they fill a message,
@@ -137,6 +138,10 @@ class Group {
   void peer_lost(PeerId peer, Time now);
   // A connection was made: what was on its way before may be lost.
   void peer_connected(PeerId peer, Time now);
+  // A long computation explains why this connected peer is not heard, so its silence counts from now. For this
+  // replica's own id: the time so far does not count against its disk. It only delays elections; safety does not depend
+  // on it.
+  void excuse_silence(PeerId peer, Time now);
   // The longest round trip to a connected voter. It extends the election timeouts; safety does not depend on it.
   void set_round_trip(Time round_trip);
   // A context that Host::holds_context_of missed has come.
@@ -278,6 +283,8 @@ class Group {
   Round confirmed() const;
   std::optional<Time> sent_at(Round round) const;
   bool majority_heard_since(Time since) const;
+  bool majority_silent_since(Time since) const;
+  Time time_to_write(Index first, Index last) const;
   bool disk_stalled() const;
   // membership.cc
   void adopt_configuration();
@@ -321,6 +328,7 @@ class Group {
   // --- a follower's
   Time promise_until_;            // votes for nobody but by its leader's own wish before
   Time heard_at_;                 // a leader
+  Time excused_at_ = INT64_MIN;   // a leader's silence
   Time listened_at_ = INT64_MIN;  // it stood still until then
   Time current_at_ = INT64_MIN;   // when it last had all that its leader had committed
   Round question_ = 0;            // an answer of its own that the leader is to name; 0: none

@@ -251,6 +251,21 @@ bool Group::majority_heard_since(Time since) const {
   });
 }
 
+bool Group::majority_silent_since(Time since) const {
+  return !configuration().has_majority([&](PeerId peer) {
+    const auto found = peers_.find(peer);
+    return peer == options_.self || (found != peers_.end() && found->second.silent_since() >= since);
+  });
+}
+
+// What a slow but healthy disk needs for these entries. `first` is 0 if there are none.
+Time Group::time_to_write(Index first, Index last) const {
+  constexpr uint64_t kBytesPerMillisecond = 10'000;
+  uint64_t bytes = 0;
+  for (Index index = std::max(first, log_.first()); first != 0 && index <= last; ++index) bytes += log_.bytes_at(index);
+  return static_cast<Time>(bytes / kBytesPerMillisecond) * kMillisecond;
+}
+
 bool Group::disk_stalled() const { return !written_.empty() && now_ - written_.front().since > options_.disk_stall; }
 
 void Group::tick_leader() {
@@ -259,7 +274,7 @@ void Group::tick_leader() {
   begin_term();
   const Time since = now_ - longest_silence();
   // Thesis §6.2: a leader that nobody hears gives its clients an answer.
-  if (silent_since_ <= since && !majority_heard_since(since)) return become_follower(term(), kNoPeer);
+  if (silent_since_ <= since && majority_silent_since(since)) return become_follower(term(), kNoPeer);
   drive_transfer();
 }
 

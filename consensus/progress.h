@@ -34,7 +34,13 @@ class Progress {
   Time promised() const { return promised_; }  // with `answered`
   Time heard_at() const { return heard_at_; }
   // The peer's connection is gone: it counts as heard then, at the latest.
-  void lost(Time heard_at) { heard_at_ = std::min(heard_at_, heard_at); }
+  void lost(Time heard_at) {
+    heard_at_ = std::min(heard_at_, heard_at);
+    excused_at_ = std::min(excused_at_, heard_at);
+  }
+  // Its silence counts from then on. Unlike an answer, an excuse confirms nothing.
+  Time silent_since() const { return std::max(heard_at_, excused_at_); }
+  void excuse(Time now) { excused_at_ = now; }
   Time sent_at() const { return sent_at_; }  // when entries were, last
   bool in_flight() const { return !in_flight_.empty(); }
 
@@ -85,6 +91,7 @@ class Progress {
   Round answered_ = 0;
   Time promised_ = 0;
   Time heard_at_;
+  Time excused_at_ = INT64_MIN;
   Time sent_at_ = 0;
   Time checked_at_ = 0;
   Round probed_in_ = 0;  // the round of the probe that is not answered yet; 0: none

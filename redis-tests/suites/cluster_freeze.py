@@ -1,6 +1,7 @@
-"""A frozen leader is replaced long before stall-timeout, and a busy one only after it."""
+"""A frozen leader is replaced long before stall-timeout, a hung one only after it, and one that computes stays."""
 
 import re
+import time
 
 from cluster import CALM
 from harness import wait_for
@@ -33,6 +34,27 @@ def test_a_busy_leader_stays_and_a_frozen_one_is_replaced(context):
     leader.resume()
     assert cluster.insist(leader, "GET", "k").value == b"new"
     assert FROZEN % followers[1].name not in leader.log()
+
+
+def test_a_long_computation_causes_no_election(context):
+    """Followers wait up to 2 s for a silent leader. The transaction grows until it takes longer than that."""
+    cluster = context.cluster(directives={"election-timeout": "500", "stall-timeout": "1000", "io-threads": "2",
+                                          "shards": "2", "strong-timeout": "60000"})
+    cluster.settle()
+    cluster.wait_until_serves()
+    leader, term = cluster.leader_of("list"), newest_term(cluster)
+    with leader.connect(timeout=60) as client:
+        client.call("RPUSH", "list", *context.random.sample(range(10**6), 20_000))
+        sorts, elapsed_s = 10, 0.0
+        while elapsed_s < 2.6:
+            began = time.monotonic()
+            replies = client.pipeline([("MULTI",), *[("SORT", "list", "LIMIT", 0, 1)] * sorts, ("INCR", "{list}n"),
+                                       ("EXEC",)])
+            elapsed_s = time.monotonic() - began
+            assert not replies[-1].is_error, replies[-1]
+            sorts = int(sorts * min(3.2 / elapsed_s, 10)) + 1
+    cluster.wait_until_serves()
+    assert newest_term(cluster) == term
 
 
 def test_keepalives_do_not_protect_a_leader_beyond_stall_timeout(context):

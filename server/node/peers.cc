@@ -43,6 +43,36 @@ void replace_frozen_leader(Node& node, const std::string& name) {
   }
 }
 
+void excuse_silence(Worker& worker, absl::FunctionRef<bool(const std::string& node)> is_excused) {
+  for (const auto& shard : worker.executor().shards()) {
+    if (shard->member() == nullptr) continue;
+    consensus::Group& group = shard->member()->group();
+    for (const consensus::Member& member : group.configuration().members()) {
+      if (is_excused(member.node)) group.excuse_silence(member.id, boot_ns());
+    }
+  }
+}
+
+void wait_for_computing_peer(Node& node, const std::string& name) {
+  for (unsigned i = 0; i < node.workers(); ++i) {
+    node.worker(0).post(i, [name](Worker& worker) {
+      excuse_silence(worker, [&name](const std::string& member) { return member == name; });
+    });
+  }
+}
+
+// The limit ends the leadership of a worker that loops for ever.
+cluster::LoopMonitor make_loop_monitor(const Settings& settings) {
+  constexpr int64_t kStallTimeoutsPerComputation = 20;
+  return {settings.io_threads, std::max(settings.stall_timeout_ms / 4, 2 * Worker::kTickMs),
+          kStallTimeoutsPerComputation * settings.stall_timeout_ms};
+}
+
+cluster::LinksOptions reporting_computations(cluster::LinksOptions options, cluster::LoopMonitor& loops) {
+  options.computing = [&loops] { return loops.sample(monotonic_ms()); };
+  return options;
+}
+
 // Each worker hears of it before the link's next message, which worker 0 handles at once.
 void reset_tracking(Node& node, unsigned peer) {
   const auto reset = [peer](Worker& worker) { worker.host().tracking().relay().link_changed(peer); };
@@ -86,7 +116,8 @@ Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, st
       compatibility_(states_, states_.find(nodes_.me).value(), std::move(directory), version),
       version_known_(PeerStates::kCapacity),
       lives_(PeerStates::kCapacity, consensus::kNoPeer),
-      links_(nodes_, std::move(options),
+      loops_(make_loop_monitor(*node.settings())),
+      links_(nodes_, reporting_computations(std::move(options), loops_),
              gate_.wrap({.up = [this](const std::string& name) { on_up(states_.find(name).value()); },
                          .down = [this](const std::string& name) { on_down(states_.find(name).value()); },
                          .message =
@@ -95,7 +126,8 @@ Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, st
                              },
                          .report = [](const std::string& what) { log_info("cluster: " + what); },
                          .guest = std::bind_front(&Peers::answer_guest, this),
-                         .frozen = [this](const std::string& name) { replace_frozen_leader(node_, name); }}),
+                         .frozen = [this](const std::string& name) { replace_frozen_leader(node_, name); },
+                         .computing = [this](const std::string& name) { wait_for_computing_peer(node_, name); }}),
              random_word()),
       membership_(std::make_unique<Membership>(node, nodes_, links_, founding_.own())) {}
 
@@ -123,6 +155,16 @@ Result<> Peers::start() {
   if (Result<> started = links_.start(node_.worker(0).base()); !started) return started;
   advance_founding();
   return {};
+}
+
+// During a long computation, messages from other nodes may be waiting unread, also those for other workers.
+void Peers::note_iteration(Worker& worker) {
+  loops_.iterate(worker.index());
+  if (!loops_.computing()) return;
+  excuse_silence(worker, [&](const std::string& name) {
+    const std::optional<unsigned> node = states_.find(name);
+    return name == worker.settings().cluster->me || (node && states_.connected(*node));
+  });
 }
 
 void Peers::follow_map(Worker& worker) {

@@ -18,6 +18,7 @@
 #include "base/result.h"
 #include "cluster/founding.h"
 #include "cluster/links.h"
+#include "cluster/loop_monitor.h"
 #include "cluster/nodes.h"
 #include "server/node/gossip_service.h"
 #include "server/node/peer_compatibility.h"
@@ -44,6 +45,8 @@ class Peers {
   // --- any thread
   // Once per turn of each worker, after its journal was written.
   void follow_map(Worker& worker);
+  // Once per turn of each worker, before its Raft groups are ticked.
+  void note_iteration(Worker& worker);
   const PeerCompatibility& compatibility() const { return compatibility_; }
 
   // --- worker 0
@@ -122,6 +125,7 @@ class Peers {
   std::vector<bool> version_known_;       // by node, since its link came up
   std::vector<consensus::PeerId> lives_;  // as the workers were told
   unsigned admitted_workers_ = 0;
+  cluster::LoopMonitor loops_;  // sampled by the keepalive thread of links_
   cluster::Links links_;
   GossipService gossip_{node_, links_, links_.own_process()};
   const std::unique_ptr<Membership> membership_;

@@ -262,6 +262,7 @@ Result<> Worker::transfer(ShardId shard, std::string_view to) {
 // Entries leave for the followers before this node's own disk has them; both then work at the same time.
 void Worker::end_group_turns() {
   if (node_.peers() == nullptr) return;
+  node_.peers()->note_iteration(*this);
   executor().shards().end_group_turns(boot_ns());
   flush_to_peers();
 }
