@@ -104,7 +104,8 @@ capstan_batch(capstan-server-admin client_admin commands/admin/client.cc command
 capstan_batch(capstan-server-admin client_admin commands/admin/tracking.cc)
 capstan_batch(capstan-server-admin sentinel admin/sentinel_view.cc commands/admin/sentinel.cc
     config/sentinel_options.cc client/redirector.cc node/client_address.cc node/leader_watch.cc
-    node/subscriber_counts.cc)
+    node/subscriber_counts.cc node/node_id.cc node/role_arbiter.cc node/sentinel_events.cc
+    commands/admin/presentation.cc)
 capstan_batch(capstan-server-admin cluster_admin commands/admin/cluster.cc commands/admin/latency.cc
     commands/admin/saving.cc commands/admin/server.cc commands/admin/topology_reply.cc config/directives.cc
     admin/topology.cc)

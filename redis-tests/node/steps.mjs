@@ -3,6 +3,8 @@ import readline from 'node:readline';
 
 const lines = readline.createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 
+export const addressOf = (place) => ({ host: place.split(':')[0], port: Number(place.split(':')[1]) });
+
 export async function step(name, body) {
   await body();
   console.log(`ok ${name}`);

@@ -193,10 +193,11 @@ def test_redis_py_on_a_follower(context):
 # -- Node ------------------------------------------------------------------------------------------------------------
 
 
-def run_node(cluster, script, fault=None):
+def run_node(cluster, script, fault=None, first_arguments=()):
     """Runs a program that says "restart" where it wants the fault."""
     install_node_packages()
-    command = ["node", os.path.join(NODE, script), *["%s:%d" % (node.host, node.port) for node in cluster.nodes]]
+    places = ["%s:%d" % (node.host, node.port) for node in cluster.nodes]
+    command = ["node", os.path.join(NODE, script), *first_arguments, *places]
     process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     output = []
     try:

@@ -43,8 +43,8 @@ std::string_view raft_role(const Topology& topology, const ShardStatus& shard) {
 
 }  // namespace
 
-void write_replication(InfoText& text, const Topology& topology, std::string_view run_id) {
-  const Replication replication = replication_of(topology);
+void write_replication(InfoText& text, const Topology& topology, std::string_view run_id, ReportedRole role) {
+  const Replication replication = replication_of(topology, role);
   text.field("role", replication.leads ? "master" : "slave");
   if (!replication.leads) write_master(text, replication);
   write_followers(text, replication);
@@ -60,7 +60,7 @@ void write_replication(InfoText& text, const Topology& topology, std::string_vie
 }
 
 void write_replication(InfoText& text, const InfoContext& context) {
-  write_replication(text, context.topology, context.node.run_id());
+  write_replication(text, context.topology, context.node.run_id(), context.role);
   if (!context.topology.clustered()) return;
   for (const auto& [name, counter] : kRepairInfoFields) {
     uint64_t sum = 0;
@@ -70,7 +70,7 @@ void write_replication(InfoText& text, const InfoContext& context) {
 }
 
 void write_cluster(InfoText& text, const InfoContext& context) {
-  text.field("cluster_enabled", context.topology.clustered() ? 1 : 0);
+  text.field("cluster_enabled", context.reports_cluster() ? 1 : 0);
   const Peers* const peers = context.node.peers();
   if (peers == nullptr) return;
   text.field("cluster_protocol_version", peers->compatibility().version());

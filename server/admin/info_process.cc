@@ -53,7 +53,7 @@ void write_server(InfoText& text, const InfoContext& context) {
   text.field("redis_git_dirty", 0);
   text.field("redis_build_id", "0");
   const bool sentinel = context.client.listener == ListenerKind::kSentinel;
-  text.field("redis_mode", sentinel ? "sentinel" : context.settings.cluster ? "cluster" : "standalone");
+  text.field("redis_mode", sentinel ? "sentinel" : context.reports_cluster() ? "cluster" : "standalone");
   text.field("os", operating_system());
   text.field("arch_bits", 64);
   text.field("monotonic_clock", "POSIX clock_gettime");

@@ -55,6 +55,10 @@ struct InfoContext {
   MemoryUse memory;
   int64_t now_ms = 0;
   SentinelView::Client client = {};
+  ReportedRole role = ReportedRole::kOwn;
+  bool appears_standalone = false;
+
+  bool reports_cluster() const { return topology.clustered() && !appears_standalone; }
 };
 
 struct InfoSection {
@@ -73,7 +77,8 @@ void write_memory(InfoText& text, const InfoContext& context);
 void write_cpu(InfoText& text, const InfoContext& context);
 // info_cluster.cc: the shards' groups, and what of them Redis has words for.
 void write_replication(InfoText& text, const InfoContext& context);
-void write_replication(InfoText& text, const Topology& topology, std::string_view run_id);
+void write_replication(InfoText& text, const Topology& topology, std::string_view run_id,
+                       ReportedRole role = ReportedRole::kOwn);
 void write_sentinel(InfoText& text, const InfoContext& context);
 void write_quorum(InfoText& text, const InfoContext& context);
 void write_cluster(InfoText& text, const InfoContext& context);

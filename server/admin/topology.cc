@@ -7,15 +7,10 @@
 #include <charconv>
 
 #include "base/check.h"
-#include "base/hash.h"
 #include "cluster/address.h"
 
 namespace capstan {
 namespace {
-
-void append_hex(std::string& text, uint64_t value, size_t digits) {
-  for (size_t i = digits; i-- > 0;) text.push_back("0123456789abcdef"[value >> (4 * i) & 15]);
-}
 
 bool is_address(const std::string& host) {
   std::array<unsigned char, sizeof(in6_addr)> ignored;
@@ -55,18 +50,6 @@ void write_name_or_null(resp::Writer& writer, std::string_view name, std::string
 }
 
 }  // namespace
-
-// 160 bits of XXH3. No part of the configuration has a NUL byte, so that no two pairs of names make the same text.
-std::string node_id(std::string_view cluster_name, std::string_view node_name) {
-  std::string text(cluster_name);
-  text.append(1, '\0').append(node_name);
-  const Hash128 hash = hash128(text);
-  std::string id;
-  append_hex(id, hash.high, 16);
-  append_hex(id, hash.low, 16);
-  append_hex(id, hash64(text, hash.low), 8);
-  return id;
-}
 
 Topology::Topology(const cluster::Nodes* nodes, const ShardMap& map, std::vector<ShardStatus> shards,
                    const std::vector<bool>& connected)
@@ -200,6 +183,19 @@ void add_followers(const Topology& topology, const ShardStatus& shard, std::vect
   }
 }
 
+const Topology::Member* first_leader(const Topology& topology) {
+  const ShardStatus* const shard = topology.shard(0);
+  return shard == nullptr ? nullptr : topology.leader(*shard);
+}
+
+bool reports_primary(const Topology& topology, ReportedRole role) {
+  if (role == ReportedRole::kSolePrimary) return first_leader(topology) == &topology.self();
+  if (role == ReportedRole::kPrimary || !topology.self().replicates()) return true;
+  const auto failing = std::ranges::count_if(topology.members(), &Topology::Member::failing);
+  return role == ReportedRole::kPrimaryInMajority &&
+         (topology.self().master != nullptr || 2 * static_cast<size_t>(failing) < topology.members().size());
+}
+
 void follow(const Topology& topology, const ShardStatus& shard, Replication& replication) {
   if (topology.leader(shard) != replication.master) return;
   for (const Topology::Holder& holder : topology.holders(shard)) {
@@ -211,11 +207,11 @@ void follow(const Topology& topology, const ShardStatus& shard, Replication& rep
 
 }  // namespace
 
-Replication replication_of(const Topology& topology) {
+Replication replication_of(const Topology& topology, ReportedRole role) {
   Replication replication;
   if (!topology.clustered()) return replication;
-  replication.leads = !topology.self().replicates();
-  replication.master = topology.self().master;
+  replication.leads = reports_primary(topology, role);
+  replication.master = role == ReportedRole::kSolePrimary ? first_leader(topology) : topology.self().master;
   for (const ShardStatus& shard : topology.shards()) {
     if (!replication.leads) {
       follow(topology, shard, replication);
@@ -230,7 +226,11 @@ Replication replication_of(const Topology& topology) {
 }
 
 void write_role(const Topology& topology, resp::Writer& writer) {
-  const Replication replication = replication_of(topology);
+  write_reported_role(topology, ReportedRole::kOwn, writer);
+}
+
+void write_reported_role(const Topology& topology, ReportedRole role, resp::Writer& writer) {
+  const Replication replication = replication_of(topology, role);
   if (replication.leads) {
     writer.array(3);
     writer.bulk("master");

@@ -24,13 +24,12 @@
 #include "cluster/nodes.h"
 #include "resp/writer.h"
 #include "server/node/client_address.h"
+#include "server/node/node_id.h"
+#include "server/node/reported_role.h"
 #include "server/replication/shard_status.h"
 #include "server/table/gather.h"
 
 namespace capstan {
-
-// 40 hex digits, as Redis' node ids; the same on every node of the cluster, and in every start.
-std::string node_id(std::string_view cluster_name, std::string_view node_name);
 
 class Topology {
  public:
@@ -121,10 +120,11 @@ struct Replication {
   const Topology::Member* master = nullptr;  // if it follows; nullptr: no leader is known
   bool rebuilding = false;                   // this node, a shard that it follows in
 };
-Replication replication_of(const Topology& topology);
+Replication replication_of(const Topology& topology, ReportedRole role = ReportedRole::kOwn);
 
 // ROLE.
 void write_role(const Topology& topology, resp::Writer& writer);
+void write_reported_role(const Topology& topology, ReportedRole role, resp::Writer& writer);
 
 // CLUSTER INFO, NODES, SLOTS, SHARDS. Precondition: clustered().
 std::string cluster_info_text(const Topology& topology);

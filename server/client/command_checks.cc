@@ -129,6 +129,8 @@ CommandChecks::Next CommandChecks::check(Connection& connection, Request& reques
     error = "NOAUTH Authentication required.";
   } else if (!AccessControl::allows(session, spec, request.words)) {
     error = host_.access().refusal(connection.session, spec, request.words);
+    // Libraries ignore this refusal, and still need their own replies.
+    if (spec.name == "setinfo") connection.session.library.note_info(request.words[2], request.words[3]);
   } else if (lost_among_messages(session, spec)) {
     error = "ERR Can't execute '" + command_full_name(spec) +
             "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";

@@ -31,6 +31,7 @@ Connection::Connection(ClientHost& host, int descriptor, uint64_t id, ClientPort
 Connection::~Connection() {
   event_free(read_event_);
   if (write_event_ != nullptr) event_free(write_event_);
+  if (pipeline_timer_ != nullptr) event_free(pipeline_timer_);
   channel_.notify_close();
 }
 
@@ -81,6 +82,7 @@ bool Connection::received(ssize_t result) {
   if (session.tls && (channel_.unsent() > 0 || !output_.empty())) host_.clients().list_output(*this);
   if (result > 0) [[likely]] {
     host_.stats().counters().net_input_bytes.add(static_cast<uint64_t>(result));
+    request_bytes_ += static_cast<size_t>(result);
     session.last_interaction_ms = host_.turn().monotonic_now_ms();
     return true;
   }
@@ -139,7 +141,7 @@ void Connection::process(std::string_view bytes) {
 }
 
 void Connection::resume() {
-  if (retryable_.any_held() && !dead_) release_retryable_errors();
+  if (retryable_.any_held() && !dead_ && !waits_for_rest_of_pipeline()) release_retryable_errors();
   if (dead_ || !takes_commands()) return;
   want_reads(!ended_);
   if (!input_.empty()) {
@@ -167,17 +169,29 @@ resp::OutputBuffer& Connection::begin_reply_slowly() { return host_.clients().re
 
 void Connection::end_reply_slowly() {
   resp::OutputBuffer& reply = host_.clients().reply_scratch();
-  if (!reply.empty()) retryable_.answer_at_once(next_place());
-  if ((session.flags & (kReplyOff | kReplySkip)) == 0 && !reply.empty()) {
-    if (places_.empty()) {
-      output_.append(reply.view());
-    } else {
-      places_.emplace_back();
-      places_.back().ready = true;
-      keep(places_.back(), reply.view());
-    }
+  if (reply.empty()) return;
+  const bool wanted = (session.flags & (kReplyOff | kReplySkip)) == 0;
+  RetryableErrors::Command retry = retryable_.begin_command();
+  retryable_.answer(retry, next_place(), reply.view(), retry_guard(), wanted && holds_immediate_errors());
+  if (retry.held) host_.clients().resume_later(*this);
+  if (wanted && places_.empty() && !retry.held) {
+    output_.append(reply.view());
+  } else if (wanted) {
+    places_.emplace_back();
+    places_.back().ready = !retry.held;
+    places_.back().retry = retry;
+    keep(places_.back(), reply.view());
   }
   reply.clear();
+}
+
+// Takes a retryable error back out of the output, so that it can be held.
+void Connection::end_error() {
+  const std::string_view error = output_.view().substr(reply_begin_);
+  if (!holds_immediate_errors() || !RetryableErrors::is_retryable(error, retry_guard())) return;
+  host_.clients().reply_scratch().append(error);
+  output_.truncate(reply_begin_);
+  end_reply_slowly();
 }
 
 void Connection::keep(Place& place, std::string_view reply) {
@@ -195,6 +209,8 @@ uint64_t Connection::open_place() {
 
 void Connection::gather_at(uint64_t number, std::unique_ptr<Gather> gather) {
   place(number).gather = std::move(gather);
+  // next_command_writes() is not called for the first outstanding command.
+  if ((session.last_command->flags & kWrite) != 0) place(number).retry.pending_write = true;
 }
 
 void Connection::account_at(uint64_t number, Unaccounted command) {
@@ -212,7 +228,7 @@ void Connection::deliver(uint64_t number, uint32_t part, std::string_view reply,
   Place& target = place(number);
   if (target.finishing) return continue_transaction(*this, number, reply);
   if (target.gather) {
-    retryable_.answer_part(target.retry, number, reply);
+    retryable_.answer_part(target.retry, number, reply, retry_guard());
     if (!target.gather->add(part, reply, weight)) {
       target.gathered_bytes += reply.size();
       place_bytes_ += reply.size();
@@ -237,8 +253,8 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   host_.stats().operations().finish(target.operation, reply);
   if (reply == kReplyOverLimit && !target.discard) return close_for_output_limit();
   // The rest of a departed client's pipeline must not run when the shard is back.
-  if (ended_ && RetryableErrors::is_retryable(reply)) session.set(kClosing);
-  retryable_.answer(target.retry, number, reply, !target.discard && gateway_ == nullptr);
+  if (ended_ && RetryableErrors::is_retryable(reply, RetryGuard::kUnavailable)) session.set(kClosing);
+  retryable_.answer(target.retry, number, reply, retry_guard(), !target.discard);
   target.ready = !target.retry.held;
   if (retryable_.any_held()) host_.clients().resume_later(*this);
   if (number != first_place_ || !target.ready) {
@@ -251,17 +267,45 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   if (output_bytes() > host_.hard_output_bytes(session.has(kSubscribed))) check_output_limit();
 }
 
+RetryGuard Connection::retry_guard() const {
+  if (gateway_ != nullptr) return RetryGuard::kNone;
+  if (session.library.retries_noreplicas() || host_.settings().retry_safe_errors) return RetryGuard::kAll;
+  return session.library.kind() == ClientLibrary::Kind::kGoRedis ? RetryGuard::kRefusals : RetryGuard::kUnavailable;
+}
+
+// An error inside MULTI aborts the transaction, which may then be repeated.
+bool Connection::holds_immediate_errors() const {
+  return retry_guard() >= RetryGuard::kRefusals && !session.has(kInMulti);
+}
+
+// A pipeline that is longer than a packet arrives in pieces, and its writes may be in a later one.
+bool Connection::waits_for_rest_of_pipeline() {
+  constexpr size_t kPacketBytes = 1024;
+  constexpr timeval kWait{0, 100'000};
+  if (pipeline_timer_ != nullptr && evtimer_pending(pipeline_timer_, nullptr) != 0) return true;
+  if (request_bytes_ < kPacketBytes || retry_guard() < RetryGuard::kRefusals) return false;
+  if (pipeline_timer_ == nullptr) pipeline_timer_ = evtimer_new(host_.base(), &Connection::on_pipeline_waited, this);
+  CHECK(pipeline_timer_ != nullptr && evtimer_add(pipeline_timer_, &kWait) == 0);
+  return true;
+}
+
+void Connection::on_pipeline_waited(evutil_socket_t, short, void* self) {
+  auto* const connection = static_cast<Connection*>(self);
+  connection->request_bytes_ = 0;
+  connection->host_.clients().resume_later(*connection);
+}
+
 void Connection::release_retryable_errors() {
   using Verdict = RetryableErrors::Verdict;
   RetryableErrors::Pass pass{next_place(), session.blocked || (!input_.empty() && !session.has(kClosing))};
   for (uint64_t number = next_place(); number-- > first_place_;) {
     Place& error = place(number);
-    const Verdict verdict = retryable_.examine(error.retry, number, pass);
+    const Verdict verdict = retryable_.examine(error.retry, number, error.bytes.view(), pass);
     error.ready |= verdict != Verdict::kUnchanged;
     if (verdict != Verdict::kReleaseAsUncertain) continue;
     const resp::OutputBuffer original = std::exchange(error.bytes, {});
     place_bytes_ -= original.size();
-    keep(error, RetryableErrors::as_uncertain(original.view()));
+    keep(error, RetryableErrors::as_uncertain(error.retry, original.view()));
   }
   if (!places_[head_].ready) return;
   move_ready_places();
@@ -336,6 +380,7 @@ void Connection::send() {
     if (bytes < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) return close_now();
     if (bytes > 0) {
       output_.consume(static_cast<size_t>(bytes));
+      request_bytes_ = 0;
       sent_ += static_cast<uint64_t>(bytes);
       left -= static_cast<size_t>(bytes);
       host_.stats().counters().net_output_bytes.add(static_cast<uint64_t>(bytes));

@@ -54,13 +54,17 @@ class Connection {
   // --- replies
   // Where a reply goes that is written now: the output, or a new place at the end. end_reply() when it is written.
   resp::OutputBuffer& begin_reply() {
-    if (places_.empty() && (session.flags & (kReplyOff | kReplySkip)) == 0) [[likely]]
+    if (places_.empty() && (session.flags & (kReplyOff | kReplySkip)) == 0) [[likely]] {
+      reply_begin_ = output_.size();
       return output_;
+    }
     return begin_reply_slowly();
   }
   void end_reply(const resp::OutputBuffer& reply) {
     if (&reply != &output_) [[unlikely]]
-      end_reply_slowly();
+      return end_reply_slowly();
+    if (output_.size() > reply_begin_ && output_.view()[reply_begin_] == '-') [[unlikely]]
+      end_error();
   }
   resp::OutputBuffer& output() { return output_; }
 
@@ -178,9 +182,14 @@ class Connection {
   }
   resp::OutputBuffer& begin_reply_slowly();
   void end_reply_slowly();
+  void end_error();
   Place& place(uint64_t number) { return places_[head_ + (number - first_place_)]; }
   void fill(uint64_t number, std::string_view reply);
   void move_ready_places();
+  RetryGuard retry_guard() const;
+  bool holds_immediate_errors() const;
+  bool waits_for_rest_of_pipeline();
+  static void on_pipeline_waited(evutil_socket_t, short, void* self);
   void release_retryable_errors();
   void keep(Place& place, std::string_view reply);
 
@@ -190,11 +199,13 @@ class Connection {
   Gateway* gateway_ = nullptr;
   event* read_event_;
   event* write_event_ = nullptr;
+  event* pipeline_timer_ = nullptr;
   bool reading_ = false;
   bool ended_ = false;  // the client sends no more
   bool writing_ = false;
   bool dead_ = false;
   resp::OutputBuffer output_;
+  size_t reply_begin_ = 0;    // in output_, of the reply that is being written
   resp::OutputBuffer input_;  // an incomplete command, or what came while none was taken
 
   std::vector<Place> places_;  // from head_ on
@@ -203,6 +214,7 @@ class Connection {
   size_t outstanding_bytes_ = 0;
   size_t place_bytes_ = 0;  // of what places_ hold
   RetryableErrors retryable_;
+  size_t request_bytes_ = 0;  // received since replies were last sent
 
   uint64_t sent_ = 0;  // bytes ever sent
   std::vector<Held> held_;

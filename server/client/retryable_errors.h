@@ -1,5 +1,6 @@
-// Some clients repeat a whole pipeline after CLUSTERDOWN or TRYAGAIN. So a connection holds such an error until the
-// writes that had arrived behind it are answered, and turns it into UNCERTAIN unless they were all refused too.
+// Some clients repeat a command, or its whole pipeline, after an error that means "refused" in Redis. So a connection
+// holds such an error until the writes that had arrived behind it are answered, and turns it into UNCERTAIN unless they
+// were all refused too. For the clients that retry most, it does the same if the command itself took effect.
 //
 // Commands are identified by their place, the position of their reply in the connection's order.
 #pragma once
@@ -12,11 +13,20 @@
 
 namespace capstan {
 
+// The errors that must not reach a client if a retry could repeat a write. Each value includes the previous one.
+enum class RetryGuard : uint8_t {
+  kNone,
+  kUnavailable,  // CLUSTERDOWN and TRYAGAIN, when a shard answers them later
+  kRefusals,     // also LOADING and READONLY, errors that are answered at once, and partly applied commands
+  kAll,          // also NOREPLICAS
+};
+
 class RetryableErrors {
  public:
   // The connection keeps one per outstanding command.
   struct Command {
     bool pending_write = false;
+    bool part_applied = false;  // it spans shards, and may have changed one of them
     bool held = false;          // its reply is a retryable error that has not been released
     uint64_t pipeline_end = 0;  // the next place when the held error was first examined
   };
@@ -28,39 +38,44 @@ class RetryableErrors {
   };
   enum class Verdict : uint8_t { kUnchanged, kRelease, kReleaseAsUncertain };
 
-  static bool is_retryable(std::string_view reply) {
-    return reply.starts_with('-') && (reply.starts_with("-CLUSTERDOWN ") || reply.starts_with("-TRYAGAIN "));
+  static bool is_retryable(std::string_view reply, RetryGuard guard) {
+    if (!reply.starts_with('-') || guard == RetryGuard::kNone) return false;
+    const std::string_view code = reply.substr(1, reply.find(' ') - 1);
+    if (code == "CLUSTERDOWN" || code == "TRYAGAIN") return true;
+    if (code == "LOADING" || code == "READONLY") return guard >= RetryGuard::kRefusals;
+    return code == "NOREPLICAS" && guard == RetryGuard::kAll;
   }
-  static std::string as_uncertain(std::string_view error) {
-    return "-UNCERTAIN a later write of this pipeline may take effect, although this command failed:" +
-           std::string(error.substr(error.find(' ')));
+  static std::string as_uncertain(const Command& command, std::string_view error) {
+    const std::string cause(error.substr(error.find(' ')));
+    if (is_kept_write(error)) return "-UNCERTAIN" + cause;
+    if (command.part_applied) return "-UNCERTAIN this command may have taken effect in some of its shards:" + cause;
+    return "-UNCERTAIN a later write of this pipeline may take effect, although this command failed:" + cause;
   }
 
   void next_command_writes(bool writes) { next_command_writes_ = writes; }
-  // The next command is either answered at once or becomes outstanding.
-  void answer_at_once(uint64_t place) {
-    if (std::exchange(next_command_writes_, false)) last_write_place_ = place;
-  }
   Command begin_command() { return {.pending_write = std::exchange(next_command_writes_, false)}; }
 
   // One shard's reply to a command that spans several.
-  void answer_part(const Command& command, uint64_t place, std::string_view reply) {
-    if (command.pending_write && !is_retryable(reply)) last_write_place_ = std::max(last_write_place_, place);
+  void answer_part(Command& command, uint64_t place, std::string_view reply, RetryGuard guard) {
+    if (!command.pending_write || is_refusal(reply, guard)) return;
+    last_write_place_ = std::max(last_write_place_, place);
+    command.part_applied = guard >= RetryGuard::kRefusals;
   }
   // Sets command.held if the reply has to wait.
-  void answer(Command& command, uint64_t place, std::string_view reply, bool client_may_retry) {
-    answer_part(command, place, reply);
+  void answer(Command& command, uint64_t place, std::string_view reply, RetryGuard guard, bool may_hold) {
+    if (command.pending_write && !is_refusal(reply, guard)) last_write_place_ = std::max(last_write_place_, place);
     command.pending_write = false;
-    command.held = client_may_retry && is_retryable(reply);
+    command.held = may_hold && is_retryable(reply, guard);
     if (command.held) ++held_;
   }
 
   bool any_held() const { return held_ > 0; }
-  Verdict examine(Command& command, uint64_t place, Pass& pass) {
+  Verdict examine(Command& command, uint64_t place, std::string_view reply, Pass& pass) {
     if (command.pending_write) pass.first_pending_write = place;
     if (!command.held) return Verdict::kUnchanged;
     if (command.pipeline_end == 0) command.pipeline_end = pass.next_place;
-    const bool uncertain = pass.more_to_come || last_write_place_ > place;
+    const bool uncertain =
+        pass.more_to_come || last_write_place_ > place || command.part_applied || is_kept_write(reply);
     if (!uncertain && pass.first_pending_write < command.pipeline_end) return Verdict::kUnchanged;
     command.held = false;
     --held_;
@@ -68,6 +83,14 @@ class RetryableErrors {
   }
 
  private:
+  // The write ran, and then missed its quorum.
+  static bool is_kept_write(std::string_view error) {
+    return error.starts_with("-NOREPLICAS ") && error.find(" replicas acknowledged") != std::string_view::npos;
+  }
+  static bool is_refusal(std::string_view reply, RetryGuard guard) {
+    return is_retryable(reply, guard) && !is_kept_write(reply);
+  }
+
   bool next_command_writes_ = false;
   uint64_t last_write_place_ = 0;  // of the latest write that may have taken effect
   size_t held_ = 0;

@@ -13,6 +13,7 @@
 
 #include "base/ids.h"
 #include "resp/writer.h"
+#include "server/client/client_library.h"
 #include "server/client/subscriptions.h"
 #include "server/config/listener.h"
 #include "server/execution/task.h"
@@ -92,6 +93,8 @@ class Session {
   std::string name;
   std::string library_name;
   std::string library_version;
+  ClientLibrary library;
+  bool asked_for_role = false;  // with INFO REPLICATION
   bool no_evict = false;
 
   // "127.0.0.1:40384", "[::1]:40384", "/path:0".

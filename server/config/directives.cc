@@ -249,6 +249,11 @@ Result<std::string> parse_log_level(Words words, const std::string& old) {
   return parse_value(choice("loglevel", "", "debug verbose notice warning"), words, old, false);
 }
 
+ReportedPrimary primary_of(std::string_view value) {
+  if (value == "auto") return ReportedPrimary::kAuto;
+  return value == "self" ? ReportedPrimary::kSelf : ReportedPrimary::kLeader;
+}
+
 LogLevel log_level_of(std::string_view value) {
   if (value == "debug") return LogLevel::kDebug;
   if (value == "verbose") return LogLevel::kVerbose;
@@ -370,8 +375,10 @@ constexpr Directive kDirectives[] = {
     with(integer("read-threads", "2", 1, 64, [](S& s, V v) { s.read_threads = number_of<unsigned>(v); }), kFixed),
     with(integer("redirect-port", "0", 0, 65535, [](S& s, V v) { s.redirect_port = number_of<uint16_t>(v); }), kFixed),
     with(own("rename-command", "", parse_renaming, store_renamings), kFixed | kHidden | kRepeated),
+    choice("reported-primary", "auto", "auto self leader", [](S& s, V v) { s.reported_primary = primary_of(v); }),
     with(text("requirepass", "", [](S& s, V v) { s.require_pass = v; }), kSecret),
     with(own("resolve", "", parse_resolutions, store_resolutions), kListed | kRepeated | kByPattern),
+    yes_no("retry-safe-errors", "no", [](S& s, V v) { s.retry_safe_errors = v == "yes"; }),
     memory("script-memory-limit", "536870912", 4 << 20, 1 << 30,
            [](S& s, V v) { s.script_memory_limit = number_of<uint64_t>(v); }),
     integer("script-time-limit", "5000", 100, kMaxInt,

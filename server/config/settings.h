@@ -30,6 +30,9 @@ enum class Fsync : uint8_t { kAlways, kEverySecond, kNo };
 // Who may use a command that does harm in wrong hands; kLocal: clients of this machine.
 enum class Access : uint8_t { kNo, kYes, kLocal };
 
+// Which nodes tell valkey-glide and StackExchange.Redis that they are the primary.
+enum class ReportedPrimary : uint8_t { kAuto, kSelf, kLeader };
+
 // client-output-buffer-limit of one class of clients; 0: no limit.
 struct OutputLimit {
   uint64_t hard_bytes = 0;
@@ -122,6 +125,8 @@ struct Settings {
   uint64_t proto_max_bulk_bytes = 64ull << 20;
   uint64_t proto_inline_max_bytes = 64 << 10;
   uint64_t query_buffer_limit = 1ull << 30;
+  ReportedPrimary reported_primary = ReportedPrimary::kAuto;
+  bool retry_safe_errors = false;  // every client is assumed to retry as go-redis does
   OutputLimit output_limit_normal;
   OutputLimit output_limit_pubsub = {32 << 20, 8 << 20, 60};
   int64_t script_time_limit_ms = 5000;

@@ -14,4 +14,11 @@ std::optional<ClientAddress> client_address(Worker& worker, std::string_view nod
       announced.ports[tls ? "tls-redirect" : "redirect"], announced.ports[tls ? "tls-sentinel" : "sentinel"], tls};
 }
 
+bool is_reachable(Worker& worker, std::string_view node) {
+  if (node == worker.settings().cluster->me) return true;
+  const std::optional<unsigned> number = worker.node().peer_states().find(node);
+  return number && worker.node().peer_states().connected(*number) &&
+         worker.node().members().find(node).health != cluster::Health::kDead;
+}
+
 }  // namespace capstan

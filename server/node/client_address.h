@@ -1,4 +1,4 @@
-// Where clients reach a node of the cluster.
+// Where clients reach a node of the cluster, and whether they are told that it is up.
 #pragma once
 
 #include <cstdint>
@@ -23,5 +23,8 @@ struct ClientAddress {
 // Returns nullopt if the cluster has no such node. Precondition: the worker's node is part of a cluster.
 // Until a node has announced a TLS port, TLS clients get the port of its `cluster node` line.
 std::optional<ClientAddress> client_address(Worker& worker, std::string_view node, bool tls);
+
+// True for this node, and for a connected one that gossip has not declared dead. Same precondition.
+bool is_reachable(Worker& worker, std::string_view node);
 
 }  // namespace capstan

@@ -1,11 +1,42 @@
 #include "server/node/leader_watch.h"
 
-#include <utility>
-
 #include "server/node/node.h"
+#include "server/node/node_id.h"
 #include "server/replication/words.h"
 
 namespace capstan {
+namespace {
+
+constexpr int64_t kSentinelEventsIntervalMs = 250;  // a change of the leader is published at once
+
+SentinelEvents::View view_for_sentinel_events(Worker& worker, bool tls) {
+  const Settings& settings = worker.settings();
+  const ShardSet& shards = worker.executor().shards();
+  const ShardStatus status = shards.status(shards[kSentinelShard]);
+  SentinelEvents::View view{.master_name = settings.master_name(),
+                            .members = {},
+                            .leader = std::string(shards.current_leader(kSentinelShard)),
+                            .term = status.term,
+                            .quorum = settings.sentinel.quorum,
+                            .patience_ms = settings.election_timeout_ms};
+  for (const cluster::Node& node : settings.cluster->all) {
+    const std::optional<ClientAddress> address = client_address(worker, node.name, tls);
+    if (node.removed || !address) continue;
+    view.members[node.name] = {.id = node_id(settings.cluster->cluster_name, node.name),
+                               .address = *address,
+                               .self = node.name == settings.cluster->me,
+                               .reachable = is_reachable(worker, node.name)};
+  }
+  for (const ReplicaStatus& replica : status.replicas) {
+    const auto member = view.members.find(replica.node);
+    if (member == view.members.end()) continue;
+    member->second.replica = true;
+    member->second.voter |= replica.voter;
+  }
+  return view;
+}
+
+}  // namespace
 
 LeaderWatch::LeaderWatch(Worker& worker) : worker_(worker), routes_(worker.settings().shards) {
   worker.host().redirector().set_addresses([&worker](std::string_view node, bool tls) {
@@ -25,25 +56,22 @@ void LeaderWatch::poll() {
     for (unsigned i = 0; i < worker_.node().workers(); ++i) {
       worker_.post(i, [id, route = routes_[id]](Worker& each) { each.host().redirector().set_route(id, route); });
     }
-    if (id != kSentinelShard || leader.empty() || leader == master_node_) continue;
-    for (const bool tls : {false, true}) note_master(leader, tls);
-    master_node_ = leader;
+    if (id == kSentinelShard) next_events_ms_ = 0;
   }
+  if (worker_.index() != 0) return;
+  roles_.poll();
+  if (worker_.monotonic_now_ms() < next_events_ms_) return;
+  next_events_ms_ = worker_.monotonic_now_ms() + kSentinelEventsIntervalMs;
+  publish_sentinel_events(false);
+  if (worker_.settings().has_tls_port()) publish_sentinel_events(true);
 }
 
-void LeaderWatch::note_master(std::string_view node, bool tls) {
-  const std::optional<ClientAddress> now = client_address(worker_, node, tls);
-  if (!now) return;
-  std::optional<ClientAddress> before = std::exchange(tls ? tls_master_ : master_, now);
-  // The old master may have announced its ports after it was elected.
-  if (auto announced = client_address(worker_, master_node_, tls)) before = std::move(announced);
-  const auto text = [](const ClientAddress& address) {
-    return " " + address.host + " " + std::to_string(address.port);
-  };
-  if (!before || text(*before) == text(*now)) return;
-  const std::string message = worker_.settings().master_name() + text(*before) + text(*now);
-  worker_.pubsub().publish({.channel = "+switch-master", .message = message, .sentinel_event = true, .for_tls = tls},
-                           [](size_t) {});
+void LeaderWatch::publish_sentinel_events(bool tls) {
+  SentinelEvents& events = tls ? tls_events_ : events_;
+  for (const auto& [channel, message] :
+       events.update(view_for_sentinel_events(worker_, tls), worker_.monotonic_now_ms()))
+    worker_.pubsub().publish({.channel = channel, .message = message, .sentinel_event = true, .for_tls = tls},
+                             [](size_t) {});
 }
 
 Result<> LeaderWatch::fail_over_to(std::string_view node) {

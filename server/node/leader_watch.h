@@ -1,13 +1,13 @@
 // Notices when a worker's shards change their leader. It updates the Redirector of every worker, and publishes
-// +switch-master for the shard whose leader is the Sentinel master. Belongs to the worker.
+// Sentinel's events for the shard whose leader is the Sentinel master. Belongs to the worker.
 #pragma once
 
-#include <optional>
 #include <string_view>
 #include <vector>
 
 #include "server/client/redirector.h"
-#include "server/node/client_address.h"
+#include "server/node/role_arbiter.h"
+#include "server/node/sentinel_events.h"
 
 namespace capstan {
 
@@ -24,15 +24,18 @@ class LeaderWatch {
   void poll();
   // On worker 0: has that node take over kSentinelShard and keep it for failover-timeout. Errors are for the client.
   Result<> fail_over_to(std::string_view node);
+  // On worker 0.
+  RoleArbiter& roles() { return roles_; }
 
  private:
-  void note_master(std::string_view node, bool tls);
+  void publish_sentinel_events(bool tls);
 
   Worker& worker_;
   std::vector<Redirector::Route> routes_;  // by shard, as last reported
-  std::optional<ClientAddress> master_;
-  std::optional<ClientAddress> tls_master_;
-  std::string master_node_;
+  SentinelEvents events_;
+  SentinelEvents tls_events_;  // TLS clients are told other ports
+  int64_t next_events_ms_ = 0;
+  RoleArbiter roles_{worker_};
 };
 
 }  // namespace capstan

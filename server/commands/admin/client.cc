@@ -68,6 +68,7 @@ Outcome setname(Call& call) {
     return reply_error(call, "ERR Client names cannot contain spaces, newlines or special characters.");
   }
   call.session->name = call.args[2];
+  call.session->library.note_client_name(call.args[2]);
   return reply_ok(call);
 }
 
@@ -81,6 +82,7 @@ Outcome setinfo(Call& call) {
     return reply_error(call, "ERR " + lower(call.args[2]) + " cannot contain spaces, newlines or special characters.");
   }
   (library ? call.session->library_name : call.session->library_version) = call.args[3];
+  call.session->library.note_info(call.args[2], call.args[3]);
   return reply_ok(call);
 }
 

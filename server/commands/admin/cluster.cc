@@ -1,5 +1,6 @@
 // CLUSTER, as far as it asks; what it changes in Redis follows here from the configuration and from elections.
 #include "base/slot.h"
+#include "server/commands/admin/presentation.h"
 #include "server/commands/admin/topology_reply.h"
 #include "server/commands/data/arguments.h"
 #include "server/commands/data/help.h"
@@ -12,7 +13,9 @@ namespace {
 
 using lmdb_store::Keyspace;
 
-bool clustered(const Call& call) { return call.session->host.settings().cluster.has_value(); }
+bool clustered(const Call& call) {
+  return call.session->host.settings().cluster.has_value() && !appears_standalone(*call.session);
+}
 
 Outcome reply_disabled(Call& call) { return reply_error(call, "ERR This instance has cluster support disabled"); }
 

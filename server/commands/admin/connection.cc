@@ -5,6 +5,7 @@
 #include "server/acl/user.h"
 #include "server/client/client_name.h"
 #include "server/client/client_tracking.h"
+#include "server/commands/admin/presentation.h"
 #include "server/commands/data/arguments.h"
 #include "server/node/node.h"
 #include "server/node/worker.h"
@@ -74,6 +75,7 @@ bool apply_hello_options(Call& call) {
         return false;
       }
       call.session->name = call.args[i + 1];
+      call.session->library.note_client_name(call.session->name);
       i += 1;
     } else {
       reply_error(call, "ERR Syntax error in HELLO option '" + std::string(call.args[i]) + "'");
@@ -95,7 +97,8 @@ void write_hello(const Session& session, resp::Writer writer) {
   writer.bulk("id");
   writer.integer(static_cast<int64_t>(session.id));
   writer.bulk("mode");
-  writer.bulk(sentinel ? "sentinel" : session.host.settings().cluster ? "cluster" : "standalone");
+  const bool cluster = session.host.settings().cluster && !appears_standalone(session);
+  writer.bulk(sentinel ? "sentinel" : cluster ? "cluster" : "standalone");
   if (!sentinel) {
     writer.bulk("role");
     writer.bulk("master");  // also of a node that leads nothing: it takes every command

@@ -9,6 +9,7 @@
 
 #include "server/admin/info_sections.h"
 #include "server/admin/metrics.h"
+#include "server/commands/admin/presentation.h"
 #include "server/commands/admin/topology_reply.h"
 #include "server/node/node.h"
 #include "server/process/text.h"
@@ -57,25 +58,29 @@ std::vector<ShardStatus> statuses(const NodeReport& report) {
   return all;
 }
 
-Outcome reply_from_report(Call& call, const std::function<std::string(const InfoContext&)>& text_of) {
-  const SentinelView::Client client{call.session->listener, call.session->local_address, call.session->tls};
-  const LaterReply later(*call.session);
-  gather_report(worker_of(*call.session), [text_of, client, later](Worker& worker, const NodeReport& report) {
-    const SettingsSnapshot settings = worker.node().settings();
-    const Topology topology = topology_of(worker, statuses(report), client.tls);
-    const InfoContext context{worker.node(), *settings, report, topology, memory_use(), worker.now_ms(), client};
-    resp::OutputBuffer out;
-    resp::Writer writer(out, later.protocol());
-    const std::string text = text_of(context);
-    client.listener == ListenerKind::kSentinel ? writer.bulk(text) : writer.verbatim("txt", text);
-    later.send(out.view());
-  });
-  return Outcome::kLater;
+using ReportText = std::function<std::string(const InfoContext&)>;
+
+// Returns the function that gathers the report and replies, once the node's role is chosen.
+std::function<void(ReportedRole)> report_sender(const Session& session, const ReportText& text_of) {
+  const SentinelView::Client client{session.listener, session.local_address, session.tls};
+  return [&home = worker_of(session), text_of, client, later = LaterReply(session),
+          standalone = appears_standalone(session)](ReportedRole role) {
+    gather_report(home, [text_of, client, later, standalone, role](Worker& worker, const NodeReport& report) {
+      const SettingsSnapshot settings = worker.node().settings();
+      const Topology topology = topology_of(worker, statuses(report), client.tls);
+      const std::string text = text_of(
+          {worker.node(), *settings, report, topology, memory_use(), worker.now_ms(), client, role, standalone});
+      resp::OutputBuffer out;
+      resp::Writer writer(out, later.protocol());
+      client.listener == ListenerKind::kSentinel ? writer.bulk(text) : writer.verbatim("txt", text);
+      later.send(out.view());
+    });
+  };
 }
 
 Outcome info(Call& call) {
   const auto choose = call.session->listener == ListenerKind::kSentinel ? sentinel_sections : chosen_sections;
-  return reply_from_report(call, [sections = choose(call.args.subspan(1))](const InfoContext& context) {
+  auto send = report_sender(*call.session, [sections = choose(call.args.subspan(1))](const InfoContext& context) {
     InfoText text;
     for (const InfoSection* const section : sections) {
       text.title(section->title);
@@ -83,6 +88,9 @@ Outcome info(Call& call) {
     }
     return text.text();
   });
+  const bool only_replication = call.args.size() == 2 && same_word(call.args[1], "replication");
+  only_replication ? choose_reported_role(*call.session, std::move(send)) : send(reported_role(*call.session));
+  return Outcome::kLater;
 }
 
 constexpr CommandSpec kCommands[] = {
@@ -101,7 +109,10 @@ constexpr CommandSpec kCommands[] = {
 
 }  // namespace
 
-Outcome capstan_metrics(Call& call) { return reply_from_report(call, metrics_text); }
+Outcome capstan_metrics(Call& call) {
+  report_sender(*call.session, metrics_text)(ReportedRole::kOwn);
+  return Outcome::kLater;
+}
 
 std::span<const CommandSpec> info_commands() { return kCommands; }
 

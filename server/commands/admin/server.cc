@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "server/client/connection.h"
+#include "server/commands/admin/presentation.h"
 #include "server/commands/admin/topology_reply.h"
 #include "server/commands/data/arguments.h"
 #include "server/commands/data/help.h"
@@ -23,7 +24,12 @@ Outcome monitor(Call& call) {
 }
 
 Outcome role(Call& call) {
-  if (call.session->listener != ListenerKind::kSentinel) return reply_from_topology(call, write_role);
+  if (call.session->listener != ListenerKind::kSentinel) {
+    return reply_from_topology(call,
+                               [role = reported_role(*call.session)](const Topology& topology, resp::Writer& out) {
+                                 write_reported_role(topology, role, out);
+                               });
+  }
   call.reply().array(2);
   call.reply().bulk("sentinel");
   call.reply().array(1);

@@ -1,0 +1,143 @@
+"""A client that retries refusals, as go-redis does, applies no write twice.
+
+GoRedis replays that library's handshake and its rule: it sends a command, or a whole pipeline, up to four times while
+the first reply is one of certain errors.
+"""
+
+import contextlib
+
+from client_ports import REDIRECT, cluster_with_ports, connect, settle
+from cluster import DEADLINE_S, error_word, local, strong
+from harness import wait_for
+from resp import encode
+
+REFUSALS = ("LOADING", "READONLY", "MASTERDOWN", "CLUSTERDOWN", "TRYAGAIN")
+INCREMENT_SCRIPT = "return redis.call('INCR', KEYS[1])"
+
+shared = {}
+
+
+def eventual(*command):
+    return ("CONSISTENCY", "EVENTUAL", *command)
+
+
+class GoRedis(contextlib.AbstractContextManager):
+    def __init__(self, connection, version="9.22.0", named=True, login=()):
+        self.connection = connection
+        self.retried = REFUSALS if version == "9.17.3" else (*REFUSALS, "NOREPLICAS")
+        assert not connection.call("HELLO", 3, *login).is_error
+        if named:
+            info = (("LIB-NAME", "go-redis(,go1.26.3)"), ("LIB-VER", version))
+            connection.pipeline([("client", "setinfo", *pair) for pair in info])
+
+    def __exit__(self, *_):
+        self.connection.close()
+
+    def run(self, *commands):
+        """Returns the error code of the first command."""
+        for _ in range(4):
+            error = error_word(self.connection.pipeline(commands)[0])
+            if error not in self.retried:
+                break
+        return error
+
+
+def setup(context):
+    """One node of three is left."""
+    if context.is_redis:
+        return
+    cluster = cluster_with_ports(context, {"io-threads": 2, "user": "app on >secret ~* +@read +@write +consistency"})
+    node = shared["node"] = cluster.others(settle(cluster)[0])[0]
+    cluster.wait_converged()
+    for other in cluster.others(node):
+        other.kill()
+    wait_for(lambda: error_word(node.call(*strong(50, "GET", "a"))) == "CLUSTERDOWN", "no leader", DEADLINE_S)
+
+
+def lone_node(context):
+    context.require_capstan()
+    return shared["node"]
+
+
+def count(node, key):
+    return int(node.call(*local("GET", key)).plain() or 0)
+
+
+def test_a_write_that_misses_its_quorum_counts_once(context):
+    node = lone_node(context)
+    with GoRedis(node.connect()) as client:
+        writes = (("INCR", "w"), ("R", 1, "EVAL", INCREMENT_SCRIPT, 1, "w"), ("W", 9, "INCR", "w"))
+        for number, write in enumerate(writes, 1):
+            assert client.run(eventual(*write)) == "UNCERTAIN"
+            assert count(node, "w") == number
+        reply = client.connection.pipeline([("MULTI",), ("INCR", "w"), eventual("EXEC")])[2]
+        assert reply.value == b"UNCERTAIN 1 of 2 replicas acknowledged; the write is kept and will spread"
+
+
+def test_a_write_behind_a_refused_read_counts_once(context):
+    node = lone_node(context)
+    for number, read in enumerate((eventual("GET", "a"), eventual("R", 9, "GET", "a")), 1):
+        with GoRedis(node.connect()) as client:
+            assert client.run(read, local("INCR", "b")) == "UNCERTAIN"
+            assert client.run(read, eventual("INCR", "b")) == "UNCERTAIN"
+            assert count(node, "b") == 2 * number
+            for harmless in ([], [read, local("GET", "b"), ("PING",)], [strong(20, "INCR", "b")]):
+                assert client.run(read, *harmless) == "NOREPLICAS"
+
+
+def test_a_pipeline_that_arrives_in_pieces(context):
+    node = lone_node(context)
+    reads = [eventual("R", 9, "GET", "a")] + [local("GET", "a")] * 100
+    with GoRedis(node.connect()) as client, node.connect() as other:
+        assert client.run(*reads) == "NOREPLICAS"
+
+        def write_is_reported():
+            client.connection.send_raw(b"".join(encode(*read) for read in reads))
+            for _ in range(3):
+                other.call("INFO", "clients")  # passes through every worker, so the first piece has been read
+            client.connection.send(*local("INCR", "pieces"))
+            return error_word([client.connection.read() for _ in range(len(reads) + 1)][0]) == "UNCERTAIN"
+
+        wait_for(write_is_reported, "the error waits for the second piece")  # a pause of this process may be too long
+
+
+def test_the_redirect_port(context):
+    node = lone_node(context)
+    read = strong(1, "GET", "a")
+    with GoRedis(connect(node, REDIRECT)) as client:
+        assert client.run(read, local("INCR", "r")) == "UNCERTAIN"
+        assert client.run(read) == "CLUSTERDOWN"
+        replies = client.connection.pipeline([("MULTI",), strong(1, "INCR", "r"), local("EXEC")])
+        assert [error_word(reply) for reply in replies] == ["", "CLUSTERDOWN", "EXECABORT"]
+    assert count(node, "r") == 1
+
+
+def test_which_clients_are_protected(context):
+    node = lone_node(context)
+    with GoRedis(node.connect(), login=("AUTH", "app", "secret")) as without_setinfo:
+        assert without_setinfo.run(eventual("INCR", "acl")) == "UNCERTAIN"
+    with GoRedis(node.connect(), "9.17.3") as old:
+        assert old.run(eventual("INCR", "old")) == "NOREPLICAS"
+    with GoRedis(node.connect(), named=False) as unnamed:
+        assert error_word(unnamed.connection.call(*eventual("INCR", "other"))) == "NOREPLICAS"
+        assert node.call("CONFIG", "SET", "retry-safe-errors", "yes").value == b"OK"
+        error = unnamed.run(eventual("INCR", "unnamed"))
+        node.call("CONFIG", "SET", "retry-safe-errors", "no")
+        assert error == "UNCERTAIN"
+    assert [count(node, key) for key in ("acl", "old", "other", "unnamed")] == [1] * 4
+
+
+def test_a_write_that_reaches_some_of_its_shards(context):
+    context.require_capstan()
+    cluster = context.cluster(directives={"shards": 3}, replicas=1)
+    keys = ["k%d" % number for number in range(20)]
+    node = cluster.nodes[0]
+    cluster.insist(node, "MSET", *[word for key in keys for word in (key, 1)])
+    lost = next(owner for owner in map(cluster.leader_of, keys) if owner is not node)
+    unreachable = [key for key in keys if cluster.leader_of(key) is lost]
+    lost.kill()
+    wait_for(lambda: error_word(node.call(*strong(50, "GET", unreachable[0]))) == "CLUSTERDOWN", "loss", DEADLINE_S)
+    with GoRedis(node.connect()) as client:
+        assert client.run(strong(100, "MGET", *keys)) == "CLUSTERDOWN"
+        assert client.run(strong(100, "DEL", *unreachable)) == "CLUSTERDOWN"
+        assert client.run(strong(100, "DEL", *keys)) == "UNCERTAIN"
