@@ -191,9 +191,11 @@ const Topology::Member* first_leader(const Topology& topology) {
 bool reports_primary(const Topology& topology, ReportedRole role) {
   if (role == ReportedRole::kSolePrimary) return first_leader(topology) == &topology.self();
   if (role == ReportedRole::kPrimary || !topology.self().replicates()) return true;
+  if (role != ReportedRole::kPrimaryInMajority) return false;
+  if (topology.self().master != nullptr) return true;
+  // A leader that is cut off steps down before its links break.
   const auto failing = std::ranges::count_if(topology.members(), &Topology::Member::failing);
-  return role == ReportedRole::kPrimaryInMajority &&
-         (topology.self().master != nullptr || 2 * static_cast<size_t>(failing) < topology.members().size());
+  return topology.self().led.empty() && 2 * static_cast<size_t>(failing) < topology.members().size();
 }
 
 void follow(const Topology& topology, const ShardStatus& shard, Replication& replication) {

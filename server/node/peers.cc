@@ -347,6 +347,7 @@ const Peers::MessageType* Peers::find_message_type(std::string_view name) {
       {kTrackingMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kReadsMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kFailoverMessage, "1", kQuorumProtocol, &Peers::take_failover, OtherVersion::kIgnore},
+      {kRoleMessage, "1", kRelayProtocol, &Peers::take_role, OtherVersion::kIgnore},
       {kTransferMessage, "1", kReleasedProtocol, &Peers::take_transfer, OtherVersion::kIgnore},
       {kLeadsMessage, "1", kReleasedProtocol, &Peers::take_leads, OtherVersion::kIgnore},
       {kQuorumMessage, kQuorumMessageVersion, kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
@@ -417,6 +418,10 @@ Result<> Peers::take_failover(unsigned, std::span<const std::string_view>) {
   const Result<> begun = node_.worker(0).leader_watch().fail_over_to(nodes_.me);
   if (!begun) log_warning("SENTINEL FAILOVER: " + begun.error().message);
   return {};
+}
+
+Result<> Peers::take_role(unsigned node, std::span<const std::string_view> words) {
+  return node_.worker(0).leader_watch().roles().receive(nodes_.all[node].name, words);
 }
 
 Result<> Peers::take_transfer(unsigned, std::span<const std::string_view> words) {

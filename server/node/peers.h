@@ -101,6 +101,7 @@ class Peers {
   Result<> take_gossip(unsigned node, std::span<const std::string_view> words);
   Result<> take_subscribers(unsigned node, std::span<const std::string_view> words);
   Result<> take_failover(unsigned node, std::span<const std::string_view> words);
+  Result<> take_role(unsigned node, std::span<const std::string_view> words);
   Result<> take_transfer(unsigned node, std::span<const std::string_view> words);
   Result<> take_leads(unsigned node, std::span<const std::string_view> words);
   Result<> take_policies(unsigned node, std::span<const std::string_view> words);

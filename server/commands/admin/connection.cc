@@ -85,6 +85,14 @@ bool apply_hello_options(Call& call) {
   return true;
 }
 
+// StackExchange.Redis names itself only after HELLO, and learns from INFO that it may treat the node as standalone.
+// If its user may not run INFO, HELLO has to say so.
+bool hello_reports_cluster(const Session& session) {
+  if (!session.host.settings().cluster || appears_standalone(session)) return false;
+  const CommandSpec& info = command_by_full_name("info");
+  return session.listener != ListenerKind::kPlain || AccessControl::allows(session, info, std::span(&info.name, 1));
+}
+
 void write_hello(const Session& session, resp::Writer writer) {
   const bool sentinel = session.listener == ListenerKind::kSentinel;
   writer.map(sentinel ? 6 : 7);
@@ -97,8 +105,7 @@ void write_hello(const Session& session, resp::Writer writer) {
   writer.bulk("id");
   writer.integer(static_cast<int64_t>(session.id));
   writer.bulk("mode");
-  const bool cluster = session.host.settings().cluster && !appears_standalone(session);
-  writer.bulk(sentinel ? "sentinel" : cluster ? "cluster" : "standalone");
+  writer.bulk(sentinel ? "sentinel" : hello_reports_cluster(session) ? "cluster" : "standalone");
   if (!sentinel) {
     writer.bulk("role");
     writer.bulk("master");  // also of a node that leads nothing: it takes every command
