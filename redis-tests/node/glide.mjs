@@ -43,8 +43,14 @@ await step('given all nodes', async () => {
 
 await step('through a load balancer, at every node', async () => {
   while (clients.length < nodes.length) clients.push(await GlideClient.createClient({ addresses: [balancer] }));
-  clients.push(await GlideClusterClient.createClient({ addresses: nodes }));
   for (const client of clients) await check(client, 'before');
+});
+
+// Not kept across the kill, because it limits how often it asks for the slots, and may take half a minute to move.
+await step('as a cluster client', async () => {
+  const client = await GlideClusterClient.createClient({ addresses: nodes });
+  await check(client, 'cluster');
+  client.close();
 });
 
 await restartOfServer();

@@ -188,14 +188,28 @@ const Topology::Member* first_leader(const Topology& topology) {
   return shard == nullptr ? nullptr : topology.leader(*shard);
 }
 
+// A leader that is cut off may step down only after its successor has been announced.
+bool is_unheard_leader(const Topology& topology) {
+  const auto is_unheard = [&topology](ShardId id) {
+    int balance = 0;
+    for (const ReplicaStatus& replica : topology.shard(id)->replicas) {
+      if (replica.voter) balance += replica.active || replica.node == topology.self().node->name ? 1 : -1;
+    }
+    return balance <= 0;
+  };
+  return !topology.self().leads.empty() && std::ranges::all_of(topology.self().leads, is_unheard);
+}
+
 bool reports_primary(const Topology& topology, ReportedRole role) {
-  if (role == ReportedRole::kSolePrimary) return first_leader(topology) == &topology.self();
-  if (role == ReportedRole::kPrimary || !topology.self().replicates()) return true;
-  if (role != ReportedRole::kPrimaryInMajority) return false;
-  if (topology.self().master != nullptr) return true;
-  // A leader that is cut off steps down before its links break.
+  const Topology::Member& self = topology.self();
+  if (role == ReportedRole::kPrimary) return true;
+  if (role == ReportedRole::kOwn) return !self.replicates();
+  if (is_unheard_leader(topology)) return false;
+  if (role == ReportedRole::kSolePrimary) return first_leader(topology) == &self;
+  if (!self.replicates() || self.master != nullptr) return true;
+  // An election is no reason to turn a client away, unless this node has lost the leadership or the majority.
   const auto failing = std::ranges::count_if(topology.members(), &Topology::Member::failing);
-  return topology.self().led.empty() && 2 * static_cast<size_t>(failing) < topology.members().size();
+  return self.led.empty() && 2 * static_cast<size_t>(failing) < topology.members().size();
 }
 
 void follow(const Topology& topology, const ShardStatus& shard, Replication& replication) {
@@ -214,6 +228,7 @@ Replication replication_of(const Topology& topology, ReportedRole role) {
   if (!topology.clustered()) return replication;
   replication.leads = reports_primary(topology, role);
   replication.master = role == ReportedRole::kSolePrimary ? first_leader(topology) : topology.self().master;
+  if (replication.master == &topology.self()) replication.master = nullptr;
   for (const ShardStatus& shard : topology.shards()) {
     if (!replication.leads) {
       follow(topology, shard, replication);
