@@ -30,7 +30,7 @@ capstan_batch(capstan-server rebuild replication/anti_entropy.cc replication/reb
 capstan_batch(capstan-server shard shard/active_expiry.cc shard/command_runner.cc shard/flush_scheduler.cc
     replication/replication_log.cc shard/shard.cc shard/shard_platform.cc shard/shard_recovery.cc)
 capstan_batch(capstan-server bulk commands/data/bulk_commands.cc commands/data/sliced_command.cc eval/bulk_format.cc
-    eval/bulk_writer.cc shard/bulk_applier.cc shard/bulk_guard.cc)
+    commands/data/sliced_run.cc eval/bulk_writer.cc shard/bulk_applier.cc shard/bulk_guard.cc)
 capstan_batch(capstan-server caching shard/change_notices.cc shard/eviction_index.cc shard/eviction_ranking.cc
     shard/evictor.cc shard/key_catalog.cc client/client_tracking.cc client/invalidation_queue.cc
     client/tracking_relay.cc client/tracking_table.cc)
@@ -65,7 +65,8 @@ capstan_batch(capstan-server collection_commands commands/data/blocking.cc comma
     commands/data/random_elements.cc commands/data/geo_search.cc)
 capstan_batch(capstan-server stream_commands commands/data/consumer_group.cc commands/data/stream.cc
     commands/data/stream_arguments.cc commands/data/stream_claims.cc commands/data/stream_groups.cc
-    commands/data/stream_info.cc commands/data/stream_reads.cc commands/data/stream_reply.cc commands/data/streams.cc)
+    commands/data/stream_info.cc commands/data/stream_reads.cc commands/data/stream_reply.cc commands/data/streams.cc
+    commands/data/stream_elements.cc)
 capstan_batch(capstan-server sorted_set_commands commands/data/sorted_set_ranges.cc commands/data/sorted_sets.cc
     commands/data/sets.cc)
 capstan_batch(capstan-server sorted_set_algebra commands/data/sorted_set_combinations.cc
@@ -176,7 +177,7 @@ target_link_libraries(capstan-rdb PUBLIC capstan-resp capstan-base PRIVATE PkgCo
 
 capstan_batch(capstan-server-admin migration commands/data/dump.cc commands/data/restored_value.cc
     commands/data/value_dump.cc commands/admin/migrate.cc commands/admin/shard_job.cc commands/admin/sync.cc
-    node/import_hint.cc)
+    commands/data/stream_builder.cc node/import_hint.cc)
 target_link_libraries(capstan-server PUBLIC capstan-rdb)
 
 # The work per key is a library, because capstan-admin itself is not optimised.

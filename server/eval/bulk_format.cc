@@ -25,8 +25,9 @@ std::optional<BulkIntent> BulkIntent::decode(std::string_view bytes) {
   intent.chunks = in.varint();
   intent.timestamp = Hlc{in.u64()};
   intent.context = Clock::decode(in);
-  const bool valid = in.done() && intent.action <= BulkAction::kRemove && intent.database < kUserDatabases &&
-                     lmdb_store::is_collection(intent.kind);
+  const bool valid = in.done() && intent.action <= BulkAction::kChange && intent.database < kUserDatabases &&
+                     lmdb_store::is_collection(intent.kind) &&
+                     (intent.action != BulkAction::kChange || intent.kind == ElementKind::kEntry);
   return valid ? std::optional(std::move(intent)) : std::nullopt;
 }
 

@@ -17,7 +17,11 @@ inline constexpr std::string_view kBulkOwnerField = "owner";
 inline constexpr std::string_view kBulkIntentField = "intent";
 inline std::string bulk_chunk_field(uint64_t number) { return std::to_string(number); }
 
-enum class BulkAction : uint8_t { kReplace = 0, kRemove = 1 };
+enum class BulkAction : uint8_t {
+  kReplace = 0,
+  kRemove = 1,
+  kChange = 2,  // puts elements of a stream, and removes those with an empty value; needs kRelayProtocol
+};
 
 // Marks a bulk write as committed.
 struct BulkIntent {

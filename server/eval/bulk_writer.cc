@@ -15,9 +15,9 @@ constexpr size_t kUnstagedChunks = 4;
 
 }  // namespace
 
-bool BulkWriter::is_available(Evaluation& evaluation) {
-  return evaluation.log().agreed() && evaluation.protocol_version() >= kQuorumProtocol &&
-         !evaluation.keyspace().damaged();
+bool BulkWriter::is_available(Evaluation& evaluation, BulkAction action) {
+  const ProtocolVersion needed = action == BulkAction::kChange ? kRelayProtocol : kQuorumProtocol;
+  return evaluation.log().agreed() && evaluation.protocol_version() >= needed && !evaluation.keyspace().damaged();
 }
 
 BulkWriter::BulkWriter(const KeyRef& key, ElementKind kind, BulkAction action, uint64_t chunk_elements)
@@ -101,6 +101,11 @@ void BulkWriter::commit(Evaluation& evaluation) {
   for (const std::string& chunk : buffer_) CHECK(decode_bulk_chunk(evaluation.keep(chunk), action_, kind_, first));
   if (action_ == BulkAction::kReplace) {
     evaluation.set_elements(key, kind_, first);
+  } else if (action_ == BulkAction::kChange) {
+    std::vector<ElementChange> changes;
+    changes.reserve(first.size());
+    for (const auto& [id, value] : first) changes.push_back({id, value.empty() ? std::nullopt : std::optional(value)});
+    evaluation.change_elements(key, kind_, changes);
   } else {
     std::vector<std::string_view> ids;
     for (const Element& element : first) ids.push_back(element.id);

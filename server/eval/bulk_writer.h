@@ -13,7 +13,7 @@ namespace capstan {
 class BulkWriter {
  public:
   // Whether the record under construction may belong to a bulk write.
-  static bool is_available(Evaluation& evaluation);
+  static bool is_available(Evaluation& evaluation, BulkAction action = BulkAction::kReplace);
 
   BulkWriter(const KeyRef& key, ElementKind kind, BulkAction action, uint64_t chunk_elements);
   BulkWriter(const BulkWriter&) = delete;

@@ -34,18 +34,27 @@ uint64_t crc64(std::string_view bytes, uint64_t crc) {
   return crc;
 }
 
-void append_trailer(std::string& payload) {
-  Encoder(payload).u16(kWrittenVersion);
-  Encoder(payload).u64(crc64(payload));
+std::string trailer_after(uint64_t checksum) {
+  std::string trailer;
+  Encoder(trailer).u16(kWrittenVersion);
+  Encoder(trailer).u64(crc64(trailer, checksum));
+  return trailer;
 }
 
-std::optional<Payload> check_trailer(std::string_view payload) {
+void append_trailer(std::string& payload) { payload += trailer_after(crc64(payload)); }
+
+std::optional<Payload> split_trailer(std::string_view payload) {
   constexpr size_t kTrailerBytes = 10;
   if (payload.size() < kTrailerBytes) return std::nullopt;
   Decoder in(payload);
-  const Payload parts{in.raw(payload.size() - kTrailerBytes), in.u16()};
-  if (!is_known_version(parts.version) || in.u64() != crc64(payload.substr(0, payload.size() - 8))) return std::nullopt;
-  return parts;
+  const Payload parts{in.raw(payload.size() - kTrailerBytes), in.u16(), payload.substr(0, payload.size() - 8),
+                      in.u64()};
+  return is_known_version(parts.version) ? std::optional(parts) : std::nullopt;
+}
+
+std::optional<Payload> check_trailer(std::string_view payload) {
+  const std::optional<Payload> parts = split_trailer(payload);
+  return parts && parts->checksum == crc64(parts->checked) ? parts : std::nullopt;
 }
 
 }  // namespace capstan::rdb

@@ -11,12 +11,18 @@ namespace capstan::rdb {
 // CRC-64 with the Jones polynomial, reflected. `crc` is that of the preceding bytes.
 uint64_t crc64(std::string_view bytes, uint64_t crc = 0);
 
+// The trailer of a payload whose other bytes have that checksum.
+std::string trailer_after(uint64_t checksum);
 void append_trailer(std::string& payload);
 
 struct Payload {
   std::string_view body;
   unsigned version = 0;
+  std::string_view checked;  // the bytes that the checksum is of
+  uint64_t checksum = 0;     // as the trailer gives it
 };
+// Returns nullopt if the version is unknown. The caller verifies the checksum.
+std::optional<Payload> split_trailer(std::string_view payload);
 // Returns nullopt if the version is unknown or the checksum wrong.
 std::optional<Payload> check_trailer(std::string_view payload);
 

@@ -77,7 +77,7 @@ void read_file(Input& in, FileVisitor& visitor) {
       key.name = in.string();
       in_value = true;
       visitor.on_key(key);
-      read_value(in, key.type, version, visitor);
+      read_value(in, key.type, version, visitor).finish();
       visitor.on_key_end();
       in_value = false;
       key.expire_at_ms.reset();

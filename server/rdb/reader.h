@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "server/rdb/input.h"
+#include "server/rdb/steps.h"
 
 namespace capstan::rdb {
 
@@ -34,7 +35,7 @@ struct Group {
   std::vector<Consumer> consumers;
 };
 
-// Views are valid during the call.
+// Views are valid during the call. A group is valid until the next step, and a pause follows it.
 class ValueVisitor {
  public:
   virtual ~ValueVisitor() = default;
@@ -67,12 +68,16 @@ class FileVisitor : public ValueVisitor {
   virtual void on_aux_field(std::string_view /*name*/, std::string_view /*value*/) {}
 };
 
-void read_value(Input& in, Type type, unsigned version, ValueVisitor& visitor);
+enum class Shape : uint8_t { kList, kSet, kSortedSet, kHash, kStream, kOther };
+Shape shape_of(Type type);
+
+// A step reads one element or one packed node. The input and the visitor must outlive the steps.
+Steps read_value(Input& in, Type type, unsigned version, ValueVisitor& visitor);
 // The checksum comes last, so the visitor may have seen damaged data when this throws.
 void read_file(Input& in, FileVisitor& visitor);
 
 // Parts of the two above.
-void read_stream(Input& in, Type type, ValueVisitor& visitor);
+Steps read_stream(Input& in, Type type, ValueVisitor& visitor);
 void skip_module_data(Input& in, ValueVisitor& visitor);
 
 }  // namespace capstan::rdb

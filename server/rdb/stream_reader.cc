@@ -28,14 +28,19 @@ class StreamReader {
  public:
   StreamReader(Input& in, Type type, ValueVisitor& visitor) : in_(in), type_(type), visitor_(visitor) {}
 
-  void read() {
-    for (uint64_t left = in_.length(); left > 0; --left) read_node();
+  Steps read() {
+    for (uint64_t left = in_.length(); left > 0; --left) {
+      read_node();
+      co_yield {};
+    }
     read_counters();
     std::set<std::string> names;
     for (uint64_t left = in_.length(); left > 0; --left) {
-      const Group group = read_group();
+      Group group;
+      for (Steps steps = read_group(group); steps.next();) co_yield {};
       require(names.insert(group.name).second, kBadGroup);
       visitor_.on_stream_group(group);
+      co_yield {};
     }
     if (type_ >= Type::kStream4) skip_producers();
   }
@@ -90,41 +95,55 @@ class StreamReader {
     visitor_.on_stream_counters(counters);
   }
 
-  Group read_group() {
-    Group group{std::string(in_.string()), read_id(), -1, {}};
+  Steps read_group(Group& group) {
+    group.name = in_.string();
+    group.last_delivered = read_id();
     if (type_ >= Type::kStream2) group.entries_read = std::max<int64_t>(static_cast<int64_t>(in_.length()), -1);
     pending_.clear();
     for (uint64_t left = in_.length(); left > 0; --left) {
-      const Delivery delivery{raw_id(in_.raw(kRawIdBytes)), read_time(), std::min<uint64_t>(in_.length(), INT64_MAX)};
-      require(pending_.empty() || pending_.back().id < delivery.id, kBadGroup);
-      pending_.push_back(delivery);
+      read_pending_entry();
+      co_yield {};
     }
     owned_.assign(pending_.size(), false);
     std::set<std::string> names;
     for (uint64_t left = in_.length(); left > 0; --left) {
-      Consumer consumer{std::string(in_.string()), read_time(), {}};
+      Consumer& consumer = group.consumers.emplace_back(read_consumer());
       require(names.insert(consumer.name).second, kBadGroup);
-      if (type_ >= Type::kStream3) read_time();  // of its last successful read
-      consumer.pending = read_owned_entries();
-      group.consumers.push_back(std::move(consumer));
+      for (uint64_t owned = in_.length(); owned > 0; --owned) {
+        consumer.pending.push_back(read_owned_entry());
+        co_yield {};
+      }
+      co_yield {};
     }
-    if (type_ >= Type::kStream5 && !read_owned_entries().empty())
-      visitor_.on_unsupported("pending entries released by XNACK");
+    if (type_ >= Type::kStream5) skip_released_entries();
     require(std::find(owned_.begin(), owned_.end(), false) == owned_.end(), kBadGroup);
-    return group;
   }
 
-  std::vector<Delivery> read_owned_entries() {
-    std::vector<Delivery> entries;
-    for (uint64_t left = in_.length(); left > 0; --left) {
-      const EntryId id = raw_id(in_.raw(kRawIdBytes));
-      const auto found = std::partition_point(pending_.begin(), pending_.end(),
-                                              [id](const Delivery& delivery) { return delivery.id < id; });
-      require(found != pending_.end() && found->id == id && !owned_[found - pending_.begin()], kBadGroup);
-      owned_[found - pending_.begin()] = true;
-      entries.push_back(*found);
-    }
-    return entries;
+  void read_pending_entry() {
+    const Delivery delivery{raw_id(in_.raw(kRawIdBytes)), read_time(), std::min<uint64_t>(in_.length(), INT64_MAX)};
+    require(pending_.empty() || pending_.back().id < delivery.id, kBadGroup);
+    pending_.push_back(delivery);
+  }
+
+  Consumer read_consumer() {
+    Consumer consumer{std::string(in_.string()), read_time(), {}};
+    if (type_ >= Type::kStream3) read_time();  // of its last successful read
+    return consumer;
+  }
+
+  Delivery read_owned_entry() {
+    const EntryId id = raw_id(in_.raw(kRawIdBytes));
+    const auto found = std::partition_point(pending_.begin(), pending_.end(),
+                                            [id](const Delivery& delivery) { return delivery.id < id; });
+    require(found != pending_.end() && found->id == id && !owned_[found - pending_.begin()], kBadGroup);
+    owned_[found - pending_.begin()] = true;
+    return *found;
+  }
+
+  void skip_released_entries() {
+    const uint64_t count = in_.length();
+    for (uint64_t left = count; left > 0; --left) read_owned_entry();
+    if (count > 0) visitor_.on_unsupported("pending entries released by XNACK");
   }
 
   void skip_producers() {
@@ -156,6 +175,9 @@ class StreamReader {
 
 }  // namespace
 
-void read_stream(Input& in, Type type, ValueVisitor& visitor) { StreamReader(in, type, visitor).read(); }
+Steps read_stream(Input& in, Type type, ValueVisitor& visitor) {
+  StreamReader reader(in, type, visitor);
+  for (Steps steps = reader.read(); steps.next();) co_yield {};
+}
 
 }  // namespace capstan::rdb

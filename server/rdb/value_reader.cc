@@ -29,47 +29,59 @@ Packing packing_of(Type type) {
   return type <= Type::kListQuicklist ? Packing::kZiplist : Packing::kListpack;
 }
 
-void read_packed_list(Input& in, Type type, ValueVisitor& visitor) {
-  for (PackedReader items(packing_of(type), in.string()); !items.at_end();) visitor.on_list_item(items.next());
+Steps read_packed_list(Input& in, Type type, ValueVisitor& visitor) {
+  for (PackedReader items(packing_of(type), in.string()); !items.at_end();) {
+    visitor.on_list_item(items.next());
+    co_yield {};
+  }
 }
 
-void read_list(Input& in, Type type, ValueVisitor& visitor) {
+Steps read_list(Input& in, Type type, ValueVisitor& visitor) {
   constexpr uint64_t kPlain = 1;
   constexpr uint64_t kPacked = 2;
   for (uint64_t left = in.length(); left > 0; --left) {
     const uint64_t node = type == Type::kListQuicklist2 ? in.length() : type == Type::kList ? kPlain : kPacked;
     require(node == kPlain || node == kPacked, "invalid list node");
-    node == kPlain ? visitor.on_list_item(in.string()) : read_packed_list(in, type, visitor);
+    node == kPlain ? visitor.on_list_item(in.string()) : read_packed_list(in, type, visitor).finish();
+    co_yield {};
   }
 }
 
-void read_set(Input& in, Type, ValueVisitor& visitor) {
-  for (uint64_t left = in.length(); left > 0; --left) visitor.on_set_member(in.string());
+Steps read_set(Input& in, Type, ValueVisitor& visitor) {
+  for (uint64_t left = in.length(); left > 0; --left) {
+    visitor.on_set_member(in.string());
+    co_yield {};
+  }
 }
 
-void read_packed_set(Input& in, Type type, ValueVisitor& visitor) {
-  for (PackedReader items(packing_of(type), in.string()); !items.at_end();) visitor.on_set_member(items.next());
+Steps read_packed_set(Input& in, Type type, ValueVisitor& visitor) {
+  for (PackedReader items(packing_of(type), in.string()); !items.at_end();) {
+    visitor.on_set_member(items.next());
+    co_yield {};
+  }
 }
 
-void read_sorted_set(Input& in, Type type, ValueVisitor& visitor) {
+Steps read_sorted_set(Input& in, Type type, ValueVisitor& visitor) {
   std::string member;
   for (uint64_t left = in.length(); left > 0; --left) {
     member = in.string();
     const double score = read_score(in, type);
     require(!std::isnan(score), "invalid score");
     visitor.on_scored_member(member, score);
+    co_yield {};
   }
 }
 
-void read_packed_sorted_set(Input& in, Type type, ValueVisitor& visitor) {
+Steps read_packed_sorted_set(Input& in, Type type, ValueVisitor& visitor) {
   std::string member;
   for (PackedReader items(packing_of(type), in.string()); !items.at_end();) {
     member = items.next();
     visitor.on_scored_member(member, parse_score(items.next()));
+    co_yield {};
   }
 }
 
-void read_hash(Input& in, Type type, ValueVisitor& visitor) {
+Steps read_hash(Input& in, Type type, ValueVisitor& visitor) {
   if (type == Type::kHashWithTtls) in.int64();  // the earliest expiry
   bool has_ttls = false;
   std::string field;
@@ -78,11 +90,12 @@ void read_hash(Input& in, Type type, ValueVisitor& visitor) {
     field = in.string();
     visitor.on_hash_field(field, in.string());
     if (type == Type::kValkeyHashWithTtls) has_ttls |= in.int64() != -1;
+    co_yield {};
   }
   if (has_ttls) visitor.on_unsupported(kFieldTtls);
 }
 
-void read_packed_hash(Input& in, Type type, ValueVisitor& visitor) {
+Steps read_packed_hash(Input& in, Type type, ValueVisitor& visitor) {
   if (type == Type::kHashListpackWithTtls) in.int64();  // the earliest expiry
   bool has_ttls = false;
   std::string field;
@@ -90,11 +103,12 @@ void read_packed_hash(Input& in, Type type, ValueVisitor& visitor) {
     field = items.next();
     visitor.on_hash_field(field, items.next());
     if (type == Type::kHashListpackWithTtls) has_ttls |= items.next_integer() != 0;
+    co_yield {};
   }
   if (has_ttls) visitor.on_unsupported(kFieldTtls);
 }
 
-void skip_array(Input& in, Type, ValueVisitor& visitor) {
+Steps skip_array(Input& in, Type, ValueVisitor& visitor) {
   enum Tag : uint64_t { kText, kInteger, kReal, kShortText };
   visitor.on_unsupported("the array type");
   uint64_t left = in.length();
@@ -104,33 +118,52 @@ void skip_array(Input& in, Type, ValueVisitor& visitor) {
     const uint64_t tag = in.length();
     require(tag <= kShortText, "invalid array element");
     tag == kText || tag == kShortText ? in.string() : in.raw(8);
+    co_yield {};
   }
 }
 
-constexpr std::pair<Type, void (*)(Input&, Type, ValueVisitor&)> kCollectionReaders[] = {
-    {Type::kList, read_list},
-    {Type::kListQuicklist, read_list},
-    {Type::kListQuicklist2, read_list},
-    {Type::kListZiplist, read_packed_list},
-    {Type::kSet, read_set},
-    {Type::kSetIntset, read_packed_set},
-    {Type::kSetListpack, read_packed_set},
-    {Type::kSortedSet, read_sorted_set},
-    {Type::kSortedSetText, read_sorted_set},
-    {Type::kSortedSetZiplist, read_packed_sorted_set},
-    {Type::kSortedSetListpack, read_packed_sorted_set},
-    {Type::kHash, read_hash},
-    {Type::kHashWithTtls, read_hash},
-    {Type::kValkeyHashWithTtls, read_hash},
-    {Type::kHashZiplist, read_packed_hash},
-    {Type::kHashListpack, read_packed_hash},
-    {Type::kHashListpackWithTtls, read_packed_hash},
-    {Type::kStream1, read_stream},
-    {Type::kStream2, read_stream},
-    {Type::kStream3, read_stream},
-    {Type::kStream4, read_stream},
-    {Type::kStream5, read_stream},
-    {Type::kArray, skip_array},
+Steps read_string(Input& in, Type, ValueVisitor& visitor) {
+  visitor.on_string(in.string());
+  co_return;
+}
+
+Steps skip_module(Input& in, Type, ValueVisitor& visitor) {
+  skip_module_data(in, visitor);
+  co_return;
+}
+
+struct TypeReader {
+  Type type;
+  Shape shape;
+  Steps (*read)(Input&, Type, ValueVisitor&);
+};
+
+constexpr TypeReader kTypeReaders[] = {
+    {Type::kString, Shape::kOther, read_string},
+    {Type::kModule, Shape::kOther, skip_module},
+    {Type::kList, Shape::kList, read_list},
+    {Type::kListQuicklist, Shape::kList, read_list},
+    {Type::kListQuicklist2, Shape::kList, read_list},
+    {Type::kListZiplist, Shape::kList, read_packed_list},
+    {Type::kSet, Shape::kSet, read_set},
+    {Type::kSetIntset, Shape::kSet, read_packed_set},
+    {Type::kSetListpack, Shape::kSet, read_packed_set},
+    {Type::kSortedSet, Shape::kSortedSet, read_sorted_set},
+    {Type::kSortedSetText, Shape::kSortedSet, read_sorted_set},
+    {Type::kSortedSetZiplist, Shape::kSortedSet, read_packed_sorted_set},
+    {Type::kSortedSetListpack, Shape::kSortedSet, read_packed_sorted_set},
+    {Type::kHash, Shape::kHash, read_hash},
+    {Type::kHashWithTtls, Shape::kHash, read_hash},
+    {Type::kValkeyHashWithTtls, Shape::kHash, read_hash},
+    {Type::kHashZiplist, Shape::kHash, read_packed_hash},
+    {Type::kHashListpack, Shape::kHash, read_packed_hash},
+    {Type::kHashListpackWithTtls, Shape::kHash, read_packed_hash},
+    {Type::kStream1, Shape::kStream, read_stream},
+    {Type::kStream2, Shape::kStream, read_stream},
+    {Type::kStream3, Shape::kStream, read_stream},
+    {Type::kStream4, Shape::kStream, read_stream},
+    {Type::kStream5, Shape::kStream, read_stream},
+    {Type::kArray, Shape::kOther, skip_array},
 };
 
 }  // namespace
@@ -150,13 +183,18 @@ void skip_module_data(Input& in, ValueVisitor& visitor) {
   }
 }
 
-void read_value(Input& in, Type type, unsigned version, ValueVisitor& visitor) {
-  if (type == Type::kString) return visitor.on_string(in.string());
-  if (type == Type::kModule) return skip_module_data(in, visitor);
+Shape shape_of(Type type) {
+  for (const TypeReader& reader : kTypeReaders) {
+    if (reader.type == type) return reader.shape;
+  }
+  return Shape::kOther;
+}
+
+Steps read_value(Input& in, Type type, unsigned version, ValueVisitor& visitor) {
   // Since their fork, Redis and Valkey give different meanings to the same numbers.
   const bool defined = type <= Type::kStream3 || (type == Type::kValkeyHashWithTtls) == (version == kValkeyVersion);
-  for (const auto& [known, read] : kCollectionReaders) {
-    if (defined && known == type) return read(in, type, visitor);
+  for (const TypeReader& reader : kTypeReaders) {
+    if (defined && reader.type == type) return reader.read(in, type, visitor);
   }
   throw FormatError("unknown value type " + std::to_string(static_cast<int>(type)));
 }

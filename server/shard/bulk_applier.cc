@@ -109,13 +109,16 @@ void BulkApplier::move_chunks(const KeyRef& staging, const KeyRef& target, const
 // The effect that the commit record would have had: weak writes that it did not see survive.
 ElementEffect BulkApplier::effect_of(const KeyRef& target, const Element& element, const BulkIntent& intent) {
   ElementEffect effect{.kind = intent.kind, .id = element.id};
-  if (intent.action == BulkAction::kReplace) {
+  if (intent.action == BulkAction::kReplace || (intent.action == BulkAction::kChange && !element.value.empty())) {
     effect.value = element.value;
     effect.stamp = intent.timestamp;
+  } else {
+    effect.action = ElementEffect::Action::kRemove;
+  }
+  if (intent.action == BulkAction::kReplace) {
     effect.has_over = true;
     return effect;
   }
-  effect.action = ElementEffect::Action::kRemove;
   if (!evaluation_.replicated()) return effect;
   // No version of a Raft log is newer than the lock, though a restore gives them other dots.
   for (const Version& version : evaluation_.versions(target, intent.kind, element.id)) {

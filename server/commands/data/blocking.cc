@@ -25,17 +25,17 @@ std::optional<int64_t> timeout_argument(Call& call, size_t index) {
   return std::nullopt;
 }
 
-// Calls take(index) for one of the keys args[first, first + keys) after the other, until it has replied (kFound). If it
+// Calls take(index) for one of the keys args[first, first + keys) after the other, until it has found elements. If it
 // has not, the command waits.
 template <typename Take>
 Outcome take_or_wait(Call& call, size_t first, size_t keys, size_t timeout_index, Take take) {
   const std::optional<int64_t> timeout_ms = timeout_argument(call, timeout_index);
   if (!timeout_ms) return Outcome::kDone;
-  Awaited* awaited = call.state == nullptr ? nullptr : static_cast<Awaited*>(call.state->get());
+  Awaited* awaited = call.state == nullptr ? nullptr : dynamic_cast<Awaited*>(call.state->get());
   for (size_t i = first; i < first + keys; ++i) {
     if (awaited && awaited->woken_by && *awaited->woken_by != call.args[i]) continue;
-    const Lookup lookup = take(i);
-    if (lookup == Lookup::kFound) return Outcome::kDone;
+    const auto [lookup, outcome] = Popped{take(i)};
+    if (lookup == Lookup::kFound) return outcome;
     if (lookup == Lookup::kMissing || (awaited && lookup == Lookup::kWrongType)) continue;
     return refuse(call, lookup);
   }

@@ -1,45 +1,23 @@
 #include "server/commands/data/bulk_commands.h"
 
 #include "server/commands/data/collection.h"
-#include "server/eval/bulk_writer.h"
 
 namespace capstan {
 namespace {
 
-struct BulkTarget {
-  KeyRef key;
-  ElementKind kind;
-  BulkAction action = BulkAction::kReplace;
-};
-
-struct BulkResult final : CommandState {
-  BulkResult(const BulkTarget& target, uint64_t chunk_elements)
-      : writer(target.key, target.kind, target.action, chunk_elements) {}
-  BulkWriter* bulk_writer() override { return &writer; }
-
-  BulkWriter writer;
-};
-
-SlicedCommand* resume_bulk_write(Call& call, const SlicedInput& input) {
-  return BulkWriter::is_available(call.eval()) ? SlicedCommand::resume(call, input) : nullptr;
+// Does one run's work. Returns the writer when it can commit, and nullptr if the command must pause.
+BulkWriter* advance_bulk_write(SlicedRun& run, SliceReader read) {
+  SlicedResult* const result = run.advance([&](SlicedResult& so_far, Slice slice) {
+    for (const Element& element : read(slice)) so_far.bulk_writer()->add(element);
+    return !slice.is_last();
+  });
+  return result != nullptr ? result->bulk_writer() : nullptr;
 }
 
-// Does one run's work. Returns the writer when it can commit, and nullptr if the command must pause.
-BulkWriter* advance_bulk_write(Call& call, SlicedCommand& command, const BulkTarget& target, SliceReader read) {
-  if (!command.is_ready()) return nullptr;
-  BulkWriter& writer = command.result<BulkResult>(target, SlicedCommand::slice_elements(call)).writer;
-  if (!writer.claim(call.eval())) return nullptr;
-  if (!writer.is_intact(call.eval())) {
-    command.restart();
-  } else if (writer.is_full()) {
-    writer.request_staging(call.eval());
-  } else if (command.has_slices()) {
-    for (const Element& element : read(command.take_slice())) writer.add(element);
-  } else if (writer.prepare_commit(call.eval())) {
-    command.finish(call);
-    return &writer;
-  }
-  return nullptr;
+void remove_all(Evaluation& evaluation, const KeyRef& key, ElementKind kind, std::string_view event) {
+  evaluation.remove(key);
+  evaluation.notify(event_class(kind), event, key);
+  evaluation.notify(EventClass::kGeneric, "del", key);
 }
 
 // A long element counts as several. The middle one serves as the sample.
@@ -55,29 +33,46 @@ uint64_t work_of_copy(Call& call, const KeyRef& key, ElementKind kind, uint64_t 
 
 Outcome store_result(Call& call, const SlicedInput& input, const KeyRef& key, ElementKind kind, std::string_view event,
                      SliceReader read) {
-  SlicedCommand* const command = resume_bulk_write(call, input);
-  BulkWriter* const writer = command != nullptr ? advance_bulk_write(call, *command, {key, kind}, read) : nullptr;
-  if (command != nullptr && writer == nullptr) return command->pause(call);
-  if (writer != nullptr && writer->elements() > 0) {
-    writer->commit(call.eval());
-    call.eval().notify(event_class(kind), event, key);
-    call.reply().integer(static_cast<int64_t>(writer->elements()));
-    return Outcome::kDone;
+  if (SlicedRun run{call, input, BulkTarget{key, kind}}) {
+    BulkWriter* const writer = advance_bulk_write(run, read);
+    return writer != nullptr ? store_staged(call, *writer, key, kind, event) : run.pause();
   }
-  const std::vector<Element> elements = command == nullptr ? read({}) : std::vector<Element>();
+  const std::vector<Element> elements = read({});
   store_elements(call, key, kind, elements, event);
   call.reply().integer(static_cast<int64_t>(elements.size()));
   return Outcome::kDone;
+}
+
+Outcome store_staged(Call& call, BulkWriter& writer, const KeyRef& key, ElementKind kind, std::string_view event) {
+  if (writer.elements() == 0) {
+    store_elements(call, key, kind, {}, event);
+  } else {
+    writer.commit(call.eval());
+    call.eval().notify(event_class(kind), event, key);
+  }
+  call.reply().integer(static_cast<int64_t>(writer.elements()));
+  return Outcome::kDone;
+}
+
+void remove_staged(Call& call, BulkWriter& writer, const KeyRef& key, ElementKind kind, uint64_t size,
+                   std::string_view event) {
+  if (writer.elements() == 0) return;
+  if (writer.elements() == size) return remove_all(call.eval(), key, kind, event);
+  writer.commit(call.eval());
+  call.eval().notify(event_class(kind), event, key);
 }
 
 Outcome copy_key(Call& call, const KeyRef& from, const KeyRef& to) {
   Evaluation& evaluation = call.eval();
   const ElementKind kind = *evaluation.kind(from);
   const uint64_t size = kind == ElementKind::kString ? 0 : evaluation.collection(from, kind).size;
-  SlicedCommand* const command =
-      size == 0 ? nullptr : resume_bulk_write(call, {{{from, size}}, work_of_copy(call, from, kind, size)});
-  if (command == nullptr) return evaluation.copy(from, to) == Lookup::kFound ? Outcome::kDone : Outcome::kFetch;
-  BulkWriter* const writer = advance_bulk_write(call, *command, {to, kind}, [&](Slice slice) {
+  const auto copy_at_once = [&] {
+    return evaluation.copy(from, to) == Lookup::kFound ? Outcome::kDone : Outcome::kFetch;
+  };
+  if (size == 0) return copy_at_once();
+  SlicedRun run(call, {{{from, size}}, work_of_copy(call, from, kind, size)}, BulkTarget{to, kind});
+  if (!run) return copy_at_once();
+  BulkWriter* const writer = advance_bulk_write(run, [&](Slice slice) {
     std::vector<Element> elements;
     const auto add = [&](const Element& element) {
       elements.push_back({evaluation.keep(element.id), evaluation.keep(element.value)});
@@ -86,7 +81,7 @@ Outcome copy_key(Call& call, const KeyRef& from, const KeyRef& to) {
                         : for_each_in_slice(call, from, slice, add);
     return elements;
   });
-  if (writer == nullptr) return command->pause(call);
+  if (writer == nullptr) return run.pause();
   const int64_t expire_at_ms = evaluation.expire_at_ms(from);
   evaluation.remove(to);  // the copy is reported as a new key
   writer->commit(evaluation);
@@ -107,18 +102,45 @@ Outcome remove_ranges(Call& call, const KeyRef& key, ElementKind kind, std::span
     return ids;
   };
   if (count == size) {
-    evaluation.remove(key);
-  } else if (SlicedCommand* const command = resume_bulk_write(call, {{{key, size}}, count})) {
-    BulkWriter* const writer = advance_bulk_write(call, *command, {key, kind, BulkAction::kRemove}, read);
-    if (writer == nullptr) return command->pause(call);
-    writer->commit(evaluation);
+    remove_all(evaluation, key, kind, event);
+    return Outcome::kDone;
+  }
+  if (SlicedRun run{call, {{{key, size}}, count}, BulkTarget{key, kind, BulkAction::kRemove}}) {
+    BulkWriter* const writer = advance_bulk_write(run, read);
+    if (writer == nullptr) return run.pause();
+    if (writer->elements() > 0) writer->commit(evaluation);
   } else {
     absl::InlinedVector<std::string_view, 8> ids;
     for (const Element& element : read({})) ids.push_back(element.id);
     evaluation.remove_elements(key, kind, ids);
   }
   evaluation.notify(event_class(kind), event, key);
-  if (count == size) evaluation.notify(EventClass::kGeneric, "del", key);
+  return Outcome::kDone;
+}
+
+std::optional<Outcome> pop_in_slices(Call& call, const LargePop& pop,
+                                     absl::FunctionRef<void(Slice, ElementVisitor)> select,
+                                     absl::FunctionRef<void()> write_head, ElementVisitor write) {
+  if (pop.count <= call.bulk_threshold) return std::nullopt;
+  // Removing the whole key needs no bulk write.
+  const bool all = pop.count == pop.size;
+  SlicedRun run(call, {{{pop.key, pop.size}}, pop.count},
+                all ? std::nullopt : std::optional(BulkTarget{pop.key, pop.kind, BulkAction::kRemove}));
+  if (!run) return std::nullopt;
+  SlicedResult* const result = run.advance([&](SlicedResult& so_far, Slice slice) {
+    so_far.append(call, [&] {
+      select(slice, [&](const Element& element) {
+        write(element);
+        if (!all) so_far.bulk_writer()->add({element.id, {}});
+      });
+    });
+    return !slice.is_last();
+  });
+  if (result == nullptr) return run.pause();
+  all ? remove_all(call.eval(), pop.key, pop.kind, pop.event)
+      : remove_staged(call, *result->bulk_writer(), pop.key, pop.kind, pop.size, pop.event);
+  write_head();
+  result->send(call);
   return Outcome::kDone;
 }
 

@@ -5,6 +5,7 @@
 // key is still a valid group.
 #pragma once
 
+#include <map>
 #include <string>
 #include <vector>
 
@@ -26,12 +27,45 @@ struct PendingEntry {
   uint64_t deliveries = 1;
 };
 
+struct GroupPosition {
+  StreamId last_delivered;
+  std::optional<uint64_t> entries_read;  // nullopt: unknown
+};
+
+struct ConsumerGroupState {
+  uint64_t number = 0;  // unique in its stream
+  GroupPosition position;
+  uint64_t next_consumer = 0;
+  StreamId highest_pending;  // no greater ID was ever pending, which spares new entries a look-up
+};
+
+// The value of an element.
+class Varints {
+ public:
+  Varints(std::initializer_list<uint64_t> numbers);
+  std::string_view view() const { return {bytes_, size_}; }
+
+ private:
+  static constexpr size_t kMaxNumbers = 7;
+  char bytes_[kMaxNumbers * kMaxVarintBytes];
+  size_t size_;
+};
+
+Varints encode_group(const ConsumerGroupState& group);
+Varints encode_consumer(uint64_t number, int64_t seen_ms);
+Varints encode_pending(const PendingEntry& entry);
+
 class ConsumerGroup {
  public:
-  struct Position {
-    StreamId last_delivered;
-    std::optional<uint64_t> entries_read;  // nullopt: unknown
+  using Position = GroupPosition;
+  // What a sliced command carries from run to run, because it cannot read its staged changes.
+  struct Progress {
+    Position position;
+    StreamId highest_pending;
+    StreamInterval marks;
+    bool has_set_pending = false;
   };
+  using ConsumerNames = std::map<uint64_t, std::string>;  // by number
   struct PendingFilter {
     StreamInterval interval;
     uint64_t limit = UINT64_MAX;
@@ -39,26 +73,36 @@ class ConsumerGroup {
     int64_t delivered_by_ms = INT64_MAX;
   };
 
+  // Whether kConsumerNames and kNextGroup may be written. Older nodes would not maintain them.
+  static bool writes_indexes(Evaluation& evaluation) { return evaluation.protocol_version() >= kRelayProtocol; }
+
   static std::optional<ConsumerGroup> find(Stream& stream, std::string_view name);
   // In the order of their names.
-  static std::vector<ConsumerGroup> all(Stream& stream);
+  static std::vector<ConsumerGroup> all(Stream& stream, Slice slice = {});
+  static uint64_t count(Stream& stream) { return stream.elements().count(StreamKey(StreamSection::kGroups)); }
   // Preconditions: the stream has no such group, and no uncommitted new one.
   static ConsumerGroup create(Stream& stream, std::string_view name, const Position& position);
   void destroy();
 
   std::string_view name() const { return std::string_view(element_id_).substr(StreamKey::kNameOffset); }
-  const Position& position() const { return position_; }
+  const Position& position() const { return stored_.position; }
   void set_position(const Position& position);
   // The number of entries still to deliver; nullopt if deletions have made it unknown.
   std::optional<int64_t> lag();
 
+  Progress progress() const { return {stored_.position, stored_.highest_pending, marks_, has_set_pending_}; }
+  void resume(const Progress& progress);
+
   // --- consumers
   std::optional<StreamConsumer> find_consumer(std::string_view name);
   // In the order of their names.
-  std::vector<StreamConsumer> consumers();
+  std::vector<StreamConsumer> consumers(Slice slice = {});
+  // Those that have pending entries, with how many.
+  std::map<std::string, uint64_t> owners();
+  ConsumerNames owner_names(std::span<const PendingEntry> entries);
   uint64_t consumer_count() { return elements().count(prefix(StreamSection::kConsumers)); }
   // It exists once it is saved.
-  StreamConsumer new_consumer(std::string_view name) { return {std::string(name), next_consumer_++, 0}; }
+  StreamConsumer new_consumer(std::string_view name) { return {std::string(name), stored_.next_consumer++, 0}; }
   // Writes the consumer and the group. Call it after deliver() and set_pending().
   void save(const StreamConsumer& consumer);
   // Returns the number of pending entries that went with it.
@@ -77,21 +121,28 @@ class ConsumerGroup {
 
   // --- delivery
   using Ids = absl::InlinedVector<StreamId, 16>;
+  // At least as many as deliver() would find.
+  uint64_t deliverable();
   // Visits up to `limit` entries that the group has not delivered, moves its position, and returns their IDs.
   Ids deliver(uint64_t limit, absl::FunctionRef<void(const StreamEntry&)> visit);
   // A weak XADD may reach the leader after the group has passed its ID. It marks its entry, so that deliver() still
   // finds it. Any log may call these two.
   void mark_undelivered(StreamId id) { elements().put(prefix(StreamSection::kUndelivered).with(id).view(), {}); }
-  void unmark_undelivered(const StreamInterval& interval);
+  // Removes the marks of all groups.
+  static void unmark_undelivered(Stream& stream, const StreamInterval& interval);
 
  private:
   ConsumerGroup(Stream& stream, std::string element_id) : stream_(&stream), element_id_(std::move(element_id)) {}
 
   StreamElements& elements() { return stream_->elements(); }
-  StreamKey prefix(StreamSection section) const { return StreamKey(section).with(number_); }
+  StreamKey prefix(StreamSection section) const { return StreamKey(section).with(stored_.number); }
   StreamKey consumer_prefix(uint64_t consumer) const {
     return prefix(StreamSection::kPendingByConsumer).with(consumer);
   }
+  StreamKey name_key(uint64_t consumer) const { return prefix(StreamSection::kConsumerNames).with(consumer); }
+  static uint64_t take_group_number(Stream& stream);
+  void find_names(ConsumerNames& names);
+  void unmark_up_to(StreamId last);
   void load(std::string_view value);
   void save();
   void scan_ids(const StreamKey& section, const StreamInterval& interval,
@@ -101,10 +152,9 @@ class ConsumerGroup {
 
   Stream* stream_;
   std::string element_id_;
-  uint64_t number_ = 0;  // unique in its stream
-  Position position_;
-  uint64_t next_consumer_ = 0;
-  StreamId highest_pending_;  // no greater ID was ever pending, which spares new entries a look-up
+  ConsumerGroupState stored_;
+  StreamInterval marks_;  // this command has removed the undelivered marks before it
+  bool has_set_pending_ = false;
 };
 
 }  // namespace capstan

@@ -2,12 +2,14 @@
 #include <absl/strings/escaping.h>
 
 #include "server/commands/data/arguments.h"
+#include "server/commands/data/list_ends.h"
 #include "server/commands/data/restored_value.h"
 #include "server/commands/data/scan_options.h"
 #include "server/commands/data/stream_arguments.h"
 #include "server/commands/data/value_dump.h"
 #include "server/commands/data/version_text.h"
 #include "server/process/log.h"
+#include "server/rdb/checksum.h"
 #include "server/rdb/output.h"
 
 namespace capstan {
@@ -20,12 +22,57 @@ Outcome replying_format_errors(Call& call) try {
   return function(call);
 } catch (const rdb::FormatError& error) {
   return reply_error(call, std::string("ERR Bad data format: ") + error.what());
+} catch (const BadTrailer&) {
+  return reply_error(call, "ERR DUMP payload version or checksum are wrong");
 }
 
+// The reply's pieces are the bytes of the payload, without its trailer.
+struct SlicedDump final : SlicedResult {
+  // Returns whether more remains.
+  bool step(Call& call, uint64_t elements) {
+    constexpr uint64_t kBytesPerElement = 32;
+    if (!steps) {
+      name = call.args[1];
+      steps.emplace(dump_collection(call.eval(), {call.database, name}, piece));
+    }
+    bool more = true;
+    while (more && piece.size() < elements * kBytesPerElement) more = steps->next();
+    checksum = rdb::crc64(piece, checksum);
+    size += piece.size();
+    append(call, [&] { call.reply().raw(piece); });
+    piece.clear();
+    return more;
+  }
+
+  void reply(Call& call) {
+    const std::string trailer = rdb::trailer_after(checksum);
+    call.reply().raw("$" + std::to_string(size + trailer.size()) + "\r\n");
+    send(call);
+    call.reply().raw(trailer + "\r\n");
+  }
+
+  std::string name;
+  std::string piece;
+  std::optional<rdb::Steps> steps;
+  uint64_t size = 0;
+  uint64_t checksum = 0;
+};
+
 Outcome dump(Call& call) {
+  const KeyRef key = call.key(1);
+  if (const std::optional<ElementKind> kind = call.eval().kind(key); kind && kind != ElementKind::kString) {
+    const uint64_t size = call.eval().collection(key, *kind).size;
+    if (SlicedRun run{call, {{{key, size}}, size}}) {
+      auto* const result =
+          run.advance<SlicedDump>([&](SlicedDump& so_far, Slice) { return so_far.step(call, run.slice_elements()); });
+      if (result == nullptr) return run.pause();
+      result->reply(call);
+      return Outcome::kDone;
+    }
+  }
   std::string payload;
   uint64_t cursor = 0;
-  const Lookup lookup = dump_value(call.eval(), call.key(1), cursor, SIZE_MAX, payload);
+  const Lookup lookup = dump_value(call.eval(), key, cursor, SIZE_MAX, payload);
   rdb::append_trailer(payload);
   return reply_string(call, {lookup, payload});
 }
@@ -61,6 +108,68 @@ bool parse_restore_options(Call& call, RestoreOptions& options) {
   return true;
 }
 
+// A payload that is decoded and checked in full: either elements, or a bulk write that is ready to commit.
+class DecodedPayload {
+ public:
+  DecodedPayload(Call& call, const KeyRef& key, std::string_view payload)
+      : call_(call), key_(key), payload_(payload), kind_(RestoredValue::kind_of(payload)) {}
+
+  bool is_stream() const { return kind_ == ElementKind::kEntry; }
+
+  // The command returns any outcome but kDone as its own.
+  Outcome decode() {
+    if (decode_at_once(kind_ == ElementKind::kString ? UINT64_MAX : SlicedRun::one_step_limit(call_, true)))
+      return Outcome::kDone;
+    // Its size is unknown, and the decoder keeps a view of the payload.
+    const SlicedInput input{.work = UINT64_MAX, .variant = std::bit_cast<uintptr_t>(payload_.data())};
+    SlicedRun run(call_, input, BulkTarget{key_, kind_});
+    if (!run) {
+      decode_at_once(UINT64_MAX);
+      return Outcome::kDone;
+    }
+    auto* const result = run.advance<Sliced>([&](Sliced& so_far, Slice) {
+      RestoredValue& value = so_far.value ? *so_far.value : so_far.value.emplace(call_, payload_);
+      return value.decode(run.slice_elements(), [&](const Element& element) { so_far.bulk_writer()->add(element); });
+    });
+    if (result == nullptr) return run.pause();
+    staged_ = result->bulk_writer();
+    return Outcome::kDone;
+  }
+
+  // Replaces the key.
+  void store() {
+    Evaluation& evaluation = call_.eval();
+    if (kind_ == ElementKind::kString) return evaluation.set_string(key_, elements_.front().value);
+    evaluation.remove(key_);  // it is reported as a new key
+    if (staged_ != nullptr) return staged_->commit(evaluation);
+    if (kind_ != ElementKind::kPosition) return evaluation.set_elements(key_, kind_, elements_);
+    std::vector<std::string_view> items;
+    items.reserve(elements_.size());
+    for (const Element& element : elements_) items.push_back(element.value);
+    push_elements(call_, key_, 0, ListEnd::kRight, items);
+  }
+
+ private:
+  struct Sliced final : SlicedResult {
+    std::optional<RestoredValue> value;
+  };
+
+  // False: the payload exceeds the budget.
+  bool decode_at_once(uint64_t budget) {
+    elements_.clear();
+    return !RestoredValue(call_, payload_).decode(budget, [this](const Element& element) {
+      elements_.push_back({call_.eval().keep(element.id), call_.eval().keep(element.value)});
+    });
+  }
+
+  Call& call_;
+  const KeyRef key_;
+  const std::string_view payload_;
+  const ElementKind kind_;
+  std::vector<Element> elements_;
+  BulkWriter* staged_ = nullptr;
+};
+
 Outcome restore(Call& call) {
   RestoreOptions options;
   if (!parse_restore_options(call, options)) return Outcome::kDone;
@@ -71,13 +180,12 @@ Outcome restore(Call& call) {
   if (*ttl < 0) return reply_error(call, "ERR Invalid TTL value, must be >= 0");
   const int64_t base_ms = options.absolute_ttl ? 0 : call.eval().now_ms();
   if (*ttl > INT64_MAX - base_ms) return reply_error(call, "ERR invalid expire time in 'restore' command");
-  const std::optional<rdb::Payload> payload = rdb::check_trailer(call.args[3]);
-  if (!payload) return reply_error(call, "ERR DUMP payload version or checksum are wrong");
-  RestoredValue value(call, *payload);
+  DecodedPayload value(call, key, call.args[3]);
+  if (const Outcome outcome = value.decode(); outcome != Outcome::kDone) return outcome;
   if (value.is_stream() && !(require_stream_support(call) && require_strong(call, "restoring a stream")))
     return Outcome::kDone;
   if (*ttl == 0 || base_ms + *ttl > call.eval().now_ms()) {
-    value.store(key);
+    value.store();
     if (*ttl != 0) call.eval().set_expiry(key, base_ms + *ttl);
     if (KeyUsage* const usage = call.eval().usage(); usage && (options.history.idle_s || options.history.frequency))
       usage->restore_history(key, options.history);

@@ -1,10 +1,13 @@
 // Searches for places within a circle or a box.
 #include <algorithm>
+#include <deque>
 #include <limits>
+#include <queue>
 #include <string>
 #include <vector>
 
 #include "server/commands/data/arguments.h"
+#include "server/commands/data/bulk_commands.h"
 #include "server/commands/data/geo.h"
 #include "server/commands/data/sorted_set.h"
 
@@ -201,45 +204,62 @@ struct Found {
 
 using Places = std::vector<Found>;
 
-Places find_places(Call& call, const KeyRef& key, const Search& search) {
-  const size_t enough = search.any ? static_cast<size_t>(search.count) : std::numeric_limits<size_t>::max();
-  Places found;
-  for (const GeohashRange& range : cover(search.area)) {
-    const uint64_t rank = call.eval().rank(key, lmdb_store::place_by_score(static_cast<double>(range.first), ""));
-    call.eval().walk_elements(key, rank, false, [&](const Element& element) {
-      const double score = score_of(element);
-      if (score >= static_cast<double>(range.end)) return false;
-      const std::optional<double> distance_m = distance_within_m(search.area, geohash_point(geohash_of(score)));
-      if (distance_m) found.push_back({call.eval().keep(element.id), score, *distance_m / search.unit_m});
-      return found.size() < enough;
-    });
-    if (found.size() == enough) break;
+// Goes through the cells that cover the area. It can stop and go on while the key does not change.
+class PlaceScan {
+ public:
+  // Examines up to `budget` members, and appends those inside the area. Returns whether members remain.
+  bool scan(Call& call, const KeyRef& key, const Search& search, uint64_t budget, Places& places) {
+    const uint64_t enough = search.any ? static_cast<uint64_t>(search.count) : std::numeric_limits<uint64_t>::max();
+    size_t index = 0;
+    for (const GeohashRange& range : cover(search.area)) {
+      if (index++ < ranges_done_) continue;
+      if (budget == 0) return true;
+      const uint64_t rank = call.eval().rank(key, lmdb_store::place_by_score(static_cast<double>(range.first), ""));
+      call.eval().walk_elements(key, rank + examined_, false, [&](const Element& element) {
+        const double score = score_of(element);
+        if (score >= static_cast<double>(range.end)) return false;
+        const std::optional<double> distance_m = distance_within_m(search.area, geohash_point(geohash_of(score)));
+        if (distance_m) places.push_back({call.eval().keep(element.id), score, *distance_m / search.unit_m});
+        found_ += distance_m ? 1 : 0;
+        ++examined_;
+        return --budget > 0 && found_ < enough;
+      });
+      if (found_ == enough) return false;
+      if (budget == 0) return true;
+      ++ranges_done_;
+      examined_ = 0;
+    }
+    return false;
   }
-  return found;
+
+ private:
+  size_t ranges_done_ = 0;
+  uint64_t examined_ = 0;  // in the current range
+  uint64_t found_ = 0;
+};
+
+// Places with a lower value come first, and equal ones in the order in which they were found.
+double sort_value(const Search& search, const Found& place) {
+  if (search.order == Order::kDescending) return -place.distance;
+  return search.order == Order::kAscending || (search.count > 0 && !search.any) ? place.distance : 0;
 }
 
 // Puts them in order, and leaves as many as were asked for.
 void choose(const Search& search, Places& places) {
-  if (search.order == Order::kDescending) {
-    std::ranges::stable_sort(places, std::greater(), &Found::distance);
-  } else if (search.order == Order::kAscending || (search.count > 0 && !search.any)) {
-    std::ranges::stable_sort(places, std::less(), &Found::distance);
-  }
+  if (search.order != Order::kNone || search.count > 0)
+    std::ranges::stable_sort(places, std::less(), [&search](const Found& place) { return sort_value(search, place); });
   if (search.count > 0 && static_cast<uint64_t>(search.count) < places.size()) {
     places.resize(static_cast<size_t>(search.count));
   }
 }
 
-void reply_places(Call& call, const Search& search, const Places& places) {
+void reply_place(Call& call, const Search& search, const Found& place) {
   const size_t more = size_t{search.with_distance} + size_t{search.with_hash} + size_t{search.with_coordinates};
-  call.reply().array(places.size());
-  for (const Found& place : places) {
-    if (more > 0) call.reply().array(1 + more);
-    call.reply().bulk(place.member);
-    if (search.with_distance) reply_distance(call, place.distance);
-    if (search.with_hash) call.reply().integer(static_cast<int64_t>(place.score));
-    if (search.with_coordinates) reply_point(call, geohash_point(geohash_of(place.score)));
-  }
+  if (more > 0) call.reply().array(1 + more);
+  call.reply().bulk(place.member);
+  if (search.with_distance) reply_distance(call, place.distance);
+  if (search.with_hash) call.reply().integer(static_cast<int64_t>(place.score));
+  if (search.with_coordinates) reply_point(call, geohash_point(geohash_of(place.score)));
 }
 
 Outcome store_places(Call& call, const Search& search, const Places& places, std::string_view event) {
@@ -251,11 +271,73 @@ Outcome store_places(Call& call, const Search& search, const Places& places, std
   return store_members(call, call.key(search.destination), members, event);
 }
 
+// A search that examines many members. It collects the places in a heap, and then outputs them.
+class SlicedSearch final : public SlicedResult {
+ public:
+  // Returns whether work remains.
+  bool step(Call& call, const KeyRef& key, const Search& search, uint64_t budget) {
+    if (scanning_) {
+      Places places;
+      scanning_ = scan_.scan(call, key, search, budget, places);
+      for (const Found& place : places)
+        heap_.push({sort_value(search, place), heap_.size(), place.score, place.distance, std::string(place.member)});
+      return true;
+    }
+    const uint64_t wanted = search.count > 0 ? static_cast<uint64_t>(search.count) : UINT64_MAX;
+    for (; budget > 0 && items < wanted && !heap_.empty(); --budget, ++items) {
+      const Queued& next = heap_.top();
+      if (writer) {
+        writer->add({next.member, keep_score(call, search.store_distance ? next.distance : next.score)});
+      } else {
+        reply_place(call, search, {next.member, next.score, next.distance});
+      }
+      heap_.pop();
+    }
+    return items < wanted && !heap_.empty();
+  }
+
+ private:
+  struct Queued {
+    double sort_value = 0;
+    uint64_t number = 0;
+    double score = 0;
+    double distance = 0;
+    std::string member;
+
+    bool operator>(const Queued& other) const {
+      return sort_value != other.sort_value ? sort_value > other.sort_value : number > other.number;
+    }
+  };
+
+  PlaceScan scan_;
+  bool scanning_ = true;
+  std::priority_queue<Queued, std::deque<Queued>, std::greater<>> heap_;
+};
+
+// nullopt: it has to run in one step.
+std::optional<Outcome> search_in_slices(Call& call, const KeyRef& source, uint64_t size, const Search& search,
+                                        std::string_view event) {
+  std::optional<BulkTarget> target;
+  if (search.destination != 0) target.emplace(BulkTarget{call.key(search.destination), kScore});
+  SlicedRun run(call, {{{source, size}}, size}, target);
+  if (!run) return std::nullopt;
+  auto* const result = run.advance<SlicedSearch>([&](SlicedSearch& sliced, Slice) {
+    bool more = false;
+    sliced.append(call, [&] { more = sliced.step(call, source, search, run.slice_elements()); });
+    return more;
+  });
+  if (result == nullptr) return run.pause();
+  if (target) return store_staged(call, *result->bulk_writer(), target->key, kScore, event);
+  result->send_array(call);
+  return Outcome::kDone;
+}
+
 template <Form form, Center center = Center::kNone>
 Outcome search(Call& call) {
   constexpr size_t kSource = form == Form::kSearchStore ? 2 : 1;
+  constexpr std::string_view kEvent = form == Form::kSearchStore ? "geosearchstore" : "georadiusstore";
   const KeyRef source = call.key(kSource);
-  const Lookup lookup = call.eval().collection(source, kScore).lookup;
+  const auto [lookup, size] = call.eval().collection(source, kScore);
   if (!is_usable(lookup)) return refuse(call, lookup);
   if ((call.spec->flags & kWrite) != 0) call.eval().notify_if_missing(source);  // else the shard says it
   SearchReader reader(call, form, source, lookup == Lookup::kFound);
@@ -263,12 +345,15 @@ Outcome search(Call& call) {
   if (!reader.read_options(kSource + 1)) return Outcome::kDone;
   const Search& search = reader.search();
   Places places;
-  if (lookup == Lookup::kFound) places = find_places(call, source, search);
-  choose(search, places);
-  if (search.destination != 0) {
-    return store_places(call, search, places, form == Form::kSearchStore ? "geosearchstore" : "georadiusstore");
+  PlaceScan scan;
+  if (size > 0 && scan.scan(call, source, search, SlicedRun::one_step_limit(call, search.destination != 0), places)) {
+    if (const std::optional<Outcome> outcome = search_in_slices(call, source, size, search, kEvent)) return *outcome;
+    scan.scan(call, source, search, UINT64_MAX, places);
   }
-  reply_places(call, search, places);
+  choose(search, places);
+  if (search.destination != 0) return store_places(call, search, places, kEvent);
+  call.reply().array(places.size());
+  for (const Found& place : places) reply_place(call, search, place);
   return Outcome::kDone;
 }
 

@@ -7,6 +7,7 @@
 
 #include "quorum/position.h"
 #include "server/commands/data/arguments.h"
+#include "server/commands/data/bulk_commands.h"
 #include "server/commands/data/collection.h"
 
 namespace capstan {
@@ -19,6 +20,21 @@ constexpr std::string_view push_event(ListEnd end) { return end == ListEnd::kLef
 constexpr std::string_view pop_event(ListEnd end) { return end == ListEnd::kLeft ? "lpop" : "rpop"; }
 
 uint64_t rank_at(ListEnd end, uint64_t size) { return end == ListEnd::kLeft ? 0 : size - 1; }
+
+// As pop_elements(), after `write_head`. It takes several runs if they are many.
+Outcome pop_several(Call& call, const KeyRef& key, uint64_t size, ListEnd end, uint64_t count,
+                    absl::FunctionRef<void()> write_head) {
+  const auto select = [&](Slice slice, ElementVisitor visit) {
+    for_each_of_run(call, key, {rank_at(end, size), count, end == ListEnd::kRight}, slice, visit);
+  };
+  const auto write = [&](const Element& element) { call.reply().bulk(element.value); };
+  if (const auto outcome =
+          pop_in_slices(call, {key, kPosition, pop_event(end), size, count}, select, write_head, write))
+    return *outcome;
+  write_head();
+  if (count > 0) pop_elements(call, key, size, end, count);
+  return Outcome::kDone;
+}
 
 }  // namespace
 
@@ -87,20 +103,21 @@ Lookup move_element(Call& call, ListEnd from, ListEnd to) {
   return Lookup::kFound;
 }
 
-Lookup pop_first_list(Call& call, std::span<const std::string_view> keys, ListEnd end, uint64_t count) {
+Popped pop_first_list(Call& call, std::span<const std::string_view> keys, ListEnd end, uint64_t count) {
   for (const std::string_view name : keys) {
     const KeyRef key(call.database, name);
     const auto [lookup, size] = call.eval().collection(key, kPosition);
     if (lookup == Lookup::kMissing) continue;
-    if (lookup != Lookup::kFound) return lookup;
+    if (lookup != Lookup::kFound) return {lookup};
     const uint64_t taken = std::min(count, size);
-    call.reply().array(2);
-    call.reply().bulk(name);
-    call.reply().array(taken);
-    pop_elements(call, key, size, end, taken);
-    return lookup;
+    const auto write_head = [&] {
+      call.reply().array(2);
+      call.reply().bulk(name);
+      call.reply().array(taken);
+    };
+    return {lookup, pop_several(call, key, size, end, taken, write_head)};
   }
-  return Lookup::kMissing;
+  return {};
 }
 
 namespace {
@@ -134,8 +151,8 @@ Outcome pop(Call& call) {
     return Outcome::kDone;
   }
   const uint64_t taken = std::min<uint64_t>(static_cast<uint64_t>(*count), size);
-  if (counted) call.reply().array(taken);
-  if (taken > 0) pop_elements(call, key, size, end, taken);
+  if (counted) return pop_several(call, key, size, end, taken, [&] { call.reply().array(taken); });
+  pop_elements(call, key, size, end, 1);
   return Outcome::kDone;
 }
 
@@ -154,10 +171,10 @@ Outcome lmove(Call& call) {
 Outcome lmpop(Call& call) {
   const std::optional<MultiplePop> pop = multiple_pop_arguments(call, 1, "left", "right");
   if (!pop) return Outcome::kDone;
-  const Lookup lookup = pop_first_list(call, pop->keys, end_of_list(*pop), pop->count);
+  const auto [lookup, outcome] = pop_first_list(call, pop->keys, end_of_list(*pop), pop->count);
   if (!is_usable(lookup)) return refuse(call, lookup);
   if (lookup == Lookup::kMissing) call.reply().null_array();
-  return Outcome::kDone;
+  return outcome;
 }
 
 Outcome rpoplpush(Call& call) { return reply_moved(call, ListEnd::kRight, ListEnd::kLeft); }

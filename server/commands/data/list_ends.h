@@ -32,7 +32,7 @@ Lookup move_element(Call& call, ListEnd from, ListEnd to);
 
 // Pops from the first list among these keys, and replies [key, [element…]]. Anything but kFound: nothing done, nothing
 // replied.
-Lookup pop_first_list(Call& call, std::span<const std::string_view> keys, ListEnd end, uint64_t count);
+Popped pop_first_list(Call& call, std::span<const std::string_view> keys, ListEnd end, uint64_t count);
 constexpr ListEnd end_of_list(const MultiplePop& pop) { return pop.from_last ? ListEnd::kRight : ListEnd::kLeft; }
 
 }  // namespace capstan

@@ -151,6 +151,32 @@ Outcome linsert(Call& call) {
   return Outcome::kDone;
 }
 
+Outcome remove_matches_in_slices(Call& call, SlicedRun& run, const KeyRef& key, const ElementRun& list, uint64_t most) {
+  SlicedResult* const result = run.advance([&](SlicedResult& so_far, Slice slice) {
+    BulkWriter& gone = *so_far.bulk_writer();
+    for_each_of_run(call, key, list, slice, [&](const Element& element) {
+      if (gone.elements() < most && element.value == call.args[3]) gone.add({element.id, {}});
+    });
+    return gone.elements() < most && !slice.is_last();
+  });
+  if (result == nullptr) return run.pause();
+  remove_staged(call, *result->bulk_writer(), key, kPosition, list.count, "lrem");
+  call.reply().integer(static_cast<int64_t>(result->bulk_writer()->elements()));
+  return Outcome::kDone;
+}
+
+// The positions of the first `most` elements that equal args[3].
+std::vector<std::string_view> find_matches(Call& call, const KeyRef& key, const ElementRun& list, uint64_t most) {
+  std::vector<std::string_view> found;
+  if (most == 0) return found;
+  call.eval().walk_elements(key, list.rank, list.backwards, [&](const Element& element) {
+    if (element.value == call.args[3]) found.push_back(call.eval().keep(element.id));
+    return found.size() < most;
+  });
+  return found;
+}
+
+// Comparing is fast, so only many removals are worth slices.
 Outcome lrem(Call& call) {
   const std::optional<int64_t> count = integer_argument(call, 2);
   if (!count) return Outcome::kDone;
@@ -159,11 +185,14 @@ Outcome lrem(Call& call) {
   if (!is_usable(lookup)) return refuse(call, lookup);
   const bool backwards = *count < 0;
   const uint64_t most = *count == 0 ? size : backwards ? -static_cast<uint64_t>(*count) : static_cast<uint64_t>(*count);
-  std::vector<std::string_view> gone;
-  call.eval().walk_elements(key, backwards ? size - 1 : 0, backwards, [&](const Element& element) {
-    if (element.value == call.args[3]) gone.push_back(call.eval().keep(element.id));
-    return gone.size() < most;
-  });
+  const ElementRun list{backwards ? size - 1 : 0, size, backwards};
+  const uint64_t too_many = SlicedRun::one_step_limit(call, true);
+  std::vector<std::string_view> gone = find_matches(call, key, list, std::min(most, too_many));
+  if (gone.size() == too_many) {
+    SlicedRun run(call, {{{key, size}}, size}, BulkTarget{key, kPosition, BulkAction::kRemove});
+    if (run) return remove_matches_in_slices(call, run, key, list, most);
+    gone = find_matches(call, key, list, most);
+  }
   if (!gone.empty()) take_elements(call, key, kPosition, gone, "lrem");
   call.reply().integer(static_cast<int64_t>(gone.size()));
   return Outcome::kDone;

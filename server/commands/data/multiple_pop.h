@@ -17,6 +17,12 @@ struct MultiplePop {
   uint64_t count = 1;
 };
 
+// What a pop found. `outcome` is the command's if a collection was found, because a large pop takes several runs.
+struct Popped {
+  Lookup lookup = Lookup::kMissing;
+  Outcome outcome = Outcome::kDone;
+};
+
 // From args[index] to the last one. first, last: what the ends are called, in small letters. nullopt: refused, the
 // error is replied.
 std::optional<MultiplePop> multiple_pop_arguments(Call& call, size_t index, std::string_view first,

@@ -5,12 +5,21 @@
 #include <limits>
 
 #include "server/commands/data/arguments.h"
+#include "server/commands/data/sliced_run.h"
 
 namespace capstan {
 namespace {
 
 // Nothing else bounds a reply of elements that are drawn again and again.
 constexpr int64_t kMaxRepeatedDraws = 10'000'000;
+
+// The shares of all slices differ by at most one.
+RankRange even_share(uint64_t total, Slice slice) {
+  const auto before = [&](uint64_t index) {
+    return total / slice.count * index + total % slice.count * index / slice.count;
+  };
+  return {before(slice.index), before(slice.index + 1) - before(slice.index)};
+}
 
 }  // namespace
 
@@ -24,6 +33,15 @@ std::vector<uint64_t> draw_ranks(Call& call, uint64_t count, uint64_t size) {
     drawn.insert(ranks.back());
   }
   return ranks;
+}
+
+void for_each_drawn(Call& call, const KeyRef& key, uint64_t size, uint64_t count, Slice slice,
+                    absl::FunctionRef<void(const Element&)> visit) {
+  if (count == size) return for_each_in_slice(call, key, {0, size}, slice, visit);
+  const RankRange drawn = even_share(count, slice);
+  const RankRange spared = even_share(size - count, slice);
+  for (const uint64_t rank : draw_ranks(call, drawn.count, drawn.count + spared.count))
+    visit(call.eval().element_at(key, drawn.first + spared.first + rank));
 }
 
 Outcome reply_drawn_element(Call& call, const KeyRef& key, uint64_t size) {
@@ -40,22 +58,25 @@ std::optional<int64_t> draw_count_argument(Call& call) {
 
 Outcome reply_drawn_elements(Call& call, const KeyRef& key, uint64_t size, int64_t count, size_t items,
                              absl::FunctionRef<void(const Element&)> write) {
-  const auto write_at = [&](uint64_t rank) { write(call.eval().element_at(key, rank)); };
   if (size == 0 || count == 0) {
     call.reply().array(0);
-  } else if (count < -kMaxRepeatedDraws) {
-    return reply_error(call, "ERR value is out of range, at most 10000000 elements are drawn with repetition");
-  } else if (count < 0) {
-    call.reply().array(static_cast<size_t>(-count) * items);
-    for (int64_t left = count; left < 0 && !call.reply().over_limit(); ++left) write_at(call.eval().draw(size));
-  } else if (static_cast<uint64_t>(count) >= size) {
-    call.reply().array(size * items);
-    call.eval().for_each_element(key, write);
-  } else {
-    call.reply().array(static_cast<size_t>(count) * items);
-    for (const uint64_t rank : draw_ranks(call, static_cast<uint64_t>(count), size)) write_at(rank);
+    return Outcome::kDone;
   }
-  return Outcome::kDone;
+  if (count < -kMaxRepeatedDraws)
+    return reply_error(call, "ERR value is out of range, at most 10000000 elements are drawn with repetition");
+  const uint64_t total = count < 0 ? static_cast<uint64_t>(-count) : std::min(static_cast<uint64_t>(count), size);
+  return reply_array_in_slices(call, {{{key, size}}, total}, [&](Slice slice) {
+    uint64_t written = 0;
+    const auto write_one = [&](const Element& element) {
+      write(element);
+      ++written;
+    };
+    if (count > 0) for_each_drawn(call, key, size, total, slice, write_one);
+    const uint64_t repeated = count < 0 ? even_share(total, slice).count : 0;
+    for (uint64_t i = 0; i < repeated && !call.reply().over_limit(); ++i)
+      write_one(call.eval().element_at(key, call.eval().draw(size)));
+    return written * items;
+  });
 }
 
 }  // namespace capstan

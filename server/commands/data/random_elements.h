@@ -7,12 +7,17 @@
 #include <optional>
 #include <vector>
 
-#include "server/table/command.h"
+#include "server/commands/data/sliced_command.h"
 
 namespace capstan {
 
 // So many different ranks below `size`, each choice alike likely.
 std::vector<uint64_t> draw_ranks(Call& call, uint64_t count, uint64_t size);
+
+// Visits a slice's share of `count` different random elements. Each slice draws from its own part of the collection.
+// Precondition: count <= size, the collection's.
+void for_each_drawn(Call& call, const KeyRef& key, uint64_t size, uint64_t count, Slice slice,
+                    absl::FunctionRef<void(const Element&)> visit);
 
 // The id of one element; null if there is none.
 Outcome reply_drawn_element(Call& call, const KeyRef& key, uint64_t size);

@@ -1,102 +1,119 @@
 #include "server/commands/data/restored_value.h"
 
-#include "server/commands/data/list_ends.h"
-#include "server/commands/data/sorted_set.h"
+#include "base/hash.h"
+#include "server/rdb/checksum.h"
 
 namespace capstan {
 namespace {
 
-StreamId from_rdb(rdb::EntryId id) { return {id.ms, id.sequence}; }
+// So many bytes count as much work as one short element.
+constexpr size_t kBytesPerUnitOfWork = 256;
 
 }  // namespace
 
-RestoredValue::RestoredValue(Call& call, const rdb::Payload& payload) : call_(call) {
-  rdb::Input in(payload.body, call.max_string_bytes);
-  rdb::read_value(in, rdb::Type{in.byte()}, payload.version, *this);
+ElementKind RestoredValue::kind_of(std::string_view payload) {
+  switch (rdb::shape_of(rdb::Type{Decoder(payload).u8()})) {
+    case rdb::Shape::kList:
+      return ElementKind::kPosition;
+    case rdb::Shape::kSet:
+      return ElementKind::kMember;
+    case rdb::Shape::kSortedSet:
+      return ElementKind::kScore;
+    case rdb::Shape::kHash:
+      return ElementKind::kField;
+    case rdb::Shape::kStream:
+      return ElementKind::kEntry;
+    case rdb::Shape::kOther:
+      break;
+  }
+  return ElementKind::kString;
+}
+
+RestoredValue::RestoredValue(Call& call, std::string_view payload)
+    : max_string_bytes_(call.max_string_bytes),
+      stream_(ConsumerGroup::writes_indexes(call.eval()), [this](const Element& element) { emit(element); }),
+      steps_(read(payload)) {}
+
+bool RestoredValue::decode(uint64_t budget, Output output) {
+  output_ = &output;
+  bool more = true;
+  for (work_ = 0; more && work_ < budget;) {
+    const uint64_t before = work_;
+    more = steps_.next();
+    work_ = std::max(work_, before + 1);
+  }
+  output_ = nullptr;
+  return more;
+}
+
+rdb::Steps RestoredValue::read(std::string_view payload) {
+  constexpr size_t kChecksumStepBytes = 64 << 10;
+  constexpr uint64_t kChecksumStepWork = 64;
+  const std::optional<rdb::Payload> parts = rdb::split_trailer(payload);
+  if (!parts) throw BadTrailer();
+  uint64_t checksum = 0;
+  for (std::string_view rest = parts->checked; !rest.empty();) {
+    checksum = rdb::crc64(rest.substr(0, kChecksumStepBytes), checksum);
+    if (rest.size() <= kChecksumStepBytes) break;
+    rest.remove_prefix(kChecksumStepBytes);
+    work_ += kChecksumStepWork;
+    co_yield {};
+  }
+  if (checksum != parts->checksum) throw BadTrailer();
+  rdb::Input in(parts->body, max_string_bytes_);
+  for (rdb::Steps value = rdb::read_value(in, rdb::Type{in.byte()}, parts->version, *this); value.next();) {
+    if (group_ != nullptr) {
+      for (rdb::Steps group = stream_.add_group(*std::exchange(group_, nullptr)); group.next();) co_yield {};
+    }
+    co_yield {};
+  }
   rdb::require(in.at_end(), "more data follows the value");
-  rdb::require(is_stream() || !texts_.empty() || !elements_.empty(), "the collection is empty");
+  rdb::require(!empty_, "the collection is empty");
 }
 
 // Compression and shared field names let a small payload stand for a huge value.
 void RestoredValue::charge(size_t bytes) {
   constexpr uint64_t kBytesPerItem = 64;
   decoded_bytes_ += bytes + kBytesPerItem;
-  rdb::require(decoded_bytes_ / 4 <= call_.max_string_bytes,
+  rdb::require(decoded_bytes_ / 4 <= max_string_bytes_,
                "the value expands to over 4 times proto-max-bulk-len; use capstan-admin import");
 }
 
-std::string_view RestoredValue::keep(std::string_view bytes) {
-  charge(bytes.size());
-  return call_.eval().keep(bytes);
+void RestoredValue::emit(const Element& element) {
+  work_ += 1 + (element.id.size() + element.value.size()) / kBytesPerUnitOfWork;
+  empty_ = false;
+  (*output_)(element);
 }
 
-void RestoredValue::add(ElementKind kind, std::string_view id, std::string_view kept_value) {
-  kind_ = kind;
-  elements_.push_back({keep(id), kept_value});
-  rdb::require(ids_.insert(elements_.back().id).second, "duplicate element");
+void RestoredValue::add(const Element& element) {
+  charge(element.id.size() + element.value.size());
+  emit(element);
 }
 
-void RestoredValue::on_list_item(std::string_view item) {
-  kind_ = ElementKind::kPosition;
-  texts_.push_back(keep(item));
-}
-
-void RestoredValue::on_hash_field(std::string_view field, std::string_view value) {
-  add(ElementKind::kField, field, keep(value));
+void RestoredValue::add_unique(const Element& element) {
+  rdb::require(id_hashes_.emplace(hash64(element.id), hash64(element.id, 1)).second, "duplicate element");
+  add(element);
 }
 
 void RestoredValue::on_scored_member(std::string_view member, double score) {
-  add(ElementKind::kScore, member, keep_score(call_, score));
+  char bytes[sizeof score];
+  store_le(bytes, std::bit_cast<uint64_t>(score + 0.0));  // without a negative zero
+  add_unique({member, {bytes, sizeof bytes}});
 }
 
 void RestoredValue::on_stream_entry(rdb::EntryId id, std::span<const std::string_view> fields) {
-  entries_.push_back({from_rdb(id), fields.size()});
-  for (const std::string_view field : fields) texts_.push_back(keep(field));
-}
-
-void RestoredValue::on_stream_counters(const rdb::StreamCounters& counters) {
-  kind_ = ElementKind::kEntry;
-  counters_ = counters;
+  for (const std::string_view field : fields) charge(field.size());
+  stream_.add_entry(from_rdb(id), fields);
 }
 
 void RestoredValue::on_stream_group(const rdb::Group& group) {
-  constexpr size_t kMaxGroups = 1000;  // creating one reads all others
-  rdb::require(groups_.size() < kMaxGroups, "over 1000 consumer groups; use capstan-admin import");
   charge(group.name.size());
-  for (const rdb::Consumer& consumer : group.consumers) charge(group.name.size() + consumer.name.size());
-  groups_.push_back(group);
+  for (const rdb::Consumer& consumer : group.consumers) charge(consumer.name.size());
+  group_ = &group;
 }
 
 void RestoredValue::on_unsupported(std::string_view what) {
   throw rdb::FormatError("Capstan does not support " + std::string(what));
-}
-
-void RestoredValue::store(const KeyRef& key) {
-  if (kind_ == ElementKind::kString) return call_.eval().set_string(key, texts_.front());
-  if (!elements_.empty()) return call_.eval().set_elements(key, kind_, elements_);
-  call_.eval().remove(key);
-  is_stream() ? store_stream(key) : push_elements(call_, key, 0, ListEnd::kRight, texts_);
-}
-
-void RestoredValue::store_stream(const KeyRef& key) {
-  for (const rdb::Group& restored : groups_) {
-    Stream stream(call_.eval(), key);
-    ConsumerGroup::Position position{from_rdb(restored.last_delivered), std::nullopt};
-    if (restored.entries_read >= 0) position.entries_read = restored.entries_read;
-    ConsumerGroup group = ConsumerGroup::create(stream, restored.name, position);
-    for (const rdb::Consumer& consumer : restored.consumers) restore_consumer(group, consumer);
-    stream.commit();
-  }
-  Stream stream(call_.eval(), key);
-  std::span<const std::string_view> fields = texts_;
-  for (const Entry& entry : entries_) {
-    stream.append(entry.id, fields.first(entry.texts));
-    fields = fields.subspan(entry.texts);
-  }
-  stream.set_last_id(from_rdb(counters_.last_id));
-  stream.set_max_deleted_id(from_rdb(counters_.max_deleted_id));
-  stream.set_entries_added(counters_.entries_added);
-  stream.commit();
 }
 
 void restore_consumer(ConsumerGroup& group, const rdb::Consumer& restored) {

@@ -1,54 +1,59 @@
-// The value of a RESTORE payload. It is decoded and checked in full before the key changes.
+// Checks a RESTORE payload and decodes it to elements, a part at a time.
 #pragma once
 
-#include <absl/container/flat_hash_set.h>
+#include <absl/container/btree_set.h>
 
-#include "server/commands/data/consumer_group.h"
-#include "server/rdb/checksum.h"
+#include "server/commands/data/stream_builder.h"
 #include "server/rdb/reader.h"
 #include "server/table/command.h"
 
 namespace capstan {
 
+// The payload's version or checksum is wrong.
+struct BadTrailer : std::exception {};
+
 class RestoredValue final : private rdb::ValueVisitor {
  public:
-  // Throws rdb::FormatError.
-  RestoredValue(Call& call, const rdb::Payload& payload);
+  // The views are valid during the call. A string and the items of a list have empty ids.
+  using Output = absl::FunctionRef<void(const Element&)>;
 
-  bool is_stream() const { return kind_ == ElementKind::kEntry; }
-  // Replaces the key.
-  void store(const KeyRef& key);
+  // The type that the payload claims to have.
+  static ElementKind kind_of(std::string_view payload);
+
+  // The payload must outlive it.
+  RestoredValue(Call& call, std::string_view payload);
+  RestoredValue(const RestoredValue&) = delete;
+
+  // Decodes about `budget` short elements, or fewer long ones. Returns whether more remain; until then the payload may
+  // turn out invalid. Throws BadTrailer and rdb::FormatError.
+  bool decode(uint64_t budget, Output output);
 
  private:
-  struct Entry {
-    StreamId id;
-    size_t texts = 0;  // its share of texts_
-  };
-
-  void on_string(std::string_view value) override { texts_.push_back(keep(value)); }
-  void on_list_item(std::string_view item) override;
-  void on_set_member(std::string_view member) override { add(ElementKind::kMember, member, {}); }
-  void on_hash_field(std::string_view field, std::string_view value) override;
+  void on_string(std::string_view value) override { add({{}, value}); }
+  void on_list_item(std::string_view item) override { add({{}, item}); }
+  void on_set_member(std::string_view member) override { add_unique({member, {}}); }
+  void on_hash_field(std::string_view field, std::string_view value) override { add_unique({field, value}); }
   void on_scored_member(std::string_view member, double score) override;
   void on_stream_entry(rdb::EntryId id, std::span<const std::string_view> fields) override;
-  void on_stream_counters(const rdb::StreamCounters& counters) override;
+  void on_stream_counters(const rdb::StreamCounters& counters) override { stream_.add_counters(counters); }
   void on_stream_group(const rdb::Group& group) override;
   void on_unsupported(std::string_view what) override;
 
+  rdb::Steps read(std::string_view payload);
   void charge(size_t bytes);
-  std::string_view keep(std::string_view bytes);
-  void add(ElementKind kind, std::string_view id, std::string_view kept_value);
-  void store_stream(const KeyRef& key);
+  void emit(const Element& element);
+  void add(const Element& element);
+  void add_unique(const Element& element);
 
-  Call& call_;
+  const uint64_t max_string_bytes_;
   uint64_t decoded_bytes_ = 0;
-  ElementKind kind_ = ElementKind::kString;
-  std::vector<std::string_view> texts_;  // a string, the items of a list, or the fields of a stream's entries
-  std::vector<Element> elements_;
-  absl::flat_hash_set<std::string_view> ids_;
-  std::vector<Entry> entries_;
-  rdb::StreamCounters counters_;
-  std::vector<rdb::Group> groups_;
+  uint64_t work_ = 0;  // in this call of decode()
+  bool empty_ = true;
+  const Output* output_ = nullptr;
+  absl::btree_set<std::pair<uint64_t, uint64_t>> id_hashes_;  // a hash table would stall the worker as it grows
+  StreamBuilder stream_;
+  const rdb::Group* group_ = nullptr;  // read, and not yet output
+  rdb::Steps steps_;
 };
 
 // Creates the consumer if it is missing, and gives it the pending entries.

@@ -102,11 +102,17 @@ Outcome spop(Call& call) {
     count = *read;
   }
   const KeyRef key = call.key(1);
-  const auto [lookup, size] = call.eval().collection(key, kMember);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  const CollectionRead set = call.eval().collection(key, kMember);
+  if (!is_usable(set.lookup)) return refuse(call, set.lookup);
+  const uint64_t size = set.size;
   if (call.args.size() == 2) return spop_one(call, key, size);
   const uint64_t taken = std::min<uint64_t>(static_cast<uint64_t>(count), size);
-  call.reply().set(taken);
+  const auto select = [&](Slice slice, ElementVisitor visit) { for_each_drawn(call, key, size, taken, slice, visit); };
+  const auto write_head = [&] { call.reply().set(taken); };
+  const auto write = [&](const Element& element) { call.reply().bulk(element.id); };
+  if (const auto outcome = pop_in_slices(call, {key, kMember, "spop", size, taken}, select, write_head, write))
+    return *outcome;
+  write_head();
   if (taken == size) {
     reply_members(call, key);
     if (size > 0) {

@@ -35,13 +35,24 @@ void for_each_in_slice(Call& call, const KeyRef& key, Slice slice, absl::Functio
   call.eval().for_each_hashed(key, first, slice.index + 1 == slice.count ? UINT64_MAX : first + width - 1, visit);
 }
 
-void for_each_in_slice(Call& call, const KeyRef& key, RankRange ranks, Slice slice,
-                       absl::FunctionRef<void(const Element&)> visit) {
+RankRange part_of(RankRange ranks, Slice slice) {
   const uint64_t width = (ranks.count + slice.count - 1) / slice.count;
   const uint64_t skipped = std::min(slice.index * width, ranks.count);
-  uint64_t left = std::min(width, ranks.count - skipped);
+  return {ranks.first + skipped, std::min(width, ranks.count - skipped)};
+}
+
+void for_each_in_slice(Call& call, const KeyRef& key, RankRange ranks, Slice slice,
+                       absl::FunctionRef<void(const Element&)> visit) {
+  for_each_of_run(call, key, {ranks.first, ranks.count}, slice, visit);
+}
+
+void for_each_of_run(Call& call, const KeyRef& key, const ElementRun& run, Slice slice,
+                     absl::FunctionRef<void(const Element&)> visit) {
+  const RankRange part = part_of({0, run.count}, slice);
+  uint64_t left = part.count;
   if (left == 0) return;
-  call.eval().walk_elements(key, ranks.first + skipped, false, [&](const Element& element) {
+  const uint64_t first = run.backwards ? run.rank - part.first : run.rank + part.first;
+  call.eval().walk_elements(key, first, run.backwards, [&](const Element& element) {
     visit(element);
     return --left > 0;
   });
@@ -59,7 +70,8 @@ SlicedCommand* SlicedCommand::resume(Call& call, const SlicedInput& input) {
     *call.state = std::make_unique<SlicedCommand>();
     return static_cast<SlicedCommand*>(call.state->get());
   }
-  auto* const command = static_cast<SlicedCommand*>(call.state->get());
+  auto* const command = dynamic_cast<SlicedCommand*>(call.state->get());
+  if (command == nullptr) return nullptr;  // a blocking command that has waited must be served in this run
   if (!std::exchange(command->paused_, false)) command->restart();  // the last run was cut short or discarded
   command->ready_ = command->locked_ || command->lock(call.eval(), input);
   return !command->ready_ || command->follow_sources(call, input) ? command : nullptr;
@@ -80,7 +92,7 @@ bool SlicedCommand::lock(Evaluation& evaluation, const SlicedInput& input) {
 // False: slicing is given up.
 bool SlicedCommand::follow_sources(Call& call, const SlicedInput& input) {
   constexpr unsigned kMaxAttempts = 2;
-  uint64_t digest = 0;
+  uint64_t digest = input.variant;
   for (const SlicedInput::Source& source : input.sources) {
     digest = mix64(digest, call.eval().digest(source.key));
     ready_ &= call.eval().settled(source.key);  // slices of pending changes are slow
@@ -134,9 +146,15 @@ bool SlicedReply::append(Call& call, absl::FunctionRef<void()> write) {
   resp::OutputBuffer& out = call.reply().out();
   const size_t before = out.size();
   write();
-  bytes_ += pieces_.emplace_back(out.view().substr(before)).size();
+  if (!over_limit_) bytes_ += pieces_.emplace_back(out.view().substr(before)).size();
   out.truncate(before);
-  return !call.reply().over_limit(bytes_);
+  over_limit_ = call.reply().over_limit(bytes_);
+  return !over_limit_;
+}
+
+void SlicedReply::send_array(Call& call) {
+  call.reply().array(items);
+  send(call);
 }
 
 void SlicedReply::send(Call& call) {

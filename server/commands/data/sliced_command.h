@@ -11,6 +11,7 @@
 #include <utility>
 #include <vector>
 
+#include "server/commands/data/long_read.h"
 #include "server/table/command.h"
 
 namespace capstan {
@@ -19,6 +20,8 @@ namespace capstan {
 struct Slice {
   uint64_t index = 0;
   uint64_t count = 1;
+
+  bool is_last() const { return index + 1 >= count; }
 };
 
 // Visits a slice of a hash, set or sorted set. A member belongs to the same slice in every key.
@@ -28,9 +31,15 @@ struct RankRange {
   uint64_t first = 0;
   uint64_t count = 0;
 };
+// The slice's part of the range.
+RankRange part_of(RankRange ranks, Slice slice);
 // Visits a slice of a range of a list, sorted set or stream, in ascending order.
 void for_each_in_slice(Call& call, const KeyRef& key, RankRange ranks, Slice slice,
                        absl::FunctionRef<void(const Element&)> visit);
+
+// The same in the order of the run.
+void for_each_of_run(Call& call, const KeyRef& key, const ElementRun& run, Slice slice,
+                     absl::FunctionRef<void(const Element&)> visit);
 
 struct SlicedInput {
   struct Source {
@@ -38,7 +47,8 @@ struct SlicedInput {
     uint64_t size = 0;
   };
   absl::InlinedVector<Source, 4> sources;
-  uint64_t work = 0;  // how many elements are read or looked up in all
+  uint64_t work = 0;     // how many elements are read or looked up in all
+  uint64_t variant = 0;  // a hash of anything else that the slices depend on; a change restarts them
 };
 
 class SlicedCommand final : public CommandState {
@@ -89,16 +99,21 @@ Outcome reply_sliced_count(Call& call, const SlicedInput& input, uint64_t limit,
 // A reply that is written over several runs.
 class SlicedReply : public CommandState {
  public:
-  // Moves what `write` replies to the end of this reply. False: it exceeds the client's limit, so stop and send() it.
+  // Moves what `write` replies to the end of this reply. False: it exceeds the client's limit and has stopped
+  // growing, so a read should send() it now.
   bool append(Call& call, absl::FunctionRef<void()> write);
   // Call it after replying the header.
   void send(Call& call);
+  // Replies the header of an array of `items`, and sends.
+  void send_array(Call& call);
+  bool over_limit() const { return over_limit_; }
 
   uint64_t items = 0;  // for the header; the command counts them
 
  private:
   std::vector<std::string> pieces_;
   size_t bytes_ = 0;
+  bool over_limit_ = false;
 };
 
 }  // namespace capstan

@@ -5,11 +5,13 @@
 #include <cerrno>
 #include <cmath>
 #include <cstdlib>
+#include <deque>
 #include <string>
 #include <vector>
 
 #include "quorum/position.h"
 #include "server/commands/data/arguments.h"
+#include "server/commands/data/bulk_commands.h"
 #include "server/commands/data/collection.h"
 #include "server/table/gather.h"
 
@@ -18,6 +20,7 @@ namespace capstan {
 namespace {
 
 constexpr std::string_view kElementItself = "#";
+constexpr std::string_view kBadScore = "ERR One or more scores can't be converted into double";
 constexpr char kPlace = '*';  // where a pattern has the element
 
 struct SortOptions {
@@ -172,7 +175,7 @@ std::optional<Outcome> weigh(Call& call, const SortOptions& options, std::vector
       item.text = weight.value;
     } else if (weight.value && resident) {
       const std::optional<double> score = score_of(*weight.value);
-      if (!score) return reply_error(call, "ERR One or more scores can't be converted into double");
+      if (!score) return reply_error(call, kBadScore);
       item.score = *score;
     }
   }
@@ -213,18 +216,17 @@ CollectionRead sortable(Call& call, const KeyRef& key) {
   return can ? call.eval().collection(key, *kind) : CollectionRead{Lookup::kWrongType};
 }
 
-// The elements that are asked for, in their order.
-std::optional<Outcome> select_items(Call& call, const KeyRef& key, uint64_t size, SortOptions& options,
-                                    std::vector<Item>& items) {
+// Which of the sorted elements LIMIT asks for.
+RankRange limited_ranks(const SortOptions& options, uint64_t size) {
   const uint64_t first = std::min(static_cast<uint64_t>(std::max<int64_t>(options.offset, 0)), size);
-  const uint64_t count =
-      options.count < 0 ? size - first : std::min(static_cast<uint64_t>(options.count), size - first);
+  return {first, options.count < 0 ? size - first : std::min(static_cast<uint64_t>(options.count), size - first)};
+}
+
+// The elements that are asked for, in their order.
+std::optional<Outcome> select_items(Call& call, const KeyRef& key, uint64_t size, const SortOptions& options,
+                                    std::vector<Item>& items) {
+  const auto [first, count] = limited_ranks(options, size);
   const std::optional<ElementKind> kind = call.eval().kind(key);
-  if (!options.sorted && options.store != 0 && kind == ElementKind::kMember) {
-    // A list that is made of a set shall not depend on how the set is stored.
-    options.sorted = options.alpha = true;
-    options.by = {};
-  }
   if (!options.sorted) {
     items = read_items(call, key, size, first, count, options.descending && kind != ElementKind::kMember);
     return std::nullopt;
@@ -251,6 +253,78 @@ Outcome store(Call& call, const KeyRef& key, std::span<const std::optional<std::
   return Outcome::kDone;
 }
 
+// --- in slices
+
+// A heapsort, because it can stop anywhere.
+class SlicedSort final : public SlicedResult {
+ public:
+  // Reads, skips or outputs up to `budget` elements. Returns whether work remains.
+  bool step(Call& call, const KeyRef& key, uint64_t size, const SortOptions& options, uint64_t budget) {
+    const RankRange wanted = limited_ranks(options, size);
+    if (!options.sorted) {
+      const bool backwards = options.descending && call.eval().kind(key) != ElementKind::kMember;
+      const uint64_t count = std::min(budget, wanted.count - items);
+      for (const Item& item : read_items(call, key, size, wanted.first + items, count, backwards))
+        output(call, item.element);
+      return items < wanted.count;
+    }
+    const auto comes_later = [&options](const Weighed& a, const Weighed& b) {
+      return options.descending ? a < b : b < a;
+    };
+    if (read_ < size) {
+      for (const Item& item : read_items(call, key, size, read_, std::min(budget, size - read_), false)) {
+        const std::optional<double> score = options.alpha ? 0.0 : score_of(item.element);
+        failed_ = !score;
+        if (!score) return false;
+        heap_.emplace_back(*score, item.element);
+        std::push_heap(heap_.begin(), heap_.end(), comes_later);
+        ++read_;
+      }
+      return true;
+    }
+    for (; budget > 0 && items < wanted.count; --budget) {
+      std::pop_heap(heap_.begin(), heap_.end(), comes_later);
+      if (size - heap_.size() >= wanted.first) output(call, heap_.back().second);
+      heap_.pop_back();
+    }
+    return items < wanted.count;
+  }
+
+  // An element is not a number.
+  bool failed() const { return failed_; }
+
+ private:
+  using Weighed = std::pair<double, std::string>;
+
+  void output(Call& call, std::string_view element) {
+    writer ? writer->add({{}, element}) : call.reply().bulk(element);
+    ++items;
+  }
+
+  std::deque<Weighed> heap_;
+  uint64_t read_ = 0;
+  bool failed_ = false;
+};
+
+// nullopt: it has to run in one step, as with patterns, whose keys could change between the slices.
+std::optional<Outcome> sort_in_slices(Call& call, const KeyRef& key, uint64_t size, const SortOptions& options) {
+  if (!options.get.empty() || (options.sorted && !options.by.empty())) return std::nullopt;
+  std::optional<BulkTarget> target;
+  if (options.store != 0) target.emplace(BulkTarget{call.key(options.store), ElementKind::kPosition});
+  SlicedRun run(call, {{{key, size}}, options.sorted ? size : limited_ranks(options, size).count}, target);
+  if (!run) return std::nullopt;
+  auto* const result = run.advance<SlicedSort>([&](SlicedSort& sort, Slice) {
+    bool more = false;
+    sort.append(call, [&] { more = sort.step(call, key, size, options, run.slice_elements()); });
+    return more;
+  });
+  if (result == nullptr) return run.pause();
+  if (result->failed()) return reply_error(call, kBadScore);
+  if (target) return store_staged(call, *result->bulk_writer(), target->key, target->kind, "sortstore");
+  result->send_array(call);
+  return Outcome::kDone;
+}
+
 template <bool may_store>
 Outcome sort(Call& call) {
   std::optional<SortOptions> options = parse_options(call, may_store);
@@ -259,6 +333,12 @@ Outcome sort(Call& call) {
   const auto [lookup, size] = sortable(call, key);
   if (!is_usable(lookup)) return refuse(call, lookup);
   if (may_store) call.eval().notify_if_missing(key);  // else the shard says it
+  if (!options->sorted && options->store != 0 && call.eval().kind(key) == ElementKind::kMember) {
+    // A list that is made of a set shall not depend on how the set is stored.
+    options->sorted = options->alpha = true;
+    options->by = {};
+  }
+  if (const std::optional<Outcome> outcome = sort_in_slices(call, key, size, *options)) return *outcome;
   std::vector<Item> items;
   if (const std::optional<Outcome> outcome = select_items(call, key, size, *options, items)) return *outcome;
   if (options->get.empty()) options->get.push_back(kElementItself);

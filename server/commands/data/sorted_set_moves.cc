@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "server/commands/data/arguments.h"
+#include "server/commands/data/bulk_commands.h"
 #include "server/commands/data/sorted_set.h"
 
 namespace capstan {
@@ -10,17 +11,27 @@ namespace {
 
 constexpr ElementKind kScore = ElementKind::kScore;
 
-// Shows the members on their way out. Precondition: 0 < count <= size.
+// Replies `write_head` and then `show` of each member. It takes several runs if they are many. Precondition: count <=
+// size.
 template <typename Show>
-void pop(Call& call, const KeyRef& key, uint64_t size, End end, uint64_t count, Show show) {
+Outcome pop(Call& call, const KeyRef& key, uint64_t size, End end, uint64_t count, absl::FunctionRef<void()> write_head,
+            Show show) {
   const bool highest = end == End::kHighest;
+  const std::string_view event = highest ? "zpopmax" : "zpopmin";
+  const auto select = [&](Slice slice, ElementVisitor visit) {
+    for_each_of_run(call, key, {highest ? size - 1 : 0, count, highest}, slice, visit);
+  };
+  const auto write = [&](const Element& element) { show(ScoredMember{element.id, score_of(element)}); };
+  if (const auto outcome = pop_in_slices(call, {key, kScore, event, size, count}, select, write_head, write))
+    return *outcome;
+  write_head();
   absl::InlinedVector<std::string_view, 4> gone;
-  call.eval().walk_elements(key, highest ? size - 1 : 0, highest, [&](const Element& element) {
+  select({}, [&](const Element& element) {
     gone.push_back(call.eval().keep(element.id));
-    show(ScoredMember{element.id, score_of(element)});
-    return gone.size() < count;
+    write(element);
   });
-  take_elements(call, key, kScore, gone, highest ? "zpopmax" : "zpopmin");
+  if (count > 0) take_elements(call, key, kScore, gone, event);
+  return Outcome::kDone;
 }
 
 void reply_pair(Call& call, const ScoredMember& member) {
@@ -39,24 +50,22 @@ Outcome zpop(Call& call) {
   if (!is_usable(lookup)) return refuse(call, lookup);
   const uint64_t taken = std::min(static_cast<uint64_t>(*count), size);
   if (!counted && taken == 1) {
-    call.reply().array(2);
-    pop(call, key, size, end, 1, [&](const ScoredMember& member) { reply_pair(call, member); });
-    return Outcome::kDone;
+    return pop(
+        call, key, size, end, 1, [&] { call.reply().array(2); },
+        [&](const ScoredMember& member) { reply_pair(call, member); });
   }
-  begin_members(call, taken, true);
-  if (taken > 0) {
-    pop(call, key, size, end, taken, [&](const ScoredMember& member) { reply_member(call, member, true); });
-  }
-  return Outcome::kDone;
+  return pop(
+      call, key, size, end, taken, [&] { begin_members(call, taken, true); },
+      [&](const ScoredMember& member) { reply_member(call, member, true); });
 }
 
 Outcome zmpop(Call& call) {
   const std::optional<MultiplePop> wanted = multiple_pop_arguments(call, 1, "min", "max");
   if (!wanted) return Outcome::kDone;
-  const Lookup lookup = pop_from_first(call, wanted->keys, end_of(*wanted), wanted->count, PopReply::kSeveral);
+  const auto [lookup, outcome] = pop_from_first(call, wanted->keys, end_of(*wanted), wanted->count, PopReply::kSeveral);
   if (!is_usable(lookup)) return refuse(call, lookup);
   if (lookup == Lookup::kMissing) call.reply().null_array();
-  return Outcome::kDone;
+  return outcome;
 }
 
 constexpr KeyPositions kFirst = {1, 1, 1};
@@ -76,24 +85,26 @@ constexpr CommandSpec kCommands[] = {
 
 }  // namespace
 
-Lookup pop_from_first(Call& call, std::span<const std::string_view> keys, End end, uint64_t count, PopReply shape) {
+Popped pop_from_first(Call& call, std::span<const std::string_view> keys, End end, uint64_t count, PopReply shape) {
   for (const std::string_view name : keys) {
     const KeyRef key(call.database, name);
     const auto [lookup, size] = call.eval().collection(key, kScore);
     if (lookup == Lookup::kMissing) continue;
-    if (lookup != Lookup::kFound) return lookup;
+    if (lookup != Lookup::kFound) return {lookup};
     const uint64_t taken = std::min(count, size);
     const bool several = shape == PopReply::kSeveral;
-    call.reply().array(several ? 2 : 3);
-    call.reply().bulk(name);
-    if (several) call.reply().array(taken);
-    pop(call, key, size, end, taken, [&](const ScoredMember& member) {
+    const auto write_head = [&] {
+      call.reply().array(several ? 2 : 3);
+      call.reply().bulk(name);
+      if (several) call.reply().array(taken);
+    };
+    const auto show = [&](const ScoredMember& member) {
       if (several) call.reply().array(2);
       reply_pair(call, member);
-    });
-    return lookup;
+    };
+    return {lookup, pop(call, key, size, end, taken, write_head, show)};
   }
-  return Lookup::kMissing;
+  return {};
 }
 
 std::span<const CommandSpec> sorted_set_move_commands() { return kCommands; }

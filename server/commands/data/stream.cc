@@ -1,8 +1,24 @@
 #include "server/commands/data/stream.h"
 
-#include <vector>
-
 namespace capstan {
+
+void encode_field_names(std::span<const std::string_view> fields, std::string& bytes) {
+  size_t most_bytes = 1 + 2 * kMaxVarintBytes;
+  for (const std::string_view field : fields) most_bytes += kMaxVarintBytes + field.size();
+  bytes.reserve(most_bytes);
+  Encoder out(bytes);
+  out.varint(fields.size() / 2);
+  for (size_t i = 0; i < fields.size(); i += 2) out.bytes(fields[i]);
+}
+
+void encode_entry(size_t list, std::span<const std::string_view> fields, std::string& bytes) {
+  const std::string own_names = list == 0 ? bytes : std::string();
+  bytes.clear();
+  Encoder out(bytes);
+  out.u8(static_cast<uint8_t>(list));
+  if (list == 0) out.bytes(own_names);
+  for (size_t i = 1; i < fields.size(); i += 2) out.bytes(fields[i]);
+}
 
 Stream::Stream(Evaluation& evaluation, const KeyRef& key) : elements_(evaluation, key) {
   const CollectionRead read = evaluation.collection(key, ElementKind::kEntry);
@@ -135,6 +151,10 @@ std::optional<StreamId> Stream::next_id(uint64_t ms) {
   return lowest->ms == UINT64_MAX ? std::nullopt : std::optional(StreamId{lowest->ms + 1, tag});
 }
 
+void Stream::keep_existing() {
+  if (!elements_.find(StreamKey(StreamSection::kRemovedCount).view())) set_removed(removed_);
+}
+
 void Stream::create() {
   if (!exists()) set_removed(removed_);
   lookup_ = Lookup::kFound;
@@ -142,19 +162,9 @@ void Stream::create() {
 
 void Stream::append(StreamId id, std::span<const std::string_view> fields) {
   create();
-  size_t most_bytes = 1 + 2 * kMaxVarintBytes;
-  for (const std::string_view field : fields) most_bytes += kMaxVarintBytes + field.size();
   std::string bytes;
-  bytes.reserve(most_bytes);
-  Encoder out(bytes);
-  out.varint(fields.size() / 2);
-  for (size_t i = 0; i < fields.size(); i += 2) out.bytes(fields[i]);
-  const size_t list = share_names(bytes);
-  const std::string own_names = list == 0 ? bytes : std::string();
-  bytes.clear();
-  out.u8(static_cast<uint8_t>(list));
-  if (list == 0) out.bytes(own_names);
-  for (size_t i = 1; i < fields.size(); i += 2) out.bytes(fields[i]);
+  encode_field_names(fields, bytes);
+  encode_entry(share_names(bytes), fields, bytes);
   elements_.put(StreamKey(id).view(), bytes);
   last_id_ = id;
   ++appended_;
@@ -174,30 +184,12 @@ StreamId Stream::trim(uint64_t count) {
   const StreamId last = count > stored ? last_id_ : read_stream_id(elements_.at(first_rank() + stored - 1).id);
   if (count == length()) set_last_id(last_id());
   set_removed(removed_ + count);
-  if (stored > kManyEntries && size_ - stored < stored / 4 && elements_.evaluation().log().agreed()) {
-    rewrite_without_oldest(stored);
-  } else {
-    elements_.remove_range(StreamKey(StreamSection::kEntries), StreamKey(last).end());
-  }
+  elements_.remove_ranks({first_rank(), stored});
+  if (stored > kManyEntries && size_ - stored < stored / 4 && elements_.evaluation().log().agreed())
+    elements_.rewrite();
   if (count > stored) elements_.remove(StreamKey(last).view());
   erased_ += count;
   return last;
-}
-
-// Replaces the key by what remains of it, so that the record need not name every entry that goes.
-void Stream::rewrite_without_oldest(uint64_t count) {
-  Evaluation& evaluation = elements_.evaluation();
-  std::vector<Element> kept;
-  const auto keep = [&](const Element& element) {
-    kept.push_back({evaluation.keep(element.id), evaluation.keep(element.value)});
-    return true;
-  };
-  elements_.scan(StreamKey(), StreamKey(StreamSection::kEntries), keep);
-  elements_.walk(first_rank() + count, false, keep);
-  keep({StreamKey(StreamSection::kRemovedCount).view(), StreamKey().with(removed_).view()});
-  const int64_t expire_at_ms = evaluation.expire_at_ms(elements_.key());
-  evaluation.set_elements(elements_.key(), ElementKind::kEntry, kept);
-  if (expire_at_ms != kNeverExpires) evaluation.set_expiry(elements_.key(), expire_at_ms);
 }
 
 // These three values are encoded like keys, so that the greatest of concurrent ones wins (quorum/resolve.h).

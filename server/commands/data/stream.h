@@ -28,13 +28,19 @@ struct StreamEntry {
   }
 };
 
+// A stream stores its first few lists of field names once, and entries refer to them by number, from 1.
+inline constexpr size_t kMaxNameLists = 8;
+inline constexpr size_t kMaxNameListBytes = 900;
+
+// `fields` has names and values in turn. encode_entry() turns the result of encode_field_names() into the value of the
+// entry's element. With the `list` 0, that contains the names.
+void encode_field_names(std::span<const std::string_view> fields, std::string& bytes);
+void encode_entry(size_t list, std::span<const std::string_view> fields, std::string& bytes);
+
 class Stream {
  public:
   // Entries by their ranks among all elements.
-  struct Ranks {
-    uint64_t first = 0;
-    uint64_t count = 0;
-  };
+  using Ranks = RankRange;
 
   // A missing key reads as an empty stream. If lookup() is neither kFound nor kMissing, nothing else may be called.
   Stream(Evaluation& evaluation, const KeyRef& key);
@@ -67,6 +73,8 @@ class Stream {
   // Returns the lowest ID above last_id(), with a time of at least `ms`, that this log may use; nullopt if none is
   // left.
   std::optional<StreamId> next_id(uint64_t ms);
+  // Makes sure that the key has an element that is never removed. A concurrent DEL may have left it without one.
+  void keep_existing();
   // Does nothing if the key exists.
   void create();
   // `fields` has names and values in turn. Precondition: id > last_id().
@@ -83,9 +91,6 @@ class Stream {
   void commit() { elements_.commit(); }
 
  private:
-  // A stream stores its first few lists of field names once, and entries refer to them by number.
-  static constexpr size_t kMaxNameLists = 8;
-  static constexpr size_t kMaxNameListBytes = 900;
   struct NameList {
     uint32_t offset = 0;  // in name_bytes_
     uint32_t size = 0;    // 0: unused
@@ -98,7 +103,6 @@ class Stream {
   void add_name_list(size_t number, std::string_view names);
   size_t share_names(std::string_view names);
   void set_removed(uint64_t count);
-  void rewrite_without_oldest(uint64_t count);
 
   StreamElements elements_;
   Lookup lookup_ = Lookup::kMissing;

@@ -48,6 +48,13 @@ inline void commit_and_notify(Stream& stream, std::string_view event) {
   stream.elements().evaluation().notify(EventClass::kStream, event, stream.elements().key());
 }
 
+// The same for changes that may remove large ranges. See StreamElements::commit_in_slices().
+inline Outcome commit_in_slices_and_notify(Call& call, Stream& stream, std::string_view event) {
+  const Outcome outcome = stream.elements().commit_in_slices(call);
+  if (outcome == Outcome::kDone) call.eval().notify(EventClass::kStream, event, stream.elements().key());
+  return outcome;
+}
+
 // Runs `function` on the stream args[index], which may be missing. Another type: WRONGTYPE.
 template <Outcome (*function)(Call&, Stream&), size_t index = 1>
 Outcome on_stream(Call& call) {

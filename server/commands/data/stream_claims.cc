@@ -35,11 +35,11 @@ struct ClaimOptions {
   StreamId last_id;
 };
 
-// Hands entries to the consumer args[3], and writes them as an array.
+// Hands entries to the consumer args[3], and writes them as the items of an array.
 class EntryClaimer {
  public:
   EntryClaimer(Call& call, Stream& stream, ConsumerGroup& group, const ClaimOptions& options)
-      : call_(call), stream_(stream), group_(group), options_(options), reply_start_(call.reply().position()) {}
+      : call_(call), stream_(stream), group_(group), options_(options) {}
 
   void claim(StreamId id, const std::optional<PendingEntry>& pending) {
     const int64_t now_ms = call_.eval().now_ms();
@@ -59,8 +59,9 @@ class EntryClaimer {
     group_.set_pending({id, consumer_->number, delivered_ms, deliveries}, pending);
   }
 
-  void finish() {
-    call_.reply().array_at(reply_start_, claimed_);
+  // `staged`: how many entries earlier runs have claimed.
+  void commit(uint64_t staged = 0) {
+    if (staged > 0 && !consumer_) consumer_ = active_consumer(stream_, group_, call_.args[3]);
     if (consumer_) group_.save(*consumer_);
     stream_.commit();
   }
@@ -74,7 +75,6 @@ class EntryClaimer {
   Stream& stream_;
   ConsumerGroup& group_;
   const ClaimOptions& options_;
-  const size_t reply_start_;
   std::optional<StreamConsumer> consumer_;
   uint64_t claimed_ = 0;
   std::vector<StreamId> deleted_;
@@ -131,12 +131,14 @@ Outcome xclaim(Call& call, Stream& stream) {
   if (!parse_claim_options(call, kFirstId + ids.size(), options)) return Outcome::kDone;
   if (options.last_id > group->position().last_delivered)
     group->set_position({options.last_id, group->position().entries_read});
+  const size_t start = call.reply().position();
   EntryClaimer claimer(call, stream, *group, options);
   for (const StreamId id : ids) {
     stream.commit();  // an ID may be repeated
     claimer.claim(id, group->find_pending(id));
   }
-  claimer.finish();
+  call.reply().array_at(start, claimer.claimed());
+  claimer.commit();
   return Outcome::kDone;
 }
 
@@ -156,8 +158,73 @@ bool parse_autoclaim_options(Call& call, ClaimOptions& options, uint64_t& count)
   return true;
 }
 
+// XAUTOCLAIM's walk through the pending entries. A small one is a single step.
+struct ClaimSweep : SlicedResult {
+  static constexpr uint64_t kAttemptsPerEntry = 10;
+
+  // Examines up to `budget` entries. Returns whether it has to go on.
+  bool step(Call& call, ConsumerGroup& group, EntryClaimer& claimer, StreamId start, uint64_t count, uint64_t budget) {
+    const uint64_t allowed = std::min(budget, count * kAttemptsPerEntry - attempts);
+    const std::vector<PendingEntry> pending = group.pending({{attempts == 0 ? start : cursor}, allowed + 1});
+    const uint64_t wanted = count - items - deleted.items;
+    const size_t most = std::min(pending.size(), allowed);
+    size_t next = 0;
+    append(call, [&] {
+      for (; next < most && claimer.claimed() + claimer.deleted().size() < wanted; ++next)
+        claimer.claim(pending[next].id, pending[next]);
+    });
+    deleted.append(call, [&] {
+      for (const StreamId id : claimer.deleted()) write_stream_id(call.reply(), id);
+    });
+    items += claimer.claimed();
+    deleted.items += claimer.deleted().size();
+    attempts += next;
+    cursor = next < pending.size() ? pending[next].id : StreamId();
+    return next < pending.size() && items + deleted.items < count && attempts < count * kAttemptsPerEntry;
+  }
+
+  void reply(Call& call) {
+    call.reply().array(3);
+    write_stream_id(call.reply(), cursor);
+    send_array(call);
+    deleted.send_array(call);
+  }
+
+  SlicedReply deleted;
+  uint64_t attempts = 0;
+  StreamId cursor;  // the next pending entry; 0-0 if there is none
+  std::optional<ConsumerGroup::Progress> progress;
+};
+
+Outcome claim_idle_entries(Call& call, Stream& stream, ConsumerGroup& group, EntryClaimer& claimer, StreamId start,
+                           uint64_t count) {
+  StreamElements& elements = stream.elements();
+  const uint64_t work = count <= call.bulk_threshold ? 0 : std::min(count, group.pending_count());
+  SlicedRun run(call, {{{elements.key(), elements.size()}}, work},
+                BulkTarget{elements.key(), ElementKind::kEntry, BulkAction::kChange});
+  if (!run) {
+    ClaimSweep sweep;
+    sweep.step(call, group, claimer, start, count, count * ClaimSweep::kAttemptsPerEntry);
+    claimer.commit();
+    sweep.reply(call);
+    return Outcome::kDone;
+  }
+  auto* const sweep = run.advance<ClaimSweep>([&](ClaimSweep& so_far, Slice) {
+    if (so_far.progress) group.resume(*so_far.progress);
+    const bool more = so_far.step(call, group, claimer, start, count, run.slice_elements());
+    so_far.progress = group.progress();
+    elements.stage(*so_far.bulk_writer());
+    return more;
+  });
+  if (sweep == nullptr) return run.pause();
+  if (sweep->progress) group.resume(*sweep->progress);
+  claimer.commit(sweep->items);
+  if (sweep->bulk_writer()->elements() > 0) sweep->bulk_writer()->commit(call.eval());
+  sweep->reply(call);
+  return Outcome::kDone;
+}
+
 Outcome xautoclaim(Call& call) {
-  constexpr uint64_t kAttemptsPerEntry = 10;
   ClaimOptions options;
   uint64_t count = 100;
   if (!parse_claim_number(call, 4, "min-idle-time", options.min_idle_ms)) return Outcome::kDone;
@@ -168,26 +235,8 @@ Outcome xautoclaim(Call& call) {
   call.eval().notify_if_missing(stream.elements().key());
   std::optional<ConsumerGroup> group = group_argument(call, stream, call.args[2]);
   if (!group) return Outcome::kDone;
-
-  resp::Writer& reply = call.reply();
-  const size_t start = reply.position();
-  const std::vector<PendingEntry> pending = group->pending({*interval, count * kAttemptsPerEntry + 1});
-  const size_t attempts = std::min(pending.size(), count * kAttemptsPerEntry);
   EntryClaimer claimer(call, stream, *group, options);
-  size_t next = 0;
-  for (; next < attempts && claimer.claimed() + claimer.deleted().size() < count; ++next)
-    claimer.claim(pending[next].id, pending[next]);
-  claimer.finish();
-
-  // The cursor comes first in the reply, but is known only now.
-  const std::string entries(reply.out().view().substr(start));
-  reply.out().truncate(start);
-  reply.array(3);
-  write_stream_id(reply, next < pending.size() ? pending[next].id : StreamId());
-  reply.raw(entries);
-  reply.array(claimer.deleted().size());
-  for (const StreamId id : claimer.deleted()) write_stream_id(reply, id);
-  return Outcome::kDone;
+  return claim_idle_entries(call, stream, *group, claimer, interval->first, count);
 }
 
 constexpr KeyPositions kOneKey = {1, 1, 1};

@@ -1,11 +1,11 @@
-// A stream's elements as an ordered map, for Stream and ConsumerGroup. Changes are collected until commit(), and reads
+// A stream's elements as an ordered map, for Stream and ConsumerGroup. Changes are collected until a commit, and reads
 // do not see them before. That spares most commands the cost of an overlay over the stored elements.
 #pragma once
 
 #include <absl/container/inlined_vector.h>
 
+#include "server/commands/data/sliced_run.h"
 #include "server/commands/data/stream_layout.h"
-#include "server/eval/evaluation.h"
 
 namespace capstan {
 
@@ -18,6 +18,7 @@ class StreamElements {
 
   Evaluation& evaluation() { return evaluation_; }
   const KeyRef& key() const { return key_; }
+  uint64_t size() { return evaluation_.collection(key_, ElementKind::kEntry).size; }
 
   // The views of these two are valid until the next read.
   Element at(uint64_t rank) { return evaluation_.element_at(key_, rank); }
@@ -26,33 +27,60 @@ class StreamElements {
   uint64_t rank(const StreamKey& key) {
     return evaluation_.rank(key_, lmdb_store::place_by_id(ElementKind::kEntry, key.view()));
   }
-  uint64_t count(const StreamKey& prefix) { return rank(prefix.end()) - rank(prefix); }
+  // Of the elements from `first` up to, but not including, `end`.
+  RankRange ranks(const StreamKey& first, const StreamKey& end);
+  RankRange ranks(const StreamKey& prefix) { return ranks(prefix, prefix.end()); }
+  uint64_t count(const StreamKey& prefix) { return ranks(prefix).count; }
   void walk(uint64_t rank, bool backwards, Visitor visit) { evaluation_.walk_elements(key_, rank, backwards, visit); }
+  void for_each(RankRange ranks, absl::FunctionRef<void(const Element&)> visit);
   // Visits the elements from `first` up to, but not including, `end`.
   void scan(const StreamKey& first, const StreamKey& end, Visitor visit) {
     walk(rank(first), false, [&](const Element& element) { return element.id < end.view() && visit(element); });
   }
+  // Visits each number that follows the prefix in some id, at the cost of one look-up. `visit` may read elements.
+  void for_each_number(const StreamKey& prefix, absl::FunctionRef<void(uint64_t)> visit);
 
   // These copy their arguments.
   void put(std::string_view id, std::string_view value) {
     changes_.push_back({evaluation_.keep(id), evaluation_.keep(value)});
   }
   void remove(std::string_view id) { changes_.push_back({evaluation_.keep(id), std::nullopt}); }
-  void remove_range(const StreamKey& first, const StreamKey& end) {
-    scan(first, end, [this](const Element& element) {
-      remove(element.id);
-      return true;
-    });
-  }
-  void commit() {
-    if (!changes_.empty()) evaluation_.change_elements(key_, ElementKind::kEntry, changes_);
-    changes_.clear();
-  }
+  // These two only note the range. The ranges of one commit must not overlap each other or its other changes.
+  void remove_ranks(RankRange ranks);
+  // Removes the elements under `prefix`, and for each the one that has `twin_prefix` in its place.
+  void remove_with_twins(const StreamKey& prefix, const StreamKey& twin_prefix);
+  // Makes the commit replace the key by what remains, so that it need not name every element that goes. Preconditions:
+  // the commit has a put, and removes no twins.
+  void rewrite() { rewrites_ = true; }
+
+  void commit();
+  // As commit(), but large ranges become a bulk write. The command returns any outcome but kDone as its own, without a
+  // reply, and collects its changes again in the next run.
+  Outcome commit_in_slices(Call& call);
+  // Instead of a commit: moves the changes into a bulk write of BulkAction::kChange.
+  void stage(BulkWriter& writer);
 
  private:
+  struct Range {
+    RankRange ranks;
+    size_t prefix_bytes = 0;  // 0: its elements have no twins
+    StreamKey twin_prefix;
+  };
+  using Ranges = absl::InlinedVector<Range, 2>;
+
+  Ranges kept_ranges();
+  void for_each_in(const Ranges& ranges, Slice slice, absl::FunctionRef<void(const Element&)> visit);
+  void expand_ranges();
+  void replace_key(absl::FunctionRef<void()> replace);
+  void rewrite_at_once();
+  void apply_changes();
+  bool is_changed(std::string_view id) const;
+
   Evaluation& evaluation_;
   const KeyRef key_;
   absl::InlinedVector<ElementChange, 32> changes_;
+  Ranges removed_;
+  bool rewrites_ = false;
 };
 
 }  // namespace capstan

@@ -59,16 +59,17 @@ Outcome set_group_id(Call& call, Stream& stream, const GroupOptions& options) {
   const std::optional<StreamId> id = call.args[4] == "$" ? stream.last_id() : stream_bound_argument(call, call.args[4]);
   if (!id) return Outcome::kDone;
   group->set_position({*id, options.entries_read});
-  commit_and_notify(stream, "xgroup-setid");
-  call.reply().ok();
-  return Outcome::kDone;
+  const Outcome outcome = commit_in_slices_and_notify(call, stream, "xgroup-setid");
+  if (outcome == Outcome::kDone) call.reply().ok();
+  return outcome;
 }
 
 Outcome destroy_group(Call& call, Stream& stream, const GroupOptions&) {
   std::optional<ConsumerGroup> group = ConsumerGroup::find(stream, call.args[3]);
   if (group) {
     group->destroy();
-    commit_and_notify(stream, "xgroup-destroy");
+    const Outcome outcome = commit_in_slices_and_notify(call, stream, "xgroup-destroy");
+    if (outcome != Outcome::kDone) return outcome;
   }
   call.reply().integer(group.has_value());
   return Outcome::kDone;
@@ -90,7 +91,8 @@ Outcome delete_consumer(Call& call, Stream& stream, const GroupOptions&) {
   uint64_t pending = 0;
   if (const std::optional<StreamConsumer> consumer = group->find_consumer(call.args[4])) {
     pending = group->remove_consumer(*consumer);
-    commit_and_notify(stream, "xgroup-delconsumer");
+    const Outcome outcome = commit_in_slices_and_notify(call, stream, "xgroup-delconsumer");
+    if (outcome != Outcome::kDone) return outcome;
   }
   call.reply().integer(static_cast<int64_t>(pending));
   return Outcome::kDone;
@@ -117,7 +119,7 @@ constexpr KeyPositions kOneKey = {2, 2, 1};
 
 constexpr CommandSpec kSubcommands[] = {
     collection_row("stream", "create", -5, kWrite | kDenyOom, kOneKey, xgroup<create_group>, "RW INSERT", "5.0.0",
-                   "O(G) for G groups", "Creates a consumer group",
+                   "O(log N)", "Creates a consumer group",
                    "<key:key> <group:string> <id:string> [MKSTREAM] [ENTRIESREAD <count:integer>]"),
     collection_row("stream", "createconsumer", 5, kWrite | kDenyOom, kOneKey, xgroup<create_consumer>, "RW INSERT",
                    "6.2.0", "O(log N)", "Adds a consumer to a group", "<key:key> <group:string> <consumer:string>"),

@@ -1,6 +1,4 @@
 // XPENDING and XINFO: reports on a stream and its consumer groups.
-#include <map>
-
 #include "server/commands/data/help.h"
 #include "server/commands/data/stream_arguments.h"
 #include "server/commands/data/stream_reply.h"
@@ -33,20 +31,27 @@ int64_t idle_since(Call& call, int64_t time_ms) { return std::max<int64_t>(call.
 
 enum class PendingTime { kIdle, kDelivered };
 
-// Writes each entry's ID, consumer, time and delivery count. Without `consumers`, the consumer is left out.
-void write_pending(Call& call, const std::vector<PendingEntry>& entries, std::span<const StreamConsumer> consumers,
-                   PendingTime time) {
-  std::map<uint64_t, std::string_view> names;
-  for (const StreamConsumer& consumer : consumers) names[consumer.number] = consumer.name;
+// Writes each entry's ID, consumer, time and delivery count. Without `names`, the consumer is left out.
+void write_pending_items(Call& call, std::span<const PendingEntry> entries, const ConsumerGroup::ConsumerNames& names,
+                         PendingTime time) {
   resp::Writer& reply = call.reply();
-  reply.array(entries.size());
   for (const PendingEntry& entry : entries) {
-    reply.array(consumers.empty() ? 3 : 4);
+    reply.array(names.empty() ? 3 : 4);
     write_stream_id(reply, entry.id);
-    if (!consumers.empty()) reply.bulk(names[entry.consumer]);
+    if (!names.empty()) reply.bulk(names.at(entry.consumer));
     reply.integer(time == PendingTime::kIdle ? idle_since(call, entry.delivered_ms) : entry.delivered_ms);
     reply.integer(static_cast<int64_t>(entry.deliveries));
   }
+}
+
+void write_pending(Call& call, std::span<const PendingEntry> entries, const ConsumerGroup::ConsumerNames& names,
+                   PendingTime time) {
+  call.reply().array(entries.size());
+  write_pending_items(call, entries, names, time);
+}
+
+SlicedInput reading(Stream& stream, uint64_t elements) {
+  return {{{stream.elements().key(), stream.elements().size()}}, elements};
 }
 
 // --- XPENDING
@@ -63,17 +68,48 @@ void write_pending_summary(resp::Writer& reply, ConsumerGroup& group) {
   const StreamInterval bounds = group.pending_bounds();
   write_stream_id(reply, bounds.first);
   write_stream_id(reply, bounds.last);
-  const size_t start = reply.position();
-  size_t listed = 0;
-  for (const StreamConsumer& consumer : group.consumers()) {
-    const uint64_t count = group.pending_count(consumer);
-    if (count == 0) continue;
+  const std::map<std::string, uint64_t> owners = group.owners();
+  reply.array(owners.size());
+  for (const auto& [name, count] : owners) {
     reply.array(2);
-    reply.bulk(consumer.name);
+    reply.bulk(name);
     reply.bulk_integer(static_cast<int64_t>(count));
-    ++listed;
   }
-  reply.array_at(start, listed);
+}
+
+Outcome list_pending(Call& call, Stream& stream, ConsumerGroup& group, const ConsumerGroup::PendingFilter& filter) {
+  const auto names_of = [&](std::span<const PendingEntry> entries) {
+    if (filter.consumer == nullptr) return group.owner_names(entries);
+    return ConsumerGroup::ConsumerNames{{filter.consumer->number, filter.consumer->name}};
+  };
+  const uint64_t too_many = SlicedRun::one_step_limit(call, false);
+  ConsumerGroup::PendingFilter part = filter;
+  part.limit = std::min(filter.limit, too_many);
+  std::vector<PendingEntry> entries = group.pending(part);
+  if (entries.size() == too_many) {
+    struct Listing : SlicedResult {
+      std::optional<StreamId> last;
+    };
+    SlicedRun run(call, reading(stream, std::min(filter.limit, group.pending_count())));
+    const auto list_slice = [&](Listing& listing, Slice) {
+      if (listing.last) part.interval.first = listing.last->next().value_or(kMaxStreamId);
+      part.limit = std::min(filter.limit - listing.items, run.slice_elements());
+      entries = group.pending(part);
+      listing.append(call, [&] { write_pending_items(call, entries, names_of(entries), PendingTime::kIdle); });
+      listing.items += entries.size();
+      if (!entries.empty()) listing.last = entries.back().id;
+      return entries.size() == run.slice_elements() && listing.last != kMaxStreamId;
+    };
+    if (run) {
+      auto* const listing = run.advance<Listing>(list_slice);
+      if (listing == nullptr) return run.pause();
+      listing->send_array(call);
+      return Outcome::kDone;
+    }
+    entries = group.pending(filter);
+  }
+  write_pending(call, entries, names_of(entries), PendingTime::kIdle);
+  return Outcome::kDone;
 }
 
 bool parse_pending_filter(Call& call, ConsumerGroup::PendingFilter& filter, std::optional<std::string_view>& consumer) {
@@ -109,10 +145,10 @@ Outcome xpending(Call& call) {
   if (summary) {
     write_pending_summary(call.reply(), *group);
   } else if (!name) {
-    write_pending(call, group->pending(filter), group->consumers(), PendingTime::kIdle);
+    return list_pending(call, stream, *group, filter);
   } else if (const std::optional<StreamConsumer> consumer = group->find_consumer(*name)) {
     filter.consumer = &*consumer;
-    write_pending(call, group->pending(filter), {&*consumer, 1}, PendingTime::kIdle);
+    return list_pending(call, stream, *group, filter);
   } else {
     call.reply().array(0);
   }
@@ -132,15 +168,16 @@ Outcome xinfo(Call& call) {
 Outcome describe_consumers(Call& call, Stream& stream) {
   std::optional<ConsumerGroup> group = subcommand_group_argument(call, stream);
   if (!group) return Outcome::kDone;
-  const std::vector<StreamConsumer> consumers = group->consumers();
-  call.reply().array(consumers.size());
-  for (const StreamConsumer& consumer : consumers) {
-    call.reply().map(3);
-    write_info(call.reply(), "name", consumer.name);
-    write_info(call.reply(), "pending", group->pending_count(consumer));
-    write_info(call.reply(), "idle", idle_since(call, consumer.seen_ms));
-  }
-  return Outcome::kDone;
+  return reply_array_in_slices(call, reading(stream, group->consumer_count()), [&](Slice slice) {
+    const std::vector<StreamConsumer> consumers = group->consumers(slice);
+    for (const StreamConsumer& consumer : consumers) {
+      call.reply().map(3);
+      write_info(call.reply(), "name", consumer.name);
+      write_info(call.reply(), "pending", group->pending_count(consumer));
+      write_info(call.reply(), "idle", idle_since(call, consumer.seen_ms));
+    }
+    return consumers.size();
+  });
 }
 
 void write_group_position(resp::Writer& reply, ConsumerGroup& group) {
@@ -150,16 +187,17 @@ void write_group_position(resp::Writer& reply, ConsumerGroup& group) {
 }
 
 Outcome describe_groups(Call& call, Stream& stream) {
-  std::vector<ConsumerGroup> groups = ConsumerGroup::all(stream);
-  call.reply().array(groups.size());
-  for (ConsumerGroup& group : groups) {
-    call.reply().map(6);
-    write_info(call.reply(), "name", group.name());
-    write_info(call.reply(), "consumers", group.consumer_count());
-    write_info(call.reply(), "pending", group.pending_count());
-    write_group_position(call.reply(), group);
-  }
-  return Outcome::kDone;
+  return reply_array_in_slices(call, reading(stream, ConsumerGroup::count(stream)), [&](Slice slice) {
+    std::vector<ConsumerGroup> groups = ConsumerGroup::all(stream, slice);
+    for (ConsumerGroup& group : groups) {
+      call.reply().map(6);
+      write_info(call.reply(), "name", group.name());
+      write_info(call.reply(), "consumers", group.consumer_count());
+      write_info(call.reply(), "pending", group.pending_count());
+      write_group_position(call.reply(), group);
+    }
+    return groups.size();
+  });
 }
 
 void write_full_group(Call& call, ConsumerGroup& group, uint64_t limit) {
@@ -170,7 +208,8 @@ void write_full_group(Call& call, ConsumerGroup& group, uint64_t limit) {
   write_group_position(reply, group);
   write_info(reply, "pel-count", group.pending_count());
   reply.bulk("pending");
-  write_pending(call, group.pending({{}, limit}), consumers, PendingTime::kDelivered);
+  const std::vector<PendingEntry> pending = group.pending({{}, limit});
+  write_pending(call, pending, group.owner_names(pending), PendingTime::kDelivered);
   reply.bulk("consumers");
   reply.array(consumers.size());
   for (const StreamConsumer& consumer : consumers) {
@@ -225,7 +264,7 @@ Outcome describe_stream(Call& call, Stream& stream) {
     entry ? write_stream_entry(reply, *entry) : reply.null();
   };
   write_stream_counters(reply, stream, 3);
-  write_info(reply, "groups", ConsumerGroup::all(stream).size());
+  write_info(reply, "groups", ConsumerGroup::count(stream));
   write_entry("first-entry", stream.first_entry_id());
   write_entry("last-entry", stream.last_entry_id());
   return Outcome::kDone;
@@ -253,7 +292,7 @@ constexpr CommandSpec kSubcommands[] = {
                    "O(log N) per group", "Lists the consumer groups of a stream", "<key:key>"),
     stream_help_row(help),
     collection_row("stream", "stream", -3, kReadonly, kOneKey, xinfo<describe_stream>, "RO ACCESS", "5.0.0",
-                   "O(log N + G) for G groups", "Describes a stream", "<key:key> [FULL [COUNT <count:integer>]]"),
+                   "O(log N) without FULL", "Describes a stream", "<key:key> [FULL [COUNT <count:integer>]]"),
 };
 
 constexpr CommandSpec kCommands[] = {
@@ -265,7 +304,8 @@ constexpr CommandSpec kCommands[] = {
      .summary = "Describes streams, consumer groups and consumers",
      .subcommands = kSubcommands},
     collection_row("stream", "xpending", -3, kReadonly, {1, 1, 1}, xpending, "RO ACCESS", "5.0.0",
-                   "O(M + C) for M examined entries and C consumers", "Summarises or lists a group's pending entries",
+                   "O(M log N) for M examined entries, or listed consumers",
+                   "Summarises or lists a group's pending entries",
                    "<key:key> <group:string> [[IDLE <min-idle-time:integer>] <start:string> <end:string> "
                    "<count:integer> [<consumer:string>]]",
                    "nondeterministic_output"),

@@ -23,6 +23,8 @@ enum class StreamSection : uint8_t {
   kUndelivered = 7,        // by group and entry
   kPending = 8,            // by group and entry
   kPendingByConsumer = 9,  // by group, consumer and entry
+  kConsumerNames = 10,     // by group and consumer; an index that may lack any of them
+  kNextGroup = 11,         // a number that no group has had; may be missing
   kEntries = 0x80,         // plus the number of bytes of the ID's time
 };
 

@@ -60,13 +60,19 @@ bool parse_stream_read(Call& call, bool with_group, StreamReadOptions& options) 
   return reject_arguments(call, "ERR syntax error");
 }
 
-// One run of the command: its first, or one after it has waited.
+// The part of one stream in a long reply.
+struct SlicedEntries : SlicedResult {
+  std::optional<StreamInterval> rest;
+  std::optional<ConsumerGroup::Progress> progress;
+};
+
+// One run of the command: its first, one after it has waited, or one that reads a slice.
 class StreamRead {
  public:
   StreamRead(Call& call, const StreamReadOptions& options)
       : call_(call),
         options_(options),
-        awaited_(call.state == nullptr ? nullptr : static_cast<Awaited*>(call.state->get())),
+        awaited_(call.state == nullptr ? nullptr : dynamic_cast<Awaited*>(call.state->get())),
         limit_(options.count != 0    ? options.count
                : awaited_ != nullptr ? kLimitAfterWaiting
                                      : UINT64_MAX) {}
@@ -84,12 +90,13 @@ class StreamRead {
       if (awaited_ == nullptr) call_.eval().notify_if_missing(stream_->elements().key());
       if (!check_group() || (awaited_ == nullptr && !parse_start(i))) return Outcome::kDone;
     }
+    if (const std::optional<Outcome> paused = read_slice()) return *paused;
     const size_t start = reply().position();
     size_t served = 0;
     for (size_t i = 0; i < options_.keys; ++i) {
       if (is_skipped(i)) continue;
       if (options_.keys > 1) open(i);
-      served += serve(after_[i]) ? 1 : 0;
+      served += serve(after_[i], i == sliced_key_ ? sliced_ : nullptr) ? 1 : 0;
     }
     if (served == 0) return wait();
     is_map() ? reply().map_at(start, served) : reply().array_at(start, served);
@@ -109,6 +116,7 @@ class StreamRead {
   void open(size_t i) {
     stream_.emplace(call_.eval(), call_.key(options_.first_key + i));
     group_.reset();
+    consumer_.reset();
     if (options_.group && stream_->exists()) group_ = ConsumerGroup::find(*stream_, *options_.group);
   }
 
@@ -142,54 +150,120 @@ class StreamRead {
     return id.has_value();
   }
 
-  // Writes the open stream's part of the reply. False: it has none.
-  bool serve(StreamId after) {
+  // --- the open stream
+
+  bool reads_history(StreamId after) const { return group_ && after != kNewEntries; }
+
+  const StreamConsumer& consumer() {
+    if (!consumer_) consumer_ = active_consumer(*stream_, *group_, options_.consumer);
+    return *consumer_;
+  }
+
+  // Writes its part of the reply. False: it has none.
+  bool serve(StreamId after, SlicedEntries* sliced) {
     if (!stream_->exists()) return false;
     const size_t start = reply().position();
     if (!is_map()) reply().array(2);
     reply().bulk(stream_->elements().key().name);
-    if (group_ && after != kNewEntries) {
-      serve_pending(after);
-      return true;
+    const size_t entries_start = reply().position();
+    StreamInterval rest = StreamInterval::after(after);
+    const uint64_t count = sliced != nullptr ? sliced->items : write_entries(after, rest, limit_);
+    if (count == 0 && !reads_history(after)) {
+      reply().out().truncate(start);
+      return false;
     }
-    const bool found =
-        group_ ? serve_new() : write_stream_entries(reply(), *stream_, StreamInterval::after(after), limit_) > 0;
-    if (!found) reply().out().truncate(start);
-    return found;
-  }
-
-  bool serve_new() {
-    const size_t start = reply().position();
-    const ConsumerGroup::Ids ids =
-        group_->deliver(limit_, [this](const StreamEntry& entry) { write_stream_entry(reply(), entry); });
-    if (ids.empty()) return false;
-    reply().array_at(start, ids.size());
-    const StreamConsumer consumer = active_consumer(*stream_, *group_, options_.consumer);
-    if (!options_.no_ack) {
-      for (const StreamId id : ids)
-        group_->set_pending({id, consumer.number, consumer.seen_ms}, group_->find_pending(id));
-    }
-    group_->save(consumer);
+    sliced != nullptr ? sliced->send_array(call_) : reply().array_at(entries_start, count);
+    if (!group_) return true;
+    if (sliced != nullptr && sliced->progress) group_->resume(*sliced->progress);
+    group_->save(consumer());
     stream_->commit();
+    if (sliced != nullptr && sliced->bulk_writer()->elements() > 0) sliced->bulk_writer()->commit(call_.eval());
     return true;
   }
 
-  void serve_pending(StreamId after) {
-    const StreamConsumer consumer = active_consumer(*stream_, *group_, options_.consumer);
-    const std::vector<PendingEntry> history = group_->pending({StreamInterval::after(after), limit_, &consumer});
-    reply().array(history.size());
+  // Returns how many it wrote, and removes them from `rest` unless the group's position counts instead.
+  uint64_t write_entries(StreamId after, StreamInterval& rest, uint64_t limit) {
+    if (group_) return reads_history(after) ? deliver_again(rest, limit) : deliver_new(limit);
+    return stream_->for_each(StreamInterval(rest), limit, [&](const StreamEntry& entry) {
+      write_stream_entry(reply(), entry);
+      rest = StreamInterval::after(entry.id);
+    });
+  }
+
+  uint64_t deliver_new(uint64_t limit) {
+    const ConsumerGroup::Ids ids =
+        group_->deliver(limit, [this](const StreamEntry& entry) { write_stream_entry(reply(), entry); });
+    if (!options_.no_ack) {
+      for (const StreamId id : ids)
+        group_->set_pending({id, consumer().number, consumer().seen_ms}, group_->find_pending(id));
+    }
+    return ids.size();
+  }
+
+  uint64_t deliver_again(StreamInterval& rest, uint64_t limit) {
+    const StreamConsumer& owner = consumer();
+    const std::vector<PendingEntry> history = group_->pending({rest, limit, &owner});
     for (const PendingEntry& pending : history) {
       if (const std::optional<StreamEntry> entry = stream_->find(pending.id)) {
         write_stream_entry(reply(), *entry);
-        group_->set_pending({pending.id, consumer.number, consumer.seen_ms, pending.deliveries + 1}, pending);
+        group_->set_pending({pending.id, owner.number, owner.seen_ms, pending.deliveries + 1}, pending);
       } else {
         reply().array(2);
         write_stream_id(reply(), pending.id);
         reply().null_array();
       }
+      rest = StreamInterval::after(pending.id);
     }
-    group_->save(consumer);
-    stream_->commit();
+    return history.size();
+  }
+
+  // --- long replies
+
+  // An upper bound of the entries that the open stream has for this command.
+  uint64_t available(StreamId after) {
+    if (!group_) return stream_->ranks(StreamInterval::after(after)).count;
+    if (!reads_history(after)) return group_->deliverable();
+    const std::optional<StreamConsumer> owner = group_->find_consumer(options_.consumer);
+    return owner ? group_->pending_count(*owner) : 0;
+  }
+
+  // Slices the first stream that has many entries; the last run serves the others. nullopt: this is the last run.
+  std::optional<Outcome> read_slice() {
+    if (awaited_ != nullptr || limit_ <= call_.bulk_threshold || SlicedRun::one_step_limit(call_, false) == UINT64_MAX)
+      return std::nullopt;
+    const std::span<const std::string_view> keys = call_.args.subspan(options_.first_key, options_.keys);
+    for (sliced_key_ = 0; sliced_key_ < keys.size(); ++sliced_key_) {
+      if (keys.size() > 1) open(sliced_key_);
+      if (stream_->elements().size() <= call_.bulk_threshold) continue;
+      const uint64_t work = std::min(limit_, available(after_[sliced_key_]));
+      // A second mention of the key has to see the changes of the first.
+      if (work > call_.bulk_threshold && std::ranges::count(keys, keys[sliced_key_]) == 1) return read_slice_of(work);
+    }
+    return std::nullopt;
+  }
+
+  std::optional<Outcome> read_slice_of(uint64_t work) {
+    StreamElements& elements = stream_->elements();
+    const StreamId after = after_[sliced_key_];
+    std::optional<BulkTarget> target;
+    if (group_) target.emplace(BulkTarget{elements.key(), ElementKind::kEntry, BulkAction::kChange});
+    SlicedRun run(call_, {{{elements.key(), elements.size()}}, work}, target);
+    if (!run) return std::nullopt;
+    sliced_ = run.advance<SlicedEntries>([&](SlicedEntries& so_far, Slice) {
+      if (so_far.progress) group_->resume(*so_far.progress);
+      StreamInterval rest = so_far.rest.value_or(StreamInterval::after(after));
+      const uint64_t limit = std::min(limit_ - so_far.items, run.slice_elements());
+      uint64_t count = 0;
+      so_far.append(call_, [&] { count = write_entries(after, rest, limit); });
+      so_far.items += count;
+      so_far.rest = rest;
+      if (group_) {
+        so_far.progress = group_->progress();
+        elements.stage(*so_far.bulk_writer());
+      }
+      return count == limit && so_far.items < limit_;
+    });
+    return sliced_ != nullptr ? std::nullopt : std::optional(run.pause());
   }
 
   Outcome wait() {
@@ -215,11 +289,14 @@ class StreamRead {
 
   Call& call_;
   const StreamReadOptions& options_;
-  Awaited* awaited_;  // nullptr in the first run
+  Awaited* awaited_;  // nullptr unless it has waited
   const uint64_t limit_;
   absl::InlinedVector<StreamId, 4> after_;  // per key: the entries after this ID are wanted
   std::optional<Stream> stream_;
   std::optional<ConsumerGroup> group_;
+  std::optional<StreamConsumer> consumer_;
+  size_t sliced_key_ = 0;
+  SlicedEntries* sliced_ = nullptr;  // once all its slices are read
 };
 
 template <bool with_group>

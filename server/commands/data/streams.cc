@@ -81,10 +81,7 @@ uint64_t trim_stream(Stream& stream, const TrimOptions& options) {
     if (count < stream.length()) count -= std::min(count, (stream.entries_removed() + count) % stream.block_size());
   }
   if (count == 0) return 0;
-  const StreamId last = stream.trim(count);
-  if (stream.has_groups() && stream.elements().evaluation().replicated()) {
-    for (ConsumerGroup& group : ConsumerGroup::all(stream)) group.unmark_undelivered({{}, last});
-  }
+  ConsumerGroup::unmark_undelivered(stream, {{}, stream.trim(count)});
   return count;
 }
 
@@ -94,9 +91,9 @@ Outcome xtrim(Call& call) {
   Stream stream(call.eval(), call.key(1));
   if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
   const uint64_t removed = trim_stream(stream, options);
-  if (removed > 0) commit_and_notify(stream, "xtrim");
-  call.reply().integer(static_cast<int64_t>(removed));
-  return Outcome::kDone;
+  const Outcome outcome = removed > 0 ? commit_in_slices_and_notify(call, stream, "xtrim") : Outcome::kDone;
+  if (outcome == Outcome::kDone) call.reply().integer(static_cast<int64_t>(removed));
+  return outcome;
 }
 
 // --- XADD
@@ -160,7 +157,8 @@ Outcome xadd(Call& call) {
       if (*id > group.position().last_delivered) group.mark_undelivered(*id);
     }
   }
-  commit_and_notify(stream, "xadd");
+  const Outcome outcome = commit_in_slices_and_notify(call, stream, "xadd");
+  if (outcome != Outcome::kDone) return outcome;
   if (trimmed) call.eval().notify(EventClass::kStream, "xtrim", stream.elements().key());
   write_stream_id(call.reply(), *id);
   return Outcome::kDone;
@@ -176,6 +174,7 @@ Outcome xdel(Call& call, Stream& stream) {
     for (const StreamId id : *ids) {
       if (!stream.find(id)) continue;
       stream.erase(id);
+      ConsumerGroup::unmark_undelivered(stream, {id, id});
       ++deleted;
     }
   }

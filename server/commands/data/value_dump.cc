@@ -7,6 +7,8 @@
 namespace capstan {
 namespace {
 
+constexpr uint64_t kElementsPerStep = 256;
+
 rdb::EntryId to_rdb(StreamId id) { return {id.ms, id.sequence}; }
 
 // Each method that takes a cursor returns the next one.
@@ -48,7 +50,8 @@ class ValueDumper {
     return rank < size ? rank : 0;
   }
 
-  uint64_t dump_stream(uint64_t rank) {
+  // The last piece has the counters, but not the groups.
+  uint64_t dump_stream_entries(uint64_t rank) {
     Stream stream(evaluation_, key_);
     const Stream::Ranks entries = stream.ranks({});
     const uint64_t per_node = stream.block_size();
@@ -61,10 +64,26 @@ class ValueDumper {
     out_.length(entries.count);
     for (const StreamId id : {stream.last_id(), stream.first_entry_id(), stream.max_deleted_id()}) out_.id(to_rdb(id));
     out_.length(stream.entries_added());
-    std::vector<ConsumerGroup> groups = ConsumerGroup::all(stream);
-    out_.length(groups.size());
-    for (ConsumerGroup& group : groups) write_group(group);
     return 0;
+  }
+
+  uint64_t dump_elements(ElementKind kind, uint64_t size, uint64_t cursor) {
+    if (kind == ElementKind::kEntry) return dump_stream_entries(cursor);
+    if (kind == ElementKind::kField || kind == ElementKind::kMember)
+      return dump_hash_or_set(kind == ElementKind::kField, size, cursor);
+    return dump_list_or_sorted_set(kind == ElementKind::kPosition, size, cursor);
+  }
+
+  rdb::Steps dump_groups() {
+    Stream stream(evaluation_, key_);
+    const uint64_t count = ConsumerGroup::count(stream);
+    out_.length(count);
+    for (Slice slice = first_slice(count); slice.index < slice.count; ++slice.index) {
+      std::vector<ConsumerGroup> groups = ConsumerGroup::all(stream, slice);
+      for (ConsumerGroup& group : groups) {
+        for (rdb::Steps steps = write_group(group); steps.next();) co_yield {};
+      }
+    }
   }
 
  private:
@@ -102,23 +121,41 @@ class ValueDumper {
     out_.string(std::move(node).finish());
   }
 
-  void write_group(ConsumerGroup& group) {
+  static Slice first_slice(uint64_t elements) { return {0, 1 + elements / kElementsPerStep}; }
+
+  rdb::Steps write_group(ConsumerGroup& group) {
     out_.string(group.name());
     out_.id(to_rdb(group.position().last_delivered));
     out_.length(group.position().entries_read.value_or(UINT64_MAX));
     out_.length(group.pending_count());
-    for (const PendingEntry& entry : group.pending({})) {
+    for (StreamInterval rest; write_pending(group, nullptr, rest);) co_yield {};
+    const uint64_t count = group.consumer_count();
+    out_.length(count);
+    for (Slice slice = first_slice(count); slice.index < slice.count; ++slice.index) {
+      const std::vector<StreamConsumer> consumers = group.consumers(slice);
+      for (const StreamConsumer& consumer : consumers) {
+        out_.string(consumer.name);
+        out_.int64(consumer.seen_ms);
+        const uint64_t pending = group.pending_count(consumer);
+        out_.length(pending);
+        for (StreamInterval rest; pending > 0 && write_pending(group, &consumer, rest);) co_yield {};
+        co_yield {};
+      }
+    }
+    co_yield {};
+  }
+
+  // Writes the first few of `rest`, and removes them from it. A consumer's have only their IDs. False: that was all.
+  bool write_pending(ConsumerGroup& group, const StreamConsumer* consumer, StreamInterval& rest) {
+    const std::vector<PendingEntry> entries = group.pending({rest, kElementsPerStep, consumer});
+    for (const PendingEntry& entry : entries) {
+      rest = StreamInterval::after(entry.id);
       out_.raw_id(to_rdb(entry.id));
+      if (consumer != nullptr) continue;
       out_.int64(entry.delivered_ms);
       out_.length(entry.deliveries);
     }
-    out_.length(group.consumer_count());
-    for (const StreamConsumer& consumer : group.consumers()) {
-      out_.string(consumer.name);
-      out_.int64(consumer.seen_ms);
-      out_.length(group.pending_count(consumer));
-      for (const PendingEntry& entry : group.pending({{}, UINT64_MAX, &consumer})) out_.raw_id(to_rdb(entry.id));
-    }
+    return entries.size() == kElementsPerStep;
   }
 
   Evaluation& evaluation_;
@@ -139,14 +176,23 @@ Lookup dump_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, s
   }
   const CollectionRead read = evaluation.collection(key, *kind);
   if (read.lookup != Lookup::kFound) return read.lookup;
-  if (kind == ElementKind::kEntry) {
-    cursor = dumper.dump_stream(cursor);
-  } else if (kind == ElementKind::kField || kind == ElementKind::kMember) {
-    cursor = dumper.dump_hash_or_set(kind == ElementKind::kField, read.size, cursor);
-  } else {
-    cursor = dumper.dump_list_or_sorted_set(kind == ElementKind::kPosition, read.size, cursor);
-  }
+  cursor = dumper.dump_elements(*kind, read.size, cursor);
+  if (kind == ElementKind::kEntry && cursor == 0) dumper.dump_groups().finish();
   return Lookup::kFound;
+}
+
+rdb::Steps dump_collection(Evaluation& evaluation, KeyRef key, std::string& out) {
+  const ElementKind kind = evaluation.kind(key).value();
+  const uint64_t size = evaluation.collection(key, kind).size;
+  uint64_t cursor = 0;
+  do {
+    constexpr size_t kBytesPerStep = 8 << 10;
+    cursor = ValueDumper(evaluation, key, out.size() + kBytesPerStep, out).dump_elements(kind, size, cursor);
+    co_yield {};
+  } while (cursor != 0);
+  if (kind != ElementKind::kEntry) co_return;
+  ValueDumper dumper(evaluation, key, SIZE_MAX, out);
+  for (rdb::Steps steps = dumper.dump_groups(); steps.next();) co_yield {};
 }
 
 }  // namespace capstan

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "server/eval/evaluation.h"
+#include "server/rdb/steps.h"
 
 namespace capstan {
 
@@ -9,5 +10,9 @@ namespace capstan {
 // type. A piece ends soon after `out` reaches `target_bytes`. Pieces fit together only while the key does not change.
 // Returns kFound, or kMissing or kNotResident without appending. Throws rdb::FormatError if RDB cannot hold the value.
 Lookup dump_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, size_t target_bytes, std::string& out);
+
+// Appends a whole collection to `out`, which the caller may empty between the steps. Each step is a short piece, also
+// within a stream's groups. The key must not change until they have ended. Throws as dump_value().
+rdb::Steps dump_collection(Evaluation& evaluation, KeyRef key, std::string& out);
 
 }  // namespace capstan
