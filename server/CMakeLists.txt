@@ -43,11 +43,13 @@ capstan_batch(capstan-server execution execution/admission.cc execution/blocked_
     execution/task_replies.cc execution/task_runner.cc execution/transaction_runner.cc)
 capstan_batch(capstan-server client client/blocked_client.cc client/connection.cc client/dispatcher.cc
     client/command_checks.cc client/monitor.cc client/session.cc client/client_host.cc client/client_set.cc
-    client/command_stats.cc client/finishing_transaction.cc client/mailbox.cc client/monitor_feed.cc client/pubsub.cc)
+    client/command_stats.cc client/finishing_transaction.cc client/mailbox.cc client/monitor_feed.cc)
 capstan_batch(capstan-server telemetry stats/operation_stats.cc stats/span.cc stats/trace_context.cc
     client/operation_meter.cc execution/task_tracing.cc commands/data/versioned.cc)
 capstan_batch(capstan-server worker node/peer_compatibility.cc node/peers.cc process/small_files.cc node/worker.cc
     node/deadline_timer.cc node/peer_outbox.cc)
+capstan_batch(capstan-server pubsub client/pubsub.cc node/confirmation_window.cc node/peer_topics.cc
+    node/publication_relay.cc)
 capstan_batch(capstan-server directory node/history_file.cc node/peer_gate.cc node/write_handover.cc)
 capstan_batch(capstan-server data_directory process/data_directory.cc process/rejoin.cc)
 capstan_batch(capstan-server session_commands commands/admin/connection.cc commands/admin/consistency.cc

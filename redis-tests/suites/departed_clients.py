@@ -56,6 +56,34 @@ def expect_answers_after_a_half_close(node):
         assert client.read().plain() == [[b"stream", [[b"1-1", [b"f", b"v"]]]]]
 
 
+def expect_no_reply_after_a_half_close(node):
+    node.call("XGROUP", "CREATE", "empty", "g", "$", "MKSTREAM")
+    for line in ("BLPOP none 0", "BRPOP none 100", "BLMOVE none to LEFT LEFT 0", "BRPOPLPUSH none to 0",
+                 "BLMPOP 0 1 none LEFT", "BZPOPMIN none 0", "BZPOPMAX none 0", "BZMPOP 0 1 none MIN", "WAIT 9 0",
+                 "XREAD BLOCK 0 STREAMS empty $", "XREADGROUP GROUP g c BLOCK 0 STREAMS empty >"):
+        for protocol, waits in ((2, False), (3, True)):
+            with node.connect(protocol) as client:
+                client.send_raw(encode("ECHO", "before") + encode(*line.split()) + encode("ECHO", "behind"))
+                assert client.read().value == b"before"
+                if waits:
+                    wait_for_clients(node, "blocked_clients", 1)
+                client.socket.shutdown(socket.SHUT_WR)
+                assert not client.buffer and client.socket.recv(100) == b"", line
+
+
+def expect_a_closed_pipeline_to_run(node):
+    """Its replies reset the connection, while its later commands still wait for the earlier ones."""
+    node.call("DEL", "sent")
+    with node.connect() as client:
+        client.send_raw((encode("INCR", "sent") + encode("PUBLISH", "channel", "x")) * 50)
+    wait_for(lambda: node.call("GET", "sent").value == b"50", "all commands have run", DEADLINE_S)
+
+
+def test_a_half_close_ends_a_blocked_command_as_in_redis(context):
+    for server in (context.reference_server(), context.server({"io-threads": "2"})):
+        expect_no_reply_after_a_half_close(server)
+
+
 def test_on_one_node(context):
     server = context.server({"io-threads": "2"})
     expect_nothing_behind_a_blocked_command(server)
@@ -78,6 +106,8 @@ def test_at_the_leader_and_through_a_follower(context):
         expect_no_element_for_a_closed_client(node)
         expect_send_and_close_to_work(node)
         expect_answers_after_a_half_close(node)
+        expect_no_reply_after_a_half_close(node)
+        expect_a_closed_pipeline_to_run(node)
 
 
 def node_without_a_leader(context):

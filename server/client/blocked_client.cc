@@ -14,6 +14,8 @@ void end_at_shard(ClientHost& host, uint64_t client, ShardId shard, Unblock how)
             [client, shard, how](ClientHost& owner) { owner.executor().unblock(client, shard, how); });
 }
 
+bool is_timeout_reply(std::string_view reply) { return reply == "*-1\r\n" || reply == "_\r\n"; }
+
 class WaitingAtShard : public BlockedCommand {
  public:
   WaitingAtShard(Session& session, ShardId shard) : session_(session), shard_(shard) {}
@@ -25,9 +27,7 @@ class WaitingAtShard : public BlockedCommand {
     end_at_shard(session_.host, session_.id, shard_, with_error ? Unblock::kWithError : Unblock::kAsTimeout);
   }
 
-  void answered(std::string_view reply) {
-    tell(reply == "*-1\r\n" || reply == "_\r\n" || reply.starts_with(kUnblockedReply));
-  }
+  void answered(std::string_view reply) { tell(is_timeout_reply(reply) || reply.starts_with(kUnblockedReply)); }
 
  private:
   void tell(bool unblocked) {
@@ -55,8 +55,10 @@ void answer_blocking(ClientHost& host, Task& task, std::string_view reply) {
   // The connection takes no other command meanwhile, so this is what it waits in, if it does.
   const std::unique_ptr<BlockedCommand> blocked = std::move(connection->session.blocked);
   // It may have been ended before the connection heard that it waits.
-  if (task.client_departed && task.blocked_since_ms != 0) connection->close_after_output();
-  host.deliver(task.reply_to, reply, 0);
+  if (task.client_departed && (task.blocked_since_ms != 0 || is_timeout_reply(reply))) connection->close_after_output();
+  // As in Redis, a client that has stopped sending gets no timeout. An element that was already taken is still sent.
+  const bool abandoned = connection->session.has(kClosing) && is_timeout_reply(reply);
+  host.deliver(task.reply_to, abandoned ? std::string_view() : reply, 0);
   if (blocked) static_cast<WaitingAtShard&>(*blocked).answered(reply);
 }
 

@@ -19,7 +19,7 @@ bool same_resolve_rules(const Settings& before, const Settings& after) {
 }  // namespace
 
 ClientHost::ClientHost(SharedClientState& shared, unsigned index, event_base* base, SettingsSnapshot settings,
-                       PeerTransport& peers, PubSub::Broadcast broadcast)
+                       PeerTransport& peers)
     : shared_(shared),
       base_(base),
       turn_(index),
@@ -29,7 +29,7 @@ ClientHost::ClientHost(SharedClientState& shared, unsigned index, event_base* ba
       executor_({turn_, *this, peers}, random_.next()),
       dispatcher_(*this, settings->shards),
       redirector_(*this, settings->shards),
-      pubsub_(*this, std::move(broadcast)),
+      pubsub_(*this, shared.workers()),
       tracking_(std::make_unique<ClientTracking>(*this, peers)),
       monitors_(*this, shared.workers()),
       clients_(*this) {
@@ -107,28 +107,47 @@ void ClientHost::task_blocked(const Task& task) {
        [key = ClientShard(task)](ClientHost& origin) { client_blocks(origin, key.client, key.shard); });
 }
 
-void ClientHost::account_slow(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
-                              uint64_t client, unsigned client_worker) {
+std::shared_ptr<const bool> ClientHost::publish_events(std::span<const Event> events) {
+  const PendingDelivery delivery = pubsub_.publish_events(events);
+  return delivery ? std::shared_ptr<const bool>(delivery, &delivery->done) : nullptr;
+}
+
+SlowLogWords ClientHost::loggable_words(const CommandSpec& spec, std::span<const std::string_view> words) const {
+  if ((spec.flags & kSkipSlowlog) != 0) return {};
+  return (spec.flags & (kAllSecret | kSomeSecret)) == 0 ? SlowLogWords(words) : SlowLogWords(redacted(spec, words));
+}
+
+void ClientHost::account_waited(WaitingCommand& command, std::string_view reply, uint64_t client) {
+  const CommandSpec* const spec = std::exchange(command.spec, nullptr);
+  if (spec == nullptr) return;
+  const int64_t waited_ns = command.waited_ns();
+  stats_.count_command(command_number(*spec), waited_ns, reply);
+  if (stats_.reaches_any_threshold(waited_ns)) [[unlikely]]
+    account_slow(*spec, command.words, waited_ns, client, index());
+}
+
+void ClientHost::account_slow(const CommandSpec& spec, const SlowLogWords& words, int64_t elapsed_ns, uint64_t client,
+                              unsigned client_worker) {
   if (stats_.reaches_latency_monitor(elapsed_ns)) {
     stats_.latency_monitor().add((spec.flags & kFast) != 0 ? "fast-command" : "command", turn_.now_ms() / 1000,
                                  elapsed_ns / 1'000'000);
   }
-  if (!stats_.reaches_slow_log(elapsed_ns) || (spec.flags & kSkipSlowlog) != 0 || settings_->slowlog_max_len == 0)
-    return;
+  if (!stats_.reaches_slow_log(elapsed_ns) || words.empty() || settings_->slowlog_max_len == 0) return;
   SlowLogEntry entry;
   entry.id = shared_.next_slow_log_id();
   entry.time_s = turn_.now_ms() / 1000;
   entry.elapsed_us = elapsed_ns / 1000;
-  entry.words = slow_log_words(redacted(spec, words));
-  // The client's name and address are its own worker's to tell.
-  post(client_worker, [entry = std::move(entry), client](ClientHost& worker) mutable {
-    Connection* const connection = worker.clients_.find(client);
-    if (connection != nullptr) {
-      entry.peer_address = connection->session.peer_address;
-      entry.client_name = connection->session.name;
+  entry.words = words.unpack();
+  const auto add = [client](ClientHost& worker, SlowLogEntry complete) {
+    if (const Connection* const connection = worker.clients_.find(client)) {
+      complete.peer_address = connection->session.peer_address;
+      complete.client_name = connection->session.name;
     }
-    worker.stats_.slow_log().add(std::move(entry), worker.settings_->slowlog_max_len);
-  });
+    worker.stats_.slow_log().add(std::move(complete), worker.settings_->slowlog_max_len);
+  };
+  // Only the client's worker knows its name and address.
+  if (client_worker == index()) return add(*this, std::move(entry));
+  post(client_worker, [add, entry = std::move(entry)](ClientHost& worker) mutable { add(worker, std::move(entry)); });
 }
 
 }  // namespace capstan

@@ -39,7 +39,7 @@ class ClientHost final : public ReplySink {
  public:
   // `shared`, `base` and `peers` outlive this object.
   ClientHost(SharedClientState& shared, unsigned index, event_base* base, SettingsSnapshot settings,
-             PeerTransport& peers, PubSub::Broadcast broadcast);
+             PeerTransport& peers);
   ClientHost(const ClientHost&) = delete;
   ~ClientHost();
 
@@ -86,18 +86,28 @@ class ClientHost final : public ReplySink {
   void task_blocked(const Task& task) override;
   void trace_sync(const TraceContext& parent) override { stats_.operations().trace_sync(parent); }
   void count_forwarded() override { stats_.counters().forwarded_commands.add(); }
-  void publish_events(std::span<const Event> events) override { pubsub_.publish_events(events); }
+  std::shared_ptr<const bool> publish_events(std::span<const Event> events) override;
   void account(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
                std::string_view reply, uint64_t client, unsigned client_worker) override {
+    if (client_worker == index()) account_queued(spec, words, elapsed_ns, reply, client, client_worker);
+  }
+  void account_queued(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
+                      std::string_view reply, uint64_t client, unsigned client_worker) override {
     stats_.count_command(command_number(spec), elapsed_ns, reply);
     if (stats_.reaches_any_threshold(elapsed_ns)) [[unlikely]]
-      account_slow(spec, words, elapsed_ns, client, client_worker);
+      account_slow(spec, loggable_words(spec, words), elapsed_ns, client, client_worker);
   }
+
+  // --- statistics of commands whose reply comes later
+  // Without passwords; empty if the slow log never takes the command.
+  SlowLogWords loggable_words(const CommandSpec& spec, std::span<const std::string_view> words) const;
+  // Does nothing if the command has been counted.
+  void account_waited(WaitingCommand& command, std::string_view reply, uint64_t client);
 
  private:
   void send_to_worker(const ReplyAddress& to, std::string_view reply, uint64_t weight);
-  void account_slow(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
-                    uint64_t client, unsigned client_worker);
+  void account_slow(const CommandSpec& spec, const SlowLogWords& words, int64_t elapsed_ns, uint64_t client,
+                    unsigned client_worker);
 
   SharedClientState& shared_;
   event_base* const base_;

@@ -88,7 +88,7 @@ bool Connection::received(ssize_t result) {
   }
   if (error == EAGAIN || error == EINTR) return false;
   if (result < 0 || channel_.handshaking()) {
-    error == EPROTO ? close_for_tls(channel_.failure("cannot receive")) : close_now();
+    error == EPROTO ? close_for_tls(channel_.failure("cannot receive")) : lose_socket();
     if (outstanding() > 0) host_.executor().client_departed(session.id);
   } else {
     end_of_input();
@@ -106,6 +106,18 @@ void Connection::end_of_input() {
   if (outstanding() > 0) host_.executor().client_departed(session.id);
 }
 
+// A client may close without reading. Its commands that wait behind earlier ones must still run.
+void Connection::lose_socket() {
+  if (input_.empty() || session.blocked || (session.flags & (kPostponed | kClosing)) != 0) return close_now();
+  if (std::exchange(socket_lost_, true)) return;
+  ended_ = true;
+  want_reads(false);
+  if (writing_) want_writes(false);
+  announce_departure();
+  host_.clients().resume_later(*this);
+  host_.clients().list_output(*this);
+}
+
 // Nobody can tell a client that only sends no more from one that is gone, so nothing waits for it without an end.
 // As in Redis, the commands behind a blocked or paused one are dropped.
 void Connection::give_up_waiting() {
@@ -121,6 +133,7 @@ void Connection::announce_departure() {
 
 void Connection::block(std::unique_ptr<BlockedCommand> command) {
   session.blocked = std::move(command);
+  if (outstanding() > 0) places_.back().command.blocked_ns = monotonic_ns();
   push({});
   if (retryable_.any_held()) host_.clients().resume_later(*this);
   ended_ ? give_up_waiting() : want_reads(true);
@@ -128,8 +141,8 @@ void Connection::block(std::unique_ptr<BlockedCommand> command) {
 
 void Connection::notice_hangup() {
   pollfd state{descriptor_, POLLRDHUP, 0};
-  if (reading_ || dead_ || poll(&state, 1, 0) <= 0) return;
-  if ((state.revents & (POLLERR | POLLHUP | POLLNVAL)) != 0) return close_now();
+  if (reading_ || dead_ || socket_lost_ || poll(&state, 1, 0) <= 0) return;
+  if ((state.revents & (POLLERR | POLLHUP | POLLNVAL)) != 0) return lose_socket();
   if ((state.revents & POLLRDHUP) != 0) give_up_waiting();
 }
 
@@ -147,6 +160,7 @@ void Connection::resume() {
   if (!input_.empty()) {
     const size_t done = host_.dispatcher().process(*this, input_.view());
     input_.consume((session.flags & kClosing) != 0 ? input_.size() : done);
+    order.input_consumed(done);
   }
   if (!ended_) return;
   if (!takes_commands()) return give_up_waiting();
@@ -199,9 +213,13 @@ void Connection::keep(Place& place, std::string_view reply) {
   place_bytes_ += reply.size();
 }
 
-uint64_t Connection::open_place() {
+uint64_t Connection::open_place(WaitingCommand command) {
   places_.emplace_back();
-  places_.back().discard = (session.flags & (kReplyOff | kReplySkip)) != 0;
+  // CLIENT REPLY does not suppress the confirmation of a subscription.
+  const bool confirms = (command.spec->flags & (kPubsub | kWhileSubscribed)) == (kPubsub | kWhileSubscribed);
+  places_.back().discard = (session.flags & (kReplyOff | kReplySkip)) != 0 && !confirms;
+  if (session.blocked) command.blocked_ns = monotonic_ns();
+  places_.back().command = std::move(command);
   places_.back().retry = retryable_.begin_command();
   places_.back().operation = std::exchange(operation, {});
   return next_place() - 1;
@@ -213,10 +231,6 @@ void Connection::gather_at(uint64_t number, std::unique_ptr<Gather> gather) {
   if ((session.last_command->flags & kWrite) != 0) place(number).retry.pending_write = true;
 }
 
-void Connection::account_at(uint64_t number, Unaccounted command) {
-  place(number).unaccounted = std::make_unique<Unaccounted>(std::move(command));
-}
-
 void Connection::finish_at(uint64_t number, std::unique_ptr<FinishingTransaction> finishing) {
   place(number).finishing = std::move(finishing);
 }
@@ -226,7 +240,7 @@ FinishingTransaction* Connection::finishing_at(uint64_t number) { return place(n
 void Connection::deliver(uint64_t number, uint32_t part, std::string_view reply, uint64_t weight) {
   if (dead_ || number < first_place_ || number >= next_place()) return;
   Place& target = place(number);
-  if (target.finishing) return continue_transaction(*this, number, reply);
+  if (target.finishing) return take_transaction_reply(*this, number, part, reply);
   if (target.gather) {
     retryable_.answer_part(target.retry, number, reply, retry_guard());
     if (!target.gather->add(part, reply, weight)) {
@@ -247,9 +261,8 @@ void Connection::deliver(uint64_t number, uint32_t part, std::string_view reply,
 void Connection::fill(uint64_t number, std::string_view reply) {
   Place& target = place(number);
   CHECK(!target.ready);
-  if (const Unaccounted* const command = target.unaccounted.get()) {
-    host_.account(*command->spec, command->arguments.words(), command->elapsed_ns, reply, session.id, host_.index());
-  }
+  host_.account_waited(target.command, reply, session.id);
+  order.note_reply(target.command.step, reply, input_.size());
   host_.stats().operations().finish(target.operation, reply);
   if (reply == kReplyOverLimit && !target.discard) return close_for_output_limit();
   // The rest of a departed client's pipeline must not run when the shard is back.
@@ -328,6 +341,7 @@ void Connection::move_ready_places() {
     places_.clear();
     head_ = 0;
     outstanding_bytes_ = 0;
+    order.clear();
     session.set(kStalled, false);
     if (!input_.empty() || !reading_) host_.clients().resume_later(*this);
     return;
@@ -369,15 +383,15 @@ void Connection::on_writable(evutil_socket_t, short, void* self) {
 void Connection::send() {
   if (dead_) return;
   size_t left = held_.empty() ? output_.size() : static_cast<size_t>(released_ - sent_);
-  if (gateway_ != nullptr) [[unlikely]] {
-    gateway_->on_replies(output_.view().substr(0, left));
+  if (gateway_ != nullptr || socket_lost_) [[unlikely]] {
+    if (gateway_ != nullptr) gateway_->on_replies(output_.view().substr(0, left));
     output_.consume(left);
     sent_ += std::exchange(left, 0);
   }
-  if (left > 0 || channel_.unsent() > 0) {
+  if (left > 0 || (channel_.unsent() > 0 && !socket_lost_)) {
     // To a client that reads as fast as this writes, one call could go on for milliseconds.
     const ssize_t bytes = channel_.send(output_.view().substr(0, std::min(left, kMaxSentBytes)));
-    if (bytes < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) return close_now();
+    if (bytes < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) return lose_socket();
     if (bytes > 0) {
       output_.consume(static_cast<size_t>(bytes));
       request_bytes_ = 0;
@@ -386,7 +400,8 @@ void Connection::send() {
       host_.stats().counters().net_output_bytes.add(static_cast<uint64_t>(bytes));
     }
   }
-  want_writes(session.tls ? channel_.unsent() > 0 || (left > 0 && !channel_.handshaking()) : left > 0);
+  if (!socket_lost_)
+    want_writes(session.tls ? channel_.unsent() > 0 || (left > 0 && !channel_.handshaking()) : left > 0);
   if (session.has(kClosing) && all_sent()) return close_now();
   if (left > 0) check_output_limit();
 }
@@ -430,6 +445,7 @@ void Connection::close_after_output() {
 
 void Connection::close_now() {
   if (dead_) return;
+  for (size_t i = head_; i < places_.size(); ++i) host_.account_waited(places_[i].command, {}, session.id);
   dead_ = true;
   session.set(kClosing);
   want_reads(false);

@@ -22,6 +22,7 @@
 #include "server/client/gateway.h"
 #include "server/client/retryable_errors.h"
 #include "server/client/session.h"
+#include "server/client/waiting_command.h"
 #include "server/stats/operation_stats.h"
 #include "server/table/gather.h"
 
@@ -41,6 +42,7 @@ class Connection {
   Session session;
   resp::Parser parser;
   PendingOperation operation;  // of the command that is being dispatched
+  EffectOrder order;
 
   // Once: addresses, socket options, whether the client may be here at all.
   void open();
@@ -71,18 +73,12 @@ class Connection {
   // The number that open_place() will return.
   uint64_t next_place() const { return first_place_ + (places_.size() - head_); }
   // A reply to come.
-  uint64_t open_place();
+  uint64_t open_place(WaitingCommand command);
+  int64_t waited_ns(uint64_t number) { return place(number).command.waited_ns(); }
   // Call it before a command that follows outstanding ones: see retryable_errors.h.
   void next_command_writes(bool writes) { retryable_.next_command_writes(writes); }
   // The place waits for several parts.
   void gather_at(uint64_t place, std::unique_ptr<Gather> gather);
-  // The place's command is counted when its reply is there.
-  struct Unaccounted {
-    const CommandSpec* spec = nullptr;
-    OwnedArguments arguments;
-    int64_t elapsed_ns = 0;
-  };
-  void account_at(uint64_t place, Unaccounted command);
   void finish_at(uint64_t place, std::unique_ptr<FinishingTransaction> finishing);
   FinishingTransaction* finishing_at(uint64_t place);
   // weight: for Join::kPick. Ignored if the place is no more.
@@ -147,7 +143,7 @@ class Connection {
     std::string pushed;  // sent behind it
     std::unique_ptr<Gather> gather;
     std::unique_ptr<FinishingTransaction> finishing;
-    std::unique_ptr<Unaccounted> unaccounted;
+    WaitingCommand command;
     PendingOperation operation;
   };
   struct Held {
@@ -169,8 +165,9 @@ class Connection {
   bool received(ssize_t result);
   void receive_held_input();
   void close_for_tls(const Error& error);
-  bool all_sent() const { return output_.empty() && outstanding() == 0 && channel_.unsent() == 0; }
+  bool all_sent() const { return output_.empty() && outstanding() == 0 && (socket_lost_ || channel_.unsent() == 0); }
   void end_of_input();
+  void lose_socket();
   void give_up_waiting();
   void announce_departure();
   // Of a client whose input is not read now.
@@ -201,7 +198,8 @@ class Connection {
   event* write_event_ = nullptr;
   event* pipeline_timer_ = nullptr;
   bool reading_ = false;
-  bool ended_ = false;  // the client sends no more
+  bool ended_ = false;        // the client sends no more
+  bool socket_lost_ = false;  // the commands that have arrived still run, and their replies are dropped
   bool writing_ = false;
   bool dead_ = false;
   resp::OutputBuffer output_;

@@ -5,6 +5,7 @@
 #include "server/client/blocked_client.h"
 #include "server/client/client_host.h"
 #include "server/client/client_tracking.h"
+#include "server/client/finishing_transaction.h"
 #include "server/client/monitor.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
@@ -22,6 +23,14 @@ void close_if_over_limit(Connection& connection, std::string_view reply) {
 bool plainly_fits(const CommandSpec& spec, size_t words) {
   if (!arity_fits(spec, words)) return false;
   return (spec.flags & kTrailingLevel) == 0 || words <= words_needed(spec) + 1;
+}
+
+constexpr uint32_t kEffectFlags = kWrite | kMayReplicate;
+
+size_t size_of_words(std::span<const std::string_view> words) {
+  size_t bytes = 0;
+  for (const std::string_view word : words) bytes += word.size();
+  return bytes;
 }
 
 bool is_fast_level(const Consistency& level) { return level.is_basic() && !level.trace.is_set(); }
@@ -95,10 +104,9 @@ bool Dispatcher::take_batch(Connection& connection, std::string_view input, size
   if (connection.session.listener != ListenerKind::kPlain) limit_fast_path(connection.session.listener, count);
   for (size_t i = 0; i < count; ++i) {
     arguments_ = ahead_[i].words;
-    if (runs_fast(connection.session, ahead_[i]) &&
-        AccessControl::allows_fast(connection.session, *ahead_[i].spec, ahead_[i].command)) {
-      run_fast(connection, ahead_[i]);
-    } else if (!connection.takes_commands() || !run_slowly(connection)) {
+    const bool fast = runs_fast(connection.session, ahead_[i]) &&
+                      AccessControl::allows_fast(connection.session, *ahead_[i].spec, ahead_[i].command);
+    if (fast ? !run_fast(connection, ahead_[i]) : !connection.takes_commands() || !run_slowly(connection)) {
       connection.parser.restart();
       return false;
     }
@@ -188,27 +196,81 @@ void Dispatcher::limit_fast_path(ListenerKind listener, size_t commands) {
   }
 }
 
-void Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
-  connection.session.last_command = parsed.spec;
+bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
+  const CommandSpec& spec = *parsed.spec;
+  connection.session.last_command = &spec;
   if (parsed.shard == nullptr) {
-    note_write(connection.session, *parsed.spec, Level::kStrong);
-    return run_connection_command(connection, *parsed.spec, parsed.words);
+    if (!admit_to_connection(connection, spec, parsed.words, Level::kStrong)) return false;
+    note_write(connection.session, spec, Level::kStrong);
+    run_connection_command(connection, spec, parsed.words);
+    return true;
   }
   const BasicConsistency& default_level =
       connection.session.has(kOwnLevel) ? connection.session.consistency : host_.settings().levels.fallback();
   BasicConsistency consistency = parsed.level ? *parsed.level : default_level;
-  router_.complete(consistency, parsed.spec->flags);
-  note_write(connection.session, *parsed.spec, consistency.level);
-  const OperationMeter::Dispatch measured = meter_.measure(connection, *parsed.spec, consistency.level);
-  if (host_.executor().runs_at_once(*parsed.shard, *parsed.spec, consistency, connection.session.id) &&
+  router_.complete(consistency, spec.flags);
+  const ShardId shard = parsed.shard->id();
+  if (!admit_to_shard(connection, spec, shard, consistency)) return false;
+  note_write(connection.session, spec, consistency.level);
+  const OperationMeter::Dispatch measured = meter_.measure(connection, spec, consistency.level);
+  if (refuse_as_unavailable(connection, spec, parsed.command)) return true;
+  if (host_.executor().runs_at_once(*parsed.shard, spec, consistency, connection.session.id) &&
       !consistency.read.is_set()) [[likely]] {
-    return run_here(connection, *parsed.spec, parsed.command, *parsed.shard, consistency);
+    run_here(connection, spec, parsed.command, *parsed.shard, consistency);
+  } else if (const Result<> possible = router_.check_read_quorum(consistency); !possible) {
+    checks_.reject(connection, possible.error().message, &spec);
+  } else {
+    const Request request{parsed.command, &spec, false, {consistency}};
+    send_part(connection, request, shard, parsed.command,
+              connection.session.origin(open_place(connection, spec, parsed.command)));
   }
-  if (const Result<> possible = router_.check_read_quorum(consistency); !possible)
-    return checks_.reject(connection, possible.error().message, parsed.spec);
-  const Request request{parsed.command, parsed.spec, false, {consistency}};
-  send_part(connection, request, parsed.shard->id(), parsed.command,
-            connection.session.origin(connection.open_place()));
+  return true;
+}
+
+[[gnu::always_inline]] inline bool Dispatcher::admit_to_shard(Connection& connection, const CommandSpec& spec,
+                                                              uint32_t target, const BasicConsistency& consistency) {
+  step_ = {target, consistency.level, (spec.flags & kEffectFlags) != 0, consistency.timeout_ms};
+  return !connection.order.is_active() || keeps_order(connection);
+}
+
+// Commands that change or report the state of the server wait for all earlier ones too.
+bool Dispatcher::admit_to_connection(Connection& connection, const CommandSpec& spec,
+                                     std::span<const std::string_view> words, Level level) {
+  const uint32_t flags = CommandChecks::flags_of(connection.session, spec);
+  step_ = {EffectOrder::kServer, level, (flags & (kEffectFlags | kPubsub | kAdmin)) != 0};
+  if ((spec.flags & kPubsub) != 0) step_.target = EffectOrder::kChannels;
+  if (connection.order.is_active()) {
+    step_.has_effect |= spec.group == "server";
+    if (spec.name == "exec" && (flags & (kPubsub | kAdmin)) == 0)
+      step_.target = shard_map().shards() == 1 ? 0 : EffectOrder::kSeveralShards;
+    if (!keeps_order(connection)) return false;
+  }
+  return !is_publication(spec) || host_.pubsub().admit_publisher(connection, words[1].size() + words[2].size());
+}
+
+bool Dispatcher::keeps_order(Connection& connection) {
+  if (!connection.order.must_wait(step_, host_.settings().order_across_shards)) return true;
+  connection.session.set(kStalled);
+  return false;
+}
+
+[[gnu::always_inline]] inline bool Dispatcher::refuse_as_unavailable(Connection& connection, const CommandSpec& spec,
+                                                                     std::span<const std::string_view> words) {
+  if (!connection.order.has_refusals()) [[likely]]
+    return false;
+  const std::string reply(connection.order.refusal(step_));
+  if (!reply.empty()) connection.deliver(open_place(connection, spec, words), 0, reply, 0);
+  return !reply.empty();
+}
+
+uint64_t Dispatcher::open_place(Connection& connection, const CommandSpec& spec,
+                                std::span<const std::string_view> words) {
+  const bool may_publish =
+      step_.has_effect && ((spec.flags & kScripting) != 0 || host_.pubsub().wanted_event_classes() != 0);
+  connection.order.add(step_, may_publish);
+  const int64_t started_ns = watch_.lap_start_ns();
+  watch_.lap_ns();
+  return connection.open_place({&spec, step_, started_ns, 0, host_.loggable_words(spec, words)});
 }
 
 inline Shard* Dispatcher::local_shard(const CommandSpec& spec, std::span<const std::string_view> words) {
@@ -230,20 +292,21 @@ void Dispatcher::run_here(Connection& connection, const CommandSpec& spec, std::
   if (outcome != Outcome::kDone && outcome != Outcome::kHeld) [[unlikely]] {
     const Request request{words, &spec, false, {consistency}};
     std::unique_ptr<Task> task =
-        begin_task(connection, request, shard.id(), words, session.origin(connection.open_place()));
+        begin_task(connection, request, shard.id(), words, session.origin(open_place(connection, spec, words)));
     task->state = std::move(state);
     return host_.executor().proceed(std::move(task), outcome, {});
   }
   const std::string_view reply = out.view().substr(before);
-  host_.account(spec, words, watch_.lap_ns(), reply, session.id, host_.index());
-  close_if_over_limit(connection, reply);
-  if (outcome == Outcome::kDone) [[likely]]
+  if (outcome == Outcome::kDone) [[likely]] {
+    host_.account(spec, words, watch_.lap_ns(), reply, session.id, host_.index());
+    close_if_over_limit(connection, reply);
     return connection.end_reply(out);
+  }
   // Places come later than this; nothing of them is in the buffer yet.
   host_.executor().hold(shard, session.origin(connection.next_place()), consistency, reply);
   out.truncate(before);
   connection.end_reply(out);
-  connection.open_place();
+  open_place(connection, spec, words);
 }
 
 std::unique_ptr<Task> Dispatcher::begin_task(Connection& connection, const Request& request, ShardId shard,
@@ -283,7 +346,7 @@ bool Dispatcher::run_slowly(Connection& connection) {
         session.set(kStalled);
         return false;
       }
-      route(connection, request);
+      if (!route(connection, request)) return false;
     }
   }
   session.set(kReplySkip, false);
@@ -291,7 +354,7 @@ bool Dispatcher::run_slowly(Connection& connection) {
   return true;
 }
 
-void Dispatcher::route(Connection& connection, Request& request) {
+bool Dispatcher::route(Connection& connection, Request& request) {
   Session& session = connection.session;
   const CommandSpec& spec = *request.spec;
   request.consistency =
@@ -299,19 +362,33 @@ void Dispatcher::route(Connection& connection, Request& request) {
   const bool reads_digests = spec.name == "watch" || (spec.name == "exec" && !session.watched.empty());
   router_.complete(request.consistency,
                    CommandChecks::flags_of(session, spec) | (reads_digests ? uint32_t{kReadonly} : 0));
+  const bool on_connection = spec.scope == Scope::kConnection;
+  Result<Router::Route> found = on_connection ? Router::Route() : router_.route(spec, request.words);
+  const uint32_t target = found && found->parts.empty() ? found->shard : EffectOrder::kSeveralShards;
+  if (on_connection ? !admit_to_connection(connection, spec, request.words, request.consistency.level)
+                    : !admit_to_shard(connection, spec, target, request.consistency)) {
+    return false;
+  }
   note_write(session, spec, request.consistency.level);
   const OperationMeter::Dispatch measured = meter_.measure_and_trace(connection, spec, request.consistency);
-  if (const Result<> possible = router_.check_read_quorum(request.consistency); !possible)
-    return checks_.reject(connection, possible.error().message, &spec);
+  if (const Result<> possible = router_.check_read_quorum(request.consistency); !possible) {
+    checks_.reject(connection, possible.error().message, &spec);
+    return true;
+  }
   if (session.has(kTracking)) host_.tracking().before_command(session, spec, request.words, request.consistency.level);
-  if (spec.scope == Scope::kConnection) {
+  if (on_connection) {
     session.effective = request.consistency;
-    return run_connection_command(connection, spec, request.words);
+    run_connection_command(connection, spec, request.words);
+    return true;
   }
   feed_monitors(session, spec, session.database, arguments_);
-  Result<Router::Route> found = router_.route(spec, request.words);
-  if (!found) return checks_.reject(connection, found.error().message, &spec);
-  found->parts.empty() ? send_to_shard(connection, request, found->shard) : scatter(connection, request, found->parts);
+  if (!found) {
+    checks_.reject(connection, found.error().message, &spec);
+  } else if (!refuse_as_unavailable(connection, spec, request.words)) {
+    found->parts.empty() ? send_to_shard(connection, request, found->shard)
+                         : scatter(connection, request, found->parts);
+  }
+  return true;
 }
 
 void Dispatcher::run_connection_command(Connection& connection, const CommandSpec& spec,
@@ -321,10 +398,8 @@ void Dispatcher::run_connection_command(Connection& connection, const CommandSpe
   const uint64_t place = connection.next_place();
   const Outcome outcome = run_on_connection(connection, spec, words, out, place);
   if (outcome == Outcome::kLater) {
-    CHECK(connection.open_place() == place);
-    OwnedArguments arguments(words);
-    connection.add_outstanding_bytes(arguments.bytes());
-    connection.account_at(place, {&spec, std::move(arguments), watch_.lap_ns()});
+    CHECK(open_place(connection, spec, words) == place);
+    connection.add_outstanding_bytes(size_of_words(words));
     if ((spec.flags & kLetsOthersPass) == 0) connection.session.set(kStalled);
     // EXEC comes behind its commands.
     if (spec.name != "exec") feed_monitors(connection.session, spec, connection.session.database, arguments_);
@@ -337,10 +412,10 @@ void Dispatcher::run_connection_command(Connection& connection, const CommandSpe
 }
 
 Outcome Dispatcher::run_on_connection(Connection& connection, const CommandSpec& spec,
-                                      std::span<const std::string_view> words, resp::OutputBuffer& out,
-                                      uint64_t place) {
+                                      std::span<const std::string_view> words, resp::OutputBuffer& out, uint64_t place,
+                                      uint32_t part) {
   Session& session = connection.session;
-  session.reply_address = {host_.index(), 0, session.id, place};
+  session.reply_address = {host_.index(), part, session.id, place};
   resp::Writer writer(out, session.protocol);
   Call call = host_.turn().make_call(spec, words, session.database, writer, nullptr);
   call.session = &session;
@@ -359,7 +434,8 @@ void Dispatcher::note_write(Session& session, const CommandSpec& spec, Level lev
 
 void Dispatcher::send_to_shard(Connection& connection, const Request& request, ShardId id) {
   if (Session& session = connection.session; session.restricted && (request.spec->flags & kScripting) != 0) {
-    auto task = begin_task(connection, request, id, request.words, session.origin(connection.open_place()));
+    const uint64_t place = open_place(connection, *request.spec, request.words);
+    auto task = begin_task(connection, request, id, request.words, session.origin(place));
     task->caller = AccessControl::script_caller(session);
     return host_.submit(owner(id), std::move(task));
   }
@@ -368,7 +444,8 @@ void Dispatcher::send_to_shard(Connection& connection, const Request& request, S
       host_.executor().runs_at_once(*shard, *request.spec, request.consistency, connection.session.id)) {
     return run_here(connection, *request.spec, request.words, *shard, request.consistency);
   }
-  send_part(connection, request, id, request.words, connection.session.origin(connection.open_place()));
+  const uint64_t place = open_place(connection, *request.spec, request.words);
+  send_part(connection, request, id, request.words, connection.session.origin(place));
 }
 
 void Dispatcher::scatter(Connection& connection, const Request& request, std::vector<Part>& parts) {
@@ -378,7 +455,7 @@ void Dispatcher::scatter(Connection& connection, const Request& request, std::ve
     Redirector::reply_without_shards(*request.spec, resp::Writer(out, connection.session.protocol));
     return connection.end_reply(out);
   }
-  const uint64_t place = connection.open_place();
+  const uint64_t place = open_place(connection, *request.spec, request.words);
   auto gather = std::make_unique<Gather>(request.spec->join, parts.size(), host_.random());
   for (uint32_t i = 0; i < parts.size(); ++i) gather->set_keys(i, parts[i].keys);
   if (request.spec->join == Join::kCursor) gather->set_cursor(shard_map(), parts[0].shard);
@@ -396,9 +473,7 @@ void Dispatcher::send_part(Connection& connection, const Request& request, Shard
   }
   host_.mailbox().outgoing(owner(shard)).add_command({origin, request.spec, shard, 0, request.consistency}, words);
   host_.stats().counters().forwarded_commands.add();
-  size_t bytes = 0;
-  for (const std::string_view word : words) bytes += word.size();
-  connection.add_outstanding_bytes(bytes);
+  connection.add_outstanding_bytes(size_of_words(words));
 }
 
 void Dispatcher::reply_protocol_error(Connection& connection) {

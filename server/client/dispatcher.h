@@ -51,9 +51,9 @@ class Dispatcher {
   void feed_monitors(const Session& session, const CommandSpec& spec, Database database,
                      std::span<const std::string_view> words);
 
-  // Runs a command of scope kConnection; its reply to `out`, or on kLater later to the place.
+  // Runs a command of scope kConnection; its reply to `out`, or on kLater later to that part of the place.
   Outcome run_on_connection(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words,
-                            resp::OutputBuffer& out, uint64_t place);
+                            resp::OutputBuffer& out, uint64_t place, uint32_t part = 0);
 
  private:
   using Request = CommandChecks::Request;
@@ -79,12 +79,22 @@ class Dispatcher {
   void take_level_prefix(Parsed& parsed);
   bool runs_fast(const Session& session, const Parsed& parsed) const;
   void limit_fast_path(ListenerKind listener, size_t commands);
-  void run_fast(Connection& connection, const Parsed& parsed);
-  // False: the command is postponed, nothing has happened.
+  // The next three return false if the command has to wait; nothing has happened then.
+  bool run_fast(Connection& connection, const Parsed& parsed);
   bool run_slowly(Connection& connection);
+  bool route(Connection& connection, Request& request);
+
+  // These set step_, and stall the connection if the command may not begin yet.
+  bool admit_to_shard(Connection& connection, const CommandSpec& spec, uint32_t target,
+                      const BasicConsistency& consistency);
+  bool admit_to_connection(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words,
+                           Level level);
+  bool keeps_order(Connection& connection);
+  // Answers the command if its shard has just failed an earlier one of the pipeline.
+  bool refuse_as_unavailable(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
+  uint64_t open_place(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
 
   static void note_write(Session& session, const CommandSpec& spec, Level level);
-  void route(Connection& connection, Request& request);
   void run_connection_command(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
   void send_to_shard(Connection& connection, const Request& request, ShardId shard);
   void scatter(Connection& connection, const Request& request, std::vector<Part>& parts);
@@ -102,6 +112,7 @@ class Dispatcher {
   std::array<Parsed, kAhead> ahead_;
   lmdb_store::Prefetcher prefetcher_;
   std::span<const std::string_view> arguments_;  // of the command that is being run
+  EffectOrder::Step step_;                       // of that command
   Stopwatch watch_;
   OperationMeter meter_;
   CommandCache commands_;

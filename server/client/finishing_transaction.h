@@ -15,6 +15,12 @@ namespace capstan {
 class Connection;
 
 struct FinishingTransaction {
+  // The reply of a command that returned kLater, and its place in `reply`.
+  struct LaterPart {
+    size_t offset;
+    std::string reply;
+  };
+
   const CommandSpec* exec = nullptr;
   std::vector<TransactionCommand> queue;
   std::string shard_replies;
@@ -23,14 +29,25 @@ struct FinishingTransaction {
   size_t next_shard = 0;  // in shard_reply_ends
   resp::OutputBuffer reply;
   std::string instead;  // of the reply; empty: none
+  // So many of the first publications were part of the record, and only need their receivers counted.
+  size_t recorded_publications = 0;
+  std::vector<LaterPart> later;
+  size_t later_bytes = 0;
+  size_t awaited = 0;  // of `later`; consecutive publications are awaited together
+  size_t awaited_bytes = 0;
 };
 
 inline bool needs_shard(const CommandSpec& spec) { return spec.scope != Scope::kConnection; }
+inline bool is_publication(const CommandSpec& spec) {
+  return (spec.flags & (kPubsub | kMayReplicate)) == (kPubsub | kMayReplicate);
+}
 
 // Shows EXEC to MONITOR, after the commands of its transaction.
 void feed_exec(const Session& session, const CommandSpec& exec);
 
-// Goes on at the place where EXEC's reply will be; `reply` is that of the command that returned kLater, empty at first.
-void continue_transaction(Connection& connection, uint64_t place, std::string_view reply);
+// Runs the next commands. `place`: of EXEC's reply.
+void continue_transaction(Connection& connection, uint64_t place);
+// Takes the reply of a command that returned kLater.
+void take_transaction_reply(Connection& connection, uint64_t place, uint32_t part, std::string_view reply);
 
 }  // namespace capstan

@@ -14,6 +14,7 @@ namespace capstan {
 class ClientHost;
 class Mailbox;
 class Node;
+class RemoteSubscribers;
 
 class SharedClientState {
  public:
@@ -25,6 +26,9 @@ class SharedClientState {
   void register_host(unsigned worker, ClientHost& host) { hosts_[worker] = &host; }
   ClientHost& host(unsigned worker) const { return *hosts_[worker]; }
   std::span<Mailbox*> mailboxes() { return mailboxes_; }
+  // nullptr on a single node. Only worker 0 may call it.
+  RemoteSubscribers* remote_subscribers() const { return remote_subscribers_; }
+  void set_remote_subscribers(RemoteSubscribers& relay) { remote_subscribers_ = &relay; }
   acl::DenialLog& denials() { return denials_; }
 
   uint64_t next_client_id() { return next_client_id_.fetch_add(1, std::memory_order_relaxed); }
@@ -52,6 +56,7 @@ class SharedClientState {
   Node* const node_;
   std::vector<ClientHost*> hosts_;
   std::vector<Mailbox*> mailboxes_;
+  RemoteSubscribers* remote_subscribers_ = nullptr;
   acl::DenialLog denials_;
   alignas(64) std::atomic<uint64_t> next_client_id_{1};
   std::atomic<uint64_t> next_slow_log_id_{0};

@@ -34,9 +34,10 @@ struct Publication {
   std::string_view channel;
   std::string_view message;
   bool sharded = false;               // SPUBLISH: to a shard channel
-  std::optional<unsigned> only_node;  // when sent to other nodes; nullopt: to all
+  std::optional<unsigned> only_node;  // nullopt: for this node and all others
   bool sentinel_event = false;
-  bool for_tls = false;  // a sentinel event names ports, so it goes either to TLS clients or to the others
+  bool for_tls = false;     // a sentinel event names ports, so it goes either to TLS clients or to the others
+  bool count_only = false;  // its receivers are counted, and get nothing
 };
 
 // What somebody listens to: it is there as long as it has a subscriber.
@@ -48,11 +49,12 @@ struct Topic {
 // A connection that listens; its session owns it. Before it goes, it is taken out by Subscriptions::remove_all().
 class Subscriber {
  public:
-  explicit Subscriber(Connection* its_connection) : connection(its_connection) {}
+  explicit Subscriber(Connection* its_connection, int64_t now_ms = 0) : connection(its_connection), since_ms(now_ms) {}
   Subscriber(const Subscriber&) = delete;
   Subscriber& operator=(const Subscriber&) = delete;
 
   Connection* const connection;
+  const int64_t since_ms;  // its first subscription, on the monotonic clock
   size_t count(TopicKind kind) const { return topics_[static_cast<size_t>(kind)].size(); }
   const absl::flat_hash_set<Topic*>& topics(TopicKind kind) const { return topics_[static_cast<size_t>(kind)]; }
   bool idle() const;

@@ -2,6 +2,7 @@
 // The path of a command that runs at once makes no virtual call to them.
 #pragma once
 
+#include <algorithm>
 #include <memory>
 #include <optional>
 #include <span>
@@ -81,10 +82,16 @@ class ReplySink {
   virtual void finish_task(std::unique_ptr<Task> task, std::string_view reply) = 0;
   // The task has begun to wait for elements.
   virtual void task_blocked(const Task& task) = 0;
-  virtual void publish_events(std::span<const Event> events) = 0;
-  // Records a command in the statistics.
+  // Returns nullptr if the subscribers have them. Otherwise the flag is set when they do.
+  virtual std::shared_ptr<const bool> publish_events(std::span<const Event> events) = 0;
+  // A task's command has run, on behalf of any client.
+  virtual void note_evaluated(uint64_t /*client*/, std::string_view /*reply*/) {}
+  // Records a command in the statistics, unless its client is on another worker, which counts it when the reply comes.
   virtual void account(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
                        std::string_view reply, uint64_t client, unsigned client_worker) = 0;
+  // The same for a command of a transaction, wherever its client is.
+  virtual void account_queued(const CommandSpec&, std::span<const std::string_view> /*words*/, int64_t /*elapsed_ns*/,
+                              std::string_view /*reply*/, uint64_t /*client*/, unsigned /*client_worker*/) {}
   virtual void count_forwarded() = 0;
   // Adds a span that lasts until the current journal batch is synced.
   virtual void trace_sync(const TraceContext& /*parent*/) {}
@@ -109,10 +116,16 @@ struct ExecutorHost {
   ReplySink& sink;
   PeerTransport& peers;
 
-  // Nothing is known here about another node's client.
-  void account(const Task& task, const Call& call, int64_t elapsed_ns, std::string_view reply) const {
-    sink.account(*call.spec, call.args, elapsed_ns, reply, task.reply_to.client,
-                 task.remote ? turn.worker() : task.reply_to.worker);
+  // A local client's connection counts its commands itself, except for those inside a transaction that runs here.
+  void account(Task& task, const Call& call, int64_t elapsed_ns, std::string_view reply) const {
+    sink.note_evaluated(task.reply_to.client, reply);
+    const unsigned worker = task.remote ? turn.worker() : task.reply_to.worker;
+    if (task.as<Transaction>()) {
+      task.elapsed_ns += std::max<int64_t>(elapsed_ns, 1);
+      sink.account_queued(*call.spec, call.args, elapsed_ns, reply, task.reply_to.client, worker);
+    } else if (task.remote) {
+      sink.account(*call.spec, call.args, elapsed_ns, reply, task.reply_to.client, worker);
+    }
   }
   // Precondition of both: this node is part of a cluster.
   const cluster::Nodes& nodes() const { return *turn.settings().cluster; }

@@ -45,6 +45,18 @@ void PendingReplies::hold(std::unique_ptr<Task> task, std::string_view reply) {
 
 void PendingReplies::hold_events(Shard& shard) { add(shard, {}, {}, {}); }
 
+bool PendingReplies::publish_at_once(Shard& shard) {
+  published_at_once_ = publish(shard.events());
+  shard.events().clear();
+  return published_at_once_.delivered == nullptr;
+}
+
+PendingReplies::Publications PendingReplies::publish(std::span<const Event> events) {
+  Publications publications{host_.sink.publish_events(events)};
+  for (const Event& event : events) publications.bytes += event.key.size() + event.message.size();
+  return publications;
+}
+
 PendingReplies::Reply& PendingReplies::add(Shard& shard, const RequestOrigin& origin,
                                            const BasicConsistency& consistency, std::string_view bytes) {
   if (by_shard_.size() <= shard.id()) by_shard_.resize(shard.id() + 1);
@@ -64,6 +76,7 @@ PendingReplies::Reply& PendingReplies::add(Shard& shard, const RequestOrigin& or
   if (bytes.size() >= ReplyWindow::kLargeReplyBytes)
     reply.window_hold = replies_.window().hold({origin.reply_to.client, shard.id()}, reply.level, bytes.size());
   if (!shard.events().empty()) reply.events.swap(shard.events());
+  if (published_at_once_.delivered) reply.publications = std::exchange(published_at_once_, {});
   // A weak write is applied already, so the replicas work while this node syncs.
   if (!raft && reply.write.is_set() && shard.clustered()) reply.round = shard.quorums()->begin_write();
   return reply;
@@ -87,6 +100,7 @@ void PendingReplies::release() {
       release_completed(shards_[id], *queue);
     for (QuorumQueue& queue : held->for_quorum) release_acknowledged(shards_[id], queue);
     held->for_quorum.remove_if([](const QuorumQueue& queue) { return queue.replies.empty(); });
+    release_delivered(shards_[id], held->for_delivery);
   }
 }
 
@@ -96,7 +110,8 @@ void PendingReplies::release_completed(Shard& shard, std::deque<Reply>& queue) {
     if (fate == ReplyFate::kOpen) return;
     Reply reply = std::move(queue.front());
     queue.pop_front();
-    if (fate == ReplyFate::kTrue && !reply.events.empty()) host_.sink.publish_events(reply.events);
+    if (fate == ReplyFate::kTrue && !reply.events.empty())
+      reply.publications = publish(std::exchange(reply.events, {}));
     if (reply.only_events()) continue;
     if (reply.completion.kind == Completion::Kind::kRaft) end_strong_command(shard, reply);
     if (reply.level == Level::kStrong) queues_.wake();  // the client's weak commands may wait for this one
@@ -149,7 +164,25 @@ void PendingReplies::finish_quorum(Shard& shard, Reply& reply, const QuorumTally
   send(shard, reply);
 }
 
+void PendingReplies::release_delivered(Shard& shard, std::deque<Reply>& queue) {
+  while (!queue.empty()) {
+    const bool overdue = shard.clustered() && host_.turn.monotonic_now_ms() > queue.front().deadline_ms;
+    if (!*queue.front().publications.delivered && !overdue) return;
+    Reply reply = std::move(queue.front());
+    queue.pop_front();
+    reply.publications = {};
+    send(shard, reply);
+  }
+}
+
 void PendingReplies::send(Shard& shard, Reply& reply) {
+  if (const Publications& publications = reply.publications; publications.delivered && !*publications.delivered) {
+    // The command has taken effect, so its reply must reach a calling node in time.
+    reply.deadline_ms -= (reply.deadline_ms - host_.turn.monotonic_now_ms()) / 2;
+    reply.window_hold = replies_.window().hold({reply.origin.reply_to.client, shard.id()}, reply.level,
+                                               reply.bytes.size() + publications.bytes);
+    return by_shard_[shard.id()]->for_delivery.push_back(std::move(reply));
+  }
   if (reply.task) return replies_.complete(std::move(reply.task), reply.bytes);
   host_.sink.deliver(reply.origin.reply_to, reply.bytes, shard.keyspace().keys(reply.origin.database));
 }

@@ -1,6 +1,6 @@
 // Replies that are computed but may not leave yet. A reply waits first for its log's completion (a sync, a Raft commit
-// or a read index), then for W acknowledgements. Its keyspace notifications are published between the two.
-// Belongs to the worker.
+// or a read index), then for W acknowledgements. Its keyspace notifications are published between the two, and
+// last it waits until they have reached their subscribers. Belongs to the worker.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -26,6 +26,8 @@ class PendingReplies {
   void hold(std::unique_ptr<Task> task, std::string_view reply);
   // The same for the notifications of expired keys.
   void hold_events(Shard& shard);
+  // Publishes the events of that command, which is complete. Returns false if its reply must be held for them.
+  bool publish_at_once(Shard& shard);
 
   // Sends the replies whose outcome is known.
   void release();
@@ -40,6 +42,10 @@ class PendingReplies {
   void clear() { by_shard_.clear(); }
 
  private:
+  struct Publications {
+    std::shared_ptr<const bool> delivered;  // nullptr: there is nothing to wait for
+    size_t bytes = 0;
+  };
   struct Reply {
     RequestOrigin origin;
     Level level = Level::kStrong;
@@ -51,6 +57,7 @@ class PendingReplies {
     ReplyWindow::Hold window_hold;
     std::unique_ptr<Task> task;  // nullptr: the command ran at once, without a task
     std::vector<Event> events;
+    Publications publications;
 
     bool only_events() const { return task == nullptr && origin.reply_to.client == 0; }
   };
@@ -65,9 +72,11 @@ class PendingReplies {
     std::deque<Reply> for_commit;
     std::deque<Reply> for_sync;
     std::list<QuorumQueue> for_quorum;
+    std::deque<Reply> for_delivery;
     absl::flat_hash_map<uint64_t, uint32_t> strong_commands;  // in the first two queues, by client
     bool empty() const {
-      return for_read_index.empty() && for_commit.empty() && for_sync.empty() && for_quorum.empty();
+      return for_read_index.empty() && for_commit.empty() && for_sync.empty() && for_quorum.empty() &&
+             for_delivery.empty();
     }
   };
 
@@ -80,6 +89,8 @@ class PendingReplies {
   void expire_unacknowledged(Shard& shard, std::deque<Reply>& queue, int64_t now_ms);
   static QuorumStatus quorum_status(Shard& shard, const Reply& reply);
   void finish_quorum(Shard& shard, Reply& reply, const QuorumTally& tally);
+  Publications publish(std::span<const Event> events);
+  void release_delivered(Shard& shard, std::deque<Reply>& queue);
   void send(Shard& shard, Reply& reply);
   void give_up(Shard& shard, Reply& reply, std::string_view message);
 
@@ -88,6 +99,7 @@ class PendingReplies {
   ClientQueues& queues_;
   TaskReplies& replies_;
   std::vector<std::unique_ptr<ShardReplies>> by_shard_;  // null until the shard holds its first reply
+  Publications published_at_once_;                       // for the next reply that is held
 };
 
 }  // namespace capstan

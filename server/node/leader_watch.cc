@@ -69,9 +69,10 @@ void LeaderWatch::poll() {
 void LeaderWatch::publish_sentinel_events(bool tls) {
   SentinelEvents& events = tls ? tls_events_ : events_;
   for (const auto& [channel, message] :
-       events.update(view_for_sentinel_events(worker_, tls), worker_.monotonic_now_ms()))
-    worker_.pubsub().publish({.channel = channel, .message = message, .sentinel_event = true, .for_tls = tls},
-                             [](size_t) {});
+       events.update(view_for_sentinel_events(worker_, tls), worker_.monotonic_now_ms())) {
+    const Publication event{.channel = channel, .message = message, .sentinel_event = true, .for_tls = tls};
+    worker_.pubsub().publish({&event, 1}, PubSub::Reach::kNode);
+  }
 }
 
 Result<> LeaderWatch::fail_over_to(std::string_view node) {

@@ -11,18 +11,6 @@ void PeerOutbox::send_raft(std::string_view to, ShardId shard, const consensus::
     cluster::encode_message(shard, message, buffer(*node, lane));
 }
 
-void PeerOutbox::publish(const Publication& publication) {
-  for (unsigned node = 0; node < peers_.names().size(); ++node) {
-    if (!peers_.connected(node) || peers_.crowded(node) || publication.only_node.value_or(node) != node) continue;
-    MessageWriter message(to_peer(node));
-    message.word(kPublishMessage);
-    message.word("1");
-    message.number(publication.sharded ? 1 : 0);
-    message.word(publication.channel);
-    message.word(publication.message);
-  }
-}
-
 bool PeerOutbox::request_transfer(std::string_view leader, ShardId shard, std::string_view to) {
   const std::optional<unsigned> node = peers_.find(leader);
   if (!node || !connected(*node)) return false;

@@ -8,14 +8,11 @@
 
 #include "cluster/link.h"
 #include "cluster/message_codec.h"
-#include "server/client/subscriptions.h"
 #include "server/execution/executor_host.h"
 #include "server/node/peer_states.h"
 
 namespace capstan {
 
-// A message of PUBLISH: publish 1 <sharded: 0 or 1> <channel> <message>.
-inline constexpr std::string_view kPublishMessage = "publish";
 // Of CAPSTAN TRANSFER, to the leader: transfer 1 <shard> <node>.
 inline constexpr std::string_view kTransferMessage = "transfer";
 
@@ -29,8 +26,6 @@ class PeerOutbox final : public PeerTransport {
   resp::OutputBuffer& to_peer(unsigned node) override { return buffer(node, Lane::kOrdered); }
 
   void send_raft(std::string_view to, ShardId shard, const consensus::Message& message);
-  // Sends it to every connected node that keeps up with its messages.
-  void publish(const Publication& publication);
   // Asks the leader to hand the shard over to the node `to`. Returns false if the leader is not connected.
   bool request_transfer(std::string_view leader, ShardId shard, std::string_view to);
 

@@ -246,7 +246,7 @@ void Peers::look_at_backlogs() {
     const bool crowded = links_.crowded(states_.names()[node]);
     if (states_.crowded(node) == crowded) continue;
     states_.set_crowded(node, crowded);
-    if (!crowded) continue;
+    if (!crowded || compatibility_.version() >= kRelayProtocol) continue;
     log_warning("cluster: " + states_.names()[node] + " does not keep up: until it does, it is sent no publications");
   }
 }
@@ -287,6 +287,7 @@ Result<> Peers::take_version(unsigned node, std::span<const std::string_view> wo
 void Peers::accept_peer(unsigned node) {
   states_.set_connected(node, true);
   reset_tracking(node_, node);
+  node_.worker(0).publication_relay().link_changed(node);
   gossip_.greet(states_.names()[node]);
   log_info("cluster: connected to " + nodes_.all[node].name);
   membership_->agent().peer_connected(nodes_.all[node].name);
@@ -302,6 +303,7 @@ void Peers::on_down(unsigned node) {
   compatibility_.peer_lost(node);
   states_.set_connected(node, false);
   reset_tracking(node_, node);
+  node_.worker(0).publication_relay().link_changed(node);
   log_info("cluster: lost the connection to " + nodes_.all[node].name);
   membership_->agent().peer_lost(nodes_.all[node].name);
   if (founds_with(node)) founding_.down(nodes_.all[node].name);
@@ -343,6 +345,7 @@ const Peers::MessageType* Peers::find_message_type(std::string_view name) {
       {kWritersMessage, kWritersVersion, kReleasedProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kRebuildMessage, kRebuildVersion, kReleasedProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kPublishMessage, "1", kReleasedProtocol, &Peers::take_publication, OtherVersion::kIgnore},
+      {kPubSubMessage, "1", kRelayProtocol, &Peers::take_publication, OtherVersion::kIgnore},
       {kSubscribersMessage, "1", kQuorumProtocol, &Peers::take_subscribers, OtherVersion::kIgnore},
       {kTrackingMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kReadsMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
@@ -398,12 +401,8 @@ Result<> Peers::take_founding(unsigned node, std::span<const std::string_view> w
   return {};
 }
 
-Result<> Peers::take_publication(unsigned, std::span<const std::string_view> words) {
-  if (words.size() < 5 || (words[2] != "0" && words[2] != "1")) {
-    return Error{ErrorCode::kInvalid, "a malformed publication"};
-  }
-  node_.worker(0).pubsub().deliver_publication(words[3], words[4], words[2] == "1");
-  return {};
+Result<> Peers::take_publication(unsigned node, std::span<const std::string_view> words) {
+  return node_.worker(0).publication_relay().receive(node, words);
 }
 
 Result<> Peers::take_gossip(unsigned node, std::span<const std::string_view> words) {

@@ -31,8 +31,9 @@ Worker::Worker(Node& node, unsigned index, SettingsSnapshot settings)
       base_(new_event_base(), &event_base_free),
       completions_([this] { wake(); }),
       outbox_(node.peer_states()),
-      host_(node.client_state(), index, base(), std::move(settings), outbox_,
-            [this](const Publication& publication) { outbox_.publish(publication); }) {
+      host_(node.client_state(), index, base(), std::move(settings), outbox_),
+      publication_relay_(host_, node.peer_states(), outbox_) {
+  if (index == 0 && host_.settings().cluster) host_.shared().set_remote_subscribers(publication_relay_);
   wake_event_ = event_new(base(), host_.mailbox().wake_descriptor(), EV_READ | EV_PERSIST, &Worker::on_wake, this);
   tick_event_ = event_new(base(), -1, EV_PERSIST, &Worker::on_tick, this);
   const timeval interval{0, kTickMs * 1000};
@@ -124,6 +125,7 @@ void Worker::tick() {
       node_.peers()->gate().tick();
       node_.peers()->gossip().tick();
       node_.peers()->look_at_backlogs();
+      publication_relay_.tick();
       node_.peers()->refresh_compatibility();
     }
   }
@@ -293,6 +295,7 @@ void Worker::retire_groups(Callback done) {
 
 // Worker 0 owns the links.
 void Worker::flush_to_peers() {
+  if (index() == 0) publication_relay_.flush(node_.peers()->compatibility().version());
   outbox_.flush([this](unsigned node, PeerOutbox::Lane lane, resp::OutputBuffer& messages) {
     if (index() == 0) return node_.peers()->send(node, messages.view(), lane);
     post(0, [node, lane, moved = std::exchange(messages, resp::OutputBuffer())](Worker& first) {

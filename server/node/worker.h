@@ -19,6 +19,7 @@
 #include "server/node/deadline_timer.h"
 #include "server/node/leader_watch.h"
 #include "server/node/peer_outbox.h"
+#include "server/node/publication_relay.h"
 #include "server/node/repair_requests.h"
 #include "server/node/subscriber_counts.h"
 
@@ -54,6 +55,8 @@ class Worker {
   Dispatcher& dispatcher() { return host_.dispatcher(); }
   LeaderWatch& leader_watch() { return leader_watch_; }
   SubscriberCounts& subscriber_counts() { return subscriber_counts_; }
+  // Only worker 0's is used.
+  PublicationRelay& publication_relay() { return publication_relay_; }
   PeerOutbox& outbox() { return outbox_; }
   RepairRequests& repairs() { return repairs_; }
   lmdb_store::Journal& journal() { return *journal_; }
@@ -123,6 +126,7 @@ class Worker {
   lmdb_store::Completions completions_;
   PeerOutbox outbox_;
   ClientHost host_;
+  PublicationRelay publication_relay_;
   LeaderWatch leader_watch_{*this};
   SubscriberCounts subscriber_counts_{*this};
   RepairRequests repairs_{*this};

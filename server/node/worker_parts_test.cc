@@ -8,6 +8,7 @@
 
 #include "server/client/client_host.h"
 #include "server/node/peer_outbox.h"
+#include "server/node/publication_relay.h"
 
 namespace capstan {
 
@@ -73,8 +74,7 @@ struct TwoHosts {
   ClientHost make_host(unsigned index) {
     auto settings = std::make_shared<Settings>();
     settings->max_clients = 3;
-    return {shared,   index,  base.get(),
-            settings, outbox, [this](const Publication& publication) { broadcast.emplace_back(publication.message); }};
+    return {shared, index, base.get(), settings, outbox};
   }
   // Enough loop iterations for a message to the other worker and its answer.
   void turn() {
@@ -98,11 +98,47 @@ struct TwoHosts {
 
   std::unique_ptr<event_base, void (*)(event_base*)> base{event_base_new(), &event_base_free};
   SharedClientState shared{nullptr, 2};
-  PeerStates peers{std::vector<std::string>()};
+  PeerStates peers{{"n0", "n1", "n2"}};
   PeerOutbox outbox{peers};
-  std::vector<std::string> broadcast;
   ClientHost first = make_host(0);
   ClientHost second = make_host(1);
+};
+
+// This node, n0, with a relay and a link to n1.
+struct Relaying : TwoHosts {
+  Relaying() {
+    shared.set_remote_subscribers(relay);
+    relay.flush(kRelayProtocol);
+    set_link(true);
+  }
+  void set_link(bool up) {
+    peers.set_connected(1, up);
+    relay.link_changed(1);
+  }
+  void receive(std::initializer_list<std::string_view> words) { BOOST_REQUIRE(relay.receive(1, words).ok()); }
+  void listen_to_news() {
+    receive({"pubsub", "1", "begin"});
+    receive({"pubsub", "1", "add", "0", "news"});
+    receive({"pubsub", "1", "end"});
+  }
+  PendingDelivery publish(std::string_view channel, std::string_view message = "text") {
+    const Publication publication{channel, message};
+    return first.pubsub().publish({&publication, 1}, PubSub::Reach::kCluster).pending;
+  }
+  std::string sent() {
+    relay.flush(kRelayProtocol);
+    std::string all;
+    outbox.flush([&all](unsigned, PeerOutbox::Lane, resp::OutputBuffer& messages) { all += messages.view(); });
+    return all;
+  }
+  bool has_sent(std::string_view word) { return sent().find("\r\n" + std::string(word) + "\r\n") != std::string::npos; }
+  void confirm_all() {
+    const std::string messages = sent();
+    const size_t begin = messages.rfind('\n', messages.size() - 2) + 1;
+    receive({"pubsub", "1", "confirmed", std::string_view(messages).substr(begin, messages.size() - 2 - begin)});
+  }
+
+  PublicationRelay relay{first, peers, outbox};
 };
 
 struct FourNodes {
@@ -277,10 +313,11 @@ BOOST_FIXTURE_TEST_CASE(a_publication_reaches_and_counts_the_subscribers_of_all_
   const TestClient by_name(first), by_pattern(second);
   first.pubsub().subscribe(*by_name.connection, TopicKind::kChannel, "news");
   second.pubsub().subscribe(*by_pattern.connection, TopicKind::kPattern, "n*");
-  size_t receivers = 0;
-  first.pubsub().publish({"news", "hello"}, [&receivers](size_t count) { receivers = count; });
+  const Publication publication{"news", "hello"};
+  const PendingDelivery delivery = first.pubsub().publish({&publication, 1}, PubSub::Reach::kNode).pending;
+  BOOST_TEST(!delivery->done);
   turn();
-  BOOST_TEST(receivers == 2u);
+  BOOST_TEST((delivery->done && delivery->receivers == 2));
   BOOST_TEST(by_name.received() == bulk_array({"message", "news", "hello"}));
   BOOST_TEST(by_pattern.received() == bulk_array({"pmessage", "n*", "news", "hello"}));
   BOOST_TEST(first.pubsub().others_subscribe());
@@ -289,14 +326,17 @@ BOOST_FIXTURE_TEST_CASE(a_publication_reaches_and_counts_the_subscribers_of_all_
   BOOST_TEST(!first.pubsub().others_subscribe());
 }
 
-BOOST_FIXTURE_TEST_CASE(a_publication_from_another_node_is_not_broadcast_again, TwoHosts) {
+BOOST_FIXTURE_TEST_CASE(subscribers_of_a_worker_that_lags_too_far_are_closed, TwoHosts) {
   const TestClient client(second);
   second.pubsub().subscribe(*client.connection, TopicKind::kChannel, "news");
-  first.pubsub().deliver_publication("news", "incoming", false);
-  first.pubsub().publish_elsewhere({"news", "outgoing"});
+  const uint64_t id = client.connection->session.id;
+  const std::string message(1 << 20, 'm');
+  const Publication publication{"other", message};
+  int queued = 0;
+  while (first.pubsub().publish({&publication, 1}, PubSub::Reach::kNode).pending) BOOST_REQUIRE(++queued < 100);
   turn();
-  BOOST_TEST(client.received() == bulk_array({"message", "news", "incoming"}));
-  BOOST_TEST(broadcast == std::vector<std::string>{"outgoing"});
+  turn();
+  BOOST_TEST(!second.clients().find(id));
 }
 
 BOOST_FIXTURE_TEST_CASE(a_monitor_sees_other_workers_until_it_closes, TwoHosts) {
@@ -311,16 +351,96 @@ BOOST_FIXTURE_TEST_CASE(a_monitor_sees_other_workers_until_it_closes, TwoHosts) 
   BOOST_TEST(first.flags() == 0u);
 }
 
-// ---- PeerOutbox
+// ---- PublicationRelay and ConfirmationWindow
 
-BOOST_FIXTURE_TEST_CASE(publications_skip_disconnected_and_crowded_nodes, FourNodes) {
+BOOST_FIXTURE_TEST_CASE(a_publication_from_another_node_is_not_sent_on, Relaying) {
+  const TestClient client(second);
+  second.pubsub().subscribe(*client.connection, TopicKind::kChannel, "news");
+  sent();
+  receive({"publish", "1", "0", "news", "incoming"});
+  receive({"pubsub", "1", "confirm", "7"});
+  BOOST_TEST(sent() == "");
+  turn();
+  BOOST_TEST(client.received() == bulk_array({"message", "news", "incoming"}));
+  BOOST_TEST(sent() == bulk_array({"pubsub", "1", "confirmed", "7"}));
+}
+
+BOOST_FIXTURE_TEST_CASE(a_node_gets_everything_until_it_has_listed_its_topics, Relaying) {
+  publish("other");
+  BOOST_TEST(has_sent("other"));
+  listen_to_news();
+  BOOST_TEST(!publish("other"));
+  BOOST_TEST(sent() == "");
+  const PendingDelivery delivery = publish("news");
+  BOOST_TEST(!delivery->done);
+  confirm_all();
+  BOOST_TEST(delivery->done);
+}
+
+BOOST_FIXTURE_TEST_CASE(older_protocols_skip_disconnected_and_crowded_nodes, TwoHosts) {
+  PublicationRelay relay(first, peers, outbox);
+  const Publication publication{"news", "hello"};
   peers.set_connected(1, true);
   peers.set_connected(2, true);
   peers.set_crowded(2, true);
-  outbox.publish({"news", "hello"});
-  BOOST_TEST((flush() == Sent{{{1, Lane::kOrdered}, bulk_array({"publish", "1", "0", "news", "hello"})}}));
-  BOOST_TEST(flush().empty());
+  relay.flush(kQuorumProtocol);
+  BOOST_TEST(!relay.send({&publication, 1}));
+  BOOST_TEST(outbox.to_peer(1).view() == bulk_array({"publish", "1", "0", "news", "hello"}));
+  BOOST_TEST((outbox.to_peer(0).empty() && outbox.to_peer(2).empty()));
 }
+
+BOOST_FIXTURE_TEST_CASE(only_unconfirmed_publications_are_missed_with_a_link, Relaying) {
+  listen_to_news();
+  for (const bool confirmed : {true, false}) {
+    const PendingDelivery delivery = publish("news");
+    if (confirmed) confirm_all();
+    set_link(false);
+    BOOST_TEST(delivery->done);
+    sent();
+    set_link(true);
+    BOOST_TEST(has_sent("missed") == !confirmed);
+  }
+}
+
+BOOST_FIXTURE_TEST_CASE(a_topic_that_arrives_late_is_told_what_it_may_have_missed, Relaying) {
+  listen_to_news();
+  publish("early");
+  receive({"pubsub", "1", "add", "0", "quiet"});
+  BOOST_TEST(!has_sent("missed"));
+  receive({"pubsub", "1", "add", "0", "early"});
+  BOOST_TEST(has_sent("missed"));
+}
+
+BOOST_FIXTURE_TEST_CASE(malformed_messages_about_topics_are_refused, Relaying) {
+  using Words = std::vector<std::string_view>;
+  for (const Words& words : {Words{"pubsub", "1"}, Words{"pubsub", "1", "add", "3", "x"},
+                             Words{"pubsub", "1", "missed", "0", "x", "-1"}, Words{"pubsub", "1", "confirm", "x"},
+                             Words{"pubsub", "1", "via", "n1"}, Words{"publish", "1", "2", "a", "b"}}) {
+    BOOST_TEST(!relay.receive(1, words).ok());
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_silent_node_is_given_up_in_two_steps) {
+  ConfirmationWindow window;
+  PendingDelivery small, large, subscription;
+  window.add_sent(100);
+  window.await_publication(small);
+  window.add_sent(ConfirmationWindow::kWindowBytes);
+  window.await_publication(large);
+  window.await_subscription(subscription);
+  for (unsigned ticks = 1; ticks <= ConfirmationWindow::kStuckTicks; ++ticks) {
+    BOOST_TEST(window.has_room());
+    window.tick();
+    BOOST_TEST(small->done == (ticks >= ConfirmationWindow::kLaggingTicks));
+    BOOST_TEST(subscription->done == small->done);
+    BOOST_TEST(large->done == (ticks == ConfirmationWindow::kStuckTicks));
+  }
+  BOOST_TEST(!window.has_room());
+  window.confirm(100);
+  BOOST_TEST(window.has_room());
+}
+
+// ---- PeerOutbox
 
 BOOST_FIXTURE_TEST_CASE(only_unordered_raft_messages_take_the_urgent_lane, FourNodes) {
   consensus::Message message;

@@ -17,6 +17,7 @@ bool is_blind_write(const CommandSpec& spec, std::span<const std::string_view> w
     return !options || (options->condition == SetOptions::Condition::kNone && !options->get &&
                         options->ttl != SetOptions::Ttl::kKeep);
   }
+  if (spec.name == "publish" || spec.name == "spublish") return true;  // in a transaction
   if (spec.name == "kv.put") return words.size() == 3 || !same_word(words[3], "ifversion");
   if (spec.name == "zadd" || spec.name == "geoadd") {
     const auto is_unconditional_flag = [](std::string_view word) {

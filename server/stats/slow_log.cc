@@ -1,20 +1,41 @@
 #include "server/stats/slow_log.h"
 
 #include <algorithm>
+#include <cstring>
 
 namespace capstan {
+namespace {
 
-std::vector<std::string> slow_log_words(std::span<const std::string_view> words) {
-  constexpr size_t kMaxWords = 32;
-  constexpr size_t kMaxBytes = 128;
-  std::vector<std::string> kept;
-  const bool too_many = words.size() > kMaxWords;
-  for (const std::string_view word : words.first(too_many ? kMaxWords - 1 : words.size())) {
-    kept.emplace_back(word.substr(0, kMaxBytes));
-    if (word.size() > kMaxBytes) kept.back() += "... (" + std::to_string(word.size() - kMaxBytes) + " more bytes)";
+constexpr size_t kMaxLoggedWords = 32;
+constexpr size_t kMaxLoggedBytes = 128;
+
+}  // namespace
+
+SlowLogWords::SlowLogWords(std::span<const std::string_view> words) : count_(words.size()) {
+  if (count_ > kMaxLoggedWords) words = words.first(kMaxLoggedWords - 1);
+  size_t bytes = 0;
+  for (const std::string_view word : words) bytes += sizeof(size_t) + std::min(word.size(), kMaxLoggedBytes);
+  packed_ = std::make_unique_for_overwrite<char[]>(bytes);
+  char* to = packed_.get();
+  for (const std::string_view word : words) {
+    const size_t size = word.size();
+    std::memcpy(to, &size, sizeof size);
+    to = std::copy_n(word.data(), std::min(size, kMaxLoggedBytes), to + sizeof size);
   }
-  if (too_many) kept.push_back("... (" + std::to_string(words.size() - kMaxWords + 1) + " more arguments)");
-  return kept;
+}
+
+std::vector<std::string> SlowLogWords::unpack() const {
+  std::vector<std::string> words(count_ > kMaxLoggedWords ? kMaxLoggedWords - 1 : count_);
+  const char* from = packed_.get();
+  for (std::string& word : words) {
+    size_t size = 0;
+    std::memcpy(&size, from, sizeof size);
+    word.assign(from + sizeof size, std::min(size, kMaxLoggedBytes));
+    from += sizeof size + word.size();
+    if (size > kMaxLoggedBytes) word += "... (" + std::to_string(size - kMaxLoggedBytes) + " more bytes)";
+  }
+  if (count_ > words.size()) words.push_back("... (" + std::to_string(count_ - words.size()) + " more arguments)");
+  return words;
 }
 
 }  // namespace capstan

@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <deque>
+#include <memory>
 #include <span>
 #include <string>
 #include <string_view>
@@ -14,14 +15,25 @@ struct SlowLogEntry {
   uint64_t id = 0;  // unique in the node, ascending
   int64_t time_s = 0;
   int64_t elapsed_us = 0;
-  std::vector<std::string> words;  // cut as slow_log_words() does
+  std::vector<std::string> words;  // from SlowLogWords
   std::string peer_address;
   std::string client_name;
 };
 
-// At most 32 words of at most 128 bytes, as Redis keeps them; what is left out is told by "... (n more arguments)" and
-// "... (n more bytes)".
-std::vector<std::string> slow_log_words(std::span<const std::string_view> words);
+// At most 32 words of at most 128 bytes, as Redis keeps them, in one allocation.
+class SlowLogWords {
+ public:
+  SlowLogWords() = default;
+  explicit SlowLogWords(std::span<const std::string_view> words);
+
+  bool empty() const { return count_ == 0; }
+  // "... (n more arguments)" and "... (n more bytes)" stand for what was left out.
+  std::vector<std::string> unpack() const;
+
+ private:
+  size_t count_ = 0;                // of the original words
+  std::unique_ptr<char[]> packed_;  // each word's original size, then its first bytes
+};
 
 class SlowLog {
  public:

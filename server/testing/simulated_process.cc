@@ -124,8 +124,7 @@ void SimulatedProcess::finish_task(std::unique_ptr<Task> task, std::string_view 
 }
 
 // The high bits of a forwarded command's client name its node.
-void SimulatedProcess::account(const CommandSpec&, std::span<const std::string_view>, int64_t, std::string_view reply,
-                               uint64_t client, unsigned) {
+void SimulatedProcess::note_evaluated(uint64_t client, std::string_view reply) {
   hooks_.evaluated(shard(), client & UINT32_MAX, reply);
 }
 

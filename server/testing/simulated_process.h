@@ -83,9 +83,10 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   void deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) override;
   void finish_task(std::unique_ptr<Task> task, std::string_view reply) override;
   void task_blocked(const Task& task) override { hooks_.blocked(task.reply_to.client); }
-  void publish_events(std::span<const Event>) override {}
-  void account(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
-               std::string_view reply, uint64_t client, unsigned client_worker) override;
+  std::shared_ptr<const bool> publish_events(std::span<const Event>) override { return nullptr; }
+  void note_evaluated(uint64_t client, std::string_view reply) override;
+  void account(const CommandSpec&, std::span<const std::string_view>, int64_t, std::string_view, uint64_t,
+               unsigned) override {}
   void count_forwarded() override {}
   resp::OutputBuffer& to_peer(unsigned node) override { return outboxes_[node]; }
 

@@ -97,7 +97,14 @@ class Import {
                 (ok ? "" : "Nothing was imported. Use --skip-unsupported to import the rest.\n")};
   }
 
+  // Lets the shards work in parallel. Earlier releases refuse the command, and do so anyway.
+  void drop_order_across_shards() {
+    server_.socket().send_command({"CONSISTENCY", "ORDER", "SHARD"});
+    server_.socket().read_reply();
+  }
+
   LoadCounts load(RdbFile& file) {
+    drop_order_across_shards();
     if (arguments_.replace) {
       server_.call({"FLUSHALL"});
       server_.call({"FUNCTION", "FLUSH"});

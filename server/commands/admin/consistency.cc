@@ -1,5 +1,5 @@
-// CONSISTENCY without a command behind it: the connection's level, GET, RESET, TOKEN. As a prefix or suffix of other
-// commands it is taken off by the dispatcher.
+// CONSISTENCY without a command behind it: the connection's level, GET, RESET, TOKEN, ORDER. As a prefix or suffix of
+// other commands it is taken off by the dispatcher.
 #include <memory>
 
 #include "quorum/token.h"
@@ -61,7 +61,16 @@ Outcome set_level(Call& call) {
   return Outcome::kDone;
 }
 
+Outcome set_order(Call& call) {
+  const bool across_shards = same_word(call.args[2], "connection");
+  if (!across_shards && !same_word(call.args[2], "shard")) return reply_syntax_error(call);
+  call.session->connection.order.across_shards = across_shards;
+  call.reply().ok();
+  return Outcome::kDone;
+}
+
 Outcome consistency(Call& call) {
+  if (call.args.size() == 3 && same_word(call.args[1], "order")) return set_order(call);
   if (call.args.size() == 2) {
     if (same_word(call.args[1], "get")) return get_level(call);
     if (same_word(call.args[1], "reset")) return reset_level(call);
@@ -92,9 +101,10 @@ constexpr CommandSpec kCommands[] = {
      .since = "capstan",
      .complexity = "O(1), or that of the command",
      .summary = "Chooses the consistency level of one command, or of the connection",
-     .syntax = "GET|RESET|TOKEN|STRONG|EVENTUAL|LOCAL [W <replicas:string>] [R <replicas:string>] "
-               "[TIMEOUT <milliseconds:integer>] [MAXAGE <milliseconds:integer>] [AFTER <token:string>] [SESSION] "
-               "[ID <client:string> <serial:integer>] [TRACEPARENT <traceparent:string>] [<command:string> …]"},
+     .syntax =
+         "GET|RESET|TOKEN|ORDER|STRONG|EVENTUAL|LOCAL [CONNECTION|SHARD] [W <replicas:string>] [R <replicas:string>] "
+         "[TIMEOUT <milliseconds:integer>] [MAXAGE <milliseconds:integer>] [AFTER <token:string>] [SESSION] "
+         "[ID <client:string> <serial:integer>] [TRACEPARENT <traceparent:string>] [<command:string> …]"},
     {.name = "readonly",
      .arity = 1,
      .flags = kLoading | kStale | kFast,

@@ -1,5 +1,5 @@
-// Publish/subscribe. What a connection listens to is its worker's matter (Worker::subscribe); PUBLISH reaches the
-// subscribers of all workers, and PUBSUB asks all workers of all nodes.
+// Publish/subscribe. What a connection listens to is its worker's matter (pubsub.h); PUBLISH reaches the
+// subscribers of all workers and nodes, and PUBSUB asks them all.
 #include <algorithm>
 #include <memory>
 #include <optional>
@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "server/client/connection.h"
+#include "server/client/finishing_transaction.h"
 #include "server/commands/data/help.h"
 #include "server/node/node.h"
 #include "server/node/worker.h"
@@ -14,7 +15,7 @@
 namespace capstan {
 namespace {
 
-constexpr uint32_t kFlags = kPubsub | kNoscript | kLoading | kStale | kWhileSubscribed;
+constexpr uint32_t kFlags = kPubsub | kNoscript | kLoading | kStale | kWhileSubscribed | kLetsOthersPass;
 constexpr uint32_t kPublishFlags = kPubsub | kLoading | kStale | kFast | kMayReplicate | kLetsOthersPass;
 constexpr uint32_t kPubsubFlags = kPubsub | kLoading | kStale;
 
@@ -57,6 +58,16 @@ class Confirmations {
     return Outcome::kDone;
   }
 
+  // Messages that arrive meanwhile wait behind the reply.
+  Outcome send_after(const PendingDelivery& announcement) {
+    const Session& session = *call_.session;
+    if (!announcement || (session.exec_commands > 0 && session.has(kReplyOff))) return send();
+    announcement->on_done = [later = LaterReply(session), bytes = std::string(bytes_.view())](size_t) {
+      later.send(bytes);
+    };
+    return Outcome::kLater;
+  }
+
  private:
   // Channels and patterns are counted together.
   size_t others() const {
@@ -79,7 +90,7 @@ Outcome subscribe_to(Call& call, const Kind& kind) {
     session.host.pubsub().subscribe(session.connection, kind.topics, name);
     confirmations.add(kind.subscribed, name, session.subscriptions(kind.topics));
   }
-  return confirmations.send();
+  return confirmations.send_after(session.host.pubsub().announce());
 }
 
 Outcome unsubscribe_from(Call& call, const Kind& kind) {
@@ -112,20 +123,34 @@ Outcome ssubscribe(Call& call) {
 
 // ---- PUBLISH, SPUBLISH
 
+// In the shard part of a transaction. The client's worker counts the receivers afterwards, and replaces this reply.
+Outcome publish_with_record(Call& call, bool sharded) {
+  call.eval().events().push_back({.event_class = sharded ? EventClass::kShardMessage : EventClass::kMessage,
+                                  .key = std::string(call.args[1]),
+                                  .message = std::string(call.args[2])});
+  call.reply().integer(0);
+  return Outcome::kDone;
+}
+
 Outcome publish_message(Call& call, bool sharded) {
-  Worker& worker = worker_of(*call.session);
-  const Publication publication{call.args[1], call.args[2], sharded};
-  worker.pubsub().publish_elsewhere(publication);
+  if (call.session == nullptr) return publish_with_record(call, sharded);
+  Session& session = *call.session;
+  const bool recorded = session.exec_commands > 0 &&
+                        session.connection.finishing_at(session.reply_address.place)->recorded_publications > 0;
+  const Publication publication{
+      .channel = call.args[1], .message = call.args[2], .sharded = sharded, .count_only = recorded};
+  const PubSub::Published published =
+      session.host.pubsub().publish({&publication, 1}, recorded ? PubSub::Reach::kNode : PubSub::Reach::kCluster);
   // The reply is about this node's subscribers alone.
-  if (!worker.pubsub().others_subscribe()) {
-    call.reply().integer(static_cast<int64_t>(worker.pubsub().publish_here(publication)));
+  if (!published.pending) {
+    call.reply().integer(static_cast<int64_t>(published.receivers));
     return Outcome::kDone;
   }
-  worker.pubsub().publish(publication, [later = LaterReply(*call.session)](size_t messages) {
+  published.pending->on_done = [later = LaterReply(*call.session)](size_t messages) {
     resp::OutputBuffer out;
     resp::Writer(out, later.protocol()).integer(static_cast<int64_t>(messages));
     later.send(out.view());
-  });
+  };
   return Outcome::kLater;
 }
 

@@ -7,6 +7,8 @@
 #include "server/client/connection.h"
 #include "server/client/dispatcher.h"
 #include "server/client/finishing_transaction.h"
+#include "server/node/node.h"
+#include "server/node/worker.h"
 
 namespace capstan {
 namespace {
@@ -70,7 +72,22 @@ void write_outcome(resp::Writer& writer, const Task& task, std::string_view repl
   writer.raw(replies);
 }
 
+// Commands that were evaluated on this node were counted then. The others get the time that the client has waited.
+void count_forwarded_commands(ClientHost& host, const Task& task, std::string_view replies) {
+  const Transaction& transaction = *task.as<Transaction>();
+  if (task.elapsed_ns > 0 || transaction.reply_ends.size() != transaction.commands.size()) return;
+  Connection* const connection = host.clients().find(task.reply_to.client);
+  const int64_t waited_ns = connection == nullptr ? 0 : connection->waited_ns(task.reply_to.place);
+  for (size_t i = 0; i < transaction.commands.size(); ++i) {
+    const TransactionCommand& command = transaction.commands[i];
+    const size_t begin = i == 0 ? 0 : transaction.reply_ends[i - 1];
+    host.account(*command.spec, command.arguments.words(), waited_ns,
+                 replies.substr(begin, transaction.reply_ends[i] - begin), task.reply_to.client, host.index());
+  }
+}
+
 void finish_shard_part(ClientHost& host, Task& task, std::string_view replies) {
+  count_forwarded_commands(host, task, replies);
   resp::OutputBuffer out;
   resp::Writer writer(out, task.protocol);
   write_outcome(writer, task, replies);
@@ -107,20 +124,44 @@ void begin_finishing(ClientHost& host, const ReplyAddress& address, std::unique_
   resp::Writer(finishing->reply, connection->session.protocol).array(finishing->queue.size());
   connection->session.exec_commands = finishing->queue.size();
   connection->finish_at(address.place, std::move(finishing));
-  continue_transaction(*connection, address.place, {});
+  continue_transaction(*connection, address.place);
+}
+
+// A publication must precede the notifications and script messages of the commands behind it, so it has to become part
+// of the record. Returns the position of the last such command, or 0.
+size_t end_of_recorded_publications(const Session& session, const std::vector<TransactionCommand>& queue) {
+  const Peers* const peers = worker_of(session).node().peers();
+  if (peers != nullptr) return 0;  // a call to another node cannot carry it
+  const bool notifies = session.host.pubsub().wanted_event_classes() != 0;
+  const auto last = std::find_if(queue.rbegin(), queue.rend(), [notifies](const TransactionCommand& command) {
+    return needs_shard(*command.spec) && (notifies || (command.spec->flags & kScripting) != 0);
+  });
+  return last == queue.rend() ? 0 : static_cast<size_t>(queue.rend() - last - 1);
+}
+
+// Moves the commands of the shard part out of the queue, and copies the publications that go with them.
+std::vector<TransactionCommand> take_shard_part(const Session& session, FinishingTransaction& finishing) {
+  const size_t recorded_end = end_of_recorded_publications(session, finishing.queue);
+  std::vector<TransactionCommand> part;
+  for (size_t i = 0; i < finishing.queue.size(); ++i) {
+    TransactionCommand& command = finishing.queue[i];
+    if (needs_shard(*command.spec)) {
+      part.push_back({command.spec, command.database, std::move(command.arguments)});
+    } else if (i < recorded_end && is_publication(*command.spec)) {
+      part.push_back({command.spec, command.database, OwnedArguments(command.arguments.words())});
+      ++finishing.recorded_publications;
+    }
+  }
+  return part;
 }
 
 // Commands that need no shard are among them: first the shard part, then these.
 Outcome run_mixed(Call& call, ShardId shard, std::vector<TransactionCommand> queue) {
   ClientHost& host = call.session->host;
-  std::vector<TransactionCommand> for_shard;
-  for (TransactionCommand& command : queue) {
-    if (!needs_shard(*command.spec)) continue;
-    for_shard.push_back({command.spec, command.database, std::move(command.arguments)});
-  }
   auto finishing = std::make_unique<FinishingTransaction>();
   finishing->exec = call.spec;
   finishing->queue = std::move(queue);
+  std::vector<TransactionCommand> for_shard = take_shard_part(*call.session, *finishing);
   if (for_shard.empty() && call.session->watched.empty()) {
     host.post(host.index(), [to = call.session->reply_address, finishing = std::move(finishing)](
                                 ClientHost& self) mutable { begin_finishing(self, to, std::move(finishing)); });
@@ -130,9 +171,12 @@ Outcome run_mixed(Call& call, ShardId shard, std::vector<TransactionCommand> que
   task->on_done = [finishing = std::move(finishing)](ClientHost& origin, Task& done, std::string_view replies) mutable {
     const Transaction& transaction = *done.as<Transaction>();
     if (transaction.aborted || transaction.refused) return finish_shard_part(origin, done, replies);
+    count_forwarded_commands(origin, done, replies);
     auto from_shard = done.as<Transaction>()->commands.begin();
     for (TransactionCommand& command : finishing->queue) {
-      if (needs_shard(*command.spec)) command.arguments = std::move((from_shard++)->arguments);
+      if (!needs_shard(*command.spec)) continue;
+      while (!needs_shard(*from_shard->spec)) ++from_shard;
+      command.arguments = std::move((from_shard++)->arguments);
     }
     finishing->shard_replies = replies;
     finishing->shard_reply_ends = transaction.reply_ends;

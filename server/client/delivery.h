@@ -1,0 +1,36 @@
+// Tracks a publication or a subscription until every worker and node that it concerns has confirmed it. Only the worker
+// that created it may use it.
+#pragma once
+
+#include <absl/functional/any_invocable.h>
+
+#include <cstddef>
+#include <memory>
+
+namespace capstan {
+
+struct Delivery {
+  unsigned awaited = 0;  // confirmations
+  size_t receivers = 0;  // on this node
+  bool done = false;
+  absl::AnyInvocable<void(size_t receivers)> on_done;
+
+  void confirm(size_t more_receivers = 0) {
+    receivers += more_receivers;
+    if (--awaited > 0) return;
+    done = true;
+    if (on_done) on_done(receivers);
+  }
+};
+
+// nullptr: there is nothing to wait for. Otherwise the delivery ends after the call that returned it.
+using PendingDelivery = std::shared_ptr<Delivery>;
+
+// Adds a confirmation to wait for, and creates the delivery for the first.
+inline const PendingDelivery& await_confirmation(PendingDelivery& delivery) {
+  if (!delivery) delivery = std::make_shared<Delivery>();
+  ++delivery->awaited;
+  return delivery;
+}
+
+}  // namespace capstan
