@@ -150,11 +150,31 @@ bool Effects::may_amend(Database database, std::string_view name, const ElementE
   return earlier == nullptr || extends(*earlier, amend);
 }
 
+bool Effects::may_assign(Database database, std::string_view name, const ElementEffect& amend) const {
+  if (!record_.dot.log.agreed() || (amend.action == Action::kSplice && splice_end(amend) > kMaxValueBytes))
+    return false;
+  const ElementEffect* const earlier = find(database, name, amend.kind, amend.id);
+  return earlier != nullptr && (earlier->action == Action::kAdd || earlier->splices()) &&
+         earlier->anchor == amend.anchor;
+}
+
+void Effects::assign(Database database, std::string_view name, const ElementEffect& amend, std::string_view value) {
+  const auto index = static_cast<size_t>(key_index(database, name));
+  ElementEffect& earlier =
+      record_.keys[index].elements[static_cast<size_t>(element_index(index, amend.kind, amend.id))];
+  replace_action(earlier, {.action = Action::kAssign,
+                           .kind = earlier.kind,
+                           .id = earlier.id,
+                           .value = keep(value),
+                           .anchor = earlier.anchor});
+}
+
 bool Effects::extends(const ElementEffect& earlier, const ElementEffect& amend) const {
   if (only_removes_by_dot(earlier)) return true;
   if (earlier.action == Action::kPut) {
     return amend.anchor == record_.dot && (amend.action == Action::kBits) == (earlier.origin == Origin::kBitmap);
   }
+  if (earlier.action == Action::kAssign) return amend.action != Action::kBits && earlier.anchor == amend.anchor;
   if (splice_lists_ && earlier.splices() && amend.action == Action::kSplice) return earlier.anchor == amend.anchor;
   if (earlier.action != amend.action || earlier.anchor != amend.anchor) return false;
   if (amend.action == Action::kSplice) return overlap_or_touch(earlier, amend);

@@ -30,11 +30,16 @@ class Effects {
   // A put or remove with `over` adds to what the record has removed so far. Such a put also replaces the record's own
   // put or amend of the element.
   void element(Database database, std::string_view key, const ElementEffect& effect);
-  // Whether element() can take this add or splice besides what the record does to that element so far; else the caller
-  // puts the whole value. No single mutation are: a splice beyond kMaxValueBytes; a splice and an add; two splices with
-  // a gap between them; a put and an amend of another version than the one it puts; in log R two additions of which one
-  // is a float (R adds them in its order, each sum rounded). Precondition: record().dot is set.
+  // Whether element() can combine this amendment with the record's earlier effect on the element. It cannot combine
+  // different kinds of amendment, different anchors, or additions whose sum would give another result: floats in log R,
+  // which rounds after each, and integers that overflow. A splice must also end within kMaxValueBytes.
+  // Precondition: record().dot is set.
   bool may_amend(Database database, std::string_view key, const ElementEffect& amend) const;
+  // Whether may_amend() would accept this add or splice after an assign() of the element.
+  bool may_assign(Database database, std::string_view key, const ElementEffect& amend) const;
+  // Replaces the record's add or splices of the element by an assignment of their result: `value`, the anchor version's
+  // own value without contributions. Precondition: may_assign(), and all nodes support kRelayProtocol.
+  void assign(Database database, std::string_view key, const ElementEffect& amend, std::string_view value);
   // Lets splices with gaps between them become one list. All nodes must support kQuorumProtocol.
   void allow_splice_lists(bool allowed) { splice_lists_ = allowed; }
   // What this record does to that element so far; nullptr if nothing. Valid until the next change.

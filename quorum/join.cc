@@ -111,6 +111,11 @@ bool join_amend(Versions& versions, const ElementEffect& amend, const RecordHead
   }
   if (version->origin == Origin::kBitmap) return true;  // its value is a patch, which nothing changes in place
   const bool agreed = head.dot.log.agreed();
+  if (amend.action == ElementEffect::Action::kAssign) {
+    CHECK(agreed, "an assignment in a writer's log");
+    version->value.assign(amend.value);
+    return true;
+  }
   if (amend.splices()) {
     CHECK(agreed, "a splice of a writer's log");
     for_each_splice(amend, [&](uint64_t offset, std::string_view bytes) { splice(version->value, offset, bytes); });

@@ -159,8 +159,8 @@ bool LongString::join(const KeyEffect& effect, const RecordHead& head, Replay re
   for (const ElementEffect& element : effect.elements) {
     ElementEffect& copy = outlined.elements.emplace_back(element);
     if (element.kind == ElementKind::kTtl) continue;
-    if (element.kind != ElementKind::kString || element.action == Action::kPut || element.action == Action::kAdd)
-      return false;
+    const bool partial = element.action == Action::kRemove || element.action == Action::kBits || element.splices();
+    if (element.kind != ElementKind::kString || !partial) return false;
     if (element.amends()) amend = &element;
     copy.value = element.action == Action::kBits ? kOutlinePatch : "";
     copy.offset = 0;

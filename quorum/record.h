@@ -55,9 +55,9 @@ enum class Origin : uint8_t {
   kBitmap = 3,   // a weak SETBIT on a missing key; the value is a bit patch (bit_patch.h)
 };
 
-// A mutation of one element: put, remove or amend (which is add, splice or bits).
+// A mutation of one element: put, remove or amend (which is add, splice, bits or assign).
 struct ElementEffect {
-  enum class Action : uint8_t { kPut = 0, kRemove = 1, kAdd = 2, kSplice = 3, kBits = 4, kSplices = 5 };
+  enum class Action : uint8_t { kPut = 0, kRemove = 1, kAdd = 2, kSplice = 3, kBits = 4, kSplices = 5, kAssign = 6 };
 
   Action action = Action::kPut;
   ElementKind kind = ElementKind::kString;
@@ -67,6 +67,8 @@ struct ElementEffect {
   std::string_view id;
   // put: the new value. splice: the bytes written at `offset` (the value is padded with zero bytes up to there).
   // bits: the bit patch to add; only strings. splices: a list of splices (splice_list.h).
+  // assign: the anchor's value after several additions and splices of one transaction. The version keeps its dot and
+  // the amendments of other logs. Only kinds that hold numbers, only in R.
   std::string_view value;
   // put: an increment of an absent element made it. Only kinds that hold numbers.
   bool additive = false;

@@ -37,6 +37,7 @@ enum ExtensionFlag : uint8_t {
   kExtensionOver = 4,
   kExtensionBinds = 8,
   kExtensionBits = 16,
+  kExtensionAssign = 32,
   kExtensionSplices = 128
 };
 
@@ -54,6 +55,8 @@ bool is_put(const ElementEffect& effect) {
 bool is_amend(const ElementEffect& effect, LogId log) {
   if (!names_a_record(effect.anchor)) return false;
   if (effect.action == Action::kAdd) return holds_numbers(effect.kind);
+  if (effect.action == Action::kAssign)
+    return log.agreed() && holds_numbers(effect.kind) && is_value_of(effect.kind, effect.value);
   if (effect.action == Action::kBits) return effect.kind == ElementKind::kString && is_bit_patch(effect.value);
   if (effect.action == Action::kSplices && !is_splice_list(effect.value)) return false;
   const bool fits = effect.offset <= kMaxValueBytes && effect.value.size() <= kMaxValueBytes - effect.offset;
@@ -152,6 +155,7 @@ uint8_t extension_flags(const ElementEffect& effect) {
   if (effect.action == Action::kPut) return static_cast<uint8_t>(binds | static_cast<int>(effect.origin));
   return static_cast<uint8_t>(binds | (effect.has_over ? kExtensionOver : 0) |
                               (effect.action == Action::kBits ? kExtensionBits : 0) |
+                              (effect.action == Action::kAssign ? kExtensionAssign : 0) |
                               (effect.action == Action::kSplices ? kExtensionSplices : 0));
 }
 
@@ -169,7 +173,7 @@ void encode_element(const ElementEffect& effect, LogId log, Writer& out) {
     return out.bytes(effect.value);
   }
   if (const uint8_t flags = extension_flags(effect); flags != 0) encode_extension(effect, flags, out);
-  const Action action = effect.action == Action::kBits || effect.splices() ? Action::kSplice : effect.action;
+  const Action action = std::min(effect.action, Action::kSplice);  // the later actions are extensions of it
   const bool amend = effect.amends();
   const bool own_anchor = amend && effect.anchor.log == log;
   uint8_t head = static_cast<uint8_t>(action) | static_cast<uint8_t>(effect.kind) << kKindShift;
@@ -243,6 +247,7 @@ void decode_mutation(Decoder& in, uint8_t head, uint8_t extension, LogId log, El
   effect.action = static_cast<Action>(head & 3);
   if ((extension & kExtensionBits) != 0 && effect.action == Action::kSplice) effect.action = Action::kBits;
   if ((extension & kExtensionSplices) != 0 && effect.action == Action::kSplice) effect.action = Action::kSplices;
+  if ((extension & kExtensionAssign) != 0 && effect.action == Action::kSplice) effect.action = Action::kAssign;
   if (kind >= kElementKinds) in.fail();
   effect.kind = static_cast<ElementKind>(kind);
   if (has_id(effect.kind)) effect.id = in.bytes();

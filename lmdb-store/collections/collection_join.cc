@@ -277,11 +277,12 @@ CollectionJoin::Joined CollectionJoin::join(const ElementView* old, const Elemen
   return joined;  // the same object on every path, so that it is not copied
 }
 
-// Log R's addition to a version that no other log amended; false: it is none.
+// The fast path for log R's addition or assignment to a version that no other log amended. False: it does not apply.
 bool CollectionJoin::add(const ElementView& old, const ElementEffect& effect, const RecordHead& head, Replay replay,
                          Joined& joined) {
   const LogId log = head.dot.log;
-  if (effect.action != Action::kAdd || effect.has_over || old.general || !log.agreed() ||
+  const bool adds = effect.action == Action::kAdd;
+  if ((!adds && effect.action != Action::kAssign) || effect.has_over || old.general || !log.agreed() ||
       logs_.at(old.dot.log) != log || effect.anchor != Dot{log, old.dot.number}) {
     return false;
   }
@@ -294,8 +295,8 @@ bool CollectionJoin::add(const ElementView& old, const ElementEffect& effect, co
   joined.element = old;
   joined.element.place.id = effect.id;
   joined.element.amended_last = head.dot.number;
-  value_ = old.value;
-  add_in_place(effect.kind, value_, effect.addend);
+  value_ = adds ? old.value : effect.value;
+  if (adds) add_in_place(effect.kind, value_, effect.addend);
   joined.element.value = value_;
   return true;
 }

@@ -93,6 +93,10 @@ class RandomRecords {
     if (effect.amends() && effect.kind == ElementKind::kString && random_.chance(0.3)) {
       effect = {.action = Action::kBits, .value = random_bit_patch(), .anchor = effect.anchor};
     }
+    if (effect.action == Action::kAdd && log.agreed() && random_.chance(0.3)) {
+      effect = {.action = Action::kAssign, .kind = effect.kind, .id = effect.id, .anchor = effect.anchor};
+      effect.value = effect.kind == ElementKind::kScore ? std::string_view("\0\0\0\0\0\0\x08\x40", 8) : text(40);
+    }
     effect.has_over = random_.chance(0.2);
     if (effect.has_over) effect.over = random_dots();
     if (effect.has_over && random_.chance(0.3)) effect.binds = random_dots();

@@ -1,5 +1,6 @@
 // Random transactions on three replicas that exchange records late. Whatever siblings a replica holds, a transaction
-// must reply and act as it does on a single node that holds only the resolved values.
+// must reply and act as it does on a single node that holds only the resolved values. And it
+// must merge with concurrent writes as its commands would, one after the other.
 #include <array>
 #include <boost/test/unit_test.hpp>
 #include <deque>
@@ -35,16 +36,39 @@ const std::vector<std::vector<std::string_view>> kFamilies{
      "COPY K K REPLACE"},
 };
 
-std::vector<std::string> draw_command(Random& random, size_t family) {
-  std::istringstream pattern{std::string(kFamilies[family][random.below(kFamilies[family].size())])};
+// F is a fraction and H is a huge integer. Only log R gets values whose sums round or overflow: a writer adds its
+// increments to each other first, which may change the last digit.
+const std::vector<std::vector<std::string_view>> kMergingFamilies{
+    {"SET K N", "INCRBY K N", "INCRBY K N", "INCRBYFLOAT K F", "INCRBYFLOAT K F", "GET K"},
+    {"SET K N", "INCRBY K N", "INCRBY K N", "APPEND K N", "SETRANGE K 0 N", "SETRANGE K 5000 N", "GET K"},
+    {"SET K -H", "INCRBY K H", "INCRBY K H", "DECRBY K H", "INCRBY K N"},
+    {"HSET K f N", "HINCRBY K f N", "HINCRBYFLOAT K f F", "HINCRBYFLOAT K f F", "HDEL K f", "HSET K L N"},
+    {"ZADD K N m", "ZINCRBY K N m", "ZINCRBY K F m", "ZADD K INCR F m", "ZREM K m", "ZADD K N L", "ZPOPMIN K"},
+    {"SETBIT K N 1", "SETBIT K N 0", "SETBIT K 70 1", "GET K"},
+    {"PFADD K N", "PFCOUNT K"},
+    {"RPUSH K N", "LSET K 0 N", "RPOPLPUSH K K", "LREM K 1 N"},
+};
+
+std::vector<std::string> draw_command(Random& random, const std::vector<std::string_view>& family, bool exact = true) {
+  std::istringstream pattern{std::string(family[random.below(family.size())])};
   std::vector<std::string> words;
   for (std::string word; pattern >> word; words.push_back(word)) {
     if (word == "K") word = kKeys[random.chance(0.2) ? 1 : 0];
     if (word == "N") word = std::to_string(random.below(4));
     if (word == "T") word = std::to_string(1'000'000 + random.below(3));
+    if (word == "F") word = std::array{"0.5", "-1000.25", "0.1", "1000.3", "-1000.3"}[random.below(exact ? 2 : 5)];
+    if (word.ends_with('H') && word.size() <= 2) word.replace(word.size() - 1, 1, exact ? "6" : "6000000000000000000");
     if (word == "L") word.assign(100, 'l');
   }
   return words;
+}
+
+std::string text_of(const Script& script) {
+  std::string shown;
+  for (const auto& words : script) {
+    for (const std::string& word : words) shown += " " + word;
+  }
+  return shown;
 }
 
 // A key as reads return it.
@@ -170,7 +194,7 @@ class TestReplica {
 
 bool uses_only_released_forms(const Record& record) {
   const auto is_released = [](const ElementEffect& effect) {
-    return effect.origin == Origin::kUnmarked && effect.action != ElementEffect::Action::kBits &&
+    return effect.origin == Origin::kUnmarked && effect.action <= ElementEffect::Action::kSplice &&
            effect.binds.empty() && (!effect.has_over || effect.action == ElementEffect::Action::kPut);
   };
   return std::all_of(record.keys.begin(), record.keys.end(), [&](const KeyEffect& key) {
@@ -196,13 +220,9 @@ class History {
       Script script;
       for (uint64_t left = random_.chance(0.6) ? 1 : 4; left > 0; --left) {
         const size_t family = random_.chance(0.7) ? usual : other;
-        script.push_back(draw_command(random_, random_.chance(0.2) ? kFamilies.size() - 1 : family));
+        script.push_back(draw_command(random_, random_.chance(0.2) ? kFamilies.back() : kFamilies[family]));
       }
-      std::string shown;
-      for (const auto& words : script) {
-        for (const std::string& word : words) shown += " " + word;
-      }
-      BOOST_TEST_CONTEXT("step " << step << ":" << shown) compare(replica, script);
+      BOOST_TEST_CONTEXT("step " << step << ":" << text_of(script)) compare(replica, script);
     }
     for (TestReplica& replica : replicas_) {
       deliver(replica, 1);
@@ -249,7 +269,90 @@ class History {
   std::deque<Record> records_;
 };
 
+// Three replicas. The records of one step travel together.
+class SteppedCluster {
+ public:
+  explicit SteppedCluster(ProtocolVersion version) {
+    for (const LogId log : {kRaftLog, LogId{2}, LogId{3}}) replicas_.emplace_back(log, &rules_, version);
+  }
+
+  // Runs each script as one record, and returns the replies.
+  std::string step(size_t node, const std::vector<Script>& scripts) {
+    std::deque<Record>& records = steps_.emplace_back();
+    Hlc stamp{steps_.size() * 16};
+    std::string replies;
+    for (const Script& script : scripts) {
+      const Record& record = replicas_[node].begin({stamp.value++});
+      replies += replicas_[node].run(script);
+      if (!record.has_effect()) continue;
+      Encoder out(encoded_.emplace_back());
+      encode_record(record, out);
+      Decoder in(encoded_.back());
+      replicas_[node].write(records.emplace_back(decode_record(record.dot.log, in).value()));
+      if (node == 0) replicas_[0].deliver(records.back());
+    }
+    return replies;
+  }
+
+  void catch_up(size_t node) {
+    for (const std::deque<Record>& records : steps_) {
+      for (const Record& record : records) replicas_[node].deliver(record);
+    }
+  }
+
+  std::string visible(size_t node) {
+    replicas_[node].begin({(steps_.size() + 1) * 16});
+    return replicas_[node].read(kKeys[0]).text() + "; " + replicas_[node].read(kKeys[1]).text();
+  }
+
+ private:
+  const ResolveRules rules_;
+  std::deque<TestReplica> replicas_;
+  std::deque<std::string> encoded_;
+  std::deque<std::deque<Record>> steps_;
+};
+
+// Runs the same history with transactions and with single commands. Returns the first difference, if there is one.
+std::string compare_with_single_commands(uint64_t seed, ProtocolVersion version) {
+  Random random(seed);
+  SteppedCluster transactions(version), commands(version);
+  const auto& family = kMergingFamilies[random.below(kMergingFamilies.size())];
+  std::string history;
+  for (int step = 0; step < 12; ++step) {
+    const size_t node = random.below(3);
+    Script script;
+    std::vector<Script> singles;
+    for (uint64_t left = 1 + random.below(4); left > 0; --left) {
+      script.push_back(draw_command(random, random.chance(0.1) ? kFamilies.back() : family, node != 0));
+      singles.push_back({script.back()});
+    }
+    history += "\nnode " + std::to_string(node) + ":" + text_of(script);
+    if (transactions.step(node, {script}) != commands.step(node, singles)) return history + "\nthe replies differ";
+    const size_t reader = random.below(3);
+    history += "; node " + std::to_string(reader) + " catches up";
+    for (SteppedCluster* const cluster : {&transactions, &commands}) cluster->catch_up(reader);
+    if (transactions.visible(reader) != commands.visible(reader))
+      return history + "\n" + transactions.visible(reader) + "\n" + commands.visible(reader);
+  }
+  return "";
+}
+
 }  // namespace
+
+BOOST_AUTO_TEST_CASE(transactions_merge_like_their_commands) {
+  const auto run = [](uint64_t seed) {
+    BOOST_TEST_CONTEXT("seed " << seed) BOOST_TEST(compare_with_single_commands(seed, kNewestProtocol) == "");
+  };
+  for (uint64_t seed = 1; seed <= 1000; ++seed) run(seed);
+  with_new_seeds(200, run);
+}
+
+BOOST_AUTO_TEST_CASE(without_assignments_a_transaction_drops_concurrent_increments) {
+  int differences = 0;
+  for (uint64_t seed = 1; seed <= 300; ++seed)
+    differences += compare_with_single_commands(seed, kQuorumProtocol).empty() ? 0 : 1;
+  BOOST_TEST(differences > 0);
+}
 
 BOOST_AUTO_TEST_CASE(commands_act_on_resolved_values) {
   const auto run = [](uint64_t seed) { BOOST_TEST_CONTEXT("seed " << seed) History(seed).run(); };

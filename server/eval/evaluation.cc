@@ -214,6 +214,21 @@ void Evaluation::add_effect(const KeyRef& key, const ElementEffect& effect) {
   if (!kept_up) changed_.erase(found);
 }
 
+bool Evaluation::prepare_amendment(const KeyRef& key, const ElementEffect& amend) {
+  if (effects_.may_amend(key.database, key.name, amend)) [[likely]]
+    return true;
+  if (!replicated() || protocol_version_ < kRelayProtocol || see(key).long_string != nullptr ||
+      !effects_.may_assign(key.database, key.name, amend)) {
+    return false;
+  }
+  for (const Version& version : versions(key, amend.kind, amend.id)) {
+    if (version.dot != amend.anchor) continue;
+    effects_.assign(key.database, key.name, amend, version.value);
+    return true;
+  }
+  return false;
+}
+
 // Does the effect to a string, or to a TTL, in place; again: the record has done something to it before. False: the key
 // has to be joined anew, which is cheap for numbers.
 bool Evaluation::change_state(KeyState& state, const ElementEffect& effect, bool again) const {
@@ -594,7 +609,7 @@ Lookup Evaluation::splice(const KeyRef& key, uint64_t offset, std::string_view b
   effect.offset = offset;
   effect.value = bytes;
   effect.anchor = sight.exists ? anchor(sight, true) : Dot{};
-  if (effect.anchor.number != 0 && effects_.may_amend(key.database, key.name, effect)) {
+  if (effect.anchor.number != 0 && prepare_amendment(key, effect)) {
     if (sight.long_string && !at_once_ && !sight.long_string->resident(offset, bytes.size(), missing_))
       return Lookup::kNotResident;
     if (!sight.whole && sight.form.has(lmdb_store::kShapeChunked)) {
@@ -633,7 +648,7 @@ Lookup Evaluation::add(const KeyRef& key, const Number& addend, std::string_view
   effect.anchor = anchor(sight, false);
   const bool exact =
       !sight.whole || conflicts_.anchor(key, text(sight)->versions, dot_.log, keyspace_.applied(), effect);
-  if (exact && effects_.may_amend(key.database, key.name, effect)) {
+  if (exact && prepare_amendment(key, effect)) {
     add_effect(key, effect);
   } else {
     repeat_expiry(key, sight);

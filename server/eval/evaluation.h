@@ -407,6 +407,9 @@ class Evaluation {
   // All effects on keys go through these two, so that what this record has changed is kept up.
   void add_effect(const KeyRef& key, const ElementEffect& effect);
   void remove_whole(const KeyRef& key);
+  // Whether add_effect() can take this add or splice. If not, the caller puts the whole value, which drops concurrent
+  // increments. It may first turn the record's earlier amendments of the element into an assignment.
+  bool prepare_amendment(const KeyRef& key, const ElementEffect& amend);
   bool change_state(KeyState& state, const ElementEffect& effect, bool again) const;
   void touch(const KeyRef& key) {
     look_for_unsettled(key);

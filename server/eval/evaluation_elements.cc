@@ -277,7 +277,7 @@ void Evaluation::add_to_element(const KeyRef& key, ElementKind kind, std::string
   ElementEffect amend;
   amend.kind = kind;
   amend.id = id;
-  if (there && anchor_element(key, found, addend, amend) && effects_.may_amend(key.database, key.name, amend)) {
+  if (there && anchor_element(key, found, addend, amend) && prepare_amendment(key, amend)) {
     add_effect(key, amend);
     return forget();
   }

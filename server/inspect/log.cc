@@ -39,7 +39,8 @@ std::string value_text(const ElementEffect& effect) {
 }
 
 std::string effect_text(const ElementEffect& effect) {
-  constexpr std::string_view kActions[] = {"set", "remove", "increment", "overwrite", "change bits of", "overwrite"};
+  constexpr std::string_view kActions[] = {"set",       "remove", "increment", "overwrite", "change bits of",
+                                           "overwrite", "update"};
   constexpr std::string_view kKinds[kElementKinds] = {"string",    "field",        "member", "score",
                                                       "list item", "stream entry", "expiry"};
   std::string text =
