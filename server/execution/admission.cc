@@ -27,6 +27,14 @@ bool uses_quorums(const BasicConsistency& consistency) {
 
 bool has_quorums(Shard& shard) { return shard.quorums() != nullptr && shard.protocol_version() >= kQuorumProtocol; }
 
+// Protocol version 1 has no quorum messages. Its release accepted a W or R up to a majority at STRONG.
+bool is_met_by_raft(const BasicConsistency& consistency, const ShardSet& shards) {
+  const auto is_met = [&](const Quorum& quorum) {
+    return !quorum.per_data_centre() && quorum.needed(shards.replicas()) <= shards.commit_quorum();
+  };
+  return consistency.level == Level::kStrong && is_met(consistency.write) && is_met(consistency.read);
+}
+
 // AFTER, MAXAGE, SESSION and WATCH all need a replica's state.
 bool is_blind(const Task& task) {
   const Transaction* const transaction = task.as<Transaction>();
@@ -100,7 +108,9 @@ Admission::Verdict Admission::check(Task& task) {
   }
   if (uses_quorums(task.consistency) && !has_quorums(shard)) {
     if (task.remote || shard.quorums() == nullptr) return {VerdictKind::kWait};
-    return refused("ERR EVENTUAL, W and R are not available until all nodes are upgraded to protocol version 2");
+    if (!is_met_by_raft(task.consistency, shards_))
+      return refused("ERR EVENTUAL, W and R are not available until all nodes are upgraded to protocol version 2");
+    task.consistency.write = task.consistency.read = {};
   }
   if (!shard.serves(task.level())) return check_without_replica(task, shard);
   begin_read(task);
@@ -149,7 +159,7 @@ void Admission::begin_read(Task& task) {
 Admission::Verdict Admission::check_read_quorum(Task& task, Shard& shard) {
   const QuorumStatus status = shard.quorums()->coordinator().check_read(task.read_ticket, task.consistency.read);
   if (status.state == QuorumStatus::State::kMet) return {};
-  task.state.reset();  // a long read must not keep its key locked while it waits
+  if (task.blocked_since_ms == 0) task.state.reset();  // a long read must not keep its key locked while it waits
   if (status.state == QuorumStatus::State::kWaiting) return {VerdictKind::kWait};
   shard.quorums()->count_failure();
   return refused(read_quorum_error(status.tally) + "; the others are down or still catching up after a crash");

@@ -135,7 +135,8 @@ BOOST_FIXTURE_TEST_CASE(router_keeps_only_the_quorums_that_need_waiting, Nodes) 
   };
   BOOST_TEST(completed("EVENTUAL", kWrite) == "EVENTUAL W QUORUM TIMEOUT 5000");
   BOOST_TEST(completed("EVENTUAL W ALL TIMEOUT 7", kReadonly) == "EVENTUAL R QUORUM TIMEOUT 7");
-  BOOST_TEST(completed("STRONG W 2 R 3", kWrite | kReadonly) == "STRONG R 3 TIMEOUT 5000");
+  BOOST_TEST(completed("STRONG W 2 R 3", kWrite | kReadonly) == "STRONG W 2 R 3 TIMEOUT 5000");
+  BOOST_TEST(completed("STRONG W 1 R 1", kWrite | kReadonly) == "STRONG TIMEOUT 5000");
   BOOST_TEST(!router.check_read_quorum(consistency_of("LOCAL R 4")).ok());
   Consistency both = consistency_of("LOCAL W 3 TIMEOUT 9");
   router.strengthen(both, consistency_of("EVENTUAL TIMEOUT 20"));

@@ -20,9 +20,9 @@ BasicConsistency Router::with_default_quorums(BasicConsistency consistency) cons
 void Router::complete_quorums(BasicConsistency& consistency, uint32_t flags) const {
   consistency = with_default_quorums(consistency);
   const uint32_t replicas = shards_.replicas();
-  const uint32_t implied = consistency.level == Level::kStrong ? shards_.commit_quorum() : 1;
+  // Only the evaluating replica counts by itself. A Raft commit does not: followers apply the entry later.
   const auto is_implied = [&](const Quorum& quorum) {
-    return quorum.per_data_centre() ? replicas == 1 : quorum.needed(replicas) <= implied;
+    return quorum.per_data_centre() ? replicas == 1 : quorum.needed(replicas) <= 1;
   };
   if ((flags & kWrite) == 0 || is_implied(consistency.write)) consistency.write = {};
   if ((flags & (kReadonly | kScripting)) == 0 || is_implied(consistency.read)) consistency.read = {};

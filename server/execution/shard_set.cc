@@ -112,7 +112,7 @@ void ShardSet::configure_quorums() {
     const bool takes_hints = !placement_->find(me)->leaving && placed.find(me) == nullptr;
     shard->quorums()->configure({settings.eventual_write_quorum, settings.sloppy,
                                  takes_hints ? settings.hint_limit / settings.shards : 0,
-                                 settings.append_fsync == Fsync::kAlways, placed.commit_quorum()});
+                                 settings.append_fsync == Fsync::kAlways});
   }
 }
 

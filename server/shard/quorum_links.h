@@ -50,8 +50,7 @@ struct QuorumSettings {
   Quorum write;  // eventual-write-quorum
   bool sloppy = true;
   uint64_t hint_bytes = 0;
-  bool sync_always = false;    // appendfsync always
-  uint32_t commit_quorum = 1;  // replicas that have a committed Raft entry
+  bool sync_always = false;  // appendfsync always
 };
 
 }  // namespace capstan

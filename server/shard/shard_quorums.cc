@@ -69,9 +69,6 @@ QuorumStatus ShardQuorums::check_write(QuorumRound round, const Quorum& quorum, 
   const PreferenceList& nodes = links_.nodes;
   const auto acknowledged = [&](NodeIndex node) { return home_ && coordinator().acknowledged(node, round); };
   WriteAcknowledgements write{nodes.tally(quorum, acknowledged)};
-  // A STRONG write has committed by now, so a majority of the voters has it.
-  if (level == Level::kStrong && !quorum.per_data_centre() && !nodes.joint())
-    write.homes.count = std::max(write.homes.count, settings_.commit_quorum);
   if (write.homes.met()) return {QuorumStatus::State::kMet, write.homes};
   // Even a failure says that the write is kept, so it waits until this node has stored it.
   if (home_ ? round > coordinator().last_round() : !fallback_->has_stored(round))
