@@ -2,7 +2,7 @@
 
 import threading
 
-from cluster import APPLIED, outcome
+from cluster import APPLIED, CALM, DEADLINE_S, outcome
 from harness import durable, info, wait_for
 from resp import Closed, show
 
@@ -145,6 +145,129 @@ def test_who_waits_twice_gets_the_same_element(context):
             wait_for(lambda number=number: info(client, "clients")["blocked_clients"] == str(number), "it waits")
         expect(client.call("RPUSH", "list", "x"), b":1\r\n")
         assert lost.read().plain() == again.read().plain() == [b"list", b"x"]
+
+
+def wait_until_blocked(node, count=1):
+    with node.connect() as client:
+        wait_for(lambda: info(client, "clients")["blocked_clients"] == str(count), "%d wait" % count, DEADLINE_S)
+
+
+# A blocking command, and a command that would serve it.
+BLOCKING = [
+    ("BLPOP {q} 0.02", "RPUSH {q} job"),
+    ("BRPOP other{q} {q} 0.02", "RPUSH {q} job"),
+    ("BLMOVE {q} to{q} LEFT RIGHT 0.02", "RPUSH {q} job"),
+    ("BRPOPLPUSH {q} to{q} 0.02", "RPUSH {q} job"),
+    ("BLMPOP 0.02 1 {q} LEFT", "RPUSH {q} job"),
+    ("BZPOPMIN {q} 0.02", "ZADD {q} 1 job"),
+    ("BZMPOP 0.02 1 {q} MAX", "ZADD {q} 1 job"),
+    ("XREAD BLOCK 20 STREAMS {q} 0", "XADD {q} * job 1"),
+    ("XREADGROUP GROUP g c BLOCK 20 STREAMS {q} >", "XADD {q} * job 1"),
+]
+
+
+def expect_remembered_endings(first, second):
+    """Each request goes to the first node, and its repetition to the second."""
+    for serial, (blocking, serving) in enumerate(BLOCKING, 1):
+        first.call("DEL", "{q}")
+        if blocking.startswith("X"):
+            first.call("XGROUP", "CREATE", "{q}", "g", 0, "MKSTREAM")
+        assert once(first, "timeout", serial, *blocking.split()).is_null
+        first.call(*serving.split())
+        version = first.call("VERSION", "{q}").raw
+        assert once(second, "timeout", serial, *blocking.split()).is_null, blocking
+        assert first.call("VERSION", "{q}").raw == version, blocking
+    for serial, (how, start) in enumerate((("TIMEOUT", b"*-1"), ("ERROR", b"-UNBLOCKED")), 1):
+        with first.connect() as waits:
+            number = waits.call("CLIENT", "ID").value
+            waits.send("CONSISTENCY", "STRONG", "ID", "unblocked", serial, "BLPOP", "jobs", 0)
+            wait_until_blocked(first)
+            expect(first.call("CLIENT", "UNBLOCK", number, how), b":1\r\n")
+            reply = waits.read()
+        assert reply.raw.startswith(start), show(reply)
+        first.call("RPUSH", "jobs", "job")
+        expect(once(second, "unblocked", serial, "BLPOP", "jobs", 0), reply.raw)
+        assert first.call("LPOP", "jobs").value == b"job"
+
+
+def expect_that_a_departed_client_may_wait_again(first, second):
+    request = ("CONSISTENCY", "STRONG", "ID", "departed", 1, "BLPOP", "jobs", 0)
+    with first.connect() as departs:
+        departs.send(*request)
+        wait_until_blocked(first)
+    wait_until_blocked(first, 0)
+    first.call("GET", "jobs")  # behind the news of the departure
+    with second.connect() as waits:
+        waits.send(*request)
+        wait_until_blocked(second)
+        first.call("RPUSH", "jobs", "job")
+        assert waits.read().plain() == [b"jobs", b"job"]
+
+
+def test_a_command_that_ends_without_an_element(context):
+    fresh(context).close()
+    expect_remembered_endings(shared["server"], shared["server"])
+    expect_that_a_departed_client_may_wait_again(shared["server"], shared["server"])
+
+
+def test_endings_through_followers_and_after_a_failover(context):
+    cluster = context.cluster(directives=CALM)
+    leader = cluster.settle()
+    first, second = cluster.others(leader)
+    cluster.wait_until_serves()
+    expect_remembered_endings(first, second)
+    expect_that_a_departed_client_may_wait_again(first, second)
+    request = ("CONSISTENCY", "STRONG", "ID", "failover", 1, "BLPOP", "jobs", 0.02)
+    assert first.call(*request).is_null
+    leader.kill()
+    cluster.insist(first, "CONSISTENCY", "STRONG", "ID", "producer", 1, "RPUSH", "jobs", "job")
+    assert cluster.insist(second, *request).is_null
+
+
+def test_a_waiting_copy_ends_with_the_first(context):
+    client = fresh(context)
+    with shared["server"].connect() as first, shared["server"].connect() as copy:
+        number = first.call("CLIENT", "ID").value
+        for count, each in enumerate((first, copy), 1):
+            each.send("CONSISTENCY", "STRONG", "ID", "copies", 1, "BLPOP", "list", 0)
+            wait_until_blocked(shared["server"], count)
+        client.call("CLIENT", "UNBLOCK", number)
+        assert first.read().is_null and copy.read().is_null
+
+
+def test_an_abandoned_request_takes_no_element(context):
+    client = fresh(context)
+    with shared["server"].connect() as abandoned, shared["server"].connect() as current:
+        abandoned.send("CONSISTENCY", "STRONG", "ID", "abandons", 1, "BLPOP", "list", 0)
+        wait_until_blocked(shared["server"])
+        current.send("CONSISTENCY", "STRONG", "ID", "abandons", 2, "BLPOP", "list", 0)
+        expect_error(abandoned.read(), b"older than 2")
+        client.call("RPUSH", "list", "job")
+        assert current.read().plain() == [b"list", b"job"]
+
+
+def test_a_refused_transaction_stays_refused(context):
+    context.require_capstan()
+    server = context.server({"script-time-limit": 100})
+    with server.connect() as client:
+        spin = ["EVAL", "while redis.call('EXISTS', KEYS[1]) == 0 do end", 1, "stop"]
+        first = exec_once(client, "slow", 1, ["INCR", "n"], spin)
+        expect_error(first, b"EXECABORT")
+        client.call("SET", "stop", 1)
+        expect(exec_once(client, "slow", 1, ["INCR", "n"], spin), first.raw)
+
+        client.call("MULTI")
+        client.call("INCR", "n")
+        with server.connect() as other:
+            other.call("SET", "large", "x" * 100_000)
+            other.call("CONFIG", "SET", "maxmemory", 1)
+            wait_for(lambda: other.call("SET", "probe", 1).is_error, "memory is short")
+            first = once(client, "full", 1, "EXEC")
+            expect_error(first, b"OOM")
+            other.call("CONFIG", "SET", "maxmemory", 0)
+            wait_for(lambda: not other.call("SET", "probe", 1).is_error, "there is memory again")
+        expect(exec_once(client, "full", 1, ["INCR", "n"]), first.raw)
+        assert client.call("GET", "n").is_null
 
 
 def test_of_long_replies_only_the_fact(context):

@@ -51,6 +51,7 @@ void BlockedTasks::add(std::unique_ptr<Task> task) {
   for (Key& key : keys(*task)) queues_[std::move(key)].turns.insert(turn);
   if (const int64_t deadline = deadline_ms(*task); deadline != INT64_MAX) deadlines_.insert({deadline, turn});
   CHECK(callers_.emplace(caller(*task), turn).second);
+  if (const auto& id = task->consistency.id) requests_.emplace(task->shard, id->client, id->serial, turn);
   tasks_.emplace(turn, std::move(task));
 }
 
@@ -103,6 +104,7 @@ std::unique_ptr<Task> BlockedTasks::take(Turn turn) {
   tasks_.erase(found);
   deadlines_.erase({deadline_ms(*task), turn});
   callers_.erase(caller(*task));
+  if (const auto& id = task->consistency.id) requests_.erase({task->shard, id->client, id->serial, turn});
   for (const Key& key : keys(*task)) {
     const auto queue = queues_.find(key);
     if (queue == queues_.end()) continue;  // a key that it names twice
@@ -115,6 +117,16 @@ std::unique_ptr<Task> BlockedTasks::take(Turn turn) {
 std::unique_ptr<Task> BlockedTasks::take_of(const Caller& caller) {
   const auto found = callers_.find(caller);
   return found == callers_.end() ? nullptr : take(found->second);
+}
+
+std::vector<std::unique_ptr<Task>> BlockedTasks::take_requests(ShardId shard, const std::string& client,
+                                                               uint64_t last_serial) {
+  const Request first{shard, client, 0, {INT64_MIN, 0}};
+  const Request last{shard, client, last_serial, {INT64_MAX, UINT64_MAX}};
+  std::vector<std::unique_ptr<Task>> taken;
+  for (auto at = requests_.lower_bound(first); at != requests_.end() && *at <= last; at = requests_.lower_bound(first))
+    taken.push_back(take(std::get<Turn>(*at)));
+  return taken;
 }
 
 std::unique_ptr<Task> BlockedTasks::take_overdue(int64_t now_ms) {

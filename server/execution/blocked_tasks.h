@@ -14,6 +14,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <tuple>
 #include <utility>
 #include <vector>
 
@@ -65,6 +66,8 @@ class BlockedTasks {
   // Of a client of this node, or a call of another node. nullptr: it does not wait here.
   std::unique_ptr<Task> take_of_client(uint64_t client) { return take_of({0, client}); }
   std::unique_ptr<Task> take_of_call(unsigned node, uint64_t call) { return take_of({node + 1, call}); }
+  // The shard's tasks that have a STRONG ID of the same client, with a serial up to `last_serial`.
+  std::vector<std::unique_ptr<Task>> take_requests(ShardId shard, const std::string& client, uint64_t last_serial);
   // One whose time is up; nullptr: there is none.
   std::unique_ptr<Task> take_overdue(int64_t now_ms);
   // All that are like this, in their order.
@@ -77,6 +80,8 @@ class BlockedTasks {
  private:
   // {0, client}, or {node + 1, call}.
   using Caller = std::pair<unsigned, uint64_t>;
+  // The shard, client and serial of a STRONG ID.
+  using Request = std::tuple<ShardId, std::string, uint64_t, Turn>;
   struct Queue {
     absl::btree_set<Turn> turns;
     bool ready = false;
@@ -93,6 +98,7 @@ class BlockedTasks {
   absl::flat_hash_map<Key, Queue> queues_;
   absl::flat_hash_map<Caller, Turn> callers_;
   absl::btree_set<std::pair<int64_t, Turn>> deadlines_;
+  absl::btree_set<Request> requests_;
   std::deque<Key> ready_;
   absl::flat_hash_set<Key> deferred_;
   uint64_t last_number_ = 0;

@@ -14,13 +14,34 @@ void BlockingQueue::block(std::unique_ptr<Task> task) {
   if (shard.member() != nullptr && !shard.member()->serves() && shard.last_evaluation().saw_unsettled())
     return replies_.fail(std::move(task), "TRYAGAIN an earlier write to the key has not committed yet");
   if (task->blocked_since_ms == 0) task->blocked_since_ms = host_.turn.monotonic_now_ms();
-  if (task->client_departed) return end(std::move(task), Unblock::kAsTimeout);
+  if (task->client_departed) return end(std::move(task), Unblock::kAbandoned);
+  if (const Unblock how = task->unblock; how != Unblock::kNo) return end(std::move(task), how);
+  task->read_ticket = {};
+  fail_abandoned_requests(*task);
   if (task->remote) {
     encode_blocked(*task, host_.peers.to_peer(task->reply_to.worker));
   } else {
     host_.sink.task_blocked(*task);
   }
   blocked_.add(std::move(task));
+}
+
+// A client sends a new serial only when it has given up the earlier ones. Those must not take an element.
+void BlockingQueue::fail_abandoned_requests(const Task& task) {
+  const std::optional<RequestId>& id = task.consistency.id;
+  if (!id || id->serial == 0) return;
+  for (std::unique_ptr<Task>& older : blocked_.take_requests(task.shard, id->client, id->serial - 1)) {
+    const std::string error = older_serial_error(older->consistency.id->serial, id->serial);
+    replies_.fail(std::move(older), error);
+  }
+}
+
+// A client that lost its connection may have sent the request again. The copies get the remembered reply.
+void BlockingQueue::rerun_copies(const Task& ended) {
+  const std::optional<RequestId>& id = ended.consistency.id;
+  if (!id) return;
+  put_back(blocked_.take_requests(ended.shard, id->client, id->serial));
+  queues_.wake();
 }
 
 void BlockingQueue::serve(const BlockedTasks::Key& key) {
@@ -40,11 +61,7 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
     if (outcome == Outcome::kWait) blocked_.defer(key);
     if (outcome == Outcome::kBlock || outcome == Outcome::kWait) continue;
     std::unique_ptr<Task> served = blocked_.take(turn);
-    if (const std::optional<RequestId>& id = served->consistency.id) {
-      // A client that lost its connection may have sent the request again. The copies get the remembered reply.
-      put_back(blocked_.take_if([&id](const Task& other) { return other.consistency.id == id; }));
-      queues_.wake();
-    }
+    rerun_copies(*served);
     reply(std::move(served), outcome);
   }
 }
@@ -54,14 +71,17 @@ void BlockingQueue::time_out() {
     end(std::move(task), Unblock::kNo);
 }
 
+// `how` is kNo for a timeout. If the leader has changed, the task then looks for an element once more.
 void BlockingQueue::end(std::unique_ptr<Task> task, Unblock how) {
   Shard& shard = shards_[task->shard];
   task->unblock = how;
   if (!shard.serves(Level::kStrong)) return queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
+  if (how == Unblock::kNo) task->unblock = Unblock::kAsTimeout;
   reply_.clear();
-  write_unblocked(how, task->protocol, reply_);
+  const Outcome outcome = runner_.end_unblocked(*task, shard, reply_);
   host_.account(*task, {.spec = task->spec, .args = task->words()}, task->elapsed_ns, reply_.view());
-  const Outcome outcome = shard.confirm(task->level());
+  if (task->remembers_unblock()) rerun_copies(*task);
+  task->unblock = how;
   reply(std::move(task), outcome);
 }
 

@@ -36,6 +36,8 @@ class BlockingQueue {
  private:
   void serve(const BlockedTasks::Key& key);
   void end(std::unique_ptr<Task> task, Unblock how);
+  void fail_abandoned_requests(const Task& task);
+  void rerun_copies(const Task& ended);
   void reply(std::unique_ptr<Task> task, Outcome outcome);
   void put_back(std::vector<std::unique_ptr<Task>> tasks);
   void unblock_queued(Task* task, Unblock how);

@@ -94,7 +94,7 @@ Outcome Executor::try_now(Task& task, resp::OutputBuffer& out) {
 
 Outcome Executor::attempt(Task& task, resp::OutputBuffer& out) {
   Shard& shard = shards_[task.shard];
-  if (task.unblock != Unblock::kNo) [[unlikely]] {
+  if (task.unblock != Unblock::kNo && !task.remembers_unblock()) [[unlikely]] {
     write_unblocked(task.unblock, task.protocol, out);
     return Outcome::kDone;
   }
@@ -146,7 +146,7 @@ void Executor::client_departed(uint64_t client) {
   forwarder_.client_departed(client);
   for (const auto& shard : shards_) {
     queues_.client_departed({client, shard->id()});
-    blocking_.unblock({client, shard->id()}, Unblock::kAsTimeout);
+    blocking_.unblock({client, shard->id()}, Unblock::kAbandoned);
   }
 }
 

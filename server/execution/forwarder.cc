@@ -115,8 +115,7 @@ void Forwarder::on_blocked(const Answer& answer, unsigned node) {
   const uint64_t id = answer.id;
   const auto found = calls_.find(id);
   // A call that was given up must not take an element.
-  if (found == calls_.end() || found->second.node != node)
-    return encode_unblock({id, Unblock::kAsTimeout}, host_.peers.to_peer(node));
+  if (found == calls_.end() || found->second.node != node) return send_unblock(node, id, Unblock::kAbandoned);
   SentTask& sent = found->second;
   Task& task = *sent.task;
   if (task.blocked_since_ms == 0) {
@@ -128,7 +127,14 @@ void Forwarder::on_blocked(const Answer& answer, unsigned node) {
   sent.deadline_ms = INT64_MAX;
   blocked_calls_[task.reply_to.client] = id;
   host_.sink.task_blocked(task);
-  if (task.unblock != Unblock::kNo) encode_unblock({id, task.unblock}, host_.peers.to_peer(node));
+  if (task.unblock != Unblock::kNo) send_unblock(node, id, task.unblock);
+}
+
+// All shards of a worker have the same protocol version.
+void Forwarder::send_unblock(unsigned node, uint64_t id, Unblock how) {
+  const bool understood =
+      how != Unblock::kAbandoned || (!shards_.empty() && (*shards_.begin())->protocol_version() >= kRelayProtocol);
+  encode_unblock({id, understood ? how : Unblock::kAsTimeout}, host_.peers.to_peer(node));
 }
 
 bool Forwarder::unblock(uint64_t client, Unblock how) {
@@ -136,7 +142,7 @@ bool Forwarder::unblock(uint64_t client, Unblock how) {
   if (call == blocked_calls_.end()) return false;
   const SentTask& sent = calls_.find(call->second)->second;
   sent.task->unblock = how;  // in case it is sent back, or does not wait there yet
-  encode_unblock({call->second, how}, host_.peers.to_peer(sent.node));
+  send_unblock(sent.node, call->second, how);
   return true;
 }
 
@@ -145,7 +151,7 @@ void Forwarder::client_departed(uint64_t client) {
   for (auto& [id, sent] : calls_) {
     if (sent.task->reply_to.client != client || std::exchange(sent.task->client_departed, true)) continue;
     if (sent.task->as<OwnedArguments>() && may_block(*sent.task->spec, sent.task->words()))
-      encode_unblock({id, Unblock::kAsTimeout}, host_.peers.to_peer(sent.node));
+      send_unblock(sent.node, id, Unblock::kAbandoned);
   }
 }
 

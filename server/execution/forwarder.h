@@ -60,6 +60,7 @@ class Forwarder {
 
   std::unique_ptr<Task> take_call(uint64_t id);
   void on_blocked(const Answer& answer, unsigned node);
+  void send_unblock(unsigned node, uint64_t id, Unblock how);
   void fail_calls(absl::FunctionRef<bool(const SentTask&)> lost);
 
   const ExecutorHost& host_;

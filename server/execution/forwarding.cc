@@ -31,6 +31,7 @@ constexpr std::string_view kBlocked = "blocked";
 constexpr std::string_view kResume = "resume";
 constexpr std::string_view kAsTimeout = "timeout";
 constexpr std::string_view kWithError = "error";
+constexpr std::string_view kAbandoned = "abandoned";
 constexpr std::string_view kAborted = "aborted";
 
 Error malformed(std::string_view what) { return {ErrorCode::kInvalid, "malformed " + std::string(what)}; }
@@ -349,7 +350,9 @@ void encode_unblock(const UnblockRequest& request, resp::OutputBuffer& out) {
   message.word(kUnblockMessage);
   message.word(kVersion);
   message.number(request.id);
-  message.word(request.how == Unblock::kWithError ? kWithError : kAsTimeout);
+  message.word(request.how == Unblock::kWithError   ? kWithError
+               : request.how == Unblock::kAbandoned ? kAbandoned
+                                                    : kAsTimeout);
 }
 
 Result<UnblockRequest> decode_unblock(std::span<const std::string_view> given) {
@@ -358,8 +361,8 @@ Result<UnblockRequest> decode_unblock(std::span<const std::string_view> given) {
   UnblockRequest request;
   request.id = words.number<uint64_t>();
   const std::string_view how = words.next();
-  if (!words.ok() || (how != kAsTimeout && how != kWithError)) return malformed("unblock");
-  request.how = how == kWithError ? Unblock::kWithError : Unblock::kAsTimeout;
+  if (!words.ok() || (how != kAsTimeout && how != kWithError && how != kAbandoned)) return malformed("unblock");
+  request.how = how == kWithError ? Unblock::kWithError : how == kAbandoned ? Unblock::kAbandoned : Unblock::kAsTimeout;
   return request;
 }
 

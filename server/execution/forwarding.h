@@ -18,7 +18,8 @@
 //   answer 1 <id> done 0 <seen> <error> refused                    of any call with an unknown command or option
 //   answer 1 <id> refused                                          does not lead; the task was not accepted
 //   answer 1 <id> blocked [<resume point>]                         waits for elements; another answer will follow
-//   unblock 1 <id> timeout|error                                   ends that, unless it has been served
+//   unblock 1 <id> timeout|error|abandoned                         ends that, unless it has been served
+//                                                                  (abandoned: from kRelayProtocol on)
 //
 // The name is the command's own, whatever a node's rename-command makes of it; the words are the client's. `client`
 // tells the calling node's clients apart: what one of them sends takes effect in its order.

@@ -76,8 +76,9 @@ struct HoldersRequest {
   uint32_t holders = 0;
 };
 
-// How a command that waits for elements is ended before its time.
-enum class Unblock : uint8_t { kNo, kAsTimeout, kWithError };
+// How a blocking command ends without an element. kAbandoned: no client will see the reply, so STRONG ID does not
+// remember it, and a repetition goes on waiting.
+enum class Unblock : uint8_t { kNo, kAsTimeout, kWithError, kAbandoned };
 
 struct Task : RequestOrigin {
   using Payload = std::variant<OwnedArguments, Transaction, DigestRequest, HoldersRequest>;
@@ -140,6 +141,8 @@ struct Task : RequestOrigin {
     for_each_command([&all](const CommandSpec& command, Database, auto) { all |= command.flags; });
     return as<Transaction>() ? all & ~kBlocking : all;
   }
+  // The command ends without an element, and its leader must remember that.
+  bool remembers_unblock() const { return consistency.id && unblock != Unblock::kNo && unblock != Unblock::kAbandoned; }
   bool writes() const { return (flags() & kWrite) != 0; }
 };
 

@@ -10,6 +10,19 @@
 #include "server/table/run_command.h"
 
 namespace capstan {
+namespace {
+
+template <Unblock how>
+Outcome reply_unblocked(Call& call) {
+  write_unblocked(how, call.reply().protocol(), call.reply().out());
+  return Outcome::kDone;
+}
+
+// These run in place of a blocking command, with its arguments and its ID. They name no keys, so they never wait.
+constexpr CommandSpec kEndAsTimeout{.scope = Scope::kShard, .run = reply_unblocked<Unblock::kAsTimeout>};
+constexpr CommandSpec kEndWithError{.scope = Scope::kShard, .run = reply_unblocked<Unblock::kWithError>};
+
+}  // namespace
 
 void TaskRunner::publish_events(Shard& shard) {
   if (shard.events().empty()) return;
@@ -74,6 +87,18 @@ Outcome TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuffer& ou
   if (outcome == Outcome::kDone || outcome == Outcome::kHeld)
     host_.account(task, call, task.elapsed_ns, out.view().substr(before));
   return outcome;
+}
+
+Outcome TaskRunner::end_unblocked(Task& task, Shard& shard, resp::OutputBuffer& out) {
+  if (!task.remembers_unblock()) {
+    write_unblocked(task.unblock, task.protocol, out);
+    return shard.confirm(task.level());
+  }
+  resp::Writer writer = task.reply_writer(out);
+  const CommandSpec& ending = task.unblock == Unblock::kWithError ? kEndWithError : kEndAsTimeout;
+  Call call = host_.turn.make_call(ending, task.words(), task.database, writer, nullptr);
+  call.once = &*task.consistency.id;
+  return run_and_notify(shard, call, task.consistency, true);
 }
 
 Outcome TaskRunner::run_transaction(Task& task, Shard& shard, resp::OutputBuffer& out) {

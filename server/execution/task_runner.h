@@ -25,6 +25,9 @@ class TaskRunner {
     return run_and_notify(shard, call, consistency, false);
   }
   Outcome run(Task& task, Shard& shard, resp::OutputBuffer& out);
+  // Replies to a blocking command as task.unblock says, and has STRONG ID remember the reply if it must.
+  // Precondition: the shard serves STRONG. Returns kDone or kHeld.
+  Outcome end_unblocked(Task& task, Shard& shard, resp::OutputBuffer& out);
   // Precondition: the shard takes blind writes, and the task has no other commands.
   Outcome write_blindly(Task& task, Shard& shard, resp::OutputBuffer& out);
 

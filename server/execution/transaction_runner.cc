@@ -20,7 +20,11 @@ Outcome TransactionRunner::run() {
   if (const std::optional<Outcome> outcome = obstacle()) return *outcome;
   const Result<> begun = shard_.begin_transaction(task_.level(), host_.turn.now_ms(), task_.writes() || id);
   if (!begun) return refuse_task(task_, out_, begun.error().message);
-  const auto evaluate = [&] { id ? run_at_most_once(*id, *unchanged) : run_commands(); };
+  const auto run_or_abort = [&] {
+    transaction_.aborted = !*unchanged;
+    if (*unchanged) run_commands();
+  };
+  const auto evaluate = [&] { id ? run_at_most_once(*id, run_or_abort) : run_commands(); };
   if ((task_.flags() & kScripting) == 0) {
     evaluate();
   } else if (const std::optional<Outcome> stopped = attempt_with_scripts(evaluate)) {
@@ -28,9 +32,22 @@ Outcome TransactionRunner::run() {
   }
   const Result<Outcome> ended = shard_.end_transaction();
   if (ended && *ended == Outcome::kWait) discard_replies();
-  if (ended) return *ended;
-  out_.clear();  // nothing took effect, so the replies are not true
-  return refuse_task(task_, out_, ended.error().message);
+  return ended ? *ended : fail(ended.error().message);
+}
+
+// Nothing took effect. With an ID the error is remembered, so that a late copy of the request does not run either.
+// A full disk is the exception: the client repeats the request when there is space.
+Outcome TransactionRunner::fail(const std::string& error) {
+  const auto refuse = [&] { refuse_task(task_, out_, error); };
+  discard_replies();
+  if (task_.consistency.id && !error.starts_with("MISCONF") &&
+      shard_.begin_transaction(task_.level(), host_.turn.now_ms(), true)) {
+    run_at_most_once(*task_.consistency.id, refuse);
+    if (const Result<Outcome> ended = shard_.end_transaction(); ended && *ended != Outcome::kWait) return *ended;
+    discard_replies();
+  }
+  refuse();
+  return Outcome::kDone;
 }
 
 // Returns nullopt if the transaction is to be committed. A script that is stopped takes all its commands back.
@@ -41,7 +58,7 @@ std::optional<Outcome> TransactionRunner::attempt_with_scripts(absl::FunctionRef
   shard_.discard_transaction();
   discard_replies();
   if (outcome) return *outcome;
-  return refuse_task(task_, out_, "EXECABORT Transaction discarded because of: " + outcome.error().message);
+  return fail("EXECABORT Transaction discarded because of: " + outcome.error().message);
 }
 
 void TransactionRunner::discard_replies() {
@@ -102,28 +119,35 @@ void TransactionRunner::run_commands() {
   }
 }
 
-void TransactionRunner::run_at_most_once(const RequestId& id, bool unchanged) {
+void TransactionRunner::run_at_most_once(const RequestId& id, absl::FunctionRef<void()> evaluate) {
   uint64_t hash = hash_command(std::span(&task_.spec->name, 1));
   for (const TransactionCommand& command : transaction_.commands) hash = hash_command(command.arguments.words(), hash);
   const std::optional<Remembered> last = shard_.recall(id);
-  const std::optional<std::string> error =
-      last ? check_repetition(*last, id.serial, hash, task_.protocol) : std::nullopt;
-  if (!error) {
-    if (unchanged) run_commands();
-    if (transaction_.refused) return;
-    transaction_.aborted = !unchanged;
-    shard_.remember(id, {.serial = id.serial,
-                         .command = hash,
-                         .protocol = task_.protocol,
-                         .aborted = !unchanged,
-                         .reply_ends = transaction_.reply_ends,
-                         .reply = std::string(out_.view())});
-  } else if (error->empty()) {
-    transaction_.aborted = last->aborted;
-    transaction_.reply_ends = last->reply_ends;
-    out_.append(last->reply);
-  } else {
+  if (const auto error = last ? check_repetition(*last, id.serial, hash, task_.protocol) : std::nullopt) {
+    if (error->empty()) return repeat(*last);
     refuse_task(task_, out_, *error);
+    return;
+  }
+  evaluate();
+  // Earlier releases cannot read a remembered refusal.
+  if (transaction_.refused && shard_.protocol_version() < kRelayProtocol) return;
+  shard_.remember(id, {.serial = id.serial,
+                       .command = hash,
+                       .protocol = task_.protocol,
+                       .aborted = transaction_.aborted,
+                       .reply_ends = transaction_.reply_ends,
+                       .reply = std::string(out_.view())});
+}
+
+void TransactionRunner::repeat(const Remembered& first) {
+  transaction_.aborted = first.aborted;
+  transaction_.refused = first.refused();
+  transaction_.reply_ends = first.reply_ends;
+  out_.append(first.reply);
+  size_t begin = 0;
+  for (const size_t end : first.reply_ends) {
+    if (out_.view().substr(begin, end - begin) == kReplyOverLimit) transaction_.instead = kReplyOverLimit;
+    begin = end;
   }
 }
 

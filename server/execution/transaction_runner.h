@@ -29,7 +29,9 @@ class TransactionRunner {
   std::optional<Outcome> attempt_with_scripts(absl::FunctionRef<void()> evaluate);
   void run_commands();
   void discard_replies();
-  void run_at_most_once(const RequestId& id, bool unchanged);
+  void run_at_most_once(const RequestId& id, absl::FunctionRef<void()> evaluate);
+  void repeat(const Remembered& first);
+  Outcome fail(const std::string& error);
   Call make_call(const TransactionCommand& command);
 
   const ExecutorHost& host_;

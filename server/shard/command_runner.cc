@@ -232,8 +232,18 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
       out.truncate(before);
       call.reply().error(refusal(proposed.error()));
     }
+    const bool too_large =
+        proposed.error().code == ErrorCode::kInvalid && evaluation_.damage() == Evaluation::Damage::kNone;
+    if (too_large && call.once != nullptr) remember_refusal(call, level, out.view().substr(before));
   }
   return finish();
+}
+
+// If this record fails too, the disk is full, and the client gets the first error all the same.
+[[gnu::noinline]] void CommandRunner::remember_refusal(const Call& call, Level level, std::string_view reply) {
+  begin(level, call.now_ms, true);
+  remember(*call.once, result_of(call, reply));
+  static_cast<void>(propose());
 }
 
 [[gnu::noinline]] Outcome CommandRunner::run_special(const CommandSpec& spec, Call& call, Level level) {

@@ -90,6 +90,7 @@ class CommandRunner {
   Outcome finish(GroupMember::Saw saw);
   bool hands_over_for_damage(Level level);
   std::optional<Outcome> repeat(Call& call);
+  void remember_refusal(const Call& call, Level level, std::string_view reply);
   bool may_write(const CommandSpec& spec) const { return (spec.flags & kWrite) == 0 || room(); }
   void count_lookups(const CommandSpec& spec, const Call& call);
   void note_reads(const CommandSpec& spec, const Call& call);

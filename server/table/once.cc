@@ -54,13 +54,15 @@ std::optional<Remembered> Remembered::decode(std::string_view bytes) {
   return last;
 }
 
+std::string older_serial_error(uint64_t serial, uint64_t latest) {
+  return "ERR ID: serial " + std::to_string(serial) + " is older than " + std::to_string(latest) +
+         ", the latest of this client; it is not executed";
+}
+
 std::optional<std::string> check_repetition(const Remembered& last, uint64_t serial, uint64_t command,
                                             resp::Protocol protocol) {
   if (serial > last.serial) return std::nullopt;
-  if (serial < last.serial) {
-    return "ERR ID: serial " + std::to_string(serial) + " is older than " + std::to_string(last.serial) +
-           ", the latest of this client; it is not executed";
-  }
+  if (serial < last.serial) return older_serial_error(serial, last.serial);
   if (command != last.command) return "ERR ID: the command of this serial was another one";
   if (!last.kept) return "ERR ID: this was executed, its reply was too long to be remembered";
   if (protocol != last.protocol) {

@@ -41,11 +41,14 @@ struct Remembered {
   std::vector<size_t> reply_ends;                    // of EXEC: of its commands' replies, each where it ends
   std::string reply;
 
+  // Of EXEC: the reply is one error that stands for the whole transaction.
+  bool refused() const { return reply_ends.empty() && !reply.empty(); }
   std::string encode() const;
   // nullopt: malformed.
   static std::optional<Remembered> decode(std::string_view bytes);
 };
 
+std::string older_serial_error(uint64_t serial, uint64_t latest);
 // What to answer a request that is not to be executed, given what is remembered of its client: nothing if the reply is
 // to be repeated, else the error that says why not. nullopt: the request is new.
 std::optional<std::string> check_repetition(const Remembered& last, uint64_t serial, uint64_t command,
