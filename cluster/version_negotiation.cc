@@ -1,18 +1,23 @@
 #include "cluster/version_negotiation.h"
 
 #include <algorithm>
+#include <utility>
 
 namespace capstan::cluster {
 
-VersionNegotiation::VersionNegotiation(size_t nodes, unsigned self, ProtocolVersion supported, ProtocolVersion active)
-    : self_(self), supported_(nodes), active_(active) {
+VersionNegotiation::VersionNegotiation(unsigned self, ProtocolVersion supported, ProtocolVersion active)
+    : self_(self), supported_(self + 1), active_(active) {
   supported_[self] = supported;
+}
+
+void VersionNegotiation::set_members(std::vector<unsigned> members) {
+  members_ = std::move(members);
   raise_to_common_version();
 }
 
 bool VersionNegotiation::receive(unsigned node, ProtocolVersion supported, ProtocolVersion active) {
   if (supported < active_ || active > supported_[self_]) return false;
-  if (node >= supported_.size()) supported_.resize(node + 1);  // it has joined since
+  if (node >= supported_.size()) supported_.resize(node + 1);
   supported_[node] = supported;
   active_ = std::max(active_, active);
   raise_to_common_version();
@@ -20,7 +25,9 @@ bool VersionNegotiation::receive(unsigned node, ProtocolVersion supported, Proto
 }
 
 void VersionNegotiation::raise_to_common_version() {
-  active_ = std::max(active_, *std::min_element(supported_.begin(), supported_.end()));
+  ProtocolVersion common = members_.empty() ? 0 : supported_[self_];
+  for (const unsigned node : members_) common = std::min(common, node < supported_.size() ? supported_[node] : 0);
+  active_ = std::max(active_, common);
 }
 
 }  // namespace capstan::cluster

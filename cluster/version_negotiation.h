@@ -1,4 +1,4 @@
-// Decides which protocol version the cluster uses: the newest that every node supports. The active version never goes
+// Decides which protocol version the cluster uses: the newest that every member supports. The active version never goes
 // down, because stored records may depend on it; a node that does not support it is refused as a peer.
 //
 // A node sends this as its first message on a link, and again when its active version rises:
@@ -20,7 +20,10 @@ inline constexpr std::string_view kVersionMessage = "version";
 class VersionNegotiation {
  public:
   // Nodes are numbered from 0. `active` is the version that this node stored last.
-  VersionNegotiation(size_t nodes, unsigned self, ProtocolVersion supported, ProtocolVersion active);
+  VersionNegotiation(unsigned self, ProtocolVersion supported, ProtocolVersion active);
+
+  // Names the current members, this node included. Until the first call, only a peer can raise the version.
+  void set_members(std::vector<unsigned> members);
 
   // The caller stores a new value durably before it acts on it.
   ProtocolVersion active() const { return active_; }
@@ -31,6 +34,7 @@ class VersionNegotiation {
   void raise_to_common_version();
 
   const unsigned self_;
+  std::vector<unsigned> members_;
   std::vector<ProtocolVersion> supported_;  // by node; 0: not heard from yet
   ProtocolVersion active_;
 };

@@ -1,4 +1,4 @@
-"""Data directories and backups written by released servers open whole and take writes. ../released_data.py made them."""
+"""Data directories and backups of released servers open whole and take writes. ../released_data.py made them."""
 
 import functools
 import hashlib

@@ -8,9 +8,10 @@ import threading
 
 from cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, local, outcome, strong, wait_until_right
 from cluster_load import Book, Readers
+from elastic_cluster import ElasticCluster, MixedLoad
 from harness import info, wait_for
 from released_data import changes, creations, describe, differences, wait_until_equal, write, write_conflicts
-from released_server import FIRST, PROTOCOL_VERSIONS, released_server
+from released_server import FIRST, LAST, PROTOCOL_VERSIONS, released_server
 from resp import Closed
 
 from suites.cluster_rebuild import lose_disk, votes
@@ -170,6 +171,30 @@ def mixed_versions_exchange_every_type(release, context):
         rebuilt.start()
         wait_until_right(lambda: differences(describe(rebuilt, "LOCAL"), expected), "%s is rebuilt" % rebuilt)
         wait_for(lambda: votes(rebuilt), "%s votes" % rebuilt, DEADLINE_S)
+
+
+def test_after_nodes_have_joined_and_left(context):
+    """The configuration files then name too few nodes, or too many. The members of the map decide the version."""
+    today, context.program = context.program, released_server(context, LAST)
+    cluster = ElasticCluster(context, {"strong-timeout": "60000"}).found([""] * 3, shards=2)
+    cluster.join("n4", "n1")
+    cluster.insist("n1", "CAPSTAN", "LEAVE", "n2")
+    cluster.left("n2")
+    cluster.settle()
+    context.program = today
+    cluster.join("n5", "n1")
+    cluster.settle()
+    with MixedLoad(cluster) as load:
+        for name in ("n4", "n1", "n3"):
+            assert [protocol_version(node) for node in cluster.members.values()] == [2] * 4
+            cluster[name].terminate()
+            cluster[name].program = today
+            cluster[name].start()
+            cluster.insist(name, "CONSISTENCY", "STRONG", "W", "ALL", "SET", "upgraded", name)
+            load.wait_for_more()
+    load.check()
+    for node in cluster.members.values():
+        wait_for(lambda: protocol_version(node) == NEWEST_VERSION, "the version rises", DEADLINE_S)
 
 
 def test_new_commands_are_not_forwarded_to_a_released_leader(context):

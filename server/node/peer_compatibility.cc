@@ -21,6 +21,14 @@ uint64_t digest_of_policies(const Settings& settings) {
   return digest;
 }
 
+std::vector<unsigned> current_members(const cluster::Nodes& nodes) {
+  std::vector<unsigned> members;
+  for (unsigned node = 0; node < nodes.all.size(); ++node) {
+    if (!nodes.all[node].removed) members.push_back(node);
+  }
+  return members;
+}
+
 }  // namespace
 
 Result<ProtocolVersion> PeerCompatibility::load_version(const std::string& directory) {
@@ -42,7 +50,7 @@ PeerCompatibility::PeerCompatibility(const PeerStates& peers, unsigned self, std
     : peers_(peers),
       self_(self),
       directory_(std::move(directory)),
-      negotiation_(peers.names().size(), self, kNewestProtocol, stored),
+      negotiation_(self, kNewestProtocol, stored),
       version_(stored),
       peer_policies_(PeerStates::kCapacity),
       policies_differ_(PeerStates::kCapacity) {}
@@ -106,6 +114,7 @@ bool PeerCompatibility::refresh(const Settings& settings) {
     log_warning("cluster: the resolve policies of " + peers_.names()[node] +
                 " differ from this node's, so the two may read different values from the same siblings");
   }
+  negotiation_.set_members(current_members(*settings.cluster));
   // On a full disk the node keeps the old version and tries again at the next call.
   const ProtocolVersion agreed = negotiation_.active();
   if (agreed == version() || !replace_file(directory_, kProtocolFile, std::to_string(agreed) + "\n")) {
