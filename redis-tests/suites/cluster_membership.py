@@ -185,6 +185,47 @@ def test_a_leaving_node_delivers_its_hints_first(context):
     assert cluster.insist(keeper, "GET", key) == "hinted"
 
 
+def replace_all_members_while_a_node_holds_a_hint(context):
+    """Returns the cluster, with n3 as its only running member, and the name of the stopped node."""
+    cluster = ElasticCluster(context, PATIENT).found([""] * 2, "replicas 1", shards=1)
+    (home,) = cluster.settle()[0]["replicas"]
+    (holder,) = set(cluster.members) - {home}
+    kill(cluster, home, holder)
+    cluster.insist(holder, "CONSISTENCY", "EVENTUAL", "SET", "key", "hinted")
+    assert cluster[holder].terminate() == 0
+    cluster[home].start()
+    cluster.join("n3", home)
+    cluster.insist(home, "CAPSTAN", "MOVE", 0, home, "n3")
+    cluster.insist(home, "CAPSTAN", "LEAVE", home)
+    cluster.left(home)
+    assert cluster.insist("n3", "GET", "key") is None
+    return cluster, holder
+
+
+def expect_hint_delivered(cluster, holder):
+    wait_for(lambda: cluster.insist("n3", "GET", "key") == "hinted", "the hint is delivered", MOVE_DEADLINE_S)
+    wait_for(lambda: not cluster.insist(holder, "CAPSTAN", "HINTS"), "the hint is deleted", MOVE_DEADLINE_S)
+    cluster.settle()
+
+
+def test_a_node_finds_the_new_members_by_its_join_lines(context):
+    """It has a new address as well, so that they cannot find it."""
+    cluster, holder = replace_all_members_while_a_node_holds_a_hint(context)
+    lines = cluster[holder].directives["cluster"][::2]
+    moved = context.server(PATIENT, start=False)
+    moved.directory = cluster[holder].directory
+    lines = [line for line in lines if not line.startswith("node " + holder)]
+    lines += ["node %s %s" % (holder, cluster.address(moved)), "join " + cluster.address(cluster["n3"])]
+    cluster.members[holder] = cluster.configure(moved, *lines).start()
+    expect_hint_delivered(cluster, holder)
+
+
+def test_the_new_members_find_a_node_that_knows_none_of_them(context):
+    cluster, holder = replace_all_members_while_a_node_holds_a_hint(context)
+    cluster[holder].start()
+    expect_hint_delivered(cluster, holder)
+
+
 def test_cluster_wide_settings(context):
     cluster = ElasticCluster(context, PATIENT).found([""] * 3, shards=1)
     refuses(cluster["n1"], "not a cluster-wide setting", "CONFIG", "SET", "port", 1)

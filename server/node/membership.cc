@@ -23,9 +23,11 @@ cluster::Nodes configured_nodes(const Settings& settings) {
   return cluster::parse_nodes(settings.cluster_lines).value();
 }
 
+std::string token_prefix(const ClusterMap& map) { return std::to_string(map.cluster_id) + '-'; }
+
 // Tells a member from an earlier node of the same name, and from a node of another cluster.
 std::string member_token(const ClusterMap& map, const cluster::MapNode& member) {
-  return std::to_string(map.cluster_id) + '-' + std::to_string(member.id);
+  return token_prefix(map) + std::to_string(member.id);
 }
 
 Result<cluster::Node> parse_guest_line(const cluster::Guest& guest, std::string_view line) {
@@ -167,11 +169,14 @@ std::vector<std::string> Membership::answer_guest(const cluster::Guest& guest,
   WordReader in(request.subspan(3));
   const auto known = in.number<cluster::Epoch>();
   if (request[2] != "fetch" || !in.ok()) return {};
-  // A member with a new address needs a link before it can update the map.
+  const std::string_view token = in.next();
+  const Result<cluster::Node> caller = parse_guest_line(guest, in.next());
   const cluster::MapNode* const member = agent_.map()->find(guest.name);
-  if (member != nullptr && in.next() == member_token(*agent_.map(), *member)) {
-    const Result<cluster::Node> moved = parse_guest_line(guest, in.next());
-    if (moved && (moved->host != member->host || moved->cluster_port != member->cluster_port)) links_.add_peer(*moved);
+  if (caller && member != nullptr && token == member_token(*agent_.map(), *member)) {
+    // A member with a new address needs a link before it can update the map.
+    if (caller->host != member->host || caller->cluster_port != member->cluster_port) links_.add_peer(*caller);
+  } else if (caller && known > agent_.map()->epoch && token.starts_with(token_prefix(*agent_.map()))) {
+    newer_guest_ = *caller;  // it joined while this node was away
   }
   if (agent_.map()->epoch <= known) return {"wait", "there is no newer map"};
   return {"is", agent_.map()->encode(), guest.host};
@@ -201,16 +206,28 @@ void Membership::tick() {
     if (now_ms >= at_ms) links_.remove_peer(name);
   }
   std::erase_if(disconnect_at_ms_, [now_ms](const auto& entry) { return now_ms >= entry.second; });
-  if (!agent_.map() || node_.peers()->compatibility().version() >= kQuorumProtocol) ask_unconnected_peer();
+  if (!agent_.map() || node_.peers()->compatibility().version() >= kQuorumProtocol) ask_for_newer_map();
   if (has_stored_map()) update_own_entry();
 }
 
+// The unconnected peers. A node without any link also asks the other addresses in its configuration, because all the
+// members that it knows may have been replaced.
+std::vector<cluster::Node> Membership::map_sources() const {
+  std::vector<cluster::Node> sources = links_.nodes().all;
+  const size_t excluded = std::erase_if(
+      sources, [this](const auto& peer) { return peer.name == nodes_.me || links_.connected(peer.name); });
+  if (excluded > 1 || sources.empty()) return sources;
+  sources.insert(sources.end(), configured_.seeds.begin(), configured_.seeds.end());
+  std::copy_if(configured_.all.begin(), configured_.all.end(), std::back_inserter(sources),
+               [this](const auto& listed) { return links_.nodes().find(listed.name) == nullptr; });
+  return sources;
+}
+
 // A peer refuses the link if its map does not list this node. A node with data then shuts down, and an empty one joins.
-void Membership::ask_unconnected_peer() {
-  std::vector<cluster::Node> peers = links_.nodes().all;
-  std::erase_if(peers, [this](const auto& peer) { return peer.name == nodes_.me || links_.connected(peer.name); });
-  if (peers.empty()) return;
-  const cluster::Node& asked = peers[++asked_peer_ % peers.size()];
+void Membership::ask_for_newer_map() {
+  const std::vector<cluster::Node> sources = map_sources();
+  if (sources.empty()) return;
+  const cluster::Node asked = std::exchange(newer_guest_, {}).value_or(sources[++asked_peer_ % sources.size()]);
   const auto on_reply = [this, asked](const cluster::GuestReply& reply) {
     if (!reply || reply->size() < 2 || reply->front() != "is") return;
     Result<ClusterMap> map = ClusterMap::decode((*reply)[1]);
@@ -221,7 +238,7 @@ void Membership::ask_unconnected_peer() {
                     if (answer && answer->front() == "refused") log_warning("cluster: cannot join: " + answer->back());
                   });
     } else if (const Result<> taken = agent_.offer(std::move(*map)); !taken) {
-      log_warning("cluster: " + asked.name + ": " + taken.error().message);
+      log_warning("cluster: " + cluster::host_and_port(asked.host, asked.port) + ": " + taken.error().message);
     }
   };
   const cluster::Epoch known = agent_.map() ? agent_.map()->epoch : cluster::kFirstEpoch;

@@ -34,7 +34,8 @@ class Membership {
   void update_links();
   SettingsSnapshot settings_with(const cluster::ClusterMap& map) const;
   std::vector<std::string> admit(const cluster::Guest& guest, std::string_view line);
-  void ask_unconnected_peer();
+  std::vector<cluster::Node> map_sources() const;
+  void ask_for_newer_map();
   void update_own_entry();
 
   Node& node_;
@@ -51,6 +52,7 @@ class Membership {
   std::set<std::string> changing_;                   // nodes whose entry this one has asked to add or update
   int64_t next_check_ms_ = 0;
   size_t asked_peer_ = 0;
+  std::optional<cluster::Node> newer_guest_;  // the last unknown caller whose map is newer than this node's
 };
 
 }  // namespace capstan
