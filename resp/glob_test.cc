@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "base/random.h"
+#include "resp/glob_rules.h"
 
 namespace capstan::resp {
 
@@ -151,6 +152,31 @@ BOOST_AUTO_TEST_CASE(many_stars_do_not_blow_up) {
   for (int i = 0; i < 200; ++i) pattern += "a*";
   BOOST_TEST(!glob_match(pattern + "b", std::string(10'000, 'a')));
   BOOST_TEST(glob_match(pattern, std::string(10'000, 'a')));
+}
+
+BOOST_AUTO_TEST_CASE(indexed_rules_give_the_first_match) {
+  struct Rule {
+    std::string pattern;
+  };
+  Random random(1);
+  const auto draw = [&random](std::string_view alphabet) {
+    std::string text(random.below(6), ' ');
+    for (char& byte : text) byte = alphabet[random.below(alphabet.size())];
+    return text;
+  };
+  for (int round = 0; round < 200; ++round) {
+    GlobRules<Rule> rules;
+    for (uint64_t left = random.below(60); left > 0; --left) rules.push_back({draw("aaabbbccc*?[]\\")});
+    const auto first = [&rules](auto fits) {
+      const auto found = std::find_if(rules.begin(), rules.end(), fits);
+      return found == rules.end() ? nullptr : &*found;
+    };
+    for (int i = 0; i < 100; ++i) {
+      const std::string text = draw("aabbcc*[\\");
+      BOOST_REQUIRE(rules.match(text) == first([&](const Rule& rule) { return glob_match(rule.pattern, text); }));
+      BOOST_REQUIRE(rules.find(text) == first([&](const Rule& rule) { return rule.pattern == text; }));
+    }
+  }
 }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -1,8 +1,5 @@
 #include "server/acl/selector.h"
 
-#include <algorithm>
-
-#include "resp/glob.h"
 #include "server/process/text.h"
 #include "server/table/key_positions.h"
 
@@ -68,10 +65,10 @@ Result<> Selector::add_key_pattern(std::string_view rule) {
   }
   const std::string_view pattern = rule.substr(tilde + 1);
   if (pattern == "*") all_keys_ |= access;
-  const auto same = std::find_if(keys_.begin(), keys_.end(), [&](const auto& each) { return each.pattern == pattern; });
   if (all_keys_ == kKeyReadWrite) {
-    keys_ = {KeyPattern{"*", kKeyReadWrite}};
-  } else if (same != keys_.end()) {
+    keys_.clear();
+    keys_.push_back({"*", kKeyReadWrite});
+  } else if (KeyPattern* const same = keys_.find(pattern)) {
     same->access |= access;
   } else {
     keys_.push_back({std::string(pattern), access});
@@ -86,7 +83,7 @@ Result<> Selector::add_channel_pattern(std::string_view pattern) {
     return {};
   }
   if (all_channels_) return pattern_after_star("channels", "channels");
-  if (!allows_channel(pattern, true)) channels_.emplace_back(pattern);
+  if (!allows_channel(pattern, true)) channels_.push_back({std::string(pattern)});
   return {};
 }
 
@@ -123,15 +120,11 @@ std::optional<Denial> Selector::check_keys(const CommandSpec& spec, const Comman
 }
 
 bool Selector::allows_key(std::string_view key, KeyAccess access) const {
-  return std::any_of(keys_.begin(), keys_.end(), [&](const KeyPattern& each) {
-    return (each.access & access) == access && resp::glob_match(each.pattern, key);
-  });
+  return keys_.match(key, [access](const KeyPattern& each) { return (each.access & access) == access; }) != nullptr;
 }
 
 bool Selector::allows_channel(std::string_view name, bool is_pattern) const {
-  return all_channels_ || std::any_of(channels_.begin(), channels_.end(), [&](const std::string& pattern) {
-           return is_pattern ? pattern == name : resp::glob_match(pattern, name);
-         });
+  return all_channels_ || (is_pattern ? channels_.contains(name) : channels_.match(name) != nullptr);
 }
 
 // ---- text
@@ -146,7 +139,7 @@ std::string Selector::describe_keys() const {
 
 std::string Selector::describe_channels() const {
   std::string text = all_channels_ ? "&*" : "";
-  for (const std::string& pattern : channels_) text.append(text.empty() ? "&" : " &").append(pattern);
+  for (const ChannelPattern& each : channels_) text.append(text.empty() ? "&" : " &").append(each.pattern);
   return text;
 }
 

@@ -3,6 +3,7 @@
 
 #include <optional>
 
+#include "resp/glob_rules.h"
 #include "server/acl/command_rules.h"
 #include "server/acl/denial.h"
 
@@ -34,6 +35,9 @@ class Selector {
     std::string pattern;
     KeyAccess access;
   };
+  struct ChannelPattern {
+    std::string pattern;
+  };
 
   Result<> add_key_pattern(std::string_view rule);
   Result<> add_channel_pattern(std::string_view pattern);
@@ -41,9 +45,9 @@ class Selector {
   std::optional<Denial> check_keys(const CommandSpec& spec, const CommandTraits& traits, Words words) const;
 
   CommandRules commands_;
-  std::vector<KeyPattern> keys_;
+  resp::GlobRules<KeyPattern> keys_;
   KeyAccess all_keys_ = 0;  // that of the pattern "*"
-  std::vector<std::string> channels_;
+  resp::GlobRules<ChannelPattern> channels_;
   bool all_channels_;
 };
 

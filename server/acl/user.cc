@@ -70,8 +70,9 @@ Result<> User::apply(Words rules, bool all_channels, bool hide_secrets) {
       return invalid_rule("Error in ACL SETUSER modifier " + quoted(rule) + ": " + applied.error().message);
   }
   unrestricted_ = selectors_[0].allows_all();
-  const std::string line = describe();
-  return static_cast<size_t>(std::count(line.begin(), line.end(), ' ')) > kMaxRules + 1 ? too_many_rules() : Result<>();
+  update_line();
+  return static_cast<size_t>(std::count(line_.begin(), line_.end(), ' ')) > kMaxRules + 1 ? too_many_rules()
+                                                                                          : Result<>();
 }
 
 Result<> User::apply_rule(std::string_view rule, bool all_channels) {
@@ -126,6 +127,7 @@ void User::set_password(std::string_view password) {
   nopass_ = password.empty();
   hashes_.clear();
   if (!nopass_) hashes_.push_back(hash_password(password));
+  update_line();
 }
 
 // ---- checks
@@ -168,11 +170,11 @@ std::string User::describe_permissions() const {
   return text;
 }
 
-std::string User::describe() const {
-  std::string line = "user " + name_;
-  for (const std::string_view flag : flags()) line.append(" ").append(flag);
-  for (const std::string& hash : hashes_) line.append(" #").append(hash);
-  return line.append(" ").append(describe_permissions());
+void User::update_line() {
+  line_ = "user " + name_;
+  for (const std::string_view flag : flags()) line_.append(" ").append(flag);
+  for (const std::string& hash : hashes_) line_.append(" #").append(hash);
+  line_.append(" ").append(describe_permissions());
 }
 
 }  // namespace capstan::acl

@@ -12,7 +12,7 @@ inline constexpr std::string_view kDefaultUser = "default";
 class User {
  public:
   // Disabled, and without permissions. `all_channels` is acl-pubsub-default, here and below.
-  User(std::string_view name, bool all_channels) : name_(name), selectors_{Selector(all_channels)} {}
+  User(std::string_view name, bool all_channels) : name_(name), selectors_{Selector(all_channels)} { update_line(); }
   // on nopass ~* &* +@all
   static User superuser(std::string_view name);
 
@@ -39,7 +39,7 @@ class User {
   std::vector<std::string_view> flags() const;
   std::string describe_permissions() const;
   // Its line in ACL LIST.
-  std::string describe() const;
+  const std::string& describe() const { return line_; }
 
  private:
   enum class Payloads : uint8_t { kUnspecified, kSanitize, kSkipSanitize };
@@ -47,6 +47,7 @@ class User {
   Result<> apply_rule(std::string_view rule, bool all_channels);
   Result<> apply_password_rule(char sign, std::string_view text);
   Result<> add_selector(std::string_view rules, bool all_channels);
+  void update_line();
 
   std::string name_;
   bool enabled_ = false;
@@ -55,6 +56,7 @@ class User {
   Payloads payloads_ = Payloads::kUnspecified;  // only reported: RESTORE always validates
   std::vector<std::string> hashes_;
   std::vector<Selector> selectors_;
+  std::string line_;
 };
 
 using UserSnapshot = std::shared_ptr<const User>;

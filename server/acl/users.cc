@@ -13,6 +13,12 @@ Result<> add_user_line(Users& users, Words words, bool all_channels) {
   return Error{ErrorCode::kInvalid, "Duplicate user '" + std::string(words[1]) + "' found"};
 }
 
+// Of a line as User::describe() writes it.
+std::string_view name_in(std::string_view line) {
+  line.remove_prefix(line.find(' ') + 1);
+  return line.substr(0, line.find(' '));
+}
+
 }  // namespace
 
 Result<UserSnapshot> parse_user(std::string_view name, Words rules, bool all_channels) {
@@ -21,13 +27,15 @@ Result<UserSnapshot> parse_user(std::string_view name, Words rules, bool all_cha
   return UserSnapshot(std::move(user));
 }
 
-Result<Users> parse_users(std::string_view text, const std::string& source, bool all_channels) {
+Result<Users> parse_users(std::string_view text, const std::string& source, bool all_channels, const Users& known) {
   constexpr size_t kMaxErrorBytes = 8192;
   Users users;
   std::string errors;
   size_t number = 0;
   for (const std::string_view line : split_at(text, "\n")) {
     ++number;
+    const auto unchanged = known.find(name_in(line));
+    if (unchanged != known.end() && unchanged->second->describe() == line && users.insert(*unchanged).second) continue;
     const std::vector<std::string_view> words = split_rules(line);
     if (words.empty() || words[0].starts_with('#')) continue;
     const Result<> added = add_user_line(users, words, all_channels);

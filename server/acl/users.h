@@ -10,8 +10,8 @@ using Users = std::map<std::string, UserSnapshot, std::less<>>;
 
 // Errors quote no password.
 Result<UserSnapshot> parse_user(std::string_view name, Words rules, bool all_channels);
-// The error lists the wrong lines of `source`.
-Result<Users> parse_users(std::string_view text, const std::string& source, bool all_channels);
+// The error lists the wrong lines of `source`. A `known` user whose line is unchanged is shared, not parsed again.
+Result<Users> parse_users(std::string_view text, const std::string& source, bool all_channels, const Users& known = {});
 std::string describe_users(const Users& users);
 
 // The user who asks for a change, as the client's node knew it.

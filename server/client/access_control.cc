@@ -50,10 +50,16 @@ acl::Context acl_context_of(const Session& session) {
 
 void AccessControl::adopt_users(Users defined) {
   defined_ = std::move(defined);
-  adopt_settings();
+  update_users();
 }
 
 void AccessControl::adopt_settings() {
+  const Settings& settings = host_.settings();
+  const auto passwords = std::tuple(settings.require_pass, settings.acl_recovery_password, settings.sentinel.password);
+  if (std::exchange(passwords_, passwords) != passwords) update_users();
+}
+
+void AccessControl::update_users() {
   const Settings& settings = host_.settings();
   users_ = defined_;
   users_[std::string(acl::kDefaultUser)] =

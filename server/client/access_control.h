@@ -4,7 +4,9 @@
 
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
+#include <tuple>
 
 #include "server/client/session.h"
 
@@ -62,11 +64,14 @@ class AccessControl {
  private:
   static bool user_allows(const Session& session, const CommandSpec& spec, Words words);
   UserSnapshot find(const Session& session, std::string_view name) const;
+  void update_users();
   void update(Connection& connection);
 
   ClientHost& host_;
   Users defined_;
   Users users_;
+  // The settings that users_ was built from: requirepass, the recovery password and the sentinel port's.
+  std::optional<std::tuple<std::string, std::string, std::optional<std::string>>> passwords_;
   UserSnapshot sentinel_default_;  // if the sentinel port has its own password
 };
 

@@ -18,9 +18,12 @@ void ClientTracking::enable(Session& session, const TrackingOptions& options,
   has_clients_ = true;
   client.options = options;
   client.broken_redirect = false;
-  client.prefixes.insert(prefixes.begin(), prefixes.end());
-  if (options.broadcast && prefixes.empty()) client.prefixes.emplace();
-  for (const std::string& prefix : client.prefixes) prefixes_[prefix].insert(session.id);
+  const auto add_prefix = [&](const std::string& prefix) {
+    client.prefixes.insert(prefix);
+    prefixes_[prefix].insert(session.id);
+  };
+  for (const std::string& prefix : prefixes) add_prefix(prefix);
+  if (options.broadcast && prefixes.empty()) add_prefix("");
   // The reads of a transaction have run before its connection commands.
   if (session.exec_commands > 0) queue_of(session.id).add_everything();
   publish_totals();

@@ -2,17 +2,14 @@
 
 #include "quorum/blind_increment.h"
 #include "quorum/element_value.h"
-#include "resp/glob.h"
 
 namespace capstan {
 
 const ResolveRule& ConflictResolver::rule_of(const KeyRef& key) const {
   static const ResolveRule kDefault;
   if (rules_ == nullptr || key.database >= kUserDatabases) return kDefault;
-  for (const ResolveRule& rule : *rules_) {
-    if (resp::glob_match(rule.pattern, key.name)) return rule;
-  }
-  return kDefault;
+  const ResolveRule* const rule = rules_->match(key.name);
+  return rule != nullptr ? *rule : kDefault;
 }
 
 Resolution ConflictResolver::apply_rule(const KeyRef& key, const Versions& versions, ElementKind kind) const {

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "quorum/resolve.h"
+#include "resp/glob_rules.h"
 
 namespace capstan {
 
@@ -24,6 +25,6 @@ struct ResolveRule {
 };
 
 // The first match wins, and the default is lww.
-using ResolveRules = std::vector<ResolveRule>;
+using ResolveRules = resp::GlobRules<ResolveRule>;
 
 }  // namespace capstan

@@ -67,7 +67,7 @@ void UserStore::start() {
 }
 
 Result<> UserStore::take_stored(const std::string& text, const std::string& source) {
-  Result<acl::Users> users = acl::parse_users(text, source, false);
+  Result<acl::Users> users = acl::parse_users(text, source, false, stored_ ? *stored_ : configured_);
   if (!users) return users.error();
   stored_ = std::move(*users);
   stored_text_ = text;

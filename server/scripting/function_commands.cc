@@ -198,7 +198,7 @@ Outcome function_stats(Call& call) {
   reply.bulk("LUA");
   reply.map(2);
   reply.bulk("libraries_count");
-  reply.integer(static_cast<int64_t>(store.library_names().size()));
+  reply.integer(static_cast<int64_t>(store.library_count()));
   reply.bulk("functions_count");
   reply.integer(static_cast<int64_t>(store.function_count()));
   return Outcome::kDone;

@@ -62,6 +62,8 @@ std::optional<std::string> ScriptStore::library_of(std::string_view function) {
   return std::optional<std::string>(StoredHash(evaluation_, kLibraryByFunction).get(function));
 }
 
+size_t ScriptStore::library_count() { return StoredHash(evaluation_, kShaByLibrary).size(); }
+
 size_t ScriptStore::function_count() { return StoredHash(evaluation_, kLibraryByFunction).size(); }
 
 void ScriptStore::add_library(const Library& library, std::string_view source) {

@@ -34,6 +34,7 @@ class ScriptStore {
   std::string_view library_source(std::string_view library);
   // `function` is in lower case.
   std::optional<std::string> library_of(std::string_view function);
+  size_t library_count();
   size_t function_count();
   void add_library(const Library& library, std::string_view source);
   // False: there is none.

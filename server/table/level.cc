@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "resp/glob.h"
 #include "resp/number.h"
 #include "server/process/text.h"
 
@@ -205,15 +204,14 @@ Result<> LevelPolicy::add(std::span<const std::string_view> words) {
   if (!has_pattern) {
     fallback_ = consistency;
   } else {
-    patterns_.emplace_back(std::string(words[0]), consistency);
+    patterns_.push_back({std::string(words[0]), consistency});
   }
   return {};
 }
 
 const Consistency* LevelPolicy::match(std::string_view key) const {
-  const auto found = std::find_if(patterns_.begin(), patterns_.end(),
-                                  [key](const auto& pattern) { return resp::glob_match(pattern.first, key); });
-  return found == patterns_.end() ? nullptr : &found->second;
+  const Rule* const rule = patterns_.match(key);
+  return rule != nullptr ? &rule->consistency : nullptr;
 }
 
 }  // namespace capstan

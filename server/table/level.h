@@ -12,6 +12,7 @@
 
 #include "base/result.h"
 #include "quorum/preference_list.h"
+#include "resp/glob_rules.h"
 #include "server/stats/trace_context.h"
 #include "server/table/once.h"
 
@@ -67,6 +68,12 @@ std::optional<size_t> find_trailing_consistency(std::span<const std::string_view
 // The `consistency` directives: the server's default and levels by key pattern, first match wins.
 class LevelPolicy {
  public:
+  struct Rule {
+    std::string pattern;
+    Consistency consistency;
+    bool operator==(const Rule&) const = default;
+  };
+
   // The words of one directive: `strong`, `eventual w=1`, `session:* eventual w=1`. Errors name the word.
   Result<> add(std::span<const std::string_view> words);
 
@@ -74,11 +81,11 @@ class LevelPolicy {
   bool has_patterns() const { return !patterns_.empty(); }
   // By key; nullptr if no pattern matches.
   const Consistency* match(std::string_view key) const;
-  const std::vector<std::pair<std::string, Consistency>>& patterns() const { return patterns_; }
+  const resp::GlobRules<Rule>& patterns() const { return patterns_; }
 
  private:
   Consistency fallback_;
-  std::vector<std::pair<std::string, Consistency>> patterns_;
+  resp::GlobRules<Rule> patterns_;
 };
 
 }  // namespace capstan

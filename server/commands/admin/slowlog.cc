@@ -1,5 +1,6 @@
 // SLOWLOG: every worker has the entries of its clients; together they are one log.
 #include <algorithm>
+#include <atomic>
 #include <memory>
 
 #include "resp/number.h"
@@ -15,19 +16,20 @@ constexpr int64_t kDefaultCount = 10;
 
 using Entries = std::vector<SlowLogEntry>;
 
-// Calls done with all workers' entries, newest first, no more than slowlog-max-len.
-void gather_entries(Worker& caller, std::function<void(const Entries&)> done) {
+// Calls done with the newest entries of all workers, newest first: at most `count`, and slowlog-max-len.
+void gather_entries(Worker& caller, size_t count, std::function<void(const Entries&)> done) {
   auto parts = std::make_shared<std::vector<Entries>>(caller.node().workers());
   caller.on_every_worker(
-      [parts](Worker& worker) {
+      [parts, count](Worker& worker) {
         const auto& entries = worker.stats().slow_log().entries();
-        (*parts)[worker.index()].assign(entries.begin(), entries.end());
+        (*parts)[worker.index()].assign(entries.begin(),
+                                        entries.begin() + static_cast<ptrdiff_t>(std::min(count, entries.size())));
       },
-      [parts, done = std::move(done)](Worker& worker) {
+      [parts, count, done = std::move(done)](Worker& worker) {
         Entries all;
         for (const Entries& part : *parts) all.insert(all.end(), part.begin(), part.end());
         std::sort(all.begin(), all.end(), [](const auto& a, const auto& b) { return a.id > b.id; });
-        all.resize(std::min<size_t>(all.size(), worker.settings().slowlog_max_len));
+        all.resize(std::min<size_t>({all.size(), count, worker.settings().slowlog_max_len}));
         done(all);
       });
 }
@@ -50,12 +52,11 @@ Outcome get(Call& call) {
   if (!count || *count < -1) return reply_error(call, "ERR count should be greater than or equal to -1");
   const LaterReply later(*call.session);
   const size_t most = *count < 0 ? SIZE_MAX : static_cast<size_t>(*count);
-  gather_entries(worker_of(*call.session), [later, most](const Entries& entries) {
-    const size_t shown = std::min(most, entries.size());
+  gather_entries(worker_of(*call.session), most, [later](const Entries& entries) {
     resp::OutputBuffer out;
     resp::Writer writer(out, later.protocol());
-    writer.array(shown);
-    for (size_t i = 0; i < shown; ++i) write_entry(writer, entries[i]);
+    writer.array(entries.size());
+    for (const SlowLogEntry& entry : entries) write_entry(writer, entry);
     later.send(out.view());
   });
   return Outcome::kLater;
@@ -63,9 +64,12 @@ Outcome get(Call& call) {
 
 Outcome len(Call& call) {
   const LaterReply later(*call.session);
-  gather_entries(worker_of(*call.session), [later](const Entries& entries) {
+  const auto count = std::make_shared<std::atomic<size_t>>(0);
+  const auto add = [count](Worker& worker) { *count += worker.stats().slow_log().entries().size(); };
+  worker_of(*call.session).on_every_worker(add, [later, count](Worker& worker) {
     resp::OutputBuffer out;
-    resp::Writer(out, later.protocol()).integer(static_cast<int64_t>(entries.size()));
+    const size_t kept = std::min<size_t>(*count, worker.settings().slowlog_max_len);
+    resp::Writer(out, later.protocol()).integer(static_cast<int64_t>(kept));
     later.send(out.view());
   });
   return Outcome::kLater;
