@@ -32,7 +32,7 @@ capstan_batch(capstan-server shard shard/active_expiry.cc shard/command_runner.c
 capstan_batch(capstan-server bulk commands/data/bulk_commands.cc commands/data/sliced_command.cc eval/bulk_format.cc
     commands/data/sliced_run.cc eval/bulk_writer.cc shard/bulk_applier.cc shard/bulk_guard.cc)
 capstan_batch(capstan-server caching shard/change_notices.cc shard/eviction_index.cc shard/eviction_ranking.cc
-    shard/evictor.cc shard/key_catalog.cc client/client_tracking.cc client/invalidation_queue.cc
+    shard/evictor.cc shard/key_catalog.cc shard/memory_budget.cc client/client_tracking.cc client/invalidation_queue.cc
     client/tracking_relay.cc client/tracking_table.cc)
 capstan_batch(capstan-server quorums shard/blind_writer.cc shard/fallback_node.cc shard/hint_store.cc
     shard/home_replica.cc shard/shard_quorums.cc)

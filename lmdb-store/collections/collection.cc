@@ -32,6 +32,7 @@ Collection::Collection(Store& store, ElementKind kind, uint64_t generation, size
       pages_(store, generation),
       by_id_(pages_, LeafForm::kElements),
       named_(false) {
+  size_.complete = true;
   if (kind == ElementKind::kScore) by_score_ = std::make_unique<Sequence>(pages_, LeafForm::kPlaces);
 }
 
@@ -96,6 +97,8 @@ void Collection::put(const ElementView& element, const ElementView* old) {
   const std::string_view id = element.place.id;
   ElementView placed = element;
   placed.place = place_of(id);
+  if (is_measured(placed.place))
+    size_.bytes += element_size(kind_, id, element.value) - (old != nullptr ? element_size(kind_, id, old->value) : 0);
   by_id_.put(placed);
   if (!by_score_) return;
   if (element.general && has_contested_score(element)) {
@@ -115,7 +118,9 @@ void Collection::erase(const ElementView& old) {
   // Its id is that of find()'s caller.
   const std::string_view id = old.place.id;
   if (!contested_.empty()) contested_.erase(std::string(id));
-  by_id_.erase(place_of(id));
+  const Place place = place_of(id);
+  if (is_measured(place)) size_.bytes -= element_size(kind_, id, old.value);
+  by_id_.erase(place);
   if (by_score_) by_score_->erase(place_by_score(score_, id));
 }
 
@@ -156,6 +161,23 @@ void Collection::visit_from(const Place& place, Visitor f) {
     complete(element);
     if (!f(element)) return;
   }
+}
+
+void Collection::measure(uint64_t& budget) {
+  if (size_.complete || budget == 0) return;
+  CollectionSize measured{size_.bytes, true, nullptr};  // size_ stays consistent if a page is damaged
+  visit_from(size_.in_progress() ? place_of(*size_.next_id) : Place(), [&](const ElementView& element) {
+    if (budget == 0) {
+      measured.next_id = std::make_unique<std::string>(element.place.id);
+      measured.complete = false;
+      return false;
+    }
+    const uint64_t bytes = element_size(kind_, element.place.id, element.value);
+    measured.bytes += bytes;
+    budget -= std::min(budget, bytes);
+    return true;
+  });
+  size_ = std::move(measured);
 }
 
 void Collection::evict(size_t pages) {

@@ -31,6 +31,23 @@ struct CollectionJob {
   uint64_t orphans_from = 0;  // not 0: perhaps pages from this number on that a crash left behind
 };
 
+// The size of a collection's elements. It is not stored, so a collection from LMDB has to be measured once. Changes to
+// the part that is measured keep it exact.
+struct CollectionSize {
+  uint64_t bytes = 0;
+  bool complete = false;
+  std::unique_ptr<std::string> next_id;  // the first element that is not measured; nullptr before the start
+
+  bool in_progress() const { return next_id != nullptr; }
+};
+
+// The memory that an element takes in its pages, with its slot and its version.
+inline uint64_t element_size(ElementKind kind, std::string_view id, std::string_view value) {
+  constexpr uint64_t kOverheadBytes = 24;
+  const uint64_t bytes = id.size() + value.size() + kOverheadBytes;
+  return kind == ElementKind::kScore ? 2 * bytes : bytes;
+}
+
 class Collection final : public Elements {
  public:
   // An empty one, dirty. bucket: of the key row (dirty_set.h). The store outlives it.
@@ -57,6 +74,10 @@ class Collection final : public Elements {
   void contested_members(std::vector<std::string>& out) override;
   // In the order of place_by_id(), from the first at or behind that place on.
   void visit_from(const Place& place, Visitor f);
+
+  CollectionSize& size() { return size_; }
+  // Adds further elements to size(), until it is complete or they have used up `budget` bytes.
+  void measure(uint64_t& budget);
 
   // With what it takes itself: many have but one small page.
   uint64_t memory_bytes() const {
@@ -91,6 +112,9 @@ class Collection final : public Elements {
   };
 
   Place place_of(std::string_view id) const { return place_by_id(kind_, id); }
+  bool is_measured(const Place& place) const {
+    return size_.complete || (size_.in_progress() && place < place_of(*size_.next_id));
+  }
   // In the order of lists and sorted sets.
   Sequence& ordered() { return by_score_ ? *by_score_ : by_id_; }
   // Gives an element of a page its whole id. In place: a copy of views just written stalls the processor.
@@ -102,6 +126,7 @@ class Collection final : public Elements {
   Pages pages_;
   Sequence by_id_;
   std::unique_ptr<Sequence> by_score_;
+  CollectionSize size_;
   bool named_;
   uint64_t orphans_from_ = 0;
   bool flushing_ = false;

@@ -348,9 +348,27 @@ bool Keyspace::decode(const TableRow& row, KeyState& out, std::vector<WantedRow>
   return true;
 }
 
+Keyspace::KeySize Keyspace::size_of(const TableRow& row, uint64_t& budget) {
+  const uint64_t row_bytes = row.allocated_bytes();
+  if (!is_collection(row.payload())) return {row_bytes + string_rows(row.payload()).value_or(StringRows{}).size};
+  CollectionForm form;
+  if (!parse_collection_form(row.payload(), form) || !form.large) return {row_bytes};
+  Large& large = large_of(form, row.sort_key);
+  const CollectionSize& size = large.collection->size();
+  if (!size.complete) {
+    large.collection->measure(budget);
+    account_pages(large);
+  }
+  return {row_bytes + sizeof(Collection) + size.bytes, size.complete};
+}
+
+void Keyspace::keep_sizes(bool keep) {
+  if (std::exchange(keeps_sizes_, keep) && !keep) kept_sizes_.clear();
+}
+
 void Keyspace::set_limits(uint64_t cache_bytes, uint64_t dirty_bytes) {
-  options_.cache_bytes = cache_bytes;
   options_.dirty_bytes = dirty_bytes;
+  if (std::exchange(options_.cache_bytes, cache_bytes) == cache_bytes) return;
   for (auto& [generation, large] : collections_) large.collection->set_most_bytes(cache_bytes);
   unpassed_pages_ = 2 * (page_bytes_ / LeafPage::kMaxBytes + collections_.size());
 }

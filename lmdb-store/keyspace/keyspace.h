@@ -8,7 +8,9 @@
 // lost.
 #pragma once
 
+#include <absl/container/btree_map.h>
 #include <absl/container/btree_set.h>
+#include <absl/functional/function_ref.h>
 
 #include <cstdint>
 #include <functional>
@@ -156,8 +158,29 @@ class Keyspace {
             uint64_t& next);
   static constexpr unsigned kPositionBits = 53;
 
-  // Keys whose TTL passed before now_ms, at most `count`: (database, name). True: there may be more.
-  bool expired_keys(int64_t now_ms, size_t count, std::vector<std::pair<Database, std::string>>& out);
+  // --- expiry
+  using KeyFilter = absl::FunctionRef<bool(Database, std::string_view)>;
+  // Appends keys whose TTL passed before now_ms: at most `count`, with about 1 MiB of names. True: there may be more.
+  // Keys that are unchanged since their flush come only once, also if they are skipped, until rewind_expiry().
+  bool expired_keys(
+      int64_t now_ms, size_t count, std::vector<std::pair<Database, std::string>>& out,
+      KeyFilter skip = [](Database, std::string_view) { return false; });
+  void rewind_expiry() { expiry_position_.clear(); }
+  // No key that expired_keys() has yet to return has an earlier TTL. INT64_MAX if no key has one.
+  int64_t next_expiry_ms(int64_t now_ms);
+  // How many TTLs were set since the start.
+  uint64_t ttl_writes() const { return ttl_writes_; }
+
+  // --- sizes
+  struct KeySize {
+    uint64_t bytes = 0;
+    bool complete = true;  // if not, `bytes` is a lower bound
+  };
+  // The memory that the key takes when all of it is loaded. A large collection from LMDB has to be read once; a call
+  // reads up to `budget` bytes of it, and subtracts them.
+  KeySize size_of(const TableRow& row, uint64_t& budget);
+  // Whether the size of a large collection is remembered when its pages leave memory.
+  void keep_sizes(bool keep);
 
   // --- memory and flushing
   uint64_t memory_bytes() const { return row_bytes_ + page_bytes_ + keys_.index_bytes() + elements_.index_bytes(); }
@@ -290,6 +313,10 @@ class Keyspace {
     size_t listed = kUnlisted;  // where in its bucket of dirty_collections_
   };
   using Collections = std::map<uint64_t, Large>;  // by generation
+  struct KeptSize {
+    Database database = 0;
+    CollectionSize size;
+  };
   struct Target {
     Database database;
     std::string_view key;
@@ -311,6 +338,8 @@ class Keyspace {
   // keyspace_join.cc
   void apply_clear(Database database, const RecordHead& head);
   void drop_databases(std::span<const Database> databases);
+  bool drop_few_keys(std::span<const Database> databases);
+  void drop_many_keys(std::span<const Database> databases);
   // With the key's row, if there is one, in memory or on disk.
   Target target_of(Database database, std::string_view key);
   void apply_key(const KeyEffect& effect, const RecordHead& head, Replay replay);
@@ -360,7 +389,9 @@ class Keyspace {
 
   // keyspace_scan.cc
   std::vector<TableRow*> changed_rows(size_t bucket, uint64_t from, size_t count, const FlushJob* flushed);
-  bool stored_expired_keys(int64_t now_ms, size_t count, std::vector<std::pair<Database, std::string>>& out);
+  // Both pass expired keys to `take` until it refuses one, and return the TTL at which they stopped.
+  int64_t take_unflushed_expired(int64_t now_ms, KeyFilter take);
+  int64_t take_stored_expired(int64_t now_ms, size_t max_entries, KeyFilter take);
   bool visible(std::string_view payload, int64_t now_ms, ElementKind& kind) const;
 
   // keyspace_chunks.cc
@@ -405,6 +436,8 @@ class Keyspace {
   std::vector<std::unique_ptr<RowTable>> discarded_;  // by erase_all(); evict() frees their rows
   DirtySet dirty_;
   Collections collections_;
+  absl::btree_map<uint64_t, KeptSize> kept_sizes_;  // by generation, of those that are not in collections_
+  bool keeps_sizes_ = false;
   Large* recent_ = nullptr;  // the one that was looked for last, nearly always the next one, too
   std::map<size_t, std::vector<Large*>> dirty_collections_;  // by the bucket of the key row
   std::vector<Collection*> flushing_collections_;
@@ -464,6 +497,7 @@ class Keyspace {
   // TTLs of rows that are not flushed yet; LMDB has those of the others.
   absl::btree_set<std::pair<int64_t, uint64_t>> expiry_;
   std::string expiry_position_;  // LMDB's expiry index was looked through up to here
+  uint64_t ttl_writes_ = 0;
   std::string scratch_;
   std::string payload_;
 };

@@ -98,6 +98,7 @@ Keyspace::Large& Keyspace::large_of(const CollectionForm& form, uint64_t sort_ke
   large.database = sort_key_database(sort_key);
   large.collection = std::make_unique<Collection>(store_, form, DirtySet::bucket_of(sort_key));
   large.collection->set_most_bytes(options_.cache_bytes);
+  if (auto kept = kept_sizes_.extract(form.generation)) large.collection->size() = std::move(kept.mapped().size);
   account_pages(large);
   return large;
 }
@@ -166,7 +167,10 @@ std::unique_ptr<Collection> Keyspace::take_out(Collections::iterator at) {
 void Keyspace::drop_collection(uint64_t generation) {
   constexpr size_t kAtOnce = 4;
   const auto found = collections_.find(generation);
-  if (found == collections_.end()) return;
+  if (found == collections_.end()) {
+    kept_sizes_.erase(generation);
+    return;
+  }
   std::unique_ptr<Collection> collection = take_out(found);
   if (collection->flushing()) {
     dropped_in_flush_.push_back(std::move(collection));
@@ -196,7 +200,11 @@ void Keyspace::evict_pages(size_t pages) {
     large.collection->evict(pages);
     account_pages(large);
     pages -= std::min<uint64_t>(pages, pages_in(before - large.memory_bytes));
-    if (large.collection->idle()) take_out(passed);
+    if (!large.collection->idle()) continue;
+    CollectionSize& size = large.collection->size();
+    if (size.complete ? keeps_sizes_ : size.in_progress())
+      kept_sizes_[passed->first] = {large.database, std::move(size)};
+    take_out(passed);
   }
   evicted_generation_ = at == collections_.end() ? 0 : at->first;
 }

@@ -46,7 +46,9 @@ void Keyspace::account(const Target& target, uint64_t sort_key, const RowStandin
     return;
   }
   if (before.expire_at_ms != kNeverExpires) expiry_.erase({before.expire_at_ms, sort_key});
-  if (after.expire_at_ms != kNeverExpires) expiry_.emplace(after.expire_at_ms, sort_key);
+  if (after.expire_at_ms == kNeverExpires) return;
+  expiry_.emplace(after.expire_at_ms, sort_key);
+  ++ttl_writes_;
 }
 
 Keyspace::Target Keyspace::target_of(Database database, std::string_view key) {
@@ -425,6 +427,30 @@ bool Keyspace::part_of(Database database, std::string_view key, std::optional<st
 }
 
 void Keyspace::drop_databases(std::span<const Database> databases) {
+  if (!drop_few_keys(databases)) drop_many_keys(databases);
+}
+
+// Deletes the keys one by one if that is cheaper than a pass over the rows of all databases. False: it is not.
+bool Keyspace::drop_few_keys(std::span<const Database> databases) try {
+  constexpr uint64_t kRowsPerKey = 64;
+  uint64_t count = 1;
+  for (const Database database : databases) count += keys(database);
+  if (count * kRowsPerKey > keys_.size() || damaged() || rebuilding()) return false;
+  for (const Database database : databases) {
+    std::vector<ScannedKey> found;
+    uint64_t next = 0;
+    scan(database, 0, SIZE_MAX, kEverything, found, next);
+    for (const ScannedKey& key : found) {
+      Target target = target_of(database, key.name);
+      store_state(target, {}, applied_);
+    }
+  }
+  return true;
+} catch (const DamagedData&) {
+  return false;
+}
+
+void Keyspace::drop_many_keys(std::span<const Database> databases) {
   bool dropped[kDatabases] = {};
   for (const Database database : databases) {
     dropped[database] = cleared_[database] = cleared_any_ = true;
@@ -447,6 +473,7 @@ void Keyspace::drop_databases(std::span<const Database> databases) {
   }
   for (const uint64_t generation : generations) drop_collection(generation);
   for (const Database database : databases) dirty_.drop(database);
+  absl::erase_if(kept_sizes_, [&](const auto& entry) { return dropped[entry.second.database]; });
   absl::erase_if(expiry_, [&](const auto& entry) { return dropped[sort_key_database(entry.second)]; });
 }
 

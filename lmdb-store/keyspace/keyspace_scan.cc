@@ -1,6 +1,7 @@
 // Range reads: what changed since the last flush merged with what LMDB holds, in key order.
 #include <algorithm>
 #include <limits>
+#include <optional>
 
 #include "base/check.h"
 #include "base/hash.h"
@@ -115,48 +116,79 @@ void Keyspace::scan(Database database, uint64_t position, size_t count, int64_t 
   next = 0;
 }
 
-bool Keyspace::expired_keys(int64_t now_ms, size_t count, std::vector<std::pair<Database, std::string>>& out) try {
-  for (auto it = expiry_.begin(); it != expiry_.end() && it->first < now_ms && out.size() < count;) {
+bool Keyspace::expired_keys(int64_t now_ms, size_t count, std::vector<std::pair<Database, std::string>>& out,
+                            KeyFilter skip) try {
+  constexpr size_t kMaxNameBytes = 1 << 20;
+  constexpr size_t kEntriesPerKey = 4;  // LMDB's index also names keys that have changed since the flush
+  size_t name_bytes = 0;
+  const auto take = [&](Database database, std::string_view name) {
+    if (skip(database, name)) return true;
+    if (out.size() >= count || name_bytes >= kMaxNameBytes) return false;
+    name_bytes += name.size();
+    out.emplace_back(database, name);
+    return true;
+  };
+  return take_unflushed_expired(now_ms, take) < now_ms ||
+         take_stored_expired(now_ms, count * kEntriesPerKey, take) < now_ms;
+} catch (const DamagedData&) {
+  return false;  // the rest expires after the salvage
+}
+
+int64_t Keyspace::next_expiry_ms(int64_t now_ms) try {
+  constexpr size_t kMaxEntries = 256;
+  const auto refuse = [](Database, std::string_view) { return false; };
+  return std::min(take_unflushed_expired(now_ms, refuse), take_stored_expired(now_ms, kMaxEntries, refuse));
+} catch (const DamagedData&) {
+  return now_ms;
+}
+
+int64_t Keyspace::take_unflushed_expired(int64_t now_ms, KeyFilter take) {
+  for (auto it = expiry_.begin(); it != expiry_.end();) {
+    if (it->first >= now_ms) return it->first;
     bool due = false;
+    bool refused = false;
     keys_.for_each_at(it->second, [&](const TableRow* row) {
       if (row->absent()) return;
       const KeyInfo key = info(*row, now_ms);
       if (key.expire_at_ms != it->first || !key.expired) return;
       due = true;
-      out.emplace_back(sort_key_database(row->sort_key), row->key());
+      refused |= !take(sort_key_database(row->sort_key), row->key());
     });
+    if (refused) return it->first;
     // An entry that its key has outlived (a later version gave it a new life) would be met again and again.
     it = due ? std::next(it) : expiry_.erase(it);
   }
-  return out.size() >= count || stored_expired_keys(now_ms, count, out);
-} catch (const DamagedData&) {
-  return false;  // the rest expires after the salvage
+  return INT64_MAX;
 }
 
-bool Keyspace::stored_expired_keys(int64_t now_ms, size_t count, std::vector<std::pair<Database, std::string>>& out) {
+int64_t Keyspace::take_stored_expired(int64_t now_ms, size_t max_entries, KeyFilter take) {
   Result<std::unique_ptr<ReadView>> view = store_.read();
   CHECK(view.ok(), view.error().message);
-  const auto cursor = (*view)->cursor(Table::kExpiry);
-  // Several looks at nothing are cheap; many at entries that changed since the flush are bounded.
-  size_t looks = count * 4;
-  for (bool more = cursor->seek(expiry_position_); more; more = cursor->next(), --looks) {
-    if (out.size() >= count || looks == 0) return true;
-    const Result<StoredRow> entry = decode_row(cursor->key(), cursor->value());
-    CHECK(entry.ok(), entry.error().message);
-    if (static_cast<int64_t>(entry->word) >= now_ms) return false;
-    expiry_position_.assign(cursor->key());
-    expiry_position_.push_back('\0');
-    const auto value = (*view)->get(Table::kKeys, entry->id);
-    if (!value) continue;
-    const Result<StoredRow> row = decode_row(entry->id, *value);
+  // LMDB's row, if it is current and has expired.
+  const auto expired_row = [&](std::string_view row_key) -> std::optional<StoredRow> {
+    const auto value = (*view)->get(Table::kKeys, row_key);
+    if (!value) return std::nullopt;
+    const Result<StoredRow> row = decode_row(row_key, *value);
     CHECK(row.ok(), row.error().message);
     const Database database = sort_key_database(row->word);
-    if (voided(database) || lost_.contains(row->word)) continue;
-    const TableRow* changed = keys_.find(database, row->id, hash64(row->id));
-    if (changed && changed->has(TableRow::kDirty)) continue;  // expiry_ has its TTL
-    if (info(row->payload, now_ms).expired) out.emplace_back(database, row->id);
+    if (voided(database) || lost_.contains(row->word)) return std::nullopt;
+    const TableRow* const cached = keys_.find(database, row->id, hash64(row->id));
+    if (cached && cached->has(TableRow::kDirty)) return std::nullopt;  // expiry_ has its TTL
+    return info(row->payload, now_ms).expired ? std::optional(*row) : std::nullopt;
+  };
+  const auto cursor = (*view)->cursor(Table::kExpiry);
+  for (bool more = cursor->seek(expiry_position_); more; more = cursor->next(), --max_entries) {
+    const Result<StoredRow> entry = decode_row(cursor->key(), cursor->value());
+    CHECK(entry.ok(), entry.error().message);
+    const auto expire_at_ms = static_cast<int64_t>(entry->word);
+    if (expire_at_ms >= now_ms || max_entries == 0) return expire_at_ms;
+    std::string position = std::exchange(expiry_position_, std::string(cursor->key()) + '\0');  // also if it is damaged
+    const std::optional<StoredRow> row = expired_row(entry->id);
+    if (!row || take(sort_key_database(row->word), row->id)) continue;
+    expiry_position_ = std::move(position);
+    return expire_at_ms;
   }
-  return false;
+  return INT64_MAX;
 }
 
 }  // namespace capstan::lmdb_store

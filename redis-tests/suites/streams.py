@@ -88,7 +88,7 @@ def test_larger_than_memory(context):
             read = client.call("XREADGROUP", "GROUP", "g", "c", "COUNT", 500, "STREAMS", "s", ">")
             assert read.plain() == [[b"s", batch]]
             assert client.call("XACK", "s", "g", *ids_of(batch[1:])).value == 499
-        wait_for(lambda: client.call("MEMORY", "USAGE", "s").value < 2 << 20, "the stream leaves memory", DEADLINE_S)
+        wait_for(lambda: int(info(client)["cache_memory_used"]) < 2 << 20, "the stream leaves memory", DEADLINE_S)
         # Trimming nearly everything rewrites the key.
         assert client.call("XADD", "s", "MAXLEN", 3, "30000-0", "g", "v").value == b"30000-0"
     server.crash()

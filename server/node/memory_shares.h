@@ -1,4 +1,4 @@
-// A node's memory is divided evenly among the shards that it holds.
+// A node's cache is divided evenly among the shards that it holds.
 #pragma once
 
 #include <algorithm>
@@ -16,10 +16,7 @@ inline uint64_t held_shards(const Settings& settings) {
   return std::max<uint64_t>((settings.shards * replicas + nodes - 1) / nodes, 1);
 }
 
-inline EvictionOptions shard_eviction_options(const Settings& settings) {
-  EvictionOptions options = settings.eviction;
-  if (options.max_bytes != 0) options.max_bytes = std::max<uint64_t>(options.max_bytes / held_shards(settings), 1);
-  return options;
-}
+// The shards divide maxmemory among themselves (server/shard/memory_budget.h).
+inline const EvictionOptions& shard_eviction_options(const Settings& settings) { return settings.eviction; }
 
 }  // namespace capstan

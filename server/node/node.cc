@@ -23,6 +23,7 @@
 #include "server/node/user_store.h"
 #include "server/process/log.h"
 #include "server/replication/replica.h"
+#include "server/shard/memory_budget.h"
 
 namespace capstan {
 namespace {
@@ -211,6 +212,7 @@ std::optional<Shard::GroupOptions> Node::group_options() const {
 
 Result<> Node::open_shards() {
   const std::string directory = settings_->directory + "/shards";
+  const auto memory = std::make_shared<MemoryBudget>(settings_->shards);
   // The last one first: where shard 0 is, all have been made.
   for (ShardId id = settings_->shards; id-- > 0;) {
     Worker& owner = *workers_[id % workers()];
@@ -224,6 +226,7 @@ Result<> Node::open_shards() {
     options.journal_limit = settings_->journal_limit;
     options.tail_may_be_lost = settings_->append_fsync != Fsync::kAlways;
     options.group = group_options();
+    options.memory = memory;
     set_memory_options(options.keyspace, *settings_);
     Result<std::unique_ptr<Shard>> shard =
         Shard::open(id, directory + "/" + std::to_string(id), std::move(services), options);

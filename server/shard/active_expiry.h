@@ -1,6 +1,9 @@
 // Removes expired keys in the background, a slice at a time, with STRONG records. In a cluster only the leader does
-// so. Belongs to the shard's worker.
+// so. While expired keys are left, each new TTL makes the next slices larger, so they outpace the writes. If the
+// largest slices do not suffice, writes wait. Belongs to the shard's worker.
 #pragma once
+
+#include <deque>
 
 #include "server/shard/command_runner.h"
 
@@ -9,22 +12,49 @@ namespace capstan {
 class ActiveExpiry {
  public:
   static constexpr int64_t kIntervalMs = 100;
-  static constexpr size_t kSliceKeys = 64;
+  static constexpr size_t kSliceKeys = 64;  // without writes, in a LAN
+  static constexpr size_t kMaxSliceKeys = 4096;
 
   // The references outlive the object.
   ActiveExpiry(ShardState& shard, CommandRunner& runner) : shard_(shard), runner_(runner) {}
 
   void set_enabled(bool enabled) { enabled_ = enabled; }
-  // Once per loop iteration. Returns true if the next slice can follow at once.
-  bool turn(int64_t now_ms);
+  // Unlike set_enabled(), this also holds when memory is needed.
+  void set_paused(bool paused) { paused_ = paused; }
+  bool paused() const { return paused_ || runner_.feed().read_only(); }
+
+  // Once per loop iteration. With `needs_room` it does not wait for the interval. Returns true if the next slice can
+  // follow at once.
+  bool turn(int64_t now_ms, bool needs_room = false);
+  // The last turn has proposed the removal of all keys that had expired.
+  bool caught_up() const { return caught_up_; }
+  bool holds_writes() const { return holds_writes_; }
 
  private:
+  struct Slice {
+    Dot dot;
+    uint64_t bytes = 0;  // that its keys count towards maxmemory
+  };
+
+  bool leads() const { return !shard_.clustered || (shard_.member && shard_.member->serves()); }
+  bool may_propose() const;
+  void forget_finished_slices();
+  size_t slice_keys() const;
+  void remove_slice(int64_t now_ms);
+  bool propose(const std::vector<std::pair<Database, std::string>>& keys, int64_t now_ms);
+
   ShardState& shard_;
   CommandRunner& runner_;
   bool enabled_ = true;
-  int64_t next_expiry_ms_ = 0;
-  bool slice_was_full_ = false;
-  Completion last_expiry_;  // of the record that removed the last slice
+  bool paused_ = false;
+  bool led_ = false;
+  bool behind_ = false;  // the last slice has left expired keys
+  bool caught_up_ = false;
+  bool holds_writes_ = false;
+  int64_t searched_ms_ = 0;
+  uint64_t ttl_writes_ = 0;  // of the keyspace, at the last turn
+  uint64_t debt_ = 0;        // TTLs that were set while behind_, less the slices since
+  std::deque<Slice> in_flight_;
 };
 
 }  // namespace capstan

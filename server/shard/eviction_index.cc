@@ -1,18 +1,28 @@
 #include "server/shard/eviction_index.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "lmdb-store/rows/row_key.h"
 
 namespace capstan {
 
-void EvictionIndex::Table::erase(uint64_t id) {
-  if (keys == 0) return;
+bool EvictionIndex::Table::erase(uint64_t id) {
+  if (keys == 0) return false;
   const auto found = part_of(id).find(id);
-  if (found == part_of(id).end()) return;
+  if (found == part_of(id).end()) return false;
   bytes -= found->second.bytes();
   --keys;
   part_of(id).erase(found);
+  return true;
+}
+
+void EvictionIndex::list(uint64_t id) {
+  constexpr size_t kMaxListedKeys = 4096;
+  DatabaseKeys& database = databases_[lmdb_store::sort_key_database(id)];
+  if (!database.listed) return;
+  database.ids.insert(id);
+  if (database.ids.size() > kMaxListedKeys) database = {{}, false};
 }
 
 EvictionIndex::Entry* EvictionIndex::find(uint64_t id) {
@@ -26,7 +36,7 @@ EvictionIndex::Entry* EvictionIndex::find(uint64_t id) {
 void EvictionIndex::put(uint64_t id, uint64_t size, uint32_t rank, bool pinned) {
   Table& table = pinned ? pinned_ : evictable_;
   const auto [slot, added] = table.part_of(id).try_emplace(id);
-  if (added) (pinned ? evictable_ : pinned_).erase(id);
+  if (added && !(pinned ? evictable_ : pinned_).erase(id)) list(id);
   table.keys += added;
   table.bytes -= slot->second.bytes();
   slot->second = {static_cast<uint32_t>(std::min<uint64_t>((size + 7) / 8, UINT32_MAX)), rank};
@@ -34,11 +44,15 @@ void EvictionIndex::put(uint64_t id, uint64_t size, uint32_t rank, bool pinned) 
 }
 
 void EvictionIndex::erase(uint64_t id) {
-  evictable_.erase(id);
-  pinned_.erase(id);
+  if (!evictable_.erase(id)) pinned_.erase(id);
+  DatabaseKeys& database = databases_[lmdb_store::sort_key_database(id)];
+  if (database.listed) database.ids.erase(id);
 }
 
 void EvictionIndex::erase_database(Database database) {
+  const DatabaseKeys keys = std::exchange(databases_[database], {});
+  for (const uint64_t id : keys.ids) erase(id);
+  if (keys.listed) return;
   for (Table* const table : {&evictable_, &pinned_}) {
     for (Part& part : table->parts) {
       for (auto next = part.begin(); next != part.end();) {

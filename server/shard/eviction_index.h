@@ -3,6 +3,7 @@
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
+#include <absl/container/flat_hash_set.h>
 
 #include <array>
 #include <cstdint>
@@ -47,11 +48,20 @@ class EvictionIndex {
     uint64_t bytes = 0;
 
     Part& part_of(uint64_t id) { return parts[id % kParts]; }
-    void erase(uint64_t id);
+    // Returns false if the key is not in this table.
+    bool erase(uint64_t id);
   };
+  // The keys of a database, for as long as it is small. Erasing it then takes no pass over the other databases.
+  struct DatabaseKeys {
+    absl::flat_hash_set<uint64_t> ids;
+    bool listed = true;
+  };
+
+  void list(uint64_t id);
 
   Table evictable_;
   Table pinned_;
+  std::array<DatabaseKeys, kUserDatabases> databases_;
   uint64_t next_sample_ = 0;
 };
 

@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "base/bytes.h"
-#include "lmdb-store/rows/outline_form.h"
+#include "server/eval/bulk_format.h"
 
 namespace capstan {
 namespace {
@@ -12,29 +12,8 @@ using lmdb_store::Keyspace;
 using lmdb_store::TableRow;
 
 constexpr uint64_t kKeyIndexBytes = 40;  // in the row table and the eviction index
-constexpr uint64_t kElementOverheadBytes = 24;
 
 uint64_t catalog_id(const KeyRef& key) { return lmdb_store::sort_key(key.database, slot_of(key.name), key.hash); }
-
-// Reads evenly spaced runs of elements, which cover a collection of up to 512 completely. The largest run is not
-// extrapolated: one huge element would otherwise cause the eviction of many keys.
-uint64_t estimate_page_bytes(lmdb_store::Collection& pages, const lmdb_store::CollectionForm& form) {
-  constexpr uint64_t kRuns = 32;
-  constexpr uint64_t kRunLength = 16;
-  uint64_t elements = 0;
-  uint64_t bytes = 0;
-  uint64_t largest_run = 0;
-  for (uint64_t first = 0; first < form.count; first += std::max(kRunLength, form.count / kRuns)) {
-    const uint64_t before = bytes;
-    pages.walk(first, false, [&](const lmdb_store::ElementView& element) {
-      bytes += element.place.id.size() + element.value.size() + kElementOverheadBytes;
-      return ++elements % kRunLength != 0;
-    });
-    largest_run = std::max(largest_run, bytes - before);
-  }
-  if (elements > kRunLength) bytes += (bytes - largest_run) / (elements - kRunLength) * (form.count - elements);
-  return sizeof pages + (form.ordered_by_score() ? 2 * bytes : bytes);
-}
 
 }  // namespace
 
@@ -44,27 +23,33 @@ void KeyCatalog::configure(const EvictionOptions& options) {
 }
 
 bool KeyCatalog::turn(int64_t monotonic_ms, bool enabled) {
-  constexpr int64_t kMeasureIntervalMs = 100;
-  constexpr size_t kMaxUnmeasured = 64;
   ranking_.set_clock(monotonic_ms);
   if (!restored_.empty() && (!shard_.member || shard_.member->pending().empty())) restored_.clear();
+  shard_.keyspace->keep_sizes(enabled);
   if (!enabled) {
     index_.reset();
+    unmeasured_.clear();
     out_of_memory_ = false;
     return false;
   }
-  if (!index_ || rebuilds_ != shard_.keyspace->rebuilds()) {
+  const uint64_t replacements = shard_.keyspace->rebuilds() + shard_.keyspace->salvages();
+  if (!index_ || replacements_ != replacements) {
     index_ = std::make_unique<EvictionIndex>();
-    rebuilds_ = shard_.keyspace->rebuilds();
+    replacements_ = replacements;
     backlog_bytes_ = 0;
     restart_scan();
   }
-  if (excess_bytes() > 0 || unmeasured_.size() >= kMaxUnmeasured || monotonic_ms - measured_ms_ >= kMeasureIntervalMs)
-    measure_collections();
+  const bool measures = !unmeasured_.empty();
+  if (measures) measure_slice();
   // Far above the limit the scan waits for evictions, which bounds the index.
-  const bool more = !complete() && excess_bytes() <= options_.max_bytes && scan_slice();
+  const bool more = measures || (!scanned_all() && excess_bytes() <= options_.max_bytes && scan_slice());
   check_memory();
   return more;
+}
+
+uint64_t KeyCatalog::bytes_of(const KeyRef& key) const {
+  const EvictionIndex::Entry* const entry = index_ ? index_->find(catalog_id(key)) : nullptr;
+  return entry != nullptr ? entry->bytes() : 0;
 }
 
 // ---- reads
@@ -100,6 +85,7 @@ void KeyCatalog::follow(const Record& record) {
     if (shard_.keyspace->keys(database) > 0) restart_scan();  // concurrent writes have survived
   }
   for (const KeyEffect& effect : record.keys) {
+    if (effect.database == kBulkDatabase && index_) follow_bulk_write(effect);
     if (effect.database >= kUserDatabases) continue;
     if (index_) follow_key(effect);
     if (!restored_.empty()) apply_restored(KeyRef(effect.database, effect.key));
@@ -115,42 +101,58 @@ void KeyCatalog::follow(const Record& record) {
 void KeyCatalog::follow_key(const KeyEffect& effect) {
   const KeyRef key(effect.database, effect.key);
   const EvictionIndex::Entry* const old = index_->find(catalog_id(key));
-  if (old == nullptr) return store(key, ranking_.rank_of({}), std::nullopt);
-  if (effect.remove) return store(key, ranking_.after_use(old->rank), std::nullopt);
-  uint64_t grown_bytes = old->bytes();
-  for (const ElementEffect& element : effect.elements) {
-    if (element.action == ElementEffect::Action::kPut)
-      grown_bytes += element.id.size() + element.value.size() + kElementOverheadBytes;
-  }
-  store(key, ranking_.after_use(old->rank), grown_bytes);
+  store(key, old == nullptr ? ranking_.rank_of({}) : ranking_.after_use(old->rank));
 }
 
-// Measuring a large collection at every write would be slow, so it gets `provisional_bytes` for a while.
-void KeyCatalog::store(const KeyRef& key, uint32_t rank, std::optional<uint64_t> provisional_bytes) try {
+// The record that commits a bulk write need not change the target.
+void KeyCatalog::follow_bulk_write(const KeyEffect& effect) {
+  for (const ElementEffect& element : effect.elements) {
+    const std::optional<BulkIntent> intent =
+        element.id == kBulkIntentField ? BulkIntent::decode(element.value) : std::nullopt;
+    if (!intent || intent->database >= kUserDatabases) continue;
+    const KeyRef target(intent->database, effect.key);
+    if (const EvictionIndex::Entry* const entry = index_->find(catalog_id(target))) store(target, entry->rank);
+  }
+}
+
+// Whether a committed bulk write has yet to remove elements of the key.
+bool KeyCatalog::is_being_trimmed(const KeyRef& key) const {
   Keyspace& keyspace = *shard_.keyspace;
+  if (keyspace.keys(kBulkDatabase) == 0 || keyspace.slots().at(kBulkDatabase, slot_of(key.name)).keys == 0)
+    return false;
+  Evaluation reader(keyspace);
+  reader.begin(false, 0, {{}, {}, keyspace.applied()});
+  reader.read_at_once(true);
+  const std::optional<BulkIntent> intent = BulkIntent::read(reader, KeyRef(kBulkDatabase, key.name));
+  return intent && intent->database == key.database && intent->action != BulkAction::kReplace;
+}
+
+// Where the size is not known yet, the index gets a lower bound: too large a figure would evict keys that fit.
+void KeyCatalog::store(const KeyRef& key, uint32_t rank) try {
+  Keyspace& keyspace = *shard_.keyspace;
+  const bool trimmed = is_being_trimmed(key);
   const TableRow* const row = keyspace.find(key.database, key.name, key.hash, true).row;
   const Keyspace::KeyInfo info = row != nullptr ? keyspace.info(*row, 0) : Keyspace::KeyInfo();
   if (!info.exists) return index_->erase(catalog_id(key));
-  uint64_t size = row->allocated_bytes() + kKeyIndexBytes;
-  if (const std::optional<lmdb_store::StringRows> chunks = lmdb_store::string_rows(row->payload())) {
-    size += chunks->size;
-  } else if (lmdb_store::CollectionForm form; parse_collection_form(row->payload(), form) && form.large) {
-    if (provisional_bytes) unmeasured_.try_emplace(row->sort_key, key.name);
-    size =
-        provisional_bytes ? *provisional_bytes : size + estimate_page_bytes(keyspace.pages(form, row->sort_key), form);
-  }
-  index_->put(row->sort_key, size, ranking_.with_expiry(rank, info.expire_at_ms), is_pinned(info.expire_at_ms));
+  const Keyspace::KeySize size =
+      trimmed ? Keyspace::KeySize{row->allocated_bytes()} : keyspace.size_of(*row, measure_budget_);
+  if (!size.complete) unmeasured_.try_emplace(row->sort_key, key.name);
+  index_->put(row->sort_key, size.bytes + kKeyIndexBytes, ranking_.with_expiry(rank, info.expire_at_ms),
+              is_pinned(info.expire_at_ms));
 } catch (const lmdb_store::DamagedData&) {
   index_->erase(catalog_id(key));
 }
 
-void KeyCatalog::measure_collections() {
-  measured_ms_ = ranking_.now_ms();
-  for (const auto& [id, name] : unmeasured_) {
-    if (const EvictionIndex::Entry* const entry = index_->find(id))
-      store(KeyRef(lmdb_store::sort_key_database(id), name), entry->rank, std::nullopt);
+void KeyCatalog::measure_slice() {
+  constexpr uint64_t kSliceBytes = 256 << 10;
+  constexpr uint64_t kPageBytes = 4096;  // the least that a collection costs to read
+  for (measure_budget_ = kSliceBytes; measure_budget_ > 0 && !unmeasured_.empty();) {
+    const auto next = unmeasured_.extract(unmeasured_.begin());
+    if (const EvictionIndex::Entry* const entry = index_->find(next.key()))
+      store(KeyRef(lmdb_store::sort_key_database(next.key()), next.mapped()), entry->rank);
+    measure_budget_ -= std::min(measure_budget_, kPageBytes);
   }
-  unmeasured_.clear();
+  measure_budget_ = 0;
 }
 
 void KeyCatalog::restore_history(const KeyRef& key, const History& history) { restored_[catalog_id(key)] = history; }
@@ -175,8 +177,8 @@ void KeyCatalog::restart_scan() {
 bool KeyCatalog::scan_slice() try {
   constexpr size_t kSliceKeys = 256;
   Keyspace& keyspace = *shard_.keyspace;
-  for (; !complete() && keyspace.keys(scan_database_) == 0; ++scan_database_) scan_position_ = 0;
-  if (complete()) return false;
+  for (; !scanned_all() && keyspace.keys(scan_database_) == 0; ++scan_database_) scan_position_ = 0;
+  if (scanned_all()) return false;
   std::vector<Keyspace::ScannedKey> found;
   keyspace.scan(scan_database_, scan_position_, kSliceKeys, Keyspace::kEverything, found, scan_position_);
   for (const Keyspace::ScannedKey& scanned : found) {
@@ -185,7 +187,7 @@ bool KeyCatalog::scan_slice() try {
     if (index_->find(id) != nullptr) continue;
     const TableRow* const row = keyspace.cached_row(id);
     const int64_t idle_s = row != nullptr ? keyspace.idle_s(*row) : ranking_.now_ms() / 1000 + 1;
-    store(key, ranking_.rank_of({idle_s, std::nullopt}), std::nullopt);
+    store(key, ranking_.rank_of({idle_s, std::nullopt}));
   }
   if (scan_position_ == 0) ++scan_database_;
   return true;
@@ -200,8 +202,15 @@ void KeyCatalog::set_stalled(bool stalled) {
   check_memory();
 }
 
+void KeyCatalog::set_limits(uint64_t bytes, int64_t pinned_bytes) {
+  limit_bytes_ = bytes;
+  pinned_limit_bytes_ = pinned_bytes;
+  check_memory();
+}
+
 void KeyCatalog::check_memory() {
-  out_of_memory_ = excess_bytes() > 0 && (stalled_ || index_->pinned_bytes() > options_.max_bytes);
+  out_of_memory_ = index_ && options_.evicts() &&
+                   ((stalled_ && excess_bytes() > 0) || static_cast<int64_t>(pinned_bytes()) > pinned_limit_bytes_);
 }
 
 // Two keys may share a sort key, so the TTL is checked again.

@@ -2,6 +2,7 @@
 // scan adds the keys that were there before. Belongs to the shard's worker.
 #pragma once
 
+#include <map>
 #include <memory>
 #include <string>
 #include <utility>
@@ -40,9 +41,21 @@ class KeyCatalog final : public KeyUsage {
   void add_shared_reads(std::string_view reads);
 
   // --- eviction
+  bool enabled() const { return index_ != nullptr; }
+  // A lower bound until complete().
   uint64_t bytes() const { return index_ ? index_->bytes() : 0; }
-  bool complete() const { return scan_database_ == kUserDatabases; }
-  uint64_t excess_bytes() const { return options_.evicts() ? bytes() - std::min(bytes(), options_.max_bytes) : 0; }
+  uint64_t bytes_of(const KeyRef& key) const;
+  uint64_t pinned_bytes() const { return index_ ? index_->pinned_bytes() : 0; }
+  bool complete() const { return scanned_all() && unmeasured_.empty(); }
+  // The size of the expired keys whose removal is not applied yet. ActiveExpiry maintains it.
+  uint64_t& expiring_bytes() { return expiring_bytes_; }
+  uint64_t live_bytes() const { return bytes() - std::min(bytes(), expiring_bytes_); }
+  // What the other shards leave of maxmemory: for all keys, and for the pinned ones, which may be negative.
+  void set_limits(uint64_t bytes, int64_t pinned_bytes);
+  uint64_t excess_over(uint64_t limit) const {
+    return live_bytes() - std::min(live_bytes(), std::max(limit, pinned_bytes()));
+  }
+  uint64_t excess_bytes() const { return options_.evicts() ? excess_over(limit_bytes_) : 0; }
   // The part of the excess that comes from writes, not from a lower limit. A follower counts only weak writes.
   uint64_t backlog_bytes() const { return std::min(backlog_bytes_, excess_bytes()); }
   // Makes the shard out of memory, although it has keys that could be evicted.
@@ -57,8 +70,11 @@ class KeyCatalog final : public KeyUsage {
   void follow(const Record& record);
   void follow_key(const KeyEffect& effect);
   void apply_restored(const KeyRef& key);
-  void store(const KeyRef& key, uint32_t rank, std::optional<uint64_t> provisional_bytes);
-  void measure_collections();
+  void follow_bulk_write(const KeyEffect& effect);
+  bool is_being_trimmed(const KeyRef& key) const;
+  void store(const KeyRef& key, uint32_t rank);
+  void measure_slice();
+  bool scanned_all() const { return scan_database_ == kUserDatabases; }
   bool scan_slice();
   std::optional<std::string> evictable_name(uint64_t id);
   bool is_pinned(int64_t expire_at_ms) const { return options_.policy.volatile_only && expire_at_ms == kNeverExpires; }
@@ -69,13 +85,16 @@ class KeyCatalog final : public KeyUsage {
   EvictionOptions options_;
   EvictionRanking ranking_{options_};
   std::unique_ptr<EvictionIndex> index_;
-  uint64_t rebuilds_ = 0;  // of the keyspace, when the index was created
+  uint64_t replacements_ = 0;  // the keyspace's state transfers and salvages, when the index was created
   Database scan_database_ = 0;
   uint64_t scan_position_ = 0;
-  absl::flat_hash_map<uint64_t, std::string> unmeasured_;  // large collections whose size is provisional
-  int64_t measured_ms_ = 0;
+  std::map<uint64_t, std::string> unmeasured_;  // large collections that are only partly measured
+  uint64_t measure_budget_ = 0;                 // bytes; 0 outside measure_slice()
   absl::flat_hash_map<uint64_t, History> restored_;
   std::string unshared_reads_;
+  uint64_t limit_bytes_ = UINT64_MAX;
+  int64_t pinned_limit_bytes_ = INT64_MAX;
+  uint64_t expiring_bytes_ = 0;
   uint64_t backlog_bytes_ = 0;
   bool stalled_ = false;
 };

@@ -33,9 +33,8 @@ struct Shard::Impl : ShardState {
   CommandRunner runner{*this};
   BulkApplier bulk_applier{*this, runner};
   ActiveExpiry expiry{*this, runner};
-  Evictor evictor{*this, runner, services.to_node};
-  bool expired_last_turn = false;
-  bool expiry_paused = false;
+  Evictor evictor{*this, runner, services.to_node, options.memory};
+  bool may_evict_first = false;
   int64_t last_turn_ms = INT64_MAX;
   int64_t age_ms = 0;  // for OBJECT IDLETIME; it ignores backward steps of the wall clock
   FlushScheduler flushes{
@@ -93,7 +92,7 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
     shard.keyspace->accept_newer_rows();  // of a single node whose journal lost its tail
   }
   shard.runner.feed().turn(wall_ms());
-  shard.evictor.turn(shard.age_ms);
+  shard.evictor.turn(shard.age_ms, wall_ms());
   if (shard.keyspace->needs_flush()) shard.flushes.flush_soon();
   journal.release(shard.id, shard.keyspace->flushed_position());
   return {};
@@ -182,23 +181,24 @@ std::optional<uint64_t> Shard::applied_digest(const KeyRef& key) try {
 
 // ---- background work
 
-// At most one record per turn, because the executor reads it afterwards.
+// At most one record per turn, because the executor reads it afterwards. Eviction follows a search that has left no
+// expired key behind.
 bool Shard::Impl::remove_keys(int64_t now_ms) {
-  if (expiry_paused || runner.feed().read_only()) return false;
-  if (std::exchange(expired_last_turn, false) && evictor.due() && evictor.evict_slice(now_ms)) return true;
+  const auto evict = [&] { return !expiry.paused() && evictor.due() && evictor.evict_slice(now_ms); };
+  if (std::exchange(may_evict_first, false) && evict()) return true;
   const uint64_t records = stats.records;
-  const bool more = expiry.turn(now_ms);
-  expired_last_turn = stats.records != records;
-  if (expired_last_turn) return more || evictor.due() || runner.notices().active();
-  return (evictor.due() && evictor.evict_slice(now_ms)) || more;
+  const bool more = expiry.turn(now_ms, evictor.needs_room());
+  if (stats.records == records) return (expiry.caught_up() && evict()) || more;
+  may_evict_first = expiry.caught_up() && evictor.due();
+  return more || may_evict_first || runner.notices().active();
 }
 
 void Shard::configure_eviction(const EvictionOptions& options) {
   impl_->runner.catalog().configure(options);
-  if (impl_->journal != nullptr) impl_->evictor.turn(impl_->age_ms);
+  if (impl_->journal != nullptr) impl_->evictor.turn(impl_->age_ms, wall_ms());
 }
 
-void Shard::add_shared_reads(std::string_view reads) { impl_->runner.catalog().add_shared_reads(reads); }
+void Shard::add_shared_reads(std::string_view reads) { impl_->evictor.receive(reads); }
 
 bool Shard::turn(int64_t now_ms) {
   Impl& shard = *impl_;
@@ -210,7 +210,7 @@ bool Shard::turn(int64_t now_ms) {
   shard.stats.bulk_writes = shard.keyspace->keys(kBulkDatabase);
   const bool applied_bulk = shard.stats.bulk_writes != 0 && !overloaded() && shard.bulk_applier.turn(now_ms);
   if (applied_bulk && !events().empty()) return true;  // another record would replace the events
-  bool more = shard.evictor.turn(shard.age_ms);
+  bool more = shard.evictor.turn(shard.age_ms, now_ms);
   more |= shard.remove_keys(now_ms);
   more |= shard.keyspace->evict(kEvictionSlice);
   shard.maintenance.turn(now_ms, protocol_version() >= kQuorumProtocol);
@@ -226,12 +226,13 @@ bool Shard::overloaded() const {
   // While flushes catch up, or when they fail, as much again may get dirty.
   const Keyspace& keyspace = *impl_->keyspace;
   return impl_->journal->starved() || (impl_->member && impl_->member->overloaded()) || impl_->evictor.holds_writes() ||
+         impl_->expiry.holds_writes() ||
          keyspace.dirty_bytes() + keyspace.flushing_bytes() >= 2 * keyspace.options().dirty_bytes;
 }
 
 // In a cluster a STRONG read still removes the expired key, or a leader with a slower clock could show it again.
 void Shard::pause_expiry(bool paused) {
-  impl_->expiry_paused = paused;
+  impl_->expiry.set_paused(paused);
   impl_->runner.evaluation().keep_expired(paused && !clustered_);
 }
 

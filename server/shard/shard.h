@@ -38,6 +38,7 @@ namespace capstan {
 
 class BulkApplier;
 class BulkGuard;
+class MemoryBudget;
 class ShardQuorums;
 class StoreMaintenance;
 struct EvictionOptions;
@@ -64,6 +65,7 @@ class Shard {
     // Of the rows of one flush job. While the job reads them they cannot be changed in place.
     uint64_t flush_job_bytes = uint64_t{32} << 20;
     uint64_t recovery_window_bytes = WriterRecovery::kWindowBytes;
+    std::shared_ptr<MemoryBudget> memory;  // of the node; nullptr: the shard has maxmemory to itself
   };
   // What a shard uses of its worker; all outlive it.
   struct Services {
@@ -95,9 +97,8 @@ class Shard {
   void set_tail_may_be_lost(bool may_be_lost);
   // This shard's share of backlog-limit.
   void set_backlog_limit(uint64_t bytes);
-  // With this shard's share of maxmemory.
   void configure_eviction(const EvictionOptions& options);
-  // The keys that another replica has read (evictor.h).
+  // The keys that another replica has read, or its limit (evictor.h).
   void add_shared_reads(std::string_view reads);
 
   // Evaluates one command as one record. Before anything else it makes sure that the rows of its keys are in memory:

@@ -13,7 +13,7 @@
 namespace capstan {
 namespace {
 
-// False: the error is replied. Nothing is sampled here, sizes are known.
+// False: the error is replied. Sizes are exact, so the count has no effect.
 bool parse_samples(Call& call) {
   for (size_t i = 3; i < call.args.size(); i += 2) {
     if (!same_word(call.args[i], "samples") || i + 1 == call.args.size()) {
@@ -30,15 +30,42 @@ bool parse_samples(Call& call) {
   return true;
 }
 
-Outcome usage(Call& call) {
-  if (!parse_samples(call)) return Outcome::kDone;
-  call.eval().without_use();
-  const KeyRef key = call.key(2);
-  if (call.eval().exists(key)) {
-    call.reply().integer(static_cast<int64_t>(call.eval().memory_bytes(key)));
+// The size of a key as a transaction or a pending record has left it. Precondition: it exists.
+uint64_t unapplied_size(Evaluation& evaluation, const KeyRef& key) {
+  constexpr uint64_t kRowOverheadBytes = 48;
+  const ElementKind kind = evaluation.kind(key).value();
+  uint64_t bytes = 0;
+  if (kind == ElementKind::kString) {
+    evaluation.string_size(key, bytes);
   } else {
-    call.reply().null();
+    evaluation.for_each_element(
+        key, [&](const Element& element) { bytes += lmdb_store::element_size(kind, element.id, element.value); });
   }
+  return kRowOverheadBytes + key.name.size() + bytes;
+}
+
+Outcome usage(Call& call) {
+  constexpr uint64_t kSliceBytes = 256 << 10;
+  constexpr uint64_t kIndexBytes = 10;  // an entry of the row table at its usual load
+  if (!parse_samples(call)) return Outcome::kDone;
+  Evaluation& evaluation = call.eval();
+  evaluation.without_use();
+  const KeyRef key = call.key(2);
+  const std::optional<ElementKind> kind = evaluation.kind(key);
+  if (!kind) {
+    call.reply().null();
+    return Outcome::kDone;
+  }
+  // A large collection counts without its unapplied changes, because they could be added only by reading all of it.
+  const bool large = *kind != ElementKind::kString && evaluation.collection(key, *kind).size > lmdb_store::kMaxPacked;
+  const bool applied = evaluation.settled(key);
+  const lmdb_store::TableRow* const row = evaluation.keyspace().find(key.database, key.name, key.hash, true).row;
+  uint64_t budget = call.state != nullptr ? kSliceBytes : UINT64_MAX;
+  const lmdb_store::Keyspace::KeySize size = row != nullptr && (applied || large)
+                                                 ? evaluation.keyspace().size_of(*row, budget)
+                                                 : lmdb_store::Keyspace::KeySize{unapplied_size(evaluation, key)};
+  if (!size.complete) return Outcome::kAgain;
+  call.reply().integer(static_cast<int64_t>(size.bytes + kIndexBytes));
   return Outcome::kDone;
 }
 
@@ -201,7 +228,7 @@ constexpr CommandSpec kSubcommands[] = {
      .key_use = "RO",
      .group = "server",
      .since = "4.0.0",
-     .complexity = "O(1)",
+     .complexity = "O(1); O(N) the first time for a collection that is read from disk",
      .summary = "Replies the bytes of memory that a key takes while it is in memory",
      .syntax = "<key:key> [SAMPLES <count:integer>]"},
 };
