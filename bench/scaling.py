@@ -3,7 +3,9 @@
 
 Runs each command family on one node, and on three nodes at each level. One thing grows to 1 x, 10 x and 100 x: the key,
 with commands sent alone or in MULTI, or the length of a MULTI or pipeline. The cost is the servers' CPU time per
-command, which should stay flat. Prints the rows that grow, and writes all rows to scaling.md in --out.
+command, which should stay flat. Then the populations of redis-tests/populations.py grow in the same way (clients,
+channels, users and so on), and the number of shards. Prints the rows that grow, and writes all rows to scaling.md in
+--out.
 """
 import argparse
 import os
@@ -11,9 +13,10 @@ import pathlib
 import random
 import socket
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 import servers
+from populations import POPULATIONS, Population, Site
 from scaling_cases import FAMILIES, Family
 
 SCALES = (1, 10, 100)
@@ -22,7 +25,11 @@ BATCH_LENGTH = 40  # at 1 x; ten times that on one node, where commands are chea
 SAMPLE_LENGTH = 10
 FLAGGED_GROWTH = 3
 GIVE_UP_CPU_S = 0.15  # ten times the size would take too long
+POPULATION_ROUNDS = 30
+SHARD_COUNTS = (2, 20, 200)
+SHARD_CASES = ("SET k{u} v; GET k{u}", "SET k{u} v PX 1", "(reconnect)")
 SINGLE = "one node"
+CONTAINERS = {"ACL", "CLIENT", "CONFIG", "FUNCTION", "INFO", "MEMORY", "PUBSUB", "SCRIPT", "SLOWLOG", "XGROUP", "XINFO"}
 LEVELS = (SINGLE, "STRONG", "EVENTUAL", "LOCAL")
 
 
@@ -93,11 +100,46 @@ def growth(costs: list[float]) -> float:
     return costs[-1] / min(costs)
 
 
-def family_rows(client: Client, family: Family) -> Iterator[tuple[str, bool]]:
-    """Each row, and whether it grows."""
-    client.pipeline(["FLUSHALL"])
+def row(case: str, level: str, what_grows: str, costs: list[float]) -> tuple[str, bool]:
+    """The row, and whether it grows."""
+    commands = [command.split() for command in case.split("; ")]
+    name = ", ".join(" ".join(words[:2] if words[0] in CONTAINERS else words[:1]) for words in commands)
+    cells = [f"{cost:.1f}" for cost in costs] + ["not run"] * (len(SCALES) - len(costs))
+    grows = len(costs) == 1 or growth(costs) > FLAGGED_GROWTH
+    return f"| {name} | {level} | {what_grows} | {' | '.join(cells)} |", grows
+
+
+def fill(client: Client, family: Family) -> None:
     for database, scale in enumerate(SCALES):
         client.pipeline([f"SELECT {database}", *family.fill(KEY_SIZE * scale)])
+
+
+def fill_concurrently(group: servers.Group, family: Family) -> None:
+    for member in group.members:
+        member.stop()
+    for writer in group.members[:2]:
+        writer.start()
+        fill(Client(servers.Group(writer.label, [writer]), "LOCAL"), family)
+        writer.stop()
+    for member in group.members:
+        member.start()
+    servers.wait_until(lambda: all(map(servers.serves, group.members)), 60, "every node takes STRONG writes")
+    for member in group.members:
+        Client(servers.Group(member.label, [member]), "LOCAL").total_cpu_s()
+
+
+def family_rows(group: servers.Group, level: str, name: str) -> Iterator[tuple[str, bool]]:
+    family = FAMILIES[name]
+    if level == SINGLE and family.siblings or level not in (SINGLE, "STRONG") and not family.cases:
+        return
+    client = Client(group, level)
+    client.pipeline(["FLUSHALL"])
+    if family.siblings:
+        client.total_cpu_s()
+        fill_concurrently(group, family)
+        client = Client(group, level)
+    else:
+        fill(client, family)
     keys = [(database, SAMPLE_LENGTH) for database in range(len(SCALES))]
     length = BATCH_LENGTH * (10 if client.level == SINGLE else 1)
     batches = [(family.batch_database, length * scale) for scale in SCALES]
@@ -105,12 +147,67 @@ def family_rows(client: Client, family: Family) -> Iterator[tuple[str, bool]]:
     if client.level == "STRONG":  # only these commands read each other's uncommitted effects
         modes.append(("pipeline", client.pipeline, batches))
     for case in family.cases + (family.strong_cases if client.level in (SINGLE, "STRONG") else ()):
-        name = ", ".join(command.split()[0] for command in case.split("; "))
         for mode, send, steps in modes:
-            costs = series(client, send, case, steps)
-            cells = [f"{cost:.1f}" for cost in costs] + ["not run"] * (len(SCALES) - len(costs))
-            grows = len(costs) == 1 or growth(costs) > FLAGGED_GROWTH
-            yield f"| {name} | {client.level} | {mode} | {' | '.join(cells)} |", grows
+            yield row(case, level, f"{name}: {mode}", series(client, send, case, steps))
+
+
+def start(level: str, directives: Mapping[str, str]) -> servers.Group:
+    arguments = [word for name, value in {"io-threads": "1", **directives}.items() for word in ("--" + name, value)]
+    if level == SINGLE:
+        return servers.Group(SINGLE, [servers.capstan("no", *arguments)])
+    return servers.capstan_cluster(3, "--election-timeout", "3000", *arguments)
+
+
+def case_cost(group: servers.Group, site: Site, case: str, size: int) -> float:
+    """Microseconds per command. The best of three, because a flush may run during any one."""
+    costs = []
+    for _ in range(3):
+        before = sum(servers.own_cpu_s(member.pid) for member in group.members)
+        commands = site.run(case, size, POPULATION_ROUNDS)
+        costs.append((sum(servers.own_cpu_s(member.pid) for member in group.members) - before) / commands * 1e6)
+    return float(min(costs))
+
+
+def population_rows(level: str, name: str, population: Population) -> Iterator[tuple[str, bool]]:
+    group = start(level, population.directives)
+    site = Site("127.0.0.1", group.front.port)
+    costs: dict[str, list[float]] = {case: [] for case in population.cases + population.linear_cases}
+    sizes = [population.size * scale // SCALES[-1] for scale in SCALES]
+    for before, size in zip([0, *sizes], sizes):
+        population.grow(site, range(before, size))
+        for case in costs:
+            costs[case].append(case_cost(group, site, case, size))
+    site.close()
+    group.discard()
+    for case in costs:
+        yield row(case, level, f"{name}, to {population.size:,}", costs[case])
+
+
+def shard_rows(level: str) -> Iterator[tuple[str, bool]]:
+    costs: dict[str, list[float]] = {case: [] for case in SHARD_CASES}
+    for shards in SHARD_COUNTS:
+        group = start(level, {"shards": str(shards)})
+        site = Site("127.0.0.1", group.front.port)
+        for case in costs:
+            costs[case].append(case_cost(group, site, case, 1))
+        site.close()
+        group.discard()
+    for case in costs:
+        yield row(case, level, f"shards, to {SHARD_COUNTS[-1]}", costs[case])
+
+
+def all_rows(options: argparse.Namespace) -> Iterator[tuple[str, bool]]:
+    for level in options.levels:
+        if families := [name for name in options.families if name in FAMILIES]:
+            group = start(level, {})
+            for name in families:
+                yield from family_rows(group, level, name)
+            group.discard()
+        for name in options.families if level in (SINGLE, "STRONG") else ():
+            if name in POPULATIONS:
+                yield from population_rows(level, name, POPULATIONS[name])
+            elif name == "shards":
+                yield from shard_rows(level)
 
 
 def setbit_line(client: Client) -> str:
@@ -151,14 +248,13 @@ def cold_keys_line() -> str:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--families", nargs="*", choices=list(FAMILIES), default=list(FAMILIES))
+    names = [*FAMILIES, *POPULATIONS, "shards"]
+    parser.add_argument("--families", nargs="*", choices=names, default=names)
     parser.add_argument("--levels", nargs="+", choices=LEVELS, default=LEVELS)
     parser.add_argument("--table-only", action="store_true", help="skip the SETBIT, SPOP and KEYS figures")
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     options = parser.parse_args()
     random.seed(1)
-    single = servers.Group(SINGLE, [servers.capstan("no", "--io-threads", "1")])
-    cluster = servers.capstan_cluster(3, "--io-threads", "1", "--election-timeout", "3000")
     lines = []
 
     def report(line: str, shown: bool = True) -> None:
@@ -168,12 +264,10 @@ def main() -> None:
 
     report(f"{servers.machine()}; CPU µs per command, summed over the servers.\n")
     report("| commands | level | what grows | 1 x | 10 x | 100 x |\n|---|---|---|---:|---:|---:|")
-    for level in options.levels:
-        client = Client(single if level == SINGLE else cluster, level)
-        for name in options.families:
-            for row, grows in family_rows(client, FAMILIES[name]):
-                report(row, grows)
+    for line, grows in all_rows(options):
+        report(line, grows)
     if not options.table_only:
+        single, cluster = start(SINGLE, {}), start("STRONG", {})
         report("")
         for level in ("STRONG", "LOCAL"):
             report("- " + setbit_line(Client(cluster, level)))

@@ -3,6 +3,7 @@
 A case is a few commands that repeat. {r} is a random number below the key's size, {u} a new number and {b} a bit.
 Reads follow a write, so that they meet uncommitted changes.
 """
+import random
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -12,6 +13,7 @@ class Family(NamedTuple):
     cases: tuple[str, ...]
     strong_cases: tuple[str, ...] = ()
     batch_database: int = 2  # holds the key for long transactions and pipelines
+    siblings: bool = False  # two nodes that cannot reach each other both fill the key
 
 
 def filled_by(command: str, item: str, per_command: int = 100) -> Callable[[int], list[str]]:
@@ -29,6 +31,29 @@ def fill_stream(size: int) -> list[str]:
     commands = [*filled_by("XADD k", "{0}-1 f v", 1)(size), "XGROUP CREATE k g 0"]
     return [f"CONSISTENCY STRONG TIMEOUT 60000 {command}" for command in commands]
 
+
+def fill_groups(template: str) -> Callable[[int], list[str]]:
+    def fill(size: int) -> list[str]:
+        commands = map(template.format, range(1, size + 1))
+        return [*fill_stream(size), *(f"CONSISTENCY STRONG TIMEOUT 60000 {command}" for command in commands)]
+    return fill
+
+
+def fill_siblings(size: int) -> list[str]:
+    """Each call writes other values."""
+    value = "{0}.%d" % random.getrandbits(20)
+    items = {"HSET h": "{0} " + value, "ZADD z": value + " m{0}", "MSET": "k{0} " + value}
+    return [command for name, item in items.items() for command in filled_by(name, item)(size)]
+
+
+GROUP_CASES = (
+    "XADD k * f v; XREADGROUP GROUP g c1 COUNT 1 STREAMS k >; XACK k g {r}-1",
+    "XPENDING k g - + 10; XPENDING k g - + 10 c1",
+    "XREADGROUP GROUP g c1 COUNT 1 STREAMS k 0; XCLAIM k g c1 0 {r}-1; XAUTOCLAIM k g c1 0 {r} COUNT 1",
+    "XGROUP CREATECONSUMER k g new{u}; XGROUP DELCONSUMER k g new{u}",
+    "XGROUP CREATE k new{u} $; XGROUP SETID k new{u} 0; XGROUP DESTROY k new{u}",
+    "XINFO STREAM k; XLEN k; XDEL k {r}-1",
+)
 
 FAMILIES = {
     "strings": Family(fill_string, (
@@ -76,6 +101,10 @@ FAMILIES = {
         "XADD k * f v; XREADGROUP GROUP g c COUNT 1 STREAMS k >; XACK k g {r}-1; XPENDING k g",
         "XAUTOCLAIM k g d 0 {r} COUNT 1; XINFO GROUPS k",
     )),
+    "stream-consumers": Family(fill_groups("XGROUP CREATECONSUMER k g c{0}"), (), (*GROUP_CASES, "XINFO GROUPS k")),
+    "stream-groups": Family(fill_groups("XGROUP CREATE k g{0} 0"), (), (*GROUP_CASES, "XPENDING k g")),
+    "stream-pending-entries": Family(fill_groups("XREADGROUP GROUP g c1 COUNT 1 STREAMS k >"), (), (
+        *GROUP_CASES, "XINFO GROUPS k", "XINFO CONSUMERS k g")),
     "keyspace": Family(filled_by("MSET", "k{0} 1"), (
         "INCR k{r}; EXPIRE k{r} 1000; DEL k{r}; SET k{r} 1",
         "SET k{r} 1; DBSIZE",
@@ -85,4 +114,10 @@ FAMILIES = {
     "scripts": Family(filled_by("SADD k", "m{0}"), (
         "EVAL \"redis.call('SADD', KEYS[1], ARGV[1]) return redis.call('SPOP', KEYS[1])\" 1 k {u}",
     )),
+    "siblings": Family(fill_siblings, (
+        "GET k{r}; SIBLINGS k{r}; SET k{r} 1",
+        "HGET h {r}; HSET h {r} 1; HLEN h",
+        "ZADD z {r} m{r}; ZSCORE z m{r}",
+        "ZADD z {r} m{r}; ZRANK z m{r}; ZRANGE z {r} {r}",
+    ), siblings=True),
 }

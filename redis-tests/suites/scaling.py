@@ -1,5 +1,7 @@
 """A command costs what it touches. Costs are ratios of CPU time and of bytes read, which load hardly changes."""
 
+import contextlib
+import functools
 import os
 import pathlib
 import tempfile
@@ -8,6 +10,7 @@ import time
 from backup_tools import moment, run_all, wait_archived
 from cluster import CALM, local
 from harness import Skip, wait_for
+from populations import POPULATIONS, Site
 from resp import encode
 from suites.backup import archive, restore
 
@@ -30,6 +33,29 @@ def assert_flat(cost, small, large, what):
 
 def at_level(level, commands):
     return [("CONSISTENCY", level, "TIMEOUT", 60000, *command) for command in commands]
+
+
+def tests(context):
+    for name, population in POPULATIONS.items():
+        yield "many_" + name.replace("-", "_"), functools.partial(stays_flat, population)
+
+
+def stays_flat(population, context):
+    context.require_capstan()
+    largest = population.size if context.deep else population.size // 2
+    sites = {}
+    with contextlib.ExitStack() as stack:
+        for size in largest // 100, largest:
+            server = context.server({"io-threads": "1", **population.directives})
+            sites[size] = server, stack.enter_context(contextlib.closing(Site(server.host, server.port)))
+            population.grow(sites[size][1], range(size))
+
+        def cost(size):
+            server, site = sites[size]
+            return cpu_s([server], site.run, case, size, 20)
+
+        for case in population.cases:
+            assert_flat(cost, *sites, case)
 
 
 def test_small_changes_of_a_long_string(context):
