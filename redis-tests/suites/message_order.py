@@ -104,8 +104,7 @@ def test_one_node(context):
         expect_signals_behind_a_bulk_write(server, server)
         expect_writes_in_order(server, server)
         notify([server], "E$")
-        if directives != SHARDED:
-            expect_one_order(context, server, [server] * 4, 1000)
+        expect_one_order(context, server, [server] * 4, 1000)
 
 
 def test_cluster(context):
@@ -114,6 +113,10 @@ def test_cluster(context):
     notify(cluster.nodes, "K$")
     expect_signals_behind_a_bulk_write(first, second)
     expect_writes_in_order(second, third)
+    notify(cluster.nodes, "E$")
+    # What the second node publishes for the first one's client would be overtaken on its way to the third.
+    cluster.network.wan({(second.name, third.name)}, 10, 0, 0)
+    expect_one_order(context, first, cluster.nodes, 80)
 
 
 def test_a_write_follows_the_delivery_of_a_message(context):

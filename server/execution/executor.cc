@@ -28,7 +28,7 @@ Executor::Executor(const ExecutorHost& host, uint64_t seed)
       sessions_(host_, shards_, pending_),
       forwarder_(host_, shards_, queues_, replies_, sessions_, seed),
       admission_(shards_, sessions_, forwarder_),
-      runner_(host_, blocked_, sessions_),
+      runner_(host_, blocked_, sessions_, pending_),
       blocking_(host_, shards_, blocked_, queues_, replies_, pending_, runner_) {}
 
 Executor::~Executor() = default;

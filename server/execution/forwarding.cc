@@ -118,9 +118,11 @@ void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
 bool valid_database(Database database) { return database < kUserDatabases; }
 
 // nullptr: this node knows no such command for shards, or it does not take so many words.
-const CommandSpec* find_for_shard(std::string_view name, size_t words) {
+const CommandSpec* find_for_shard(std::string_view name, size_t words, bool in_transaction = false) {
   const CommandSpec* const spec = find_by_full_name(name);
-  return spec != nullptr && spec->scope != Scope::kConnection && arity_fits(*spec, words) ? spec : nullptr;
+  if (spec == nullptr || !arity_fits(*spec, words)) return nullptr;
+  const bool publishes = in_transaction && (name == "publish" || name == "spublish");
+  return spec->scope != Scope::kConnection || publishes ? spec : nullptr;
 }
 
 bool read_command(WordReader& words, Task& task) {
@@ -145,7 +147,7 @@ bool read_transaction(WordReader& words, Task& task) {
     command.database = words.number<Database>();
     const std::string_view name = words.next();
     command.arguments = OwnedArguments(words.take(words.number<uint32_t>()));
-    command.spec = find_for_shard(name, command.arguments.words().size());
+    command.spec = find_for_shard(name, command.arguments.words().size(), true);
     if (command.spec == nullptr || !valid_database(command.database)) return false;
   }
   task.spec = find_by_full_name(kExec);

@@ -47,8 +47,9 @@ Outcome TaskRunner::run_and_notify(Shard& shard, Call& call, const BasicConsiste
     // A client that subscribes to its own notifications gets them before the reply.
     const std::string reply(out.view().substr(before));
     out.truncate(before);
-    publish_events(shard);
+    const bool delivered = pending_.publish_at_once(shard);
     out.append(reply);
+    if (!delivered) return Outcome::kHeld;
   }
   return Outcome::kDone;
 }
@@ -108,8 +109,7 @@ Outcome TaskRunner::run_transaction(Task& task, Shard& shard, resp::OutputBuffer
     return outcome;
   if (!blocked_.empty()) blocked_.note(shard.last_record());
   if (outcome == Outcome::kHeld || task.consistency.write.is_set()) return Outcome::kHeld;
-  publish_events(shard);
-  return Outcome::kDone;
+  return shard.events().empty() || pending_.publish_at_once(shard) ? Outcome::kDone : Outcome::kHeld;
 }
 
 Outcome TaskRunner::read_digests(Task& task, Shard& shard) {

@@ -9,8 +9,8 @@ namespace capstan {
 
 class TaskRunner {
  public:
-  TaskRunner(const ExecutorHost& host, BlockedTasks& blocked, SessionTracker& sessions)
-      : host_(host), blocked_(blocked), sessions_(sessions) {}
+  TaskRunner(const ExecutorHost& host, BlockedTasks& blocked, SessionTracker& sessions, PendingReplies& pending)
+      : host_(host), blocked_(blocked), sessions_(sessions), pending_(pending) {}
 
   // The classes of notifications to publish (event.h); 0: none.
   uint32_t wanted_events() const { return wanted_events_; }
@@ -42,6 +42,7 @@ class TaskRunner {
   const ExecutorHost& host_;
   BlockedTasks& blocked_;
   SessionTracker& sessions_;
+  PendingReplies& pending_;
   uint32_t wanted_events_ = 0;
 };
 

@@ -131,7 +131,7 @@ void begin_finishing(ClientHost& host, const ReplyAddress& address, std::unique_
 // of the record. Returns the position of the last such command, or 0.
 size_t end_of_recorded_publications(const Session& session, const std::vector<TransactionCommand>& queue) {
   const Peers* const peers = worker_of(session).node().peers();
-  if (peers != nullptr) return 0;  // a call to another node cannot carry it
+  if (peers != nullptr && peers->compatibility().version() < kRelayProtocol) return 0;
   const bool notifies = session.host.pubsub().wanted_event_classes() != 0;
   const auto last = std::find_if(queue.rbegin(), queue.rend(), [notifies](const TransactionCommand& command) {
     return needs_shard(*command.spec) && (notifies || (command.spec->flags & kScripting) != 0);
