@@ -3,6 +3,7 @@ find_package(OpenSSL REQUIRED)
 add_library(capstan-cluster)
 capstan_batch(capstan-cluster links address.cc guest_call.cc handshake.cc link.cc link_health.cc links.cc listener.cc
     keepalive_thread.cc loop_monitor.cc)
+capstan_batch(capstan-cluster links relay.cc tunnel.cc)
 capstan_batch(capstan-cluster gossip swim.cc swim_message.cc)
 capstan_batch(capstan-cluster wire channel.cc message_codec.cc tls_context.cc)
 capstan_batch(capstan-cluster founding founding.cc membership_planner.cc version_negotiation.cc)

@@ -103,6 +103,10 @@ void Link::finish_connecting() {
   socklen_t size = sizeof error;
   CHECK(getsockopt(channel_.descriptor(), SOL_SOCKET, SO_ERROR, &error, &size) == 0);
   if (error != 0) return close(system_error(error, "cannot connect"));
+  if (!preamble_.empty() &&
+      ::send(channel_.descriptor(), preamble_.data(), preamble_.size(), MSG_NOSIGNAL) != std::ssize(preamble_)) {
+    return close(system_error(errno, "cannot send"));
+  }
   state_ = State::kConnected;
   want_writes(false);
   CHECK(event_add(read_event_, nullptr) == 0);

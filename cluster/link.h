@@ -94,6 +94,8 @@ class Link {
   Link(const Link&) = delete;
   Link& operator=(const Link&) = delete;
 
+  // Bytes to send first on a connection that is being made, outside TLS: a relay's ticket.
+  void set_preamble(std::string bytes) { preamble_ = std::move(bytes); }
   // Where a message is to be appended, whole, before the next call of begin() or send(). nullptr: too much waits, and
   // the next send() breaks the link. Urgent messages are small, and keep their order among each other. Precondition:
   // proven().
@@ -110,6 +112,8 @@ class Link {
 
   bool dead() const { return channel_.descriptor() < 0; }
   bool proven() const { return handshake_.done(); }
+  // The peer's keepalives have stopped, and nothing has arrived since.
+  bool frozen() const { return health_.frozen() && silent_; }
   bool guest() const { return handshake_.guest(); }
   int64_t round_trip_us() const { return health_.round_trip_us(); }
   const std::string& peer() const { return handshake_.peer(); }
@@ -163,6 +167,7 @@ class Link {
   Channel channel_;  // closed: dead
   State state_;
   const std::string where_;
+  std::string preamble_;
   Handshake handshake_;
   size_t handshake_bytes_ = 0;  // received in whole messages
   event* read_event_;

@@ -38,6 +38,7 @@ class LinkHealth {
   void expect_keepalives(int64_t freeze_ms) { freeze_ms_ = freeze_ms; }
   // Call after each check(). `silent`: nothing has arrived since the previous call. Returns true once per freeze.
   bool peer_froze(bool silent);
+  bool frozen() const { return frozen_; }
 
   void add_round_trip(int64_t microseconds);
   // The least of the recent measurements, so that a busy peer does not count as a distant one. 0 without any.

@@ -15,6 +15,8 @@ constexpr size_t kReceiveBytes = 256 << 10;
 constexpr int64_t kLookupPollMs = 20;
 // A link is silent for at most two intervals, which leaves four for scheduling delays.
 constexpr int64_t kKeepalivesPerFreeze = 6;
+constexpr int64_t kSlowRetryMs = 1000;  // while the link is relayed or frozen
+constexpr size_t kRelaysAsked = 3;
 // Anybody can make connections that fail, and shall not fill the log with them.
 constexpr int64_t kStrangerReportMs = 1000;
 constexpr int64_t kSameStrangerReportMs = 60'000;
@@ -43,8 +45,9 @@ Links::~Links() = default;
 
 Result<> Links::start(event_base* base) {
   CHECK(base_ == nullptr);
+  relay_.emplace(base, options_.link.handshake_timeout_ms, options_.max_unproven, std::bind_front(&Links::admit, this));
   listener_.emplace(
-      base, [this](int descriptor, const SocketAddress& from) { admit(descriptor, from); },
+      base, [this](int descriptor, const SocketAddress& from) { relay_->admit(descriptor, from); },
       [this](const std::string& problem) { report_stranger(problem); });
   if (Result<> opened = listener_->open(options_.listen, {nodes_.self().host, nodes_.self().cluster_port}); !opened) {
     listener_.reset();
@@ -209,23 +212,35 @@ void Links::on_retry(evutil_socket_t, short, void* peer) {
 }
 
 void Links::dial(Peer& peer) {
-  CHECK(peer.link == nullptr && peer.dialing == nullptr);
+  if (peer.dialing != nullptr) return;
+  if (peer.link != nullptr && peer.relay.empty() && !peer.detour) {
+    if (peer.is_heard()) return;
+    ask_for_relay(peer);
+    return retry_in(peer, kSlowRetryMs);
+  }
   if (peer.lookup == nullptr) peer.lookup = std::make_unique<Lookup>(peer.endpoint().host, peer.endpoint().port);
   if (!peer.lookup->done()) return retry_in(peer, kLookupPollMs);
   const std::unique_ptr<Lookup> lookup = std::move(peer.lookup);
   const Result<std::vector<SocketAddress>>& addresses = lookup->addresses();
-  if (!addresses) return retry_later(peer, addresses.error());
+  if (!addresses) {
+    ask_for_relay(peer);
+    return retry_later(peer, addresses.error());
+  }
   // A name may have several, of which not all need work.
   dial_at(peer, addresses.value()[peer.attempts / (peer.announced ? 2 : 1) % addresses->size()]);
 }
 
 void Links::dial_at(Peer& peer, const SocketAddress& address) {
   const Result<int> descriptor = connect_to(address);
-  if (!descriptor) return retry_later(peer, descriptor.error());
+  if (!descriptor) {
+    ask_for_relay(peer);
+    return retry_later(peer, descriptor.error());
+  }
   peer.dialing = std::make_unique<Link>(base_, owner(), options_.link,
                                         Channel(*descriptor, options_.tls.get(), Channel::Side::kConnecting),
                                         Link::State::kConnecting, host_and_port(address.host(), peer.endpoint().port),
                                         new_handshake(Handshake::Role::kConnecting, peer.name));
+  if (peer.detour) peer.dialing->set_preamble(peer.detour->ticket);
 }
 
 void Links::retry_in(Peer& peer, int64_t ms) {
@@ -235,11 +250,77 @@ void Links::retry_in(Peer& peer, int64_t ms) {
 
 // Jitter, so that nodes that lost the same peer do not all come back to it at the same moments.
 void Links::retry_later(Peer& peer, const Error& why) {
+  if (std::exchange(peer.detour, std::nullopt)) return retry_in(peer, options_.reconnect_max_ms);
+  if (peer.link != nullptr) {
+    ++peer.attempts;
+    return retry_in(peer, kSlowRetryMs);
+  }
   // Reporting both addresses in turn would fill the log.
   if (!peer.announced || peer.attempts % 2 == 0 || peer.reported.empty()) report_trouble(peer, why.message);
   ++peer.attempts;
   retry_in(peer, random_.between((peer.retry_ms + 1) / 2, peer.retry_ms));
   peer.retry_ms = std::min(2 * peer.retry_ms, std::max(options_.reconnect_min_ms, options_.reconnect_max_ms));
+}
+
+// ---- relays
+
+std::string_view Links::relay_of(std::string_view node) const {
+  return connected(node) ? std::string_view(find(node)->relay) : std::string_view();
+}
+
+// Such a link is older than the attempt that has just failed. So nodes that reconnect after a restart or a full
+// partition take no detour.
+bool Links::has_stable_direct_link(const Peer* peer) const {
+  return peer != nullptr && peer->is_heard() && peer->relay.empty() &&
+         monotonic_ms() - peer->up_since_ms >= options_.link.handshake_timeout_ms + options_.reconnect_max_ms;
+}
+
+void Links::ask_for_relay(const Peer& target) {
+  if (!relaying_ || target.is_heard() || target.detour || target.removed) return;
+  std::vector<const Peer*> candidates;
+  for (const Peer& peer : peers_) {
+    if (has_stable_direct_link(&peer)) candidates.push_back(&peer);
+  }
+  const std::string request[] = {std::string(kRelayMessage), "ask", target.name};
+  for (size_t asked = 0; asked < kRelaysAsked && !candidates.empty(); ++asked) {
+    std::swap(candidates[random_.below(candidates.size())], candidates.back());
+    candidates.back()->link->append(request);
+    candidates.pop_back();
+  }
+}
+
+void Links::take_relay_message(Peer& from, std::span<const std::string_view> words) {
+  if (words.size() < 3) return;
+  Peer* const named = find(words[2]);
+  if (named == nullptr || named == &from) return;
+  if (words[1] == "through") {
+    from.relay = named->name;
+    report_trouble(from, "there is no direct connection; the link goes through " + from.relay);
+  } else if (words[1] == "ask" && relaying_ && has_stable_direct_link(&from) && has_stable_direct_link(named)) {
+    const std::string answer[] = {std::string(kRelayMessage), "ticket", named->name,
+                                  relay_->issue_ticket(from.name, named->name, named->endpoint())};
+    from.link->append(answer);
+  } else if (words[1] == "ticket" && words.size() > 3) {
+    dial_through(from, *named, words[3]);
+  }
+}
+
+// It takes the place of a direct attempt that has had no answer yet.
+void Links::dial_through(const Peer& relay, Peer& target, std::string_view ticket) {
+  if (target.retry == nullptr || target.is_heard() || target.detour) return;
+  if (target.dialing != nullptr && target.dialing->heard()) return;
+  target.dialing.reset();
+  target.lookup.reset();
+  target.detour = {relay.name, std::string(ticket), relay.endpoint()};
+  dial(target);
+}
+
+// The silence may be the path's fault: a proxy that acknowledges but does not deliver, or a frozen relay. A direct link
+// stays until another node that still hears the peer has carried a new one.
+void Links::on_frozen(Link& link) {
+  notify(callbacks_.frozen, link.peer());
+  if (!relay_of(link.peer()).empty()) return link.close(Error{ErrorCode::kIo, "nothing arrives through the relay"});
+  if (Peer* const peer = find(link.peer()); peer != nullptr && peer->retry != nullptr) retry_in(*peer, kSlowRetryMs);
 }
 
 // ---- what becomes of links
@@ -259,6 +340,7 @@ void Links::on_proven(Link& link) {
     proven = std::move(*place);
     strangers_.erase(place);
   }
+  const std::optional<Peer::Detour> detour = std::exchange(peer->detour, std::nullopt);
   // The other side made it because the old one is no more, whether this side has noticed or not.
   if (peer->link != nullptr) peer->link->close(Error{ErrorCode::kExists, "a newer connection took its place"});
   if (peer->removed) {  // by down()
@@ -269,12 +351,20 @@ void Links::on_proven(Link& link) {
   if (keepalives_) keepalives_->add(link);
   peer->up_since_ms = monotonic_ms();
   peer->reported.clear();
+  peer->relay = detour ? detour->relay : "";
+  if (detour) {
+    const std::string notice[] = {std::string(kRelayMessage), "through", peer->relay};
+    link.append(notice);
+    report_trouble(*peer, "there is no direct connection; the link goes through " + peer->relay);
+    retry_in(*peer, kSlowRetryMs);
+  }
   notify(callbacks_.up, peer->name);
 }
 
 void Links::on_message(Link& link, std::span<const std::string_view> words) {
   if (link.guest()) return answer_guest(link, words);
-  notify(callbacks_.message, link.peer(), words);
+  if (words.empty() || words[0] != kRelayMessage) return notify(callbacks_.message, link.peer(), words);
+  if (Peer* const peer = find(link.peer())) take_relay_message(*peer, words);
 }
 
 void Links::on_broken(Link& link, const Error& why) {
@@ -292,6 +382,8 @@ void Links::on_broken(Link& link, const Error& why) {
   const bool was_up = peer.link.get() == &link;
   if (was_up && keepalives_) keepalives_->remove(link);
   bury(was_up ? peer.link : peer.dialing);
+  if (was_up) relay_->node_lost(peer.name);
+  if (!was_up && !link.heard()) ask_for_relay(peer);
   // A link that breaks again and again (two processes with one name, say) is not made again at full speed.
   if (was_up && monotonic_ms() - peer.up_since_ms >= options_.reconnect_max_ms) {
     peer.retry_ms = options_.reconnect_min_ms;

@@ -1,6 +1,7 @@
 // All connections of this node to the other nodes of the cluster: one per pair, made by the node with the lower name,
 // made again whenever it breaks. Carries messages, RESP arrays of any words, in order (but for urgent ones, link.h) and
-// each at most once; what was on its way when a connection broke is lost, and both sides are told.
+// each at most once; what was on its way when a connection broke is lost, and both sides are told. If two nodes
+// cannot reach each other, a third one carries their connection (relay.h) until the direct one works again.
 //
 // Thread: the one that turns the event base; callbacks come from its loop and from flush(), reset() and the like. From
 // a callback everything but flush() and the destructor may be called.
@@ -25,6 +26,7 @@
 #include "cluster/link.h"
 #include "cluster/listener.h"
 #include "cluster/nodes.h"
+#include "cluster/relay.h"
 #include "cluster/tls_context.h"
 #include "resp/output_buffer.h"
 
@@ -92,6 +94,10 @@ class Links : private Link::Owner {
   void set_announced(std::string_view name, std::optional<Endpoint> endpoint);
   // For connections from now on.
   void set_tls(std::shared_ptr<const TlsContext> tls) { options_.tls = std::move(tls); }
+  // Whether this node asks for relays and serves as one. All nodes must support kRelayProtocol.
+  void set_relaying(bool enabled) { relaying_ = enabled; }
+  // The node that carries the link; empty if the link is direct or down.
+  std::string_view relay_of(std::string_view node) const;
   // This node and its current peers.
   const Nodes& nodes() const { return nodes_; }
   // Makes a guest call. `done` is called from flush(). Precondition: started.
@@ -128,6 +134,7 @@ class Links : private Link::Owner {
     bool removed = false;        // flush() erases it
     std::unique_ptr<Link> link;  // proven
     int64_t up_since_ms = 0;
+    std::string relay;  // of `link`; empty: it is direct
     // Of a node that this one connects to:
     std::unique_ptr<Link> dialing;
     std::unique_ptr<Lookup> lookup;
@@ -135,9 +142,18 @@ class Links : private Link::Owner {
     int64_t retry_ms = 0;
     uint64_t attempts = 0;
     std::string reported;
+    struct Detour {
+      std::string relay;
+      std::string ticket;
+      Endpoint endpoint;
+    };
+    std::optional<Detour> detour;  // the current attempt goes through a relay
 
+    bool is_heard() const { return link != nullptr && !link->frozen(); }
     // Of the current attempt.
-    const Endpoint& endpoint() const { return announced && attempts % 2 == 0 ? *announced : listed; }
+    const Endpoint& endpoint() const {
+      return detour ? detour->endpoint : announced && attempts % 2 == 0 ? *announced : listed;
+    }
   };
   struct PendingCall {
     std::unique_ptr<GuestCall> call;
@@ -148,7 +164,7 @@ class Links : private Link::Owner {
   void on_proven(Link& link) override;
   void on_message(Link& link, std::span<const std::string_view> words) override;
   void on_broken(Link& link, const Error& why) override;
-  void on_frozen(Link& link) override { notify(callbacks_.frozen, link.peer()); }
+  void on_frozen(Link& link) override;
   void on_computing(Link& link) override { notify(callbacks_.computing, link.peer()); }
 
   static void on_retry(evutil_socket_t, short, void* peer);
@@ -161,6 +177,10 @@ class Links : private Link::Owner {
   void dial_at(Peer& peer, const SocketAddress& address);
   void retry_in(Peer& peer, int64_t ms);
   void retry_later(Peer& peer, const Error& why);
+  bool has_stable_direct_link(const Peer* peer) const;
+  void ask_for_relay(const Peer& target);
+  void take_relay_message(Peer& from, std::span<const std::string_view> words);
+  void dial_through(const Peer& relay, Peer& target, std::string_view ticket);
   Handshake new_handshake(Handshake::Role role, const std::string& expected) const;
   void bury(std::unique_ptr<Link>& link);
   void bury_dead_strangers();
@@ -183,6 +203,8 @@ class Links : private Link::Owner {
   const uint64_t process_;
   event_base* base_ = nullptr;
   std::optional<Listener> listener_;
+  std::optional<Relay> relay_;
+  bool relaying_ = false;
   std::vector<char> receive_buffer_;
 
   // Lists, because callbacks may add to them during an iteration.

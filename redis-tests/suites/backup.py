@@ -63,7 +63,7 @@ def test_under_load_while_the_leader_is_killed(context):
     run_all(cluster.nodes[0], [("SET", "filler:%d" % n, "%01000d" % n) for n in range(3000)])
     cluster.wait_converged()
     for node in cluster.nodes:
-        wait_for(lambda: b"protocol_version:1" not in node.call("INFO").value, "the nodes agree on a version", PATIENCE_S)
+        wait_for(lambda: b"protocol_version:1" not in node.call("INFO").value, "the versions agree", PATIENCE_S)
     cluster.isolate(*cluster.nodes)
     for node in cluster.nodes:
         run_all(node, [local("SET", "disputed", node.name), local("HSET", "h", "f", node.name), local("INCR", "sum")])

@@ -19,7 +19,7 @@ def through(context, cut, nodes=3, rounds=None):
 
     cut(cluster, leader) → (nodes of which one has to lead, nodes that have to serve, nodes that have to refuse)
     """
-    cluster = context.cluster(nodes)
+    cluster = context.cluster(nodes, {"cluster-relay": "no"})  # Raft itself must cope with partial partitions
     with Readers(cluster) as readers, Book(cluster.nodes) as book:
         for _ in range(rounds or (5 if context.deep else 1)):
             leader = cluster.wait_for_leader()

@@ -158,7 +158,7 @@ def test_a_master_that_is_demoted(context):
 
 def test_a_shard_without_a_leader(context):
     """Also as seen by a node without a replica, which stays connected to the former leader."""
-    cluster = cluster_with_ports(context, {"election-timeout": 300}, replicas=2)
+    cluster = cluster_with_ports(context, {"election-timeout": 300, "cluster-relay": "no"}, replicas=2)
     leader = wait_for(lambda: agreed_leaders(cluster), "a leader", DEADLINE_S)[0]
     holders = [cluster[name.decode()] for name in fields(leader.call("CAPSTAN", "SHARDS").plain()[0])["replicas"]]
     (outsider,) = cluster.others(*holders)

@@ -248,7 +248,7 @@ def test_an_abandoned_request_takes_no_element(context):
 
 def test_a_refused_transaction_stays_refused(context):
     context.require_capstan()
-    server = context.server({"script-time-limit": 100})
+    server = context.server({"script-time-limit": 100, "maxmemory-policy": "volatile-lru"})
     with server.connect() as client:
         spin = ["EVAL", "while redis.call('EXISTS', KEYS[1]) == 0 do end", 1, "stop"]
         first = exec_once(client, "slow", 1, ["INCR", "n"], spin)
@@ -259,7 +259,6 @@ def test_a_refused_transaction_stays_refused(context):
         client.call("MULTI")
         client.call("INCR", "n")
         with server.connect() as other:
-            other.call("SET", "large", "x" * 100_000)
             other.call("CONFIG", "SET", "maxmemory", 1)
             wait_for(lambda: other.call("SET", "probe", 1).is_error, "memory is short")
             first = once(client, "full", 1, "EXEC")

@@ -24,7 +24,8 @@ void write_gossip(InfoText& text, const InfoContext& context) {
     if (name == context.settings.cluster->me) continue;
     text.field("peer_" + name, "health=" + std::string(cluster::health_name(view.health)) + ",link=" +
                                    (view.linked ? "up" : "down") + ",rtt_us=" + std::to_string(view.round_trip_us) +
-                                   ",epoch=" + std::to_string(view.announcement.map_epoch));
+                                   ",epoch=" + std::to_string(view.announcement.map_epoch) +
+                                   (view.relay.empty() ? "" : ",relay=" + view.relay));
   }
 }
 

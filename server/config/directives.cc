@@ -390,6 +390,7 @@ constexpr Directive kDirectives[] = {
     integer("scrub-interval", "86400000", 1, kMaxLong, [](S& s, V v) { s.scrub_interval_ms = number_of<int64_t>(v); }),
     memory("scrub-rate", "8388608", 0, kMaxLong, [](S& s, V v) { s.scrub_rate = number_of<uint64_t>(v); }),
     with(integer("shards", "1", 1, kSlots, [](S& s, V v) { s.shards = number_of<uint32_t>(v); }), kFixed),
+    yes_no("cluster-relay", "yes", [](S& s, V v) { s.cluster_relay = v == "yes"; }),
     yes_no("sloppy", "yes", [](S& s, V v) { s.sloppy = v == "yes"; }),
     integer("slowlog-log-slower-than", "10000", -1, kMaxLong,
             [](S& s, V v) { s.slowlog_slower_than_us = number_of<int64_t>(v); }),

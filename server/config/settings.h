@@ -145,6 +145,7 @@ struct Settings {
   uint32_t bulk_threshold = 8192;       // elements; 0: commands never work in slices
   Quorum eventual_write_quorum = {Quorum::Kind::kQuorum};
   Quorum eventual_read_quorum = {Quorum::Kind::kQuorum};
+  bool cluster_relay = true;         // links between two nodes may go through a third
   bool sloppy = true;                // fallback nodes store hints, which count towards W
   uint64_t hint_limit = 1ull << 30;  // bytes, of all shards together
   LevelPolicy levels;                // `consistency …` directives

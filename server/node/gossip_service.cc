@@ -141,7 +141,8 @@ void GossipService::publish() {
   for (const cluster::Node& peer : links_.nodes().all) {
     const cluster::Swim::Member& member = swim_.members().at(peer.name);
     MemberView& view = next->members[peer.name];
-    view = {member.health, Announcement::decode(member.metadata), accepted(peer.name), links_.round_trip_us(peer.name)};
+    view = {member.health, Announcement::decode(member.metadata), accepted(peer.name), links_.round_trip_us(peer.name),
+            std::string(links_.relay_of(peer.name))};
     if (peer.name != links_.nodes().me) apply_changes(peer, previous->find(peer.name), view);
   }
   node_.members().publish(std::move(next));

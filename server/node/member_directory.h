@@ -19,6 +19,7 @@ struct MemberView {
   Announcement announcement;
   bool linked = false;
   int64_t round_trip_us = 0;  // 0: no link, or not measured yet
+  std::string relay;          // that carries the link; empty: none
 };
 
 struct GossipTraffic {

@@ -257,6 +257,7 @@ void Peers::announce_to(const std::string& name) {
 }
 
 void Peers::refresh_compatibility() {
+  links_.set_relaying(node_.worker(0).settings().cluster_relay && compatibility_.version() >= kRelayProtocol);
   if (!compatibility_.refresh(node_.worker(0).settings())) return;
   for (const std::string& name : states_.names()) {
     if (name != nodes_.me) announce_to(name);
