@@ -141,3 +141,15 @@ def test_a_write_that_reaches_some_of_its_shards(context):
         assert client.run(strong(100, "MGET", *keys)) == "CLUSTERDOWN"
         assert client.run(strong(100, "DEL", *unreachable)) == "CLUSTERDOWN"
         assert client.run(strong(100, "DEL", *keys)) == "UNCERTAIN"
+
+
+def test_hung_replicas_are_reported_before_the_read_timeout(context):
+    """go-redis would send the command again after 3 s."""
+    cluster = context.cluster()
+    node = cluster.settle()
+    cluster.insist(node, "CONSISTENCY", "EVENTUAL", "W", "ALL", "SET", "n", 0)
+    for other in cluster.others(node):
+        other.pause()
+    with GoRedis(node.connect(timeout=4.9)) as client:  # below strong-timeout, with room for a busy machine
+        assert client.run(("CONSISTENCY", "EVENTUAL", "INCR", "n")) == "UNCERTAIN"
+    assert node.call("CONSISTENCY", "LOCAL", "GET", "n").value == b"1"
