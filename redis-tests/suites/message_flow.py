@@ -94,7 +94,7 @@ def expect_connected(listener, publishing, channel):
 
 
 def test_a_lost_link_closes_those_who_missed_a_message(context):
-    cluster = linked_cluster(context, {**WORKERS, "election-timeout": "300"})
+    cluster = linked_cluster(context, {**WORKERS, "election-timeout": "300", "cluster-relay": "no"})
     if cluster.network.kind == Proxies.kind:
         raise Skip("needs network namespaces: a proxy keeps a cut link open")
     first, second, third = cluster.nodes
