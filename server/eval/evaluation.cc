@@ -360,19 +360,6 @@ uint32_t Evaluation::idle_s(const KeyRef& key) {
   return sight.row ? keyspace_.idle_s(*sight.row) : 0;
 }
 
-uint64_t Evaluation::memory_bytes(const KeyRef& key) {
-  // An entry of the index at its usual load, besides the row.
-  constexpr uint64_t kIndexBytes = 10;
-  const Sight& sight = see(key);
-  if (!sight.row) return 0;
-  const uint64_t row_bytes = sight.row->allocated_bytes() + kIndexBytes;
-  lmdb_store::CollectionForm form;
-  if (parse_collection_form(sight.row->payload(), form)) {
-    return row_bytes + (form.large ? keyspace_.pages(form, sight.row->sort_key).memory_bytes() : 0);
-  }
-  return row_bytes + lmdb_store::string_rows(sight.row->payload()).value_or(lmdb_store::StringRows{}).size;
-}
-
 bool Evaluation::remove(const KeyRef& key) try {
   if (!see(key).exists) return false;
   remove_whole(key);

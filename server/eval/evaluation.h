@@ -127,8 +127,6 @@ class Evaluation {
   uint64_t digest(const KeyRef& key);
   // Seconds since the key was last used, by a command that counts as use.
   uint32_t idle_s(const KeyRef& key);
-  // Bytes of memory that the key takes while it is in the row table.
-  uint64_t memory_bytes(const KeyRef& key);
   // Read without counting as use (TOUCH, OBJECT, TTL …): holds until the next begin().
   void without_use() { use_ = false; }
   // Whether the last command counted as a use. It ends without_use().
