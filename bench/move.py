@@ -47,7 +47,7 @@ def load_during(name: str, server: servers.Server, keys: int, action: Callable[[
 
 
 def measure(keys: int, shards: int) -> tuple[list[Period], float]:
-    group = servers.capstan_cluster(3, "--shards", shards)
+    group = servers.capstan_cluster(3, "--shards", shards, "--pipeline-order", "shard")
     try:
         front = group.front
         servers.load(front, keys, VALUE_BYTES)

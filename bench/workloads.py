@@ -28,7 +28,8 @@ def ycsb(report: Report) -> None:
 
 def clusters(report: Report) -> None:
     for nodes, shards in report.options.clusters:
-        capstan = servers.capstan_cluster(nodes, "--shards", shards, label=f"{nodes}x{shards}")
+        capstan = servers.capstan_cluster(nodes, "--shards", shards, "--pipeline-order", "shard",
+                                          label=f"{nodes}x{shards}")
         side = comparison.at_level(capstan, "strong")
         side.idle_cores = comparison.busy_cores(capstan, 1)
         comparison.loaded(capstan, report.options)
