@@ -43,9 +43,8 @@ class WaitingAtShard : public BlockedCommand {
 
 void client_blocks(ClientHost& host, uint64_t client, ShardId shard) {
   Connection* const connection = host.clients().find(client);
-  if (connection == nullptr || (host.flags() & kShuttingDown) != 0) {
-    return end_at_shard(host, client, shard, Unblock::kAsTimeout);
-  }
+  if (connection == nullptr) return end_at_shard(host, client, shard, Unblock::kAbandoned);
+  if ((host.flags() & kShuttingDown) != 0) return end_at_shard(host, client, shard, Unblock::kAsTimeout);
   if (!connection->session.blocked) connection->block(std::make_unique<WaitingAtShard>(connection->session, shard));
 }
 

@@ -122,8 +122,8 @@ void Connection::lose_socket() {
 // As in Redis, the commands behind a blocked or paused one are dropped.
 void Connection::give_up_waiting() {
   if (!dead_ && (session.blocked || session.has(kPostponed))) close_after_output();
+  announce_departure();  // first, or STRONG ID would remember a timeout that the client never got
   if (session.blocked) session.blocked->unblock(false, [](bool) {});
-  announce_departure();
 }
 
 void Connection::announce_departure() {
