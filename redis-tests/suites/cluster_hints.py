@@ -49,6 +49,18 @@ def test_hints_outlive_their_coordinator_and_a_crash_of_their_holder(context):
     wait_until_delivered(fallbacks)
 
 
+def test_a_blind_transaction_may_publish(context):
+    cluster, homes, (fallback, _) = homes_and_fallbacks(context)
+    for node in homes:
+        node.kill()
+    with fallback.connect() as client, fallback.connect() as subscriber:
+        subscriber.call("SUBSCRIBE", "news")
+        lines = ["SET k v", "PUBLISH news blind"]
+        wait_for(lambda: transaction(client, lines, "CONSISTENCY LOCAL EXEC").raw == b"*2\r\n+OK\r\n:1\r\n",
+                 "the transaction is taken", DEADLINE_S)
+        assert subscriber.read().plain()[2] == b"blind"
+
+
 def test_the_minority_side_writes_through_hints(context):
     cluster, homes, fallbacks = homes_and_fallbacks(context)
     minority = [homes[0], fallbacks[0]]

@@ -189,3 +189,16 @@ def test_a_mixed_cluster_delivers_through_its_upgrade(context):
         while next_message(listener) not in (b"end", None):  # the notifications of the probes
             pass
     expect_delivery()
+
+
+def test_a_transaction_that_commits_after_its_timeout_publishes(context):
+    cluster = linked_cluster(context, {"election-timeout": "3000"})
+    leader = cluster.settle()
+    with subscriber(leader, "SUBSCRIBE news") as listener, leader.connect() as client:
+        for node in cluster.others(leader):
+            node.pause()
+        lines = ("MULTI", "INCR n", "PUBLISH news late", "CONSISTENCY STRONG TIMEOUT 10 EXEC")
+        assert client.pipeline([line.split() for line in lines])[-1].raw.startswith(b"-UNCERTAIN")
+        for node in cluster.others(leader):
+            node.resume()
+        assert next_message(listener) == b"late"

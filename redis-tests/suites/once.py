@@ -211,7 +211,7 @@ def test_a_command_that_ends_without_an_element(context):
 
 
 def test_endings_through_followers_and_after_a_failover(context):
-    cluster = context.cluster(directives=CALM)
+    cluster = context.cluster(directives={**CALM, "io-threads": 2})
     leader = cluster.settle()
     first, second = cluster.others(leader)
     cluster.wait_until_serves()
@@ -222,6 +222,16 @@ def test_endings_through_followers_and_after_a_failover(context):
     leader.kill()
     cluster.insist(first, "CONSISTENCY", "STRONG", "ID", "producer", 1, "RPUSH", "jobs", "job")
     assert cluster.insist(second, *request).is_null
+
+
+def test_a_repeated_transaction_publishes_once(context):
+    client = fresh(context)
+    with shared["server"].connect() as subscriber:
+        subscriber.call("SUBSCRIBE", "news")
+        for _ in range(2):
+            assert exec_once(client, "publishes", 1, ["INCR", "n"], ["PUBLISH", "news", "once"]).plain() == [1, 1]
+        client.call("PUBLISH", "news", "end")
+        assert [subscriber.read().plain()[2] for _ in range(2)] == [b"once", b"end"]
 
 
 def test_a_waiting_copy_ends_with_the_first(context):

@@ -39,8 +39,9 @@ bool is_met_by_raft(const BasicConsistency& consistency, const ShardSet& shards)
 bool is_blind(const Task& task) {
   const Transaction* const transaction = task.as<Transaction>();
   bool blind = task.writes() && task.consistency.is_basic() && (transaction == nullptr || transaction->watched.empty());
-  task.for_each_command(
-      [&blind](const CommandSpec& spec, Database, auto words) { blind &= is_blind_write(spec, words); });
+  task.for_each_command([&blind](const CommandSpec& spec, Database, auto words) {
+    blind &= is_blind_write(spec, words) || (spec.flags & kPubsub) != 0;
+  });
   return blind;
 }
 

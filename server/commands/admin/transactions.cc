@@ -127,11 +127,23 @@ void begin_finishing(ClientHost& host, const ReplyAddress& address, std::unique_
   continue_transaction(*connection, address.place);
 }
 
-// A publication must precede the notifications and script messages of the commands behind it, so it has to become part
-// of the record. Returns the position of the last such command, or 0.
+// Whether all publications go with the record: then they are sent exactly if it commits, also when the client gets
+// UNCERTAIN or repeats its ID. Not if the transaction changes subscriptions, which happens afterwards.
+bool records_all_publications(const Session& session, const std::vector<TransactionCommand>& queue) {
+  const auto writes = [](const TransactionCommand& each) {
+    return needs_shard(*each.spec) && (each.spec->flags & kWrite) != 0;
+  };
+  const auto subscribes = [](const TransactionCommand& each) { return each.spec->name.ends_with("subscribe"); };
+  return (session.host.settings().cluster || session.effective.id) && std::any_of(queue.begin(), queue.end(), writes) &&
+         std::none_of(queue.begin(), queue.end(), subscribes);
+}
+
+// Returns the position before which publications become part of the record. At least those do that must precede the
+// notifications and script messages of later commands.
 size_t end_of_recorded_publications(const Session& session, const std::vector<TransactionCommand>& queue) {
   const Peers* const peers = worker_of(session).node().peers();
   if (peers != nullptr && peers->compatibility().version() < kRelayProtocol) return 0;
+  if (records_all_publications(session, queue)) return queue.size();
   const bool notifies = session.host.pubsub().wanted_event_classes() != 0;
   const auto last = std::find_if(queue.rbegin(), queue.rend(), [notifies](const TransactionCommand& command) {
     return needs_shard(*command.spec) && (notifies || (command.spec->flags & kScripting) != 0);
