@@ -47,6 +47,8 @@ std::string show(const Effects& effects) {
   const ElementEffect* const effect = effects.find(0, "k", ElementKind::kString, {});
   if (effect == nullptr) return "nothing";
   switch (effect->action) {
+    case Action::kAssign:
+      return "assign " + std::string(effect->value);
     case Action::kSplices:
       return "splices";
     case Action::kBits:
