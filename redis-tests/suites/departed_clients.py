@@ -59,7 +59,7 @@ def expect_answers_after_a_half_close(node):
 def expect_no_reply_after_a_half_close(node):
     node.call("XGROUP", "CREATE", "empty", "g", "$", "MKSTREAM")
     for line in ("BLPOP none 0", "BRPOP none 100", "BLMOVE none to LEFT LEFT 0", "BRPOPLPUSH none to 0",
-                 "BLMPOP 0 1 none LEFT", "BZPOPMIN none 0", "BZPOPMAX none 0", "BZMPOP 0 1 none MIN", "WAIT 9 0",
+                 "BLMPOP 0 1 none LEFT", "BZPOPMIN none 0", "BZPOPMAX none 0", "BZMPOP 0 1 none MIN",
                  "XREAD BLOCK 0 STREAMS empty $", "XREADGROUP GROUP g c BLOCK 0 STREAMS empty >"):
         for protocol, waits in ((2, False), (3, True)):
             with node.connect(protocol) as client:

@@ -50,7 +50,7 @@ class Waiting : public BlockedCommand {
     resp::Writer writer(out, later_.protocol());
     if (with_error) {
       writer.error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
-    } else if (!session_.has(kClosing)) {  // as in Redis, a client that has stopped sending gets no reply
+    } else {
       write(writer);
     }
     const LaterReply later = later_;
