@@ -14,7 +14,7 @@ from resp import Closed, Connection
 START_DEADLINE_S = 30.0
 SMALL_SEGMENTS = {"journal-segment-size": "4mb"}  # a server zero-fills several segments at every start
 
-_ports_taken = set()
+_ports_taken = {17000}  # the cluster port of every node in a network namespace
 
 
 class ServerFailed(AssertionError):
