@@ -142,7 +142,8 @@ BOOST_AUTO_TEST_CASE(pending_and_applied_records_give_what_applied_ones_do) {
         if (written) {
           for (KeyEffect& effect : record.keys) {
             for (ElementEffect& element : effect.elements) {
-              if (element.action == ElementEffect::Action::kSplice) element = {.value = element.value};
+              if (element.splices() || element.action == ElementEffect::Action::kAssign)
+                element = {.value = element.value};
             }
           }
           keyspace->apply(record, Replay::kNo);

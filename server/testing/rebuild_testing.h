@@ -68,11 +68,12 @@ struct Source : Replica {
     if (also_writers && records.random().chance(0.3) && fits_writer(record)) return write(record);
     commit(record);
   }
-  // Splices are for log R.
+  // Splices and assignments are for log R.
   static bool fits_writer(const Record& record) {
     return std::none_of(record.keys.begin(), record.keys.end(), [](const KeyEffect& key) {
-      return std::any_of(key.elements.begin(), key.elements.end(),
-                         [](const ElementEffect& element) { return element.action == ElementEffect::Action::kSplice; });
+      return std::any_of(key.elements.begin(), key.elements.end(), [](const ElementEffect& element) {
+        return element.splices() || element.action == ElementEffect::Action::kAssign;
+      });
     });
   }
   // One of three collections that grow to some hundred elements, until they are removed and become others.
