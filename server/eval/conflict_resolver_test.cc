@@ -48,6 +48,7 @@ const std::vector<std::vector<std::string_view>> kMergingFamilies{
     {"PFADD K N", "PFCOUNT K"},
     {"RPUSH K N", "LSET K 0 N", "RPOPLPUSH K K", "LREM K 1 N"},
 };
+constexpr size_t kSpliceFamily = 1;
 
 std::vector<std::string> draw_command(Random& random, const std::vector<std::string_view>& family, bool exact = true) {
   std::istringstream pattern{std::string(family[random.below(family.size())])};
@@ -322,7 +323,10 @@ std::string compare_with_single_commands(uint64_t seed, ProtocolVersion version)
     const size_t node = random.below(3);
     Script script;
     std::vector<Script> singles;
-    for (uint64_t left = 1 + random.below(4); left > 0; --left) {
+    // A writer's put and its amendments become one plain version. A later STRONG APPEND splices that, where it would
+    // replace an amended one. Both are correct, so beside splices the writers run single commands.
+    const bool single = node != 0 && &family == &kMergingFamilies[kSpliceFamily];
+    for (uint64_t left = single ? 1 : 1 + random.below(4); left > 0; --left) {
       script.push_back(draw_command(random, random.chance(0.1) ? kFamilies.back() : family, node != 0));
       singles.push_back({script.back()});
     }
