@@ -318,16 +318,16 @@ std::string compare_with_single_commands(uint64_t seed, ProtocolVersion version)
   Random random(seed);
   SteppedCluster transactions(version), commands(version);
   const auto& family = kMergingFamilies[random.below(kMergingFamilies.size())];
+  // A writer's put and its amendments become one plain version. Log R then splices and rounds that version, where it
+  // would replace an amended one or round its parts. Both are correct, so beside these the writers run single commands.
+  const bool only_raft = &family == &kMergingFamilies[kSpliceFamily] || random.chance(0.5);
   std::string history;
   for (int step = 0; step < 12; ++step) {
     const size_t node = random.below(3);
     Script script;
     std::vector<Script> singles;
-    // A writer's put and its amendments become one plain version. A later STRONG APPEND splices that, where it would
-    // replace an amended one. Both are correct, so beside splices the writers run single commands.
-    const bool single = node != 0 && &family == &kMergingFamilies[kSpliceFamily];
-    for (uint64_t left = single ? 1 : 1 + random.below(4); left > 0; --left) {
-      script.push_back(draw_command(random, random.chance(0.1) ? kFamilies.back() : family, node != 0));
+    for (uint64_t left = only_raft && node != 0 ? 1 : 1 + random.below(4); left > 0; --left) {
+      script.push_back(draw_command(random, random.chance(0.1) ? kFamilies.back() : family, !only_raft || node != 0));
       singles.push_back({script.back()});
     }
     history += "\nnode " + std::to_string(node) + ":" + text_of(script);
