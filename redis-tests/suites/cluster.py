@@ -428,6 +428,8 @@ def test_a_leader_that_hears_nobody_answers_in_time(context):
     """Its followers hang. It goes on leading for as long as a command may take them, and says what it cannot do."""
     cluster = context.cluster(directives={"stall-timeout": "60000"})
     leader = cluster.settle()
+    with leader.connect() as client:  # while its own disk lags, a leader tries to hand over and takes no writes
+        assert client.pipeline([("SET", "synced", 1), ("WAITAOF", 1, 0, 0)])[1].plain()[0] == 1
     for node in cluster.others(leader):
         node.pause()
     with leader.connect(timeout=20.0) as client:
