@@ -22,6 +22,10 @@ namespace {
 
 const LogId kAgreed{LogId::kAgreedBit | 7};
 
+bool is_only_for_raft(const ElementEffect& effect) {
+  return effect.splices() || effect.action == ElementEffect::Action::kAssign;
+}
+
 std::unique_ptr<Keyspace> open(MemoryStore& store) {
   Result<std::unique_ptr<Keyspace>> opened = Keyspace::open(store, {});
   BOOST_REQUIRE(opened.ok());
@@ -142,8 +146,7 @@ BOOST_AUTO_TEST_CASE(pending_and_applied_records_give_what_applied_ones_do) {
         if (written) {
           for (KeyEffect& effect : record.keys) {
             for (ElementEffect& element : effect.elements) {
-              if (element.splices() || element.action == ElementEffect::Action::kAssign)
-                element = {.value = element.value};
+              if (is_only_for_raft(element)) element = {.value = element.value};
             }
           }
           keyspace->apply(record, Replay::kNo);
