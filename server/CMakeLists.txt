@@ -153,7 +153,9 @@ capstan_batch(capstan-feed-format feed_format backup/changes.cc backup/feed_mess
 target_link_libraries(capstan-feed-format PUBLIC capstan-quorum capstan-base)
 
 capstan_batch(capstan-server change_feed backup/change_buffer.cc backup/change_capture.cc backup/change_feed.cc
-    backup/change_import.cc backup/feed_commands.cc)
+    backup/feed_call.cc backup/feed_commands.cc)
+
+capstan_batch(capstan-server feed_target backup/change_import.cc backup/target_commands.cc backup/target_guard.cc)
 target_link_libraries(capstan-server PUBLIC capstan-feed-format)
 
 pkg_check_modules(BACKUP_LIBRARIES REQUIRED IMPORTED_TARGET libcurl>=7.88 libcrypto libzstd pugixml)
@@ -167,7 +169,8 @@ target_compile_options(capstan-backup PRIVATE $<$<CONFIG:Release>:-O1>)
 target_link_libraries(capstan-backup PUBLIC capstan-feed-format
     PRIVATE PkgConfig::BACKUP_LIBRARIES absl::strings absl::time Threads::Threads)
 
-capstan_batch(capstan-admin tool tools/backup_commands.cc tools/failover_connection.cc)
+capstan_batch(capstan-admin tool tools/backup_commands.cc tools/failover_connection.cc tools/feed_endpoint.cc
+    tools/standby_command.cc)
 target_link_libraries(capstan-admin PRIVATE capstan-backup)
 
 # The RDB format, and the commands and tools that use it.

@@ -7,8 +7,6 @@
 namespace capstan::backup {
 namespace {
 
-constexpr std::string_view kLoadingError = "LOADING a restore or a standby's copy is incomplete";
-constexpr std::string_view kStandbyError = "READONLY You can't write against a standby until CAPSTAN PROMOTE.";
 constexpr size_t kFrameTransactionBytes = 1 << 20;
 constexpr size_t kFrameSnapshotBytes = 256 << 10;
 // Acknowledged transactions are kept this much longer, because the time came from another node's clock.
@@ -46,6 +44,7 @@ void ChangeFeed::load_control() try {
   const ElementState* const text = state.find(ElementKind::kString);
   control_ = from_bytes<FeedControl>(text != nullptr ? text->versions[0].value : "").value_or(FeedControl());
   control_digest_ = stored_control_digest();
+  target_.set_state(control_.target);
 } catch (const lmdb_store::DamagedData&) {
   control_digest_ = stored_control_digest();  // the last known role stays until the key is repaired
 }
@@ -62,15 +61,6 @@ void ChangeFeed::maintain(int64_t now_ms) {
   }
   if (buffer_limit_ == 0 || !exact() || buffer_.end() != keyspace_.applied()) buffer_.reset(keyspace_.applied());
   buffer_.trim(buffer_limit_, acknowledged_ms - kAcknowledgementMarginMs);
-}
-
-bool ChangeFeed::refuses(const CommandSpec& spec, Call& call) const {
-  // The commands of a script are checked one by one.
-  if ((spec.flags & (kChangeFeed | kMayReplicate)) != 0) return false;
-  if ((spec.flags & (kAdmin | kReadonly | kWrite)) == kAdmin) return false;
-  if (!control_.target.loading && (spec.flags & kWrite) == 0) return false;
-  call.reply().error(control_.target.loading ? kLoadingError : kStandbyError);
-  return true;
 }
 
 Error ChangeFeed::gap(const Clock& reader) const {

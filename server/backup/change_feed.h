@@ -8,7 +8,7 @@
 #include "server/backup/change_capture.h"
 #include "server/backup/feed_control.h"
 #include "server/backup/feed_stats.h"
-#include "server/table/command.h"
+#include "server/backup/target_guard.h"
 
 namespace capstan::backup {
 
@@ -26,10 +26,8 @@ class ChangeFeed {
     if (in_use()) maintain(now_ms);
   }
 
-  // Only a loader may change the users' keys. Not even expiry may, because the source may have extended the TTL.
-  bool read_only() const { return control_.read_only(); }
-  // Replies an error if the command may not run. Precondition: read_only().
-  bool refuses(const CommandSpec& spec, Call& call) const;
+  bool read_only() const { return target_.read_only(); }
+  TargetGuard& target() { return target_; }
 
   // Errors are replies for the client.
   Result<Frame> read(const FeedCursor& cursor, SlotRange slots, int64_t now_ms);
@@ -50,6 +48,7 @@ class ChangeFeed {
   ChangeCapture capture_;
   ChangeBuffer buffer_;
   FeedControl control_;
+  TargetGuard target_;
   uint64_t control_digest_ = 0;
   uint64_t buffer_limit_ = 0;  // 0: no subscriber
   int64_t now_ms_ = 0;

@@ -202,7 +202,7 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
       [[unlikely]]
     return Outcome::kAgain;
   begin(level, call.now_ms, (spec.flags & kWrite) != 0);
-  if (feed_.read_only() && feed_.refuses(spec, call)) [[unlikely]]
+  if (feed_.read_only() && feed_.target().refuses(spec, call)) [[unlikely]]
     return finish();
   call.evaluation = &evaluation_;
   if (call.once != nullptr) [[unlikely]] {
@@ -318,7 +318,7 @@ Result<> CommandRunner::begin_transaction(Level level, int64_t now_ms, bool writ
 }
 
 Outcome CommandRunner::run_in_transaction(const CommandSpec& spec, Call& call) {
-  if (feed_.read_only() && feed_.refuses(spec, call)) [[unlikely]]
+  if (feed_.read_only() && feed_.target().refuses(spec, call)) [[unlikely]]
     return Outcome::kDone;
   call.evaluation = &evaluation_;
   evaluation_.take_lookups();  // of a stored script

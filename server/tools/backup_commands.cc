@@ -1,15 +1,10 @@
-// The arguments and the output of backup, restore, verify, list, prune, archive and standby. backup/ does the work.
-#include <iostream>
-
-#include "base/clock.h"
-#include "base/number_text.h"
+// The arguments and the output of backup, restore, verify, list, prune and archive. backup/ does the work.
 #include "server/tools/backup/archiver.h"
 #include "server/tools/backup/interrupt.h"
 #include "server/tools/backup/restore.h"
-#include "server/tools/backup/standby_link.h"
 #include "server/tools/backup/take_backup.h"
 #include "server/tools/backup/verify.h"
-#include "server/tools/failover_connection.h"
+#include "server/tools/feed_endpoint.h"
 #include "server/tools/subcommand.h"
 
 namespace capstan::tools {
@@ -18,9 +13,6 @@ namespace {
 struct BackupArguments {
   std::vector<std::string> source;
   std::vector<std::string> target;
-  std::string target_user;
-  std::string target_password;
-  TlsArguments target_tls;
   backup::Location location;
   backup::ReadOptions read;
   backup::Retention retention;
@@ -30,25 +22,6 @@ struct BackupArguments {
   bool replace = false;
   bool stop = false;
 };
-
-struct FeedEndpoint {
-  FeedEndpoint(const ConnectionOptions& options, const std::vector<std::string>& addresses)
-      : connection(options, addresses), client([this](const auto& command) { return connection.call(command); }) {}
-
-  FailoverConnection connection;
-  backup::FeedClient client;
-};
-
-void log_feed_event(const std::string& line) {
-  std::cerr << backup::time_text(wall_ms()) + " " + printable(line) + "\n";
-}
-
-void retry_forever(FeedEndpoint& endpoint, const char* side, const std::function<void()>& meanwhile) {
-  endpoint.connection.on_failure([side, meanwhile](const std::string& error, bool first) {
-    if (first) log_feed_event(std::string("waiting for the ") + side + ": " + error);
-    meanwhile();
-  });
-}
 
 backup::Progress backup_progress(const GlobalOptions& options) {
   return [bar = std::make_shared<ProgressBar>(!options.json)](double fraction, const std::string& detail) {
@@ -149,54 +122,13 @@ Report run_archive(const GlobalOptions& options, const BackupArguments& argument
   return {};
 }
 
-Report run_standby(const GlobalOptions& options, const BackupArguments& arguments) {
-  ConnectionOptions target_options = options.server;
-  if (!arguments.target_user.empty()) target_options.user = arguments.target_user;
-  if (!arguments.target_password.empty()) target_options.password = arguments.target_password;
-  if (arguments.target_tls.given()) target_options.tls = arguments.target_tls.load();
-  FeedEndpoint source(options.server, arguments.source);
-  FeedEndpoint target(target_options, arguments.target);
-  backup::StandbyLink link(source.client, target.client, arguments.read, log_feed_event);
-  retry_forever(source, "source", [&] { link.check_target(); });
-  retry_forever(target, "standby", [] {});
-  try {
-    link.run();
-  } catch (const backup::Promoted&) {
-    link.unsubscribe();
-    return {true, {{"promoted", true}}, "The standby has been promoted.\n"};
-  } catch (const backup::Interrupted&) {
-    return {true, {{"promoted", false}}, "Stopped. The target is still a standby.\n"};
-  }
-}
-
 // --- arguments
-
-CLI::Option* add_nodes_option(CLI::App& command, const char* name, std::vector<std::string>& addresses) {
-  const auto check = [](const std::string& address) -> std::string {
-    const size_t colon = address.rfind(':');
-    const int64_t port = colon == std::string::npos ? 0 : parse_integer(address.substr(colon + 1)).value_or(0);
-    return colon > 0 && port >= 1 && port <= 65535 ? "" : "expected host:port";
-  };
-  return command.add_option(name, addresses, "Nodes of the cluster: host:port[,host:port...]")
-      ->delimiter(',')
-      ->check(check);
-}
 
 CLI::Option* add_location_options(CLI::App& command, const char* name, backup::Location& location) {
   CLI::Option* const path = command.add_option(name, location.path, "A directory, or s3://bucket/prefix");
   command.add_option("--s3-endpoint", location.s3_endpoint, "The URL of an S3-compatible service");
   command.add_option("--s3-region", location.s3_region, "The bucket's region");
   return path;
-}
-
-void add_source_options(CLI::App& command, BackupArguments& arguments) {
-  add_nodes_option(command, "--from", arguments.source);
-  command.add_option("--buffer-mb", arguments.read.buffer_mb, "The most memory for unread changes on a source node")
-      ->check(CLI::Range(1, 1 << 20))
-      ->capture_default_str();
-  command.add_option("--load-percent", arguments.read.load_percent, "The share of a server thread that copying takes")
-      ->check(CLI::Range(1, 100))
-      ->capture_default_str();
 }
 
 void add_retention_options(CLI::App& command, backup::Retention& retention) {
@@ -225,7 +157,7 @@ Action backup_action(Report (*run)(const GlobalOptions&, const BackupArguments&)
 
 Action define_backup(CLI::App& command) {
   return backup_action(run_backup, [&](BackupArguments& arguments) {
-    add_source_options(command, arguments);
+    add_source_options(command, arguments.source, arguments.read);
     add_location_options(command, "--to", arguments.location)->required();
     add_retention_options(command, arguments.retention);
   });
@@ -264,23 +196,12 @@ Action define_prune(CLI::App& command) {
 
 Action define_archive(CLI::App& command) {
   return backup_action(run_archive, [&](BackupArguments& arguments) {
-    add_source_options(command, arguments);
+    add_source_options(command, arguments.source, arguments.read);
     CLI::Option* const to = add_location_options(command, "--to", arguments.location);
     command.add_option("--interval", arguments.interval_s, "Seconds between segments")
         ->check(CLI::Range(0.1, 3600.0))
         ->capture_default_str();
     command.add_flag("--stop", arguments.stop, "Tell the cluster that archiving has ended for good")->excludes(to);
-  });
-}
-
-Action define_standby(CLI::App& command) {
-  return backup_action(run_standby, [&](BackupArguments& arguments) {
-    add_source_options(command, arguments);
-    add_nodes_option(command, "--to", arguments.target)->required();
-    command.add_option("--to-user", arguments.target_user, "The user name at the standby, if it differs");
-    command.add_option("--to-pass", arguments.target_password, "The password at the standby, if it differs")
-        ->envname("STANDBY_AUTH");
-    arguments.target_tls.define(command, "--to-");
   });
 }
 

@@ -1,0 +1,47 @@
+// What the subcommands of CHANGEFEED share: the shard's control state, and their arguments.
+#pragma once
+
+#include <array>
+#include <optional>
+
+#include "server/backup/feed_control.h"
+#include "server/commands/data/arguments.h"
+
+namespace capstan::backup {
+
+inline constexpr std::string_view kMalformedArgument = "ERR malformed change feed argument";
+
+// Runs `Handler` with the shard's control state, which includes pending changes.
+template <Outcome (*Handler)(Call&, FeedControl&)>
+Outcome with_control(Call& call) {
+  Evaluation& eval = call.eval();
+  if (call.feed == nullptr || !eval.log().agreed()) return reply_error(call, "ERR this command needs the level STRONG");
+  if (eval.protocol_version() < kQuorumProtocol)
+    return reply_error(call, "TRYAGAIN backups are unavailable until all nodes are upgraded to protocol version 2");
+  // The reply waits until the applied weak writes have settled, so no reader has a write that a failover can lose.
+  eval.see_unsettled();
+  const StringRead stored = eval.string(KeyRef(kFeedDatabase, kControlKey));
+  if (stored.lookup == Lookup::kNotResident) return Outcome::kFetch;
+  FeedControl control = from_bytes<FeedControl>(stored.value).value_or(FeedControl());
+  return Handler(call, control);
+}
+
+// Parses the last N arguments as non-negative integers.
+template <size_t N>
+std::optional<std::array<int64_t, N>> trailing_numbers(const Call& call) {
+  std::array<int64_t, N> numbers{};
+  for (size_t i = 0; i < N; ++i) {
+    numbers[i] = resp::parse_integer(call.args[call.args.size() - N + i]).value_or(-1);
+    if (numbers[i] < 0) return std::nullopt;
+  }
+  return numbers;
+}
+
+void write_control(Call& call, const FeedControl& control);
+// Also replies OK.
+Outcome store_control(Call& call, const FeedControl& control);
+std::optional<SlotRange> trailing_slots(const Call& call);
+ShardId addressed_shard(const Call& call);
+FeedStatus status_of(Call& call, const FeedControl& control);
+
+}  // namespace capstan::backup

@@ -1,0 +1,43 @@
+#include "server/tools/feed_endpoint.h"
+
+#include <iostream>
+
+#include "base/clock.h"
+#include "base/number_text.h"
+#include "server/tools/backup/catalog.h"
+
+namespace capstan::tools {
+
+void log_feed_event(const std::string& line) {
+  std::cerr << backup::time_text(wall_ms()) + " " + printable(line) + "\n";
+}
+
+void retry_forever(FeedEndpoint& endpoint, const char* side, const std::function<void()>& meanwhile) {
+  endpoint.connection.on_failure([side, meanwhile](const std::string& error, bool first) {
+    if (first) log_feed_event(std::string("waiting for the ") + side + ": " + error);
+    meanwhile();
+  });
+}
+
+CLI::Option* add_nodes_option(CLI::App& command, const char* name, std::vector<std::string>& addresses) {
+  const auto check = [](const std::string& address) -> std::string {
+    const size_t colon = address.rfind(':');
+    const int64_t port = colon == std::string::npos ? 0 : parse_integer(address.substr(colon + 1)).value_or(0);
+    return colon > 0 && port >= 1 && port <= 65535 ? "" : "expected host:port";
+  };
+  return command.add_option(name, addresses, "Nodes of the cluster: host:port[,host:port...]")
+      ->delimiter(',')
+      ->check(check);
+}
+
+void add_source_options(CLI::App& command, std::vector<std::string>& addresses, backup::ReadOptions& read) {
+  add_nodes_option(command, "--from", addresses);
+  command.add_option("--buffer-mb", read.buffer_mb, "The most memory for unread changes on a source node")
+      ->check(CLI::Range(1, 1 << 20))
+      ->capture_default_str();
+  command.add_option("--load-percent", read.load_percent, "The share of a server thread that copying takes")
+      ->check(CLI::Range(1, 100))
+      ->capture_default_str();
+}
+
+}  // namespace capstan::tools

@@ -1,0 +1,30 @@
+// A cluster whose change feed a subcommand reads or loads, and the options that name it.
+#pragma once
+
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "server/tools/backup/feed_client.h"
+#include "server/tools/failover_connection.h"
+#include "server/tools/subcommand.h"
+
+namespace capstan::tools {
+
+struct FeedEndpoint {
+  FeedEndpoint(const ConnectionOptions& options, const std::vector<std::string>& addresses)
+      : connection(options, addresses), client([this](const auto& command) { return connection.call(command); }) {}
+
+  FailoverConnection connection;
+  backup::FeedClient client;
+};
+
+// Prints a line with the time to standard error.
+void log_feed_event(const std::string& line);
+// Makes the endpoint wait for its cluster without a limit. `meanwhile` runs after every failed attempt.
+void retry_forever(FeedEndpoint& endpoint, const char* side, const std::function<void()>& meanwhile);
+
+CLI::Option* add_nodes_option(CLI::App& command, const char* name, std::vector<std::string>& addresses);
+void add_source_options(CLI::App& command, std::vector<std::string>& addresses, backup::ReadOptions& read);
+
+}  // namespace capstan::tools

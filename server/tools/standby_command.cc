@@ -1,0 +1,55 @@
+// The arguments and the output of standby. backup/standby_link.h does the work.
+#include "server/tools/backup/interrupt.h"
+#include "server/tools/backup/standby_link.h"
+#include "server/tools/feed_endpoint.h"
+#include "server/tools/subcommand.h"
+
+namespace capstan::tools {
+namespace {
+
+struct StandbyArguments {
+  std::vector<std::string> source;
+  std::vector<std::string> target;
+  std::string target_user;
+  std::string target_password;
+  TlsArguments target_tls;
+  backup::ReadOptions read;
+};
+
+Report run_standby(const GlobalOptions& options, const StandbyArguments& arguments) {
+  ConnectionOptions target_options = options.server;
+  if (!arguments.target_user.empty()) target_options.user = arguments.target_user;
+  if (!arguments.target_password.empty()) target_options.password = arguments.target_password;
+  if (arguments.target_tls.given()) target_options.tls = arguments.target_tls.load();
+  FeedEndpoint source(options.server, arguments.source);
+  FeedEndpoint target(target_options, arguments.target);
+  backup::StandbyLink link(source.client, target.client, arguments.read, log_feed_event);
+  retry_forever(source, "source", [&] { link.check_target(); });
+  retry_forever(target, "standby", [] {});
+  try {
+    link.run();
+  } catch (const backup::Promoted&) {
+    link.unsubscribe();
+    return {true, {{"promoted", true}}, "The standby has been promoted.\n"};
+  } catch (const backup::Interrupted&) {
+    return {true, {{"promoted", false}}, "Stopped. The target is still a standby.\n"};
+  }
+}
+
+}  // namespace
+
+Action define_standby(CLI::App& command) {
+  const auto arguments = std::make_shared<StandbyArguments>();
+  add_source_options(command, arguments->source, arguments->read);
+  add_nodes_option(command, "--to", arguments->target)->required();
+  command.add_option("--to-user", arguments->target_user, "The user name at the standby, if it differs");
+  command.add_option("--to-pass", arguments->target_password, "The password at the standby, if it differs")
+      ->envname("STANDBY_AUTH");
+  arguments->target_tls.define(command, "--to-");
+  return [arguments](const GlobalOptions& options) {
+    backup::catch_stop_signals();
+    return run_standby(options, *arguments);
+  };
+}
+
+}  // namespace capstan::tools
