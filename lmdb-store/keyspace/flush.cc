@@ -122,6 +122,7 @@ std::string encode_slot(const SlotStatistic& statistic) {
 std::string dead_generation_key(uint64_t generation) { return mark_key(kDead, generation); }
 
 Result<> FlushJob::run() {
+  if (prepare) prepare();
   for (const LogId log : state.logs) logs_.add(log);
   for (CollectionJob& collection : collections) by_generation_.emplace(collection.generation, &collection);
   // A map that was full has grown when the next transaction begins; each time it doubles.

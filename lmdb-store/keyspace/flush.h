@@ -20,6 +20,7 @@
 
 #include <array>
 #include <atomic>
+#include <functional>
 #include <memory>
 #include <string>
 #include <vector>
@@ -110,6 +111,8 @@ class FlushJob {
   uint64_t bytes = 0;                      // of the rows, in memory
   StoredState state;                       // up to `position` as of the round's beginning, the rest as of the job's
   bool last = false;                       // of its round: the state holds when this job has ended
+  // Optional. Runs on the flush thread before anything is written, to sync files that must not be older than LMDB.
+  std::function<void()> prepare;
 
   // The rows of a bucket; nullptr: it is not this job's.
   const DirtySet::Bucket* bucket(size_t index) const {
