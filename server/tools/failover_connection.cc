@@ -10,24 +10,38 @@ namespace capstan::tools {
 namespace {
 
 bool is_transient_reply(const ReplyError& error) {
-  const auto prefixes = {"TRYAGAIN", "UNCERTAIN", "CLUSTERDOWN", "NOREPLICAS", "OVERLOADED", "LOADING", "BUSY"};
+  const auto prefixes = {"TRYAGAIN",   "UNCERTAIN", "CLUSTERDOWN", "NOREPLICAS",
+                         "OVERLOADED", "LOADING",   "BUSY",        "ERR max number of clients"};
   return std::any_of(prefixes.begin(), prefixes.end(), [&](const char* prefix) { return error.has_prefix(prefix); });
+}
+
+// The port does not speak the protocol that the options ask for, or one side refuses the other's certificate.
+bool is_wrong_option(std::string_view error) {
+  const auto signs = {"needs TLS", "does not speak TLS", "certificate", "unknown ca", "protocol error"};
+  return std::any_of(signs.begin(), signs.end(), [&](const char* sign) { return error.find(sign) != error.npos; });
 }
 
 }  // namespace
 
-FailoverConnection::FailoverConnection(const ConnectionOptions& options, const std::vector<std::string>& addresses) {
+FailoverConnection::FailoverConnection(const ConnectionOptions& options, const std::vector<std::string>& addresses,
+                                       FailureHandler handler)
+    : handler_(std::move(handler)) {
   for (const std::string& address : addresses) nodes_.push_back(options.at(address));
   if (nodes_.empty()) nodes_.push_back(options);
-  while (!server_) {
+  while (!server_ && !handler_) {
     try {
-      server_.emplace(nodes_[current_]);
-      discover_nodes();
+      connect();
     } catch (const ConnectionError&) {
       next_node();
       if (current_ == 0) throw;
     }
   }
+}
+
+void FailoverConnection::connect() {
+  server_.emplace(nodes_[current_]);
+  if (!discovered_) discover_nodes();
+  discovered_ = true;
 }
 
 // Behind a tunnel or NAT, the announced addresses could belong to other servers. So they are used only if this node
@@ -56,14 +70,15 @@ std::string FailoverConnection::call(const std::vector<std::string>& command) {
   for (bool first = true;; first = false) {
     std::string failure;
     try {
-      if (!server_) server_.emplace(nodes_[current_]);
+      if (!server_) connect();
       return server_->call(command).get<std::string>();
     } catch (const ConnectionError& error) {
+      if (!discovered_ && is_wrong_option(error.what())) throw;
       failure = error.what();
     } catch (const ReplyError& error) {
       if (error.has_prefix("GAP")) throw backup::FeedGap(error.what());
       if (error.has_prefix("PROMOTED")) throw backup::Promoted(error.what());
-      if (!is_transient_reply(error)) throw;
+      if (!is_transient_reply(error) && !(handler_ && error.has_prefix("MISCONF"))) throw;
       failure = error.what();
     }
     next_node();

@@ -10,22 +10,31 @@ namespace capstan::tools {
 
 class FailoverConnection {
  public:
-  // `addresses` are host:port, by default that of `options`. Throws if none answers.
-  FailoverConnection(const ConnectionOptions& options, const std::vector<std::string>& addresses);
+  // Runs before each retry, and may throw.
+  using FailureHandler = std::function<void(const std::string& error, bool first)>;
+
+  // `addresses` are host:port, by default that of `options`. Throws if none answers, unless there is a handler: that is
+  // as on_failure(), and leaves the connecting to the first call.
+  FailoverConnection(const ConnectionOptions& options, const std::vector<std::string>& addresses,
+                     FailureHandler handler = {});
 
   // Throws backup::FeedGap and backup::Promoted for those errors.
   std::string call(const std::vector<std::string>& command);
-  // Replaces the time limit of retries. The handler runs before each retry, and may throw.
-  void on_failure(std::function<void(const std::string& error, bool first)> handler) { handler_ = std::move(handler); }
+  // Replaces the time limit of retries.
+  void on_failure(FailureHandler handler) { handler_ = std::move(handler); }
+  // Those that were given, and those that the first to answer has named.
+  const std::vector<ConnectionOptions>& nodes() const { return nodes_; }
 
  private:
+  void connect();
   void discover_nodes();
   void next_node();
 
   std::vector<ConnectionOptions> nodes_;
   size_t current_ = 0;
   std::optional<ServerConnection> server_;
-  std::function<void(const std::string&, bool)> handler_;
+  bool discovered_ = false;
+  FailureHandler handler_;
 };
 
 }  // namespace capstan::tools
