@@ -12,6 +12,7 @@
 #include <absl/container/btree_set.h>
 #include <absl/functional/function_ref.h>
 
+#include <array>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -147,8 +148,8 @@ class Keyspace {
   const SlotStatistics& slots() const { return slots_; }
   // Keys from a position of the key order on: position = slot (14 bits), then the upper 39 bits of the row's hash.
   // Appends at least `count` keys if there are so many, and all keys of the last position; `next` is where to go on,
-  // 0 at the end. Names are copies. With now_ms = kEverything also what has expired, and what is left of a key of which
-  // only a TTL survived.
+  // 0 at the end. Names are copies. With now_ms = kEverything also what has expired, unverified copies, and what is
+  // left of a key of which only a TTL survived.
   static constexpr int64_t kEverything = INT64_MIN;
   struct ScannedKey {
     std::string name;
@@ -238,10 +239,30 @@ class Keyspace {
   const LostKeys& lost() const { return lost_; }
   bool is_lost(Database database, std::string_view key) const;
   void mark_lost(Database database, std::string_view key);
-  // Keys that the source of a state transfer has lost.
+  // Rows in lost ranges are *unverified copies*: intact, but possibly outdated. No command sees them, though keys() and
+  // slots() count them. distrust() makes a range lost and keeps its rows, install_lost() erases them.
+  void distrust(SortKeyRange range) { lost_.add(range); }
   void install_lost(SortKeyRange range);
   // The rows that are there count as the range's content again.
-  void forget_lost(SortKeyRange range) { lost_.remove(range); }
+  void forget_lost(SortKeyRange range);
+  // Does that if the rows of these ranges add up to `digest`, which proves them current.
+  bool restore_if_current(std::span<const SortKeyRange> ranges, uint64_t digest);
+  // Stores the current digest of all the bucket's lost ranges, and restores them if their rows match it.
+  void set_lost_digest(MerkleBucket bucket, uint64_t digest);
+  // Makes the unverified copies the keys' content without a proof. Lost keys without a copy stay lost.
+  void trust_copies();
+  // Scans the lost ranges if they have changed since the last call.
+  uint64_t unverified_keys(Database database);
+  // Like key_digest(), but these include unverified copies, and throw DamagedData.
+  uint64_t row_digest(Database database, std::string_view key);
+  uint64_t range_digest(SortKeyRange range);
+  // The digests of some of one bucket's rows in the file, and the digest that the file records for the whole bucket.
+  struct StoredSum {
+    uint64_t rows = 0;
+    uint64_t recorded = 0;
+    uint64_t next = 0;  // the sort key to go on from; beyond the bucket at its end
+  };
+  StoredSum sum_stored(uint64_t from, uint64_t count);
   // See salvage.h. Precondition of all three: no flush job is under way.
   std::unique_ptr<Salvage> begin_salvage(LmdbEnvironment& environment) const;
   Result<> finish_salvage(Salvage& salvage);
@@ -330,6 +351,9 @@ class Keyspace {
   void count_slots();
 
   // keyspace_damage.cc
+  void for_each_row(SortKeyRange range, absl::FunctionRef<void(Database, std::string_view)> visit);
+  // Returns the position to go on from, as scan() does. The rest of a slot that cannot be scanned becomes lost.
+  uint64_t scan_past_damage(Database database, uint64_t position, std::vector<ScannedKey>& out);
   void erase_row(Database database, std::string_view key);
   void apply_to_lost(const KeyEffect& effect, const RecordHead& head, Replay replay);
   void salvage_if_unreadable(const KeyEffect& effect);
@@ -478,6 +502,8 @@ class Keyspace {
   Position flushed_position_ = 0;
   SlotStatistics slots_;
   LostKeys lost_;
+  LostKeys counted_lost_;  // of which unverified_ has the keys; emptied when their rows change
+  std::array<uint64_t, kDatabases> unverified_{};
   StoredState stored_;  // what the table `meta` holds, or may hold after a failed job
   uint64_t salvages_ = 0;
   uint64_t clears_ = 0;

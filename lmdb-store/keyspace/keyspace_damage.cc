@@ -3,6 +3,7 @@
 #include "lmdb-store/io/fault_guard.h"
 #include "lmdb-store/keyspace/keyspace.h"
 #include "lmdb-store/keyspace/salvage.h"
+#include "lmdb-store/keyspace/stored_key.h"
 
 namespace capstan::lmdb_store {
 namespace {
@@ -20,17 +21,120 @@ bool Keyspace::is_lost(Database database, std::string_view key) const {
 
 void Keyspace::mark_lost(Database database, std::string_view key) { lost_.add(range_of_key(database, key)); }
 
-void Keyspace::install_lost(SortKeyRange range) {
-  lost_.add(range);
+// The range lies within one database.
+void Keyspace::for_each_row(SortKeyRange range, absl::FunctionRef<void(Database, std::string_view)> visit) {
+  constexpr uint64_t kKeysPerScan = 16;
   const Database database = sort_key_database(range.first);
+  const uint64_t count = std::min(kKeysPerScan, range.last - range.first + 1);
   uint64_t position = scan_position(range.first);
   do {
     std::vector<ScannedKey> found;
-    scan(database, position, 16, kEverything, found, position);
+    scan(database, position, count, kEverything, found, position);
     for (const ScannedKey& key : found) {
-      if (is_lost(database, key.name)) erase_row(database, key.name);
+      const uint64_t sort = range_of_key(database, key.name).first;
+      if (range.first <= sort && sort <= range.last) visit(database, key.name);
     }
   } while (position != 0 && position <= scan_position(range.last));
+}
+
+void Keyspace::install_lost(SortKeyRange range) {
+  lost_.add(range);
+  counted_lost_ = {};
+  for_each_row(range, [this](Database database, std::string_view key) { erase_row(database, key); });
+}
+
+void Keyspace::forget_lost(SortKeyRange range) {
+  lost_.remove(range);
+  rewind_expiry();  // it has skipped the unverified copies
+}
+
+uint64_t Keyspace::row_digest(Database database, std::string_view key) {
+  const Target target = target_of(database, key);
+  return standing(target.row, target.hash).digest;
+}
+
+uint64_t Keyspace::range_digest(SortKeyRange range) {
+  uint64_t sum = 0;
+  for_each_row(range, [&](Database database, std::string_view key) { sum += row_digest(database, key); });
+  return sum;
+}
+
+// A collection that names records beyond the clock would skip them in a recovery, so it is not current yet.
+bool Keyspace::restore_if_current(std::span<const SortKeyRange> ranges, uint64_t digest) {
+  uint64_t sum = 0;
+  bool ahead = false;
+  const auto add = [&](Database database, std::string_view key) {
+    const Target target = target_of(database, key);
+    sum += standing(target.row, target.hash).digest;
+    CollectionForm form;
+    ahead |= target.row && parse_collection_form(target.row->payload(), form) && !form.covered_by(applied_, logs_);
+  };
+  for (const SortKeyRange& range : ranges) for_each_row(range, add);
+  if (sum != digest || ahead) return false;
+  for (const SortKeyRange& range : ranges) forget_lost(range);
+  return true;
+}
+
+void Keyspace::set_lost_digest(MerkleBucket bucket, uint64_t digest) {
+  if (!restore_if_current(lost_.ranges(SortKeyRange::of_bucket(bucket)), digest)) lost_.set_digest(bucket, digest);
+}
+
+void Keyspace::trust_copies() {
+  for (const SortKeyRange& range : lost_.ranges()) {
+    for_each_row(range, [this](Database database, std::string_view key) { forget_lost(range_of_key(database, key)); });
+  }
+}
+
+uint64_t Keyspace::unverified_keys(Database database) try {
+  if (lost_.empty()) return 0;
+  if (counted_lost_ != lost_) {
+    std::array<uint64_t, kDatabases> counts{};
+    const auto count = [&](Database in, std::string_view key) {
+      const Target target = target_of(in, key);
+      counts[in] += standing(target.row, target.hash).exists;
+    };
+    for (const SortKeyRange& range : lost_.ranges()) for_each_row(range, count);
+    unverified_ = counts;
+    counted_lost_ = lost_;
+  }
+  return unverified_[database];
+} catch (const DamagedData&) {
+  return std::min(unverified_[database], keys(database));  // until the salvage
+}
+
+Keyspace::StoredSum Keyspace::sum_stored(uint64_t from, uint64_t count) {
+  const auto view = store_.read();
+  CHECK(view.ok(), view.error().message);
+  const auto recorded = (*view)->get(Table::kSlots, as_view(slot_key(sort_key_database(from), sort_key_slot(from))));
+  const uint64_t end = SortKeyRange::of_bucket(sort_key_bucket(from)).last + 1;
+  StoredSum sum{0, recorded ? Decoder(*recorded).u64() : 0, end};
+  std::array<char, sizeof from> first{};
+  store_be64(first.data(), from);
+  const auto cursor = (*view)->cursor(Table::kKeys);
+  uint64_t previous = from;
+  for (bool more = cursor->seek({first.data(), first.size()}); more; more = cursor->next()) {
+    const std::optional<StoredKey> key = StoredKey::parse(cursor->key(), cursor->value(), logs_);
+    if (!key) store_.fail_damaged("a key row is malformed");
+    if (key->row.word >= end) break;
+    if (count == 0 && key->row.word != previous) return {sum.rows, sum.recorded, key->row.word};
+    sum.rows += key->standing.digest;
+    previous = key->row.word;
+    count -= std::min<uint64_t>(count, 1);
+  }
+  return sum;
+}
+
+uint64_t Keyspace::scan_past_damage(Database database, uint64_t position, std::vector<ScannedKey>& out) try {
+  constexpr size_t kKeysPerScan = 1000;
+  uint64_t next = 0;
+  scan(database, position, kKeysPerScan, kEverything, out, next);
+  return next;
+} catch (const DamagedData&) {
+  const uint64_t from =
+      out.empty() ? first_sort_key_at(database, position) : range_of_key(database, out.back().name).first + 1;
+  const uint64_t last = SortKeyRange::of_bucket(sort_key_bucket(out.empty() ? from : from - 1)).last;
+  if (from <= last) lost_.add({from, last});
+  return scan_position(last + 1);
 }
 
 void Keyspace::erase_row(Database database, std::string_view key) {
@@ -43,10 +147,11 @@ void Keyspace::erase_row(Database database, std::string_view key) {
   store_state(target, {}, applied_);
 }
 
-// Only an effect that replaces every version can be applied without the key's content.
+// Only an effect that replaces every version can be applied without the key's content. Any other leaves an unverified
+// copy as it is.
 void Keyspace::apply_to_lost(const KeyEffect& effect, const RecordHead& head, Replay replay) {
-  erase_row(effect.database, effect.key);
   if (!effect.remove || !head.context.covers(applied_)) return mark_lost(effect.database, effect.key);
+  erase_row(effect.database, effect.key);
   lost_.remove(range_of_key(effect.database, effect.key));
   join_key(effect, head, replay);
 }
@@ -80,6 +185,7 @@ Result<> Keyspace::finish_salvage(Salvage& salvage) try {
   expiry_position_.clear();
   stored_.lost.merge(salvage.lost());
   adopt_losses(salvage);
+  counted_lost_ = {};
   count_slots();
   return {};
 } catch (const DamagedData& damage) {

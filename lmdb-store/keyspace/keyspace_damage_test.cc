@@ -65,6 +65,20 @@ BOOST_FIXTURE_TEST_CASE(a_concurrent_write_does_not_restore_a_lost_key, DamagedK
   BOOST_TEST(keyspace->keys(0) == 2u);
 }
 
+BOOST_FIXTURE_TEST_CASE(a_clear_that_meets_damage_spares_the_intact_concurrent_keys, DamagedKeyspace) {
+  Record clear;
+  clear.context = keyspace->applied();
+  const std::string later = "foo";
+  BOOST_REQUIRE(slot_of(later) > slot_of("bad"));
+  set(later, "concurrent", {});
+  clear.dot = {LogId{++writers}, 1};
+  clear.clears.push_back(0);
+  keyspace->apply(clear, Replay::kNo);
+  BOOST_REQUIRE(keyspace->salvage_now().ok());
+  BOOST_TEST(has(later));
+  BOOST_TEST((keyspace->is_lost(0, "bad") && (keyspace->is_lost(0, "good") || !has("good"))));
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::lmdb_store

@@ -65,6 +65,7 @@ void Keyspace::apply_key(const KeyEffect& effect, const RecordHead& head, Replay
   try {
     join_key(effect, head, replay);
   } catch (const DamagedData&) {
+    erase_row(effect.database, effect.key);
     apply_to_lost(effect, head, replay);
   }
 }
@@ -326,8 +327,9 @@ bool Keyspace::compact(const KeyState& state, StringForm& form) {
 
 // --- clear(db)
 
-void Keyspace::apply_clear(Database database, const RecordHead& head) try {
+void Keyspace::apply_clear(Database database, const RecordHead& head) {
   ++clears_;
+  counted_lost_ = {};
   lost_.forget_digests(SortKeyRange::of_database(database));
   const auto clear_key = [&](std::string_view name) {
     const uint64_t hash = hash64(name);
@@ -341,17 +343,20 @@ void Keyspace::apply_clear(Database database, const RecordHead& head) try {
     // What the record does to this very key comes behind its clear, so the row does not contain the record yet.
     store_state(target, state, applied_);
   };
-  std::vector<ScannedKey> names;
-  for (uint64_t position = 0;;) {
-    scan(database, position, 1000, kEverything, names, position);
-    for (const ScannedKey& key : names) clear_key(key.name);
-    if (position == 0) return;
-    names.clear();
-  }
-} catch (const DamagedData&) {
-  // Only another replica can tell which concurrent writes survive.
-  drop_databases({&database, 1});
-  lost_.add(SortKeyRange::of_database(database));
+  uint64_t position = 0;
+  do {
+    std::vector<ScannedKey> names;
+    position = scan_past_damage(database, position, names);
+    for (const ScannedKey& key : names) {
+      try {
+        clear_key(key.name);
+      } catch (const DamagedData&) {
+        // Only another replica can tell whether a concurrent write survives.
+        erase_row(database, key.name);
+        mark_lost(database, key.name);
+      }
+    }
+  } while (position != 0);
 }
 
 // The next flush erases all that LMDB has of the databases, so their rows need leave no trace here. No round of flushes

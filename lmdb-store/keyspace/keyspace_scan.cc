@@ -100,8 +100,9 @@ void Keyspace::scan(Database database, uint64_t position, size_t count, int64_t 
       }
       last = scan_position(at);
       const size_t first = i;
+      const bool shown = now_ms == kEverything || lost_.empty() || !lost_.contains(at);
       for (; i < rows.size() && rows[i]->sort_key == at; ++i, ++visited) {
-        if (visible(rows[i]->payload(), now_ms, kind)) out.push_back({std::string(rows[i]->key()), kind});
+        if (shown && visible(rows[i]->payload(), now_ms, kind)) out.push_back({std::string(rows[i]->key()), kind});
       }
       for (; stored.sort_key() == at; stored.next(), ++visited) {
         const StoredRow row = stored.row();
@@ -109,7 +110,7 @@ void Keyspace::scan(Database database, uint64_t position, size_t count, int64_t 
         if (std::any_of(rows.begin() + static_cast<ptrdiff_t>(first), rows.begin() + static_cast<ptrdiff_t>(i), same)) {
           continue;
         }
-        if (visible(row.payload, now_ms, kind)) out.push_back({std::string(row.id), kind});
+        if (shown && visible(row.payload, now_ms, kind)) out.push_back({std::string(row.id), kind});
       }
     }
   }
@@ -148,7 +149,7 @@ int64_t Keyspace::take_unflushed_expired(int64_t now_ms, KeyFilter take) {
     bool due = false;
     bool refused = false;
     keys_.for_each_at(it->second, [&](const TableRow* row) {
-      if (row->absent()) return;
+      if (row->absent() || lost_.contains(row->sort_key)) return;
       const KeyInfo key = info(*row, now_ms);
       if (key.expire_at_ms != it->first || !key.expired) return;
       due = true;

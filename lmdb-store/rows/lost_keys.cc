@@ -58,8 +58,12 @@ void LostKeys::merge(const LostKeys& more, const std::vector<MerkleBucket>& in_b
   for (const MerkleBucket bucket : in_buckets) {
     const SortKeyRange whole = SortKeyRange::of_bucket(bucket);
     const std::optional<uint64_t> before = ranges(whole).empty() ? 0 : digest(bucket), added = more.digest(bucket);
-    for (const SortKeyRange& range : more.ranges(whole)) add(range);
-    if (before && added) set_digest(bucket, *before + *added);
+    bool overlaps = false;  // then the added digest may be that of an unverified copy
+    for (const SortKeyRange& range : more.ranges(whole)) {
+      overlaps |= !ranges(range).empty();
+      add(range);
+    }
+    if (before && added && !overlaps) set_digest(bucket, *before + *added);
   }
 }
 

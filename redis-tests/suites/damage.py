@@ -6,6 +6,7 @@ import shutil
 
 from cluster import CALM, DEADLINE_S, error_word, local
 from data_files import PAGE_BYTES, data_file, flip, inspect, lmdb_field, lose_write, maintain, overwrite
+from elastic_cluster import ElasticCluster
 from harness import ServerFailed, wait_for
 from released_data import SCENARIOS, directives
 from suites.cluster_hints import hints, homes_and_fallbacks, wait_until_delivered
@@ -261,9 +262,8 @@ def test_replicas_that_lost_different_keys_of_a_slot_repair_each_other(context):
     read = "CONSISTENCY LOCAL MGET " + " ".join(values)
     for node in cluster.nodes:
         eventually(node, read, list(values.values()))
-        assert node.call("SAVE").value == b"OK"
-    cluster.kill_all()  # after a graceful hand-over the old leader would lag, and could not prove its copy current
     for node, kept in zip(cluster.nodes, values.values()):
+        node.terminate()
         for value in set(values.values()) - {kept}:
             flip(data_file(node), value)
     cluster.start()
@@ -296,6 +296,107 @@ def test_a_state_transfer_spreads_no_damage(context):
     for node in (lagging, source):
         eventually(node, "CONSISTENCY LOCAL MGET {a}same {a}other", [b"same-value", b"2"])
         assert all(node.call(*local("GET", key)).is_error for key in ("changed", "stale"))
+
+
+def cluster_with_a_lagging_replica(context, values, *missed):
+    """Returns it stopped. The first node lacks the missed write, which the others have compacted."""
+    cluster = context.cluster(3, CALM)
+    lagging, *current = cluster.nodes
+    cluster.insist(lagging, "MSET", *(word for pair in values.items() for word in pair))
+    for node in cluster.nodes:
+        eventually(node, "CONSISTENCY LOCAL MGET " + " ".join(values), list(values.values()))
+        wait_for(lambda: os.path.exists(node.directory + "/shards/protocol"), "the version is agreed", DEADLINE_S)
+    lagging.terminate()
+    for command in (*missed, ("SET", "missed", 1)):
+        cluster.insist(current[0], *command)
+    for node in current:
+        eventually(node, "CONSISTENCY LOCAL GET missed", b"1")
+    for node in current:
+        node.terminate()
+    return cluster
+
+
+def wait_until_reads(nodes, keys, values):
+    for node in nodes:
+        wait_for(lambda: node.call(*local("MGET", *keys)).plain() == values, "all is back", 4 * DEADLINE_S, 0.1)
+
+
+def test_a_lagging_replica_keeps_the_only_copy_of_a_key(context):
+    values = {"{slot}%d" % i: b"only-copy-%d" % i for i in range(3)}
+    cluster = cluster_with_a_lagging_replica(context, values)
+    for node, kept in zip(cluster.nodes, values.values()):
+        for value in set(values.values()) - {kept}:
+            flip(data_file(node), value)
+    lagging, source, last = cluster.nodes
+    for node in (source, lagging):
+        node.start()
+    wait_until_reads([lagging], ["missed", "{slot}1"], [b"1", b"only-copy-1"])
+    last.start()
+    wait_until_reads(cluster.nodes, values, list(values.values()))
+
+
+def test_copies_that_may_be_outdated_are_kept_but_not_served(context):
+    values = {"{a}same": b"same-value", "{a}changed": b"old-value", "{b}changed": b"old-value"}
+    cluster = cluster_with_a_lagging_replica(context, values, ("MSET", "{a}changed", "new-a", "{b}changed", "new-b"))
+    lagging, *current = cluster.nodes
+    for node in current:
+        for marker in (b"same-value", b"new-a", b"new-b"):
+            flip(data_file(node), marker)
+    cluster.start()
+    wait_until_reads([lagging], ["missed"], [b"1"])
+    eventually(lagging.crash(), "CONSISTENCY LOCAL KEYS {*", [])
+    eventually(lagging, "CONSISTENCY LOCAL DBSIZE", len(["missed", "harness:probe"]))
+    assert lmdb_field(lagging, "unverified_keys") == 3
+    assert all(node.call(*local("GET", key)).is_error for node in cluster.nodes for key in values)
+    wait_for(lambda: b"KEEP-COPIES" in lagging.call("CAPSTAN", "SCRUB", "ACCEPT-LOSS").value, "it refuses", DEADLINE_S)
+    cluster.insist(lagging, "SET", "{a}changed", "by-hand")
+    cluster.insist(lagging, "DEL", "{b}changed")
+    wait_for(lambda: lmdb_field(lagging, "unverified_keys") == 1, "the writes replace their copies", DEADLINE_S)
+    wait_for(lambda: not lagging.call("CAPSTAN", "SCRUB", "KEEP-COPIES").is_error, "no repair runs", DEADLINE_S)
+    cluster.kill_all()
+    cluster.start()
+    wait_until_reads(cluster.nodes, values, [b"same-value", b"by-hand", None])
+
+
+def test_accepting_a_loss_brings_no_deleted_key_back(context):
+    context.require_capstan()
+    server = context.server(NO_SCRUB)
+    server.call("MSET", "{s}cold", "cold-value", "{s}deleted", 1)
+    server.restart().call("SAVE")
+    before = data_file(server).read_bytes()
+    server.call("DEL", "{s}deleted")
+    server.terminate()
+    lose_write(data_file(server), before, b"cold-value", b"cold-value")
+    assert maintain(server.start(), "SCRUB")["lost-ranges"] == 1
+    assert server.call("KEYS", "*").plain() == [] and server.call("DBSIZE").value == 0
+    assert b"2 lost keys" in server.call("CAPSTAN", "SCRUB", "ACCEPT-LOSS").value
+    maintain(server, "SCRUB", "DROP-COPIES")
+    maintain(server, "SCRUB", "ACCEPT-LOSS")
+    assert server.crash().call("MGET", "{s}cold", "{s}deleted").plain() == [None, None]
+
+
+def test_a_move_keeps_the_replica_that_has_the_only_copy(context):
+    cluster = ElasticCluster(context).found(["", "", ""], shards=1)
+    cluster.insist("n1", "SET", "key", "only-copy")
+    for node in cluster.members.values():
+        eventually(node, "CONSISTENCY LOCAL GET key", b"only-copy")
+        wait_for(lambda: os.path.exists(node.directory + "/shards/protocol"), "the version is agreed", DEADLINE_S)
+    leaving, staying = cluster["n3"], [cluster["n1"], cluster["n2"]]
+    leaving.terminate()
+    cluster.insist("n1", "SET", "missed", 1)
+    for node in staying:
+        eventually(node, "CONSISTENCY LOCAL GET missed", b"1")
+    for node in staying:
+        node.terminate()
+        flip(data_file(node), b"only-copy")
+    for node in staying:
+        node.start()
+    # Their pauses between repairs are by then longer than a move.
+    wait_for(lambda: all(node.log().count("repairing 1 buckets") >= 3 for node in staying), "both retry", DEADLINE_S)
+    leaving.start()
+    cluster.insist("n1", "CAPSTAN", "LEAVE", "n3")
+    cluster.left("n3")
+    wait_until_reads(staying, ["key"], [b"only-copy"])
 
 
 def bitmap_with_a_dropped_write(context, marker):

@@ -97,6 +97,9 @@ void write_lmdb(InfoText& text, const InfoContext& context) {
   sum("lmdb_salvages", &ShardStats::salvages);
   sum("lmdb_damaged_shards", &ShardStats::damaged);
   sum("lmdb_lost_ranges", &ShardStats::lost_ranges);
+  uint64_t unverified = 0;
+  for_each_shard(context, [&](const ShardReport& shard) { unverified += shard.unverified_keys; });
+  text.field("lmdb_unverified_keys", unverified);
   sum("lmdb_unchecksummed_shards", &ShardStats::unchecksummed);
 }
 

@@ -11,14 +11,16 @@ namespace capstan {
 namespace {
 
 ShardReport report_shard(const Executor& executor, Shard& shard) {
-  const lmdb_store::Keyspace& keyspace = shard.keyspace();
+  lmdb_store::Keyspace& keyspace = shard.keyspace();
   ShardReport report;
   report.id = shard.id();
   report.status = executor.shards().status(shard);
   for (Database database = 0; database < kUserDatabases; ++database) {
-    report.keys[database] = keyspace.keys(database);
-    report.expiring_keys[database] = keyspace.expiring_keys(database);
+    report.keys[database] = keyspace.keys(database) - keyspace.unverified_keys(database);
+    report.expiring_keys[database] = std::min(keyspace.expiring_keys(database), report.keys[database]);
   }
+  for (Database database = 0; database < kDatabases; ++database)
+    report.unverified_keys += keyspace.unverified_keys(database);
   report.scripts = keyspace.keys(kScriptDatabase);
   report.memory_bytes = keyspace.memory_bytes();
   report.dirty_bytes = keyspace.dirty_bytes();

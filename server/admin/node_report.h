@@ -18,6 +18,7 @@ struct ShardReport {
   ShardStatus status;
   std::array<uint64_t, kUserDatabases> keys{};
   std::array<uint64_t, kUserDatabases> expiring_keys{};  // of them, those with a TTL
+  uint64_t unverified_keys = 0;
   uint64_t scripts = 0;
   uint64_t memory_bytes = 0;
   uint64_t dirty_bytes = 0;

@@ -40,7 +40,7 @@ uint64_t Evaluation::count(Database database) {
   see_unsettled();
   if (!counted_ || counted_->database != database) {
     const bool pending_clear = pending_ != nullptr && pending_->clears(database);
-    uint64_t keys = pending_clear ? 0 : keyspace_.keys(database);
+    uint64_t keys = pending_clear ? 0 : keyspace_.keys(database) - keyspace_.unverified_keys(database);
     if (pending_ != nullptr) {
       saw_pending_ = true;
       pending_->for_each(database, [&](std::string_view name, const PendingKey& pending) {

@@ -74,7 +74,7 @@ bool LocalReplica::advance(const ShardPlacement& placement, bool idle, consensus
   if (std::exchange(phase_epoch_, placement.phase_epoch) != placement.phase_epoch) {
     phase_began_ = next_reminder_ = now;
     must_settle_.reset();
-    completed_ = false;
+    completed_ = reported_damage_ = false;
   }
   GroupMember& member = *shard_.member();
   if (now >= next_reminder_) {
@@ -85,7 +85,18 @@ bool LocalReplica::advance(const ShardPlacement& placement, bool idle, consensus
     if (placement.phase == MovePhase::kForced) member.force_sole_voter(node_, now);
   }
   completed_ = completed_ || (member.whole() && has_completed(placement, idle, now));
-  return completed_;
+  if (!needs_leaving_replica(placement)) return completed_;
+  if (!std::exchange(reported_damage_, true))
+    log_warning("shard " + std::to_string(shard_.id()) + ": the move waits until this replica has no damaged keys");
+  return false;
+}
+
+// A replica that the move deletes may have the only intact copy of the keys that this one has lost.
+bool LocalReplica::needs_leaving_replica(const ShardPlacement& placement) const {
+  const auto leaves = [&](const std::string& node) { return cluster::replica_on(placement.next, node) == nullptr; };
+  return shard_.keyspace().damaged() && !leaves(node_) &&
+         std::any_of(placement.replicas.begin(), placement.replicas.end(),
+                     [&](const cluster::PlacedReplica& replica) { return leaves(replica.node); });
 }
 
 bool LocalReplica::has_completed(const ShardPlacement& placement, bool idle, consensus::Time now) {

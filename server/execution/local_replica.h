@@ -34,6 +34,7 @@ class LocalReplica {
 
  private:
   bool has_completed(const cluster::ShardPlacement& placement, bool idle, consensus::Time now);
+  bool needs_leaving_replica(const cluster::ShardPlacement& placement) const;
   bool earlier_writes_have_settled(bool stays);
   bool has_applied_voters(const cluster::ReplicaSet& replicas) const;
 
@@ -47,6 +48,7 @@ class LocalReplica {
   consensus::Time next_reminder_ = 0;
   std::optional<Clock> must_settle_;
   bool completed_ = false;
+  bool reported_damage_ = false;
 };
 
 }  // namespace capstan

@@ -206,7 +206,12 @@ bool Rebuild::install(std::string_view keys, std::string_view next) {
       ++keys_;
     }
   }
-  for (const auto& range : piece->lost.ranges()) keyspace_.install_lost(range);
+  // Of a full transfer. The source may have lost these keys after it sent them.
+  for (const auto& range : piece->lost.ranges()) keyspace_.distrust(range);
+  for (const MerkleBucket bucket : piece->lost.buckets()) {
+    if (const auto digest = derive_lost_digest(keyspace_, bucket, piece->lost))
+      keyspace_.set_lost_digest(bucket, *digest);
+  }
   return true;
 }
 

@@ -24,6 +24,20 @@ std::vector<MerkleLeaf> transfer_leaves(const Keyspace& keyspace, TransferSide s
   return leaves;
 }
 
+std::optional<uint64_t> derive_lost_digest(Keyspace& keyspace, MerkleBucket bucket, const LostKeys& source_lost) {
+  const lmdb_store::SortKeyRange whole = lmdb_store::SortKeyRange::of_bucket(bucket);
+  std::optional<uint64_t> digest = source_lost.digest(bucket);
+  if (!digest) return std::nullopt;
+  LostKeys only_here, only_there;
+  only_here.merge(keyspace.lost(), {bucket});
+  only_there.merge(source_lost, {bucket});
+  for (const auto& range : source_lost.ranges(whole)) only_here.remove(range);
+  for (const auto& range : keyspace.lost().ranges(whole)) only_there.remove(range);
+  if (!only_here.empty()) return std::nullopt;
+  for (const auto& range : only_there.ranges()) *digest -= keyspace.range_digest(range);
+  return digest;
+}
+
 RebuildBuckets::RebuildBuckets(Keyspace& keyspace, std::span<const MerkleBucket> differing, bool rewound, Scope scope)
     : keyspace_(keyspace), rewound_(rewound), scope_(scope), wanted_(kMerkleBuckets) {
   for (const MerkleBucket bucket : differing) {
@@ -104,48 +118,71 @@ uint64_t RebuildBuckets::usable_digest(Database database, std::string_view key) 
   return digest != 0 && rewound_ && is_ahead(database, key) ? 0 : digest;
 }
 
-// Of all keys that the source has lost in the bucket.
-bool RebuildBuckets::has_current_copies(MerkleBucket bucket, const LostKeys& lost) {
-  const std::optional<uint64_t> expected = lost.digest(bucket);
-  if (!expected) return false;
-  if (verified_ == std::pair(bucket, *expected)) return true;
-  uint64_t sum = 0;
-  const auto add = [&](Database database, const Keyspace::ScannedKey& key) {
-    sum += usable_digest(database, key.name);
-  };
-  for (const Range& range : lost.ranges(Range::of_bucket(bucket))) scan(range, UINT64_MAX, Keyspace::kEverything, add);
-  if (sum == *expected) verified_ = {bucket, sum};
-  return sum == *expected;
+void RebuildBuckets::erase(Range range) {
+  scan(range, UINT64_MAX, Keyspace::kEverything, [this](Database database, const Keyspace::ScannedKey& key) {
+    if (kept_ && kept_->first == database && kept_->second == key.name) return;
+    erased_[sort_key_of(database, key.name)] += keyspace_.key_digest(database, key.name);
+    keyspace_.install(database, key.name, {});
+  });
+  keyspace_.forget_lost(range);
+  emptied_.add(range);
 }
 
-// The range lies within one bucket. `inherited` gets the source's losses of which no current copy is here.
-void RebuildBuckets::sweep(Range range, const LostKeys& source_lost, LostKeys& inherited) {
-  const std::vector<Range> missing = source_lost.ranges(range);
+// The range lies within one bucket. restored_digest: of the piece's keys in it that this replica has lost.
+void RebuildBuckets::sweep(Range range, const LostKeys& source_lost, uint64_t restored_digest) {
+  const MerkleBucket bucket = lmdb_store::sort_key_bucket(range.first);
+  const Range whole = Range::of_bucket(bucket);
   const bool all = scope_ == Scope::kAllKeys;
-  const bool keep =
-      !all || (!missing.empty() && has_current_copies(lmdb_store::sort_key_bucket(range.first), source_lost));
+  const bool enters = open_.bucket != bucket;
+  if (enters) open_ = {.bucket = bucket};
+  // Only with kLostKeys is the keyspace's digest current: then no record was skipped, and a write discards it.
+  if (enters || !all)
+    open_.own_lost_digest = keyspace_.lost().ranges(whole).empty() ? 0 : keyspace_.lost().digest(bucket);
+  if (open_.own_lost_digest) *open_.own_lost_digest -= restored_digest;
+
+  const std::vector<Range> own = keyspace_.lost().ranges(range), missing = source_lost.ranges(range);
   LostKeys replaced;
-  for (const Range& part : all ? std::vector{range} : keyspace_.lost().ranges(range)) replaced.add(part);
-  for (const Range& part : missing) keep ? replaced.remove(part) : inherited.add(part);
+  for (const Range& part : all ? std::vector{range} : own) replaced.add(part);
+  for (const Range& part : missing) replaced.remove(part);
+  for (const Range& part : replaced.ranges()) erase(part);
   if (all) {
-    // The digest has matched without this replica's own losses, so they hold no key.
-    for (const Range& part : keyspace_.lost().ranges(range)) replaced.add(part);
+    for (const Range& part : missing) {
+      keyspace_.distrust(part);
+      open_.distrusted.add(part);
+    }
+    for (const Range& part : own) open_.distrusted.remove(part);
+  } else if (open_.own_lost_digest) {
+    keyspace_.set_lost_digest(bucket, *open_.own_lost_digest);
   }
-  for (const Range& part : replaced.ranges()) {
-    scan(part, UINT64_MAX, Keyspace::kEverything, [this](Database database, const Keyspace::ScannedKey& key) {
-      if (kept_ && kept_->first == database && kept_->second == key.name) return;
-      erased_[sort_key_of(database, key.name)] += keyspace_.key_digest(database, key.name);
-      keyspace_.install(database, key.name, {});
-    });
-    keyspace_.forget_lost(part);
-    emptied_.add(part);
+  if (range.last == whole.last) verify_copies(source_lost);
+}
+
+// The digest of a bucket's lost keys is a single sum. It proves this replica's copies current if they add up to it,
+// either alone or together with the digest of the keys that both sides have lost. Otherwise it is stored, and later
+// repairs reduce it until only the copies are left.
+void RebuildBuckets::verify_copies(const LostKeys& source_lost) {
+  const std::optional<uint64_t> digest = derive_lost_digest(keyspace_, open_.bucket, source_lost);
+  if (!digest) return;
+  keyspace_.set_lost_digest(open_.bucket, *digest);
+  std::vector<Range> copies;
+  for (const Range& part : open_.distrusted.ranges()) {
+    for (const Range& still_lost : keyspace_.lost().ranges(part)) copies.push_back(still_lost);
   }
+  if (open_.own_lost_digest && keyspace_.restore_if_current(copies, *digest - *open_.own_lost_digest))
+    keyspace_.set_lost_digest(open_.bucket, *open_.own_lost_digest);
 }
 
 void RebuildBuckets::make_way(Piece& piece, const Cursor& next) {
   const LostKeys source_lost = std::exchange(piece.lost, {});
   if (half_copied_) {
-    for (const Range& part : source_lost.ranges(*std::exchange(half_copied_, std::nullopt))) piece.lost.add(part);
+    for (const Range& part : source_lost.ranges(*std::exchange(half_copied_, std::nullopt)))
+      keyspace_.install_lost(part);
+  }
+  absl::flat_hash_map<MerkleBucket, uint64_t> restored;
+  for (const Piece::Key& key : piece.keys) {
+    if (key.flag == kFurtherPart || !keyspace_.is_lost(key.database, key.name)) continue;
+    restored[lmdb_store::sort_key_bucket(sort_key_of(key.database, key.name))] +=
+        key.flag == kFirstPart ? key.digest : key.state.digest(hash64(key.name));
   }
   std::erase_if(piece.keys, [this](const Piece::Key& key) {
     if (key.flag == kWholeKey) return false;
@@ -157,7 +194,7 @@ void RebuildBuckets::make_way(Piece& piece, const Cursor& next) {
   for (const MerkleBucket bucket : batch_) {
     const Range whole = Range::of_bucket(bucket);
     const uint64_t from = std::max(swept_, whole.first), until = std::min(end, whole.last + 1);
-    if (from < until) sweep({from, until - 1}, source_lost, piece.lost);
+    if (from < until) sweep({from, until - 1}, source_lost, restored[bucket]);
   }
   swept_ = std::max(swept_, end);
   keyspace_.set_stale_from(swept_);

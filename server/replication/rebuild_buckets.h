@@ -1,6 +1,7 @@
 // The buckets that a partial state transfer (rebuild.h) has to replace. Hands them out in batches to be fetched, and
 // counts the keys that come back different. An old key is erased only when the piece that replaces it has arrived, so
-// damage that the source finds on the way costs no intact copy.
+// damage that the source finds on the way costs no intact copy. A key that the source has lost is never erased: it
+// stays as an unverified copy (keyspace.h) until digests prove it current, or a replacement arrives.
 //
 // Until then the key is *stale*, and records skip it. A digest covers only the number of a version's last
 // amendment, so an increment applied to an outdated counter would give a wrong value the right digest, and a transfer
@@ -35,7 +36,7 @@ class RebuildBuckets {
   uint64_t batch_end() const { return end_; }
   bool done() const { return batch_.empty() && next_ == kMerkleBuckets; }
 
-  // Erases the old keys up to `next`, where the piece ends. Leaves in the piece the keys and losses to be installed.
+  // Erases the old keys up to `next`, where the piece ends. Leaves in the piece the keys to be installed.
   void make_way(rebuild_wire::Piece& piece, const rebuild_wire::Cursor& next);
   // The keys that were added, removed or changed by the batches that have ended.
   uint64_t changed_keys() const { return changed_keys_; }
@@ -52,8 +53,9 @@ class RebuildBuckets {
   bool is_ahead(Database database, std::string_view key);
   // 0 for a key that cannot be kept.
   uint64_t usable_digest(Database database, std::string_view key);
-  bool has_current_copies(MerkleBucket bucket, const lmdb_store::LostKeys& lost);
-  void sweep(Range range, const lmdb_store::LostKeys& source_lost, lmdb_store::LostKeys& inherited);
+  void sweep(Range range, const lmdb_store::LostKeys& source_lost, uint64_t restored_digest);
+  void erase(Range range);
+  void verify_copies(const lmdb_store::LostKeys& source_lost);
   void count_change(const rebuild_wire::Piece::Key& key);
 
   lmdb_store::Keyspace& keyspace_;
@@ -70,11 +72,21 @@ class RebuildBuckets {
   lmdb_store::LostKeys emptied_;      // the ranges of the batch that take the source's keys
   std::optional<Range> half_copied_;  // a large collection whose last part has not come
   std::optional<QualifiedKey> kept_;  // one that is equal here, so that its parts are ignored
-  std::pair<MerkleBucket, uint64_t> verified_{kMerkleBuckets, 0};  // the last digest of lost keys that matched
+  // The bucket that is being swept.
+  struct OpenBucket {
+    MerkleBucket bucket = kMerkleBuckets;
+    std::optional<uint64_t> own_lost_digest;  // of this replica's own losses, less the keys that have arrived for them
+    lmdb_store::LostKeys distrusted;          // the ranges that only the source has lost
+  } open_;
   // By sort key: the digest of an erased key, less the digests of its installed parts.
   absl::flat_hash_map<uint64_t, uint64_t> erased_;
   uint64_t changed_keys_ = 0;
 };
+
+// The digest of what this replica has lost in the bucket, if the source knows that of losses which include these.
+// Precondition: the replica's other keys in the source's lost ranges are current.
+std::optional<uint64_t> derive_lost_digest(lmdb_store::Keyspace& keyspace, MerkleBucket bucket,
+                                           const lmdb_store::LostKeys& source_lost);
 
 // The leaves that a transfer compares. A bucket with lost keys differs from every bucket of the other side.
 enum class TransferSide : uint8_t { kSource = 1, kTarget = 2 };

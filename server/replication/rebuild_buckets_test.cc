@@ -85,6 +85,94 @@ void lose(Replica& replica, std::string_view key) {
   replica.keyspace->install_lost({sort_key, sort_key});
 }
 
+// As a salvage leaves it if the slot's statistics are intact.
+void lose_with_digest(Replica& replica, std::string_view key) {
+  Keyspace& keyspace = *replica.keyspace;
+  const MerkleBucket bucket = merkle_bucket(0, slot_of(key));
+  const bool first = keyspace.lost().ranges(lmdb_store::SortKeyRange::of_bucket(bucket)).empty();
+  const std::optional<uint64_t> before = first ? 0 : keyspace.lost().digest(bucket);
+  const uint64_t digest = keyspace.key_digest(0, key);
+  if (digest == 0) return;
+  lose(replica, key);
+  if (before) keyspace.set_lost_digest(bucket, *before + digest);
+}
+
+// As a dropped write would.
+void drop_first_row(Replica& replica) {
+  const auto batch = replica.store.write();
+  std::string row;
+  if (const auto cursor = (*batch)->cursor(lmdb_store::Table::kKeys); cursor->seek({})) row = cursor->key();
+  BOOST_REQUIRE(((*batch)->erase(lmdb_store::Table::kKeys, row).ok() && (*batch)->commit().ok()));
+}
+
+Rebuild::State run_to_its_end(Source& source, Rebuild& rebuild) {
+  for (int64_t now_ms = 0; rebuild.state() == Rebuild::State::kCopying; now_ms += 2000) {
+    resp::OutputBuffer question;
+    rebuild.go_on(now_ms, question);
+    resp::OutputBuffer answer = source.answer(question);
+    BOOST_REQUIRE(rebuild.receive(Message(answer).words, now_ms).ok());
+  }
+  return rebuild.state();
+}
+
+// Three replicas of which the last lags, and an undamaged model of them.
+struct DamagedGroup {
+  static constexpr uint64_t kKeys = 10;
+  static std::string name(uint64_t key) { return (key % 3 == 0 ? "{a}" : "{b}") + std::to_string(key); }
+
+  explicit DamagedGroup(uint64_t seed) : random(seed), model(seed) {
+    for (int i = 0; i < 3; ++i) replicas.emplace_back(seed, 20 + random.below(200));
+  }
+  void write(size_t reached) {
+    const std::string key = name(random.below(kKeys));
+    KeyState state;
+    const bool exists = model.keyspace->state_of(0, key, state);
+    Record record = record_on(key, {.value = "0"});
+    record.keys[0].remove = true;
+    if (exists && random.chance(0.3)) {
+      record.keys[0].elements.clear();
+    } else if (exists && random.chance(0.6)) {
+      record = record_on(key, {.action = ElementEffect::Action::kAdd,
+                               .anchor = state.elements()[0].versions[0].dot,
+                               .addend = Number::integer(1)});
+    }
+    model.commit(record);
+    for (size_t i = 0; i < reached; ++i) replicas[i].commit(record);
+  }
+  // Whether the replica has the key's current state, verified or not.
+  bool holds(Source& replica, const std::string& key) {
+    return replica.keyspace->row_digest(0, key) == model.keyspace->key_digest(0, key);
+  }
+  // False: it was interrupted.
+  bool transfer(Source& from, Source& to, bool self_repair, double interruption = 0) {
+    std::map<std::string, uint64_t> before;
+    for (uint64_t key = 0; key < kKeys; ++key) before[name(key)] = to.keyspace->row_digest(0, name(key));
+    Transfer copy(from, to, ++transfers);
+    self_repair ? copy.rebuild.restore_lost_keys() : copy.rebuild.keep_equal_buckets();
+    bool interrupted = false;
+    while (!interrupted && copy.step()) interrupted = random.chance(interruption);
+    for (const auto& [key, digest] : before) {
+      const bool unchanged = to.keyspace->row_digest(0, key) == digest;
+      BOOST_REQUIRE(unchanged || (!from.keyspace->is_lost(0, key) && holds(to, key)));
+      BOOST_REQUIRE(interrupted || to.keyspace->is_lost(0, key) || holds(to, key));
+    }
+    if (interrupted) return false;
+    while (to.log.last() < model.log.last()) to.log.append(model.log.entry(to.log.last() + 1));
+    return true;
+  }
+  void repair_in_turn() {
+    for (size_t round = 0; round < 12; ++round) {
+      Source& to = replicas[round % 3];
+      if (to.keyspace->damaged()) transfer(replicas[(round + 1 + round / 3 % 2) % 3], to, true);
+    }
+  }
+
+  Random random;
+  Source model;
+  std::deque<Source> replicas;
+  uint64_t transfers = 0;
+};
+
 // False: it was interrupted.
 bool attempt_transfer(Source& source, Replica& old, uint64_t seed, uint64_t id, double interruption) {
   Random& random = source.records.random();
@@ -284,21 +372,104 @@ BOOST_AUTO_TEST_CASE(a_source_notices_rows_that_contradict_their_digest) {
     Source source(1, 100);
     for (int i = 0; i < 20; ++i) put(source, "{a}" + std::to_string(i), "v");
     source.forget_rows();
-    const auto batch = source.store.write();
-    std::string row;
-    if (const auto cursor = (*batch)->cursor(lmdb_store::Table::kKeys); cursor->seek({})) row = cursor->key();
-    BOOST_REQUIRE(((*batch)->erase(lmdb_store::Table::kKeys, row).ok() && (*batch)->commit().ok()));
+    drop_first_row(source);
     Replica empty;
     Rebuild rebuild(kShard, kAgreed, 1, "n1", *empty.keyspace);
     if (partial) rebuild.keep_equal_buckets();
-    for (int64_t now_ms = 0; rebuild.state() == Rebuild::State::kCopying; now_ms += 2000) {
-      resp::OutputBuffer question;
-      rebuild.go_on(now_ms, question);
-      resp::OutputBuffer answer = source.answer(question);
-      BOOST_REQUIRE(rebuild.receive(Message(answer).words, now_ms).ok());
-    }
-    BOOST_TEST((rebuild.state() == Rebuild::State::kFailed && source.keyspace->needs_salvage()));
+    BOOST_TEST((run_to_its_end(source, rebuild) == Rebuild::State::kFailed && source.keyspace->needs_salvage()));
   }
+}
+
+BOOST_AUTO_TEST_CASE(a_row_that_the_source_lacks_unawares_is_not_erased) {
+  for (const int keys : {20, 10'000}) {
+    Source source(1, 100);
+    Replica old;
+    for (int i = 0; i < keys; ++i) put(source, "{a}" + std::to_string(i), "v");
+    catch_up(source, old);
+    lose(source, "{a}other");
+    source.forget_rows();
+    drop_first_row(source);
+    Rebuild rebuild(kShard, kAgreed, 1, "n1", *old.keyspace);
+    rebuild.keep_equal_buckets();
+    BOOST_TEST((run_to_its_end(source, rebuild) == Rebuild::State::kFailed && source.keyspace->needs_salvage()));
+    BOOST_TEST(old.keyspace->keys(0) == static_cast<uint64_t>(keys));
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_collection_is_not_erased_before_the_source_has_read_all_of_it) {
+  Source source(1, 100);
+  Replica old;
+  for (int i = 0; i < 40; ++i) {
+    const std::string field = std::to_string(i), value(30'000, 'v');
+    Record record = record_on("hash", {.kind = ElementKind::kField, .id = field, .value = value});
+    source.commit(record);
+    if (i == 38) catch_up(source, old);
+  }
+  const uint64_t digest = old.keyspace->key_digest(0, "hash");
+  Transfer transfer(source, old);
+  transfer.rebuild.keep_equal_buckets();
+  while (!transfer.rebuild.aligned()) transfer.step();
+  for (int i = 0; i < 2; ++i) BOOST_REQUIRE(transfer.step());
+  lose(source, "hash");
+  transfer.run();
+  BOOST_TEST((old.keyspace->is_lost(0, "hash") && old.keyspace->row_digest(0, "hash") == digest));
+}
+
+BOOST_AUTO_TEST_CASE(a_copy_is_verified_although_both_sides_have_lost_another_key) {
+  Source source(1);
+  Replica old;
+  for (const char* const key : {"{a}copy", "{a}gone", "{a}back"}) put(source, key, "v");
+  catch_up(source, old);
+  put(source, "{a}new", "v");
+  for (const char* const key : {"{a}copy", "{a}gone"}) lose_with_digest(source, key);
+  for (const char* const key : {"{a}back", "{a}gone"}) lose_with_digest(old, key);
+  Transfer transfer(source, old);
+  transfer.rebuild.keep_equal_buckets();
+  transfer.run();
+  BOOST_TEST((old.keyspace->lost().size() == 1 && old.keyspace->is_lost(0, "{a}gone")));
+  BOOST_TEST(old.keyspace->keys(0) == 3u);
+}
+
+BOOST_AUTO_TEST_CASE(a_full_transfer_keeps_a_key_that_the_source_loses_after_sending_it) {
+  Source source(1, 1);
+  for (int i = 0; i < 5; ++i) put(source, std::to_string(i), "v");
+  Replica empty;
+  Transfer transfer(source, empty);
+  BOOST_REQUIRE(transfer.step());
+  for (const char* const key : {"0", "1", "2", "3", "4"}) {
+    if (empty.keyspace->key_digest(0, key) != 0) lose_with_digest(source, key);
+  }
+  transfer.run();
+  BOOST_TEST((source.keyspace->damaged() && !empty.keyspace->damaged() && empty.keyspace->keys(0) == 5));
+}
+
+// DamagedGroup::transfer() checks that no copy is erased without a replacement, and that no outdated one is served.
+BOOST_AUTO_TEST_CASE(damaged_replicas_lose_no_copy_and_serve_no_outdated_one) {
+  with_new_seeds(60, [](uint64_t seed) {
+    BOOST_TEST_CONTEXT("seed " << seed) {
+      DamagedGroup group(seed);
+      Random& random = group.random;
+      for (int i = 0; i < 30; ++i) group.write(3);
+      for (uint64_t left = random.below(4); left > 0; --left) group.write(2);
+      for (int i = 0; i < 12; ++i)
+        lose_with_digest(group.replicas[random.below(3)], DamagedGroup::name(random.below(DamagedGroup::kKeys)));
+      const bool written_after_damage = random.chance(0.3);
+      if (written_after_damage) group.write(2);
+      bool all_have_a_copy = true;
+      for (uint64_t key = 0; key < DamagedGroup::kKeys; ++key) {
+        all_have_a_copy &= std::any_of(group.replicas.begin(), group.replicas.end(),
+                                       [&](Source& replica) { return group.holds(replica, DamagedGroup::name(key)); });
+      }
+      Source& lagging = group.replicas[2];
+      while (!group.transfer(group.replicas[random.below(2)], lagging, false, 0.05)) lagging.forget_rows();
+      group.repair_in_turn();
+      if (!all_have_a_copy || written_after_damage) return;
+      for (Source& replica : group.replicas) {
+        BOOST_REQUIRE(!replica.keyspace->damaged());
+        expect_same(*group.model.keyspace, *replica.keyspace);
+      }
+    }
+  });
 }
 
 BOOST_AUTO_TEST_CASE(a_large_bucket_converges_under_writes) {

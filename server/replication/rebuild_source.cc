@@ -58,6 +58,7 @@ RebuildSource::Helped& RebuildSource::enrol(uint64_t rebuild, const Has& has) {
   Helped* const known = find(rebuild);
   Helped& helped = known != nullptr ? *known : helped_.emplace_back(Helped{rebuild});
   helped.has = has.settled;
+  helped.own_rebuilds = keyspace_.rebuilds();
   for (const Dot& end : keyspace_.applied().without_retired()) {
     if (end.log.agreed()) helped.has.set(end.log, end.number);  // a former single node may have had several
   }
@@ -96,7 +97,8 @@ Result<bool> RebuildSource::answer_keys(uint64_t rebuild, bool partial, WordRead
   if (partial) walk.only = &buckets.values;
   const bool first = !partial && from.empty();
   Helped* const helped = first ? &enrol(rebuild, has) : find(rebuild);
-  if (helped == nullptr) return false;
+  // A full transfer names the lost keys only at its end, and would omit those that were repaired after it passed them.
+  if (helped == nullptr || (!partial && helped->own_rebuilds != keyspace_.rebuilds())) return false;
   if (!first) helped->has = clock;
   helped->tree.reset();
   for (const Dot& end : keyspace_.applied().ahead_of(helped->has)) {
@@ -141,7 +143,8 @@ bool RebuildSource::write_piece(Helped& helped, Walk walk, const Has& has, resp:
   walk.audit = helped.audit;
   const Walk before = walk;
   if (sent == applied && !read_keys(walk, keys)) return false;
-  if (bytes > 0 && bytes + keys.size() > kMaxForwardedBytes) {  // each fits alone
+  const bool too_large = bytes > 0 && bytes + keys.size() > kMaxForwardedBytes;  // each fits alone
+  if (too_large || (sent == applied && !has_checked_rest(walk, helped.lookahead))) {
     walk = before;
     keys.clear();
   }
@@ -174,16 +177,25 @@ bool RebuildSource::write_piece(Helped& helped, Walk walk, const Has& has, resp:
 
 // False: they contradict their buckets' digests.
 bool RebuildSource::read_keys(Walk& walk, std::string& out) {
-  const auto reached = [&walk] { return std::min(walk.sort_key() + (walk.part ? 1 : 0), walk.end); };
-  const uint64_t from = reached();
+  const uint64_t from = walk.reached();
   while (walk.database < kDatabases && out.size() < piece_bytes_) {
     walk.only != nullptr ? write_bucket(walk, out) : write_keys(walk, kKeysAtOnce, slot_position(kSlots), out);
   }
   if (walk.only != nullptr || walk.database == kDatabases) write_lost(walk, out);
-  if (walk.audit.end_piece(keyspace_, from, reached(), walk.only)) return true;
+  if (walk.audit.end_piece(keyspace_, from, walk.reached(), walk.only)) return true;
   log_warning("shard " + std::to_string(shard_) + ": a state transfer met missing or outdated keys in the data file");
   keyspace_.report_damage();
   return false;
+}
+
+// Of the bucket and the collection in which a piece of a partial transfer ends.
+bool RebuildSource::has_checked_rest(const Walk& walk, TransferLookahead& lookahead) {
+  if (walk.only == nullptr || walk.reached() == 0) return true;
+  const MerkleBucket bucket = lmdb_store::sort_key_bucket(walk.reached() - 1);
+  const bool inside = std::binary_search(walk.only->begin(), walk.only->end(), bucket) &&
+                      walk.reached() <= lmdb_store::SortKeyRange::of_bucket(bucket).last;
+  return (!inside || lookahead.check_bucket(keyspace_, bucket)) &&
+         (!walk.part || lookahead.check_collection(keyspace_, walk.database, *walk.part));
 }
 
 void RebuildSource::write_lost(const Walk& walk, std::string& out) const {
@@ -245,7 +257,11 @@ void RebuildSource::write_keys(Walk& walk, size_t count, uint64_t end, std::stri
 // Leaves in `walk` where the key goes on, or nothing.
 void RebuildSource::write_key(Walk& walk, std::string_view key, std::string& out) {
   const std::optional<Walk::Part> before = std::exchange(walk.part, std::nullopt);
-  if (keyspace_.is_lost(walk.database, key)) return;
+  const MerkleBucket bucket = merkle_bucket(walk.database, static_cast<Slot>(walk.position / slot_position(1)));
+  if (keyspace_.is_lost(walk.database, key)) {
+    if (!before) walk.audit.add(bucket, keyspace_.row_digest(walk.database, key));
+    return;
+  }
   std::optional<std::string_view> behind;
   if (before) behind = before->element;
   KeyState state;
@@ -255,7 +271,7 @@ void RebuildSource::write_key(Walk& walk, std::string_view key, std::string& out
   }
   if (state.empty()) return;
   const uint64_t digest = before ? 0 : keyspace_.key_digest(walk.database, key);
-  walk.audit.add(merkle_bucket(walk.database, static_cast<Slot>(walk.position / slot_position(1))), digest);
+  walk.audit.add(bucket, digest);
   const EntryFlag flag = behind ? kFurtherPart : walk.part && walk.only != nullptr ? kFirstPart : kWholeKey;
   std::string bytes;
   Encoder state_encoder(bytes);

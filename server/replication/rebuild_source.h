@@ -41,11 +41,16 @@ class RebuildSource {
     std::optional<MerkleTree> tree = {};  // until the first request for keys
     Clock tree_clock = {};
     TransferAudit audit = {};
+    TransferLookahead lookahead = {};
+    uint64_t own_rebuilds = 0;  // Keyspace::rebuilds() when it first asked
   };
   struct Walk : rebuild_wire::Cursor {
     const std::vector<MerkleBucket>* only = nullptr;  // the buckets of a partial transfer
     uint64_t end = UINT64_MAX;                        // the sort key before which that stops
     TransferAudit audit;
+
+    // The first sort key that has not been sent, not even in part.
+    uint64_t reached() const { return std::min(sort_key() + (part ? 1 : 0), end); }
   };
   Helped* find(uint64_t rebuild);
   Helped& enrol(uint64_t rebuild, const Has& has);
@@ -55,6 +60,7 @@ class RebuildSource {
   // False: a value is too large for a message, or the keys are damaged.
   bool write_piece(Helped& helped, Walk walk, const Has& has, resp::OutputBuffer& out);
   bool read_keys(Walk& walk, std::string& out);
+  bool has_checked_rest(const Walk& walk, TransferLookahead& lookahead);
   void write_lost(const Walk& walk, std::string& out) const;
   void write_bucket(Walk& walk, std::string& out);
   void write_keys(Walk& walk, size_t count, uint64_t end, std::string& out);

@@ -4,7 +4,7 @@
 //                           <since> (<log> <n> <record>ⁿ)…
 //   rebuild 3 <shard> gone <rebuild>                 the source cannot go on: start over
 //
-// <next>: empty, that was the last piece; the same as <from>, the records left no room for keys; else a
+// <next>: empty, that was the last piece; the same as <from>, no keys this time; else a
 // Cursor. <clock>: up to where the records of all logs have come; with keys, what the source had
 // applied then. <its term>, <its configuration>: of log R there. <term>: the source's. <stamp>: none that a key names
 // is above it. <retired>: RetiredWriters. <since>: a clock, behind which the records begin: what was asked for; of

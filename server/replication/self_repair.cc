@@ -22,21 +22,21 @@ void SelfRepair::Backoff::tried(const std::string& node, Time now, Random& rando
   last_node = node;
 }
 
-std::vector<std::string> SelfRepair::candidates() const {
+std::vector<std::string> SelfRepair::candidates(const std::vector<consensus::Member>& members) const {
   const consensus::Group& group = member_.group();
   std::vector<std::string> nodes;
-  for (const consensus::Member& voter : group.configuration().voters()) {
-    if (voter.id == group.self() || services_.to_node(voter.node) == nullptr) continue;
-    const consensus::Progress* const progress = group.leads() ? group.progress(voter.id) : nullptr;
+  for (const consensus::Member& member : members) {
+    if (member.id == group.self() || services_.to_node(member.node) == nullptr) continue;
+    const consensus::Progress* const progress = group.leads() ? group.progress(member.id) : nullptr;
     if (progress != nullptr && progress->state() != consensus::Progress::State::kReplicate) continue;
-    nodes.insert(voter.id == group.leader() ? nodes.begin() : nodes.end(), voter.node);
+    nodes.insert(member.id == group.leader() ? nodes.begin() : nodes.end(), member.node);
   }
   return nodes;
 }
 
 bool SelfRepair::hand_over(Time now) {
   if (now < hand_overs_.next || !member_.serves()) return false;
-  const std::vector<std::string> nodes = candidates();
+  const std::vector<std::string> nodes = candidates(member_.group().configuration().voters());
   if (nodes.empty()) return false;
   const std::string& successor = hand_overs_.choose(nodes);
   if (!member_.transfer(successor, now)) return false;
@@ -55,7 +55,7 @@ void SelfRepair::drive(Time now) {
   if (member_.group().leads()) return static_cast<void>(hand_over(now));
   const bool possible = !keyspace.needs_salvage() && member_.protocol_version() >= kQuorumProtocol;
   if (!possible || now < copies_.next || member_.leader().empty()) return;
-  const std::vector<std::string> nodes = candidates();
+  const std::vector<std::string> nodes = candidates(member_.group().configuration().members());
   if (nodes.empty()) return;
   const std::string& source = copies_.choose(nodes);
   if (rebuilds_.start_self_repair(source, now)) copies_.tried(source, now, random_);

@@ -1,5 +1,5 @@
 // Restores the keys that this replica has lost to damage (docs/storage.md). A leader hands over first, and a follower
-// copies these keys from the other voters in turn. They may have lost the same keys, so attempts back off,
+// copies these keys from the other replicas in turn. They may have lost the same keys, so attempts back off,
 // and the replica serves its intact keys in between. Belongs to the shard's worker.
 #pragma once
 
@@ -31,8 +31,8 @@ class SelfRepair {
     void tried(const std::string& node, Time now, Random& random);
   };
 
-  // The other voters that are connected, the leader first.
-  std::vector<std::string> candidates() const;
+  // The nodes of the other members that are connected, the leader first.
+  std::vector<std::string> candidates(const std::vector<consensus::Member>& members) const;
 
   const ShardId shard_;
   GroupMember& member_;

@@ -58,9 +58,46 @@ void StoreMaintenance::compact(Done done) {
 }
 
 void StoreMaintenance::accept_losses(Done done) {
+  const auto accept = [this]() -> Result<> {
+    uint64_t copies = 0;
+    for (Database database = 0; database < kDatabases; ++database) copies += shard_.keyspace->unverified_keys(database);
+    if (copies > 0) {
+      return Error{ErrorCode::kInvalid, "this node has unverified copies of " + std::to_string(copies) +
+                                            " lost keys; run CAPSTAN SCRUB KEEP-COPIES or DROP-COPIES first"};
+    }
+    if (shard_.keyspace->needs_salvage()) throw lmdb_store::DamagedData("the copies cannot be counted");
+    shard_.keyspace->forget_lost({0, UINT64_MAX});
+    return {};
+  };
+  change_losses(accept, "the loss of its damaged keys is accepted", std::move(done));
+}
+
+void StoreMaintenance::keep_copies(Done done) {
+  const auto keep = [this]() -> Result<> {
+    shard_.keyspace->trust_copies();
+    return {};
+  };
+  change_losses(keep, "its unverified copies of lost keys now count as current", std::move(done));
+}
+
+void StoreMaintenance::drop_copies(Done done) {
+  const auto drop = [this]() -> Result<> {
+    for (const auto& range : shard_.keyspace->lost().ranges()) shard_.keyspace->install_lost(range);
+    return {};
+  };
+  change_losses(drop, "its unverified copies of lost keys are deleted", std::move(done));
+}
+
+void StoreMaintenance::change_losses(absl::FunctionRef<Result<>()> change, std::string_view logged, Done done) {
   if (shard_.keyspace->lost().empty()) return done({});
-  log_warning("shard " + std::to_string(shard_.id) + ": the loss of its damaged keys is accepted");
-  shard_.keyspace->forget_lost({0, UINT64_MAX});
+  Result<> changed = Error{ErrorCode::kInvalid, "a salvage or a state transfer is under way; try again"};
+  try {
+    if (!shard_.keyspace->rebuilding()) changed = change();
+  } catch (const lmdb_store::DamagedData&) {
+    return done(changed);
+  }
+  if (!changed) return done(changed);
+  log_warning("shard " + std::to_string(shard_.id) + ": " + std::string(logged));
   update_stats();
   // The change has no journal position, so a flush that is already under way could end the first checkpoint.
   flushes_.checkpoint([this, answer = std::move(done)](const Result<>&) { flushes_.checkpoint(answer); });

@@ -35,8 +35,11 @@ class StoreMaintenance {
   void scrub(Done done);
   // Flushes, and rewrites the file without its free pages.
   void compact(Done done);
-  // Gives up the lost keys, durably: they count as absent again.
+  // Gives up the lost keys, durably: they count as absent again. Refused while there are unverified copies of them.
   void accept_losses(Done done);
+  // Serves the unverified copies (keyspace.h) as they are, or deletes them. Both are durable.
+  void keep_copies(Done done);
+  void drop_copies(Done done);
 
  private:
   // Requests that come while the work runs wait for the next run.
@@ -46,6 +49,7 @@ class StoreMaintenance {
     void answer(const Result<>& result);
   };
 
+  void change_losses(absl::FunctionRef<Result<>()> change, std::string_view logged, Done done);
   void advance(int64_t now_ms, bool may_migrate);
   void advance_scrub(int64_t now_ms);
   Result<> run_scrub(bool throttled, const std::atomic<bool>& cancelled);

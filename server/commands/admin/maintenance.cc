@@ -86,6 +86,12 @@ Outcome capstan_scrub(Call& call) {
     return start_maintenance(call, call.args.size() - 3, &StoreMaintenance::accept_losses,
                              {{"accepted-ranges", [](auto& before, auto&) { return before.lost_ranges; }}});
   }
+  if (const bool keeps = same_word(call.args.back(), "keep-copies");
+      keeps || same_word(call.args.back(), "drop-copies")) {
+    return start_maintenance(call, call.args.size() - 3,
+                             keeps ? &StoreMaintenance::keep_copies : &StoreMaintenance::drop_copies,
+                             {{"lost-ranges", [](auto&, auto& after) { return after.lost_ranges; }}});
+  }
   return start_maintenance(
       call, call.args.size() - 2, &StoreMaintenance::scrub,
       {{"scrubbed-bytes", [](auto& before, auto& after) { return after.scrubbed_bytes - before.scrubbed_bytes; }},
