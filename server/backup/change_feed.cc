@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/clock.h"
+#include "server/backup/read_changes.h"
 
 namespace capstan::backup {
 namespace {
@@ -12,22 +13,46 @@ constexpr size_t kFrameSnapshotBytes = 256 << 10;
 // Acknowledged transactions are kept this much longer, because the time came from another node's clock.
 constexpr int64_t kAcknowledgementMarginMs = 30'000;
 
+// The clock of the last flush job, and so of the log's last checkpoint.
+Clock flushed_rows_clock(const lmdb_store::Keyspace& keyspace) {
+  Clock clock = keyspace.applied();
+  clock.merge(keyspace.newest());
+  return clock;
+}
+
 }  // namespace
 
+ChangeFeed::ChangeFeed(lmdb_store::Keyspace& keyspace, lmdb_store::FileSystem& files,
+                       const std::string& shard_directory)
+    : keyspace_(keyspace),
+      capture_(keyspace),
+      log_(files, shard_directory, flushed_rows_clock(keyspace), wall_ms()),
+      replaying_(log_.recording()) {
+  turn(wall_ms());
+}
+
+// A replay applies the records that the log has before any others.
 void ChangeFeed::note(const Record& record) {
-  if (buffer_limit_ != 0 && !capture(record)) buffer_.reset(keyspace_.applied());
-  if (stored_control_digest() != control_digest_) maintain(wall_ms());
+  const bool logged = replaying_ && log_.end().covers(record.dot);
+  if (log_.recording() && !logged && !capture(record)) log_.clear(keyspace_.applied());
+  if (replaying_ || stored_control_digest() != control_digest_ || (!log_.recording() && max_bytes_ != 0))
+    maintain(wall_ms());
+}
+
+std::function<void()> ChangeFeed::checkpoint() {
+  const int64_t now_ms = wall_ms();
+  if (in_use()) maintain(now_ms);
+  return log_.checkpoint(now_ms);
 }
 
 bool ChangeFeed::capture(const Record& record) try {
-  if (!exact() || buffer_.end()[record.dot.log] + 1 != record.dot.number) return false;
+  if (!exact() || log_.end()[record.dot.log] + 1 != record.dot.number) return false;
   changes_.clear();
   if (changes_.capacity() > kFrameTransactionBytes) changes_.shrink_to_fit();
-  if (!capture_.add_record(record, buffer_limit_, changes_)) return false;
+  if (!capture_.add_record(record, max_bytes_, changes_)) return false;
   // A timestamp from a clock that is ahead would end a point-in-time recovery early.
   if (record.hlc.ms() > now_ms_) now_ms_ = wall_ms();
-  buffer_.append({record.dot, std::min(record.hlc.ms(), now_ms_), changes_}, now_ms_);
-  buffer_.trim(buffer_limit_, 0);
+  log_.append({record.dot, std::min(record.hlc.ms(), now_ms_), changes_}, now_ms_);
   return true;
 } catch (const lmdb_store::DamagedData&) {
   return false;
@@ -52,15 +77,20 @@ void ChangeFeed::load_control() try {
 void ChangeFeed::maintain(int64_t now_ms) {
   now_ms_ = now_ms;
   if (stored_control_digest() != control_digest_) load_control();
-  buffer_limit_ = 0;
+  replaying_ = replaying_ && log_.recording() && keyspace_.has_newer_rows() && !keyspace_.rebuilding();
+  if (replaying_) return;
+  max_bytes_ = 0;
   int64_t acknowledged_ms = now_ms;
   for (const Subscriber& subscriber : control_.subscribers) {
     if (subscriber.expires_ms <= now_ms) continue;
-    buffer_limit_ = std::max(buffer_limit_, subscriber.buffer_bytes);
+    max_bytes_ = std::max(max_bytes_, subscriber.buffer_bytes);
     acknowledged_ms = std::min(acknowledged_ms, subscriber.acknowledged_ms);
   }
-  if (buffer_limit_ == 0 || !exact() || buffer_.end() != keyspace_.applied()) buffer_.reset(keyspace_.applied());
-  buffer_.trim(buffer_limit_, acknowledged_ms - kAcknowledgementMarginMs);
+  const bool records = max_bytes_ != 0 && exact();
+  if (!records || log_.end() != keyspace_.applied()) log_.clear(keyspace_.applied());
+  if (!records) return;
+  log_.record(max_bytes_, now_ms);
+  log_.trim(acknowledged_ms - kAcknowledgementMarginMs);
 }
 
 Error ChangeFeed::gap(const Clock& reader) const {
@@ -70,17 +100,26 @@ Error ChangeFeed::gap(const Clock& reader) const {
                                         : "ERR the source is a different cluster than before"};
 }
 
-Result<Frame> ChangeFeed::read(const FeedCursor& cursor, SlotRange slots, int64_t now_ms) {
+Result<Frame> ChangeFeed::read_log(const FeedCursor& cursor, int64_t now_ms) {
   maintain(now_ms);
   if (control_.target.loading) return Error{ErrorCode::kInvalid, std::string(kLoadingError)};
   if (!exact()) return Error{ErrorCode::kInvalid, "TRYAGAIN the replica is recovering"};
-  Frame frame;
-  if (!buffer_.read(cursor.clock.empty() ? buffer_.end() : cursor.clock, kFrameTransactionBytes, frame))
-    return gap(cursor.clock);
-  if (buffer_.newest_covered_ms(cursor.clock) > cursor.newest_ms) return gap(cursor.clock);
-  frame.next.newest_ms = std::max(
-      {cursor.newest_ms, frame.time_ms, keyspace_.last_stamp().ms(), buffer_.newest_covered_ms(frame.next.clock)});
-  frame.next.snapshot = cursor.snapshot;
+  std::optional<Frame> frame = read_changes(log_, cursor, kFrameTransactionBytes);
+  if (!frame) return gap(cursor.clock);
+  frame->next.newest_ms = std::max(frame->next.newest_ms, keyspace_.last_stamp().ms());
+  return std::move(*frame);
+}
+
+Result<Frame> ChangeFeed::read_history(const FeedCursor& cursor, int64_t now_ms) {
+  Result<Frame> frame = read_log(cursor, now_ms);
+  if (frame) frame->caught_up = false;  // only the leader can know
+  return frame;
+}
+
+Result<Frame> ChangeFeed::read(const FeedCursor& cursor, SlotRange slots, int64_t now_ms) {
+  Result<Frame> changes = read_log(cursor, now_ms);
+  if (!changes) return changes;
+  Frame frame = std::move(*changes);
   if (!frame.caught_up) return frame;
   frame.time_ms = std::max(frame.time_ms, now_ms);
   if (!cursor.snapshot) return frame;
@@ -95,7 +134,7 @@ Result<Frame> ChangeFeed::read(const FeedCursor& cursor, SlotRange slots, int64_
 
 FeedStats ChangeFeed::stats(int64_t now_ms) const {
   const auto age = [now_ms](int64_t time_ms) { return time_ms == 0 ? 0 : std::max<int64_t>(now_ms - time_ms, 0); };
-  FeedStats stats{.buffer_bytes = buffer_.bytes(),
+  FeedStats stats{.buffer_bytes = log_.bytes(),
                   .standby = control_.target.role == TargetState::Role::kStandby,
                   .loading = control_.target.loading};
   if (stats.standby) stats.standby_lag_ms = age(control_.target.source_time_ms);

@@ -1,11 +1,11 @@
 // One replica's change feed: the snapshot and the transactions behind backups, the archive and standby clusters
-// (docs/backup.md, "How it works"). While the shard has a subscriber, every replica buffers what it applies, so a
-// reader can continue at the next leader. Belongs to the shard's worker.
+// (docs/backup.md, "How it works"). While the shard has a subscriber, every replica logs what it applies, so a reader
+// can continue after a restart and at the next leader. Belongs to the shard's worker.
 #pragma once
 
 #include "base/result.h"
-#include "server/backup/change_buffer.h"
 #include "server/backup/change_capture.h"
+#include "server/backup/change_log.h"
 #include "server/backup/feed_control.h"
 #include "server/backup/feed_stats.h"
 #include "server/backup/target_guard.h"
@@ -14,7 +14,8 @@ namespace capstan::backup {
 
 class ChangeFeed {
  public:
-  explicit ChangeFeed(lmdb_store::Keyspace& keyspace) : keyspace_(keyspace), capture_(keyspace) {}
+  // Call it before the journal is replayed.
+  ChangeFeed(lmdb_store::Keyspace& keyspace, lmdb_store::FileSystem& files, const std::string& shard_directory);
 
   // Call it right after the keyspace has applied the record.
   void applied(const Record& record) {
@@ -23,18 +24,24 @@ class ChangeFeed {
   }
   // Call it after recovery, and once per loop iteration.
   void turn(int64_t now_ms) {
-    if (in_use()) maintain(now_ms);
+    if (!in_use()) return;
+    maintain(now_ms);
+    log_.turn(now_ms);
   }
+  // Call it when a flush job takes its rows. Returns FlushJob::prepare.
+  std::function<void()> checkpoint();
 
   bool read_only() const { return target_.read_only(); }
   TargetGuard& target() { return target_; }
 
   // Errors are replies for the client.
   Result<Frame> read(const FeedCursor& cursor, SlotRange slots, int64_t now_ms);
+  // For any replica. The frame may contain weak writes that have not settled, and has no snapshot.
+  Result<Frame> read_history(const FeedCursor& cursor, int64_t now_ms);
   FeedStats stats(int64_t now_ms) const;
 
  private:
-  bool in_use() const { return control_digest_ != 0 || keyspace_.keys(kFeedDatabase) != 0; }
+  bool in_use() const { return control_digest_ != 0 || keyspace_.keys(kFeedDatabase) != 0 || log_.in_use(); }
   // Whether the keys are exactly those of the applied clock.
   bool exact() const { return !keyspace_.rebuilding() && !keyspace_.has_newer_rows(); }
   void note(const Record& record);
@@ -42,15 +49,17 @@ class ChangeFeed {
   uint64_t stored_control_digest() const;
   void load_control();
   void maintain(int64_t now_ms);
+  Result<Frame> read_log(const FeedCursor& cursor, int64_t now_ms);
   Error gap(const Clock& reader) const;
 
   lmdb_store::Keyspace& keyspace_;
   ChangeCapture capture_;
-  ChangeBuffer buffer_;
+  ChangeLog log_;
   FeedControl control_;
   TargetGuard target_;
   uint64_t control_digest_ = 0;
-  uint64_t buffer_limit_ = 0;  // 0: no subscriber
+  uint64_t max_bytes_ = 0;  // of the log
+  bool replaying_;          // the journal is being replayed up to the end of the log
   int64_t now_ms_ = 0;
   std::string changes_;
 };

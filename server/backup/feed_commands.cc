@@ -25,8 +25,10 @@ Outcome feed_subscribe(Call& call, FeedControl& control) {
   const auto numbers = trailing_numbers<3>(call);
   if (!numbers || name.size() > kMaxSubscriberName) return reply_error(call, kMalformedArgument);
   const auto [lease_ms, buffer_bytes, acknowledged_ms] = *numbers;
-  std::erase_if(control.subscribers,
-                [&](const Subscriber& other) { return other.name == name || other.expires_ms <= call.now_ms; });
+  std::erase_if(control.subscribers, [&](const Subscriber& other) {
+    // INFO reports the archive's lag until it is stopped.
+    return other.name == name || (other.expires_ms <= call.now_ms && other.name != kArchiveSubscriber);
+  });
   if (lease_ms == 0) return store_control(call, control);
   if (control.subscribers.size() >= kMaxSubscribers) return reply_error(call, "ERR too many change feed subscribers");
   control.subscribers.push_back({std::string(name), call.now_ms + std::min(lease_ms, INT64_MAX - call.now_ms),
@@ -34,21 +36,31 @@ Outcome feed_subscribe(Call& call, FeedControl& control) {
   return store_control(call, control);
 }
 
-Outcome feed_read(Call& call, FeedControl&) {
-  const auto cursor = from_bytes<FeedCursor>(call.args[3]);
-  const auto slots = trailing_slots(call);
-  if (!cursor || !slots) return reply_error(call, kMalformedArgument);
-  Result<Frame> frame = call.feed->read(*cursor, *slots, call.now_ms);
+Outcome reply_frame(Call& call, Result<Frame> frame) {
   if (!frame) return reply_error(call, frame.error().message);
   frame->shard = addressed_shard(call);
   call.reply().bulk(to_bytes(*frame));
   return Outcome::kDone;
 }
 
+Outcome feed_read(Call& call, FeedControl&) {
+  const auto cursor = from_bytes<FeedCursor>(call.args[3]);
+  const auto slots = trailing_slots(call);
+  if (!cursor || !slots) return reply_error(call, kMalformedArgument);
+  return reply_frame(call, call.feed->read(*cursor, *slots, call.now_ms));
+}
+
+// At the level LOCAL it reads the contacted replica's log, which may reach further back than the leader's.
+Outcome feed_history(Call& call) {
+  const auto cursor = from_bytes<FeedCursor>(call.args[3]);
+  if (!cursor || call.feed == nullptr) return reply_error(call, kMalformedArgument);
+  return reply_frame(call, call.feed->read_history(*cursor, call.now_ms));
+}
+
 Outcome feed_help(Call& call) {
   return reply_help(
       call, "CHANGEFEED",
-      {"APPLY, ATTACH, ERASE, READ, STATUS, SUBSCRIBE", "    Internal to capstan-admin; see docs/backup.md."});
+      {"APPLY, ATTACH, ERASE, HISTORY, READ, STATUS, SUBSCRIBE", "    Internal to capstan-admin; see docs/backup.md."});
 }
 
 constexpr CommandSpec feed_row(std::string_view name, int arity, uint32_t flags, AllKeys all_keys, CommandFunction run,
@@ -85,12 +97,14 @@ constexpr CommandSpec kSubcommands[] = {
      .since = "capstan",
      .complexity = "O(1)",
      .summary = "Lists the subcommands"},
+    feed_row("history", 4, 0, AllKeys::kReads, feed_history, "Returns the next changes that a replica has logged",
+             "<shard:key> <cursor:string>"),
     feed_row("read", 6, 0, AllKeys::kReads, with_control<feed_read>, "Returns the next frame of a shard's change feed",
              "<shard:key> <cursor:string> <first:integer> <end:integer>"),
     feed_row("status", 3, 0, AllKeys::kReads, with_control<feed_status>, "Returns a shard's size and role",
              "<shard:key>"),
     feed_row("subscribe", 7, kWrite, AllKeys::kReads, with_control<feed_subscribe>,
-             "Starts, renews or ends the buffering of changes",
+             "Starts, renews or ends the logging of changes",
              "<shard:key> <name:string> <lease:integer> <bytes:integer> <acknowledged:integer>"),
 };
 

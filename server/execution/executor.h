@@ -98,6 +98,7 @@ class Executor {
   bool can_go_on() const { return (queues_.any_ready() && !writes_parked_) || replies_.window().has_resumable(); }
   // A reply or a follower's acknowledgement waits for the journal to be synced.
   bool sync_is_urgent() const { return shards_.awaits_sync(ShardSet::Role::kFollower) || pending_.awaits_sync(); }
+  bool replies_await_sync() const { return pending_.awaits_sync(); }
   // After the journal was written and perhaps synced.
   void journal_advanced();
   // Last: slices of background work. Returns true if there is more to do soon.

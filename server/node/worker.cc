@@ -155,7 +155,9 @@ bool Worker::make_durable() {
     }
     return true;
   }
-  return settings().append_fsync != Fsync::kAlways || journal_->synced() >= *written || sync_now_or_soon(before);
+  if (settings().append_fsync == Fsync::kAlways) return sync_now_or_soon(before);
+  if (executor().replies_await_sync()) sync_soon();
+  return true;
 }
 
 // By this thread while the disk is quick and nothing is under way, else by the journal's own. True: it is done.

@@ -304,6 +304,10 @@ void GroupMember::apply(Index index, const Entry& entry) {
   lmdb_store::Keyspace& keyspace = services_.keyspace;
   CHECK(record_.dot.number == index && keyspace.applied()[log_] + 1 == index);
   retired_writers_.complete(record_.context);
+  if (keyspace.has_newer_rows() && !keyspace.newest().covers(record_.dot)) [[unlikely]] {
+    writers_.join_context(keyspace.newest());  // see WriterLogs::join()
+    rejoin_pending();
+  }
   if (!keyspace.applied().covers(record_.context)) {
     // It was held when the entry was taken, so it can be joined, now that all before the entry is.
     writers_.join_context(record_.context);

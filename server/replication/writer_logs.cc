@@ -123,8 +123,12 @@ Result<> WriterLogs::journal_identity() {
 
 void WriterLogs::join() {
   if (services_.retired.last_index() != exchange_.known_retirement()) forget_retired();
-  // No flush may store rows that a replay has only half repaired.
-  const bool all = phase_ == Phase::kStarting || services_.keyspace.has_newer_rows();
+  // The change feed continues from exactly the state of the stored rows, so a replay passes through it.
+  if (services_.keyspace.has_newer_rows()) {
+    join_context(services_.keyspace.newest());
+    if (services_.keyspace.has_newer_rows()) return;
+  }
+  const bool all = phase_ == Phase::kStarting;
   const uint64_t slice = paused_until_ && more_to_join_ ? 0 : slice_bytes_;
   const uint64_t budget = all ? UINT64_MAX : slice + std::exchange(received_bytes_, 0);
   more_to_join_ = !logs_.join_up_to(held(), budget, services_.keyspace, services_.retired, services_.joined);

@@ -236,7 +236,16 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
         proposed.error().code == ErrorCode::kInvalid && evaluation_.damage() == Evaluation::Damage::kNone;
     if (too_large && call.once != nullptr) remember_refusal(call, level, out.view().substr(before));
   }
+  if (from_feed_ && !is_write_ && !shard_.member) [[unlikely]]
+    return hold_until_synced();
   return finish();
+}
+
+// A reader of a single node's feed must not get changes that a power failure can still take back.
+[[gnu::noinline]] Outcome CommandRunner::hold_until_synced() {
+  if (shard_.journal->synced() >= shard_.journal->end()) return Outcome::kDone;
+  completion_ = {Completion::Kind::kSync, shard_.journal->end()};
+  return Outcome::kHeld;
 }
 
 // If this record fails too, the disk is full, and the client gets the first error all the same.

@@ -21,7 +21,8 @@ namespace capstan {
 class CommandRunner {
  public:
   // `shard` outlives the runner.
-  explicit CommandRunner(ShardState& shard) : shard_(shard), evaluation_(*shard.keyspace) {
+  CommandRunner(ShardState& shard, lmdb_store::FileSystem& files, const std::string& directory)
+      : shard_(shard), evaluation_(*shard.keyspace), feed_(*shard.keyspace, files, directory) {
     evaluation_.set_usage(catalog_);
   }
   // Call it before the first command. A single node has one log for all levels.
@@ -88,6 +89,7 @@ class CommandRunner {
   Outcome run_guarded(const CommandSpec& spec, Call& call, Level level);
   Outcome stage_bulk_write(Call& call, Level level);
   Outcome finish(GroupMember::Saw saw);
+  Outcome hold_until_synced();
   bool hands_over_for_damage(Level level);
   std::optional<Outcome> repeat(Call& call);
   void remember_refusal(const Call& call, Level level, std::string_view reply);
@@ -99,7 +101,7 @@ class CommandRunner {
 
   ShardState& shard_;
   Evaluation evaluation_;
-  backup::ChangeFeed feed_{*shard_.keyspace};
+  backup::ChangeFeed feed_;
   KeyCatalog catalog_{shard_};
   ChangeNotices notices_{shard_};
   std::shared_ptr<ReplicationLog> strong_log_;

@@ -76,7 +76,14 @@ void FlushScheduler::start_flush() {
 
 std::shared_ptr<lmdb_store::FlushJob> FlushScheduler::begin_flush(lmdb_store::Position position, uint64_t bytes) {
   if (shard_.member) shard_.keyspace->set_group_state(shard_.member->stored_state());
-  return shard_.keyspace->begin_flush(position, bytes);
+  return take_rows(position, bytes);
+}
+
+// A replay cannot derive the changes of records that the stored rows already contain, so the feed is synced first.
+std::shared_ptr<lmdb_store::FlushJob> FlushScheduler::take_rows(lmdb_store::Position position, uint64_t bytes) {
+  std::shared_ptr<lmdb_store::FlushJob> job = shard_.keyspace->begin_flush(position, bytes);
+  job->prepare = feed_.checkpoint();
+  return job;
 }
 
 void FlushScheduler::submit_flush() {
@@ -161,7 +168,7 @@ bool FlushScheduler::store_group(const StoredGroup& stored) {
   shard_.keyspace->set_group_state(stored.encode());
   if (!shard_.keyspace->needs_flush()) return true;
   // Not by flush_now(), which would store the state as the group has it now.
-  const auto whole = shard_.keyspace->begin_flush(flushable_position(), Keyspace::kWhole);
+  const auto whole = take_rows(flushable_position(), Keyspace::kWhole);
   const Result<> flushed = whole->run();
   while (shard_.keyspace->finish_flush()) {
   }

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "lmdb-store/keyspace/flush_thread.h"
+#include "server/backup/change_feed.h"
 #include "server/shard/shard_state.h"
 
 namespace capstan {
@@ -20,9 +21,9 @@ class FlushScheduler {
   };
 
   // The references outlive the scheduler.
-  FlushScheduler(ShardState& shard, lmdb_store::FlushThread& thread, lmdb_store::Completions& completions,
-                 Limits limits)
-      : shard_(shard), thread_(thread), completions_(completions), limits_(limits) {}
+  FlushScheduler(ShardState& shard, backup::ChangeFeed& feed, lmdb_store::FlushThread& thread,
+                 lmdb_store::Completions& completions, Limits limits)
+      : shard_(shard), feed_(feed), thread_(thread), completions_(completions), limits_(limits) {}
   // Precondition: the flush thread has no job of this shard.
   ~FlushScheduler() {
     if (job_ && !submitted_) job_->cancel();
@@ -58,12 +59,14 @@ class FlushScheduler {
   bool wants_flush(int64_t now_ms) const;
   void start_flush();
   std::shared_ptr<lmdb_store::FlushJob> begin_flush(lmdb_store::Position position, uint64_t bytes);
+  std::shared_ptr<lmdb_store::FlushJob> take_rows(lmdb_store::Position position, uint64_t bytes);
   void submit_flush();
   bool continue_flush(int64_t now_ms);
   void end_flush(int64_t now_ms);
   void end_waiting(const Result<>& result);
 
   ShardState& shard_;
+  backup::ChangeFeed& feed_;
   lmdb_store::FlushThread& thread_;
   lmdb_store::Completions& completions_;
   const Limits limits_;

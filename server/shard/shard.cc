@@ -30,17 +30,21 @@ struct Shard::Impl : ShardState {
   const std::string directory;
   const Services services;
   Options options;
-  CommandRunner runner{*this};
+  CommandRunner runner{*this, services.platform.files(), directory};
   BulkApplier bulk_applier{*this, runner};
   ActiveExpiry expiry{*this, runner};
   Evictor evictor{*this, runner, services.to_node, options.memory};
   bool may_evict_first = false;
   int64_t last_turn_ms = INT64_MAX;
   int64_t age_ms = 0;  // for OBJECT IDLETIME; it ignores backward steps of the wall clock
-  FlushScheduler flushes{
-      *this, services.flush_thread, services.completions, {options.journal_limit, options.flush_job_bytes}};
+  FlushScheduler flushes{*this,
+                         runner.feed(),
+                         services.flush_thread,
+                         services.completions,
+                         {options.journal_limit, options.flush_job_bytes}};
   StoreMaintenance maintenance{*this, flushes, services.completions};
-  std::unique_ptr<ShardRecovery> recovery = std::make_unique<ShardRecovery>(*this, flushes);  // until start()
+  std::unique_ptr<ShardRecovery> recovery =
+      std::make_unique<ShardRecovery>(*this, flushes, runner.feed());  // until start()
   std::optional<consensus::PeerId> founded_as;
   bool coordinates = true;
   std::optional<uint64_t> deleted_at_flush;  // stats.flushes when a replica was deleted

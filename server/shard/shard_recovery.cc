@@ -74,6 +74,7 @@ Result<> ShardRecovery::replay(uint8_t entry_type, uint64_t position, std::strin
 Result<> ShardRecovery::apply_record(uint64_t position) {
   // LMDB may hold rows newer than its clock, if a flush was cut short (flush.h).
   shard_.keyspace->apply(record_, Replay::kYes);
+  feed_.applied(record_);
   ++shard_.stats.records;
   shard_.keyspace->evict(kEvictionSlice);
   if (shard_.keyspace->dirty_bytes() < replay_flush_bytes_) return {};

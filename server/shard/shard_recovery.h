@@ -19,8 +19,8 @@ struct RecoveredGroup {
 class ShardRecovery {
  public:
   // The references outlive the object.
-  ShardRecovery(ShardState& shard, FlushScheduler& flushes)
-      : shard_(shard), flushes_(flushes), replay_flush_bytes_(shard.keyspace->options().dirty_bytes) {}
+  ShardRecovery(ShardState& shard, FlushScheduler& flushes, backup::ChangeFeed& feed)
+      : shard_(shard), flushes_(flushes), feed_(feed), replay_flush_bytes_(shard.keyspace->options().dirty_bytes) {}
 
   // Reads the identities from the store. `window_bytes` of each writer log stay in memory.
   Result<> load(uint64_t window_bytes, bool adopts_single_node = false);
@@ -41,6 +41,7 @@ class ShardRecovery {
 
   ShardState& shard_;
   FlushScheduler& flushes_;
+  backup::ChangeFeed& feed_;
   uint64_t replay_flush_bytes_;  // dirty rows from which replay() flushes
   Record record_;                // scratch
   bool takes_single_node_data_ = false;

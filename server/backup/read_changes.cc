@@ -1,0 +1,68 @@
+#include "server/backup/read_changes.h"
+
+#include <algorithm>
+
+namespace capstan::backup {
+namespace {
+
+constexpr size_t kMaxRepeatedBytes = 256 << 20;
+
+class FrameBuilder {
+ public:
+  FrameBuilder(const Clock& reader, size_t bytes) : reader_(reader), bytes_(bytes) { frame_.from = reader; }
+
+  // Returns whether the frame needs more.
+  bool add(const LogPoint& start, std::string_view transactions) {
+    Clock& at = frame_.next.clock;
+    if (std::exchange(first_block_, false)) {
+      at = start.clock;
+      newest_skipped_ms_ = start.newest_ms;
+    }
+    Decoder in(transactions);
+    bool skipping = frame_.transactions.empty();
+    for (Transaction each; each.decode(in); at.set(each.dot.log, each.dot.number)) {
+      frame_.time_ms = std::max(frame_.time_ms, each.time_ms);
+      if (!reader_.covers(each.dot)) {
+        if (std::exchange(skipping, false)) frame_.from = at;
+      } else if (skipping) {
+        transactions = transactions.substr(transactions.size() - in.remaining());
+        newest_skipped_ms_ = std::max(newest_skipped_ms_, each.time_ms);
+      } else {
+        repeated_bytes_ += each.changes.size();
+      }
+    }
+    frame_.transactions += transactions;
+    return repeated_bytes_ <= kMaxRepeatedBytes && (frame_.transactions.size() < bytes_ || !complete());
+  }
+
+  bool complete() const { return frame_.next.clock.covers(reader_); }
+  int64_t newest_skipped_ms() const { return newest_skipped_ms_; }
+  Frame take() { return std::move(frame_); }
+
+ private:
+  const Clock& reader_;
+  const size_t bytes_;
+  Frame frame_;
+  bool first_block_ = true;
+  int64_t newest_skipped_ms_ = 0;
+  size_t repeated_bytes_ = 0;
+};
+
+}  // namespace
+
+std::optional<Frame> read_changes(ChangeLog& log, const FeedCursor& cursor, size_t bytes) {
+  const Clock& reader = cursor.clock.empty() ? log.end() : cursor.clock;
+  if (!log.end().covers(reader)) return std::nullopt;
+  FrameBuilder builder(reader, bytes);
+  const ChangeLog::Visited visited = log.visit(
+      reader, [&](const LogPoint& start, std::string_view transactions) { return builder.add(start, transactions); });
+  if (visited == ChangeLog::Visited::kMissing || !builder.complete()) return std::nullopt;
+  if (!cursor.clock.empty() && builder.newest_skipped_ms() > cursor.newest_ms) return std::nullopt;
+  Frame frame = builder.take();
+  frame.caught_up = visited == ChangeLog::Visited::kAll;
+  frame.next.newest_ms = std::max({cursor.newest_ms, frame.time_ms, builder.newest_skipped_ms()});
+  frame.next.snapshot = cursor.snapshot;
+  return frame;
+}
+
+}  // namespace capstan::backup
