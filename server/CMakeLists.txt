@@ -152,8 +152,8 @@ add_library(capstan-feed-format)
 capstan_batch(capstan-feed-format feed_format backup/changes.cc backup/feed_messages.cc)
 target_link_libraries(capstan-feed-format PUBLIC capstan-quorum capstan-base)
 
-capstan_batch(capstan-server change_feed backup/change_buffer.cc backup/change_capture.cc backup/change_feed.cc
-    backup/feed_call.cc backup/feed_commands.cc)
+capstan_batch(capstan-server change_feed backup/change_capture.cc backup/change_feed.cc backup/change_log.cc
+    backup/feed_call.cc backup/feed_commands.cc backup/feed_segment.cc backup/read_changes.cc)
 
 capstan_batch(capstan-server feed_target backup/change_import.cc backup/target_commands.cc backup/target_guard.cc)
 target_link_libraries(capstan-server PUBLIC capstan-feed-format)
@@ -165,12 +165,14 @@ capstan_batch(capstan-backup backup_stores tools/backup/directory_store.cc tools
 capstan_batch(capstan-backup backup_jobs tools/backup/archiver.cc tools/backup/block_file.cc tools/backup/catalog.cc
     tools/backup/feed_client.cc tools/backup/replay.cc tools/backup/restore.cc tools/backup/shard_loader.cc
     tools/backup/standby_link.cc tools/backup/take_backup.cc tools/backup/verify.cc)
+capstan_batch(capstan-backup change_watch tools/backup/change_json.cc tools/backup/change_watcher.cc
+    tools/json_string.cc)
 target_compile_options(capstan-backup PRIVATE $<$<CONFIG:Release>:-O1>)
 target_link_libraries(capstan-backup PUBLIC capstan-feed-format
-    PRIVATE PkgConfig::BACKUP_LIBRARIES absl::strings absl::time Threads::Threads)
+    PRIVATE capstan-resp nlohmann_json::nlohmann_json PkgConfig::BACKUP_LIBRARIES absl::strings absl::time Threads::Threads)
 
 capstan_batch(capstan-admin tool tools/backup_commands.cc tools/failover_connection.cc tools/feed_endpoint.cc
-    tools/standby_command.cc)
+    tools/changes_command.cc tools/standby_command.cc)
 target_link_libraries(capstan-admin PRIVATE capstan-backup)
 
 # The RDB format, and the commands and tools that use it.
@@ -217,7 +219,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/g
           replication/raft_journal_test.cc replication/rebuild_buckets_test.cc replication/rebuild_test.cc
     BATCH replication/replica_test.cc table/key_positions_test.cc table/level_test.cc table/once_test.cc
           table/syntax_test.cc
-    BATCH backup/change_buffer_test.cc replication/writer_logs_test.cc shard/shard_test.cc)
+    BATCH backup/change_log_test.cc replication/writer_logs_test.cc shard/shard_test.cc)
 if(CAPSTAN_TESTS)
   add_library(capstan-server-testing)
   capstan_batch(capstan-server-testing nodes testing/membership_workload.cc testing/simulated_cluster.cc

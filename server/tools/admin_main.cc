@@ -15,6 +15,7 @@ struct Subcommand {
   const char* name;
   const char* summary;
   Action (*define)(CLI::App&);
+  bool prints_json_lines = false;  // with or without --json
 };
 
 constexpr Subcommand kSubcommands[] = {
@@ -29,6 +30,7 @@ constexpr Subcommand kSubcommands[] = {
     {"prune", "Delete old backups and archive segments", define_prune},
     {"archive", "Copy all changes continuously, for point-in-time recovery", define_archive},
     {"standby", "Keep a read-only cluster up to date with another", define_standby},
+    {"changes", "Print the changes to keys, one JSON line per transaction", define_changes, true},
     {"import", "Load an RDB file, or copy a live Redis", define_import},
     {"export", "Write all data to an RDB file that Redis loads", define_export},
     {"self-test", "Write and read temporary keys through every node at every level", define_self_test},
@@ -69,17 +71,19 @@ int run(int argc, char** argv) {
   GlobalOptions options;
   define_global_options(app, options);
   app.fallthrough()->require_subcommand(1);
-  std::map<const CLI::App*, Action> actions;
+  std::map<const CLI::App*, std::pair<Action, bool>> actions;
   for (const Subcommand& subcommand : kSubcommands) {
     CLI::App* const command = app.add_subcommand(subcommand.name, subcommand.summary);
-    actions[command] = subcommand.define(*command);
+    actions[command] = {subcommand.define(*command), subcommand.prints_json_lines};
   }
   try {
     app.parse(argc, argv);
   } catch (const CLI::ParseError& error) {
     return app.exit(error) == 0 ? 0 : kExitUsage;
   }
-  return run_action(actions.at(app.get_subcommands().front()), options);
+  const auto& [action, prints_json_lines] = actions.at(app.get_subcommands().front());
+  options.json &= !prints_json_lines;
+  return run_action(action, options);
 }
 
 }  // namespace

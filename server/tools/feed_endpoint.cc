@@ -8,6 +8,24 @@
 
 namespace capstan::tools {
 
+// The node whose reply was accepted is asked first the next time.
+backup::AskEachNode ask_each_node(const FailoverConnection& cluster) {
+  return [&cluster, next = size_t{0}](const auto& command, const auto& accept) mutable {
+    const std::vector<ConnectionOptions> nodes = cluster.nodes();
+    for (size_t asked = 0; asked < nodes.size(); ++asked, ++next) {
+      std::string reply;
+      try {
+        reply = ServerConnection(nodes[next % nodes.size()]).call(command).template get<std::string>();
+      } catch (const ConnectionError&) {
+        continue;
+      } catch (const ReplyError&) {
+        continue;
+      }
+      if (accept(reply)) return;
+    }
+  };
+}
+
 void log_feed_event(const std::string& line) {
   std::cerr << backup::time_text(wall_ms()) + " " + printable(line) + "\n";
 }
@@ -32,9 +50,12 @@ CLI::Option* add_nodes_option(CLI::App& command, const char* name, std::vector<s
 
 void add_source_options(CLI::App& command, std::vector<std::string>& addresses, backup::ReadOptions& read) {
   add_nodes_option(command, "--from", addresses);
-  command.add_option("--buffer-mb", read.buffer_mb, "The most memory for unread changes on a source node")
+  command.add_option("--buffer-mb", read.buffer_mb, "The disk space for changes on each source node")
       ->check(CLI::Range(1, 1 << 20))
       ->capture_default_str();
+  command
+      .add_option("--buffer-hours", read.buffer_hours, "How long the source keeps changes after this tool has stopped")
+      ->check(CLI::Range(0.001, 1e5));
   command.add_option("--load-percent", read.load_percent, "The share of a server thread that copying takes")
       ->check(CLI::Range(1, 100))
       ->capture_default_str();

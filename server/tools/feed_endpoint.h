@@ -11,9 +11,13 @@
 
 namespace capstan::tools {
 
+// Tries each node once. Skips the nodes that fail or reply an error.
+backup::AskEachNode ask_each_node(const FailoverConnection& cluster);
+
 struct FeedEndpoint {
   FeedEndpoint(const ConnectionOptions& options, const std::vector<std::string>& addresses)
-      : connection(options, addresses), client([this](const auto& command) { return connection.call(command); }) {}
+      : connection(options, addresses),
+        client([this](const auto& command) { return connection.call(command); }, ask_each_node(connection)) {}
 
   FailoverConnection connection;
   backup::FeedClient client;

@@ -38,6 +38,7 @@ Action define_list(CLI::App& command);
 Action define_prune(CLI::App& command);
 Action define_archive(CLI::App& command);
 Action define_standby(CLI::App& command);
+Action define_changes(CLI::App& command);
 Action define_import(CLI::App& command);
 Action define_export(CLI::App& command);
 Action define_self_test(CLI::App& command);

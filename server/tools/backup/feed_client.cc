@@ -1,5 +1,7 @@
 #include "server/tools/backup/feed_client.h"
 
+#include <cmath>
+
 #include "base/clock.h"
 #include "server/tools/backup/interrupt.h"
 
@@ -15,7 +17,8 @@ Message parse_feed_reply(const std::string& reply) {
 
 }  // namespace
 
-FeedClient::FeedClient(Transport transport) : transport_(std::move(transport)) {
+FeedClient::FeedClient(Transport transport, AskEachNode ask_each_node)
+    : transport_(std::move(transport)), ask_each_node_(std::move(ask_each_node)) {
   map_ = ShardMap(status(0).shards);
   routing_keys_.assign(shards(), "");
   for (uint32_t found = 0, candidate = 0; found < shards(); ++candidate) {
@@ -31,7 +34,36 @@ std::string FeedClient::call(const char* subcommand, ShardId shard, std::vector<
 
 FeedStatus FeedClient::status(ShardId shard) { return parse_feed_reply<FeedStatus>(call("STATUS", shard, {})); }
 
-Frame FeedClient::read(ShardId shard, const FeedCursor& cursor, SlotRange slots) {
+// A leader that has joined or had a state transfer lacks the changes from before that.
+Frame FeedClient::read(ShardId shard, const FeedCursor& cursor, SlotRange slots) try {
+  return read_leader(shard, cursor, slots);
+} catch (const FeedGap&) {
+  if (std::optional<Frame> frame = read_other_replica(shard, cursor)) return std::move(*frame);
+  throw;
+}
+
+std::optional<Frame> FeedClient::read_other_replica(ShardId shard, const FeedCursor& cursor) {
+  std::optional<Frame> found;
+  ask_each_node_({"LOCAL", "CHANGEFEED", "HISTORY", routing_keys_[shard], to_bytes(cursor)},
+                 [&](const std::string& reply) {
+                   auto frame = parse_feed_reply<Frame>(reply);
+                   if (!frame.transactions.empty() && has_settled(shard, frame.next.clock)) found = std::move(frame);
+                   return found.has_value();
+                 });
+  return found;
+}
+
+// A follower may have weak writes that are still on their way to the leader.
+bool FeedClient::has_settled(ShardId shard, const Clock& clock) {
+  constexpr int kAttempts = 50;
+  for (int attempt = 0; attempt < kAttempts; ++attempt) {
+    if (read_leader(shard, {}, {}).next.clock.covers(clock)) return true;
+    interruptible_sleep(std::chrono::milliseconds(100));
+  }
+  return false;
+}
+
+Frame FeedClient::read_leader(ShardId shard, const FeedCursor& cursor, SlotRange slots) {
   throw_if_interrupted();
   return parse_feed_reply<Frame>(
       call("READ", shard, {to_bytes(cursor), std::to_string(slots.first), std::to_string(slots.end)}));
@@ -43,9 +75,15 @@ void ReadOptions::pause_after(const Frame& frame) const {
   interruptible_sleep(std::chrono::microseconds(std::min(pause_us, kLongestPauseUs)));
 }
 
+Subscription::Subscription(FeedClient& source, std::string name, int64_t default_lease_ms, const ReadOptions& options)
+    : source_(source),
+      name_(std::move(name)),
+      lease_ms_(options.buffer_hours > 0 ? std::llround(options.buffer_hours * 3'600'000) : default_lease_ms),
+      options_(options) {}
+
 void Subscription::renew_if_due(int64_t acknowledged_ms) {
   constexpr int64_t kRenewalIntervalMs = 10'000;
-  if (monotonic_ms() - renewed_ms_ >= kRenewalIntervalMs) renew(acknowledged_ms);
+  if (monotonic_ms() - renewed_ms_ >= std::min(kRenewalIntervalMs, lease_ms_ / 4)) renew(acknowledged_ms);
 }
 
 void Subscription::try_cancel() noexcept try { cancel(); } catch (const std::exception&) {

@@ -1,0 +1,149 @@
+#include "server/tools/backup/change_json.h"
+
+#include <absl/strings/escaping.h>
+
+#include <array>
+#include <map>
+#include <vector>
+
+#include "resp/glob.h"
+#include "resp/number.h"
+#include "server/backup/changes.h"
+#include "server/commands/data/stream_layout.h"
+#include "server/tools/json_string.h"
+
+namespace capstan::backup {
+namespace {
+
+using tools::append_json_string;
+
+constexpr std::array<std::string_view, 6> kTypeNames = {"string", "hash", "set", "zset", "list", "stream"};
+
+// Starts an item of an array or object.
+std::string& next_item(std::string& out) {
+  if (!out.empty() && out.back() != '[' && out.back() != '{') out += ',';
+  return out;
+}
+
+std::string& add_name(std::string& out, std::string_view name) {
+  return next_item(out).append("\"").append(name).append("\":");
+}
+
+void add_text(std::string& out, std::string_view name, std::string_view bytes) {
+  append_json_string(bytes, add_name(out, name));
+}
+
+void add_values(const ElementImage& element, std::string& out) {
+  const auto append = [&](std::string_view value) {
+    if (element.kind != ElementKind::kScore) return append_json_string(value, out);
+    append_json_string(resp::format_double(std::bit_cast<double>(Decoder(value).u64())), out);
+  };
+  add_name(out, element.kind == ElementKind::kScore ? "score" : "value");
+  append(element.siblings[0].bytes);
+  if (element.siblings.size() == 1) return;
+  add_name(out, "siblings") += '[';
+  for (const ElementImage::Value& sibling : element.siblings) {
+    next_item(out);
+    append(sibling.bytes);
+  }
+  out += ']';
+}
+
+// A record that adds an entry also writes the shared field names that the entry refers to.
+void add_entry_fields(std::string_view entry, const std::map<uint64_t, std::string_view>& shared_names,
+                      std::string& out) {
+  Decoder values(entry);
+  const uint8_t list = values.u8();
+  const auto shared = shared_names.find(list);
+  if (list != 0 && shared == shared_names.end()) return;
+  Decoder names(list == 0 ? values.bytes() : shared->second);
+  add_name(out, "fields") += '[';
+  for (uint64_t left = names.varint(); left > 0 && names.ok(); --left) {
+    append_json_string(names.bytes(), next_item(out));
+    append_json_string(values.bytes(), next_item(out));
+  }
+  out += ']';
+}
+
+void add_elements(const std::vector<ElementImage>& elements, ElementKind kind, std::string& out) {
+  std::map<uint64_t, std::string_view> shared_names;
+  add_name(out, "elements") += '[';
+  for (const ElementImage& element : elements) {
+    if (kind == ElementKind::kEntry && stream_section(element.id) == StreamSection::kFieldNames &&
+        !element.siblings.empty())
+      shared_names[read_stream_number(element.id.substr(1))] = element.siblings[0].bytes;
+  }
+  for (const ElementImage& element : elements) {
+    if (element.kind != kind) continue;
+    if (kind == ElementKind::kEntry && stream_section(element.id) != StreamSection::kEntries) continue;
+    next_item(out) += '{';
+    if (kind == ElementKind::kEntry) {
+      add_text(out, "id", StreamIdText(read_stream_id(element.id)).view());
+    } else if (kind == ElementKind::kPosition) {
+      add_text(out, "position", absl::BytesToHexString({element.id.data(), element.id.size()}));
+    } else {
+      add_text(out, kind == ElementKind::kField ? "field" : "member", element.id);
+    }
+    if (element.siblings.empty()) {
+      add_name(out, "removed") += "true";
+    } else if (kind == ElementKind::kEntry) {
+      add_entry_fields(element.siblings[0].bytes, shared_names, out);
+    } else if (kind != ElementKind::kMember) {
+      add_values(element, out);
+    }
+    out += '}';
+  }
+  out += ']';
+}
+
+// In a conflict of types, clients see that of the newest version.
+const ElementImage& visible_element(const std::vector<ElementImage>& elements) {
+  const auto time = [](const ElementImage& each) { return each.siblings.empty() ? Hlc() : each.siblings[0].timestamp; };
+  return *std::max_element(elements.begin(), elements.end(),
+                           [&](const ElementImage& a, const ElementImage& b) { return time(a) < time(b); });
+}
+
+std::string_view operation_name(const Change& change) {
+  if (change.type == Change::Type::kClear) return "flush";
+  if (change.type == Change::Type::kSplice) return "splice";
+  if (change.type == Change::Type::kReplace) return change.body.empty() ? "delete" : "replace";
+  return change.body.empty() ? "expire" : "update";
+}
+
+void add_body(const Change& change, std::string& out) {
+  Decoder body(change.body);
+  if (change.type == Change::Type::kSplice) {
+    add_text(out, "type", "string");
+    add_name(out, "offset") += std::to_string(body.varint());
+    return add_text(out, "value", body.rest());
+  }
+  std::vector<ElementImage> elements;
+  for (ElementImage element; element.decode(body);) elements.push_back(element);
+  if (elements.empty()) return;
+  const ElementImage& visible = visible_element(elements);
+  add_text(out, "type", kTypeNames.at(static_cast<size_t>(visible.kind)));
+  if (visible.kind != ElementKind::kString) return add_elements(elements, visible.kind, out);
+  if (!visible.siblings.empty()) add_values(visible, out);
+}
+
+}  // namespace
+
+std::string changes_as_json(std::string_view changes, const std::optional<std::string>& pattern) {
+  std::string out;
+  Decoder in(changes);
+  for (Change change; change.decode(in);) {
+    const bool has_key = change.type != Change::Type::kClear;
+    if (change.database >= kUserDatabases || (has_key && pattern && !resp::glob_match(*pattern, change.key))) continue;
+    next_item(out) += '{';
+    add_text(out, "op", operation_name(change));
+    add_name(out, "db") += std::to_string(change.database);
+    if (has_key) add_text(out, "key", change.key);
+    add_body(change, out);
+    if (change.expire_at_ms != kNeverExpires) add_name(out, "expires") += std::to_string(change.expire_at_ms);
+    out += '}';
+  }
+  if (!in.ok()) throw std::runtime_error("cannot read a change: use the capstan-admin of the server's version");
+  return out;
+}
+
+}  // namespace capstan::backup

@@ -1,0 +1,13 @@
+// Changes as JSON, for `capstan-admin changes` (docs/changes.md).
+#pragma once
+
+#include <optional>
+#include <string>
+#include <string_view>
+
+namespace capstan::backup {
+
+// The changes to users' keys that match the pattern, as JSON objects with commas between them. Empty if there are none.
+std::string changes_as_json(std::string_view changes, const std::optional<std::string>& pattern);
+
+}  // namespace capstan::backup

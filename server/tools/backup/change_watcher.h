@@ -1,0 +1,48 @@
+// Reads the transactions of all shards for `capstan-admin changes`. Each comes with a cursor from which to resume.
+#pragma once
+
+#include "server/tools/backup/feed_client.h"
+
+namespace capstan::backup {
+
+// A position in every shard's feed, and its text form (docs/changes.md).
+class WatchCursor {
+ public:
+  // At the present.
+  explicit WatchCursor(const ShardMap& map);
+  // Throws if the text is no cursor of a cluster with these shards.
+  WatchCursor(const ShardMap& map, const std::string& text);
+
+  const FeedCursor& of(ShardId shard) const { return shards_[shard].cursor; }
+  void set(ShardId shard, const Clock& clock, int64_t newest_ms);
+  std::string text() const;
+
+ private:
+  struct Entry {
+    SlotRange slots;
+    FeedCursor cursor;
+    std::string bytes;
+  };
+  std::vector<Entry> shards_;
+};
+
+class ChangeWatcher {
+ public:
+  using Sink = std::function<void(ShardId shard, const Transaction& transaction)>;
+
+  ChangeWatcher(FeedClient& source, WatchCursor cursor) : source_(source), cursor_(std::move(cursor)) {}
+
+  // During a call of the sink, the position after its transaction.
+  const WatchCursor& cursor() const { return cursor_; }
+  // Passes on the next frame of a shard. Returns whether the shard is caught up.
+  bool poll(ShardId shard, const Sink& sink);
+  // The latest time that a shard has reported.
+  int64_t time_ms() const { return time_ms_; }
+
+ private:
+  FeedClient& source_;
+  WatchCursor cursor_;
+  int64_t time_ms_ = 0;
+};
+
+}  // namespace capstan::backup

@@ -1,0 +1,142 @@
+// The arguments and the output of changes (docs/changes.md).
+#include <iostream>
+
+#include "base/clock.h"
+#include "server/tools/backup/catalog.h"
+#include "server/tools/backup/change_json.h"
+#include "server/tools/backup/change_watcher.h"
+#include "server/tools/backup/interrupt.h"
+#include "server/tools/feed_endpoint.h"
+#include "server/tools/subcommand.h"
+
+namespace capstan::tools {
+namespace {
+
+constexpr int64_t kChangesLeaseMs = 86'400'000;
+
+struct ChangesArguments {
+  std::vector<std::string> source;
+  backup::ReadOptions read;
+  std::optional<std::string> pattern;
+  std::optional<std::string> cursor;
+  std::string name = "default";
+  bool follow = false;
+  bool stop = false;
+};
+
+class ChangePrinter {
+ public:
+  ChangePrinter(backup::ChangeWatcher& watcher, std::optional<std::string> pattern)
+      : watcher_(watcher), pattern_(std::move(pattern)) {}
+
+  // Prints the next frame of a shard. Returns whether the shard is caught up.
+  bool poll(ShardId shard) {
+    const bool caught_up = watcher_.poll(shard, [this](ShardId from, const auto& each) { print(from, each); });
+    flush();
+    return caught_up;
+  }
+  // A line without changes keeps the reader's cursor from getting too old while nothing matches.
+  void print_cursor() {
+    std::cout << R"({"cursor":")" << watcher_.cursor().text() << "\",\"changes\":[]}\n";
+    mark_printed();
+    flush();
+  }
+  bool has_skipped() const { return skipped_; }
+  int64_t silent_ms() const { return monotonic_ms() - printed_ms_; }
+
+ private:
+  void print(ShardId shard, const backup::Transaction& transaction) {
+    const std::string changes = backup::changes_as_json(transaction.changes, pattern_);
+    skipped_ = changes.empty();
+    if (skipped_) return;
+    if (transaction.time_ms != time_ms_) time_ = backup::time_text(transaction.time_ms);
+    time_ms_ = transaction.time_ms;
+    std::cout << R"({"cursor":")" << watcher_.cursor().text() << R"(","id":")" << std::hex << transaction.dot.log.value
+              << std::dec << '-' << transaction.dot.number << R"(","shard":)" << shard << R"(,"time":")" << time_
+              << R"(","changes":[)" << changes << "]}\n";
+    mark_printed();
+  }
+  void mark_printed() {
+    skipped_ = false;
+    printed_ms_ = monotonic_ms();
+  }
+  static void flush() {
+    if (!std::cout.flush()) throw std::runtime_error("cannot write to standard output");
+  }
+
+  backup::ChangeWatcher& watcher_;
+  const std::optional<std::string> pattern_;
+  bool skipped_ = false;  // since the last line
+  int64_t printed_ms_ = monotonic_ms();
+  int64_t time_ms_ = -1;
+  std::string time_;
+};
+
+void print_changes(backup::FeedClient& source, backup::Subscription& subscription, const ChangesArguments& arguments) {
+  constexpr std::chrono::milliseconds kPollInterval(20);
+  constexpr int64_t kCursorIntervalMs = 10'000;
+  backup::ChangeWatcher watcher(source, arguments.cursor ? backup::WatchCursor(source.map(), *arguments.cursor)
+                                                         : backup::WatchCursor(source.map()));
+  ChangePrinter printer(watcher, arguments.pattern);
+  // Earlier cursors stay valid for as long as the lease.
+  const auto oldest_kept_ms = [&] { return std::max<int64_t>(watcher.time_ms() - subscription.lease_ms(), 0); };
+  subscription.renew(0);
+  std::vector<bool> caught_up(source.shards());
+  if (!arguments.cursor) {
+    for (ShardId shard = 0; shard < source.shards(); ++shard) caught_up[shard] = printer.poll(shard);
+    printer.print_cursor();
+  }
+  const auto all_caught_up = [&] { return std::find(caught_up.begin(), caught_up.end(), false) == caught_up.end(); };
+  while (arguments.follow || !all_caught_up()) {
+    if (all_caught_up()) backup::interruptible_sleep(kPollInterval);
+    for (ShardId shard = 0; shard < source.shards(); ++shard) {
+      if (arguments.follow || !caught_up[shard]) caught_up[shard] = printer.poll(shard);
+    }
+    subscription.renew_if_due(oldest_kept_ms());
+    if (printer.has_skipped() && printer.silent_ms() >= kCursorIntervalMs) printer.print_cursor();
+  }
+  if (printer.has_skipped()) printer.print_cursor();
+  subscription.renew(oldest_kept_ms());
+}
+
+Report run_changes(const GlobalOptions& options, const ChangesArguments& arguments) try {
+  FeedEndpoint source(options.server, arguments.source);
+  backup::Subscription subscription(source.client, "changes " + arguments.name, kChangesLeaseMs, arguments.read);
+  if (arguments.stop) {
+    subscription.cancel();
+    log_feed_event("the cluster no longer keeps changes for " + arguments.name);
+    return {};
+  }
+  if (arguments.follow) retry_forever(source, "source", [] {});
+  print_changes(source.client, subscription, arguments);
+  return {};
+} catch (const backup::FeedGap&) {
+  throw std::runtime_error("the cursor is too old: the cluster no longer has the changes that follow it");
+} catch (const backup::Interrupted&) {
+  if (!arguments.follow) throw;
+  return {};
+}
+
+}  // namespace
+
+Action define_changes(CLI::App& command) {
+  const auto arguments = std::make_shared<ChangesArguments>();
+  add_source_options(command, arguments->source, arguments->read);
+  command.remove_option(command.get_option("--load-percent"));
+  CLI::Option* const match = command.add_option("--match", arguments->pattern, "Only keys that match this glob");
+  // CLI11 would take an empty value for no value.
+  const auto not_empty = [](const std::string& value) { return value.empty() ? "must not be empty" : ""; };
+  match->check(not_empty);
+  CLI::Option* const cursor =
+      command.add_option("--cursor", arguments->cursor, "Resume after the line with this cursor")->check(not_empty);
+  CLI::Option* const follow = command.add_flag("--follow", arguments->follow, "Wait for further changes");
+  command.add_option("--name", arguments->name, "Readers with one name share their retention")->capture_default_str();
+  command.add_flag("--stop", arguments->stop, "Tell the cluster that the readers with this name have ended for good")
+      ->excludes(match, cursor, follow);
+  return [arguments](const GlobalOptions& options) {
+    backup::catch_stop_signals();
+    return run_changes(options, *arguments);
+  };
+}
+
+}  // namespace capstan::tools
