@@ -42,3 +42,15 @@ def released_server(context, commit):
         jobs = os.environ.get("JOBS", str(os.cpu_count()))
         run("cmake", "--build", "build", "-j", jobs, "--target", "bin/capstan-server", cwd=folder)
     return program
+
+
+def released_admin(context, commit):
+    """Returns the capstan-admin beside released_server()."""
+    folder = os.path.dirname(released_server(context, commit))
+    program = os.path.join(folder, "capstan-admin")
+    if not os.access(program, os.X_OK):
+        if not os.path.exists(os.path.join(folder, "..", "build.ninja")):
+            raise Skip("there is no %s" % program)
+        jobs = os.environ.get("JOBS", str(os.cpu_count()))
+        run("cmake", "--build", "..", "-j", jobs, "--target", "bin/capstan-admin", cwd=folder)
+    return program

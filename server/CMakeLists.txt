@@ -149,13 +149,15 @@ target_link_libraries(capstan-inspect PRIVATE capstan-server)
 
 # The change feed in the server, and the parts of capstan-admin that read and load it.
 add_library(capstan-feed-format)
-capstan_batch(capstan-feed-format feed_format backup/changes.cc backup/feed_messages.cc)
+capstan_batch(capstan-feed-format feed_format backup/changes.cc backup/feed_messages.cc backup/standby_messages.cc)
 target_link_libraries(capstan-feed-format PUBLIC capstan-quorum capstan-base)
 
 capstan_batch(capstan-server change_feed backup/change_capture.cc backup/change_feed.cc backup/change_log.cc
     backup/feed_call.cc backup/feed_commands.cc backup/feed_segment.cc backup/read_changes.cc)
 
-capstan_batch(capstan-server feed_target backup/change_import.cc backup/target_commands.cc backup/target_guard.cc)
+capstan_batch(capstan-server feed_target backup/change_import.cc backup/released_link.cc backup/standby_steps.cc
+    backup/standby_store.cc backup/target_commands.cc backup/target_guard.cc shard/read_only_notice.cc)
+capstan_batch(capstan-server-admin standby commands/admin/promotion.cc node/standby_job.cc)
 target_link_libraries(capstan-server PUBLIC capstan-feed-format)
 
 pkg_check_modules(BACKUP_LIBRARIES REQUIRED IMPORTED_TARGET libcurl>=7.88 libcrypto libzstd pugixml)
@@ -163,10 +165,12 @@ add_library(capstan-backup)
 capstan_batch(capstan-backup backup_stores tools/backup/directory_store.cc tools/backup/s3_client.cc
     tools/backup/s3_credentials.cc tools/backup/s3_store.cc)
 capstan_batch(capstan-backup backup_jobs tools/backup/archiver.cc tools/backup/block_file.cc tools/backup/catalog.cc
-    tools/backup/feed_client.cc tools/backup/replay.cc tools/backup/restore.cc tools/backup/shard_loader.cc
-    tools/backup/standby_link.cc tools/backup/take_backup.cc tools/backup/verify.cc)
+    tools/backup/feed_client.cc tools/backup/replay.cc tools/backup/restore.cc tools/backup/take_backup.cc
+    tools/backup/verify.cc)
 capstan_batch(capstan-backup change_watch tools/backup/change_json.cc tools/backup/change_watcher.cc
     tools/json_string.cc)
+capstan_batch(capstan-backup standby_link tools/backup/shard_loader.cc tools/backup/snapshot_diff.cc
+    tools/backup/standby_link.cc)
 target_compile_options(capstan-backup PRIVATE $<$<CONFIG:Release>:-O1>)
 target_link_libraries(capstan-backup PUBLIC capstan-feed-format
     PRIVATE capstan-resp nlohmann_json::nlohmann_json PkgConfig::BACKUP_LIBRARIES absl::strings absl::time Threads::Threads)

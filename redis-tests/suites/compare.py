@@ -25,7 +25,7 @@ COVERED_ELSEWHERE = {
     "rdb.consumer": "migration",
     "capstan|key": "http_cluster",
     "capstan|metrics": "monitoring",
-    "capstan|promote": "standby",
+    **dict.fromkeys("capstan|promote capstan|demote changefeed|stage changefeed|standby".split(), "standby"),
     "changefeed": "backup",
     **{"changefeed|" + name: "backup" for name in "apply attach erase help read status subscribe".split()},
     "siblings": "cluster_conflicts",

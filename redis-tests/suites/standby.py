@@ -1,19 +1,39 @@
 """Standby clusters, fed by capstan-admin standby."""
 
+import os
 import shutil
+import tempfile
 import time
 
 from backup_tools import (LIBRARY, PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, repeatedly, run_all,
-                          write_randomly)
+                          succeed, write_randomly)
 from cluster import error_word, local
 from directories import copy_directory, restore_directory
 from harness import wait_for
+from link_relay import Relay, after
+
+from suites.cluster_hints import homes_and_fallbacks
 
 MARKERS = ["marker:%d" % n for n in range(24)]  # in every pair of a source shard and a target shard
 
 
 def link(context, sources, targets):
-    return Tool(context, "standby", "--from", address(*sources), "--to", address(*targets))
+    return Tool(context, "standby", "--from", address(*sources), "--to", address(*targets), "--load-percent", 100)
+
+
+def refusal(context, source, target):
+    return attempt(context, "standby", "--from", address(source), "--to", address(target))["error"]
+
+
+def promote(node):
+    assert run_all(node, [("CAPSTAN", "PROMOTE")]) == [b"OK"]
+
+
+def drop_changes(source, target):
+    """Causes a gap in every shard: ends the link's subscription, and writes."""
+    log = int.from_bytes(run_all(target, [("CHANGEFEED", "STATUS", "")])[0][5:13], "little")
+    run_all(source, [("CHANGEFEED", "SUBSCRIBE", key, "link %d" % log, 0, 0, 0) for key in MARKERS])
+    run_all(source, [("SET", key, "gap") for key in MARKERS])
 
 
 def catch_up(tool, source, target):
@@ -63,7 +83,7 @@ def test_expiry_restarts_and_gaps(context):
         write_randomly(source, context.random, 200)
         if gap:
             source.call("DEL", "extended")
-            source.restart()
+            drop_changes(source, target)
         with link(context, [source], [target]) as tool:
             catch_up(tool, source, target)
             assert_same(dump(target), dump(source))
@@ -143,3 +163,135 @@ def test_resumes_after_failovers_with_concurrent_writes(context):
         target.insist(reader, "CAPSTAN", "PROMOTE")
         assert tool.report()["promoted"]
     target.wait_until_serves(reader)
+
+
+def test_a_promoted_cluster_refuses_the_link_until_it_is_demoted(context):
+    context.require_capstan()
+    source, target = context.server(), context.server({"shards": "2"})
+    source.call("RPUSH", "jobs", "last")
+    with link(context, [source], [target]) as tool:
+        tool.wait_for(lambda: target.call("LLEN", "jobs").value == 1, "the job arrives")
+        promote(target)
+        assert tool.report()["promoted"]
+    assert target.call("LPOP", "jobs").plain() == b"last"
+    for change in (lambda: None, target.crash, lambda: target.call("SET", "k", "v"), source.kill):
+        change()
+        error = refusal(context, source, target)
+        assert "promoted" in error and "FLUSH" not in error
+        assert target.call("LPOP", "jobs").is_null
+    primary, standby = bytes(13), b"\2loader..\0\1\0\0"
+    assert error_word(target.call("CHANGEFEED", "ATTACH", "jobs", primary, standby, 1)) == "PROMOTED"
+    assert target.call("CAPSTAN", "DEMOTE").plain() == b"OK"
+    assert target.call("GET", "k").plain() == b"v" and error_word(target.call("DEL", "k")) == "READONLY"
+    with link(context, [source.start()], [target]) as tool:
+        catch_up(tool, source, target)
+        assert_same(dump(target), dump(source))
+
+
+def test_switching_back(context):
+    context.require_capstan()
+    first, second = context.server({"shards": "2"}), context.server({"shards": "3"})
+    write_randomly(first, context.random, 300)
+    with link(context, [first], [second]) as tool:
+        catch_up(tool, first, second)
+        promote(second)
+    for server in (first, second):
+        write_randomly(server, context.random, 300)
+    old = dump(first)
+    assert "FLUSH" not in refusal(context, second, first)
+    assert first.call("CAPSTAN", "DEMOTE").plain() == b"OK"
+    with Relay(first, after(3, b"STAGE")) as relay, link(context, [second], [relay]) as tool:
+        tool.wait_for(relay.stopped.is_set, "the copy has begun")
+    assert_same(dump(first), old)
+    with link(context, [second], [first]) as tool:
+        catch_up(tool, second, first)
+        promote(first)
+    assert_same(dump(first), dump(second))
+
+
+def test_an_emptied_source_that_was_never_promoted_can_be_a_standby(context):
+    context.require_capstan()
+    source, target = context.server(), context.server()
+    with tempfile.TemporaryDirectory() as place:
+        source.call("SET", "k", "v")
+        succeed(context, "backup", "--from", address(source), "--to", place, "--load-percent", 100)
+        restore = ("restore", "--from", place, "--to", address(target), "--replace")
+        succeed(context, *restore)
+        target.call("FLUSHALL")
+        with link(context, [source], [target]) as tool:
+            catch_up(tool, source, target)
+            succeed(context, *restore)
+            tool.report()
+    target.call("DEL", "k")
+    assert "promoted" in refusal(context, source, target)
+
+
+def test_an_empty_cluster_at_the_address_of_the_source_replaces_nothing(context):
+    context.require_capstan()
+    source, target = context.server({"shards": "2"}), context.server()
+
+    def lose_source():
+        source.kill()
+        shutil.rmtree(source.directory)
+        os.mkdir(source.directory)
+        source.start()
+
+    def lose_source_after_the_gap(command):
+        if command[1] == b"STAGE" and source.call("DBSIZE").value:
+            lose_source()
+        return False
+
+    with link(context, [source], [target]) as tool:
+        catch_up(tool, source, target)
+    old = dump(target)
+    drop_changes(source, target)
+    with Relay(target, lose_source_after_the_gap) as relay, link(context, [source], [relay]) as tool:
+        assert "different cluster" in tool.report()["error"]
+    assert "different cluster" in refusal(context, source, target)
+    assert_same(dump(target), old)
+    assert figure(source, "feed_subscribers") == 0
+    assert target.call("CAPSTAN", "DEMOTE").plain() == b"OK"
+    with link(context, [source], [target]) as tool:
+        catch_up(tool, source, target)
+        assert_same(dump(target), dump(source))
+
+
+def test_blind_writes_are_refused_until_the_promotion(context):
+    cluster, homes, (informed, cut_off) = homes_and_fallbacks(context)
+    source = context.server()
+
+    def blind_write(node, key):
+        """The error word, once the node has noticed the partition."""
+        def answer():
+            word = error_word(node.call("CONSISTENCY", "LOCAL", "TIMEOUT", 100, "SET", key, 1))
+            return word in ("", "READONLY") and [word]
+
+        return wait_for(answer, "the node gives up on the replicas", PATIENCE_S)[0]
+
+    def knows_role(node):
+        return os.path.exists(os.path.join(node.directory, "shards", "0", "read-only"))
+
+    cluster.insist(informed, "FLUSHALL")
+    cluster.isolate(cut_off)
+    with link(context, [source], homes) as tool:
+        catch_up(tool, source, informed)
+        wait_for(lambda: knows_role(informed), "the node hears of the role", PATIENCE_S)
+        cluster.isolate(informed, cut_off)
+        assert blind_write(informed, "refused") == "READONLY"
+        informed.crash()
+        assert blind_write(informed, "refused") == "READONLY"
+        assert blind_write(cut_off, "undone") == ""
+        cluster.heal()
+        tool.wait_for(lambda: "weak writes" in tool.log(), "the link notices the write")
+        catch_up(tool, source, homes[0])
+        assert_same(dump(homes[0]), dump(source))
+        promote(homes[0])
+    wait_for(lambda: not knows_role(informed), "the node hears of the promotion", PATIENCE_S)
+    cluster.isolate(informed)
+    assert blind_write(informed, "accepted") == ""
+    cluster.heal()
+    restoring = b"\1loader..\0\1\0\0"
+    run_all(homes[0], [("CHANGEFEED", "ATTACH", "", bytes(13), restoring, 1)])
+    wait_for(lambda: knows_role(informed), "the node hears of the restore", PATIENCE_S)
+    cluster.isolate(informed)
+    assert blind_write(informed, "refused") == "READONLY"

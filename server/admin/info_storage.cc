@@ -120,6 +120,7 @@ void write_backup(InfoText& text, const InfoContext& context) {
   text.field("archive_enabled", highest(&FeedStats::archived));
   text.field("archive_lag_seconds", seconds(highest(&FeedStats::archive_lag_ms)));
   text.field("standby", highest(&FeedStats::standby));
+  text.field("standby_copying", highest(&FeedStats::copying));
   text.field("standby_lag_seconds", seconds(highest(&FeedStats::standby_lag_ms)));
 }
 

@@ -1,4 +1,4 @@
-// CHANGEFEED, through which capstan-admin reads and loads a shard, and CAPSTAN PROMOTE. The key argument only selects
+// CHANGEFEED, through which capstan-admin reads and loads a shard. The key argument only selects
 // the shard. Every subcommand may be repeated after an uncertain outcome.
 #include "server/backup/feed_commands.h"
 
@@ -6,6 +6,8 @@
 
 #include "server/backup/change_feed.h"
 #include "server/backup/feed_call.h"
+#include "server/backup/released_link.h"
+#include "server/backup/standby_steps.h"
 #include "server/backup/target_commands.h"
 #include "server/commands/data/help.h"
 
@@ -29,10 +31,15 @@ Outcome feed_subscribe(Call& call, FeedControl& control) {
     // INFO reports the archive's lag until it is stopped.
     return other.name == name || (other.expires_ms <= call.now_ms && other.name != kArchiveSubscriber);
   });
-  if (lease_ms == 0) return store_control(call, control);
+  if (lease_ms == 0) {
+    admit_subscriber(call.eval(), control, name);
+    return store_control(call, control);
+  }
   if (control.subscribers.size() >= kMaxSubscribers) return reply_error(call, "ERR too many change feed subscribers");
   control.subscribers.push_back({std::string(name), call.now_ms + std::min(lease_ms, INT64_MAX - call.now_ms),
                                  static_cast<uint64_t>(buffer_bytes), acknowledged_ms});
+  if (!admit_subscriber(call.eval(), control, name))
+    return reply_error(call, "TRYAGAIN a large write to a stream is still being applied");
   return store_control(call, control);
 }
 
@@ -58,9 +65,9 @@ Outcome feed_history(Call& call) {
 }
 
 Outcome feed_help(Call& call) {
-  return reply_help(
-      call, "CHANGEFEED",
-      {"APPLY, ATTACH, ERASE, HISTORY, READ, STATUS, SUBSCRIBE", "    Internal to capstan-admin; see docs/backup.md."});
+  return reply_help(call, "CHANGEFEED",
+                    {"APPLY, ATTACH, ERASE, HISTORY, READ, STAGE, STANDBY, STATUS, SUBSCRIBE",
+                     "    Internal to capstan-admin; see docs/backup.md."});
 }
 
 constexpr CommandSpec feed_row(std::string_view name, int arity, uint32_t flags, AllKeys all_keys, CommandFunction run,
@@ -101,6 +108,11 @@ constexpr CommandSpec kSubcommands[] = {
              "<shard:key> <cursor:string>"),
     feed_row("read", 6, 0, AllKeys::kReads, with_control<feed_read>, "Returns the next frame of a shard's change feed",
              "<shard:key> <cursor:string> <first:integer> <end:integer>"),
+    feed_row("stage", -5, kWrite, AllKeys::kWrites, with_control<feed_stage>,
+             "Adds a batch of changes to a standby's hidden copy",
+             "<shard:key> <state:string> <batch:string> [<changes:string>…]"),
+    feed_row("standby", 5, kWrite, AllKeys::kWrites, with_control<feed_standby>,
+             "Runs one step of an installation, a promotion or a demotion", "<shard:key> <step:string> <copy:integer>"),
     feed_row("status", 3, 0, AllKeys::kReads, with_control<feed_status>, "Returns a shard's size and role",
              "<shard:key>"),
     feed_row("subscribe", 7, kWrite, AllKeys::kReads, with_control<feed_subscribe>,
@@ -119,8 +131,6 @@ constexpr CommandSpec kCommands[] = {
 };
 
 }  // namespace
-
-Outcome promote(Call& call) { return with_control<promote_shard>(call); }
 
 }  // namespace capstan::backup
 

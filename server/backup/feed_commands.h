@@ -6,7 +6,4 @@ namespace capstan::backup {
 
 inline constexpr uint32_t kFeedCommandFlags = kChangeFeed | kAdmin | kNoscript | kNoMulti | kSkipSlowlog;
 
-// CAPSTAN PROMOTE [FORCE], on one shard.
-Outcome promote(Call& call);
-
 }  // namespace capstan::backup

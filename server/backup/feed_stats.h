@@ -13,6 +13,7 @@ struct FeedStats {
   bool archived = false;
   bool standby = false;
   bool loading = false;
+  bool copying = false;  // a standby has a staged copy
 };
 
 }  // namespace capstan::backup

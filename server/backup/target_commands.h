@@ -1,4 +1,4 @@
-// The commands that load a restore's target or a standby, and promote it.
+// The commands through which a loader changes a restore's target or a standby.
 #pragma once
 
 #include "server/backup/feed_control.h"
@@ -6,9 +6,14 @@
 
 namespace capstan::backup {
 
+inline constexpr std::string_view kInstallingError = "TRYAGAIN the standby is installing a new copy";
+inline constexpr std::string_view kOldProtocolError =
+    "ERR this needs protocol version 3: finish the upgrade of all nodes first";
+
 Outcome feed_attach(Call& call, FeedControl& control);
 Outcome feed_apply(Call& call, FeedControl& control);
 Outcome feed_erase(Call& call, FeedControl& control);
-Outcome promote_shard(Call& call, FeedControl& control);
+// As APPLY, but adds the batch to the shard's staged copy.
+Outcome feed_stage(Call& call, FeedControl& control);
 
 }  // namespace capstan::backup

@@ -16,8 +16,12 @@ constexpr size_t kUnstagedChunks = 4;
 }  // namespace
 
 bool BulkWriter::is_available(Evaluation& evaluation, BulkAction action) {
+  const lmdb_store::Keyspace& keyspace = evaluation.keyspace();
+  if (action == BulkAction::kChange && keyspace.keys(kFeedDatabase) != 0 &&
+      keyspace.slots().at(kFeedDatabase, slot_of(kReleasedLinkKey)).keys != 0)
+    return false;
   const ProtocolVersion needed = action == BulkAction::kChange ? kRelayProtocol : kQuorumProtocol;
-  return evaluation.log().agreed() && evaluation.protocol_version() >= needed && !evaluation.keyspace().damaged();
+  return evaluation.log().agreed() && evaluation.protocol_version() >= needed && !keyspace.damaged();
 }
 
 BulkWriter::BulkWriter(const KeyRef& key, ElementKind kind, BulkAction action, uint64_t chunk_elements)

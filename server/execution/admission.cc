@@ -129,7 +129,10 @@ Admission::Verdict Admission::check_without_replica(Task& task, Shard& shard) co
   if (shard.coordinates()) {
     return eventual ? Verdict{VerdictKind::kWait} : refused("STALE this replica has not caught up since its start");
   }
-  if (shard.quorums()->blind_writes() != nullptr && is_blind(task)) return {VerdictKind::kWriteBlindly};
+  if (shard.quorums()->blind_writes() != nullptr && is_blind(task)) {
+    return shard.quorums()->read_only() ? refused("READONLY You can't write against a standby, or during a restore.")
+                                        : Verdict{VerdictKind::kWriteBlindly};
+  }
   return eventual && shard.quorums()->all_homes_down() ? refused(no_replica_error(task.shard))
                                                        : Verdict{VerdictKind::kWait};
 }

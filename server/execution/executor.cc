@@ -18,6 +18,12 @@ constexpr size_t kMaxWaitingBytes = 256 << 20;
 // A client that sends a command and closes at once loses nothing to a leadership transfer shorter than this.
 constexpr int64_t kDepartedGraceMs = 100;
 
+// Another node's call is refused shortly before that node would give up and answer UNCERTAIN.
+bool is_overdue(const Task& task, int64_t waited_ms) {
+  const int64_t timeout_ms = task.consistency.timeout_ms;
+  return waited_ms > (task.remote ? timeout_ms - timeout_ms / 5 : timeout_ms);
+}
+
 }  // namespace
 
 Executor::Executor(const ExecutorHost& host, uint64_t seed)
@@ -110,6 +116,11 @@ Outcome Executor::attempt(Task& task, resp::OutputBuffer& out) {
     return waited_ms(task) > task.consistency.timeout_ms ? refuse_task(task, out, admission_.timeout_error(task))
                                                          : Outcome::kWait;
   }
+  if ((task.spec->flags & kChangeFeed) == 0 && shard.bulk_guard().blocks_all()) [[unlikely]] {
+    if (task.blocked_since_ms == 0) task.state.reset();  // a long read starts again on the new data
+    return is_overdue(task, waited_ms(task)) ? refuse_task(task, out, "LOADING the standby is installing a new copy")
+                                             : Outcome::kWait;
+  }
   if (writes_parked_ && task.writes()) {
     const bool overdue =
         queues_.bytes() > kMaxWaitingBytes || waited_ms(task) > host_.turn.settings().overload_timeout_ms;
@@ -128,11 +139,10 @@ Outcome Executor::attempt(Task& task, resp::OutputBuffer& out) {
   return outcome == Outcome::kWait ? await_bulk_write(task, out) : outcome;
 }
 
-// Another node's call is refused shortly before that node would give up and answer UNCERTAIN.
 Outcome Executor::await_bulk_write(Task& task, resp::OutputBuffer& out) {
-  const int64_t timeout_ms = task.consistency.timeout_ms;
-  const bool overdue = waited_ms(task) > (task.remote ? timeout_ms - timeout_ms / 5 : timeout_ms);
-  return overdue ? refuse_task(task, out, "TRYAGAIN a large write to the key is still being applied") : Outcome::kWait;
+  return is_overdue(task, waited_ms(task))
+             ? refuse_task(task, out, "TRYAGAIN a large write to the key is still being applied")
+             : Outcome::kWait;
 }
 
 // A calling node gives up after the timeout. The shard serves the task's level, so kWait does not forward it.
@@ -176,7 +186,8 @@ void Executor::enqueue(std::unique_ptr<Task> task, Outcome why) {
 void Executor::wait(const ClientShard& key, Outcome why) {
   if (why == Outcome::kWait) {
     // A single node has no timer that wakes queues, and the reply window resumes its own.
-    if (shards_[key.shard].clustered() || shards_[key.shard].bulk_guard().active()) queues_.sleep(key);
+    BulkGuard& guard = shards_[key.shard].bulk_guard();
+    if (shards_[key.shard].clustered() || guard.active() || guard.blocks_all()) queues_.sleep(key);
     return;
   }
   if (why == Outcome::kAgain) return queues_.retry_soon(key);

@@ -133,6 +133,7 @@ void Worker::tick() {
     shard->maintenance().configure_scrubs(settings().scrub_rate, settings().scrub_interval_ms);
     node_.directory().record_flushed(shard->id(), shard->flushed_position());
   }
+  copy_installer_.tick(*this);
   stats().sample_rates(now);
   clients().tick(now);
 }

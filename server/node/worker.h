@@ -21,6 +21,7 @@
 #include "server/node/peer_outbox.h"
 #include "server/node/publication_relay.h"
 #include "server/node/repair_requests.h"
+#include "server/node/standby_job.h"
 #include "server/node/subscriber_counts.h"
 
 namespace capstan {
@@ -130,6 +131,7 @@ class Worker {
   LeaderWatch leader_watch_{*this};
   SubscriberCounts subscriber_counts_{*this};
   RepairRequests repairs_{*this};
+  CopyInstaller copy_installer_;
 
   std::deque<SyncWaiter> sync_waiters_;
   bool votes_ = false;  // in all its shards' groups

@@ -125,13 +125,16 @@ void BulkGuard::cancel_overwritten(Effects& effects) {
 }
 
 bool BulkGuard::wait_if(bool blocked) {
-  if (blocked && !std::exchange(has_waiters_, true)) staging_keys_seen_ = keyspace_.keys(kBulkDatabase);
-  return blocked;
+  if (!blocked || std::exchange(has_waiters_, true)) return blocked;
+  staging_keys_seen_ = keyspace_.keys(kBulkDatabase);
+  copy_seen_ = backup::installs_copy(keyspace_);
+  return true;
 }
 
 bool BulkGuard::take_retry(int64_t now_ms) {
   constexpr int64_t kRetryIntervalMs = 50;
-  const bool changed = std::exchange(released_, false) || keyspace_.keys(kBulkDatabase) != staging_keys_seen_;
+  const bool changed = std::exchange(released_, false) || keyspace_.keys(kBulkDatabase) != staging_keys_seen_ ||
+                       backup::installs_copy(keyspace_) != copy_seen_;
   if (!changed && std::abs(now_ms - retried_ms_) < kRetryIntervalMs) return false;
   retried_ms_ = now_ms;
   has_waiters_ = false;

@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "server/backup/standby_store.h"
 #include "server/shard/shard_state.h"
 #include "server/table/command.h"
 
@@ -27,6 +28,8 @@ class BulkGuard final : private KeyGuard {
 
   // --- before an evaluation
   bool blocks(const KeyRef& key, bool strong);
+  // A standby that installs a copy has locked all its keys. This does not make the guard active().
+  bool blocks_all() { return wait_if(backup::installs_copy(keyspace_)); }
   // Looks at the keys in the arguments. run() notices any others.
   bool blocks(const CommandSpec& spec, const Call& call, bool strong);
 
@@ -63,6 +66,7 @@ class BulkGuard final : private KeyGuard {
   bool interrupted_ = false;
   bool has_waiters_ = false;
   bool released_ = false;
+  bool copy_seen_ = false;          // by the first waiter
   uint64_t staging_keys_seen_ = 0;  // by the first waiter
   int64_t retried_ms_ = 0;
 };

@@ -202,8 +202,10 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
       [[unlikely]]
     return Outcome::kAgain;
   begin(level, call.now_ms, (spec.flags & kWrite) != 0);
-  if (feed_.read_only() && feed_.target().refuses(spec, call)) [[unlikely]]
-    return finish();
+  if (feed_.read_only()) [[unlikely]] {
+    if ((spec.flags & kChangeFeed) == 0 && !at_once && bulk_guard_.blocks_all()) return Outcome::kWait;
+    if (feed_.target().refuses(spec, call)) return finish();
+  }
   call.evaluation = &evaluation_;
   if (call.once != nullptr) [[unlikely]] {
     if (const std::optional<Outcome> repeated = repeat(call)) return *repeated;

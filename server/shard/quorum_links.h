@@ -6,6 +6,7 @@
 //                    offer <clock>             →  position <HomePosition>
 //                    poll <id> <log>           →  absent <id> <log>         quorum/retirement_poll.h
 //                    ping                      →  pong                      quorum/home_monitor.h
+//                    read-only <applied Raft index> <0 or 1>              read_only_notice.h
 //                    awaited <clock>           to the leader: sessions wait for these unknown logs
 #pragma once
 

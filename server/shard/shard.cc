@@ -247,7 +247,13 @@ const HybridClock& Shard::clock() const { return impl_->clock; }
 ShardId Shard::id() const { return impl_->id; }
 Keyspace& Shard::keyspace() { return *impl_->keyspace; }
 const Shard::Stats& Shard::stats() const { return impl_->stats; }
-backup::FeedStats Shard::feed_stats() const { return impl_->runner.feed().stats(wall_ms()); }
+
+backup::FeedStats Shard::feed_stats() const {
+  backup::FeedStats stats = impl_->runner.feed().stats(wall_ms());
+  stats.copying = backup::applied_copy_phase(*impl_->keyspace) != backup::StagedCopy::Phase::kNone;
+  stats.loading &= !backup::installs_copy(*impl_->keyspace);
+  return stats;
+}
 
 void Shard::reset_stats() {
   impl_->stats.expired_keys = impl_->stats.evicted_keys = impl_->stats.keyspace_hits = impl_->stats.keyspace_misses = 0;

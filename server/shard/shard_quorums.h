@@ -9,6 +9,7 @@
 
 #include "server/shard/fallback_node.h"
 #include "server/shard/home_replica.h"
+#include "server/shard/read_only_notice.h"
 
 namespace capstan {
 
@@ -41,6 +42,8 @@ class ShardQuorums {
   }
   // Returns nullptr unless this node takes blind writes now.
   FallbackNode* blind_writes();
+  // The shard was a standby or being restored when this node last heard of it.
+  bool read_only() const { return read_only_notice_.read_only(); }
 
   // --- reads, on a home replica
   ReadTicket begin_read(std::span<const QuorumCoordinator::Key> keys);
@@ -75,6 +78,7 @@ class ShardQuorums {
   uint64_t role_seed_;
   Shard& shard_;
   QuorumLinks links_;
+  ReadOnlyNotice read_only_notice_{shard_, links_, services_.marker().beside("read-only")};
   QuorumSettings settings_;
   std::optional<HomeReplica> home_;  // exactly one of these two
   std::optional<FallbackNode> fallback_;

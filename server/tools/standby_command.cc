@@ -21,10 +21,15 @@ Report run_standby(const GlobalOptions& options, const StandbyArguments& argumen
   if (!arguments.target_user.empty()) target_options.user = arguments.target_user;
   if (!arguments.target_password.empty()) target_options.password = arguments.target_password;
   if (arguments.target_tls.given()) target_options.tls = arguments.target_tls.load();
-  FeedEndpoint source(options.server, arguments.source);
   FeedEndpoint target(target_options, arguments.target);
+  backup::check_standby_target(target.client);
+  FeedEndpoint source(options.server, arguments.source);
   backup::StandbyLink link(source.client, target.client, arguments.read, log_feed_event);
-  retry_forever(source, "source", [&] { link.check_target(); });
+  source.connection.on_failure([&](const std::string& error, bool first) {
+    if (first) log_feed_event("waiting for the source: " + error);
+    if (error.starts_with("LOADING")) link.note_loading_source();
+    link.check_target();
+  });
   retry_forever(target, "standby", [] {});
   try {
     link.run();

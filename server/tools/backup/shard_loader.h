@@ -4,6 +4,7 @@
 #include <string>
 #include <vector>
 
+#include "server/backup/standby_messages.h"
 #include "server/tools/backup/feed_client.h"
 
 namespace capstan::backup {
@@ -16,6 +17,11 @@ struct Overlap {
 };
 std::vector<Overlap> overlaps(const ShardMap& source, const ShardMap& target);
 
+// For a loader or a staged copy: positive, also as a signed number.
+uint64_t random_identity();
+// Runs `status` or `install` of CHANGEFEED STANDBY.
+StandbyStatus standby_step(FeedClient& target, ShardId shard, const char* step);
+
 class ShardLoader {
  public:
   // Makes the shard read-only, and fences off its previous loader. A standby that stays one keeps its cursors.
@@ -27,18 +33,34 @@ class ShardLoader {
   void clear(SlotRange slots);
   size_t queued_bytes() const { return queued_.size(); }
   // Applies the queue as one transaction, followed by any further siblings. Stores the arguments with the last step.
+  // A standby that is not loading shows all steps at once. Precondition: !is_staging().
   void commit(bool loading, int64_t source_time_ms = 0, const std::string& cursors = "");
   const TargetState& state() const { return state_; }
 
+  // --- a standby's staged copies
+  // Drops the queue. Later changes belong to that copy; with 0 they are applied directly.
+  void reset(uint64_t copy);
+  // As reset(0), and goes on from the state that the shard has stored.
+  void adopt(const TargetState& stored);
+  bool is_staging() const { return copy_ != 0; }
+  // As commit(), but stores the queue in the staged copy. `last` is the header of the last step.
+  void stage(StagedBatch last, int64_t source_time_ms, const std::string& cursors);
+  // The same between two cursors. The copy is then not resumable until the next stage().
+  void stage_queue();
+
  private:
-  void erase(Database database, SlotRange slots);
-  void send(std::string_view changes);
+  void erase(const Erasure& erasure);
+  std::vector<std::string> take_batches();
+  void install_alone(const std::vector<std::string>& batches, const TargetState& next);
+  void send_staged(const StagedBatch& batch, const TargetState& state, std::string_view changes);
+  void send(const char* subcommand, TargetState state, std::vector<std::string> arguments, std::string_view changes);
 
   FeedClient& target_;
   const ShardId shard_;
   const SlotRange slots_;
-  TargetState state_;
+  TargetState state_;  // of the visible data
   std::string queued_;
+  uint64_t copy_ = 0;
 };
 
 }  // namespace capstan::backup

@@ -1,0 +1,38 @@
+#include "server/backup/released_link.h"
+
+#include <algorithm>
+
+#include "server/backup/standby_messages.h"
+#include "server/eval/bulk_format.h"
+
+namespace capstan::backup {
+namespace {
+
+bool has_changing_bulk_write(Evaluation& evaluation) {
+  std::vector<lmdb_store::Keyspace::ScannedKey> keys;
+  uint64_t next = 0;
+  evaluation.keyspace().scan(kBulkDatabase, 0, SIZE_MAX, lmdb_store::Keyspace::kEverything, keys, next);
+  return std::ranges::any_of(keys, [&](const lmdb_store::Keyspace::ScannedKey& key) {
+    const KeyRef staging(kBulkDatabase, evaluation.keep(key.name));
+    evaluation.keyspace().find(staging.database, staging.name, staging.hash, true);  // makes the row resident
+    const std::optional<BulkIntent> intent = BulkIntent::read(evaluation, staging);
+    return intent && intent->action == BulkAction::kChange;
+  });
+}
+
+}  // namespace
+
+bool admit_subscriber(Evaluation& evaluation, const FeedControl& control, std::string_view name) {
+  const auto is_released_link = [](const Subscriber& each) { return each.name.starts_with(kReleasedLinkPrefix); };
+  const KeyRef marker(kFeedDatabase, kReleasedLinkKey);
+  evaluation.keyspace().find(marker.database, marker.name, marker.hash, true);
+  if (std::ranges::none_of(control.subscribers, is_released_link)) {
+    evaluation.remove(marker);
+    return true;
+  }
+  if (!evaluation.exists(marker)) evaluation.set_string(marker, "1");
+  const Subscriber& newest = control.subscribers.back();
+  return newest.name != name || !is_released_link(newest) || !has_changing_bulk_write(evaluation);
+}
+
+}  // namespace capstan::backup

@@ -1,0 +1,145 @@
+#include "server/backup/standby_steps.h"
+
+#include <algorithm>
+
+#include "server/backup/feed_call.h"
+#include "server/backup/standby_store.h"
+#include "server/backup/target_commands.h"
+
+namespace capstan::backup {
+namespace {
+
+// Each step returns an error for the client, or nothing.
+class StandbySteps {
+ public:
+  StandbySteps(Evaluation& evaluation, TargetState& target, StandbyStore& store, uint64_t copy_id)
+      : evaluation_(evaluation), target_(target), store_(store), named_(store.state().copy.id == copy_id) {}
+
+  std::string_view status() { return {}; }
+
+  std::string_view abort() {
+    if (named_ && copy_.phase == Phase::kDecided) store_.discard();
+    return {};
+  }
+
+  std::string_view hold() {
+    if (!named_ || (copy_.phase != Phase::kComplete && copy_.phase != Phase::kDecided)) return {};
+    copy_.phase = Phase::kInstalling;
+    target_.loading = true;
+    return {};
+  }
+
+  // A batch is imported into the applied state, so the previous one must have committed.
+  std::string_view install() {
+    if (!copy_.is_installing() || evaluation_.saw_pending()) return {};
+    if (copy_.installed_pieces < copy_.pieces) store_.install_some();
+    if (copy_.phase == Phase::kInstallingAlone && copy_.installed_pieces == copy_.pieces) adopt_copy();
+    return {};
+  }
+
+  std::string_view open() {
+    if (!named_ || copy_.phase != Phase::kInstalling) return {};
+    if (copy_.installed_pieces < copy_.pieces) return kInstallingError;
+    adopt_copy();
+    return {};
+  }
+
+  // The end of a restore is no promotion: the shard refuses links only if it was a standby or did so before.
+  std::string_view fence() {
+    state_.promoted |= target_.role != TargetState::Role::kRestore;
+    target_.loader = 0;
+    return {};
+  }
+
+  std::string_view unfence() {
+    if (target_.role == TargetState::Role::kStandby) state_.promoted = false;
+    return {};
+  }
+
+  std::string_view promote() {
+    if (target_.loader != 0 || (target_.role == TargetState::Role::kStandby && !state_.promoted))
+      return "ERR another process has just changed the target";
+    if (copy_.is_handed_over()) return kInstallingError;
+    store_.discard();
+    state_.weak_records = 0;
+    target_ = {};
+    return {};
+  }
+
+  std::string_view demote() {
+    if (copy_.is_handed_over()) return kInstallingError;
+    store_.discard();
+    state_ = {.weak_records = applied_weak_records(evaluation_.keyspace())};
+    const bool was_primary = target_.role == TargetState::Role::kPrimary;
+    target_ = {.role = TargetState::Role::kStandby,
+               .loading = target_.loading,
+               .source_time_ms = was_primary ? evaluation_.now_ms() : target_.source_time_ms};
+    return {};
+  }
+
+ private:
+  using Phase = StagedCopy::Phase;
+
+  void adopt_copy() {
+    target_.loading = copy_.cursors.empty();
+    target_.source_time_ms = copy_.source_time_ms;
+    target_.cursors = copy_.cursors;
+    state_.weak_records = copy_.weak_records;
+    store_.discard();
+  }
+
+  Evaluation& evaluation_;
+  TargetState& target_;
+  StandbyStore& store_;
+  StandbyState& state_ = store_.state();
+  StagedCopy& copy_ = state_.copy;
+  const bool named_;
+};
+
+struct NamedStep {
+  std::string_view name;
+  std::string_view (StandbySteps::*run)();
+};
+
+constexpr NamedStep kSteps[] = {
+    {"status", &StandbySteps::status},   {"abort", &StandbySteps::abort},     {"hold", &StandbySteps::hold},
+    {"install", &StandbySteps::install}, {"open", &StandbySteps::open},       {"fence", &StandbySteps::fence},
+    {"unfence", &StandbySteps::unfence}, {"promote", &StandbySteps::promote}, {"demote", &StandbySteps::demote},
+};
+
+}  // namespace
+
+Outcome feed_standby(Call& call, FeedControl& control) {
+  Evaluation& evaluation = call.eval();
+  if (evaluation.protocol_version() < kRelayProtocol) return reply_error(call, kOldProtocolError);
+  const auto named = [&](const NamedStep& step) { return step.name == call.args[3]; };
+  const NamedStep* const step = std::find_if(std::begin(kSteps), std::end(kSteps), named);
+  const auto copy_id = trailing_numbers<1>(call);
+  if (step == std::end(kSteps) || !copy_id) return reply_error(call, kMalformedArgument);
+  StandbyStore store(evaluation);
+  if (!store.load()) return Outcome::kFetch;
+  if (step->name == "install" && evaluation.has_locks() && evaluation.waits_for_reader(nullptr)) return Outcome::kAgain;
+  const std::string before = to_bytes(control.target);
+  StandbySteps steps(evaluation, control.target, store, static_cast<uint64_t>((*copy_id)[0]));
+  if (const std::string_view error = (steps.*step->run)(); !error.empty()) return reply_error(call, error);
+  store.save();
+  if (to_bytes(control.target) != before) write_control(call, control);
+  call.reply().bulk(to_bytes(store.status(control.target)));
+  return Outcome::kDone;
+}
+
+Outcome promote_shard(Call& call, FeedControl& control) {
+  const bool force = call.args.size() == 3 && lower(call.args[2]) == "force";
+  if (call.args.size() > 2 && !force) return reply_syntax_error(call);
+  StandbyStore store(call.eval());
+  if (!store.load()) return Outcome::kFetch;
+  if (store.state().copy.phase != StagedCopy::Phase::kNone) return reply_error(call, kInstallingError);
+  if (control.target.loading && !force) return reply_error(call, kIncompleteError);
+  StandbySteps steps(call.eval(), control.target, store, 0);
+  steps.fence();
+  steps.promote();
+  store.save();
+  return store_control(call, control);
+}
+
+}  // namespace capstan::backup

@@ -1,0 +1,30 @@
+// CHANGEFEED STANDBY <shard> <step> <copy>: one shard's part in installing a staged copy, in CAPSTAN PROMOTE or in
+// CAPSTAN DEMOTE. server/node/standby_job.h runs the steps in order. Each replies the shard's StandbyStatus, and may be
+// repeated.
+//
+//   status    changes nothing
+//   abort     discards a decided copy
+//   hold      makes commands wait; from now on the copy must be installed
+//   install   applies the next staged batch
+//   open      ends the wait after the last batch
+//   fence     refuses the loader, and all later links
+//   unfence   accepts links again
+//   promote   makes a fenced shard writable, and discards its staged copy
+//   demote    makes the shard a standby that has its data but no source
+//
+// abort, hold and open change nothing unless the shard has that copy.
+#pragma once
+
+#include "server/backup/feed_control.h"
+#include "server/table/command.h"
+
+namespace capstan::backup {
+
+inline constexpr std::string_view kIncompleteError =
+    "ERR a shard's data is incomplete; CAPSTAN PROMOTE FORCE accepts that";
+
+Outcome feed_standby(Call& call, FeedControl& control);
+// CAPSTAN PROMOTE [FORCE] on one shard, as it is forwarded before protocol version 3.
+Outcome promote_shard(Call& call, FeedControl& control);
+
+}  // namespace capstan::backup

@@ -1,0 +1,67 @@
+// The keys that hold a shard's StandbyState and its staged copy (lmdb-store/FORMAT.md). They lie in reserved databases,
+// so they are replicated like any key, but never counted, evicted or backed up.
+#pragma once
+
+#include "server/backup/standby_messages.h"
+#include "server/eval/evaluation.h"
+
+namespace capstan::backup {
+
+inline constexpr Database kStagingDatabase = 21;
+inline constexpr Database kStandbyDatabase = 22;
+
+// Changes the state and the staged pieces within one STRONG record.
+class StandbyStore {
+ public:
+  explicit StandbyStore(Evaluation& evaluation) : evaluation_(evaluation) {}
+
+  // Reads the state, with pending changes. Returns false if its row has to be fetched first.
+  bool load();
+  // Adds the state to the record if it has changed.
+  void save();
+  StandbyState& state() { return state_; }
+  StandbyStatus status(const TargetState& target);
+
+  void stage(const Erasure& erasure);
+  // The pieces together are one batch of changes.
+  void stage(std::span<const std::string_view> pieces);
+  // Applies the next batch, or a part of the next erasure. If a piece is lost, it gives up the rest and the cursors.
+  // Precondition: pieces are left, and no change of the shard is pending.
+  void install_some();
+  // Forgets the copy and removes its pieces.
+  void discard();
+
+ private:
+  enum class PieceType : char { kLastChanges = 0, kMoreChanges = 1, kErasure = 2 };
+
+  void add_piece(PieceType type, std::string_view bytes);
+  std::string take_piece();
+  void erase_some(const Erasure& erasure);
+
+  Evaluation& evaluation_;
+  StandbyState state_;
+  std::string stored_;
+  bool was_installing_ = false;
+};
+
+// The number of writers' records that the replica has applied. It does not change on a standby, unless a node that did
+// not know the shard's role has accepted a write.
+uint64_t applied_weak_records(const lmdb_store::Keyspace& keyspace);
+
+// These describe the applied state. A damaged key counts as missing.
+StagedCopy::Phase applied_copy_phase(lmdb_store::Keyspace& keyspace);
+TargetState::Role applied_role(lmdb_store::Keyspace& keyspace);
+// Changes whenever applied_role() may have changed.
+uint64_t applied_role_version(const lmdb_store::Keyspace& keyspace);
+
+inline constexpr std::string_view kInstallingKey = "installing";
+
+// Whether the shard's data is between two states. Cheap enough for every command.
+inline bool installs_copy(const lmdb_store::Keyspace& keyspace) {
+  if (keyspace.keys(kStandbyDatabase) == 0) [[likely]]
+    return false;
+  static const Slot slot = slot_of(kInstallingKey);
+  return keyspace.slots().at(kStandbyDatabase, slot).keys != 0;
+}
+
+}  // namespace capstan::backup

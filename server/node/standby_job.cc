@@ -1,0 +1,220 @@
+#include "server/node/standby_job.h"
+
+#include <algorithm>
+
+#include "resp/reply_items.h"
+#include "server/backup/standby_steps.h"
+#include "server/backup/standby_store.h"
+#include "server/backup/target_commands.h"
+#include "server/node/node.h"
+#include "server/node/worker.h"
+#include "server/process/log.h"
+
+namespace capstan {
+namespace {
+
+using backup::StandbyStatus;
+using CopyPhase = backup::StagedCopy::Phase;
+
+// Before protocol version 3, these two commands take the place of the steps.
+constexpr std::string_view kOldStatusStep = "changefeed|status";
+constexpr std::string_view kOldPromoteStep = "capstan|promote";
+constexpr int kStepAttempts = 5;
+
+bool has_batches_left(const StandbyStatus& status) {
+  const backup::StagedCopy& copy = status.state.copy;
+  return copy.phase == CopyPhase::kInstallingAlone || (copy.is_installing() && copy.installed_pieces < copy.pieces);
+}
+
+}  // namespace
+
+StandbyJob::StandbyJob(Worker& worker, uint64_t client, int64_t timeout_ms, Done done)
+    : worker_(worker),
+      client_(client),
+      timeout_ms_(timeout_ms),
+      done_(std::move(done)),
+      all_{0, worker.node().shards()},
+      statuses_(all_.end),
+      skipped_(all_.end) {}
+
+// ---- installing
+
+void StandbyJob::install() { run({step("status", all_), stage(&StandbyJob::verify_copy)}); }
+
+void StandbyJob::install_alone(ShardId shard) { run({step("install", {shard, shard + 1})}); }
+
+// The link has seen every shard complete, but a single node may have lost its last writes since.
+void StandbyJob::verify_copy() {
+  const backup::StagedCopy& decided = statuses_[0].state.copy;
+  if (decided.phase != CopyPhase::kDecided && decided.phase != CopyPhase::kInstalling) return next();
+  copy_ = decided.id;
+  const auto is_complete = [this](const StandbyStatus& status) {
+    const backup::StagedCopy& copy = status.state.copy;
+    return copy.id == copy_ && copy.phase >= CopyPhase::kComplete && status.stored_pieces == copy.pieces;
+  };
+  if (decided.phase == CopyPhase::kDecided && !std::all_of(statuses_.begin(), statuses_.end(), is_complete))
+    return run({step("abort", first_), stage(&StandbyJob::install_held_copy)});
+  run({sync(), step("hold", first_), stage(&StandbyJob::install_held_copy)});
+}
+
+// Shard 0 is held first and opened last, so its state tells every later job whether work is left. No shard shows the
+// new data before all have stopped showing the old.
+void StandbyJob::install_held_copy() {
+  const backup::StagedCopy& copy = statuses_[0].state.copy;
+  if (copy.id != copy_ || copy.phase != CopyPhase::kInstalling) return next();
+  run({sync(), step("hold", others_), step("install", all_), sync(), step("open", others_), sync(),
+       step("open", first_)});
+}
+
+// ---- changing the role
+
+void StandbyJob::promote(bool force) {
+  force_ = skips_failures_ = force;
+  if (worker_.executor().shard(0)->protocol_version() < kRelayProtocol)
+    return run({step(kOldStatusStep, all_), stage(&StandbyJob::check_complete), step(kOldPromoteStep, all_)});
+  run({step("status", all_), stage(&StandbyJob::check_complete), step("fence", first_), step("fence", others_),
+       stage(&StandbyJob::finish_copies), step("install", all_), stage(&StandbyJob::make_writable)});
+}
+
+void StandbyJob::check_complete() {
+  const CopyPhase phase = statuses_[0].state.copy.phase;
+  const bool has_full_copy = phase == CopyPhase::kDecided || phase == CopyPhase::kInstalling;
+  if (!force_ && !has_full_copy && std::ranges::any_of(statuses_, &StandbyStatus::is_incomplete))
+    return fail(std::string(backup::kIncompleteError));
+  has_effect_ = true;
+  next();
+}
+
+// Once shard 0 is fenced, no further copy can be decided. Whether a complete one was, only all shards together know.
+void StandbyJob::finish_copies() {
+  skips_failures_ = false;
+  if (skipped_error_.empty()) return install();
+  const auto is_in_doubt = [](const StandbyStatus& status) {
+    return status.state.copy.phase >= CopyPhase::kComplete && status.state.copy.phase <= CopyPhase::kInstalling;
+  };
+  std::ranges::any_of(statuses_, is_in_doubt) ? fail(skipped_error_) : next();
+}
+
+// A shard can still be incomplete if its copy was aborted, or if the link of the previous release has just met a gap.
+void StandbyJob::make_writable() {
+  if (force_ || std::ranges::none_of(statuses_, &StandbyStatus::is_incomplete))
+    return run({step("promote", all_), sync()});
+  run({step("unfence", all_), [this] { done_(std::string(backup::kIncompleteError)); }});
+}
+
+void StandbyJob::demote() {
+  if (worker_.executor().shard(0)->protocol_version() < kRelayProtocol)
+    return fail(std::string(backup::kOldProtocolError));
+  const auto begin = [this] {
+    has_effect_ = true;
+    next();
+  };
+  run({step("status", all_), stage(&StandbyJob::verify_copy), step("install", all_), begin, step("demote", first_),
+       step("demote", others_), sync()});
+}
+
+// ---- stages
+
+void StandbyJob::run(std::initializer_list<Stage> stages) {
+  stages_.insert(stages_.begin(), stages);
+  next();
+}
+
+void StandbyJob::next() {
+  if (stages_.empty()) return skipped_error_.empty() ? done_({}) : fail(skipped_error_);
+  const Stage first = std::move(stages_.front());
+  stages_.pop_front();
+  first();
+}
+
+void StandbyJob::fail(const std::string& error) {
+  done_(has_effect_ ? "UNCERTAIN some shards have not changed their role yet; repeat the command (" + error + ')'
+                    : error);
+}
+
+StandbyJob::Stage StandbyJob::stage(void (StandbyJob::*method)()) {
+  return [this, method] { (this->*method)(); };
+}
+
+// The shards of a single node have several journals, which a power failure cuts at different times.
+StandbyJob::Stage StandbyJob::sync() {
+  return [this] {
+    if (worker_.node().peers() != nullptr) return next();
+    open_calls_ = worker_.node().workers();
+    for (unsigned i = 0; i < worker_.node().workers(); ++i) {
+      worker_.post(i, [self = shared_from_this(), origin = worker_.index()](Worker& worker) {
+        worker.when_synced(
+            [self, origin](Worker& synced) { synced.post(origin, [self](Worker&) { self->end_call(); }); });
+      });
+    }
+  };
+}
+
+StandbyJob::Stage StandbyJob::step(std::string_view name, Shards shards) {
+  return [this, name, shards] {
+    open_calls_ = 1;
+    for (ShardId shard = shards.first; shard < shards.end; ++shard) {
+      if (skipped_[shard]) continue;
+      ++open_calls_;
+      submit(name, shard, kStepAttempts);
+    }
+    end_call();
+  };
+}
+
+void StandbyJob::submit(std::string_view name, ShardId shard, int attempts) {
+  const std::string copy = std::to_string(copy_);
+  std::vector<std::string_view> words{"changefeed", "standby", "", name, copy};
+  if (name == kOldStatusStep) words = {"changefeed", "status", ""};
+  if (name == kOldPromoteStep) words = {"capstan", "promote"};
+  if (name == kOldPromoteStep && force_) words.emplace_back("force");
+  const CommandSpec& spec = command_by_full_name(std::string(words[0]) + '|' + std::string(words[1]));
+  auto task = make_task({{worker_.index(), 0, client_, 0}}, shard, {{Level::kStrong}}, spec, OwnedArguments(words));
+  task->consistency.timeout_ms = timeout_ms_;
+  worker_.dispatcher().router().complete(task->consistency, spec.flags);
+  task->on_done = [self = shared_from_this(), name, shard, attempts](ClientHost&, Task&, std::string_view reply) {
+    self->receive(name, shard, attempts, reply);
+  };
+  worker_.host().submit(worker_.dispatcher().owner(shard), std::move(task));
+}
+
+void StandbyJob::receive(std::string_view name, ShardId shard, int attempts, std::string_view bytes) {
+  const resp::Reply reply = resp::first_reply(bytes);
+  if (bytes.starts_with('-')) {
+    const bool transient = reply.text.starts_with("TRYAGAIN") || reply.text.starts_with("UNCERTAIN");
+    if (transient && attempts > 1) return submit(name, shard, attempts - 1);
+    skipped_[shard] = skips_failures_;
+    (skips_failures_ ? skipped_error_ : error_) = reply.text;
+  } else if (name == kOldStatusStep) {
+    statuses_[shard].target = backup::from_bytes<backup::FeedStatus>(reply.text).value().target;
+  } else if (name != kOldPromoteStep) {
+    statuses_[shard] = backup::from_bytes<StandbyStatus>(reply.text).value();
+    if (name == "install" && has_batches_left(statuses_[shard])) return submit(name, shard, kStepAttempts);
+  }
+  end_call();
+}
+
+void StandbyJob::end_call() {
+  if (--open_calls_ == 0) error_.empty() ? next() : fail(error_);
+}
+
+// ---- in the background
+
+void CopyInstaller::tick(Worker& worker) {
+  const auto done = [this](const std::string& error) {
+    running_ = false;
+    if (std::exchange(logged_error_, error) != error && !error.empty())
+      log_warning("the standby cannot install its new copy yet: " + error);
+  };
+  for (const auto& shard : worker.executor().shards()) {
+    if (running_) return;
+    if (!shard->serves(Level::kStrong)) continue;
+    const CopyPhase phase = backup::applied_copy_phase(shard->keyspace());
+    if (phase != CopyPhase::kInstallingAlone && (phase < CopyPhase::kDecided || shard->id() != 0)) continue;
+    running_ = true;
+    const auto job = std::make_shared<StandbyJob>(worker, 0, -1, done);
+    phase == CopyPhase::kInstallingAlone ? job->install_alone(shard->id()) : job->install();
+  }
+}
+
+}  // namespace capstan

@@ -1,0 +1,90 @@
+// The operations on all shards of a standby: installing a staged copy, CAPSTAN PROMOTE and CAPSTAN DEMOTE
+// (docs/standby.md, "How it works"). They run the steps of server/backup/standby_steps.h at the shards' leaders. All
+// progress is stored in the shards, so jobs may overlap, and any node can finish an installation that another began.
+#pragma once
+
+#include <deque>
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "server/backup/standby_messages.h"
+
+namespace capstan {
+
+class Worker;
+
+// Belongs to one worker, and keeps itself alive until it is done. Start exactly one operation.
+class StandbyJob : public std::enable_shared_from_this<StandbyJob> {
+ public:
+  // The error is ready to be replied; empty for success.
+  using Done = std::function<void(const std::string& error)>;
+
+  // `timeout_ms` is for each step; negative: the default.
+  StandbyJob(Worker& worker, uint64_t client, int64_t timeout_ms, Done done);
+
+  // Installs the copy that shard 0 has decided on, if any.
+  void install();
+  void install_alone(ShardId shard);
+  // Precondition of both: the worker has shard 0.
+  void promote(bool force);
+  void demote();
+
+ private:
+  using Stage = std::function<void()>;
+  struct Shards {
+    ShardId first;
+    ShardId end;
+  };
+
+  // Puts the stages before the remaining ones, and goes on. Every stage ends by calling one of these three.
+  void run(std::initializer_list<Stage> stages);
+  void next();
+  void fail(const std::string& error);
+
+  // Runs the step on these shards at the same time, and stores their statuses.
+  Stage step(std::string_view name, Shards shards);
+  void submit(std::string_view name, ShardId shard, int attempts);
+  void receive(std::string_view name, ShardId shard, int attempts, std::string_view bytes);
+  void end_call();
+  Stage sync();
+  Stage stage(void (StandbyJob::*method)());
+
+  void verify_copy();
+  void install_held_copy();
+  void check_complete();
+  void finish_copies();
+  void make_writable();
+
+  Worker& worker_;
+  const uint64_t client_;
+  const int64_t timeout_ms_;
+  const Done done_;
+  const Shards all_;
+  const Shards first_{0, 1};
+  const Shards others_{1, all_.end};
+  std::deque<Stage> stages_;
+  std::vector<backup::StandbyStatus> statuses_;  // by shard
+  std::vector<bool> skipped_;                    // by shard
+  uint64_t copy_ = 0;
+  size_t open_calls_ = 0;
+  bool force_ = false;
+  bool skips_failures_ = false;  // a shard that fails takes no part in later steps
+  bool has_effect_ = false;
+  std::string error_;          // of the current step
+  std::string skipped_error_;  // of a skipped shard
+};
+
+// Finishes the installations that the worker's shards lead, so that they need neither the link nor the source.
+class CopyInstaller {
+ public:
+  // About ten times a second.
+  void tick(Worker& worker);
+
+ private:
+  bool running_ = false;
+  std::string logged_error_;
+};
+
+}  // namespace capstan
