@@ -1,6 +1,7 @@
 #include "server/backup/change_capture.h"
 
 #include <algorithm>
+#include <bitset>
 
 #include "base/hash.h"
 #include "lmdb-store/collections/inline_elements.h"
@@ -8,6 +9,7 @@
 #include "quorum/bit_patch.h"
 #include "quorum/resolve.h"
 #include "quorum/splice_list.h"
+#include "server/commands/data/stream_layout.h"
 #include "server/replication/rebuild_buckets.h"
 
 namespace capstan::backup {
@@ -130,19 +132,36 @@ bool ChangeCapture::add_string_changes(const KeyEffect& effect, const TableRow& 
   return true;
 }
 
+// A stream's entry comes with the field names that it shares with others, so that a reader can decode it.
 void ChangeCapture::add_touched_elements(const KeyEffect& effect, ElementKind kind,
                                          lmdb_store::ElementsReader& elements) {
+  std::bitset<256> needed_names;
+  std::bitset<256> added_names;
   for (const ElementEffect& touched : effect.elements) {
     if (touched.kind == ElementKind::kTtl) continue;
     lmdb_store::ElementView found;
     if (touched.kind != kind || !elements.find(touched.id, found)) {
       ElementImage{touched.kind, touched.id, {}}.encode(body_);
-    } else if (found.general) {
-      add_versions(kind, touched.id, versions_of(found, keyspace_.logs()));
-    } else {
-      ElementImage{kind, touched.id, {{found.hlc, found.value}}}.encode(body_);
+      continue;
     }
+    add_element(kind, touched.id, found);
+    if (kind != ElementKind::kEntry) continue;
+    const StreamSection section = stream_section(touched.id);
+    if (section == StreamSection::kEntries) needed_names.set(Decoder(touched.value).u8());
+    if (section == StreamSection::kFieldNames)
+      added_names.set(static_cast<uint8_t>(read_stream_number(touched.id.substr(1))));
   }
+  needed_names &= ~added_names.set(0);
+  for (size_t number = 1; needed_names.any(); needed_names.reset(number++)) {
+    const StreamKey id = StreamKey(StreamSection::kFieldNames).with(number);
+    if (lmdb_store::ElementView found; needed_names[number] && elements.find(id.view(), found))
+      add_element(kind, id.view(), found);
+  }
+}
+
+void ChangeCapture::add_element(ElementKind kind, std::string_view id, const lmdb_store::ElementView& element) {
+  if (element.general) return add_versions(kind, id, versions_of(element, keyspace_.logs()));
+  ElementImage{kind, id, {{element.hlc, element.value}}}.encode(body_);
 }
 
 // --- snapshots

@@ -49,7 +49,7 @@ void add_values(const ElementImage& element, std::string& out) {
   out += ']';
 }
 
-// A record that adds an entry also writes the shared field names that the entry refers to.
+// A change with an entry also has the shared field names that the entry refers to.
 void add_entry_fields(std::string_view entry, const std::map<uint64_t, std::string_view>& shared_names,
                       std::string& out) {
   Decoder values(entry);

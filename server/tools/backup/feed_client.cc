@@ -44,7 +44,7 @@ Frame FeedClient::read(ShardId shard, const FeedCursor& cursor, SlotRange slots)
 
 std::optional<Frame> FeedClient::read_other_replica(ShardId shard, const FeedCursor& cursor) {
   std::optional<Frame> found;
-  ask_each_node_({"LOCAL", "CHANGEFEED", "HISTORY", routing_keys_[shard], to_bytes(cursor)},
+  ask_each_node_({"CONSISTENCY", "LOCAL", "CHANGEFEED", "HISTORY", routing_keys_[shard], to_bytes(cursor)},
                  [&](const std::string& reply) {
                    auto frame = parse_feed_reply<Frame>(reply);
                    if (!frame.transactions.empty() && has_settled(shard, frame.next.clock)) found = std::move(frame);
