@@ -10,6 +10,7 @@
 #include "lmdb-store/testing/journal_testing.h"
 #include "lmdb-store/testing/store_testing.h"
 #include "resp/writer.h"
+#include "server/backup/feed_messages.h"
 
 namespace capstan {
 
@@ -90,6 +91,8 @@ struct World {
     resp::Writer writer(out, resp::Protocol::kResp2);
     Call call;
     call.spec = find_command(args[0]);
+    if (!call.spec->subcommands.empty())
+      call.spec = &command_by_full_name(std::string(args[0]) + '|' + std::string(args[1]));
     call.args = args;
     call.now_ms = now_ms;
     call.writer = &writer;
@@ -238,6 +241,22 @@ BOOST_AUTO_TEST_CASE(a_crash_of_the_system_may_lose_the_tail_so_log_r_gets_a_new
   world.lose_power();
   BOOST_TEST((world.log() != first));
   BOOST_TEST((world.log() != second));
+}
+
+BOOST_AUTO_TEST_CASE(a_read_of_the_change_feed_waits_for_the_journals_sync) {
+  World world(1);
+  world.shards[0]->set_protocol_version(kNewestProtocol);
+  world.call(0, {"set", "k", "v"});
+  resp::OutputBuffer out;
+  const std::string present = backup::to_bytes(backup::FeedCursor());
+  const auto read = [&] { return world.run(0, {"changefeed", "read", "0", present, "0", "1"}, Level::kStrong, out); };
+  BOOST_REQUIRE(read() == Outcome::kHeld);
+  const Completion completion = world.shards[0]->completion();
+  world.turn();
+  BOOST_TEST((world.shards[0]->fate(completion) == ReplyFate::kOpen));
+  BOOST_REQUIRE(world.journal->sync().ok());
+  BOOST_TEST((world.shards[0]->fate(completion) == ReplyFate::kTrue));
+  BOOST_TEST((read() == Outcome::kDone));
 }
 
 BOOST_AUTO_TEST_CASE(with_appendfsync_always_a_crash_of_the_system_takes_nothing_until_that_is_changed) {

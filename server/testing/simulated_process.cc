@@ -102,7 +102,8 @@ void SimulatedProcess::submit(SimulatedRequest request, OnReply on_reply) {
   wake();
   requests_.emplace(++last_place_, std::move(on_reply));
   const bool transaction = request.commands.size() > 1;
-  const CommandSpec& spec = *find_command(transaction ? "exec" : request.commands[0][0]);
+  const std::string name = transaction ? "exec" : request.commands[0][0];
+  const CommandSpec& spec = name.find('|') != std::string::npos ? command_by_full_name(name) : *find_command(name);
   const RequestOrigin origin{{.client = request.client, .place = last_place_}};
   std::unique_ptr<Task> task = make_task(origin, 0, request.consistency, spec, payload_of(request));
   router_.complete(task->consistency, task->flags());

@@ -19,7 +19,7 @@ namespace capstan {
 struct SimulatedRequest {
   uint64_t client = 1;
   Consistency consistency;
-  std::vector<CommandWords> commands;  // several are a transaction
+  std::vector<CommandWords> commands;  // several are a transaction; a subcommand is named "command|subcommand"
   std::vector<WatchedKey> watched;     // of a transaction
 };
 
