@@ -23,12 +23,14 @@ const TableRow* ChangeCapture::row_of(Database database, std::string_view key) {
   return keyspace_.find(database, key, hash64(key), true).row;
 }
 
+// A TTL that a later write has voided does not expire the key even at the end of time.
+int64_t ChangeCapture::expiry_of(const TableRow& row) {
+  const Keyspace::KeyInfo info = keyspace_.info(row, INT64_MAX);
+  return info.expired || info.expire_at_ms == INT64_MAX ? info.expire_at_ms : kNeverExpires;
+}
+
 void ChangeCapture::finish(Change change, const TableRow* row, std::string& out) {
-  if (row != nullptr) {
-    // A TTL that a later write has voided does not expire the key even at the end of time.
-    const Keyspace::KeyInfo info = keyspace_.info(*row, INT64_MAX);
-    if (info.expired || info.expire_at_ms == INT64_MAX) change.expire_at_ms = info.expire_at_ms;
-  }
+  if (row != nullptr) change.expire_at_ms = expiry_of(*row);
   change.body = body_;
   change.encode(out);
   constexpr size_t kReusedBytes = 1 << 20;
@@ -63,8 +65,10 @@ void ChangeCapture::add_versions(ElementKind kind, std::string_view id, const Ve
 void ChangeCapture::add_key(Database database, std::string_view key, const TableRow* row, std::string& out) {
   StringForm text;
   if (row != nullptr && parse_string_form(row->payload(), text) && !text.has(lmdb_store::kShapeChunked)) {
-    ElementImage{ElementKind::kString, {}, {{text.hlc, text.value}}}.encode(body_);
-  } else if (KeyState state; row != nullptr && keyspace_.state_of(database, key, state)) {
+    const int64_t expire_at_ms = text.has(lmdb_store::kShapeTtl) ? expiry_of(*row) : kNeverExpires;
+    return encode_string_change({Change::Type::kReplace, database, key, expire_at_ms}, text.hlc, text.value, out);
+  }
+  if (KeyState state; row != nullptr && keyspace_.state_of(database, key, state)) {
     for (const ElementState& element : state.elements()) add_versions(element.kind, element.id, element.versions);
   }
   finish({Change::Type::kReplace, database, key}, row, out);
@@ -105,15 +109,15 @@ void ChangeCapture::add_effect(const KeyEffect& effect, std::string& out) {
 
 // Describes a new TTL and changed ranges. Returns false if the effect needs an image of the whole key.
 bool ChangeCapture::add_string_changes(const KeyEffect& effect, const TableRow& row, std::string& out) {
-  std::optional<lmdb_store::StoredString> long_string;
-  StringForm text;
-  if (lmdb_store::string_rows(row.payload())) long_string.emplace(keyspace_, row);
-  if (!long_string && !parse_string_form(row.payload(), text)) return false;
   const auto is_partial = [](const ElementEffect& element) {
     const bool patches = element.action == ElementEffect::Action::kBits;
     return element.kind == ElementKind::kTtl || ((element.splices() || patches) && !element.has_over);
   };
   if (!std::all_of(effect.elements.begin(), effect.elements.end(), is_partial)) return false;
+  std::optional<lmdb_store::StoredString> long_string;
+  StringForm text;
+  if (lmdb_store::string_rows(row.payload())) long_string.emplace(keyspace_, row);
+  if (!long_string && !parse_string_form(row.payload(), text)) return false;
   const auto add_range = [&](uint64_t offset, uint64_t count) {
     if (offset > (long_string ? long_string->size() : text.size)) return;  // the amended version is gone
     Encoder(body_).varint(offset);

@@ -26,6 +26,7 @@ class ChangeCapture {
   bool add_string_changes(const KeyEffect& effect, const lmdb_store::TableRow& row, std::string& out);
   void add_touched_elements(const KeyEffect& effect, ElementKind kind, lmdb_store::ElementsReader& elements);
   void add_element(ElementKind kind, std::string_view id, const lmdb_store::ElementView& element);
+  int64_t expiry_of(const lmdb_store::TableRow& row);
   // Appends a change with body_, and empties that.
   void finish(Change change, const lmdb_store::TableRow* row, std::string& out);
   uint64_t add_some_keys(SnapshotPosition& at, SlotRange slots, size_t bytes, std::string& out);

@@ -190,6 +190,22 @@ BOOST_AUTO_TEST_CASE(a_full_disk_loses_nothing_until_memory_runs_out) {
   BOOST_TEST(!replica.read(replica.origin));
 }
 
+BOOST_AUTO_TEST_CASE(the_quick_encoding_of_a_string_is_the_general_one) {
+  for (const size_t size : {0, 1, 113, 114, 115, 116, 127, 128, 16'370, 16'383, 16'384}) {
+    for (const int64_t expire_at_ms : {kNeverExpires, int64_t{0}, INT64_MAX}) {
+      const std::string text(size, 'x');
+      std::string body;
+      ElementImage{ElementKind::kString, {}, {{Hlc{UINT64_MAX - size}, text}}}.encode(body);
+      const Change change{Change::Type::kReplace, 15, text, expire_at_ms, body};
+      std::string general = "before";
+      std::string quick = general;
+      change.encode(general);
+      encode_string_change(change, Hlc{UINT64_MAX - size}, text, quick);
+      BOOST_REQUIRE(quick == general);
+    }
+  }
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::backup

@@ -1,5 +1,9 @@
 #include "server/backup/changes.h"
 
+#include <algorithm>
+#include <array>
+#include <bit>
+
 #include "quorum/element_value.h"
 
 namespace capstan::backup {
@@ -71,6 +75,26 @@ bool ElementImage::decode(Decoder& in) {
   return in.ok();
 }
 
+void encode_string_change(const Change& change, Hlc timestamp, std::string_view value, std::string& bytes) {
+  constexpr size_t kMaxOverhead = 6 + sizeof(uint64_t) + 4 * kMaxVarintBytes;
+  const size_t value_size_bytes = (std::bit_width(value.size() | 1) + 6) / 7;
+  const size_t start = bytes.size();
+  bytes.resize(start + kMaxOverhead + change.key.size() + value.size());
+  char* at = bytes.data() + start;
+  *at++ = static_cast<char>(Change::Type::kReplace);
+  *at++ = static_cast<char>(change.database);
+  at = std::copy(change.key.begin(), change.key.end(), store_varint(at, change.key.size()));
+  at = store_varint(at, zigzag(change.expire_at_ms));
+  at = store_varint(at, 4 + sizeof(uint64_t) + value_size_bytes + value.size());
+  *at++ = static_cast<char>(ElementKind::kString);
+  *at++ = 0;  // the id's length
+  *at++ = 1;  // siblings
+  store_le(at, timestamp.value);
+  at = std::copy(value.begin(), value.end(), store_varint(at + sizeof(uint64_t), value.size()));
+  *at++ = 0;  // always_loses
+  bytes.resize(static_cast<size_t>(at - bytes.data()));
+}
+
 bool are_valid_changes(std::string_view changes) {
   Decoder in(changes);
   for (Change change; change.decode(in);) {
@@ -80,11 +104,11 @@ bool are_valid_changes(std::string_view changes) {
 }
 
 void Transaction::encode(std::string& bytes) const {
-  Encoder out(bytes);
-  out.u64(dot.log.value);
-  out.varint(dot.number);
-  out.signed_varint(time_ms);
-  out.bytes(changes);
+  std::array<char, sizeof(uint64_t) + 3 * kMaxVarintBytes> head{};
+  store_le(head.data(), dot.log.value);
+  char* end = store_varint(head.data() + sizeof(uint64_t), dot.number);
+  end = store_varint(store_varint(end, zigzag(time_ms)), changes.size());
+  bytes.append(head.data(), static_cast<size_t>(end - head.data())).append(changes);
 }
 
 bool Transaction::decode(Decoder& in) {

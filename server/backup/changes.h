@@ -70,6 +70,9 @@ struct ElementImage {
   bool decode(Decoder& in);
 };
 
+// Appends the same bytes as Change::encode for a kReplace by one string value, in a fraction of the time.
+void encode_string_change(const Change& change, Hlc timestamp, std::string_view value, std::string& bytes);
+
 // Whether the bytes are a sequence of changes with valid bodies.
 bool are_valid_changes(std::string_view changes);
 
