@@ -1,5 +1,8 @@
+#include <bitset>
 #include <charconv>
 
+#include "base/slot.h"
+#include "server/rdb/checksum.h"
 #include "server/rdb/reader.h"
 
 namespace capstan::rdb {
@@ -14,6 +17,34 @@ unsigned read_header(Input& in) {
   require(std::from_chars(header.data(), end, version).ptr == end, "not an RDB file");
   if (!is_known_version(version)) throw FormatError("unknown RDB version " + std::to_string(version));
   return version;
+}
+
+// Returns false if a module has marked its part as one that may not be ignored.
+bool skip_key_metadata(Input& in) {
+  constexpr uint8_t kMayIgnore = 1;
+  bool ignorable = true;
+  for (uint64_t left = in.length(); left > 0; --left) {
+    ignorable &= (in.raw(4)[0] & kMayIgnore) != 0;  // flags, version and name, in little-endian order
+    skip_module_fields(in);
+  }
+  return ignorable;
+}
+
+void read_slot_import(Input& in, std::bitset<kSlots>& slots) {
+  in.string();  // the name of the job
+  for (uint64_t left = in.length(); left > 0; --left) {
+    const uint64_t first = in.length();
+    const uint64_t last = in.length();
+    require(first <= last && last < kSlots, "invalid slot range");
+    for (uint64_t slot = first; slot <= last; ++slot) slots.set(slot);
+  }
+}
+
+void read_key(Input& in, const Key& key, unsigned version, bool loses_metadata, FileVisitor& visitor) {
+  visitor.on_key(key);
+  if (loses_metadata) visitor.on_unsupported("key metadata of modules");
+  read_value(in, key.type, version, visitor).finish();
+  visitor.on_key_end();
 }
 
 // Reads what follows an opcode. Some opcodes describe the next key.
@@ -65,28 +96,44 @@ void read_file_end(Input& in, unsigned version) {
 void read_file(Input& in, FileVisitor& visitor) {
   constexpr uint8_t kLowestOpcode = 0xf0;
   Key key;
+  std::bitset<kSlots> slots_in_transit;
+  bool loses_metadata = false;
   bool in_value = false;
   try {
     const unsigned version = read_header(in);
     for (uint8_t code = in.byte(); Opcode{code} != Opcode::kEnd; code = in.byte()) {
-      if (code >= kLowestOpcode) {
+      if (version == kValkeyVersion && Opcode{code} == Opcode::kSlotImport) {
+        read_slot_import(in, slots_in_transit);
+      } else if (Opcode{code} == Opcode::kKeyMetadata) {
+        loses_metadata = !skip_key_metadata(in);
+      } else if (code >= kLowestOpcode) {
         read_metadata(in, Opcode{code}, key, visitor);
-        continue;
+      } else {
+        key.type = Type{code};
+        key.name = in.string();
+        key.in_transit = version == kValkeyVersion && slots_in_transit[slot_of(key.name)];
+        in_value = true;
+        read_key(in, key, version, std::exchange(loses_metadata, false), visitor);
+        in_value = false;
+        key.expire_at_ms.reset();
       }
-      key.type = Type{code};
-      key.name = in.string();
-      in_value = true;
-      visitor.on_key(key);
-      read_value(in, key.type, version, visitor).finish();
-      visitor.on_key_end();
-      in_value = false;
-      key.expire_at_ms.reset();
     }
     read_file_end(in, version);
   } catch (const FormatError& error) {
     throw FormatError("cannot read the RDB data at byte " + std::to_string(in.offset()) + ": " + error.what() +
                       (in_value ? ", in the key " + key.name.substr(0, 100) : ""));
   }
+}
+
+void read_payload(std::string_view payload, uint64_t max_string_bytes, Key key, FileVisitor& visitor) {
+  const std::optional<Payload> parts = check_trailer(payload);
+  require(parts.has_value(), "a payload of an unknown version, or with a wrong checksum");
+  Input in(parts->body, max_string_bytes);
+  const uint8_t code = in.byte();
+  const bool has_metadata = Opcode{code} == Opcode::kKeyMetadata;
+  const bool loses_metadata = has_metadata && !skip_key_metadata(in);
+  key.type = Type{has_metadata ? in.byte() : code};
+  read_key(in, key, parts->version, loses_metadata, visitor);
 }
 
 }  // namespace capstan::rdb

@@ -33,6 +33,7 @@ enum class Type : uint8_t {
   kHash = 4,
   kSortedSet = 5,
   kModule = 7,
+  kHashZipmap = 9,
   kListZiplist = 10,
   kSetIntset = 11,
   kSortedSetZiplist = 12,
@@ -46,6 +47,8 @@ enum class Type : uint8_t {
   kSetListpack = 20,
   kStream3 = 21,  // adds the active time of consumers
   kValkeyHashWithTtls = 22,
+  kEarlyHashWithTtls = 22,  // this and the next are of the release candidates of Redis 7.4
+  kEarlyHashListpackWithTtls = 23,
   kHashWithTtls = 24,
   kHashListpackWithTtls = 25,
   kStream4 = 26,  // adds idempotent producers
@@ -54,6 +57,8 @@ enum class Type : uint8_t {
 };
 
 enum class Opcode : uint8_t {
+  kKeyMetadata = 243,  // Redis 8.6
+  kSlotImport = 243,   // Valkey 9
   kSlotInfo = 244,
   kFunction = 245,
   kModuleAux = 247,

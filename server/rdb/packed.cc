@@ -12,7 +12,8 @@ namespace {
 
 constexpr uint64_t kUncounted = 0xffff;
 constexpr char kTerminator = '\xff';
-constexpr const char* kBadContainer = "invalid listpack, ziplist or intset";
+constexpr uint8_t kLongZipmapLength = 254;
+constexpr const char* kBadContainer = "invalid listpack, ziplist, zipmap or intset";
 
 // A listpack entry ends with its own size, at 7 bits per byte.
 size_t back_length_bytes(uint64_t size) { return (std::bit_width(size | 1) + 6) / 7; }
@@ -27,6 +28,11 @@ PackedReader::PackedReader(Packing packing, std::string_view bytes) : packing_(p
     intset_width_ = in_.u32();
     declared_count_ = in_.u32();
     require(intset_width_ == 2 || intset_width_ == 4 || intset_width_ == 8, kBadContainer);
+  } else if (packing == Packing::kZipmap) {
+    require(bytes.ends_with(kTerminator), kBadContainer);
+    in_ = Decoder(bytes.substr(0, bytes.size() - 1));
+    const uint64_t pairs = in_.u8();
+    declared_count_ = pairs >= kLongZipmapLength ? kUncounted : 2 * pairs;
   } else {
     require(bytes.ends_with(kTerminator), kBadContainer);
     in_ = Decoder(bytes.substr(0, bytes.size() - 1));
@@ -49,6 +55,8 @@ std::string_view PackedReader::next() {
     const size_t before = in_.remaining();
     entry = listpack_content();
     if (in_.raw(back_length_bytes(before - in_.remaining())).starts_with('\0')) in_.u8();  // it was padded
+  } else if (packing_ == Packing::kZipmap) {
+    entry = zipmap_entry();
   } else {
     entry = packing_ == Packing::kZiplist ? ziplist_entry() : text_of(signed_integer(in_.raw(intset_width_)));
   }
@@ -90,6 +98,17 @@ std::string_view PackedReader::ziplist_entry() {
   require(head >= 0xc0 && (head & 0x0f) == 0, kBadContainer);
   constexpr size_t kWidths[] = {2, 4, 8, 3};
   return text_of(signed_integer(in_.raw(kWidths[(head - 0xc0) >> 4])));
+}
+
+// Fields and values alternate. A value may be followed by unused bytes.
+std::string_view PackedReader::zipmap_entry() {
+  const uint8_t head = in_.u8();
+  require(head <= kLongZipmapLength, kBadContainer);
+  const size_t size = head == kLongZipmapLength ? in_.u32() : head;
+  const size_t unused = count_ % 2 == 1 ? in_.u8() : 0;
+  const std::string_view entry = in_.raw(size);
+  in_.raw(unused);
+  return entry;
 }
 
 void ListpackWriter::add(std::string_view text) {

@@ -7,7 +7,7 @@
 
 namespace capstan::rdb {
 
-enum class Packing : uint8_t { kListpack, kZiplist, kIntset };
+enum class Packing : uint8_t { kListpack, kZiplist, kIntset, kZipmap };
 
 class PackedReader {
  public:
@@ -22,6 +22,7 @@ class PackedReader {
  private:
   std::string_view listpack_content();
   std::string_view ziplist_entry();
+  std::string_view zipmap_entry();
   std::string_view text_of(int64_t number);
 
   const Packing packing_;

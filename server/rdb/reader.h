@@ -10,6 +10,11 @@
 
 namespace capstan::rdb {
 
+// Kinds of unsupported content that also appear in the commands of a live source.
+inline constexpr std::string_view kFieldTtls = "TTLs of hash fields";
+inline constexpr std::string_view kIdempotencyRecords = "idempotency records of XADD IDMP";
+inline constexpr std::string_view kHighDatabases = "databases above 15";
+
 struct StreamCounters {
   EntryId last_id;
   EntryId max_deleted_id;
@@ -57,6 +62,8 @@ struct Key {
   std::string name;
   Type type = Type::kString;
   std::optional<int64_t> expire_at_ms;
+  // It belongs to a slot that another Valkey node was still moving to this one, so it may be incomplete.
+  bool in_transit = false;
 };
 
 class FileVisitor : public ValueVisitor {
@@ -75,9 +82,12 @@ Shape shape_of(Type type);
 Steps read_value(Input& in, Type type, unsigned version, ValueVisitor& visitor);
 // The checksum comes last, so the visitor may have seen damaged data when this throws.
 void read_file(Input& in, FileVisitor& visitor);
+// Reads a DUMP payload as the value of `key`.
+void read_payload(std::string_view payload, uint64_t max_string_bytes, Key key, FileVisitor& visitor);
 
-// Parts of the two above.
+// Parts of those above.
 Steps read_stream(Input& in, Type type, ValueVisitor& visitor);
 void skip_module_data(Input& in, ValueVisitor& visitor);
+void skip_module_fields(Input& in);
 
 }  // namespace capstan::rdb

@@ -52,13 +52,12 @@ class StreamReader {
   void read_node() {
     const EntryId base = raw_id(in_.string());
     PackedReader node(Packing::kListpack, in_.string());
-    const uint64_t expected_length = length_ + static_cast<uint64_t>(node.next_integer());
-    node.next_integer();  // the number of deleted entries
+    node.next_integer();  // the number of entries
+    node.next_integer();  // and of deleted ones
     std::vector<std::string> names;
     for (size_t left = field_count(node); left > 0; --left) names.emplace_back(node.next());
     require(node.next_integer() == 0, kBadNode);
     while (!node.at_end()) read_entry(node, base, names);
-    require(length_ == expected_length, kBadNode);
   }
 
   void read_entry(PackedReader& node, EntryId id, const std::vector<std::string>& shared_names) {
@@ -82,16 +81,15 @@ class StreamReader {
     visitor_.on_stream_entry(id, fields_);
   }
 
+  // Redis loads a stream whose stored counters contradict its entries, so the entries decide.
   void read_counters() {
-    require(in_.length() == length_, "wrong stream length");
-    StreamCounters counters{read_id(), {}, length_};
+    in_.length();  // of the stream
+    StreamCounters counters{std::max(read_id(), last_entry_), {}, length_};
     if (type_ >= Type::kStream2) {
       read_id();  // of the first entry
       counters.max_deleted_id = std::min(read_id(), counters.last_id);
-      counters.entries_added = in_.length();
+      counters.entries_added = std::clamp<uint64_t>(in_.length(), length_, INT64_MAX);
     }
-    require(counters.last_id >= last_entry_ && counters.entries_added >= length_ && counters.entries_added <= INT64_MAX,
-            "invalid stream counters");
     visitor_.on_stream_counters(counters);
   }
 
@@ -149,7 +147,7 @@ class StreamReader {
   void skip_producers() {
     in_.skip_lengths(2);  // limits
     uint64_t producers = in_.length();
-    if (producers > 0) visitor_.on_unsupported("idempotency records of XADD IDMP");
+    if (producers > 0) visitor_.on_unsupported(kIdempotencyRecords);
     for (; producers > 0; --producers) {
       in_.string();
       for (uint64_t left = in_.length(); left > 0; --left) {

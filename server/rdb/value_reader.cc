@@ -8,8 +8,6 @@
 namespace capstan::rdb {
 namespace {
 
-constexpr std::string_view kFieldTtls = "TTLs of hash fields";
-
 double parse_score(std::string_view text) {
   const std::optional<double> score = resp::parse_double(text);
   require(score.has_value(), "invalid score");
@@ -26,6 +24,7 @@ double read_score(Input& in, Type type) {
 
 Packing packing_of(Type type) {
   if (type == Type::kSetIntset) return Packing::kIntset;
+  if (type == Type::kHashZipmap) return Packing::kZipmap;
   return type <= Type::kListQuicklist ? Packing::kZiplist : Packing::kListpack;
 }
 
@@ -81,15 +80,19 @@ Steps read_packed_sorted_set(Input& in, Type type, ValueVisitor& visitor) {
   }
 }
 
+// Redis stores a field's TTL before the field, and Valkey after its value.
+enum class FieldTtl : uint8_t { kNone, kBefore, kAfter };
+
+template <FieldTtl kTtl>
 Steps read_hash(Input& in, Type type, ValueVisitor& visitor) {
   if (type == Type::kHashWithTtls) in.int64();  // the earliest expiry
   bool has_ttls = false;
   std::string field;
   for (uint64_t left = in.length(); left > 0; --left) {
-    if (type == Type::kHashWithTtls) has_ttls |= in.length() != 0;
+    if (kTtl == FieldTtl::kBefore) has_ttls |= in.length() != 0;
     field = in.string();
     visitor.on_hash_field(field, in.string());
-    if (type == Type::kValkeyHashWithTtls) has_ttls |= in.int64() != -1;
+    if (kTtl == FieldTtl::kAfter) has_ttls |= in.int64() != -1;
     co_yield {};
   }
   if (has_ttls) visitor.on_unsupported(kFieldTtls);
@@ -102,7 +105,7 @@ Steps read_packed_hash(Input& in, Type type, ValueVisitor& visitor) {
   for (PackedReader items(packing_of(type), in.string()); !items.at_end();) {
     field = items.next();
     visitor.on_hash_field(field, items.next());
-    if (type == Type::kHashListpackWithTtls) has_ttls |= items.next_integer() != 0;
+    if (type >= Type::kEarlyHashListpackWithTtls) has_ttls |= items.next_integer() != 0;
     co_yield {};
   }
   if (has_ttls) visitor.on_unsupported(kFieldTtls);
@@ -152,9 +155,11 @@ constexpr TypeReader kTypeReaders[] = {
     {Type::kSortedSetText, Shape::kSortedSet, read_sorted_set},
     {Type::kSortedSetZiplist, Shape::kSortedSet, read_packed_sorted_set},
     {Type::kSortedSetListpack, Shape::kSortedSet, read_packed_sorted_set},
-    {Type::kHash, Shape::kHash, read_hash},
-    {Type::kHashWithTtls, Shape::kHash, read_hash},
-    {Type::kValkeyHashWithTtls, Shape::kHash, read_hash},
+    {Type::kHash, Shape::kHash, read_hash<FieldTtl::kNone>},
+    {Type::kHashWithTtls, Shape::kHash, read_hash<FieldTtl::kBefore>},
+    {Type::kEarlyHashWithTtls, Shape::kHash, read_hash<FieldTtl::kBefore>},
+    {Type::kEarlyHashListpackWithTtls, Shape::kHash, read_packed_hash},
+    {Type::kHashZipmap, Shape::kHash, read_packed_hash},
     {Type::kHashZiplist, Shape::kHash, read_packed_hash},
     {Type::kHashListpack, Shape::kHash, read_packed_hash},
     {Type::kHashListpackWithTtls, Shape::kHash, read_packed_hash},
@@ -170,11 +175,15 @@ constexpr TypeReader kTypeReaders[] = {
 
 void skip_module_data(Input& in, ValueVisitor& visitor) {
   constexpr std::string_view kAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-  enum Tag : uint64_t { kLast, kSigned, kUnsigned, kFloat, kDouble, kText };
   const uint64_t id = in.length();  // nine letters of 6 bits, and a version of 10
   std::string what = "the module type ";
   for (int shift = 58; shift >= 10; shift -= 6) what += kAlphabet[id >> shift & 63];
   visitor.on_unsupported(what);
+  skip_module_fields(in);
+}
+
+void skip_module_fields(Input& in) {
+  enum Tag : uint64_t { kLast, kSigned, kUnsigned, kFloat, kDouble, kText };
   for (uint64_t tag = in.length(); tag != kLast; tag = in.length()) {
     require(tag <= kText, "invalid module data");
     if (tag == kSigned || tag == kUnsigned) in.length();
@@ -192,7 +201,9 @@ Shape shape_of(Type type) {
 
 Steps read_value(Input& in, Type type, unsigned version, ValueVisitor& visitor) {
   // Since their fork, Redis and Valkey give different meanings to the same numbers.
-  const bool defined = type <= Type::kStream3 || (type == Type::kValkeyHashWithTtls) == (version == kValkeyVersion);
+  if (version == kValkeyVersion && type == Type::kValkeyHashWithTtls)
+    return read_hash<FieldTtl::kAfter>(in, type, visitor);
+  const bool defined = type <= Type::kStream3 || version != kValkeyVersion;
   for (const TypeReader& reader : kTypeReaders) {
     if (defined && reader.type == type) return reader.read(in, type, visitor);
   }
