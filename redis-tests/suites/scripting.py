@@ -51,8 +51,8 @@ def test_manual(context):
 
 def test_globals_are_exactly_the_documented_ones(context):
     expected = """ARGV KEYS _G _VERSION assert bit cjson cmsgpack collectgarbage coroutine error gcinfo getmetatable
-        ipairs load loadstring math next pairs pcall rawequal rawget rawset redis select setmetatable string struct
-        table tonumber tostring type unpack xpcall"""
+        ipairs load loadstring math next pairs pcall rawequal rawget rawset redis select server setmetatable string
+        struct table tonumber tostring type unpack xpcall"""
     with limited() as client:
         names = client.call("EVAL", "local t = {} for name in pairs(_G) do t[#t + 1] = name end return t", 0).plain()
     assert sorted(names) == expected.encode().split()

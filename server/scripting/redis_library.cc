@@ -166,9 +166,20 @@ constexpr luaL_Reg kRedisFunctions[] = {
 
 static_assert(kRedisVersion == "7.0.15", "update REDIS_VERSION_NUM");
 constexpr std::pair<const char*, int> kRedisConstants[] = {
-    {"LOG_DEBUG", 0}, {"LOG_VERBOSE", 1}, {"LOG_NOTICE", 2},   {"LOG_WARNING", 3}, {"REPL_NONE", 0},
-    {"REPL_AOF", 1},  {"REPL_SLAVE", 2},  {"REPL_REPLICA", 2}, {"REPL_ALL", 3},    {"REDIS_VERSION_NUM", 0x07000f},
+    {"LOG_DEBUG", 0},
+    {"LOG_VERBOSE", 1},
+    {"LOG_NOTICE", 2},
+    {"LOG_WARNING", 3},
+    {"REPL_NONE", 0},
+    {"REPL_AOF", 1},
+    {"REPL_SLAVE", 2},
+    {"REPL_REPLICA", 2},
+    {"REPL_ALL", 3},
+    {"REDIS_VERSION_NUM", 0x07000f},
+    {"VALKEY_VERSION_NUM", 0x07000f},
 };
+constexpr std::pair<const char*, std::string_view> kRedisTexts[] = {
+    {"REDIS_VERSION", kRedisVersion}, {"VALKEY_VERSION", kRedisVersion}, {"SERVER_NAME", "capstan"}};
 
 }  // namespace
 
@@ -183,10 +194,14 @@ void open_redis(lua_State* lua, RedisBinding& binding) {
     lua_pushinteger(lua, value);
     lua_setfield(lua, -2, name);
   }
-  push_text(lua, kRedisVersion);
-  lua_setfield(lua, -2, "REDIS_VERSION");
+  for (const auto& [name, text] : kRedisTexts) {
+    push_text(lua, text);
+    lua_setfield(lua, -2, name);
+  }
   make_readonly(lua);
+  lua_pushvalue(lua, -1);
   Sandbox::of(lua).set_global(lua, "redis");
+  Sandbox::of(lua).set_global(lua, "server");  // Valkey's name for it
 }
 
 }  // namespace capstan::scripting
