@@ -135,7 +135,7 @@ find_package(CLI11 REQUIRED)
 find_package(nlohmann_json REQUIRED)
 add_executable(capstan-admin)
 capstan_batch(capstan-admin tool tools/admin_main.cc tools/key.cc tools/leave.cc tools/move_watcher.cc tools/output.cc
-    tools/rebalance.cc tools/repair.cc tools/selftest.cc tools/server_connection.cc tools/status.cc
+    tools/rebalance.cc tools/repair.cc tools/selftest.cc tools/status.cc
     tools/tls_arguments.cc)
 # The tool waits for the network, and optimising CLI11 and nlohmann-json would dominate its build.
 target_compile_options(capstan-admin PRIVATE -O0)
@@ -188,16 +188,21 @@ target_link_libraries(capstan-rdb PUBLIC capstan-resp capstan-base PRIVATE PkgCo
 
 capstan_batch(capstan-server-admin migration commands/data/dump.cc commands/data/restored_value.cc
     commands/data/value_dump.cc commands/admin/migrate.cc commands/admin/shard_job.cc commands/admin/sync.cc
-    commands/data/stream_builder.cc node/import_hint.cc)
+    commands/data/stream_builder.cc commands/data/import_marks.cc node/import_hint.cc)
 target_link_libraries(capstan-server PUBLIC capstan-rdb)
 
 # The work per key is a library, because capstan-admin itself is not optimised.
 add_library(capstan-import)
 capstan_batch(capstan-import import tools/expiry_hold.cc tools/rdb_file.cc tools/rdb_loader.cc tools/resp_socket.cc
-    tools/write_pipeline.cc)
+    tools/command_translation.cc tools/rdb_survey.cc tools/write_pipeline.cc)
 target_link_libraries(capstan-import PUBLIC capstan-rdb capstan-cluster)
-capstan_batch(capstan-admin tool tools/export.cc tools/import.cc tools/redis_source.cc)
-target_link_libraries(capstan-admin PRIVATE capstan-import)
+add_library(capstan-follow)
+capstan_batch(capstan-follow follow tools/command_keys.cc tools/import_target.cc tools/redis_source.cc
+    tools/server_connection.cc tools/source_follower.cc tools/stale_keys.cc)
+target_compile_options(capstan-follow PRIVATE $<$<CONFIG:Release>:-O1>)
+target_link_libraries(capstan-follow PUBLIC capstan-import nlohmann_json::nlohmann_json Threads::Threads)
+capstan_batch(capstan-admin tool tools/export.cc tools/import.cc)
+target_link_libraries(capstan-admin PRIVATE capstan-follow)
 
 add_executable(capstan-server-bin main.cc)
 target_compile_options(capstan-server-bin PRIVATE $<$<CONFIG:Release>:-O1>)

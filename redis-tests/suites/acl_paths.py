@@ -20,7 +20,7 @@ LIBRARY = "#!lua name=walk\nredis.register_function('call', function(_, words) r
 SCRIPT_DENIED = b"-ERR The user executing the script can't "
 NOT_QUEUED = ("multi", "exec", "discard", "watch")
 # These reach keys that they do not name.
-ALL_KEYS = ("sync", "rdb.scan", "capstan|promote",
+ALL_KEYS = ("sync", "rdb.scan", "rdb.import", "capstan|promote",
             *("changefeed|" + name for name in "apply attach erase read status subscribe".split()))
 
 shared = {}
@@ -105,7 +105,7 @@ def tests(context):
     with_channels = ("publish", "spublish", "subscribe", "ssubscribe", "psubscribe")
     walks = {
         "commands": ("~* &* +" + " +".join(carriers), lambda each: each.name not in carriers, b"run"),
-        "keys": ("+@all ~own:* &*", lambda each: each.has_keys or each.name.startswith(ALL_KEYS), b"access"),
+        "keys": ("+@all ~own:* &*", lambda each: each.has_keys or each.name in ALL_KEYS, b"access"),
         "channels": ("+@all ~* &own:*", lambda each: each.name in with_channels, b"access one of the channels"),
     }
     for title, arguments in walks.items():

@@ -1,23 +1,21 @@
 """Import, export, DUMP, RESTORE and MIGRATE, between Capstan and real servers on loopback."""
 
-import contextlib
 import os
 import pathlib
 import random
 import shutil
-import signal
 import socket
 import subprocess
 import threading
 
 from cluster import CALM
-from harness import Skip, free_port, info, wait_for
+from harness import free_port, info, wait_for
+from import_tools import (
+    DEADLINE_S, SOURCE, address, following, other_servers, rdb_file, rdb_key, rdb_string, with_trailer)
 from sample_data import FAR_MS, LIBRARY, assert_holds, contents, fill, run_all, value_of
 
 from suites.admin_tool import admin, report, until_ok
 
-DEADLINE_S = 120
-SOURCE = {"repl-diskless-sync-delay": "0", "appendonly": "no"}
 shared = {}
 
 
@@ -38,10 +36,6 @@ def rdb_path(server):
 def save(redis):
     run_all(redis, [["SAVE"]])
     return rdb_path(redis)
-
-
-def address(server):
-    return f"{server.host}:{server.port}"
 
 
 def emptied():
@@ -151,30 +145,11 @@ def test_log_names_the_import_command(context):
     wait_for(lambda: all(hint in server.log() for hint in hints), "the hints are logged", DEADLINE_S)
 
 
-@contextlib.contextmanager
-def following(context, server, redis):
-    program = os.path.join(os.path.dirname(context.program), "capstan-admin")
-    command = [program, "-h", server.host, "-p", str(server.port), "--timeout", "60", "--json", "import"]
-    command += ["--from", address(redis), "--follow", "--replace"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
-        try:
-            line = process.stderr.readline()
-            assert "Following" in line, line
-            yield process
-        finally:
-            process.kill()
-
-
-def cut_over(process):
-    process.send_signal(signal.SIGINT)
-    assert process.wait(DEADLINE_S) == 0, process.stderr.read()
-
-
 def test_follow_until_cut_over(context):
     for diskless in ("yes", "no"):
         server, redis = emptied(), context.reference_server({**SOURCE, "repl-diskless-sync": diskless})
         run_all(redis, [["SET", "session", 1, "EX", 5000], ["RPUSH", "queue", "a", "b"]])
-        with following(context, server, redis) as process:
+        with following(context, server, redis) as importer:
             assert server.call("PEXPIRETIME", "session").value > FAR_MS, "only the source may expire keys"
             run_all(redis, [["MULTI"], ["INCR", "n"], ["LPOP", "queue"], ["EXEC"], ["SELECT", 3], ["INCR", "n"]])
             wait_for(lambda: server.call("GET", "n").value == b"1", "the write arrives", DEADLINE_S)
@@ -182,7 +157,7 @@ def test_follow_until_cut_over(context):
             payload = shared["redis"].call("DUMP", "events").value
             run_all(redis, [["SELECT", 3], ["INCR", "n"], ["EXPIRE", "n", 900], ["SETEX", "s", 900, "px"]])
             run_all(redis, [["RESTORE", "r", 900_000, payload], ["FUNCTION", "LOAD", LIBRARY], ["PSETEX", "x", 1, 1]])
-            cut_over(process)
+            importer.cut_over()
         assert info(redis)["sync_partial_ok"] == "1"
         assert_holds(server, contents(redis))
         assert server.call("FCALL", "answer", 0).value == 42
@@ -190,9 +165,11 @@ def test_follow_until_cut_over(context):
 
 def test_follow_names_a_refused_command(context):
     server, redis = emptied(), context.reference_server(SOURCE)
-    with following(context, server, redis) as process:
+    with following(context, server, redis) as importer:
         run_all(redis, [["SET", "a", 1], ["RENAME", "a", "b"]])
-        assert process.wait(DEADLINE_S) == 1 and "RENAME a failed: CROSSSLOT" in process.stderr.read()
+        copied = importer.cut_over()["copied"]
+    assert copied == [{"copied-for": "RENAME (several shards)", "count": 1, "first-keys": ["a"]}]
+    assert_holds(server, contents(redis))
 
 
 def test_export_of_a_changing_list(context):
@@ -232,15 +209,6 @@ def test_payloads_move_both_ways(context):
                 assert target.call("PEXPIRETIME", "k").value == FAR_MS
 
 
-def with_trailer(body):
-    data, crc = bytes(body) + b"\x09\0", 0
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ (crc & 1) * 0x95AC9329AC4BC9B5
-    return data + crc.to_bytes(8, "little")
-
-
 def test_old_encodings(context):
     """Ziplists and text scores, which Redis 7 still reads but no longer writes."""
     entries = [b"\1a", b"\xf5", b"\x41\x2c" + b"b" * 300, b"\xfe\x70", b"\xfe\x80", b"\xc0\1\2", b"\xc0\1\xf2"]
@@ -257,6 +225,53 @@ def test_old_encodings(context):
     commands = [["RESTORE", value[0], 0, with_trailer(value)] for value in values]
     assert run_all(redis, commands) == run_all(server, commands)
     assert_holds(server, contents(redis))
+
+
+def imported(context, data, *options):
+    path = shared["file"].with_name("crafted")
+    path.write_bytes(data)
+    return report(context, emptied(), "import", path, *options)
+
+
+def test_files_that_redis_loads(context):
+    """Zipmaps, and streams whose stored length is wrong."""
+    redis = context.reference_server(SOURCE)
+    long_value = b"\xfe" + (300).to_bytes(4, "little") + b"\0" + b"v" * 300
+    pairs = b"\1a\3\2one..\1b\0\0\4long" + long_value + b"\xff"
+    counts = {"z": b"\3", "many": b"\xfe"}
+    parts = [b"\x09" + rdb_string(name) + rdb_string(count + pairs) for name, count in counts.items()]
+    run_all(redis, [["XADD", "s", f"{i}-9", "f", "v"] for i in (5, 6, 7)])
+    stream = redis.call("DUMP", "s").value[:-10]
+    assert stream.count(b"\3\7\x09") == 1  # the length and the last ID
+    for length in (1, 9):
+        parts.append(stream[:1] + rdb_string(length) + stream[1:].replace(b"\3\7\x09", bytes([length, 7, 9])))
+    rdb_path(redis).write_bytes(rdb_file(*parts))
+    redis.crash()
+    assert imported(context, rdb_file(*parts))["imported"] == 4
+    for key in counts:
+        assert value_of(shared["server"], key) == value_of(redis, key)
+    for key in (1, 9):
+        assert shared["server"].call("XRANGE", key, "-", "+").raw == redis.call("XRANGE", key, "-", "+").raw
+    assert run_all(shared["server"], [["HLEN", "z"], ["XLEN", 1], ["XLEN", 9]]) == [3, 3, 3]
+    assert "zipmap" in imported(context, rdb_file(b"\x09\1z" + rdb_string(b"\2" + pairs)))["error"]
+
+
+def test_opcodes_and_types_of_newer_versions(context):
+    def kinds(fields):
+        return {row["unsupported"]: row["first-keys"] for row in fields["unsupported"]}
+
+    optional, required = (b"\xf3\1" + flags + b"abc\2\5\5\2xy\0" for flags in (b"\1", b"\0"))
+    expiry, server = b"\xfc" + FAR_MS.to_bytes(8, "little"), shared["server"]
+    assert imported(context, rdb_file(expiry + optional + rdb_key("a", 1), header=b"REDIS0013"))["ok"]
+    assert contents(server) == {(0, b"a"): (FAR_MS, b"1")}
+    data = rdb_file(required + rdb_key("a", 1), rdb_key("b", 2), b"\x16\1h\1\x09\1f\1v", header=b"REDIS0013")
+    fields = imported(context, data, "--skip-unsupported")
+    assert kinds(fields) == {"key metadata of modules": ["a"], "TTLs of hash fields": ["h"]} and fields["imported"] == 3
+    migration = b"\xf3" + rdb_string("j" * 40) + b"\2\0\5\x7c\x87\x7c\x87"  # slot 15495 has the key a
+    assert imported(context, rdb_file(migration, rdb_key("b", 2), header=b"VALKEY080"))["imported"] == 1
+    data = rdb_file(migration, rdb_key("a", 1), rdb_key("b", 2), header=b"VALKEY080")
+    assert kinds(imported(context, data, "--skip-unsupported")) == {"keys of an unfinished slot migration": ["a"]}
+    assert list(contents(server)) == [(0, b"b")]
 
 
 def test_damaged_payloads(context):
@@ -325,19 +340,16 @@ def check_newer_content(context, server, other):
     rows = succeeds(context, server, "import", save(other), "--replace", "--skip-unsupported")["unsupported"]
     assert {key for row in rows for key in row["first-keys"]} == {words[1] for words in accepted[2:]}, rows
     assert server.call("HGET", "h", "f").value == b"v"
+    live = succeeds(context, server, "import", "--from", address(other), "--replace", "--skip-unsupported")
+    assert [row["count"] for row in live["unsupported"]] == [row["count"] for row in rows]
 
 
 def test_other_versions(context):
-    """CAPSTAN_OTHER_SERVERS lists server programs of Redis 7 or later, or Valkey, separated by colons."""
-    context.require_deep()
-    programs = os.environ.get("CAPSTAN_OTHER_SERVERS") or shutil.which("valkey-server")
-    if not programs:
-        raise Skip("neither CAPSTAN_OTHER_SERVERS nor valkey-server")
-    for program in programs.split(":"):
+    for program in other_servers(context):
         server, other = emptied(), context.server(SOURCE, program=program)
-        with following(context, server, other) as process:
+        with following(context, server, other) as importer:
             fill(other)
-            cut_over(process)
+            importer.cut_over()
         assert server.call("XPENDING", "events", "g").raw == other.call("XPENDING", "events", "g").raw
         expected = contents(other)
         succeeds(context, server, "import", save(other), "--replace")

@@ -3,6 +3,7 @@
 #include "server/backup/change_import.h"
 #include "server/backup/feed_call.h"
 #include "server/backup/standby_store.h"
+#include "server/commands/data/import_marks.h"
 
 namespace capstan::backup {
 namespace {
@@ -80,6 +81,7 @@ Outcome feed_attach(Call& call, FeedControl& control) {
   }
   store.save();
   control.target = *next;
+  control.target.loading |= remove_import_marks(call);  // the data stays hidden until the loader has replaced it
   return store_control(call, control);
 }
 

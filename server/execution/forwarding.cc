@@ -18,6 +18,7 @@ constexpr std::string_view kHolders = "holders";
 constexpr std::string_view kOnce = "once";
 constexpr std::string_view kAfter = "after";
 constexpr std::string_view kCallerOption = "caller";
+constexpr std::string_view kImporterOption = "import";
 constexpr std::string_view kMaxAge = "maxage";
 constexpr std::string_view kMaxReply = "maxreply";
 constexpr std::string_view kSeen = "seen";
@@ -78,6 +79,10 @@ void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
     message.word(kOnce);
     message.word(task.consistency.id->client);
     message.number(task.consistency.id->serial);
+  }
+  if (task.consistency.importer != 0) {
+    message.word(kImporterOption);
+    message.number(task.consistency.importer);
   }
   if (!task.consistency.after.empty()) {
     message.word(kAfter);
@@ -178,6 +183,8 @@ bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task&
     task.consistency.id.emplace();
     task.consistency.id->client = words.next();
     task.consistency.id->serial = words.number<uint64_t>();
+  } else if (kind == kImporterOption) {
+    task.consistency.importer = words.number<uint64_t>();
   } else if (kind == kAfter) {
     task.consistency.after = words.next();
   } else if (kind == kMaxAge) {

@@ -78,6 +78,7 @@ Outcome TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuffer& ou
   Call call = host_.turn.make_call(*task.spec, task.words(), task.database, writer, &task.state);
   if (task.consistency.id) call.once = &*task.consistency.id;
   call.caller = task.caller.get();
+  call.importer = task.consistency.importer;
   Stopwatch watch;
   const size_t before = out.size();
   // No other command may take the element first, so a woken command cannot wait for rows.

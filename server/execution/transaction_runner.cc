@@ -154,6 +154,7 @@ void TransactionRunner::repeat(const Remembered& first) {
 Call TransactionRunner::make_call(const TransactionCommand& command) {
   Call call = host_.turn.make_call(*command.spec, command.arguments.words(), command.database, writer_, nullptr);
   call.caller = task_.caller.get();
+  call.importer = task_.consistency.importer;
   return call;
 }
 

@@ -104,6 +104,23 @@ Outcome function_restore(Call& call) {
   return installed ? reply_ok(call) : reply_error(call, installed.error().message);
 }
 
+// Answers what FUNCTION LOAD REPLACE or SCRIPT LOAD would, and stores nothing. ALONE ignores the stored libraries.
+Outcome check_code(Call& call) {
+  const std::string_view source = call.args[2];
+  Interpreter& interpreter = call.scripts->interpreter();
+  if (same_word(call.args[1], "script")) {
+    const Result<const Callable*> script = interpreter.script(sha1_hex(source), [&] { return source; });
+    return script ? reply_ok(call) : reply_error(call, script.error().message);
+  }
+  const bool alone = same_word(call.args[1], "alone");
+  if (!alone && !same_word(call.args[1], "merge")) return reply_syntax_error(call);
+  const Result<const Library*> library = interpreter.load_library(source);
+  if (!library) return reply_error(call, library.error().message);
+  ScriptStore store(call.eval());
+  const Result<> checked = check_collisions(store, {&*library, 1}, alone ? InstallMode::kFlush : InstallMode::kReplace);
+  return checked ? reply_ok(call) : reply_error(call, checked.error().message);
+}
+
 Outcome function_delete(Call& call) {
   const bool removed = ScriptStore(call.eval()).remove_library(call.args[2]);
   return removed ? reply_ok(call) : reply_error(call, "ERR Library not found");
@@ -310,6 +327,17 @@ constexpr CommandSpec kCommands[] = {
      .complexity = "depends on the subcommand",
      .summary = "Manages libraries of functions",
      .subcommands = kSubcommands},
+    {.name = "rdb.check",
+     .arity = 3,
+     .flags = kScripting | kAdmin | kNoscript | kNoMulti,
+     .scope = Scope::kEveryShard,
+     .run = check_code,
+     .group = "server",
+     .since = "capstan",
+     .complexity = kByCodeSize,
+     .summary = "Internal to capstan-admin import: compiles a library or a script without storing it",
+     .syntax = "(ALONE|MERGE|SCRIPT) <code:string>",
+     .join = Join::kOk},
 };
 
 }  // namespace

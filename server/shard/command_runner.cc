@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "resp/output_buffer.h"
+#include "server/commands/data/import_marks.h"
 #include "server/eval/bulk_writer.h"
 #include "server/replication/anti_entropy.h"
 #include "server/scripting/script_engine.h"
@@ -48,6 +49,13 @@ bool meets_lock(Evaluation& evaluation, const CommandSpec& spec, const Call& cal
 bool changes_user_keys(const Record& record) {
   return std::any_of(record.keys.begin(), record.keys.end(),
                      [](const KeyEffect& key) { return key.database < kUserDatabases; });
+}
+
+[[gnu::noinline]] bool refused_by_import(const CommandSpec& spec, Call& call) {
+  call.eval().read_at_once(true);
+  const bool refused = import_refuses(spec, call);
+  call.eval().read_at_once(false);
+  return refused;
 }
 
 }  // namespace
@@ -207,6 +215,8 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
     if (feed_.target().refuses(spec, call)) return finish();
   }
   call.evaluation = &evaluation_;
+  if (may_involve_import(*shard_.keyspace, call) && refused_by_import(spec, call)) [[unlikely]]
+    return finish();
   if (call.once != nullptr) [[unlikely]] {
     if (const std::optional<Outcome> repeated = repeat(call)) return *repeated;
   }
@@ -332,6 +342,8 @@ Outcome CommandRunner::run_in_transaction(const CommandSpec& spec, Call& call) {
   if (feed_.read_only() && feed_.target().refuses(spec, call)) [[unlikely]]
     return Outcome::kDone;
   call.evaluation = &evaluation_;
+  if (may_involve_import(*shard_.keyspace, call) && import_refuses(spec, call)) [[unlikely]]
+    return Outcome::kDone;
   evaluation_.take_lookups();  // of a stored script
   if (call.from_script && notices_.active() && (spec.flags & kReadonly) != 0)
     for_each_key(spec, call.args, [&](size_t i) { notices_.read_by_script(call.args[i]); });

@@ -186,6 +186,7 @@ struct Call {
   ScriptEngine* scripts = nullptr;  // of the worker
   // Whose permissions a script's commands need; nullptr: they are not restricted.
   const acl::ScriptCaller* caller = nullptr;
+  uint64_t importer = 0;  // Consistency::importer
   // Of the shard, with the flag kChangeFeed.
   backup::ChangeFeed* feed = nullptr;
 

@@ -17,7 +17,7 @@ constexpr std::pair<std::string_view, Quorum::Kind> kQuorumNames[] = {
 
 Error invalid(std::string message) { return Error{ErrorCode::kInvalid, "ERR " + std::move(message)}; }
 
-enum class Option { kNone, kWrite, kRead, kTimeout, kMaxAge, kAfter, kSession, kId, kTrace };
+enum class Option { kNone, kWrite, kRead, kTimeout, kMaxAge, kAfter, kSession, kId, kTrace, kImport };
 
 // How many values follow the option's word.
 struct OptionSpec {
@@ -30,6 +30,7 @@ constexpr OptionSpec kOptions[] = {
     {"TIMEOUT", Option::kTimeout, 1}, {"MAXAGE", Option::kMaxAge, 1},
     {"AFTER", Option::kAfter, 1},     {"SESSION", Option::kSession, 0},
     {"ID", Option::kId, 2},           {"TRACEPARENT", Option::kTrace, 1},
+    {"IMPORT", Option::kImport, 1},
 };
 
 const OptionSpec* find_option(std::string_view word) {
@@ -84,6 +85,9 @@ Result<> set_option(Consistency& to, const OptionSpec& spec, std::span<const std
     case Option::kTrace:
       to.trace = TraceContext::parse(values[0]).value_or(TraceContext());
       return to.trace.is_set() ? Result<>() : invalid("TRACEPARENT needs a W3C traceparent");
+    case Option::kImport:
+      to.importer = static_cast<uint64_t>(std::max<int64_t>(resp::parse_integer(values[0]).value_or(0), 0));
+      return to.importer != 0 ? Result<>() : invalid("IMPORT needs the id of an import");
     case Option::kNone:
       break;
   }
@@ -93,6 +97,7 @@ Result<> set_option(Consistency& to, const OptionSpec& spec, std::span<const std
 // What only makes sense at some levels is refused, not ignored.
 Result<> check_options(const Consistency& consistency) {
   if (consistency.id && consistency.level != Level::kStrong) return invalid("ID needs the level STRONG");
+  if (consistency.importer != 0 && consistency.level != Level::kStrong) return invalid("IMPORT needs the level STRONG");
   return {};
 }
 
@@ -151,6 +156,7 @@ std::string Consistency::to_string() const {
   if (!after.empty()) text += " AFTER " + after;
   if (session) text += " SESSION";
   if (trace.is_set()) text += " TRACEPARENT " + trace.traceparent();
+  if (importer != 0) text += " IMPORT " + std::to_string(importer);
   if (id) text += " ID " + id->client + " " + std::to_string(id->serial);
   return text;
 }

@@ -42,9 +42,10 @@ struct Consistency : BasicConsistency {
   bool session = false;
   std::string after;  // a token; empty: none
   std::optional<RequestId> id;
-  TraceContext trace;  // the parent of the spans that the request causes next
+  uint64_t importer = 0;  // the id of the import that the command belongs to (import_marks.h); 0: none
+  TraceContext trace;     // the parent of the spans that the request causes next
 
-  bool is_basic() const { return max_age_ms < 0 && !session && after.empty() && !id; }
+  bool is_basic() const { return max_age_ms < 0 && !session && after.empty() && !id && importer == 0; }
   bool needs_task() const { return !is_basic() || trace.sampled; }
   // Nothing but the level is asked for.
   bool plain() const;

@@ -2,30 +2,18 @@
 
 #include <algorithm>
 
-#include "base/clock.h"
+#include "base/hash.h"
 #include "base/ids.h"
 #include "base/number_text.h"
-#include "server/process/text.h"
 
 namespace capstan::tools {
 namespace {
 
-// Times before the year 2527 move to a range some 170,000 years ahead. Later ones need no hold.
+// Times before the year 2527 move to one of the ranges that begin some 170,000 years ahead. Later ones need no hold.
 constexpr int64_t kHeldRangeMs = int64_t{1} << 44;
-constexpr int64_t kHoldOffsetMs = 5'432'100'000'000'000;
+constexpr int64_t kHeldRanges = 128;
 
-// Before version 7, Redis replicates expiry times in the form that the client used.
-struct ExpiryForm {
-  std::string_view command;
-  std::string_view set_option;
-  std::string_view set_command;
-  int64_t unit_ms;
-  bool relative;
-};
-constexpr ExpiryForm kExpiryForms[] = {{"pexpireat", "pxat", "", 1, false},
-                                       {"expireat", "exat", "", 1000, false},
-                                       {"pexpire", "px", "psetex", 1, true},
-                                       {"expire", "ex", "setex", 1000, true}};
+constexpr int64_t range_start_ms(int64_t range) { return 5'432'100'000'000'000 + range * kHeldRangeMs; }
 
 resp::Reply read_success(RespSocket& socket) {
   const resp::Reply reply = socket.read_reply();
@@ -33,13 +21,8 @@ resp::Reply read_success(RespSocket& socket) {
   return reply;
 }
 
-// Returns the next cursor.
-std::string release_some(RespSocket& socket, WritePipeline& target, const std::string& cursor) {
-  target.drain();
-  socket.send_command({"SCAN", cursor, "COUNT", "1000"});
-  const std::string scanned(read_success(socket).bytes);
-  const std::vector<resp::Reply> parts = resp::array_items(resp::first_reply(scanned));
-  const std::vector<resp::Reply> keys = resp::array_items(parts.at(1));
+// Returns the keys' expiry times.
+std::vector<int64_t> read_expiry_times(RespSocket& socket, const std::vector<resp::Reply>& keys) {
   std::string queries;
   for (const resp::Reply& key : keys) {
     append_array_header(queries, 2);
@@ -48,56 +31,48 @@ std::string release_some(RespSocket& socket, WritePipeline& target, const std::s
   }
   socket.send(queries);
   std::vector<int64_t> times(keys.size());
-  for (int64_t& time : times) time = parse_integer(read_success(socket).text).value() - kHoldOffsetMs;
-  for (size_t i = 0; i < keys.size(); ++i) {
-    if (times[i] >= 0 && times[i] < kHeldRangeMs) target.add({"PEXPIREAT", keys[i].text, std::to_string(times[i])});
+  for (int64_t& time : times) time = parse_integer(read_success(socket).text).value_or(-1);
+  return times;
+}
+
+uint64_t release_ranges(WritePipeline& target, int64_t first, int64_t end) {
+  uint64_t released = 0;
+  for (Database database = 0; database < kUserDatabases; ++database) {
+    target.select(database);
+    std::string cursor = "0";
+    do {
+      RespSocket& socket = target.drained_socket();
+      socket.send_command({"SCAN", cursor, "COUNT", "1000"});
+      const std::string scanned(read_success(socket).bytes);
+      const std::vector<resp::Reply> parts = resp::array_items(resp::first_reply(scanned));
+      const std::vector<resp::Reply> keys = resp::array_items(parts.at(1));
+      const std::vector<int64_t> times = read_expiry_times(socket, keys);
+      for (size_t i = 0; i < keys.size(); ++i) {
+        if (times[i] < range_start_ms(first) || times[i] >= range_start_ms(end)) continue;
+        target.add({"PEXPIREAT", keys[i].text, std::to_string((times[i] - range_start_ms(0)) % kHeldRangeMs)});
+        ++released;
+      }
+      cursor = parts[0].text;
+    } while (cursor != "0");
   }
-  return std::string(parts[0].text);
+  target.drain();
+  return released;
 }
 
 }  // namespace
 
+ExpiryHold::ExpiryHold(std::string_view source) : range_(static_cast<int64_t>(hash64(source) % kHeldRanges)) {}
+
 int64_t ExpiryHold::hold(int64_t expire_at_ms) {
   if (expire_at_ms >= kHeldRangeMs) return expire_at_ms;
   holds_any_ = true;
-  return std::max<int64_t>(expire_at_ms, 0) + kHoldOffsetMs;
+  return std::max<int64_t>(expire_at_ms, 0) + range_start_ms(range_);
 }
 
-std::string ExpiryHold::hold_argument(std::string_view amount, int64_t unit_ms, bool relative) {
-  const std::optional<int64_t> number = parse_integer(amount);
-  if (!number) throw std::runtime_error("the source sent an invalid expiry time");
-  const int64_t base_ms = relative ? wall_ms() : 0;
-  return std::to_string(hold(base_ms + std::clamp<int64_t>(*number, 0, (INT64_MAX - base_ms) / unit_ms) * unit_ms));
+uint64_t ExpiryHold::release(WritePipeline& target) const {
+  return holds_any_ ? release_ranges(target, range_, range_ + 1) : 0;
 }
 
-// The source sends only commands that took effect, so their conditions (NX, GT, …) are dropped.
-void ExpiryHold::forward(Words command, WritePipeline& target) {
-  if (command.size() < 3) return target.add(command);
-  const std::string_view name = command[0];
-  const std::string_view key = command[1];
-  for (const ExpiryForm& form : kExpiryForms) {
-    const auto held = [&](size_t index) { return hold_argument(command[index], form.unit_ms, form.relative); };
-    if (same_word(name, form.command)) return target.add({"PEXPIREAT", key, held(2)});
-    if (same_word(name, form.set_command)) return target.add({"SET", key, command.back(), "PXAT", held(2)});
-    for (size_t i = 3; i + 1 < command.size() && same_word(name, "set"); ++i) {
-      if (same_word(command[i], form.set_option)) return target.add({"SET", key, command[2], "PXAT", held(i + 1)});
-    }
-  }
-  if (!same_word(name, "restore") || command.size() < 4 || command[2] == "0") return target.add(command);
-  const bool relative =
-      std::none_of(command.begin() + 4, command.end(), [](auto word) { return same_word(word, "absttl"); });
-  target.add({"RESTORE", key, hold_argument(command[2], 1, relative), command[3], "REPLACE", "ABSTTL"});
-}
-
-void ExpiryHold::release(RespSocket& socket, WritePipeline& target) const {
-  for (Database database = 0; holds_any_ && database < kUserDatabases; ++database) {
-    target.select(database);
-    std::string cursor = "0";
-    do {
-      cursor = release_some(socket, target, cursor);
-    } while (cursor != "0");
-  }
-  target.drain();
-}
+uint64_t ExpiryHold::release_all(WritePipeline& target) { return release_ranges(target, 0, kHeldRanges); }
 
 }  // namespace capstan::tools

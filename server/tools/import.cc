@@ -1,16 +1,20 @@
 // capstan-admin import: loads an RDB file, or copies a live Redis and follows it until cut-over (docs/migration.md).
 #include <csignal>
+#include <filesystem>
 #include <iostream>
 
 #include "base/clock.h"
-#include "server/process/text.h"
+#include "base/hash.h"
+#include "base/number_text.h"
 #include "server/tools/rdb_file.h"
 #include "server/tools/rdb_loader.h"
-#include "server/tools/redis_source.h"
+#include "server/tools/source_follower.h"
 #include "server/tools/subcommand.h"
 
 namespace capstan::tools {
 namespace {
+
+using rdb::ImportState;
 
 struct ImportArguments {
   std::string file;
@@ -22,6 +26,9 @@ struct ImportArguments {
   bool merge = false;
   bool skip_unsupported = false;
   bool dry_run = false;
+  bool online = false;
+  bool finish = false;
+  bool force = false;
 };
 
 volatile std::sig_atomic_t cut_over_requested = 0;
@@ -31,40 +38,78 @@ void request_cut_over(int signal_number) {
   std::signal(signal_number, SIG_DFL);
 }
 
+Json findings_rows(const Findings& findings, const char* column) {
+  Json rows = Json::array();
+  for (const auto& [what, found] : findings.kinds)
+    rows.push_back({{column, what}, {"count", found.count}, {"first-keys", found.first_keys}});
+  return rows;
+}
+
+// The same for every attempt at an import, so that attempts leave at most one file.
+std::string download_path(const std::string& source, const std::string& target) {
+  const char* const directory = std::getenv("TMPDIR");
+  const std::string name = "capstan-import-" + std::to_string(hash64(source + " " + target)) + ".rdb";
+  return std::filesystem::absolute(directory != nullptr ? directory : "/var/tmp") / name;
+}
+
 class Import {
  public:
   Import(const GlobalOptions& options, const ImportArguments& arguments)
-      : options_(options), arguments_(arguments), server_(options.server) {
-    server_.call({"CONSISTENCY", "STRONG", "TIMEOUT", std::to_string(options.server.timeout_s * 900)});
-    max_string_bytes_ = std::stoull(server_.call({"CONFIG", "GET", "proto-max-bulk-len"}).at(1).get<std::string>());
+      : options_(options), arguments_(arguments), target_(options.server) {
+    const bool live = !arguments.source_address.empty();
+    mark_.source =
+        live ? arguments.source_address : std::filesystem::absolute(arguments.file).lexically_normal().string();
+    mark_.online = arguments.online;
+    if (live) mark_.snapshot = download_path(mark_.source, options.server.address());
+    if (arguments.merge) hold_ = ExpiryHold(mark_.source);
   }
 
   Report run() {
-    if (!arguments_.replace && !arguments_.merge && !arguments_.dry_run && server_.count_keys() > 0)
-      throw std::runtime_error("the target has keys; use --replace to delete them, or --merge to keep them");
+    require_empty_target();
     RdbFile file = arguments_.source_address.empty() ? verify_file() : download();
-    Report report = survey_report();
-    if (!report.ok || arguments_.dry_run) return report;
-    LoadCounts counts;
+    if (!survey_.unsupported.kinds.empty() && !arguments_.skip_unsupported)
+      return report(false, "Nothing was imported. Use --skip-unsupported to import the rest.\n");
+    check_target();
+    if (arguments_.dry_run) return report(true, "");
+    if (!mark_.snapshot.empty()) file.publish(mark_.snapshot);
+    start();
     try {
-      counts = load(file);
-      if (arguments_.follow) follow();
+      load(file, arguments_.replace);
+      while (arguments_.follow && !follow()) reload();
+      source_.reset();
+      hold_.release(target_.pipeline());
+      target_.finish();
     } catch (const std::runtime_error& error) {
-      throw std::runtime_error(std::string(error.what()) + ". The import is incomplete; run it again with " +
-                               (arguments_.merge ? "--merge" : "--replace"));
+      return failure(error.what());
     }
-    report.fields.update({{"imported", counts.keys}, {"expired", counts.expired}, {"commands", commands_}});
-    report.text +=
-        "Imported " + std::to_string(counts.keys) + " keys; " + std::to_string(counts.expired) + " had expired.\n";
-    if (arguments_.follow) report.text += "Cut over after " + std::to_string(commands_) + " further commands.\n";
-    return report;
+    remove_download();
+    return success();
   }
 
  private:
+  // --- checks, which change nothing
+
+  void require_empty_target() {
+    if (arguments_.replace || arguments_.merge || arguments_.dry_run) return;
+    const std::string advice = "; use --replace to delete its keys, or --merge to keep them";
+    if (!target_.unfinished().empty())
+      throw std::runtime_error("on the target, " + target_.unfinished()[0].describe() + advice);
+    if (target_.control().count_keys() > 0)
+      throw std::runtime_error("the target has keys; use --replace to delete them, or --merge to keep them");
+  }
+
+  void survey(const rdb::Input::Source& input) {
+    const bool replaces_all = arguments_.replace;
+    survey_ = RdbSurvey(target_.limits(), [this, replaces_all](RdbSurvey::Code code, std::string_view source) {
+      return target_.check_code(code, source, replaces_all);
+    });
+    survey_rdb(input, target_.limits().string_bytes, survey_);
+  }
+
   RdbFile verify_file() {
     RdbFile file = RdbFile::open(arguments_.file);
     ProgressBar bar(!options_.json);
-    survey_rdb(file.reader([&](double fraction) { bar.show(fraction, "verifying"); }), max_string_bytes_, survey_);
+    survey(file.reader([&](double fraction) { bar.show(fraction, "verifying"); }));
     return file;
   }
 
@@ -75,63 +120,111 @@ class Import {
     double keys = 0;
     for (const auto& [database, counts] : ServerConnection(source).info("keyspace"))
       keys += std::stod(counts.substr(counts.find('=') + 1));
-    RdbFile file = RdbFile::temporary();
+    RdbFile file = RdbFile::temporary(mark_.snapshot);
     ProgressBar bar(!options_.json);
     const auto progress = [&] { bar.show(static_cast<double>(survey_.keys) / std::max(keys, 1.0), "downloading"); };
     progress();
     source_.emplace(source);
-    survey_rdb(file.downloader(source_->socket(), progress), max_string_bytes_, survey_);
+    survey(file.downloader(source_->socket(), progress));
     if (!arguments_.follow) source_.reset();
     return file;
   }
 
-  Report survey_report() const {
-    Json rows = Json::array();
-    for (const auto& [what, found] : survey_.unsupported)
-      rows.push_back({{"unsupported", what}, {"count", found.count}, {"first-keys", found.first_keys}});
-    const bool ok = rows.empty() || arguments_.skip_unsupported;
-    return {ok,
-            {{"keys", survey_.keys}, {"libraries", survey_.libraries}, {"unsupported", rows}},
-            table(rows, {"unsupported", "count", "first-keys"}) + "The snapshot has " + std::to_string(survey_.keys) +
-                " keys and " + std::to_string(survey_.libraries) + " function libraries.\n" +
-                (ok ? "" : "Nothing was imported. Use --skip-unsupported to import the rest.\n")};
-  }
-
-  // Lets the shards work in parallel. Earlier releases refuse the command, and do so anyway.
-  void drop_order_across_shards() {
-    server_.socket().send_command({"CONSISTENCY", "ORDER", "SHARD"});
-    server_.socket().read_reply();
-  }
-
-  LoadCounts load(RdbFile& file) {
-    drop_order_across_shards();
-    if (arguments_.replace) {
-      server_.call({"FLUSHALL"});
-      server_.call({"FUNCTION", "FLUSH"});
+  void check_target() {
+    target_.reconnect();  // the server may have closed a connection that was idle during the download
+    std::vector<Command> commands = loader_commands(survey_);
+    if (arguments_.replace) commands.insert(commands.end(), {{"FLUSHALL"}, {"FUNCTION", "FLUSH"}});
+    if (arguments_.follow) commands.insert(commands.end(), {{"SCAN", "0"}, {"PEXPIRETIME", "k"}});
+    // Without --replace, a user who may write only some keys can import those.
+    const std::string denied = arguments_.replace ? target_.check_permissions(commands) : "";
+    if (!denied.empty()) throw std::runtime_error("the target would refuse the import: " + denied);
+    // A supervisor may repeat the import after the source has restarted without its data.
+    for (const UnfinishedImport& earlier : target_.unfinished()) {
+      if (!arguments_.replace || survey_.keys > 0 || earlier.source != arguments_.source_address) continue;
+      throw std::runtime_error("the source is empty, and " + earlier.describe() +
+                               ". Keep that data with import --finish, or discard it with FLUSHALL");
     }
+    require_empty_target();  // clients may have written meanwhile
+    if (arguments_.follow)
+      follower_.emplace(target_, hold_, FollowOptions{arguments_.merge, arguments_.skip_unsupported});
+  }
+
+  // --- loading and following
+
+  void start() {
+    if (!target_.mark_problem().empty()) {
+      std::cerr << "Warning: the target cannot keep clients away from incomplete data: "
+                << printable(target_.mark_problem()) << '\n';
+    }
+    for (const UnfinishedImport& earlier : target_.unfinished()) {
+      if (arguments_.merge && earlier.source == mark_.source) hold_.assume_held();
+    }
+    try {
+      target_.start(mark_, !arguments_.merge);
+    } catch (const ReplyError&) {
+      if (target_.unfinished().empty()) remove_download();  // the target is unchanged
+      throw;
+    }
+  }
+
+  void load(RdbFile& file, bool clears_target) {
+    loaded_ = false;
+    WritePipeline& pipeline = target_.pipeline();
+    if (clears_target) pipeline.add({"FLUSHALL"});
+    if (arguments_.replace) pipeline.add({"FUNCTION", "FLUSH"});
+    pipeline.drain();
     ProgressBar bar(!options_.json);
     const auto progress = [&](double fraction) {
       bar.show(fraction, "loading");
       if (source_) source_->keep_alive();
     };
-    rdb::Input in(file.reader(progress), max_string_bytes_);
-    return load_rdb(in, target_, {arguments_.merge, arguments_.follow ? &hold_ : nullptr});
+    rdb::Input in(file.reader(progress), target_.limits().string_bytes);
+    counts_ = load_rdb(in, pipeline, {arguments_.merge, arguments_.follow ? &hold_ : nullptr, survey_.refused_code});
+    if (arguments_.follow) {
+      follower_->begin(*source_, static_cast<uint64_t>(parse_integer(survey_.stream_database).value_or(0)));
+      loaded_ = true;
+      remove_download();
+    }
   }
 
-  void follow() {
+  // The target keeps its state until the new snapshot is verified.
+  void reload() {
+    const std::string history = source_->replication_id();
+    RdbFile file = download();
+    if (source_->replication_id() != history) throw std::runtime_error("the source has restarted");
+    if (!survey_.unsupported.kinds.empty() && !arguments_.skip_unsupported)
+      throw std::runtime_error("the new snapshot has unsupported content");
+    file.publish(mark_.snapshot);
+    target_.reconnect();
+    target_.set_state(ImportState::kLoading);
+    load(file, true);
+  }
+
+  void remove_download() const {
+    if (!mark_.snapshot.empty()) std::remove(mark_.snapshot.c_str());
+  }
+
+  // False: it needs a new snapshot.
+  bool follow() try {
     constexpr int64_t kReportIntervalMs = 1000;
-    std::signal(SIGINT, request_cut_over);
-    std::signal(SIGTERM, request_cut_over);
+    if (cut_over_requested == 0) {
+      std::signal(SIGINT, request_cut_over);
+      std::signal(SIGTERM, request_cut_over);
+    }
     std::cerr << "Following the source. To cut over, stop its writers, then press Ctrl-C.\n";
-    source_database_ = std::stoull(survey_.stream_database);
     ProgressBar bar(!options_.json);
-    for (int64_t next_report_ms = 0; cut_over_requested == 0; apply_more()) {
-      if (monotonic_ms() < next_report_ms) continue;
+    for (int64_t next_report_ms = 0; cut_over_requested == 0; follower_->step()) {
+      if (options_.json || monotonic_ms() < next_report_ms) continue;
+      bar.show(1, std::to_string(follower_->commands()) + " commands applied, " + lag_text());
       next_report_ms = monotonic_ms() + kReportIntervalMs;
-      bar.show(1, std::to_string(commands_) + " commands applied, " + lag_text());
     }
     bar.show(1, "cutting over once the source is idle");
     cut_over();
+    return true;
+  } catch (const SnapshotNeeded& reason) {
+    follower_->settle();
+    std::cerr << "Fetching a new snapshot, because " << printable(reason.what()) << ".\n";
+    return false;
   }
 
   void cut_over() {
@@ -140,57 +233,121 @@ class Import {
       const int64_t asked_ms = monotonic_ms();
       const int64_t end = source_->source_offset();
       do {
-        apply_more();
-      } while (source_->offset() < end || in_transaction_);
-      idle = last_write_ms_ + kIdleMs <= asked_ms;
+        follower_->step();
+      } while (!follower_->has_applied(end));
+      idle = follower_->last_write_ms() + kIdleMs <= asked_ms;
     }
-    source_.reset();
-    hold_.release(server_.socket(), target_);
   }
 
-  std::string lag_text() const {
+  std::string lag_text() {
     try {
       return std::to_string(source_->source_offset() - source_->offset()) + " bytes behind";
-    } catch (const ConnectionError& error) {
+    } catch (const std::runtime_error& error) {
       return printable(error.what());
     }
   }
 
-  void apply_more() {
-    source_->poll([this](Words command) { apply(command); });
-    target_.drain();
+  // --- results
+
+  // Leaves the target marked, with its TTLs restored if it has the whole snapshot. Returns the advice.
+  std::string abandon() {
+    const std::string repeat = std::string("again with ") + (arguments_.merge ? "--merge" : "--replace");
+    const bool whole = loaded_ && follower_->settle();
+    source_.reset();
+    bool restored = false;
+    try {
+      target_.reconnect();
+      if (loaded_) {
+        target_.set_state(whole ? ImportState::kFollowing : ImportState::kStale);
+        hold_.release(target_.pipeline());
+        restored = true;
+      }
+      if (whole) target_.set_state(ImportState::kStopped);
+      target_.give_up();
+    } catch (const std::runtime_error& error) {
+      std::cerr << "capstan-admin: cannot update the target: " << printable(error.what()) << '\n';
+    }
+    if (!loaded_) {
+      const bool kept = !mark_.snapshot.empty() && std::filesystem::exists(mark_.snapshot);
+      return "The import is incomplete; run it " + repeat + (kept ? ". The snapshot is kept in " + mark_.snapshot : "");
+    }
+    return "The import is incomplete. The target has an earlier state of the source" + (whole ? "" : stale_text()) +
+           (restored ? ", and its TTLs are restored" : "") + ". Run the import " + repeat +
+           ", or keep that state with import --finish" + (whole ? "" : " --force");
   }
 
-  // The commands of a transaction are sent singly, because they may belong to different shards.
-  void apply(Words command) {
-    const auto is = [&](auto... names) { return (same_word(command[0], names) || ...); };
-    if (is("multi", "exec")) in_transaction_ = is("multi");
-    if (is("select")) source_database_ = std::stoull(std::string(command.back()));
-    if (is("multi", "exec", "select", "ping", "replconf", "publish", "spublish")) return;
-    if (arguments_.merge && is("flushall", "flushdb", "swapdb"))
-      throw std::runtime_error("the source ran " + std::string(command[0]) +
-                               ", which would affect the target's other keys");
-    if (source_database_ >= kUserDatabases) throw std::runtime_error("the source wrote to a database above 15");
-    target_.select(source_database_);
-    hold_.forward(command, target_);
-    ++commands_;
-    if (!is("del", "unlink")) last_write_ms_ = monotonic_ms();  // an idle source still deletes expired keys
+  std::string stale_text() const {
+    std::string names;
+    for (const KeyName& key : follower_->stale_keys().first(10))
+      names += (names.empty() ? "" : ", ") + key.name.substr(0, 100);
+    return ", in which some keys may lack writes" + (names.empty() ? "" : " (such as " + names + ")");
+  }
+
+  Report failure(const std::string& problem) {
+    const std::string error = is_superseded(problem) ? problem : problem + ". " + abandon();
+    std::cerr << "capstan-admin: " << printable(error) << '\n';
+    Report failed = report(false, "");
+    failed.fields["error"] = error;
+    return failed;
+  }
+
+  Report success() {
+    std::string text =
+        "Imported " + std::to_string(counts_.keys) + " keys; " + std::to_string(counts_.expired) + " had expired.\n";
+    const uint64_t commands = follower_ ? follower_->commands() : 0;
+    if (follower_) text += "Cut over after " + std::to_string(commands) + " further commands.\n";
+    for (const UnfinishedImport& other : target_.unfinished()) text += "Note: " + printable(other.describe()) + ".\n";
+    Report done = report(true, text);
+    done.fields.update({{"imported", counts_.keys}, {"expired", counts_.expired}, {"commands", commands}});
+    return done;
+  }
+
+  Report report(bool ok, const std::string& outcome) const {
+    Findings unsupported = survey_.unsupported;
+    if (follower_) unsupported.add_all(follower_->unsupported());
+    const Json rows = findings_rows(unsupported, "unsupported");
+    const Json copied = findings_rows(follower_ ? follower_->copied() : Findings(), "copied-for");
+    return {ok,
+            {{"keys", survey_.keys}, {"libraries", survey_.libraries}, {"unsupported", rows}, {"copied", copied}},
+            table(rows, {"unsupported", "count", "first-keys"}) + table(copied, {"copied-for", "count", "first-keys"}) +
+                "The snapshot has " + std::to_string(survey_.keys) + " keys and " + std::to_string(survey_.libraries) +
+                " function libraries.\n" + outcome};
   }
 
   const GlobalOptions& options_;
   const ImportArguments& arguments_;
-  ServerConnection server_;
-  WritePipeline target_{server_.socket()};
-  uint64_t max_string_bytes_ = 0;
+  ImportTarget target_;
+  UnfinishedImport mark_;
   RdbSurvey survey_;
-
-  std::optional<RedisSource> source_;
+  LoadCounts counts_;
   ExpiryHold hold_;
-  uint64_t source_database_ = 0;
-  bool in_transaction_ = false;
-  int64_t last_write_ms_ = 0;
-  uint64_t commands_ = 0;
+  std::optional<RedisSource> source_;
+  std::optional<SourceFollower> follower_;
+  bool loaded_ = false;  // the follower has begun
 };
+
+// Accepts what unfinished imports have left. It needs no source, and can be repeated.
+Report finish_imports(const GlobalOptions& options, bool force) {
+  ImportTarget target(options.server);
+  UnfinishedImport mark{.source = "an earlier release", .state = ImportState::kFollowing, .online = true};
+  std::string text;
+  for (const UnfinishedImport& found : target.unfinished()) {
+    if (found.state > ImportState::kFollowing && !force)
+      throw std::runtime_error(found.describe() + ". Repeat it, or accept the incomplete data with --finish --force");
+    const bool online = mark.online && found.online;
+    if (text.empty() || found.state > mark.state) mark = found;
+    mark.state = std::max(mark.state, ImportState::kFollowing);
+    mark.online = online;
+    text += "Accepted: " + printable(found.describe()) + ".\n";
+  }
+  const size_t imports = target.unfinished().size();
+  target.start(mark, true);
+  const uint64_t restored = ExpiryHold::release_all(target.pipeline());
+  target.finish();
+  return {true,
+          {{"imports", imports}, {"restored", restored}},
+          text + "Restored " + std::to_string(restored) + " TTLs. The target is open to clients.\n"};
+}
 
 std::string check_source_address(const std::string& address) {
   const size_t colon = address.rfind(':');
@@ -205,8 +362,11 @@ Action define_import(CLI::App& command) {
   CLI::Option* const file = command.add_option("file", arguments->file, "An RDB file");
   CLI::Option* const from = command.add_option("--from", arguments->source_address, "HOST:PORT of a live Redis");
   from->check(check_source_address)->excludes(file);
-  command.callback([file, from] {
-    if (file->empty() && from->empty()) throw CLI::RequiredError("A file or --from");
+  CLI::Option* const finish =
+      command.add_flag("--finish", arguments->finish, "Keep what an interrupted import has left, and restore its TTLs");
+  command.add_flag("--force", arguments->force, "Even if that is incomplete")->needs(finish);
+  command.callback([file, from, finish] {
+    if (file->empty() && from->empty() && finish->empty()) throw CLI::RequiredError("A file, --from or --finish");
   });
   command.add_option("--from-user", arguments->source.user, "Its user name")->needs(from);
   command.add_option("--from-pass", arguments->source.password, "Its password")->envname("REDIS_SOURCE_AUTH");
@@ -216,10 +376,18 @@ Action define_import(CLI::App& command) {
       command.add_flag("--follow", arguments->follow, "Apply its writes until Ctrl-C")->needs(from);
   CLI::Option* const replace =
       command.add_flag("--replace", arguments->replace, "Delete the target's keys and functions first");
-  command.add_flag("--merge", arguments->merge, "Overwrite keys of the same name, and keep others")->excludes(replace);
-  command.add_flag("--skip-unsupported", arguments->skip_unsupported, "Leave out what Capstan cannot hold");
-  command.add_flag("--dry-run", arguments->dry_run, "Only verify the snapshot")->excludes(follow);
-  return [arguments](const GlobalOptions& options) { return Import(options, *arguments).run(); };
+  CLI::Option* const merge =
+      command.add_flag("--merge", arguments->merge, "Overwrite keys of the same name, and keep others")
+          ->excludes(replace);
+  command.add_flag("--online", arguments->online, "Serve the target's clients while merging")->needs(merge);
+  CLI::Option* const skip =
+      command.add_flag("--skip-unsupported", arguments->skip_unsupported, "Leave out what Capstan cannot hold");
+  CLI::Option* const dry_run =
+      command.add_flag("--dry-run", arguments->dry_run, "Only run the checks")->excludes(follow);
+  finish->excludes(file, from, replace, merge, skip, dry_run);
+  return [arguments](const GlobalOptions& options) {
+    return arguments->finish ? finish_imports(options, arguments->force) : Import(options, *arguments).run();
+  };
 }
 
 }  // namespace capstan::tools

@@ -40,6 +40,8 @@ class SnapshotFraming {
   uint64_t left_ = 0;
 };
 
+std::string directory_of(const std::string& path) { return path.substr(0, path.rfind('/') + 1) + "."; }
+
 }  // namespace
 
 RdbFile::RdbFile(int descriptor, const char* mode, std::string path)
@@ -55,14 +57,14 @@ RdbFile RdbFile::open(const std::string& path) { return {::open(path.c_str(), O_
 
 RdbFile RdbFile::create(const std::string& path) {
   unlink(path.c_str());
-  return {::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL, 0600), "w", path};
+  return {::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL, 0600), "w+", path};
 }
 
-RdbFile RdbFile::temporary() {
-  const char* const directory = std::getenv("TMPDIR");
-  std::string path = std::string(directory != nullptr ? directory : "/var/tmp") + "/capstan-import-XXXXXX";
-  RdbFile file{mkstemp(path.data()), "w+", path};
-  unlink(path.c_str());
+RdbFile RdbFile::temporary(const std::string& path) {
+  const int descriptor = ::open(directory_of(path).c_str(), O_RDWR | O_TMPFILE, 0600);
+  if (descriptor < 0) return create(path + ".partial");
+  RdbFile file{descriptor, "w+", path + ".partial"};
+  file.unnamed_ = true;
   return file;
 }
 
@@ -95,8 +97,13 @@ rdb::Input::Source RdbFile::downloader(RespSocket& socket, std::function<void()>
 
 void RdbFile::publish(const std::string& path) {
   check(std::fflush(file_.get()) == 0 && fsync(fileno(file_.get())) == 0, "write");
+  if (unnamed_) {
+    const std::string self = "/proc/self/fd/" + std::to_string(fileno(file_.get()));
+    unlink(path_.c_str());
+    check(linkat(AT_FDCWD, self.c_str(), AT_FDCWD, path_.c_str(), AT_SYMLINK_FOLLOW) == 0, "create");
+  }
   check(std::rename(path_.c_str(), path.c_str()) == 0, "rename");
-  const int directory = ::open((path.substr(0, path.rfind('/') + 1) + ".").c_str(), O_RDONLY | O_CLOEXEC);
+  const int directory = ::open(directory_of(path).c_str(), O_RDONLY | O_CLOEXEC);
   const bool synced = directory >= 0 && fsync(directory) == 0;
   if (directory >= 0) close(directory);
   check(synced, "sync the directory of");

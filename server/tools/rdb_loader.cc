@@ -1,7 +1,7 @@
 #include "server/tools/rdb_loader.h"
 
 #include "base/clock.h"
-#include "base/ids.h"
+#include "base/hash.h"
 #include "resp/number.h"
 #include "server/rdb/reader.h"
 
@@ -20,8 +20,7 @@ class RdbLoader final : public rdb::FileVisitor {
   void on_key(const rdb::Key& key) override {
     const bool expired = options_.hold == nullptr && key.expire_at_ms && *key.expire_at_ms <= start_ms_;
     counts_.expired += expired;
-    skips_ =
-        expired || key.database >= kUserDatabases || key.type == rdb::Type::kModule || key.type == rdb::Type::kArray;
+    skips_ = expired || is_unsupported_key(key);
     if (skips_) return;
     ++counts_.keys;
     key_ = key.name;
@@ -82,15 +81,17 @@ class RdbLoader final : public rdb::FileVisitor {
     }
   }
 
-  void on_function_library(std::string_view source) override { target_.add({"FUNCTION", "LOAD", "REPLACE", source}); }
+  void on_function_library(std::string_view source) override {
+    if (!options_.refused_code.contains(hash64(source))) target_.add({"FUNCTION", "LOAD", "REPLACE", source});
+  }
   // Redis 5 and 6 store their script cache.
   void on_aux_field(std::string_view name, std::string_view value) override {
-    if (name == "lua") target_.add({"SCRIPT", "LOAD", value});
+    if (name == "lua" && !options_.refused_code.contains(hash64(value))) target_.add({"SCRIPT", "LOAD", value});
   }
   void on_unsupported(std::string_view) override {}
 
   WritePipeline& target_;
-  const LoadOptions options_;
+  const LoadOptions& options_;
   const int64_t start_ms_ = wall_ms();
   LoadCounts counts_;
   // Of the current key.
@@ -107,6 +108,29 @@ LoadCounts load_rdb(rdb::Input& in, WritePipeline& target, const LoadOptions& op
   rdb::read_file(in, loader);
   target.drain();
   return loader.counts();
+}
+
+void load_payload(std::string_view payload, const rdb::Key& key, WritePipeline& target, const LoadOptions& options) {
+  RdbLoader loader(target, options);
+  rdb::read_payload(payload, UINT64_MAX, key, loader);
+}
+
+std::vector<std::vector<std::string>> loader_commands(const RdbSurvey& survey) {
+  std::vector<std::vector<std::string>> commands = {{"SELECT", "0"}, {"PEXPIREAT", "k", "1"}};
+  const auto add = [&](rdb::Shape shape, std::initializer_list<std::vector<std::string>> examples) {
+    if (survey.shapes.contains(shape)) commands.insert(commands.end(), examples);
+  };
+  add(rdb::Shape::kOther, {{"SET", "k", "v"}, {"MSET", "k", "v"}});
+  add(rdb::Shape::kList, {{"RPUSH", "k", "v"}});
+  add(rdb::Shape::kSet, {{"SADD", "k", "v"}});
+  add(rdb::Shape::kHash, {{"HSET", "k", "f", "v"}});
+  add(rdb::Shape::kSortedSet, {{"ZADD", "k", "1", "v"}});
+  add(rdb::Shape::kStream, {{"XADD", "k", "*", "f", "v"},
+                            {"XSETID", "k", "1"},
+                            {"XGROUP", "CREATE", "k", "g", "0"},
+                            {"RDB.CONSUMER", "k", "g", "c", "0"}});
+  if (survey.libraries > 0) commands.push_back({"FUNCTION", "LOAD", ""});
+  return commands;
 }
 
 }  // namespace capstan::tools

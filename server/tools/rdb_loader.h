@@ -1,14 +1,15 @@
 // Turns an RDB file into commands of bounded size. It skips what RdbSurvey reports as unsupported.
 #pragma once
 
-#include "server/rdb/input.h"
 #include "server/tools/expiry_hold.h"
+#include "server/tools/rdb_survey.h"
 
 namespace capstan::tools {
 
 struct LoadOptions {
-  bool overwrite = false;      // the target may have keys of the same names
-  ExpiryHold* hold = nullptr;  // nullptr: keys expire as usual
+  bool overwrite = false;           // the target may have keys of the same names
+  ExpiryHold* hold = nullptr;       // nullptr: keys expire as usual
+  std::set<uint64_t> refused_code;  // from RdbSurvey
 };
 
 struct LoadCounts {
@@ -17,5 +18,9 @@ struct LoadCounts {
 };
 
 LoadCounts load_rdb(rdb::Input& in, WritePipeline& target, const LoadOptions& options);
+// Does not wait for the replies.
+void load_payload(std::string_view payload, const rdb::Key& key, WritePipeline& target, const LoadOptions& options);
+// One example of each command that loading may send, for the check of permissions.
+std::vector<std::vector<std::string>> loader_commands(const RdbSurvey& survey);
 
 }  // namespace capstan::tools

@@ -1,44 +1,73 @@
-// Counts what an RDB file holds, and what of it Capstan does not support.
+// Counts what an RDB file holds, and what of it the target cannot take.
 #pragma once
 
+#include <functional>
 #include <map>
+#include <set>
 
-#include "base/ids.h"
 #include "server/rdb/reader.h"
 
 namespace capstan::tools {
 
-class RdbSurvey final : public rdb::FileVisitor {
+// Counts findings by kind, and keeps the first keys of each. Its size is bounded.
+class Findings {
  public:
-  struct Unsupported {
+  struct Entry {
     uint64_t count = 0;
     std::vector<std::string> first_keys;
   };
 
+  void add(std::string_view kind, std::optional<std::string_view> key = {});
+  void add_all(const Findings& others);
+
+  std::map<std::string, Entry> kinds;
+};
+
+struct TargetLimits {
+  uint64_t string_bytes = UINT64_MAX;
+  uint64_t command_bytes = UINT64_MAX;
+
+  bool admit(std::span<const std::string_view> command) const;
+};
+
+// Whether the loader leaves the key out.
+bool is_unsupported_key(const rdb::Key& key);
+
+class RdbSurvey final : public rdb::FileVisitor {
+ public:
+  enum class Code : uint8_t { kLibrary, kScript };
+  // Returns why the target refuses the code, or nothing.
+  using CodeCheck = std::function<std::string(Code, std::string_view source)>;
+
+  RdbSurvey() = default;
+  // An element that exceeds the limits is a FormatError.
+  RdbSurvey(const TargetLimits& limits, CodeCheck check) : limits_(limits), check_(std::move(check)) {}
+
   uint64_t keys = 0;
   uint64_t libraries = 0;
-  std::map<std::string, Unsupported> unsupported;
+  Findings unsupported;
+  std::set<rdb::Shape> shapes;
+  std::set<uint64_t> refused_code;  // hashes of the sources
   // The database in which the commands after a replica's snapshot begin.
   std::string stream_database = "0";
 
  private:
-  void on_key(const rdb::Key& key) override {
-    key_ = &key;
-    ++keys;
-    if (key.database >= kUserDatabases) on_unsupported("databases above 15");
-  }
+  void on_key(const rdb::Key& key) override;
   void on_key_end() override { key_ = nullptr; }
-  void on_function_library(std::string_view) override { ++libraries; }
-  void on_aux_field(std::string_view name, std::string_view value) override {
-    if (name == "repl-stream-db") stream_database = value;
-  }
-  void on_unsupported(std::string_view what) override {
-    constexpr size_t kMaxKinds = 100;
-    constexpr size_t kNamedKeys = 10;
-    Unsupported& entry = unsupported[std::string(unsupported.size() < kMaxKinds ? what : "other content")];
-    if (++entry.count <= kNamedKeys && key_ != nullptr) entry.first_keys.push_back(key_->name.substr(0, 100));
-  }
+  void on_string(std::string_view value) override { check_size({&value, 1}); }
+  void on_list_item(std::string_view item) override { check_size({&item, 1}); }
+  void on_set_member(std::string_view member) override { check_size({&member, 1}); }
+  void on_scored_member(std::string_view member, double) override { check_size({&member, 1}); }
+  void on_hash_field(std::string_view field, std::string_view value) override { check_size({{field, value}}); }
+  void on_stream_entry(rdb::EntryId, std::span<const std::string_view> fields) override { check_size(fields); }
+  void on_function_library(std::string_view source) override;
+  void on_aux_field(std::string_view name, std::string_view value) override;
+  void on_unsupported(std::string_view what) override;
+  void check_size(std::span<const std::string_view> element) const;
+  void check_code(Code code, std::string_view source);
 
+  TargetLimits limits_;
+  CodeCheck check_;
   const rdb::Key* key_ = nullptr;
 };
 

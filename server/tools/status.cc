@@ -1,4 +1,5 @@
 // capstan-admin status: the cluster as one node sees it.
+#include "server/tools/import_target.h"
 #include "server/tools/subcommand.h"
 
 namespace capstan::tools {
@@ -36,13 +37,22 @@ std::vector<std::string> find_problems(const Json& nodes, const Json& shards) {
   return problems;
 }
 
+// Earlier releases lack the command, and a shard without a replica in reach is a problem of its own.
+void add_unfinished_imports(ServerConnection& server, std::vector<std::string>& problems) try {
+  for (const UnfinishedImport& found : unfinished_imports(server, "LOCAL"))
+    problems.push_back(printable(found.describe()));
+} catch (const ReplyError&) {
+  return;
+}
+
 Report status(const GlobalOptions& options) {
   ServerConnection server(options.server);
   Json nodes = server.call_for_rows({"CAPSTAN", "NODES"});
   add_round_trips(server, nodes);
   const Json shards = server.call_for_rows({"CAPSTAN", "SHARDS"});
   const Json moves = current_moves(server);
-  const std::vector<std::string> problems = find_problems(nodes, shards);
+  std::vector<std::string> problems = find_problems(nodes, shards);
+  if (problems.empty()) add_unfinished_imports(server, problems);
   std::string text = table(nodes, {"name", "address", "zone", "health", "rtt-ms", "leads", "follows"}) +
                      table(shards, {"id", "slots", "leader", "term", "replicas"}) +
                      table(moves, {"shard", "phase", "from", "to", "keys-copied", "keys", "waiting-for"});

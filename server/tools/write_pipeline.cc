@@ -60,6 +60,7 @@ void WritePipeline::close_command() {
 
 void WritePipeline::count_command() {
   ++batch_.commands;
+  ++added_;
   if (batch_.bytes.size() >= kBatchBytes) send_batch();
 }
 
@@ -74,7 +75,8 @@ void WritePipeline::check_oldest_batch() {
   const Batch& batch = in_flight_.front();
   for (size_t i = 0; i < batch.commands; ++i) {
     const resp::Reply reply = socket_.read_reply();
-    if (reply.is_error())
+    const uint64_t number = answered_++;
+    if (!(handler_ && handler_(reply, number)) && reply.is_error())
       throw std::runtime_error(describe_command(batch.bytes, i) + " failed: " + std::string(reply.text));
   }
   in_flight_bytes_ -= batch.bytes.size();

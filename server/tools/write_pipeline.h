@@ -1,7 +1,9 @@
-// Sends commands without waiting for each reply. Any error reply throws, and names its command.
+// Sends commands without waiting for each reply. An error reply throws and names its command, unless a handler takes
+// it.
 #pragma once
 
 #include <deque>
+#include <functional>
 
 #include "server/tools/resp_socket.h"
 
@@ -9,6 +11,9 @@ namespace capstan::tools {
 
 class WritePipeline {
  public:
+  // Gets each reply with the number of its command, counted from 0. False: it does not take the reply.
+  using ReplyHandler = std::function<bool(const resp::Reply&, uint64_t number)>;
+
   explicit WritePipeline(RespSocket& socket) : socket_(socket) {}
 
   void add(Words words);
@@ -18,6 +23,15 @@ class WritePipeline {
   void select(uint64_t database);
   // Waits for all replies.
   void drain();
+  // For a request that does not go through the pipeline.
+  RespSocket& drained_socket() {
+    drain();
+    return socket_;
+  }
+
+  void on_reply(ReplyHandler handler) { handler_ = std::move(handler); }
+  // How many have been added, without one that extend() is building.
+  uint64_t commands() const { return added_; }
 
  private:
   struct Batch {
@@ -31,6 +45,9 @@ class WritePipeline {
   void check_oldest_batch();
 
   RespSocket& socket_;
+  ReplyHandler handler_;
+  uint64_t added_ = 0;
+  uint64_t answered_ = 0;
   uint64_t database_ = 0;
   // The command that extend() is building.
   std::vector<std::string> open_head_;

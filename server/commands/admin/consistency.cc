@@ -104,7 +104,8 @@ constexpr CommandSpec kCommands[] = {
      .syntax =
          "GET|RESET|TOKEN|ORDER|STRONG|EVENTUAL|LOCAL [CONNECTION|SHARD] [W <replicas:string>] [R <replicas:string>] "
          "[TIMEOUT <milliseconds:integer>] [MAXAGE <milliseconds:integer>] [AFTER <token:string>] [SESSION] "
-         "[ID <client:string> <serial:integer>] [TRACEPARENT <traceparent:string>] [<command:string> …]"},
+         "[ID <client:string> <serial:integer>] [TRACEPARENT <traceparent:string>] [IMPORT <id:integer>] "
+         "[<command:string> …]"},
     {.name = "readonly",
      .arity = 1,
      .flags = kLoading | kStale | kFast,

@@ -2,6 +2,7 @@
 #include <absl/strings/escaping.h>
 
 #include "server/commands/data/arguments.h"
+#include "server/commands/data/import_marks.h"
 #include "server/commands/data/list_ends.h"
 #include "server/commands/data/restored_value.h"
 #include "server/commands/data/scan_options.h"
@@ -288,6 +289,25 @@ Outcome rdb_consumer(Call& call, Stream& stream) {
   return Outcome::kDone;
 }
 
+constexpr CommandSpec restore_row(std::string_view name, uint32_t flags, std::string_view since,
+                                  std::string_view summary) {
+  return {.name = name,
+          .arity = -4,
+          .flags = kWrite | kDenyOom | flags,
+          .keys = {1, 1, 1},
+          .scope = Scope::kShard,
+          .run = replying_format_errors<restore>,
+          .categories = "keyspace dangerous",
+          .key_use = "OW UPDATE",
+          .group = flags == 0 ? "generic" : "server",
+          .since = since,
+          .complexity = "O(N log N) for N elements",
+          .summary = summary,
+          .syntax =
+              "<key:key> <ttl:integer> <serialized-value:string> [REPLACE] [ABSTTL] [IDLETIME <seconds:integer>] "
+              "[FREQ <frequency:integer>]"};
+}
+
 constexpr CommandSpec kCommands[] = {
     {.name = "dump",
      .arity = 2,
@@ -303,20 +323,8 @@ constexpr CommandSpec kCommands[] = {
      .summary = "Serializes a key's value in Redis' format",
      .syntax = "<key:key>",
      .tips = "nondeterministic_output"},
-    {.name = "restore",
-     .arity = -4,
-     .flags = kWrite | kDenyOom,
-     .keys = {1, 1, 1},
-     .scope = Scope::kShard,
-     .run = replying_format_errors<restore>,
-     .categories = "keyspace dangerous",
-     .key_use = "OW UPDATE",
-     .group = "generic",
-     .since = "2.6.0",
-     .complexity = "O(N log N) for N elements",
-     .summary = "Creates a key from a DUMP of Capstan, Redis or Valkey",
-     .syntax = "<key:key> <ttl:integer> <serialized-value:string> [REPLACE] [ABSTTL] [IDLETIME <seconds:integer>] "
-               "[FREQ <frequency:integer>]"},
+    restore_row("restore", 0, "2.6.0", "Creates a key from a DUMP of Capstan, Redis or Valkey"),
+    restore_row("restore-asking", kAsking, "3.0.0", "RESTORE, as MIGRATE sends it from a Redis Cluster node"),
     {.name = "rdb.read",
      .arity = 3,
      .flags = kReadonly | kAdmin | kNoscript,
@@ -359,6 +367,35 @@ constexpr CommandSpec kCommands[] = {
      .summary = "Internal to capstan-admin import: restores a consumer and its pending entries",
      .syntax = "<key:key> <group:string> <consumer:string> <seen-ms:integer> "
                "[(<id:string> <delivered-ms:integer> <deliveries:integer>)…]"},
+    {.name = "rdb.import",
+     .arity = -3,
+     .flags = kWrite | kAdmin | kNoscript | kNoMulti | kSkipSlowlog,
+     .keys = {},
+     .scope = Scope::kEveryShard,
+     .run = change_import_mark,
+     .categories = "",
+     .key_use = "",
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(1)",
+     .summary = "Internal to capstan-admin import: marks the data as incomplete, or ends that",
+     .syntax = "(START|STATE|RENEW|END) <id:integer> [<argument:string>…]",
+     .join = Join::kOk,
+     .all_keys = AllKeys::kWrites},
+    {.name = "rdb.imports",
+     .arity = 1,
+     .flags = kAdmin | kNoscript | kNoMulti,
+     .keys = {},
+     .scope = Scope::kEveryShard,
+     .run = list_import_marks,
+     .categories = "",
+     .key_use = "",
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(1)",
+     .summary = "Internal to capstan-admin: lists the unfinished imports of every shard",
+     .syntax = "",
+     .join = Join::kConcat},
 };
 
 }  // namespace

@@ -4,6 +4,7 @@
 #include <charconv>
 
 #include "server/commands/data/arguments.h"
+#include "server/commands/data/import_marks.h"
 #include "server/commands/data/key_walk.h"
 
 namespace capstan {
@@ -81,6 +82,7 @@ Outcome flushdb(Call& call) {
 Outcome flushall(Call& call) {
   if (!has_valid_flush_mode(call)) return reply_syntax_error(call);
   for (Database database = 0; database < kUserDatabases; ++database) call.eval().clear(database);
+  remove_import_marks(call);
   call.reply().ok();
   return Outcome::kDone;
 }

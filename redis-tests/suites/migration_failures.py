@@ -1,0 +1,236 @@
+"""What an import leaves when its input is bad, or when its source, its target or the tool itself dies."""
+
+import pathlib
+import signal
+
+from backup_tools import Tool, attempt
+from cluster import CALM
+from harness import wait_for
+from import_tools import (
+    DEADLINE_S, SOURCE, FakeSource, Importer, address, following, rdb_file, rdb_key, rdb_string, run_import)
+from sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
+
+from suites.admin_tool import report
+
+SHORT_S = 3  # --timeout, where a test has to wait for it
+OWN = {(0, b"own"): (-1, b"1")}
+
+
+def setup(context):
+    context.require_capstan()
+
+
+def target_with_data(context, **directives):
+    server = context.server({"shards": "2", **directives})
+    run_all(server, [["SET", "own", 1], ["FUNCTION", "LOAD", LIBRARY]])
+    return server
+
+
+def source_with_ttls(context):
+    source = context.reference_server(SOURCE)
+    run_all(source, [["SET", "session", 1, "PXAT", FAR_MS], ["SELECT", 3], ["RPUSH", "q", 1], ["EXPIRE", "q", 9000]])
+    return source
+
+
+def written(server, data):
+    path = pathlib.Path(server.root, "input.rdb")
+    path.write_bytes(data)
+    return path
+
+
+def library(name, body):
+    return b"\xf5" + rdb_string(f"#!lua name={name}\n{body}")
+
+
+def error_of(server, *command):
+    reply = server.call(*command)
+    return reply.value.split()[0] if reply.is_error else None
+
+
+def downloads(server):
+    return list(pathlib.Path(server.root).glob("capstan-import-*"))
+
+
+def test_checks_come_before_deleting(context):
+    server = target_with_data(context, **{"proto-max-bulk-len": "1mb", "client-query-buffer-limit": "1mb"})
+    server.call("ACL", "SETUSER", "narrow", "on", "nopass", "~*", "+@all", "-sadd")
+    key, large = rdb_key("k", "v"), rdb_string("x" * 900_000)
+    for parts, options, problem in [
+        ([key, library("bad", "missing.register_function()")], [], "name=bad"),
+        ([key, b"\xfa" + rdb_string("lua") + rdb_string("not lua")], [], "Error compiling script"),
+        ([key, rdb_key("long", "x" * (2 << 20))], [], "proto-max-bulk-len, in the key long"),
+        ([key, b"\4\4wide\1" + large + large], [], "client-query-buffer-limit"),
+        ([key, b"\2\1s\1\1m"], ["--user", "narrow", "-a", "any"], "sadd"),
+    ]:
+        for dry_run in ([], ["--dry-run"]):
+            fields = run_import(context, server, written(server, rdb_file(*parts)), "--replace", *options, *dry_run)
+            assert not fields["ok"] and problem in str(fields), fields
+    taken = written(server, rdb_file(library("other", "redis.register_function('answer', function() end)"), key))
+    assert "answer already exists" in str(run_import(context, server, taken, "--merge")["unsupported"])
+    with FakeSource(rdb_file(key)[:-9], missing_bytes=9) as source:
+        assert "closed" in run_import(context, server, "--from", address(source), "--replace")["error"]
+    assert contents(server) == OWN and server.call("FCALL", "answer", 0).value == 42 and not downloads(server)
+    assert run_import(context, server, taken, "--merge", "--skip-unsupported")["imported"] == 1
+    assert server.call("FCALL", "answer", 0).value == 42
+    assert run_import(context, server, taken, "--replace")["ok"]
+
+
+def test_valkey_functions(context):
+    server = target_with_data(context)
+    body = "server.register_function('put', function(keys) return server.call('set', keys[1], server.SERVER_NAME) end)"
+    path = written(server, rdb_file(library("valkey", body), header=b"VALKEY080"))
+    assert run_import(context, server, path, "--replace")["libraries"] == 1
+    assert server.call("FCALL", "put", 1, "k").value == b"OK" and server.call("GET", "k").value == b"capstan"
+    script = "return {tostring(server == redis), server.VALKEY_VERSION, server.VALKEY_VERSION_NUM}"
+    assert server.call("EVAL", script, 0).plain() == [b"true", b"7.0.15", 0x07000F]
+    assert server.call("EVAL", "server.call = nil", 0).is_error
+    assert server.call("EVAL", "local server = 1 return server", 0).value == 1
+
+
+def interrupt_loading(context, server, *options, entry=None):
+    """Kills an import after its first keys. Returns the number of keys in its snapshot."""
+    keys = 60_000
+    with FakeSource(rdb_file(*[b"\1" + rdb_string(i) + b"\1\1v" for i in range(keys)])) as source:
+        with Importer(context, entry or server, "--from", address(source), *options, timeout=SHORT_S) as importer:
+            importer.wait_for(lambda: b"cmdstat_rpush" in server.call("INFO", "commandstats").value, "keys arrive")
+            importer.kill()
+    return keys
+
+
+def test_an_interrupted_load_does_not_look_complete(context):
+    server = target_with_data(context)
+    keys = interrupt_loading(context, server, "--replace")
+    server.crash()
+    for command in (["GET", "own"], ["SET", "k", 1], ["DBSIZE"], ["CONSISTENCY", "LOCAL", "SCAN", 0], ["PFCOUNT", "k"]):
+        assert error_of(server, *command) == b"LOADING", command
+    assert b"LOADING" in server.call("EVAL", "return redis.call('get', KEYS[1])", 1, "k").value
+    assert b"LOADING" in server.connect().pipeline([["MULTI"], ["GET", "k"], ["EXEC"]])[2].raw
+    assert b"taken over" in server.call("CONSISTENCY", "STRONG", "IMPORT", 1, "GET", "k").value
+    [snapshot] = downloads(server)
+    wait_for(lambda: str(snapshot) in report(context, server, "status")["problems"][0], "status names it", DEADLINE_S)
+    assert "LOADING" in report(context, server, "export", pathlib.Path(server.root, "out.rdb"))["error"]
+    with Tool(context, "backup", "--from", address(server), "--to", server.root + "/backups", timeout_s=1) as tool:
+        assert "LOADING" in tool.report()["error"]
+    assert "--force" in run_import(context, server, "--finish")["error"]
+    assert "--replace" in run_import(context, server, snapshot)["error"]
+    assert run_import(context, server, snapshot, "--merge")["ok"]
+    assert server.call("DBSIZE").value == keys and report(context, server, "status")["ok"]
+
+
+def test_ways_out_of_an_interrupted_load(context):
+    server = target_with_data(context)
+    backups = pathlib.Path(server.root, "backups")
+    assert attempt(context, "backup", "--from", address(server), "--to", backups, "--load-percent", 100)["ok"]
+    for way_out in (
+        lambda: run_import(context, server, "--finish", "--force")["ok"],
+        lambda: server.call("FLUSHALL").value == b"OK",
+        lambda: attempt(context, "restore", "--from", backups, "--to", address(server), "--replace")["ok"],
+    ):
+        server.call("CONFIG", "RESETSTAT")
+        interrupt_loading(context, server, "--merge")
+        assert error_of(server, "GET", "own") == b"LOADING" and server.call("FLUSHALL", "BADLY").is_error
+        assert error_of(server, "GET", "own") == b"LOADING"
+        assert way_out() and error_of(server, "SET", "own", 1) is None
+    assert contents(server) == OWN
+    server.call("CONFIG", "RESETSTAT")
+    interrupt_loading(context, server, "--merge", "--online")
+    assert server.call("GET", "own").value == b"1" and not report(context, server, "status")["ok"]
+
+
+def test_the_mark_survives_a_failover(context):
+    cluster = context.cluster(directives=CALM)
+    leader = cluster.settle()
+    first, second = cluster.others(leader)
+    interrupt_loading(context, leader, "--replace", entry=first)
+    leader.kill()
+    wait_for(lambda: error_of(second, "GET", "k") == b"LOADING", "the next leader refuses", DEADLINE_S)
+    assert error_of(first, "CONSISTENCY", "LOCAL", "GET", "k") == b"LOADING"
+    assert run_import(context, first, written(first, rdb_file(rdb_key("own", 1))), "--replace")["ok"]
+    assert contents(second) == OWN
+
+
+def test_the_source_dies_while_following(context):
+    server, source = target_with_data(context), source_with_ttls(context)
+    with following(context, server, source, timeout=SHORT_S) as importer:
+        run_all(source, [["SET", "later", 1, "EX", 9000], ["WAIT", 1, 0]])
+        expected = contents(source)
+        source.kill()
+        assert "TTLs are restored" in importer.report()["error"]
+    assert_holds(server, expected)
+    assert error_of(server, "SET", "k", 1) == b"READONLY" and not report(context, server, "status")["ok"]
+    source.start()  # without its data
+    assert "source is empty" in run_import(context, server, "--from", address(source), "--follow", "--replace")["error"]
+    assert run_import(context, server, "--finish")["ok"]
+    assert_holds(server, expected)
+    assert error_of(server, "SET", "k", 1) is None and not downloads(server)
+
+
+def test_the_source_dies_after_its_snapshot(context):
+    server, keys = target_with_data(context), 60_000
+    expiry = b"\xfc" + FAR_MS.to_bytes(8, "little")
+    with FakeSource(rdb_file(*[expiry + rdb_key(i, i) for i in range(keys)])) as source:
+        with Importer(context, server, "--from", address(source), "--follow", "--replace", timeout=SHORT_S) as importer:
+            importer.wait_for(lambda: server.call("GET", "own").value != b"1", "it begins to load")
+            source.close()
+            assert not importer.report()["ok"]
+    assert server.call("DBSIZE").value == keys and server.call("PEXPIRETIME", keys - 1).value == FAR_MS
+
+
+def test_the_source_dies_within_a_transaction_or_a_copy(context):
+    server = target_with_data(context)
+    with FakeSource() as source, following(context, server, source, timeout=SHORT_S) as importer:
+        source.send("SET own 1; MULTI; SET own 2; SET half 1")
+        source.close()
+        assert "--force" not in importer.report()["error"]
+    assert contents(server) == OWN
+    snapshot = rdb_file(rdb_key("own", 1))
+    with FakeSource(snapshot) as source, following(context, server, source, timeout=SHORT_S) as importer:
+        source.unsent_bytes = 1000
+        source.send("FUTURE.SET own 2")
+        importer.wait_for(lambda: source.dumps, "the key is fetched")
+        source.close()
+        assert "lack writes (such as own)" in importer.report()["error"]
+    assert error_of(server, "GET", "own") == b"LOADING" and not run_import(context, server, "--finish")["ok"]
+    assert run_import(context, server, "--finish", "--force")["ok"] and contents(server) == OWN
+
+
+def test_the_importer_is_killed_while_following(context):
+    server, source = target_with_data(context), source_with_ttls(context)
+    expected = contents(source)
+    with following(context, server, source, timeout=SHORT_S) as importer:
+        importer.kill()
+    source.kill()
+    server.crash()
+    wait_for(lambda: error_of(server, "TTL", "session") == b"LOADING", "the lease ends", DEADLINE_S)
+    assert run_import(context, server, "--finish")["restored"] == 2
+    assert_holds(server, expected)
+    assert run_import(context, server, "--finish") == {"imports": 0, "restored": 0, "ok": True}
+
+
+def test_a_second_import_stops_the_first(context):
+    server, source = target_with_data(context), source_with_ttls(context)
+    with following(context, server, source) as first:
+        first.process.send_signal(signal.SIGSTOP)
+        source.call("SET", "late", 1)
+        assert run_import(context, server, written(server, rdb_file(rdb_key("own", 1))), "--replace")["ok"]
+        first.process.send_signal(signal.SIGCONT)
+        assert "taken over" in first.report()["error"]
+    assert contents(server) == OWN and report(context, server, "status")["ok"]
+
+
+def test_a_user_who_may_not_mark(context):
+    server, source = target_with_data(context), source_with_ttls(context)
+    server.call("ACL", "SETUSER", "old", "on", "nopass", "~*", "+@all", "-@admin", "+config|get")
+    with following(context, server, source, "--merge", "--user", "old", "-a", "any") as importer:
+        assert "Warning" in importer.log()
+        importer.cut_over()
+    assert_holds(server, {**contents(source), **OWN})
+
+
+def test_malformed_marks(context):
+    server = target_with_data(context)
+    for line in ("START 1", "START 0 loading 1 ALONE OFFLINE s f", "START 1 odd 1 ALONE OFFLINE s f", "STATE 1 odd",
+                 "START 1 loading -1 ALONE OFFLINE s f", "START 1 loading 1 ODD OFFLINE s f", "RENEW 1 x", "ODD 1"):
+        assert server.call("RDB.IMPORT", *line.split()).value == b"ERR syntax error", line
+    assert server.call("RDB.IMPORT", "END", 1).is_error and server.call("RDB.CHECK", "ODD", "").is_error
+    assert server.call("CONSISTENCY", "LOCAL", "IMPORT", 1).is_error and contents(server) == OWN

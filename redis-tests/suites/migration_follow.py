@@ -1,0 +1,224 @@
+"""capstan-admin import --follow, with every write command that a source can send."""
+
+from cluster import CALM
+from harness import free_port, info, wait_for
+from import_tools import DEADLINE_S, SOURCE, FakeSource, following, other_servers, rdb_file, rdb_key, with_trailer
+from sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
+from write_commands import CLUSTER_ONLY, NEWER, REDIS_7, WHOLE_DATABASES, parsed, run_accepted, write_commands_of
+
+shared = {}
+
+
+def setup(context):
+    context.require_capstan()
+    shared["one"] = context.server()
+    shared["four"] = context.server({"shards": "4", "io-threads": "2"})
+
+
+def replicated_contents(server, has_entries_read):
+    """Without what Redis does not send to its replicas."""
+    found = contents(server)
+    for key, (expiry, value) in found.items():
+        if isinstance(value, bytes) and value.startswith(b"HYLL"):  # Capstan's PFCOUNT does not cache the count
+            found[key] = expiry, value[:8] + value[16:]
+        is_stream = isinstance(value, list) and isinstance(value[0], int)
+        for group in value[5:] if is_stream else []:
+            group[2] = group[2] if has_entries_read else None
+            for consumer in group[4:]:
+                consumer[1] = None
+    return found
+
+
+def libraries(server):
+    return sorted(row[-1] for row in server.call("FUNCTION", "LIST", "WITHCODE").plain())
+
+
+def cluster_node(context, program):
+    node = context.server({**SOURCE, "cluster-enabled": "yes", "cluster-port": free_port()}, program=program)
+    node.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+    node.call("CONFIG", "SET", "cluster-require-full-coverage", "no")
+    wait_for(lambda: b"cluster_state:ok" in node.call("CLUSTER", "INFO").value, "the node serves", DEADLINE_S)
+    return node
+
+
+def follow_every_command(context, target, program):
+    """Returns the report, and the names of the commands that ran."""
+    source, other = context.server(SOURCE, program=program), context.server(SOURCE, program=program)
+    run_all(other, [["RPUSH", "payload", 1, 2], ["FUNCTION", "LOAD", LIBRARY]])
+    values = {"PAYLOAD": other.call("DUMP", "payload").value, "FUNCTIONS": other.call("FUNCTION", "DUMP").value}
+    is_newer = "hexpire" in write_commands_of(source)
+    with following(context, target, source, *["--skip-unsupported"] * is_newer) as importer:
+        ran = run_accepted(source, parsed(WHOLE_DATABASES))
+        importer.wait_following(snapshots=2)
+        ran |= run_accepted(source, parsed(REDIS_7 + ";" + NEWER, HOST=other.host, PORT=other.port, **values))
+        report = importer.cut_over()
+        assert importer.log().count("Following") == 2, "another snapshot would hide mistakes"
+    lossy = source.call("KEYS", "lossy*").plain() if "xnack" in ran else []
+    assert set(lossy) <= {key.encode() for row in report["unsupported"] for key in row["first-keys"]}
+    for server in (source, target):
+        server.call("DEL", "none", *lossy)
+    expected, found = (replicated_contents(server, is_newer) for server in (source, target))
+    differences = {key: (found.get(key), expected.get(key)) for key in found | expected
+                   if found.get(key) != expected.get(key)}
+    assert len(expected) > 60 and not differences, "%.3000s" % differences
+    assert libraries(target) == libraries(source) and len(libraries(source)) == 2
+    return report, ran, write_commands_of(source)
+
+
+def copied_for(report):
+    return {row["copied-for"] for row in report["copied"]}
+
+
+def test_every_write_command_of_redis_7(context):
+    report, ran, writes = follow_every_command(context, shared["one"], context.reference)
+    assert len(writes) > 100 and writes - ran == set()
+    assert copied_for(report) == {"PFDEBUG (missing command)"}
+    report, _, _ = follow_every_command(context, shared["four"], context.reference)
+    assert {"RENAME (several shards)", "SORT (several shards)"} < copied_for(report)
+    assert not any("refused" in reason for reason in copied_for(report))
+
+
+def test_every_write_command_through_a_follower(context):
+    cluster = context.cluster(directives={**CALM, "shards": "2"})
+    follow_every_command(context, cluster.others(cluster.settle())[0], context.reference)
+
+
+def test_every_write_command_of_other_versions(context):
+    for program in other_servers(context):
+        follow_every_command(context, shared["four"], program)
+        report, ran, writes = follow_every_command(context, shared["one"], program)
+        context.note(f"{program}: {len(writes)} write commands; copies for {sorted(copied_for(report))}")
+        node = cluster_node(context, program)
+        with following(context, shared["one"], node) as importer:
+            ran |= run_accepted(node, parsed(CLUSTER_ONLY))
+            wait_for(lambda: node.call("DBSIZE").value == 1 or not {"trimslots", "cluster|flushslot"} & ran, "a goes")
+            importer.cut_over()
+        assert shared["one"].call("DBSIZE").value == node.call("DBSIZE").value
+        assert writes - ran == set(), program
+
+
+def test_migrate_from_a_cluster_node(context):
+    node, target = cluster_node(context, context.reference), shared["four"]
+    run_all(node, [["RPUSH", "moved", 1, 2], ["PEXPIREAT", "moved", FAR_MS]])
+    assert node.call("MIGRATE", target.host, target.port, "moved", 0, 60_000).value == b"OK"
+    assert target.call("LRANGE", "moved", 0, -1).plain() == [b"1", b"2"] and target.call("TTL", "moved").value > 0
+    with following(context, target, node) as importer:  # keys of different slots are copied in one round
+        run_all(node, [command for key in "abc" for command in (["PFADD", key, 1], ["PFDEBUG", "TODENSE", key])])
+        importer.cut_over()
+    assert_holds(target, {key: value for key, value in contents(node).items() if key[0] == 0})  # it refuses SELECT
+
+
+def test_copies_under_writes(context):
+    """No write is lost or applied twice, although keys are copied while their values move to other keys."""
+    source, target, choose = context.reference_server(SOURCE), shared["four"], context.random
+    keys = [f"list{i}" for i in range(8)]
+    with following(context, target, source) as importer, source.connect() as client:
+        for step in range(1500):
+            first, second = choose.sample(keys, 2)
+            client.pipeline(choose.choice([
+                [["RPUSH", first, step]] * 3,
+                [["RPOPLPUSH", first, second], ["LPUSH", second, step]],
+                [["MULTI"], ["LPUSH", first, step], ["COPY", first, second, "REPLACE"], ["LPOP", first], ["EXEC"]],
+                [["RENAME", first, second], ["PEXPIREAT", second, FAR_MS + step]],
+                [["RPUSH", "log", step], ["SORT", first, "STORE", f"sorted{step % 50}"]],
+            ]))
+        assert importer.cut_over()["copied"]
+    assert_holds(target, contents(source))
+
+
+def test_a_refused_command_is_repaired(context):
+    """A client has changed the target. The wrong value reaches another key before the refusal arrives."""
+    source, target = context.reference_server(SOURCE), shared["one"]
+    with following(context, target, source) as importer:
+        target.call("SET", "a", "of a client")
+        run_all(source, [["RPUSH", "a", 1], ["COPY", "a", "b"], ["RENAME", "b", "c"]])
+        assert "RPUSH (refused)" in copied_for(importer.cut_over())
+    assert_holds(target, contents(source))
+
+
+def test_commands_beyond_the_limits(context):
+    source = context.reference_server({**SOURCE, "databases": 32})
+    target = context.server({"proto-max-bulk-len": "1mb"})
+    source.call("RPUSH", "list", *[context.random.randbytes(1000) for _ in range(1500)])
+    with following(context, target, source, "--skip-unsupported") as importer:
+        run_all(source, [["RESTORE", "large", 0, source.call("DUMP", "list").value], ["SET", "long", "x" * (2 << 20)]])
+        run_all(source, [["SET", "leaves", 1], ["MOVE", "leaves", 20], ["SELECT", 20], ["SET", "comes", 1],
+                         ["MOVE", "comes", 0], ["FUNCTION", "LOAD", LIBRARY]])
+        rows = importer.cut_over()["unsupported"]
+    assert sorted(row["first-keys"] for row in rows) == [["leaves", "comes"], ["long"]]
+    source.call("DEL", "long")
+    assert_holds(target, contents(source))
+    assert target.call("FCALL", "answer", 0).value == 42
+
+
+def test_forms_of_redis_8_and_valkey_9(context):
+    target = shared["four"]
+    with FakeSource() as source, following(context, target, source) as importer:
+        source.send(f"""HSETEX h KEEPTTL FIELDS 1 f 2.5; HSETEX h FNX FIELDS 2 fields 1 px 2; HGETDEL h FIELDS 2 px no;
+            HPERSIST h FIELDS 1 f; MSETEX 2 a 1 b 2 PXAT {FAR_MS}; MSETEX 2 a 3 b 4 XX KEEPTTL; SET c 1; SET c 2 IFNE 7;
+            XADD s KEEPREF MAXLEN = 1 LIMIT 100 1-1 f v; XADD s DELREF 2-1 f v; XDELEX s KEEPREF IDS 1 1-1;
+            XCFGSET s IDMP-DURATION 50; XTRIM s MINID = 0 LIMIT 5 KEEPREF""")
+        assert importer.cut_over()["copied"] == [] and source.dumps == []
+        assert int(source.replica_options[b"version"].split(b".")[0]) >= 9
+    found = contents(target)
+    assert found.pop((0, b"s"))[1][4] == [[b"2-1", [b"f", b"v"]]]
+    assert found == {(0, b"h"): (-1, {b"f": b"2.5", b"fields": b"1"}), (0, b"a"): (FAR_MS, b"3"),
+                     (0, b"b"): (FAR_MS, b"4"), (0, b"c"): (-1, b"2")}
+
+
+def test_a_copy_waits_for_its_position(context):
+    target, later = shared["one"], "INCR n; COPY n m"
+    with FakeSource() as source, following(context, target, source) as importer:
+        source.payloads = {"n": with_trailer(b"\0\x0211"), "m": with_trailer(b"\0\x0211")}
+        source.unsent_bytes = len(source.encoded("FUTURE.SET n 10;" + later))
+        source.send("FUTURE.SET n 10")
+        importer.wait_for(lambda: source.dumps, "the key is fetched")
+        assert target.call("EXISTS", "n").value == 0 and source.replica_options[b"ACK"] == b"0"
+        source.send(later + "; INCR n")
+        assert copied_for(importer.cut_over()) == {"FUTURE.SET (missing command)"}
+    assert target.call("MGET", "n", "m").plain() == [b"12", b"11"]
+
+
+def test_unsupported_writes_are_never_silent(context):
+    target, module_value = shared["one"], with_trailer(b"\7\1\0")
+    for line, kind, key, remains in [
+        (f"HPEXPIREAT h {FAR_MS} FIELDS 1 f", "TTLs of hash fields", "h", 1),
+        (f"HSETEX g PXAT {FAR_MS} FIELDS 1 f v", "TTLs of hash fields", "g", 1),
+        ("XADD s IDMP p i 1-1 f v", "idempotency records of XADD IDMP", "s", 1),
+        ("JSON.SET j $ 1; JSON.SET j $ 2", "the module type AAAAAAAAA", "j", 0),
+        ("FT.CREATE index", "the command FT.CREATE", None, 0),
+    ]:
+        for options in ([], ["--skip-unsupported"]):
+            with FakeSource() as source, following(context, target, source, *options) as importer:
+                source.payloads = {"j": module_value}
+                source.send("HSET h f v;" + line)
+                report = importer.cut_over() if options else importer.report()
+            assert report["ok"] or kind in report["error"] and "--skip-unsupported" in report["error"]
+            [row] = report["unsupported"]
+            assert row["unsupported"] == kind and row["first-keys"] == ([key] if key else [])
+        assert target.call("EXISTS", key).value == remains
+
+
+def test_merged_imports_cut_over_separately(context):
+    target, sources = context.server(), [context.reference_server(SOURCE) for _ in range(2)]
+    for name, source in zip("ab", sources):
+        source.call("SET", name, 1, "PXAT", FAR_MS)
+    with following(context, target, sources[0], "--merge") as first:
+        with following(context, target, sources[1], "--merge") as second:
+            held = [target.call("PEXPIRETIME", name).value for name in "ab"]
+            first.cut_over()
+            assert target.call("PEXPIRETIME", "a").value == FAR_MS
+            assert target.call("PEXPIRETIME", "b").value == held[1] or held[0] == held[1]  # one range in 128 runs
+            run_all(sources[1], [["FUNCTION", "FLUSH"]])
+            assert "would affect" in second.report()["error"]
+    assert target.call("PEXPIRETIME", "b").value == FAR_MS
+
+
+def test_a_restarted_source_is_not_copied(context):
+    target = shared["one"]
+    with FakeSource(rdb_file(rdb_key("n", 1))) as source, following(context, target, source) as importer:
+        source.replication_id = b"e" * 40
+        source.send("FUTURE.SET n 10")
+        assert "restarted" in importer.report()["error"]
+    assert int(info(target, "keyspace")["db0"].split(",")[0].split("=")[1]) == 1
+    target.call("FLUSHALL")

@@ -1,0 +1,25 @@
+// The marks that `capstan-admin import` leaves on each shard until it has finished (docs/migration.md, "Interrupted
+// imports"). They keep clients away from incomplete data. The importer's own commands pass, because they carry its id
+// in the option IMPORT of CONSISTENCY. Several imports can be merged into one target at the same time.
+#pragma once
+
+#include "server/table/command.h"
+
+namespace capstan {
+
+// False if the shard certainly has no mark, and the command is not an importer's.
+inline bool may_involve_import(const lmdb_store::Keyspace& keyspace, const Call& call) {
+  return keyspace.keys(kFeedDatabase) != 0 || call.importer != 0;
+}
+
+// Replies an error if the command may not run. Precondition: the evaluation reads missing rows at once.
+bool import_refuses(const CommandSpec& spec, Call& call);
+// For a command that discards all keys of the shard. A running importer is refused from then on. Returns whether
+// there were marks.
+bool remove_import_marks(Call& call);
+
+// RDB.IMPORT and RDB.IMPORTS.
+Outcome change_import_mark(Call& call);
+Outcome list_import_marks(Call& call);
+
+}  // namespace capstan

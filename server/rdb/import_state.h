@@ -1,0 +1,30 @@
+// How far an unfinished import has come. The server stores the number, and RDB.IMPORT and RDB.IMPORTS use the name.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <optional>
+#include <string_view>
+
+namespace capstan::rdb {
+
+// Ordered from the most to the least complete.
+enum class ImportState : uint8_t {
+  kStopped = 0,    // an earlier state of the source, with its TTLs restored
+  kFollowing = 1,  // an earlier state of the source, with its TTLs held
+  kStale = 2,      // the same, but some keys lack writes
+  kLoading = 3,    // only a part of the snapshot
+};
+
+inline constexpr std::array<std::string_view, 4> kImportStateNames = {"stopped", "following", "stale", "loading"};
+
+constexpr std::string_view name_of(ImportState state) { return kImportStateNames[static_cast<size_t>(state)]; }
+
+constexpr std::optional<ImportState> parse_import_state(std::string_view name) {
+  for (size_t i = 0; i < kImportStateNames.size(); ++i) {
+    if (kImportStateNames[i] == name) return static_cast<ImportState>(i);
+  }
+  return std::nullopt;
+}
+
+}  // namespace capstan::rdb
