@@ -2,7 +2,7 @@
 include(GNUInstallDirs)
 set(CMAKE_INSTALL_DEFAULT_COMPONENT_NAME programs)
 install(TARGETS capstan-server-bin capstan-admin capstan-inspect bench-main)
-install(FILES README.md TYPE DOC)
+install(FILES README.md LICENSE TYPE DOC)
 install(DIRECTORY docs conf TYPE DOC)
 install(DIRECTORY deploy/grafana deploy/prometheus DESTINATION ${CMAKE_INSTALL_DATADIR}/capstan)
 configure_file(deploy/man/install_pages.cmake.in install_pages.cmake @ONLY)
