@@ -1,7 +1,10 @@
 # Capstan: one library per folder, sources listed by name; who may include whom stands in docs/architecture.md
 # and is checked by `./capstan tidy`.
 cmake_minimum_required(VERSION 3.25)
-project(capstan VERSION 0.1.0 LANGUAGES C CXX)
+file(STRINGS server/process/version.h version REGEX kCapstanVersion)
+string(REGEX MATCH "[0-9]+[.][0-9]+[.][0-9]+" version "${version}")
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS server/process/version.h)
+project(capstan VERSION ${version} LANGUAGES C CXX)
 
 set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)

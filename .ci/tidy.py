@@ -286,10 +286,20 @@ def the_readme_tells_the_truth(tree):
             yield f"README.md:{cpp.line_of(readme, match.start())}: links to {match.group(1)}, which is not there"
 
 
+def image_tags_name_the_version(tree):
+    """server/process/version.h is the source of the version. Manifests cannot include it, so they are compared."""
+    version = re.search(r'kCapstanVersion = "([^"]+)"', tree.files.get("server/process/version.h", ""))
+    for path, text in tree.files.items():
+        for tag in re.finditer(r"\bcapstan:(\d+\.\d+\.\d+)", text if path.startswith(("deploy/", "docs/")) else ""):
+            if version is None or tag.group(1) != version.group(1):
+                yield f"{path}:{cpp.line_of(text, tag.start())}: {tag.group()} is not the version in version.h"
+
+
 RULES = [folders_include_what_they_may, subfolders_include_only_lower_layers,
          folders_use_the_libraries_they_may, pure_folders_see_no_outside_world,
          production_code_includes_no_test_code, no_include_cycles, headers_are_guarded, file_sizes, function_sizes,
-         tests_are_listed, sources_are_listed, tests_hold_their_own_suite, tests_do_not_sleep, the_readme_tells_the_truth]
+         tests_are_listed, sources_are_listed, tests_hold_their_own_suite, tests_do_not_sleep, the_readme_tells_the_truth,
+         image_tags_name_the_version]
 
 
 # ---- what needs other programs -------------------------------------------------------------------------------------

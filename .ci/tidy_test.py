@@ -60,6 +60,9 @@ SAMPLES = [
     (tidy.the_readme_tells_the_truth,
      [{}, {"README.md": "run `./capstan fly`", "capstan": USAGE}, {"README.md": "[a](docs/a.md)"}],
      [{"README.md": "./capstan up, see [a](docs/a.md) and [docs](docs/)", "capstan": USAGE, "docs/a.md": ""}]),
+    (tidy.image_tags_name_the_version,
+     [{"server/process/version.h": 'kCapstanVersion = "1.2.0"', "deploy/a.yaml": "image: capstan:1.1.0"}],
+     [{"server/process/version.h": 'kCapstanVersion = "1.2.0"', "deploy/a.yaml": "image: capstan:1.2.0"}]),
 ]
 
 
