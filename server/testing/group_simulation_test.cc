@@ -96,11 +96,6 @@ BOOST_AUTO_TEST_CASE(all_levels_keep_their_promises_while_nodes_join_and_leave) 
   BOOST_TEST(sum.required > 0u);
 }
 
-BOOST_AUTO_TEST_CASE(moves_with_the_seed_that_is_asked_for) {
-  GroupSimulator::Statistics sum;
-  if (const char* const seed = std::getenv("CAPSTAN_SEED")) simulate_moves(std::stoull(seed), sum);
-}
-
 BOOST_AUTO_TEST_CASE(a_record_whose_cause_is_lost_is_joined) {
   uint64_t orphans = 0;
   for (uint64_t seed = 1; seed <= 5; ++seed) orphans += run_lost_cause(seed);
@@ -154,13 +149,14 @@ BOOST_AUTO_TEST_CASE(new_seeds_with_writers_are_too) {
   tell(sum);
 }
 
-// CAPSTAN_SEED, event by event as far as members log them.
+// Repeats the runs of CAPSTAN_SEED, or of seed 1. CAPSTAN_STORY prints their events.
 BOOST_AUTO_TEST_CASE(the_seed_that_is_asked_for) {
-  const char* const seed = std::getenv("CAPSTAN_SEED");
-  if (seed == nullptr) return;
+  const char* const asked = std::getenv("CAPSTAN_SEED");
+  const uint64_t seed = asked == nullptr ? 1 : std::stoull(asked);
   GroupSimulator::Statistics sum;
-  simulate(std::stoull(seed), sum);
-  simulate(std::stoull(seed), sum, true);
+  simulate(seed, sum);
+  simulate(seed, sum, true);
+  simulate_moves(seed, sum);
   tell(sum);
 }
 
