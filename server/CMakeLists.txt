@@ -163,7 +163,9 @@ target_link_libraries(capstan-server PUBLIC capstan-feed-format)
 pkg_check_modules(BACKUP_LIBRARIES REQUIRED IMPORTED_TARGET libcurl>=7.88 libcrypto libzstd pugixml)
 add_library(capstan-backup)
 capstan_batch(capstan-backup backup_stores tools/backup/directory_store.cc tools/backup/s3_client.cc
-    tools/backup/s3_credentials.cc tools/backup/s3_store.cc)
+    tools/backup/s3_credentials.cc tools/backup/s3_store.cc tools/backup/encryption.cc tools/backup/object_store.cc)
+capstan_batch(capstan-backup backup_rules tools/backup/ownership.cc tools/backup/retention.cc)
+capstan_batch(capstan-backup flush_tracker tools/backup/flush_tracker.cc)
 capstan_batch(capstan-backup backup_jobs tools/backup/archiver.cc tools/backup/block_file.cc tools/backup/catalog.cc
     tools/backup/feed_client.cc tools/backup/replay.cc tools/backup/restore.cc tools/backup/take_backup.cc
     tools/backup/verify.cc)
@@ -216,7 +218,7 @@ endif()
 set_source_files_properties(admin/compatibility_test.cc config/config_test.cc PROPERTIES
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/group_simulation_test.cc
-    execution/executor_test.cc shard/shard_parts_test.cc commands/data/stream_test.cc
+    execution/executor_test.cc shard/shard_parts_test.cc commands/data/stream_test.cc tools/backup/flush_tracker_test.cc
     BATCH admin/info_cluster_test.cc admin/topology_test.cc client/subscriptions_test.cc commands/data/arguments_test.cc
           commands/data/bits_test.cc commands/data/expire_options_test.cc commands/data/geohash_test.cc
           commands/data/lcs_test.cc commands/data/set_options_test.cc commands/data/slot_walk_test.cc
@@ -230,6 +232,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/g
           table/syntax_test.cc
     BATCH backup/change_log_test.cc replication/writer_logs_test.cc shard/shard_test.cc)
 if(CAPSTAN_TESTS)
+  target_link_libraries(server-tests PRIVATE capstan-backup)
   add_library(capstan-server-testing)
   capstan_batch(capstan-server-testing nodes testing/membership_workload.cc testing/simulated_cluster.cc
       testing/simulated_process.cc)

@@ -137,7 +137,8 @@ def test_resuming_and_gaps(context):
             source.call("RPUSH", "steps", step)
             times.append(moment())
             if step == "gap":
-                source.restart()
+                succeed(context, "archive", "--from", address(source), "--stop")
+            source.restart()
             with archive(context, source, place) as archiver:
                 wait_archived(context, archiver, place)
                 assert ("GAP" in archiver.log()) == (step == "gap")

@@ -1,117 +1,50 @@
-"""Backups in S3: against a mock that checks signatures and injects faults, and with --deep against SeaweedFS."""
+"""Backups in S3: against a stand-in that enforces the services' rules, and with --deep against SeaweedFS."""
 
 import contextlib
-import hashlib
-import hmac
-import http.server
+import datetime
+import itertools
 import json
 import os
 import pathlib
-import re
 import shutil
 import subprocess
 import tempfile
 import threading
-import urllib.parse
-from xml.etree import ElementTree
-from xml.sax.saxutils import escape
 
-from backup_tools import PATIENCE_S, address, assert_same, attempt, dump, run_all, succeed
+from backup_tools import PATIENCE_S, Tool, address, assert_same, attempt, dump, moment, run_all, succeed, write_randomly
 from harness import Skip, free_port, wait_for
+from s3_stand_in import CREDENTIALS, CUT_REPLY, KEY, LOST_REPLY, SECRET, s3_stand_in
 
-KEY, SECRET = "test-key", "test/secret+1"
-CREDENTIALS = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET}
 PLACE = "s3://bucket/night & day/ü"
 
 
-class MockS3(http.server.BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
-
-    def log_message(self, *_):
-        pass
-
-    def is_signed(self, path, query, body):
-        scope, names, signature = re.search(r"/(\S+), SignedHeaders=(\S+), Signature=(\S+)",
-                                            self.headers["Authorization"]).groups()
-        request = "\n".join([
-            self.command, urllib.parse.quote(path),
-            urllib.parse.urlencode(sorted(query.items()), quote_via=urllib.parse.quote),
-            *("%s:%s" % (name, self.headers[name]) for name in names.split(";")), "", names,
-            hashlib.sha256(body).hexdigest(),
-        ])
-        text = ["AWS4-HMAC-SHA256", self.headers["X-Amz-Date"], scope, hashlib.sha256(request.encode()).hexdigest()]
-        key = b"AWS4" + SECRET.encode()
-        for part in [*scope.split("/"), "\n".join(text)]:
-            key = hmac.digest(key, part.encode(), "sha256")
-        return key.hex() == signature
-
-    def page(self, query):
-        keys = sorted(key for key in self.server.objects if key > query.get("continuation-token", ""))
-        entry = "<Contents><Key>%s</Key><Size>%d</Size></Contents>"
-        text = "".join(entry % (escape(key), len(self.server.objects[key])) for key in keys[:3])
-        if keys[3:]:
-            text += "<IsTruncated>true</IsTruncated><NextContinuationToken>%s</NextContinuationToken>" % escape(keys[2])
-        return b"<ListBucketResult>%s</ListBucketResult>" % text.encode()
-
-    def perform(self, key, query, body):
-        objects, parts = self.server.objects, self.server.parts
-        if "list-type" in query:
-            return self.page(query)
-        if "uploads" in query:
-            return b"<InitiateMultipartUploadResult><UploadId>a+b/c=</UploadId></InitiateMultipartUploadResult>"
-        if self.command == "GET":
-            first, last = map(int, re.findall(r"\d+", self.headers["Range"]))
-            return objects[key][first:last + 1]
-        if self.command == "POST":
-            objects[key] = b"".join(parts.pop(tag.text) for tag in ElementTree.fromstring(body).iter("ETag"))
-            return b"<CompleteMultipartUploadResult/>"
-        if "partNumber" in query:
-            parts['"%s"' % query["partNumber"]] = body
-        elif "uploadId" in query:
-            parts.clear()
-        elif self.command == "PUT":
-            objects[key] = body
-        else:
-            del objects[key]
-        return b""
-
-    def answer(self):
-        url = urllib.parse.urlsplit(self.path)
-        path, query = urllib.parse.unquote(url.path), dict(urllib.parse.parse_qsl(url.query, True))
-        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        faults = self.server.faults.get(" ".join([self.command, *query]))
-        if not self.is_signed(path, query, body):
-            status, reply = 403, b"<Error><Code>SignatureDoesNotMatch</Code></Error>"
-        elif faults:
-            status, reply = faults.pop(), b"<Error><Code>Injected</Code></Error>"
-        else:
-            status, reply = 200, self.perform(path.removeprefix("/bucket/"), query, body)
-        self.send_response(status)
-        self.send_header("Content-Length", str(len(reply)))
-        self.send_header("ETag", '"%s"' % query.get("partNumber"))
-        self.end_headers()
-        self.wfile.write(reply)
-
-    do_GET = do_PUT = do_POST = do_DELETE = answer
+def backup_command(source, place=PLACE):
+    return "backup", "--from", address(source), "--to", place, "--load-percent", 100
 
 
-@contextlib.contextmanager
-def mock_s3(faults):
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), MockS3) as s3:
-        s3.objects, s3.parts, s3.faults = {}, {}, faults
-        threading.Thread(target=s3.serve_forever, args=(0.02,)).start()
-        try:
-            yield s3, {**CREDENTIALS, "AWS_ENDPOINT_URL": "http://127.0.0.1:%d" % s3.server_port}
-        finally:
-            s3.shutdown()
+def archive_command(source, place=PLACE):
+    return "archive", "--from", address(source), "--to", place, "--interval", 0.5, "--load-percent", 100
+
+
+def add_megabytes(context, server, count):
+    run_all(server, [("SET", n, context.random.randbytes(1 << 20)) for n in range(count)])
+
+
+def wait_archived(context, archiver, variables, place=PLACE):
+    now = moment()
+
+    def reached():
+        ends = [each["recoverable-until"] for each in succeed(context, "list", place, **variables)["backups"]]
+        return any(end and datetime.datetime.fromisoformat(end).timestamp() > now for end in ends)
+
+    archiver.wait_for(reached, "the archive reaches the present")
 
 
 def round_trip(context, variables):
     source, target = context.server(), context.server()
-    back_up = ("backup", "--from", address(source), "--to", PLACE, "--load-percent", 100)
+    back_up = backup_command(source)
     first = succeed(context, *back_up, **variables)["id"]
-    run_all(source, [("SET", n, context.random.randbytes(1 << 20)) for n in range(8)])
+    add_megabytes(context, source, 8)
     assert succeed(context, *back_up, "--keep", 1, **variables)["deleted"] == [first]
     assert succeed(context, "verify", PLACE, **variables)["backups"] == 1
     succeed(context, "restore", "--from", PLACE, "--to", address(target), **variables)
@@ -122,23 +55,165 @@ def round_trip(context, variables):
 
 
 def test_multipart_paging_and_retries(context):
-    with mock_s3({"PUT partNumber uploadId": [500, 503], "POST uploadId": [200], "GET": [429]}) as (s3, variables):
-        back_up = round_trip(context, variables)
+    with s3_stand_in({"PUT partNumber uploadId": [500, 503], "POST uploadId": [200], "GET": [429]}) as s3:
+        back_up = round_trip(context, s3.variables)
         assert not any(s3.faults.values())
         s3.faults["POST uploadId"] = [503] * 7 if context.deep else [400]
-        assert "Injected" in attempt(context, *back_up, **variables)["error"]
-        assert len(s3.objects) == 2 and not s3.parts
+        assert "Injected" in attempt(context, *back_up, **s3.variables)["error"]
+        assert len(s3.objects) == 2 and not s3.uploads
+
+
+def test_parts_have_one_size(context):
+    source = context.server()
+    with s3_stand_in() as s3:
+        for megabytes, parts in ((14, 3), (70, 3) if context.deep else (35, 2)):
+            add_megabytes(context, source, megabytes)
+            succeed(context, *backup_command(source), "--keep", 1, **s3.variables)
+            assert len(s3.part_sizes) == parts
+        assert s3.part_sizes[0] * 10_000 >= 320 << 30
+
+
+def test_lost_replies(context):
+    source = context.server()
+    add_megabytes(context, source, 7)
+    with s3_stand_in() as s3:
+        # libcurl itself repeats a request once if a reused connection closes.
+        for fault in ([LOST_REPLY], [LOST_REPLY] * 2, [CUT_REPLY]):
+            s3.faults.update({"POST uploadId": fault, "PUT": [LOST_REPLY], "DELETE": [LOST_REPLY]})
+            taken = succeed(context, *backup_command(source), "--keep", 1, **s3.variables)
+            assert not any(s3.faults.values()) and len(s3.objects) == 2
+
+        # An upload that a lifecycle rule has aborted gives the same error, but no object.
+        s3.before = lambda kind, key: s3.uploads.clear() if kind == "POST uploadId" else None
+        assert "NoSuchUpload" in attempt(context, *backup_command(source), "--keep", 1, **s3.variables)["error"]
+        assert [each["id"] for each in succeed(context, "list", PLACE, **s3.variables)["backups"]] == [taken["id"]]
+
+
+def test_a_backup_that_cannot_be_read_back_replaces_none(context):
+    source = context.server()
+    source.call("SET", "k", "v")
+    with s3_stand_in() as s3:
+        good = succeed(context, *backup_command(source), **s3.variables)["id"]
+
+        def damage_the_data(kind, key):
+            if kind == "PUT" and key.endswith(".manifest"):
+                data = key.replace(".manifest", ".data")
+                s3.objects[data] = s3.objects[data][:-1]
+
+        s3.before = damage_the_data
+        assert "cannot be read back" in attempt(context, *backup_command(source), "--keep", 1, **s3.variables)["error"]
+        succeed(context, "verify", PLACE, "--id", good, **s3.variables)
+
+
+def test_two_clusters_race_for_an_empty_location(context):
+    sources = [context.server(), context.server()]
+    # Each tool's write of these files waits for the other's.
+    for held in (".data", "claim-"):
+        both, waited = threading.Barrier(2), set()
+
+        def meet(kind, key):
+            if kind == "PUT" and held in key and len(waited) < 2:
+                waited.add(key)
+                both.wait(PATIENCE_S)
+
+        with s3_stand_in() as s3:
+            s3.before = meet
+            with Tool(context, *backup_command(sources[0]), "--keep", 1, **s3.variables) as one, \
+                    Tool(context, *backup_command(sources[1]), "--keep", 1, **s3.variables) as other:
+                loser, winner = sorted((one.report(), other.report()), key=lambda report: report["ok"])
+            assert winner["ok"] and "different cluster" in loser["error"]
+            assert len(s3.objects) == 2 and all(winner["id"] in key for key in s3.objects)
+
+
+def test_the_archiver_and_a_restore_outlast_outages(context):
+    """Other requests give up after seven attempts, which take six seconds. So the outages run side by side."""
+    source, target = context.server(), context.server()
+    source.call("SET", "before", 1)
+    outages = {  # which requests fail, by the location's prefix
+        "start": lambda kind, key: True,
+        "backup": lambda kind, key: kind == "PUT" and key.endswith("Z.data"),
+        "segment": lambda kind, key: kind == "PUT" and "archive-0000000003" in key,
+        "restore": lambda kind, key: kind == "GET" and target.call("DBSIZE").is_error,
+    }
+    with contextlib.ExitStack() as stack:
+        buckets, tools = {name: stack.enter_context(s3_stand_in()) for name in outages}, {}
+        succeed(context, *backup_command(source), **buckets["restore"].variables)
+        for name, s3 in buckets.items():
+            s3.before = lambda kind, key, fails=outages[name]: 503 if fails(kind, key) else None
+            command = ("restore", "--from", PLACE, "--to", address(target)) if name == "restore" else (
+                archive_command(source))
+            tools[name] = stack.enter_context(Tool(context, *command, **s3.variables))
+        for tool in tools.values():
+            tool.wait_for(lambda: "waiting for the location" in tool.log(), "the tool has used up its attempts")
+        source.call("SET", "during", 2)
+        for s3 in buckets.values():
+            s3.before = lambda kind, key: None
+        assert tools.pop("restore").report()["ok"] and target.call("GET", "before").plain() == b"1"
+        for name, archiver in tools.items():
+            variables = buckets[name].variables
+            wait_archived(context, archiver, variables)
+            assert archiver.stop()["ok"] and "GAP" not in archiver.log()
+            succeed(context, "verify", PLACE, **variables)
+            succeed(context, "restore", "--from", PLACE, "--to", address(target), "--replace", "--until", "latest",
+                    **variables)
+            assert_same(dump(target), dump(source))
+
+
+def test_a_failed_replacement_keeps_the_previous_data(context):
+    context.require_capstan()
+    source, target = context.server({"shards": 2}), context.server({"shards": 3})
+    add_megabytes(context, source, 6)
+    write_randomly(target, context.random, 300)
+    previous = dump(target)
+    with s3_stand_in() as s3:
+        succeed(context, *backup_command(source), **s3.variables)
+        replace = ("restore", "--from", PLACE, "--to", address(target), "--replace")
+        for promotes in (False, True):
+            reads = itertools.count()  # the backup is read in two ranges, to verify it and to load it
+            s3.before = lambda kind, key: 403 if key.endswith(".data") and next(reads) == 3 else None
+            assert "incomplete" in attempt(context, *replace, **s3.variables)["error"]
+            assert target.crash().call("DBSIZE").value.startswith(b"LOADING")
+            if promotes:
+                run_all(target, [("CAPSTAN", "PROMOTE", "FORCE")])
+                assert_same(dump(target), previous)
+        succeed(context, *replace, **s3.variables)
+        assert_same(dump(target), dump(source))
+
+
+def test_the_archiver_ends_on_errors_that_waiting_cannot_cure(context):
+    source = context.server()
+    with s3_stand_in() as s3:
+        wrong = {**s3.variables, "AWS_SECRET_ACCESS_KEY": "wrong"}
+        assert "SignatureDoesNotMatch" in attempt(context, *archive_command(source), **wrong)["error"]
+        assert "NoSuchBucket" in attempt(context, *archive_command(source, "s3://other"), **s3.variables)["error"]
+        s3.before = lambda kind, key: 403 if key.endswith(".manifest") else None
+        assert "403" in attempt(context, *archive_command(source), **s3.variables)["error"]
 
 
 def test_credentials_file(context):
-    with mock_s3({}) as (_, variables), tempfile.NamedTemporaryFile("w") as file:
+    with s3_stand_in() as s3, tempfile.NamedTemporaryFile("w") as file:
         file.write("[default]\naws_access_key_id=a\naws_secret_access_key=b\n\n[night]\r\n# a comment\n"
                    "aws_access_key_id = %s\r\naws_secret_access_key = %s\naws_session_token = t==\n" % (KEY, SECRET))
         file.flush()
-        command = ("list", PLACE, "--s3-endpoint", variables["AWS_ENDPOINT_URL"])
+        command = ("list", PLACE, "--s3-endpoint", s3.variables["AWS_ENDPOINT_URL"])
         assert "no S3 credentials" in attempt(context, *command)["error"]
         assert "403" in attempt(context, *command, AWS_SHARED_CREDENTIALS_FILE=file.name)["error"]
         assert succeed(context, *command, AWS_SHARED_CREDENTIALS_FILE=file.name, AWS_PROFILE="night")["backups"] == []
+
+
+def change_hands(context, variables):
+    """A new cluster adopts the location of round_trip, and archives into it with a backup of large parts."""
+    new, target = context.server({"shards": 2}), context.server()
+    add_megabytes(context, new, 70)
+    assert "different cluster" in attempt(context, *backup_command(new), **variables)["error"]
+    succeed(context, "adopt", "--from", address(new), "--to", PLACE, **variables)
+    with Tool(context, *archive_command(new), **variables) as archiver:
+        wait_archived(context, archiver, variables)
+        new.call("SET", "archived", 1)
+        wait_archived(context, archiver, variables)
+    assert len(succeed(context, "prune", PLACE, "--keep", 1, **variables)["deleted"]) == 1
+    succeed(context, "restore", "--from", PLACE, "--to", address(target), "--until", "latest", **variables)
+    assert_same(dump(target), dump(new))
 
 
 def test_seaweedfs(context):
@@ -160,6 +235,8 @@ def test_seaweedfs(context):
         with subprocess.Popen(line, cwd=directory, env={"HOME": directory}) as process:
             try:
                 wait_for(lambda: subprocess.call(create_bucket) == 0, "SeaweedFS creates a bucket", PATIENCE_S, 0.5)
-                round_trip(context, {**CREDENTIALS, "AWS_ENDPOINT_URL": endpoint})
+                variables = {**CREDENTIALS, "AWS_ENDPOINT_URL": endpoint}
+                round_trip(context, variables)
+                change_hands(context, variables)
             finally:
                 process.kill()

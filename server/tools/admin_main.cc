@@ -29,6 +29,7 @@ constexpr Subcommand kSubcommands[] = {
     {"list", "List backups and the times that they can recover", define_list},
     {"prune", "Delete old backups and archive segments", define_prune},
     {"archive", "Copy all changes continuously, for point-in-time recovery", define_archive},
+    {"adopt", "Let a cluster take over the location of the one that it replaces", define_adopt},
     {"standby", "Keep a read-only cluster up to date with another", define_standby},
     {"changes", "Print the changes to keys, one JSON line per transaction", define_changes, true},
     {"import", "Load an RDB file, or copy a live Redis", define_import},

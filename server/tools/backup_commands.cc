@@ -1,7 +1,9 @@
-// The arguments and the output of backup, restore, verify, list, prune and archive. backup/ does the work.
+// The arguments and the output of backup, restore, verify, list, prune, archive and adopt. backup/ does the work.
 #include "server/tools/backup/archiver.h"
 #include "server/tools/backup/interrupt.h"
+#include "server/tools/backup/ownership.h"
 #include "server/tools/backup/restore.h"
+#include "server/tools/backup/retention.h"
 #include "server/tools/backup/take_backup.h"
 #include "server/tools/backup/verify.h"
 #include "server/tools/feed_endpoint.h"
@@ -16,10 +18,8 @@ struct BackupArguments {
   backup::Location location;
   backup::ReadOptions read;
   backup::Retention retention;
-  std::string id;
-  std::string until;
+  backup::RestoreRequest request;
   double interval_s = 10;
-  bool replace = false;
   bool stop = false;
 };
 
@@ -30,58 +30,128 @@ backup::Progress backup_progress(const GlobalOptions& options) {
 }
 
 Json backup_row(const backup::Backup& each) {
-  if (!each.damage.empty()) return {{"id", each.id}, {"error", each.damage}};
+  if (!each.error.empty()) return {{"id", each.id}, {"generation", each.generation}, {"error", each.error}};
   return {{"id", each.id},
+          {"generation", each.generation},
           {"time", backup::time_text(each.manifest.finished_ms)},
           {"shards", each.manifest.shards},
           {"keys", each.manifest.keys},
           {"bytes", each.bytes}};
 }
 
+bool wait_for_location(const std::string& error, bool first) {
+  if (first) log_feed_event("waiting for the location: " + error);
+  return true;
+}
+
+Report pruning_report(const backup::Pruning& pruning) {
+  Report report{true, {{"deleted", pruning.deleted}, {"damaged", Json::array()}}, ""};
+  for (const std::string& id : pruning.deleted) report.text += "Deleted backup " + id + ".\n";
+  for (const backup::Backup& each : pruning.damaged) {
+    report.fields["damaged"].push_back(each.id);
+    report.text += "Warning: backup " + each.id + " does not count: " + printable(each.error) + "\n";
+  }
+  return report;
+}
+
 // --- actions
 
-Report run_prune(const GlobalOptions&, const BackupArguments& arguments) {
-  const auto deleted = backup::Catalog(*open_store(arguments.location, false)).prune(arguments.retention);
-  Report report{true, {{"deleted", deleted}}, ""};
-  for (const std::string& id : deleted) report.text += "Deleted backup " + id + ".\n";
-  return report;
+Report run_prune(const GlobalOptions& options, const BackupArguments& arguments) {
+  return pruning_report(prune(*open_store(arguments.location, false), arguments.retention, backup_progress(options)));
 }
 
 Report run_backup(const GlobalOptions& options, const BackupArguments& arguments) {
   FeedEndpoint source(options.server, arguments.source);
   const auto store = open_store(arguments.location, true);
   const backup::Backup taken = take_backup(source.client, *store, arguments.read, backup_progress(options));
+  backup::Pruning pruning;
+  try {
+    pruning = prune(*store, arguments.retention, backup_progress(options));
+  } catch (const std::runtime_error& error) {
+    throw std::runtime_error("backup " + taken.id + " is complete, but pruning failed: " + error.what());
+  }
+  for (const backup::Backup& each : pruning.damaged) {
+    if (each.id == taken.id) throw std::runtime_error("the new backup cannot be read back: " + each.error);
+  }
   const bool prunes = arguments.retention.count != 0 || arguments.retention.days != 0;
-  Report report = prunes ? run_prune(options, arguments) : Report();
+  Report report = prunes ? pruning_report(pruning) : Report();
   report.fields.update(backup_row(taken));
   report.text += "Backup " + taken.id + " is complete: " + std::to_string(taken.manifest.keys) + " keys, " +
                  std::to_string(taken.bytes) + " bytes.\n";
   return report;
 }
 
+// Advice must not fail a restore that is complete.
+std::string adoption_advice(backup::ObjectStore& store, backup::FeedClient& target) try {
+  if (is_owner(backup::Catalog(store), target)) return "";
+  return "If this cluster replaces the one that was backed up, run `capstan-admin adopt` once, so that backup and "
+         "archive accept it at this location.\n";
+} catch (const std::runtime_error&) {
+  return "";
+}
+
 Report run_restore(const GlobalOptions& options, const BackupArguments& arguments) {
-  const auto store = open_store(arguments.location, false);
-  const backup::RecoveryPlan plan = plan_recovery(backup::Catalog(*store), arguments.id, arguments.until);
+  bool loading = false;  // the target serves no data, and giving up would leave it so
+  backup::Location location = arguments.location;
+  location.outlasts_outage = [&](const auto& error, bool first) { return loading && wait_for_location(error, first); };
+  const auto store = open_store(location, false);
+  const backup::Catalog catalog(*store);
   FeedEndpoint target(options.server, arguments.target);
-  backup::restore(*store, plan, target.client, arguments.replace, backup_progress(options));
+  const auto prepared = prepare_restore(catalog, arguments.request, target.client, backup_progress(options));
+  const auto& [plan, warning, staged] = prepared;
+  try {
+    loading = true;
+    backup::restore(*store, prepared, target.client, arguments.request.replace, backup_progress(options));
+    loading = false;
+  } catch (const std::runtime_error& error) {
+    throw std::runtime_error(
+        error.what() + std::string(". The restore is incomplete; run it again") +
+        (staged ? ". CAPSTAN PROMOTE FORCE instead gives the target's previous data, or else all of the new" : ""));
+  }
   const std::string time = backup::time_text(std::max(plan.until_ms, plan.backup.manifest.finished_ms));
+  Report report{true, {{"id", plan.backup.id}, {"time", time}}, ""};
+  report.text = "Restored the state of " + time + " from backup " + plan.backup.id + ".\n";
+  if (!warning.empty()) {
+    report.fields["warning"] = warning;
+    report.text += warning + "\n";
+  }
+  if (!options.json) report.text += adoption_advice(*store, target.client);
+  return report;
+}
+
+Report run_adopt(const GlobalOptions& options, const BackupArguments& arguments) {
+  FeedEndpoint source(options.server, arguments.source);
+  const bool adopted = adopt(*open_store(arguments.location, false), source.client);
   return {true,
-          {{"id", plan.backup.id}, {"time", time}},
-          "Restored the state of " + time + " from backup " + plan.backup.id + ".\n"};
+          {{"adopted", adopted}},
+          adopted ? "The location now belongs to this cluster. Its earlier backups stay until they are pruned.\n"
+                  : "The location already belongs to this cluster.\n"};
+}
+
+void report_flush(const backup::FlushSpan& span, Report& report) {
+  const std::string time = backup::time_text(span.first_ms);
+  report.fields["flushes"].push_back(time);
+  if (!span.is_restore) {
+    report.text += "FLUSHALL or FLUSHDB at " + time + "\n";
+    return;
+  }
+  const bool ends = span.last_ms != backup::FlushSpan::kUnfinished;
+  const std::string end = ends ? backup::time_text(span.last_ms + 1) : "";
+  report.fields["restores"].push_back({{"started", time}, {"complete", ends ? Json(end) : Json()}});
+  report.text += "Restore at " + time + (ends ? ", complete at " + end : ", not complete in the archive") + "\n";
 }
 
 Report run_verify(const GlobalOptions& options, const BackupArguments& arguments) {
-  const auto result = backup::verify(*open_store(arguments.location, false), arguments.id, backup_progress(options));
+  const auto result =
+      backup::verify(*open_store(arguments.location, false), arguments.request.id, backup_progress(options));
   Report report{result.problems.empty(),
                 {{"backups", result.backups},
                  {"segments", result.segments},
                  {"problems", result.problems},
-                 {"flushes", Json::array()}},
+                 {"flushes", Json::array()},
+                 {"restores", Json::array()}},
                 ""};
-  for (const int64_t time_ms : result.flush_times_ms) {
-    report.fields["flushes"].push_back(backup::time_text(time_ms));
-    report.text += "FLUSHALL or FLUSHDB at " + backup::time_text(time_ms) + "\n";
-  }
+  for (const backup::FlushSpan& span : result.flushes) report_flush(span, report);
   for (const std::string& problem : result.problems) report.text += "Problem: " + printable(problem) + "\n";
   report.text += "Backups: " + std::to_string(result.backups) +
                  ", archive segments: " + std::to_string(result.segments) +
@@ -92,42 +162,62 @@ Report run_verify(const GlobalOptions& options, const BackupArguments& arguments
 Report run_list(const GlobalOptions&, const BackupArguments& arguments) {
   const auto store = open_store(arguments.location, false);
   const backup::Catalog catalog(*store);
+  if (!catalog.backups().empty() && catalog.backups().back().locked) catalog.require_keys();
   Json rows = Json::array();
   for (const backup::Backup& each : catalog.backups()) {
     rows.push_back(backup_row(each));
     const int64_t until_ms = catalog.recoverable_until(each);
     rows.back()["recoverable-until"] = until_ms == 0 ? Json() : Json(backup::time_text(until_ms));
   }
-  const std::string text = table(rows, {"id", "time", "shards", "keys", "bytes", "recoverable-until", "error"});
+  std::vector<std::string> columns{"id", "time", "shards", "keys", "bytes", "recoverable-until", "error"};
+  if (catalog.generation() > 0) columns.insert(columns.end() - 1, "generation");
+  const std::string text = table(rows, columns);
   return {true, {{"backups", rows}}, rows.empty() ? "There are no backups.\n" : text};
 }
 
-Report run_archive(const GlobalOptions& options, const BackupArguments& arguments) {
-  if (!arguments.stop && arguments.location.path.empty()) throw std::runtime_error("archive needs --to or --stop");
+Report stop_archiving(const GlobalOptions& options, const BackupArguments& arguments) {
   FeedEndpoint source(options.server, arguments.source);
-  if (arguments.stop) {
-    backup::Subscription(source.client, std::string(backup::kArchiveSubscriber), 0, arguments.read).cancel();
-    return {true, {}, "The cluster no longer keeps changes for an archive.\n"};
-  }
-  FeedEndpoint backup_source(options.server, arguments.source);
-  retry_forever(backup_source, "backup's source", [] {});
+  backup::Subscription(source.client, std::string(backup::kArchiveSubscriber), 0, arguments.read).cancel();
+  return {true, {}, "The cluster no longer keeps changes for an archive.\n"};
+}
+
+void archive_until_stopped(const GlobalOptions& options, const BackupArguments& arguments) {
+  backup::Location location = arguments.location;
+  location.outlasts_outage = wait_for_location;
+  const auto store = open_store(location, true);
+  store->list(backup::kBackupPrefix);  // a wrong location is reported even while the source is down
+  FeedEndpoint source(options.server, arguments.source, wait_forever("source"));
+  FeedEndpoint backup_source(options.server, arguments.source, wait_forever("backup's source"));
   const auto back_up = [&] {
-    return take_backup(backup_source.client, *open_store(arguments.location, false), arguments.read,
+    return take_backup(backup_source.client, *open_store(location, false), arguments.read,
                        [](double, const std::string&) {});
   };
-  const auto store = open_store(arguments.location, true);
   backup::Archiver archiver(source.client, *store, arguments.read, back_up, log_feed_event);
   retry_forever(source, "source", [&] { archiver.store_received(); });
   archiver.run(static_cast<int64_t>(arguments.interval_s * 1000));
+}
+
+Report run_archive(const GlobalOptions& options, const BackupArguments& arguments) try {
+  if (arguments.stop) return stop_archiving(options, arguments);
+  if (arguments.location.path.empty()) throw std::runtime_error("archive needs --to or --stop");
+  archive_until_stopped(options, arguments);
   return {};
+} catch (const backup::Interrupted&) {
+  if (arguments.stop) throw;
+  return {true, {}, "Stopped while waiting. The source keeps the changes that are not archived.\n"};
 }
 
 // --- arguments
+
+// An unset shell variable must not select the newest state, or turn off encryption.
+std::string reject_empty(const std::string& value) { return value.empty() ? "must not be empty" : ""; }
 
 CLI::Option* add_location_options(CLI::App& command, const char* name, backup::Location& location) {
   CLI::Option* const path = command.add_option(name, location.path, "A directory, or s3://bucket/prefix");
   command.add_option("--s3-endpoint", location.s3_endpoint, "The URL of an S3-compatible service");
   command.add_option("--s3-region", location.s3_region, "The bucket's region");
+  command.add_option("--key-file", location.key_file, "Encrypt and decrypt with the keys in this file")
+      ->check(reject_empty);
   return path;
 }
 
@@ -136,9 +226,6 @@ void add_retention_options(CLI::App& command, backup::Retention& retention) {
   command.add_option("--keep-days", retention.days, "Keep what restores any time of this many days")
       ->check(CLI::Range(1, 1'000'000));
 }
-
-// An unset shell variable must not select the newest state.
-std::string reject_empty(const std::string& value) { return value.empty() ? "must not be empty" : ""; }
 
 Action backup_action(Report (*run)(const GlobalOptions&, const BackupArguments&),
                      const std::function<void(BackupArguments&)>& declare) {
@@ -167,17 +254,20 @@ Action define_restore(CLI::App& command) {
   return backup_action(run_restore, [&](BackupArguments& arguments) {
     add_location_options(command, "--from", arguments.location)->required();
     add_nodes_option(command, "--to", arguments.target)->required();
-    command.add_option("--id", arguments.id, "The backup; by default the newest that fits")->check(reject_empty);
-    command.add_option("--until", arguments.until, "Recover to just before this time (RFC 3339, Unix seconds, latest)")
+    command.add_option("--id", arguments.request.id, "The backup; by default the newest that fits")
         ->check(reject_empty);
-    command.add_flag("--replace", arguments.replace, "Delete the target's data");
+    command
+        .add_option("--until", arguments.request.until,
+                    "Recover to just before this time (RFC 3339, Unix seconds, latest)")
+        ->check(reject_empty);
+    command.add_flag("--replace", arguments.request.replace, "Delete the target's data");
   });
 }
 
 Action define_verify(CLI::App& command) {
   return backup_action(run_verify, [&](BackupArguments& arguments) {
     add_location_options(command, "location,--from", arguments.location)->required();
-    command.add_option("--id", arguments.id, "Only this backup");
+    command.add_option("--id", arguments.request.id, "Only this backup");
   });
 }
 
@@ -194,6 +284,13 @@ Action define_prune(CLI::App& command) {
   });
 }
 
+Action define_adopt(CLI::App& command) {
+  return backup_action(run_adopt, [&](BackupArguments& arguments) {
+    add_nodes_option(command, "--from", arguments.source);
+    add_location_options(command, "--to", arguments.location)->required();
+  });
+}
+
 Action define_archive(CLI::App& command) {
   return backup_action(run_archive, [&](BackupArguments& arguments) {
     add_source_options(command, arguments.source, arguments.read);
@@ -201,7 +298,9 @@ Action define_archive(CLI::App& command) {
     command.add_option("--interval", arguments.interval_s, "Seconds between segments")
         ->check(CLI::Range(0.1, 3600.0))
         ->capture_default_str();
-    command.add_flag("--stop", arguments.stop, "Tell the cluster that archiving has ended for good")->excludes(to);
+    command.add_flag("--stop", arguments.stop, "Tell the cluster that archiving has ended for good")
+        ->excludes(to)
+        ->excludes("--key-file");
   });
 }
 

@@ -100,14 +100,13 @@ void print_changes(backup::FeedClient& source, backup::Subscription& subscriptio
 }
 
 Report run_changes(const GlobalOptions& options, const ChangesArguments& arguments) try {
-  FeedEndpoint source(options.server, arguments.source);
+  FeedEndpoint source(options.server, arguments.source, arguments.follow ? wait_forever("source") : nullptr);
   backup::Subscription subscription(source.client, "changes " + arguments.name, kChangesLeaseMs, arguments.read);
   if (arguments.stop) {
     subscription.cancel();
     log_feed_event("the cluster no longer keeps changes for " + arguments.name);
     return {};
   }
-  if (arguments.follow) retry_forever(source, "source", [] {});
   print_changes(source.client, subscription, arguments);
   return {};
 } catch (const backup::FeedGap&) {

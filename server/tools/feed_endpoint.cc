@@ -30,9 +30,15 @@ void log_feed_event(const std::string& line) {
   std::cerr << backup::time_text(wall_ms()) + " " + printable(line) + "\n";
 }
 
-void retry_forever(FeedEndpoint& endpoint, const char* side, const std::function<void()>& meanwhile) {
-  endpoint.connection.on_failure([side, meanwhile](const std::string& error, bool first) {
+FailoverConnection::FailureHandler wait_forever(const char* side) {
+  return [side](const std::string& error, bool first) {
     if (first) log_feed_event(std::string("waiting for the ") + side + ": " + error);
+  };
+}
+
+void retry_forever(FeedEndpoint& endpoint, const char* side, const std::function<void()>& meanwhile) {
+  endpoint.connection.on_failure([announce = wait_forever(side), meanwhile](const std::string& error, bool first) {
+    announce(error, first);
     meanwhile();
   });
 }

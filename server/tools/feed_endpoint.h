@@ -15,8 +15,9 @@ namespace capstan::tools {
 backup::AskEachNode ask_each_node(const FailoverConnection& cluster);
 
 struct FeedEndpoint {
-  FeedEndpoint(const ConnectionOptions& options, const std::vector<std::string>& addresses)
-      : connection(options, addresses),
+  FeedEndpoint(const ConnectionOptions& options, const std::vector<std::string>& addresses,
+               FailoverConnection::FailureHandler on_failure = {})
+      : connection(options, addresses, std::move(on_failure)),
         client([this](const auto& command) { return connection.call(command); }, ask_each_node(connection)) {}
 
   FailoverConnection connection;
@@ -25,6 +26,8 @@ struct FeedEndpoint {
 
 // Prints a line with the time to standard error.
 void log_feed_event(const std::string& line);
+// For an endpoint that waits for its cluster from the start, without a limit.
+FailoverConnection::FailureHandler wait_forever(const char* side);
 // Makes the endpoint wait for its cluster without a limit. `meanwhile` runs after every failed attempt.
 void retry_forever(FeedEndpoint& endpoint, const char* side, const std::function<void()>& meanwhile);
 

@@ -37,6 +37,7 @@ Action define_verify(CLI::App& command);
 Action define_list(CLI::App& command);
 Action define_prune(CLI::App& command);
 Action define_archive(CLI::App& command);
+Action define_adopt(CLI::App& command);
 Action define_standby(CLI::App& command);
 Action define_changes(CLI::App& command);
 Action define_import(CLI::App& command);

@@ -1,7 +1,10 @@
 #include "server/tools/backup/archiver.h"
 
+#include <algorithm>
+
 #include "base/clock.h"
 #include "server/tools/backup/interrupt.h"
+#include "server/tools/backup/ownership.h"
 
 namespace capstan::backup {
 namespace {
@@ -12,9 +15,25 @@ void advance_position(Frame& position, const Frame& frame) {
   position = {frame.shard, frame.next.clock, frame.next, std::max(position.time_ms, frame.time_ms)};
 }
 
+std::vector<std::string> manifests_and_adoptions(const std::vector<StoredObject>& objects) {
+  std::vector<std::string> names;
+  for (const StoredObject& object : objects) {
+    const std::string& name = object.name;
+    if (name.ends_with(".manifest") || name.find(".adopted-") != std::string::npos) names.push_back(name);
+  }
+  std::sort(names.begin(), names.end());
+  return names;
+}
+
+// Lost keys are repaired from other replicas, or by the operator.
+bool may_pass(const std::runtime_error& error) {
+  return dynamic_cast<const TemporaryError*>(&error) != nullptr ||
+         std::string_view(error.what()).starts_with("CORRUPT");
+}
+
 }  // namespace
 
-// The lease never ends, so that the lag keeps growing while the archiver is down.
+// By default the lease never ends, so that the lag keeps growing while the archiver is down.
 Archiver::Archiver(FeedClient& source, ObjectStore& store, const ReadOptions& options, std::function<Backup()> back_up,
                    Log log)
     : source_(source),
@@ -26,28 +45,66 @@ Archiver::Archiver(FeedClient& source, ObjectStore& store, const ReadOptions& op
 Archiver::~Archiver() { stop_requested = true; }  // ends the backup that backup_ waits for
 
 void Archiver::resume() {
+  encoder_ = {};
+  unstored_ = false;
   const Catalog catalog(store_);
-  for (const Backup& backup : catalog.backups()) {
-    if (backup.damage.empty()) backup_started_ms_ = backup.manifest.started_ms;
-  }
-  if (catalog.segments().empty()) return start_chain();
-  segment_ = catalog.segments().back();
-  read_frames(store_, segment_.object(), [this](const Frame& frame) {
+  require_owner(catalog, source_);
+  note_backups(catalog);
+  const Segment* const last = catalog.last_segment(catalog.generation());
+  segment_ = last != nullptr ? *last : Segment{.number = catalog.generation() * Segment::kNumbersPerGeneration};
+  if (last == nullptr || !load_positions()) return start_chain();
+  log_("resuming at " + time_text(segment_.complete_ms));
+}
+
+bool Archiver::load_positions() try {
+  positions_.clear();
+  Clock clock;
+  read_frames(store_, segment_.object(), [&](const Frame& frame) {
     positions_.resize(std::max<size_t>(positions_.size(), frame.shard + 1));
     advance_position(positions_[frame.shard], frame);
+    clock.merge(frame.next.clock);
   });
-  if (positions_.size() != source_.shards()) throw std::runtime_error("the archive belongs to a different cluster");
-  log_("resuming at " + time_text(segment_.complete_ms));
+  require_same_cluster(clock, source_);
+  if (positions_.size() == source_.shards()) return true;
+  log_("GAP: the number of shards has changed; recovery past " + time_text(segment_.complete_ms) +
+       " needs a new backup");
+  return false;
+} catch (const DamagedFile& error) {
+  log_(std::string("GAP: ") + error.what() + "; recovery past it needs a new backup");
+  return false;
+} catch (const KeyError& error) {
+  // require_owner() has opened a newer file, so this one is left from a key that is no longer in use.
+  log_(std::string("GAP: ") + error.what());
+  return false;
 }
 
 void Archiver::start_chain() {
   subscription_.renew(segment_.complete_ms);
-  std::vector<Frame> starts;
-  for (ShardId shard = 0; shard < source_.shards(); ++shard) starts.push_back(source_.read(shard, {}));
-  positions_ = std::move(starts);
-  for (const Frame& position : positions_) segment_.chain_ms = std::max(segment_.chain_ms, position.time_ms);
-  write_segment();
+  write_as_owner(store_, source_, [this](const Catalog&) {
+    std::vector<Frame> starts;
+    for (ShardId shard = 0; shard < source_.shards(); ++shard) starts.push_back(source_.read(shard, {}));
+    positions_ = std::move(starts);
+    for (const Frame& position : positions_) segment_.chain_ms = std::max(segment_.chain_ms, position.time_ms);
+    write_segment();
+  });
   log_("archiving from " + time_text(segment_.chain_ms));
+}
+
+void Archiver::note_backups(const Catalog& catalog) {
+  watched_files_ = manifests_and_adoptions(catalog.objects());
+  backup_started_ms_ = 0;
+  for (const Backup& backup : catalog.backups()) {
+    if (backup.error.empty() && backup.generation == catalog.generation())
+      backup_started_ms_ = std::max(backup_started_ms_, backup.manifest.started_ms);
+  }
+}
+
+bool Archiver::watch_location() {
+  if (manifests_and_adoptions(store_.list(kBackupPrefix)) == watched_files_) return true;
+  const Catalog catalog(store_);
+  require_owner(catalog, source_);
+  note_backups(catalog);
+  return catalog.generation() == segment_.generation();
 }
 
 bool Archiver::poll() try {
@@ -63,6 +120,7 @@ bool Archiver::poll() try {
   return caught_up;
 } catch (const FeedGap&) {
   store_received();
+  require_owner(Catalog(store_), source_);
   log_("GAP: changes after " + time_text(segment_.complete_ms) + " are missing; recovery past it needs a new backup");
   start_chain();
   return false;
@@ -82,41 +140,70 @@ void Archiver::write_segment() {
     segment_.newest_ms = std::max(segment_.newest_ms, position.time_ms);
   }
   encoder_.finish();
-  const std::unique_ptr<ObjectWriter> file = store_.create(segment_.object().name);
-  file->append(std::exchange(encoder_, {}).take());
-  file->commit();
+  store_.put(segment_.object().name, std::exchange(encoder_, {}).take());
+}
+
+// A backup that has failed for the time being must not stop the segments.
+void Archiver::collect_backup() try {
+  const Backup backup = backup_.get();
+  if (backup.generation == segment_.generation()) backup_started_ms_ = backup.manifest.started_ms;
+  backup_pause_ms_ = 0;
+  log_("backup " + backup.id + " is complete");
+} catch (const std::runtime_error& error) {
+  if (!may_pass(error)) throw;
+  backup_pause_ms_ = std::clamp<int64_t>(2 * backup_pause_ms_, 1000, 600'000);
+  backup_due_ms_ = monotonic_ms() + backup_pause_ms_;
+  log_("the backup failed, and starts again in " + std::to_string(backup_pause_ms_ / 1000) + " s: " + error.what());
 }
 
 void Archiver::tend_backup() {
   if (backup_.valid()) {
     if (backup_.wait_for(std::chrono::seconds(0)) != std::future_status::ready) return;
-    const Backup backup = backup_.get();
-    backup_started_ms_ = backup.manifest.started_ms;
-    log_("backup " + backup.id + " is complete");
+    collect_backup();
   }
   // A backup counts only if it starts within the chain by the clock of every leader.
-  if (backup_started_ms_ < segment_.chain_ms && segment_.complete_ms >= segment_.chain_ms)
-    backup_ = std::async(std::launch::async, back_up_);
+  const bool needed = backup_started_ms_ < segment_.chain_ms && segment_.complete_ms >= segment_.chain_ms;
+  if (needed && monotonic_ms() >= backup_due_ms_) backup_ = std::async(std::launch::async, back_up_);
 }
 
-void Archiver::run(int64_t interval_ms) {
+void Archiver::archive(int64_t interval_ms) {
   constexpr std::chrono::milliseconds kPollInterval(50);
   resume();
-  try {
-    for (int64_t due_ms = 0;;) {
-      const bool caught_up = poll();
-      if (monotonic_ms() >= due_ms) {
-        write_segment();
-        subscription_.renew(segment_.complete_ms);
-        poll();  // the renewal is a record too, and a restart of the source before it is read would leave a gap
-        due_ms = monotonic_ms() + interval_ms;
-      }
-      tend_backup();
-      if (caught_up) interruptible_sleep(kPollInterval);
+  for (int64_t due_ms = 0;;) {
+    const bool caught_up = poll();
+    if (monotonic_ms() >= due_ms) {
+      if (!watch_location()) return;
+      write_segment();
+      subscription_.renew(segment_.complete_ms);
+      poll();  // a source of release 35fb935 would lose the unread renewal in a restart, which is a gap
+      due_ms = monotonic_ms() + interval_ms;
     }
-  } catch (const Interrupted&) {
-    store_received();
+    subscription_.renew_if_due(segment_.complete_ms);  // the lease may be shorter than the interval
+    tend_backup();
+    if (caught_up) interruptible_sleep(kPollInterval);
   }
+}
+
+void Archiver::run(int64_t interval_ms) try {
+  constexpr std::chrono::seconds kPause(3);
+  while (true) {
+    try {
+      archive(interval_ms);
+    } catch (const TemporaryError& error) {
+      // The source keeps what was not stored, because it was not acknowledged.
+      unstored_ = false;
+      log_(std::string("waiting for the location: ") + error.what());
+      interruptible_sleep(kPause);
+    } catch (const std::runtime_error& error) {
+      if (std::string_view(error.what()).starts_with("ERR the source is a different cluster")) {
+        store_received();
+        require_owner(Catalog(store_), source_);  // its refusal names the way forward
+      }
+      throw;
+    }
+  }
+} catch (const Interrupted&) {
+  store_received();
 }
 
 }  // namespace capstan::backup

@@ -15,17 +15,25 @@ class Archiver {
            Log log);
   ~Archiver();
 
-  // Returns after SIGINT or SIGTERM.
+  // Returns after SIGINT or SIGTERM. After a TemporaryError it starts again from the last stored segment.
   void run(int64_t interval_ms);
   // Call it when the source fails, so that its last changes do not stay in memory.
   void store_received();
 
  private:
+  // Returns when the location has been adopted anew.
+  void archive(int64_t interval_ms);
   void resume();
+  // Returns false if the archive cannot go on from the last segment.
+  bool load_positions();
   void start_chain();
+  void note_backups(const Catalog& catalog);
+  // Throws if the source or the keys no longer fit the location. Returns whether the generation is still the same.
+  bool watch_location();
   // Returns whether all shards are caught up.
   bool poll();
   void write_segment();
+  void collect_backup();
   void tend_backup();
 
   FeedClient& source_;
@@ -37,8 +45,11 @@ class Archiver {
   BlockEncoder encoder_;
   bool unstored_ = false;
   Segment segment_;
-  int64_t backup_started_ms_ = 0;  // of the newest complete backup
+  std::vector<std::string> watched_files_;  // the manifests and adoptions at the last check
+  int64_t backup_started_ms_ = 0;           // of the generation's newest complete backup
   std::future<Backup> backup_;
+  int64_t backup_due_ms_ = 0;
+  int64_t backup_pause_ms_ = 0;  // grows while backups fail
 };
 
 }  // namespace capstan::backup

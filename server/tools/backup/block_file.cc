@@ -16,7 +16,7 @@ constexpr int kCompressionLevel = 1;
 
 class BlockReader {
  public:
-  BlockReader(ObjectStore& store, const StoredObject& object) : store_(store), object_(object) {
+  BlockReader(ObjectStore& store, const StoredObject& object) : name_(object.name), bytes_(store.open(object)) {
     if (take(kFileMagic.size()) != kFileMagic) fail("it is not a Capstan backup file");
     if (const auto version = load_le<uint32_t>(take(sizeof kFileVersion).data()); version != kFileVersion)
       fail("format version " + std::to_string(version) + " is unknown to this capstan-admin");
@@ -35,35 +35,23 @@ class BlockReader {
     if (hash64(stored) != in.u64()) fail("wrong block checksum");
     std::string block(size, '\0');
     if (ZSTD_decompress(block.data(), size, stored.data(), stored.size()) != size) fail("invalid compressed data");
-    if (size == 0 && offset_ != object_.size) fail("extra bytes after the end");
+    if (size == 0 && !bytes_.at_end()) fail("extra bytes after the end");
     return block;
   }
   uint64_t checksum() const { return checksum_; }
   [[noreturn]] void fail(const std::string& fault) const {
-    throw DamagedFile(object_.name, fault + " (near byte " + std::to_string(offset_) + ")");
+    throw DamagedFile(name_, fault + " (near byte " + std::to_string(bytes_.offset()) + ")");
   }
 
  private:
   std::string take(size_t size) {
-    constexpr uint64_t kReadBytes = 4 << 20;
-    if (size > object_.size - offset_) fail("it is truncated");
-    std::string bytes;
-    while (bytes.size() < size) {
-      if (unread_.empty())
-        unread_ = buffer_ = store_.read(object_.name, offset_, std::min(kReadBytes, object_.size - offset_));
-      const std::string_view piece = unread_.substr(0, size - bytes.size());
-      bytes += piece;
-      unread_.remove_prefix(piece.size());
-      offset_ += piece.size();
-    }
+    std::string bytes = bytes_.take(size);
+    if (bytes.size() < size) fail("it is truncated");
     return bytes;
   }
 
-  ObjectStore& store_;
-  const StoredObject& object_;
-  std::string buffer_;
-  std::string_view unread_;
-  uint64_t offset_ = 0;
+  const std::string name_;
+  ByteReader bytes_;
   uint64_t checksum_ = 0;
 };
 
@@ -117,6 +105,21 @@ uint64_t read_frames(ObjectStore& store, const StoredObject& object, const std::
     const Frame frame = Frame::decode(in);
     in.ok() && is_valid_frame(frame) ? visit(frame) : in.fail();
   });
+}
+
+Clock read_clock(ObjectStore& store, const StoredObject& object, bool first_frames_only) {
+  BlockReader reader(store, object);
+  Clock clock;
+  ShardId frames = 0;
+  for (std::string block = reader.next(); !block.empty(); block = reader.next()) {
+    for (Decoder in(block); in.remaining() > 0; ++frames) {
+      const Frame frame = Frame::decode(in);
+      if (!in.ok()) reader.fail("malformed content");
+      if (first_frames_only && frame.shard != frames) return clock;
+      clock.merge(frame.next.clock);
+    }
+  }
+  return clock;
 }
 
 }  // namespace capstan::backup

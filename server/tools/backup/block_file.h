@@ -2,17 +2,12 @@
 #pragma once
 
 #include <functional>
-#include <stdexcept>
 #include <string>
 
 #include "server/backup/feed_messages.h"
 #include "server/tools/backup/object_store.h"
 
 namespace capstan::backup {
-
-struct DamagedFile : std::runtime_error {
-  DamagedFile(const std::string& name, const std::string& fault) : runtime_error(name + " is damaged: " + fault) {}
-};
 
 class BlockEncoder {
  public:
@@ -43,5 +38,8 @@ class BlockEncoder {
 uint64_t read_messages(ObjectStore& store, const StoredObject& object, const std::function<void(Decoder&)>& decode);
 // The same for frames, whose changes it validates.
 uint64_t read_frames(ObjectStore& store, const StoredObject& object, const std::function<void(const Frame&)>& visit);
+// The `next.clock` of the frames merged: of all, or in a backup of each shard's first, which needs only the file's
+// start.
+Clock read_clock(ObjectStore& store, const StoredObject& object, bool first_frames_only);
 
 }  // namespace capstan::backup

@@ -7,6 +7,7 @@
 #include <cinttypes>
 #include <cmath>
 #include <cstdio>
+#include <random>
 
 #include "base/clock.h"
 
@@ -14,32 +15,44 @@ namespace capstan::backup {
 namespace {
 
 constexpr char kIdFormat[] = "%Y%m%dT%H%M%E6SZ";
-constexpr int64_t kDayMs = 86'400'000;
 
-// Times only narrow the search, with a margin for the nodes' clocks. Vector clocks decide what is replayed.
-bool predates(const Segment& segment, const Backup& backup) {
-  constexpr int64_t kClockMarginMs = 10'000;
-  return segment.newest_ms < backup.manifest.started_ms - kClockMarginMs;
-}
-
-std::optional<Segment> parse_segment_name(const StoredObject& object) {
-  Segment segment{.bytes = object.size};
-  const int fields = std::sscanf(object.name.c_str(), "archive-%15" SCNd64 "-%15" SCNd64 "-%15" SCNd64 "-%15" SCNd64,
-                                 &segment.number, &segment.chain_ms, &segment.complete_ms, &segment.newest_ms);
-  if (fields != 4 || segment.object().name != object.name) return std::nullopt;
-  return segment;
-}
-
-// Empty unless the name is "backup-<id><suffix>".
-std::string backup_id_in(const std::string& name, std::string_view suffix) {
-  constexpr std::string_view kPrefix = "backup-";
-  if (!name.starts_with(kPrefix) || !name.ends_with(suffix)) return "";
-  const std::string id = name.substr(kPrefix.size(), name.size() - kPrefix.size() - suffix.size());
+std::optional<absl::Time> time_of_id(const std::string& id) {
   absl::Time time;
-  return absl::ParseTime("%E4Y%m%dT%H%M%E*SZ", id, &time, nullptr) ? id : "";
+  if (!absl::ParseTime("%E4Y%m%dT%H%M%E*SZ", id, &time, nullptr)) return std::nullopt;
+  return time;
+}
+
+std::optional<Adoption> parse_adoption_name(const StoredObject& object) {
+  Adoption adoption{.bytes = object.size};
+  const size_t dot = object.name.rfind(".adopted-");
+  if (dot == std::string::npos || std::sscanf(&object.name[dot], ".adopted-%5" SCNd64, &adoption.generation) != 1)
+    return std::nullopt;
+  adoption.id = backup_id_in(object.name, object.name.substr(dot));
+  if (adoption.generation < 1 || adoption.object().name != object.name) return std::nullopt;
+  return adoption;
+}
+
+// Without a readable manifest, the ID tells when the backup began.
+int64_t earliest_finish_ms(const Backup& backup) {
+  return backup.manifest.shards != 0 ? backup.manifest.finished_ms : absl::ToUnixMillis(*time_of_id(backup.id));
 }
 
 }  // namespace
+
+std::string backup_id_in(const std::string& name, std::string_view suffix) {
+  constexpr std::string_view kPrefix = kBackupPrefix;
+  if (!name.starts_with(kPrefix) || !name.ends_with(suffix)) return "";
+  const std::string id = name.substr(kPrefix.size(), name.size() - kPrefix.size() - suffix.size());
+  return time_of_id(id) ? id : "";
+}
+
+std::optional<Segment> parse_segment_name(const StoredObject& object, const std::string& suffix) {
+  Segment segment{.bytes = object.size};
+  const int fields = std::sscanf(object.name.c_str(), "archive-%15" SCNd64 "-%15" SCNd64 "-%15" SCNd64 "-%15" SCNd64,
+                                 &segment.number, &segment.chain_ms, &segment.complete_ms, &segment.newest_ms);
+  if (fields != 4 || segment.object().name + suffix != object.name) return std::nullopt;
+  return segment;
+}
 
 std::string time_text(int64_t time_ms) {
   return absl::FormatTime("%Y-%m-%dT%H:%M:%E3SZ", absl::FromUnixMillis(time_ms), absl::UTCTimeZone());
@@ -75,43 +88,84 @@ StoredObject Segment::object() const {
   return {name, bytes};
 }
 
-Catalog::Catalog(ObjectStore& store) : store_(store), objects_(store.list()) {
+// Times only narrow the search, with a margin for the nodes' clocks. Vector clocks decide what is replayed.
+bool Segment::predates(const Backup& backup) const {
+  constexpr int64_t kClockMarginMs = 10'000;
+  if (generation() != backup.generation) return generation() < backup.generation;
+  return newest_ms < backup.manifest.started_ms - kClockMarginMs;
+}
+
+Catalog::Catalog(ObjectStore& store) : store_(store), objects_(store.list("")) {
   std::sort(objects_.begin(), objects_.end(), [](const auto& a, const auto& b) { return a.name < b.name; });
   for (const StoredObject& object : objects_) {
-    if (const auto segment = parse_segment_name(object)) segments_.push_back(*segment);
+    if (const auto segment = parse_segment_name(object, "")) segments_.push_back(*segment);
+    if (const auto adoption = parse_adoption_name(object)) adoptions_.push_back(*adoption);
     if (const std::string id = backup_id_in(object.name, ".manifest"); !id.empty()) add_backup(id, object);
   }
+  std::stable_sort(segments_.begin(), segments_.end(),
+                   [](const auto& a, const auto& b) { return a.number < b.number; });
 }
 
 void Catalog::add_backup(const std::string& id, const StoredObject& manifest) {
-  Backup& backup = backups_.emplace_back(Backup{id});
+  Backup backup{.id = id, .generation = generation()};
   const std::string name = backup.data().name;
   const auto data = std::find_if(objects_.begin(), objects_.end(), [&](const auto& each) { return each.name == name; });
+  if (data != objects_.end()) backup.bytes = data->size;
   try {
-    read_messages(store_, manifest, [&](Decoder& in) { backup.manifest = Manifest::decode(in); });
-    if (backup.manifest.shards == 0 || backup.manifest.shards > kSlots)
-      throw DamagedFile(manifest.name, "invalid number of shards");
-    if (data == objects_.end()) throw DamagedFile(name, "it is missing");
-    backup.bytes = data->size;
+    Manifest content;
+    read_messages(store_, manifest, [&](Decoder& in) { content = Manifest::decode(in); });
+    if (content.shards == 0 || content.shards > kSlots) throw DamagedFile(manifest.name, "invalid number of shards");
+    backup.manifest = content;
+    if (data == objects_.end()) backup.error = MissingFile(name).what();
+  } catch (const MissingFile&) {
+    return;  // it has just been pruned
   } catch (const DamagedFile& error) {
-    backup.damage = error.what();
+    backup.error = error.what();
+  } catch (const KeyError& error) {
+    backup.error = error.what();
+    backup.locked = true;
+  }
+  backups_.push_back(std::move(backup));
+}
+
+std::string Catalog::next_id() const {
+  std::string last = backups_.empty() ? "" : backups_.back().id;
+  if (!adoptions_.empty()) last = std::max(last, adoptions_.back().id);
+  std::string id = Backup::new_id();
+  if (id > last) return id;
+  const absl::Duration step = absl::Microseconds(1 + std::random_device()() % 1'000'000);  // differs between processes
+  return absl::FormatTime(kIdFormat, *time_of_id(last) + step, absl::UTCTimeZone());
+}
+
+void Catalog::require_keys() const {
+  for (auto backup = backups_.rbegin(); backup != backups_.rend(); ++backup) {
+    if (backup->locked) throw KeyError(backup->error);
   }
 }
 
 const Backup& Catalog::choose(const std::string& id, int64_t before_ms) const {
   for (auto backup = backups_.rbegin(); backup != backups_.rend(); ++backup) {
-    if ((id.empty() || backup->id == id) && backup->manifest.finished_ms < before_ms) return *backup;
+    if ((!id.empty() && backup->id != id) || earliest_finish_ms(*backup) >= before_ms) continue;
+    if (backup->locked) throw KeyError(backup->error);
+    return *backup;
   }
   throw std::runtime_error("there is no backup" + (id.empty() ? "" : " " + id) +
                            (before_ms == INT64_MAX ? "" : " that finished before " + time_text(before_ms)));
 }
 
+const Segment* Catalog::last_segment(int64_t generation) const {
+  const auto found = std::find_if(segments_.rbegin(), segments_.rend(),
+                                  [generation](const Segment& each) { return each.generation() == generation; });
+  return found == segments_.rend() ? nullptr : &*found;
+}
+
 std::vector<Segment> Catalog::segments_after(const Backup& backup) const {
   std::vector<Segment> chain;
   for (const Segment& segment : segments_) {
+    if (segment.generation() != backup.generation) continue;
     if (segment.chain_ms > backup.manifest.started_ms) break;
     if (!chain.empty() && chain.back().chain_ms != segment.chain_ms) chain.clear();
-    if (!chain.empty() || !predates(segment, backup)) chain.push_back(segment);
+    if (!chain.empty() || !segment.predates(backup)) chain.push_back(segment);
   }
   return chain;
 }
@@ -125,33 +179,6 @@ int64_t Catalog::recoverable_until(const Backup& backup) const {
     until_ms = segment.complete_ms;
   }
   return until_ms > backup.manifest.finished_ms ? until_ms : 0;
-}
-
-std::vector<std::string> Catalog::prune(const Retention& retention) && {
-  const Backup* oldest = nullptr;  // that is kept
-  int kept = 0;
-  for (auto backup = backups_.rbegin(); backup != backups_.rend(); ++backup) {
-    if (!backup->damage.empty()) continue;
-    oldest = &*backup;
-    // Recovering to the start of the period needs the last backup before it.
-    const bool spans_period = retention.days == 0 || backup->manifest.finished_ms < wall_ms() - retention.days * kDayMs;
-    if (++kept >= retention.count && spans_period) break;
-  }
-  std::vector<std::string> deleted;
-  if (oldest == nullptr || (retention.count == 0 && retention.days == 0)) return deleted;
-  // Manifests go first, so that an interruption leaves no backup without its data.
-  for (const std::string_view suffix : {".manifest", ".data", ".data.partial"}) {
-    for (const StoredObject& object : objects_) {
-      const std::string id = backup_id_in(object.name, suffix);
-      if (id.empty() || id >= oldest->id) continue;
-      store_.remove(object.name);
-      if (suffix == ".manifest") deleted.push_back(id);
-    }
-  }
-  // The archiver resumes from the last segment.
-  for (size_t i = 0; i + 1 < segments_.size() && predates(segments_[i], *oldest); ++i)
-    store_.remove(segments_[i].object().name);
-  return deleted;
 }
 
 }  // namespace capstan::backup

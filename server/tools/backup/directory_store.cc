@@ -10,9 +10,18 @@
 namespace capstan::backup {
 namespace {
 
+[[noreturn]] void throw_file_error(int error, const std::string& action, const std::string& path) {
+  const std::string text = "cannot " + action + " " + path + ": " + std::generic_category().message(error);
+  for (const int temporary : {ENOSPC, EDQUOT, EIO, ESTALE, ETIMEDOUT, ENOTCONN, EHOSTDOWN}) {
+    if (error == temporary) throw TemporaryError(text);
+  }
+  throw std::runtime_error(text);
+}
+
 class OpenFile {
  public:
   OpenFile(std::string path, int flags) : path_(std::move(path)), fd_(::open(path_.c_str(), flags | O_CLOEXEC, 0600)) {
+    if (fd_ < 0 && errno == ENOENT && flags == O_RDONLY) throw MissingFile(path_);
     check(fd_, "open");
   }
   ~OpenFile() { ::close(fd_); }
@@ -27,7 +36,7 @@ class OpenFile {
     std::string bytes(size, '\0');
     for (size_t done = 0; done < size;) {
       const size_t got = check(::pread(fd_, &bytes[done], size - done, static_cast<off_t>(offset + done)), "read");
-      if (got == 0) throw std::runtime_error(path_ + " is truncated");
+      if (got == 0) throw DamagedFile(path_, "it is truncated");
       done += got;
     }
     return bytes;
@@ -35,9 +44,8 @@ class OpenFile {
 
  private:
   size_t check(ssize_t result, const char* action) const {
-    if (result >= 0) return static_cast<size_t>(result);
-    const int error = errno;
-    throw std::system_error(error, std::generic_category(), std::string("cannot ") + action + " " + path_);
+    if (result < 0) throw_file_error(errno, action, path_);
+    return static_cast<size_t>(result);
   }
 
   const std::string path_;
@@ -53,7 +61,10 @@ class DirectoryWriter final : public ObjectWriter {
   void append(std::string_view bytes) override { file_.write(bytes); }
   void commit() override {
     file_.sync();
-    std::filesystem::rename(file_.path(), path_);
+    if (std::rename(file_.path().c_str(), path_.c_str()) != 0) {
+      if (errno == ENOENT) throw TemporaryError(file_.path() + " was deleted or pruned before it was complete");
+      throw_file_error(errno, "rename", file_.path());
+    }
     OpenFile(path_.parent_path(), O_RDONLY).sync();
   }
 
@@ -66,17 +77,23 @@ class DirectoryStore final : public ObjectStore {
  public:
   explicit DirectoryStore(const std::string& path) : path_(path) {}
 
-  std::vector<StoredObject> list() override {
+  std::vector<StoredObject> list(const std::string& prefix) override try {
     std::vector<StoredObject> objects;
     for (const auto& entry : std::filesystem::directory_iterator(path_)) {
+      const std::string name = entry.path().filename();
+      if (!name.starts_with(prefix)) continue;
       std::error_code no_file;
       const uint64_t size = entry.file_size(no_file);
-      if (!no_file) objects.push_back({entry.path().filename(), size});
+      if (!no_file) objects.push_back({name, size});
     }
     return objects;
+  } catch (const std::filesystem::filesystem_error& error) {
+    throw_file_error(error.code().value(), "list", path_);
   }
-  std::string read(const std::string& name, uint64_t offset, size_t size) override {
-    return OpenFile(path_ / name, O_RDONLY).read(offset, size);
+  // The file stays open, so that it can be read to its end while another process prunes it.
+  ObjectReader open(const StoredObject& object) override {
+    const auto file = std::make_shared<OpenFile>(path_ / object.name, O_RDONLY);
+    return read_in_ranges(object.size, [file](uint64_t offset, size_t size) { return file->read(offset, size); });
   }
   std::unique_ptr<ObjectWriter> create(const std::string& name) override {
     return std::make_unique<DirectoryWriter>(path_ / name);

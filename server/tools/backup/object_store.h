@@ -2,12 +2,33 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
+#include <stdexcept>
 #include <string>
 #include <string_view>
 #include <vector>
 
 namespace capstan::backup {
+
+// A failure that waiting may cure, such as an outage or a full disk.
+struct TemporaryError : std::runtime_error {
+  using runtime_error::runtime_error;
+};
+
+struct DamagedFile : std::runtime_error {
+  DamagedFile(const std::string& name, const std::string& fault) : runtime_error(name + " is damaged: " + fault) {}
+};
+
+// Also thrown for a file that another process has pruned since it was listed.
+struct MissingFile : DamagedFile {
+  explicit MissingFile(const std::string& name) : DamagedFile(name, "it is missing") {}
+};
+
+// The file may be intact, but the given keys do not open it.
+struct KeyError : std::runtime_error {
+  using runtime_error::runtime_error;
+};
 
 struct StoredObject {
   std::string name;
@@ -22,27 +43,57 @@ class ObjectWriter {
   virtual void commit() = 0;
 };
 
+// Returns the next piece of an object's content, and at its end an empty one.
+using ObjectReader = std::function<std::string()>;
+
+// Takes any number of bytes at a time from a reader.
+class ByteReader {
+ public:
+  explicit ByteReader(ObjectReader reader) : reader_(std::move(reader)) {}
+
+  // Returns fewer bytes only at the end.
+  std::string take(size_t size);
+  bool at_end();
+  uint64_t offset() const { return offset_; }
+
+ private:
+  ObjectReader reader_;
+  std::string piece_;
+  size_t used_ = 0;  // of piece_
+  uint64_t offset_ = 0;
+};
+
 class ObjectStore {
  public:
   virtual ~ObjectStore() = default;
-  virtual std::vector<StoredObject> list() = 0;
-  // Returns exactly `size` bytes, which is not 0.
-  virtual std::string read(const std::string& name, uint64_t offset, size_t size) = 0;
+  // The objects whose names begin with the prefix, in any order.
+  virtual std::vector<StoredObject> list(const std::string& prefix) = 0;
+  virtual ObjectReader open(const StoredObject& object) = 0;
   virtual std::unique_ptr<ObjectWriter> create(const std::string& name) = 0;
+  // The object need not exist.
   virtual void remove(const std::string& name) = 0;
+
+  void put(const std::string& name, std::string_view bytes);
 };
+
+// For a file that does no harm if it stays. The credentials may not allow deleting.
+void try_remove(ObjectStore& store, const std::string& name) noexcept;
+
+// A reader of `size` bytes. `read` returns exactly the range that it is asked for, which is never empty.
+ObjectReader read_in_ranges(uint64_t size, std::function<std::string(uint64_t offset, size_t size)> read);
 
 struct Location {
   std::string path;  // a directory, or s3://bucket/prefix
   std::string s3_endpoint;
   std::string s3_region;
+  std::string key_file;
+  // Asked when an S3 request has used up its attempts, and after each further one. True: keep trying.
+  std::function<bool(const std::string& error, bool first)> outlasts_outage;
 };
 
 std::unique_ptr<ObjectStore> open_directory(const std::string& path, bool create);
 std::unique_ptr<ObjectStore> open_s3(const Location& location);
-
-inline std::unique_ptr<ObjectStore> open_store(const Location& location, bool create) {
-  return location.path.starts_with("s3://") ? open_s3(location) : open_directory(location.path, create);
-}
+// One of the above, behind the encryption that the location's key file asks for.
+std::unique_ptr<ObjectStore> open_store(const Location& location, bool create);
 
 }  // namespace capstan::backup

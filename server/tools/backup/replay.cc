@@ -54,40 +54,96 @@ int64_t reached_by_all(const std::vector<ShardReplay>& shards) {
   return reached_ms;
 }
 
+using FrameObserver = std::function<void(const Frame& frame, bool archived)>;
+
+// Returns the number of segments that it has read.
+size_t replay_files(ObjectStore& store, const RecoveryPlan& plan, const ChangeSink& sink, const FrameObserver& observe,
+                    const Progress& progress) {
+  const Manifest& manifest = plan.backup.manifest;
+  if (!plan.backup.error.empty()) throw std::runtime_error(plan.backup.error);
+  std::vector<ShardReplay> shards(manifest.shards, ShardReplay(sink));
+  uint64_t keys = 0;
+  const uint64_t checksum = read_frames(store, plan.backup.data(), [&](const Frame& frame) {
+    if (frame.shard < shards.size()) shards[frame.shard].take(frame, INT64_MAX);
+    observe(frame, false);
+    keys += frame.snapshot_keys;
+    progress(static_cast<double>(keys + 1) / static_cast<double>(manifest.keys + 1), "the backup");
+  });
+  if (checksum != manifest.data_checksum) throw DamagedFile(plan.backup.data().name, "it does not match its manifest");
+  size_t segments = 0;
+  while (segments < plan.segments.size() && reached_by_all(shards) < plan.until_ms) {
+    read_frames(store, plan.segments[segments].object(), [&](const Frame& frame) {
+      if (frame.shard < shards.size()) shards[frame.shard].take(frame, plan.until_ms);
+      observe(frame, true);
+    });
+    progress(static_cast<double>(++segments) / static_cast<double>(plan.segments.size()), "the archive");
+  }
+  if (const int64_t reached_ms = reached_by_all(shards); reached_ms < plan.until_ms) {
+    throw std::runtime_error("the archive has a gap after " + time_text(reached_ms) + ", so backup " + plan.backup.id +
+                             " cannot reach " + time_text(plan.until_ms));
+  }
+  return segments;
+}
+
+// A flush that began shortly before the plan's end may reach further shards in later segments.
+void look_ahead(ObjectStore& store, const RecoveryPlan& plan, size_t next, FlushTracker& flushes) try {
+  const auto may_grow = [&](const FlushSpan& span) {
+    const int64_t recent_ms = plan.segments[next - 1].complete_ms - FlushTracker::kLongestFlushMs;
+    return span.first_ms < plan.until_ms && span.last_ms >= recent_ms;
+  };
+  for (; next < plan.segments.size(); ++next) {
+    const std::vector<FlushSpan> spans = flushes.spans();
+    if (std::none_of(spans.begin(), spans.end(), may_grow)) return;
+    read_frames(store, plan.segments[next].object(), [&](const Frame& frame) { flushes.add_archive_frame(frame); });
+  }
+} catch (const DamagedFile&) {
+  return;  // the recovery does not need this segment
+}
+
 }  // namespace
 
 RecoveryPlan plan_recovery(const Catalog& catalog, const std::string& id, const std::string& until) {
   if (until.empty()) return {catalog.choose(id, INT64_MAX)};
   const int64_t wanted_ms = until == "latest" ? INT64_MAX : parse_time(until);
   if (catalog.segments().empty()) throw std::runtime_error("--until needs an archive, and this location has none");
-  const int64_t end_ms = catalog.segments().back().complete_ms;
-  if (until != "latest" && wanted_ms > end_ms) throw std::runtime_error("the archive ends at " + time_text(end_ms));
   const Backup& backup = catalog.choose(id, wanted_ms);
-  if (backup.manifest.finished_ms >= end_ms) return {backup};
+  if (!backup.error.empty()) return {backup};  // replay() reports it
+  const Segment* const own = catalog.last_segment(backup.generation);
+  const int64_t end_ms = std::max(own == nullptr ? 0 : own->complete_ms, backup.manifest.finished_ms);
+  const bool superseded = id.empty() && catalog.segments().back().generation() > backup.generation;
+  if (wanted_ms > end_ms && (until != "latest" || superseded)) {
+    throw std::runtime_error(
+        "the archive ends at " + time_text(end_ms) +
+        (superseded ? ", and has a gap until the first backup of the cluster that adopted the location" : ""));
+  }
+  if (backup.manifest.finished_ms == end_ms) return {backup};
   return {backup, catalog.segments_after(backup), std::min(wanted_ms, end_ms)};
 }
 
 void replay(ObjectStore& store, const RecoveryPlan& plan, const ChangeSink& sink, const Progress& progress) {
-  const Manifest& manifest = plan.backup.manifest;
-  if (!plan.backup.damage.empty()) throw std::runtime_error(plan.backup.damage);
-  std::vector<ShardReplay> shards(manifest.shards, ShardReplay(sink));
-  uint64_t keys = 0;
-  const uint64_t checksum = read_frames(store, plan.backup.data(), [&](const Frame& frame) {
-    if (frame.shard < shards.size()) shards[frame.shard].take(frame, INT64_MAX);
-    keys += frame.snapshot_keys;
-    progress(static_cast<double>(keys + 1) / static_cast<double>(manifest.keys + 1), "the backup");
-  });
-  if (checksum != manifest.data_checksum) throw DamagedFile(plan.backup.data().name, "it does not match its manifest");
-  for (size_t i = 0; i < plan.segments.size() && reached_by_all(shards) < plan.until_ms; ++i) {
-    read_frames(store, plan.segments[i].object(), [&](const Frame& frame) {
-      if (frame.shard < shards.size()) shards[frame.shard].take(frame, plan.until_ms);
-    });
-    progress(static_cast<double>(i + 1) / static_cast<double>(plan.segments.size()), "the archive");
+  replay_files(
+      store, plan, sink, [](const Frame&, bool) {}, progress);
+}
+
+Rehearsal rehearse(ObjectStore& store, const RecoveryPlan& plan, const Progress& progress) {
+  Rehearsal result;
+  std::optional<FlushTracker> with_archive;
+  const auto observe = [&](const Frame& frame, bool archived) {
+    if (!archived) return result.after_backup.add_backup_frame(frame);
+    if (!with_archive) with_archive = result.after_backup;
+    with_archive->add_archive_frame(frame);
+  };
+  const size_t segments = replay_files(
+      store, plan, [](ShardId, int64_t, std::string_view) {}, observe, progress);
+  if (!with_archive) {
+    result.inside = result.after_backup.unfinished();
+    return result;
   }
-  if (const int64_t reached_ms = reached_by_all(shards); reached_ms < plan.until_ms) {
-    throw std::runtime_error("the archive has a gap after " + time_text(reached_ms) + ", so backup " + plan.backup.id +
-                             " cannot reach " + time_text(plan.until_ms));
+  look_ahead(store, plan, segments, *with_archive);
+  for (const FlushSpan& span : with_archive->spans()) {
+    if (span.contains(plan.until_ms)) result.inside = span;
   }
+  return result;
 }
 
 }  // namespace capstan::backup

@@ -3,6 +3,7 @@
 
 #include "server/tools/backup/catalog.h"
 #include "server/tools/backup/feed_client.h"
+#include "server/tools/backup/flush_tracker.h"
 
 namespace capstan::backup {
 
@@ -19,5 +20,13 @@ RecoveryPlan plan_recovery(const Catalog& catalog, const std::string& id, const 
 using ChangeSink = std::function<void(ShardId shard, int64_t time_ms, std::string_view changes)>;
 
 void replay(ObjectStore& store, const RecoveryPlan& plan, const ChangeSink& sink, const Progress& progress);
+
+struct Rehearsal {
+  FlushTracker after_backup;        // has seen the backup's frames, and no segment
+  std::optional<FlushSpan> inside;  // the flush or restore that the plan ends in
+};
+
+// Reads all that replay() would, and changes nothing.
+Rehearsal rehearse(ObjectStore& store, const RecoveryPlan& plan, const Progress& progress);
 
 }  // namespace capstan::backup

@@ -1,5 +1,6 @@
 #include "server/tools/backup/restore.h"
 
+#include "server/tools/backup/interrupt.h"
 #include "server/tools/backup/shard_loader.h"
 
 namespace capstan::backup {
@@ -16,35 +17,135 @@ void require_empty(FeedClient& target) {
   }
 }
 
-}  // namespace
-
-void restore(ObjectStore& store, const RecoveryPlan& plan, FeedClient& target, bool replace, const Progress& progress) {
-  const auto phase = [&](const char* verb) {
-    return [&progress, verb](double fraction, const std::string& what) { progress(fraction, verb + what); };
-  };
-  const auto ignore = [](ShardId, int64_t, std::string_view) {};
-  if (!replace) require_empty(target);
-  replay(store, plan, ignore, phase("verifying "));
-  if (!replace) require_empty(target);  // clients may have written meanwhile
-
-  std::vector<ShardLoader> loaders;
+bool holds_data(FeedClient& target) {
   for (ShardId shard = 0; shard < target.shards(); ++shard) {
-    loaders.emplace_back(target, shard, target.status(shard).target, TargetState::Role::kRestore, replace);
-    loaders.back().clear(SlotRange::of(target.map(), shard));
+    if (const FeedStatus status = target.status(shard); status.keys > 0 || status.has_functions) return true;
   }
+  return false;
+}
+
+// The servers install a complete staged copy by themselves.
+void wait_for_installation(FeedClient& target) {
+  while (standby_step(target, 0, "status").state.copy.is_handed_over())
+    interruptible_sleep(std::chrono::milliseconds(20));
+}
+
+// Returns false if the target's release has no staged copies.
+bool prepare_staging(FeedClient& target) try {
+  wait_for_installation(target);
+  return true;
+} catch (const std::runtime_error& error) {
+  const std::string_view text = error.what();
+  if (!text.starts_with("ERR unknown subcommand") && !text.starts_with("ERR this needs protocol version")) throw;
+  return false;
+}
+
+void store_queue(ShardLoader& loader) { loader.is_staging() ? loader.stage_queue() : loader.commit(true); }
+
+// Shard 0 comes last, because its record decides for all. The cursors show afterwards that this copy was installed.
+void install_staged(FeedClient& target, std::vector<ShardLoader>& loaders, const std::string& cursors) {
+  for (size_t shard = loaders.size(); shard-- > 0;)
+    loaders[shard].stage({.phase = shard == 0 ? StagedCopy::Phase::kDecided : StagedCopy::Phase::kComplete}, 0,
+                         cursors);
+  wait_for_installation(target);
+  for (ShardId shard = 0; shard < target.shards(); ++shard) {
+    if (target.status(shard).target.cursors != cursors)
+      throw std::runtime_error(
+          "the target has lost writes that it had acknowledged, or another process has changed it");
+  }
+}
+
+Progress restore_phase(const Progress& progress, const char* verb) {
+  return [&progress, verb](double fraction, const std::string& what) { progress(fraction, verb + what); };
+}
+
+std::string describe_span(const FlushSpan& span) {
+  return (span.is_restore ? "a restore" : "a FLUSHALL or FLUSHDB") + std::string(" that began at ") +
+         time_text(span.first_ms);
+}
+
+[[noreturn]] void refuse_time_inside(const FlushSpan& span, int64_t until_ms) {
+  const bool ends = span.last_ms != FlushSpan::kUnfinished;
+  throw std::runtime_error(time_text(until_ms) + " is inside " + describe_span(span) +
+                           ", and would give only a part of the keys. Use --until " + time_text(span.first_ms) +
+                           " for the state before it" +
+                           (ends ? ", or " + time_text(span.last_ms + 1) + " for the state after it" : ""));
+}
+
+// The marker of an earlier restore would end this one too early in the target's own archive.
+std::string without_end_of_restore(std::string_view changes) {
+  std::string rest;
+  Decoder in(changes);
+  for (Change change; change.decode(in);) {
+    if (!is_end_of_restore(change)) change.encode(rest);
+  }
+  return rest;
+}
+
+void load_changes(ObjectStore& store, const RecoveryPlan& plan, FeedClient& target, std::vector<ShardLoader>& loaders,
+                  const Progress& progress) {
   std::vector<std::vector<Overlap>> by_source(plan.backup.manifest.shards);
   for (const Overlap& overlap : overlaps(ShardMap(plan.backup.manifest.shards), target.map()))
     by_source[overlap.source].push_back(overlap);
   const size_t batch_bytes = std::min<size_t>(128 << 10, (32 << 20) / target.shards());
   const auto load = [&](ShardId source, int64_t, std::string_view changes) {
+    std::string filtered;
+    if (changes.find(kEndOfRestore.key) != std::string_view::npos) changes = filtered = without_end_of_restore(changes);
     for (const Overlap& overlap : by_source[source]) {
       ShardLoader& loader = loaders[overlap.target];
       loader.add(changes, overlap.slots);
-      if (loader.queued_bytes() >= batch_bytes) loader.commit(true);
+      if (loader.queued_bytes() >= batch_bytes) store_queue(loader);
     }
   };
-  replay(store, plan, load, phase("loading "));
-  for (ShardLoader& loader : loaders) loader.commit(false);
+  replay(store, plan, load, progress);
+}
+
+}  // namespace
+
+PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& request, FeedClient& target,
+                                const Progress& progress) {
+  PreparedRestore prepared{plan_recovery(catalog, request.id, request.until), ""};
+  if (!request.replace) require_empty(target);
+  while (const auto span = rehearse(catalog.store(), prepared.plan, restore_phase(progress, "verifying ")).inside) {
+    if (prepared.plan.until_ms == 0) {
+      prepared.warning = "Backup " + prepared.plan.backup.id + " ends inside " + describe_span(*span) +
+                         ", and has only a part of the keys.";
+      if (request.id.empty()) throw std::runtime_error(prepared.warning + " Name it or another backup with --id");
+      break;
+    }
+    if (request.until != "latest") refuse_time_inside(*span, prepared.plan.until_ms);
+    prepared = {plan_recovery(catalog, request.id, time_text(span->first_ms)),
+                "The archive ends inside " + describe_span(*span) + ", so this is the state before it."};
+  }
+  if (!request.replace) require_empty(target);  // clients may have written meanwhile
+  prepared.staged = prepare_staging(target) && holds_data(target);
+  return prepared;
+}
+
+// Each step is done on all shards before the next begins. So nothing is deleted until every shard has accepted the
+// restore, and no shard serves reads while another lacks data.
+void restore(ObjectStore& store, const PreparedRestore& prepared, FeedClient& target, bool replace,
+             const Progress& progress) {
+  const uint64_t copy = prepared.staged ? random_identity() : 0;
+  std::vector<ShardLoader> loaders;
+  for (ShardId shard = 0; shard < target.shards(); ++shard)
+    loaders.emplace_back(target, shard, target.status(shard).target, TargetState::Role::kRestore, replace).reset(copy);
+  for (ShardId shard = 0; shard < target.shards(); ++shard) {
+    loaders[shard].clear(SlotRange::of(target.map(), shard));
+    store_queue(loaders[shard]);
+  }
+  load_changes(store, prepared.plan, target, loaders, restore_phase(progress, "loading "));
+  std::string end;
+  kEndOfRestore.encode(end);
+  for (ShardId shard = 0; shard < target.shards(); ++shard) {
+    store_queue(loaders[shard]);
+    loaders[shard].add(end, SlotRange::of(target.map(), shard));
+  }
+  if (prepared.staged) {
+    install_staged(target, loaders, std::to_string(copy));
+  } else {
+    for (ShardLoader& loader : loaders) loader.commit(false);
+  }
   target.promote();
 }
 

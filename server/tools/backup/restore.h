@@ -1,10 +1,29 @@
+// A restore has two steps, so that the target changes only after everything that it needs has been read once.
 #pragma once
 
 #include "server/tools/backup/replay.h"
 
 namespace capstan::backup {
 
-// Verifies all files of the plan, and only then changes the target. Until it returns, the target answers LOADING.
-void restore(ObjectStore& store, const RecoveryPlan& plan, FeedClient& target, bool replace, const Progress& progress);
+// The command line's; `id` and `until` may be empty.
+struct RestoreRequest {
+  std::string id;
+  std::string until;
+  bool replace = false;
+};
+
+struct PreparedRestore {
+  RecoveryPlan plan;
+  std::string warning;
+  bool staged = false;  // the target keeps its data until all of the new data is stored beside it
+};
+
+// Verifies the files and checks the target. It refuses a time inside a flush or a restore, and moves `latest` before
+// it.
+PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& request, FeedClient& target,
+                                const Progress& progress);
+// Replaces the target's data. Until it returns, the target answers LOADING.
+void restore(ObjectStore& store, const PreparedRestore& prepared, FeedClient& target, bool replace,
+             const Progress& progress);
 
 }  // namespace capstan::backup

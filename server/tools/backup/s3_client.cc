@@ -3,6 +3,7 @@
 #include <absl/strings/ascii.h>
 #include <absl/strings/escaping.h>
 #include <curl/curl.h>
+#include <openssl/evp.h>
 #include <openssl/sha.h>
 
 #include <algorithm>
@@ -16,6 +17,7 @@ namespace {
 
 constexpr int kS3Attempts = 7;
 constexpr std::chrono::milliseconds kFirstBackoff(100);
+constexpr std::chrono::milliseconds kLongestBackoff(3200);
 constexpr size_t kMaxResponseBytes = 16 << 20;
 
 bool is_unreserved(unsigned char c) { return absl::ascii_isalnum(c) || c == '-' || c == '_' || c == '.' || c == '~'; }
@@ -39,6 +41,14 @@ std::string sha256_hex(std::string_view bytes) {
   return absl::BytesToHexString({reinterpret_cast<const char*>(digest), sizeof digest});
 }
 
+// Empty if OpenSSL is configured without MD5. Only buckets with Object Lock need it.
+std::string md5_base64(std::string_view bytes) {
+  unsigned char digest[EVP_MAX_MD_SIZE];
+  unsigned size = 0;
+  if (EVP_Digest(bytes.data(), bytes.size(), digest, &size, EVP_md5(), nullptr) != 1) return "";
+  return absl::Base64Escape({reinterpret_cast<const char*>(digest), size});
+}
+
 size_t collect_body(char* bytes, size_t, size_t size, void* target) {
   auto& body = *static_cast<std::string*>(target);
   if (body.size() + size > kMaxResponseBytes) return 0;
@@ -49,6 +59,8 @@ size_t collect_body(char* bytes, size_t, size_t size, void* target) {
 auto request_headers(const S3Client::Request& request, const S3Credentials& credentials) {
   curl_slist* list = curl_slist_append(nullptr, ("x-amz-content-sha256: " + sha256_hex(request.body)).c_str());
   list = curl_slist_append(list, "Content-Type: application/octet-stream");
+  if (const std::string md5 = request.method == "PUT" ? md5_base64(request.body) : ""; !md5.empty())
+    list = curl_slist_append(list, ("Content-MD5: " + md5).c_str());
   if (!credentials.session_token.empty())
     list = curl_slist_append(list, ("x-amz-security-token: " + credentials.session_token).c_str());
   return std::unique_ptr<curl_slist, void (*)(curl_slist*)>(list, &curl_slist_free_all);
@@ -62,10 +74,23 @@ std::string s3_error_in(const std::string& body) {
   return error.empty() ? "" : std::string(error.child_value("Code")) + ": " + error.child_value("Message");
 }
 
+bool is_transient(long status, const std::string& code) {
+  if (status == 501) return false;  // NotImplemented
+  return status < 300 || status >= 500 || status == 408 || status == 429 || code == "RequestTimeout" ||
+         code == "OperationAborted" || code == "BadDigest" || code == "IncompleteBody";
+}
+
+bool is_misconfiguration(CURLcode code) {
+  return code == CURLE_URL_MALFORMAT || code == CURLE_UNSUPPORTED_PROTOCOL || code == CURLE_PEER_FAILED_VERIFICATION ||
+         code == CURLE_SSL_CACERT_BADFILE || code == CURLE_WRITE_ERROR;
+}
+
 }  // namespace
 
 S3Client::S3Client(const Location& location, const std::string& bucket)
-    : region_(location.s3_region), curl_(curl_easy_init(), &curl_easy_cleanup) {
+    : region_(location.s3_region),
+      outlasts_outage_(location.outlasts_outage),
+      curl_(curl_easy_init(), &curl_easy_cleanup) {
   if (curl_ == nullptr) throw std::runtime_error("cannot initialise libcurl");
   if (region_.empty()) region_ = environment_or("AWS_REGION", environment_or("AWS_DEFAULT_REGION", "us-east-1"));
   for (const std::string& name : {bucket, region_}) {
@@ -114,7 +139,9 @@ S3Client::Response S3Client::attempt(const Request& request) {
     curl_easy_setopt(curl, CURLOPT_POSTFIELDSIZE_LARGE, static_cast<curl_off_t>(request.body.size()));
     curl_easy_setopt(curl, CURLOPT_POSTFIELDS, request.body.empty() ? "" : request.body.data());
   }
-  if (const CURLcode code = curl_easy_perform(curl); code != CURLE_OK) return {0, curl_easy_strerror(code), ""};
+  const CURLcode code = curl_easy_perform(curl);
+  if (is_misconfiguration(code)) throw S3Refusal(bucket_url_ + ": " + curl_easy_strerror(code), "");
+  if (code != CURLE_OK) return {0, curl_easy_strerror(code), ""};
   curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &response.status);
   if (curl_header* etag = nullptr; curl_easy_header(curl, "ETag", 0, CURLH_HEADER, -1, &etag) == CURLHE_OK)
     response.etag = etag->value;
@@ -122,18 +149,22 @@ S3Client::Response S3Client::attempt(const Request& request) {
 }
 
 S3Client::Response S3Client::send(const Request& request) {
-  for (int attempts = 1;; ++attempts) {
+  std::chrono::milliseconds backoff = kFirstBackoff;
+  for (int64_t attempts = 1;; ++attempts) {
     Response response = attempt(request);
     const long status = response.status;
     // Completing a multipart upload can fail after the status 200 has been sent.
     if (status / 100 == 2 && (request.method != "POST" || s3_error_in(response.body).empty())) return response;
     const std::string error = status == 0 ? response.body : s3_error_in(response.body);
-    const bool transient = status < 300 || status >= 500 || status == 429 || error.starts_with("RequestTimeout");
-    if (!transient || attempts == kS3Attempts) {
-      throw std::runtime_error(request.method + " " + bucket_url_ + "/" + request.key +
-                               " failed: " + (status == 0 ? "" : "HTTP " + std::to_string(status) + " ") + error);
-    }
-    interruptible_sleep(kFirstBackoff * (1 << (attempts - 1)));
+    const std::string code = error.substr(0, error.find(':'));
+    const std::string text = request.method + " " + bucket_url_ + "/" + request.key +
+                             " failed: " + (status == 0 ? "" : "HTTP " + std::to_string(status) + " ") + error;
+    if (!is_transient(status, code)) throw S3Refusal(text, code);
+    if (attempts >= kS3Attempts &&
+        (request.optional || !outlasts_outage_ || !outlasts_outage_(text, attempts == kS3Attempts)))
+      throw TemporaryError(text);
+    interruptible_sleep(backoff);
+    backoff = std::min(2 * backoff, kLongestBackoff);
   }
 }
 

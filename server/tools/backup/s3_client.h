@@ -1,4 +1,4 @@
-// Signed requests to one S3 bucket, with bounded retries.
+// Signed requests to one S3 bucket, with retries.
 #pragma once
 
 #include <map>
@@ -10,6 +10,12 @@
 
 namespace capstan::backup {
 
+// An error that repeating the request would not cure.
+struct S3Refusal : std::runtime_error {
+  S3Refusal(const std::string& text, std::string error_code) : runtime_error(text), code(std::move(error_code)) {}
+  std::string code;  // such as NoSuchKey; may be empty
+};
+
 class S3Client {
  public:
   struct Request {
@@ -18,6 +24,7 @@ class S3Client {
     std::map<std::string, std::string> query = {};
     std::string_view body = {};
     std::string range = {};
+    bool optional = false;  // it does not wait for the end of an outage
   };
   struct Response {
     long status = 0;
@@ -26,7 +33,7 @@ class S3Client {
   };
 
   S3Client(const Location& location, const std::string& bucket);
-  // Throws unless the request succeeds.
+  // Throws S3Refusal, or TemporaryError when it gives up.
   Response send(const Request& request);
 
  private:
@@ -36,6 +43,7 @@ class S3Client {
 
   std::string bucket_url_;
   std::string region_;
+  const decltype(Location::outlasts_outage) outlasts_outage_;
   std::unique_ptr<void, void (*)(void*)> curl_;
 };
 

@@ -2,6 +2,7 @@
 #include <sstream>
 #include <stdexcept>
 
+#include "server/tools/backup/interrupt.h"
 #include "server/tools/backup/s3_client.h"
 
 namespace capstan::backup {
@@ -13,49 +14,111 @@ pugi::xml_node parse_s3_result(const S3Client::Response& response, const char* r
   return document.child(root);
 }
 
-// A small object is one PUT, and a larger one a multipart upload.
+// The names are whole keys.
+std::vector<StoredObject> list_keys(S3Client& client, const std::string& prefix) {
+  std::vector<StoredObject> objects;
+  S3Client::Request request{"GET", "", {{"delimiter", "/"}, {"list-type", "2"}, {"prefix", prefix}}};
+  while (true) {
+    pugi::xml_document document;
+    const pugi::xml_node page = parse_s3_result(client.send(request), "ListBucketResult", document);
+    for (const pugi::xml_node entry : page.children("Contents")) {
+      if (const std::string key = entry.child_value("Key"); key.starts_with(prefix))
+        objects.push_back({key, entry.child("Size").text().as_ullong()});
+    }
+    if (!page.child("IsTruncated").text().as_bool()) return objects;
+    const std::string token = page.child_value("NextContinuationToken");
+    if (token.empty() || std::exchange(request.query["continuation-token"], token) == token)
+      throw std::runtime_error("the S3 listing does not advance");
+  }
+}
+
+// A small object is one PUT, and a larger one a multipart upload. Cloudflare R2 requires one size for all parts but
+// the last, and an upload has at most 10,000. So the parts are large unless the object ends within the first.
 class S3Writer final : public ObjectWriter {
  public:
   S3Writer(S3Client& client, std::string key) : client_(client), key_(std::move(key)) {}
   ~S3Writer() override {
     try {
-      if (!upload_.empty()) client_.send({"DELETE", key_, {{"uploadId", upload_}}});
+      if (!upload_.empty()) client_.send({"DELETE", key_, {{"uploadId", upload_}}, {}, {}, true});
     } catch (const std::exception&) {
       // The caller reports the error that ended the upload.
     }
   }
 
   void append(std::string_view bytes) override {
-    buffer_ += bytes;
-    // Parts grow, because an object has at most 10,000.
-    constexpr size_t kPartStep = 6 << 20;
-    if (buffer_.size() >= kPartStep * (1 + etags_.size() / 1000)) upload_part();
+    size_ += bytes.size();
+    while (!bytes.empty()) {
+      const std::string_view piece = bytes.substr(0, kLargePartBytes - buffer_.size());
+      if (buffer_.size() + piece.size() > kSmallPartBytes) buffer_.reserve(kLargePartBytes);
+      buffer_ += piece;
+      bytes.remove_prefix(piece.size());
+      if (buffer_.size() == kLargePartBytes) upload_buffer(kLargePartBytes);
+    }
   }
 
   void commit() override {
-    if (upload_.empty()) {
+    if (size_ <= kSmallPartBytes) {
       client_.send({"PUT", key_, {}, buffer_});
       return;
     }
-    if (!buffer_.empty()) upload_part();
-    pugi::xml_document result;
-    parse_s3_result(client_.send({"POST", key_, {{"uploadId", upload_}}, part_list()}), "CompleteMultipartUploadResult",
-                    result);
+    upload_buffer(upload_.empty() ? kSmallPartBytes : kLargePartBytes);
+    complete_upload();
     upload_.clear();
   }
 
  private:
-  void upload_part() {
-    if (upload_.empty()) {
-      pugi::xml_document result;
-      upload_ =
-          parse_s3_result(client_.send({"POST", key_, {{"uploads", ""}}}), "InitiateMultipartUploadResult", result)
-              .child_value("UploadId");
-      if (upload_.empty()) throw std::runtime_error("the S3 endpoint gave no upload ID");
+  static constexpr size_t kSmallPartBytes = 6 << 20;
+  static constexpr size_t kLargePartBytes = 33 << 20;
+  static constexpr size_t kMaxParts = 10'000;
+
+  void begin_upload() {
+    pugi::xml_document result;
+    upload_ = parse_s3_result(client_.send({"POST", key_, {{"uploads", ""}}}), "InitiateMultipartUploadResult", result)
+                  .child_value("UploadId");
+    if (upload_.empty()) throw std::runtime_error("the S3 endpoint gave no upload ID");
+  }
+
+  // A lifecycle rule may have aborted the upload during an outage, so a new one can succeed.
+  S3Client::Response send_to_upload(S3Client::Request request) try {
+    request.query["uploadId"] = upload_;
+    return client_.send(request);
+  } catch (const S3Refusal& refusal) {
+    if (refusal.code == "NoSuchUpload") throw TemporaryError(refusal.what());
+    throw;
+  }
+
+  void upload_buffer(size_t part_bytes) {
+    if (upload_.empty()) begin_upload();
+    for (size_t at = 0; at < buffer_.size(); at += part_bytes) {
+      if (etags_.size() == kMaxParts) throw std::runtime_error(key_ + " outgrows the 322 GiB of a multipart upload");
+      const std::string number = std::to_string(etags_.size() + 1);
+      const std::string_view part = std::string_view(buffer_).substr(at, part_bytes);
+      etags_.push_back(send_to_upload({"PUT", key_, {{"partNumber", number}}, part}).etag);
     }
-    const std::string number = std::to_string(etags_.size() + 1);
-    etags_.push_back(client_.send({"PUT", key_, {{"partNumber", number}, {"uploadId", upload_}}, buffer_}).etag);
     buffer_.clear();
+  }
+
+  // If the reply is lost, the repeated request finds no upload any more. The object then shows whether it succeeded.
+  void complete_upload() try {
+    pugi::xml_document result;
+    parse_s3_result(send_to_upload({"POST", key_, {}, part_list()}), "CompleteMultipartUploadResult", result);
+  } catch (const Interrupted&) {
+    throw;
+  } catch (const TemporaryError&) {
+    if (!object_appears(6)) throw;
+  } catch (const std::runtime_error&) {
+    if (!object_appears(1)) throw;
+  }
+
+  // The service may still be joining the parts. No name is written twice, so the object can only be this one.
+  bool object_appears(int attempts) {
+    for (std::chrono::milliseconds pause(100);; pause *= 2) {
+      for (const StoredObject& object : list_keys(client_, key_)) {
+        if (object.name == key_ && object.size == size_) return true;
+      }
+      if (--attempts == 0) return false;
+      interruptible_sleep(pause);
+    }
   }
 
   std::string part_list() const {
@@ -73,6 +136,7 @@ class S3Writer final : public ObjectWriter {
 
   S3Client& client_;
   const std::string key_;
+  uint64_t size_ = 0;
   std::string buffer_;
   std::string upload_;
   std::vector<std::string> etags_;
@@ -83,36 +147,39 @@ class S3Store final : public ObjectStore {
   S3Store(const Location& location, const std::string& bucket, std::string prefix)
       : client_(location, bucket), prefix_(std::move(prefix)) {}
 
-  std::vector<StoredObject> list() override {
-    std::vector<StoredObject> objects;
-    S3Client::Request request{"GET", "", {{"delimiter", "/"}, {"list-type", "2"}, {"prefix", prefix_}}};
-    while (true) {
-      pugi::xml_document document;
-      const pugi::xml_node page = parse_s3_result(client_.send(request), "ListBucketResult", document);
-      for (const pugi::xml_node entry : page.children("Contents")) {
-        if (const std::string key = entry.child_value("Key"); key.starts_with(prefix_))
-          objects.push_back({key.substr(prefix_.size()), entry.child("Size").text().as_ullong()});
-      }
-      if (!page.child("IsTruncated").text().as_bool()) return objects;
-      const std::string token = page.child_value("NextContinuationToken");
-      if (token.empty() || std::exchange(request.query["continuation-token"], token) == token)
-        throw std::runtime_error("the S3 listing does not advance");
-    }
+  std::vector<StoredObject> list(const std::string& prefix) override {
+    std::vector<StoredObject> objects = list_keys(client_, prefix_ + prefix);
+    for (StoredObject& object : objects) object.name.erase(0, prefix_.size());
+    return objects;
   }
 
-  std::string read(const std::string& name, uint64_t offset, size_t size) override {
-    const std::string range = std::to_string(offset) + "-" + std::to_string(offset + size - 1);
-    std::string bytes = client_.send({"GET", prefix_ + name, {}, {}, range}).body;
-    if (bytes.size() != size) throw std::runtime_error("the S3 endpoint returned a wrong range of " + name);
-    return bytes;
+  ObjectReader open(const StoredObject& object) override {
+    return read_in_ranges(
+        object.size, [this, name = object.name](uint64_t offset, size_t size) { return read(name, offset, size); });
   }
 
   std::unique_ptr<ObjectWriter> create(const std::string& name) override {
     return std::make_unique<S3Writer>(client_, prefix_ + name);
   }
-  void remove(const std::string& name) override { client_.send({"DELETE", prefix_ + name}); }
+
+  // Some services report a missing object, which a repeated request meets.
+  void remove(const std::string& name) override try {
+    client_.send({"DELETE", prefix_ + name});
+  } catch (const S3Refusal& refusal) {
+    if (refusal.code != "NoSuchKey") throw;
+  }
 
  private:
+  std::string read(const std::string& name, uint64_t offset, size_t size) try {
+    const std::string range = std::to_string(offset) + "-" + std::to_string(offset + size - 1);
+    std::string bytes = client_.send({"GET", prefix_ + name, {}, {}, range}).body;
+    if (bytes.size() != size) throw std::runtime_error("the S3 endpoint returned a wrong range of " + name);
+    return bytes;
+  } catch (const S3Refusal& refusal) {
+    if (refusal.code == "NoSuchKey") throw MissingFile(name);
+    throw;
+  }
+
   S3Client client_;
   const std::string prefix_;
 };

@@ -4,21 +4,28 @@
 
 #include <algorithm>
 
+#include "base/clock.h"
+#include "server/tools/backup/flush_tracker.h"
+#include "server/tools/backup/interrupt.h"
+#include "server/tools/backup/ownership.h"
+
 namespace capstan::backup {
 namespace {
 
 class BackupWriter {
  public:
-  BackupWriter(FeedClient& source, ObjectStore& store)
+  BackupWriter(FeedClient& source, const Catalog& catalog)
       : source_(source),
-        store_(store),
-        backup_{Backup::new_id(), {source.shards()}},
-        file_(store.create(backup_.data().name)),
+        store_(catalog.store()),
+        backup_{.id = catalog.next_id(), .manifest = {source.shards()}, .generation = catalog.generation()},
+        file_(store_.create(backup_.data().name)),
         cursors_(source.shards(), FeedCursor{{}, SnapshotPosition()}) {}
 
-  bool complete() const {
+  bool has_all_keys() const {
     return std::none_of(cursors_.begin(), cursors_.end(), [](const auto& each) { return each.snapshot.has_value(); });
   }
+  // Whether a flush has cleared some of the shards, and not yet the others.
+  bool is_inside_flush() const { return flushes_.unfinished().has_value(); }
   uint64_t keys() const { return backup_.manifest.keys; }
 
   // Reads one frame of each shard. Finished shards keep following their changes, so that all end at about the same
@@ -29,6 +36,7 @@ class BackupWriter {
     for (ShardId shard = 0; shard < source_.shards(); ++shard) {
       const Frame frame = source_.read(shard, cursors_[shard]);
       cursors_[shard] = frame.next;
+      flushes_.add_backup_frame(frame);
       encoder_.add(frame);
       write_blocks();
       manifest.keys += frame.snapshot_keys;
@@ -41,19 +49,33 @@ class BackupWriter {
   }
 
   Backup commit() {
+    if (!flushes_.may_have_keys()) backup_.manifest.keys = 0;  // a flush has deleted the keys that were copied
     backup_.manifest.data_checksum = encoder_.finish();
     write_blocks();
     file_->commit();
-    BlockEncoder manifest;
-    manifest.add(backup_.manifest);
-    manifest.finish();
-    file_ = store_.create(backup_.manifest_name());
-    file_->append(manifest.take());
-    file_->commit();
+    absl::Cleanup discard = [this] { try_remove(store_, backup_.data().name); };
+    // A backup takes long enough for the location to change hands, and for the source to be replaced.
+    Clock end;
+    for (const FeedCursor& cursor : cursors_) end.merge(cursor.clock);
+    write_as_owner(store_, source_, [&](const Catalog& catalog) {
+      if (catalog.generation() != backup_.generation || !present_clock(source_).covers(end))
+        throw TemporaryError("the location was adopted or the source lost data during the backup; run it again");
+      if (store_.list(backup_.data().name).empty())
+        throw TemporaryError("the backup was pruned before it was complete");
+      std::move(discard).Cancel();
+      write_manifest();
+    });
     return backup_;
   }
 
  private:
+  void write_manifest() {
+    BlockEncoder manifest;
+    manifest.add(backup_.manifest);
+    manifest.finish();
+    store_.put(backup_.manifest_name(), manifest.take());
+  }
+
   void write_blocks() {
     backup_.bytes += encoder_.size();
     file_->append(encoder_.take());
@@ -65,13 +87,26 @@ class BackupWriter {
   std::unique_ptr<ObjectWriter> file_;
   BlockEncoder encoder_;
   std::vector<FeedCursor> cursors_;
+  FlushTracker flushes_;
 };
+
+// The time limit is for clients that keep flushing single nodes. Readers of such a backup see that it is partial.
+void outlast_flush(BackupWriter& writer, Subscription& subscription, const ReadOptions& options) {
+  constexpr std::chrono::milliseconds kPollInterval(20);
+  const int64_t deadline_ms = monotonic_ms() + 2 * FlushTracker::kLongestFlushMs;
+  while (writer.is_inside_flush() && monotonic_ms() < deadline_ms) {
+    interruptible_sleep(kPollInterval);
+    subscription.renew_if_due(writer.copy_round(options));
+  }
+}
 
 }  // namespace
 
 Backup take_backup(FeedClient& source, ObjectStore& store, const ReadOptions& options, const Progress& progress) {
   constexpr int kAttempts = 3;
   constexpr int64_t kLeaseMs = 300'000;
+  const Catalog catalog(store);
+  require_owner(catalog, source);
   uint64_t total = 1;
   for (ShardId shard = 0; shard < source.shards(); ++shard) total += source.status(shard).keys;
   Subscription subscription(source, "backup " + Backup::new_id(), kLeaseMs, options);
@@ -79,15 +114,16 @@ Backup take_backup(FeedClient& source, ObjectStore& store, const ReadOptions& op
   for (int attempt = 1;; ++attempt) {
     try {
       subscription.renew(0);
-      BackupWriter writer(source, store);
-      while (!writer.complete()) {
+      BackupWriter writer(source, catalog);
+      while (!writer.has_all_keys()) {
         subscription.renew_if_due(writer.copy_round(options));
         const double fraction = static_cast<double>(writer.keys()) / static_cast<double>(total);
-        progress(writer.complete() ? 1 : fraction, attempt == 1 ? "copying" : "copying again after a gap");
+        progress(writer.has_all_keys() ? 1 : fraction, attempt == 1 ? "copying" : "copying again after a gap");
       }
+      outlast_flush(writer, subscription, options);
       return writer.commit();
     } catch (const FeedGap& gap) {
-      if (attempt == kAttempts) throw std::runtime_error(gap.what() + std::string("; try a larger --buffer-mb"));
+      if (attempt == kAttempts) throw TemporaryError(gap.what() + std::string("; try a larger --buffer-mb"));
     }
   }
 }

@@ -5,7 +5,8 @@
 
 namespace capstan::backup {
 
-// Writes a full backup. After a gap in the feed it starts again, a few times.
+// Writes a full backup, if the source owns the location. After a gap in the feed it starts again, and after a few it
+// throws TemporaryError.
 Backup take_backup(FeedClient& source, ObjectStore& store, const ReadOptions& options, const Progress& progress);
 
 }  // namespace capstan::backup

@@ -1,7 +1,5 @@
 #pragma once
 
-#include <set>
-
 #include "server/tools/backup/replay.h"
 
 namespace capstan::backup {
@@ -10,7 +8,7 @@ struct Verification {
   size_t backups = 0;
   size_t segments = 0;
   std::vector<std::string> problems;
-  std::set<int64_t> flush_times_ms;  // the latest FLUSHALL and FLUSHDB commands in the archive, per shard
+  std::vector<FlushSpan> flushes;  // the latest FLUSHALL and FLUSHDB commands and restores in the archive
 };
 
 // Reads the backup with this ID, or if it is empty all backups and the archive.

@@ -1,0 +1,189 @@
+#include "server/tools/backup/flush_tracker.h"
+
+#include <algorithm>
+#include <bit>
+
+#include "base/hash.h"
+
+namespace capstan::backup {
+namespace {
+
+constexpr uint32_t kAllUserDatabases = (1U << kUserDatabases) - 1;
+// No command of a client clears all of these.
+constexpr uint32_t kClearedByRestore = 1U << kScriptDatabase | 1U << kFunctionDatabase | 1U << kBulkDatabase;
+
+// A FLUSHALL that finds keys only in the last database looks like a FLUSHDB.
+bool may_be_one_command(uint32_t a, uint32_t b) { return a == b || (a & b) == 1U << (kUserDatabases - 1); }
+
+}  // namespace
+
+void FlushTracker::KeySample::note(const Change& change, int64_t time_ms) {
+  constexpr size_t kSampledKeys = 32;
+  const bool deletes = change.type == Change::Type::kReplace && change.body.empty();
+  if (!deletes && keys_.size() == kSampledKeys) {
+    unsampled_since_ms_ = std::min(unsampled_since_ms_, time_ms);
+    return;
+  }
+  const uint64_t hash = hash64(change.key);
+  const auto found = std::find_if(keys_.begin(), keys_.end(), [hash](const auto& key) { return key.first == hash; });
+  if (found == keys_.end()) {
+    if (!deletes) keys_.emplace_back(hash, time_ms);
+  } else if (deletes) {
+    keys_.erase(found);
+  }
+}
+
+int64_t FlushTracker::KeySample::surely_has_keys_since() const {
+  int64_t since_ms = INT64_MAX;
+  for (const auto& key : keys_) since_ms = std::min(since_ms, key.second);
+  return since_ms;
+}
+
+void FlushTracker::add_backup_frame(const Frame& frame) {
+  if (shards_.empty()) backup_started_ms_ = frame.time_ms;
+  const auto [entry, is_new] = shards_.try_emplace(frame.shard);
+  ShardState& shard = entry->second;
+  if (is_new) shard.databases.fill(KeySample(true));
+  add_frame(frame);
+  // A key that no transaction has written is taken to be older than the backup.
+  Decoder in(frame.snapshot);
+  for (Change change; change.decode(in);) {
+    if (change.database < kUserDatabases) shard.databases[change.database].note(change, backup_started_ms_ - 1);
+  }
+}
+
+void FlushTracker::add_archive_frame(const Frame& frame) {
+  if (!std::exchange(in_archive_, true)) {
+    clearings_.clear();  // the archive repeats them
+    for (auto& [id, shard] : shards_) shard = {.databases = shard.databases, .sampled = shard.sampled};
+  }
+  add_frame(frame);
+}
+
+void FlushTracker::add_frame(const Frame& frame) {
+  ShardState& shard = shards_[frame.shard];
+  Decoder in(frame.transactions);
+  for (Transaction transaction; transaction.decode(in);) {
+    if (!shard.seen.covers(transaction.dot)) add_transaction(frame.shard, shard, transaction);
+  }
+  shard.seen.merge(frame.next.clock);
+  shard.sampled.merge(frame.next.clock);
+  shard.reached_ms = std::max(shard.reached_ms, frame.time_ms);
+  // A shard that is loading returns no frames. This ends a restore that was promoted by force, or made by a release
+  // that does not mark the end.
+  if (frame.caught_up) end_restore(frame.shard, shard);
+}
+
+void FlushTracker::add_transaction(ShardId id, ShardState& shard, const Transaction& transaction) {
+  const int64_t time_ms = transaction.time_ms;
+  // A recovery stops at a shard's first late write, even if earlier times follow.
+  shard.newest_ms = std::clamp(shard.newest_ms, time_ms, time_ms + kLongestFlushMs);
+  if (transaction.changes.empty()) return;
+  shard.changed_ms = shard.newest_ms;
+  const bool samples = !shard.sampled.covers(transaction.dot);
+  Databases cleared = 0;
+  int64_t keys_since_ms = samples && in_archive_ ? INT64_MAX : 0;
+  bool ends_restore = false;
+  Decoder in(transaction.changes);
+  for (Change change; change.decode(in);) {
+    const bool clears = change.type == Change::Type::kClear;
+    if (clears) cleared |= 1U << change.database;
+    ends_restore |= is_end_of_restore(change);
+    if (!samples || change.database >= kUserDatabases) continue;
+    KeySample& sample = shard.databases[change.database];
+    if (clears) {
+      keys_since_ms = std::min(keys_since_ms, std::exchange(sample, KeySample(true)).may_have_keys_since());
+    } else {
+      sample.note(change, time_ms);
+    }
+  }
+  if ((cleared & kClearedByRestore) == kClearedByRestore && !shard.restoring_since_ms)
+    shard.restoring_since_ms = time_ms;
+  cleared &= kAllUserDatabases;
+  if (cleared != 0 && !shard.restoring_since_ms) {
+    // FLUSHALL leaves out the empty databases before a shard's first with keys.
+    remember(
+        {id, std::has_single_bit(cleared) ? cleared : kAllUserDatabases, keys_since_ms, {time_ms, shard.newest_ms}});
+  }
+  if (ends_restore) end_restore(id, shard);
+}
+
+void FlushTracker::end_restore(ShardId id, ShardState& shard) {
+  if (const std::optional<int64_t> since_ms = std::exchange(shard.restoring_since_ms, std::nullopt))
+    remember({id, kAllUserDatabases, 0, {*since_ms, shard.changed_ms, true}});
+}
+
+void FlushTracker::remember(const Clearing& clearing) {
+  constexpr size_t kMaxClearings = 1 << 18;
+  if (clearings_.size() == kMaxClearings) clearings_.pop_front();
+  clearings_.push_back(clearing);
+}
+
+// A clearing belongs to the earliest recent command that should have deleted its keys.
+std::vector<FlushTracker::Command> FlushTracker::commands() const {
+  std::vector<Clearing> clearings(clearings_.begin(), clearings_.end());
+  for (const auto& [id, shard] : shards_) {
+    if (shard.restoring_since_ms)
+      clearings.push_back({id, kAllUserDatabases, 0, {*shard.restoring_since_ms, FlushSpan::kUnfinished, true}});
+  }
+  std::stable_sort(clearings.begin(), clearings.end(),
+                   [](const Clearing& a, const Clearing& b) { return a.span.first_ms < b.span.first_ms; });
+  std::vector<Command> found;
+  for (const Clearing& clearing : clearings) {
+    const int64_t earliest_ms = std::max(clearing.keys_since_ms, clearing.span.first_ms - kLongestFlushMs);
+    const auto recent = std::partition_point(found.begin(), found.end(),
+                                             [&](const Command& each) { return each.span.first_ms < earliest_ms; });
+    auto command = std::find_if(recent, found.end(), [&](const Command& each) {
+      return each.span.is_restore == clearing.span.is_restore &&
+             may_be_one_command(each.databases, clearing.databases) &&
+             std::find(each.shards.begin(), each.shards.end(), clearing.shard) == each.shards.end();
+    });
+    if (command == found.end()) command = found.insert(command, {clearing.span});
+    command->span.last_ms = std::max(command->span.last_ms, clearing.span.last_ms);
+    command->databases |= clearing.databases;
+    command->shards.push_back(clearing.shard);
+  }
+  return found;
+}
+
+// Whether the frames end before the command has reached a shard that it must clear.
+bool FlushTracker::is_unfinished(const Command& command) const {
+  for (const auto& [id, shard] : shards_) {
+    if (shard.reached_ms > command.span.first_ms + kLongestFlushMs) continue;
+    if (std::find(command.shards.begin(), command.shards.end(), id) != command.shards.end()) continue;
+    if (command.span.is_restore) return true;
+    for (Database database = 0; database < kUserDatabases; ++database) {
+      const bool applies = (command.databases >> database & 1) != 0;
+      if (applies && shard.databases[database].surely_has_keys_since() < command.span.first_ms) return true;
+    }
+  }
+  return false;
+}
+
+std::vector<FlushSpan> FlushTracker::spans() const {
+  std::vector<FlushSpan> found;
+  for (const Command& command : commands()) {
+    if (found.empty() || command.span.first_ms > found.back().last_ms) found.push_back(command.span);
+    FlushSpan& span = found.back();
+    span.last_ms = is_unfinished(command) ? FlushSpan::kUnfinished : std::max(span.last_ms, command.span.last_ms);
+    span.is_restore |= command.span.is_restore;
+  }
+  return found;
+}
+
+std::optional<FlushSpan> FlushTracker::unfinished() const {
+  const std::vector<FlushSpan> all = spans();
+  if (all.empty() || all.back().last_ms != FlushSpan::kUnfinished) return std::nullopt;
+  return all.back();
+}
+
+bool FlushTracker::may_have_keys() const {
+  for (const auto& [id, shard] : shards_) {
+    for (const KeySample& sample : shard.databases) {
+      if (sample.may_have_keys_since() != INT64_MAX) return true;
+    }
+  }
+  return false;
+}
+
+}  // namespace capstan::backup
