@@ -26,7 +26,7 @@ jobs:
         run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates git
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the lint exemptions follow files through the history
+          fetch-depth: 0 # test --deep builds the releases from the history
           persist-credentials: false
       - name: Trust the checkout
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
