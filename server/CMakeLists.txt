@@ -170,7 +170,7 @@ capstan_batch(capstan-backup backup_jobs tools/backup/archiver.cc tools/backup/b
     tools/backup/feed_client.cc tools/backup/replay.cc tools/backup/restore.cc tools/backup/take_backup.cc
     tools/backup/verify.cc)
 capstan_batch(capstan-backup change_watch tools/backup/change_json.cc tools/backup/change_watcher.cc
-    tools/json_string.cc)
+    tools/backup/json_string.cc)
 capstan_batch(capstan-backup standby_link tools/backup/shard_loader.cc tools/backup/snapshot_diff.cc
     tools/backup/standby_link.cc)
 target_compile_options(capstan-backup PRIVATE $<$<CONFIG:Release>:-O1>)

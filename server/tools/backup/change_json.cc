@@ -10,12 +10,10 @@
 #include "resp/number.h"
 #include "server/backup/changes.h"
 #include "server/commands/data/stream_layout.h"
-#include "server/tools/json_string.h"
+#include "server/tools/backup/json_string.h"
 
 namespace capstan::backup {
 namespace {
-
-using tools::append_json_string;
 
 constexpr std::array<std::string_view, 6> kTypeNames = {"string", "hash", "set", "zset", "list", "stream"};
 

@@ -1,11 +1,11 @@
-#include "server/tools/json_string.h"
+#include "server/tools/backup/json_string.h"
 
 #include <absl/strings/escaping.h>
 
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
-namespace capstan::tools {
+namespace capstan::backup {
 
 void append_json_string(std::string_view bytes, std::string& out) {
   const auto needs_no_escape = [](char byte) { return byte >= ' ' && byte <= '~' && byte != '"' && byte != '\\'; };
@@ -20,4 +20,4 @@ void append_json_string(std::string_view bytes, std::string& out) {
   }
 }
 
-}  // namespace capstan::tools
+}  // namespace capstan::backup
