@@ -218,6 +218,7 @@ endif()
 set_source_files_properties(admin/compatibility_test.cc config/config_test.cc PROPERTIES
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/group_simulation_test.cc
+    testing/feed_simulation_test.cc
     execution/executor_test.cc shard/shard_parts_test.cc commands/data/stream_test.cc tools/backup/flush_tracker_test.cc
     BATCH admin/info_cluster_test.cc admin/topology_test.cc client/subscriptions_test.cc commands/data/arguments_test.cc
           commands/data/bits_test.cc commands/data/expire_options_test.cc commands/data/geohash_test.cc
