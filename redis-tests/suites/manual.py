@@ -1,8 +1,9 @@
-"""The examples of README.md and docs/clients.md, extracted from the pages and run."""
+"""The examples of README.md, docs/tutorial.md and docs/clients.md, extracted from the pages and run."""
 
 import os
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 
@@ -11,6 +12,8 @@ from entry_tree import ROOT
 from harness import wait_for
 
 from suites.clients import NODE, install_node_packages
+
+ADMIN = "build/release/bin/capstan-admin"
 
 
 def code_blocks(page, language):
@@ -27,21 +30,41 @@ def output_of(command, **options):
 
 
 def run_shell_line(tree, line):
+    line = re.sub(r"\b700([123])\b", lambda match: str(tree.ports["n" + match[1]]), line)
     program, *arguments = shlex.split(line, comments=True)
     if program == "./capstan":
         return tree.succeeds(*arguments)
-    assert [program, arguments[0]] == ["redis-cli", "-p"], "cannot run: " + line
-    port = tree.ports["n%d" % (int(arguments[1]) - 7000)]
-    return output_of([program, "--no-raw", "-p", str(port), *arguments[2:]])
+    if program == ADMIN:
+        return output_of([tree.path(ADMIN), *arguments], cwd=tree.root)
+    assert program == "redis-cli" and arguments[0] == "-p" and int(arguments[1]) in tree.ports.values(), "cannot run: " + line
+    return output_of([program, "--no-raw", *arguments])
+
+
+def run_step(tree, line, expected):
+    """In `expected`, … matches any text within a line. Only a command with the comment `# repeat` is tried again."""
+    pattern = re.compile(".*".join(map(re.escape, expected.split("…"))))
+    printed = run_shell_line(tree, line)
+    if "# repeat" in line and not pattern.fullmatch(printed):
+        wait_for(lambda: pattern.fullmatch(run_shell_line(tree, line)), "%s stops printing %r" % (line, printed), DEADLINE_S)
+    else:
+        assert pattern.fullmatch(printed), "%s prints %r, not %r" % (line, printed, expected)
+
+
+def run_page(tree, page):
+    """Runs the first line of the page's first sh block, and then all its console blocks."""
+    run_shell_line(tree, code_blocks(page, "sh")[0].splitlines()[0])
+    for step in re.split(r"(?m)^\$ ", "".join(code_blocks(page, "console")))[1:]:
+        run_step(tree, *step.split("\n", 1))
 
 
 def test_readme(context):
+    run_page(context.tree(), "README.md")
+
+
+def test_tutorial(context):
     tree = context.tree()
-    run_shell_line(tree, code_blocks("README.md", "sh")[0].splitlines()[0])
-    for step in re.split(r"(?m)^\$ ", "".join(code_blocks("README.md", "console")))[1:]:
-        line, expected = step.split("\n", 1)
-        printed = run_shell_line(tree, line)
-        assert printed == expected, "%s prints %r, not %r" % (line, printed, expected)
+    shutil.copy(os.path.join(os.path.dirname(context.program), "capstan-admin"), tree.path(ADMIN))
+    run_page(tree, "docs/tutorial.md")
 
 
 def run_snippets(context, language, interpreter, ending=""):
