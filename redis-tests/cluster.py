@@ -22,7 +22,7 @@ DEADLINE_S = 30.0  # for what takes an election or a recovery, many times what i
 POLL_TIMEOUT_S = 2.0  # of a question to a node that may be in no state to answer
 KEYS_PER_READ = 500
 
-# What an error says about the command: docs/compatibility.md, errors of ours.
+# What an error says about the command: docs/errors.md.
 NOT_APPLIED = ("TRYAGAIN", "CLUSTERDOWN", "OVERLOADED", "STALE")
 MAYBE_APPLIED = ("UNCERTAIN",)
 APPLIED, REFUSED, UNKNOWN = "applied", "refused", "unknown"

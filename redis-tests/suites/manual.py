@@ -36,7 +36,8 @@ def run_shell_line(tree, line):
         return tree.succeeds(*arguments)
     if program == ADMIN:
         return output_of([tree.path(ADMIN), *arguments], cwd=tree.root)
-    assert program == "redis-cli" and arguments[0] == "-p" and int(arguments[1]) in tree.ports.values(), "cannot run: " + line
+    assert [program, arguments[0]] == ["redis-cli", "-p"], "cannot run: " + line
+    assert int(arguments[1]) in tree.ports.values(), "not a node's port: " + line
     return output_of([program, "--no-raw", *arguments])
 
 
@@ -45,7 +46,8 @@ def run_step(tree, line, expected):
     pattern = re.compile(".*".join(map(re.escape, expected.split("…"))))
     printed = run_shell_line(tree, line)
     if "# repeat" in line and not pattern.fullmatch(printed):
-        wait_for(lambda: pattern.fullmatch(run_shell_line(tree, line)), "%s stops printing %r" % (line, printed), DEADLINE_S)
+        what = "%s prints %r; at first it printed %r" % (line, expected, printed)
+        wait_for(lambda: pattern.fullmatch(run_shell_line(tree, line)), what, DEADLINE_S)
     else:
         assert pattern.fullmatch(printed), "%s prints %r, not %r" % (line, printed, expected)
 

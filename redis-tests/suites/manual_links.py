@@ -1,0 +1,53 @@
+"""Links and references to the manual lead to existing pages and headings, and its index lists every page."""
+
+import pathlib
+import re
+
+from entry_tree import ROOT
+
+TOP = pathlib.Path(ROOT)
+PAGES = sorted([*TOP.glob("*.md"), *TOP.glob("docs/*.md"), TOP / "lmdb-store/FORMAT.md"])
+SOURCE_FOLDERS = ("base", "bench", "cluster", "conf", "consensus", "deploy", "lmdb-store", "quorum", "resp", "server")
+MAX_SOURCE_BYTES = 1 << 20
+
+
+def prose(page):
+    return re.sub(r"(?ms)^```.*?^```$", "", page.read_text(encoding="utf-8"))
+
+
+def links(page):
+    return re.findall(r"\]\((?!https?:)([^)\s]+)\)", re.sub(r"`[^`\n]*`", "", prose(page)))
+
+
+def anchors(page):
+    """Returns the anchors that GitHub gives the page's headings."""
+    titles = re.findall(r"(?m)^#+ (.*)", prose(page))
+    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
+
+
+def resolves(source, link):
+    name, _, anchor = link.partition("#")
+    target = source.parent / name if name else source
+    return target.exists() and (not anchor or anchor in anchors(target))
+
+
+def test_links_between_pages(context):
+    found = [(page, link) for page in PAGES for link in links(page)]
+    broken = ["%s: %s" % (page.relative_to(TOP), link) for page, link in found if not resolves(page, link)]
+    assert found and not broken, broken
+
+
+def test_references_in_sources(context):
+    """Covers comments, error messages and configuration files."""
+    paths = [TOP / "capstan", *(path for folder in SOURCE_FOLDERS for path in (TOP / folder).rglob("*"))]
+    sources = [path for path in paths if path.is_file() and path.stat().st_size < MAX_SOURCE_BYTES]
+    found = [(path, link) for path in sources if ".terraform" not in path.parts
+             for link in re.findall(r"\bdocs/[\w-]+\.md(?:#[\w-]+)?", path.read_text(encoding="latin-1"))]
+    broken = ["%s: %s" % (path.relative_to(TOP), link) for path, link in found if not resolves(TOP / "README.md", link)]
+    assert found and not broken, broken
+
+
+def test_index_lists_every_page(context):
+    index = TOP / "docs/README.md"
+    missing = {page.name for page in TOP.glob("docs/*.md")} - {index.name, *links(index)}
+    assert not missing, "docs/README.md lacks %s" % sorted(missing)
