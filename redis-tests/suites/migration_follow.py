@@ -126,12 +126,29 @@ def test_copies_under_writes(context):
     assert_holds(target, contents(source))
 
 
+def test_transactions_are_atomic_and_batched(context):
+    """One transaction of the target for each of the source would wait for a commit each."""
+    target, count = shared["four"], 3000
+    with FakeSource() as source, following(context, target, source) as importer, target.connect() as reader:
+        target.call("CONFIG", "RESETSTAT")
+        source.send(";".join(["MULTI; INCR {t}a; INCR other; DEL x y z; INCR {t}b; EXEC"] * count))
+
+        def has_all():
+            first, second = reader.call("MGET", "{t}a", "{t}b").plain()
+            assert first == second
+            return first == b"%d" % count
+
+        importer.wait_for(has_all, "they arrive")
+        importer.cut_over()
+    assert 0 < int(info(target, "commandstats")["cmdstat_exec"].split(",")[0].split("=")[1]) < count / 4
+
+
 def test_a_refused_command_is_repaired(context):
     """A client has changed the target. The wrong value reaches another key before the refusal arrives."""
     source, target = context.reference_server(SOURCE), shared["one"]
     with following(context, target, source) as importer:
         target.call("SET", "a", "of a client")
-        run_all(source, [["RPUSH", "a", 1], ["COPY", "a", "b"], ["RENAME", "b", "c"]])
+        run_all(source, [["MULTI"], ["RPUSH", "a", 1], ["COPY", "a", "b"], ["EXEC"], ["RENAME", "b", "c"]])
         assert "RPUSH (refused)" in copied_for(importer.cut_over())
     assert_holds(target, contents(source))
 

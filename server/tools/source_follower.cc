@@ -14,6 +14,7 @@ using rdb::ImportState;
 
 // A larger transaction of the source is applied in parts.
 constexpr size_t kMaxTransactionBytes = 4 << 20;
+constexpr size_t kGroupsBytes = 256 << 10;
 
 bool is_named(std::string_view word, std::initializer_list<std::string_view> names) {
   return std::any_of(names.begin(), names.end(), [&](std::string_view name) { return same_word(word, name); });
@@ -45,7 +46,10 @@ void SourceFollower::begin(RedisSource& source, uint64_t database) {
   in_transaction_ = splits_transaction_ = false;
   planned_.clear();
   planned_bytes_ = 0;
+  groups_.clear();
+  sent_.clear();
   stale_ = {};
+  torn_ = false;
   unsupported_keys_.clear();
   target_.pipeline().on_reply([this](const resp::Reply& reply, uint64_t number) { return on_reply(reply, number); });
   target_.set_state(ImportState::kFollowing);
@@ -105,7 +109,23 @@ void SourceFollower::plan(Command command) {
   for (Command& part : translation.commands) {
     Write write{database_, std::move(part)};
     write.keys = finder_.find(write.command, database_, *source_);
-    write.keys.written.empty() ? plan_keyless(std::move(write)) : plan_keyed(std::move(write), translation.needs_copy);
+    if (write.keys.written.empty()) {
+      plan_keyless(std::move(write));
+    } else if (is_named(write.command[0], {"del", "unlink", "mset"}) && !shard_of(write.keys)) {
+      plan_each_key(write);
+    } else {
+      plan_keyed(std::move(write), translation.needs_copy);
+    }
+  }
+}
+
+void SourceFollower::plan_each_key(const Write& write) {
+  const bool has_values = same_word(write.command[0], "mset");
+  for (size_t i = 0; i < write.keys.written.size(); ++i) {
+    const KeyName& key = write.keys.written[i];
+    Write part{write.database, {write.command[0], key.name}, {.written = {key}}};
+    if (has_values) part.command.push_back(write.command.at(2 * i + 2));
+    plan_keyed(std::move(part), false);
   }
 }
 
@@ -142,8 +162,7 @@ void SourceFollower::plan_keyed(Write write, bool needs_copy) {
     write.copy_reason = "missing option";
   } else if (!target_.limits().admit(views_of(write.command))) {
     write.copy_reason = "too large";
-  } else if (!is_named(write.command[0], {"del", "unlink", "mset"}) &&
-             (!shard_of(keys) || (keys.reads_patterns && map_.shards() > 1))) {
+  } else if (!shard_of(keys) || (keys.reads_patterns && map_.shards() > 1)) {
     write.copy_reason = "several shards";
   }
   for (const KeyName& key : keys.written) unsupported_keys_.erase(key);
@@ -185,40 +204,53 @@ bool SourceFollower::touches_stale_key(const CommandKeys& keys) const {
 
 // --- writing
 
-// The writes of a transaction stay atomic within each shard, up to one that spans shards or changes the database.
+// A write without keys, or one that reaches into another database, comes after all earlier ones and before all later.
 void SourceFollower::apply_planned() {
   torn_ = true;
-  std::map<ShardId, std::vector<Write>> groups;
-  const auto send_groups = [&] {
-    for (auto& [shard, writes] : groups) send(std::move(writes));
-    groups.clear();
-  };
   for (Write& write : planned_) {
     if (!write.copy_reason.empty() || touches_stale_key(write.keys)) {
       leave_out(write, write.copy_reason);
-      continue;
+    } else if (write.keys.written.empty() || write.keys.written.back().database != write.database) {
+      send_groups();
+      send({{std::move(write)}});
+    } else {
+      Group& group = groups_[{map_.shard_of(write.keys.written[0].name), write.database}];
+      group.atomic |= planned_.size() > 1 && may_use_transactions_;
+      group.writes.push_back(std::move(write));
     }
-    const std::optional<ShardId> shard = may_use_transactions_ ? shard_of(write.keys) : std::nullopt;
-    if (!groups.empty() && (!shard || groups.begin()->second[0].database != write.database)) send_groups();
-    groups[shard.value_or(0)].push_back(std::move(write));
-    if (!shard) send_groups();
   }
-  send_groups();
   planned_.clear();
-  planned_bytes_ = 0;
+  grouped_bytes_ += std::exchange(planned_bytes_, 0);
+  if (grouped_bytes_ >= kGroupsBytes) send_groups();
   torn_ = false;
 }
 
-void SourceFollower::send(std::vector<Write> writes) {
+void SourceFollower::send_groups() {
+  for (auto& [place, group] : groups_) {
+    if (group.atomic && group.writes.size() > 1) {
+      send(std::move(group));
+      continue;
+    }
+    for (Write& write : group.writes) {
+      Group single;
+      single.writes.push_back(std::move(write));
+      send(std::move(single));
+    }
+  }
+  groups_.clear();
+  grouped_bytes_ = 0;
+}
+
+// Only the last add() can read the group's last reply, and so remove it from sent_.
+void SourceFollower::send(Group group) {
   WritePipeline& pipeline = target_.pipeline();
-  pipeline.select(writes[0].database);
-  const bool atomic = writes.size() > 1;
-  const uint64_t end = pipeline.commands() + writes.size() + (atomic ? 2 : 0);
-  // The last add() may read the replies already, and so end the entry.
-  const std::vector<Write>& sent = sent_.emplace_back(Sent{std::move(writes), end}).writes;
-  if (!atomic) return pipeline.add(views_of(sent[0].command));
+  pipeline.select(group.writes[0].database);
+  const bool atomic = group.atomic;
+  const uint64_t end = pipeline.commands() + group.writes.size() + (atomic ? 2 : 0);
+  const std::vector<Write>& writes = sent_.emplace_back(Sent{std::move(group), end}).group.writes;
+  if (!atomic) return pipeline.add(views_of(writes[0].command));
   pipeline.add({"MULTI"});
-  for (const Write& write : sent) pipeline.add(views_of(write.command));
+  for (const Write& write : writes) pipeline.add(views_of(write.command));
   pipeline.add({"EXEC"});
 }
 
@@ -226,23 +258,20 @@ void SourceFollower::send(std::vector<Write> writes) {
 bool SourceFollower::on_reply(const resp::Reply& reply, uint64_t number) {
   if (sent_.empty()) return false;
   Sent& sent = sent_.front();
-  const Write& first = sent.writes[0];
-  const bool is_last = number + 1 == sent.end;
-  const bool is_exec = is_last && sent.writes.size() > 1 && reply.type == '*';
-  for (const resp::Reply& result : is_exec ? resp::array_items(reply) : std::vector{reply}) {
-    if (result.is_error() && !is_refusal(result))
-      throw std::runtime_error(first.command[0] + " failed: " + std::string(result.text));
-    if (result.is_error() && first.keys.written.empty())
-      report(first.command[0] + " (" + std::string(result.text) + ")", {});
-    sent.refused |= result.is_error();
-  }
-  if (!is_last) return true;
-  const std::vector<resp::Reply> results = is_exec ? resp::array_items(reply) : std::vector{reply};
-  for (size_t i = 0; i < sent.writes.size(); ++i) {
-    const Write& write = sent.writes[i];
-    const bool idle =
-        i < results.size() && results[i].bytes == ":0\r\n" && is_named(write.command[0], {"copy", "move"});
-    if (sent.refused || idle || touches_stale_key(write.keys)) leave_out(write, sent.refused || idle ? "refused" : "");
+  const std::vector<Write>& writes = sent.group.writes;
+  const auto is_refused = [this](const Write& write, const resp::Reply& result) {
+    if (!result.is_error()) return result.bytes == ":0\r\n" && is_named(write.command[0], {"copy", "move"});
+    if (!is_refusal(result)) throw std::runtime_error(write.command[0] + " failed: " + std::string(result.text));
+    if (write.keys.written.empty()) report(write.command[0] + " (" + std::string(result.text) + ")", {});
+    return true;
+  };
+  sent.refused |= is_refused(writes[0], reply);
+  if (number + 1 < sent.end) return true;
+  const std::vector<resp::Reply> results =
+      sent.group.atomic && !sent.refused ? resp::array_items(reply) : std::vector<resp::Reply>();
+  for (size_t i = 0; i < writes.size(); ++i) {
+    const bool refused = sent.refused || (i < results.size() && is_refused(writes[i], results[i]));
+    if (refused || touches_stale_key(writes[i].keys)) leave_out(writes[i], refused ? "refused" : "");
   }
   sent_.pop_front();
   return true;
@@ -258,6 +287,7 @@ void SourceFollower::leave_out(const Write& write, std::string_view reason) {
 
 void SourceFollower::drain() {
   torn_ = true;
+  send_groups();
   target_.pipeline().drain();
   torn_ = false;
 }

@@ -49,15 +49,21 @@ class SourceFollower {
     CommandKeys keys;
     std::string_view copy_reason;  // empty: it is sent
   };
-  // Writes that were sent together, and whose replies end with that number.
-  struct Sent {
+  // Consecutive writes to one database of one shard. A connection has only one transaction under way at a time, so
+  // many transactions of the source become one of the target.
+  struct Group {
     std::vector<Write> writes;
-    uint64_t end = 0;
+    bool atomic = false;
+  };
+  struct Sent {
+    Group group;
+    uint64_t end = 0;  // the number of the pipeline's next command
     bool refused = false;
   };
 
   void take(Words command);
   void plan(Command command);
+  void plan_each_key(const Write& write);
   void plan_keyless(Write write);
   void plan_keyed(Write write, bool needs_copy);
   bool is_known_unsupported(const Write& write);
@@ -66,7 +72,8 @@ class SourceFollower {
   bool touches_stale_key(const CommandKeys& keys) const;
 
   void apply_planned();
-  void send(std::vector<Write> writes);
+  void send_groups();
+  void send(Group group);
   bool on_reply(const resp::Reply& reply, uint64_t number);
   void leave_out(const Write& write, std::string_view reason);
   void drain();
@@ -85,6 +92,8 @@ class SourceFollower {
   bool in_transaction_ = false;
   std::vector<Write> planned_;  // of the source's current transaction
   size_t planned_bytes_ = 0;
+  std::map<std::pair<ShardId, uint64_t>, Group> groups_;
+  size_t grouped_bytes_ = 0;
   std::deque<Sent> sent_;
   StaleKeys stale_;
   std::map<KeyName, std::string> unsupported_keys_;  // which copying again would not help, and why
