@@ -117,22 +117,13 @@ def bulk(data):
     return b"$-1\r\n" if data is None else b"$%d\r\n%s\r\n" % (len(data), data)
 
 
-class FakeSource:
-    """Serves one snapshot, then the commands given to send(). Every command has its key as its first argument."""
+class Listener:
+    """Runs _serve() in a thread for each client."""
 
     host = "127.0.0.1"
 
-    def __init__(self, snapshot=rdb_file(), missing_bytes=0):
+    def __init__(self):
         self.port = free_port()
-        self.payloads = {}  # what DUMP answers
-        self.dumps = []  # the keys that it was asked for
-        self.replica_options = {}
-        self.offset = 0
-        self.unsent_bytes = 0  # by which its data is ahead of the stream
-        self.replication_id = b"f" * 40
-        self._transfer = b"$%d\r\n%s" % (len(snapshot) + missing_bytes, snapshot)
-        self._dies = missing_bytes > 0
-        self._link = None
         self._sockets = [socket.create_server((self.host, self.port))]
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -148,6 +139,48 @@ class FakeSource:
                 each.shutdown(socket.SHUT_RDWR)
             each.close()
 
+    def _accept(self):
+        with contextlib.suppress(OSError):
+            while True:
+                self._sockets.append(self._sockets[0].accept()[0])
+                threading.Thread(target=self._serve, args=(self._sockets[-1],), daemon=True).start()
+
+
+class StallingProxy(Listener):
+    """Passes only the first bytes of each client on, so that an import cannot end."""
+
+    def __init__(self, server, limit):
+        self.root, self._address, self._limit = server.root, (server.host, server.port), limit
+        super().__init__()
+
+    def _serve(self, client):
+        def copy(source, target, left):
+            with contextlib.suppress(OSError):
+                while left > 0 and (data := source.recv(min(left, 1 << 16))):
+                    target.sendall(data)
+                    left -= len(data)
+
+        server = socket.create_connection(self._address)
+        self._sockets.append(server)
+        threading.Thread(target=copy, args=(server, client, 1 << 60), daemon=True).start()
+        copy(client, server, self._limit)
+
+
+class FakeSource(Listener):
+    """Serves one snapshot, then the commands given to send(). Every command has its key as its first argument."""
+
+    def __init__(self, snapshot=rdb_file(), missing_bytes=0):
+        self.payloads = {}  # what DUMP answers
+        self.dumps = []  # the keys that it was asked for
+        self.replica_options = {}
+        self.offset = 0
+        self.unsent_bytes = 0  # by which its data is ahead of the stream
+        self.replication_id = b"f" * 40
+        self._transfer = b"$%d\r\n%s" % (len(snapshot) + missing_bytes, snapshot)
+        self._dies = missing_bytes > 0
+        self._link = None
+        super().__init__()
+
     @staticmethod
     def encoded(lines):
         return b"".join(encode(*line.split()) for line in lines.split(";"))
@@ -156,12 +189,6 @@ class FakeSource:
         data = self.encoded(lines)
         self.offset, self.unsent_bytes = self.offset + len(data), max(self.unsent_bytes - len(data), 0)
         self._link.sendall(data)
-
-    def _accept(self):
-        with contextlib.suppress(OSError):
-            while True:
-                self._sockets.append(self._sockets[0].accept()[0])
-                threading.Thread(target=self._serve, args=(self._sockets[-1],), daemon=True).start()
 
     def _serve(self, client):
         queued = None

@@ -7,7 +7,8 @@ from backup_tools import Tool, attempt
 from cluster import CALM
 from harness import wait_for
 from import_tools import (
-    DEADLINE_S, SOURCE, FakeSource, Importer, address, following, rdb_file, rdb_key, rdb_string, run_import)
+    DEADLINE_S, SOURCE, FakeSource, Importer, StallingProxy, address, following, rdb_file, rdb_key, rdb_string,
+    run_import)
 from sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 
 from suites.admin_tool import report
@@ -89,9 +90,10 @@ def test_valkey_functions(context):
 
 def interrupt_loading(context, server, *options, entry=None):
     """Kills an import after its first keys. Returns the number of keys in its snapshot."""
-    keys = 60_000
-    with FakeSource(rdb_file(*[b"\1" + rdb_string(i) + b"\1\1v" for i in range(keys)])) as source:
-        with Importer(context, entry or server, "--from", address(source), *options, timeout=SHORT_S) as importer:
+    keys = 5000
+    snapshot = rdb_file(*[b"\1" + rdb_string(i) + b"\1\1v" for i in range(keys)])
+    with FakeSource(snapshot) as source, StallingProxy(entry or server, 4000) as proxy:
+        with Importer(context, proxy, "--from", address(source), *options) as importer:
             importer.wait_for(lambda: b"cmdstat_rpush" in server.call("INFO", "commandstats").value, "keys arrive")
             importer.kill()
     return keys
@@ -107,7 +109,7 @@ def test_an_interrupted_load_does_not_look_complete(context):
     assert b"LOADING" in server.connect().pipeline([["MULTI"], ["GET", "k"], ["EXEC"]])[2].raw
     assert b"taken over" in server.call("CONSISTENCY", "STRONG", "IMPORT", 1, "GET", "k").value
     [snapshot] = downloads(server)
-    wait_for(lambda: str(snapshot) in report(context, server, "status")["problems"][0], "status names it", DEADLINE_S)
+    assert str(snapshot) in report(context, server, "status")["problems"][0]
     assert "LOADING" in report(context, server, "export", pathlib.Path(server.root, "out.rdb"))["error"]
     with Tool(context, "backup", "--from", address(server), "--to", server.root + "/backups", timeout_s=1) as tool:
         assert "LOADING" in tool.report()["error"]

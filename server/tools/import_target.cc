@@ -31,10 +31,13 @@ bool is_superseded(std::string_view error) { return error.find("ERR another proc
 
 std::string UnfinishedImport::describe() const {
   const std::string name = "the import of " + source;
-  if (running) return name + " is running (" + std::string(rdb::name_of(state)) + ")";
-  if (state == ImportState::kStale) return name + " was interrupted while some keys lacked writes";
+  const std::string kept = snapshot.empty() ? "" : ", kept in " + snapshot;
+  // The lease outlasts a killed importer, so the operator may need the file's name even now.
+  if (running && state == ImportState::kLoading) return name + " has not loaded all of its snapshot yet" + kept;
+  if (state == ImportState::kStale) return name + " has keys that lack writes";
+  if (running) return name + " has not cut over yet";
   if (state != ImportState::kLoading) return name + " ended before its cut-over";
-  return name + " was interrupted while it loaded its snapshot" + (snapshot.empty() ? "" : ", kept in " + snapshot);
+  return name + " was interrupted while it loaded its snapshot" + kept;
 }
 
 std::vector<UnfinishedImport> unfinished_imports(ServerConnection& server, const std::string& level) {
