@@ -32,7 +32,8 @@ def promote(node):
 def drop_changes(source, target):
     """Causes a gap in every shard: ends the link's subscription, and writes."""
     log = int.from_bytes(run_all(target, [("CHANGEFEED", "STATUS", "")])[0][5:13], "little")
-    run_all(source, [("CHANGEFEED", "SUBSCRIBE", key, "link %d" % log, 0, 0, 0) for key in MARKERS])
+    for name in ("link %d" % log, "standby %d" % log):  # the second is that of the last release
+        run_all(source, [("CHANGEFEED", "SUBSCRIBE", key, name, 0, 0, 0) for key in MARKERS])
     run_all(source, [("SET", key, "gap") for key in MARKERS])
 
 
@@ -295,3 +296,18 @@ def test_blind_writes_are_refused_until_the_promotion(context):
     wait_for(lambda: knows_role(informed), "the node hears of the restore", PATIENCE_S)
     cluster.isolate(informed)
     assert blind_write(informed, "refused") == "READONLY"
+
+
+def test_the_link_waits_for_both_clusters_at_its_start(context):
+    context.require_capstan()
+    source, target = context.server(start=False), context.server(start=False)
+    with link(context, [source], [target]) as tool:
+        tool.wait_for(lambda: "waiting for the standby" in tool.log(), "the link waits")
+        target.start()
+        tool.wait_for(lambda: "waiting for the source" in tool.log(), "the link waits")
+        catch_up(tool, source.start(), target)
+    source.kill()
+    with link(context, [source], [target]) as tool:
+        tool.wait_for(lambda: "waiting for the source" in tool.log(), "the link waits")
+        promote(target)
+        assert "promoted" in tool.report()["error"]

@@ -16,29 +16,32 @@ struct StandbyArguments {
   backup::ReadOptions read;
 };
 
-Report run_standby(const GlobalOptions& options, const StandbyArguments& arguments) {
+Report run_standby(const GlobalOptions& options, const StandbyArguments& arguments) try {
   ConnectionOptions target_options = options.server;
   if (!arguments.target_user.empty()) target_options.user = arguments.target_user;
   if (!arguments.target_password.empty()) target_options.password = arguments.target_password;
   if (arguments.target_tls.given()) target_options.tls = arguments.target_tls.load();
-  FeedEndpoint target(target_options, arguments.target);
+  FeedEndpoint target(target_options, arguments.target, wait_forever("standby"));
+  // A promoted target ends the link also while the source is down.
   backup::check_standby_target(target.client);
-  FeedEndpoint source(options.server, arguments.source);
+  FeedEndpoint source(options.server, arguments.source, [&](const std::string& error, bool first) {
+    wait_forever("source")(error, first);
+    backup::check_standby_target(target.client);
+  });
   backup::StandbyLink link(source.client, target.client, arguments.read, log_feed_event);
   source.connection.on_failure([&](const std::string& error, bool first) {
-    if (first) log_feed_event("waiting for the source: " + error);
+    wait_forever("source")(error, first);
     if (error.starts_with("LOADING")) link.note_loading_source();
     link.check_target();
   });
-  retry_forever(target, "standby", [] {});
   try {
     link.run();
   } catch (const backup::Promoted&) {
     link.unsubscribe();
     return {true, {{"promoted", true}}, "The standby has been promoted.\n"};
-  } catch (const backup::Interrupted&) {
-    return {true, {{"promoted", false}}, "Stopped. The target is still a standby.\n"};
   }
+} catch (const backup::Interrupted&) {
+  return {true, {{"promoted", false}}, "Stopped. The target is still a standby.\n"};
 }
 
 }  // namespace
