@@ -127,7 +127,8 @@ const CommandSpec* find_for_shard(std::string_view name, size_t words, bool in_t
   const CommandSpec* const spec = find_by_full_name(name);
   if (spec == nullptr || !arity_fits(*spec, words)) return nullptr;
   const bool publishes = in_transaction && (name == "publish" || name == "spublish");
-  return spec->scope != Scope::kConnection || publishes ? spec : nullptr;
+  const bool promotes = !in_transaction && name == "capstan|promote";  // one shard, before protocol version 3
+  return spec->scope != Scope::kConnection || publishes || promotes ? spec : nullptr;
 }
 
 bool read_command(WordReader& words, Task& task) {

@@ -36,7 +36,7 @@ bool prepare_staging(FeedClient& target) try {
   return true;
 } catch (const std::runtime_error& error) {
   const std::string_view text = error.what();
-  if (!text.starts_with("ERR unknown subcommand") && !text.starts_with("ERR this needs protocol version")) throw;
+  if (!text.starts_with("ERR unknown subcommand") && text.find("upgrade") == std::string_view::npos) throw;
   return false;
 }
 
