@@ -311,3 +311,15 @@ def test_the_link_waits_for_both_clusters_at_its_start(context):
         tool.wait_for(lambda: "waiting for the source" in tool.log(), "the link waits")
         promote(target)
         assert "promoted" in tool.report()["error"]
+
+
+def test_an_unfinished_restore_or_import_is_not_demoted(context):
+    context.require_capstan()
+    for name, command in (
+        (b"restore", ("CHANGEFEED", "ATTACH", "", bytes(13), b"\1loader..\0\1\0\0", 1)),
+        (b"import", ("RDB.IMPORT", "START", 1, "loading", 60000, "MERGE", "ONLINE", "source", "")),
+    ):
+        server = context.server()
+        run_all(server, [command])
+        assert name + b" is unfinished" in server.call("CAPSTAN", "DEMOTE").value
+        assert figure(server, "standby") == 0

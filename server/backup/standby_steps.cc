@@ -5,6 +5,7 @@
 #include "server/backup/feed_call.h"
 #include "server/backup/standby_store.h"
 #include "server/backup/target_commands.h"
+#include "server/commands/data/import_marks.h"
 
 namespace capstan::backup {
 namespace {
@@ -66,7 +67,11 @@ class StandbySteps {
     return {};
   }
 
+  // A link would take the data of an unfinished restore or import for worthless, and delete it before its copy.
   std::string_view demote() {
+    if (target_.role == TargetState::Role::kRestore)
+      return "ERR a restore is unfinished; repeat it, or end it with CAPSTAN PROMOTE FORCE";
+    if (has_import_marks(evaluation_)) return "ERR an import is unfinished; end it with capstan-admin import --finish";
     if (copy_.is_handed_over()) return kInstallingError;
     store_.discard();
     state_ = {.weak_records = applied_weak_records(evaluation_.keyspace())};

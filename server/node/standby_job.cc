@@ -109,7 +109,7 @@ void StandbyJob::demote() {
     has_effect_ = true;
     next();
   };
-  run({step("status", all_), stage(&StandbyJob::verify_copy), step("install", all_), begin, step("demote", first_),
+  run({step("status", all_), stage(&StandbyJob::verify_copy), step("install", all_), step("demote", first_), begin,
        step("demote", others_), sync()});
 }
 

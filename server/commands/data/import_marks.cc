@@ -34,11 +34,6 @@ struct ImportMark {
 };
 using ImportMarks = std::vector<ImportMark>;
 
-bool has_stored_marks(Evaluation& eval) {
-  static const Slot slot = slot_of(kMarksKey);
-  return eval.keyspace().slots().at(kFeedDatabase, slot).digest != 0;
-}
-
 // Includes pending changes. nullopt: the row has to be fetched.
 std::optional<ImportMarks> read_marks(Evaluation& eval) try {
   const StringRead stored = eval.string(KeyRef(kFeedDatabase, kMarksKey));
@@ -122,9 +117,14 @@ std::optional<int64_t> lease_end(const Call& call, size_t index) {
 
 }  // namespace
 
+bool has_import_marks(Evaluation& eval) {
+  static const Slot slot = slot_of(kMarksKey);
+  return eval.keyspace().slots().at(kFeedDatabase, slot).digest != 0;
+}
+
 bool import_refuses(const CommandSpec& spec, Call& call) {
   if (spec.name == "rdb.import") return false;
-  if (call.importer == 0 && (!has_stored_marks(call.eval()) || passes_marks(spec))) return false;
+  if (call.importer == 0 && (!has_import_marks(call.eval()) || passes_marks(spec))) return false;
   ImportMarks marks = read_marks(call.eval()).value();
   std::string_view error;
   if (call.importer == 0) {
@@ -137,7 +137,7 @@ bool import_refuses(const CommandSpec& spec, Call& call) {
 }
 
 bool remove_import_marks(Call& call) {
-  if (call.importer != 0 || !has_stored_marks(call.eval())) return false;
+  if (call.importer != 0 || !has_import_marks(call.eval())) return false;
   call.eval().effects().remove(kFeedDatabase, kMarksKey);
   return true;
 }

@@ -12,6 +12,8 @@ inline bool may_involve_import(const lmdb_store::Keyspace& keyspace, const Call&
   return keyspace.keys(kFeedDatabase) != 0 || call.importer != 0;
 }
 
+// In the applied state.
+bool has_import_marks(Evaluation& eval);
 // Replies an error if the command may not run. Precondition: the evaluation reads missing rows at once.
 bool import_refuses(const CommandSpec& spec, Call& call);
 // For a command that discards all keys of the shard. A running importer is refused from then on. Returns whether
