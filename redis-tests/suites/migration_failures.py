@@ -55,6 +55,7 @@ def downloads(server):
 def test_checks_come_before_deleting(context):
     server = target_with_data(context, **{"proto-max-bulk-len": "1mb", "client-query-buffer-limit": "1mb"})
     server.call("ACL", "SETUSER", "narrow", "on", "nopass", "~*", "+@all", "-sadd")
+    server.call("ACL", "SETUSER", "prefixed", "on", "nopass", "~a*", "+@all")
     key, large = rdb_key("k", "v"), rdb_string("x" * 900_000)
     for parts, options, problem in [
         ([key, library("bad", "missing.register_function()")], [], "name=bad"),
@@ -62,6 +63,7 @@ def test_checks_come_before_deleting(context):
         ([key, rdb_key("long", "x" * (2 << 20))], [], "proto-max-bulk-len, in the key long"),
         ([key, b"\4\4wide\1" + large + large], [], "client-query-buffer-limit"),
         ([key, b"\2\1s\1\1m"], ["--user", "narrow", "-a", "any"], "sadd"),
+        ([rdb_key("a", 1), rdb_key("b", 1)], ["--user", "prefixed", "-a", "any"], "b failed: NOPERM"),
     ]:
         for dry_run in ([], ["--dry-run"]):
             fields = run_import(context, server, written(server, rdb_file(*parts)), "--replace", *options, *dry_run)
@@ -74,6 +76,8 @@ def test_checks_come_before_deleting(context):
     assert run_import(context, server, taken, "--merge", "--skip-unsupported")["imported"] == 1
     assert server.call("FCALL", "answer", 0).value == 42
     assert run_import(context, server, taken, "--replace")["ok"]
+    allowed = written(server, rdb_file(rdb_key("a", 1)))
+    assert run_import(context, server, allowed, "--replace", "--user", "prefixed", "-a", "any")["imported"] == 1
 
 
 def test_valkey_functions(context):
@@ -137,6 +141,26 @@ def test_ways_out_of_an_interrupted_load(context):
     server.call("CONFIG", "RESETSTAT")
     interrupt_loading(context, server, "--merge", "--online")
     assert server.call("GET", "own").value == b"1" and not report(context, server, "status")["ok"]
+
+
+def test_a_merge_is_not_completed_from_a_restarted_source(context):
+    server, source = target_with_data(context), context.reference_server(SOURCE)
+    run_all(source, [["RPUSH", i, "v"] for i in range(5000)])
+    merge = ("--from", address(source), "--merge")
+    with StallingProxy(server, 4000) as proxy, Importer(context, proxy, *merge) as importer:
+        importer.wait_for(lambda: b"cmdstat_rpush" in server.call("INFO", "commandstats").value, "keys arrive")
+    source.crash()
+    assert "source is empty" in run_import(context, server, *merge)["error"]
+    source.call("SET", "new", 1)
+    assert "may have restarted" in run_import(context, server, *merge)["error"]
+    assert error_of(server, "DBSIZE") == b"LOADING"
+    assert run_import(context, server, downloads(server)[0], "--merge")["ok"]
+    assert run_import(context, server, *merge)["ok"] and server.call("DBSIZE").value == 5002
+    server.call("CONFIG", "RESETSTAT")
+    run_all(source, [["RPUSH", i, "w"] for i in range(5000)])
+    with StallingProxy(server, 4000) as proxy, Importer(context, proxy, *merge) as importer:
+        importer.wait_for(lambda: b"cmdstat_rpush" in server.call("INFO", "commandstats").value, "keys arrive")
+    assert run_import(context, server, *merge)["ok"], "the same source completes it"
 
 
 def test_the_mark_survives_a_failover(context):
@@ -206,6 +230,7 @@ def test_the_importer_is_killed_while_following(context):
     wait_for(lambda: error_of(server, "TTL", "session") == b"LOADING", "the lease ends", DEADLINE_S)
     assert run_import(context, server, "--finish")["restored"] == 2
     assert_holds(server, expected)
+    server.call("SET", "far", 1, "PXAT", 6 * 10**15)
     assert run_import(context, server, "--finish") == {"imports": 0, "restored": 0, "ok": True}
 
 

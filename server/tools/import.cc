@@ -61,7 +61,7 @@ class Import {
         live ? arguments.source_address : std::filesystem::absolute(arguments.file).lexically_normal().string();
     mark_.online = arguments.online;
     if (live) mark_.snapshot = download_path(mark_.source, options.server.address());
-    if (arguments.merge) hold_ = ExpiryHold(mark_.source);
+    if (arguments.merge && target_.mark_problem().empty()) hold_ = ExpiryHold(mark_.source);
   }
 
   Report run() {
@@ -69,7 +69,7 @@ class Import {
     RdbFile file = arguments_.source_address.empty() ? verify_file() : download();
     if (!survey_.unsupported.kinds.empty() && !arguments_.skip_unsupported)
       return report(false, "Nothing was imported. Use --skip-unsupported to import the rest.\n");
-    check_target();
+    check_target(file);
     if (arguments_.dry_run) return report(true, "");
     if (!mark_.snapshot.empty()) file.publish(mark_.snapshot);
     start();
@@ -130,23 +130,55 @@ class Import {
     return file;
   }
 
-  void check_target() {
+  void check_target(RdbFile& file) {
     target_.reconnect();  // the server may have closed a connection that was idle during the download
     std::vector<Command> commands = loader_commands(survey_);
     if (arguments_.replace) commands.insert(commands.end(), {{"FLUSHALL"}, {"FUNCTION", "FLUSH"}});
     if (arguments_.follow) commands.insert(commands.end(), {{"SCAN", "0"}, {"PEXPIRETIME", "k"}});
-    // Without --replace, a user who may write only some keys can import those.
-    const std::string denied = arguments_.replace ? target_.check_permissions(commands) : "";
+    // The examples name the key `k`, which a user with key patterns may not write.
+    const std::string denied = target_.check_permissions(commands, false);
     if (!denied.empty()) throw std::runtime_error("the target would refuse the import: " + denied);
-    // A supervisor may repeat the import after the source has restarted without its data.
+    if (!target_.mark_problem().empty()) check_key_permissions(file);
     for (const UnfinishedImport& earlier : target_.unfinished()) {
-      if (!arguments_.replace || survey_.keys > 0 || earlier.source != arguments_.source_address) continue;
-      throw std::runtime_error("the source is empty, and " + earlier.describe() +
-                               ". Keep that data with import --finish, or discard it with FLUSHALL");
+      if (earlier.source == arguments_.source_address) check_same_source(earlier);
     }
     require_empty_target();  // clients may have written meanwhile
     if (arguments_.follow)
       follower_.emplace(target_, hold_, FollowOptions{arguments_.merge, arguments_.skip_unsupported});
+  }
+
+  // A user who may mark the target may write all keys. PEXPIREAT without a valid time changes nothing.
+  void check_key_permissions(RdbFile& file) {
+    struct Prober final : rdb::FileVisitor {
+      explicit Prober(RespSocket& socket) : pipeline(socket) {}
+      void on_key(const rdb::Key& key) override {
+        if (!is_unsupported_key(key)) pipeline.add({"PEXPIREAT", key.name, "never"});
+      }
+      void on_unsupported(std::string_view) override {}
+      WritePipeline pipeline;
+    } prober(target_.control().socket());
+    prober.pipeline.on_reply([](const resp::Reply& reply, uint64_t) { return !reply.text.starts_with("NOPERM"); });
+    const auto keep_alive = [this](double) {
+      if (source_) source_->keep_alive();
+    };
+    rdb::Input in(file.reader(keep_alive), target_.limits().string_bytes);
+    rdb::read_file(in, prober);
+    prober.pipeline.drain();
+  }
+
+  // A supervisor may repeat the import after the source has restarted without its data. A merge would then declare
+  // the half-loaded keys complete, and delete their only whole copy.
+  void check_same_source(const UnfinishedImport& earlier) const {
+    const bool has_download = earlier.state == ImportState::kLoading && std::filesystem::exists(earlier.snapshot);
+    const std::string advice = has_download ? ". Import that file first, or discard the target's data with FLUSHALL"
+                                            : ". Keep that data with import --finish, or discard it with FLUSHALL";
+    if (survey_.keys == 0) throw std::runtime_error("the source is empty, and " + earlier.describe() + advice);
+    if (!arguments_.merge || !has_download) return;
+    RdbSurvey kept;
+    RdbFile download = RdbFile::open(earlier.snapshot);
+    survey_rdb(download.reader([](double) {}), UINT64_MAX, kept);
+    if (kept.replication_id != survey_.replication_id)
+      throw std::runtime_error("the source may have restarted, and " + earlier.describe() + advice);
   }
 
   // --- loading and following
@@ -342,7 +374,10 @@ Report finish_imports(const GlobalOptions& options, bool force) {
   }
   const size_t imports = target.unfinished().size();
   target.start(mark, true);
-  const uint64_t restored = ExpiryHold::release_all(target.pipeline());
+  ExpiryHold unmarked;  // the one range that an import without marks uses
+  unmarked.assume_held();
+  const uint64_t restored =
+      imports > 0 ? ExpiryHold::release_all(target.pipeline()) : unmarked.release(target.pipeline());
   target.finish();
   return {true,
           {{"imports", imports}, {"restored", restored}},

@@ -75,7 +75,7 @@ void ImportTarget::read_unfinished() {
   while (mark_problem_.empty()) {
     try {
       unfinished_ = unfinished_imports(control(), "STRONG");
-      mark_problem_ = check_permissions({{"RDB.IMPORT", "END", id_}, {"RDB.CHECK", "SCRIPT", ""}});
+      mark_problem_ = check_permissions({{"RDB.IMPORT", "END", id_}, {"RDB.CHECK", "SCRIPT", ""}}, true);
       return;
     } catch (const ReplyError& error) {
       const bool upgrading = error.has_prefix("TRYAGAIN imports");
@@ -104,7 +104,7 @@ std::string ImportTarget::check_code(RdbSurvey::Code code, std::string_view sour
 }
 
 // A transaction checks each command's name and permissions when it is queued.
-std::string ImportTarget::check_permissions(const std::vector<std::vector<std::string>>& commands) {
+std::string ImportTarget::check_permissions(const std::vector<std::vector<std::string>>& commands, bool with_keys) {
   RespSocket& socket = control().socket();
   socket.send_command({"MULTI"});
   if (socket.read_reply().is_error()) return {};
@@ -113,7 +113,8 @@ std::string ImportTarget::check_permissions(const std::vector<std::vector<std::s
     try {
       control().call(command);
     } catch (const ReplyError& error) {
-      if (problem.empty() && is_unavailable(error.what())) problem = error.what();
+      const bool counts = with_keys || std::string_view(error.what()).find("the keys") == std::string_view::npos;
+      if (problem.empty() && counts && is_unavailable(error.what())) problem = error.what();
     }
   }
   connect(control_);  // DISCARD may be denied

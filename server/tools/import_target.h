@@ -43,7 +43,7 @@ class ImportTarget {
 
   // Neither changes the target. They return the error, or nothing.
   std::string check_code(RdbSurvey::Code code, std::string_view source, bool replaces_all);
-  std::string check_permissions(const std::vector<std::vector<std::string>>& commands);
+  std::string check_permissions(const std::vector<std::vector<std::string>>& commands, bool with_keys);
 
   // Marks the target, and takes over from an earlier attempt; with `alone`, from all other imports.
   void start(const UnfinishedImport& mark, bool alone);

@@ -71,6 +71,7 @@ void RdbSurvey::on_function_library(std::string_view source) {
 
 void RdbSurvey::on_aux_field(std::string_view name, std::string_view value) {
   if (name == "repl-stream-db") stream_database = value;
+  if (name == "repl-id") replication_id = value;
   if (name == "lua") check_code(Code::kScript, value);
 }
 

@@ -50,6 +50,7 @@ class RdbSurvey final : public rdb::FileVisitor {
   std::set<uint64_t> refused_code;  // hashes of the sources
   // The database in which the commands after a replica's snapshot begin.
   std::string stream_database = "0";
+  std::string replication_id;  // it changes when the source restarts
 
  private:
   void on_key(const rdb::Key& key) override;
