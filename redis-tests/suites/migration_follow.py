@@ -143,6 +143,17 @@ def test_transactions_are_atomic_and_batched(context):
     assert 0 < int(info(target, "commandstats")["cmdstat_exec"].split(",")[0].split("=")[1]) < count / 4
 
 
+def test_a_transaction_over_several_databases_is_one_of_the_target(context):
+    target = shared["four"]
+    with FakeSource() as source, following(context, target, source) as importer:
+        target.call("CONFIG", "RESETSTAT")
+        source.send("MULTI; SET a 0; INCR a; MOVE a 2; SELECT 1; SET a 2; INCR a; EXEC; SELECT 0; SET a last")
+        importer.wait_for(lambda: target.call("GET", "a").value == b"last", "it arrives")
+        importer.cut_over()
+    assert info(target, "commandstats")["cmdstat_exec"].startswith("calls=1,")
+    assert contents(target) == {(0, b"a"): (-1, b"last"), (1, b"a"): (-1, b"3"), (2, b"a"): (-1, b"1")}
+
+
 def test_a_refused_command_is_repaired(context):
     """A client has changed the target. The wrong value reaches another key before the refusal arrives."""
     source, target = context.reference_server(SOURCE), shared["one"]

@@ -204,17 +204,17 @@ bool SourceFollower::touches_stale_key(const CommandKeys& keys) const {
 
 // --- writing
 
-// A write without keys, or one that reaches into another database, comes after all earlier ones and before all later.
+// A write without keys comes after all earlier ones and before all later.
 void SourceFollower::apply_planned() {
   torn_ = true;
   for (Write& write : planned_) {
     if (!write.copy_reason.empty() || touches_stale_key(write.keys)) {
       leave_out(write, write.copy_reason);
-    } else if (write.keys.written.empty() || write.keys.written.back().database != write.database) {
+    } else if (write.keys.written.empty()) {
       send_groups();
       send({{std::move(write)}});
     } else {
-      Group& group = groups_[{map_.shard_of(write.keys.written[0].name), write.database}];
+      Group& group = groups_[map_.shard_of(write.keys.written[0].name)];
       group.atomic |= planned_.size() > 1 && may_use_transactions_;
       group.writes.push_back(std::move(write));
     }
@@ -226,9 +226,9 @@ void SourceFollower::apply_planned() {
 }
 
 void SourceFollower::send_groups() {
-  for (auto& [place, group] : groups_) {
+  for (auto& [shard, group] : groups_) {
     if (group.atomic && group.writes.size() > 1) {
-      send(std::move(group));
+      send({with_selects(std::move(group.writes)), true});
       continue;
     }
     for (Write& write : group.writes) {
@@ -239,6 +239,22 @@ void SourceFollower::send_groups() {
   }
   groups_.clear();
   grouped_bytes_ = 0;
+}
+
+// The result ends in the database in which it began, so the connection is there whether or not EXEC runs it.
+std::vector<SourceFollower::Write> SourceFollower::with_selects(std::vector<Write> writes) {
+  const uint64_t first = writes[0].database;
+  std::vector<Write> all;
+  const auto select = [&all](uint64_t database) {
+    if (!all.empty() && all.back().database != database)
+      all.push_back({database, {"SELECT", std::to_string(database)}});
+  };
+  for (Write& write : writes) {
+    select(write.database);
+    all.push_back(std::move(write));
+  }
+  select(first);
+  return all;
 }
 
 // Only the last add() can read the group's last reply, and so remove it from sent_.

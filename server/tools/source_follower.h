@@ -49,7 +49,7 @@ class SourceFollower {
     CommandKeys keys;
     std::string_view copy_reason;  // empty: it is sent
   };
-  // Consecutive writes to one database of one shard. A connection has only one transaction under way at a time, so
+  // Consecutive writes to one shard. A connection has only one transaction under way at a time, so
   // many transactions of the source become one of the target.
   struct Group {
     std::vector<Write> writes;
@@ -73,6 +73,7 @@ class SourceFollower {
 
   void apply_planned();
   void send_groups();
+  static std::vector<Write> with_selects(std::vector<Write> writes);
   void send(Group group);
   bool on_reply(const resp::Reply& reply, uint64_t number);
   void leave_out(const Write& write, std::string_view reason);
@@ -92,7 +93,7 @@ class SourceFollower {
   bool in_transaction_ = false;
   std::vector<Write> planned_;  // of the source's current transaction
   size_t planned_bytes_ = 0;
-  std::map<std::pair<ShardId, uint64_t>, Group> groups_;
+  std::map<ShardId, Group> groups_;
   size_t grouped_bytes_ = 0;
   std::deque<Sent> sent_;
   StaleKeys stale_;
