@@ -71,7 +71,7 @@ def test_every_kind_of_change(context):
                                                               {"id": "2-0", "fields": ["f", "w"]})]),
         (("XGROUP", "CREATE", "x", "g", 0), [update("x", "stream")]),
         (("EVAL", "redis.call('DEL', 'n', 'set')", 0), [change("delete", "n"), change("delete", "set")]),
-        (("FLUSHDB",), [{"op": "flush", "db": 0}]),
+        (("FLUSHDB",), [{"op": "flush", "db": 0, "slots": [0, 16383]}]),
     ]
     run_all(server, [command for command, _ in steps])
     found = transactions(context, [server], cursor)

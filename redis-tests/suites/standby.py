@@ -118,7 +118,7 @@ def test_a_target_that_lost_its_last_writes_skips_nothing(context):
         assert_same(dump(target), dump(source))
 
 
-def test_a_source_that_went_back_to_an_older_copy_is_copied_again(context):
+def test_a_source_that_went_back_to_an_older_copy_is_refused_until_demote(context):
     context.require_capstan()
     source, target = context.server(), context.server()
     with link(context, [source], [target]) as tool:
@@ -129,7 +129,12 @@ def test_a_source_that_went_back_to_an_older_copy_is_copied_again(context):
         catch_up(tool, source, target)
     source.kill()
     restore_directory(source)
-    run_all(source.start(), [("SET", "new:%d" % number, 1) for number in range(300)])
+    source.start()
+    for writes in (0, 300):  # then the source has used the lost record numbers again
+        run_all(source, [("SET", "new:%d" % number, 1) for number in range(writes)])
+        assert "older state" in refusal(context, source, target)
+        assert target.call("GET", "undone").plain() == b"1"
+    assert target.call("CAPSTAN", "DEMOTE").plain() == b"OK"
     with link(context, [source], [target]) as tool:
         catch_up(tool, source, target)
         assert_same(dump(target), dump(source))
@@ -323,3 +328,22 @@ def test_an_unfinished_restore_or_import_is_not_demoted(context):
         run_all(server, [command])
         assert name + b" is unfinished" in server.call("CAPSTAN", "DEMOTE").value
         assert figure(server, "standby") == 0
+
+
+def test_a_demoted_cluster_splices_values_that_were_written_at_weak_levels(context):
+    first, second = context.cluster(3), context.server()
+    first.insist(first.nodes[0], "MSET", "patched", b"\0" * 200, "added", 100, "long", b"\0" * 100_000)
+    for node in first.nodes:
+        run_all(node, [local("SETBIT", key, 1600 + first.nodes.index(node), 1) for key in ("patched", "bits", "long")])
+        run_all(node, [local("INCRBY", key, 23) for key in ("added", "counter")])
+    first.wait_converged()
+    with link(context, first.nodes, [second]) as tool:
+        catch_up(tool, first.nodes[0], second)
+        promote(second)
+    first.insist(first.nodes[0], "CAPSTAN", "DEMOTE")
+    with link(context, [second], first.nodes) as tool:
+        catch_up(tool, second, first.nodes[0])
+        run_all(second, [("SETBIT", key, 100, 1) for key in ("patched", "bits", "long")])
+        run_all(second, [("APPEND", "added", 7), ("SETRANGE", "counter", 0, 9)])
+        catch_up(tool, second, first.nodes[0])
+    assert_same(dump(first.nodes[0]), dump(second))

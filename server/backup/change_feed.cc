@@ -3,7 +3,9 @@
 #include <algorithm>
 
 #include "base/clock.h"
+#include "server/backup/load_marks.h"
 #include "server/backup/read_changes.h"
+#include "server/backup/standby_store.h"
 
 namespace capstan::backup {
 namespace {
@@ -50,6 +52,11 @@ bool ChangeFeed::capture(const Record& record) try {
   changes_.clear();
   if (changes_.capacity() > kFrameTransactionBytes) changes_.shrink_to_fit();
   if (!capture_.add_record(record, max_bytes_, changes_)) return false;
+  const auto is_control = [](const KeyEffect& key) { return key.database == kFeedDatabase; };
+  if (std::any_of(record.keys.begin(), record.keys.end(), is_control) && applied_load(keyspace_) != loading_) {
+    loading_ = !loading_;
+    (loading_ ? kStartOfLoad : kEndOfLoad).encode(changes_);
+  }
   // A timestamp from a clock that is ahead would end a point-in-time recovery early.
   if (record.hlc.ms() > now_ms_) now_ms_ = wall_ms();
   log_.append({record.dot, std::min(record.hlc.ms(), now_ms_), changes_}, now_ms_);
@@ -77,6 +84,7 @@ void ChangeFeed::load_control() try {
 void ChangeFeed::maintain(int64_t now_ms) {
   now_ms_ = now_ms;
   if (stored_control_digest() != control_digest_) load_control();
+  const bool was_capturing = log_.recording() && !replaying_ && log_.end() == keyspace_.applied();
   replaying_ = replaying_ && log_.recording() && keyspace_.has_newer_rows() && !keyspace_.rebuilding();
   if (replaying_) return;
   max_bytes_ = 0;
@@ -89,25 +97,26 @@ void ChangeFeed::maintain(int64_t now_ms) {
   const bool records = max_bytes_ != 0 && exact();
   if (!records || log_.end() != keyspace_.applied()) log_.clear(keyspace_.applied());
   if (!records) return;
+  if (!was_capturing) loading_ = applied_load(keyspace_);
   log_.record(max_bytes_, now_ms);
   log_.trim(acknowledged_ms - kAcknowledgementMarginMs);
 }
 
-Error ChangeFeed::gap(const Clock& reader) const {
-  const bool related =
-      std::any_of(reader.begin(), reader.end(), [this](const Dot& dot) { return keyspace_.applied()[dot.log] != 0; });
-  return {ErrorCode::kNotFound, related ? "GAP the source no longer has the changes that come next"
-                                        : "ERR the source is a different cluster than before"};
+bool ChangeFeed::is_of_this_shard(const Clock& reader) const {
+  return std::any_of(reader.begin(), reader.end(),
+                     [this](const Dot& dot) { return keyspace_.applied()[dot.log] != 0; });
 }
 
 Result<Frame> ChangeFeed::read_log(const FeedCursor& cursor, int64_t now_ms) {
   maintain(now_ms);
   if (control_.target.loading) return Error{ErrorCode::kInvalid, std::string(kLoadingError)};
   if (!exact()) return Error{ErrorCode::kInvalid, "TRYAGAIN the replica is recovering"};
-  std::optional<Frame> frame = read_changes(log_, cursor, kFrameTransactionBytes);
-  if (!frame) return gap(cursor.clock);
+  Result<Frame> frame = read_changes(log_, cursor, kFrameTransactionBytes);
+  if (!frame && !is_of_this_shard(cursor.clock))
+    return Error{ErrorCode::kNotFound, "ERR the source is a different cluster than before"};
+  if (!frame) return frame;
   frame->next.newest_ms = std::max(frame->next.newest_ms, keyspace_.last_stamp().ms());
-  return std::move(*frame);
+  return frame;
 }
 
 Result<Frame> ChangeFeed::read_history(const FeedCursor& cursor, int64_t now_ms) {

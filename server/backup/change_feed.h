@@ -50,7 +50,7 @@ class ChangeFeed {
   void load_control();
   void maintain(int64_t now_ms);
   Result<Frame> read_log(const FeedCursor& cursor, int64_t now_ms);
-  Error gap(const Clock& reader) const;
+  bool is_of_this_shard(const Clock& reader) const;
 
   lmdb_store::Keyspace& keyspace_;
   ChangeCapture capture_;
@@ -60,6 +60,7 @@ class ChangeFeed {
   uint64_t control_digest_ = 0;
   uint64_t max_bytes_ = 0;  // of the log
   bool replaying_;          // the journal is being replayed up to the end of the log
+  bool loading_ = false;    // as the log's marks have it (load_marks.h)
   int64_t now_ms_ = 0;
   std::string changes_;
 };

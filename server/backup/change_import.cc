@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "quorum/element_value.h"
+#include "quorum/resolve.h"
 #include "quorum/splice_list.h"
 #include "server/replication/rebuild_buckets.h"
 
@@ -88,12 +89,14 @@ class KeyImport {
     KeyState state;
     keyspace_.state_of(change_.database, change_.key, state);
     const ElementState* const text = state.find(ElementKind::kString);
-    if (text == nullptr || text->versions.size() != 1) return;
-    std::string value = text->versions[0].value;
+    if (text == nullptr) return;
+    // A former primary may hold the value as a sum of weak increments or bit patches.
+    const Sibling current = resolve(Policy::kLww, text->versions, ElementKind::kString).chosen;
+    std::string value = current.value;
     if (first != nullptr)
       for_each_splice(*first, [&](uint64_t at, std::string_view bytes) { splice(value, at, bytes); });
     splice(value, second.offset, second.value);
-    add({.value = effects_.keep(value), .stamp = text->versions[0].hlc});
+    add({.value = effects_.keep(value), .stamp = current.hlc});
   }
 
   const Change& change_;

@@ -44,7 +44,10 @@ struct LoggingReplica {
       --count;
     }
   }
-  std::optional<Frame> read(const Clock& reader) { return read_changes(*log, {reader}, 1); }
+  std::optional<Frame> read(const Clock& reader) {
+    Result<Frame> frame = read_changes(*log, {reader}, 1);
+    return frame ? std::optional(std::move(*frame)) : std::nullopt;
+  }
 
   const Clock origin{{LogId{1}, 1}};
   Random random;

@@ -7,6 +7,8 @@ namespace {
 
 constexpr size_t kMaxRepeatedBytes = 256 << 20;
 
+Error older_state() { return {ErrorCode::kInvalid, "GAP the source has gone back to an older state"}; }
+
 class FrameBuilder {
  public:
   FrameBuilder(const Clock& reader, size_t bytes) : reader_(reader), bytes_(bytes) { frame_.from = reader; }
@@ -50,14 +52,15 @@ class FrameBuilder {
 
 }  // namespace
 
-std::optional<Frame> read_changes(ChangeLog& log, const FeedCursor& cursor, size_t bytes) {
+Result<Frame> read_changes(ChangeLog& log, const FeedCursor& cursor, size_t bytes) {
   const Clock& reader = cursor.clock.empty() ? log.end() : cursor.clock;
-  if (!log.end().covers(reader)) return std::nullopt;
+  if (!log.end().covers(reader)) return older_state();
   FrameBuilder builder(reader, bytes);
   const ChangeLog::Visited visited = log.visit(
       reader, [&](const LogPoint& start, std::string_view transactions) { return builder.add(start, transactions); });
-  if (visited == ChangeLog::Visited::kMissing || !builder.complete()) return std::nullopt;
-  if (!cursor.clock.empty() && builder.newest_skipped_ms() > cursor.newest_ms) return std::nullopt;
+  if (visited == ChangeLog::Visited::kMissing || !builder.complete())
+    return Error{ErrorCode::kNotFound, "GAP the source no longer has the changes that come next"};
+  if (!cursor.clock.empty() && builder.newest_skipped_ms() > cursor.newest_ms) return older_state();
   Frame frame = builder.take();
   frame.caught_up = visited == ChangeLog::Visited::kAll;
   frame.next.newest_ms = std::max({cursor.newest_ms, frame.time_ms, builder.newest_skipped_ms()});

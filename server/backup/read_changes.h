@@ -1,8 +1,6 @@
 // Continues a reader's feed from a replica's change log.
 #pragma once
 
-#include <optional>
-
 #include "server/backup/change_log.h"
 #include "server/backup/feed_messages.h"
 
@@ -13,8 +11,8 @@ namespace capstan::backup {
 // The reader's previous replica may have applied concurrent records in another order. Later transactions are therefore
 // sent even if the reader has them, and the frame grows until it includes all of those.
 //
-// Returns nullopt if transactions are missing, if too many would be repeated, or if the log is not the one that the
-// cursor came from.
-std::optional<Frame> read_changes(ChangeLog& log, const FeedCursor& cursor, size_t bytes);
+// kNotFound: transactions are missing, or too many would be repeated. kInvalid: the reader has records that this log
+// never had.
+Result<Frame> read_changes(ChangeLog& log, const FeedCursor& cursor, size_t bytes);
 
 }  // namespace capstan::backup

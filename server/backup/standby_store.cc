@@ -2,6 +2,7 @@
 
 #include "server/backup/change_import.h"
 #include "server/backup/feed_control.h"
+#include "server/commands/data/import_marks.h"
 
 namespace capstan::backup {
 namespace {
@@ -133,6 +134,14 @@ StagedCopy::Phase applied_copy_phase(lmdb_store::Keyspace& keyspace) {
 
 TargetState::Role applied_role(lmdb_store::Keyspace& keyspace) {
   return applied_message<FeedControl>(keyspace, kFeedDatabase, kControlKey).target.role;
+}
+
+bool applied_load(lmdb_store::Keyspace& keyspace) try {
+  if (is_snapshot_loading(applied_string(keyspace, kFeedDatabase, kImportMarksKey))) return true;
+  return applied_message<FeedControl>(keyspace, kFeedDatabase, kControlKey).target.loading &&
+         applied_copy_phase(keyspace) != StagedCopy::Phase::kInstallingAlone;
+} catch (const lmdb_store::DamagedData&) {
+  return true;
 }
 
 uint64_t applied_role_version(const lmdb_store::Keyspace& keyspace) {

@@ -64,4 +64,7 @@ inline bool installs_copy(const lmdb_store::Keyspace& keyspace) {
   return keyspace.slots().at(kStandbyDatabase, slot).keys != 0;
 }
 
+// Whether a restore, an import or a new copy is under way. The few records that add siblings do not count.
+bool applied_load(lmdb_store::Keyspace& keyspace);
+
 }  // namespace capstan::backup

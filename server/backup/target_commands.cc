@@ -40,6 +40,10 @@ std::optional<std::string> join_changes(const Call& call, std::span<const std::s
   return changes;
 }
 
+// A restore's target has cursors while it still holds what it had before the restore. The first APPLY removes them.
+constexpr std::string_view kEarlierData = "earlier data";
+bool keeps_earlier_data(const TargetState& target) { return target.role == Role::kRestore && !target.cursors.empty(); }
+
 // Returns the error for a loader that may not have the shard; empty if it may.
 std::string_view attach_error(Call& call, const FeedControl& control, const StandbyState& state, Role role,
                               bool replace) {
@@ -48,7 +52,7 @@ std::string_view attach_error(Call& call, const FeedControl& control, const Stan
     return "PROMOTED the target has been promoted, and refuses the standby link until CAPSTAN DEMOTE";
   if (role == Role::kStandby && target.role == Role::kRestore) return "ERR the target is being restored";
   if (replace || status_of(call, control).keys == 0) return {};
-  if (!control.read_only()) return "ERR the target holds data";
+  if (!control.read_only() || keeps_earlier_data(target)) return "ERR the target holds data";
   // The link of the previous release would delete the data before it begins the copy.
   const bool demoted = target.role == Role::kStandby && target.cursors.empty() && !target.loading;
   return demoted ? "ERR the target holds data; after CAPSTAN DEMOTE, use the capstan-admin of its release" : "";
@@ -80,7 +84,11 @@ Outcome feed_attach(Call& call, FeedControl& control) {
     if (!control.read_only()) state.weak_records = applied_weak_records(call.eval().keyspace());
   }
   store.save();
+  const FeedStatus before = status_of(call, control);
   control.target = *next;
+  if (next->role == Role::kRestore && (before.keys > 0 || before.has_functions) &&
+      (!before.target.loading || keeps_earlier_data(before.target)))
+    control.target.cursors = kEarlierData;
   control.target.loading |= remove_import_marks(call);  // the data stays hidden until the loader has replaced it
   return store_control(call, control);
 }

@@ -138,7 +138,8 @@ void report_flush(const backup::FlushSpan& span, Report& report) {
   const bool ends = span.last_ms != backup::FlushSpan::kUnfinished;
   const std::string end = ends ? backup::time_text(span.last_ms + 1) : "";
   report.fields["restores"].push_back({{"started", time}, {"complete", ends ? Json(end) : Json()}});
-  report.text += "Restore at " + time + (ends ? ", complete at " + end : ", not complete in the archive") + "\n";
+  report.text +=
+      "Restore or other load at " + time + (ends ? ", complete at " + end : ", not complete in the archive") + "\n";
 }
 
 Report run_verify(const GlobalOptions& options, const BackupArguments& arguments) {

@@ -46,7 +46,7 @@ class ChangePrinter {
 
  private:
   void print(ShardId shard, const backup::Transaction& transaction) {
-    const std::string changes = backup::changes_as_json(transaction.changes, pattern_);
+    const std::string changes = backup::changes_as_json(transaction.changes, watcher_.cursor().slots(shard), pattern_);
     skipped_ = changes.empty();
     if (skipped_) return;
     if (transaction.time_ms != time_ms_) time_ = backup::time_text(transaction.time_ms);
@@ -109,7 +109,9 @@ Report run_changes(const GlobalOptions& options, const ChangesArguments& argumen
   }
   print_changes(source.client, subscription, arguments);
   return {};
-} catch (const backup::FeedGap&) {
+} catch (const backup::FeedGap& gap) {
+  if (std::string_view(gap.what()).ends_with("older state"))
+    throw std::runtime_error("the cursor is ahead of the cluster, which has gone back to an older state");
   throw std::runtime_error("the cursor is too old: the cluster no longer has the changes that follow it");
 } catch (const backup::Interrupted&) {
   if (!arguments.follow) throw;

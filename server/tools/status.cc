@@ -53,6 +53,8 @@ Report status(const GlobalOptions& options) {
   const Json moves = current_moves(server);
   std::vector<std::string> problems = find_problems(nodes, shards);
   if (problems.empty()) add_unfinished_imports(server, problems);
+  if (server.info("backup")["feed_loading"] == "1")
+    problems.emplace_back("a restore or a standby's copy is incomplete");
   std::string text = table(nodes, {"name", "address", "zone", "health", "rtt-ms", "leads", "follows"}) +
                      table(shards, {"id", "slots", "leader", "term", "replicas"}) +
                      table(moves, {"shard", "phase", "from", "to", "keys-copied", "keys", "waiting-for"});

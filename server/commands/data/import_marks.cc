@@ -10,7 +10,6 @@ namespace {
 
 using rdb::ImportState;
 
-constexpr std::string_view kMarksKey = "imports";
 constexpr size_t kMaxMarks = 256;
 constexpr size_t kMaxMarkTextBytes = 4096;
 constexpr int64_t kMaxImportLeaseMs = 86'400'000;
@@ -34,17 +33,21 @@ struct ImportMark {
 };
 using ImportMarks = std::vector<ImportMark>;
 
-// Includes pending changes. nullopt: the row has to be fetched.
-std::optional<ImportMarks> read_marks(Evaluation& eval) try {
-  const StringRead stored = eval.string(KeyRef(kFeedDatabase, kMarksKey));
-  eval.take_lookups();  // no user's key
-  if (stored.lookup == Lookup::kNotResident) return std::nullopt;
+ImportMarks decode_marks(std::string_view bytes) {
   ImportMarks marks;
-  for (Decoder in(stored.value); in.remaining() > 0;) {
+  for (Decoder in(bytes); in.remaining() > 0;) {
     marks.push_back({in.u64(), std::min(ImportState{in.u8()}, ImportState::kLoading), in.u8() != 0, in.signed_varint(),
                      std::string(in.bytes()), std::string(in.bytes())});
   }
   return marks;
+}
+
+// Includes pending changes. nullopt: the row has to be fetched.
+std::optional<ImportMarks> read_marks(Evaluation& eval) try {
+  const StringRead stored = eval.string(KeyRef(kFeedDatabase, kImportMarksKey));
+  eval.take_lookups();  // no user's key
+  if (stored.lookup == Lookup::kNotResident) return std::nullopt;
+  return decode_marks(stored.value);
 } catch (const lmdb_store::DamagedData&) {
   return ImportMarks{{.source = "an unknown source"}};
 }
@@ -61,9 +64,9 @@ Outcome store_marks(Call& call, const ImportMarks& marks) {
     out.bytes(mark.snapshot);
   }
   if (marks.empty()) {
-    call.eval().effects().remove(kFeedDatabase, kMarksKey);
+    call.eval().effects().remove(kFeedDatabase, kImportMarksKey);
   } else {
-    call.eval().set_string(KeyRef(kFeedDatabase, kMarksKey), call.eval().keep(bytes));
+    call.eval().set_string(KeyRef(kFeedDatabase, kImportMarksKey), call.eval().keep(bytes));
   }
   call.reply().ok();
   return Outcome::kDone;
@@ -118,8 +121,13 @@ std::optional<int64_t> lease_end(const Call& call, size_t index) {
 }  // namespace
 
 bool has_import_marks(Evaluation& eval) {
-  static const Slot slot = slot_of(kMarksKey);
+  static const Slot slot = slot_of(kImportMarksKey);
   return eval.keyspace().slots().at(kFeedDatabase, slot).digest != 0;
+}
+
+bool is_snapshot_loading(std::string_view stored_marks) {
+  const ImportMarks marks = decode_marks(stored_marks);
+  return std::any_of(marks.begin(), marks.end(), [](const auto& mark) { return mark.state == ImportState::kLoading; });
 }
 
 bool import_refuses(const CommandSpec& spec, Call& call) {
@@ -138,7 +146,7 @@ bool import_refuses(const CommandSpec& spec, Call& call) {
 
 bool remove_import_marks(Call& call) {
   if (call.importer != 0 || !has_import_marks(call.eval())) return false;
-  call.eval().effects().remove(kFeedDatabase, kMarksKey);
+  call.eval().effects().remove(kFeedDatabase, kImportMarksKey);
   return true;
 }
 

@@ -7,6 +7,8 @@
 
 namespace capstan {
 
+inline constexpr std::string_view kImportMarksKey = "imports";  // in kFeedDatabase
+
 // False if the shard certainly has no mark, and the command is not an importer's.
 inline bool may_involve_import(const lmdb_store::Keyspace& keyspace, const Call& call) {
   return keyspace.keys(kFeedDatabase) != 0 || call.importer != 0;
@@ -14,6 +16,8 @@ inline bool may_involve_import(const lmdb_store::Keyspace& keyspace, const Call&
 
 // In the applied state.
 bool has_import_marks(Evaluation& eval);
+// Whether the shard has only a part of an import's snapshot, by the value of kImportMarksKey.
+bool is_snapshot_loading(std::string_view stored_marks);
 // Replies an error if the command may not run. Precondition: the evaluation reads missing rows at once.
 bool import_refuses(const CommandSpec& spec, Call& call);
 // For a command that discards all keys of the shard. A running importer is refused from then on. Returns whether

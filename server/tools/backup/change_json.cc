@@ -8,7 +8,6 @@
 
 #include "resp/glob.h"
 #include "resp/number.h"
-#include "server/backup/changes.h"
 #include "server/commands/data/stream_layout.h"
 #include "server/tools/backup/json_string.h"
 
@@ -126,7 +125,7 @@ void add_body(const Change& change, std::string& out) {
 
 }  // namespace
 
-std::string changes_as_json(std::string_view changes, const std::optional<std::string>& pattern) {
+std::string changes_as_json(std::string_view changes, SlotRange slots, const std::optional<std::string>& pattern) {
   std::string out;
   Decoder in(changes);
   for (Change change; change.decode(in);) {
@@ -136,6 +135,8 @@ std::string changes_as_json(std::string_view changes, const std::optional<std::s
     add_text(out, "op", operation_name(change));
     add_name(out, "db") += std::to_string(change.database);
     if (has_key) add_text(out, "key", change.key);
+    if (!has_key)
+      add_name(out, "slots") += "[" + std::to_string(slots.first) + "," + std::to_string(slots.end - 1) + "]";
     add_body(change, out);
     if (change.expire_at_ms != kNeverExpires) add_name(out, "expires") += std::to_string(change.expire_at_ms);
     out += '}';

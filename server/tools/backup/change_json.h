@@ -5,9 +5,12 @@
 #include <string>
 #include <string_view>
 
+#include "server/backup/changes.h"
+
 namespace capstan::backup {
 
 // The changes to users' keys that match the pattern, as JSON objects with commas between them. Empty if there are none.
-std::string changes_as_json(std::string_view changes, const std::optional<std::string>& pattern);
+// `slots` are those of the shard.
+std::string changes_as_json(std::string_view changes, SlotRange slots, const std::optional<std::string>& pattern);
 
 }  // namespace capstan::backup

@@ -14,6 +14,7 @@ class WatchCursor {
   WatchCursor(const ShardMap& map, const std::string& text);
 
   const FeedCursor& of(ShardId shard) const { return shards_[shard].cursor; }
+  SlotRange slots(ShardId shard) const { return shards_[shard].slots; }
   void set(ShardId shard, const Clock& clock, int64_t newest_ms);
   std::string text() const;
 

@@ -69,8 +69,7 @@ void FlushTracker::add_frame(const Frame& frame) {
   shard.seen.merge(frame.next.clock);
   shard.sampled.merge(frame.next.clock);
   shard.reached_ms = std::max(shard.reached_ms, frame.time_ms);
-  // A shard that is loading returns no frames. This ends a restore that was promoted by force, or made by a release
-  // that does not mark the end.
+  // A shard that is loading returns no frames. This ends a restore into a release that does not mark the end.
   if (frame.caught_up) end_restore(frame.shard, shard);
 }
 
@@ -88,7 +87,8 @@ void FlushTracker::add_transaction(ShardId id, ShardState& shard, const Transact
   for (Change change; change.decode(in);) {
     const bool clears = change.type == Change::Type::kClear;
     if (clears) cleared |= 1U << change.database;
-    ends_restore |= is_end_of_restore(change);
+    if (is_mark(change, kStartOfLoad) && !shard.restoring_since_ms) shard.restoring_since_ms = time_ms;
+    ends_restore |= is_mark(change, kEndOfLoad);
     if (!samples || change.database >= kUserDatabases) continue;
     KeySample& sample = shard.databases[change.database];
     if (clears) {

@@ -1,5 +1,5 @@
 // Finds the times at which a cluster held only a part of its keys: inside a FLUSHALL or FLUSHDB, which reaches each
-// shard on its own, and inside a restore.
+// shard on its own, and inside a restore, an import or the installation of a standby's new copy.
 //
 // Records do not name their command, and an empty shard logs no flush at all. So the tracker goes by effects: a flush
 // is under way while it has cleared one shard and another still has keys from before that.
@@ -12,22 +12,17 @@
 #include <vector>
 
 #include "server/backup/feed_messages.h"
+#include "server/backup/load_marks.h"
 
 namespace capstan::backup {
-
-// A restore ends each shard's load with this change, which deletes a script that cannot exist.
-inline constexpr Change kEndOfRestore{Change::Type::kReplace, kScriptDatabase, "end of restore"};
-constexpr bool is_end_of_restore(const Change& change) {
-  return change.database == kEndOfRestore.database && change.key == kEndOfRestore.key;
-}
 
 // One command, or several that overlap.
 struct FlushSpan {
   static constexpr int64_t kUnfinished = INT64_MAX;
 
-  int64_t first_ms = 0;  // a recovery until this time has none of it
-  int64_t last_ms = 0;   // and one until any later time has all of it
-  bool is_restore = false;
+  int64_t first_ms = 0;     // a recovery until this time has none of it
+  int64_t last_ms = 0;      // and one until any later time has all of it
+  bool is_restore = false;  // or any other load
 
   bool contains(int64_t until_ms) const { return first_ms < until_ms && until_ms <= last_ms; }
 };

@@ -147,8 +147,8 @@ BOOST_AUTO_TEST_CASE(a_restore_lasts_until_its_marker_or_a_complete_frame) {
   fill(200);
   add(0, 300, flush_all());
   add(0, 100'000, start_of_restore());  // it is run again
-  add(0, 200'000, encoded(kEndOfRestore));
-  add(1, 200'001, encoded(kEndOfRestore));
+  add(0, 200'000, encoded(kEndOfLoad));
+  add(1, 200'001, encoded(kEndOfLoad));
   BOOST_TEST(times() == (Times{100, kOpen}));
   add(2, 200'002, "", true);
   fill(200'010);

@@ -130,12 +130,14 @@ bool is_wholly_owned(const Catalog& catalog, FeedClient& source) {
 }
 
 void require_restored(const Catalog& catalog, FeedClient& source) {
-  if (catalog.backups().empty() || catalog.backups().back().manifest.keys == 0) return;
+  const auto has_keys = [](const Backup& backup) { return backup.manifest.keys > 0; };
+  const auto newest = std::find_if(catalog.backups().rbegin(), catalog.backups().rend(), has_keys);
+  if (newest == catalog.backups().rend()) return;
   for (ShardId shard = 0; shard < source.shards(); ++shard) {
     if (source.status(shard).keys > 0) return;
   }
-  throw std::runtime_error("the source has no keys, and the newest backup has " +
-                           std::to_string(catalog.backups().back().manifest.keys) +
+  throw std::runtime_error("the source has no keys, and backup " + newest->id + " has " +
+                           std::to_string(newest->manifest.keys) +
                            ". Restore it first, or give the source a location of its own");
 }
 

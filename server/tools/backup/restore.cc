@@ -6,12 +6,14 @@
 namespace capstan::backup {
 namespace {
 
-// What an interrupted restore has left does not count as data.
+// What an interrupted restore has loaded does not count as data.
 void require_empty(FeedClient& target) {
   for (ShardId shard = 0; shard < target.shards(); ++shard) {
     const FeedStatus status = target.status(shard);
     if (status.target.role == TargetState::Role::kStandby)
       throw std::runtime_error("the target is a standby; --replace ends that and deletes its data");
+    if (status.target.role == TargetState::Role::kRestore && !status.target.cursors.empty())
+      throw std::runtime_error("the target holds data from before an interrupted restore; --replace deletes it");
     if (status.target.role == TargetState::Role::kPrimary && (status.keys > 0 || status.has_functions))
       throw std::runtime_error("the target holds data; --replace deletes it");
   }
@@ -60,7 +62,7 @@ Progress restore_phase(const Progress& progress, const char* verb) {
 }
 
 std::string describe_span(const FlushSpan& span) {
-  return (span.is_restore ? "a restore" : "a FLUSHALL or FLUSHDB") + std::string(" that began at ") +
+  return (span.is_restore ? "a restore or other load" : "a FLUSHALL or FLUSHDB") + std::string(" that began at ") +
          time_text(span.first_ms);
 }
 
@@ -72,16 +74,6 @@ std::string describe_span(const FlushSpan& span) {
                            (ends ? ", or " + time_text(span.last_ms + 1) + " for the state after it" : ""));
 }
 
-// The marker of an earlier restore would end this one too early in the target's own archive.
-std::string without_end_of_restore(std::string_view changes) {
-  std::string rest;
-  Decoder in(changes);
-  for (Change change; change.decode(in);) {
-    if (!is_end_of_restore(change)) change.encode(rest);
-  }
-  return rest;
-}
-
 void load_changes(ObjectStore& store, const RecoveryPlan& plan, FeedClient& target, std::vector<ShardLoader>& loaders,
                   const Progress& progress) {
   std::vector<std::vector<Overlap>> by_source(plan.backup.manifest.shards);
@@ -89,8 +81,6 @@ void load_changes(ObjectStore& store, const RecoveryPlan& plan, FeedClient& targ
     by_source[overlap.source].push_back(overlap);
   const size_t batch_bytes = std::min<size_t>(128 << 10, (32 << 20) / target.shards());
   const auto load = [&](ShardId source, int64_t, std::string_view changes) {
-    std::string filtered;
-    if (changes.find(kEndOfRestore.key) != std::string_view::npos) changes = filtered = without_end_of_restore(changes);
     for (const Overlap& overlap : by_source[source]) {
       ShardLoader& loader = loaders[overlap.target];
       loader.add(changes, overlap.slots);
@@ -135,12 +125,7 @@ void restore(ObjectStore& store, const PreparedRestore& prepared, FeedClient& ta
     store_queue(loaders[shard]);
   }
   load_changes(store, prepared.plan, target, loaders, restore_phase(progress, "loading "));
-  std::string end;
-  kEndOfRestore.encode(end);
-  for (ShardId shard = 0; shard < target.shards(); ++shard) {
-    store_queue(loaders[shard]);
-    loaders[shard].add(end, SlotRange::of(target.map(), shard));
-  }
+  for (ShardLoader& loader : loaders) store_queue(loader);
   if (prepared.staged) {
     install_staged(target, loaders, std::to_string(copy));
   } else {

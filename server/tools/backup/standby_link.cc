@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/clock.h"
+#include "server/backup/load_marks.h"
 #include "server/tools/backup/interrupt.h"
 
 namespace capstan::backup {
@@ -36,7 +37,7 @@ StandbyStatus settled_status(FeedClient& target, ShardId shard) try {
       "the target runs an older release, which cannot follow this link safely; upgrade all its nodes first");
 }
 
-// The transactions that empty a database.
+// The transactions that empty a database, or start a load such as an import.
 uint64_t count_flushes(const Frame& frame) {
   uint64_t flushes = 0;
   Decoder transactions(frame.transactions);
@@ -44,7 +45,7 @@ uint64_t count_flushes(const Frame& frame) {
     Decoder in(transaction.changes);
     bool found = false;
     for (Change change; !found && change.decode(in);)
-      found = change.type == Change::Type::kClear && !holds_code(change.database);
+      found = (change.type == Change::Type::kClear && !holds_code(change.database)) || is_mark(change, kStartOfLoad);
     flushes += found;
   }
   return flushes;
@@ -187,18 +188,19 @@ std::optional<Frame> StandbyLink::read(Feed& feed) try {
       std::none_of(feed.origin.begin(), feed.origin.end(), is_known))
     throw std::runtime_error("the source is a different cluster than before");
   return frame;
-} catch (const FeedGap&) {
+} catch (const FeedGap& gap) {
+  // The subscription stays: a restarted link needs the source's feed to notice this again.
+  if (mentions(gap, "older state")) refuse_source("the source has gone back to an older state");
   log_("GAP: source shard " + std::to_string(feed.overlap.source) + " no longer has the next changes for shard " +
        std::to_string(feed.overlap.target) + "; copying it again");
   feed.needs_snapshot = needs_copy_ = true;
   return std::nullopt;
 }
 
-void StandbyLink::refuse_source() {
-  unsubscribe();
-  throw std::runtime_error(
-      "the source is a different cluster than before, so the standby keeps its data. CAPSTAN PROMOTE on the standby "
-      "makes that data writable; CAPSTAN DEMOTE lets the new source replace it");
+void StandbyLink::refuse_source(const std::string& reason) {
+  throw std::runtime_error(reason +
+                           ", so the standby keeps its data. CAPSTAN PROMOTE on the standby makes that data writable; "
+                           "CAPSTAN DEMOTE lets the source replace it");
 }
 
 void StandbyLink::load(TargetShard& shard, Feed& feed, const Frame& frame) {
@@ -364,8 +366,9 @@ void StandbyLink::run() try {
     if (!more) interruptible_sleep(kStandbyPollInterval);
   }
 } catch (const std::runtime_error& error) {
-  if (mentions(error, "different cluster")) refuse_source();
-  throw;
+  if (!mentions(error, "different cluster")) throw;
+  unsubscribe();
+  refuse_source("the source is a different cluster than before");
 }
 
 }  // namespace capstan::backup

@@ -52,7 +52,7 @@ class StandbyLink {
   void store(TargetShard& shard, StagedCopy::Phase phase = StagedCopy::Phase::kStaging);
   // Returns nullopt after a gap.
   std::optional<Frame> read(Feed& feed);
-  [[noreturn]] void refuse_source();
+  [[noreturn]] void refuse_source(const std::string& reason);
   void load(TargetShard& shard, Feed& feed, const Frame& frame);
   void add_snapshot(TargetShard& shard, Feed& feed, const Frame& frame);
   void inspect_target();

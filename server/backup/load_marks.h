@@ -1,0 +1,16 @@
+// Marks in a shard's feed around the time in which a restore, an import or a standby's new copy made its data
+// incomplete. Each deletes a script that cannot exist, so readers that do not know them are unaffected.
+#pragma once
+
+#include "server/backup/changes.h"
+
+namespace capstan::backup {
+
+inline constexpr Change kStartOfLoad{Change::Type::kReplace, kScriptDatabase, "start of load"};
+inline constexpr Change kEndOfLoad{Change::Type::kReplace, kScriptDatabase, "end of load"};
+
+constexpr bool is_mark(const Change& change, const Change& mark) {
+  return change.database == mark.database && change.key == mark.key;
+}
+
+}  // namespace capstan::backup
