@@ -196,11 +196,11 @@ target_link_libraries(capstan-server PUBLIC capstan-rdb)
 # The work per key is a library, because capstan-admin itself is not optimised.
 add_library(capstan-import)
 capstan_batch(capstan-import import tools/expiry_hold.cc tools/rdb_file.cc tools/rdb_loader.cc tools/resp_socket.cc
-    tools/command_translation.cc tools/rdb_survey.cc tools/write_pipeline.cc)
-target_link_libraries(capstan-import PUBLIC capstan-rdb capstan-cluster)
+    tools/command_translation.cc tools/memory_estimate.cc tools/rdb_survey.cc tools/write_pipeline.cc)
+target_link_libraries(capstan-import PUBLIC capstan-rdb capstan-cluster absl::flat_hash_set)
 add_library(capstan-follow)
 capstan_batch(capstan-follow follow tools/command_keys.cc tools/import_target.cc tools/redis_source.cc
-    tools/server_connection.cc tools/source_follower.cc tools/stale_keys.cc)
+    tools/server_connection.cc tools/source_follower.cc tools/stale_keys.cc tools/target_memory.cc)
 target_compile_options(capstan-follow PRIVATE $<$<CONFIG:Release>:-O1>)
 target_link_libraries(capstan-follow PUBLIC capstan-import nlohmann_json::nlohmann_json Threads::Threads)
 capstan_batch(capstan-admin tool tools/export.cc tools/import.cc)

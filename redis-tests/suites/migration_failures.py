@@ -1,14 +1,16 @@
 """What an import leaves when its input is bad, or when its source, its target or the tool itself dies."""
 
 import pathlib
+import re
 import signal
 
 from backup_tools import Tool, attempt
 from cluster import CALM
-from harness import wait_for
+from harness import info, wait_for
 from import_tools import (
     DEADLINE_S, SOURCE, FakeSource, Importer, StallingProxy, address, following, rdb_file, rdb_key, rdb_string,
     run_import)
+from released_server import LAST, released_server
 from sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 
 from suites.admin_tool import report
@@ -78,6 +80,80 @@ def test_checks_come_before_deleting(context):
     assert run_import(context, server, taken, "--replace")["ok"]
     allowed = written(server, rdb_file(rdb_key("a", 1)))
     assert run_import(context, server, allowed, "--replace", "--user", "prefixed", "-a", "any")["imported"] == 1
+
+
+def memory_used(server):
+    return int(info(server, "memory")["maxmemory_used"])
+
+
+def test_the_memory_limit_is_checked_before_deleting(context):
+    server, source = target_with_data(context, **{"maxmemory-policy": "volatile-lru"}), context.reference_server(SOURCE)
+    replace = ("--from", address(source), "--replace")
+    fills = [[["SET", i, "v" * size] for i in range(keys)] for keys, size in ((500, 1), (100, 2000), (3, 70_000))]
+    for keys, elements, width in ((100, 1, 1), (10, 100, 20), (50, 2, 100), (2, 1000, 8)):
+        items = [(key, str(i).rjust(width, "v")) for key in range(keys) for i in range(elements)]
+        for name, *words in (["RPUSH"], ["SADD"], ["HSET"], ["ZADD", 0.1], ["XADD", "*", "field"]):
+            fills.append([[name, key, *words, item] + ([item] if name == "HSET" else []) for key, item in items])
+    fills.append(fills[-1] + [["XGROUP", "CREATE", 0, "g", 0], ["XREADGROUP", "GROUP", "g", "c", "STREAMS", 0, ">"]])
+    for fill in fills:
+        run_all(source, [["FLUSHALL"], *fill])
+        run_all(server, [["FLUSHALL"], ["CONFIG", "SET", "maxmemory", 1000], ["SET", "own", 1]])
+        error = run_import(context, server, *replace).get("error", "")
+        assert "cannot evict" in error and contents(server) == OWN and not downloads(server), error
+        advised = int(re.search(r"raise maxmemory to (\d+)", error)[1])
+        server.call("CONFIG", "SET", "maxmemory", advised)
+        assert run_import(context, server, *replace)["ok"], fill[-1]
+        wait_for(lambda: advised / 2 < memory_used(server) <= advised, f"the estimate for {fill[-1]} is close")
+
+
+def test_only_keys_without_a_ttl_must_fit(context):
+    server = target_with_data(context, **{"maxmemory": "1mb", "maxmemory-policy": "volatile-lru"})
+    expiry, value = b"\xfc" + FAR_MS.to_bytes(8, "little"), "v" * 50_000
+    long_list = expiry + b"\1\1l\x28" + rdb_string(value) * 40  # it has no TTL while it loads
+    path = written(server, rdb_file(long_list))
+    assert "cannot evict" in run_import(context, server, path, "--replace", "--dry-run")["error"]
+    for policy, prefix, warns in (("volatile-lru", expiry, 1), ("allkeys-lru", b"", 1), ("noeviction", b"", 0)):
+        server.call("CONFIG", "SET", "maxmemory-policy", policy)
+        path = written(server, rdb_file(*[prefix + rdb_key(i, value) for i in range(40)]))
+        with Importer(context, server, path, "--replace") as importer:
+            assert importer.report()["ok"] and importer.log().count("evicts some") == warns
+
+
+def test_each_node_needs_memory_only_for_its_shards(context):
+    limit = {"maxmemory": "1mb", "maxmemory-policy": "volatile-lru"}
+    node = context.cluster(2, {"shards": 8, **limit, **CALM}, replicas=1).nodes[0]
+    for keys, fits in ((2500, False), (1100, True)):
+        path = written(node, rdb_file(*[rdb_key(i, "v" * 900) for i in range(keys)]))
+        fields = run_import(context, node, path, "--replace")
+        assert fields["ok"] if fits else "cannot evict" in fields["error"], fields
+
+
+def test_running_out_of_memory_names_a_remedy(context):
+    server = target_with_data(context, **{"maxmemory": "1mb", "maxmemory-policy": "volatile-lru"})
+    source = context.reference_server(SOURCE)
+    with following(context, server, source) as importer:
+        source.call("SET", "large", "v" * 2_000_000)
+        wait_for(lambda: source.call("INCR", "n") and importer.process.poll() is not None, "it fails", DEADLINE_S)
+        remedy = re.search(r"CONFIG SET \S+ \S+", importer.report()["error"])[0]
+    assert server.call(*remedy.split()).value == b"OK"
+    assert run_import(context, server, "--from", address(source), "--replace")["ok"]
+    assert_holds(server, contents(source))
+
+
+def test_a_cluster_in_an_upgrade_is_not_marked(context):
+    program = released_server(context, LAST)
+    cluster = context.cluster(directives=CALM, start=False)
+    for node in cluster.nodes:
+        node.program = program
+    cluster.start()
+    node = cluster.others(cluster.settle())[0]
+    node.terminate()
+    node.program = context.program
+    node.start()
+    cluster.wait_until_serves()
+    with Importer(context, node, written(node, rdb_file(rdb_key("own", 1))), "--replace") as importer:
+        assert importer.report()["ok"] and "Warning" in importer.log(), importer.log()
+    assert run_import(context, node, "--finish")["ok"] and contents(node) == OWN
 
 
 def test_valkey_functions(context):

@@ -242,6 +242,34 @@ def test_merged_imports_cut_over_separately(context):
     assert target.call("PEXPIRETIME", "b").value == FAR_MS
 
 
+def test_merged_writes_do_not_build_on_the_targets_values(context):
+    target, source = context.server({"shards": 2}), context.reference_server(SOURCE)
+
+    def run(server, lines):
+        run_all(server, [line.split() for line in lines.split(";")])
+
+    run(target, "SET hits 100; RPUSH jobs old; HSET typed f v; SET ttl 1 EX 9000; SADD {s}own x; SET {s}w1 5;"
+                "PFADD {s}hll old; SET both 7; SELECT 2; SET hits 50; SET moved old")
+    kept = {key: value for key, value in contents(target).items() if key[1] in (b"{s}own", b"{s}w1")}
+    run(source, "SET both 1; SET gone 1; SET moved 1; SADD {s}a 1; PFADD {s}h new")
+    with following(context, target, source, "--merge", "--online") as importer:
+        run(source, "DEL gone; WAIT 1 0")
+        run(target, "SET late 10; SET gone 10")
+        run(source, "INCR hits; INCR hits; INCR both; INCR late; INCR gone; SADD typed m; SET ttl 2 KEEPTTL;"
+                    "MULTI; RPUSH jobs a; RPUSH jobs b; EXEC; SUNIONSTORE {s}u {s}a {s}own; PFMERGE {s}hll {s}h;"
+                    "SORT {s}a BY nosort GET {s}w* STORE {s}sorted; MOVE moved 2; SELECT 2; INCR hits")
+        copied = {row["copied-for"] for row in importer.cut_over()["copied"]}
+    assert_holds(target, {**contents(source), **kept})
+    assert {name.split()[0] for name in copied} == {"SUNIONSTORE", "SORT"}, copied
+
+
+def test_a_merge_keeps_keys_that_a_replicated_script_has_created(context):
+    target = context.server()
+    with FakeSource() as source, following(context, target, source, "--merge") as importer:
+        source.send("EVAL redis.call('set','n',5) 0; INCR n")
+        importer.wait_for(lambda: source.dumps, "the key is copied instead of deleted")
+
+
 def test_a_restarted_source_is_not_copied(context):
     target = shared["one"]
     with FakeSource(rdb_file(rdb_key("n", 1))) as source, following(context, target, source) as importer:

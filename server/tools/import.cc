@@ -10,6 +10,7 @@
 #include "server/tools/rdb_loader.h"
 #include "server/tools/source_follower.h"
 #include "server/tools/subcommand.h"
+#include "server/tools/target_memory.h"
 
 namespace capstan::tools {
 namespace {
@@ -134,6 +135,7 @@ class Import {
     target_.reconnect();  // the server may have closed a connection that was idle during the download
     std::vector<Command> commands = loader_commands(survey_);
     if (arguments_.replace) commands.insert(commands.end(), {{"FLUSHALL"}, {"FUNCTION", "FLUSH"}});
+    if (arguments_.merge && arguments_.follow) commands.push_back({"DEL", "k"});
     if (arguments_.follow) commands.insert(commands.end(), {{"SCAN", "0"}, {"PEXPIRETIME", "k"}});
     // The examples name the key `k`, which a user with key patterns may not write.
     const std::string denied = target_.check_permissions(commands, false);
@@ -142,9 +144,15 @@ class Import {
     for (const UnfinishedImport& earlier : target_.unfinished()) {
       if (earlier.source == arguments_.source_address) check_same_source(earlier);
     }
+    require_memory();
     require_empty_target();  // clients may have written meanwhile
     if (arguments_.follow)
       follower_.emplace(target_, hold_, FollowOptions{arguments_.merge, arguments_.skip_unsupported});
+  }
+
+  void require_memory() {
+    const std::string warning = check_memory(target_, survey_.memory, arguments_.merge);
+    if (!warning.empty()) std::cerr << "Warning: " << printable(warning) << ".\n";
   }
 
   // A user who may mark the target may write all keys. PEXPIREAT without a valid time changes nothing.
@@ -211,7 +219,9 @@ class Import {
       if (source_) source_->keep_alive();
     };
     rdb::Input in(file.reader(progress), target_.limits().string_bytes);
-    counts_ = load_rdb(in, pipeline, {arguments_.merge, arguments_.follow ? &hold_ : nullptr, survey_.refused_code});
+    LoadOptions how{arguments_.merge, arguments_.follow ? &hold_ : nullptr, survey_.refused_code};
+    if (arguments_.merge && arguments_.follow) how.loaded_keys = &follower_->source_keys();
+    counts_ = load_rdb(in, pipeline, how);
     if (arguments_.follow) {
       follower_->begin(*source_, static_cast<uint64_t>(parse_integer(survey_.stream_database).value_or(0)));
       loaded_ = true;
@@ -226,8 +236,9 @@ class Import {
     if (source_->replication_id() != history) throw std::runtime_error("the source has restarted");
     if (!survey_.unsupported.kinds.empty() && !arguments_.skip_unsupported)
       throw std::runtime_error("the new snapshot has unsupported content");
-    file.publish(mark_.snapshot);
     target_.reconnect();
+    require_memory();
+    file.publish(mark_.snapshot);
     target_.set_state(ImportState::kLoading);
     load(file, true);
   }
@@ -316,7 +327,7 @@ class Import {
   }
 
   Report failure(const std::string& problem) {
-    const std::string error = is_superseded(problem) ? problem : problem + ". " + abandon();
+    const std::string error = is_superseded(problem) ? problem : problem + ". " + memory_advice(problem) + abandon();
     std::cerr << "capstan-admin: " << printable(error) << '\n';
     Report failed = report(false, "");
     failed.fields["error"] = error;

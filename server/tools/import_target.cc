@@ -20,9 +20,10 @@ uint64_t read_directive(ServerConnection& server, const std::string& name) {
   return std::stoull(server.call({"CONFIG", "GET", name}).at(1).get<std::string>());
 }
 
-// The user may not run the command, or the server does not have it.
+// The user may not run the command, or this node or the shard's leader does not have it.
 bool is_unavailable(std::string_view error) {
-  return error.starts_with("NOPERM") || error.starts_with("ERR unknown") || error.starts_with("ERR this command");
+  return error.starts_with("NOPERM") || error.starts_with("ERR unknown") || error.starts_with("ERR this command") ||
+         (error.starts_with("ERR node") && error.ends_with("upgrade it"));
 }
 
 }  // namespace

@@ -23,6 +23,7 @@ class RdbLoader final : public rdb::FileVisitor {
     skips_ = expired || is_unsupported_key(key);
     if (skips_) return;
     ++counts_.keys;
+    if (options_.loaded_keys != nullptr) options_.loaded_keys->add_loaded(key.database, key.name);
     key_ = key.name;
     has_entries_ = false;
     if (key.expire_at_ms)

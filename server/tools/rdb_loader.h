@@ -3,13 +3,15 @@
 
 #include "server/tools/expiry_hold.h"
 #include "server/tools/rdb_survey.h"
+#include "server/tools/source_keys.h"
 
 namespace capstan::tools {
 
 struct LoadOptions {
-  bool overwrite = false;           // the target may have keys of the same names
-  ExpiryHold* hold = nullptr;       // nullptr: keys expire as usual
-  std::set<uint64_t> refused_code;  // from RdbSurvey
+  bool overwrite = false;             // the target may have keys of the same names
+  ExpiryHold* hold = nullptr;         // nullptr: keys expire as usual
+  std::set<uint64_t> refused_code;    // from RdbSurvey
+  SourceKeys* loaded_keys = nullptr;  // if set, it collects the keys
 };
 
 struct LoadCounts {

@@ -58,6 +58,45 @@ void RdbSurvey::on_key(const rdb::Key& key) {
   if (!is_unsupported_key(key)) shapes.insert(rdb::shape_of(key.type));
 }
 
+void RdbSurvey::on_key_end() {
+  is_unsupported_key(*key_) ? memory.discard_key() : memory.end_key(*key_);
+  key_ = nullptr;
+}
+
+void RdbSurvey::on_string(std::string_view value) {
+  check_size({&value, 1});
+  memory.add_string(value.size());
+}
+
+void RdbSurvey::on_stream_entry(rdb::EntryId id, std::span<const std::string_view> fields) {
+  constexpr size_t kLengthBytes = 4;
+  check_size(fields);
+  size_t bytes = kLengthBytes;
+  for (const std::string_view word : fields) bytes += kLengthBytes + word.size();
+  memory.add_element(sizeof(id) + bytes, bytes);
+}
+
+// A pending entry is stored for its group and for its consumer.
+void RdbSurvey::on_stream_group(const rdb::Group& group) {
+  constexpr size_t kRecordBytes = 48;
+  const size_t group_bytes = kRecordBytes + group.name.size();
+  memory.add_element(group_bytes, group_bytes);
+  for (const rdb::Consumer& consumer : group.consumers) {
+    const size_t bytes = group_bytes + consumer.name.size();
+    for (size_t i = 0; i < 1 + 2 * consumer.pending.size(); ++i) memory.add_element(bytes, bytes);
+  }
+}
+
+void RdbSurvey::add_element(std::span<const std::string_view> element, size_t more_bytes) {
+  check_size(element);
+  size_t longest = 0;
+  for (const std::string_view word : element) {
+    more_bytes += word.size();
+    longest = std::max(longest, word.size());
+  }
+  memory.add_element(more_bytes, longest);
+}
+
 void RdbSurvey::check_size(std::span<const std::string_view> element) const {
   constexpr uint64_t kOtherElementsBytes = 32 << 10;  // that WritePipeline::extend() may put before it
   rdb::require(fits(limits_, element, 3, key_->name.size() + kOtherElementsBytes) || is_unsupported_key(*key_),

@@ -6,6 +6,7 @@
 #include <set>
 
 #include "server/rdb/reader.h"
+#include "server/tools/memory_estimate.h"
 
 namespace capstan::tools {
 
@@ -46,6 +47,7 @@ class RdbSurvey final : public rdb::FileVisitor {
   uint64_t keys = 0;
   uint64_t libraries = 0;
   Findings unsupported;
+  MemoryEstimate memory;
   std::set<rdb::Shape> shapes;
   std::set<uint64_t> refused_code;  // hashes of the sources
   // The database in which the commands after a replica's snapshot begin.
@@ -53,17 +55,23 @@ class RdbSurvey final : public rdb::FileVisitor {
   std::string replication_id;  // it changes when the source restarts
 
  private:
+  static constexpr size_t kPositionBytes = 8;
+  static constexpr size_t kStreamCountersBytes = 80;
+
   void on_key(const rdb::Key& key) override;
-  void on_key_end() override { key_ = nullptr; }
-  void on_string(std::string_view value) override { check_size({&value, 1}); }
-  void on_list_item(std::string_view item) override { check_size({&item, 1}); }
-  void on_set_member(std::string_view member) override { check_size({&member, 1}); }
-  void on_scored_member(std::string_view member, double) override { check_size({&member, 1}); }
-  void on_hash_field(std::string_view field, std::string_view value) override { check_size({{field, value}}); }
-  void on_stream_entry(rdb::EntryId, std::span<const std::string_view> fields) override { check_size(fields); }
+  void on_key_end() override;
+  void on_string(std::string_view value) override;
+  void on_list_item(std::string_view item) override { add_element({&item, 1}, kPositionBytes); }
+  void on_set_member(std::string_view member) override { add_element({&member, 1}, 0); }
+  void on_scored_member(std::string_view member, double) override { add_element({&member, 1}, sizeof(double)); }
+  void on_hash_field(std::string_view field, std::string_view value) override { add_element({{field, value}}, 0); }
+  void on_stream_entry(rdb::EntryId id, std::span<const std::string_view> fields) override;
+  void on_stream_counters(const rdb::StreamCounters&) override { memory.add_element(kStreamCountersBytes, 0); }
+  void on_stream_group(const rdb::Group& group) override;
   void on_function_library(std::string_view source) override;
   void on_aux_field(std::string_view name, std::string_view value) override;
   void on_unsupported(std::string_view what) override;
+  void add_element(std::span<const std::string_view> element, size_t more_bytes);
   void check_size(std::span<const std::string_view> element) const;
   void check_code(Code code, std::string_view source);
 

@@ -22,6 +22,12 @@ bool is_named(std::string_view word, std::initializer_list<std::string_view> nam
 
 std::vector<std::string_view> views_of(const Command& command) { return {command.begin(), command.end()}; }
 
+// Whether the result is independent of what the keys held.
+bool overwrites(const Command& command) {
+  return is_named(command[0], {"del", "unlink", "mset"}) ||
+         (same_word(command[0], "set") && (command.size() == 3 || !same_word(command.back(), "keepttl")));
+}
+
 // An error about the command or its keys, unlike one about the state of the cluster.
 bool is_refusal(const resp::Reply& reply) {
   return reply.is_error() && !is_superseded(reply.text) &&
@@ -103,6 +109,7 @@ void SourceFollower::take(Words command) {
 
 void SourceFollower::plan(Command command) {
   const std::string key = command.size() > 1 ? command[1] : "";
+  if (is_named(command[0], {"eval", "evalsha"})) source_keys_.mark_incomplete();
   Translation translation =
       translate(std::move(command), hold_, [this](const std::string& name) { return finder_.target_has(name); });
   if (!translation.unsupported.empty()) report(translation.unsupported, key);
@@ -166,7 +173,33 @@ void SourceFollower::plan_keyed(Write write, bool needs_copy) {
     write.copy_reason = "several shards";
   }
   for (const KeyName& key : keys.written) unsupported_keys_.erase(key);
+  if (options_.merge) exclude_target_values(write);
   if (!keys.written.empty()) planned_.push_back(std::move(write));
+}
+
+// The target may have a value where the source had none. The write must not see it: a key that it writes is deleted
+// first, in the same transaction. A key that it only reads has to stay, so the result is copied.
+void SourceFollower::exclude_target_values(Write& write) {
+  const CommandKeys& keys = write.keys;
+  const auto is_absent = [this](const KeyName& key) { return !source_keys_.contains(key.database, key.name); };
+  const auto is_absent_input = [&](const KeyName& key) {
+    return is_absent(key) && std::count(keys.written.begin(), keys.written.end(), key) == 0;
+  };
+  if (write.copy_reason.empty() &&
+      (keys.reads_patterns || std::any_of(keys.read.begin(), keys.read.end(), is_absent_input)))
+    write.copy_reason = "--merge";
+  const bool needs_old_values = write.copy_reason.empty() && !overwrites(write.command);
+  const bool deletes = is_named(write.command[0], {"del", "unlink"});
+  for (const KeyName& key : keys.written) {
+    if (needs_old_values && is_absent(key)) {
+      if (source_keys_.complete()) {
+        planned_.push_back({key.database, {"DEL", key.name}, {.written = {key}}});
+      } else {
+        write.copy_reason = "--merge";
+      }
+    }
+    deletes ? source_keys_.remove(key.database, key.name) : source_keys_.add_written(key.database, key.name);
+  }
 }
 
 bool SourceFollower::is_known_unsupported(const Write& write) {

@@ -5,6 +5,7 @@
 #include "cluster/shard_map.h"
 #include "server/tools/command_keys.h"
 #include "server/tools/import_target.h"
+#include "server/tools/source_keys.h"
 #include "server/tools/stale_keys.h"
 
 namespace capstan::tools {
@@ -24,6 +25,8 @@ class SourceFollower {
   // Only asks the target. The references outlive the object.
   SourceFollower(ImportTarget& target, ExpiryHold& hold, const FollowOptions& options);
 
+  // With --merge, the snapshot's keys must be added to it.
+  SourceKeys& source_keys() { return source_keys_; }
   // The source's snapshot has been loaded, and its commands begin in that database.
   void begin(RedisSource& source, uint64_t database);
   // Waits briefly for commands, and applies them.
@@ -66,6 +69,7 @@ class SourceFollower {
   void plan_each_key(const Write& write);
   void plan_keyless(Write write);
   void plan_keyed(Write write, bool needs_copy);
+  void exclude_target_values(Write& write);
   bool is_known_unsupported(const Write& write);
   void report(std::string_view what, std::optional<std::string_view> key);
   std::optional<ShardId> shard_of(const CommandKeys& keys) const;
@@ -97,6 +101,7 @@ class SourceFollower {
   size_t grouped_bytes_ = 0;
   std::deque<Sent> sent_;
   StaleKeys stale_;
+  SourceKeys source_keys_;                           // only with --merge
   std::map<KeyName, std::string> unsupported_keys_;  // which copying again would not help, and why
   // A change of the target has begun and not ended. It stays set if the target fails.
   bool torn_ = false;

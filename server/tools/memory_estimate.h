@@ -1,0 +1,42 @@
+// Estimates how much of the target's maxmemory a snapshot takes (docs/caching.md). It errs on the high side.
+#pragma once
+
+#include <vector>
+
+#include "server/rdb/reader.h"
+
+namespace capstan::tools {
+
+class MemoryEstimate {
+ public:
+  struct Need {
+    uint64_t all_bytes = 0;
+    uint64_t pinned_bytes = 0;  // the most that has no TTL at any time of the load
+  };
+
+  void add_string(size_t bytes) { value_bytes_ += bytes; }
+  // `bytes` includes a list position, a score or an entry ID. The parts are the name and the value.
+  void add_element(size_t bytes, size_t longest_part);
+  // Counts what was added since the last call.
+  void end_key(const rdb::Key& key);
+  void discard_key() { value_bytes_ = elements_ = longest_part_ = 0; }
+
+  // For a node that holds those shards, of `shard_count` in all.
+  Need need(const std::vector<uint32_t>& shards, uint32_t shard_count) const;
+
+ private:
+  struct SlotBytes {
+    uint64_t lasting = 0;
+    uint64_t expiring = 0;
+    uint64_t largest_expiring_collection = 0;  // it gets its TTL after its last element
+  };
+
+  uint64_t size_of(const rdb::Key& key) const;
+
+  std::vector<SlotBytes> slots_;  // empty until the first key
+  uint64_t value_bytes_ = 0;
+  uint64_t elements_ = 0;
+  uint64_t longest_part_ = 0;
+};
+
+}  // namespace capstan::tools
