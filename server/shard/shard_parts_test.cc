@@ -23,7 +23,8 @@ ShardState open_state(SimulatedDisk& disk) {
 
 // One start of a single node's shard.
 struct Parts {
-  explicit Parts(SimulatedDisk& disk) : state(open_state(disk)), boot(disk.boot_identity()) {
+  explicit Parts(SimulatedDisk& disk)
+      : state(open_state(disk)), boot(disk.boot_identity()), runner(state, disk.files(), "shard") {
     disk.journals().stop();
     CHECK(recovery.load(0).ok() && disk.journals().start().ok());
     for (const auto& entry : disk.journals().recovered)
@@ -58,10 +59,10 @@ struct Parts {
   bool tail_may_be_lost = true;
   lmdb_store::Completions completions{[] {}};
   lmdb_store::FlushThread thread{lmdb_store::WithoutThreads{}};
-  CommandRunner runner{state};
+  CommandRunner runner;
   ActiveExpiry expiry{state, runner};
-  FlushScheduler flushes{state, thread, completions, {100'000, 1 << 20}};
-  ShardRecovery recovery{state, flushes};
+  FlushScheduler flushes{state, runner.feed(), thread, completions, {100'000, 1 << 20}};
+  ShardRecovery recovery{state, flushes, runner.feed()};
 };
 
 struct Started {
