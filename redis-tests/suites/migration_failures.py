@@ -229,6 +229,7 @@ def test_a_merge_is_not_completed_from_a_restarted_source(context):
     assert "source is empty" in run_import(context, server, *merge)["error"]
     source.call("SET", "new", 1)
     assert "may have restarted" in run_import(context, server, *merge)["error"]
+    assert "may have restarted" in run_import(context, server, *merge[:2], "--replace")["error"]
     assert error_of(server, "DBSIZE") == b"LOADING"
     assert run_import(context, server, downloads(server)[0], "--merge")["ok"]
     assert run_import(context, server, *merge)["ok"] and server.call("DBSIZE").value == 5002
@@ -237,6 +238,17 @@ def test_a_merge_is_not_completed_from_a_restarted_source(context):
     with StallingProxy(server, 4000) as proxy, Importer(context, proxy, *merge) as importer:
         importer.wait_for(lambda: b"cmdstat_rpush" in server.call("INFO", "commandstats").value, "keys arrive")
     assert run_import(context, server, *merge)["ok"], "the same source completes it"
+
+
+def test_a_merge_reports_other_unfinished_imports(context):
+    server = target_with_data(context)
+    path = written(server, rdb_file(rdb_key("k", 1)))
+    server.call("RDB.IMPORT", "START", 1, "following", 3_600_000, "MERGE", "OFFLINE", "other:1", "")
+    fields = run_import(context, server, path, "--merge")
+    assert fields["ok"] and "other:1" in fields["unfinished"][0]
+    server.call("RDB.IMPORT", "RENEW", 1, 0)
+    assert "refuses clients because the import of other:1" in run_import(context, server, path, "--merge")["error"]
+    assert run_import(context, server, "--finish")["ok"] and server.call("GET", "k").value == b"1"
 
 
 def test_the_mark_survives_a_failover(context):
@@ -308,6 +320,17 @@ def test_the_importer_is_killed_while_following(context):
     assert_holds(server, expected)
     server.call("SET", "far", 1, "PXAT", 6 * 10**15)
     assert run_import(context, server, "--finish") == {"imports": 0, "restored": 0, "ok": True}
+
+
+def test_ttls_are_restored_in_a_backup_of_a_merge(context):
+    server, source = context.server(), source_with_ttls(context)
+    backups = pathlib.Path(server.root, "backups")
+    with following(context, server, source, "--merge") as importer:
+        assert attempt(context, "backup", "--from", address(server), "--to", backups, "--load-percent", 100)["ok"]
+        importer.cut_over()
+    assert attempt(context, "restore", "--from", backups, "--to", address(server), "--replace")["ok"]
+    assert run_import(context, server, "--finish", "--force")["restored"] == 2
+    assert_holds(server, contents(source))
 
 
 def test_a_second_import_stops_the_first(context):

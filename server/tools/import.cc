@@ -174,18 +174,18 @@ class Import {
     prober.pipeline.drain();
   }
 
-  // A supervisor may repeat the import after the source has restarted without its data. A merge would then declare
-  // the half-loaded keys complete, and delete their only whole copy.
+  // A supervisor may repeat the import after the source has restarted without its data. The import would then delete
+  // the only whole copy, and a merge would declare the half-loaded keys complete.
   void check_same_source(const UnfinishedImport& earlier) const {
     const bool has_download = earlier.state == ImportState::kLoading && std::filesystem::exists(earlier.snapshot);
     const std::string advice = has_download ? ". Import that file first, or discard the target's data with FLUSHALL"
                                             : ". Keep that data with import --finish, or discard it with FLUSHALL";
     if (survey_.keys == 0) throw std::runtime_error("the source is empty, and " + earlier.describe() + advice);
-    if (!arguments_.merge || !has_download) return;
+    if (!has_download) return;
     RdbSurvey kept;
     RdbFile download = RdbFile::open(earlier.snapshot);
     survey_rdb(download.reader([](double) {}), UINT64_MAX, kept);
-    if (kept.replication_id != survey_.replication_id)
+    if (kept.replication_id != survey_.replication_id && (arguments_.merge || 2 * survey_.keys < kept.keys))
       throw std::runtime_error("the source may have restarted, and " + earlier.describe() + advice);
   }
 
@@ -339,9 +339,22 @@ class Import {
         "Imported " + std::to_string(counts_.keys) + " keys; " + std::to_string(counts_.expired) + " had expired.\n";
     const uint64_t commands = follower_ ? follower_->commands() : 0;
     if (follower_) text += "Cut over after " + std::to_string(commands) + " further commands.\n";
-    for (const UnfinishedImport& other : target_.unfinished()) text += "Note: " + printable(other.describe()) + ".\n";
-    Report done = report(true, text);
-    done.fields.update({{"imported", counts_.keys}, {"expired", counts_.expired}, {"commands", commands}});
+    Json others = Json::array();
+    std::string error;
+    for (const UnfinishedImport& other : target_.unfinished()) {
+      others.push_back(other.describe());
+      text += "Note: " + printable(other.describe()) + ".\n";
+      if (!other.running && !other.online)
+        error = "this import is complete, but the target refuses clients because " + other.describe() +
+                ". Repeat that import, or run import --finish";
+    }
+    Report done = report(error.empty(), text);
+    done.fields.update(
+        {{"imported", counts_.keys}, {"expired", counts_.expired}, {"commands", commands}, {"unfinished", others}});
+    if (!error.empty()) {
+      std::cerr << "capstan-admin: " << printable(error) << '\n';
+      done.fields["error"] = error;
+    }
     return done;
   }
 
@@ -388,7 +401,7 @@ Report finish_imports(const GlobalOptions& options, bool force) {
   ExpiryHold unmarked;  // the one range that an import without marks uses
   unmarked.assume_held();
   const uint64_t restored =
-      imports > 0 ? ExpiryHold::release_all(target.pipeline()) : unmarked.release(target.pipeline());
+      imports > 0 || force ? ExpiryHold::release_all(target.pipeline()) : unmarked.release(target.pipeline());
   target.finish();
   return {true,
           {{"imports", imports}, {"restored", restored}},
