@@ -42,7 +42,10 @@ class Relay:
                     if self.stopped.is_set() or self._stops_at(command):
                         self.stopped.set()
                     else:
-                        client.sendall(server.call(*command).raw)
+                        client.sendall(self.answer(server, command))
+
+    def answer(self, server: Connection, command: Command) -> bytes:
+        return bytes(server.call(*command).raw)
 
 
 def read_command(requests: Any) -> Optional[Command]:

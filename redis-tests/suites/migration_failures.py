@@ -10,6 +10,7 @@ from harness import info, wait_for
 from import_tools import (
     DEADLINE_S, SOURCE, FakeSource, Importer, StallingProxy, address, following, rdb_file, rdb_key, rdb_string,
     run_import)
+from link_relay import Relay
 from released_server import LAST, released_server
 from sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 
@@ -360,3 +361,31 @@ def test_malformed_marks(context):
         assert server.call("RDB.IMPORT", *line.split()).value == b"ERR syntax error", line
     assert server.call("RDB.IMPORT", "END", 1).is_error and server.call("RDB.CHECK", "ODD", "").is_error
     assert server.call("CONSISTENCY", "LOCAL", "IMPORT", 1).is_error and contents(server) == OWN
+
+
+class RefusingRelay(Relay):
+    """Answers the write of the key `first` with TRYAGAIN, as a deposed leader does, and passes on the later ones."""
+
+    def __init__(self, node):
+        super().__init__(node, lambda command: False)
+        self.root, self.queuing, self.doomed = node.root, False, False
+
+    def answer(self, server, command):
+        self.queuing = command[0] == b"MULTI" or (self.queuing and command[0] != b"EXEC")
+        self.doomed |= command[:2] == [b"SET", b"first"]
+        if not self.doomed or self.queuing:
+            return super().answer(server, command)
+        self.doomed = False
+        server.call("DISCARD")
+        return b"-TRYAGAIN the leadership has moved\r\n"
+
+
+def test_no_write_overtakes_one_that_failed(context):
+    """The tool may die before it can mark the data as incomplete, so --finish relies on this."""
+    context.require_capstan()
+    target = context.server()
+    with FakeSource() as source, RefusingRelay(target) as relay, following(context, relay, source) as importer:
+        source.send("SET first 1;" + ";".join("SET later:%d %s" % (n, "x" * 2000) for n in range(300)))
+        assert "TRYAGAIN" in importer.report()["error"]
+    assert run_import(context, target, "--finish", "--force")["ok"]
+    assert target.call("DBSIZE").value == 0

@@ -245,10 +245,11 @@ void SourceFollower::apply_planned() {
       leave_out(write, write.copy_reason);
     } else if (write.keys.written.empty()) {
       send_groups();
+      target_.pipeline().drain();
       send({{std::move(write)}});
     } else {
       Group& group = groups_[map_.shard_of(write.keys.written[0].name)];
-      group.atomic |= planned_.size() > 1 && may_use_transactions_;
+      group.atomic = may_use_transactions_;
       group.writes.push_back(std::move(write));
     }
   }
@@ -258,7 +259,10 @@ void SourceFollower::apply_planned() {
   torn_ = false;
 }
 
+// A shard has at most one transaction in flight. So no write takes effect after one that has failed, and the shard
+// holds a prefix of the source's writes whenever the import ends.
 void SourceFollower::send_groups() {
+  if (!groups_.empty() && !sent_.empty()) target_.pipeline().drain();
   for (auto& [shard, group] : groups_) {
     if (group.atomic && group.writes.size() > 1) {
       send({with_selects(std::move(group.writes)), true});
