@@ -116,7 +116,7 @@ Outcome Executor::attempt(Task& task, resp::OutputBuffer& out) {
     return waited_ms(task) > task.consistency.timeout_ms ? refuse_task(task, out, admission_.timeout_error(task))
                                                          : Outcome::kWait;
   }
-  if ((task.flags() & kChangeFeed) == 0 && shard.bulk_guard().blocks_all()) [[unlikely]] {
+  if (shard.bulk_guard().blocks_all() && (task.flags() & kChangeFeed) == 0) [[unlikely]] {
     if (task.blocked_since_ms == 0) task.state.reset();  // a long read starts again on the new data
     return is_overdue(task, waited_ms(task)) ? refuse_task(task, out, "LOADING the standby is installing a new copy")
                                              : Outcome::kWait;
