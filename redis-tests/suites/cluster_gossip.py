@@ -1,11 +1,13 @@
 """Gossip between real nodes: health, announced addresses, listening, and notify-keyspace-events of other nodes."""
 
+import contextlib
 import pathlib
 import select
 import socket
 
 from cluster import DEADLINE_S
 from harness import Skip, free_port, info, wait_for
+from resp import Closed
 
 
 def gossip(node):
@@ -50,7 +52,7 @@ def test_a_frozen_node_is_dead_and_one_behind_a_broken_link_is_alive(context):
 
 
 def first_event(writer, subscriber, channel):
-    """Writes until the subscriber has an event: publications are lost while a link is down."""
+    """Writes until the subscriber has an event. One that misses an event while a link is down is disconnected."""
     with subscriber.connect() as client:
         client.call("PSUBSCRIBE", channel)
 
@@ -60,7 +62,9 @@ def first_event(writer, subscriber, channel):
             return select.select([client.socket], [], [], 0.1)[0]
 
         wait_for(attempt, "%s gets an event" % subscriber, DEADLINE_S)
-        return client.read().plain()[2:]
+        with contextlib.suppress(Closed):
+            return client.read().plain()[2:]
+    return first_event(writer, subscriber, channel)
 
 
 def test_each_node_gets_the_keyspace_events_that_it_asks_for(context):
