@@ -132,7 +132,7 @@ Result<> ChangeLog::write_segments() {
   }
   if (failed_at_ms_ == 0) return segments_.back().write();
   for (FeedSegment& segment : segments_) {
-    const Result<> written = segment.write();
+    Result<> written = segment.write();
     segment.close();
     if (!written) return written;
   }

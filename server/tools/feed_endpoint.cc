@@ -11,7 +11,7 @@ namespace capstan::tools {
 // The node whose reply was accepted is asked first the next time.
 backup::AskEachNode ask_each_node(const FailoverConnection& cluster) {
   return [&cluster, next = size_t{0}](const auto& command, const auto& accept) mutable {
-    const std::vector<ConnectionOptions> nodes = cluster.nodes();
+    const std::vector<ConnectionOptions>& nodes = cluster.nodes();
     for (size_t asked = 0; asked < nodes.size(); ++asked, ++next) {
       std::string reply;
       try {
