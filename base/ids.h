@@ -32,6 +32,9 @@ inline constexpr Database kFunctionDatabase = 18;
 inline constexpr Database kMapDatabase = 19;
 // A shard's change feed subscribers and standby role (server/backup/feed_control.h). From kQuorumProtocol on.
 inline constexpr Database kFeedDatabase = 20;
+// A copy that is being loaded, and the state of the load (server/backup/standby_store.h).
+inline constexpr Database kStagingDatabase = 21;
+inline constexpr Database kStandbyDatabase = 22;
 // Staged bulk writes (server/eval/bulk_format.h). From kQuorumProtocol on.
 inline constexpr Database kBulkDatabase = 23;
 inline constexpr Database kDatabases = 24;

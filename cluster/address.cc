@@ -52,7 +52,7 @@ Result<int> make_socket(const SocketAddress& address) {
 }
 
 // What the system takes beyond what it may send now: more would only delay what is urgent (link.h).
-constexpr int kMaxUnsentBytes = 128 << 10;
+constexpr int kSocketUnsentBytes = 128 << 10;
 
 void set_option(int descriptor, int level, int option, int value = 1) {
   setsockopt(descriptor, level, option, &value, sizeof value);
@@ -147,7 +147,7 @@ Result<int> connect_to(const SocketAddress& address) {
 
 void prepare_socket(int descriptor) {
   set_option(descriptor, IPPROTO_TCP, TCP_NODELAY);
-  set_option(descriptor, IPPROTO_TCP, TCP_NOTSENT_LOWAT, kMaxUnsentBytes);
+  set_option(descriptor, IPPROTO_TCP, TCP_NOTSENT_LOWAT, kSocketUnsentBytes);
 }
 
 TcpSample sample_tcp(int descriptor) {

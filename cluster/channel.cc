@@ -32,8 +32,6 @@ constexpr char kMajorVersion = 0x03;
 // For who does not speak TLS: a plain node's log then says more than that this one closed the connection (link.cc).
 constexpr std::string_view kUnexpectedMessage("\x15\x03\x03\x00\x02\x02\x0a", 7);
 
-bool would_block(int error) { return error == EAGAIN || error == EWOULDBLOCK || error == EINTR; }
-
 ssize_t failed_with(int error) {
   errno = error;
   return -1;

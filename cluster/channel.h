@@ -10,6 +10,7 @@
 
 #include <sys/types.h>
 
+#include <cerrno>
 #include <cstddef>
 #include <cstdint>
 #include <memory>
@@ -21,6 +22,9 @@
 #include "cluster/tls_context.h"
 
 namespace capstan::cluster {
+
+// Whether a socket call that failed with this errno should be tried again later.
+inline bool would_block(int error) { return error == EAGAIN || error == EWOULDBLOCK || error == EINTR; }
 
 class Channel {
  public:

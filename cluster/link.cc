@@ -24,8 +24,6 @@ constexpr std::string_view kEncodedComputing = "*3\r\n$5\r\nalive\r\n$9\r\ncompu
 constexpr int64_t kPingIntervalMs = 250;
 constexpr int64_t kHandshakeRoundTrips = 12;  // four with TLS, and retransmissions
 
-bool would_block(int error) { return error == EAGAIN || error == EWOULDBLOCK || error == EINTR; }
-
 Error protocol_error(std::string what) { return Error{ErrorCode::kInvalid, std::move(what)}; }
 
 event* make_event(event_base* base, int descriptor, short what, event_callback_fn callback, void* link) {

@@ -17,7 +17,7 @@ namespace capstan::cluster {
 namespace {
 
 // What is received at once: some records. OpenSSL's own buffer holds one. A server has many connections.
-constexpr size_t kReadBytes = 64 << 10;
+constexpr size_t kReadAheadBytes = 64 << 10;
 constexpr size_t kServerReadBytes = 32 << 10;
 
 // An option under the name that the user gave it.
@@ -76,7 +76,7 @@ SSL_CTX* new_ssl_context(TlsRole role) {
   SSL_CTX_set_default_passwd_cb(context, &give_password);
   // Else two calls of recv() per record.
   SSL_CTX_set_read_ahead(context, 1);
-  SSL_CTX_set_default_read_buffer_len(context, role == TlsRole::kServer ? kServerReadBytes : kReadBytes);
+  SSL_CTX_set_default_read_buffer_len(context, role == TlsRole::kServer ? kServerReadBytes : kReadAheadBytes);
   return context;
 }
 

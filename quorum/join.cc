@@ -14,7 +14,7 @@ namespace capstan {
 namespace {
 
 constexpr auto kByDot = [](const Version& version, const Dot& dot) { return version.dot < dot; };
-constexpr auto kByLog = [](const Amendment& amendment, LogId log) { return amendment.log < log; };
+constexpr auto kAmendmentByLog = [](const Amendment& amendment, LogId log) { return amendment.log < log; };
 
 Version* find_version(Versions& versions, const Dot& dot) {
   auto at = std::lower_bound(versions.begin(), versions.end(), dot, kByDot);
@@ -98,7 +98,7 @@ bool join_amend(Versions& versions, const ElementEffect& amend, const RecordHead
   if (version == nullptr) return false;  // the SET or DEL that replaced it counts as having come after
   const bool folded = !head.dot.log.agreed() && fold_retired_contributions(*version, head.context);
   auto& amendments = version->amendments;
-  auto at = std::lower_bound(amendments.begin(), amendments.end(), head.dot.log, kByLog);
+  auto at = std::lower_bound(amendments.begin(), amendments.end(), head.dot.log, kAmendmentByLog);
   if (at == amendments.end() || at->log != head.dot.log) at = amendments.insert(at, Amendment{head.dot.log, 0, {}});
   if (head.dot.number <= at->last && !mutant(Mutant::kReplayAmendmentTwice)) {
     CHECK(replay == Replay::kYes, "an amendment came twice");
@@ -132,7 +132,7 @@ Version join_amendments(const Version& a, const Version& b) {
   add_dots(out.bound, b.bound);
   bool newer_value = false;
   for (const Amendment& theirs : b.amendments) {
-    auto at = std::lower_bound(out.amendments.begin(), out.amendments.end(), theirs.log, kByLog);
+    auto at = std::lower_bound(out.amendments.begin(), out.amendments.end(), theirs.log, kAmendmentByLog);
     if (at == out.amendments.end() || at->log != theirs.log) {
       out.amendments.insert(at, theirs);
     } else if (at->last < theirs.last) {

@@ -9,6 +9,8 @@
 namespace capstan {
 namespace {
 
+using Action = ElementEffect::Action;
+
 // Stands for any patch in an outline.
 constexpr std::string_view kOutlinePatch{"\0\0\0\0", 4};
 
@@ -152,7 +154,6 @@ void LongString::assign(const KeyState& state) {
 }
 
 bool LongString::join(const KeyEffect& effect, const RecordHead& head, Replay replay) {
-  using Action = ElementEffect::Action;
   if (effect.remove) return false;
   KeyEffect outlined;
   const ElementEffect* amend = nullptr;

@@ -24,7 +24,7 @@ static_assert(kDatabases <= kDatabaseBits + 1);
 // First byte of an element: two bits of action, three of kind, then these (the first three of a put, the last of an
 // amend).
 constexpr unsigned kKindShift = 2;
-constexpr uint8_t kAdditive = 0x20;
+constexpr uint8_t kAdditiveFlag = 0x20;
 constexpr uint8_t kStamped = 0x40;
 constexpr uint8_t kOver = 0x80;
 constexpr uint8_t kOwnAnchor = 0x20;
@@ -178,7 +178,7 @@ void encode_element(const ElementEffect& effect, LogId log, Writer& out) {
   const bool own_anchor = amend && effect.anchor.log == log;
   uint8_t head = static_cast<uint8_t>(action) | static_cast<uint8_t>(effect.kind) << kKindShift;
   if (effect.action == Action::kPut) {
-    head |= (effect.additive ? kAdditive : 0) | (effect.stamp ? kStamped : 0) | (effect.has_over ? kOver : 0);
+    head |= (effect.additive ? kAdditiveFlag : 0) | (effect.stamp ? kStamped : 0) | (effect.has_over ? kOver : 0);
   } else if (own_anchor) {
     head |= kOwnAnchor;
   }
@@ -218,7 +218,7 @@ Dot decode_dot(Decoder& in) {
 }
 
 void decode_put(Decoder& in, uint8_t head, ElementEffect& effect) {
-  effect.additive = (head & kAdditive) != 0;
+  effect.additive = (head & kAdditiveFlag) != 0;
   if ((head & kStamped) != 0) effect.stamp = Hlc{in.u64()};
   effect.has_over = (head & kOver) != 0;
   if (effect.has_over) decode_dots(in, effect.over);
@@ -255,7 +255,7 @@ void decode_mutation(Decoder& in, uint8_t head, uint8_t extension, LogId log, El
     decode_put(in, head, effect);
     return;
   }
-  const uint8_t flags = head & (kAdditive | kStamped | kOver);
+  const uint8_t flags = head & (kAdditiveFlag | kStamped | kOver);
   const bool amend = effect.action != Action::kRemove;
   if ((flags & ~(amend ? kOwnAnchor : 0)) != 0) in.fail();
   if (amend) decode_amend(in, head, log, effect);

@@ -7,18 +7,16 @@
 #include <string>
 #include <string_view>
 
+#include "base/number_text.h"
+
 namespace capstan::resp {
 
-// Decimal, in the one form in which Redis itself would write the number: no spaces, plus sign, leading zeros or "-0".
-[[nodiscard]] std::optional<int64_t> parse_integer(std::string_view text);
+using capstan::parse_integer;
+using capstan::parse_long_double;
 
 // What ZADD takes as a score: C99's strtod without leading space, so also "+1", ".5", "0x1p3", "inf", "-Infinity";
 // not NaN, nor a number that overflows or becomes zero though it is not.
 [[nodiscard]] std::optional<double> parse_double(std::string_view text);
-
-// What INCRBYFLOAT takes, as value and increment: the same in long double, of fewer than 5120 bytes. Infinities
-// are taken; INCRBYFLOAT refuses them in its result.
-[[nodiscard]] std::optional<long double> parse_long_double(std::string_view text);
 
 // 17 significant digits, as a score is replied: "3.2999999999999998", "1e+17", "-0", "inf", "-nan" (printf's %.17g).
 inline constexpr size_t kMaxDoubleBytes = 32;

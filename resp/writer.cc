@@ -55,11 +55,6 @@ void Writer::verbatim(std::string_view format, std::string_view text) {
   for (const std::string_view part : {format, std::string_view(":"), text, std::string_view("\r\n")}) raw(part);
 }
 
-void Writer::attribute(size_t pairs) {
-  CHECK(resp3());
-  number_line('|', static_cast<int64_t>(pairs));
-}
-
 void Writer::number_line_at(size_t position, char marker, int64_t value) {
   char header[kMaxNumberLineBytes];
   out_.insert(position, {header, static_cast<size_t>(store_number_line(header, marker, value) - header)});
@@ -71,10 +66,6 @@ void Writer::array_at(size_t position, size_t elements) {
 
 void Writer::map_at(size_t position, size_t pairs) {
   number_line_at(position, resp3() ? '%' : '*', static_cast<int64_t>(resp3() ? pairs : 2 * pairs));
-}
-
-void Writer::set_at(size_t position, size_t members) {
-  number_line_at(position, resp3() ? '~' : '*', static_cast<int64_t>(members));
 }
 
 }  // namespace capstan::resp

@@ -78,14 +78,11 @@ class Writer {
   void map(size_t pairs) { number_line(resp3() ? '%' : '*', static_cast<int64_t>(resp3() ? pairs : 2 * pairs)); }
   void set(size_t members) { number_line(resp3() ? '~' : '*', static_cast<int64_t>(members)); }
   void push(size_t elements) { number_line(resp3() ? '>' : '*', static_cast<int64_t>(elements)); }
-  // Attributes of the reply that follows. RESP2 has none: do not write them there.
-  void attribute(size_t pairs);
 
   // Deferred headers. Nothing may be consumed from the buffer between position() and the call that uses it.
   [[nodiscard]] size_t position() const { return out_.size(); }
   void array_at(size_t position, size_t elements);
   void map_at(size_t position, size_t pairs);
-  void set_at(size_t position, size_t members);
 
  private:
   static constexpr size_t kMaxNumberLineBytes = 24;

@@ -62,7 +62,6 @@ BOOST_AUTO_TEST_CASE(what_resp2_has_to_imitate) {
          "=29\r\ntxt:This is a verbatim\nstring\r\n");
   expect([](Writer& w) { w.big_number("1234567999999999999999999999999999999"); },
          "$37\r\n1234567999999999999999999999999999999\r\n", "(1234567999999999999999999999999999999\r\n");
-  BOOST_TEST(written(Protocol::kResp3, [](Writer& w) { w.attribute(1); }) == "|1\r\n");
 }
 
 BOOST_AUTO_TEST_CASE(doubles) {
@@ -87,11 +86,11 @@ BOOST_AUTO_TEST_CASE(a_header_can_come_after_its_elements) {
     w.map_at(inner, 1);
     const size_t members = w.position();
     w.integer(2);
-    w.set_at(members, 1);
+    w.array_at(members, 1);
     w.array_at(outer, 3);
   };
   expect(deferred, "+OK\r\n*3\r\n:1\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n*1\r\n:2\r\n",
-         "+OK\r\n*3\r\n:1\r\n%1\r\n$1\r\na\r\n$1\r\nb\r\n~1\r\n:2\r\n");
+         "+OK\r\n*3\r\n:1\r\n%1\r\n$1\r\na\r\n$1\r\nb\r\n*1\r\n:2\r\n");
 }
 
 BOOST_AUTO_TEST_CASE(what_was_not_sent_stays_in_order) {

@@ -11,7 +11,6 @@
 
 namespace capstan::lmdb_store {
 
-inline unsigned index_of(Table table) { return static_cast<unsigned>(table); }
 inline MDB_val to_val(std::string_view bytes) { return MDB_val{bytes.size(), const_cast<char*>(bytes.data())}; }
 inline std::string_view to_view(const MDB_val& val) { return {static_cast<const char*>(val.mv_data), val.mv_size}; }
 

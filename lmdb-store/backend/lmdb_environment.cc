@@ -408,21 +408,6 @@ Result<LmdbEnvironment::Statistics> LmdbEnvironment::statistics() {
   return result;
 }
 
-Result<> LmdbEnvironment::copy_to(const std::string& directory) {
-  FileSystem& files = posix_file_system();
-  if (Result<> made = files.make_directory(directory); !made) return made;
-  Result<MDB_txn*> txn = begin_read();  // keeps reopen() away
-  if (!txn) return txn.error();
-  const int code = mdb_env_copy2(env_, directory.c_str(), MDB_CP_COMPACT);
-  end_read(*txn, true);
-  if (code != MDB_SUCCESS) return error(code, "copy");
-  Result<std::unique_ptr<File>> copy = files.open(directory + "/data.mdb", FileSystem::Open::kExisting);
-  if (!copy) return copy.error();
-  if (Result<> synced = (*copy)->datasync(); !synced) return synced;
-  if (Result<> synced = files.sync_directory(directory); !synced) return synced;
-  return files.sync_directory(directory + "/..");
-}
-
 void LmdbEnvironment::set_retained_pages(uint64_t pages) {
   pages_retained_by_all += pages - retained_pages_.exchange(pages);
 }

@@ -94,9 +94,6 @@ class LmdbEnvironment final : public Store {
   Error unusable(const std::string& why) const;
 
   Result<Statistics> statistics();
-  // Writes a compact, synced copy of the committed state into `directory`, which must not exist. That takes one long
-  // view: the file grows by what is written meanwhile.
-  Result<> copy_to(const std::string& directory);
   // Frees what LMDB keeps of past batches. Waits for the open views to end; from the thread that writes, not while a
   // batch lives (CHECK).
   Result<> release_memory();

@@ -282,17 +282,6 @@ BOOST_AUTO_TEST_CASE(what_was_committed_survives_the_death_of_the_process) {
   put_all(*environment, Table::kKeys, {{"c", "3"}});
 }
 
-BOOST_AUTO_TEST_CASE(a_copy_is_an_environment_of_its_own) {
-  TemporaryDirectory directory;
-  auto environment = open_environment(directory.path + "/original");
-  put_all(*environment, Table::kKeys, {{"a", "1"}, {"b", std::string(50'000, 'b')}});
-  const std::string path = directory.path + "/copy";
-  BOOST_REQUIRE(environment->copy_to(path).ok());
-  put_all(*environment, Table::kKeys, {{"a", "2"}});
-  auto copy = open_environment(path);
-  BOOST_TEST((rows_of(*copy, Table::kKeys) == Entries{{"a", "1"}, {"b", std::string(50'000, 'b')}}));
-}
-
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::lmdb_store

@@ -8,8 +8,6 @@ namespace {
 using Entries = std::map<std::string, std::string, std::less<>>;
 const Entries kNoEntries;
 
-unsigned index_of(Table table) { return static_cast<unsigned>(table); }
-
 // As in LmdbEnvironment: a cursor stands nowhere after a change, and ends before its view.
 struct Uses {
   uint64_t changes = 0;

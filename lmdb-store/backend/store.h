@@ -29,6 +29,7 @@ enum class Table : uint8_t {
   kExpiry = 3,    // [time][key row's key]
   kSlots = 4,     // [database][slot]: key count and sum of key digests (the Merkle leaves)
 };
+inline unsigned index_of(Table table) { return static_cast<unsigned>(table); }
 inline constexpr unsigned kTables = 5;
 inline constexpr const char* kTableNames[kTables] = {"meta", "keys", "elements", "expiry", "slots"};
 

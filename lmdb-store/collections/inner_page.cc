@@ -15,7 +15,7 @@ namespace {
 constexpr size_t kChildBytes = 8 + 8 + 8 + 1;  // at least, on disk
 constexpr size_t kChildBytesInMemory = 8 + 8 + 8 + 8 + 4;
 
-Error damaged(std::string_view what) {
+Error damaged_inner(std::string_view what) {
   return {ErrorCode::kCorrupt, std::string("an inner page of a collection is damaged: ").append(what)};
 }
 
@@ -141,10 +141,10 @@ Result<InnerPage*> InnerPage::decode(std::string_view bytes) {
   const uint8_t zero = in.u8();
   const uint16_t count = in.u16();
   if (!in.ok() || level == 0 || level > kMaxLevel || zero != 0 || count == 0 || count > kMaxChildren) {
-    return damaged("its head");
+    return damaged_inner("its head");
   }
   auto page = std::make_unique<InnerPage>(level);
-  if (in.remaining() < count * kChildBytes) return damaged("its size");
+  if (in.remaining() < count * kChildBytes) return damaged_inner("its size");
   uint64_t total = 0;
   for (size_t i = 0; i < count; ++i) {
     const uint64_t number = in.u64();
@@ -153,15 +153,15 @@ Result<InnerPage*> InnerPage::decode(std::string_view bytes) {
     const size_t before = in.remaining();
     const Place separator{word, in.bytes()};
     if (!in.ok() || before - in.remaining() != varint_bytes(separator.id.size()) + separator.id.size()) {
-      return damaged("a child");
+      return damaged_inner("a child");
     }
-    if (number == 0 || elements == 0) return damaged("a child's number or count");
-    if (i == 0 ? separator != Place{} : page->separator(i - 1) >= separator) return damaged("a separator");
+    if (number == 0 || elements == 0) return damaged_inner("a child's number or count");
+    if (i == 0 ? separator != Place{} : page->separator(i - 1) >= separator) return damaged_inner("a separator");
     total += elements;
-    if (total < elements) return damaged("its counts");
+    if (total < elements) return damaged_inner("its counts");
     page->insert(i, {nullptr, number, elements}, separator);
   }
-  if (!in.done()) return damaged("its end");
+  if (!in.done()) return damaged_inner("its end");
   return page.release();
 }
 

@@ -12,7 +12,7 @@ namespace capstan::lmdb_store {
 
 namespace {
 
-enum LeafBit : uint8_t { kAlone = 1, kPlacesOnly = 2, kAllBits = 3 };
+enum LeafBit : uint8_t { kAlone = 1, kPlacesOnly = 2, kAllLeafBits = 3 };
 
 constexpr size_t kFrontBytes = 512;  // the header and most slots, which the descent prefetches
 constexpr size_t kCacheLineBytes = 64;
@@ -306,7 +306,7 @@ Result<LeafPage*> LeafPage::decode(std::string_view bytes) {
   base.hlc = Hlc{in.u64()};
   const bool alone = (bits & kAlone) != 0;
   const LeafForm form = (bits & kPlacesOnly) != 0 ? LeafForm::kPlaces : LeafForm::kElements;
-  if (!in.ok() || level != 0 || (bits & ~kAllBits) != 0 || count == 0) return damaged("its head");
+  if (!in.ok() || level != 0 || (bits & ~kAllLeafBits) != 0 || count == 0) return damaged("its head");
   if (alone ? count != 1 : bytes.size() > kMaxBytes) return damaged("its size");
   if (form == LeafForm::kPlaces && (base.dot.log != 0 || base.dot.number != 0 || base.hlc.value != 0)) {
     return damaged("its base");

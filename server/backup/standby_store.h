@@ -7,9 +7,6 @@
 
 namespace capstan::backup {
 
-inline constexpr Database kStagingDatabase = 21;
-inline constexpr Database kStandbyDatabase = 22;
-
 // Changes the state and the staged pieces within one STRONG record.
 class StandbyStore {
  public:

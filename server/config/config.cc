@@ -10,6 +10,7 @@
 
 #include "resp/glob.h"
 #include "server/config/config_text.h"
+#include "server/config/invalid_setting.h"
 #include "server/config/value_text.h"
 #include "server/process/text.h"
 
@@ -19,8 +20,6 @@ namespace {
 constexpr size_t kMaxErrors = 100;
 constexpr std::string_view kVariablePrefix = "CAPSTAN_";
 constexpr std::string_view kClusterSecret = "cluster-secret";
-
-Error wrong(std::string message) { return {ErrorCode::kInvalid, std::move(message)}; }
 
 // For "requirepass-file" and the like, returns the secret's name; otherwise an empty one.
 std::string_view secret_of_file(std::string_view name) {

@@ -4,6 +4,7 @@
 
 #include "resp/number.h"
 #include "server/config/directives.h"
+#include "server/config/invalid_setting.h"
 #include "server/config/tls_directives.h"
 #include "server/config/value_text.h"
 #include "server/process/machine_memory.h"
@@ -18,8 +19,6 @@ constexpr std::string_view kAuto = "auto";
 constexpr uint64_t kMebibyte = 1 << 20;
 constexpr uint64_t kLeastJournal = 128 * kMebibyte;  // two segments, which are used in turn
 constexpr unsigned kMaxDefaultIoThreads = 8;
-
-Error wrong(std::string_view message) { return {ErrorCode::kInvalid, std::string(message)}; }
 
 const std::vector<Directive>& table() {
   static const std::vector<Directive> sorted = [] {

@@ -7,6 +7,7 @@
 #include "resp/number.h"
 #include "server/acl/users.h"
 #include "server/config/directive_rows.h"
+#include "server/config/invalid_setting.h"
 #include "server/config/value_text.h"
 #include "server/eval/event.h"
 #include "server/process/text.h"
@@ -18,8 +19,6 @@ namespace {
 using Words = std::span<const std::string_view>;
 
 constexpr std::string_view kWrongCount = "wrong number of arguments";
-
-Error wrong(std::string_view message) { return {ErrorCode::kInvalid, std::string(message)}; }
 
 std::vector<std::string> split(std::string_view value) {
   return split_words(value).value_or(std::vector<std::string>());

@@ -2,12 +2,11 @@
 // types, limits and defaults that Redis gives them, so that its configuration files can be used as they are.
 #include "resp/number.h"
 #include "server/config/directive_rows.h"
+#include "server/config/invalid_setting.h"
 #include "server/config/value_text.h"
 
 namespace capstan {
 namespace {
-
-Error wrong(std::string message) { return {ErrorCode::kInvalid, std::move(message)}; }
 
 // What is not there yet is refused rather than ignored where ignoring it would leave the server open, or alone.
 Result<std::string> only_nothing(std::span<const std::string_view> words, const std::string&) {
@@ -44,7 +43,7 @@ Result<std::string> append_only(std::span<const std::string_view> words, const s
   return std::string("yes");
 }
 
-constexpr Directive kDirectives[] = {
+constexpr Directive kRedisDirectives[] = {
     integer("active-defrag-cycle-max", "25", 1, 99),
     integer("active-defrag-cycle-min", "1", 1, 99),
     memory("active-defrag-ignore-bytes", "104857600", 1, kMaxLong),
@@ -228,6 +227,6 @@ constexpr Directive kDirectives[] = {
 
 }  // namespace
 
-std::span<const Directive> directives_of_redis() { return kDirectives; }
+std::span<const Directive> directives_of_redis() { return kRedisDirectives; }
 
 }  // namespace capstan

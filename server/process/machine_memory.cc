@@ -13,13 +13,13 @@
 namespace capstan {
 namespace {
 
-std::string read_file(const std::string& path) {
+std::string file_text(const std::string& path) {
   std::ifstream file(path);
   return {std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
 }
 
 void lower_to(std::optional<uint64_t>& limit, const std::string& path) {
-  const std::string text = read_file(path);
+  const std::string text = file_text(path);
   uint64_t bytes = 0;
   // "max", or no such file: no limit.
   if (std::from_chars(text.data(), text.data() + text.size(), bytes).ec != std::errc()) return;
@@ -73,8 +73,8 @@ std::optional<uint64_t> cgroup_limit_cores(const std::string& root, std::string_
   std::optional<uint64_t> limit;
   for (const std::string& directory : cgroup_directories(root, groups, "cpu")) {
     // Version 2 has both numbers in the first file. No quota is "max" there, and -1 in version 1.
-    std::istringstream numbers(read_file(directory + "/cpu.max") + read_file(directory + "/cpu.cfs_quota_us") +
-                               read_file(directory + "/cpu.cfs_period_us"));
+    std::istringstream numbers(file_text(directory + "/cpu.max") + file_text(directory + "/cpu.cfs_quota_us") +
+                               file_text(directory + "/cpu.cfs_period_us"));
     int64_t quota = 0;
     int64_t period = 0;
     if (!(numbers >> quota >> period) || quota <= 0 || period <= 0) continue;
@@ -87,13 +87,13 @@ unsigned available_cores() {
   cpu_set_t allowed;
   const bool known = sched_getaffinity(0, sizeof allowed, &allowed) == 0;
   const auto cores = static_cast<uint64_t>(known ? CPU_COUNT(&allowed) : std::max(sysconf(_SC_NPROCESSORS_ONLN), 1L));
-  const std::optional<uint64_t> quota = cgroup_limit_cores("/sys/fs/cgroup", read_file("/proc/self/cgroup"));
+  const std::optional<uint64_t> quota = cgroup_limit_cores("/sys/fs/cgroup", file_text("/proc/self/cgroup"));
   return static_cast<unsigned>(std::min(cores, quota.value_or(cores)));
 }
 
 uint64_t available_memory_bytes() {
   const uint64_t physical = physical_memory_bytes();
-  return std::min(physical, cgroup_limit_bytes("/sys/fs/cgroup", read_file("/proc/self/cgroup")).value_or(physical));
+  return std::min(physical, cgroup_limit_bytes("/sys/fs/cgroup", file_text("/proc/self/cgroup")).value_or(physical));
 }
 
 }  // namespace capstan

@@ -16,9 +16,9 @@
 namespace capstan {
 namespace {
 
-Outcome nodes(Call& call) { return reply_from_topology(call, write_capstan_nodes); }
+Outcome capstan_nodes(Call& call) { return reply_from_topology(call, write_capstan_nodes); }
 
-Outcome shards(Call& call) { return reply_from_topology(call, write_capstan_shards); }
+Outcome capstan_shards(Call& call) { return reply_from_topology(call, write_capstan_shards); }
 
 Outcome shard(Call& call) {
   const std::optional<int64_t> number = integer_argument(call, 2);
@@ -228,7 +228,7 @@ constexpr CommandSpec kSubcommands[] = {
     {.name = "nodes",
      .arity = 2,
      .flags = kStale,
-     .run = nodes,
+     .run = capstan_nodes,
      .group = "server",
      .since = "capstan",
      .complexity = "O(N) for N nodes and shards",
@@ -285,7 +285,7 @@ constexpr CommandSpec kSubcommands[] = {
     {.name = "shards",
      .arity = 2,
      .flags = kStale,
-     .run = shards,
+     .run = capstan_shards,
      .group = "server",
      .since = "capstan",
      .complexity = "O(N) for N shards",

@@ -49,7 +49,7 @@ Outcome id(Call& call) {
   return Outcome::kDone;
 }
 
-Outcome info(Call& call) {
+Outcome client_info(Call& call) {
   call.reply().verbatim("txt", call.session->connection.describe() + "\n");
   return Outcome::kDone;
 }
@@ -135,7 +135,7 @@ bool parse_list(Call& call, ClientFilter& filter) {
   return false;
 }
 
-Outcome list(Call& call) {
+Outcome client_list(Call& call) {
   ClientFilter filter;
   if (!parse_list(call, filter)) return Outcome::kDone;
   using Lines = std::vector<std::pair<uint64_t, std::string>>;
@@ -368,7 +368,7 @@ constexpr CommandSpec kSubcommands[] = {
     {.name = "info",
      .arity = 2,
      .flags = kFlags,
-     .run = info,
+     .run = client_info,
      .categories = "connection",
      .group = "connection",
      .since = "6.2.0",
@@ -390,7 +390,7 @@ constexpr CommandSpec kSubcommands[] = {
     {.name = "list",
      .arity = -2,
      .flags = kFlags | kAdmin,
-     .run = list,
+     .run = client_list,
      .categories = kDangerous,
      .group = "connection",
      .since = "2.4.0",

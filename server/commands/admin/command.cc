@@ -86,7 +86,7 @@ Outcome all(Call& call) {
   return Outcome::kDone;
 }
 
-Outcome info(Call& call) {
+Outcome describe_commands(Call& call) {
   if (call.args.size() == 2) return all(call);
   call.reply().array(call.args.size() - 2);
   for (const std::string_view name : call.args.subspan(2)) {
@@ -116,7 +116,7 @@ bool is_listed(const CommandSpec& spec, std::string_view filter, std::string_vie
   return false;  // MODULE: there are none
 }
 
-Outcome list(Call& call) {
+Outcome command_list(Call& call) {
   std::string_view filter;
   std::string_view value;
   if (call.args.size() == 5 && same_word(call.args[2], "filterby")) {
@@ -281,7 +281,7 @@ constexpr CommandSpec kSubcommands[] = {
     {.name = "info",
      .arity = -2,
      .flags = kFlags,
-     .run = info,
+     .run = describe_commands,
      .categories = "connection",
      .group = "server",
      .since = "2.8.13",
@@ -292,7 +292,7 @@ constexpr CommandSpec kSubcommands[] = {
     {.name = "list",
      .arity = -2,
      .flags = kFlags,
-     .run = list,
+     .run = command_list,
      .categories = "connection",
      .group = "server",
      .since = "7.0.0",

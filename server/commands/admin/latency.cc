@@ -109,7 +109,7 @@ Outcome graph(Call& call) {
   });
 }
 
-Outcome doctor(Call& call) {
+Outcome latency_doctor(Call& call) {
   const int64_t threshold_ms = call.session->host.settings().latency_threshold_ms;
   return reply_with_events(call, [threshold_ms](resp::Writer& writer, const Events& events) {
     std::string text;
@@ -129,7 +129,7 @@ Outcome doctor(Call& call) {
   });
 }
 
-Outcome reset(Call& call) {
+Outcome latency_reset(Call& call) {
   auto reset_events = std::make_shared<std::vector<std::set<std::string>>>(call.node->workers());
   const std::vector<std::string> names(call.args.begin() + 2, call.args.end());
   const LaterReply later(*call.session);
@@ -233,7 +233,7 @@ constexpr CommandSpec kSubcommands[] = {
     {.name = "doctor",
      .arity = 2,
      .flags = kFlags,
-     .run = doctor,
+     .run = latency_doctor,
      .group = "server",
      .since = "2.8.13",
      .complexity = "O(1)",
@@ -289,7 +289,7 @@ constexpr CommandSpec kSubcommands[] = {
     {.name = "reset",
      .arity = -2,
      .flags = kFlags,
-     .run = reset,
+     .run = latency_reset,
      .group = "server",
      .since = "2.8.13",
      .complexity = "O(1)",

@@ -128,7 +128,7 @@ Outcome stats(Call& call) {
   return Outcome::kLater;
 }
 
-Outcome doctor(Call& call) {
+Outcome memory_doctor(Call& call) {
   const MemoryUse use = memory_use();
   constexpr uint64_t kLittle = 5 << 20;
   std::string text;
@@ -181,7 +181,7 @@ constexpr std::string_view kGatherTips = "nondeterministic_output request_policy
 constexpr CommandSpec kSubcommands[] = {
     {.name = "doctor",
      .arity = 2,
-     .run = doctor,
+     .run = memory_doctor,
      .group = "server",
      .since = "4.0.0",
      .complexity = "O(1)",

@@ -45,7 +45,7 @@ void write_entry(resp::Writer& writer, const SlowLogEntry& entry) {
   writer.bulk(entry.client_name);
 }
 
-Outcome get(Call& call) {
+Outcome slowlog_get(Call& call) {
   if (call.args.size() > 3) return reply_wrong_subcommand(call, "SLOWLOG");
   std::optional<int64_t> count = kDefaultCount;
   if (call.args.size() == 3) count = resp::parse_integer(call.args[2]);
@@ -75,7 +75,7 @@ Outcome len(Call& call) {
   return Outcome::kLater;
 }
 
-Outcome reset(Call& call) {
+Outcome slowlog_reset(Call& call) {
   const LaterReply later(*call.session);
   worker_of(*call.session)
       .on_every_worker([](Worker& worker) { worker.stats().slow_log().clear(); },
@@ -101,7 +101,7 @@ constexpr CommandSpec kSubcommands[] = {
     {.name = "get",
      .arity = -2,
      .flags = kFlags,
-     .run = get,
+     .run = slowlog_get,
      .group = "server",
      .since = "2.2.12",
      .complexity = "O(N) for N entries",
@@ -128,7 +128,7 @@ constexpr CommandSpec kSubcommands[] = {
     {.name = "reset",
      .arity = 2,
      .flags = kFlags,
-     .run = reset,
+     .run = slowlog_reset,
      .group = "server",
      .since = "2.2.12",
      .complexity = "O(N) for N entries",

@@ -11,8 +11,6 @@
 namespace capstan {
 namespace {
 
-constexpr ElementKind kScore = ElementKind::kScore;
-
 Outcome geoadd(Call& call) {
   AddOptions options;
   size_t at = 2;

@@ -14,8 +14,6 @@
 namespace capstan {
 namespace {
 
-constexpr ElementKind kScore = ElementKind::kScore;
-
 enum class Form : uint8_t { kSearch, kSearchStore, kRadius, kRadiusReadonly };
 enum class Center : uint8_t { kNone, kPoint, kMember };
 enum class Order : uint8_t { kNone, kAscending, kDescending };

@@ -14,8 +14,6 @@ namespace capstan {
 
 namespace {
 
-constexpr ElementKind kPosition = ElementKind::kPosition;
-
 constexpr std::string_view push_event(ListEnd end) { return end == ListEnd::kLeft ? "lpush" : "rpush"; }
 constexpr std::string_view pop_event(ListEnd end) { return end == ListEnd::kLeft ? "lpop" : "rpop"; }
 

@@ -10,6 +10,8 @@
 
 namespace capstan {
 
+inline constexpr ElementKind kPosition = ElementKind::kPosition;
+
 enum class ListEnd : uint8_t { kLeft, kRight };
 
 // The list's element position for a new element that shall have that rank. Precondition: rank ≤ size, the list's.

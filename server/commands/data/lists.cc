@@ -17,8 +17,6 @@ namespace capstan {
 
 namespace {
 
-constexpr ElementKind kPosition = ElementKind::kPosition;
-
 // The rank that an index names: counted from 0, or from −1 backwards; nullopt: there is none.
 std::optional<uint64_t> rank_of(int64_t index, uint64_t size) {
   const int64_t rank = index < 0 ? index + static_cast<int64_t>(size) : index;

@@ -10,8 +10,6 @@
 namespace capstan {
 namespace {
 
-constexpr ElementKind kScore = ElementKind::kScore;
-
 bool puts(const AddOptions& options, std::optional<double> before, double score) {
   if (!before) return !options.present_only;
   return score != *before && !options.absent_only && (!options.greater_only || score > *before) &&

@@ -15,6 +15,8 @@
 
 namespace capstan {
 
+inline constexpr ElementKind kScore = ElementKind::kScore;
+
 struct ScoredMember {
   std::string_view member;
   double score = 0;

@@ -9,8 +9,6 @@
 namespace capstan {
 namespace {
 
-constexpr ElementKind kScore = ElementKind::kScore;
-
 // Replies `write_head` and then `show` of each member. It takes several runs if they are many. Precondition: count <=
 // size.
 template <typename Show>

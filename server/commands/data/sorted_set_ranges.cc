@@ -175,14 +175,14 @@ struct Form {
   bool stores = false;
 };
 
-struct Options {
+struct RangeOptions {
   bool by_given = false;
   bool with_scores = false;
   Range range;
 };
 
 // False: it is no option that could stand at args[at]. Moves `at` to the option's last word.
-bool read_flag(Call& call, size_t at, const Form& form, Options& options) {
+bool read_flag(Call& call, size_t at, const Form& form, RangeOptions& options) {
   const std::string_view word = call.args[at];
   const bool by_score = same_word(word, "byscore");
   if (same_word(word, "withscores") && !form.stores) {
@@ -207,7 +207,7 @@ bool read_limit(Call& call, size_t at, Range& range) {
 }
 
 // The bounds stand at args[index], the options behind them.
-bool read_range(Call& call, size_t index, const Form& form, Options& options) {
+bool read_range(Call& call, size_t index, const Form& form, RangeOptions& options) {
   Range& range = options.range;
   range.by = form.by;
   range.reverse = form.reverse;
@@ -235,7 +235,7 @@ bool read_range(Call& call, size_t index, const Form& form, Options& options) {
 
 template <Form form>
 Outcome zrange(Call& call) {
-  Options options;
+  RangeOptions options;
   if (!read_range(call, 2, form, options)) return Outcome::kDone;
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collection(key, kKind);
@@ -250,7 +250,7 @@ Outcome zrange(Call& call) {
 }
 
 Outcome zrangestore(Call& call) {
-  Options options;
+  RangeOptions options;
   if (!read_range(call, 3, {.open = true, .stores = true}, options)) return Outcome::kDone;
   const KeyRef source = call.key(2);
   const auto [lookup, size] = call.eval().collection(source, kKind);

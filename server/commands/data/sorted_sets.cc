@@ -11,8 +11,6 @@
 namespace capstan {
 namespace {
 
-constexpr ElementKind kScore = ElementKind::kScore;
-
 // --- ZADD and ZINCRBY
 
 struct AddArguments {
