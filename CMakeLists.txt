@@ -1,5 +1,5 @@
-# Capstan: one library per folder, sources listed by name; who may include whom stands in docs/architecture.md
-# and is checked by `./capstan tidy`.
+# Each top-level folder is a library, and its subfolders are its compile batches. docs/architecture.md says which
+# folder may include which, and `./capstan tidy` checks that.
 cmake_minimum_required(VERSION 3.25)
 file(STRINGS server/process/version.h version REGEX kCapstanVersion)
 string(REGEX MATCH "[0-9]+[.][0-9]+[.][0-9]+" version "${version}")
@@ -93,12 +93,21 @@ file(CONFIGURE OUTPUT empty.cc CONTENT "")
 add_library(precompiled OBJECT ${CMAKE_BINARY_DIR}/empty.cc)
 target_precompile_headers(precompiled PRIVATE ${THIRD_PARTY_HEADERS})
 
-# capstan_batch(target batch a.cc b.cc …): adds sources that compile as one unity batch, so their file-local names must
-# differ.
-function(capstan_batch target batch)
+# Adds sources that compile as one unity batch, so their file-local names must differ.
+function(capstan_unity_group target group)
   target_sources(${target} PRIVATE ${ARGN})
   set_target_properties(${target} PROPERTIES UNITY_BUILD ON UNITY_BUILD_MODE GROUP)
-  set_source_files_properties(${ARGN} PROPERTIES UNITY_GROUP ${batch})
+  set_source_files_properties(${ARGN} PROPERTIES UNITY_GROUP ${group})
+endfunction()
+
+# capstan_batch(target folder…): adds the sources of these folders, without tests and subfolders, as one unity batch.
+function(capstan_batch target folder)
+  set(patterns ${folder} ${ARGN})
+  list(TRANSFORM patterns APPEND /*.cc)
+  file(GLOB sources CONFIGURE_DEPENDS ${patterns})
+  list(FILTER sources EXCLUDE REGEX "_test[.]cc$")
+  string(MAKE_C_IDENTIFIER ${folder} group)
+  capstan_unity_group(${target} ${group} ${sources})
 endfunction()
 
 if(CAPSTAN_TESTS)
@@ -147,7 +156,7 @@ function(capstan_tests library)
     elseif(batch EQUAL 0)
       target_sources(${target} PRIVATE ${source})
     else()
-      capstan_batch(${target} ${batch} ${source})
+      capstan_unity_group(${target} ${batch} ${source})
     endif()
     get_filename_component(suite ${source} NAME_WE)
     # Each x_test.cc holds exactly one BOOST_AUTO_TEST_SUITE(x_test).

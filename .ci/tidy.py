@@ -36,7 +36,10 @@ MAY_INCLUDE = {
 LAYERS = {
     "server": ["process", "stats", "rdb", "eval", "table", "acl", "commands/data", "scripting", "config",
                "replication", "inspect", "backup", "shard", "execution", "client", "http", "node", "admin",
-               "commands/admin", "tools/backup", "tools", "testing", "testing/fuzz"],
+               "commands/admin", "commands/session", "tools/connection", "tools/backup", "tools/import", "tools",
+               "testing"],
+    "quorum": ["model", "quorums", "writers", "repair", "testing"],
+    "cluster": ["map", "net", "membership"],
     "lmdb-store": ["io", "journal", "backend", "rows", "collections", "keyspace", "tools", "testing"],
 }
 
@@ -118,8 +121,10 @@ def folders_include_what_they_may(tree):
 
 
 def layer_of(path):
-    """The position of the file's subfolder in LAYERS, or None."""
+    """The position of the file's subfolder in LAYERS, or None. An unlisted subfolder is part of its parent."""
     folder, _, subfolder = posixpath.dirname(path).partition("/")
+    while subfolder and subfolder not in LAYERS[folder]:
+        subfolder = posixpath.dirname(subfolder)
     return LAYERS[folder].index(subfolder) if subfolder in LAYERS[folder] else None
 
 
@@ -222,8 +227,11 @@ def sources_are_listed(tree):
     for path in tree.cpp():
         cmake = f"{folder_of(path)}/CMakeLists.txt"
         name = posixpath.relpath(path, folder_of(path))
-        if path.endswith(".cc") and name not in re.split(r"[\s()]+", uncommented(tree.files.get(cmake, ""))):
-            yield f"{path}:1: not listed in {cmake}"
+        text = uncommented(tree.files.get(cmake, ""))
+        batches = " ".join(re.findall(r"\bcapstan_batch\(\S+([^)]*)\)", text)).split()
+        in_batch = (posixpath.dirname(name) or ".") in batches
+        if path.endswith(".cc") and not in_batch and name not in re.split(r"[\s()]+", text):
+            yield f"{path}:1: neither it nor its folder is listed in {cmake}"
 
 
 def uncommented(cmake):

@@ -1,5 +1,6 @@
 // Versions of the protocol between nodes. A node accepts every version up to its own, but sends the messages and writes
-// the record kinds of a version only once all nodes of the cluster support it (cluster/version_negotiation.h).
+// the record kinds of a version only once all nodes of the cluster support it
+// (cluster/membership/version_negotiation.h).
 #pragma once
 
 #include <cstdint>

@@ -19,7 +19,7 @@ import threading
 import time
 
 import servers  # first: it adds redis-tests to the module path
-from cluster import Cluster, Node, local
+from testbed.cluster import Cluster, Node, local
 from comparison import CLIENTS, VALUE_BYTES, positive_integer
 
 MEMORY_TARGET_MB, PAUSE_TARGET_MS = 100, 500

@@ -28,9 +28,9 @@ import threading
 import time
 
 import servers
-from cluster import Cluster, error_word, strong
-from harness import wait_for
-from resp import Closed
+from testbed.cluster import Cluster, error_word, strong
+from testbed.harness import wait_for
+from testbed.resp import Closed
 
 LEASE_MS = 75
 

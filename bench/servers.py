@@ -12,10 +12,9 @@ import subprocess
 import sys
 import time
 
-ROOT = pathlib.Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(ROOT / "redis-tests"))
-from memory_limit import MemoryLimit  # noqa: E402
+from testbed.memory_limit import MemoryLimit
 
+ROOT = pathlib.Path(__file__).resolve().parent.parent
 BIN = pathlib.Path(os.environ.get("CAPSTAN_BIN", ROOT / "build/release/bin"))
 CAPSTAN = BIN / "capstan-server"
 CAPSTAN_BENCH = BIN / "capstan-bench"

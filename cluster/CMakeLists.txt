@@ -1,19 +1,14 @@
 pkg_check_modules(LIBEVENT REQUIRED IMPORTED_TARGET libevent_core)
 find_package(OpenSSL REQUIRED)
 add_library(capstan-cluster)
-capstan_batch(capstan-cluster links address.cc guest_call.cc handshake.cc link.cc link_health.cc links.cc listener.cc
-    keepalive_thread.cc loop_monitor.cc)
-capstan_batch(capstan-cluster links relay.cc tunnel.cc)
-capstan_batch(capstan-cluster gossip swim.cc swim_message.cc)
-capstan_batch(capstan-cluster wire channel.cc message_codec.cc tls_context.cc)
-capstan_batch(capstan-cluster founding founding.cc membership_planner.cc version_negotiation.cc)
-target_sources(capstan-cluster PRIVATE run_history.cc)
-capstan_batch(capstan-cluster placement nodes.cc placement_policy.cc replica_placement.cc ring.cc)
-capstan_batch(capstan-cluster map cluster_map.cc map_changes.cc move_planner.cc)
+capstan_batch(capstan-cluster map)
+capstan_batch(capstan-cluster net)
+capstan_batch(capstan-cluster membership)
 target_link_libraries(capstan-cluster PUBLIC capstan-consensus capstan-resp capstan-base absl::flat_hash_map
     PkgConfig::LIBEVENT Threads::Threads PRIVATE OpenSSL::SSL OpenSSL::Crypto)
-capstan_tests(cluster handshake_test.cc link_test.cc links_test.cc tls_context_test.cc
-    BATCH link_health_test.cc swim_test.cc
-    BATCH address_test.cc channel_test.cc membership_planner_test.cc message_codec_test.cc replica_placement_test.cc
-          ring_test.cc run_history_test.cc version_negotiation_test.cc
-    BATCH founding_test.cc map_changes_test.cc nodes_test.cc)
+capstan_tests(cluster net/handshake_test.cc net/link_test.cc net/links_test.cc net/tls_context_test.cc
+    BATCH net/link_health_test.cc membership/swim_test.cc
+    BATCH net/address_test.cc net/channel_test.cc membership/membership_planner_test.cc net/message_codec_test.cc
+          map/replica_placement_test.cc map/ring_test.cc membership/run_history_test.cc
+          membership/version_negotiation_test.cc
+    BATCH membership/founding_test.cc membership/map_changes_test.cc map/nodes_test.cc)

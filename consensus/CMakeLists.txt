@@ -1,14 +1,12 @@
-set(CONSENSUS_SOURCES configuration.cc log.cc progress.cc group.cc election.cc replication.cc leadership.cc membership.cc)
 add_library(capstan-consensus)
-capstan_batch(capstan-consensus raft ${CONSENSUS_SOURCES})
+capstan_batch(capstan-consensus .)
 target_link_libraries(capstan-consensus PUBLIC capstan-base absl::inlined_vector absl::btree)
 
 # The same sources with the mutants' switch (mutant.h), and the world that groups are simulated in.
 if(CAPSTAN_TESTS)
   add_library(capstan-consensus-testing)
-  capstan_batch(capstan-consensus-testing raft ${CONSENSUS_SOURCES})
-  capstan_batch(capstan-consensus-testing simulator testing/mutant.cc testing/simulator.cc testing/simulator_checks.cc
-      testing/simulator_driver.cc testing/simulator_world.cc)
+  capstan_batch(capstan-consensus-testing .)
+  capstan_batch(capstan-consensus-testing testing)
   target_compile_definitions(capstan-consensus-testing PUBLIC CAPSTAN_TESTING)
   target_link_libraries(capstan-consensus-testing PUBLIC capstan-base absl::inlined_vector absl::btree
                         absl::flat_hash_map)

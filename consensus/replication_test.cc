@@ -315,7 +315,7 @@ BOOST_AUTO_TEST_CASE(a_heartbeat_commits_only_what_it_has_verified) {
   BOOST_TEST(groups[2].log().last() == 3u);
 }
 
-// Entries may be large and take long; what is small goes past them (cluster/link.h).
+// Entries may be large and take long; what is small goes past them (cluster/net/link.h).
 BOOST_AUTO_TEST_CASE(heartbeats_that_overtake_entries_do_not_have_them_sent_again) {
   Three groups;
   groups.elect(1);

@@ -1,30 +1,28 @@
-set(RECORD_SOURCES clock.cc effects.cc element_value.cc hyperloglog.cc number.cc record_codec.cc retired_writers.cc)
-set(JOIN_SOURCES bit_patch.cc contribution_folding.cc join.cc key_state.cc position.cc resolve.cc state.cc version.cc
-    version_codec.cc long_string.cc splice_list.cc)
 add_library(capstan-quorum)
-capstan_batch(capstan-quorum records ${RECORD_SOURCES})
-capstan_batch(capstan-quorum join ${JOIN_SOURCES})
-capstan_batch(capstan-quorum protocol coordinator.cc hint_delivery.cc hint_messages.cc hint_sender.cc preference_list.cc
-    probe.cc responder.cc retirement_poll.cc)
-capstan_batch(capstan-quorum anti_entropy digest_history.cc merkle_tree.cc repair_coordinator.cc repair_message.cc
-    repair_participant.cc repair_plan.cc replica_comparison.cc)
-capstan_batch(capstan-quorum writers log_exchange.cc settler.cc token.cc writer_retirement.cc)
+capstan_batch(capstan-quorum model)
+capstan_batch(capstan-quorum quorums writers)
+capstan_batch(capstan-quorum repair)
 target_link_libraries(capstan-quorum PUBLIC capstan-base absl::inlined_vector absl::flat_hash_map absl::flat_hash_set)
-capstan_tests(quorum resolve_test.cc allocation_test.cc join_test.cc record_test.cc state_test.cc version_test.cc
-    BATCH clock_test.cc coordinator_test.cc hints_test.cc hyperloglog_test.cc merkle_tree_test.cc number_test.cc
-          position_test.cc retirement_test.cc token_test.cc unsettled_keys_test.cc
-          preference_list_test.cc writer_protocol_test.cc
-    BATCH key_state_test.cc repair_coordinator_test.cc effects_test.cc)
+capstan_tests(quorum model/resolve_test.cc model/allocation_test.cc model/join_test.cc model/record_test.cc
+    testing/oracle/state_test.cc model/version_test.cc
+    BATCH model/clock_test.cc quorums/coordinator_test.cc quorums/hints_test.cc model/hyperloglog_test.cc
+          repair/merkle_tree_test.cc model/number_test.cc model/position_test.cc writers/retirement_test.cc
+          quorums/token_test.cc writers/unsettled_keys_test.cc quorums/preference_list_test.cc
+          writers/writer_protocol_test.cc
+    BATCH model/key_state_test.cc repair/repair_coordinator_test.cc model/effects_test.cc)
 
-# The same sources with the mutants' switch (mutant.h), and the world that the model's properties are tested in.
 if(CAPSTAN_TESTS)
+  add_library(capstan-quorum-oracle)
+  capstan_batch(capstan-quorum-oracle testing/oracle)
+  target_link_libraries(capstan-quorum-oracle PUBLIC capstan-quorum)
+  target_link_libraries(quorum-tests PRIVATE capstan-quorum-oracle)
+
+  # The model again, with the mutants' switch (mutant.h), and the world that its properties are tested in.
   add_library(capstan-quorum-testing)
-  capstan_batch(capstan-quorum-testing records ${RECORD_SOURCES})
-  capstan_batch(capstan-quorum-testing join ${JOIN_SOURCES})
-  capstan_batch(capstan-quorum-testing model testing/mutant.cc testing/model_commands.cc testing/model_plain.cc
-      testing/model_spec.cc testing/model_world.cc testing/model_spread.cc testing/model_failures.cc
-      testing/model_checks.cc)
+  capstan_batch(capstan-quorum-testing model)
+  capstan_batch(capstan-quorum-testing testing/oracle)
+  capstan_batch(capstan-quorum-testing testing)
   target_compile_definitions(capstan-quorum-testing PUBLIC CAPSTAN_TESTING)
   target_link_libraries(capstan-quorum-testing PUBLIC capstan-base absl::inlined_vector absl::flat_hash_map absl::flat_hash_set)
-  capstan_tests(quorum-testing testing/model_test.cc conflict_model_test.cc)
+  capstan_tests(quorum-testing testing/model_test.cc testing/conflict_model_test.cc)
 endif()

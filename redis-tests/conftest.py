@@ -17,9 +17,9 @@ import threading
 
 import pytest
 
-from context import Context
-from entry_tree import ROOT
-from harness import Skip
+from testbed.context import Context
+from testbed.entry_tree import ROOT
+from testbed.harness import Skip
 
 DEFAULT_SEED = 12
 DEADLINE_S, DEEP_DEADLINE_S = 900, 3600

@@ -8,7 +8,7 @@ import argparse
 
 from compare.cases import all_cases, time_values
 from compare.engine import Side, display
-from harness import Server
+from testbed.harness import Server
 from suites.compare import DIRECTIVES
 
 

@@ -10,7 +10,7 @@
 
 #include "lmdb-store/collections/element_codec.h"
 #include "lmdb-store/rows/log_dictionary.h"
-#include "quorum/clock.h"
+#include "quorum/model/clock.h"
 
 namespace capstan::lmdb_store {
 
@@ -55,7 +55,7 @@ struct CollectionForm {
   std::string_view elements;
 
   bool ordered_by_score() const { return kind == ElementKind::kScore; }
-  // False guarantees that no member's score is contested (quorum/resolve.h).
+  // False guarantees that no member's score is contested (quorum/model/resolve.h).
   bool may_have_contested_scores() const {
     return ordered_by_score() &&
            ((met & kMetSiblings) != 0 || ((met & kMetSiblingsTracked) == 0 && touched.size() > 1));

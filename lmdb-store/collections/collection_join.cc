@@ -8,10 +8,10 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/number_text.h"
-#include "quorum/blind_increment.h"
-#include "quorum/element_value.h"
-#include "quorum/resolve.h"
-#include "quorum/version.h"
+#include "quorum/model/blind_increment.h"
+#include "quorum/model/element_value.h"
+#include "quorum/model/resolve.h"
+#include "quorum/model/version.h"
 
 namespace capstan::lmdb_store {
 

@@ -13,9 +13,9 @@
 #include <vector>
 
 #include "lmdb-store/collections/collection_form.h"
-#include "quorum/join.h"
-#include "quorum/key_state.h"
-#include "quorum/record.h"
+#include "quorum/model/join.h"
+#include "quorum/model/key_state.h"
+#include "quorum/model/record.h"
 
 namespace capstan::lmdb_store {
 
@@ -39,7 +39,7 @@ class ElementsReader {
   virtual uint64_t rank(const Place& place) = 0;
   // Of hashes, sets and sorted sets: in the order of place_by_id(), from that word on; place is that place.
   virtual void scan(uint64_t word, Visitor f) = 0;
-  // Of sorted sets: appends the members with a contested score (quorum/resolve.h). It may append other ids too.
+  // Of sorted sets: appends the members with a contested score (quorum/model/resolve.h). It may append other ids too.
   virtual void contested_members(std::vector<std::string>& out);
 };
 

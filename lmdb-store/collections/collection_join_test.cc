@@ -9,7 +9,7 @@
 #include "base/random_testing.h"
 #include "lmdb-store/collections/inline_elements.h"
 #include "lmdb-store/testing/collection_testing.h"
-#include "quorum/element_value.h"
+#include "quorum/model/element_value.h"
 
 namespace capstan::lmdb_store {
 

@@ -9,7 +9,7 @@
 
 #include "base/hlc.h"
 #include "lmdb-store/rows/string_form.h"
-#include "quorum/record.h"
+#include "quorum/model/record.h"
 
 namespace capstan::lmdb_store {
 

@@ -36,8 +36,8 @@
 #include "lmdb-store/rows/row_key.h"
 #include "lmdb-store/rows/slot_statistics.h"
 #include "lmdb-store/rows/string_form.h"
-#include "quorum/clock.h"
-#include "quorum/record.h"
+#include "quorum/model/clock.h"
+#include "quorum/model/record.h"
 
 namespace capstan::lmdb_store {
 

@@ -36,10 +36,10 @@
 #include "lmdb-store/rows/row_table.h"
 #include "lmdb-store/rows/slot_statistics.h"
 #include "lmdb-store/rows/string_form.h"
-#include "quorum/digest_history.h"
-#include "quorum/key_state.h"
-#include "quorum/record.h"
-#include "quorum/retired_writers.h"
+#include "quorum/model/key_state.h"
+#include "quorum/model/record.h"
+#include "quorum/model/retired_writers.h"
+#include "quorum/repair/digest_history.h"
 
 namespace capstan::lmdb_store {
 

@@ -8,9 +8,9 @@
 #include "lmdb-store/collections/collection.h"
 #include "lmdb-store/collections/inline_elements.h"
 #include "lmdb-store/keyspace/keyspace.h"
-#include "quorum/contribution_folding.h"
-#include "quorum/element_value.h"
-#include "quorum/version.h"
+#include "quorum/model/contribution_folding.h"
+#include "quorum/model/element_value.h"
+#include "quorum/model/version.h"
 
 namespace capstan::lmdb_store {
 

@@ -8,9 +8,9 @@
 #include "base/number_text.h"
 #include "base/slot.h"
 #include "lmdb-store/keyspace/keyspace.h"
-#include "quorum/blind_increment.h"
-#include "quorum/element_value.h"
-#include "quorum/version.h"
+#include "quorum/model/blind_increment.h"
+#include "quorum/model/element_value.h"
+#include "quorum/model/version.h"
 
 namespace capstan::lmdb_store {
 

@@ -10,10 +10,10 @@
 #include "base/random_testing.h"
 #include "lmdb-store/backend/memory_store.h"
 #include "lmdb-store/collections/collection.h"
-#include "quorum/effects.h"
-#include "quorum/element_value.h"
-#include "quorum/state.h"
-#include "quorum/version.h"
+#include "quorum/model/effects.h"
+#include "quorum/model/element_value.h"
+#include "quorum/model/version.h"
+#include "quorum/testing/oracle/state.h"
 
 namespace capstan::lmdb_store {
 namespace {
@@ -28,7 +28,7 @@ Keyspace::Options small_options() {
   return options;
 }
 
-// A keyspace, the journal it would have, and the plain map of quorum/state.h that it must equal.
+// A keyspace, the journal it would have, and the plain map of quorum/testing/oracle/state.h that it must equal.
 struct World {
   explicit World(uint64_t seed, const Keyspace::Options& with = small_options()) : random(seed), options(with) {
     open();

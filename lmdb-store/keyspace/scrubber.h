@@ -8,7 +8,7 @@
 
 #include "lmdb-store/backend/lmdb_environment.h"
 #include "lmdb-store/rows/log_dictionary.h"
-#include "quorum/merkle_tree.h"
+#include "quorum/repair/merkle_tree.h"
 
 namespace capstan::lmdb_store {
 

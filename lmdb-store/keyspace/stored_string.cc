@@ -4,7 +4,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "quorum/element_value.h"
+#include "quorum/model/element_value.h"
 
 namespace capstan::lmdb_store {
 

@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "lmdb-store/keyspace/keyspace.h"
-#include "quorum/long_string.h"
+#include "quorum/model/long_string.h"
 
 namespace capstan::lmdb_store {
 

@@ -11,7 +11,7 @@
 
 #include "base/check.h"
 #include "base/ids.h"
-#include "quorum/clock.h"
+#include "quorum/model/clock.h"
 
 namespace capstan::lmdb_store {
 

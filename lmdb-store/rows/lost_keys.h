@@ -11,7 +11,7 @@
 
 #include "base/bytes.h"
 #include "lmdb-store/rows/row_key.h"
-#include "quorum/merkle_tree.h"
+#include "quorum/repair/merkle_tree.h"
 
 namespace capstan::lmdb_store {
 

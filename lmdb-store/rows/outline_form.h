@@ -1,5 +1,6 @@
 // The key row of a long string that the compact form cannot describe (FORMAT.md, "Key rows"). It holds the outline of
-// quorum/long_string.h. The base lies in chunks, as for the compact form, and each block's patches in a further row.
+// quorum/model/long_string.h. The base lies in chunks, as for the compact form, and each block's patches in a further
+// row.
 #pragma once
 
 #include <optional>

@@ -11,7 +11,7 @@
 #include "base/ids.h"
 #include "base/prefetch.h"
 #include "base/slot.h"
-#include "quorum/merkle_tree.h"
+#include "quorum/repair/merkle_tree.h"
 
 namespace capstan::lmdb_store {
 

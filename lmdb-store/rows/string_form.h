@@ -8,7 +8,7 @@
 
 #include "base/bytes.h"
 #include "base/hlc.h"
-#include "quorum/record.h"
+#include "quorum/model/record.h"
 
 namespace capstan::lmdb_store {
 

@@ -2,7 +2,7 @@
 #include <algorithm>
 
 #include "base/hash.h"
-#include "quorum/mutant.h"
+#include "quorum/model/mutant.h"
 #include "quorum/testing/model_world.h"
 
 namespace capstan {

@@ -4,8 +4,8 @@
 #include <bit>
 
 #include "base/check.h"
-#include "quorum/element_value.h"
-#include "quorum/mutant.h"
+#include "quorum/model/element_value.h"
+#include "quorum/model/mutant.h"
 
 namespace capstan {
 

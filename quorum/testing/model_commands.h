@@ -7,8 +7,8 @@
 #include <vector>
 
 #include "base/random.h"
-#include "quorum/effects.h"
-#include "quorum/state.h"
+#include "quorum/model/effects.h"
+#include "quorum/testing/oracle/state.h"
 
 namespace capstan {
 

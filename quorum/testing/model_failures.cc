@@ -1,7 +1,7 @@
 // What goes wrong in the world (model_world.h): restarts, power losses, lost disks; flushes, cuts and rebuilds.
 #include <algorithm>
 
-#include "quorum/mutant.h"
+#include "quorum/model/mutant.h"
 #include "quorum/testing/model_world.h"
 
 namespace capstan {

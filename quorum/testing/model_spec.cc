@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <vector>
 
-#include "quorum/element_value.h"
+#include "quorum/model/element_value.h"
 
 namespace capstan {
 

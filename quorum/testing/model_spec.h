@@ -10,7 +10,7 @@
 #include <tuple>
 #include <utility>
 
-#include "quorum/state.h"
+#include "quorum/testing/oracle/state.h"
 
 namespace capstan {
 

@@ -1,7 +1,7 @@
 // How records spread in the world (model_world.h), and how R replicas are read.
 #include <algorithm>
 
-#include "quorum/mutant.h"
+#include "quorum/model/mutant.h"
 #include "quorum/testing/model_world.h"
 
 namespace capstan {

@@ -9,7 +9,7 @@
 #include <string>
 
 #include "base/random_testing.h"
-#include "quorum/mutant.h"
+#include "quorum/model/mutant.h"
 #include "quorum/testing/model_world.h"
 
 namespace capstan {

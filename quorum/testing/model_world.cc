@@ -3,7 +3,7 @@
 
 #include <algorithm>
 
-#include "quorum/mutant.h"
+#include "quorum/model/mutant.h"
 
 namespace capstan {
 

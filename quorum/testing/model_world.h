@@ -17,11 +17,11 @@
 
 #include "base/hlc.h"
 #include "base/random.h"
-#include "quorum/state.h"
 #include "quorum/testing/model_commands.h"
 #include "quorum/testing/model_journal.h"
 #include "quorum/testing/model_plain.h"
 #include "quorum/testing/model_spec.h"
+#include "quorum/testing/oracle/state.h"
 
 namespace capstan {
 

@@ -1,6 +1,6 @@
 // The test variant's switch (mutant.h), and its checks: there a CHECK that fails throws, so that a mutant which a CHECK
 // stops counts as caught.
-#include "quorum/mutant.h"
+#include "quorum/model/mutant.h"
 
 #include <string>
 

@@ -8,8 +8,8 @@
 #include <string>
 
 #include "base/random.h"
-#include "quorum/bit_patch.h"
-#include "quorum/record.h"
+#include "quorum/model/bit_patch.h"
+#include "quorum/model/record.h"
 
 namespace capstan {
 

@@ -19,8 +19,8 @@ import fnmatch
 
 from compare.cases import expand, substitute, time_values
 from compare.normalise import equal
-from harness import ServerFailed, info, wait_for, wait_for_no_subscribers
-from resp import Closed, Malformed, Reply, show
+from testbed.harness import ServerFailed, info, wait_for, wait_for_no_subscribers
+from testbed.resp import Closed, Malformed, Reply, show
 
 REPLY_DEADLINE_S = 8.0
 CLOSED = Reply("closed", None, b"(closed)")

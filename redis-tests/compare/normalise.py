@@ -14,7 +14,7 @@
 
 import re
 
-from resp import Reply, show
+from testbed.resp import Reply, show
 
 
 def ordered_by_text(items):

@@ -6,13 +6,13 @@ import contextlib
 import functools
 import tempfile
 
-from acl_users import basic, login, ok
-from backup_tools import address, attempt
-from cluster import CALM
-from elastic_cluster import ElasticCluster, fields
-from harness import command_names, wait_for
-from http_client import http_server, openapi
-from resp import encode
+from testbed.acl_users import basic, login, ok
+from testbed.backup_tools import address, attempt
+from testbed.cluster import CALM
+from testbed.elastic_cluster import ElasticCluster, fields
+from testbed.harness import command_names, wait_for
+from testbed.http_client import http_server, openapi
+from testbed.resp import encode
 from suites.backup import back_up, restore
 
 CALL = "return redis.pcall(unpack(ARGV))"

@@ -11,11 +11,11 @@ import subprocess
 import pytest
 import redis
 
-from acl_users import accepts, login, ok
-from cluster import DEADLINE_S
-from elastic_cluster import ElasticCluster
-from harness import ServerFailed, free_port, wait_for
-from resp import Closed, Connection
+from testbed.acl_users import accepts, login, ok
+from testbed.cluster import DEADLINE_S
+from testbed.elastic_cluster import ElasticCluster
+from testbed.harness import ServerFailed, free_port, wait_for
+from testbed.resp import Closed, Connection
 
 HASH = hashlib.sha256(b"secret").hexdigest()
 

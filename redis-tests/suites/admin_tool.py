@@ -4,8 +4,8 @@ import json
 import os
 import subprocess
 
-from cluster import CALM, DEADLINE_S
-from harness import free_port, wait_for
+from testbed.cluster import CALM, DEADLINE_S
+from testbed.harness import free_port, wait_for
 
 
 def admin(context, node, *arguments, password=""):

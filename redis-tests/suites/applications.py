@@ -4,7 +4,7 @@ import os
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import CALM
+from testbed.cluster import CALM
 
 from suites.clients import NODE, install_node_packages
 from suites.cluster_conflicts import wait_until_upgraded

@@ -5,11 +5,11 @@ import signal
 import tempfile
 import time
 
-from backup_tools import (LIBRARY, PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, moment, repeatedly,
-                          run_all, siblings, succeed, wait_archived, write_randomly)
-from cluster import error_word, local
-from data_files import maintain
-from harness import wait_for
+from testbed.backup_tools import (LIBRARY, PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, moment,
+                                  repeatedly, run_all, siblings, succeed, wait_archived, write_randomly)
+from testbed.cluster import error_word, local
+from testbed.data_files import maintain
+from testbed.harness import wait_for
 from suites.damage import damage_values, filled_server
 
 

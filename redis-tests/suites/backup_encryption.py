@@ -3,7 +3,7 @@
 import pathlib
 import tempfile
 
-from backup_tools import Tool, address, assert_same, attempt, dump, run_all, succeed, write_randomly
+from testbed.backup_tools import Tool, address, assert_same, attempt, dump, run_all, succeed, write_randomly
 from suites.backup import archive, back_up, files, restore
 
 HEADER_BYTES, CHUNK_BYTES = 60, (64 << 10) + 16

@@ -5,9 +5,9 @@ import datetime
 import re
 import tempfile
 
-from backup_tools import PATIENCE_S, Tool, address, assert_same, dump, moment, run_all, succeed, wait_archived
-from client_ports import REDIRECT, call, cluster_with_ports, settle
-from harness import wait_for
+from testbed.backup_tools import PATIENCE_S, Tool, address, assert_same, dump, moment, run_all, succeed, wait_archived
+from testbed.client_ports import REDIRECT, call, cluster_with_ports, settle
+from testbed.harness import wait_for
 from suites.backup import archive, back_up, files, restore
 
 

@@ -3,8 +3,8 @@
 import os
 import tempfile
 
-from backup_tools import Tool, address, attempt, succeed, wait_archived
-from link_relay import Relay, after
+from testbed.backup_tools import Tool, address, attempt, succeed, wait_archived
+from testbed.link_relay import Relay, after
 from suites.backup import archive, back_up, restore
 from suites.backup_flushes import fill, keys_until, milliseconds
 from suites.standby import catch_up, link

@@ -5,11 +5,12 @@ import pathlib
 import shutil
 import tempfile
 
-from backup_tools import PATIENCE_S, Tool, address, assert_same, attempt, dump, moment, run_all, succeed, wait_archived
-from cluster import local
-from data_files import maintain
-from elastic_cluster import ElasticCluster
-from harness import wait_for
+from testbed.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, moment, run_all, succeed,
+                                  wait_archived)
+from testbed.cluster import local
+from testbed.data_files import maintain
+from testbed.elastic_cluster import ElasticCluster
+from testbed.harness import wait_for
 from suites.backup import archive, back_up, files, restore
 from suites.damage import damage_values, filled_server
 from suites.released_data import extract

@@ -3,8 +3,8 @@
 import contextlib
 import socket
 
-from harness import Skip, command_names, durable, info, wait_for
-from resp import encode, show
+from testbed.harness import Skip, command_names, durable, info, wait_for
+from testbed.resp import encode, show
 
 from suites.concurrency import in_parallel
 

@@ -2,12 +2,12 @@
 
 import tempfile
 
-from backup_tools import PATIENCE_S, address, assert_same, dump, run_all, succeed
-from bulk_writes import KINDS, SLICED, add, in_progress, large_write, set_applying, wait_for_in_progress
-from caching_client import CachingClient
-from cluster import error_word, local, strong
-from data_files import data_file, flip, maintain
-from harness import info, wait_for
+from testbed.backup_tools import PATIENCE_S, address, assert_same, dump, run_all, succeed
+from testbed.bulk_writes import KINDS, SLICED, add, in_progress, large_write, set_applying, wait_for_in_progress
+from testbed.caching_client import CachingClient
+from testbed.cluster import error_word, local, strong
+from testbed.data_files import data_file, flip, maintain
+from testbed.harness import info, wait_for
 
 from suites.standby import catch_up, link
 

@@ -2,9 +2,9 @@
 
 import collections
 
-from backup_tools import PATIENCE_S, assert_same, dump, run_all
-from bulk_writes import KINDS, add, in_progress, set_applying, wait_for_in_progress
-from cluster import error_word
+from testbed.backup_tools import PATIENCE_S, assert_same, dump, run_all
+from testbed.bulk_writes import KINDS, add, in_progress, set_applying, wait_for_in_progress
+from testbed.cluster import error_word
 
 from suites.bulk import events_until_now, sliced_server
 from suites.bulk_streams import creation, state

@@ -3,10 +3,10 @@
 import random
 import tempfile
 
-from backup_tools import PATIENCE_S, address, moment, run_all, succeed
-from bulk_writes import SLICED, in_progress, set_applying, wait_for_in_progress
-from cluster import CALM, error_word, local, strong
-from harness import info, wait_for
+from testbed.backup_tools import PATIENCE_S, address, moment, run_all, succeed
+from testbed.bulk_writes import SLICED, in_progress, set_applying, wait_for_in_progress
+from testbed.cluster import CALM, error_word, local, strong
+from testbed.harness import info, wait_for
 
 from suites.bulk import sliced_server
 from suites.cluster_bulk import PATIENT, wait_until_spread

@@ -6,9 +6,9 @@ import signal
 import subprocess
 import threading
 
-from backup_tools import PATIENCE_S, address, figure, repeatedly, run_all
-from cluster import local
-from harness import wait_for
+from testbed.backup_tools import PATIENCE_S, address, figure, repeatedly, run_all
+from testbed.cluster import local
+from testbed.harness import wait_for
 
 
 def command_line(context, nodes, *more):

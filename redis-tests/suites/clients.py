@@ -14,7 +14,7 @@ import time
 
 import redis
 
-from harness import Skip, info, wait_for
+from testbed.harness import Skip, info, wait_for
 
 HERE = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 NODE = os.path.join(HERE, "node")

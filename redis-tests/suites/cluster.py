@@ -8,12 +8,12 @@ import signal
 import socket
 import time
 
-from cluster import APPLIED, CALM, REFUSED, UNKNOWN, error_word, local, outcome, strong, wait_until_right
-from cluster_load import Book, Readers, fill
+from testbed.cluster import APPLIED, CALM, REFUSED, UNKNOWN, error_word, local, outcome, strong, wait_until_right
+from testbed.cluster_load import Book, Readers, fill
 from compare.cases import all_cases, read_differences
 from compare.engine import Comparison
-from harness import command_names, info, wait_for
-from resp import encode, show
+from testbed.harness import command_names, info, wait_for
+from testbed.resp import encode, show
 
 from suites.compare import DIRECTIVES
 

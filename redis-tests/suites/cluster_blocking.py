@@ -4,9 +4,9 @@ import collections
 import itertools
 import threading
 
-from cluster import APPLIED, CALM, REFUSED, UNKNOWN, error_word, outcome, strong
-from harness import info, wait_for
-from resp import Closed, show
+from testbed.cluster import APPLIED, CALM, REFUSED, UNKNOWN, error_word, outcome, strong
+from testbed.harness import info, wait_for
+from testbed.resp import Closed, show
 
 shared = {}
 REPLY_TIMEOUT_S = 10.0

@@ -3,11 +3,11 @@
 import contextlib
 import random
 
-from backup_tools import PATIENCE_S, READERS, moment, repeatedly, run_all, siblings
-from bulk_writes import KINDS, SLICED, add, in_progress, large_write, set_applying, wait_for_in_progress
-from cluster import CALM, error_word, local
-from cluster_load import transferring
-from harness import wait_for
+from testbed.backup_tools import PATIENCE_S, READERS, moment, repeatedly, run_all, siblings
+from testbed.bulk_writes import KINDS, SLICED, add, in_progress, large_write, set_applying, wait_for_in_progress
+from testbed.cluster import CALM, error_word, local
+from testbed.cluster_load import transferring
+from testbed.harness import wait_for
 
 from suites.cluster_rebuild import lose_disk, votes
 

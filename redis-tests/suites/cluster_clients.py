@@ -8,9 +8,9 @@ import redis
 from redis.cluster import ClusterNode, RedisCluster
 from redis.exceptions import RedisClusterException
 
-from client_ports import REDIRECT, cluster_with_ports
-from cluster import CALM
-from harness import wait_for
+from testbed.client_ports import REDIRECT, cluster_with_ports
+from testbed.cluster import CALM
+from testbed.harness import wait_for
 
 from suites.clients import NODE, install_node_packages, run
 

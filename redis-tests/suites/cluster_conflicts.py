@@ -8,8 +8,8 @@ import time
 
 import redis
 
-from cluster import CALM, DEADLINE_S, local
-from harness import wait_for
+from testbed.cluster import CALM, DEADLINE_S, local
+from testbed.harness import wait_for
 
 SCENARIOS = os.path.join(os.path.dirname(__file__), "..", "conflicts.scenarios")
 MANUAL = os.path.join(os.path.dirname(__file__), "..", "..", "docs", "conflicts.md")

@@ -2,8 +2,8 @@
 
 import contextlib
 
-from cluster import CALM
-from cluster_load import transferring
+from testbed.cluster import CALM
+from testbed.cluster_load import transferring
 
 from suites.differential import LIMITS, Pair, Strings, compare_hyperloglogs, run_rounds
 from suites.differential_collections import LargeHashes, Lists, Sets, SmallHashes

@@ -15,8 +15,8 @@ import redis
 from redis.exceptions import RedisClusterException
 from redis.sentinel import Sentinel
 
-from client_ports import SENTINEL, cluster_with_ports, settle, wait_for_ports
-from cluster import CALM, wait_until_right
+from testbed.client_ports import SENTINEL, cluster_with_ports, settle, wait_for_ports
+from testbed.cluster import CALM, wait_until_right
 
 from suites.clients import NODE, install_node_packages
 from suites.cluster_clients import redis_cluster

@@ -4,9 +4,9 @@ import concurrent.futures
 import random
 import threading
 
-from cluster import DEADLINE_S
-from feature_mix import WORKLOADS
-from harness import info, wait_for
+from testbed.cluster import DEADLINE_S
+from testbed.feature_mix import WORKLOADS
+from testbed.harness import info, wait_for
 from suites.cluster_relay import cut_link, wait_for_relay
 
 DIRECTIVES = {"shards": 2, "bulk-threshold": 64, "maxmemory": "1mb", "maxmemory-policy": "volatile-lru"}

@@ -3,8 +3,8 @@
 import re
 import time
 
-from cluster import CALM
-from harness import wait_for
+from testbed.cluster import CALM
+from testbed.harness import wait_for
 
 FROZEN = "cluster: %s seems frozen"
 

@@ -5,9 +5,9 @@ import pathlib
 import select
 import socket
 
-from cluster import DEADLINE_S
-from harness import Skip, free_port, info, wait_for
-from resp import Closed
+from testbed.cluster import DEADLINE_S
+from testbed.harness import Skip, free_port, info, wait_for
+from testbed.resp import Closed
 
 
 def gossip(node):

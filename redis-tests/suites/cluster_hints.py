@@ -1,7 +1,7 @@
 """Sloppy quorums and hinted handoff, on five nodes of which three are home replicas."""
 
-from cluster import DEADLINE_S
-from harness import wait_for
+from testbed.cluster import DEADLINE_S
+from testbed.harness import wait_for
 from suites.cluster_placement import shards_as_seen
 from suites.cluster_quorums import KEPT, NEVER, counter, eventually, expect, transaction
 from suites.cluster_rebuild import lose_disk

@@ -11,11 +11,11 @@ import math
 import threading
 import time
 
-from cluster import APPLIED, REFUSED, UNKNOWN, outcome, strong
-from command_model import COLLECTIONS, is_read, on_collections, send, whole
-from harness import wait_for
-from linearizability import NEVER, Operation, check, shortest, show
-from resp import Closed, show as show_reply
+from testbed.cluster import APPLIED, REFUSED, UNKNOWN, outcome, strong
+from testbed.command_model import COLLECTIONS, is_read, on_collections, send, whole
+from testbed.harness import wait_for
+from testbed.linearizability import NEVER, Operation, check, shortest, show
+from testbed.resp import Closed, show as show_reply
 
 REPLY_TIMEOUT_S = 3.0
 COMMAND_TIMEOUT_MS = 1000

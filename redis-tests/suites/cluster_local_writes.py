@@ -7,9 +7,9 @@ of it, on all nodes.
 import itertools
 import time
 
-from cluster import APPLIED, CALM, DEADLINE_S, NotNow, local, outcome, strong, wait_until_right
-from harness import Skip, wait_for
-from resp import Closed, encode, show
+from testbed.cluster import APPLIED, CALM, DEADLINE_S, NotNow, local, outcome, strong, wait_until_right
+from testbed.harness import Skip, wait_for
+from testbed.resp import Closed, encode, show
 
 from suites.cluster import expect_unavailable
 from suites.cluster_blocking import block, expect, wait_until_blocked

@@ -2,10 +2,10 @@
 
 import shutil
 
-from cluster import DEADLINE_S, local
-from elastic_cluster import MOVE_DEADLINE_S, ElasticCluster, MixedLoad, fields
-from harness import wait_for
-from resp import show
+from testbed.cluster import DEADLINE_S, local
+from testbed.elastic_cluster import MOVE_DEADLINE_S, ElasticCluster, MixedLoad, fields
+from testbed.harness import wait_for
+from testbed.resp import show
 from suites.admin_tool import until_ok
 
 KEYS = ["key:%d" % number for number in range(200)]

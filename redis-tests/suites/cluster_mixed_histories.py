@@ -7,11 +7,11 @@ import random
 import threading
 import time
 
-from cluster import DEADLINE_S, NOT_APPLIED, error_word, local
-from harness import wait_for
-from linearizability import NEVER
-from mixed_register import INCREMENT_BITS, Access, is_linearizable
-from resp import Closed, show
+from testbed.cluster import DEADLINE_S, NOT_APPLIED, error_word, local
+from testbed.harness import wait_for
+from testbed.linearizability import NEVER
+from testbed.mixed_register import INCREMENT_BITS, Access, is_linearizable
+from testbed.resp import Closed, show
 
 from suites import cluster_histories as faults
 from suites.cluster_conflicts import exchange_writes, wait_until_upgraded

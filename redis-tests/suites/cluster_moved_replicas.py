@@ -1,8 +1,8 @@
 """Other features keep working on a node whose replica has moved away, or has come back."""
 
-from cluster import CALM, DEADLINE_S
-from elastic_cluster import ElasticCluster
-from harness import wait_for
+from testbed.cluster import CALM, DEADLINE_S
+from testbed.elastic_cluster import ElasticCluster
+from testbed.harness import wait_for
 
 LIBRARY = "#!lua name=jobs\nredis.register_function('add', function(k) return redis.call('XADD', k[1], '*', 1, 1) end)"
 

@@ -6,10 +6,10 @@ import sys
 import threading
 import time
 
-from cluster import Cluster, Node, make_network
-from harness import Server, Skip, wait_for
-from namespaces import Namespaces, NetworkFailed
-from proxies import Proxies
+from testbed.cluster import Cluster, Node, make_network
+from testbed.harness import Server, Skip, wait_for
+from testbed.namespaces import Namespaces, NetworkFailed
+from testbed.proxies import Proxies
 
 HERE = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 NAMES = ["a", "b", "c"]
@@ -22,7 +22,7 @@ class Peer:
 
     def __init__(self, network, name):
         self.network, self.name = network, name
-        command = [sys.executable, os.path.join(HERE, "messenger.py"), network.host(name), str(self.port_of(name))]
+        command = [sys.executable, os.path.join(HERE, "testbed/messenger.py"), network.host(name), str(self.port_of(name))]
         self.process = subprocess.Popen(
             network.wrap(name) + command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0
         )

@@ -6,10 +6,10 @@ import os
 import threading
 import time
 
-from cluster import APPLIED, local, outcome, strong
-from cluster_load import Book, Readers
-from harness import Skip, wait_for
-from resp import Connection, encode, show
+from testbed.cluster import APPLIED, local, outcome, strong
+from testbed.cluster_load import Book, Readers
+from testbed.harness import Skip, wait_for
+from testbed.resp import Connection, encode, show
 
 from suites.cluster import expect_unavailable
 

@@ -1,7 +1,7 @@
 """A node receives messages of a newer release. The proxies between the nodes stand in for it by changing words."""
 
-from cluster import CALM
-from resp import show
+from testbed.cluster import CALM
+from testbed.resp import show
 
 
 def test_an_unknown_forwarded_command_or_option_gets_an_error(context):

@@ -3,10 +3,10 @@
 import collections
 import itertools
 
-from cluster import CALM, local, strong
-from cluster_load import Book
-from harness import wait_for
-from resp import show
+from testbed.cluster import CALM, local, strong
+from testbed.cluster_load import Book
+from testbed.harness import wait_for
+from testbed.resp import show
 from suites.cluster_rebuild import lose_disk, votes
 
 NODES = 5

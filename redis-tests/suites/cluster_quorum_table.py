@@ -7,8 +7,8 @@ import concurrent.futures
 import functools
 import itertools
 
-from cluster import CALM, local
-from resp import show
+from testbed.cluster import CALM, local
+from testbed.resp import show
 from suites.cluster_conflicts import wait_for_links
 
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")

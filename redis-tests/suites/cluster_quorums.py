@@ -2,9 +2,9 @@
 
 import itertools
 
-from cluster import CALM, DEADLINE_S, local
-from harness import info, wait_for
-from resp import show
+from testbed.cluster import CALM, DEADLINE_S, local
+from testbed.harness import info, wait_for
+from testbed.resp import show
 from suites.cluster_rebuild import lose_disk
 
 KEPT = "-NOREPLICAS %d of %d replicas acknowledged; the write is kept"

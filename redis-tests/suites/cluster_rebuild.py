@@ -5,10 +5,10 @@ import re
 import shutil
 import time
 
-from cluster import CALM, error_word, local
-from cluster_load import Book, fill
-from harness import wait_for
-from resp import show
+from testbed.cluster import CALM, error_word, local
+from testbed.cluster_load import Book, fill
+from testbed.harness import wait_for
+from testbed.resp import show
 
 
 def lose_disk(node):

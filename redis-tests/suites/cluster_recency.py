@@ -1,8 +1,8 @@
 """How recent a LOCAL read is (AFTER a token, within MAXAGE, SESSION) at replicas that lag, and how many have a write (WAIT)."""
 
-from cluster import CALM, local, strong
-from harness import wait_for
-from resp import show
+from testbed.cluster import CALM, local, strong
+from testbed.harness import wait_for
+from testbed.resp import show
 
 shared = {}
 

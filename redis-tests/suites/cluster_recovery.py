@@ -2,9 +2,9 @@
 
 import os
 
-from cluster import CALM, local
-from directories import copy_directory, restore_directory, set_aside
-from harness import info, wait_for
+from testbed.cluster import CALM, local
+from testbed.directories import copy_directory, restore_directory, set_aside
+from testbed.harness import info, wait_for
 from suites.cluster_hints import homes_and_fallbacks
 from suites.cluster_rebuild import lose_disk, votes
 from suites.recovery import expect_required

@@ -2,9 +2,9 @@
 
 import contextlib
 
-from client_ports import REDIRECT, agreed_leaders, call, cluster_with_ports, connect, fields, hand_over, settle
-from cluster import DEADLINE_S, local, strong
-from harness import info, wait_for
+from testbed.client_ports import REDIRECT, agreed_leaders, call, cluster_with_ports, connect, fields, hand_over, settle
+from testbed.cluster import DEADLINE_S, local, strong
+from testbed.harness import info, wait_for
 
 from suites.clients import run
 from suites.cluster_clients import redis_cluster

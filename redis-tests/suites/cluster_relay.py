@@ -2,9 +2,9 @@
 
 import functools
 
-from cluster import DEADLINE_S, REFUSED, local, outcome, strong
-from cluster_load import Book
-from harness import wait_for
+from testbed.cluster import DEADLINE_S, REFUSED, local, outcome, strong
+from testbed.cluster_load import Book
+from testbed.harness import wait_for
 from suites.cluster_gossip import view, wait_for_view, wait_until_linked
 from suites.cluster_tls import SECRET
 

@@ -6,10 +6,10 @@ import contextlib
 import itertools
 import threading
 
-from cluster import APPLIED, CALM, DEADLINE_S, error_word, local, outcome
-from cluster_load import Book, fill
-from harness import wait_for
-from resp import show
+from testbed.cluster import APPLIED, CALM, DEADLINE_S, error_word, local, outcome
+from testbed.cluster_load import Book, fill
+from testbed.harness import wait_for
+from testbed.resp import show
 from suites.cluster_rebuild import info
 
 DIRECTIVES = {**CALM, "enable-debug-command": "yes", "anti-entropy-interval": "0"}

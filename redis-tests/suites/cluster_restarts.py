@@ -4,9 +4,9 @@ import shutil
 import subprocess
 import time
 
-from cluster import CALM, local, strong
-from harness import wait_for
-from resp import show
+from testbed.cluster import CALM, local, strong
+from testbed.harness import wait_for
+from testbed.resp import show
 
 from suites.cluster_local_writes import (
     OK, add, expect_no_errors, identity_of, wait_until_added, wait_until_all_answer, writers)

@@ -2,10 +2,10 @@
 
 import re
 
-from cluster import CALM, DEADLINE_S, local
+from testbed.cluster import CALM, DEADLINE_S, local
 from compare.cases import all_cases
 from compare.engine import Comparison
-from harness import info, wait_for
+from testbed.harness import info, wait_for
 
 from suites.cluster_conflicts import exchange_writes, next_timestamp, wait_until_upgraded
 from suites.manual import code_blocks

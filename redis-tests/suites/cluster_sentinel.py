@@ -6,11 +6,11 @@ import re
 import pytest
 from redis.sentinel import Sentinel
 
-from client_ports import SENTINEL, call, cluster_with_ports, connect, fields, settle
-from cluster import DEADLINE_S
+from testbed.client_ports import SENTINEL, call, cluster_with_ports, connect, fields, settle
+from testbed.cluster import DEADLINE_S
 from compare.normalise import equal
-from entry_tree import ROOT
-from harness import ServerFailed, free_port, info, wait_for
+from testbed.entry_tree import ROOT
+from testbed.harness import ServerFailed, free_port, info, wait_for
 
 NAME = "capstan"
 OF_A_MASTER = ("MASTER", "REPLICAS", "SLAVES", "SENTINELS", "GET-MASTER-ADDR-BY-NAME", "CKQUORUM", "FAILOVER")

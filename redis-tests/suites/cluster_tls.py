@@ -8,10 +8,10 @@ import os
 import ssl
 import time
 
-from cluster import APPLIED, local, outcome, strong
-from cluster_load import Book, fill
-from harness import wait_for
-from resp import Connection, encode, show
+from testbed.cluster import APPLIED, local, outcome, strong
+from testbed.cluster_load import Book, fill
+from testbed.harness import wait_for
+from testbed.resp import Connection, encode, show
 
 SECRET = {"cluster": "secret a-long-random-word"}
 MEGABYTE = 1 << 20

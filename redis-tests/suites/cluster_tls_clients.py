@@ -6,11 +6,11 @@ import re
 
 import redis
 
-from backup_tools import attempt
-from client_ports import hand_over, settle
-from cluster import CALM, DEADLINE_S, wait_until_right
-from harness import free_port, wait_for
-from resp import Connection
+from testbed.backup_tools import attempt
+from testbed.client_ports import hand_over, settle
+from testbed.cluster import CALM, DEADLINE_S, wait_until_right
+from testbed.harness import free_port, wait_for
+from testbed.resp import Connection
 
 from suites.clients import NODE, install_node_packages
 from suites.manual import output_of

@@ -2,9 +2,9 @@
 
 import contextlib
 
-from caching_client import CachingClient
-from cluster import CALM
-from harness import wait_for
+from testbed.caching_client import CachingClient
+from testbed.cluster import CALM
+from testbed.harness import wait_for
 from suites.cluster_placement import shards_as_seen
 
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")

@@ -1,9 +1,9 @@
 """A shard's leadership moves from node to node under load: clients notice a pause, and nothing else."""
 
-from cluster import APPLIED, CALM, REFUSED, UNKNOWN, outcome
-from cluster_load import Book, transferring
-from harness import wait_for
-from resp import show
+from testbed.cluster import APPLIED, CALM, REFUSED, UNKNOWN, outcome
+from testbed.cluster_load import Book, transferring
+from testbed.harness import wait_for
+from testbed.resp import show
 
 
 def transfer(cluster, node):

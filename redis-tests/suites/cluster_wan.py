@@ -3,7 +3,7 @@
 import statistics
 import time
 
-from harness import wait_for
+from testbed.harness import wait_for
 from suites.cluster_gossip import edit_command_line, view, wait_until_linked
 
 DEADLINE_S = 120.0

@@ -5,8 +5,8 @@ import re
 from compare.cases import all_cases, read_differences
 from compare.engine import Comparison, Side, display
 from compare.normalise import deep, equal
-from harness import Skip, command_names, info, wait_for
-from resp import encode, show
+from testbed.harness import Skip, command_names, info, wait_for
+from testbed.resp import encode, show
 
 # The limit of a value is ours by default; redis-server gets the same, so that errors at the limit agree.
 DIRECTIVES = {"enable-debug-command": "yes", "slowlog-log-slower-than": "-1", "proto-max-bulk-len": "64mb"}

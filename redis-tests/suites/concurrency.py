@@ -3,8 +3,8 @@
 import threading
 import time
 
-from harness import durable, info, wait_for
-from resp import encode
+from testbed.harness import durable, info, wait_for
+from testbed.resp import encode
 
 shared = {}
 CONNECTIONS = 16

@@ -1,7 +1,7 @@
 """Commands and options that are ours: CONSISTENCY in all its forms, READONLY, VERSION, IFEQ, IFVERSION, WAITAOF."""
 
-from harness import Skip, command_names, wait_for
-from resp import show
+from testbed.harness import Skip, command_names, wait_for
+from testbed.resp import show
 
 LEVELS = ["STRONG", "EVENTUAL", "LOCAL"]
 shared = {}

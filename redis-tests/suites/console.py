@@ -8,9 +8,9 @@ from urllib.parse import quote
 
 import pytest
 
-from cluster import DEADLINE_S
-from harness import Skip, wait_for
-from http_client import Api, http_cluster
+from testbed.cluster import DEADLINE_S
+from testbed.harness import Skip, wait_for
+from testbed.http_client import Api, http_cluster
 
 CHROMIUM_FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
                   "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server",

@@ -3,9 +3,9 @@
 import itertools
 import signal
 
-from container_specs import Spec, backup_pod, compose_service, image_instruction, server_pod
-from containers import container_engine
-from harness import wait_for
+from testbed.container_specs import Spec, backup_pod, compose_service, image_instruction, server_pod
+from testbed.containers import container_engine
+from testbed.harness import wait_for
 
 KEYS = [b"key:%d" % number for number in range(60)]
 

@@ -4,11 +4,11 @@ import os
 import re
 import shutil
 
-from cluster import CALM, DEADLINE_S, error_word, local
-from data_files import PAGE_BYTES, data_file, flip, inspect, lmdb_field, lose_write, maintain, overwrite
-from elastic_cluster import ElasticCluster
-from harness import ServerFailed, wait_for
-from released_data import SCENARIOS, directives
+from testbed.cluster import CALM, DEADLINE_S, error_word, local
+from testbed.data_files import PAGE_BYTES, data_file, flip, inspect, lmdb_field, lose_write, maintain, overwrite
+from testbed.elastic_cluster import ElasticCluster
+from testbed.harness import ServerFailed, wait_for
+from testbed.released_data import SCENARIOS, directives
 from suites.cluster_hints import hints, homes_and_fallbacks, wait_until_delivered
 from suites.cluster_quorums import eventually
 from suites.cluster_rebuild import lose_disk

@@ -2,9 +2,9 @@
 
 import socket
 
-from cluster import CALM, DEADLINE_S, error_word, local, strong
-from harness import info, wait_for
-from resp import encode
+from testbed.cluster import CALM, DEADLINE_S, error_word, local, strong
+from testbed.harness import info, wait_for
+from testbed.resp import encode
 
 
 def wait_for_clients(node, name, count):

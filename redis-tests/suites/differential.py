@@ -3,8 +3,8 @@
 import struct
 
 from compare.normalise import equal
-from harness import durable
-from resp import encode, show
+from testbed.harness import durable
+from testbed.resp import encode, show
 
 KEYS = ["a", "b", "c", "num", "bits", "long:" + "x" * 600, "", "bin\x00\udcff"]
 # Replies that tell a time that depends on when the command ran; `near` as in compare/normalise.py.

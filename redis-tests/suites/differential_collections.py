@@ -1,6 +1,6 @@
 """Random command sequences over hashes, lists and sets, sent alike to the server under test and to redis-server."""
 
-from harness import Skip, command_names, durable
+from testbed.harness import Skip, command_names, durable
 
 from suites.differential import MEASURED, Generator, run_sequences
 

@@ -1,7 +1,7 @@
 """Random commands on sets, sorted sets and places, sent alike to the server under test and to redis-server."""
 
 from compare.normalise import equal
-from harness import Skip, command_names
+from testbed.harness import Skip, command_names
 from suites.differential import Generator, Pair, reopen, run_rounds, two_servers
 
 SETS = ["s1", "s2", "", "big set", "bigger set"]

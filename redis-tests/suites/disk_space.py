@@ -8,10 +8,10 @@ import signal
 import subprocess
 from pathlib import Path
 
-from cluster import DEADLINE_S, error_word
-from data_files import data_file, inspect, lmdb_field, maintain
-from harness import Skip, info, wait_for
-from resp import Closed
+from testbed.cluster import DEADLINE_S, error_word
+from testbed.data_files import data_file, inspect, lmdb_field, maintain
+from testbed.harness import Skip, info, wait_for
+from testbed.resp import Closed
 from suites.faults import MEGABYTE, fill_up, server_with_fsync, touch
 
 

@@ -2,9 +2,9 @@
 
 import time
 
-from backup_tools import moment, run_all
-from drill import Supervisor, run_drills, seconds
-from ledger import LANES, writing
+from testbed.backup_tools import moment, run_all
+from testbed.drill import Supervisor, run_drills, seconds
+from testbed.ledger import LANES, writing
 
 CLOCK_STEP_S = 0.002  # records and --until count in milliseconds
 

@@ -5,10 +5,10 @@ import shutil
 import signal
 import time
 
-from backup_tools import PATIENCE_S
-from drill import Site, outcome, run_drills
-from harness import wait_for
-from ledger import LANES, count_of, read_lanes, writing
+from testbed.backup_tools import PATIENCE_S
+from testbed.drill import Site, outcome, run_drills
+from testbed.harness import wait_for
+from testbed.ledger import LANES, count_of, read_lanes, writing
 from suites.migration import SOURCE, save
 
 

@@ -2,8 +2,8 @@
 
 import signal
 
-from harness import Skip, durable, wait_for
-from load import Load
+from testbed.harness import Skip, durable, wait_for
+from testbed.load import Load
 
 
 def crash_under_load(context, server, rounds, stop=None):

@@ -4,10 +4,10 @@ import pathlib
 import shutil
 import tempfile
 
-from backup_tools import (PATIENCE_S, Tool, address, assert_same, dump, figure, repeatedly, run_all, succeed,
-                          wait_archived, write_randomly)
-from cluster import local
-from harness import info, wait_for
+from testbed.backup_tools import (PATIENCE_S, Tool, address, assert_same, dump, figure, repeatedly, run_all, succeed,
+                                  wait_archived, write_randomly)
+from testbed.cluster import local
+from testbed.harness import info, wait_for
 
 # Flushes are frequent, so that starts meet rows that are newer than the stored clock.
 OFTEN_FLUSHED = {"dirty-memory": "1mb", "journal-limit": "2mb", "journal-segment-size": "1mb"}

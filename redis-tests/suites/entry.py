@@ -7,10 +7,10 @@ import shutil
 import socket
 import subprocess
 
-from client_ports import PREFERRED_LEADERS, fields
-from entry_tree import NODES
-from harness import wait_for
-from resp import Connection
+from testbed.client_ports import PREFERRED_LEADERS, fields
+from testbed.entry_tree import NODES
+from testbed.harness import wait_for
+from testbed.resp import Connection
 
 KEYS = ["key:%d" % number for number in range(20)]  # of all shards
 

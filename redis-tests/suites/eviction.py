@@ -2,9 +2,9 @@
 
 import functools
 
-from cluster import CALM, error_word, local
-from harness import info, wait_for
-from released_data import directives
+from testbed.cluster import CALM, error_word, local
+from testbed.harness import info, wait_for
+from testbed.released_data import directives
 from suites.cluster_rebuild import lose_disk, votes
 from suites.released_data import unpack, wait_until_holds
 

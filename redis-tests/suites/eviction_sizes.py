@@ -1,8 +1,8 @@
 """A cache keeps what fits: sizes are exact, and only live keys count, in whichever shards they are."""
 
-from backup_tools import run_all
-from cluster import CALM, error_word, local
-from harness import wait_for
+from testbed.backup_tools import run_all
+from testbed.cluster import CALM, error_word, local
+from testbed.harness import wait_for
 from suites.cluster_rebuild import lose_disk, votes
 from suites.eviction import LIMIT, VALUE, field, fill, names, wait_until_fits
 

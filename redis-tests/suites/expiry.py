@@ -3,9 +3,9 @@
 import functools
 import threading
 
-from cluster import CALM, local
-from harness import info, wait_for
-from resp import encode
+from testbed.cluster import CALM, local
+from testbed.harness import info, wait_for
+from testbed.resp import encode
 
 KEYS_PER_CALL = 500
 FLOOD = "for i = 1, %d do redis.call('SET', KEYS[1] .. i, 'v', 'PX', 1) end" % KEYS_PER_CALL

@@ -7,11 +7,11 @@ import re
 import shutil
 import subprocess
 
-from cluster_load import Book
-from directories import refused_start
-from harness import Skip, durable, wait_for
-from load import Load
-from resp import Closed, encode
+from testbed.cluster_load import Book
+from testbed.directories import refused_start
+from testbed.harness import Skip, durable, wait_for
+from testbed.load import Load
+from testbed.resp import Closed, encode
 
 SMALL_SEGMENTS = False  # disk sizes and amounts written here assume the default
 MEGABYTE = 1 << 20

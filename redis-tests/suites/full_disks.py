@@ -4,8 +4,8 @@ import contextlib
 import os
 import shutil
 
-from cluster import DEADLINE_S, error_word, local, strong
-from harness import wait_for
+from testbed.cluster import DEADLINE_S, error_word, local, strong
+from testbed.harness import wait_for
 from suites.cluster_quorums import eventually
 from suites.cluster_restarts import shard_field
 from suites.disk_space import server_on

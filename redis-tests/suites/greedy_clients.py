@@ -2,9 +2,9 @@
 
 import contextlib
 
-from cluster import CALM, DEADLINE_S
-from harness import info, wait_for
-from resp import encode
+from testbed.cluster import CALM, DEADLINE_S
+from testbed.harness import info, wait_for
+from testbed.resp import encode
 
 MB = 1 << 20
 VALUE = b"x" * MB

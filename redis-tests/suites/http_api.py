@@ -12,9 +12,9 @@ from urllib.parse import quote, urlencode
 
 import jsonschema
 
-from cluster import DEADLINE_S
-from harness import info, wait_for
-from http_client import RAW, expanded, http_server, openapi
+from testbed.cluster import DEADLINE_S
+from testbed.harness import info, wait_for
+from testbed.http_client import RAW, expanded, http_server, openapi
 from suites.manual import code_blocks
 
 OPENAPI_SCHEMA = "/usr/share/openapi-specification/schemas/v3.0/schema.json"

@@ -5,8 +5,8 @@ import re
 import signal
 import subprocess
 
-from harness import Server, Skip, durable, info, wait_for
-from resp import Closed, encode, show
+from testbed.harness import Server, Skip, durable, info, wait_for
+from testbed.resp import Closed, encode, show
 
 SMALL_SEGMENTS = False  # these tests start servers as users do
 STOCK_CONFIGURATION = "/etc/redis/redis.conf"

@@ -5,10 +5,10 @@ import random
 import threading
 import time
 
-from command_model import on_collections, send
-from harness import durable, wait_for
-from linearizability import NEVER, Operation, check, show
-from resp import Closed
+from testbed.command_model import on_collections, send
+from testbed.harness import durable, wait_for
+from testbed.linearizability import NEVER, Operation, check, show
+from testbed.resp import Closed
 
 
 class Client(threading.Thread):

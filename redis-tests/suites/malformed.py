@@ -4,8 +4,8 @@ import socket
 import threading
 import time
 
-from harness import info, wait_for
-from resp import Connection, encode, show
+from testbed.harness import info, wait_for
+from testbed.resp import Connection, encode, show
 
 shared = {}
 MEGABYTE = 1 << 20

@@ -9,10 +9,10 @@ import subprocess
 
 import yaml
 
-from container_specs import compose_service
-from harness import Skip, wait_for
-from programs import DEPLOY, offline, output, require, scratch_folder
-from services import running
+from testbed.container_specs import compose_service
+from testbed.harness import Skip, wait_for
+from testbed.programs import DEPLOY, offline, output, require, scratch_folder
+from testbed.services import running
 
 KUBECONFIG = """
 current-context: test

@@ -7,9 +7,9 @@ import shutil
 import subprocess
 import sys
 
-from cluster import CALM, DEADLINE_S
-from entry_tree import ROOT
-from harness import wait_for
+from testbed.cluster import CALM, DEADLINE_S
+from testbed.entry_tree import ROOT
+from testbed.harness import wait_for
 
 from suites.clients import NODE, install_node_packages
 

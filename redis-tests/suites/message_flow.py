@@ -2,13 +2,13 @@
 
 import contextlib
 
-from client_ports import SENTINEL, cluster_with_ports, connect
-from cluster import DEADLINE_S
-from harness import Skip, wait_for
-from listeners import linked_cluster, links_of, next_message, subscriber, wait_until_linked
-from proxies import Proxies
-from released_server import LAST, released_server
-from resp import encode
+from testbed.client_ports import SENTINEL, cluster_with_ports, connect
+from testbed.cluster import DEADLINE_S
+from testbed.harness import Skip, wait_for
+from testbed.listeners import linked_cluster, links_of, next_message, subscriber, wait_until_linked
+from testbed.proxies import Proxies
+from testbed.released_server import LAST, released_server
+from testbed.resp import encode
 
 from suites.concurrency import in_parallel
 from suites.rolling_upgrade import wait_for_version

@@ -2,10 +2,10 @@
 
 import itertools
 
-from cluster import DEADLINE_S, error_word, local, strong
-from harness import info, wait_for
-from listeners import linked_cluster, next_message, subscriber
-from resp import encode
+from testbed.cluster import DEADLINE_S, error_word, local, strong
+from testbed.harness import info, wait_for
+from testbed.listeners import linked_cluster, next_message, subscriber
+from testbed.resp import encode
 
 SHARDED = {"shards": "4", "io-threads": "2"}
 MEMBERS = 20000

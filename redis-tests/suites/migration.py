@@ -8,11 +8,11 @@ import socket
 import subprocess
 import threading
 
-from cluster import CALM
-from harness import free_port, info, wait_for
-from import_tools import (
+from testbed.cluster import CALM
+from testbed.harness import free_port, info, wait_for
+from testbed.import_tools import (
     DEADLINE_S, SOURCE, address, following, other_servers, rdb_file, rdb_key, rdb_string, with_trailer)
-from sample_data import FAR_MS, LIBRARY, assert_holds, contents, fill, run_all, value_of
+from testbed.sample_data import FAR_MS, LIBRARY, assert_holds, contents, fill, run_all, value_of
 
 from suites.admin_tool import admin, report, until_ok
 

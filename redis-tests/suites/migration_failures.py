@@ -4,15 +4,15 @@ import pathlib
 import re
 import signal
 
-from backup_tools import Tool, attempt
-from cluster import CALM
-from harness import info, wait_for
-from import_tools import (
+from testbed.backup_tools import Tool, attempt
+from testbed.cluster import CALM
+from testbed.harness import info, wait_for
+from testbed.import_tools import (
     DEADLINE_S, SOURCE, FakeSource, Importer, StallingProxy, address, following, rdb_file, rdb_key, rdb_string,
     run_import)
-from link_relay import Relay
-from released_server import LAST, released_server
-from sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
+from testbed.link_relay import Relay
+from testbed.released_server import LAST, released_server
+from testbed.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 
 from suites.admin_tool import report
 

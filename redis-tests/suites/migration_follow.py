@@ -1,10 +1,12 @@
 """capstan-admin import --follow, with every write command that a source can send."""
 
-from cluster import CALM
-from harness import free_port, info, wait_for
-from import_tools import DEADLINE_S, SOURCE, FakeSource, following, other_servers, rdb_file, rdb_key, with_trailer
-from sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
-from write_commands import CLUSTER_ONLY, NEWER, REDIS_7, WHOLE_DATABASES, parsed, run_accepted, write_commands_of
+from testbed.cluster import CALM
+from testbed.harness import free_port, info, wait_for
+from testbed.import_tools import (DEADLINE_S, SOURCE, FakeSource, following, other_servers, rdb_file, rdb_key,
+                                  with_trailer)
+from testbed.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
+from testbed.write_commands import (CLUSTER_ONLY, NEWER, REDIS_7, WHOLE_DATABASES, parsed, run_accepted,
+                                    write_commands_of)
 
 shared = {}
 

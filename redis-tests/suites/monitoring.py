@@ -11,11 +11,11 @@ from urllib.parse import quote
 
 import yaml
 
-from cluster import DEADLINE_S
-from entry_tree import ROOT
-from harness import free_port, wait_for
-from http_client import Api, http_cluster, http_server
-from services import fetch_data, running
+from testbed.cluster import DEADLINE_S
+from testbed.entry_tree import ROOT
+from testbed.harness import free_port, wait_for
+from testbed.http_client import Api, http_cluster, http_server
+from testbed.services import fetch_data, running
 
 DEPLOY = pathlib.Path(ROOT, "deploy")
 LEVELS = ("strong", "eventual", "local")

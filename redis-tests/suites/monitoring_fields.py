@@ -1,6 +1,6 @@
 """Figures that monitoring reads and that depend on time or state. redis-server passes these tests too."""
 
-from harness import info, wait_for
+from testbed.harness import info, wait_for
 
 
 def server_seconds(client):

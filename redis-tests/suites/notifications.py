@@ -3,8 +3,8 @@
 import itertools
 
 from compare.cases import split_words
-from harness import Skip, command_names, info, wait_for
-from resp import show
+from testbed.harness import Skip, command_names, info, wait_for
+from testbed.resp import show
 
 DIRECTIVE = "notify-keyspace-events"
 FLAGS = "KEg$lshzxetdmnA"

@@ -2,9 +2,9 @@
 
 import threading
 
-from cluster import APPLIED, CALM, DEADLINE_S, outcome
-from harness import durable, info, wait_for
-from resp import Closed, show
+from testbed.cluster import APPLIED, CALM, DEADLINE_S, outcome
+from testbed.harness import durable, info, wait_for
+from testbed.resp import Closed, show
 
 shared = {}
 

@@ -7,10 +7,10 @@ import platform
 import re
 import shutil
 
-from container_specs import image_instruction
-from entry_tree import ROOT
-from harness import Skip, free_port
-from programs import offline, output, require, scratch_folder
+from testbed.container_specs import image_instruction
+from testbed.entry_tree import ROOT
+from testbed.harness import Skip, free_port
+from testbed.programs import offline, output, require, scratch_folder
 
 SCRIPTS = pathlib.Path(ROOT, "redis-tests/installed")
 PROGRAMS = ["capstan-admin", "capstan-bench", "capstan-inspect", "capstan-server"]

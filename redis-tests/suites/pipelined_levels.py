@@ -3,7 +3,7 @@
 import collections
 import random
 
-from http_client import http_server
+from testbed.http_client import http_server
 
 LEVELS = ["strong", "eventual", "local"]
 

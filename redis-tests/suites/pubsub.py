@@ -8,8 +8,8 @@ import subprocess
 import redis
 from compare.cases import all_cases, read_differences
 from compare.engine import Comparison
-from harness import info, wait_for, wait_for_no_subscribers
-from resp import encode, show
+from testbed.harness import info, wait_for, wait_for_no_subscribers
+from testbed.resp import encode, show
 
 from suites.concurrency import in_parallel
 

@@ -6,9 +6,9 @@ import os
 import shutil
 import time
 
-from data_files import inspect
-from directories import refused_start
-from harness import Skip, wait_for
+from testbed.data_files import inspect
+from testbed.directories import refused_start
+from testbed.harness import Skip, wait_for
 from suites.faults import give_fault, touch
 
 

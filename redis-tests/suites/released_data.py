@@ -1,4 +1,4 @@
-"""Data directories and backups of released servers open whole and take writes. ../released_data.py made them."""
+"""Data directories and backups of released servers open whole and take writes. testbed/released_data.py made them."""
 
 import functools
 import hashlib
@@ -7,13 +7,13 @@ import os
 import tarfile
 import tempfile
 
-from backup_tools import address, succeed
-from cluster import local, wait_until_right
-from released_data import (
+from testbed.backup_tools import address, succeed
+from testbed.cluster import local, wait_until_right
+from testbed.released_data import (
     ARCHIVES, IDEMPOTENT_INCREMENT, SCENARIOS, SCRIPT, USER, changes, creations, describe, differences, directives,
     write,
 )
-from released_server import FIRST
+from testbed.released_server import FIRST
 
 PREFIXES = ("strong:", "local:")
 

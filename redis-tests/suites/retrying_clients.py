@@ -6,10 +6,10 @@ the first reply is one of certain errors.
 
 import contextlib
 
-from client_ports import REDIRECT, cluster_with_ports, connect, settle
-from cluster import DEADLINE_S, error_word, local, strong
-from harness import wait_for
-from resp import encode
+from testbed.client_ports import REDIRECT, cluster_with_ports, connect, settle
+from testbed.cluster import DEADLINE_S, error_word, local, strong
+from testbed.harness import wait_for
+from testbed.resp import encode
 
 REFUSALS = ("LOADING", "READONLY", "MASTERDOWN", "CLUSTERDOWN", "TRYAGAIN")
 INCREMENT_SCRIPT = "return redis.call('INCR', KEYS[1])"

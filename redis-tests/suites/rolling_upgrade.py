@@ -6,13 +6,13 @@ import functools
 import itertools
 import threading
 
-from cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, local, outcome, strong, wait_until_right
-from cluster_load import Book, Readers
-from elastic_cluster import ElasticCluster, MixedLoad
-from harness import info, wait_for
-from released_data import changes, creations, describe, differences, wait_until_equal, write, write_conflicts
-from released_server import FIRST, LAST, PROTOCOL_VERSIONS, released_server
-from resp import Closed
+from testbed.cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, local, outcome, strong, wait_until_right
+from testbed.cluster_load import Book, Readers
+from testbed.elastic_cluster import ElasticCluster, MixedLoad
+from testbed.harness import info, wait_for
+from testbed.released_data import changes, creations, describe, differences, wait_until_equal, write, write_conflicts
+from testbed.released_server import FIRST, LAST, PROTOCOL_VERSIONS, released_server
+from testbed.resp import Closed
 
 from suites.cluster_rebuild import lose_disk, votes
 

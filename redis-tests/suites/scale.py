@@ -2,9 +2,9 @@
 
 import random
 
-from harness import durable, info
-from memory_limit import MemoryLimit
-from resp import Closed, encode, show
+from testbed.harness import durable, info
+from testbed.memory_limit import MemoryLimit
+from testbed.resp import Closed, encode, show
 
 SMALL_SEGMENTS = False  # these tests measure the default configuration
 MEGABYTE = 1 << 20

@@ -7,11 +7,11 @@ import pathlib
 import tempfile
 import time
 
-from backup_tools import moment, run_all, wait_archived
-from cluster import CALM, local
-from harness import Skip, wait_for
-from populations import POPULATIONS, Site
-from resp import encode
+from testbed.backup_tools import moment, run_all, wait_archived
+from testbed.cluster import CALM, local
+from testbed.harness import Skip, wait_for
+from testbed.populations import POPULATIONS, Site
+from testbed.resp import encode
 from suites.backup import archive, restore
 
 SET_BITS = "for _, bit in ipairs(ARGV) do redis.call('SETBIT', KEYS[1], bit, 1) end"

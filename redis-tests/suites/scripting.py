@@ -4,7 +4,7 @@ import contextlib
 import re
 import shlex
 
-from harness import info, wait_for
+from testbed.harness import info, wait_for
 
 from suites.manual import code_blocks
 

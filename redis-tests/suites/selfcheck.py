@@ -5,8 +5,8 @@ import threading
 
 from compare.cases import Case, parse_step
 from compare.engine import Comparison
-from harness import durable, wait_for
-from load import Load
+from testbed.harness import durable, wait_for
+from testbed.load import Load
 from suites.malformed import Bystander, refused
 
 
@@ -24,7 +24,7 @@ class Proxy:
         return getattr(self.server, name)
 
     def connect(self, protocol=2, timeout=30.0):
-        from resp import Connection
+        from testbed.resp import Connection
 
         return Connection(self.port, protocol=protocol, timeout=timeout)
 

@@ -1,8 +1,8 @@
 """The events of Redis Sentinel, and node-redis, which relies on them."""
 
-from client_ports import SENTINEL, call, cluster_with_ports, connect, hand_over, settle, wait_for_ports
-from cluster import DEADLINE_S
-from harness import wait_for
+from testbed.client_ports import SENTINEL, call, cluster_with_ports, connect, hand_over, settle, wait_for_ports
+from testbed.cluster import DEADLINE_S
+from testbed.harness import wait_for
 
 from suites.cluster_clients import run_node
 

@@ -1,8 +1,8 @@
 """Several shards on several workers: commands are routed, scattered, gathered and recovered as with one."""
 
-from harness import durable, wait_for
-from load import Load
-from resp import show
+from testbed.harness import durable, wait_for
+from testbed.load import Load
+from testbed.resp import show
 
 from suites import concurrency
 

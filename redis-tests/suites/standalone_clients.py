@@ -3,9 +3,9 @@
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
 
-from client_ports import REDIRECT, SENTINEL, agreed_leaders, cluster_with_ports, connect, fields, settle
-from cluster import DEADLINE_S
-from harness import info, wait_for
+from testbed.client_ports import REDIRECT, SENTINEL, agreed_leaders, cluster_with_ports, connect, fields, settle
+from testbed.cluster import DEADLINE_S
+from testbed.harness import info, wait_for
 
 from suites.cluster_clients import run_node
 

@@ -5,12 +5,12 @@ import shutil
 import tempfile
 import time
 
-from backup_tools import (LIBRARY, PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, repeatedly, run_all,
-                          succeed, write_randomly)
-from cluster import error_word, local
-from directories import copy_directory, restore_directory
-from harness import wait_for
-from link_relay import Relay, after
+from testbed.backup_tools import (LIBRARY, PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, repeatedly,
+                                  run_all, succeed, write_randomly)
+from testbed.cluster import error_word, local
+from testbed.directories import copy_directory, restore_directory
+from testbed.harness import wait_for
+from testbed.link_relay import Relay, after
 
 from suites.cluster_hints import homes_and_fallbacks
 

@@ -2,13 +2,13 @@
 
 import tempfile
 
-from backup_tools import (LIBRARY, PATIENCE_S, address, assert_same, dump, figure, repeatedly, run_all, siblings,
-                          succeed, write_randomly)
-from cluster import error_word, local, strong
-from data_files import maintain
-from directories import copy_directory, restore_directory
-from harness import wait_for
-from link_relay import Relay, after
+from testbed.backup_tools import (LIBRARY, PATIENCE_S, address, assert_same, dump, figure, repeatedly, run_all,
+                                  siblings, succeed, write_randomly)
+from testbed.cluster import error_word, local, strong
+from testbed.data_files import maintain
+from testbed.directories import copy_directory, restore_directory
+from testbed.harness import wait_for
+from testbed.link_relay import Relay, after
 
 from suites.damage import NO_SCRUB, WRITES, damage_values
 from suites.standby import catch_up, drop_changes, link, promote

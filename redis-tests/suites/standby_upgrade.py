@@ -2,11 +2,11 @@
 
 import copy
 
-from backup_tools import PATIENCE_S, assert_same, dump, run_all, write_randomly
-from bulk_writes import in_progress, set_applying
-from cluster import error_word
-from harness import wait_for
-from released_server import LAST, released_admin, released_server
+from testbed.backup_tools import PATIENCE_S, assert_same, dump, run_all, write_randomly
+from testbed.bulk_writes import in_progress, set_applying
+from testbed.cluster import error_word
+from testbed.harness import wait_for
+from testbed.released_server import LAST, released_admin, released_server
 
 from suites.bulk import sliced_server
 from suites.bulk_streams import creation

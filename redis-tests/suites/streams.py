@@ -2,11 +2,11 @@
 
 import redis
 
-from cluster import CALM, DEADLINE_S, local
+from testbed.cluster import CALM, DEADLINE_S, local
 from compare.cases import all_cases, read_differences
 from compare.engine import Comparison
-from harness import durable, info, wait_for
-from stream_generator import StreamGenerator, StreamPair
+from testbed.harness import durable, info, wait_for
+from testbed.stream_generator import StreamGenerator, StreamPair
 
 from suites.cluster_blocking import block, expect
 from suites.cluster_rebuild import lose_disk

@@ -10,9 +10,9 @@ import signal
 import socket
 import ssl
 
-from cluster import DEADLINE_S
-from harness import Skip, free_port, info, wait_for
-from resp import Closed, Connection, encode
+from testbed.cluster import DEADLINE_S
+from testbed.harness import Skip, free_port, info, wait_for
+from testbed.resp import Closed, Connection, encode
 
 from suites.cluster_tls import HALF_A_HELLO
 from suites.config_files import check

@@ -5,8 +5,8 @@ import os
 import socket
 import subprocess
 
-from backup_tools import Tool, address, assert_same, attempt, dump, succeed, write_randomly
-from harness import free_port
+from testbed.backup_tools import Tool, address, assert_same, attempt, dump, succeed, write_randomly
+from testbed.harness import free_port
 
 from suites.manual import output_of
 

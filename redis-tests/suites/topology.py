@@ -1,6 +1,6 @@
 """What a server says of itself and its shards: CAPSTAN; what Redis says of them is compared (compare/cluster.cases)."""
 
-from resp import show
+from testbed.resp import show
 
 
 def expect_error(client, wanted, *command):

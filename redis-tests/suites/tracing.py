@@ -9,11 +9,11 @@ import socket
 import subprocess
 import threading
 
-from cluster import DEADLINE_S
-from entry_tree import ROOT
-from harness import Skip, free_port, wait_for
-from http_client import Api, http_cluster, http_server
-from services import fetch_data, running
+from testbed.cluster import DEADLINE_S
+from testbed.entry_tree import ROOT
+from testbed.harness import Skip, free_port, wait_for
+from testbed.http_client import Api, http_cluster, http_server
+from testbed.services import fetch_data, running
 from suites.monitoring import make_siblings, stale_replica
 
 CALLER = "00f067aa0ba902b7"

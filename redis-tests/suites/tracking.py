@@ -4,9 +4,9 @@ import contextlib
 import functools
 import shlex
 
-from caching_client import CachingClient
-from harness import info, wait_for
-from resp import encode
+from testbed.caching_client import CachingClient
+from testbed.harness import info, wait_for
+from testbed.resp import encode
 
 # Steps are separated by ";" and their commands by ",". A step that starts with ">" is another client's.
 SCENARIOS = {

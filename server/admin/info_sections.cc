@@ -5,7 +5,7 @@
 #include <cmath>
 #include <map>
 
-#include "server/client/client_tracking.h"
+#include "server/client/tracking/client_tracking.h"
 #include "server/node/node.h"
 #include "server/table/command.h"
 

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "base/ids.h"
-#include "server/node/worker.h"
+#include "server/node/worker/worker.h"
 
 namespace capstan {
 

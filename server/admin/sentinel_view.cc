@@ -4,8 +4,8 @@
 #include <initializer_list>
 #include <utility>
 
-#include "cluster/address.h"
-#include "server/node/leader_watch.h"
+#include "cluster/net/address.h"
+#include "server/node/sentinel/leader_watch.h"
 
 namespace capstan {
 namespace {

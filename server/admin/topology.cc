@@ -7,7 +7,7 @@
 #include <charconv>
 
 #include "base/check.h"
-#include "cluster/address.h"
+#include "cluster/net/address.h"
 
 namespace capstan {
 namespace {

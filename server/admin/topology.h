@@ -21,11 +21,11 @@
 #include <utility>
 #include <vector>
 
-#include "cluster/nodes.h"
+#include "cluster/map/nodes.h"
 #include "resp/writer.h"
-#include "server/node/client_address.h"
-#include "server/node/node_id.h"
-#include "server/node/reported_role.h"
+#include "server/node/sentinel/client_address.h"
+#include "server/node/sentinel/node_id.h"
+#include "server/node/sentinel/reported_role.h"
 #include "server/replication/shard_status.h"
 #include "server/table/gather.h"
 

@@ -6,11 +6,11 @@
 #include "base/hash.h"
 #include "lmdb-store/collections/inline_elements.h"
 #include "lmdb-store/keyspace/stored_string.h"
-#include "quorum/bit_patch.h"
-#include "quorum/resolve.h"
-#include "quorum/splice_list.h"
-#include "server/commands/data/stream_layout.h"
-#include "server/replication/rebuild_buckets.h"
+#include "quorum/model/bit_patch.h"
+#include "quorum/model/resolve.h"
+#include "quorum/model/splice_list.h"
+#include "server/commands/data/streams/stream_layout.h"
+#include "server/replication/transfer/rebuild_buckets.h"
 
 namespace capstan::backup {
 

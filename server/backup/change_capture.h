@@ -5,7 +5,7 @@
 #include <string>
 
 #include "lmdb-store/keyspace/keyspace.h"
-#include "server/backup/feed_messages.h"
+#include "server/backup/format/feed_messages.h"
 
 namespace capstan::backup {
 

@@ -1,10 +1,10 @@
 #include "server/backup/change_import.h"
 
 #include "base/hash.h"
-#include "quorum/element_value.h"
-#include "quorum/resolve.h"
-#include "quorum/splice_list.h"
-#include "server/replication/rebuild_buckets.h"
+#include "quorum/model/element_value.h"
+#include "quorum/model/resolve.h"
+#include "quorum/model/splice_list.h"
+#include "server/replication/transfer/rebuild_buckets.h"
 
 namespace capstan::backup {
 namespace {

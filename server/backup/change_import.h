@@ -5,8 +5,8 @@
 #pragma once
 
 #include "lmdb-store/keyspace/keyspace.h"
-#include "quorum/effects.h"
-#include "server/backup/changes.h"
+#include "quorum/model/effects.h"
+#include "server/backup/format/changes.h"
 
 namespace capstan::backup {
 

@@ -10,8 +10,8 @@
 #include <functional>
 #include <string>
 
-#include "server/backup/changes.h"
 #include "server/backup/feed_segment.h"
+#include "server/backup/format/changes.h"
 
 namespace capstan::backup {
 

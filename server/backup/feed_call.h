@@ -5,7 +5,7 @@
 #include <optional>
 
 #include "server/backup/feed_control.h"
-#include "server/commands/data/arguments.h"
+#include "server/commands/data/common/arguments.h"
 
 namespace capstan::backup {
 

@@ -9,7 +9,7 @@
 #include "server/backup/released_link.h"
 #include "server/backup/standby_steps.h"
 #include "server/backup/target_commands.h"
-#include "server/commands/data/help.h"
+#include "server/commands/data/common/help.h"
 
 namespace capstan::backup {
 namespace {

@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "server/backup/feed_messages.h"
+#include "server/backup/format/feed_messages.h"
 
 namespace capstan::backup {
 

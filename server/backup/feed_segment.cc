@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "base/hash.h"
-#include "server/backup/changes.h"
+#include "server/backup/format/changes.h"
 
 namespace capstan::backup {
 namespace {

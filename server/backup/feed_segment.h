@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "lmdb-store/io/file.h"
-#include "quorum/clock.h"
+#include "quorum/model/clock.h"
 
 namespace capstan::backup {
 

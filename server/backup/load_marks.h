@@ -2,7 +2,7 @@
 // incomplete. Each deletes a script that cannot exist, so readers that do not know them are unaffected.
 #pragma once
 
-#include "server/backup/changes.h"
+#include "server/backup/format/changes.h"
 
 namespace capstan::backup {
 

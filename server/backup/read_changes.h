@@ -2,7 +2,7 @@
 #pragma once
 
 #include "server/backup/change_log.h"
-#include "server/backup/feed_messages.h"
+#include "server/backup/format/feed_messages.h"
 
 namespace capstan::backup {
 

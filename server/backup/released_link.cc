@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "server/backup/standby_messages.h"
+#include "server/backup/format/standby_messages.h"
 #include "server/eval/bulk_format.h"
 
 namespace capstan::backup {

@@ -5,7 +5,7 @@
 #include "server/backup/feed_call.h"
 #include "server/backup/standby_store.h"
 #include "server/backup/target_commands.h"
-#include "server/commands/data/import_marks.h"
+#include "server/commands/data/dump/import_marks.h"
 
 namespace capstan::backup {
 namespace {

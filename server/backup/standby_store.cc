@@ -2,7 +2,7 @@
 
 #include "server/backup/change_import.h"
 #include "server/backup/feed_control.h"
-#include "server/commands/data/import_marks.h"
+#include "server/commands/data/dump/import_marks.h"
 
 namespace capstan::backup {
 namespace {

@@ -2,7 +2,7 @@
 // so they are replicated like any key, but never counted, evicted or backed up.
 #pragma once
 
-#include "server/backup/standby_messages.h"
+#include "server/backup/format/standby_messages.h"
 #include "server/eval/evaluation.h"
 
 namespace capstan::backup {

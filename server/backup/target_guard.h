@@ -1,7 +1,7 @@
 // Decides which commands may run on a shard that is being restored or is a standby.
 #pragma once
 
-#include "server/backup/feed_messages.h"
+#include "server/backup/format/feed_messages.h"
 #include "server/table/command.h"
 
 namespace capstan::backup {

@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "server/client/blocked_client.h"
-#include "server/client/client_tracking.h"
 #include "server/client/monitor.h"
+#include "server/client/tracking/client_tracking.h"
 
 namespace capstan {
 namespace {

@@ -15,7 +15,7 @@
 #include "server/client/dispatcher.h"
 #include "server/client/mailbox.h"
 #include "server/client/monitor_feed.h"
-#include "server/client/pubsub.h"
+#include "server/client/pubsub/pubsub.h"
 #include "server/client/redirector.h"
 #include "server/client/script_services.h"
 #include "server/client/shared_client_state.h"

@@ -6,7 +6,7 @@
 #include <algorithm>
 
 #include "server/client/client_host.h"
-#include "server/client/client_tracking.h"
+#include "server/client/tracking/client_tracking.h"
 
 namespace capstan {
 namespace {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "quorum/token.h"
+#include "quorum/quorums/token.h"
 #include "server/client/client_host.h"
 #include "server/process/text.h"
 #include "server/table/arity.h"

@@ -15,7 +15,7 @@
 #include <utility>
 #include <vector>
 
-#include "cluster/channel.h"
+#include "cluster/net/channel.h"
 #include "lmdb-store/journal/journal_format.h"
 #include "resp/output_buffer.h"
 #include "resp/parser.h"

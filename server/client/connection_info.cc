@@ -8,8 +8,8 @@
 #include <algorithm>
 
 #include "server/client/client_host.h"
-#include "server/client/client_tracking.h"
 #include "server/client/connection.h"
+#include "server/client/tracking/client_tracking.h"
 
 namespace capstan {
 namespace {

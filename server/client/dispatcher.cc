@@ -4,9 +4,9 @@
 
 #include "server/client/blocked_client.h"
 #include "server/client/client_host.h"
-#include "server/client/client_tracking.h"
 #include "server/client/finishing_transaction.h"
 #include "server/client/monitor.h"
+#include "server/client/tracking/client_tracking.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
 #include "server/table/reply_limit.h"

@@ -14,7 +14,7 @@
 #include "base/ids.h"
 #include "resp/writer.h"
 #include "server/client/client_library.h"
-#include "server/client/subscriptions.h"
+#include "server/client/pubsub/subscriptions.h"
 #include "server/config/listener.h"
 #include "server/execution/task.h"
 #include "server/table/command.h"

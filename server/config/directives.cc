@@ -2,8 +2,8 @@
 #include "server/config/directives.h"
 
 #include "base/slot.h"
-#include "cluster/address.h"
-#include "quorum/record.h"
+#include "cluster/net/address.h"
+#include "quorum/model/record.h"
 #include "resp/number.h"
 #include "server/acl/users.h"
 #include "server/config/directive_rows.h"

@@ -12,8 +12,8 @@
 #include <utility>
 #include <vector>
 
-#include "cluster/nodes.h"
-#include "cluster/tls_context.h"
+#include "cluster/map/nodes.h"
+#include "cluster/net/tls_context.h"
 #include "lmdb-store/journal/journal_recovery.h"
 #include "server/config/eviction_options.h"
 #include "server/config/listener.h"

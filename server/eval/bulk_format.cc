@@ -1,6 +1,6 @@
 #include "server/eval/bulk_format.h"
 
-#include "quorum/element_value.h"
+#include "quorum/model/element_value.h"
 
 namespace capstan {
 

@@ -1,7 +1,7 @@
 #include "server/eval/bulk_writer.h"
 
 #include "base/check.h"
-#include "quorum/position.h"
+#include "quorum/model/position.h"
 
 namespace capstan {
 namespace {

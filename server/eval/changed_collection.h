@@ -9,7 +9,7 @@
 
 #include "lmdb-store/collections/inline_elements.h"
 #include "lmdb-store/keyspace/keyspace.h"
-#include "quorum/key_state.h"
+#include "quorum/model/key_state.h"
 #include "server/eval/overlay_elements.h"
 
 namespace capstan {

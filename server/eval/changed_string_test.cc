@@ -7,7 +7,7 @@
 #include "base/random_testing.h"
 #include "lmdb-store/backend/memory_store.h"
 #include "lmdb-store/keyspace/stored_key.h"
-#include "quorum/splice_list.h"
+#include "quorum/model/splice_list.h"
 #include "server/eval/version_editor.h"
 
 namespace capstan {

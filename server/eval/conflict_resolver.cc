@@ -1,7 +1,7 @@
 #include "server/eval/conflict_resolver.h"
 
-#include "quorum/blind_increment.h"
-#include "quorum/element_value.h"
+#include "quorum/model/blind_increment.h"
+#include "quorum/model/element_value.h"
 
 namespace capstan {
 

@@ -10,8 +10,8 @@
 #include <utility>
 #include <vector>
 
-#include "quorum/key_state.h"
-#include "quorum/resolve.h"
+#include "quorum/model/key_state.h"
+#include "quorum/model/resolve.h"
 #include "server/eval/key_ref.h"
 #include "server/eval/overlay_elements.h"
 #include "server/eval/resolve_rule.h"

@@ -9,7 +9,7 @@
 #include "base/random.h"
 #include "base/random_testing.h"
 #include "lmdb-store/backend/memory_store.h"
-#include "quorum/state.h"
+#include "quorum/testing/oracle/state.h"
 #include "server/table/run_command.h"
 
 namespace capstan {

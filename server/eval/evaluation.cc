@@ -3,9 +3,9 @@
 #include <algorithm>
 
 #include "base/check.h"
-#include "quorum/element_value.h"
-#include "quorum/position.h"
-#include "quorum/version.h"
+#include "quorum/model/element_value.h"
+#include "quorum/model/position.h"
+#include "quorum/model/version.h"
 
 namespace capstan {
 

@@ -2,7 +2,7 @@
 #include <algorithm>
 
 #include "base/check.h"
-#include "quorum/version.h"
+#include "quorum/model/version.h"
 #include "server/eval/evaluation.h"
 
 namespace capstan {

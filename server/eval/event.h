@@ -7,7 +7,7 @@
 #include <string_view>
 
 #include "base/ids.h"
-#include "quorum/record.h"
+#include "quorum/model/record.h"
 
 namespace capstan {
 

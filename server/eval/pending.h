@@ -20,8 +20,8 @@
 #include <vector>
 
 #include "lmdb-store/keyspace/keyspace.h"
-#include "quorum/key_state.h"
-#include "quorum/record.h"
+#include "quorum/model/key_state.h"
+#include "quorum/model/record.h"
 #include "server/eval/changed_collection.h"
 #include "server/eval/changed_string.h"
 

@@ -7,7 +7,7 @@
 #include <string_view>
 #include <vector>
 
-#include "quorum/resolve.h"
+#include "quorum/model/resolve.h"
 #include "resp/glob_rules.h"
 
 namespace capstan {

@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "quorum/blind_increment.h"
-#include "quorum/version.h"
+#include "quorum/model/blind_increment.h"
+#include "quorum/model/version.h"
 
 namespace capstan {
 

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "lmdb-store/collections/collection_join.h"
-#include "quorum/key_state.h"
+#include "quorum/model/key_state.h"
 
 namespace capstan {
 

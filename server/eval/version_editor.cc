@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "quorum/bit_patch.h"
+#include "quorum/model/bit_patch.h"
 
 namespace capstan {
 

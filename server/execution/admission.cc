@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "quorum/token.h"
-#include "server/commands/data/siblings.h"
-#include "server/shard/shard_quorums.h"
+#include "quorum/quorums/token.h"
+#include "server/commands/data/keys/siblings.h"
+#include "server/shard/quorums/shard_quorums.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {

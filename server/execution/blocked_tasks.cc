@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
-#include "server/commands/data/stream_layout.h"
+#include "server/commands/data/streams/stream_layout.h"
 
 namespace capstan {
 namespace {

@@ -18,7 +18,7 @@
 #include <utility>
 #include <vector>
 
-#include "quorum/record.h"
+#include "quorum/model/record.h"
 #include "server/execution/task.h"
 
 namespace capstan {

@@ -5,9 +5,9 @@
 
 #include "server/execution/task_tracing.h"
 #include "server/process/stopwatch.h"
-#include "server/shard/bulk_applier.h"
-#include "server/shard/evictor.h"
-#include "server/shard/shard_quorums.h"
+#include "server/shard/bulk/bulk_applier.h"
+#include "server/shard/eviction/evictor.h"
+#include "server/shard/quorums/shard_quorums.h"
 
 namespace capstan {
 namespace {

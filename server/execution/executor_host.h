@@ -9,7 +9,7 @@
 #include <string_view>
 
 #include "base/clock.h"
-#include "cluster/nodes.h"
+#include "cluster/map/nodes.h"
 #include "server/config/settings.h"
 #include "server/eval/event.h"
 #include "server/execution/task.h"

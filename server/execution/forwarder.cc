@@ -4,7 +4,7 @@
 #include <utility>
 #include <vector>
 
-#include "server/shard/shard_quorums.h"
+#include "server/shard/quorums/shard_quorums.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {

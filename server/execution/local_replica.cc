@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "server/process/log.h"
-#include "server/shard/shard_quorums.h"
+#include "server/shard/quorums/shard_quorums.h"
 
 namespace capstan {
 

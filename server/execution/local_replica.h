@@ -1,10 +1,10 @@
 // Makes this node's replica of a shard follow the cluster map: creates it, takes it through the phases of a move
-// (cluster/cluster_map.h), and deletes it once it has moved away. Belongs to the shard's worker.
+// (cluster/map/cluster_map.h), and deletes it once it has moved away. Belongs to the shard's worker.
 #pragma once
 
 #include <optional>
 
-#include "cluster/cluster_map.h"
+#include "cluster/map/cluster_map.h"
 #include "server/shard/shard.h"
 
 namespace capstan {

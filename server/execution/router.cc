@@ -4,7 +4,7 @@
 #include <optional>
 #include <utility>
 
-#include "quorum/token.h"
+#include "quorum/quorums/token.h"
 #include "server/execution/admission.h"
 #include "server/table/key_positions.h"
 

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "server/shard/shard_quorums.h"
+#include "server/shard/quorums/shard_quorums.h"
 
 namespace capstan {
 

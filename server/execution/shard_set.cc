@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 #include "server/replication/words.h"
-#include "server/shard/shard_quorums.h"
+#include "server/shard/quorums/shard_quorums.h"
 
 namespace capstan {
 

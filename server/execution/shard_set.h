@@ -8,9 +8,9 @@
 #include <optional>
 #include <vector>
 
-#include "cluster/move_planner.h"
-#include "cluster/replica_placement.h"
-#include "cluster/ring.h"
+#include "cluster/map/move_planner.h"
+#include "cluster/map/replica_placement.h"
+#include "cluster/map/ring.h"
 #include "server/execution/executor_host.h"
 #include "server/execution/local_replica.h"
 #include "server/shard/shard.h"

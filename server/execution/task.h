@@ -10,8 +10,8 @@
 #include <variant>
 #include <vector>
 
-#include "quorum/clock.h"
-#include "quorum/coordinator.h"
+#include "quorum/model/clock.h"
+#include "quorum/quorums/coordinator.h"
 #include "resp/writer.h"
 #include "server/stats/task_trace.h"
 #include "server/table/command.h"

@@ -5,8 +5,8 @@
 #include "base/check.h"
 #include "server/execution/transaction_runner.h"
 #include "server/process/stopwatch.h"
-#include "server/shard/bulk_guard.h"
-#include "server/shard/shard_quorums.h"
+#include "server/shard/bulk/bulk_guard.h"
+#include "server/shard/quorums/shard_quorums.h"
 #include "server/table/run_command.h"
 
 namespace capstan {

@@ -4,7 +4,7 @@
 #include "server/execution/task_replies.h"
 #include "server/process/stopwatch.h"
 #include "server/scripting/script_engine.h"
-#include "server/shard/bulk_guard.h"
+#include "server/shard/bulk/bulk_guard.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan {

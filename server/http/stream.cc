@@ -2,7 +2,7 @@
 
 #include <event2/bufferevent_ssl.h>
 
-#include "cluster/openssl.h"
+#include "cluster/net/openssl.h"
 
 namespace capstan {
 

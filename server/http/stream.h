@@ -3,7 +3,7 @@
 
 #include <event2/bufferevent.h>
 
-#include "cluster/tls_context.h"
+#include "cluster/net/tls_context.h"
 
 namespace capstan {
 

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "lmdb-store/journal/journal_recovery.h"
-#include "quorum/clock.h"
+#include "quorum/model/clock.h"
 
 namespace capstan::inspect {
 

@@ -5,10 +5,10 @@
 #include <map>
 
 #include "lmdb-store/keyspace/stored_key.h"
-#include "quorum/element_value.h"
-#include "quorum/splice_list.h"
+#include "quorum/model/element_value.h"
+#include "quorum/model/splice_list.h"
 #include "server/inspect/log_entry.h"
-#include "server/replication/raft_journal.h"
+#include "server/replication/raft/raft_journal.h"
 #include "server/replication/replication_log.h"
 
 namespace capstan::inspect {

@@ -5,9 +5,9 @@
 
 #include "lmdb-store/backend/lmdb_environment.h"
 #include "server/inspect/log_entry.h"
-#include "server/replication/raft_journal.h"
-#include "server/replication/stored_group.h"
-#include "server/replication/writer_journal.h"
+#include "server/replication/raft/raft_journal.h"
+#include "server/replication/raft/stored_group.h"
+#include "server/replication/writers/writer_journal.h"
 
 namespace capstan::inspect {
 namespace {

@@ -16,7 +16,7 @@ inline uint64_t held_shards(const Settings& settings) {
   return std::max<uint64_t>((settings.shards * replicas + nodes - 1) / nodes, 1);
 }
 
-// The shards divide maxmemory among themselves (server/shard/memory_budget.h).
+// The shards divide maxmemory among themselves (server/shard/eviction/memory_budget.h).
 inline const EvictionOptions& shard_eviction_options(const Settings& settings) { return settings.eviction; }
 
 }  // namespace capstan

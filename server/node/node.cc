@@ -18,12 +18,12 @@
 #include "server/config/tls_contexts.h"
 #include "server/http/listener.h"
 #include "server/http/trace_exporter.h"
-#include "server/node/map_startup.h"
+#include "server/node/membership/map_startup.h"
 #include "server/node/memory_shares.h"
 #include "server/node/user_store.h"
 #include "server/process/log.h"
-#include "server/replication/replica.h"
-#include "server/shard/memory_budget.h"
+#include "server/replication/raft/replica.h"
+#include "server/shard/eviction/memory_budget.h"
 
 namespace capstan {
 namespace {

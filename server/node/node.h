@@ -16,8 +16,8 @@
 #include "lmdb-store/journal/journal_recovery.h"
 #include "lmdb-store/keyspace/flush_thread.h"
 #include "server/config/settings.h"
-#include "server/node/peers.h"
-#include "server/node/worker.h"
+#include "server/node/worker/peers.h"
+#include "server/node/worker/worker.h"
 #include "server/process/data_directory.h"
 
 namespace capstan {

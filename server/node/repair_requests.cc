@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "base/clock.h"
-#include "server/node/worker.h"
+#include "server/node/worker/worker.h"
 #include "server/replication/anti_entropy.h"
 
 namespace capstan {

@@ -7,7 +7,7 @@
 #include "server/backup/standby_store.h"
 #include "server/backup/target_commands.h"
 #include "server/node/node.h"
-#include "server/node/worker.h"
+#include "server/node/worker/worker.h"
 #include "server/process/log.h"
 
 namespace capstan {

@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "server/backup/standby_messages.h"
+#include "server/backup/format/standby_messages.h"
 
 namespace capstan {
 

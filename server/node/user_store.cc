@@ -3,7 +3,7 @@
 #include "base/hash.h"
 #include "server/config/config_rewrite.h"
 #include "server/config/configured_users.h"
-#include "server/node/membership.h"
+#include "server/node/membership/membership.h"
 #include "server/node/node.h"
 #include "server/process/log.h"
 #include "server/process/small_files.h"

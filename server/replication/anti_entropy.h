@@ -1,4 +1,5 @@
-// Runs the anti-entropy state machines (quorum/repair_coordinator.h, quorum/repair_participant.h) on a replica.
+// Runs the anti-entropy state machines (quorum/repair/repair_coordinator.h, quorum/repair/repair_participant.h) on a
+// replica.
 //
 // Belongs to the shard's worker.
 #pragma once
@@ -6,7 +7,7 @@
 #include <deque>
 #include <functional>
 
-#include "quorum/repair_coordinator.h"
+#include "quorum/repair/repair_coordinator.h"
 #include "server/replication/group_member.h"
 #include "server/replication/repair_wire.h"
 #include "server/replication/self_repair.h"

@@ -6,11 +6,11 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "lmdb-store/keyspace/prefetcher.h"
-#include "quorum/contribution_folding.h"
+#include "quorum/model/contribution_folding.h"
 #include "server/process/log.h"
 #include "server/process/rejoin.h"
 #include "server/replication/anti_entropy.h"
-#include "server/replication/undecided_records.h"
+#include "server/replication/writers/undecided_records.h"
 
 namespace capstan {
 

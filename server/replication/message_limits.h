@@ -3,7 +3,7 @@
 
 #include <cstdint>
 
-#include "cluster/link.h"
+#include "cluster/net/link.h"
 
 namespace capstan {
 

@@ -6,7 +6,7 @@
 #include <string>
 #include <string_view>
 
-#include "quorum/repair_message.h"
+#include "quorum/repair/repair_message.h"
 #include "server/replication/words.h"
 
 namespace capstan {

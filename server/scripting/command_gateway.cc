@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
-#include "cluster/shard_map.h"
+#include "cluster/map/shard_map.h"
 #include "server/acl/user.h"
-#include "server/commands/data/arguments.h"
+#include "server/commands/data/common/arguments.h"
 #include "server/process/stopwatch.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"

@@ -1,7 +1,7 @@
 // What the commands for scripts and for functions have in common.
 #pragma once
 
-#include "server/commands/data/arguments.h"
+#include "server/commands/data/common/arguments.h"
 #include "server/scripting/script_engine.h"
 
 namespace capstan::scripting {

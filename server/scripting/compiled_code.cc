@@ -1,7 +1,7 @@
 #include "server/scripting/compiled_code.h"
 
 #include "server/process/text.h"
-#include "server/scripting/lua_values.h"
+#include "server/scripting/lua/lua_values.h"
 
 namespace capstan::scripting {
 namespace {

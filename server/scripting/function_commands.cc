@@ -4,7 +4,7 @@
 #include <set>
 
 #include "resp/glob.h"
-#include "server/commands/data/help.h"
+#include "server/commands/data/common/help.h"
 #include "server/scripting/command_parts.h"
 #include "server/scripting/function_dump.h"
 #include "server/scripting/interpreter.h"

@@ -1,6 +1,6 @@
 #include "server/scripting/interpreter.h"
 
-#include "server/scripting/lua_values.h"
+#include "server/scripting/lua/lua_values.h"
 #include "server/scripting/reply_conversion.h"
 
 namespace capstan::scripting {

@@ -4,8 +4,8 @@
 
 #include <absl/container/node_hash_map.h>
 
+#include "server/scripting/lua/sandbox.h"
 #include "server/scripting/redis_library.h"
-#include "server/scripting/sandbox.h"
 
 namespace capstan::scripting {
 

@@ -6,8 +6,8 @@
 
 #include "resp/number.h"
 #include "server/process/log.h"
-#include "server/scripting/lua_values.h"
-#include "server/scripting/sandbox.h"
+#include "server/scripting/lua/lua_values.h"
+#include "server/scripting/lua/sandbox.h"
 
 namespace capstan {
 namespace scripting {

@@ -5,10 +5,10 @@
 #include "resp/number.h"
 #include "server/process/log.h"
 #include "server/process/version.h"
-#include "server/scripting/lua_values.h"
-#include "server/scripting/readonly_table.h"
+#include "server/scripting/lua/lua_values.h"
+#include "server/scripting/lua/readonly_table.h"
+#include "server/scripting/lua/sandbox.h"
 #include "server/scripting/reply_conversion.h"
-#include "server/scripting/sandbox.h"
 #include "server/table/arity.h"
 #include "server/table/reply_limit.h"
 

@@ -4,8 +4,8 @@
 #include <cstdlib>
 #include <string>
 
-#include "server/scripting/lua_values.h"
-#include "server/scripting/sandbox.h"
+#include "server/scripting/lua/lua_values.h"
+#include "server/scripting/lua/sandbox.h"
 
 namespace capstan::scripting {
 namespace {

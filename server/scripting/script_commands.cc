@@ -2,7 +2,7 @@
 #include <algorithm>
 #include <array>
 
-#include "server/commands/data/help.h"
+#include "server/commands/data/common/help.h"
 #include "server/scripting/command_parts.h"
 #include "server/scripting/interpreter.h"
 #include "server/scripting/script_store.h"

@@ -5,7 +5,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "resp/output_buffer.h"
-#include "server/commands/data/import_marks.h"
+#include "server/commands/data/dump/import_marks.h"
 #include "server/eval/bulk_writer.h"
 #include "server/replication/anti_entropy.h"
 #include "server/scripting/script_engine.h"

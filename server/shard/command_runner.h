@@ -9,9 +9,9 @@
 
 #include "server/backup/change_feed.h"
 #include "server/replication/replication_log.h"
-#include "server/shard/bulk_guard.h"
+#include "server/shard/bulk/bulk_guard.h"
 #include "server/shard/change_notices.h"
-#include "server/shard/key_catalog.h"
+#include "server/shard/eviction/key_catalog.h"
 #include "server/shard/shard_state.h"
 #include "server/table/command.h"
 #include "server/table/level.h"

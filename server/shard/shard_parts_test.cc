@@ -1,9 +1,9 @@
 // CommandRunner, ActiveExpiry, FlushScheduler, ShardRecovery, HintStore and LossMarker, on a simulated disk.
 #include <boost/test/unit_test.hpp>
 
-#include "server/shard/active_expiry.h"
-#include "server/shard/hint_store.h"
-#include "server/shard/loss_marker.h"
+#include "server/shard/eviction/active_expiry.h"
+#include "server/shard/quorums/hint_store.h"
+#include "server/shard/quorums/loss_marker.h"
 #include "server/shard/shard_recovery.h"
 #include "server/testing/simulated_disk.h"
 

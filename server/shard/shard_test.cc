@@ -10,7 +10,7 @@
 #include "lmdb-store/testing/journal_testing.h"
 #include "lmdb-store/testing/store_testing.h"
 #include "resp/writer.h"
-#include "server/backup/feed_messages.h"
+#include "server/backup/format/feed_messages.h"
 
 namespace capstan {
 

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "base/ids.h"
-#include "cluster/shard_map.h"
+#include "cluster/map/shard_map.h"
 #include "resp/output_buffer.h"
 #include "server/table/command.h"
 

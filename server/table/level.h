@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "base/result.h"
-#include "quorum/preference_list.h"
+#include "quorum/quorums/preference_list.h"
 #include "resp/glob_rules.h"
 #include "server/stats/trace_context.h"
 #include "server/table/once.h"

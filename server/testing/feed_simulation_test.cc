@@ -2,9 +2,9 @@
 #include <boost/test/unit_test.hpp>
 #include <map>
 
-#include "quorum/splice_list.h"
+#include "quorum/model/splice_list.h"
 #include "resp/reply_items.h"
-#include "server/backup/feed_messages.h"
+#include "server/backup/format/feed_messages.h"
 #include "server/testing/group_simulator.h"
 
 namespace capstan::backup {

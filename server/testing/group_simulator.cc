@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "server/process/log.h"
-#include "server/shard/shard_quorums.h"
+#include "server/shard/quorums/shard_quorums.h"
 #include "server/testing/simulation_checks.h"
 
 namespace capstan {

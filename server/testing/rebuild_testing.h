@@ -11,11 +11,11 @@
 #include "base/random_testing.h"
 #include "lmdb-store/backend/memory_store.h"
 #include "lmdb-store/keyspace/flush.h"
-#include "quorum/element_value.h"
+#include "quorum/model/element_value.h"
 #include "quorum/testing/random_record.h"
 #include "resp/parser.h"
-#include "server/replication/rebuild.h"
-#include "server/replication/rebuild_source.h"
+#include "server/replication/transfer/rebuild.h"
+#include "server/replication/transfer/rebuild_source.h"
 
 namespace capstan::rebuild_testing {
 

@@ -10,7 +10,7 @@
 
 #include "server/execution/executor.h"
 #include "server/execution/router.h"
-#include "server/node/map_agent.h"
+#include "server/node/membership/map_agent.h"
 #include "server/testing/command_model_testing.h"
 #include "server/testing/simulated_disk.h"
 

@@ -5,7 +5,7 @@
 #include <set>
 #include <utility>
 
-#include "quorum/state.h"
+#include "quorum/testing/oracle/state.h"
 
 namespace capstan {
 namespace {

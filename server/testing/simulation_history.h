@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "consensus/testing/journal_testing.h"
-#include "quorum/clock.h"
+#include "quorum/model/clock.h"
 #include "server/testing/command_model_testing.h"
 
 namespace capstan {

@@ -1,7 +1,7 @@
 // capstan-admin export: downloads an RDB file by SYNC, and gives it its name once it is verified.
 #include <sys/stat.h>
 
-#include "server/tools/rdb_file.h"
+#include "server/tools/import/rdb_file.h"
 #include "server/tools/subcommand.h"
 
 namespace capstan::tools {

@@ -4,7 +4,7 @@
 #include <functional>
 #include <optional>
 
-#include "server/tools/server_connection.h"
+#include "server/tools/connection/server_connection.h"
 
 namespace capstan::tools {
 

@@ -6,11 +6,11 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/number_text.h"
-#include "server/tools/rdb_file.h"
-#include "server/tools/rdb_loader.h"
-#include "server/tools/source_follower.h"
+#include "server/tools/import/rdb_file.h"
+#include "server/tools/import/rdb_loader.h"
+#include "server/tools/import/source_follower.h"
+#include "server/tools/import/target_memory.h"
 #include "server/tools/subcommand.h"
-#include "server/tools/target_memory.h"
 
 namespace capstan::tools {
 namespace {

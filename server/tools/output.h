@@ -5,7 +5,7 @@
 #include <string_view>
 #include <vector>
 
-#include "server/tools/server_connection.h"
+#include "server/tools/connection/server_connection.h"
 
 namespace capstan::tools {
 

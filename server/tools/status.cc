@@ -1,5 +1,5 @@
 // capstan-admin status: the cluster as one node sees it.
-#include "server/tools/import_target.h"
+#include "server/tools/import/import_target.h"
 #include "server/tools/subcommand.h"
 
 namespace capstan::tools {

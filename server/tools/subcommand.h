@@ -5,8 +5,8 @@
 #include <functional>
 #include <string>
 
+#include "server/tools/connection/server_connection.h"
 #include "server/tools/output.h"
-#include "server/tools/server_connection.h"
 #include "server/tools/tls_arguments.h"
 
 namespace capstan::tools {

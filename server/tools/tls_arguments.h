@@ -3,7 +3,7 @@
 
 #include <CLI/CLI.hpp>
 
-#include "cluster/tls_context.h"
+#include "cluster/net/tls_context.h"
 
 namespace capstan::tools {
 

@@ -2,8 +2,8 @@
 #include <absl/strings/escaping.h>
 #include <openssl/rand.h>
 
-#include "server/commands/data/arguments.h"
-#include "server/commands/data/help.h"
+#include "server/commands/data/common/arguments.h"
+#include "server/commands/data/common/help.h"
 #include "server/node/node.h"
 #include "server/node/user_store.h"
 #include "server/process/text.h"

@@ -9,9 +9,9 @@
 #include "server/client/connection.h"
 #include "server/commands/admin/client_filter.h"
 #include "server/commands/admin/tracking.h"
-#include "server/commands/data/help.h"
+#include "server/commands/data/common/help.h"
 #include "server/node/node.h"
-#include "server/node/worker.h"
+#include "server/node/worker/worker.h"
 #include "server/process/text.h"
 
 namespace capstan {

@@ -5,7 +5,7 @@
 
 #include "resp/glob.h"
 #include "server/commands/admin/command_docs.h"
-#include "server/commands/data/help.h"
+#include "server/commands/data/common/help.h"
 #include "server/process/text.h"
 #include "server/table/command_info.h"
 #include "server/table/level.h"

@@ -8,13 +8,13 @@
 
 #include "resp/limits.h"
 #include "server/client/connection.h"
-#include "server/commands/data/help.h"
+#include "server/commands/data/common/help.h"
 #include "server/config/config_rewrite.h"
 #include "server/config/descriptor_limit.h"
 #include "server/config/tls_contexts.h"
 #include "server/node/node.h"
 #include "server/node/user_store.h"
-#include "server/node/worker.h"
+#include "server/node/worker/worker.h"
 #include "server/process/log.h"
 #include "server/table/owned_arguments.h"
 

@@ -8,11 +8,11 @@
 #include <string>
 
 #include "server/client/connection.h"
-#include "server/commands/data/help.h"
+#include "server/commands/data/common/help.h"
 #include "server/node/node.h"
-#include "server/node/worker.h"
+#include "server/node/worker/worker.h"
 #include "server/process/text.h"
-#include "server/shard/bulk_applier.h"
+#include "server/shard/bulk/bulk_applier.h"
 
 namespace capstan {
 namespace {

@@ -9,8 +9,8 @@
 
 #include "server/admin/info_sections.h"
 #include "server/admin/metrics.h"
-#include "server/commands/admin/presentation.h"
-#include "server/commands/admin/topology_reply.h"
+#include "server/commands/admin/cluster/presentation.h"
+#include "server/commands/admin/cluster/topology_reply.h"
 #include "server/node/node.h"
 #include "server/process/text.h"
 

@@ -5,9 +5,9 @@
 #include <set>
 
 #include "server/admin/node_report.h"
-#include "server/commands/data/help.h"
+#include "server/commands/data/common/help.h"
 #include "server/node/node.h"
-#include "server/node/worker.h"
+#include "server/node/worker/worker.h"
 #include "server/table/command_info.h"
 
 namespace capstan {

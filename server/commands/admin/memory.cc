@@ -4,8 +4,8 @@
 
 #include "resp/number.h"
 #include "server/admin/node_report.h"
-#include "server/commands/data/arguments.h"
-#include "server/commands/data/help.h"
+#include "server/commands/data/common/arguments.h"
+#include "server/commands/data/common/help.h"
 #include "server/node/node.h"
 #include "server/process/memory_use.h"
 #include "server/process/text.h"

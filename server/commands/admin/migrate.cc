@@ -5,10 +5,10 @@
 
 #include <deque>
 
-#include "cluster/address.h"
+#include "cluster/net/address.h"
 #include "server/client/client_host.h"
 #include "server/commands/admin/shard_job.h"
-#include "server/commands/data/arguments.h"
+#include "server/commands/data/common/arguments.h"
 #include "server/config/tls_contexts.h"
 #include "server/http/stream.h"
 #include "server/rdb/checksum.h"

@@ -4,7 +4,7 @@
 #include <string>
 
 #include "server/node/node.h"
-#include "server/node/worker.h"
+#include "server/node/worker/worker.h"
 #include "server/process/log.h"
 #include "server/process/text.h"
 

@@ -3,12 +3,12 @@
 
 #include "base/clock.h"
 #include "server/client/connection.h"
-#include "server/commands/admin/presentation.h"
-#include "server/commands/admin/topology_reply.h"
-#include "server/commands/data/arguments.h"
-#include "server/commands/data/help.h"
+#include "server/commands/admin/cluster/presentation.h"
+#include "server/commands/admin/cluster/topology_reply.h"
+#include "server/commands/data/common/arguments.h"
+#include "server/commands/data/common/help.h"
 #include "server/node/node.h"
-#include "server/node/worker.h"
+#include "server/node/worker/worker.h"
 #include "server/process/text.h"
 #include "server/process/version.h"
 

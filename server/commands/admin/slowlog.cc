@@ -4,9 +4,9 @@
 #include <memory>
 
 #include "resp/number.h"
-#include "server/commands/data/help.h"
+#include "server/commands/data/common/help.h"
 #include "server/node/node.h"
-#include "server/node/worker.h"
+#include "server/node/worker/worker.h"
 
 namespace capstan {
 namespace {

@@ -9,7 +9,7 @@
 
 #include "server/client/client_host.h"
 #include "server/commands/admin/shard_job.h"
-#include "server/commands/data/arguments.h"
+#include "server/commands/data/common/arguments.h"
 #include "server/process/log.h"
 #include "server/rdb/checksum.h"
 #include "server/rdb/output.h"

@@ -2,10 +2,10 @@
 
 #include <memory>
 
-#include "server/client/client_tracking.h"
-#include "server/commands/data/arguments.h"
+#include "server/client/tracking/client_tracking.h"
+#include "server/commands/data/common/arguments.h"
 #include "server/node/node.h"
-#include "server/node/worker.h"
+#include "server/node/worker/worker.h"
 #include "server/process/text.h"
 
 namespace capstan {

@@ -1,9 +1,9 @@
 // Input: the words of a handshake or bootstrap message, or "map" and the bytes of a cluster map. What
 // is accepted goes on to the state machines that use it.
 #include "base/hash.h"
-#include "cluster/handshake.h"
-#include "cluster/map_changes.h"
-#include "cluster/move_planner.h"
+#include "cluster/map/move_planner.h"
+#include "cluster/membership/map_changes.h"
+#include "cluster/net/handshake.h"
 #include "server/testing/fuzz/targets.h"
 
 namespace capstan::fuzz {

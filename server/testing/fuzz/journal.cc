@@ -1,8 +1,8 @@
 // Input: damage (u32 offset, then the bytes to put there), and entries (u8 type, then the payload). The entries are
 // written with valid checksums, so they reach the replay. Recovery must fail cleanly or return a prefix of them.
 #include "lmdb-store/testing/journal_testing.h"
-#include "server/replication/raft_journal.h"
-#include "server/replication/writer_recovery.h"
+#include "server/replication/raft/raft_journal.h"
+#include "server/replication/writers/writer_recovery.h"
 #include "server/testing/fuzz/targets.h"
 
 namespace capstan::fuzz {

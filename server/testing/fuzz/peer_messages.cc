@@ -1,14 +1,14 @@
 // Input: the words of a message between nodes, or the name and the bytes of a binary value that messages carry. It
 // covers decoding only: peers are authenticated, and Raft trusts a well-formed message.
-#include "cluster/message_codec.h"
-#include "cluster/move_planner.h"
-#include "cluster/run_history.h"
-#include "cluster/swim_message.h"
-#include "quorum/hint_messages.h"
-#include "quorum/probe.h"
-#include "quorum/repair_message.h"
+#include "cluster/map/move_planner.h"
+#include "cluster/membership/run_history.h"
+#include "cluster/membership/swim_message.h"
+#include "cluster/net/message_codec.h"
+#include "quorum/quorums/hint_messages.h"
+#include "quorum/quorums/probe.h"
+#include "quorum/repair/repair_message.h"
 #include "server/execution/forwarding.h"
-#include "server/replication/writer_messages.h"
+#include "server/replication/writers/writer_messages.h"
 #include "server/testing/fuzz/targets.h"
 
 namespace capstan::fuzz {

@@ -1,5 +1,5 @@
 // Input: a log's identity and a record. An accepted record must survive encoding, and so must the keys that it creates.
-#include "quorum/state.h"
+#include "quorum/testing/oracle/state.h"
 #include "quorum/testing/random_record.h"
 #include "server/testing/fuzz/targets.h"
 

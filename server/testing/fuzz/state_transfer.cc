@@ -1,8 +1,8 @@
 // Input: a byte for the kind of transfer, a byte for the number of a message, and the words that replace this message.
 // Both sides run on real keyspaces, and the transfer goes on afterwards.
 #include "lmdb-store/backend/memory_store.h"
-#include "server/replication/rebuild.h"
-#include "server/replication/rebuild_source.h"
+#include "server/replication/transfer/rebuild.h"
+#include "server/replication/transfer/rebuild_source.h"
 #include "server/testing/fuzz/targets.h"
 
 namespace capstan::fuzz {

@@ -8,7 +8,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
-#include "quorum/record.h"
+#include "quorum/model/record.h"
 #include "resp/parser.h"
 
 namespace capstan::fuzz {

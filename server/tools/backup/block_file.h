@@ -4,7 +4,7 @@
 #include <functional>
 #include <string>
 
-#include "server/backup/feed_messages.h"
+#include "server/backup/format/feed_messages.h"
 #include "server/tools/backup/object_store.h"
 
 namespace capstan::backup {

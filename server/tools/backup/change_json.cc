@@ -8,7 +8,7 @@
 
 #include "resp/glob.h"
 #include "resp/number.h"
-#include "server/commands/data/stream_layout.h"
+#include "server/commands/data/streams/stream_layout.h"
 #include "server/tools/backup/json_string.h"
 
 namespace capstan::backup {

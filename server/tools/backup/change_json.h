@@ -5,7 +5,7 @@
 #include <string>
 #include <string_view>
 
-#include "server/backup/changes.h"
+#include "server/backup/format/changes.h"
 
 namespace capstan::backup {
 

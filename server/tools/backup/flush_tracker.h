@@ -11,7 +11,7 @@
 #include <optional>
 #include <vector>
 
-#include "server/backup/feed_messages.h"
+#include "server/backup/format/feed_messages.h"
 #include "server/backup/load_marks.h"
 
 namespace capstan::backup {

@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "server/backup/standby_messages.h"
+#include "server/backup/format/standby_messages.h"
 #include "server/tools/backup/feed_client.h"
 
 namespace capstan::backup {

@@ -8,7 +8,7 @@
 #include <functional>
 #include <string>
 
-#include "server/backup/feed_messages.h"
+#include "server/backup/format/feed_messages.h"
 
 namespace capstan::backup {
 

@@ -1,0 +1,67 @@
+#include "bench/load/workload.h"
+
+#include <boost/test/unit_test.hpp>
+#include <cmath>
+#include <set>
+#include <vector>
+
+namespace capstan::bench {
+
+BOOST_AUTO_TEST_SUITE(workload_test)
+
+BOOST_AUTO_TEST_CASE(a_command_is_resp_with_a_key_of_twelve_digits) {
+  WorkloadOptions options{.operation = Operation::kIncr, .sequential = true, .keys = 1000};
+  std::string out = "before";
+  CommandWriter(options, 1).append(42, out);
+  BOOST_TEST(out == "before*2\r\n$4\r\nINCR\r\n$16\r\nkey:000000000042\r\n");
+}
+
+BOOST_AUTO_TEST_CASE(values_have_their_size_and_differ) {
+  WorkloadOptions options{.operation = Operation::kSet, .sequential = true, .keys = 3, .value_bytes = 5};
+  CommandWriter writer(options, 1);
+  std::set<std::string> values;
+  for (uint64_t i = 0; i < 10; ++i) {
+    std::string out;
+    writer.append(i, out);
+    std::string head = "*3\r\n$3\r\nSET\r\n$16\r\nkey:00000000000" + std::to_string(i % 3) + "\r\n$5\r\n";
+    BOOST_TEST(out.substr(0, head.size()) == head);
+    BOOST_TEST(out.size() == head.size() + 7);
+    values.insert(out.substr(head.size()));
+  }
+  BOOST_TEST(values.size() > 5u);
+}
+
+BOOST_AUTO_TEST_CASE(collection_workloads_write_to_one_key) {
+  std::string hset, lpush;
+  CommandWriter({.operation = Operation::kHset, .sequential = true, .value_bytes = 0}, 1).append(7, hset);
+  BOOST_TEST(hset == "*4\r\n$4\r\nHSET\r\n$6\r\nmyhash\r\n$16\r\nkey:000000000007\r\n$0\r\n\r\n");
+  CommandWriter({.operation = Operation::kLpush, .value_bytes = 0}, 1).append(7, lpush);
+  BOOST_TEST(lpush == "*3\r\n$5\r\nLPUSH\r\n$6\r\nmylist\r\n$0\r\n\r\n");
+}
+
+BOOST_AUTO_TEST_CASE(zipfian_frequencies_follow_the_power_law) {
+  Random random(1);
+  std::vector<double> counts(10);
+  const Zipfian zipfian(counts.size());
+  for (int i = 0; i < 300'000; ++i) ++counts.at(zipfian.draw(random));
+  for (size_t rank = 1; rank < counts.size(); ++rank)
+    BOOST_CHECK_CLOSE(counts[0] / counts[rank], std::pow(rank + 1, 0.99), 4);
+}
+
+BOOST_AUTO_TEST_CASE(a_budget_hands_out_every_command_once) {
+  Budget budget(10);
+  uint64_t next = 0;
+  for (Budget::Share share = budget.take(4); share.count > 0; share = budget.take(4)) {
+    BOOST_TEST(share.first == next);
+    next += share.count;
+  }
+  BOOST_TEST(next == 10u);
+  Budget endless;
+  BOOST_TEST(endless.take(7).count == 7u);
+  endless.stop();
+  BOOST_TEST(endless.take(7).count == 0u);
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan::bench

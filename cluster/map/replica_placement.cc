@@ -1,0 +1,96 @@
+#include "cluster/map/replica_placement.h"
+
+#include <algorithm>
+#include <map>
+#include <tuple>
+
+#include "cluster/map/ring.h"
+
+namespace capstan::cluster {
+namespace {
+
+bool is_in_zone(const Node& node, std::string_view zone) { return node.zone == zone || node.data_centre() == zone; }
+
+bool may_vote(const Node& node, const PlacementPolicy& policy) {
+  return policy.voter_data_centres.empty() || policy.voter_data_centres.contains(node.data_centre());
+}
+
+// Each ring with the number of replicas that it places.
+std::vector<std::pair<Ring, uint32_t>> rings_of(const std::vector<Node>& nodes, const PlacementPolicy& policy) {
+  std::vector<std::pair<Ring, uint32_t>> rings;
+  if (policy.replicas_per_data_centre.empty()) rings.emplace_back(Ring(nodes), policy.replicas);
+  for (const auto& share : policy.replicas_per_data_centre) {
+    std::vector<Node> local = nodes;
+    std::erase_if(local, [&](const Node& node) { return node.data_centre() != share.first; });
+    if (!local.empty()) rings.emplace_back(Ring(local), share.second);
+  }
+  return rings;
+}
+
+}  // namespace
+
+Result<std::vector<ReplicaSet>> place_replicas(const std::vector<Node>& nodes, const PlacementPolicy& policy,
+                                               uint32_t shards) {
+  if (nodes.empty()) return Error{ErrorCode::kInvalid, "the last node cannot leave: no majority would remain"};
+  std::map<std::string, const Node*> by_name;
+  for (const Node& node : nodes) by_name[node.name] = &node;
+  std::map<std::string, size_t> leads;  // how many shards, by node
+  const auto rank = [&](const PlacedReplica& replica) {
+    const Node& node = *by_name[replica.node];
+    const std::string_view zone = policy.leader_zone;
+    const int closeness = zone.empty() ? 0 : is_in_zone(node, zone) + is_in_zone(node, zone.substr(0, zone.find('/')));
+    return std::tuple(!replica.voter, -closeness, leads[replica.node]);
+  };
+  const auto rings = rings_of(nodes, policy);
+  std::vector<ReplicaSet> placed(shards);
+  for (ShardId shard = 0; shard < shards; ++shard) {
+    ReplicaSet& replicas = placed[shard];
+    for (const auto& [ring, count] : rings) {
+      for (const std::string& name : ring.preference_list(shard, shards, count))
+        replicas.push_back({name, may_vote(*by_name[name], policy)});
+    }
+    const auto leader = std::min_element(replicas.begin(), replicas.end(),
+                                         [&](const auto& a, const auto& b) { return rank(a) < rank(b); });
+    if (leader == replicas.end() || !leader->voter)
+      return Error{ErrorCode::kInvalid,
+                   "shard " + std::to_string(shard) + " would have no voter; check replicas and voter-dcs"};
+    ++leads[leader->node];
+    std::rotate(replicas.begin(), leader, leader + 1);
+  }
+  return placed;
+}
+
+Result<> check_zones(const std::vector<Node>& nodes, const PlacementPolicy& policy) {
+  auto data_centres = policy.voter_data_centres;
+  for (const auto& share : policy.replicas_per_data_centre) data_centres.insert(share.first);
+  for (const std::string& name : data_centres) {
+    if (std::none_of(nodes.begin(), nodes.end(), [&](const Node& node) { return is_in_zone(node, name); }))
+      return Error{ErrorCode::kInvalid, "no node is in data centre " + name};
+  }
+  const auto may_lead = [&](const Node& node) {
+    return is_in_zone(node, policy.leader_zone) && may_vote(node, policy);
+  };
+  if (policy.leader_zone.empty() || std::any_of(nodes.begin(), nodes.end(), may_lead)) return {};
+  return Error{ErrorCode::kInvalid, "no voter is in leader-zone " + policy.leader_zone};
+}
+
+std::optional<unsigned> nearest_replica(const Nodes& nodes, const std::vector<std::string>& replicas,
+                                        absl::FunctionRef<Reach(unsigned node)> reach) {
+  const Node& self = nodes.self();
+  std::optional<unsigned> nearest;
+  std::pair least(Reach::kDown, 0);
+  for (const std::string& name : replicas) {
+    const Node* const other = nodes.find(name);
+    if (other == nullptr) continue;
+    const auto node = static_cast<unsigned>(other - nodes.all.data());
+    const std::pair distance(reach(node), other->zone == self.zone                     ? 0
+                                          : other->data_centre() == self.data_centre() ? 1
+                                                                                       : 2);
+    if (distance >= least) continue;
+    nearest = node;
+    least = distance;
+  }
+  return nearest;
+}
+
+}  // namespace capstan::cluster

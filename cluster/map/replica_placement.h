@@ -1,0 +1,34 @@
+// Which nodes should hold which shards, and which of them should vote and lead. The ring (ring.h) chooses the replicas;
+// the leaders are spread evenly over them, which the ring alone would not do for a few shards. Pure functions.
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/ids.h"
+#include "cluster/map/cluster_map.h"
+#include "cluster/map/placement_policy.h"
+
+namespace capstan::cluster {
+
+// Returns each shard's replicas: fewer than the policy asks for if there are too few nodes. Fails if a shard would have
+// no voter.
+Result<std::vector<ReplicaSet>> place_replicas(const std::vector<Node>& nodes, const PlacementPolicy& policy,
+                                               uint32_t shards);
+// Fails if the policy names a zone without nodes, or wants leaders where there are no voters.
+Result<> check_zones(const std::vector<Node>& nodes, const PlacementPolicy& policy);
+
+// Best first. A suspect replica has refused or missed a request; a silent one does not answer pings.
+enum class Reach : uint8_t { kAnswering, kSuspect, kSilent, kDown };
+
+// Returns the position in nodes.all of the replica to ask: in this node's zone, else in its data centre, else anywhere.
+// Reach counts before distance, and a replica that is down is never chosen.
+std::optional<unsigned> nearest_replica(const Nodes& nodes, const std::vector<std::string>& replicas,
+                                        absl::FunctionRef<Reach(unsigned node)> reach);
+
+}  // namespace capstan::cluster

@@ -1,0 +1,265 @@
+#include "cluster/membership/map_changes.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/hash.h"
+#include "base/identity_tag.h"
+#include "cluster/map/replica_placement.h"
+#include "cluster/map/shard_map.h"
+#include "cluster/net/address.h"
+
+namespace capstan::cluster {
+namespace {
+
+Error refused_change(std::string reason) { return {ErrorCode::kInvalid, std::move(reason)}; }
+Error unknown_node(std::string_view name) {
+  return refused_change("there is no node " + std::string(name.substr(0, 80)));
+}
+
+Result<PlacementPolicy> policy_of(const ClusterMap& map) {
+  PlacementPolicy policy;
+  for (const auto& [name, setting] : map.settings) {
+    if (!PlacementPolicy::has_setting(name)) continue;
+    if (const Result<> set = policy.set(name, setting.value); !set)
+      return refused_change(name + ": " + set.error().message);
+  }
+  return policy;
+}
+
+std::vector<Node> staying_nodes(const ClusterMap& map) {
+  std::vector<Node> nodes;
+  for (const MapNode& node : map.nodes) {
+    if (!node.leaving) nodes.push_back(node);
+  }
+  return nodes;
+}
+
+// A pinned target stays as long as its nodes do.
+Result<> update_targets(ClusterMap& map) {
+  const Result<PlacementPolicy> policy = policy_of(map);
+  if (!policy) return policy.error();
+  const auto placed = place_replicas(staying_nodes(map), *policy, static_cast<uint32_t>(map.shards.size()));
+  if (!placed) return placed.error();
+  const auto stays = [&map](const PlacedReplica& replica) {
+    const MapNode* const node = map.find(replica.node);
+    return node != nullptr && !node->leaving;
+  };
+  for (ShardId id = 0; id < map.shards.size(); ++id) {
+    ShardPlacement& shard = map.shards[id];
+    shard.pinned = shard.pinned && shard.target.size() == (*placed)[id].size() &&
+                   std::all_of(shard.target.begin(), shard.target.end(), stays);
+    if (!shard.pinned) shard.target = (*placed)[id];
+  }
+  return {};
+}
+
+Result<> check_majority(ShardId id, const ReplicaSet& replicas, const IsUp& is_up) {
+  size_t voters = 0;
+  size_t up = 0;
+  std::string missing;
+  for (const PlacedReplica& replica : replicas) {
+    if (!replica.voter) continue;
+    ++voters;
+    if (is_up(replica.node)) {
+      ++up;
+    } else {
+      missing += ' ' + replica.node;
+    }
+  }
+  if (2 * up > voters) return {};
+  return refused_change("shard " + std::to_string(id) + " would have no majority: " + std::to_string(up) + " of " +
+                        std::to_string(voters) + " voters (unavailable:" + missing + ')');
+}
+
+Result<> check_current_majority(ShardId id, const ShardPlacement& shard, const IsUp& is_up) {
+  Result<> current = check_majority(id, shard.replicas, is_up);
+  return current && shard.phase == MovePhase::kSwitching ? check_majority(id, shard.next, is_up) : current;
+}
+
+Result<> update_targets_safely(ClusterMap& map, const IsUp& is_up) {
+  if (Result<> updated = update_targets(map); !updated) return updated;
+  for (ShardId id = 0; id < map.shards.size(); ++id) {
+    if (map.shards[id].at_target()) continue;
+    if (Result<> safe = check_majority(id, map.shards[id].target, is_up); !safe) return safe;
+  }
+  return {};
+}
+
+// Until the voters switch, the old replicas have everything, so the move can be cancelled.
+void keep_replicas(ShardPlacement& shard, Epoch epoch, const IsUp& keeps) {
+  const auto goes = [&keeps](const PlacedReplica& replica) { return !keeps(replica.node); };
+  std::erase_if(shard.replicas, goes);
+  if (std::erase_if(shard.next, goes) == 0) return;
+  shard.phase_epoch = epoch;
+  if (shard.phase == MovePhase::kSwitching) return;
+  shard.phase = MovePhase::kNone;
+  shard.next.clear();
+}
+
+Result<> check_address_is_free(const ClusterMap& map, const Node& node) {
+  for (const MapNode& other : map.nodes) {
+    if (other.name == node.name || other.host != node.host) continue;
+    if (other.port == node.port || other.cluster_port == node.cluster_port)
+      return refused_change(other.name + " already has the address " + host_and_port(other.host, other.port));
+  }
+  return {};
+}
+
+}  // namespace
+
+ClusterMap first_map(const Document& document, const Nodes& configured, uint32_t shards) {
+  ClusterMap map{.cluster_name = configured.cluster_name};
+  std::string founders = configured.cluster_name;
+  for (const Founder& founder : document.founders) {
+    founders += ' ' + founder.node + ' ' + std::to_string(founder.life);
+    const Node* const listed = configured.find(founder.node);
+    map.nodes.push_back({listed != nullptr ? *listed : Node{founder.node}, map.next_node_id++});
+    map.nodes.back().zone = founder.zone;
+  }
+  map.cluster_id = hash64(founders);
+  map.settings[std::string(kReplicasSetting)] = {std::to_string(document.replicas)};
+  // A founder of an older release derives the logs without the tag.
+  const bool tagged = std::all_of(document.founders.begin(), document.founders.end(),
+                                  [](const Founder& founder) { return has_identity_tag(founder.life); });
+  map.shards.resize(shards);
+  CHECK(update_targets(map).ok());
+  for (ShardId id = 0; id < shards; ++id) {
+    ShardPlacement& shard = map.shards[id];
+    shard.first_slot = ShardMap(shards).first_slot(id);
+    shard.last_slot = static_cast<Slot>(ShardMap(shards).first_slot(id + 1) - 1);
+    shard.log = LogId{LogId::kAgreedBit | hash64(founders, id)};
+    if (tagged) shard.log.value = with_identity_tag(shard.log.value);
+    shard.replicas = shard.target;
+    std::vector<consensus::Member> voters;
+    for (const Founder& founder : document.founders) {
+      if (shard.find(founder.node) != nullptr) voters.push_back({founder.life, founder.node});
+    }
+    shard.first_voters = consensus::Configuration(std::move(voters));
+  }
+  for (const Node& node : configured.all) {
+    if (map.find(node.name) == nullptr) map.nodes.push_back({node, map.next_node_id++});
+  }
+  // The bootstrap document has no placement policy, so a configured one is reached by moves.
+  ClusterMap with_policy = map;
+  return set_settings(with_policy, configured.placement, [](std::string_view) { return true; }) ? with_policy : map;
+}
+
+Result<> add_node(ClusterMap& map, const Node& node) {
+  if (const MapNode* const member = map.find(node.name)) {
+    if (member->host == node.host && member->port == node.port) return {};
+    return refused_change("the cluster already has a node " + node.name + " at " +
+                          host_and_port(member->host, member->port) + "; choose another name, or run CAPSTAN LEAVE " +
+                          node.name + " FORCE if that node is gone");
+  }
+  if (map.nodes.size() == kMaxNodes) return refused_change("a cluster has at most 1024 nodes");
+  if (Result<> free = check_address_is_free(map, node); !free) return free;
+  map.nodes.push_back({node, map.next_node_id++, map.epoch});
+  return update_targets(map);
+}
+
+Result<> update_node(ClusterMap& map, const Node& node) {
+  Node* const member = map.find(node.name);
+  if (member == nullptr) return unknown_node(node.name);
+  return std::exchange(*member, node).zone == node.zone ? Result<>() : update_targets(map);
+}
+
+Result<> drain_node(ClusterMap& map, std::string_view name, const IsUp& is_up) {
+  MapNode* const node = map.find(name);
+  if (node == nullptr) return unknown_node(name);
+  if (!is_up(name))
+    return refused_change(node->name + " is down and cannot hand over its data; use FORCE if it is gone for good");
+  node->leaving = true;
+  return update_targets_safely(map, is_up);
+}
+
+Result<> remove_node(ClusterMap& map, std::string_view name, const IsUp& is_up) {
+  if (map.find(name) == nullptr) return unknown_node(name);
+  const IsUp stays = [name](std::string_view node) { return node != name; };
+  const IsUp votes = [&](std::string_view node) { return stays(node) && is_up(node); };
+  for (ShardId id = 0; id < map.shards.size(); ++id) {
+    if (map.shards[id].find(name) == nullptr) continue;
+    if (Result<> safe = check_current_majority(id, map.shards[id], votes); !safe) return safe;
+    keep_replicas(map.shards[id], map.epoch, stays);
+  }
+  std::erase_if(map.nodes, [name](const MapNode& node) { return node.name == name; });
+  return update_targets(map);
+}
+
+Result<> move_replica(ClusterMap& map, ShardId id, std::string_view from, std::string_view to, const IsUp& is_up) {
+  if (id >= map.shards.size()) return refused_change("there is no such shard");
+  const MapNode* const source = map.find(from);
+  const MapNode* const destination = map.find(to);
+  if (source == nullptr || destination == nullptr) return unknown_node(source == nullptr ? from : to);
+  ShardPlacement& shard = map.shards[id];
+  if (!shard.at_target()) return refused_change("the shard is already moving; see CAPSTAN MOVES");
+  if (shard.find(from) == nullptr) return refused_change(source->name + " has no replica of the shard");
+  if (shard.find(to) != nullptr) return refused_change(destination->name + " already has a replica of the shard");
+  if (destination->leaving) return refused_change(destination->name + " is leaving");
+  if (!is_up(from) || !is_up(to)) return refused_change(std::string(is_up(to) ? from : to) + " is down");
+  const Result<PlacementPolicy> policy = policy_of(map);
+  if (!policy) return policy.error();
+  const bool by_data_centre = !policy->replicas_per_data_centre.empty() || !policy->voter_data_centres.empty();
+  if (by_data_centre && source->data_centre() != destination->data_centre())
+    return refused_change("replicas or voters are set per data centre, so a replica must stay in its data centre");
+  for (PlacedReplica& replica : shard.target) {
+    if (replica.node == from) replica.node = to;
+  }
+  shard.pinned = true;
+  return check_majority(id, shard.target, is_up);
+}
+
+Result<> rebalance(ClusterMap& map, const IsUp& is_up) {
+  for (ShardPlacement& shard : map.shards) shard.pinned = false;
+  return update_targets_safely(map, is_up);
+}
+
+Result<> set_settings(ClusterMap& map, const std::map<std::string, std::string>& values, const IsUp& is_up) {
+  bool places = false;
+  for (const auto& [name, value] : values) {
+    map.settings[name] = {value, map.epoch};
+    places |= PlacementPolicy::has_setting(name);
+  }
+  if (!places) return {};
+  const Result<PlacementPolicy> policy = policy_of(map);
+  if (!policy) return policy.error();
+  if (Result<> known = check_zones(staying_nodes(map), *policy); !known) return known;
+  return rebalance(map, is_up);
+}
+
+Result<ForcedShards> force_new_cluster(ClusterMap& map, std::span<const std::string> survivors) {
+  constexpr Epoch kEpochJump = 1'000'000;
+  for (const std::string& name : survivors) {
+    if (map.find(name) == nullptr) return unknown_node(name);
+    map.find(name)->leaving = false;
+  }
+  map.epoch += kEpochJump;
+  const IsUp survives = [&](std::string_view node) { return std::count(survivors.begin(), survivors.end(), node) > 0; };
+  ForcedShards forced;
+  for (ShardId id = 0; id < map.shards.size(); ++id) {
+    ShardPlacement& shard = map.shards[id];
+    if (check_current_majority(id, shard, survives)) {
+      keep_replicas(shard, map.epoch, survives);
+      continue;
+    }
+    const auto holder =
+        std::find_if(survivors.begin(), survivors.end(), [&](const auto& node) { return shard.expects_data_on(node); });
+    const bool lost = holder == survivors.end();
+    (lost ? forced.without_replica : forced.without_majority).push_back(id);
+    shard.next = {{lost ? survivors.front() : *holder, true, lost ? map.epoch : shard.find(*holder)->created}};
+    shard.replicas = shard.next;
+    shard.phase = MovePhase::kForced;
+    shard.phase_epoch = map.epoch;
+  }
+  std::erase_if(map.nodes, [&](const MapNode& node) { return !survives(node.name); });
+  if (update_targets(map)) return forced;
+  // The data centres that had the voters are gone.
+  const Result<PlacementPolicy> policy = policy_of(map);
+  if (!policy) return policy.error();
+  std::erase_if(map.settings, [](const auto& setting) { return PlacementPolicy::has_setting(setting.first); });
+  map.settings[std::string(kReplicasSetting)] = {std::to_string(policy->replicas), map.epoch};
+  if (Result<> updated = update_targets(map); !updated) return updated.error();
+  return forced;
+}
+
+}  // namespace capstan::cluster

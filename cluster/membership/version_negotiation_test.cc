@@ -1,0 +1,69 @@
+#include "cluster/membership/version_negotiation.h"
+
+#include <boost/test/unit_test.hpp>
+
+namespace capstan::cluster {
+
+BOOST_AUTO_TEST_SUITE(version_negotiation_test)
+
+namespace {
+
+// As node 0.
+VersionNegotiation among(std::vector<unsigned> members, ProtocolVersion supported, ProtocolVersion active) {
+  VersionNegotiation versions(0, supported, active);
+  versions.set_members(std::move(members));
+  return versions;
+}
+
+}  // namespace
+
+BOOST_AUTO_TEST_CASE(the_version_rises_when_the_last_node_is_upgraded) {
+  VersionNegotiation versions = among({0, 1, 2}, 2, 1);
+  BOOST_TEST(versions.receive(1, 2, 1));
+  BOOST_TEST(versions.active() == 1u);
+  BOOST_TEST(versions.receive(2, 1, 1));
+  BOOST_TEST(versions.active() == 1u);
+  BOOST_TEST(versions.receive(2, 3, 1));
+  BOOST_TEST(versions.active() == 2u);
+}
+
+BOOST_AUTO_TEST_CASE(a_rollback_before_the_last_upgrade_keeps_the_old_version) {
+  VersionNegotiation versions = among({0, 1, 2}, 2, 1);
+  BOOST_TEST(versions.receive(1, 2, 1));
+  BOOST_TEST(versions.receive(1, 1, 1));
+  BOOST_TEST(versions.receive(2, 2, 1));
+  BOOST_TEST(versions.active() == 1u);
+}
+
+BOOST_AUTO_TEST_CASE(one_peer_is_enough_to_learn_the_active_version) {
+  VersionNegotiation versions = among({0, 1, 2}, 2, 1);
+  BOOST_TEST(versions.receive(1, 2, 2));
+  BOOST_TEST(versions.active() == 2u);
+}
+
+BOOST_AUTO_TEST_CASE(incompatible_peers_are_refused) {
+  VersionNegotiation versions = among({0, 1, 2}, 2, 2);
+  BOOST_TEST(!versions.receive(1, 1, 1));
+  BOOST_TEST(!versions.receive(2, 3, 3));
+  BOOST_TEST(versions.active() == 2u);
+}
+
+BOOST_AUTO_TEST_CASE(a_cluster_of_one_uses_its_newest_version) { BOOST_TEST(among({0}, 2, 1).active() == 2u); }
+
+BOOST_AUTO_TEST_CASE(a_node_that_does_not_know_the_members_keeps_its_version) {
+  VersionNegotiation versions(0, 3, 2);
+  BOOST_TEST(versions.receive(1, 3, 2));
+  BOOST_TEST(versions.active() == 2u);
+}
+
+BOOST_AUTO_TEST_CASE(members_that_joined_count_and_removed_ones_do_not) {
+  VersionNegotiation versions = among({0, 1, 5}, 3, 2);
+  BOOST_TEST(versions.receive(1, 3, 2));
+  BOOST_TEST(versions.active() == 2u);
+  versions.set_members({0, 1});
+  BOOST_TEST(versions.active() == 3u);
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan::cluster

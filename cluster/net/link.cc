@@ -1,0 +1,364 @@
+#include "cluster/net/link.h"
+
+#include <sys/socket.h>
+
+#include <algorithm>
+#include <cerrno>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "cluster/net/address.h"
+#include "resp/number.h"
+#include "resp/writer.h"
+
+namespace capstan::cluster {
+namespace {
+
+// Of a message that is not complete, at least so much is received at once.
+constexpr size_t kReadBytes = 64 << 10;
+constexpr char kArray = '*';
+// A transaction that a client may send has more words than a command; its bytes are limited.
+constexpr uint32_t kMaxWords = uint32_t{1} << 30;
+constexpr std::string_view kEncodedKeepalive = "*1\r\n$5\r\nalive\r\n";
+constexpr std::string_view kEncodedComputing = "*3\r\n$5\r\nalive\r\n$9\r\ncomputing\r\n$1\r\n0\r\n";
+constexpr int64_t kPingIntervalMs = 250;
+constexpr int64_t kHandshakeRoundTrips = 12;  // four with TLS, and retransmissions
+
+Error protocol_error(std::string what) { return Error{ErrorCode::kInvalid, std::move(what)}; }
+
+event* make_event(event_base* base, int descriptor, short what, event_callback_fn callback, void* link) {
+  event* const made = event_new(base, descriptor, what, callback, link);
+  CHECK(made != nullptr);
+  return made;
+}
+
+}  // namespace
+
+Link::Link(event_base* base, Owner& owner, const LinkLimits& limits, Channel channel, State state, std::string where,
+           Handshake handshake)
+    : owner_(owner),
+      limits_(limits),
+      channel_(std::move(channel)),
+      state_(state),
+      where_(std::move(where)),
+      handshake_(std::move(handshake)),
+      read_event_(make_event(base, channel_.descriptor(), EV_READ | EV_PERSIST, &Link::on_readable, this)),
+      write_event_(make_event(base, channel_.descriptor(), EV_WRITE | EV_PERSIST, &Link::on_writable, this)),
+      deadline_(make_event(base, -1, 0, &Link::on_deadline, this)),
+      health_(limits.silence_ms, owner.congestion),
+      parser_limits_{.max_bulk_bytes = limits.max_message_bytes, .max_arguments = kMaxWords},
+      received_(parser_limits_),
+      pieced_(parser_limits_) {
+  received_.parser.set_authenticated(false);
+  set_deadline(limits.handshake_timeout_ms * 1000);
+  if (state_ == State::kConnecting) {
+    want_writes(true);
+  } else {
+    CHECK(event_add(read_event_, nullptr) == 0);
+  }
+}
+
+Link::~Link() {
+  for (event* const each : {read_event_, write_event_, deadline_}) event_free(each);
+}
+
+void Link::close(const Error& why) {
+  if (dead()) return;
+  for (event* const each : {read_event_, write_event_, deadline_}) CHECK(event_del(each) == 0);
+  {
+    const std::lock_guard lock(channel_mutex_);
+    channel_.close();
+  }
+  owner_.on_broken(*this, why);
+}
+
+// What there is to say about a connection that ended for a reason of no interest by itself.
+Error Link::ended(Error why) const {
+  if (state_ == State::kConnecting || proven() || why.code == ErrorCode::kInvalid) return why;
+  const Error unfinished = channel_.handshaking() ? channel_.unfinished() : handshake_.unfinished();
+  return Error{ErrorCode::kInvalid, why.message + ": " + unfinished.message};
+}
+
+// ---- the handshake
+
+void Link::set_deadline(int64_t microseconds) {
+  const timeval delay{microseconds / 1'000'000, microseconds % 1'000'000};
+  CHECK(event_add(deadline_, &delay) == 0);
+}
+
+void Link::on_deadline(evutil_socket_t, short, void* self) {
+  auto* const link = static_cast<Link*>(self);
+  if (link->proven() && !link->guest()) return link->look_for_life();
+  const int64_t round_trip_ms = sample_tcp(link->channel_.descriptor()).min_round_trip_ms;
+  if (round_trip_ms > 0 && !std::exchange(link->handshake_extended_, true)) {
+    return link->set_deadline(kHandshakeRoundTrips * round_trip_ms * 1000);
+  }
+  link->close(link->ended(Error{ErrorCode::kIo, "no answer in time"}));
+}
+
+void Link::finish_connecting() {
+  int error = 0;
+  socklen_t size = sizeof error;
+  CHECK(getsockopt(channel_.descriptor(), SOL_SOCKET, SO_ERROR, &error, &size) == 0);
+  if (error != 0) return close(system_error(error, "cannot connect"));
+  if (!preamble_.empty() &&
+      ::send(channel_.descriptor(), preamble_.data(), preamble_.size(), MSG_NOSIGNAL) != std::ssize(preamble_)) {
+    return close(system_error(errno, "cannot send"));
+  }
+  state_ = State::kConnected;
+  want_writes(false);
+  CHECK(event_add(read_event_, nullptr) == 0);
+  handshake_.begin(urgent_);  // sent at the end of this turn
+}
+
+void Link::advance_handshake(size_t bytes) {
+  handshake_bytes_ += bytes;
+  handshake_.bind(channel_.binding());
+  const Result<> taken = handshake_.receive(received_.words, urgent_);
+  if (!taken) return close(taken.error());
+  if (!handshake_.done()) return;
+  if (guest()) {
+    set_deadline(limits_.guest_timeout_ms * 1000);
+  } else {
+    schedule_look();
+    if (limits_.freeze_ms > 0) send_alive({"within", std::to_string(limits_.freeze_ms)});
+  }
+  received_.parser.set_authenticated(true);
+  owner_.on_proven(*this);
+}
+
+// ---- whether the peer can be reached
+
+void Link::schedule_look() { set_deadline(limits_.silence_ms * 1000 / LinkHealth::kSamplesPerSilence); }
+
+void Link::look_for_life() {
+  const int64_t now_ms = monotonic_ms();
+  const bool bulk = in_parts_ > 0 || unsent_ > 0 || !pieced_.input.empty();
+  if (!health_.check(sample_tcp(channel_.descriptor()), bulk, now_ms)) {
+    return close(Error{ErrorCode::kIo, "its machine does not answer"});
+  }
+  if (now_ms >= next_ping_ms_) {
+    next_ping_ms_ = now_ms + kPingIntervalMs;
+    send_alive({"ping", std::to_string(monotonic_ns())});
+  } else if (silent_) {
+    send_alive({});
+  }
+  schedule_look();
+  if (health_.peer_froze(std::exchange(silent_, true))) owner_.on_frozen(*this);
+}
+
+void Link::keep_alive(bool computing) {
+  const std::lock_guard lock(channel_mutex_);
+  if (dead() || !handshake_queued_ || (std::exchange(sent_recently_, false) && !computing)) return;
+  // The rest of a partly sent message serves as a keepalive too.
+  if (output_.empty() && channel_.unsent() == 0) output_.append(computing ? kEncodedComputing : kEncodedKeepalive);
+  write_channel();  // after a failure, the owner's next read or write fails as well
+}
+
+void Link::send_alive(std::initializer_list<std::string_view> arguments) {
+  resp::Writer writer(urgent_, resp::Protocol::kResp2);
+  writer.array(1 + arguments.size());
+  writer.bulk(kAliveMessage);
+  for (const std::string_view argument : arguments) writer.bulk(argument);
+}
+
+void Link::take_alive(const resp::Arguments& words) {
+  const std::optional<int64_t> number = words.size() == 3 ? resp::parse_integer(words[2]) : std::nullopt;
+  if (!number || *number < 0) return;
+  if (words[1] == "within") return health_.expect_keepalives(std::max(*number, limits_.freeze_ms));
+  if (words[1] == "computing") return owner_.on_computing(*this);
+  if (words[1] == "ping") return send_alive({"pong", words[2]});
+  const int64_t elapsed_ns = monotonic_ns() - *number;
+  if (words[1] == "pong" && elapsed_ns >= 0) health_.add_round_trip(elapsed_ns / 1000);
+}
+
+// ---- receiving
+
+void Link::on_readable(evutil_socket_t, short, void* self) {
+  auto* const link = static_cast<Link*>(self);
+  link->silent_ = false;  // even if only part of a TLS record has arrived
+  do {
+    link->receive();
+  } while (!link->dead() && link->more_to_read_);
+}
+
+void Link::receive() {
+  if (!received_.input.empty()) return receive_into_own();
+  const std::span<char> room = owner_.receive_room();
+  const size_t bytes = read_channel(room);
+  if (bytes == 0) return;
+  const std::string_view input(room.data(), bytes);
+  const size_t done = process(received_, input);
+  if (!dead()) received_.input.append(input.substr(done));
+}
+
+// The rest of a message that is not complete, in place however large it is.
+void Link::receive_into_own() {
+  resp::OutputBuffer& input = received_.input;
+  const size_t wanted = proven() ? std::max(received_.parser.needed(), kReadBytes) : kMaxHandshakeBytes;
+  const size_t bytes = read_channel({input.prepare(wanted), wanted});
+  if (bytes == 0) return;
+  input.commit(bytes);
+  input.consume(process(received_, input.view()));
+}
+
+// Returns 0 if nothing has arrived, or if the link broke.
+size_t Link::read_channel(std::span<char> room) {
+  std::unique_lock lock(channel_mutex_);
+  const ssize_t result = channel_.receive(room);
+  more_to_read_ = result > 0 && channel_.holds_more();
+  if (result > 0) [[likely]]
+    return static_cast<size_t>(result);
+  if (result < 0 && would_block(errno)) return 0;
+  const Error why =
+      result == 0 ? Error{ErrorCode::kIo, "it closed the connection"} : channel_.failure("cannot receive");
+  lock.unlock();
+  close(ended(why));
+  return 0;
+}
+
+// Takes the messages that are complete; returns how many bytes they are.
+size_t Link::process(Stream& stream, std::string_view input) {
+  size_t done = 0;
+  while (!dead() && done < input.size()) {
+    const std::string_view rest = input.substr(done);
+    const resp::Parsed parsed =
+        rest.front() == kArray ? stream.parser.next(rest, stream.words) : resp::Parsed{resp::Outcome::kError, 0};
+    done += parsed.consumed;
+    // A line of words is RESP for a client alone.
+    if (parsed.outcome == resp::Outcome::kError || parsed.in_parser) {
+      const bool tls = !proven() && begins_as_tls(rest);
+      close(protocol_error(std::string("it sent bytes that are no RESP array") +
+                           (tls ? ", but TLS; is tls-cluster the same on both nodes?" : "")));
+    } else if (parsed.outcome == resp::Outcome::kIncomplete) {
+      if (rest.size() + stream.parser.needed() > max_bytes()) close(protocol_error("its message is too large"));
+      if (!proven()) handshake_bytes_ += parsed.consumed;  // arrays without words
+      break;
+    } else if (!take(stream, parsed.consumed)) {
+      break;
+    }
+  }
+  return done;
+}
+
+// The words of a message of so many bytes. False: the link is dead.
+bool Link::take(Stream& stream, size_t bytes) {
+  if (bytes > max_bytes()) {
+    close(protocol_error("its message is too large"));
+  } else if (!proven()) {
+    advance_handshake(bytes);
+  } else if (&stream == &received_ && !stream.words.empty() && stream.words[0] == kPartMessage) {
+    take_part(stream.words);
+  } else if (!stream.words.empty() && stream.words[0] == kAliveMessage) {
+    take_alive(stream.words);
+  } else {
+    owner_.on_message(*this, stream.words);
+  }
+  return !dead();
+}
+
+void Link::take_part(const resp::Arguments& words) {
+  if (words.size() != 2) return close(protocol_error("it sent a malformed part"));
+  pieced_.input.append(words[1]);
+  pieced_.input.consume(process(pieced_, pieced_.input.view()));
+}
+
+// Of the message that comes.
+uint64_t Link::max_bytes() const {
+  return proven() ? limits_.max_message_bytes : kMaxHandshakeBytes - handshake_bytes_;
+}
+
+// ---- sending
+
+resp::OutputBuffer* Link::begin(Lane lane) {
+  CHECK(proven());
+  note_frame();
+  overflowed_ = overflowed_ || overflows();
+  if (overflowed_) return nullptr;
+  return lane == Lane::kUrgent ? &urgent_ : &ordered_;
+}
+
+void Link::append(std::span<const std::string> words) {
+  resp::OutputBuffer* const out = begin();
+  if (out == nullptr) return;
+  resp::Writer writer(*out, resp::Protocol::kResp2);
+  writer.array(words.size());
+  for (const std::string& word : words) writer.bulk(word);
+}
+
+// What was appended since the last call is one message.
+void Link::note_frame() {
+  largest_frame_bytes_ = std::max(largest_frame_bytes_, ordered_.size() - frame_begin_);
+  frame_begin_ = ordered_.size();
+}
+
+// What the socket gets next: all that is urgent, and behind it what is ordered, or a piece of it.
+void Link::fill_output() {
+  std::swap(output_, urgent_);
+  handshake_queued_ = proven();
+  if (in_parts_ == 0 && ordered_.size() > kPartBytes) in_parts_ = ordered_.size();
+  if (in_parts_ > 0) {
+    take_piece();
+  } else if (output_.empty()) {
+    std::swap(output_, ordered_);
+  } else {
+    output_.append(ordered_.view());
+    ordered_.clear();
+  }
+  frame_begin_ = ordered_.size();
+}
+
+void Link::take_piece() {
+  const size_t bytes = std::min(in_parts_, kPartBytes);
+  resp::Writer writer(output_, resp::Protocol::kResp2);
+  writer.array(2);
+  writer.bulk(kPartMessage);
+  writer.bulk(ordered_.view().substr(0, bytes));
+  ordered_.consume(bytes);
+  in_parts_ -= bytes;
+}
+
+// Returns false if the channel has failed. Precondition: channel_mutex_ is held.
+bool Link::write_channel() {
+  const ssize_t bytes = channel_.send(output_.view());
+  if (bytes < 0) return would_block(errno);
+  output_.consume(static_cast<size_t>(bytes));
+  return true;
+}
+
+void Link::send() {
+  if (dead() || state_ == State::kConnecting) return;
+  note_frame();
+  std::unique_lock lock(channel_mutex_);
+  if (output_.empty() && channel_.unsent() == 0) fill_output();
+  if (!output_.empty() || channel_.unsent() > 0) {
+    sent_recently_ = true;
+    if (!write_channel()) {
+      const Error why = channel_.failure("cannot send");
+      lock.unlock();
+      return close(ended(why));
+    }
+  }
+  unsent_ = output_.size() + channel_.unsent();
+  // Not while TLS waits for the other side: the socket is writable all the time.
+  want_writes(channel_.unsent() > 0 || (backlog() > 0 && !channel_.handshaking()));
+  lock.unlock();
+  if (backlog() == 0) largest_frame_bytes_ = 0;
+  if (overflowed_ || overflows()) {
+    close(Error{ErrorCode::kFull, "it does not read: " + std::to_string(backlog()) + " bytes wait"});
+  }
+}
+
+// A writable socket only wakes the loop: send() follows at the end of the turn.
+void Link::on_writable(evutil_socket_t, short, void* self) {
+  auto* const link = static_cast<Link*>(self);
+  if (link->state_ == State::kConnecting) link->finish_connecting();
+}
+
+void Link::want_writes(bool wanted) {
+  if (writing_ == wanted) return;
+  writing_ = wanted;
+  CHECK((wanted ? event_add(write_event_, nullptr) : event_del(write_event_)) == 0);
+}
+
+}  // namespace capstan::cluster

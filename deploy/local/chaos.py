@@ -1,0 +1,208 @@
+#!/usr/bin/env python3
+"""Injects faults into a temporary cluster under load, then prints availability per level and the checker's verdict."""
+import argparse
+import contextlib
+import os
+import random
+import shutil
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+
+from testbed import directories
+from testbed.cluster import Cluster, Node, local
+from testbed.harness import wait_for
+from testbed.resp import Closed
+from suites import cluster_histories as histories
+from suites.cluster_rebuild import lose_disk, votes
+from temporary_cluster import temporary_cluster
+
+LEVELS = ("STRONG", "EVENTUAL", "LOCAL")
+TIMEOUT_MS = 500
+FAULT_S = 2.0
+DEADLINE_S = 60
+Fault = Callable[[Cluster, random.Random], object]
+
+
+def wipe_disk(cluster: Cluster, choose: random.Random) -> Node:
+    node: Node = choose.choice(cluster.nodes)
+    lose_disk(node)
+    return node
+
+
+def remove_journal(cluster: Cluster, choose: random.Random) -> str:
+    node = histories.kill_one(cluster, choose)
+    shutil.rmtree(os.path.join(node.directory, "journal"))
+    return replace_refused_disk(node)
+
+
+def truncate_store(cluster: Cluster, choose: random.Random) -> str:
+    node = histories.kill_one(cluster, choose)
+    os.truncate(os.path.join(node.directory, "shards/0/data.mdb"), 8192)
+    return replace_refused_disk(node)
+
+
+def replace_refused_disk(node: Node) -> str:
+    directories.refused_start(node)
+    lose_disk(node)
+    return f"{node} refuses to start and gets an empty directory"
+
+
+def restore_old_copy(cluster: Cluster, choose: random.Random) -> str:
+    node = histories.kill_one(cluster, choose)
+    directories.copy_directory(node)
+    cluster.wait_until_serves(node.start())
+    node.kill()
+    directories.restore_directory(node)
+    before = len(directories.set_aside(node))
+    node.spawn()
+    wait_for(lambda: len(directories.set_aside(node)) > before, f"{node} notices the old copy", DEADLINE_S)
+    node.wait_ready()
+    return f"{node} notices it and rejoins"
+
+
+PROCESS_FAULTS: list[Fault] = [histories.kill_leader, histories.kill_one, histories.kill_all, histories.stop_leader,
+                               histories.stop_one, histories.restart_leader]
+NETWORK_FAULTS: list[Fault] = [histories.isolate_leader, histories.cut_minority, histories.cut_one_way,
+                               histories.deafen_leader, histories.bridge, histories.lose_packets]
+SCENARIOS: dict[str, list[Fault]] = {
+    "random-failures": PROCESS_FAULTS,
+    "network-partition": NETWORK_FAULTS,
+    "load-with-failures": PROCESS_FAULTS + NETWORK_FAULTS,
+    "disk-faults": [wipe_disk, remove_journal, truncate_store, restore_old_copy],
+}
+
+
+class Probe(threading.Thread):
+    """Adds unique members to its level's set through one node, whenever that node runs."""
+
+    def __init__(self, node: Node, level: str, pipeline: int, stopping: threading.Event) -> None:
+        super().__init__(daemon=True)
+        self.node, self.level, self.pipeline, self.stopping = node, level, pipeline, stopping
+        self.sent = 0
+        self.acknowledged: set[bytes] = set()
+        self.available_s = self.total_s = 0.0
+
+    def run(self) -> None:
+        began = time.monotonic()
+        while not self.stopping.wait(0.05):
+            share = self.write() if self.node.is_up() else None
+            now = time.monotonic()
+            if share is not None:
+                self.available_s += share * (now - began)
+                self.total_s += now - began
+            began = now
+
+    def write(self) -> float:
+        """Returns the share of the writes that were acknowledged."""
+        members = [f"{self.node}:{self.sent + number}".encode() for number in range(self.pipeline)]
+        self.sent += len(members)
+        command = ("CONSISTENCY", self.level, "TIMEOUT", TIMEOUT_MS, "SADD", self.level)
+        try:
+            with self.node.connect(timeout=2 * TIMEOUT_MS / 1000) as client:
+                replies = client.pipeline([(*command, member) for member in members])
+        except (OSError, Closed):
+            return 0
+        added = [member for member, reply in zip(members, replies) if not reply.is_error]
+        self.acknowledged.update(added)
+        return len(added) / len(members)
+
+
+@contextlib.contextmanager
+def probing(cluster: Cluster, pipeline: int) -> Iterator[list[Probe]]:
+    stopping = threading.Event()
+    probes = [Probe(node, level, pipeline, stopping) for node in cluster.nodes for level in LEVELS]
+    for probe in probes:
+        probe.start()
+    try:
+        yield probes
+    finally:
+        stopping.set()
+        for probe in probes:
+            probe.join()
+
+
+def inject_faults(cluster: Cluster, options: argparse.Namespace) -> histories.Load:
+    """Runs one fault per round, beside the STRONG clients whose history is checked."""
+    choose = random.Random(options.seed)
+    scenario = SCENARIOS[options.scenario]
+    faults: list[Fault] = []
+    load = histories.Load(cluster, choose)
+    with load:
+        for load.round in range(1, options.rounds + 1):
+            faults = faults or choose.sample(scenario, len(scenario))
+            fault = faults.pop()
+            load.wait_for_more("before the fault")
+            load.allow_all()
+            print(f"round {load.round}: {fault.__name__.replace('_', ' ')}: {fault(cluster, choose)}", flush=True)
+            load.wait_for_more("during the fault")
+            time.sleep(FAULT_S)
+            cluster.mend()
+            wait_for(lambda: all(votes(node) for node in cluster.nodes), "all nodes vote", DEADLINE_S)
+            cluster.wait_until_serves()
+    return load
+
+
+def converged_members(cluster: Cluster, level: str) -> set[bytes]:
+    found: list[set[bytes]] = []
+
+    def agree() -> bool:
+        found[:] = [set(cluster.insist(node, *local("SMEMBERS", level)).plain()) for node in cluster.nodes]
+        found.append(set(cluster.insist(cluster.nodes[0], "SMEMBERS", level).plain()))
+        return all(members == found[0] for members in found)
+
+    wait_for(agree, f"the replicas agree on the {level} writes", DEADLINE_S, 0.2)
+    return found[0]
+
+
+def report_levels(cluster: Cluster, probes: list[Probe]) -> set[str]:
+    """Prints the table, and returns the levels that lost acknowledged writes."""
+    print(f"\n{'level':<10}{'availability':>12}{'writes':>9}{'acknowledged':>14}{'lost':>7}")
+    losers = set()
+    for level in LEVELS:
+        own = [probe for probe in probes if probe.level == level]
+        acknowledged = {member for probe in own for member in probe.acknowledged}
+        lost = acknowledged - converged_members(cluster, level)
+        available = sum(probe.available_s for probe in own) / sum(probe.total_s for probe in own)
+        sent = sum(probe.sent for probe in own)
+        print(f"{level:<10}{available:>12.1%}{sent:>9}{len(acknowledged):>14}{len(lost):>7}")
+        if lost:
+            losers.add(level)
+    return losers
+
+
+def run(options: argparse.Namespace) -> None:
+    print(f"{options.scenario}: {options.nodes} nodes, {options.rounds} rounds, seed {options.seed}", flush=True)
+    with temporary_cluster(os.path.abspath(options.server), options.nodes) as cluster:
+        cluster.wait_until_serves()
+        with probing(cluster, 50 if options.scenario == "load-with-failures" else 1) as probes:
+            load = inject_faults(cluster, options)
+        losers = report_levels(cluster, probes)
+        history = load.history() + histories.last_reads(cluster, options.rounds)
+    if options.scenario == "disk-faults":
+        losers.discard("LOCAL")  # it promises only one copy
+    assert not losers, "acknowledged writes were lost at " + ", ".join(sorted(losers))
+    histories.expect_linearizable(history, options, [])
+    print(f"\nverdict: PASS. {len(history)} STRONG operations are linearizable, and the replicas have converged.")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="./capstan chaos", description=__doc__)
+    parser.add_argument("scenario", choices=SCENARIOS)
+    parser.add_argument("--rounds", type=int, default=6, help="the number of faults, one after another (default 6)")
+    parser.add_argument("--nodes", type=int, choices=(3, 5, 7), default=3)
+    parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="repeats the choice of faults")
+    parser.add_argument("--server", required=True, help=argparse.SUPPRESS)
+    options = parser.parse_args()
+    if options.rounds < 1:
+        parser.error("--rounds must be at least 1")
+    try:
+        run(options)
+    except (AssertionError, OSError, Closed) as failure:
+        print(f"\nverdict: FAIL. {failure}")
+        sys.exit(1)
+
+
+if __name__ == "__main__":
+    main()

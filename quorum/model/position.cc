@@ -1,0 +1,81 @@
+#include "quorum/model/position.h"
+
+#include <cstdint>
+#include <cstdlib>
+
+#include "base/bytes.h"
+#include "base/check.h"
+
+namespace capstan {
+
+namespace {
+
+// A number's first byte says how many digits follow, and on which side of zero it is.
+constexpr int kZero = 0x80;
+constexpr int kMaxDigits = 7;
+
+int head_of(std::string_view number) { return static_cast<uint8_t>(number.front()); }
+
+int digits_of(int head) { return std::abs(head - kZero); }
+
+// The greatest value of so many digits, which is odd as all are.
+uint64_t greatest(int digits) { return (uint64_t{1} << (8 * digits)) - 1; }
+
+size_t number_bytes(std::string_view position) { return 1 + static_cast<size_t>(digits_of(head_of(position))); }
+
+uint64_t value_of(std::string_view position) {
+  const int digits = digits_of(head_of(position));
+  CHECK(digits <= kMaxDigits && position.size() >= number_bytes(position), "a position is malformed");
+  uint64_t value = 0;
+  for (int i = 1; i <= digits; ++i) value = value << 8 | static_cast<uint8_t>(position[static_cast<size_t>(i)]);
+  return value;
+}
+
+std::string number(int head, uint64_t value) {
+  const int digits = digits_of(head);
+  CHECK(digits <= kMaxDigits, "a list ran out of positions");
+  std::string out(1, static_cast<char>(head));
+  for (int i = digits - 1; i >= 0; --i) out.push_back(static_cast<char>(value >> (8 * i)));
+  return out;
+}
+
+}  // namespace
+
+std::string first_position() { return number(kZero, 0); }
+
+std::string position_after(std::string_view last) {
+  const int head = head_of(last);
+  const uint64_t value = value_of(last);
+  return value < greatest(digits_of(head)) ? number(head, value + 2) : number(head + 1, 1);
+}
+
+std::string position_before(std::string_view first) {
+  const int head = head_of(first);
+  const uint64_t value = value_of(first);
+  return value > 1 ? number(head, value - 2) : number(head - 1, greatest(digits_of(head - 1)));
+}
+
+std::string position_between(std::string_view low, std::string_view high) {
+  CHECK(low < high);
+  size_t common = 0;
+  size_t size = 0;
+  do {
+    common += size;
+    if (common == low.size()) return std::string(low) + position_before(high.substr(common));
+    size = number_bytes(low.substr(common));
+  } while (low.substr(common, size) == high.substr(common, size));
+  const std::string next = position_after(low.substr(common));
+  // What goes on from there may be a writer's own place, or come before one.
+  const std::string_view above = high.substr(common);
+  if (next < above && !above.starts_with(next)) return std::string(low.substr(0, common)) + next;
+  const std::string_view below = low.substr(common + size);
+  return std::string(low.substr(0, common + size)) + (below.empty() ? first_position() : position_after(below));
+}
+
+// A number below it that counting does not reach.
+std::string position_of(LogId log, std::string position) {
+  if (!log.agreed()) position += number(kZero + kMaxDigits, (log.value & (greatest(kMaxDigits) >> 1)) | 1);
+  return position;
+}
+
+}  // namespace capstan

@@ -1,0 +1,136 @@
+// Records: the net effect of one command, transaction or script (model, "Words"). The only thing that changes state, in
+// memory, in the journal, in LMDB and (later) on the wire.
+//
+// A Record in memory does not own its bytes: keys, ids and values are views into the client's buffer, a scratch arena
+// or the journal's buffer, whichever it was made from, and are valid only while that is. Who must keep a record keeps
+// its encoding (encode_record) and decodes it again.
+#pragma once
+
+#include <absl/container/inlined_vector.h>
+
+#include <cstdint>
+#include <optional>
+#include <string_view>
+#include <vector>
+
+#include "base/bytes.h"
+#include "base/hlc.h"
+#include "base/ids.h"
+#include "base/result.h"
+#include "quorum/model/clock.h"
+#include "quorum/model/number.h"
+
+namespace capstan {
+
+// What a key is made of. The numbers are part of the journal's and LMDB's format.
+enum class ElementKind : uint8_t {
+  kString = 0,    // the one element of a string; id empty
+  kField = 1,     // hash: id = field, value = bytes
+  kMember = 2,    // set: id = member, value empty
+  kScore = 3,     // sorted set: id = member, value = the score, 8 bytes (IEEE 754 binary64, little-endian)
+  kPosition = 4,  // list: id = position (see FORMAT.md), value = bytes
+  kEntry = 5,     // stream: an entry, or a part of the stream's metadata or consumer groups (see FORMAT.md)
+  kTtl = 6,       // any key: id empty, value = 8 bytes little-endian: Unix time in ms, or kNeverExpires
+};
+inline constexpr unsigned kElementKinds = 7;
+inline constexpr int64_t kNeverExpires = -1;
+// Strings and times are one element each, which needs no id.
+constexpr bool has_id(ElementKind kind) { return kind != ElementKind::kString && kind != ElementKind::kTtl; }
+// Elements of these kinds are sorted by the bytes of their ids. An id of up to 8 bytes must not end in 0.
+constexpr bool ordered_by_id(ElementKind kind) { return kind == ElementKind::kPosition || kind == ElementKind::kEntry; }
+constexpr bool is_ordered(ElementKind kind) { return ordered_by_id(kind) || kind == ElementKind::kScore; }
+// Of these kinds values may be numbers, so they may be added to.
+constexpr bool holds_numbers(ElementKind kind) {
+  return kind == ElementKind::kString || kind == ElementKind::kField || kind == ElementKind::kScore;
+}
+// No value grows beyond it, as no string of Redis does; a splice that would is malformed.
+inline constexpr uint64_t kMaxValueBytes = uint64_t{512} << 20;
+
+// The kind of write that created a version, where it matters to concurrent writes. The numbers are stored. Only
+// replicated shards at kQuorumProtocol or later write anything but kUnmarked.
+enum class Origin : uint8_t {
+  kUnmarked = 0,
+  kSet = 1,      // a string that also counts as writing `ttl = never`, with the same timestamp
+  kCounter = 2,  // an additive version that is not added to a concurrent weak assignment
+  kBitmap = 3,   // a weak SETBIT on a missing key; the value is a bit patch (bit_patch.h)
+};
+
+// A mutation of one element: put, remove or amend (which is add, splice, bits or assign).
+struct ElementEffect {
+  enum class Action : uint8_t { kPut = 0, kRemove = 1, kAdd = 2, kSplice = 3, kBits = 4, kSplices = 5, kAssign = 6 };
+
+  Action action = Action::kPut;
+  ElementKind kind = ElementKind::kString;
+  Origin origin = Origin::kUnmarked;  // put
+  // The record's builder's (effects.h): which of its strings holds `value`; 0 for none.
+  uint32_t amended = 0;
+  std::string_view id;
+  // put: the new value. splice: the bytes written at `offset` (the value is padded with zero bytes up to there).
+  // bits: the bit patch to add; only strings. splices: a list of splices (splice_list.h).
+  // assign: the anchor's value after several additions and splices of one transaction. The version keeps its dot and
+  // the amendments of other logs. Only kinds that hold numbers, only in R.
+  std::string_view value;
+  // put: an increment of an absent element made it. Only kinds that hold numbers.
+  bool additive = false;
+  // put: the stamp of the version that it repeats (a TTL put again with its key, model "Expiry"); else the record's.
+  std::optional<Hlc> stamp;
+  // put, remove: removes exactly these dots instead of those that the context covers. amend: also removes these dots.
+  // Ascending, each once; empty with has_over is legal.
+  bool has_over = false;
+  std::vector<Dot> over;
+  // With has_over: binds these versions, so that removing one removes all (Version::bound). Ascending, each once.
+  std::vector<Dot> binds = {};
+  // amend: the dot of the version that is changed.
+  Dot anchor;
+  // add: what is added. Only kinds that hold numbers. From R the value changes in place, from a writer its log's
+  // contribution grows.
+  Number addend;
+  // splice: byte offset. Only strings, only in R; offset + size ≤ kMaxValueBytes.
+  uint64_t offset = 0;
+
+  bool splices() const { return action == Action::kSplice || action == Action::kSplices; }
+  bool amends() const { return action != Action::kPut && action != Action::kRemove; }
+};
+
+// All mutations of one key, in this order: remove(key) if set, then at most one effect per element.
+struct KeyEffect {
+  Database database = 0;
+  bool remove = false;
+  std::string_view key;
+  absl::InlinedVector<ElementEffect, 2> elements;  // room for a SET with a TTL
+};
+
+struct Record {
+  Dot dot;
+  Hlc hlc;
+  Clock context;
+  // clear(db): before everything else, each at most once, ascending.
+  absl::InlinedVector<Database, 1> clears;
+  // Each key at most once.
+  std::vector<KeyEffect> keys;
+  // Of log R: this writer is gone for good, and its log ends at that number, 0 if nobody has any of it
+  // (retired_writers.h).
+  std::optional<Dot> retires;
+
+  bool has_effect() const { return !clears.empty() || !keys.empty(); }
+};
+
+// Encodes all but the log, which whoever stores or sends the record names once for many (grammar: lmdb-store/FORMAT.md,
+// "Records and versions"). A context that covers exactly
+// the own log up to number − 1 costs one byte. Canonical: equal records, equal bytes.
+// context: in place of its own, the same in another form (RetiredWriters::shorten).
+void encode_record(const Record& record, const Clock& context, Encoder& out);
+inline void encode_record(const Record& record, Encoder& out) { encode_record(record, record.context, out); }
+// A list of dots, ascending and each once. Any other list fails the decoder.
+void encode_dots(const std::vector<Dot>& dots, Encoder& out);
+void decode_dots(Decoder& in, std::vector<Dot>& out);
+// Views in the result point into the decoder's input. Malformed input: kCorrupt.
+Result<Record> decode_record(LogId log, Decoder& in);
+// The same into a record that is reused, so that replaying millions of them allocates nothing. False if malformed.
+[[nodiscard]] bool decode_record_into(LogId log, Decoder& in, Record& out);
+// All but its keys, which stay what they were.
+[[nodiscard]] bool decode_record_head_into(LogId log, Decoder& in, Record& out);
+// A hint for prefetching: the first key of an encoded record, or empty.
+std::string_view peek_first_key(std::string_view record);
+
+}  // namespace capstan

@@ -1,0 +1,237 @@
+#include "quorum/quorums/coordinator.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace capstan {
+namespace {
+
+constexpr int64_t kReprobeMs = 100;
+constexpr int64_t kRaftTailPatienceMs = 1000;
+constexpr size_t kMaxProbeKeyBytes = 256 << 10;
+
+}  // namespace
+
+// ---- writes
+
+QuorumRound QuorumCoordinator::begin_write() { return last_write_round_ = round_ + 1; }
+
+bool QuorumCoordinator::reachable(NodeIndex node) const {
+  return !nodes_.down(node) && replicas_[node].state != ReplicaState::kTransferring;
+}
+
+bool QuorumCoordinator::silent(NodeIndex node) const {
+  const Replica& replica = replicas_[node];
+  return replica.answered < replica.sent && now_ms_ - replica.waiting_since_ms >= kSilenceMs;
+}
+
+// ---- reads
+
+ReadTicket QuorumCoordinator::begin_read(std::span<const Key> keys) {
+  if (!next_reads_) {
+    next_reads_ = std::make_shared<ReadRound>();
+    next_reads_->replies.resize(nodes_.homes());
+  }
+  ReadRound& round = *next_reads_;
+  ReadTicket ticket;
+  ticket.round_ = next_reads_;
+  ticket.first_key_ = round.key_count;
+  ticket.key_offset_ = round.keys.size();
+  size_t bytes = round.keys.size();
+  for (const Key& key : keys) bytes += key.name.size() + 2;
+  if (bytes > kMaxProbeKeyBytes) return ticket;
+  Encoder out(round.keys);
+  for (const Key& key : keys) {
+    out.u8(key.database);
+    out.bytes(key.name);
+  }
+  ticket.key_count_ = static_cast<uint32_t>(keys.size());
+  round.key_count += ticket.key_count_;
+  return ticket;
+}
+
+QuorumStatus QuorumCoordinator::check_read(ReadTicket& ticket, const Quorum& quorum) {
+  const ReadRound& round = *ticket.round_;
+  const ReplicaState own_state = host_.state();
+  const QuorumTally tally = nodes_.tally(quorum, [&](NodeIndex node) {
+    if (node == nodes_.self()) return own_state == ReplicaState::kComplete;
+    const std::optional<ProbeReply>& reply = round.replies[node];
+    return reply && reply->state == ReplicaState::kComplete && includes_state_of(*reply, ticket);
+  });
+  if (tally.met()) {
+    // The commit may depend on another data centre.
+    const bool stays_local = quorum.kind == Quorum::Kind::kLocalQuorum && nodes_.spans_data_centres();
+    const bool waits = !stays_local && tally.needed > nodes_.replicas() / 2 && awaits_raft_tail(round);
+    return {waits ? QuorumStatus::State::kWaiting : QuorumStatus::State::kMet, tally};
+  }
+  // With every home replica connected, a recovery ends within moments.
+  const auto may_count = [recovers = nodes_.homes_down() == 0](ReplicaState state) {
+    return state == ReplicaState::kComplete || (state == ReplicaState::kRecovering && recovers);
+  };
+  const QuorumTally possible = nodes_.tally(quorum, [&](NodeIndex node) {
+    if (node == nodes_.self()) return may_count(own_state);
+    return !nodes_.down(node) && (!round.replies[node] || may_count(round.replies[node]->state));
+  });
+  if (possible.met()) return {QuorumStatus::State::kWaiting, tally};
+  return {QuorumStatus::State::kUnreachable, possible};
+}
+
+bool QuorumCoordinator::includes_state_of(const ProbeReply& reply, ReadTicket& ticket) {
+  if (ticket.key_count_ > 0 && !reply.digests.empty()) {
+    if (digests_match(reply, ticket)) return true;
+    if (!std::exchange(ticket.repaired_, true)) ++read_repairs_;
+  }
+  return host_.has_applied(reply.applied);
+}
+
+bool QuorumCoordinator::digests_match(const ProbeReply& reply, const ReadTicket& ticket) {
+  Decoder in(std::string_view(ticket.round_->keys).substr(ticket.key_offset_));
+  for (uint32_t i = 0; i < ticket.key_count_; ++i) {
+    const Database database = in.u8();
+    if (host_.digest(database, in.bytes()) != reply.digests[ticket.first_key_ + i]) return false;
+  }
+  return true;
+}
+
+// A STRONG write is acknowledged when a majority has it in the Raft log, and followers apply it later. So a majority
+// read waits for the entries that it met, but not for ever: they may never commit.
+bool QuorumCoordinator::awaits_raft_tail(const ReadRound& round) const {
+  if (now_ms_ - round.sent_ms >= kRaftTailPatienceMs) return false;
+  const auto unapplied = [this](const Clock& tail) { return !tail.empty() && !host_.has_applied(tail); };
+  return unapplied(round.own_raft_tail) ||
+         std::any_of(round.replies.begin(), round.replies.end(),
+                     [&](const auto& reply) { return reply && unapplied(reply->raft_tail); });
+}
+
+bool QuorumCoordinator::fresh_since(int64_t time_ms) {
+  check_freshness();
+  if (fresh_at_ms_ >= time_ms || nodes_.homes() == 1) return true;
+  if (!freshness_) freshness_ = begin_read({});
+  return false;
+}
+
+void QuorumCoordinator::check_freshness() {
+  if (!freshness_ || freshness_.round_ == next_reads_) return;
+  const QuorumStatus::State state = check_read(freshness_, {Quorum::Kind::kQuorum}).state;
+  if (state == QuorumStatus::State::kMet) fresh_at_ms_ = freshness_.round_->sent_ms;
+  if (state == QuorumStatus::State::kMet || now_ms_ - freshness_.round_->sent_ms >= kSilenceMs) freshness_ = {};
+}
+
+// ---- recovery
+
+// W - 1 other replicas have each such write, so any N - W + 1 complete ones include one of them. If more replicas lost
+// data, all of them together have whatever is left.
+bool QuorumCoordinator::has_recovered(uint32_t write_quorum) {
+  if (!recovery_) recovery_ = begin_read({});
+  uint32_t included = 0;
+  uint32_t complete = 0;
+  for (const std::optional<ProbeReply>& reply : recovery_.round_->replies) {
+    if (!reply || reply->state == ReplicaState::kTransferring || !host_.has_applied(reply->applied)) continue;
+    ++included;
+    complete += reply->state == ReplicaState::kComplete;
+  }
+  const uint32_t homes = nodes_.homes();
+  if (included + 1 < homes && complete + std::min(write_quorum, homes) <= homes) return false;
+  recovery_ = {};
+  return true;
+}
+
+// ---- rounds
+
+// A reply to a later round also answers the earlier ones, by its clock.
+void QuorumCoordinator::receive(NodeIndex from, const ProbeReply& reply) {
+  if (reply.incarnation != incarnation_ || reply.round > round_) return;
+  Replica& replica = replicas_[from];
+  replica.answered = std::max(replica.answered, reply.round);
+  replica.acknowledged = std::max(replica.acknowledged, reply.acknowledged);
+  replica.waiting_since_ms = now_ms_;
+  replica.state = reply.state;
+  for (const std::shared_ptr<ReadRound>& round : open_reads_) {
+    if (round->number > reply.round) break;
+    std::optional<ProbeReply>& kept = round->replies[from];
+    // The first clock is kept: under load this replica might never catch up with the newest one.
+    if (kept && kept->state <= reply.state) continue;
+    kept = reply;
+    if (round->number != reply.round || reply.digests.size() != round->key_count) kept->digests.clear();
+  }
+}
+
+// The replica may have restarted and lost records that its earlier replies name.
+void QuorumCoordinator::link_changed(NodeIndex node) {
+  replicas_[node] = {.acknowledged = replicas_[node].acknowledged, .sent_ms = now_ms_ - kReprobeMs};
+  for (const std::shared_ptr<ReadRound>& round : open_reads_) {
+    std::optional<ProbeReply>& reply = round->replies[node];
+    if (reply && !host_.has_applied(reply->applied)) reply.reset();
+  }
+}
+
+void QuorumCoordinator::nodes_changed() {
+  replicas_.assign(nodes_.homes(), {.sent_ms = now_ms_ - kReprobeMs});
+  for (const std::shared_ptr<ReadRound>& round : open_reads_) round->replies.assign(nodes_.homes(), std::nullopt);
+  if (next_reads_) next_reads_->replies.resize(nodes_.homes());
+  if (last_write_round_ != 0) begin_write();
+}
+
+void QuorumCoordinator::flush(int64_t now_ms) {
+  now_ms_ = now_ms;
+  check_freshness();
+  const bool oldest_ended = !open_reads_.empty() && open_reads_.front().use_count() == 1;
+  std::erase_if(open_reads_, [](const auto& round) { return round.use_count() == 1; });
+  bool wanted = next_reads_ || last_write_round_ > round_;
+  for (NodeIndex node = 0; node < nodes_.homes(); ++node) {
+    if (!nodes_.connected(node)) continue;
+    wanted = wanted || needs_another_probe(node);
+    if (oldest_ended) replicas_[node].catch_up.reset();
+    if (replicas_[node].catch_up.due(lags_behind(node), now_ms)) host_.catch_up_from(node);
+  }
+  // During a state transfer the applied clock may not cover the writes of earlier rounds.
+  if (wanted && host_.state() != ReplicaState::kTransferring) send_round();
+}
+
+int64_t QuorumCoordinator::deadline_ms() const {
+  if ((next_reads_ || last_write_round_ > round_) && host_.state() != ReplicaState::kTransferring) return now_ms_;
+  int64_t deadline = INT64_MAX;
+  for (const Replica& replica : replicas_) deadline = std::min(deadline, replica.catch_up.deadline_ms());
+  return deadline;
+}
+
+bool QuorumCoordinator::needs_another_probe(NodeIndex node) const {
+  const Replica& replica = replicas_[node];
+  if (now_ms_ - replica.sent_ms < kReprobeMs) return false;
+  if (replica.answered < replica.sent || replica.acknowledged < last_write_round_ || !reachable(node)) return true;
+  return std::any_of(open_reads_.begin(), open_reads_.end(), [node](const auto& round) {
+    return !round->replies[node] || round->replies[node]->state != ReplicaState::kComplete;
+  });
+}
+
+bool QuorumCoordinator::lags_behind(NodeIndex node) const {
+  return std::any_of(open_reads_.begin(), open_reads_.end(), [&](const auto& round) {
+    const std::optional<ProbeReply>& reply = round->replies[node];
+    if (!reply || reply->state == ReplicaState::kTransferring) return false;
+    return !host_.has_applied(reply->applied) || awaits_raft_tail(*round);
+  });
+}
+
+void QuorumCoordinator::send_round() {
+  Probe probe{.incarnation = incarnation_, .round = ++round_, .applied = host_.applied()};
+  if (next_reads_) {
+    next_reads_->number = round_;
+    next_reads_->sent_ms = now_ms_;
+    next_reads_->own_raft_tail = host_.raft_tail();
+    probe.keys = next_reads_->keys;
+    open_reads_.push_back(std::exchange(next_reads_, nullptr));
+  }
+  for (NodeIndex node = 0; node < nodes_.homes(); ++node) {
+    Replica& replica = replicas_[node];
+    probe.for_write = replica.acknowledged < last_write_round_;
+    if (node == nodes_.self() && probe.for_write && host_.prepare_acknowledgement()) replica.acknowledged = round_;
+    // Probes must not pile up for a replica that reads none.
+    if (!nodes_.connected(node) || (silent(node) && now_ms_ - replica.sent_ms < kReprobeMs)) continue;
+    if (replica.answered >= replica.sent) replica.waiting_since_ms = now_ms_;
+    replica.sent = round_;
+    replica.sent_ms = now_ms_;
+    host_.send(node, probe);
+  }
+}
+
+}  // namespace capstan

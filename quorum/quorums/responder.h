@@ -1,0 +1,55 @@
+// A home replica's side of quorum reads and writes (probe.h). It answers each probe with its clock and digests, and
+// acknowledges the round once it has applied all that the coordinator had. If it lags, it asks the coordinator for the
+// missing records: this is read repair of a stale replica. No I/O.
+#pragma once
+
+#include <deque>
+#include <vector>
+
+#include "quorum/quorums/probe.h"
+
+namespace capstan {
+
+class QuorumResponder {
+ public:
+  QuorumResponder(const PreferenceList& nodes, QuorumHost& host) : host_(host), coordinators_(nodes.homes()) {}
+
+  void receive(NodeIndex from, Probe probe);
+  void link_changed(NodeIndex node) { coordinators_[node] = {}; }
+  // Coordinators that are still home replicas keep their probes.
+  void nodes_changed(const PreferenceList& before, const PreferenceList& now) {
+    std::vector<Coordinator> kept(now.homes());
+    for (NodeIndex node = 0; node < now.homes(); ++node) {
+      const std::optional<NodeIndex> old = before.find(now.name(node));
+      if (old && before.is_home(*old)) kept[node] = std::move(coordinators_[*old]);
+    }
+    coordinators_ = std::move(kept);
+  }
+  // Sends the replies. Call it once per loop iteration, after the journal was written.
+  void flush(int64_t now_ms);
+  int64_t deadline_ms() const;
+
+ private:
+  struct Unacknowledged {
+    QuorumRound round;
+    bool for_write;
+    Clock clock;
+  };
+  struct Coordinator {
+    uint64_t incarnation = 0;
+    QuorumRound received = 0;
+    QuorumRound acknowledged = 0;
+    std::vector<Probe> unanswered;
+    std::deque<Unacknowledged> unacknowledged;
+    CatchUpTimer catch_up;
+  };
+
+  bool acknowledge(Coordinator& coordinator);
+  ProbeReply make_reply(const Coordinator& coordinator, QuorumRound round) const;
+  std::vector<uint64_t> digests_of(std::string_view keys);
+
+  QuorumHost& host_;
+  std::vector<Coordinator> coordinators_;  // by node
+};
+
+}  // namespace capstan

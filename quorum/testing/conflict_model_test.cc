@@ -1,0 +1,307 @@
+// Properties of conflict resolution as clients see them, over random histories of one key on three replicas. Each
+// property comes with the mutants (mutant.h) that must break it.
+#include <algorithm>
+#include <array>
+#include <boost/test/unit_test.hpp>
+#include <deque>
+#include <set>
+
+#include "base/random.h"
+#include "quorum/model/bit_patch.h"
+#include "quorum/model/element_value.h"
+#include "quorum/model/hyperloglog.h"
+#include "quorum/model/mutant.h"
+#include "quorum/model/resolve.h"
+#include "quorum/testing/oracle/state.h"
+
+namespace capstan {
+
+BOOST_AUTO_TEST_SUITE(conflict_model_test)
+
+namespace {
+
+using Action = ElementEffect::Action;
+constexpr ElementKind kString = ElementKind::kString;
+constexpr size_t kLeader = 0;
+constexpr size_t kReplicas = 3;
+constexpr uint64_t kSeeds = 400;
+
+// The leader writes the Raft log and the others write their own logs. Records travel in encoded form, and timestamps
+// are random, as under unbounded clock skew.
+class Replicas {
+ public:
+  explicit Replicas(Random& random) : random_(random) {}
+
+  KeyState key(size_t replica) const { return key_in(states_[replica]); }
+  Versions versions(size_t replica) const {
+    const KeyState state = key(replica);
+    return state.exists() ? state.find(kString)->versions : Versions();
+  }
+  std::optional<Sibling> read(size_t replica, Policy policy = Policy::kLww) const {
+    const Versions all = versions(replica);
+    return all.empty() ? std::nullopt : std::optional(resolve(policy, all, kString).chosen);
+  }
+  std::optional<Sibling> strong_read(Policy policy = Policy::kLww) {
+    std::optional<Sibling> chosen = read(kLeader, policy);
+    if (!chosen) return chosen;
+    if (const auto fix = fix_winner(versions(kLeader), *chosen)) write(kLeader, {.elements = {*fix}});
+    return chosen;
+  }
+
+  void write(size_t replica, const KeyEffect& effect) {
+    State& state = states_[replica];
+    const LogId log{replica == kLeader ? LogId::kAgreedBit | 1 : replica};
+    Record record;
+    record.dot = {log, state.applied()[log] + 1};
+    record.hlc = Hlc{1 + random_.below(20)};
+    record.context = state.applied();
+    record.keys = {effect};
+    Encoder out(encoded_.emplace_back());
+    encode_record(record, out);
+    Decoder in(encoded_.back());
+    state.apply(records_.emplace_back(decode_record(log, in).value()));
+  }
+
+  // Delivers a few records to a random replica and returns that replica.
+  size_t step() {
+    const size_t replica = random_.below(kReplicas);
+    const double chance = random_.unit();
+    for (const Record& record : records_) {
+      if (states_[replica].admits(record) && random_.chance(chance)) states_[replica].apply(record);
+    }
+    return replica;
+  }
+
+  // Delivers everything. The outcome must equal the join of the replicas' states, and survive storage and replay.
+  bool converge() {
+    KeyState joined;
+    Clock clock;
+    for (State& state : states_) {
+      joined = join_answers(joined, clock, key_in(state), state.applied());
+      clock.merge(state.applied());
+      for (const Record& record : records_) {
+        if (state.admits(record)) state.apply(record);
+      }
+    }
+    State replayed = states_[kLeader];
+    for (size_t i = random_.below(records_.size()); i < records_.size(); ++i) replayed.join(records_[i], Replay::kYes);
+    std::string bytes;
+    Encoder out(bytes);
+    key_in(replayed).encode(out);
+    Decoder in(bytes);
+    KeyState stored;
+    return KeyState::decode(in, stored) && stored == joined && key(0) == joined && key(1) == joined && key(2) == joined;
+  }
+
+ private:
+  static KeyState key_in(const State& state) {
+    return state.keys().empty() ? KeyState() : state.keys().begin()->second;
+  }
+
+  Random& random_;
+  std::array<State, kReplicas> states_;
+  std::deque<std::string> encoded_;
+  std::vector<Record> records_;
+};
+
+KeyEffect set_effect(std::string_view value) {
+  return {.remove = true, .elements = {{.origin = Origin::kSet, .value = value}}};
+}
+
+// A plain register in which each weak write takes effect at most once, at any time after it was issued. A value names
+// its writes: a SET has its own high bits, an increment its own low bit, and 0 is the missing key.
+struct Register {
+  static constexpr int kIncrementBits = 50;
+  static constexpr int64_t kIncrements = (int64_t{1} << kIncrementBits) - 1;
+
+  int64_t value = 0;
+  std::multiset<int64_t> weak_assignments;
+  int64_t weak_increments = 0;
+
+  bool can_read(int64_t seen) {
+    if ((seen & ~kIncrements) != (value & ~kIncrements) || (value & ~seen) != 0) {
+      value = seen & ~kIncrements;
+      if (weak_assignments.extract(value).empty()) return false;
+    }
+    const int64_t added = seen - std::exchange(value, seen);
+    return (added & ~std::exchange(weak_increments, weak_increments & ~added)) == 0;
+  }
+};
+
+void increment(Replicas& replicas, size_t replica, int64_t by, Policy policy) {
+  const std::string text = std::to_string(by);
+  ElementEffect effect{.origin = Origin::kCounter, .value = text, .additive = true};
+  if (const auto chosen = replicas.read(replica, policy))
+    effect = {.action = Action::kAdd, .anchor = chosen->dot, .addend = Number::integer(by)};
+  replicas.write(replica, {.elements = {effect}});
+}
+
+bool strong_history_is_linearizable(Random& random) {
+  Replicas replicas(random);
+  Register plain;
+  const Policy policy = std::array{Policy::kLww, Policy::kLww, Policy::kMax, Policy::kMin}[random.below(4)];
+  const double sets = random.unit();
+  for (int64_t step = 1; step < Register::kIncrementBits; ++step) {
+    const size_t replica = replicas.step();
+    if (random.chance(0.35)) {
+      const int64_t value = random.chance(sets) ? step << Register::kIncrementBits : 0;
+      replicas.write(replica, value == 0 ? KeyEffect{.remove = true} : set_effect(std::to_string(value)));
+      if (replica == kLeader) plain.value = value;
+      if (replica != kLeader) plain.weak_assignments.insert(value);
+      continue;
+    }
+    const std::optional<Sibling> seen = replicas.strong_read(policy);
+    if (!plain.can_read(seen ? std::stoll(seen->value) : 0)) return false;
+    if (random.chance(0.5)) continue;
+    if (replica != kLeader && random.chance(0.2)) {  // blind: it replaces nothing
+      replicas.write(replica,
+                     {.elements = {{.value = std::to_string(int64_t{1} << step), .additive = true, .has_over = true}}});
+    } else {
+      increment(replicas, replica, int64_t{1} << step, policy);
+    }
+    (replica == kLeader ? plain.value : plain.weak_increments) += int64_t{1} << step;
+  }
+  return replicas.converge();
+}
+
+bool strong_reads_lose_no_increment(Random& random) {
+  constexpr int kIncrements = 20;
+  Replicas replicas(random);
+  for (int i = 0; i < kIncrements; ++i) {
+    increment(replicas, replicas.step(), 1, Policy::kLww);
+    replicas.strong_read();
+  }
+  return replicas.converge() && replicas.read(kLeader).value().value == std::to_string(kIncrements);
+}
+
+// The value of each SET is its own expiry time.
+bool winner_has_its_own_ttl(Random& random) {
+  Replicas replicas(random);
+  for (int64_t step = 1; step < 20; ++step) {
+    const size_t replica = replicas.step();
+    const std::optional<Sibling> seen = replicas.read(replica);
+    if (seen && std::stoll(seen->value) != replicas.key(replica).expire_at_ms()) return false;
+    const int64_t at_ms = random.chance(0.5) ? step : kNeverExpires;
+    const std::string value = std::to_string(at_ms);
+    std::string time;
+    append_time(at_ms, time);
+    KeyEffect effect = set_effect(value);
+    if (at_ms != kNeverExpires) effect.elements.push_back({.kind = ElementKind::kTtl, .value = time});
+    replicas.write(replica, effect);
+  }
+  return replicas.converge();
+}
+
+bool concurrent_pfadds_all_count(Random& random) {
+  static const std::string kEmpty = hyperloglog::encode({}, false);
+  Replicas replicas(random);
+  hyperloglog::Registers expected{};
+  for (size_t index = 0; index < 8; ++index) {
+    const size_t replica = replicas.step();
+    const std::optional<Sibling> seen = replica == kLeader ? replicas.strong_read() : replicas.read(replica);
+    std::string value = seen ? seen->value : kEmpty;
+    expected[index] = static_cast<uint8_t>(random.between(1, 50));
+    const hyperloglog::Patch patch = hyperloglog::dense_patch(value, {index, expected[index]});
+    splice(value, patch.offset, patch.bytes);
+    const Versions versions = replicas.versions(replica);
+    ElementEffect effect{.value = value};
+    if (replica != kLeader) {
+      effect = {.value = value, .has_over = true, .over = replaced_by_weak_pfadd(versions)};
+    } else if (is_simple(versions) && versions[0].dot.log.agreed()) {
+      effect = {.action = Action::kSplice, .value = patch.bytes, .anchor = versions[0].dot, .offset = patch.offset};
+    }
+    replicas.write(replica, {.elements = {effect}});
+  }
+  hyperloglog::Registers found{};
+  return replicas.converge() && hyperloglog::merge(replicas.read(kLeader).value().value, found) && found == expected;
+}
+
+std::string with_bit(std::string value, uint64_t offset, bool on) {
+  value.resize(std::max<size_t>(value.size(), offset / 8 + 1));
+  const int mask = 0x80 >> offset % 8;
+  value[offset / 8] = static_cast<char>(on ? value[offset / 8] | mask : value[offset / 8] & ~mask);
+  return value;
+}
+
+// Returns whether the replica then reads its own write, and no other change.
+bool set_bit(Replicas& replicas, size_t replica, uint64_t offset, bool on) {
+  const std::optional<Sibling> seen = replica == kLeader ? replicas.strong_read() : replicas.read(replica);
+  const std::string value = with_bit(seen ? seen->value : "", offset, on);
+  const Versions versions = replicas.versions(replica);
+  std::string patch = bit_patch_for({}, {}, offset, on);
+  ElementEffect effect{.origin = Origin::kBitmap, .value = patch};
+  if (seen && replica == kLeader && is_simple(versions)) {
+    effect = {.action = Action::kSplice, .value = {&value[offset / 8], 1}, .anchor = seen->dot, .offset = offset / 8};
+  } else if (seen) {
+    effect = set_bit_effect(versions, seen->dot, offset, on, patch);
+  } else if (replica == kLeader) {
+    effect = {.value = value};
+  }
+  replicas.write(replica, {.elements = {effect}});
+  return replicas.read(replica).value().value == value;
+}
+
+// Each replica sets and clears bits of its own. All of them also fight over bit 0, which only has to converge.
+bool concurrent_setbits_all_survive(Random& random) {
+  Replicas replicas(random);
+  std::string expected;
+  if (random.chance(0.5)) {
+    expected = "1.50";
+    replicas.write(replicas.step(), set_effect(expected));
+    if (!replicas.converge()) return false;
+  }
+  const uint64_t bits_each = random.chance(0.5) ? 3 : 60;
+  for (int step = 0; step < 30; ++step) {
+    const size_t replica = replicas.step();
+    const uint64_t offset = random.chance(0.2) ? 0 : 1 + random.below(bits_each) * kReplicas + replica;
+    const bool on = random.chance(0.6);
+    if (!set_bit(replicas, replica, offset, on)) return false;
+    expected = with_bit(expected, offset, on);
+  }
+  return replicas.converge() &&
+         with_bit(replicas.read(kLeader).value().value, 0, false) == with_bit(expected, 0, false);
+}
+
+// Returns 0 if the property holds for all seeds.
+uint64_t first_failing_seed(bool (*property)(Random&), uint64_t seeds) {
+  for (uint64_t seed = 1; seed <= seeds; ++seed) {
+    Random random(seed);
+    if (!property(random)) return seed;
+  }
+  return 0;
+}
+
+void expect_property(bool (*property)(Random&), uint64_t seeds, std::initializer_list<Mutant> mutants) {
+  BOOST_TEST(first_failing_seed(property, seeds) == 0U);
+  for (const Mutant broken : mutants) {
+    set_mutant(broken);
+    BOOST_TEST(first_failing_seed(property, seeds) != 0U, "mutant " << static_cast<int>(broken) << " is not caught");
+    set_mutant(Mutant::kNone);
+  }
+}
+
+}  // namespace
+
+BOOST_AUTO_TEST_CASE(strong_reads_see_a_plain_register) {
+  expect_property(strong_history_is_linearizable, 5 * kSeeds,
+                  {Mutant::kStrongReadKeepsLosers, Mutant::kStrongReadLeavesSumUnbound, Mutant::kCounterAddsToWeakSet});
+}
+
+BOOST_AUTO_TEST_CASE(counters_survive_strong_reads) { expect_property(strong_reads_lose_no_increment, kSeeds, {}); }
+
+BOOST_AUTO_TEST_CASE(a_set_replaces_the_ttl) {
+  expect_property(winner_has_its_own_ttl, kSeeds, {Mutant::kSetKeepsConcurrentTtl});
+}
+
+BOOST_AUTO_TEST_CASE(hyperloglogs_merge) {
+  expect_property(concurrent_pfadds_all_count, kSeeds / 4,
+                  {Mutant::kHyperLogLogsCompete, Mutant::kWeakPfaddReplacesAll});
+}
+
+BOOST_AUTO_TEST_CASE(bitmaps_merge) {
+  expect_property(concurrent_setbits_all_survive, kSeeds, {Mutant::kBitmapsCompete, Mutant::kLastBitPatchWins});
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan

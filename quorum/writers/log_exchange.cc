@@ -1,0 +1,173 @@
+#include "quorum/writers/log_exchange.h"
+
+#include <algorithm>
+
+namespace capstan {
+
+namespace {
+constexpr uint64_t kPushedBytes = uint64_t{16} << 20;  // that somebody has not said to hold: more is sent on demand
+constexpr uint64_t kSlicesAtOnce = 4;                  // in one answer, of different logs
+}  // namespace
+
+void LogExchange::set_others(std::vector<std::string> others) {
+  if (others == others_) return;
+  left_.insert(others_.begin(), others_.end());
+  others_ = std::move(others);
+  for (const std::string& node : others_) left_.erase(node);
+}
+
+void LogExchange::restart() {
+  for (auto& [node, peer] : peers_) peer.awaits_got = false;
+  announced_.reset();
+}
+
+void LogExchange::peer_connected(std::string_view node) {
+  peers_[std::string(node)] = {};
+  hurry_.emplace_back(node);
+  // It may not have noticed the connection yet, and forgets what it was told before.
+  announced_.reset();
+}
+
+void LogExchange::set_known_retirement(uint64_t index) {
+  known_retirement_ = index;
+  announced_.reset();
+}
+
+void LogExchange::receive(std::string_view node, Holdings holdings) {
+  retired_.complete(holdings.clock, holdings.known_retirement);
+  Peer& peer = peers_[std::string(node)];
+  if (holdings.clock[records_.own_log()] >= peer.number) {
+    peer.number = pushed_;
+    peer.bytes = pushed_bytes_;
+  }
+  peer.has_more = peer.has_more && !held().covers(holdings.clock);
+  peer.holds = std::move(holdings.clock);
+  peer.known_retirement = holdings.known_retirement;
+  peer.writer = holdings.writer;
+  peer.heard = true;
+  if (holdings.got || !peer.awaits_got) send_missing(node, peer, holdings.at_once ? held() : older_);
+}
+
+void LogExchange::send_missing(std::string_view node, Peer& peer, const Clock& most) {
+  peer.awaits_got = false;
+  if (!transport_.connected(node)) return;
+  Clock cut;
+  std::vector<RecordRange> runs;
+  uint64_t bytes = 0;
+  bool more = false;
+  for (const auto& [id, last] : most.ahead_of(peer.holds)) {
+    const uint64_t from = peer.holds[id] + 1;
+    const uint64_t to = std::min(last, held()[id]);
+    if (from > to) continue;
+    if (from <= records_.base(id)) {
+      cut.set(id, records_.base(id));
+    } else if (bytes >= kSlicesAtOnce * slice_bytes_) {
+      more = true;
+    } else {
+      runs.push_back(records_.range({id, from}, to, slice_bytes_));
+      more |= runs.back().last < to;
+      bytes += runs.back().bytes;
+    }
+  }
+  peer.awaits_got = !runs.empty();
+  peer.lacks_more = more;
+  const Asked ending = more ? Asked::kMore : Asked::kYes;
+  for (const RecordRange& run : runs) transport_.send(node, run, &run == &runs.back() ? ending : Asked::kNo);
+  if (!cut.empty()) transport_.send_cut(node, cut);
+}
+
+void LogExchange::receive_answer(std::string_view node, bool has_more, bool usable) {
+  Peer& peer = peers_[std::string(node)];
+  peer.owed_got = true;
+  peer.has_more = has_more;
+  // Also if another node was quicker with the same records: that one may have no more.
+  peer.ask_again = has_more && usable;
+}
+
+void LogExchange::flush(std::string_view leader, int64_t now_ms) {
+  constexpr int64_t kWantIntervalMs = 10;
+  push();
+  if (wanted_ && !leader.empty() && now_ms >= next_want_ms_) {
+    wanted_ = false;
+    announce(leader, true);
+    next_want_ms_ = now_ms + kWantIntervalMs;
+  }
+  for (const std::string& node : std::exchange(hurry_, {})) announce(node, true);
+  for (auto& [node, peer] : peers_) {
+    if (!paused_ && std::exchange(peer.ask_again, false)) announce(node, true);
+  }
+}
+
+// Its own new records, in the order of their numbers, to everybody at once.
+void LogExchange::push() {
+  const uint64_t last = held()[records_.own_log()];
+  // Records of a writer that no node claims would make the leader try to retire it.
+  if (pushed_ == 0 && last != 0) {
+    for (const std::string& node : others_) announce(node, false);
+  }
+  while (pushed_ < last) {
+    const RecordRange run = records_.range({records_.own_log(), pushed_ + 1}, last, kMessageBytes);
+    pushed_ = run.last;
+    pushed_bytes_ += run.bytes;
+    for (const std::string& node : others_) {
+      const auto peer = peers_.find(node);
+      const bool lags = peer != peers_.end() && pushed_bytes_ - peer->second.bytes > kPushedBytes;
+      if (!lags) transport_.send(node, run, Asked::kNo);
+    }
+  }
+}
+
+void LogExchange::announce(std::string_view node, bool at_once) {
+  if (!transport_.connected(node)) return;
+  Peer& peer = peers_[std::string(node)];
+  const bool got = !paused_ && std::exchange(peer.owed_got, false);
+  const uint64_t omitted = std::min(known_retirement_, peer.known_retirement);
+  transport_.send(node,
+                  Holdings{records_.own_log(), got, at_once, retired_.shorten(held(), omitted), known_retirement_});
+}
+
+void LogExchange::tick() {
+  older_ = std::exchange(recent_, held());
+  const bool asks = std::any_of(peers_.begin(), peers_.end(), [this](const auto& peer) {
+    return !has_left(peer.first) && (peer.second.owed_got || !held().covers(peer.second.holds));
+  });
+  if (!asks && announced_ == held() && announced_writer_ == records_.own_log()) return;
+  announced_ = held();
+  announced_writer_ = records_.own_log();
+  for (const std::string& node : others_) announce(node, false);
+}
+
+bool LogExchange::all_heard() const {
+  return std::all_of(others_.begin(), others_.end(), [this](const std::string& node) {
+    const auto peer = peers_.find(node);
+    return peer != peers_.end() && peer->second.heard && transport_.connected(node);
+  });
+}
+
+Clock LogExchange::held_by(std::string_view node) const {
+  const auto peer = peers_.find(node);
+  return peer == peers_.end() ? Clock() : peer->second.holds;
+}
+
+std::string_view LogExchange::node_of(LogId writer) const {
+  const auto peer = std::find_if(peers_.begin(), peers_.end(),
+                                 [&](const auto& p) { return p.second.writer == writer && !has_left(p.first); });
+  return peer == peers_.end() ? std::string_view() : std::string_view(peer->first);
+}
+
+bool LogExchange::has_backlog(std::string_view node) const {
+  constexpr uint64_t kManyRecords = 10'000;
+  const auto peer = peers_.find(node);
+  if (peer == peers_.end()) return false;
+  uint64_t records = 0;
+  for (const Dot& end : peer->second.holds.ahead_of(held())) records += end.number - held()[end.log];
+  return records > (peer->second.has_more ? 0 : kManyRecords);
+}
+
+bool LogExchange::has_own_backlog() const {
+  const auto behind = std::count_if(peers_.begin(), peers_.end(),
+                                    [this](const auto& p) { return p.second.lacks_more && !has_left(p.first); });
+  return 2 * static_cast<size_t>(behind) > others_.size();
+}
+
+}  // namespace capstan

@@ -1,0 +1,167 @@
+// LogExchange, WriterRetirement and Settler, with replicas that hold nothing but clocks.
+#include <algorithm>
+#include <boost/test/unit_test.hpp>
+#include <deque>
+#include <functional>
+
+#include "quorum/writers/settler.h"
+#include "quorum/writers/writer_retirement.h"
+
+namespace capstan {
+
+BOOST_AUTO_TEST_SUITE(writer_protocol_test)
+
+namespace {
+
+constexpr LogId kWriter{7};
+constexpr uint64_t kSlice = 10;  // every record counts as one byte
+
+// One of two replicas. Each calls the other "peer".
+struct Node final : HeldRecords, WriterTransport {
+  Node() { exchange.set_others({"peer"}); }
+
+  LogId own_log() const override { return writes; }
+  const Clock& held() const override { return clock; }
+  const Clock& applied() const override { return clock; }
+  uint64_t base(LogId log) const override { return bases[log]; }
+  Clock missing_causes() const override { return {}; }
+  RecordRange range(const Dot& first, uint64_t last, uint64_t max_bytes) const override {
+    const uint64_t count = std::min(last - first.number + 1, max_bytes);
+    return {first.log, first.number, first.number + count - 1, count};
+  }
+
+  bool connected(std::string_view /*node*/) const override { return true; }
+  void send(std::string_view /*node*/, const RecordRange& records, Asked asked) override {
+    outbox.emplace_back([=](Node& to) {
+      to.clock.merge(Clock{{records.log, records.last}});
+      if (asked != Asked::kNo) to.exchange.receive_answer("peer", asked == Asked::kMore, true);
+    });
+  }
+  void send(std::string_view /*node*/, const Holdings& holdings) override {
+    announced = holdings.clock;
+    outbox.emplace_back([=](Node& to) { to.exchange.receive("peer", holdings); });
+  }
+  void send(std::string_view /*node*/, const EndQuestion& question) override {
+    outbox.emplace_back([=](Node& to) { to.retirement.receive("peer", question); });
+  }
+  void send(std::string_view /*node*/, const EndAnswer& answer) override {
+    outbox.emplace_back([=](Node& to) { to.retirement.receive("peer", answer); });
+  }
+  void send_cut(std::string_view /*node*/, const Clock& cut) override { reported_cut = cut; }
+
+  void deliver(Node& to) {
+    exchange.flush("", 0);
+    for (; !outbox.empty(); outbox.pop_front()) outbox.front()(to);
+  }
+
+  LogId writes;
+  Clock clock, bases, announced, reported_cut;
+  RetiredWriters retired;
+  std::deque<std::function<void(Node&)>> outbox;
+  LogExchange exchange{*this, retired, *this, kSlice};
+  WriterRetirement retirement{*this, retired, exchange, *this, 1};
+};
+
+struct Pair {
+  void round_trip() {
+    a.deliver(b);
+    b.deliver(a);
+  }
+  void connect() {
+    a.exchange.peer_connected("peer");
+    b.exchange.peer_connected("peer");
+    round_trip();
+  }
+  std::optional<Dot> retirement_round() {
+    const std::optional<Dot> end = a.retirement.find_end(now_ms += 100);
+    round_trip();
+    return end;
+  }
+  Node a, b;
+  int64_t now_ms = 0;
+};
+
+}  // namespace
+
+BOOST_FIXTURE_TEST_CASE(a_backlog_comes_one_slice_per_request_and_not_while_paused, Pair) {
+  b.clock = {{kWriter, 25}};
+  connect();
+  BOOST_TEST((a.clock[kWriter] == 10 && a.exchange.has_backlog("peer") && b.exchange.has_own_backlog()));
+  a.exchange.set_paused(true);
+  a.exchange.request_missing("peer");
+  round_trip();
+  BOOST_TEST(a.clock[kWriter] == 10U);
+  a.exchange.set_paused(false);
+  round_trip();
+  round_trip();
+  BOOST_TEST((a.clock[kWriter] == 25 && !a.exchange.has_backlog("peer") && !b.exchange.has_own_backlog()));
+}
+
+BOOST_FIXTURE_TEST_CASE(a_replica_behind_the_retained_records_is_told_so, Pair) {
+  b.clock = {{kWriter, 25}};
+  b.bases = {{kWriter, 5}};
+  connect();
+  BOOST_TEST((a.clock.empty() && b.reported_cut == b.bases));
+}
+
+BOOST_FIXTURE_TEST_CASE(a_retired_writer_is_omitted_only_once_both_know_of_it, Pair) {
+  a.clock = b.clock = {{kWriter, 3}};
+  for (Node* const node : {&a, &b}) {
+    node->retired.add({kWriter, 3}, 9);
+    node->exchange.set_known_retirement(9);
+    node->exchange.tick();
+    round_trip();
+  }
+  BOOST_TEST((a.announced == a.clock && b.announced.empty()));
+  BOOST_TEST((a.exchange.held_by("peer") == b.clock));
+}
+
+BOOST_FIXTURE_TEST_CASE(a_log_ends_after_two_rounds_with_an_unbroken_promise, Pair) {
+  a.clock = b.clock = {{kWriter, 3}};
+  connect();
+  BOOST_TEST(!retirement_round());
+  BOOST_TEST((b.retirement.is_void({kWriter, 4}) && !b.retirement.is_void({kWriter, 3})));
+  b.retirement.release_promises({{kWriter, 4}});
+  BOOST_TEST(!retirement_round());
+  BOOST_TEST(!retirement_round());
+  BOOST_TEST((retirement_round() == Dot{kWriter, 3}));
+}
+
+BOOST_FIXTURE_TEST_CASE(a_log_that_is_written_or_vetoed_does_not_end, Pair) {
+  a.clock = b.clock = {{kWriter, 3}, {LogId{8}, 1}};
+  b.writes = kWriter;
+  a.retirement.set_check([](LogId log) { return log == kWriter; });
+  connect();
+  for (int round = 0; round < 30; ++round) BOOST_TEST(!retirement_round());
+}
+
+BOOST_AUTO_TEST_CASE(the_settler_offers_what_was_applied_an_interval_ago) {
+  constexpr LogId kLogR{LogId::kAgreedBit | 1};
+  Clock applied{{kLogR, 4}};
+  Settler settler(kLogR, applied);
+  const auto write = [&](std::string_view key) {
+    Record record;
+    record.keys.push_back({.key = key});
+    applied.set(kWriter, applied[kWriter] + 1);
+    settler.joined(record);
+  };
+  std::vector<Clock> offers;
+  const auto accept_second_offer = [&](const Clock& clock) {
+    offers.push_back(clock);
+    if (offers.size() == 2) settler.proposed(clock, 5);
+    return offers.size() == 2;
+  };
+  write("old");
+  settler.tick(0, accept_second_offer);
+  write("new");
+  for (const int64_t now_ms : {50, 100, 150, 200}) settler.tick(now_ms, accept_second_offer);
+  BOOST_TEST((offers == std::vector<Clock>(2, Clock{{kWriter, 1}})));
+  BOOST_TEST((settler.context_for(6) == Clock{{kWriter, 1}, {kLogR, 5}}));
+  BOOST_TEST(settler.unsettled().contains(hash64("old")));
+  settler.committed(5);
+  BOOST_TEST((!settler.unsettled().contains(hash64("old")) && settler.unsettled().contains(hash64("new"))));
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan

@@ -1,0 +1,82 @@
+"""The object that every test, and every suite's setup(), receives."""
+
+import contextlib
+import random
+
+from testbed.certificates import Authority
+from testbed.cluster import Cluster
+from testbed.entry_tree import Tree
+from testbed.harness import SMALL_SEGMENTS, Server, Skip, is_redis
+
+
+class Context:
+    """Holds the programs and the seed, and starts servers that end when the context is closed."""
+
+    def __init__(self, options, name, small_segments=True):
+        self.program = options.server
+        self.reference = options.reference
+        self.deep = options.deep
+        self.seed = options.seed
+        self.build = options.build
+        self.is_redis = is_redis(options.server)
+        self.random = random.Random("%s %s" % (self.seed, name))
+        self.notes = []
+        self._small_segments = small_segments and not self.is_redis
+        self._resources = []
+
+    def _keep(self, resource, start):
+        self._resources.append(resource)
+        if start:
+            resource.start()
+        return resource
+
+    def _with_segments(self, directives):
+        """A test that sets journal-limit counts in segments of the default size."""
+        directives = dict(directives)
+        small = self._small_segments and "journal-limit" not in directives
+        return {**SMALL_SEGMENTS, **directives} if small else directives
+
+    def server(self, directives=(), program=None, start=True, **more):
+        if program in (None, self.program):
+            directives = self._with_segments(directives)
+        return self._keep(Server(program or self.program, directives, start=False, **more), start)
+
+    def reference_server(self, directives=(), **more):
+        return self.server(directives, program=self.reference, **more)
+
+    def cluster(self, nodes=3, directives=(), start=True, **more):
+        """A cluster of the program under test, with a leader if it is started."""
+        self.require_capstan()
+        directives = {"stall-timeout": "0", **self._with_segments(directives)}  # a paused leader is replaced soon
+        return self._keep(Cluster(self.program, nodes, directives, start=False, **more), start)
+
+    def authority(self, name):
+        """A certificate authority."""
+        return self._keep(Authority(name), False)
+
+    def tree(self):
+        """The script ./capstan in a tree of its own."""
+        self.require_capstan()
+        return self._keep(Tree(self.program), False)
+
+    def require_deep(self):
+        """For long tests whose feature a shorter test covers too."""
+        if not self.deep:
+            raise Skip("with --deep")
+
+    def require_capstan(self):
+        if self.is_redis:
+            raise Skip("only for capstan-server")
+
+    def note(self, text):
+        """Adds a line to the summary at the end of the run."""
+        self.notes.append(text)
+
+    def logs(self):
+        return "\n".join(filter(None, (resource.end_of_log() for resource in self._resources)))
+
+    def close(self):
+        """Closes everything in the order of its creation, even if closing one of them fails."""
+        with contextlib.ExitStack() as stack:
+            while self._resources:
+                stack.callback(self._resources.pop().close)

@@ -1,0 +1,56 @@
+"""Looks at a server's data files, and damages them."""
+
+import os
+import re
+import subprocess
+from pathlib import Path
+
+from testbed.harness import Server, info
+
+PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+
+
+def data_file(server: Server, shard: str = "0") -> Path:
+    return Path(server.directory, "shards", shard, "data.mdb")
+
+
+def overwrite(path: Path, offset: int, data: bytes) -> None:
+    with path.open("r+b") as file:
+        file.seek(offset)
+        file.write(data)
+
+
+def flip(path: Path, marker: bytes, distance: int = 0) -> None:
+    """Flips a bit so far from every occurrence of the marker."""
+    content = path.read_bytes()
+    offset = content.index(marker)
+    while offset >= 0:
+        overwrite(path, offset + distance, bytes([content[offset + distance] ^ 0x40]))
+        offset = content.find(marker, offset + 1)
+
+
+def lose_write(path: Path, before: bytes, old: bytes, new: bytes, pages: int = 1) -> None:
+    """Gives the pages that hold `new` the content that those with `old` had `before`, like a dropped write."""
+    source = before.index(old) // PAGE_BYTES * PAGE_BYTES
+    for found in re.finditer(re.escape(new), path.read_bytes()):
+        target = found.start() // PAGE_BYTES * PAGE_BYTES
+        overwrite(path, target + 8, before[source + 8:source + pages * PAGE_BYTES])  # after the page's number
+
+
+def inspect(server: Server, *arguments: str) -> "subprocess.CompletedProcess[str]":
+    program = os.path.join(os.path.dirname(server.program), "capstan-inspect")
+    return subprocess.run([program, *arguments, server.directory], capture_output=True, text=True, check=False)
+
+
+def lmdb_field(server: Server, name: str) -> int:
+    with server.connect() as client:
+        return int(info(client, "lmdb")["lmdb_" + name])
+
+
+def maintain(server: Server, *arguments: str) -> dict[str, int]:
+    """Runs CAPSTAN SCRUB or CAPSTAN COMPACT, and returns the fields of the reply."""
+    with server.connect(timeout=120) as client:
+        reply = client.call("CAPSTAN", *arguments)
+    assert not reply.is_error, reply.value
+    fields = reply.plain()
+    return {name.decode(): value for name, value in zip(fields[::2], fields[1::2])}

@@ -1,0 +1,262 @@
+"""Saves data directories written by a released server, for suites/released_data.py to open with today's server.
+
+Each archive holds the nodes' directories and expected.json, which describes every key as the released server itself
+reads it after a restart. The backup archive holds a backup with archived changes instead of the directories.
+Run this once per release; never regenerate the archives of an earlier one.
+
+Recovery depends on whether the machine has rebooted since the data were written. To get archives that behave alike on
+every machine, run this under `unshare -m` with a file of your own bound over /proc/sys/kernel/random/boot_id.
+"""
+
+import argparse
+import contextlib
+import hashlib
+import json
+import os
+import subprocess
+import tempfile
+import types
+
+from testbed.backup_tools import LIBRARY, Tool, address, wait_archived
+from testbed.cluster import CALM, Cluster, NotNow, local, wait_until_right
+from testbed.harness import Server
+
+ARCHIVES = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "released")
+# Archive name: (nodes, shards, the Server method that stops them).
+SCENARIOS = {
+    "one_node_clean": (1, 1, "terminate"),
+    "one_node_killed": (1, 2, "kill"),
+    "three_nodes_clean": (3, 1, "terminate"),
+    "three_nodes_killed": (3, 3, "kill"),
+}
+DATABASES = (0, 1, 15)
+LARGE = 600  # elements: several pages
+YEAR_2200_MS = 7_258_118_400_000
+IDEMPOTENT_INCREMENT = ("CONSISTENCY", "STRONG", "ID", "released", 7, "INCRBY", "once", 5)
+READS = {
+    b"string": ("GET",),
+    b"hash": ("HGETALL",),
+    b"set": ("SMEMBERS",),
+    b"list": ("LRANGE", 0, -1),
+    b"zset": ("ZRANGE", 0, -1, "WITHSCORES"),
+    b"stream": ("XRANGE", "-", "+"),
+}
+SCRIPT = "return 'stored'"
+USER = ("released", "on", ">secret", "~strong:*", "+get")
+
+
+def directives(shards):
+    return {**CALM, "shards": shards, "io-threads": 1, "journal-limit": "128mb"}
+
+
+def creations(prefix):
+    """Commands that create every type in its small and its large stored form."""
+    yield "SET", prefix + "string", b"binary\0\xff\r\n"
+    yield "SET", prefix + "empty", ""
+    yield "SET", prefix + "long key " * 100, "value"
+    yield "SET", prefix + "chunked", "".join("%d%s" % (n, "." * 1000) for n in range(200))
+    yield "SET", prefix + "expiring", "value", "PXAT", YEAR_2200_MS
+    yield "SET", prefix + "expired", "value", "PX", 1
+    yield "SET", prefix + "deleted", "value"
+    yield "INCRBY", prefix + "counter", 40
+    yield "INCRBYFLOAT", prefix + "float", 1.5
+    yield "SETBIT", prefix + "bitmap", 1000, 1
+    yield "PFADD", prefix + "hll", "a", "b", "c"
+    yield "GEOADD", prefix + "geo", 10.0, 53.5, "harbour"
+    for size, count in (("small", 5), ("large", LARGE)):
+        members = ["member:%d" % n for n in range(count)]
+        yield "HSET", prefix + size + ":hash", *(word for n, name in enumerate(members) for word in (name, n))
+        yield "ZADD", prefix + size + ":zset", *(word for pair in enumerate(members) for word in pair)
+        yield "SADD", prefix + size + ":set", *members
+        yield "RPUSH", prefix + size + ":list", *members
+
+
+def changes(prefix, tag):
+    """Commands that modify the keys of creations() in place."""
+    yield "APPEND", prefix + "string", tag
+    yield "SETRANGE", prefix + "chunked", 65534, tag
+    yield "DEL", prefix + "deleted"
+    yield "INCR", prefix + "counter"
+    yield "INCRBYFLOAT", prefix + "float", 0.25
+    yield "SETBIT", prefix + "bitmap", len(tag), 1
+    yield "PFADD", prefix + "hll", tag
+    for key in (prefix + "small:", prefix + "large:"):
+        yield "HINCRBY", key + "hash", "member:1", 10
+        yield "HDEL", key + "hash", "member:2"
+        yield "PEXPIREAT", key + "hash", YEAR_2200_MS + len(tag)
+        yield "ZINCRBY", key + "zset", 2.5, "member:1"
+        yield "ZPOPMAX", key + "zset"
+        yield "SADD", key + "set", tag
+        yield "SREM", key + "set", "member:2"
+        yield "LINSERT", key + "list", "BEFORE", "member:3", tag
+        yield "LPOP", key + "list"
+
+
+def later_features():
+    """Commands that store what the first release could not."""
+    for key, count in (("small:stream", 5), ("large:stream", LARGE)):
+        for number in range(1, count + 1):
+            yield "XADD", key, "%d-0" % number, "field", number
+        yield "XGROUP", "CREATE", key, "group", 0
+        yield "XREADGROUP", "GROUP", "group", "consumer", "COUNT", count - 1, "STREAMS", key, ">"
+        yield "XACK", key, "group", "1-0"
+        yield "XDEL", key, "2-0"
+    yield "SCRIPT", "LOAD", SCRIPT
+    yield "FUNCTION", "LOAD", LIBRARY
+
+
+def conflicts(prefix, side):
+    """Commands for one side of a partition."""
+    yield "SET", prefix + "string", side
+    yield "HSET", prefix + "hash", "field", side, side, 1
+    yield "ZADD", prefix + "zset", len(side), "member"
+    yield "INCR", prefix + "counter"
+    yield "SADD", prefix + "set", side
+    yield "RPUSH", prefix + "list", side
+    yield "SET" if side == "minority" else "SADD", prefix + "type", side
+
+
+def write(server, level, commands, database=0):
+    with server.connect() as client:
+        for command in [("SELECT", database), ("CONSISTENCY", level), *commands]:
+            reply = client.call(*command)
+            assert not reply.is_error, "%s: %s" % (command[:2], reply)
+
+
+def describe(server, level=None):
+    """Maps "database/key" to the key's type, expiry time, length and value (a digest, if the value is long)."""
+    found = {}
+    with server.connect() as client:
+
+        def ask(*command):
+            reply = client.call(*command)
+            if reply.is_error:
+                raise NotNow("%s: %s" % (command, reply))
+            return reply.plain()
+
+        if level:
+            ask("CONSISTENCY", level)
+        for database in DATABASES:
+            ask("SELECT", database)
+            for key in set(ask("KEYS", "*")) - {b"harness:probe"}:
+                found["%d/%s" % (database, key.decode())] = describe_key(ask, key)
+    return found
+
+
+def describe_key(ask, key):
+    kind = ask("TYPE", key)
+    if kind not in READS:
+        raise NotNow("%r is listed but has type %r" % (key, kind))
+    value = ask(READS[kind][0], key, *READS[kind][1:])
+    if key.endswith(b"hll"):
+        value = [ask("PFCOUNT", key)]
+    elif kind == b"hash":
+        value = sorted(zip(value[::2], value[1::2]))
+    elif kind == b"set":
+        value = sorted(value)
+    elif kind == b"stream":
+        value.append(ask("XPENDING", key, "group"))
+    text = repr(value)
+    if len(text) > 200:
+        text = hashlib.sha256(text.encode()).hexdigest()
+    return [kind.decode(), ask("PEXPIRETIME", key), len(value), text]
+
+
+def differences(found, expected):
+    keys = sorted(key for key in found.keys() | expected.keys() if found.get(key) != expected.get(key))
+    return ["%s is %s, expected %s" % (key, found.get(key), expected.get(key)) for key in keys]
+
+
+def wait_until_equal(nodes):
+    def complaints():
+        first = describe(nodes[0], "LOCAL")
+        return [line for node in nodes[1:] for line in differences(describe(node, "LOCAL"), first)]
+
+    wait_until_right(complaints, "the replicas are equal")
+
+
+def write_conflicts(cluster, prefix):
+    """Leaves the last node isolated, with writes that no other node has."""
+    cluster.isolate(cluster.nodes[-1])
+    write(cluster.nodes[-1], "LOCAL", conflicts(prefix, "minority"))
+    write(cluster.nodes[0], "LOCAL", conflicts(prefix, "the majority"))
+
+
+def populate(system, nodes):
+    """A clean restart in the middle moves the first half into LMDB. The second half stays in the journal."""
+    write(nodes[0], "STRONG", creations("strong:"))
+    write(nodes[-1], "LOCAL", creations("local:"))
+    write(nodes[0], "STRONG", [("SET", "flushed", 1), ("FLUSHDB",), ("SET", "database", 1)], database=1)
+    write(nodes[0], "STRONG", [*later_features(), ("ACL", "SETUSER", *USER)])
+    if len(nodes) > 1:
+        write_conflicts(system, "siblings:")
+        system.heal()
+        wait_until_equal(nodes)
+    for node in nodes:
+        assert node.terminate() == 0
+    system.start()
+    write(nodes[0], "STRONG", [*changes("strong:", "released"), IDEMPOTENT_INCREMENT])
+    write(nodes[0], "STRONG", creations("journal:"), database=15)
+    wait_until_equal(nodes)
+    if len(nodes) > 1:
+        write_conflicts(system, "unsettled:")
+    write(nodes[-1], "LOCAL", changes("local:", "released"))
+    assert nodes[-1].call(*local("GET", "local:counter")).value == b"41"
+
+
+def save(program, scenario, archive):
+    count, shards, stop = SCENARIOS[scenario]
+    system = Cluster(program, count, directives(shards)) if count > 1 else Server(program, directives(shards))
+    with contextlib.closing(system), tempfile.TemporaryDirectory() as staging:
+        nodes = system.nodes if count > 1 else [system]
+        populate(system, nodes)
+        for node in nodes:
+            getattr(node, stop)()
+        for number, node in enumerate(nodes, 1):
+            subprocess.run(["cp", "-r", "--sparse=always", node.directory, "%s/n%d" % (staging, number)], check=True)
+        if count > 1:
+            system.heal()
+        system.start()
+        wait_until_equal(nodes)
+        pack(staging, nodes[0], archive)
+
+
+def save_backup(program, archive):
+    """The base backup has the creations. The changes and the siblings are only in the archived feed."""
+    context = types.SimpleNamespace(program=program, require_capstan=lambda: None)
+    with Cluster(program, 3, directives(3)) as cluster, tempfile.TemporaryDirectory() as staging:
+        node, place = cluster.nodes[0], os.path.join(staging, "backup")
+        write(node, "STRONG", [*creations("strong:"), *later_features()])
+        with Tool(context, "archive", "--from", address(node), "--to", place, "--interval", 0.1) as archiver:
+            wait_archived(context, archiver, place)
+            write(node, "STRONG", changes("strong:", "released"))
+            write_conflicts(cluster, "siblings:")
+            cluster.heal()
+            wait_until_equal(cluster.nodes)
+            wait_archived(context, archiver, place)
+            assert archiver.stop()["ok"]
+        pack(staging, node, archive)
+
+
+def pack(staging, node, archive):
+    with open(os.path.join(staging, "expected.json"), "w", encoding="ascii") as file:
+        json.dump(describe(node, "LOCAL"), file, sort_keys=True)
+    owner = ["--owner=0", "--group=0", "--numeric-owner"]
+    subprocess.run(["tar", "-I", "xz -9e", "--sparse", *owner, "-cf", archive, "-C", staging, "."], check=True)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("release", help="name of the folder to create in released/")
+    parser.add_argument("server", type=os.path.abspath, help="capstan-server of that release, beside its capstan-admin")
+    options = parser.parse_args()
+    os.makedirs(os.path.join(ARCHIVES, options.release))
+    for scenario in SCENARIOS:
+        archive = os.path.join(ARCHIVES, options.release, scenario + ".tar.xz")
+        save(options.server, scenario, archive)
+        print("%s: %d bytes" % (archive, os.path.getsize(archive)))
+    save_backup(options.server, os.path.join(ARCHIVES, options.release, "backup.tar.xz"))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,123 @@
+#include "server/backup/format/changes.h"
+
+#include <algorithm>
+#include <array>
+#include <bit>
+
+#include "quorum/model/element_value.h"
+
+namespace capstan::backup {
+namespace {
+
+bool is_valid_element_id(ElementKind kind, std::string_view id) {
+  if (!has_id(kind)) return id.empty();
+  return !ordered_by_id(kind) || id.size() > sizeof(uint64_t) || (!id.empty() && id.back() != '\0');
+}
+
+bool has_valid_body(const Change& change) {
+  Decoder body(change.body);
+  if (change.type == Change::Type::kSplice) {
+    const uint64_t offset = body.varint();
+    return body.ok() && offset <= kMaxValueBytes && body.remaining() <= kMaxValueBytes - offset;
+  }
+  for (ElementImage element; element.decode(body);) {
+    if (!is_valid_element_id(element.kind, element.id)) return false;
+    if (change.type != Change::Type::kUpdate && element.siblings.empty()) return false;
+    for (const ElementImage::Value& value : element.siblings) {
+      if (!is_value_of(element.kind, value.bytes) || (value.always_loses && !holds_numbers(element.kind))) return false;
+    }
+  }
+  return body.ok();
+}
+
+}  // namespace
+
+void Change::encode(std::string& bytes) const {
+  Encoder out(bytes);
+  out.u8(static_cast<uint8_t>(type));
+  out.u8(database);
+  out.bytes(key);
+  out.signed_varint(expire_at_ms);
+  out.bytes(body);
+}
+
+bool Change::decode(Decoder& in) {
+  if (in.remaining() == 0) return false;
+  type = static_cast<Type>(in.u8());
+  database = in.u8();
+  key = in.bytes();
+  expire_at_ms = in.signed_varint();
+  body = in.bytes();
+  if (type > Type::kAddSibling || !is_backed_up(database) || expire_at_ms < kNeverExpires) in.fail();
+  return in.ok();
+}
+
+void ElementImage::encode(std::string& bytes) const {
+  Encoder out(bytes);
+  out.u8(static_cast<uint8_t>(kind));
+  out.bytes(id);
+  out.varint(siblings.size());
+  for (const Value& value : siblings) {
+    out.u64(value.timestamp.value);
+    out.bytes(value.bytes);
+    out.u8(value.always_loses);
+  }
+}
+
+bool ElementImage::decode(Decoder& in) {
+  if (in.remaining() == 0) return false;
+  kind = static_cast<ElementKind>(in.u8());
+  id = in.bytes();
+  siblings.clear();
+  for (uint64_t left = in.varint(); left > 0 && in.ok(); --left)
+    siblings.push_back({Hlc{in.u64()}, in.bytes(), in.u8() != 0});
+  if (kind >= ElementKind::kTtl) in.fail();
+  return in.ok();
+}
+
+void encode_string_change(const Change& change, Hlc timestamp, std::string_view value, std::string& bytes) {
+  constexpr size_t kMaxOverhead = 6 + sizeof(uint64_t) + 4 * kMaxVarintBytes;
+  const size_t value_size_bytes = (std::bit_width(value.size() | 1) + 6) / 7;
+  const size_t start = bytes.size();
+  bytes.resize(start + kMaxOverhead + change.key.size() + value.size());
+  char* at = bytes.data() + start;
+  *at++ = static_cast<char>(Change::Type::kReplace);
+  *at++ = static_cast<char>(change.database);
+  at = std::copy(change.key.begin(), change.key.end(), store_varint(at, change.key.size()));
+  at = store_varint(at, zigzag(change.expire_at_ms));
+  at = store_varint(at, 4 + sizeof(uint64_t) + value_size_bytes + value.size());
+  *at++ = static_cast<char>(ElementKind::kString);
+  *at++ = 0;  // the id's length
+  *at++ = 1;  // siblings
+  store_le(at, timestamp.value);
+  at = std::copy(value.begin(), value.end(), store_varint(at + sizeof(uint64_t), value.size()));
+  *at++ = 0;  // always_loses
+  bytes.resize(static_cast<size_t>(at - bytes.data()));
+}
+
+bool are_valid_changes(std::string_view changes) {
+  Decoder in(changes);
+  for (Change change; change.decode(in);) {
+    if (!has_valid_body(change)) return false;
+  }
+  return in.ok();
+}
+
+void Transaction::encode(std::string& bytes) const {
+  std::array<char, sizeof(uint64_t) + 3 * kMaxVarintBytes> head{};
+  store_le(head.data(), dot.log.value);
+  char* end = store_varint(head.data() + sizeof(uint64_t), dot.number);
+  end = store_varint(store_varint(end, zigzag(time_ms)), changes.size());
+  bytes.append(head.data(), static_cast<size_t>(end - head.data())).append(changes);
+}
+
+bool Transaction::decode(Decoder& in) {
+  if (in.remaining() == 0) return false;
+  dot = {LogId{in.u64()}, in.varint()};
+  time_ms = in.signed_varint();
+  changes = in.bytes();
+  if (dot.log == LogId() || dot.number == 0) in.fail();
+  return in.ok();
+}
+
+}  // namespace capstan::backup

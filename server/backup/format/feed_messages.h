@@ -1,0 +1,95 @@
+// The binary arguments and replies of CHANGEFEED. Each decode() fails its decoder on malformed input.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "server/backup/format/changes.h"
+
+namespace capstan::backup {
+
+inline constexpr uint8_t kFeedVersion = 1;
+inline constexpr std::string_view kArchiveSubscriber = "archive";
+
+// How far a snapshot has come. The order of keys is the same on all replicas.
+struct SnapshotPosition {
+  Database database = 0;
+  uint64_t scan = 0;  // of Keyspace::scan()
+  // Inside a large collection: the last element that was sent.
+  bool inside_key = false;
+  std::string key;
+  std::string element;
+};
+
+// A reader's position in a shard's feed. Any replica can continue from it.
+struct FeedCursor {
+  Clock clock;                               // the records that the reader has; empty: start at the present
+  std::optional<SnapshotPosition> snapshot;  // nullopt: complete, or not wanted
+  // No record of `clock` is later. A source that went back to an older copy of its directory reuses record numbers.
+  int64_t newest_ms = 0;
+
+  void encode(Encoder& out) const;
+  static FeedCursor decode(Decoder& in);
+};
+
+// One piece of a feed.
+struct Frame {
+  ShardId shard = 0;
+  Clock from;  // the transactions lead from here to next.clock
+  FeedCursor next;
+  int64_t time_ms = 0;  // the feed is complete up to this time
+  bool caught_up = false;
+  std::string transactions;
+  std::string snapshot;  // changes that give further keys, as of next.clock
+  uint64_t snapshot_keys = 0;
+  uint64_t snapshot_us = 0;  // the time that the server spent on them
+
+  void encode(Encoder& out) const;
+  static Frame decode(Decoder& in);
+};
+
+// The state of a shard that is being restored or is a standby. It is stored with every batch of changes.
+struct TargetState {
+  enum class Role : uint8_t { kPrimary = 0, kRestore = 1, kStandby = 2 };
+
+  Role role = Role::kPrimary;
+  uint64_t loader = 0;   // the random identity of the one process that may write
+  uint64_t serial = 0;   // of its last batch
+  bool loading = false;  // the data is incomplete
+  int64_t source_time_ms = 0;
+  std::string cursors;  // opaque to the server
+
+  void encode(Encoder& out) const;
+  static TargetState decode(Decoder& in);
+};
+
+struct FeedStatus {
+  uint8_t version = kFeedVersion;
+  uint32_t shards = 1;
+  LogId log;
+  uint64_t keys = 0;
+  bool has_functions = false;
+  TargetState target;
+
+  void encode(Encoder& out) const;
+  static FeedStatus decode(Decoder& in);
+};
+
+template <typename Message>
+std::string to_bytes(const Message& message) {
+  std::string bytes;
+  Encoder out(bytes);
+  message.encode(out);
+  return bytes;
+}
+
+template <typename Message>
+std::optional<Message> from_bytes(std::string_view bytes) {
+  Decoder in(bytes);
+  Message message = Message::decode(in);
+  if (!in.done()) return std::nullopt;
+  return message;
+}
+
+}  // namespace capstan::backup

@@ -1,0 +1,319 @@
+// CAPSTAN: about the cluster in its own words, for people.
+#include "server/backup/feed_commands.h"
+#include "server/client/session.h"
+#include "server/commands/admin/cluster/cluster_changes.h"
+#include "server/commands/admin/cluster/maintenance.h"
+#include "server/commands/admin/cluster/promotion.h"
+#include "server/commands/admin/cluster/repair.h"
+#include "server/commands/admin/cluster/replica_view.h"
+#include "server/commands/admin/cluster/topology_reply.h"
+#include "server/commands/admin/info.h"
+#include "server/commands/data/common/arguments.h"
+#include "server/commands/data/common/help.h"
+#include "server/node/node.h"
+#include "server/node/worker/worker.h"
+
+namespace capstan {
+namespace {
+
+Outcome capstan_nodes(Call& call) { return reply_from_topology(call, write_capstan_nodes); }
+
+Outcome capstan_shards(Call& call) { return reply_from_topology(call, write_capstan_shards); }
+
+Outcome shard(Call& call) {
+  const std::optional<int64_t> number = integer_argument(call, 2);
+  if (!number) return Outcome::kDone;
+  return reply_from_topology(call, [number = *number](const Topology& topology, resp::Writer& writer) {
+    if (number < 0 || number >= topology.map().shards()) return writer.error("ERR there is no such shard");
+    const ShardStatus* const status = topology.shard(static_cast<ShardId>(number));
+    if (status == nullptr) return writer.error("ERR this node does not hold the shard");
+    write_capstan_shard(topology, *status, writer);
+  });
+}
+
+Outcome hints(Call& call) {
+  return reply_from_topology(call, [](const Topology& topology, resp::Writer& writer) {
+    const auto has_hints = [](const ShardStatus& status) { return status.quorums.hints > 0; };
+    writer.array(static_cast<size_t>(std::count_if(topology.shards().begin(), topology.shards().end(), has_hints)));
+    for (const ShardStatus& status : topology.shards()) {
+      if (!has_hints(status)) continue;
+      writer.map(4);
+      writer.bulk("shard");
+      writer.integer(status.id);
+      writer.bulk("records");
+      writer.integer(static_cast<int64_t>(status.quorums.hints));
+      writer.bulk("bytes");
+      writer.integer(static_cast<int64_t>(status.quorums.hint_bytes));
+      writer.bulk("waiting-for");
+      writer.array(status.quorums.hints_wait_for.size());
+      for (const std::string& node : status.quorums.hints_wait_for) writer.bulk(node);
+    }
+  });
+}
+
+// On the worker that has the shard; if another node leads it, that one is asked.
+Outcome transfer(Call& call) {
+  const std::optional<int64_t> number = integer_argument(call, 2);
+  if (!number) return Outcome::kDone;
+  if (call.node->peers() == nullptr) return reply_error(call, "ERR a single node leads all its shards");
+  if (*number < 0 || *number >= call.node->shards()) return reply_error(call, "ERR there is no such shard");
+  if (!call.session->host.settings().cluster->find(call.args[3])) return reply_error(call, "ERR there is no such node");
+  Worker& worker = worker_of(*call.session);
+  const auto shard = static_cast<ShardId>(*number);
+  worker.post(shard % call.node->workers(), [shard, to = std::string(call.args[3]), self = worker.index(),
+                                             later = LaterReply(*call.session)](Worker& owner) {
+    const Result<> asked = owner.transfer(shard, to);
+    owner.post(self, [later, error = asked ? std::string() : asked.error().message](Worker&) {
+      resp::OutputBuffer out;
+      resp::Writer writer(out, later.protocol());
+      error.empty() ? writer.ok() : writer.error(error);
+      later.send(out.view());
+    });
+  });
+  return Outcome::kLater;
+}
+
+Outcome help(Call& call) {
+  return reply_help(
+      call, "CAPSTAN",
+      {
+          "COMPACT [<id>]",
+          "    Returns the unused disk space of one shard on this node, or of all.",
+          "CONFIG GET <pattern> | SET <name> <value> [<name> <value> ...] | UNSET <name>",
+          "    The cluster-wide settings: levels, conflict policies, quorums and placement.",
+          "DEMOTE",
+          "    Makes the cluster a read-only standby. It keeps its data until a link has a complete copy.",
+          "HINTS",
+          "    The hints that this node stores for unreachable replicas, by shard.",
+          "KEY <key>",
+          "    The key's type, version, TTL and siblings on each of its replicas.",
+          "METRICS",
+          "    This node's metrics in Prometheus' text format.",
+          "LEAVE <node> [FORCE]",
+          "    Moves the node's replicas away and removes it. FORCE removes a dead node at once.",
+          "MAP",
+          "    The cluster map: its epoch, the members, and each shard's slots and replicas.",
+          "MOVE <id> <from> <to>",
+          "    Moves one replica of a shard. It stays there until REBALANCE.",
+          "MOVES",
+          "    The shards that have to move, and their progress.",
+          "NODES",
+          "    The nodes of the cluster, and how many shards each leads and follows; none if",
+          "    this server is a single node.",
+          "PROMOTE [FORCE]",
+          "    Makes a standby cluster writable. FORCE accepts an incomplete copy or restore.",
+          "REBALANCE",
+          "    Returns all replicas to their places on the ring.",
+          "REPAIR [<id>] [FORCE]",
+          "    Compares the replicas of a shard, or of all, and repairs those that differ from the",
+          "    majority. FORCE needs no majority: the most common content wins, the leader's in a tie.",
+          "SCRUB [<id>] [ACCEPT-LOSS|KEEP-COPIES|DROP-COPIES]",
+          "    Verifies this node's data files. ACCEPT-LOSS instead gives up the keys that damage",
+          "    has destroyed on this node. The others serve or delete its unverified copies of them.",
+          "SHARD <id>",
+          "    All that this node knows of a shard that it holds; its leader knows most.",
+          "SHARDS",
+          "    The shards that this node holds: slots, leader, term, replicas.",
+          "TRANSFER <id> <node>",
+          "    Asks the shard's leader to hand it over to that node; it does once that node has all.",
+      });
+}
+
+constexpr std::string_view kTips = "nondeterministic_output";
+
+constexpr CommandSpec kSubcommands[] = {
+    {.name = "compact",
+     .arity = -2,
+     .flags = kAdmin | kStale | kNoMulti | kNoscript | kAfterOthers,
+     .run = capstan_compact,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N bytes of data",
+     .summary = "Rewrites this node's data files to return unused disk space",
+     .syntax = "[<shard:integer>]",
+     .tips = kTips},
+    {.name = "config",
+     .arity = -4,
+     .flags = kAdmin | kNoscript | kStale | kNoMulti,
+     .run = capstan_config,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N nodes and shards",
+     .summary = "Shows or changes the settings of all nodes",
+     .syntax = "<action:string> <name:string> [<value:string> …]"},
+    {.name = "demote",
+     .arity = 2,
+     .flags = backup::kFeedCommandFlags | kWrite | kAfterOthers,
+     .run = capstan_demote,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N shards",
+     .summary = "Makes the cluster a read-only standby that a link may overwrite",
+     .all_keys = AllKeys::kWrites},
+    {.name = "help",
+     .arity = 2,
+     .flags = kLoading | kStale,
+     .run = help,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(1)",
+     .summary = "Lists the subcommands"},
+    {.name = "hints",
+     .arity = 2,
+     .flags = kStale,
+     .run = hints,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N shards",
+     .summary = "Lists the hints that this node stores for unreachable replicas",
+     .tips = kTips},
+    {.name = "key",
+     .arity = 3,
+     .flags = kStale | kNoMulti | kAfterOthers,
+     .keys = {2, 2, 1},
+     .run = capstan_key,
+     .categories = "keyspace read",
+     .key_use = "RO ACCESS",
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N replicas and siblings",
+     .summary = "Shows a key as each of its replicas has it",
+     .syntax = "<key:key>",
+     .tips = kTips},
+    {.name = "metrics",
+     .arity = 2,
+     .flags = kStale,
+     .run = capstan_metrics,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N shards and clients",
+     .summary = "Replies this node's metrics in Prometheus' text format",
+     .tips = kTips},
+    {.name = "leave",
+     .arity = -3,
+     .flags = kAdmin | kNoscript | kStale | kNoMulti,
+     .run = capstan_leave,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N nodes and shards",
+     .summary = "Drains a node and removes it from the cluster",
+     .syntax = "<node:string> [FORCE]"},
+    {.name = "map",
+     .arity = 2,
+     .flags = kStale,
+     .run = capstan_map,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N nodes and shards",
+     .summary = "Shows the cluster map",
+     .tips = kTips},
+    {.name = "move",
+     .arity = 5,
+     .flags = kAdmin | kNoscript | kStale | kNoMulti,
+     .run = capstan_move,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N nodes and shards",
+     .summary = "Moves a replica to another node",
+     .syntax = "<shard:integer> <from:string> <to:string>"},
+    {.name = "moves",
+     .arity = 2,
+     .flags = kStale,
+     .run = capstan_moves,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N nodes and shards",
+     .summary = "Shows the progress of the shards that have to move",
+     .tips = kTips},
+    {.name = "nodes",
+     .arity = 2,
+     .flags = kStale,
+     .run = capstan_nodes,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N nodes and shards",
+     .summary = "Lists the nodes of the cluster, and how many shards they lead and follow",
+     .tips = kTips},
+    {.name = "promote",
+     .arity = -2,
+     .flags = backup::kFeedCommandFlags | kWrite | kAfterOthers,
+     .run = capstan_promote,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N shards",
+     .summary = "Makes a standby cluster writable",
+     .syntax = "[FORCE]",
+     .all_keys = AllKeys::kWrites},
+    {.name = "rebalance",
+     .arity = 2,
+     .flags = kAdmin | kNoscript | kStale | kNoMulti,
+     .run = capstan_rebalance,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N nodes and shards",
+     .summary = "Returns all replicas to their places on the ring"},
+    {.name = "repair",
+     .arity = -2,
+     .flags = kAdmin | kStale | kNoMulti,
+     .run = capstan_repair,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N shards and keys in differing buckets",
+     .summary = "Compares the replicas of shards and repairs those that differ",
+     .syntax = "[<shard:integer>] [FORCE]",
+     .tips = kTips},
+    {.name = "scrub",
+     .arity = -2,
+     .flags = kAdmin | kStale | kNoMulti | kNoscript,
+     .run = capstan_scrub,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N bytes of data",
+     .summary = "Verifies the checksums of this node's data files",
+     .syntax = "[<shard:integer>] [ACCEPT-LOSS|KEEP-COPIES|DROP-COPIES]",
+     .tips = kTips},
+    {.name = "shard",
+     .arity = 3,
+     .flags = kStale,
+     .run = shard,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N shards",
+     .summary = "Replies all that this node knows of a shard that it holds",
+     .syntax = "<shard:integer>",
+     .tips = kTips},
+    {.name = "shards",
+     .arity = 2,
+     .flags = kStale,
+     .run = capstan_shards,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N shards",
+     .summary = "Lists the shards that this node holds: slots, leader, term, replicas",
+     .tips = kTips},
+    {.name = "transfer",
+     .arity = 4,
+     .flags = kAdmin | kStale | kNoMulti,
+     .run = transfer,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(1)",
+     .summary = "Asks a shard's leader to hand it over to another node",
+     .syntax = "<shard:integer> <node:string>"},
+};
+
+constexpr CommandSpec kCommands[] = {
+    {.name = "capstan",
+     .arity = -2,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "that of the subcommand",
+     .summary = "Tells about the cluster in its own words",
+     .subcommands = kSubcommands},
+};
+
+}  // namespace
+
+std::span<const CommandSpec> capstan_commands() { return kCommands; }
+
+}  // namespace capstan

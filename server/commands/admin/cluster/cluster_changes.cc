@@ -1,0 +1,216 @@
+#include "server/commands/admin/cluster/cluster_changes.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "cluster/map/placement_policy.h"
+#include "resp/glob.h"
+#include "server/client/session.h"
+#include "server/commands/data/common/arguments.h"
+#include "server/config/config.h"
+#include "server/node/membership/membership.h"
+#include "server/node/node.h"
+#include "server/node/user_store.h"
+#include "server/process/text.h"
+
+namespace capstan {
+namespace {
+
+using cluster::ClusterMap;
+using cluster::IsUp;
+using WriteReply = std::function<void(resp::Writer&)>;
+using SendReply = std::function<void(const WriteReply&)>;
+
+constexpr std::string_view kClusterWideDirectives[] = {"consistency", "resolve", "eventual-read-quorum",
+                                                       "eventual-write-quorum", "sloppy"};
+
+// Runs `action` on worker 0.
+Outcome with_map_agent(Call& call, std::function<void(MapAgent&, const SendReply&)> action) {
+  if (call.node->peers() == nullptr)
+    return reply_error(call, "ERR this server is a single node and has no cluster map");
+  Worker& worker = worker_of(*call.session);
+  worker.post(0, [run = std::move(action), to = worker.index(), later = LaterReply(*call.session)](Worker& zero) {
+    run(zero.node().peers()->membership().agent(), [&zero, to, later](const WriteReply& write) {
+      resp::OutputBuffer out;
+      resp::Writer writer(out, later.protocol());
+      write(writer);
+      zero.post(to, [later, bytes = std::string(out.view())](Worker&) { later.send(bytes); });
+    });
+  });
+  return Outcome::kLater;
+}
+
+Outcome change_map(Call& call, const MapAgent::Edit& edit) {
+  const int64_t timeout_ms = call.session->host.settings().strong_timeout_ms;
+  return with_map_agent(call, [edit, timeout_ms](MapAgent& agent, const SendReply& send) {
+    agent.change(edit, timeout_ms, [send](const Result<>& changed) {
+      send([&changed](resp::Writer& writer) { changed ? writer.ok() : writer.error(changed.error().message); });
+    });
+  });
+}
+
+Outcome show_map(Call& call, const std::function<void(const MapAgent&, resp::Writer&)>& write) {
+  return with_map_agent(call, [write](MapAgent& agent, const SendReply& send) {
+    send([&](resp::Writer& writer) {
+      if (agent.map()) return write(agent, writer);
+      writer.error("CLUSTERDOWN bootstrap incomplete: all nodes of a new cluster must connect once");
+    });
+  });
+}
+
+// ---- replies
+
+void write_entry(resp::Writer& writer, std::string_view name, std::string_view text) {
+  writer.bulk(name);
+  writer.bulk(text);
+}
+
+void write_entry(resp::Writer& writer, std::string_view name, uint64_t number) {
+  writer.bulk(name);
+  writer.integer(static_cast<int64_t>(number));
+}
+
+void write_entry(resp::Writer& writer, std::string_view name, const std::vector<std::string>& list) {
+  writer.bulk(name);
+  writer.array(list.size());
+  for (const std::string& text : list) writer.bulk(text);
+}
+
+void write_cluster_map(const MapAgent& agent, resp::Writer& writer) {
+  const ClusterMap& map = *agent.map();
+  writer.map(3);
+  write_entry(writer, "epoch", map.epoch);
+  writer.bulk("nodes");
+  writer.array(map.nodes.size());
+  for (const cluster::MapNode& node : map.nodes) {
+    writer.map(5);
+    write_entry(writer, "id", node.id);
+    write_entry(writer, "name", node.name);
+    write_entry(writer, "address", cluster::host_and_port(node.host, node.port));
+    write_entry(writer, "zone", node.zone);
+    write_entry(writer, "state", node.leaving ? "leaving" : "member");
+  }
+  writer.bulk("shards");
+  writer.array(map.shards.size());
+  for (ShardId id = 0; id < map.shards.size(); ++id) {
+    const cluster::ShardPlacement& shard = map.shards[id];
+    cluster::ReplicaSet voters = shard.replicas;
+    std::erase_if(voters, [](const cluster::PlacedReplica& replica) { return !replica.voter; });
+    writer.map(5);
+    write_entry(writer, "shard", id);
+    write_entry(writer, "slots", std::to_string(shard.first_slot) + '-' + std::to_string(shard.last_slot));
+    write_entry(writer, "replicas", nodes_of(shard.replicas));
+    write_entry(writer, "voters", nodes_of(voters));
+    write_entry(writer, "target", nodes_of(shard.target));
+  }
+}
+
+void write_move(const MapAgent& agent, ShardId id, resp::Writer& writer) {
+  constexpr std::string_view kPhases[] = {"queued", "copying", "joint", "switching", "forced"};
+  const cluster::ShardPlacement& shard = agent.map()->shards[id];
+  const auto progress_of = [&agent](std::string_view node) { return agent.progress_of(node); };
+  uint64_t keys = 0;
+  uint64_t copied = shard.phase == cluster::MovePhase::kNone ? 0 : UINT64_MAX;
+  for (const std::string& node : shard.participants()) {
+    const cluster::NodeProgress* const progress = progress_of(node);
+    const uint64_t held = progress != nullptr && progress->keys.contains(id) ? progress->keys.at(id) : 0;
+    keys = std::max(keys, held);
+    if (!shard.expects_data_on(node)) copied = std::min(copied, held);
+  }
+  writer.map(7);
+  write_entry(writer, "shard", id);
+  write_entry(writer, "phase", kPhases[static_cast<size_t>(shard.phase)]);
+  write_entry(writer, "from", nodes_of(shard.replicas));
+  write_entry(writer, "to", nodes_of(shard.target));
+  write_entry(writer, "keys-copied", std::min(copied, keys));
+  write_entry(writer, "keys", keys);
+  write_entry(writer, "waiting-for", awaited_nodes(*agent.map(), id, progress_of));
+}
+
+// ---- CAPSTAN CONFIG
+
+bool is_cluster_wide(std::string_view name) {
+  return std::count(std::begin(kClusterWideDirectives), std::end(kClusterWideDirectives), name) > 0;
+}
+
+Outcome get_cluster_settings(Call& call) {
+  return show_map(call, [pattern = std::string(call.args[3])](const MapAgent& agent, resp::Writer& writer) {
+    auto found = agent.map()->settings;
+    found.erase(std::string(kUsersSetting));
+    std::erase_if(found,
+                  [&](const auto& each) { return !resp::glob_match(pattern, each.first, resp::LetterCase::kIgnored); });
+    writer.map(found.size());
+    for (const auto& [name, setting] : found) write_entry(writer, name, setting.value);
+  });
+}
+
+Outcome set_cluster_settings(Call& call) {
+  constexpr size_t kMaxValueBytes = 64 << 10;
+  std::map<std::string, std::string> values;
+  for (size_t at = 3; at < call.args.size(); at += 2) {
+    const std::string name = lower(call.args[at].substr(0, 80));
+    if (!is_cluster_wide(name) && !cluster::PlacementPolicy::has_setting(name))
+      return reply_error(call, "ERR '" + name + "' is not a cluster-wide setting; use CONFIG SET on each node");
+    if (call.args[at + 1].size() > kMaxValueBytes) return reply_error(call, "ERR a value may have at most 64 KiB");
+    if (!values.emplace(name, call.args[at + 1]).second) return reply_error(call, "ERR '" + name + "' is given twice");
+    if (!is_cluster_wide(name)) continue;
+    const Result<Settings> tried = change_settings(call.session->host.settings(), call.args.subspan(at, 2));
+    if (!tried) return reply_error(call, tried.error().message);
+  }
+  return change_map(call, [values](ClusterMap& map, const IsUp& is_up) { return set_settings(map, values, is_up); });
+}
+
+Outcome unset_cluster_setting(Call& call) {
+  const std::string name = lower(call.args[3].substr(0, 80));
+  if (!is_cluster_wide(name)) return reply_error(call, "ERR '" + name + "' cannot be unset");
+  return change_map(call, [name](ClusterMap& map, const IsUp&) {
+    map.settings.erase(name);
+    return Result<>();
+  });
+}
+
+}  // namespace
+
+Outcome capstan_config(Call& call) {
+  if (same_word(call.args[2], "set") && call.args.size() % 2 == 1) return set_cluster_settings(call);
+  if (same_word(call.args[2], "get") && call.args.size() == 4) return get_cluster_settings(call);
+  if (same_word(call.args[2], "unset") && call.args.size() == 4) return unset_cluster_setting(call);
+  return reply_syntax_error(call);
+}
+
+Outcome capstan_leave(Call& call) {
+  const bool force = call.args.size() == 4 && same_word(call.args[3], "force");
+  if (call.args.size() > 3 && !force) return reply_syntax_error(call);
+  const auto& nodes = call.session->host.settings().cluster;
+  if (force && nodes && nodes->me == call.args[2])
+    return reply_error(call, "ERR FORCE is for a dead node, and this one is running");
+  return change_map(call, [force, name = std::string(call.args[2])](ClusterMap& map, const IsUp& is_up) {
+    return force ? remove_node(map, name, is_up) : drain_node(map, name, is_up);
+  });
+}
+
+Outcome capstan_map(Call& call) { return show_map(call, write_cluster_map); }
+
+Outcome capstan_move(Call& call) {
+  const std::optional<int64_t> number = integer_argument(call, 2);
+  if (!number) return Outcome::kDone;
+  if (*number < 0 || *number >= call.node->shards()) return reply_error(call, "ERR there is no such shard");
+  return change_map(
+      call, [id = static_cast<ShardId>(*number), from = std::string(call.args[3]), to = std::string(call.args[4])](
+                ClusterMap& map, const IsUp& is_up) { return move_replica(map, id, from, to, is_up); });
+}
+
+Outcome capstan_moves(Call& call) {
+  return show_map(call, [](const MapAgent& agent, resp::Writer& writer) {
+    std::vector<ShardId> moving;
+    for (ShardId id = 0; id < agent.map()->shards.size(); ++id) {
+      if (!agent.map()->shards[id].at_target()) moving.push_back(id);
+    }
+    writer.array(moving.size());
+    for (const ShardId id : moving) write_move(agent, id, writer);
+  });
+}
+
+Outcome capstan_rebalance(Call& call) { return change_map(call, cluster::rebalance); }
+
+}  // namespace capstan

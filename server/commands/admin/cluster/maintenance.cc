@@ -1,0 +1,108 @@
+#include "server/commands/admin/cluster/maintenance.h"
+
+#include <memory>
+#include <utility>
+
+#include "server/client/session.h"
+#include "server/commands/data/common/arguments.h"
+#include "server/node/node.h"
+#include "server/node/worker/worker.h"
+#include "server/process/text.h"
+#include "server/shard/store_maintenance.h"
+
+namespace capstan {
+namespace {
+
+// A field of the reply: the sum over the shards of what their statistics were before and after.
+struct MaintenanceField {
+  std::string_view name;
+  uint64_t (*of_shard)(const ShardStats& before, const ShardStats& after);
+  uint64_t sum = 0;
+};
+using MaintenanceAction = void (StoreMaintenance::*)(StoreMaintenance::Done);
+
+// Moves from worker to worker, one shard at a time.
+struct MaintenanceCommand {
+  LaterReply later;
+  unsigned client_worker;
+  MaintenanceAction action;
+  std::vector<MaintenanceField> fields;
+  ShardId next_shard;
+  ShardId end_shard;
+  std::string error = {};
+};
+
+void send_maintenance_reply(const MaintenanceCommand& command) {
+  resp::OutputBuffer out;
+  resp::Writer writer(out, command.later.protocol());
+  if (command.error.empty()) {
+    writer.map(command.fields.size());
+    for (const MaintenanceField& field : command.fields) {
+      writer.bulk(field.name);
+      writer.integer(static_cast<int64_t>(field.sum));
+    }
+  } else {
+    writer.error(command.error);
+  }
+  command.later.send(out.view());
+}
+
+void maintain_next_shard(Worker& worker, const std::shared_ptr<MaintenanceCommand>& command) {
+  if (command->next_shard == command->end_shard || !command->error.empty()) {
+    return worker.post(command->client_worker, [command](Worker&) { send_maintenance_reply(*command); });
+  }
+  worker.post(command->next_shard % worker.node().workers(), [command](Worker& owner) {
+    Shard& target = *owner.executor().shard(command->next_shard++);
+    (target.maintenance().*command->action)([&owner, &target, command, before = target.stats()](const Result<>& done) {
+      if (!done) command->error = "ERR shard " + std::to_string(target.id()) + ": " + done.error().message;
+      for (MaintenanceField& field : command->fields) field.sum += field.of_shard(before, target.stats());
+      maintain_next_shard(owner, command);
+    });
+  });
+}
+
+Outcome start_maintenance(Call& call, size_t shard_arguments, MaintenanceAction action,
+                          std::vector<MaintenanceField> fields) {
+  if (shard_arguments > 1) return reply_syntax_error(call);
+  ShardId first = 0, end = call.node->shards();
+  if (shard_arguments == 1) {
+    const std::optional<int64_t> number = integer_argument(call, 2);
+    if (!number) return Outcome::kDone;
+    if (*number < 0 || *number >= end) return reply_error(call, "ERR there is no such shard");
+    first = static_cast<ShardId>(*number);
+    end = first + 1;
+  }
+  fields.insert(fields.begin(), {"shards", [](auto&, auto&) { return uint64_t{1}; }});
+  Worker& worker = worker_of(*call.session);
+  MaintenanceCommand command{LaterReply(*call.session), worker.index(), action, std::move(fields), first, end};
+  maintain_next_shard(worker, std::make_shared<MaintenanceCommand>(std::move(command)));
+  return Outcome::kLater;
+}
+
+}  // namespace
+
+Outcome capstan_scrub(Call& call) {
+  if (same_word(call.args.back(), "accept-loss")) {
+    return start_maintenance(call, call.args.size() - 3, &StoreMaintenance::accept_losses,
+                             {{"accepted-ranges", [](auto& before, auto&) { return before.lost_ranges; }}});
+  }
+  if (const bool keeps = same_word(call.args.back(), "keep-copies");
+      keeps || same_word(call.args.back(), "drop-copies")) {
+    return start_maintenance(call, call.args.size() - 3,
+                             keeps ? &StoreMaintenance::keep_copies : &StoreMaintenance::drop_copies,
+                             {{"lost-ranges", [](auto&, auto& after) { return after.lost_ranges; }}});
+  }
+  return start_maintenance(
+      call, call.args.size() - 2, &StoreMaintenance::scrub,
+      {{"scrubbed-bytes", [](auto& before, auto& after) { return after.scrubbed_bytes - before.scrubbed_bytes; }},
+       {"salvaged-files", [](auto& before, auto& after) { return after.salvages - before.salvages; }},
+       {"lost-ranges", [](auto&, auto& after) { return after.lost_ranges; }}});
+}
+
+Outcome capstan_compact(Call& call) {
+  return start_maintenance(call, call.args.size() - 2, &StoreMaintenance::compact,
+                           {{"bytes-before", [](auto& before, auto&) { return before.file_bytes; }},
+                            {"bytes-after", [](auto&, auto& after) { return after.file_bytes; }}});
+}
+
+}  // namespace capstan

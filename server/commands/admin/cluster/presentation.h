@@ -1,0 +1,20 @@
+// How a node of a cluster presents itself to client libraries that would not work with its usual INFO and ROLE.
+#pragma once
+
+#include <functional>
+
+#include "server/client/session.h"
+#include "server/node/sentinel/reported_role.h"
+
+namespace capstan {
+
+// True if the client must not learn that this is a cluster, because it would then apply Redis Cluster's limits.
+bool appears_standalone(const Session& session);
+
+ReportedRole reported_role(const Session& session);
+
+// For INFO REPLICATION: as reported_role(), but asks the RoleArbiter if the client is looking for its primary.
+// Calls `done` on the session's worker, perhaps before it returns; the session may be gone by then.
+void choose_reported_role(Session& session, std::function<void(ReportedRole)> done);
+
+}  // namespace capstan

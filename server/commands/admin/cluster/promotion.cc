@@ -1,0 +1,43 @@
+#include "server/commands/admin/cluster/promotion.h"
+
+#include "server/backup/feed_call.h"
+#include "server/backup/standby_steps.h"
+#include "server/client/session.h"
+#include "server/node/standby_job.h"
+#include "server/node/worker/worker.h"
+#include "server/process/text.h"
+
+namespace capstan {
+namespace {
+
+// The job runs on worker 0, and goes on if the client disconnects.
+Outcome start_standby_job(Call& call, std::function<void(StandbyJob&)> start) {
+  const Session& session = *call.session;
+  Worker& worker = worker_of(session);
+  worker.post(0, [begin = std::move(start), origin = worker.index(), client = session.id,
+                  timeout_ms = session.effective.timeout_ms, later = LaterReply(session)](Worker& zero) {
+    const auto reply = [&zero, origin, later](const std::string& error) {
+      resp::OutputBuffer out;
+      resp::Writer writer(out, later.protocol());
+      error.empty() ? writer.ok() : writer.error(error);
+      zero.post(origin, [later, bytes = std::string(out.view())](Worker&) { later.send(bytes); });
+    };
+    begin(*std::make_shared<StandbyJob>(zero, client, timeout_ms, reply));
+  });
+  return Outcome::kLater;
+}
+
+}  // namespace
+
+Outcome capstan_promote(Call& call) {
+  if (call.session == nullptr) return backup::with_control<backup::promote_shard>(call);
+  const bool force = call.args.size() == 3 && same_word(call.args[2], "force");
+  if (call.args.size() > 2 && !force) return reply_syntax_error(call);
+  return start_standby_job(call, [force](StandbyJob& job) { job.promote(force); });
+}
+
+Outcome capstan_demote(Call& call) {
+  return start_standby_job(call, [](StandbyJob& job) { job.demote(); });
+}
+
+}  // namespace capstan

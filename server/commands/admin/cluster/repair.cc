@@ -1,0 +1,86 @@
+#include "server/commands/admin/cluster/repair.h"
+
+#include <memory>
+#include <utility>
+
+#include "server/client/session.h"
+#include "server/commands/data/common/arguments.h"
+#include "server/node/node.h"
+#include "server/node/worker/worker.h"
+#include "server/process/text.h"
+
+namespace capstan {
+namespace {
+
+// Moves from worker to worker, one shard at a time.
+struct RepairCommand {
+  LaterReply later;
+  unsigned client_worker = 0;
+  bool force = false;
+  unsigned first_shard = 0;
+  unsigned shards = 0;
+  unsigned finished = 0;
+  RepairReport total = {};
+};
+
+void send_repair_reply(const RepairCommand& command) {
+  const RepairReport& total = command.total;
+  const std::pair<std::string_view, uint64_t> fields[] = {
+      {"shards", command.shards},
+      {"compared-replicas", total.compared_replicas},
+      {"unavailable-replicas", total.unavailable_replicas},
+      {"differing-buckets", total.differing_buckets},
+      {"unresolved-buckets", total.unresolved_buckets},
+      {"skipped-keys", total.skipped_keys},
+      {"repaired-keys", total.repaired_keys},
+      {"transferred-bytes", total.bytes},
+  };
+  resp::OutputBuffer out;
+  resp::Writer writer(out, command.later.protocol());
+  if (total.error.empty()) {
+    writer.map(std::size(fields));
+    for (const auto& [name, value] : fields) {
+      writer.bulk(name);
+      writer.integer(static_cast<int64_t>(value));
+    }
+  } else {
+    writer.error("TRYAGAIN shard " + std::to_string(command.first_shard + command.finished - 1) + ": " + total.error);
+  }
+  command.later.send(out.view());
+}
+
+void repair_next_shard(Worker& worker, const std::shared_ptr<RepairCommand>& command) {
+  if (command->finished == command->shards || !command->total.error.empty()) {
+    return worker.post(command->client_worker, [command](Worker&) { send_repair_reply(*command); });
+  }
+  const auto shard_id = static_cast<ShardId>(command->first_shard + command->finished);
+  worker.post(shard_id % worker.node().workers(), [shard_id, command](Worker& owner) {
+    owner.repairs().start(shard_id, command->force, [&owner, command](const RepairReport& report) {
+      command->total.add(report);
+      ++command->finished;
+      repair_next_shard(owner, command);
+    });
+  });
+}
+
+}  // namespace
+
+Outcome capstan_repair(Call& call) {
+  Worker& worker = worker_of(*call.session);
+  const bool force = same_word(call.args.back(), "force");
+  RepairCommand command{LaterReply(*call.session), worker.index(), force, 0, call.node->shards()};
+  const size_t shard_arguments = call.args.size() - (force ? 3 : 2);
+  if (shard_arguments > 1) return reply_error(call, "ERR syntax error");
+  if (shard_arguments == 1) {
+    const std::optional<int64_t> number = integer_argument(call, 2);
+    if (!number) return Outcome::kDone;
+    if (*number < 0 || *number >= call.node->shards()) return reply_error(call, "ERR there is no such shard");
+    command.first_shard = static_cast<unsigned>(*number);
+    command.shards = 1;
+  }
+  if (call.node->peers() == nullptr) return reply_error(call, "ERR a single node has no replicas to compare");
+  repair_next_shard(worker, std::make_shared<RepairCommand>(std::move(command)));
+  return Outcome::kLater;
+}
+
+}  // namespace capstan

@@ -1,0 +1,90 @@
+// What commands on hashes, lists, sets and sorted sets have in common.
+#pragma once
+
+#include <absl/container/flat_hash_set.h>
+#include <absl/container/inlined_vector.h>
+
+#include <string_view>
+
+#include "server/commands/data/common/string_reply.h"
+#include "server/table/command.h"
+
+namespace capstan {
+
+// Runs `function` on the collection args[1], which has `size` elements; 0: there is no such key. Another type:
+// WRONGTYPE.
+using CollectionFunction = Outcome (*)(Call& call, const KeyRef& key, uint64_t size);
+
+template <ElementKind kind, CollectionFunction function>
+Outcome on_collection(Call& call) {
+  const KeyRef key = call.key(1);
+  const CollectionRead read = call.eval().collection(key, kind);
+  return is_usable(read.lookup) ? function(call, key, read.size) : refuse(call, read.lookup);
+}
+
+// Removes elements, says so under the event's name ("srem"), and that the key is gone if it went with them.
+inline void take_elements(Call& call, const KeyRef& key, ElementKind kind, std::span<const std::string_view> ids,
+                          std::string_view event) {
+  const bool gone = call.eval().remove_elements(key, kind, ids);
+  call.eval().notify(event_class(kind), event, key);
+  if (gone) call.eval().notify(EventClass::kGeneric, "del", key);
+}
+
+// How many elements there are (SCARD, HLEN, …).
+inline Outcome reply_size(Call& call, const KeyRef& /*key*/, uint64_t size) {
+  call.reply().integer(static_cast<int64_t>(size));
+  return Outcome::kDone;
+}
+
+// Whether args[2] is one of the elements (SISMEMBER, HEXISTS).
+inline Outcome reply_whether_there(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  call.reply().integer(call.eval().peek_element(key, call.args[2]).exists);
+  return Outcome::kDone;
+}
+
+// Removes the elements that args[2] and those behind it name, and replies how many were there (SREM, HDEL, …).
+inline Outcome take_named_elements(Call& call, const KeyRef& key, ElementKind kind, std::string_view event) {
+  absl::InlinedVector<std::string_view, 8> gone;
+  absl::flat_hash_set<std::string_view> seen;
+  for (const std::string_view id : call.args.subspan(2)) {
+    if (!call.eval().peek_element(key, id).exists) continue;
+    if (call.args.size() == 3 || seen.insert(id).second) gone.push_back(id);
+  }
+  if (!gone.empty()) take_elements(call, key, kind, gone, event);
+  call.reply().integer(static_cast<int64_t>(gone.size()));
+  return Outcome::kDone;
+}
+
+// Of a command that stores its result: the key becomes a collection of these elements, or goes if there are none.
+inline void store_elements(Call& call, const KeyRef& key, ElementKind kind, std::span<const Element> elements,
+                           std::string_view event) {
+  if (!elements.empty()) {
+    call.eval().set_elements(key, kind, elements);
+    call.eval().notify(event_class(kind), event, key);
+  } else if (call.eval().remove(key)) {
+    call.eval().notify(EventClass::kGeneric, "del", key);
+  }
+}
+
+// A row of the command table. Families: "hash", "list", "set", "sorted-set".
+constexpr CommandSpec collection_row(std::string_view family, std::string_view name, int arity, uint32_t flags,
+                                     KeyPositions keys, CommandFunction run, std::string_view key_use,
+                                     std::string_view since, std::string_view complexity, std::string_view summary,
+                                     std::string_view syntax, std::string_view tips = {}) {
+  return {.name = name,
+          .arity = arity,
+          .flags = flags,
+          .keys = keys,
+          .scope = Scope::kShard,
+          .run = run,
+          .categories = family == "sorted-set" ? "sortedset" : family,
+          .key_use = key_use,
+          .group = family,
+          .since = since,
+          .complexity = complexity,
+          .summary = summary,
+          .syntax = syntax,
+          .tips = tips};
+}
+
+}  // namespace capstan

@@ -1,0 +1,70 @@
+#include "server/commands/data/common/collection_scan.h"
+
+#include <algorithm>
+#include <cmath>
+
+#include "quorum/model/element_value.h"
+#include "resp/number.h"
+#include "server/commands/data/common/arguments.h"
+#include "server/commands/data/common/collection.h"
+#include "server/commands/data/common/scan_options.h"
+
+namespace capstan {
+namespace {
+
+constexpr uint64_t kLastCursor = (uint64_t{1} << lmdb_store::Keyspace::kPositionBits) - 1;
+// Up to here Redis packs whole scores as integers while a sorted set is small, and ZSCAN shows them as they are stored.
+constexpr double kMaxPackedInteger = 0x1p62;
+
+void write_score(resp::Writer& writer, std::string_view value, bool packed) {
+  const auto score = static_cast<double>(number_in(ElementKind::kScore, value)->as_real());
+  if (packed && std::fabs(score) <= kMaxPackedInteger && std::trunc(score) == score) {
+    writer.bulk_integer(static_cast<int64_t>(score));
+  } else {
+    char digits[resp::kMaxDoubleBytes];
+    writer.bulk({digits, static_cast<size_t>(resp::store_double(digits, score) - digits)});
+  }
+}
+
+// The cursor goes before the elements, but is known after them.
+void reply_scan(Call& call, uint64_t cursor, size_t items, std::string_view elements) {
+  call.reply().array(2);
+  call.reply().bulk_integer(static_cast<int64_t>(cursor));
+  call.reply().array(items);
+  call.reply().raw(elements);
+}
+
+}  // namespace
+
+Outcome scan_collection(Call& call, ElementKind kind) {
+  const std::optional<uint64_t> cursor = parse_cursor(call.args[2]);
+  if (!cursor) return reply_error(call, "ERR invalid cursor");
+  const KeyRef key = call.key(1);
+  const Lookup lookup = call.eval().collection(key, kind).lookup;
+  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kMissing) {
+    reply_scan(call, 0, 0, {});
+    return Outcome::kDone;
+  }
+  const ScanOptions options = parse_scan_options(call.args.subspan(3));
+  // TYPE is SCAN's alone.
+  if (options.filter.type || options.refusal == ScanOptions::Refusal::kSyntax) return reply_syntax_error(call);
+  if (options.refusal == ScanOptions::Refusal::kNotInteger) return reply_not_integer(call);
+
+  const bool packed = (call.eval().met(key) & (lmdb_store::kMetLong | lmdb_store::kMetMany)) == 0;
+  resp::OutputBuffer elements;
+  resp::Writer writer(elements, call.reply().protocol());
+  size_t items = 0;
+  const auto write = [&](const Element& element) {
+    if (!options.filter.matches(element.id, kind)) return;
+    writer.bulk(element.id);
+    if (kind == ElementKind::kField) writer.bulk(element.value);
+    if (kind == ElementKind::kScore) write_score(writer, element.value, packed);
+    items += kind == ElementKind::kMember ? 1 : 2;
+  };
+  const uint64_t next = call.eval().scan_elements(key, std::min(*cursor, kLastCursor), options.count, write);
+  reply_scan(call, next, items, elements.view());
+  return Outcome::kDone;
+}
+
+}  // namespace capstan

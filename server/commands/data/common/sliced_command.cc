@@ -1,0 +1,166 @@
+#include "server/commands/data/common/sliced_command.h"
+
+#include <algorithm>
+
+namespace capstan {
+namespace {
+
+// Every slice reads a small or decoded source whole. Slices grow to match, which keeps the total linear.
+uint64_t plan_slices(Call& call, const SlicedInput& input) {
+  if (call.bulk_threshold == 0 || input.work <= call.bulk_threshold) return 1;
+  const uint64_t intended = SlicedCommand::slice_elements(call);
+  uint64_t overhead = 0;
+  for (const auto& [key, size] : input.sources)
+    overhead += 1 + (call.eval().is_decoded(key) ? size : std::min(size, intended / 8));
+  return std::max<uint64_t>(input.work / std::max(intended, overhead), 1);
+}
+
+// A low limit is often reached within a few elements, which needs neither locks nor further runs.
+bool reaches_limit_in_sample(const SlicedInput& input, uint64_t limit, absl::FunctionRef<uint64_t(Slice)> count) {
+  constexpr uint64_t kMaxLookups = 4096;
+  const uint64_t lookups = (4 * std::min(limit, kMaxLookups) + 16) * input.sources.size();
+  return lookups <= kMaxLookups && input.work / lookups > 1 && count({0, input.work / lookups}) >= limit;
+}
+
+struct SlicedCount final : CommandState {
+  uint64_t sum = 0;
+};
+
+}  // namespace
+
+void for_each_in_slice(Call& call, const KeyRef& key, Slice slice, absl::FunctionRef<void(const Element&)> visit) {
+  if (slice.count == 1) return call.eval().for_each_element(key, visit);
+  const uint64_t width = UINT64_MAX / slice.count;
+  const uint64_t first = slice.index * width;
+  call.eval().for_each_hashed(key, first, slice.index + 1 == slice.count ? UINT64_MAX : first + width - 1, visit);
+}
+
+RankRange part_of(RankRange ranks, Slice slice) {
+  const uint64_t width = (ranks.count + slice.count - 1) / slice.count;
+  const uint64_t skipped = std::min(slice.index * width, ranks.count);
+  return {ranks.first + skipped, std::min(width, ranks.count - skipped)};
+}
+
+void for_each_in_slice(Call& call, const KeyRef& key, RankRange ranks, Slice slice,
+                       absl::FunctionRef<void(const Element&)> visit) {
+  for_each_of_run(call, key, {ranks.first, ranks.count}, slice, visit);
+}
+
+void for_each_of_run(Call& call, const KeyRef& key, const ElementRun& run, Slice slice,
+                     absl::FunctionRef<void(const Element&)> visit) {
+  const RankRange part = part_of({0, run.count}, slice);
+  uint64_t left = part.count;
+  if (left == 0) return;
+  const uint64_t first = run.backwards ? run.rank - part.first : run.rank + part.first;
+  call.eval().walk_elements(key, first, run.backwards, [&](const Element& element) {
+    visit(element);
+    return --left > 0;
+  });
+}
+
+uint64_t SlicedCommand::slice_elements(const Call& call) {
+  return std::clamp<uint64_t>(call.bulk_threshold / 8, 1, 1024);
+}
+
+SlicedCommand* SlicedCommand::resume(Call& call, const SlicedInput& input) {
+  if (call.state == nullptr) return nullptr;
+  if (*call.state == nullptr) {
+    if (plan_slices(call, input) == 1) return nullptr;
+    // It takes no lock yet, so that writers which waited for the previous command go first.
+    *call.state = std::make_unique<SlicedCommand>();
+    return static_cast<SlicedCommand*>(call.state->get());
+  }
+  auto* const command = dynamic_cast<SlicedCommand*>(call.state->get());
+  if (command == nullptr) return nullptr;  // a blocking command that has waited must be served in this run
+  if (!std::exchange(command->paused_, false)) command->restart();  // the last run was cut short or discarded
+  command->ready_ = command->locked_ || command->lock(call.eval(), input);
+  return !command->ready_ || command->follow_sources(call, input) ? command : nullptr;
+}
+
+// Every write searches the list of locks, so further sources rely on the digest alone.
+bool SlicedCommand::lock(Evaluation& evaluation, const SlicedInput& input) {
+  constexpr size_t kMaxLocks = 256;
+  for (size_t i = 0; i < std::min(input.sources.size(), kMaxLocks); ++i) {
+    locks_.push_back(evaluation.lock(input.sources[i].key));
+    if (locks_.back()) continue;
+    locks_.clear();
+    return false;
+  }
+  return locked_ = true;
+}
+
+// False: slicing is given up.
+bool SlicedCommand::follow_sources(Call& call, const SlicedInput& input) {
+  constexpr unsigned kMaxAttempts = 2;
+  uint64_t digest = input.variant;
+  for (const SlicedInput::Source& source : input.sources) {
+    digest = mix64(digest, call.eval().digest(source.key));
+    ready_ &= call.eval().settled(source.key);  // slices of pending changes are slow
+  }
+  if (std::exchange(digest_, digest) != digest) {
+    restart();
+    next_.count = ++attempts_ > kMaxAttempts ? 1 : plan_slices(call, input);
+  }
+  return next_.count > 1;
+}
+
+void SlicedCommand::restart() {
+  next_.index = 0;
+  fixes_.clear();
+  result_.reset();
+}
+
+Outcome SlicedCommand::pause(Call& call) {
+  finish(call);
+  fixes_ = call.eval().conflicts().take_fixes();
+  paused_ = true;
+  return Outcome::kAgain;
+}
+
+void SlicedCommand::finish(Call& call) { call.eval().conflicts().restore_fixes(std::exchange(fixes_, {})); }
+
+Outcome reply_sliced_count(Call& call, const SlicedInput& input, uint64_t limit,
+                           absl::FunctionRef<uint64_t(Slice)> count) {
+  if (limit == 0) limit = UINT64_MAX;
+  uint64_t sum = 0;
+  const bool first_run = call.state == nullptr || *call.state == nullptr;
+  if (first_run && reaches_limit_in_sample(input, limit, count)) {
+    sum = limit;
+  } else if (SlicedCommand* const command = SlicedCommand::resume(call, input)) {
+    if (!command->is_ready()) return command->pause(call);
+    sum = command->result<SlicedCount>().sum += count(command->take_slice());
+    if (command->has_slices() && sum < limit) return command->pause(call);
+    command->finish(call);
+  } else {
+    const auto settled = [&call](const SlicedInput::Source& source) { return call.eval().settled(source.key); };
+    const bool may_stop_early = limit < input.work && std::all_of(input.sources.begin(), input.sources.end(), settled);
+    for (Slice slice{0, may_stop_early ? plan_slices(call, input) : 1}; slice.index < slice.count && sum < limit;
+         ++slice.index)
+      sum += count(slice);
+  }
+  call.reply().integer(static_cast<int64_t>(std::min(sum, limit)));
+  return Outcome::kDone;
+}
+
+bool SlicedReply::append(Call& call, absl::FunctionRef<void()> write) {
+  resp::OutputBuffer& out = call.reply().out();
+  const size_t before = out.size();
+  write();
+  if (!over_limit_) bytes_ += pieces_.emplace_back(out.view().substr(before)).size();
+  out.truncate(before);
+  over_limit_ = call.reply().over_limit(bytes_);
+  return !over_limit_;
+}
+
+void SlicedReply::send_array(Call& call) {
+  call.reply().array(items);
+  send(call);
+}
+
+void SlicedReply::send(Call& call) {
+  resp::OutputBuffer& out = call.reply().out();
+  out.reserve(bytes_);
+  for (const std::string& piece : pieces_) out.append(piece);
+}
+
+}  // namespace capstan

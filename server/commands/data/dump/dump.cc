@@ -1,0 +1,405 @@
+// DUMP and RESTORE, and the RDB.* commands that SYNC, MIGRATE and capstan-admin import run on shards.
+#include <absl/strings/escaping.h>
+
+#include "server/commands/data/common/arguments.h"
+#include "server/commands/data/common/scan_options.h"
+#include "server/commands/data/common/version_text.h"
+#include "server/commands/data/dump/import_marks.h"
+#include "server/commands/data/dump/restored_value.h"
+#include "server/commands/data/dump/value_dump.h"
+#include "server/commands/data/lists/list_ends.h"
+#include "server/commands/data/streams/stream_arguments.h"
+#include "server/process/log.h"
+#include "server/rdb/checksum.h"
+#include "server/rdb/output.h"
+
+namespace capstan {
+namespace {
+
+constexpr size_t kDumpPieceBytes = 256 << 10;
+
+template <CommandFunction function>
+Outcome replying_format_errors(Call& call) try {
+  return function(call);
+} catch (const rdb::FormatError& error) {
+  return reply_error(call, std::string("ERR Bad data format: ") + error.what());
+} catch (const BadTrailer&) {
+  return reply_error(call, "ERR DUMP payload version or checksum are wrong");
+}
+
+// The reply's pieces are the bytes of the payload, without its trailer.
+struct SlicedDump final : SlicedResult {
+  // Returns whether more remains.
+  bool step(Call& call, uint64_t elements) {
+    constexpr uint64_t kBytesPerElement = 32;
+    if (!steps) {
+      name = call.args[1];
+      steps.emplace(dump_collection(call.eval(), {call.database, name}, piece));
+    }
+    bool more = true;
+    while (more && piece.size() < elements * kBytesPerElement) more = steps->next();
+    checksum = rdb::crc64(piece, checksum);
+    size += piece.size();
+    append(call, [&] { call.reply().raw(piece); });
+    piece.clear();
+    return more;
+  }
+
+  void reply(Call& call) {
+    const std::string trailer = rdb::trailer_after(checksum);
+    call.reply().raw("$" + std::to_string(size + trailer.size()) + "\r\n");
+    send(call);
+    call.reply().raw(trailer + "\r\n");
+  }
+
+  std::string name;
+  std::string piece;
+  std::optional<rdb::Steps> steps;
+  uint64_t size = 0;
+  uint64_t checksum = 0;
+};
+
+Outcome dump(Call& call) {
+  const KeyRef key = call.key(1);
+  if (const std::optional<ElementKind> kind = call.eval().kind(key); kind && kind != ElementKind::kString) {
+    const uint64_t size = call.eval().collection(key, *kind).size;
+    if (SlicedRun run{call, {{{key, size}}, size}}) {
+      auto* const result =
+          run.advance<SlicedDump>([&](SlicedDump& so_far, Slice) { return so_far.step(call, run.slice_elements()); });
+      if (result == nullptr) return run.pause();
+      result->reply(call);
+      return Outcome::kDone;
+    }
+  }
+  std::string payload;
+  uint64_t cursor = 0;
+  const Lookup lookup = dump_value(call.eval(), key, cursor, SIZE_MAX, payload);
+  rdb::append_trailer(payload);
+  return reply_string(call, {lookup, payload});
+}
+
+struct RestoreOptions {
+  bool replace = false;
+  bool absolute_ttl = false;
+  KeyUsage::History history;
+};
+
+// False: the error is replied.
+bool parse_restore_options(Call& call, RestoreOptions& options) {
+  for (size_t i = 4; i < call.args.size(); ++i) {
+    const bool has_value = i + 1 < call.args.size();
+    if (same_word(call.args[i], "replace")) {
+      options.replace = true;
+    } else if (same_word(call.args[i], "absttl")) {
+      options.absolute_ttl = true;
+    } else if (same_word(call.args[i], "idletime") && has_value && !options.history.frequency) {
+      const std::optional<int64_t> seconds = integer_argument(call, ++i);
+      if (!seconds) return false;
+      if (*seconds < 0) return reject_arguments(call, "ERR Invalid IDLETIME value, must be >= 0");
+      options.history.idle_s = seconds;
+    } else if (same_word(call.args[i], "freq") && has_value && !options.history.idle_s) {
+      const std::optional<int64_t> count = integer_argument(call, ++i);
+      if (!count) return false;
+      if (*count < 0 || *count > 255) return reject_arguments(call, "ERR Invalid FREQ value, must be >= 0 and <= 255");
+      options.history.frequency = static_cast<uint8_t>(*count);
+    } else {
+      return reject_arguments(call, "ERR syntax error");
+    }
+  }
+  return true;
+}
+
+// A payload that is decoded and checked in full: either elements, or a bulk write that is ready to commit.
+class DecodedPayload {
+ public:
+  DecodedPayload(Call& call, const KeyRef& key, std::string_view payload)
+      : call_(call), key_(key), payload_(payload), kind_(RestoredValue::kind_of(payload)) {}
+
+  bool is_stream() const { return kind_ == ElementKind::kEntry; }
+
+  // The command returns any outcome but kDone as its own.
+  Outcome decode() {
+    if (decode_at_once(kind_ == ElementKind::kString ? UINT64_MAX : SlicedRun::one_step_limit(call_, true)))
+      return Outcome::kDone;
+    // Its size is unknown, and the decoder keeps a view of the payload.
+    const SlicedInput input{.work = UINT64_MAX, .variant = std::bit_cast<uintptr_t>(payload_.data())};
+    SlicedRun run(call_, input, BulkTarget{key_, kind_});
+    if (!run) {
+      decode_at_once(UINT64_MAX);
+      return Outcome::kDone;
+    }
+    auto* const result = run.advance<Sliced>([&](Sliced& so_far, Slice) {
+      RestoredValue& value = so_far.value ? *so_far.value : so_far.value.emplace(call_, payload_);
+      return value.decode(run.slice_elements(), [&](const Element& element) { so_far.bulk_writer()->add(element); });
+    });
+    if (result == nullptr) return run.pause();
+    staged_ = result->bulk_writer();
+    return Outcome::kDone;
+  }
+
+  // Replaces the key.
+  void store() {
+    Evaluation& evaluation = call_.eval();
+    if (kind_ == ElementKind::kString) return evaluation.set_string(key_, elements_.front().value);
+    evaluation.remove(key_);  // it is reported as a new key
+    if (staged_ != nullptr) return staged_->commit(evaluation);
+    if (kind_ != ElementKind::kPosition) return evaluation.set_elements(key_, kind_, elements_);
+    std::vector<std::string_view> items;
+    items.reserve(elements_.size());
+    for (const Element& element : elements_) items.push_back(element.value);
+    push_elements(call_, key_, 0, ListEnd::kRight, items);
+  }
+
+ private:
+  struct Sliced final : SlicedResult {
+    std::optional<RestoredValue> value;
+  };
+
+  // False: the payload exceeds the budget.
+  bool decode_at_once(uint64_t budget) {
+    elements_.clear();
+    return !RestoredValue(call_, payload_).decode(budget, [this](const Element& element) {
+      elements_.push_back({call_.eval().keep(element.id), call_.eval().keep(element.value)});
+    });
+  }
+
+  Call& call_;
+  const KeyRef key_;
+  const std::string_view payload_;
+  const ElementKind kind_;
+  std::vector<Element> elements_;
+  BulkWriter* staged_ = nullptr;
+};
+
+Outcome restore(Call& call) {
+  RestoreOptions options;
+  if (!parse_restore_options(call, options)) return Outcome::kDone;
+  const KeyRef key = call.key(1);
+  if (!options.replace && call.eval().exists(key)) return reply_error(call, "BUSYKEY Target key name already exists.");
+  const std::optional<int64_t> ttl = integer_argument(call, 2);
+  if (!ttl) return Outcome::kDone;
+  if (*ttl < 0) return reply_error(call, "ERR Invalid TTL value, must be >= 0");
+  const int64_t base_ms = options.absolute_ttl ? 0 : call.eval().now_ms();
+  if (*ttl > INT64_MAX - base_ms) return reply_error(call, "ERR invalid expire time in 'restore' command");
+  DecodedPayload value(call, key, call.args[3]);
+  if (const Outcome outcome = value.decode(); outcome != Outcome::kDone) return outcome;
+  if (value.is_stream() && !(require_stream_support(call) && require_strong(call, "restoring a stream")))
+    return Outcome::kDone;
+  if (*ttl == 0 || base_ms + *ttl > call.eval().now_ms()) {
+    value.store();
+    if (*ttl != 0) call.eval().set_expiry(key, base_ms + *ttl);
+    if (KeyUsage* const usage = call.eval().usage(); usage && (options.history.idle_s || options.history.frequency))
+      usage->restore_history(key, options.history);
+    call.eval().notify(EventClass::kGeneric, "restore", key);
+  } else if (call.eval().remove(key)) {
+    call.eval().notify(EventClass::kGeneric, "del", key);
+  }
+  call.reply().ok();
+  return Outcome::kDone;
+}
+
+// nullopt: the error is replied.
+std::optional<uint64_t> dump_cursor(Call& call, std::string_view text) {
+  const std::optional<uint64_t> cursor = parse_cursor(text);
+  if (cursor && *cursor >> lmdb_store::Keyspace::kPositionBits == 0) return cursor;
+  reply_error(call, "ERR invalid cursor");
+  return std::nullopt;
+}
+
+// The CONFLICT error does not name the key, and the client of an export has not chosen it.
+Lookup export_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, size_t max_bytes, std::string& out) {
+  const bool refused = evaluation.conflicts().refused();
+  const Lookup lookup = dump_value(evaluation, key, cursor, max_bytes, out);
+  if (!refused && evaluation.conflicts().refused()) {
+    log_warning("cannot export the key \"" + absl::CHexEscape(std::string(key.name.substr(0, 200))) +
+                "\" of database " + std::to_string(key.database) + ": resolve its siblings first");
+  }
+  return lookup;
+}
+
+// Replies the next cursor, the version, the expiry time and the bytes; or null.
+Outcome rdb_read(Call& call) {
+  const bool whole = same_word(call.args[2], "all");
+  std::optional<uint64_t> cursor = dump_cursor(call, whole ? "0" : call.args[2]);
+  if (!cursor) return Outcome::kDone;
+  call.eval().without_use();
+  const KeyRef key = call.key(1);
+  std::string bytes;
+  const Lookup lookup = export_value(call.eval(), key, *cursor, whole ? SIZE_MAX : kDumpPieceBytes, bytes);
+  if (lookup != Lookup::kFound) return reply_string(call, {lookup, {}});
+  call.reply().array(4);
+  call.reply().bulk(std::to_string(*cursor));
+  call.reply().bulk(VersionText(call.eval().digest(key)).view());
+  call.reply().integer(call.eval().expire_at_ms(key));
+  call.reply().bulk(bytes);
+  return Outcome::kDone;
+}
+
+// Appends the key as an RDB file has it. False: it is too large, or not in memory whole.
+bool dump_small_key(Evaluation& evaluation, const KeyRef& key, std::string& out) {
+  if (out.size() >= kDumpPieceBytes) return false;
+  std::string value;
+  uint64_t cursor = 0;
+  if (export_value(evaluation, key, cursor, kDumpPieceBytes / 16, value) != Lookup::kFound || cursor != 0) return false;
+  rdb::Output(out).key(key.name, evaluation.expire_at_ms(key), value);
+  return true;
+}
+
+// Replies like SCAN. The first item has the small keys in RDB format; the others name the keys left for RDB.READ.
+Outcome rdb_scan(Call& call) {
+  constexpr size_t kKeysPerCall = 256;
+  std::optional<uint64_t> cursor = dump_cursor(call, call.args[1]);
+  if (!cursor) return Outcome::kDone;
+  if (call.eval().keyspace().damaged()) throw lmdb_store::DamagedData("an export would lack the damaged keys");
+  call.eval().without_use();
+  std::vector<Scanned> found;
+  if (call.eval().scan(call.database, *cursor, kKeysPerCall, found) == Lookup::kNotResident) return Outcome::kFetch;
+  for (Scanned& scanned : found) scanned.key = call.eval().keep(scanned.key);
+  bool resident = true;
+  for (const Scanned& scanned : found) resident &= call.eval().resident({call.database, scanned.key});
+  if (!resident) return Outcome::kFetch;
+  std::string bytes;
+  std::erase_if(found, [&](const Scanned& one) {
+    return dump_small_key(call.eval(), {call.database, one.key}, bytes);
+  });
+  call.reply().array(2);
+  call.reply().bulk(std::to_string(*cursor));
+  call.reply().array(1 + found.size());
+  call.reply().bulk(bytes);
+  for (const Scanned& scanned : found) call.reply().bulk(scanned.key);
+  return Outcome::kDone;
+}
+
+// Unlike XCLAIM, it keeps the consumer's idle time, and pending entries that were deleted from the stream.
+Outcome rdb_consumer(Call& call, Stream& stream) {
+  const auto number = [&](size_t index) { return resp::parse_integer(call.args[index]).value_or(-1); };
+  if ((call.args.size() - 5) % 3 != 0 || number(4) < 0) return reply_syntax_error(call);
+  rdb::Consumer consumer{std::string(call.args[3]), number(4), {}};
+  for (size_t i = 5; i < call.args.size(); i += 3) {
+    const std::optional<StreamId> id = parse_stream_id(call.args[i]);
+    if (!id || number(i + 1) < 0 || number(i + 2) < 0) return reply_syntax_error(call);
+    consumer.pending.push_back({{id->ms, id->sequence}, number(i + 1), static_cast<uint64_t>(number(i + 2))});
+  }
+  if (!require_strong(call)) return Outcome::kDone;
+  std::optional<ConsumerGroup> group = group_argument(call, stream, call.args[2]);
+  if (!group) return Outcome::kDone;
+  restore_consumer(*group, consumer);
+  stream.commit();
+  call.reply().ok();
+  return Outcome::kDone;
+}
+
+constexpr CommandSpec restore_row(std::string_view name, uint32_t flags, std::string_view since,
+                                  std::string_view summary) {
+  return {.name = name,
+          .arity = -4,
+          .flags = kWrite | kDenyOom | flags,
+          .keys = {1, 1, 1},
+          .scope = Scope::kShard,
+          .run = replying_format_errors<restore>,
+          .categories = "keyspace dangerous",
+          .key_use = "OW UPDATE",
+          .group = flags == 0 ? "generic" : "server",
+          .since = since,
+          .complexity = "O(N log N) for N elements",
+          .summary = summary,
+          .syntax =
+              "<key:key> <ttl:integer> <serialized-value:string> [REPLACE] [ABSTTL] [IDLETIME <seconds:integer>] "
+              "[FREQ <frequency:integer>]"};
+}
+
+constexpr CommandSpec kCommands[] = {
+    {.name = "dump",
+     .arity = 2,
+     .flags = kReadonly,
+     .keys = {1, 1, 1},
+     .scope = Scope::kShard,
+     .run = replying_format_errors<dump>,
+     .categories = "keyspace",
+     .key_use = "RO ACCESS",
+     .group = "generic",
+     .since = "2.6.0",
+     .complexity = "O(N) for N elements",
+     .summary = "Serializes a key's value in Redis' format",
+     .syntax = "<key:key>",
+     .tips = "nondeterministic_output"},
+    restore_row("restore", 0, "2.6.0", "Creates a key from a DUMP of Capstan, Redis or Valkey"),
+    restore_row("restore-asking", kAsking, "3.0.0", "RESTORE, as MIGRATE sends it from a Redis Cluster node"),
+    {.name = "rdb.read",
+     .arity = 3,
+     .flags = kReadonly | kAdmin | kNoscript,
+     .keys = {1, 1, 1},
+     .scope = Scope::kShard,
+     .run = replying_format_errors<rdb_read>,
+     .categories = "",
+     .key_use = "RO ACCESS",
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N elements",
+     .summary = "Internal to SYNC and MIGRATE: serializes a value or a piece of it",
+     .syntax = "<key:key> (<cursor:integer>|ALL)"},
+    {.name = "rdb.scan",
+     .arity = 2,
+     .flags = kReadonly | kAdmin | kNoscript | kNoMulti,
+     .keys = {},
+     .scope = Scope::kEveryShard,
+     .run = replying_format_errors<rdb_scan>,
+     .categories = "",
+     .key_use = "",
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(1) per call",
+     .summary = "Internal to SYNC: serializes the next keys of the database",
+     .syntax = "<cursor:integer>",
+     .join = Join::kCursor,
+     .all_keys = AllKeys::kReads},
+    {.name = "rdb.consumer",
+     .arity = -5,
+     .flags = kWrite | kDenyOom | kAdmin | kNoscript,
+     .keys = {1, 1, 1},
+     .scope = Scope::kShard,
+     .run = on_stream<rdb_consumer>,
+     .categories = "",
+     .key_use = "RW UPDATE",
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(log N) per entry",
+     .summary = "Internal to capstan-admin import: restores a consumer and its pending entries",
+     .syntax = "<key:key> <group:string> <consumer:string> <seen-ms:integer> "
+               "[(<id:string> <delivered-ms:integer> <deliveries:integer>)…]"},
+    {.name = "rdb.import",
+     .arity = -3,
+     .flags = kWrite | kAdmin | kNoscript | kNoMulti | kSkipSlowlog,
+     .keys = {},
+     .scope = Scope::kEveryShard,
+     .run = change_import_mark,
+     .categories = "",
+     .key_use = "",
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(1)",
+     .summary = "Internal to capstan-admin import: marks the data as incomplete, or ends that",
+     .syntax = "(START|STATE|RENEW|END) <id:integer> [<argument:string>…]",
+     .join = Join::kOk,
+     .all_keys = AllKeys::kWrites},
+    {.name = "rdb.imports",
+     .arity = 1,
+     .flags = kAdmin | kNoscript | kNoMulti,
+     .keys = {},
+     .scope = Scope::kEveryShard,
+     .run = list_import_marks,
+     .categories = "",
+     .key_use = "",
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(1)",
+     .summary = "Internal to capstan-admin: lists the unfinished imports of every shard",
+     .syntax = "",
+     .join = Join::kConcat},
+};
+
+}  // namespace
+
+std::span<const CommandSpec> dump_commands() { return kCommands; }
+
+}  // namespace capstan

@@ -1,0 +1,192 @@
+#include "server/commands/data/dump/import_marks.h"
+
+#include <algorithm>
+
+#include "server/commands/data/common/arguments.h"
+#include "server/rdb/import_state.h"
+
+namespace capstan {
+namespace {
+
+using rdb::ImportState;
+
+constexpr size_t kMaxMarks = 256;
+constexpr size_t kMaxMarkTextBytes = 4096;
+constexpr int64_t kMaxImportLeaseMs = 86'400'000;
+
+constexpr std::string_view kImportRunningError = "LOADING an import is in progress";
+constexpr std::string_view kImportInterruptedError =
+    "LOADING an import was interrupted; repeat it, or run capstan-admin import --finish";
+constexpr std::string_view kImportStoppedError =
+    "READONLY an import ended before its cut-over; repeat it, or run capstan-admin import --finish";
+constexpr std::string_view kImportSupersededError = "ERR another process has taken over or discarded this import";
+constexpr std::string_view kImportUnavailableError =
+    "TRYAGAIN imports cannot be marked until all nodes are upgraded to protocol version 3";
+
+struct ImportMark {
+  uint64_t importer = 0;
+  ImportState state = ImportState::kLoading;
+  bool online = false;       // clients are served in every state
+  int64_t lease_end_ms = 0;  // from then on the importer counts as dead
+  std::string source;
+  std::string snapshot;  // where the importer keeps its download
+};
+using ImportMarks = std::vector<ImportMark>;
+
+ImportMarks decode_marks(std::string_view bytes) {
+  ImportMarks marks;
+  for (Decoder in(bytes); in.remaining() > 0;) {
+    marks.push_back({in.u64(), std::min(ImportState{in.u8()}, ImportState::kLoading), in.u8() != 0, in.signed_varint(),
+                     std::string(in.bytes()), std::string(in.bytes())});
+  }
+  return marks;
+}
+
+// Includes pending changes. nullopt: the row has to be fetched.
+std::optional<ImportMarks> read_marks(Evaluation& eval) try {
+  const StringRead stored = eval.string(KeyRef(kFeedDatabase, kImportMarksKey));
+  eval.take_lookups();  // no user's key
+  if (stored.lookup == Lookup::kNotResident) return std::nullopt;
+  return decode_marks(stored.value);
+} catch (const lmdb_store::DamagedData&) {
+  return ImportMarks{{.source = "an unknown source"}};
+}
+
+Outcome store_marks(Call& call, const ImportMarks& marks) {
+  std::string bytes;
+  Encoder out(bytes);
+  for (const ImportMark& mark : marks) {
+    out.u64(mark.importer);
+    out.u8(static_cast<uint8_t>(mark.state));
+    out.u8(mark.online);
+    out.signed_varint(mark.lease_end_ms);
+    out.bytes(mark.source);
+    out.bytes(mark.snapshot);
+  }
+  if (marks.empty()) {
+    call.eval().effects().remove(kFeedDatabase, kImportMarksKey);
+  } else {
+    call.eval().set_string(KeyRef(kFeedDatabase, kImportMarksKey), call.eval().keep(bytes));
+  }
+  call.reply().ok();
+  return Outcome::kDone;
+}
+
+ImportMarks::iterator find_mark(ImportMarks& marks, uint64_t importer) {
+  return std::find_if(marks.begin(), marks.end(), [&](const ImportMark& mark) { return mark.importer == importer; });
+}
+
+// The commands of a script are checked one by one. FLUSHALL and a restore discard the import.
+bool passes_marks(const CommandSpec& spec) {
+  if ((spec.flags & kChangeFeed) != 0) return (spec.flags & kWrite) != 0 || spec.name == "status";
+  return (spec.flags & kScripting) != 0 || (spec.flags & (kReadonly | kWrite)) == 0 || spec.name == "flushall";
+}
+
+// Returns the error for a client, or nothing.
+std::string_view client_refusal(const ImportMarks& marks, const CommandSpec& spec, int64_t now_ms) {
+  std::string_view error;
+  for (const ImportMark& mark : marks) {
+    // Even an online import must not end up in a backup.
+    if (mark.online && (spec.flags & kChangeFeed) == 0) continue;
+    if (mark.state != ImportState::kStopped && mark.lease_end_ms <= now_ms) return kImportInterruptedError;
+    if (mark.state == ImportState::kLoading) return kImportRunningError;
+    if (mark.state == ImportState::kStopped && (spec.flags & kWrite) != 0) error = kImportStoppedError;
+  }
+  return error;
+}
+
+// START replaces all marks, or with MERGE and ONLINE those of an earlier attempt at the same import.
+Outcome start_import(Call& call, ImportMarks& marks, ImportMark mark) {
+  const bool alone = same_word(call.args[5], "alone");
+  mark.online = same_word(call.args[6], "online");
+  mark.source = call.args[7];
+  mark.snapshot = call.args[8];
+  if ((!alone && !same_word(call.args[5], "merge")) || (!mark.online && !same_word(call.args[6], "offline")) ||
+      mark.source.empty() || std::max(mark.source.size(), mark.snapshot.size()) > kMaxMarkTextBytes)
+    return reply_syntax_error(call);
+  std::erase_if(marks, [&](const ImportMark& other) {
+    return alone || other.source == mark.source || other.snapshot == mark.source;
+  });
+  if (marks.size() >= kMaxMarks) return reply_error(call, "ERR too many unfinished imports");
+  marks.push_back(std::move(mark));
+  return store_marks(call, marks);
+}
+
+std::optional<int64_t> lease_end(const Call& call, size_t index) {
+  const int64_t lease_ms = resp::parse_integer(call.args[index]).value_or(-1);
+  if (lease_ms < 0 || lease_ms > kMaxImportLeaseMs) return std::nullopt;
+  return lease_ms == 0 ? 0 : call.now_ms + lease_ms;
+}
+
+}  // namespace
+
+bool has_import_marks(Evaluation& eval) {
+  static const Slot slot = slot_of(kImportMarksKey);
+  return eval.keyspace().slots().at(kFeedDatabase, slot).digest != 0;
+}
+
+bool is_snapshot_loading(std::string_view stored_marks) {
+  const ImportMarks marks = decode_marks(stored_marks);
+  return std::any_of(marks.begin(), marks.end(), [](const auto& mark) { return mark.state == ImportState::kLoading; });
+}
+
+bool import_refuses(const CommandSpec& spec, Call& call) {
+  if (spec.name == "rdb.import") return false;
+  if (call.importer == 0 && (!has_import_marks(call.eval()) || passes_marks(spec))) return false;
+  ImportMarks marks = read_marks(call.eval()).value();
+  std::string_view error;
+  if (call.importer == 0) {
+    error = client_refusal(marks, spec, call.now_ms);
+  } else if (find_mark(marks, call.importer) == marks.end()) {
+    error = kImportSupersededError;
+  }
+  if (!error.empty()) call.reply().error(error);
+  return !error.empty();
+}
+
+bool remove_import_marks(Call& call) {
+  if (call.importer != 0 || !has_import_marks(call.eval())) return false;
+  call.eval().effects().remove(kFeedDatabase, kImportMarksKey);
+  return true;
+}
+
+Outcome change_import_mark(Call& call) {
+  if (!call.eval().log().agreed()) return reply_error(call, "ERR this command needs the level STRONG");
+  if (call.eval().protocol_version() < kRelayProtocol) return reply_error(call, kImportUnavailableError);
+  const int64_t importer = resp::parse_integer(call.args[2]).value_or(0);
+  if (importer <= 0) return reply_syntax_error(call);
+  std::optional<ImportMarks> marks = read_marks(call.eval());
+  if (!marks) return Outcome::kFetch;
+  const auto is = [&](std::string_view action, size_t words) {
+    return same_word(call.args[1], action) && call.args.size() == words;
+  };
+  const auto state = is("start", 9) || is("state", 4) ? rdb::parse_import_state(call.args[3]) : std::nullopt;
+  const auto end_ms = is("start", 9) || is("renew", 4) ? lease_end(call, is("renew", 4) ? 3 : 4) : std::nullopt;
+  if (state && end_ms) return start_import(call, *marks, {static_cast<uint64_t>(importer), *state, false, *end_ms});
+  if (is("start", 9) || (!state && !end_ms && !is("end", 3))) return reply_syntax_error(call);
+  const auto mark = find_mark(*marks, static_cast<uint64_t>(importer));
+  if (mark == marks->end()) return reply_error(call, kImportSupersededError);
+  mark->state = state.value_or(mark->state);
+  mark->lease_end_ms = end_ms.value_or(mark->lease_end_ms);
+  if (is("end", 3)) marks->erase(mark);
+  return store_marks(call, *marks);
+}
+
+Outcome list_import_marks(Call& call) {
+  if (call.eval().protocol_version() < kRelayProtocol) return reply_error(call, kImportUnavailableError);
+  const std::optional<ImportMarks> marks = read_marks(call.eval());
+  if (!marks) return Outcome::kFetch;
+  resp::Writer& reply = call.reply();
+  reply.array(marks->size());
+  for (const ImportMark& mark : *marks) {
+    reply.array(5);
+    reply.bulk(mark.source);
+    reply.bulk(rdb::name_of(mark.state));
+    reply.integer(mark.lease_end_ms > call.now_ms ? 1 : 0);
+    reply.integer(mark.online ? 1 : 0);
+    reply.bulk(mark.snapshot);
+  }
+  return Outcome::kDone;
+}
+
+}  // namespace capstan

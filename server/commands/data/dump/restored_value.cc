@@ -1,0 +1,130 @@
+#include "server/commands/data/dump/restored_value.h"
+
+#include "base/hash.h"
+#include "server/rdb/checksum.h"
+
+namespace capstan {
+namespace {
+
+// So many bytes count as much work as one short element.
+constexpr size_t kBytesPerUnitOfWork = 256;
+
+}  // namespace
+
+ElementKind RestoredValue::kind_of(std::string_view payload) {
+  switch (rdb::shape_of(rdb::Type{Decoder(payload).u8()})) {
+    case rdb::Shape::kList:
+      return ElementKind::kPosition;
+    case rdb::Shape::kSet:
+      return ElementKind::kMember;
+    case rdb::Shape::kSortedSet:
+      return ElementKind::kScore;
+    case rdb::Shape::kHash:
+      return ElementKind::kField;
+    case rdb::Shape::kStream:
+      return ElementKind::kEntry;
+    case rdb::Shape::kOther:
+      break;
+  }
+  return ElementKind::kString;
+}
+
+RestoredValue::RestoredValue(Call& call, std::string_view payload)
+    : max_string_bytes_(call.max_string_bytes),
+      stream_(ConsumerGroup::writes_indexes(call.eval()), [this](const Element& element) { emit(element); }),
+      steps_(read(payload)) {}
+
+bool RestoredValue::decode(uint64_t budget, Output output) {
+  output_ = &output;
+  bool more = true;
+  for (work_ = 0; more && work_ < budget;) {
+    const uint64_t before = work_;
+    more = steps_.next();
+    work_ = std::max(work_, before + 1);
+  }
+  output_ = nullptr;
+  return more;
+}
+
+rdb::Steps RestoredValue::read(std::string_view payload) {
+  constexpr size_t kChecksumStepBytes = 64 << 10;
+  constexpr uint64_t kChecksumStepWork = 64;
+  const std::optional<rdb::Payload> parts = rdb::split_trailer(payload);
+  if (!parts) throw BadTrailer();
+  uint64_t checksum = 0;
+  for (std::string_view rest = parts->checked; !rest.empty();) {
+    checksum = rdb::crc64(rest.substr(0, kChecksumStepBytes), checksum);
+    if (rest.size() <= kChecksumStepBytes) break;
+    rest.remove_prefix(kChecksumStepBytes);
+    work_ += kChecksumStepWork;
+    co_yield {};
+  }
+  if (checksum != parts->checksum) throw BadTrailer();
+  rdb::Input in(parts->body, max_string_bytes_);
+  for (rdb::Steps value = rdb::read_value(in, rdb::Type{in.byte()}, parts->version, *this); value.next();) {
+    if (group_ != nullptr) {
+      for (rdb::Steps group = stream_.add_group(*std::exchange(group_, nullptr)); group.next();) co_yield {};
+    }
+    co_yield {};
+  }
+  rdb::require(in.at_end(), "more data follows the value");
+  rdb::require(!empty_, "the collection is empty");
+}
+
+// Compression and shared field names let a small payload stand for a huge value.
+void RestoredValue::charge(size_t bytes) {
+  constexpr uint64_t kBytesPerItem = 64;
+  decoded_bytes_ += bytes + kBytesPerItem;
+  rdb::require(decoded_bytes_ / 4 <= max_string_bytes_,
+               "the value expands to over 4 times proto-max-bulk-len; use capstan-admin import");
+}
+
+void RestoredValue::emit(const Element& element) {
+  work_ += 1 + (element.id.size() + element.value.size()) / kBytesPerUnitOfWork;
+  empty_ = false;
+  (*output_)(element);
+}
+
+void RestoredValue::add(const Element& element) {
+  charge(element.id.size() + element.value.size());
+  emit(element);
+}
+
+void RestoredValue::add_unique(const Element& element) {
+  rdb::require(id_hashes_.emplace(hash64(element.id), hash64(element.id, 1)).second, "duplicate element");
+  add(element);
+}
+
+void RestoredValue::on_scored_member(std::string_view member, double score) {
+  char bytes[sizeof score];
+  store_le(bytes, std::bit_cast<uint64_t>(score + 0.0));  // without a negative zero
+  add_unique({member, {bytes, sizeof bytes}});
+}
+
+void RestoredValue::on_stream_entry(rdb::EntryId id, std::span<const std::string_view> fields) {
+  for (const std::string_view field : fields) charge(field.size());
+  stream_.add_entry(from_rdb(id), fields);
+}
+
+void RestoredValue::on_stream_group(const rdb::Group& group) {
+  charge(group.name.size());
+  for (const rdb::Consumer& consumer : group.consumers) charge(consumer.name.size());
+  group_ = &group;
+}
+
+void RestoredValue::on_unsupported(std::string_view what) {
+  throw rdb::FormatError("Capstan does not support " + std::string(what));
+}
+
+void restore_consumer(ConsumerGroup& group, const rdb::Consumer& restored) {
+  std::optional<StreamConsumer> consumer = group.find_consumer(restored.name);
+  if (!consumer) consumer = group.new_consumer(restored.name);
+  consumer->seen_ms = restored.seen_ms;
+  for (const rdb::Delivery& delivery : restored.pending) {
+    const StreamId id = from_rdb(delivery.id);
+    group.set_pending({id, consumer->number, delivery.time_ms, delivery.count}, group.find_pending(id));
+  }
+  group.save(*consumer);
+}
+
+}  // namespace capstan

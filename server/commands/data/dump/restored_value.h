@@ -1,0 +1,62 @@
+// Checks a RESTORE payload and decodes it to elements, a part at a time.
+#pragma once
+
+#include <absl/container/btree_set.h>
+
+#include "server/commands/data/streams/stream_builder.h"
+#include "server/rdb/reader.h"
+#include "server/table/command.h"
+
+namespace capstan {
+
+// The payload's version or checksum is wrong.
+struct BadTrailer : std::exception {};
+
+class RestoredValue final : private rdb::ValueVisitor {
+ public:
+  // The views are valid during the call. A string and the items of a list have empty ids.
+  using Output = absl::FunctionRef<void(const Element&)>;
+
+  // The type that the payload claims to have.
+  static ElementKind kind_of(std::string_view payload);
+
+  // The payload must outlive it.
+  RestoredValue(Call& call, std::string_view payload);
+  RestoredValue(const RestoredValue&) = delete;
+
+  // Decodes about `budget` short elements, or fewer long ones. Returns whether more remain; until then the payload may
+  // turn out invalid. Throws BadTrailer and rdb::FormatError.
+  bool decode(uint64_t budget, Output output);
+
+ private:
+  void on_string(std::string_view value) override { add({{}, value}); }
+  void on_list_item(std::string_view item) override { add({{}, item}); }
+  void on_set_member(std::string_view member) override { add_unique({member, {}}); }
+  void on_hash_field(std::string_view field, std::string_view value) override { add_unique({field, value}); }
+  void on_scored_member(std::string_view member, double score) override;
+  void on_stream_entry(rdb::EntryId id, std::span<const std::string_view> fields) override;
+  void on_stream_counters(const rdb::StreamCounters& counters) override { stream_.add_counters(counters); }
+  void on_stream_group(const rdb::Group& group) override;
+  void on_unsupported(std::string_view what) override;
+
+  rdb::Steps read(std::string_view payload);
+  void charge(size_t bytes);
+  void emit(const Element& element);
+  void add(const Element& element);
+  void add_unique(const Element& element);
+
+  const uint64_t max_string_bytes_;
+  uint64_t decoded_bytes_ = 0;
+  uint64_t work_ = 0;  // in this call of decode()
+  bool empty_ = true;
+  const Output* output_ = nullptr;
+  absl::btree_set<std::pair<uint64_t, uint64_t>> id_hashes_;  // a hash table would stall the worker as it grows
+  StreamBuilder stream_;
+  const rdb::Group* group_ = nullptr;  // read, and not yet output
+  rdb::Steps steps_;
+};
+
+// Creates the consumer if it is missing, and gives it the pending entries.
+void restore_consumer(ConsumerGroup& group, const rdb::Consumer& restored);
+
+}  // namespace capstan

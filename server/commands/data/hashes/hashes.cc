@@ -1,0 +1,233 @@
+// Hashes.
+#include <absl/container/inlined_vector.h>
+
+#include <cmath>
+#include <limits>
+#include <string>
+
+#include "base/extended_float.h"
+#include "base/number_text.h"
+#include "quorum/model/number.h"
+#include "server/commands/data/common/arguments.h"
+#include "server/commands/data/common/collection.h"
+#include "server/commands/data/common/collection_scan.h"
+#include "server/commands/data/common/long_read.h"
+#include "server/commands/data/common/random_elements.h"
+
+namespace capstan {
+namespace {
+
+constexpr ElementKind kField = ElementKind::kField;
+
+// --- writing fields
+
+// Puts the pairs from args[2] on; returns how many fields are new.
+uint64_t put_fields(Call& call, const KeyRef& key) {
+  absl::InlinedVector<Element, 4> known, fresh;
+  for (size_t i = 2; i < call.args.size(); i += 2) {
+    const Element element{call.args[i], call.args[i + 1]};
+    (call.eval().peek_element(key, element.id).exists ? known : fresh).push_back(element);
+  }
+  if (!known.empty()) call.eval().put_elements(key, kField, known);
+  const uint64_t added = fresh.empty() ? 0 : call.eval().put_elements(key, kField, fresh);
+  call.eval().notify(EventClass::kHash, "hset", key);
+  return added;
+}
+
+Outcome hset_pairs(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  call.reply().integer(static_cast<int64_t>(put_fields(call, key)));
+  return Outcome::kDone;
+}
+
+Outcome hmset_pairs(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  put_fields(call, key);
+  call.reply().ok();
+  return Outcome::kDone;
+}
+
+template <CollectionFunction put_pairs>
+Outcome on_pairs(Call& call) {
+  if (call.args.size() % 2 != 0) return reply_wrong_arity(call, *call.spec);
+  return on_collection<kField, put_pairs>(call);
+}
+
+Outcome hsetnx(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  const bool there = call.eval().peek_element(key, call.args[2]).exists;
+  if (!there) put_fields(call, key);
+  call.reply().integer(!there);
+  return Outcome::kDone;
+}
+
+Outcome hdel(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  return take_named_elements(call, key, kField, "hdel");
+}
+
+// --- fields that are numbers
+
+Outcome hincrby(Call& call) {
+  const std::optional<int64_t> addend = integer_argument(call, 3);
+  if (!addend) return Outcome::kDone;
+  const KeyRef key = call.key(1);
+  const Lookup lookup = call.eval().collection(key, kField).lookup;
+  if (!is_usable(lookup)) return refuse(call, lookup);
+  int64_t sum = 0;
+  if (const auto text = call.eval().element(key, call.args[2])) {
+    const std::optional<int64_t> value = resp::parse_integer(*text);
+    if (!value) return reply_error(call, "ERR hash value is not an integer");
+    sum = *value;
+  }
+  if (__builtin_add_overflow(sum, *addend, &sum)) {
+    return reply_error(call, "ERR increment or decrement would overflow");
+  }
+  std::string text;
+  Number::integer(sum).append_to(text);
+  call.eval().add_to_element(key, kField, call.args[2], Number::integer(*addend), text);
+  call.eval().notify(EventClass::kHash, "hincrby", key);
+  call.reply().integer(sum);
+  return Outcome::kDone;
+}
+
+Outcome hincrbyfloat(Call& call) {
+  const std::optional<long double> addend = parse_long_double(call.args[3]);
+  if (!addend) return reply_error(call, "ERR value is not a valid float");
+  if (!std::isfinite(*addend)) return reply_error(call, "ERR value is NaN or Infinity");
+  const KeyRef key = call.key(1);
+  const Lookup lookup = call.eval().collection(key, kField).lookup;
+  if (!is_usable(lookup)) return refuse(call, lookup);
+  long double sum = *addend;
+  if (const auto text = call.eval().element(key, call.args[2])) {
+    const std::optional<long double> value = parse_long_double(*text);
+    if (!value) return reply_error(call, "ERR hash value is not a float");
+    sum = add_extended(sum, *value);
+  }
+  if (!std::isfinite(sum)) return reply_error(call, "ERR increment would produce NaN or Infinity");
+  std::string text;
+  Number::real(sum).append_to(text);
+  call.eval().add_to_element(key, kField, call.args[2], Number::real(*addend), text);
+  call.eval().notify(EventClass::kHash, "hincrbyfloat", key);
+  call.reply().bulk(text);
+  return Outcome::kDone;
+}
+
+// --- reading
+
+void reply_value(Call& call, const std::optional<std::string_view>& value) {
+  value ? call.reply().bulk(*value) : call.reply().null();
+}
+
+Outcome hget(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  reply_value(call, call.eval().element(key, call.args[2]));
+  return Outcome::kDone;
+}
+
+Outcome hmget(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  call.reply().array(call.args.size() - 2);
+  for (const std::string_view field : call.args.subspan(2)) reply_value(call, call.eval().element(key, field));
+  return Outcome::kDone;
+}
+
+Outcome hstrlen(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  const auto value = call.eval().element(key, call.args[2]);
+  call.reply().integer(value ? static_cast<int64_t>(value->size()) : 0);
+  return Outcome::kDone;
+}
+
+Outcome hkeys(Call& call, const KeyRef& key, uint64_t size) {
+  call.eval().conflicts().ignore_values();
+  const auto head = [&] { call.reply().array(size); };
+  return reply_elements(call, key, {.count = size}, head,
+                        [&](const Element& element) { call.reply().bulk(element.id); });
+}
+
+Outcome hvals(Call& call, const KeyRef& key, uint64_t size) {
+  const auto head = [&] { call.reply().array(size); };
+  return reply_elements(call, key, {.count = size}, head,
+                        [&](const Element& element) { call.reply().bulk(element.value); });
+}
+
+Outcome hgetall(Call& call, const KeyRef& key, uint64_t size) {
+  const auto head = [&] { call.reply().map(size); };
+  return reply_elements(call, key, {.count = size}, head, [&](const Element& element) {
+    call.reply().bulk(element.id);
+    call.reply().bulk(element.value);
+  });
+}
+
+Outcome hrandfield(Call& call) {
+  if (call.args.size() < 4) call.eval().conflicts().ignore_values();
+  if (call.args.size() == 2) return on_collection<kField, reply_drawn_element>(call);
+  const std::optional<int64_t> count = draw_count_argument(call);
+  if (!count) return Outcome::kDone;
+  const bool with_values = call.args.size() == 4 && same_word(call.args[3], "withvalues");
+  if (call.args.size() > 3 && !with_values) return reply_syntax_error(call);
+  constexpr int64_t kMaxPairs = std::numeric_limits<int64_t>::max() / 2;
+  if (with_values && (*count > kMaxPairs || *count < -kMaxPairs)) {
+    return reply_error(call, "ERR value is out of range");
+  }
+  const KeyRef key = call.key(1);
+  const auto [lookup, size] = call.eval().collection(key, kField);
+  if (!is_usable(lookup)) return refuse(call, lookup);
+  // RESP3 has an array for each pair.
+  const bool nested = with_values && call.reply().protocol() == resp::Protocol::kResp3;
+  return reply_drawn_elements(call, key, size, *count, with_values && !nested ? 2 : 1, [&](const Element& element) {
+    if (nested) call.reply().array(2);
+    call.reply().bulk(element.id);
+    if (with_values) call.reply().bulk(element.value);
+  });
+}
+
+constexpr KeyPositions kFirst = {1, 1, 1};
+
+constexpr CommandSpec kCommands[] = {
+    collection_row("hash", "hdel", -3, kWrite | kFast, kFirst, on_collection<kField, hdel>, "RW DELETE", "2.0.0",
+                   "O(1) per field", "Removes fields from a hash, and replies how many were there",
+                   "<key:key> <field:string>…"),
+    collection_row("hash", "hexists", 3, kReadonly | kFast, kFirst, on_collection<kField, reply_whether_there>, "RO",
+                   "2.0.0", "O(1)", "Whether a hash has a field", "<key:key> <field:string>"),
+    collection_row("hash", "hget", 3, kReadonly | kFast, kFirst, on_collection<kField, hget>, "RO ACCESS", "2.0.0",
+                   "O(1)", "The value of a field", "<key:key> <field:string>"),
+    collection_row("hash", "hgetall", 2, kReadonly, kFirst, on_collection<kField, hgetall>, "RO ACCESS", "2.0.0",
+                   "O(N) for N fields", "All fields of a hash with their values", "<key:key>",
+                   "nondeterministic_output_order"),
+    collection_row("hash", "hincrby", 4, kWrite | kDenyOom | kFast, kFirst, hincrby, "RW ACCESS UPDATE", "2.0.0",
+                   "O(1)", "Adds to a field that is an integer; a missing one counts as 0",
+                   "<key:key> <field:string> <increment:integer>"),
+    collection_row("hash", "hincrbyfloat", 4, kWrite | kDenyOom | kFast, kFirst, hincrbyfloat, "RW ACCESS UPDATE",
+                   "2.6.0", "O(1)", "Adds to a field that is a number with a fraction; a missing one counts as 0",
+                   "<key:key> <field:string> <increment:double>"),
+    collection_row("hash", "hkeys", 2, kReadonly, kFirst, on_collection<kField, hkeys>, "RO ACCESS", "2.0.0",
+                   "O(N) for N fields", "All fields of a hash", "<key:key>", "nondeterministic_output_order"),
+    collection_row("hash", "hlen", 2, kReadonly | kFast, kFirst, on_collection<kField, reply_size>, "RO", "2.0.0",
+                   "O(1)", "Number of a hash's fields", "<key:key>"),
+    collection_row("hash", "hmget", -3, kReadonly | kFast, kFirst, on_collection<kField, hmget>, "RO ACCESS", "2.0.0",
+                   "O(1) per field", "The values of fields", "<key:key> <field:string>…"),
+    collection_row("hash", "hmset", -4, kWrite | kDenyOom | kFast, kFirst, on_pairs<hmset_pairs>, "RW UPDATE", "2.0.0",
+                   "O(1) per field", "Sets fields of a hash; HSET does, too",
+                   "<key:key> (<field:string> <value:string>)…"),
+    collection_row("hash", "hrandfield", -2, kReadonly, kFirst, hrandfield, "RO ACCESS", "6.2.0", "O(1) per field",
+                   "Replies random fields of a hash", "<key:key> [<count:integer> [WITHVALUES]]",
+                   "nondeterministic_output"),
+    collection_row("hash", "hscan", -3, kReadonly, kFirst, scan_collection<kField>, "RO ACCESS", "2.8.0",
+                   "O(COUNT) for a call, O(N) for all N fields", "Lists a hash's fields and values piece by piece",
+                   kCollectionScanSyntax, "nondeterministic_output"),
+    collection_row("hash", "hset", -4, kWrite | kDenyOom | kFast, kFirst, on_pairs<hset_pairs>, "RW UPDATE", "2.0.0",
+                   "O(1) per field", "Sets fields of a hash, and replies how many are new",
+                   "<key:key> (<field:string> <value:string>)…"),
+    collection_row("hash", "hsetnx", 4, kWrite | kDenyOom | kFast, kFirst, on_collection<kField, hsetnx>, "RW INSERT",
+                   "2.0.0", "O(1)", "Sets a field unless it is there", "<key:key> <field:string> <value:string>"),
+    collection_row("hash", "hstrlen", 3, kReadonly | kFast, kFirst, on_collection<kField, hstrlen>, "RO", "3.2.0",
+                   "O(1)", "Length of a field's value in bytes", "<key:key> <field:string>"),
+    collection_row("hash", "hvals", 2, kReadonly, kFirst, on_collection<kField, hvals>, "RO ACCESS", "2.0.0",
+                   "O(N) for N fields", "The values of all fields of a hash", "<key:key>",
+                   "nondeterministic_output_order"),
+    collection_row("sorted-set", "zscan", -3, kReadonly, kFirst, scan_collection<ElementKind::kScore>, "RO ACCESS",
+                   "2.8.0", "O(COUNT) for a call, O(N) for all N members",
+                   "Lists a sorted set's members and scores piece by piece", kCollectionScanSyntax,
+                   "nondeterministic_output"),
+};
+
+}  // namespace
+
+std::span<const CommandSpec> hash_commands() { return kCommands; }
+
+}  // namespace capstan

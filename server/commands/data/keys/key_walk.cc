@@ -1,0 +1,44 @@
+#include "server/commands/data/keys/key_walk.h"
+
+#include <algorithm>
+
+namespace capstan {
+namespace {
+
+// A fraction of a millisecond's work.
+constexpr uint64_t kPositionsPerTurn = 2000;
+
+}  // namespace
+
+Outcome KeyWalk::advance(Call& call, const KeyFilter& filter) {
+  uint64_t looked_at = 0;
+  while (true) {
+    const uint64_t positions = std::min(stride_, kPositionsPerTurn);
+    found_.clear();
+    read_ahead_ = !read_ahead_ && call.state && call.eval().read_ahead_keys(call.database, cursor_, positions);
+    if (read_ahead_) return Outcome::kFetch;
+    if (call.eval().scan(call.database, cursor_, positions, found_) == Lookup::kNotResident) return Outcome::kFetch;
+    looked_at += positions;
+    remaining_ -= std::min<uint64_t>(remaining_, found_.size());
+    // Removed keys leave positions behind for a while; the more of them in a row, the longer the next stride.
+    stride_ = found_.empty() ? 2 * positions : remaining_;
+    std::erase_if(found_, [&filter](const Scanned& scanned) { return !filter.matches(scanned.key, scanned.kind); });
+    if (cursor_ == 0 || remaining_ == 0) return Outcome::kDone;
+    keep_found(call.reply().protocol());
+    if (looked_at >= kPositionsPerTurn && call.state != nullptr) return Outcome::kAgain;
+  }
+}
+
+void KeyWalk::keep_found(resp::Protocol protocol) {
+  resp::Writer writer(names_, protocol);
+  for (const Scanned& scanned : found_) writer.bulk(scanned.key);
+  kept_ += found_.size();
+}
+
+void KeyWalk::write_names(resp::Writer& writer) const {
+  writer.array(kept_ + found_.size());
+  writer.raw(names_.view());
+  for (const Scanned& scanned : found_) writer.bulk(scanned.key);
+}
+
+}  // namespace capstan

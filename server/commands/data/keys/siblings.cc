@@ -1,0 +1,225 @@
+#include "server/commands/data/keys/siblings.h"
+
+#include <algorithm>
+#include <map>
+
+#include "server/commands/data/common/arguments.h"
+#include "server/commands/data/common/kind_name.h"
+#include "server/commands/data/common/version_text.h"
+#include "server/commands/data/keys/sibling_context.h"
+#include "server/commands/data/sorted_sets/sorted_set.h"
+#include "server/commands/data/streams/stream_layout.h"
+#include "server/eval/version_editor.h"
+
+namespace capstan {
+namespace {
+
+using FieldName = std::optional<std::string_view>;
+
+// Reads `key [FIELD f]`, followed by exactly `trailing` arguments. False: a syntax error.
+bool parse_sibling_target(std::span<const std::string_view> args, size_t trailing, FieldName& field) {
+  if (args.size() == 4 + trailing && same_word(args[2], "field")) field = args[3];
+  return field || args.size() == 2 + trailing;
+}
+
+// --- SIBLINGS
+
+// Returns the type whose siblings the command lists. In a type conflict it may be a hidden one, or an absent one.
+std::optional<ElementKind> listed_kind(const KeyState& state, ElementKind visible, FieldName field) {
+  const bool fits = holds_numbers(visible) && has_id(visible) == field.has_value();
+  if (!state.has_type_conflict()) return fits ? std::optional(visible) : std::nullopt;
+  if (!field) return ElementKind::kString;
+  if (fits && state.find(visible, *field) != nullptr) return visible;
+  return state.find(ElementKind::kScore, *field) != nullptr ? ElementKind::kScore : ElementKind::kField;
+}
+
+void write_sibling_value(resp::Writer& reply, ElementKind kind, std::string_view value) {
+  kind == ElementKind::kScore ? reply.real(score_of(Element{{}, value})) : reply.bulk(value);
+}
+
+void write_sibling_source(resp::Writer& reply, Dot dot, Hlc hlc) {
+  dot.log.agreed() ? reply.bulk("strong") : reply.bulk(VersionText(dot.log.value).view());
+  reply.integer(hlc.ms());
+}
+
+// Another type of the key is one sibling. Its value is an array: the type's name, then the contents. Of a
+// stream these are the IDs of its entries.
+void write_other_type(resp::Writer& reply, ElementKind kind, std::vector<const ElementState*>& elements) {
+  std::sort(elements.begin(), elements.end(), [](const auto* a, const auto* b) { return a->id < b->id; });
+  const bool with_ids = has_id(kind) && !ordered_by_id(kind);
+  const bool with_values = kind != ElementKind::kMember;
+  std::vector<std::pair<std::string_view, std::string>> contents;
+  std::pair<Hlc, Dot> newest;
+  for (const ElementState* const element : elements) {
+    std::vector<Sibling> siblings = siblings_of(element->versions, kind);
+    if (!holds_numbers(kind)) siblings.erase(siblings.begin(), siblings.end() - 1);
+    for (Sibling& sibling : siblings) {
+      newest = std::max(newest, {sibling.hlc, sibling.dot});
+      if (kind == ElementKind::kEntry) {
+        if (stream_section(element->id) != StreamSection::kEntries) continue;
+        sibling.value = StreamIdText(read_stream_id(element->id)).view();
+      }
+      contents.emplace_back(element->id, std::move(sibling.value));
+    }
+  }
+  reply.array(3);
+  reply.array(1 + contents.size() * (with_ids && with_values ? 2 : 1));
+  reply.bulk(kind_name(kind));
+  for (const auto& [id, value] : contents) {
+    if (with_ids) reply.bulk(id);
+    if (with_values) write_sibling_value(reply, kind, value);
+  }
+  write_sibling_source(reply, newest.second, newest.first);
+}
+
+void write_siblings(Call& call, const KeyState& state, ElementKind kind, std::string_view id) {
+  SiblingContext context{kind, {}};
+  std::vector<Sibling> siblings;
+  std::map<ElementKind, std::vector<const ElementState*>> other_types;
+  for (const ElementState& element : state.elements()) {
+    if (element.kind == ElementKind::kTtl || (element.kind == kind && element.id != id)) continue;
+    context.add(element.versions);
+    if (element.kind == kind) {
+      siblings = siblings_of(element.versions, kind);
+    } else {
+      other_types[element.kind].push_back(&element);
+    }
+  }
+  resp::Writer& reply = call.reply();
+  reply.array(2);
+  reply.bulk(context.encode(call.args[1], id));
+  reply.array(siblings.size() + other_types.size());
+  for (const Sibling& sibling : siblings) {
+    reply.array(3);
+    write_sibling_value(reply, kind, sibling.value);
+    write_sibling_source(reply, sibling.dot, sibling.hlc);
+  }
+  for (auto& [other, elements] : other_types) write_other_type(reply, other, elements);
+}
+
+Outcome list_siblings(Call& call) {
+  FieldName field;
+  if (!parse_sibling_target(call.args, 0, field)) return reply_syntax_error(call);
+  KeyState state;
+  ElementKind visible = field ? ElementKind::kField : ElementKind::kString;
+  const Lookup lookup = VersionEditor(call.eval()).read(call.key(1), field, state, visible);
+  if (!is_usable(lookup)) return refuse(call, lookup);
+  const std::optional<ElementKind> kind = listed_kind(state, visible, field);
+  if (!kind) return reply_wrong_type(call);
+  write_siblings(call, state, *kind, field.value_or(""));
+  return Outcome::kDone;
+}
+
+// --- RESOLVE
+
+struct ResolveRequest {
+  FieldName field;
+  SiblingContext context;
+
+  std::string_view id() const { return field.value_or(""); }
+};
+
+Result<ResolveRequest> parse_resolve(std::span<const std::string_view> args) {
+  FieldName field;
+  if (!parse_sibling_target(args, 3, field) || !same_word(args[args.size() - 3], "context")) {
+    return Error{ErrorCode::kInvalid, "ERR syntax error"};
+  }
+  std::optional<SiblingContext> context = SiblingContext::decode(args[args.size() - 2], args[1], field.value_or(""));
+  if (!context || has_id(context->kind) != field.has_value()) {
+    return Error{ErrorCode::kInvalid,
+                 "ERR invalid context: pass the one that SIBLINGS returned for this key and field"};
+  }
+  return ResolveRequest{field, std::move(*context)};
+}
+
+// Only versions that this replica holds are named, so the record never refers to a dot outside its context.
+void replace_siblings(Call& call, const KeyState& state, const ResolveRequest& request, std::string_view value) {
+  const KeyRef key = call.key(1);
+  const ElementKind kind = request.context.kind;
+  const auto was_listed = [&](const Version& version) { return request.context.covers(version); };
+  std::vector<Dot> replaced;
+  if (const ElementState* const element = state.find(kind, request.id())) {
+    for (const Version& version : element->versions) {
+      if (was_listed(version)) replaced.push_back(version.dot);
+    }
+  }
+  VersionEditor editor(call.eval());
+  editor.replace(key, kind, {request.id(), value}, std::move(replaced));
+  for (const ElementState& other : state.elements()) {
+    if (other.kind == kind || other.kind == ElementKind::kTtl) continue;
+    if (std::all_of(other.versions.begin(), other.versions.end(), was_listed))
+      editor.remove(key, other.kind, call.eval().keep(other.id));
+  }
+  if (kind == ElementKind::kString) return call.eval().notify(EventClass::kString, "set", key);
+  call.eval().notify(event_class(kind), kind == ElementKind::kField ? "hset" : "zadd", key);
+}
+
+Outcome resolve_siblings(Call& call) {
+  const Result<ResolveRequest> request = parse_resolve(call.args);
+  if (!request) return reply_error(call, request.error().message);
+  const ElementKind kind = request->context.kind;
+  std::string_view value = call.args.back();
+  if (kind == ElementKind::kScore) {
+    const std::optional<double> score = score_argument(call, call.args.size() - 1);
+    if (!score) return Outcome::kDone;
+    value = keep_score(call, *score);
+  }
+  VersionEditor editor(call.eval());
+  if (!editor.has_seen(request->context.clock)) {
+    return reply_error(call, "STALE this replica has not received all siblings in the context yet");
+  }
+  KeyState state;
+  ElementKind visible = kind;
+  const Lookup lookup = editor.read(call.key(1), request->field, state, visible);
+  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (visible != kind && !state.has_type_conflict()) return reply_wrong_type(call);
+  // A record has one mutation per element, so it cannot amend one sibling and add another.
+  const ElementEffect* const earlier = call.eval().effects().find(call.database, call.args[1], kind, request->id());
+  if (earlier != nullptr && earlier->amends()) {
+    return reply_error(call, "ERR RESOLVE cannot follow a partial update of the same value in one transaction");
+  }
+  replace_siblings(call, state, *request, value);
+  call.reply().ok();
+  return Outcome::kDone;
+}
+
+constexpr CommandSpec kCommands[] = {
+    {.name = "siblings",
+     .arity = -2,
+     .flags = kReadonly | kTrailingLevel,
+     .keys = {1, 1, 1},
+     .scope = Scope::kShard,
+     .run = list_siblings,
+     .categories = "keyspace",
+     .key_use = "RO ACCESS",
+     .group = "generic",
+     .since = "capstan",
+     .complexity = "O(N) for N siblings",
+     .summary = "Lists the concurrent values of a string, hash field or score, with a context for RESOLVE",
+     .syntax = "<key:key> [FIELD <field:string>]"},
+    {.name = "resolve",
+     .arity = -5,
+     .flags = kWrite | kDenyOom | kTrailingLevel,
+     .keys = {1, 1, 1},
+     .scope = Scope::kShard,
+     .run = resolve_siblings,
+     .categories = "keyspace",
+     .key_use = "RW UPDATE",
+     .group = "generic",
+     .since = "capstan",
+     .complexity = "O(N) for N siblings",
+     .summary = "Replaces the values that SIBLINGS listed with one value",
+     .syntax = "<key:key> [FIELD <field:string>] CONTEXT <context:string> <value:string>"},
+};
+
+}  // namespace
+
+std::span<const CommandSpec> sibling_commands() { return kCommands; }
+
+std::optional<Clock> required_clock(const CommandSpec& spec, std::span<const std::string_view> args) {
+  if (spec.run != resolve_siblings) return std::nullopt;
+  const Result<ResolveRequest> request = parse_resolve(args);
+  return request ? std::optional(request->context.clock) : std::nullopt;
+}
+
+}  // namespace capstan

@@ -1,0 +1,217 @@
+// Lists: pushing, popping and moving at their ends.
+#include "server/commands/data/lists/list_ends.h"
+
+#include <absl/container/inlined_vector.h>
+
+#include <algorithm>
+
+#include "quorum/model/position.h"
+#include "server/commands/data/common/arguments.h"
+#include "server/commands/data/common/bulk_commands.h"
+#include "server/commands/data/common/collection.h"
+
+namespace capstan {
+
+namespace {
+
+constexpr std::string_view push_event(ListEnd end) { return end == ListEnd::kLeft ? "lpush" : "rpush"; }
+constexpr std::string_view pop_event(ListEnd end) { return end == ListEnd::kLeft ? "lpop" : "rpop"; }
+
+uint64_t rank_at(ListEnd end, uint64_t size) { return end == ListEnd::kLeft ? 0 : size - 1; }
+
+// As pop_elements(), after `write_head`. It takes several runs if they are many.
+Outcome pop_several(Call& call, const KeyRef& key, uint64_t size, ListEnd end, uint64_t count,
+                    absl::FunctionRef<void()> write_head) {
+  const auto select = [&](Slice slice, ElementVisitor visit) {
+    for_each_of_run(call, key, {rank_at(end, size), count, end == ListEnd::kRight}, slice, visit);
+  };
+  const auto write = [&](const Element& element) { call.reply().bulk(element.value); };
+  if (const auto outcome =
+          pop_in_slices(call, {key, kPosition, pop_event(end), size, count}, select, write_head, write))
+    return *outcome;
+  write_head();
+  if (count > 0) pop_elements(call, key, size, end, count);
+  return Outcome::kDone;
+}
+
+}  // namespace
+
+// --- what others share
+
+std::string new_position(Call& call, const KeyRef& key, uint64_t size, uint64_t rank) {
+  const LogId log = call.eval().log();
+  if (size == 0) return position_of(log, first_position());
+  if (rank == 0) return position_of(log, position_before(call.eval().element_at(key, 0).id));
+  const std::string low(call.eval().element_at(key, rank - 1).id);
+  if (rank == size) return position_of(log, position_after(low));
+  return position_of(log, position_between(low, call.eval().element_at(key, rank).id));
+}
+
+void push_elements(Call& call, const KeyRef& key, uint64_t size, ListEnd end,
+                   std::span<const std::string_view> values) {
+  const LogId log = call.eval().log();
+  absl::InlinedVector<Element, 4> fresh;
+  fresh.reserve(values.size());
+  std::string position = new_position(call, key, size, end == ListEnd::kLeft ? 0 : size);
+  for (const std::string_view value : values) {
+    if (!fresh.empty()) {
+      position = position_of(log, end == ListEnd::kLeft ? position_before(position) : position_after(position));
+    }
+    fresh.push_back({call.eval().keep(position), value});
+  }
+  call.eval().put_elements(key, kPosition, fresh);
+}
+
+void pop_elements(Call& call, const KeyRef& key, uint64_t size, ListEnd end, uint64_t count) {
+  absl::InlinedVector<std::string_view, 4> ids;
+  const auto pop = [&](const Element& element) {
+    call.reply().bulk(element.value);
+    ids.push_back(call.eval().keep(element.id));
+    return ids.size() < count;
+  };
+  call.eval().walk_elements(key, rank_at(end, size), end == ListEnd::kRight && count > 1, pop);
+  take_elements(call, key, kPosition, ids, pop_event(end));
+}
+
+std::optional<ListEnd> parse_list_end(std::string_view word) {
+  if (same_word(word, "left")) return ListEnd::kLeft;
+  if (same_word(word, "right")) return ListEnd::kRight;
+  return std::nullopt;
+}
+
+Lookup move_element(Call& call, ListEnd from, ListEnd to) {
+  const KeyRef source = call.key(1), target = call.key(2);
+  const auto [found, source_size] = call.eval().collection(source, kPosition);
+  if (found != Lookup::kFound) return found;
+  const auto [usable, target_size] = call.eval().collection(target, kPosition);
+  if (!is_usable(usable)) return usable;
+  const Element moved = call.eval().element_at(source, rank_at(from, source_size));
+  const std::string_view id = call.eval().keep(moved.id), value = call.eval().keep(moved.value);
+  call.reply().bulk(value);
+  if (source.name == target.name) {
+    const std::string position = new_position(call, source, source_size, to == ListEnd::kLeft ? 0 : source_size);
+    call.eval().replace_element(source, kPosition, id, {call.eval().keep(position), value});
+    call.eval().notify(EventClass::kList, push_event(to), source);
+    call.eval().notify(EventClass::kList, pop_event(from), source);
+    return Lookup::kFound;
+  }
+  push_elements(call, target, target_size, to, std::span(&value, 1));
+  call.eval().notify(EventClass::kList, push_event(to), target);
+  take_elements(call, source, kPosition, std::span(&id, 1), pop_event(from));
+  return Lookup::kFound;
+}
+
+Popped pop_first_list(Call& call, std::span<const std::string_view> keys, ListEnd end, uint64_t count) {
+  for (const std::string_view name : keys) {
+    const KeyRef key(call.database, name);
+    const auto [lookup, size] = call.eval().collection(key, kPosition);
+    if (lookup == Lookup::kMissing) continue;
+    if (lookup != Lookup::kFound) return {lookup};
+    const uint64_t taken = std::min(count, size);
+    const auto write_head = [&] {
+      call.reply().array(2);
+      call.reply().bulk(name);
+      call.reply().array(taken);
+    };
+    return {lookup, pop_several(call, key, size, end, taken, write_head)};
+  }
+  return {};
+}
+
+namespace {
+
+// --- the commands
+
+template <ListEnd end, bool make>
+Outcome push(Call& call, const KeyRef& key, uint64_t size) {
+  const std::span<const std::string_view> values = call.args.subspan(2);
+  if (size == 0 && !make) {
+    call.reply().integer(0);
+    return Outcome::kDone;
+  }
+  push_elements(call, key, size, end, values);
+  call.eval().notify(EventClass::kList, push_event(end), key);
+  call.reply().integer(static_cast<int64_t>(size + values.size()));
+  return Outcome::kDone;
+}
+
+template <ListEnd end>
+Outcome pop(Call& call) {
+  if (call.args.size() > 3) return reply_wrong_arity(call, *call.spec);
+  const bool counted = call.args.size() == 3;
+  const std::optional<int64_t> count = counted ? resp::parse_integer(call.args[2]) : 1;
+  if (!count || *count < 0) return reply_error(call, "ERR value is out of range, must be positive");
+  const KeyRef key = call.key(1);
+  const auto [lookup, size] = call.eval().collection(key, kPosition);
+  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (size == 0) {
+    counted ? call.reply().null_array() : call.reply().null();
+    return Outcome::kDone;
+  }
+  const uint64_t taken = std::min<uint64_t>(static_cast<uint64_t>(*count), size);
+  if (counted) return pop_several(call, key, size, end, taken, [&] { call.reply().array(taken); });
+  pop_elements(call, key, size, end, 1);
+  return Outcome::kDone;
+}
+
+Outcome reply_moved(Call& call, ListEnd from, ListEnd to) {
+  const Lookup lookup = move_element(call, from, to);
+  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kMissing) call.reply().null();
+  return Outcome::kDone;
+}
+
+Outcome lmove(Call& call) {
+  const std::optional<ListEnd> from = parse_list_end(call.args[3]), to = parse_list_end(call.args[4]);
+  return from && to ? reply_moved(call, *from, *to) : reply_syntax_error(call);
+}
+
+Outcome lmpop(Call& call) {
+  const std::optional<MultiplePop> pop = multiple_pop_arguments(call, 1, "left", "right");
+  if (!pop) return Outcome::kDone;
+  const auto [lookup, outcome] = pop_first_list(call, pop->keys, end_of_list(*pop), pop->count);
+  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kMissing) call.reply().null_array();
+  return outcome;
+}
+
+Outcome rpoplpush(Call& call) { return reply_moved(call, ListEnd::kRight, ListEnd::kLeft); }
+
+constexpr KeyPositions kFirst = {1, 1, 1};
+constexpr KeyPositions kTwo = {1, 2, 1};
+
+constexpr CommandSpec kCommands[] = {
+    collection_row("list", "lmove", 5, kWrite | kDenyOom, kTwo, lmove, "RW ACCESS DELETE; RW INSERT", "6.2.0", "O(1)",
+                   "Moves an element from an end of one list to an end of another",
+                   "<source:key> <destination:key> (LEFT|RIGHT) (LEFT|RIGHT)"),
+    collection_row("list", "lmpop", -4, kWrite | kMovableKeys, {.numkeys = 1}, lmpop, "RW ACCESS DELETE", "7.0.0",
+                   "O(N + M) for N keys and M elements", "Removes and replies elements from an end of the first list",
+                   "<numkeys:integer> <key:key>… (LEFT|RIGHT) [COUNT <count:integer>]"),
+    collection_row("list", "lpop", -2, kWrite | kFast, kFirst, pop<ListEnd::kLeft>, "RW ACCESS DELETE", "1.0.0",
+                   "O(1) per element", "Removes and replies the first elements of a list",
+                   "<key:key> [<count:integer>]"),
+    collection_row("list", "lpush", -3, kWrite | kDenyOom | kFast, kFirst,
+                   on_collection<kPosition, push<ListEnd::kLeft, true>>, "RW INSERT", "1.0.0", "O(1) per element",
+                   "Puts elements before a list's first one, one after the other", "<key:key> <element:string>…"),
+    collection_row("list", "lpushx", -3, kWrite | kDenyOom | kFast, kFirst,
+                   on_collection<kPosition, push<ListEnd::kLeft, false>>, "RW INSERT", "2.2.0", "O(1) per element",
+                   "LPUSH to a list that exists", "<key:key> <element:string>…"),
+    collection_row("list", "rpop", -2, kWrite | kFast, kFirst, pop<ListEnd::kRight>, "RW ACCESS DELETE", "1.0.0",
+                   "O(1) per element", "Removes and replies the last elements of a list, the last one first",
+                   "<key:key> [<count:integer>]"),
+    collection_row("list", "rpoplpush", 3, kWrite | kDenyOom, kTwo, rpoplpush, "RW ACCESS DELETE; RW INSERT", "1.2.0",
+                   "O(1)", "Moves the last element of a list before another's first one",
+                   "<source:key> <destination:key>"),
+    collection_row("list", "rpush", -3, kWrite | kDenyOom | kFast, kFirst,
+                   on_collection<kPosition, push<ListEnd::kRight, true>>, "RW INSERT", "1.0.0", "O(1) per element",
+                   "Puts elements behind a list's last one", "<key:key> <element:string>…"),
+    collection_row("list", "rpushx", -3, kWrite | kDenyOom | kFast, kFirst,
+                   on_collection<kPosition, push<ListEnd::kRight, false>>, "RW INSERT", "2.2.0", "O(1) per element",
+                   "RPUSH to a list that exists", "<key:key> <element:string>…"),
+};
+
+}  // namespace
+
+std::span<const CommandSpec> list_end_commands() { return kCommands; }
+
+}  // namespace capstan

@@ -1,0 +1,324 @@
+// Sets.
+#include <absl/container/flat_hash_set.h>
+
+#include <algorithm>
+#include <string>
+#include <vector>
+
+#include "server/commands/data/common/arguments.h"
+#include "server/commands/data/common/bulk_commands.h"
+#include "server/commands/data/common/collection.h"
+#include "server/commands/data/common/collection_scan.h"
+#include "server/commands/data/common/long_read.h"
+#include "server/commands/data/common/random_elements.h"
+
+namespace capstan {
+namespace {
+
+constexpr ElementKind kMember = ElementKind::kMember;
+
+using Members = std::vector<std::string_view>;
+
+// --- one set
+
+Outcome sadd(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  absl::InlinedVector<Element, 8> fresh;
+  for (const std::string_view member : call.args.subspan(2)) {
+    if (!call.eval().element(key, member)) fresh.push_back({member, {}});
+  }
+  const uint64_t added = fresh.empty() ? 0 : call.eval().put_elements(key, kMember, fresh);
+  if (added > 0) call.eval().notify(EventClass::kSet, "sadd", key);
+  call.reply().integer(static_cast<int64_t>(added));
+  return Outcome::kDone;
+}
+
+Outcome srem(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  return take_named_elements(call, key, kMember, "srem");
+}
+
+Outcome smismember(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  call.reply().array(call.args.size() - 2);
+  for (const std::string_view member : call.args.subspan(2)) {
+    call.reply().integer(call.eval().element(key, member).has_value());
+  }
+  return Outcome::kDone;
+}
+
+Outcome smove(Call& call) {
+  const KeyRef from = call.key(1), to = call.key(2);
+  const std::string_view member = call.args[3];
+  const Lookup source = call.eval().collection(from, kMember).lookup;
+  if (source == Lookup::kMissing) {
+    call.reply().integer(0);
+    return Outcome::kDone;
+  }
+  if (source != Lookup::kFound) return refuse(call, source);
+  const Lookup target = call.eval().collection(to, kMember).lookup;
+  if (!is_usable(target)) return refuse(call, target);
+  const bool there = call.eval().element(from, member).has_value();
+  if (there && from.name != to.name) {
+    const bool had = call.eval().element(to, member).has_value();
+    take_elements(call, from, kMember, std::span(&member, 1), "srem");
+    const Element element{member, {}};
+    if (!had) {
+      call.eval().put_elements(to, kMember, std::span(&element, 1));
+      call.eval().notify(EventClass::kSet, "sadd", to);
+    }
+  }
+  call.reply().integer(there);
+  return Outcome::kDone;
+}
+
+void reply_members(Call& call, const KeyRef& key) {
+  call.eval().for_each_element(key, [&](const Element& element) { call.reply().bulk(element.id); });
+}
+
+Outcome smembers(Call& call, const KeyRef& key, uint64_t size) {
+  const auto head = [&] { call.reply().set(size); };
+  return reply_elements(call, key, {.count = size}, head,
+                        [&](const Element& element) { call.reply().bulk(element.id); });
+}
+
+// --- random members
+
+Outcome spop_one(Call& call, const KeyRef& key, uint64_t size) {
+  if (size == 0) {
+    call.reply().null();
+    return Outcome::kDone;
+  }
+  const Element element = call.eval().element_at(key, call.eval().draw(size));
+  const std::string_view member = call.eval().keep(element.id);
+  call.reply().bulk(member);
+  take_elements(call, key, kMember, std::span(&member, 1), "spop");
+  return Outcome::kDone;
+}
+
+Outcome spop(Call& call) {
+  if (call.args.size() > 3) return reply_syntax_error(call);
+  int64_t count = 1;
+  if (call.args.size() == 3) {
+    const std::optional<int64_t> read = resp::parse_integer(call.args[2]);
+    if (!read || *read < 0) return reply_error(call, "ERR value is out of range, must be positive");
+    count = *read;
+  }
+  const KeyRef key = call.key(1);
+  const CollectionRead set = call.eval().collection(key, kMember);
+  if (!is_usable(set.lookup)) return refuse(call, set.lookup);
+  const uint64_t size = set.size;
+  if (call.args.size() == 2) return spop_one(call, key, size);
+  const uint64_t taken = std::min<uint64_t>(static_cast<uint64_t>(count), size);
+  const auto select = [&](Slice slice, ElementVisitor visit) { for_each_drawn(call, key, size, taken, slice, visit); };
+  const auto write_head = [&] { call.reply().set(taken); };
+  const auto write = [&](const Element& element) { call.reply().bulk(element.id); };
+  if (const auto outcome = pop_in_slices(call, {key, kMember, "spop", size, taken}, select, write_head, write))
+    return *outcome;
+  write_head();
+  if (taken == size) {
+    reply_members(call, key);
+    if (size > 0) {
+      call.eval().remove(key);
+      call.eval().notify(EventClass::kSet, "spop", key);
+      call.eval().notify(EventClass::kGeneric, "del", key);
+    }
+    return Outcome::kDone;
+  }
+  Members gone;
+  for (const uint64_t rank : draw_ranks(call, taken, size)) {
+    gone.push_back(call.eval().keep(call.eval().element_at(key, rank).id));
+    call.reply().bulk(gone.back());
+  }
+  if (!gone.empty()) take_elements(call, key, kMember, gone, "spop");
+  return Outcome::kDone;
+}
+
+Outcome srandmember(Call& call) {
+  if (call.args.size() > 3) return reply_syntax_error(call);
+  if (call.args.size() == 2) return on_collection<kMember, reply_drawn_element>(call);
+  const std::optional<int64_t> count = draw_count_argument(call);
+  if (!count) return Outcome::kDone;
+  const KeyRef key = call.key(1);
+  const auto [lookup, size] = call.eval().collection(key, kMember);
+  if (!is_usable(lookup)) return refuse(call, lookup);
+  return reply_drawn_elements(call, key, size, *count, 1,
+                              [&](const Element& element) { call.reply().bulk(element.id); });
+}
+
+// --- several sets
+
+enum class Operation : uint8_t { kUnion, kIntersection, kDifference };
+
+// The sets args[first, last); of an intersection, the smallest comes first. nullopt: refused, `outcome` says how.
+std::optional<SlicedInput> read_sets(Call& call, Operation operation, size_t first, size_t last, Outcome& outcome) {
+  SlicedInput input;
+  auto& sets = input.sources;
+  for (size_t i = first; i < last; ++i) {
+    const KeyRef key = call.key(i);
+    const CollectionRead read = call.eval().collection(key, kMember);
+    if (!is_usable(read.lookup)) {
+      outcome = refuse(call, read.lookup);
+      return std::nullopt;
+    }
+    sets.push_back({key, read.size});
+    input.work += read.size;
+    if (operation == Operation::kIntersection && read.size < sets.front().size) std::swap(sets.front(), sets.back());
+  }
+  if (operation != Operation::kUnion) input.work = sets.front().size * sets.size();
+  return input;
+}
+
+// The members of the first set that all others have, or that none has. Stops at `limit` members, unless that is 0.
+Members filter_first(Call& call, const SlicedInput& input, Slice slice, bool in_others, uint64_t limit = 0) {
+  Members candidates;
+  for_each_in_slice(call, input.sources.front().key, slice,
+                    [&](const Element& element) { candidates.push_back(call.eval().keep(element.id)); });
+  Members found;
+  for (const std::string_view member : candidates) {
+    const auto agrees = [&](const auto& set) { return call.eval().element(set.key, member).has_value() == in_others; };
+    if (std::all_of(input.sources.begin() + 1, input.sources.end(), agrees)) found.push_back(member);
+    if (limit != 0 && found.size() == limit) break;
+  }
+  return found;
+}
+
+Members unite(Call& call, const SlicedInput& input, Slice slice) {
+  absl::flat_hash_set<std::string_view> seen;
+  Members found;
+  for (const SlicedInput::Source& set : input.sources) {
+    for_each_in_slice(call, set.key, slice, [&](const Element& element) {
+      if (seen.contains(element.id)) return;
+      found.push_back(call.eval().keep(element.id));
+      seen.insert(found.back());
+    });
+  }
+  return found;
+}
+
+Members combine(Call& call, Operation operation, const SlicedInput& input, Slice slice) {
+  if (operation == Operation::kUnion) return unite(call, input, slice);
+  return filter_first(call, input, slice, operation == Operation::kIntersection);
+}
+
+template <Operation operation>
+Outcome reply_combined(Call& call) {
+  Outcome outcome = Outcome::kDone;
+  const std::optional<SlicedInput> input = read_sets(call, operation, 1, call.args.size(), outcome);
+  if (!input) return outcome;
+  SlicedCommand* const command = SlicedCommand::resume(call, *input);
+  if (command != nullptr && !command->is_ready()) return command->pause(call);
+  const Members members = combine(call, operation, *input, command != nullptr ? command->take_slice() : Slice());
+  const auto write = [&] {
+    for (const std::string_view member : members) call.reply().bulk(member);
+  };
+  if (command == nullptr) {
+    call.reply().set(members.size());
+    write();
+    return Outcome::kDone;
+  }
+  auto& reply = command->result<SlicedReply>();
+  reply.items += members.size();
+  if (reply.append(call, write) && command->has_slices()) return command->pause(call);
+  command->finish(call);
+  call.reply().set(reply.items);
+  reply.send(call);
+  return Outcome::kDone;
+}
+
+constexpr std::string_view store_event(Operation operation) {
+  switch (operation) {
+    case Operation::kUnion:
+      return "sunionstore";
+    case Operation::kIntersection:
+      return "sinterstore";
+    case Operation::kDifference:
+      return "sdiffstore";
+  }
+  return {};
+}
+
+template <Operation operation>
+Outcome store_combined(Call& call) {
+  Outcome outcome = Outcome::kDone;
+  const std::optional<SlicedInput> input = read_sets(call, operation, 2, call.args.size(), outcome);
+  if (!input) return outcome;
+  for (size_t i = 2; i < call.args.size(); ++i) call.eval().notify_if_missing(call.key(i));
+  return store_result(call, *input, call.key(1), kMember, store_event(operation), [&](Slice slice) {
+    std::vector<Element> elements;
+    for (const std::string_view member : combine(call, operation, *input, slice)) elements.push_back({member, {}});
+    return elements;
+  });
+}
+
+Outcome sintercard(Call& call) {
+  const int64_t count = resp::parse_integer(call.args[1]).value_or(0);
+  if (count <= 0) return reply_error(call, "ERR numkeys should be greater than 0");
+  constexpr size_t kFirstKey = 2;
+  if (static_cast<uint64_t>(count) > call.args.size() - kFirstKey) {
+    return reply_error(call, "ERR Number of keys can't be greater than number of args");
+  }
+  const size_t last = kFirstKey + static_cast<size_t>(count);
+  const std::optional<uint64_t> limit = limit_argument(call, last);
+  if (!limit) return Outcome::kDone;
+  Outcome outcome = Outcome::kDone;
+  const std::optional<SlicedInput> input = read_sets(call, Operation::kIntersection, kFirstKey, last, outcome);
+  if (!input) return outcome;
+  return reply_sliced_count(call, *input, *limit,
+                            [&](Slice slice) { return filter_first(call, *input, slice, true, *limit).size(); });
+}
+
+constexpr KeyPositions kFirst = {1, 1, 1};
+constexpr KeyPositions kAll = {1, -1, 1};
+
+constexpr CommandSpec kCommands[] = {
+    collection_row("set", "sadd", -3, kWrite | kDenyOom | kFast, kFirst, on_collection<kMember, sadd>, "RW INSERT",
+                   "1.0.0", "O(1) per member", "Adds members to a set, and replies how many were not there",
+                   "<key:key> <member:string>…"),
+    collection_row("set", "scard", 2, kReadonly | kFast, kFirst, on_collection<kMember, reply_size>, "RO", "1.0.0",
+                   "O(1)", "Number of a set's members", "<key:key>"),
+    collection_row("set", "sdiff", -2, kReadonly, kAll, reply_combined<Operation::kDifference>, "RO ACCESS", "1.0.0",
+                   "O(N) for N members in all", "What the first set has and the others do not", "<key:key>…",
+                   "nondeterministic_output_order"),
+    collection_row("set", "sdiffstore", -3, kWrite | kDenyOom, kAll, store_combined<Operation::kDifference>,
+                   "OW UPDATE; RO ACCESS", "1.0.0", "O(N) for N members in all",
+                   "Stores what the first set has and the others do not", "<destination:key> <key:key>…"),
+    collection_row("set", "sinter", -2, kReadonly, kAll, reply_combined<Operation::kIntersection>, "RO ACCESS", "1.0.0",
+                   "O(N * M) for the smallest of M sets, with N members", "What all sets have", "<key:key>…",
+                   "nondeterministic_output_order"),
+    collection_row("set", "sintercard", -3, kReadonly | kMovableKeys, {.numkeys = 1}, sintercard, "RO ACCESS", "7.0.0",
+                   "O(N * M) for the smallest of M sets, with N members",
+                   "How many members all sets have, or whether so many",
+                   "<numkeys:integer> <key:key>… [LIMIT <limit:integer>]"),
+    collection_row("set", "sinterstore", -3, kWrite | kDenyOom, kAll, store_combined<Operation::kIntersection>,
+                   "RW UPDATE; RO ACCESS", "1.0.0", "O(N * M) for the smallest of M sets, with N members",
+                   "Stores what all sets have", "<destination:key> <key:key>…"),
+    collection_row("set", "sismember", 3, kReadonly | kFast, kFirst, on_collection<kMember, reply_whether_there>, "RO",
+                   "1.0.0", "O(1)", "Whether a set has a member", "<key:key> <member:string>"),
+    collection_row("set", "smembers", 2, kReadonly, kFirst, on_collection<kMember, smembers>, "RO ACCESS", "1.0.0",
+                   "O(N) for N members", "All members of a set", "<key:key>", "nondeterministic_output_order"),
+    collection_row("set", "smismember", -3, kReadonly | kFast, kFirst, on_collection<kMember, smismember>, "RO ACCESS",
+                   "6.2.0", "O(1) per member", "Which of the members a set has", "<key:key> <member:string>…"),
+    collection_row("set", "smove", 4, kWrite | kFast, {1, 2, 1}, smove, "RW ACCESS DELETE; RW INSERT", "1.0.0", "O(1)",
+                   "Moves a member from one set to another", "<source:key> <destination:key> <member:string>"),
+    collection_row("set", "spop", -2, kWrite | kFast, kFirst, spop, "RW ACCESS DELETE", "1.0.0", "O(1) per member",
+                   "Removes and replies random members of a set", "<key:key> [<count:integer>]",
+                   "nondeterministic_output"),
+    collection_row("set", "srandmember", -2, kReadonly, kFirst, srandmember, "RO ACCESS", "1.0.0", "O(1) per member",
+                   "Replies random members of a set", "<key:key> [<count:integer>]", "nondeterministic_output"),
+    collection_row("set", "srem", -3, kWrite | kFast, kFirst, on_collection<kMember, srem>, "RW DELETE", "1.0.0",
+                   "O(1) per member", "Removes members from a set, and replies how many were there",
+                   "<key:key> <member:string>…"),
+    collection_row("set", "sscan", -3, kReadonly, kFirst, scan_collection<kMember>, "RO ACCESS", "2.8.0",
+                   "O(COUNT) for a call, O(N) for all N members", "Lists a set's members piece by piece",
+                   kCollectionScanSyntax, "nondeterministic_output"),
+    collection_row("set", "sunion", -2, kReadonly, kAll, reply_combined<Operation::kUnion>, "RO ACCESS", "1.0.0",
+                   "O(N) for N members in all", "What any of the sets has", "<key:key>…",
+                   "nondeterministic_output_order"),
+    collection_row("set", "sunionstore", -3, kWrite | kDenyOom, kAll, store_combined<Operation::kUnion>,
+                   "OW UPDATE; RO ACCESS", "1.0.0", "O(N) for N members in all", "Stores what any of the sets has",
+                   "<destination:key> <key:key>…"),
+};
+
+}  // namespace
+
+std::span<const CommandSpec> set_commands() { return kCommands; }
+
+}  // namespace capstan

@@ -1,0 +1,188 @@
+// Sorted sets: members and their scores.
+#include <cmath>
+#include <limits>
+#include <string>
+
+#include "lmdb-store/collections/element_codec.h"
+#include "server/commands/data/common/arguments.h"
+#include "server/commands/data/common/random_elements.h"
+#include "server/commands/data/sorted_sets/sorted_set.h"
+
+namespace capstan {
+namespace {
+
+// --- ZADD and ZINCRBY
+
+struct AddArguments {
+  AddOptions options;
+  bool increments = false;  // INCR
+  absl::InlinedVector<ScoredMember, 4> members;
+};
+
+// What the options do not allow together; empty: nothing.
+std::string_view conflict(const AddArguments& arguments, size_t members) {
+  const AddOptions& options = arguments.options;
+  if (options.absent_only && options.present_only) {
+    return "ERR XX and NX options at the same time are not compatible";
+  }
+  if (options.greater_only + options.less_only + options.absent_only > 1) {
+    return "ERR GT, LT, and/or NX options at the same time are not compatible";
+  }
+  if (arguments.increments && members > 1) return "ERR INCR option supports a single increment-element pair";
+  return {};
+}
+
+// True: the word was an option.
+bool read_option(std::string_view word, AddArguments& arguments) {
+  const std::pair<std::string_view, bool&> flags[] = {
+      {"nx", arguments.options.absent_only},   {"xx", arguments.options.present_only},
+      {"gt", arguments.options.greater_only},  {"lt", arguments.options.less_only},
+      {"ch", arguments.options.count_changed}, {"incr", arguments.increments},
+  };
+  for (const auto& [name, flag] : flags) {
+    if (same_word(word, name)) return flag = true;
+  }
+  return false;
+}
+
+// False: refused, the error is replied.
+bool read_add_arguments(Call& call, AddArguments& arguments) {
+  size_t at = 2;
+  while (at < call.args.size() && read_option(call.args[at], arguments)) ++at;
+  const size_t words = call.args.size() - at;
+  if (words == 0 || words % 2 != 0) {
+    reply_syntax_error(call);
+    return false;
+  }
+  if (const std::string_view error = conflict(arguments, words / 2); !error.empty()) {
+    reply_error(call, error);
+    return false;
+  }
+  for (; at < call.args.size(); at += 2) {
+    const std::optional<double> score = score_argument(call, at);
+    if (!score) return false;
+    arguments.members.push_back({call.args[at + 1], *score});
+  }
+  return true;
+}
+
+Outcome increment(Call& call, const AddOptions& options, const ScoredMember& by) {
+  const KeyRef key = call.key(1);
+  const Lookup lookup = call.eval().collection(key, kScore).lookup;
+  if (!is_usable(lookup)) return refuse(call, lookup);
+  const std::optional<double> before = score_of(call, key, by.member);
+  const double sum = before ? *before + by.score : by.score;
+  if (before ? options.absent_only : options.present_only) {
+    call.reply().null();
+    return Outcome::kDone;
+  }
+  if (std::isnan(sum)) return reply_error(call, "ERR resulting score is not a number (NaN)");
+  if (before && ((options.greater_only && sum <= *before) || (options.less_only && sum >= *before))) {
+    call.reply().null();
+    return Outcome::kDone;
+  }
+  if (sum != before) {
+    call.eval().add_to_element(key, kScore, by.member, Number::real(by.score), keep_score(call, sum));
+    call.eval().notify(EventClass::kSortedSet, "zincr", key);
+  }
+  call.reply().real(sum);
+  return Outcome::kDone;
+}
+
+template <bool increments>
+Outcome zadd(Call& call) {
+  AddArguments arguments;
+  arguments.increments = increments;
+  if (!read_add_arguments(call, arguments)) return Outcome::kDone;
+  return arguments.increments ? increment(call, arguments.options, arguments.members.front())
+                              : add_members(call, call.key(1), arguments.members, arguments.options);
+}
+
+// --- members
+
+Outcome zrem(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  return take_named_elements(call, key, kScore, "zrem");
+}
+
+void reply_score(Call& call, const KeyRef& key, std::string_view member) {
+  const std::optional<double> score = score_of(call, key, member);
+  score ? call.reply().real(*score) : call.reply().null();
+}
+
+Outcome zscore(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  reply_score(call, key, call.args[2]);
+  return Outcome::kDone;
+}
+
+Outcome zmscore(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  call.reply().array(call.args.size() - 2);
+  for (const std::string_view member : call.args.subspan(2)) reply_score(call, key, member);
+  return Outcome::kDone;
+}
+
+template <bool reverse>
+Outcome zrank(Call& call, const KeyRef& key, uint64_t size) {
+  const std::string_view member = call.args[2];
+  const std::optional<double> score = score_of(call, key, member);
+  if (!score) {
+    call.reply().null();
+    return Outcome::kDone;
+  }
+  const uint64_t rank = call.eval().rank(key, lmdb_store::place_by_score(*score, member));
+  call.reply().integer(static_cast<int64_t>(reverse ? size - 1 - rank : rank));
+  return Outcome::kDone;
+}
+
+Outcome zrandmember(Call& call) {
+  if (call.args.size() == 2) return on_collection<kScore, reply_drawn_element>(call);
+  const std::optional<int64_t> count = draw_count_argument(call);
+  if (!count) return Outcome::kDone;
+  const bool with_scores = call.args.size() == 4 && same_word(call.args[3], "withscores");
+  if (call.args.size() > 3 && !with_scores) return reply_syntax_error(call);
+  constexpr int64_t kMaxPairs = std::numeric_limits<int64_t>::max() / 2;
+  if (with_scores && (*count > kMaxPairs || *count < -kMaxPairs)) {
+    return reply_error(call, "ERR value is out of range");
+  }
+  const KeyRef key = call.key(1);
+  const auto [lookup, size] = call.eval().collection(key, kScore);
+  if (!is_usable(lookup)) return refuse(call, lookup);
+  return reply_drawn_elements(call, key, size, *count, items_of_member(call, with_scores), [&](const Element& element) {
+    reply_member(call, {element.id, score_of(element)}, with_scores);
+  });
+}
+
+// --- the table
+
+constexpr KeyPositions kFirst = {1, 1, 1};
+
+constexpr CommandSpec kCommands[] = {
+    collection_row("sorted-set", "zadd", -4, kWrite | kDenyOom | kFast, kFirst, zadd<false>, "RW UPDATE", "1.2.0",
+                   "O(log N) per member", "Adds members with their scores, or gives them new ones",
+                   "<key:key> [NX|XX] [GT|LT] [CH] [INCR] (<score:double> <member:string>)…"),
+    collection_row("sorted-set", "zcard", 2, kReadonly | kFast, kFirst, on_collection<kScore, reply_size>, "RO",
+                   "1.2.0", "O(1)", "Number of a sorted set's members", "<key:key>"),
+    collection_row("sorted-set", "zincrby", 4, kWrite | kDenyOom | kFast, kFirst, zadd<true>, "RW ACCESS UPDATE",
+                   "1.2.0", "O(log N)", "Adds to a member's score; a missing one counts as 0",
+                   "<key:key> <increment:integer> <member:string>"),
+    collection_row("sorted-set", "zmscore", -3, kReadonly | kFast, kFirst, on_collection<kScore, zmscore>, "RO ACCESS",
+                   "6.2.0", "O(1) per member", "Scores of members", "<key:key> <member:string>…"),
+    collection_row("sorted-set", "zrandmember", -2, kReadonly, kFirst, zrandmember, "RO ACCESS", "6.2.0",
+                   "O(log N) per member", "Replies random members", "<key:key> [<count:integer> [WITHSCORES]]",
+                   "nondeterministic_output"),
+    collection_row("sorted-set", "zrank", 3, kReadonly | kFast, kFirst, on_collection<kScore, zrank<false>>,
+                   "RO ACCESS", "2.0.0", "O(log N)", "How many members have lower scores", "<key:key> <member:string>"),
+    collection_row("sorted-set", "zrem", -3, kWrite | kFast, kFirst, on_collection<kScore, zrem>, "RW DELETE", "1.2.0",
+                   "O(log N) per member", "Removes members, and replies how many were there",
+                   "<key:key> <member:string>…"),
+    collection_row("sorted-set", "zrevrank", 3, kReadonly | kFast, kFirst, on_collection<kScore, zrank<true>>,
+                   "RO ACCESS", "2.0.0", "O(log N)", "How many members have higher scores",
+                   "<key:key> <member:string>"),
+    collection_row("sorted-set", "zscore", 3, kReadonly | kFast, kFirst, on_collection<kScore, zscore>, "RO ACCESS",
+                   "1.2.0", "O(1)", "A member's score", "<key:key> <member:string>"),
+};
+
+}  // namespace
+
+std::span<const CommandSpec> sorted_set_commands() { return kCommands; }
+
+}  // namespace capstan

@@ -1,0 +1,329 @@
+#include "server/commands/data/streams/consumer_group.h"
+
+#include <set>
+
+namespace capstan {
+namespace {
+
+RankRange ranks_of_ids(StreamElements& elements, const StreamKey& section, const StreamInterval& interval) {
+  return elements.ranks(section.with(interval.first), section.with(interval.last).end());
+}
+
+StreamConsumer decode_consumer(std::string_view name, std::string_view value) {
+  Decoder in(value);
+  return {std::string(name), in.varint(), static_cast<int64_t>(in.varint())};
+}
+
+PendingEntry decode_pending(StreamId id, std::string_view value) {
+  Decoder in(value);
+  return {id, in.varint(), static_cast<int64_t>(in.varint()), in.varint()};
+}
+
+// Whether XDEL may have left a gap among the remaining entries, at or after this ID.
+bool has_gap_from(Stream& stream, StreamId id) {
+  const StreamId deleted = stream.max_deleted_id();
+  return deleted != StreamId() && deleted >= id && stream.length() > 0 && deleted >= stream.first_entry_id();
+}
+
+// The number of entries ever added up to this ID, in the cases in which Redis reports it.
+std::optional<uint64_t> entries_up_to(Stream& stream, StreamId id) {
+  if (stream.entries_added() == 0) return 0;
+  if (id > stream.last_id()) return std::nullopt;
+  if (id == stream.last_id() || stream.length() == 0) return stream.entries_added();
+  if (id > stream.first_entry_id() || has_gap_from(stream, {})) return std::nullopt;
+  return stream.entries_removed() + (id == stream.first_entry_id() ? 1 : 0);
+}
+
+}  // namespace
+
+// --- values
+
+Varints::Varints(std::initializer_list<uint64_t> numbers) {
+  CHECK(numbers.size() <= kMaxNumbers);
+  char* end = bytes_;
+  for (const uint64_t number : numbers) end = store_varint(end, number);
+  size_ = static_cast<size_t>(end - bytes_);
+}
+
+Varints encode_group(const ConsumerGroupState& group) {
+  const auto& [last, read] = group.position;
+  return {group.number,
+          last.ms,
+          last.sequence,
+          read ? *read + 1 : 0,
+          group.next_consumer,
+          group.highest_pending.ms,
+          group.highest_pending.sequence};
+}
+
+Varints encode_consumer(uint64_t number, int64_t seen_ms) { return {number, static_cast<uint64_t>(seen_ms)}; }
+
+Varints encode_pending(const PendingEntry& entry) {
+  return {entry.consumer, static_cast<uint64_t>(entry.delivered_ms), entry.deliveries};
+}
+
+// --- the group
+
+void ConsumerGroup::load(std::string_view value) {
+  Decoder in(value);
+  stored_.number = in.varint();
+  stored_.position.last_delivered = {in.varint(), in.varint()};
+  if (const uint64_t read = in.varint(); read != 0) stored_.position.entries_read = read - 1;
+  stored_.next_consumer = in.varint();
+  stored_.highest_pending = {in.varint(), in.varint()};
+}
+
+void ConsumerGroup::save() { elements().put(element_id_, encode_group(stored_).view()); }
+
+void ConsumerGroup::resume(const Progress& progress) {
+  stored_.position = progress.position;
+  stored_.highest_pending = progress.highest_pending;
+  marks_ = progress.marks;
+  has_set_pending_ = progress.has_set_pending;
+}
+
+std::optional<ConsumerGroup> ConsumerGroup::find(Stream& stream, std::string_view name) {
+  ConsumerGroup group(stream, StreamKey(StreamSection::kGroups).with_name(name));
+  const std::optional<std::string_view> value = stream.elements().find(group.element_id_);
+  if (!value) return std::nullopt;
+  group.load(*value);
+  return group;
+}
+
+std::vector<ConsumerGroup> ConsumerGroup::all(Stream& stream, Slice slice) {
+  std::vector<ConsumerGroup> groups;
+  const RankRange ranks = stream.elements().ranks(StreamKey(StreamSection::kGroups));
+  stream.elements().for_each(part_of(ranks, slice), [&](const Element& element) {
+    groups.emplace_back(ConsumerGroup(stream, std::string(element.id))).load(element.value);
+  });
+  return groups;
+}
+
+// The counter is stored once there are too many groups to read them all.
+uint64_t ConsumerGroup::take_group_number(Stream& stream) {
+  constexpr uint64_t kFewGroups = 16;
+  const StreamKey counter(StreamSection::kNextGroup);
+  uint64_t number = 0;
+  if (const std::optional<std::string_view> stored = stream.elements().find(counter.view())) {
+    number = read_stream_number(*stored);
+  } else {
+    for (const ConsumerGroup& other : all(stream)) number = std::max(number, other.stored_.number + 1);
+    if (number < kFewGroups || !writes_indexes(stream.elements().evaluation())) return number;
+  }
+  stream.elements().put(counter.view(), StreamKey().with(number + 1).view());
+  return number;
+}
+
+ConsumerGroup ConsumerGroup::create(Stream& stream, std::string_view name, const Position& position) {
+  ConsumerGroup group(stream, StreamKey(StreamSection::kGroups).with_name(name));
+  group.stored_.number = take_group_number(stream);
+  stream.create();
+  group.set_position(position);
+  return group;
+}
+
+void ConsumerGroup::destroy() {
+  stream_->keep_existing();
+  elements().remove(element_id_);
+  for (const StreamSection section : {StreamSection::kConsumers, StreamSection::kUndelivered, StreamSection::kPending,
+                                      StreamSection::kPendingByConsumer, StreamSection::kConsumerNames}) {
+    elements().remove_ranks(elements().ranks(prefix(section)));
+  }
+}
+
+void ConsumerGroup::set_position(const Position& position) {
+  stored_.position = position;
+  unmark_up_to(position.last_delivered);
+  save();
+}
+
+std::optional<int64_t> ConsumerGroup::lag() {
+  if (stream_->entries_added() == 0) return 0;
+  const bool counted = stored_.position.entries_read && !has_gap_from(*stream_, stored_.position.last_delivered);
+  const std::optional<uint64_t> read =
+      counted ? stored_.position.entries_read : entries_up_to(*stream_, stored_.position.last_delivered);
+  return read ? std::optional(static_cast<int64_t>(stream_->entries_added() - *read)) : std::nullopt;
+}
+
+void ConsumerGroup::scan_ids(const StreamKey& section, const StreamInterval& interval,
+                             absl::FunctionRef<bool(StreamId, std::string_view)> visit) {
+  elements().scan(section.with(interval.first), section.with(interval.last).end(), [&](const Element& element) {
+    return visit(read_stream_id(element.id.substr(section.view().size())), element.value);
+  });
+}
+
+std::optional<StreamId> ConsumerGroup::first_id(const StreamKey& section, const StreamInterval& interval) {
+  std::optional<StreamId> first;
+  scan_ids(section, interval, [&](StreamId id, std::string_view) {
+    first = id;
+    return false;
+  });
+  return first;
+}
+
+// --- consumers
+
+std::optional<StreamConsumer> ConsumerGroup::find_consumer(std::string_view name) {
+  const std::optional<std::string_view> value = elements().find(prefix(StreamSection::kConsumers).with_name(name));
+  return value ? std::optional(decode_consumer(name, *value)) : std::nullopt;
+}
+
+std::vector<StreamConsumer> ConsumerGroup::consumers(Slice slice) {
+  std::vector<StreamConsumer> found;
+  elements().for_each(part_of(elements().ranks(prefix(StreamSection::kConsumers)), slice), [&](const Element& element) {
+    found.push_back(decode_consumer(element.id.substr(StreamKey::kNameOffset), element.value));
+  });
+  return found;
+}
+
+// The index lacks consumers whose entries an earlier release delivered, or that survived a concurrent DEL.
+void ConsumerGroup::find_names(ConsumerNames& names) {
+  std::set<uint64_t> missing;
+  for (auto& [number, name] : names) {
+    name = elements().find(name_key(number).view()).value_or("");
+    const std::optional<StreamConsumer> consumer = find_consumer(name);
+    if (!consumer || consumer->number != number) missing.insert(number);
+  }
+  if (missing.empty()) return;
+  const StreamKey section = prefix(StreamSection::kConsumers);
+  elements().scan(section, section.end(), [&](const Element& element) {
+    const uint64_t number = Decoder(element.value).varint();
+    if (missing.erase(number) != 0) names[number] = element.id.substr(StreamKey::kNameOffset);
+    return !missing.empty();
+  });
+}
+
+ConsumerGroup::ConsumerNames ConsumerGroup::owner_names(std::span<const PendingEntry> entries) {
+  ConsumerNames names;
+  for (const PendingEntry& entry : entries) names.try_emplace(entry.consumer);
+  find_names(names);
+  return names;
+}
+
+std::map<std::string, uint64_t> ConsumerGroup::owners() {
+  ConsumerNames names;
+  elements().for_each_number(prefix(StreamSection::kPendingByConsumer),
+                             [&](uint64_t number) { names.try_emplace(number); });
+  find_names(names);
+  std::map<std::string, uint64_t> counts;
+  for (auto& [number, name] : names) counts.emplace(std::move(name), elements().count(consumer_prefix(number)));
+  return counts;
+}
+
+void ConsumerGroup::save(const StreamConsumer& consumer) {
+  const StreamKey index = name_key(consumer.number);
+  if (has_set_pending_ && writes_indexes(elements().evaluation()) && elements().find(index.view()) != consumer.name)
+    elements().put(index.view(), consumer.name);
+  elements().put(prefix(StreamSection::kConsumers).with_name(consumer.name),
+                 encode_consumer(consumer.number, consumer.seen_ms).view());
+  save();
+}
+
+uint64_t ConsumerGroup::remove_consumer(const StreamConsumer& consumer) {
+  elements().remove_with_twins(consumer_prefix(consumer.number), prefix(StreamSection::kPending));
+  elements().remove(prefix(StreamSection::kConsumers).with_name(consumer.name));
+  const StreamKey index = name_key(consumer.number);
+  if (elements().find(index.view())) elements().remove(index.view());
+  return pending_count(consumer);
+}
+
+// --- pending entries
+
+StreamInterval ConsumerGroup::pending_bounds() {
+  const StreamKey section = prefix(StreamSection::kPending);
+  const auto id_at = [&](uint64_t rank) {
+    return read_stream_id(elements().at(rank).id.substr(section.view().size()));
+  };
+  return {id_at(elements().rank(section)), id_at(elements().rank(section.end()) - 1)};
+}
+
+std::optional<PendingEntry> ConsumerGroup::find_pending(StreamId id) {
+  if (id > stored_.highest_pending) return std::nullopt;
+  const std::optional<std::string_view> value = elements().find(prefix(StreamSection::kPending).with(id).view());
+  return value ? std::optional(decode_pending(id, *value)) : std::nullopt;
+}
+
+std::vector<PendingEntry> ConsumerGroup::pending(const PendingFilter& filter) {
+  std::vector<PendingEntry> found;
+  if (filter.limit == 0) return found;
+  const StreamKey section =
+      filter.consumer ? consumer_prefix(filter.consumer->number) : prefix(StreamSection::kPending);
+  scan_ids(section, filter.interval, [&](StreamId id, std::string_view value) {
+    const PendingEntry entry = decode_pending(id, value);
+    if (entry.delivered_ms <= filter.delivered_by_ms) found.push_back(entry);
+    return found.size() < filter.limit;
+  });
+  return found;
+}
+
+void ConsumerGroup::set_pending(const PendingEntry& entry, const std::optional<PendingEntry>& before) {
+  if (before && before->consumer != entry.consumer)
+    elements().remove(consumer_prefix(before->consumer).with(entry.id).view());
+  const Varints value = encode_pending(entry);
+  for (const StreamKey& section : {prefix(StreamSection::kPending), consumer_prefix(entry.consumer)})
+    elements().put(section.with(entry.id).view(), value.view());
+  has_set_pending_ = true;
+  stored_.highest_pending = std::max(stored_.highest_pending, entry.id);
+}
+
+void ConsumerGroup::remove_pending(const PendingEntry& entry) {
+  elements().remove(prefix(StreamSection::kPending).with(entry.id).view());
+  elements().remove(consumer_prefix(entry.consumer).with(entry.id).view());
+}
+
+// --- delivery
+
+void ConsumerGroup::unmark_undelivered(Stream& stream, const StreamInterval& interval) {
+  StreamElements& elements = stream.elements();
+  if (!stream.has_groups() || !elements.evaluation().replicated()) return;
+  const StreamKey section(StreamSection::kUndelivered);
+  elements.for_each_number(
+      section, [&](uint64_t group) { elements.remove_ranks(ranks_of_ids(elements, section.with(group), interval)); });
+}
+
+void ConsumerGroup::unmark_up_to(StreamId last) {
+  if (!elements().evaluation().replicated() || last < marks_.first) return;
+  elements().remove_ranks(ranks_of_ids(elements(), prefix(StreamSection::kUndelivered), {marks_.first, last}));
+  marks_ = StreamInterval::after(last);
+}
+
+uint64_t ConsumerGroup::deliverable() {
+  const StreamId last = stored_.position.last_delivered;
+  return stream_->ranks(StreamInterval::after(last)).count +
+         ranks_of_ids(elements(), prefix(StreamSection::kUndelivered), {{}, last}).count;
+}
+
+ConsumerGroup::Ids ConsumerGroup::deliver_late_entries(uint64_t limit,
+                                                       absl::FunctionRef<void(const StreamEntry&)> visit) {
+  Ids ids;
+  if (!elements().evaluation().replicated()) return ids;
+  for (StreamInterval rest = marks_; ids.size() < limit;) {
+    const std::optional<StreamId> id = first_id(prefix(StreamSection::kUndelivered), rest);
+    if (!id || *id > stored_.position.last_delivered) break;
+    rest = StreamInterval::after(*id);
+    const std::optional<StreamEntry> entry = stream_->find(*id);
+    if (!entry) continue;
+    visit(*entry);
+    ids.push_back(*id);
+  }
+  if (stored_.position.entries_read) *stored_.position.entries_read += ids.size();
+  return ids;
+}
+
+ConsumerGroup::Ids ConsumerGroup::deliver(uint64_t limit, absl::FunctionRef<void(const StreamEntry&)> visit) {
+  Ids ids = deliver_late_entries(limit, visit);
+  const size_t late = ids.size();
+  stream_->for_each(StreamInterval::after(stored_.position.last_delivered), limit - late,
+                    [&](const StreamEntry& entry) {
+                      visit(entry);
+                      ids.push_back(entry.id);
+                    });
+  for (const StreamId id : std::span(ids).subspan(late)) {
+    const bool counted = stored_.position.entries_read && !has_gap_from(*stream_, id);
+    stored_.position = {id, counted ? *stored_.position.entries_read + 1 : entries_up_to(*stream_, id)};
+  }
+  if (!ids.empty()) unmark_up_to(ids.back());
+  return ids;
+}
+
+}  // namespace capstan

@@ -1,0 +1,151 @@
+// XGROUP: creates and removes consumer groups and consumers.
+#include "server/commands/data/common/help.h"
+#include "server/commands/data/streams/stream_arguments.h"
+
+namespace capstan {
+namespace {
+
+struct GroupOptions {
+  bool creates_stream = false;
+  std::optional<uint64_t> entries_read;
+};
+
+bool parse_group_options(Call& call, GroupOptions& options) {
+  for (size_t i = 5; i < call.args.size(); ++i) {
+    if (call.spec->name == "create" && same_word(call.args[i], "mkstream")) {
+      options.creates_stream = true;
+    } else if (i + 1 < call.args.size() && same_word(call.args[i], "entriesread")) {
+      const std::optional<int64_t> read =
+          integer_at_least(call, ++i, -1, "ERR value for ENTRIESREAD must be positive or -1");
+      if (!read) return false;
+      options.entries_read = *read < 0 ? std::nullopt : std::optional(static_cast<uint64_t>(*read));
+    } else {
+      reply_wrong_subcommand(call, "XGROUP");
+      return false;
+    }
+  }
+  return true;
+}
+
+template <Outcome (*subcommand)(Call&, Stream&, const GroupOptions&)>
+Outcome xgroup(Call& call) {
+  GroupOptions options;
+  if (!parse_group_options(call, options) || !require_strong(call) || !require_stream_support(call))
+    return Outcome::kDone;
+  Stream stream(call.eval(), call.key(2));
+  if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
+  if (stream.exists() || options.creates_stream) return subcommand(call, stream, options);
+  return reply_error(call,
+                     "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use "
+                     "the MKSTREAM option to create an empty stream automatically.");
+}
+
+Outcome create_group(Call& call, Stream& stream, const GroupOptions& options) {
+  if (call.args.size() > 8) return reply_wrong_subcommand(call, "XGROUP");
+  const std::optional<StreamId> id = call.args[4] == "$" ? stream.last_id() : stream_id_argument(call, call.args[4]);
+  if (!id) return Outcome::kDone;
+  if (ConsumerGroup::find(stream, call.args[3]))
+    return reply_error(call, "BUSYGROUP Consumer Group name already exists");
+  ConsumerGroup::create(stream, call.args[3], {*id, options.entries_read});
+  commit_and_notify(stream, "xgroup-create");
+  call.reply().ok();
+  return Outcome::kDone;
+}
+
+Outcome set_group_id(Call& call, Stream& stream, const GroupOptions& options) {
+  std::optional<ConsumerGroup> group = subcommand_group_argument(call, stream);
+  if (!group) return Outcome::kDone;
+  if (call.args.size() > 7) return reply_wrong_subcommand(call, "XGROUP");
+  const std::optional<StreamId> id = call.args[4] == "$" ? stream.last_id() : stream_bound_argument(call, call.args[4]);
+  if (!id) return Outcome::kDone;
+  group->set_position({*id, options.entries_read});
+  const Outcome outcome = commit_in_slices_and_notify(call, stream, "xgroup-setid");
+  if (outcome == Outcome::kDone) call.reply().ok();
+  return outcome;
+}
+
+Outcome destroy_group(Call& call, Stream& stream, const GroupOptions&) {
+  std::optional<ConsumerGroup> group = ConsumerGroup::find(stream, call.args[3]);
+  if (group) {
+    group->destroy();
+    const Outcome outcome = commit_in_slices_and_notify(call, stream, "xgroup-destroy");
+    if (outcome != Outcome::kDone) return outcome;
+  }
+  call.reply().integer(group.has_value());
+  return Outcome::kDone;
+}
+
+Outcome create_consumer(Call& call, Stream& stream, const GroupOptions&) {
+  std::optional<ConsumerGroup> group = subcommand_group_argument(call, stream);
+  if (!group) return Outcome::kDone;
+  const bool creates = !group->find_consumer(call.args[4]);
+  if (creates) group->save(active_consumer(stream, *group, call.args[4]));
+  stream.commit();
+  call.reply().integer(creates);
+  return Outcome::kDone;
+}
+
+Outcome delete_consumer(Call& call, Stream& stream, const GroupOptions&) {
+  std::optional<ConsumerGroup> group = subcommand_group_argument(call, stream);
+  if (!group) return Outcome::kDone;
+  uint64_t pending = 0;
+  if (const std::optional<StreamConsumer> consumer = group->find_consumer(call.args[4])) {
+    pending = group->remove_consumer(*consumer);
+    const Outcome outcome = commit_in_slices_and_notify(call, stream, "xgroup-delconsumer");
+    if (outcome != Outcome::kDone) return outcome;
+  }
+  call.reply().integer(static_cast<int64_t>(pending));
+  return Outcome::kDone;
+}
+
+Outcome help(Call& call) {
+  return reply_help(
+      call, "XGROUP",
+      {
+          "CREATE <key> <group> <id|$> [MKSTREAM] [ENTRIESREAD <count>]",
+          "    Creates a group that delivers the entries after the ID. MKSTREAM creates a missing stream.",
+          "CREATECONSUMER <key> <group> <consumer>",
+          "    Adds a consumer to the group.",
+          "DELCONSUMER <key> <group> <consumer>",
+          "    Removes a consumer and its pending entries.",
+          "DESTROY <key> <group>",
+          "    Removes the group.",
+          "SETID <key> <group> <id|$> [ENTRIESREAD <count>]",
+          "    Makes the group continue after the ID.",
+      });
+}
+
+constexpr KeyPositions kOneKey = {2, 2, 1};
+
+constexpr CommandSpec kSubcommands[] = {
+    collection_row("stream", "create", -5, kWrite | kDenyOom, kOneKey, xgroup<create_group>, "RW INSERT", "5.0.0",
+                   "O(log N)", "Creates a consumer group",
+                   "<key:key> <group:string> <id:string> [MKSTREAM] [ENTRIESREAD <count:integer>]"),
+    collection_row("stream", "createconsumer", 5, kWrite | kDenyOom, kOneKey, xgroup<create_consumer>, "RW INSERT",
+                   "6.2.0", "O(log N)", "Adds a consumer to a group", "<key:key> <group:string> <consumer:string>"),
+    collection_row("stream", "delconsumer", 5, kWrite, kOneKey, xgroup<delete_consumer>, "RW DELETE", "5.0.0",
+                   "O(M log N) for M pending entries", "Removes a consumer and its pending entries",
+                   "<key:key> <group:string> <consumer:string>"),
+    collection_row("stream", "destroy", 4, kWrite, kOneKey, xgroup<destroy_group>, "RW DELETE", "5.0.0",
+                   "O(M log N) for M pending entries", "Removes a consumer group", "<key:key> <group:string>"),
+    stream_help_row(help),
+    collection_row("stream", "setid", -5, kWrite, kOneKey, xgroup<set_group_id>, "RW UPDATE", "5.0.0", "O(log N)",
+                   "Sets the last delivered ID of a group",
+                   "<key:key> <group:string> <id:string> [ENTRIESREAD <count:integer>]"),
+};
+
+constexpr CommandSpec kCommands[] = {
+    {.name = "xgroup",
+     .arity = -2,
+     .group = "stream",
+     .since = "5.0.0",
+     .complexity = "Depends on the subcommand",
+     .summary = "Manages consumer groups",
+     .subcommands = kSubcommands},
+};
+
+}  // namespace
+
+std::span<const CommandSpec> stream_group_commands() { return kCommands; }
+
+}  // namespace capstan

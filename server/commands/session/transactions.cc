@@ -1,0 +1,348 @@
+// MULTI … EXEC: commands wait in the session's queue; EXEC runs those that need the shard as one atomic record, if no
+// watched key's digest has changed, and those that need none on the connection's worker.
+#include <algorithm>
+
+#include "resp/number.h"
+#include "server/client/client_host.h"
+#include "server/client/connection.h"
+#include "server/client/dispatcher.h"
+#include "server/client/finishing_transaction.h"
+#include "server/node/node.h"
+#include "server/node/worker/worker.h"
+
+namespace capstan {
+namespace {
+
+constexpr uint32_t kFlags = kNoscript | kLoading | kStale | kFast | kAllowBusy | kNotQueued;
+
+// The one shard of all keys of the queue and of those watched; nullopt if there are several.
+std::optional<ShardId> only_shard(const Session& session, const ShardMap& map) {
+  std::optional<ShardId> only;
+  const auto meet = [&only](ShardId shard) { return *(only = only.value_or(shard)) == shard; };
+  for (const TransactionCommand& command : session.queue) {
+    if (!needs_shard(*command.spec)) continue;
+    if (command.spec->scope == Scope::kEveryShard && map.shards() > 1) return std::nullopt;
+    const Placement placement = place(map, *command.spec, command.arguments.words());
+    if (placement.several || !meet(placement.shard)) return std::nullopt;
+  }
+  for (const WatchedKey& key : session.watched) {
+    if (!meet(map.shard_of(key.name))) return std::nullopt;
+  }
+  return only.value_or(0);
+}
+
+// SELECT runs after the shard part, but the commands behind it are meant for its database.
+void follow_selects(std::vector<TransactionCommand>& queue, Database database) {
+  for (TransactionCommand& command : queue) {
+    command.database = database;
+    if (command.spec->name != "select") continue;
+    const std::optional<int64_t> index = resp::parse_integer(command.arguments.words()[1]);
+    if (index && *index >= 0 && *index < kUserDatabases) database = static_cast<Database>(*index);
+  }
+}
+
+std::unique_ptr<Task> task_for(const Call& call, ShardId shard, Task::Payload payload) {
+  const Session& session = *call.session;
+  return make_task(session.origin(session.reply_address.place), shard, session.effective, *call.spec,
+                   std::move(payload));
+}
+
+std::unique_ptr<Task> exec_task(const Call& call, ShardId shard, std::vector<TransactionCommand> commands) {
+  auto task = task_for(call, shard, Transaction{std::move(commands), std::move(call.session->watched)});
+  if (call.session->restricted && (task->flags() & kScripting) != 0)
+    task->caller = AccessControl::script_caller(*call.session);
+  return task;
+}
+
+// MONITOR sees the commands of a transaction that was not aborted when they have run, then EXEC itself.
+void feed_monitors(const Session& session, const Task& task) {
+  if (task.as<Transaction>()->aborted) return;
+  for (const TransactionCommand& command : task.as<Transaction>()->commands) {
+    session.host.dispatcher().feed_monitors(session, *command.spec, command.database, command.arguments.words());
+  }
+}
+
+// The reply of a transaction of shard commands alone.
+void write_outcome(resp::Writer& writer, const Task& task, std::string_view replies) {
+  const Transaction& transaction = *task.as<Transaction>();
+  if (transaction.aborted) return writer.null_array();
+  if (transaction.refused) return writer.raw(replies);
+  if (!transaction.instead.empty()) return writer.raw(transaction.instead);
+  writer.array(transaction.commands.size());
+  writer.raw(replies);
+}
+
+// Commands that were evaluated on this node were counted then. The others get the time that the client has waited.
+void count_forwarded_commands(ClientHost& host, const Task& task, std::string_view replies) {
+  const Transaction& transaction = *task.as<Transaction>();
+  if (task.elapsed_ns > 0 || transaction.reply_ends.size() != transaction.commands.size()) return;
+  Connection* const connection = host.clients().find(task.reply_to.client);
+  const int64_t waited_ns = connection == nullptr ? 0 : connection->waited_ns(task.reply_to.place);
+  for (size_t i = 0; i < transaction.commands.size(); ++i) {
+    const TransactionCommand& command = transaction.commands[i];
+    const size_t begin = i == 0 ? 0 : transaction.reply_ends[i - 1];
+    host.account(*command.spec, command.arguments.words(), waited_ns,
+                 replies.substr(begin, transaction.reply_ends[i] - begin), task.reply_to.client, host.index());
+  }
+}
+
+void finish_shard_part(ClientHost& host, Task& task, std::string_view replies) {
+  count_forwarded_commands(host, task, replies);
+  resp::OutputBuffer out;
+  resp::Writer writer(out, task.protocol);
+  write_outcome(writer, task, replies);
+  if (const Connection* const connection = host.clients().find(task.reply_to.client)) {
+    feed_monitors(connection->session, task);
+    feed_exec(connection->session, *task.spec);
+  }
+  host.deliver(task.reply_to, out.view(), 0);
+}
+
+// All commands need the shard: one task. Where it can run at once, the reply is written in place.
+Outcome run_on_shard(Call& call, ShardId shard, std::vector<TransactionCommand> queue) {
+  ClientHost& host = call.session->host;
+  std::unique_ptr<Task> task = exec_task(call, shard, std::move(queue));
+  task->on_done = finish_shard_part;
+  if (host.executor().shard(shard) == nullptr) {
+    host.submit(host.dispatcher().owner(shard), std::move(task));
+    return Outcome::kLater;
+  }
+  resp::OutputBuffer replies;
+  const Outcome outcome = host.executor().try_now(*task, replies);
+  if (outcome == Outcome::kDone) {
+    write_outcome(call.reply(), *task, replies.view());
+    feed_monitors(*call.session, *task);
+    return Outcome::kDone;
+  }
+  host.executor().proceed(std::move(task), outcome, replies.view());
+  return Outcome::kLater;
+}
+
+void begin_finishing(ClientHost& host, const ReplyAddress& address, std::unique_ptr<FinishingTransaction> finishing) {
+  Connection* const connection = host.clients().find(address.client);
+  if (connection == nullptr) return;
+  resp::Writer(finishing->reply, connection->session.protocol).array(finishing->queue.size());
+  connection->session.exec_commands = finishing->queue.size();
+  connection->finish_at(address.place, std::move(finishing));
+  continue_transaction(*connection, address.place);
+}
+
+// Whether all publications go with the record: then they are sent exactly if it commits, also when the client gets
+// UNCERTAIN or repeats its ID. Not if the transaction changes subscriptions, which happens afterwards.
+bool records_all_publications(const Session& session, const std::vector<TransactionCommand>& queue) {
+  const auto writes = [](const TransactionCommand& each) {
+    return needs_shard(*each.spec) && (each.spec->flags & kWrite) != 0;
+  };
+  const auto subscribes = [](const TransactionCommand& each) { return each.spec->name.ends_with("subscribe"); };
+  return (session.host.settings().cluster || session.effective.id) && std::any_of(queue.begin(), queue.end(), writes) &&
+         std::none_of(queue.begin(), queue.end(), subscribes);
+}
+
+// Returns the position before which publications become part of the record. At least those do that must precede the
+// notifications and script messages of later commands.
+size_t end_of_recorded_publications(const Session& session, const std::vector<TransactionCommand>& queue) {
+  const Peers* const peers = worker_of(session).node().peers();
+  if (peers != nullptr && peers->compatibility().version() < kRelayProtocol) return 0;
+  if (records_all_publications(session, queue)) return queue.size();
+  const bool notifies = session.host.pubsub().wanted_event_classes() != 0;
+  const auto last = std::find_if(queue.rbegin(), queue.rend(), [notifies](const TransactionCommand& command) {
+    return needs_shard(*command.spec) && (notifies || (command.spec->flags & kScripting) != 0);
+  });
+  return last == queue.rend() ? 0 : static_cast<size_t>(queue.rend() - last - 1);
+}
+
+// Moves the commands of the shard part out of the queue, and copies the publications that go with them.
+std::vector<TransactionCommand> take_shard_part(const Session& session, FinishingTransaction& finishing) {
+  const size_t recorded_end = end_of_recorded_publications(session, finishing.queue);
+  std::vector<TransactionCommand> part;
+  for (size_t i = 0; i < finishing.queue.size(); ++i) {
+    TransactionCommand& command = finishing.queue[i];
+    if (needs_shard(*command.spec)) {
+      part.push_back({command.spec, command.database, std::move(command.arguments)});
+    } else if (i < recorded_end && is_publication(*command.spec)) {
+      part.push_back({command.spec, command.database, OwnedArguments(command.arguments.words())});
+      ++finishing.recorded_publications;
+    }
+  }
+  return part;
+}
+
+// Commands that need no shard are among them: first the shard part, then these.
+Outcome run_mixed(Call& call, ShardId shard, std::vector<TransactionCommand> queue) {
+  ClientHost& host = call.session->host;
+  auto finishing = std::make_unique<FinishingTransaction>();
+  finishing->exec = call.spec;
+  finishing->queue = std::move(queue);
+  std::vector<TransactionCommand> for_shard = take_shard_part(*call.session, *finishing);
+  if (for_shard.empty() && call.session->watched.empty()) {
+    host.post(host.index(), [to = call.session->reply_address, finishing = std::move(finishing)](
+                                ClientHost& self) mutable { begin_finishing(self, to, std::move(finishing)); });
+    return Outcome::kLater;
+  }
+  std::unique_ptr<Task> task = exec_task(call, shard, std::move(for_shard));
+  task->on_done = [finishing = std::move(finishing)](ClientHost& origin, Task& done, std::string_view replies) mutable {
+    const Transaction& transaction = *done.as<Transaction>();
+    if (transaction.aborted || transaction.refused) return finish_shard_part(origin, done, replies);
+    count_forwarded_commands(origin, done, replies);
+    auto from_shard = done.as<Transaction>()->commands.begin();
+    for (TransactionCommand& command : finishing->queue) {
+      if (!needs_shard(*command.spec)) continue;
+      while (!needs_shard(*from_shard->spec)) ++from_shard;
+      command.arguments = std::move((from_shard++)->arguments);
+    }
+    finishing->shard_replies = replies;
+    finishing->shard_reply_ends = transaction.reply_ends;
+    finishing->instead = transaction.instead;
+    begin_finishing(origin, done.reply_to, std::move(finishing));
+  };
+  const unsigned owner = host.dispatcher().owner(shard);
+  // Later in this turn, or at the owner: the place of the reply is not open yet.
+  host.post(host.index(),
+            [owner, task = std::move(task)](ClientHost& self) mutable { self.submit(owner, std::move(task)); });
+  return Outcome::kLater;
+}
+
+Outcome multi(Call& call) {
+  if (call.session->has(kInMulti)) return reply_error(call, "ERR MULTI calls can not be nested");
+  call.session->set(kInMulti);
+  call.reply().ok();
+  return Outcome::kDone;
+}
+
+Outcome exec(Call& call) {
+  Session& session = *call.session;
+  if (!session.has(kInMulti)) return reply_error(call, "ERR EXEC without MULTI");
+  const bool failed = session.queue_failed;
+  if (session.restricted && !failed) session.host.access().recheck_queue(session);
+  const std::optional<ShardId> shard = only_shard(session, session.host.dispatcher().shard_map());
+  std::vector<TransactionCommand> queue = std::move(session.queue);
+  session.leave_multi();
+  if (failed || !shard) session.watched.clear();
+  if (failed) return reply_error(call, "EXECABORT Transaction discarded because of previous errors.");
+  if (!shard) return reply_error(call, "CROSSSLOT Keys in request don't hash to the same slot");
+  follow_selects(queue, session.database);
+  const bool all_on_shard =
+      std::all_of(queue.begin(), queue.end(), [](const TransactionCommand& c) { return needs_shard(*c.spec); });
+  if (queue.empty() && session.watched.empty()) {
+    call.reply().array(0);
+    return Outcome::kDone;
+  }
+  return all_on_shard ? run_on_shard(call, *shard, std::move(queue)) : run_mixed(call, *shard, std::move(queue));
+}
+
+Outcome discard(Call& call) {
+  if (!call.session->has(kInMulti)) return reply_error(call, "ERR DISCARD without MULTI");
+  call.session->leave_multi();
+  call.session->watched.clear();
+  call.reply().ok();
+  return Outcome::kDone;
+}
+
+void add_watched(Session& session, const std::vector<WatchedKey>& keys) {
+  for (const WatchedKey& key : keys) {
+    // A key that is watched already keeps the digest of the first time.
+    const bool known = std::any_of(session.watched.begin(), session.watched.end(), [&key](const WatchedKey& watched) {
+      return watched.database == key.database && watched.name == key.name;
+    });
+    if (!known) session.watched.push_back(key);
+  }
+}
+
+// What WATCH answers, given the error that came instead of digests, if one did.
+std::string_view end_watch(Session* session, const DigestRequest& digests, std::string_view error) {
+  if (!error.empty()) return error;
+  if (session != nullptr) add_watched(*session, digests.keys);
+  return resp::kOk;
+}
+
+Outcome watch(Call& call) {
+  Session& session = *call.session;
+  ClientHost& host = session.host;
+  if (session.has(kInMulti)) return reply_error(call, "ERR WATCH inside MULTI is not allowed");
+  const Placement placement = place(host.dispatcher().shard_map(), *call.spec, call.args);
+  if (placement.several) return reply_error(call, "CROSSSLOT Keys in request don't hash to the same slot");
+  std::unique_ptr<Task> task = task_for(call, placement.shard, DigestRequest());
+  for (size_t i = 1; i < call.args.size(); ++i) {
+    task->as<DigestRequest>()->keys.push_back({session.database, std::string(call.args[i]), 0});
+  }
+  task->on_done = [](ClientHost& origin, Task& done, std::string_view error) {
+    Connection* const connection = origin.clients().find(done.reply_to.client);
+    Session* const watching = connection == nullptr ? nullptr : &connection->session;
+    origin.deliver(done.reply_to, end_watch(watching, *done.as<DigestRequest>(), error), 0);
+  };
+  if (host.executor().shard(placement.shard) == nullptr) {
+    host.submit(host.dispatcher().owner(placement.shard), std::move(task));
+    return Outcome::kLater;
+  }
+  resp::OutputBuffer error;
+  const Outcome outcome = host.executor().try_now(*task, error);
+  if (outcome == Outcome::kDone) {
+    call.reply().raw(end_watch(&session, *task->as<DigestRequest>(), error.view()));
+    return Outcome::kDone;
+  }
+  host.executor().proceed(std::move(task), outcome, error.view());
+  return Outcome::kLater;
+}
+
+Outcome unwatch(Call& call) {
+  call.session->watched.clear();
+  call.reply().ok();
+  return Outcome::kDone;
+}
+
+constexpr CommandSpec kCommands[] = {
+    {.name = "multi",
+     .arity = 1,
+     .flags = kFlags,
+     .run = multi,
+     .categories = "transaction",
+     .group = "transactions",
+     .since = "1.2.0",
+     .complexity = "O(1)",
+     .summary = "Starts a transaction: the commands that follow wait for EXEC"},
+    {.name = "exec",
+     .arity = 1,
+     .flags = kNoscript | kLoading | kStale | kSkipSlowlog | kNotQueued,
+     .run = exec,
+     .categories = "transaction",
+     .group = "transactions",
+     .since = "1.2.0",
+     .complexity = "that of the commands",
+     .summary = "Runs the commands that wait as one atomic step, unless a watched key has changed"},
+    {.name = "discard",
+     .arity = 1,
+     .flags = kFlags,
+     .run = discard,
+     .categories = "transaction",
+     .group = "transactions",
+     .since = "2.0.0",
+     .complexity = "O(N) for N commands that wait",
+     .summary = "Forgets the transaction"},
+    {.name = "watch",
+     .arity = -2,
+     .flags = kFlags,
+     .keys = {1, -1, 1},
+     .run = watch,
+     .categories = "transaction",
+     .key_use = "RO",
+     .group = "transactions",
+     .since = "2.2.0",
+     .complexity = "O(N) for N keys",
+     .summary = "Makes the next EXEC depend on these keys being unchanged",
+     .syntax = "<key:key> …"},
+    {.name = "unwatch",
+     .arity = 1,
+     .flags = kNoscript | kLoading | kStale | kFast | kAllowBusy,
+     .run = unwatch,
+     .categories = "transaction",
+     .group = "transactions",
+     .since = "2.2.0",
+     .complexity = "O(1)",
+     .summary = "Forgets all watched keys"},
+};
+
+}  // namespace
+
+std::span<const CommandSpec> transaction_commands() { return kCommands; }
+
+}  // namespace capstan

@@ -1,0 +1,189 @@
+#include "server/node/membership/gossip_service.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/clock.h"
+#include "server/node/node.h"
+#include "server/process/log.h"
+#include "server/replication/words.h"
+#include "server/shard/quorums/shard_quorums.h"
+
+namespace capstan {
+namespace {
+
+constexpr std::string_view kGossipVersion = "1";
+
+std::optional<cluster::Endpoint> announced_endpoint(const cluster::Node& listed, const Announcement& announced) {
+  if (announced.cluster_host.empty() && announced.cluster_port == 0) return std::nullopt;
+  return cluster::Endpoint{announced.cluster_host.empty() ? listed.host : announced.cluster_host,
+                           announced.cluster_port == 0 ? listed.cluster_port : announced.cluster_port};
+}
+
+}  // namespace
+
+GossipService::GossipService(Node& node, cluster::Links& links, uint64_t seed)
+    : node_(node),
+      links_(links),
+      swim_(
+          links.nodes().me, [this](const std::string& to, const cluster::SwimMessage& message) { send(to, message); },
+          seed) {
+  swim_.set_metadata(own_announcement(*node.settings()).encode());
+  publish();
+}
+
+void GossipService::tick() {
+  refresh();
+  for (const cluster::Node& peer : links_.nodes().all) {
+    if (const int64_t measured_us = links_.round_trip_us(peer.name))
+      swim_.set_round_trip(peer.name, measured_us / 1000);
+  }
+  if (enabled_) swim_.tick(monotonic_ms());
+  call_unconnected_peer();
+  publish();
+}
+
+void GossipService::refresh() {
+  follow_peers();
+  const bool was_enabled = std::exchange(enabled_, node_.peers()->compatibility().version() >= kQuorumProtocol);
+  const bool changed = swim_.set_metadata(own_announcement(node_.worker(0).settings()).encode());
+  if (!changed && enabled_ == was_enabled) return;
+  for (const cluster::Node& peer : links_.nodes().all) greet(peer.name);
+  publish();
+}
+
+void GossipService::follow_peers() {
+  const std::vector<cluster::Node>& peers = links_.nodes().all;
+  const auto is_member = [this](const cluster::Node& peer) { return swim_.members().contains(peer.name); };
+  if (peers.size() == swim_.members().size() && std::all_of(peers.begin(), peers.end(), is_member)) return;
+  std::vector<std::string> names;
+  for (const cluster::Node& peer : peers) names.push_back(peer.name);
+  swim_.set_members(names);
+}
+
+// ---- over links
+
+bool GossipService::accepted(std::string_view name) const {
+  const std::optional<unsigned> number = node_.peer_states().find(name);
+  return number && node_.peer_states().connected(*number);
+}
+
+void GossipService::greet(const std::string& name) {
+  if (accepted(name)) send(name, swim_.greeting(name));
+}
+
+void GossipService::send(const std::string& to, const cluster::SwimMessage& message) {
+  resp::OutputBuffer* const out = enabled_ && accepted(to) ? links_.begin(to, cluster::Link::Lane::kUrgent) : nullptr;
+  if (out == nullptr) return;
+  const std::string bytes = message.encode();
+  MessageWriter writer(*out);
+  writer.word(kGossipMessage);
+  writer.word(kGossipVersion);
+  writer.word(bytes);
+  ++traffic_.messages_sent;
+  traffic_.bytes_sent += bytes.size();
+}
+
+Result<> GossipService::receive(const std::string& from, std::span<const std::string_view> words) {
+  const std::optional<cluster::SwimMessage> message =
+      words.size() >= 3 ? cluster::SwimMessage::decode(words[2]) : std::nullopt;
+  if (!message) return Error{ErrorCode::kInvalid, "a malformed gossip message"};
+  ++traffic_.messages_received;
+  const uint64_t changes = swim_.changes();
+  if (!swim_.members().contains(from)) follow_peers();
+  swim_.receive(from, *message);
+  if (swim_.changes() != changes) publish();
+  return {};
+}
+
+// ---- by guest calls
+
+std::vector<std::string> GossipService::guest_greeting(const std::string& to) {
+  return {std::string(kGossipMessage), std::string(kGossipVersion), swim_.greeting(to).encode(),
+          links_.nodes().cluster_name};
+}
+
+// Not bound to the protocol version, which a new cluster can negotiate only once its nodes have found each other.
+void GossipService::call_unconnected_peer() {
+  const cluster::Nodes& nodes = links_.nodes();
+  const auto directory = node_.members().snapshot();
+  if (!announced_endpoint(nodes.self(), directory->find(nodes.me).announcement)) return;
+  const cluster::Node& peer = nodes.all[++guest_turn_ % nodes.all.size()];
+  if (peer.name == nodes.me || links_.connected(peer.name) || !calling_.insert(peer.name).second) return;
+  cluster::Endpoint to{peer.host, peer.cluster_port};
+  if (guest_turn_ / nodes.all.size() % 2 == 0) {
+    to = announced_endpoint(peer, directory->find(peer.name).announcement).value_or(to);
+  }
+  links_.call(to.host, to.port, guest_greeting(peer.name), [this, name = peer.name](const cluster::GuestReply& reply) {
+    calling_.erase(name);
+    if (!reply) return;
+    const Result<> taken = receive(name, std::vector<std::string_view>(reply->begin(), reply->end()));
+    if (!taken) log_warning("cluster: " + name + " sent " + taken.error().message);
+  });
+}
+
+std::vector<std::string> GossipService::answer_guest(const cluster::Guest& guest,
+                                                     std::span<const std::string_view> request) {
+  const bool valid = request.size() >= 4 && request[0] == kGossipMessage && request[1] == kGossipVersion &&
+                     request[3] == links_.nodes().cluster_name;
+  if (!valid || !receive(guest.name, request)) return {};
+  return guest_greeting(guest.name);
+}
+
+// ---- results
+
+void GossipService::publish() {
+  follow_peers();
+  const auto previous = node_.members().snapshot();
+  auto next = std::make_shared<MemberDirectory::Snapshot>();
+  next->traffic = traffic_;
+  next->counters = swim_.counters();
+  for (const cluster::Node& peer : links_.nodes().all) {
+    const cluster::Swim::Member& member = swim_.members().at(peer.name);
+    MemberView& view = next->members[peer.name];
+    view = {member.health, Announcement::decode(member.metadata), accepted(peer.name), links_.round_trip_us(peer.name),
+            std::string(links_.relay_of(peer.name))};
+    if (peer.name != links_.nodes().me) apply_changes(peer, previous->find(peer.name), view);
+  }
+  node_.members().publish(std::move(next));
+}
+
+void GossipService::apply_changes(const cluster::Node& peer, const MemberView& before, const MemberView& now) {
+  links_.set_announced(peer.name, announced_endpoint(peer, now.announcement));
+  if ((before.health == cluster::Health::kDead) != (now.health == cluster::Health::kDead)) {
+    log_info("gossip: " + peer.name + " is " + std::string(cluster::health_name(now.health)));
+  }
+  const uint32_t events = now.announcement.notify_events;
+  if (events == before.announcement.notify_events) return;
+  const std::optional<unsigned> number = node_.peer_states().find(peer.name);
+  if (!number) return;
+  const auto adopt = [number = *number, events](Worker& worker) { worker.pubsub().set_peer_events(number, events); };
+  adopt(node_.worker(0));  // before a forwarded command that follows on the same link
+  for (unsigned i = 1; i < node_.workers(); ++i) node_.worker(0).post(i, adopt);
+}
+
+void apply_member_state(Worker& worker) {
+  const auto directory = worker.node().members().snapshot();
+  const auto is_dead = [&](std::string_view name) { return directory->find(name).health == cluster::Health::kDead; };
+  for (const auto& shard : worker.executor().shards()) {
+    if (shard->quorums() != nullptr) shard->quorums()->mark_failed(is_dead);
+    if (shard->member() == nullptr) continue;
+    consensus::Group& group = shard->member()->group();
+    int64_t longest_us = 0;
+    for (const consensus::Member& member : group.configuration().members()) {
+      if (!group.configuration().is_voter(member.id)) continue;
+      longest_us = std::max(longest_us, directory->find(member.node).round_trip_us);
+    }
+    group.set_round_trip(longest_us * 1000);
+  }
+}
+
+// Without a secret anybody who reaches the port is trusted, so the default `bind` does not widen it needlessly.
+cluster::ListenOptions peer_listen_options(const Settings& settings) {
+  const bool unprotected = !settings.cluster || settings.cluster->secret.empty();
+  return {.bind = settings.bind,
+          .prefer_own_host = unprotected && settings.bind == Settings().bind && settings.announce_ip.empty(),
+          .port = settings.cluster_port};
+}
+
+}  // namespace capstan

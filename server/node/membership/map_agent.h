@@ -1,0 +1,111 @@
+// Agrees on the cluster map and spreads it. The map is one value in a reserved database of shard 0, so that shard's
+// Raft group orders its changes. Any node may propose the successor of its map; the leader accepts it if that was the
+// latest. The leader also advances moves (cluster/map/move_planner.h). Only committed maps are sent and stored.
+//
+//   map 1 is <map>
+//   map 1 propose <map>                                        to the leader of shard 0
+//   map 1 status <cluster id> <joined> <disk> <NodeProgress>   to all peers, when it changes
+//
+// No I/O of its own. Belongs to the worker of shard 0.
+#pragma once
+
+#include <deque>
+#include <functional>
+#include <map>
+
+#include "base/random.h"
+#include "cluster/map/move_planner.h"
+#include "cluster/membership/map_changes.h"
+
+namespace capstan {
+
+class ShardSet;
+
+inline constexpr std::string_view kMapMessage = "map";
+inline constexpr std::string_view kMapMessageVersion = "1";
+
+class MapAgent {
+ public:
+  struct Host {
+    std::function<void(const std::string& node, std::string_view messages)> send;
+    // Stores a newer map and puts it into effect. If that fails, the map is offered again later.
+    std::function<bool(const cluster::MapSnapshot&)> adopt;
+  };
+  // It runs again whenever another change has come first.
+  using Edit = std::function<Result<>(cluster::ClusterMap&, const cluster::IsUp&)>;
+  // The message of an error is ready to be replied.
+  using Done = std::function<void(const Result<>&)>;
+
+  // `shards` outlives the agent. `seed` differs at every start.
+  MapAgent(ShardSet& shards, std::string me, consensus::PeerId disk, Host host, uint64_t seed)
+      : shards_(shards), me_(std::move(me)), disk_(disk), host_(std::move(host)), random_(seed) {}
+
+  // nullptr until the first one has been adopted.
+  const cluster::MapSnapshot& map() const { return map_; }
+  // Adopts a committed map if it is newer. kInvalid: it is another cluster's.
+  Result<> offer(cluster::ClusterMap offered);
+  // Success means that the change has committed, and that the connected nodes have had time to adopt it.
+  void change(Edit edit, int64_t timeout_ms, Done done);
+
+  void set_own_progress(cluster::NodeProgress progress) { progress_ = std::move(progress); }
+  // These return nullptr and kNoPeer unless the node is a connected member that has reported.
+  const cluster::NodeProgress* progress_of(std::string_view node) const;
+  consensus::PeerId disk_of(std::string_view node) const;
+
+  void peer_connected(const std::string& node);
+  void peer_lost(const std::string& node) { peers_.erase(node); }
+  Result<> receive(const std::string& node, std::span<const std::string_view> words);
+  // Every few milliseconds.
+  void tick();
+
+ private:
+  struct Peer {
+    cluster::Epoch joined = 0;  // 0: it has not reported
+    consensus::PeerId disk = consensus::kNoPeer;
+    cluster::NodeProgress progress;
+    cluster::Epoch sent_epoch = 0;
+    bool has_our_status = false;
+  };
+  struct Request {
+    uint64_t id;
+    Edit edit;
+    Done done;
+    int64_t deadline_ms;
+    int64_t retry_ms = 0;
+    cluster::Epoch proposed = 0;   // 0: never
+    cluster::Epoch committed = 0;  // at or before; 0: not yet
+  };
+
+  bool enabled() const;
+  const Peer* reporting_peer(std::string_view node) const;
+  void adopt_newest();
+  cluster::ClusterMap successor() const;
+  bool leads_with_latest_map();
+  void consider(const cluster::ClusterMap& proposal);
+  void write(const cluster::ClusterMap& next);
+  std::optional<Result<>> advance(Request& request);
+  Result<> propose(Request& request);
+  void send_map(const std::string& node, std::string_view kind, const cluster::ClusterMap& sent) const;
+  void spread_map();
+  void spread_status();
+
+  ShardSet& shards_;
+  const std::string me_;
+  const consensus::PeerId disk_;
+  const Host host_;
+  Random random_;
+  cluster::MapSnapshot map_;
+  cluster::MapSnapshot newest_;                     // differs from map_ while it cannot be stored
+  int64_t adopted_ms_ = 0;                          // or tried to
+  std::map<std::string, Peer, std::less<>> peers_;  // the connected ones
+  std::deque<Request> requests_;
+  cluster::NodeProgress progress_;
+  cluster::NodeProgress reported_;
+  int64_t reported_ms_ = 0;
+  // As the leader.
+  uint64_t read_term_ = 0;      // in which it has read the map from the shard
+  uint64_t written_index_ = 0;  // of a map that it has not read back yet
+  int64_t moves_paused_until_ms_ = 0;
+};
+
+}  // namespace capstan

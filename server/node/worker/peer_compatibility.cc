@@ -1,0 +1,128 @@
+#include "server/node/worker/peer_compatibility.h"
+
+#include <utility>
+
+#include "base/hash.h"
+#include "resp/number.h"
+#include "server/process/log.h"
+#include "server/process/small_files.h"
+#include "server/replication/words.h"
+
+namespace capstan {
+namespace {
+
+constexpr std::string_view kProtocolFile = "protocol";
+
+uint64_t digest_of_policies(const Settings& settings) {
+  uint64_t digest = 0;
+  for (const ResolveRule& rule : settings.resolutions) {
+    digest = hash64(rule.script, hash64(rule.pattern, digest + static_cast<uint64_t>(rule.policy)));
+  }
+  return digest;
+}
+
+std::vector<unsigned> current_members(const cluster::Nodes& nodes) {
+  std::vector<unsigned> members;
+  for (unsigned node = 0; node < nodes.all.size(); ++node) {
+    if (!nodes.all[node].removed) members.push_back(node);
+  }
+  return members;
+}
+
+}  // namespace
+
+Result<ProtocolVersion> PeerCompatibility::load_version(const std::string& directory) {
+  const Result<std::optional<std::string>> text = read_file(directory, kProtocolFile);
+  if (!text) return text.error();
+  if (!*text) return kReleasedProtocol;
+  const std::string path = directory + "/" + std::string(kProtocolFile);
+  const std::optional<int64_t> version = resp::parse_integer((*text)->substr(0, (*text)->find('\n')));
+  if (!version || *version < kReleasedProtocol) return Error{ErrorCode::kCorrupt, path + " holds no version number"};
+  if (*version > kNewestProtocol) {
+    return Error{ErrorCode::kInvalid, path + ": the cluster uses protocol version " + std::to_string(*version) +
+                                          ", which needs a newer capstan-server"};
+  }
+  return static_cast<ProtocolVersion>(*version);
+}
+
+PeerCompatibility::PeerCompatibility(const PeerStates& peers, unsigned self, std::string directory,
+                                     ProtocolVersion stored)
+    : peers_(peers),
+      self_(self),
+      directory_(std::move(directory)),
+      negotiation_(self, kNewestProtocol, stored),
+      version_(stored),
+      peer_policies_(PeerStates::kCapacity),
+      policies_differ_(PeerStates::kCapacity) {}
+
+std::string PeerCompatibility::nodes_with_other_policies() const {
+  std::string names;
+  for (size_t node = 0; node < peers_.names().size(); ++node) {
+    if (!policies_differ_[node].load(std::memory_order_relaxed)) continue;
+    names.append(names.empty() ? "" : ",").append(peers_.names()[node]);
+  }
+  return names;
+}
+
+std::string PeerCompatibility::announcement() const {
+  resp::OutputBuffer out;
+  {
+    MessageWriter message(out);
+    message.word(cluster::kVersionMessage);
+    message.number(kNewestProtocol);
+    message.number(version());
+  }
+  if (version() >= kQuorumProtocol) {
+    MessageWriter message(out);
+    message.word(kPoliciesMessage);
+    message.word("1");
+    message.number(own_policies_);
+  }
+  return std::string(out.view());
+}
+
+Result<> PeerCompatibility::receive_version(unsigned node, std::span<const std::string_view> words) {
+  WordReader in(words);
+  const bool stated = in.next() == cluster::kVersionMessage;
+  const ProtocolVersion supported = stated ? in.number<ProtocolVersion>() : kReleasedProtocol;
+  const ProtocolVersion active = stated ? in.number<ProtocolVersion>() : kReleasedProtocol;
+  if (!in.ok() || active > supported) return Error{ErrorCode::kInvalid, "a malformed version message"};
+  if (negotiation_.receive(node, supported, active)) return {};
+  const std::string& outdated = active > kNewestProtocol ? peers_.names()[self_] : peers_.names()[node];
+  return Error{ErrorCode::kInvalid, "the cluster uses protocol version " +
+                                        std::to_string(std::max(active, negotiation_.active())) + ", which " +
+                                        outdated + " does not support: upgrade " + outdated};
+}
+
+Result<> PeerCompatibility::receive_policies(unsigned node, std::span<const std::string_view> words) {
+  WordReader in(words.subspan(1));
+  if (in.next() != "1") return Error{ErrorCode::kNotFound, "a policies message of another version"};
+  const auto digest = in.number<uint64_t>();
+  if (!in.ok()) return Error{ErrorCode::kInvalid, "a malformed policies message"};
+  peer_policies_[node] = digest;
+  return {};
+}
+
+void PeerCompatibility::peer_lost(unsigned node) { peer_policies_[node].reset(); }
+
+bool PeerCompatibility::refresh(const Settings& settings) {
+  const uint64_t policies = digest_of_policies(settings);
+  const bool new_policies = std::exchange(own_policies_, policies) != policies;
+  for (size_t node = 0; node < peers_.names().size(); ++node) {
+    const bool differ = peer_policies_[node].value_or(policies) != policies;
+    if (policies_differ_[node].exchange(differ, std::memory_order_relaxed) || !differ) continue;
+    log_warning("cluster: the resolve policies of " + peers_.names()[node] +
+                " differ from this node's, so the two may read different values from the same siblings");
+  }
+  negotiation_.set_members(current_members(*settings.cluster));
+  // On a full disk the node keeps the old version and tries again at the next call.
+  const ProtocolVersion agreed = negotiation_.active();
+  if (agreed == version() || !replace_file(directory_, kProtocolFile, std::to_string(agreed) + "\n")) {
+    return new_policies;
+  }
+  version_.store(agreed, std::memory_order_relaxed);
+  log_info("cluster: using protocol version " + std::to_string(agreed));
+  return true;
+}
+
+}  // namespace capstan

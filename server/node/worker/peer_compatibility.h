@@ -1,0 +1,58 @@
+// What this node and its peers must agree on: the protocol version (cluster/membership/version_negotiation.h), which is
+// stored in the data directory, and the `resolve` policies, which are compared and reported:
+//   policies 1 <digest>
+//
+// Belongs to worker 0, except for the methods marked for any thread.
+#pragma once
+
+#include <atomic>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/result.h"
+#include "cluster/membership/version_negotiation.h"
+#include "server/config/settings.h"
+#include "server/node/worker/peer_states.h"
+
+namespace capstan {
+
+inline constexpr std::string_view kPoliciesMessage = "policies";
+
+class PeerCompatibility {
+ public:
+  // Returns the active version that is stored in `directory`, or an error if this server does not support it.
+  static Result<ProtocolVersion> load_version(const std::string& directory);
+  // `peers` outlives this object. `self` is this node's number.
+  PeerCompatibility(const PeerStates& peers, unsigned self, std::string directory, ProtocolVersion stored);
+
+  // Any thread.
+  ProtocolVersion version() const { return version_.load(std::memory_order_relaxed); }
+  // Any thread. The comma-separated names of the connected nodes whose policies differ from this node's.
+  std::string nodes_with_other_policies() const;
+
+  // The messages to send first on a link, and again after refresh() returned true.
+  std::string announcement() const;
+  // Takes a version message, or the first message of a link. After an error the link must be closed.
+  Result<> receive_version(unsigned node, std::span<const std::string_view> words);
+  Result<> receive_policies(unsigned node, std::span<const std::string_view> words);
+  void peer_lost(unsigned node);
+  // The cluster is known to use at least this version.
+  void require(ProtocolVersion least) { CHECK(negotiation_.receive(self_, kNewestProtocol, least)); }
+  // Stores a newly agreed version and compares the policies. Returns true if announcement() has changed.
+  bool refresh(const Settings& settings);
+
+ private:
+  const PeerStates& peers_;
+  const unsigned self_;
+  const std::string directory_;
+  cluster::VersionNegotiation negotiation_;
+  std::atomic<ProtocolVersion> version_;
+  uint64_t own_policies_ = 0;
+  std::vector<std::optional<uint64_t>> peer_policies_;  // by node
+  std::vector<std::atomic<bool>> policies_differ_;      // by node
+};
+
+}  // namespace capstan

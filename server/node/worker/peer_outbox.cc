@@ -1,0 +1,36 @@
+#include "server/node/worker/peer_outbox.h"
+
+#include "server/replication/words.h"
+
+namespace capstan {
+
+void PeerOutbox::send_raft(std::string_view to, ShardId shard, const consensus::Message& message) {
+  // Heartbeats and votes must not wait behind entries, which may be large.
+  const Lane lane = message.ordered || !message.entries.empty() ? Lane::kOrdered : Lane::kUrgent;
+  if (const std::optional<unsigned> node = peers_.find(to))
+    cluster::encode_message(shard, message, buffer(*node, lane));
+}
+
+bool PeerOutbox::request_transfer(std::string_view leader, ShardId shard, std::string_view to) {
+  const std::optional<unsigned> node = peers_.find(leader);
+  if (!node || !connected(*node)) return false;
+  MessageWriter message(to_peer(*node));
+  message.word(kTransferMessage);
+  message.word("1");
+  message.number(shard);
+  message.word(to);
+  return true;
+}
+
+void PeerOutbox::flush(absl::FunctionRef<void(unsigned node, Lane, resp::OutputBuffer&)> send) {
+  for (const Lane lane : {Lane::kOrdered, Lane::kUrgent}) {
+    for (unsigned node = 0; node < peers_.names().size(); ++node) {
+      resp::OutputBuffer& messages = buffer(node, lane);
+      if (messages.empty()) continue;
+      send(node, lane, messages);
+      messages.clear();
+    }
+  }
+}
+
+}  // namespace capstan

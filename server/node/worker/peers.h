@@ -1,0 +1,136 @@
+// The other nodes of the cluster, as this node's process sees them: the links to them, what is said there to whom, and
+// how the nodes of a new cluster agree who they are (cluster/membership/founding.h). What this node is, is in a file of
+// the data directory, beside the shards that it is about.
+//
+// Nodes are numbered by their position in cluster::Nodes. Belongs to worker 0, whose loop the
+// links turn with, but for what says that any thread may call it.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/ids.h"
+#include "base/result.h"
+#include "cluster/map/nodes.h"
+#include "cluster/membership/founding.h"
+#include "cluster/net/links.h"
+#include "cluster/net/loop_monitor.h"
+#include "server/node/membership/gossip_service.h"
+#include "server/node/membership/peer_gate.h"
+#include "server/node/worker/peer_compatibility.h"
+#include "server/node/worker/peer_states.h"
+
+namespace capstan {
+
+class Membership;
+class Node;
+class Worker;
+
+class Peers {
+ public:
+  // Reads or makes the node's identity under `directory`, which holds the shards; found there: whether they were
+  // founded, and as whom.
+  static Result<std::unique_ptr<Peers>> open(Node& node, const cluster::Nodes& nodes, std::string directory);
+  Peers(const Peers&) = delete;
+  ~Peers();
+
+  // Before the node serves: founds shards that a crash has kept from it, then connects.
+  Result<> start();
+
+  // --- any thread
+  // Once per turn of each worker, after its journal was written.
+  void follow_map(Worker& worker);
+  // Once per turn of each worker, before its Raft groups are ticked.
+  void note_iteration(Worker& worker);
+  const PeerCompatibility& compatibility() const { return compatibility_; }
+
+  // --- worker 0
+  const cluster::Nodes& nodes() const { return nodes_; }
+  Membership& membership() { return *membership_; }
+  // Whole messages; lost if the node is not connected.
+  void send(unsigned node, std::string_view messages, cluster::Link::Lane lane = cluster::Link::Lane::kOrdered);
+  // Once per turn, after what the turn had to say.
+  void flush() { links_.flush(); }
+  PeerGate& gate() { return gate_; }
+  void set_tls(std::shared_ptr<const cluster::TlsContext> tls) { links_.set_tls(std::move(tls)); }
+  GossipService& gossip() { return gossip_; }
+  // A few times per second.
+  void look_at_backlogs();
+  void refresh_compatibility();
+  cluster::Founding::State state() const { return founding_.state(); }
+  // This node votes in the groups of a worker's shards. If it is no founder, that makes it one of the cluster's.
+  void admitted();
+
+ private:
+  // What happens to a known message whose version word differs.
+  enum class OtherVersion : uint8_t { kIgnore, kResetLink };
+  // A message is <name> <version> and further words; the handler gets all of them.
+  struct MessageType {
+    std::string_view name;
+    std::string_view version;
+    ProtocolVersion since;  // senders must wait until the cluster uses it; receivers always accept the message
+    Result<> (Peers::*handler)(unsigned node, std::span<const std::string_view> words);
+    OtherVersion other_version;
+  };
+
+  // Returns nullptr if the name is unknown.
+  static const MessageType* find_message_type(std::string_view name);
+
+  Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, std::string directory,
+        cluster::Identity identity, ProtocolVersion version);
+
+  void on_up(unsigned node);
+  void announce_to(const std::string& name);
+  Result<> take_version(unsigned node, std::span<const std::string_view> words);
+  void accept_peer(unsigned node);
+  void on_down(unsigned node);
+  void reject_message(unsigned node, const Error& error);
+  void on_message(unsigned node, std::span<const std::string_view> words);
+  Result<> take_message(unsigned node, std::span<const std::string_view> words);
+  Result<> take_raft(unsigned node, std::span<const std::string_view> words);
+  Result<> take_for_replica(unsigned node, std::span<const std::string_view> words);
+  Result<> take_call(unsigned node, std::span<const std::string_view> words);
+  Result<> take_answer(unsigned node, std::span<const std::string_view> words);
+  Result<> take_unblock(unsigned node, std::span<const std::string_view> words);
+  Result<> take_publication(unsigned node, std::span<const std::string_view> words);
+  Result<> take_gossip(unsigned node, std::span<const std::string_view> words);
+  Result<> take_subscribers(unsigned node, std::span<const std::string_view> words);
+  Result<> take_failover(unsigned node, std::span<const std::string_view> words);
+  Result<> take_role(unsigned node, std::span<const std::string_view> words);
+  Result<> take_transfer(unsigned node, std::span<const std::string_view> words);
+  Result<> take_leads(unsigned node, std::span<const std::string_view> words);
+  Result<> take_policies(unsigned node, std::span<const std::string_view> words);
+  Result<> take_founding(unsigned node, std::span<const std::string_view> words);
+  Result<> take_map(unsigned node, std::span<const std::string_view> words);
+  std::vector<std::string> answer_guest(const cluster::Guest& guest, std::span<const std::string_view> request);
+  bool founds_with(unsigned node) const { return founds_ && node < configured_.all.size(); }
+  void save_founding();
+  void advance_founding();
+  consensus::PeerId life_of(unsigned node) const;
+  void tell_lives();
+
+  Node& node_;
+  PeerGate gate_{node_};
+  const cluster::Nodes configured_;
+  cluster::Nodes nodes_;  // as of the cluster map
+  PeerStates& states_;
+  bool founds_ = true;  // false if it started with a stored map
+  cluster::Founding founding_;
+  cluster::Founding::State state_;  // as it was last acted on
+  PeerCompatibility compatibility_;
+  std::vector<bool> version_known_;       // by node, since its link came up
+  std::vector<consensus::PeerId> lives_;  // as the workers were told
+  unsigned admitted_workers_ = 0;
+  cluster::LoopMonitor loops_;  // sampled by the keepalive thread of links_
+  cluster::Links links_;
+  GossipService gossip_{node_, links_, links_.own_process()};
+  const std::unique_ptr<Membership> membership_;
+  int64_t next_map_tick_ms_ = 0;
+};
+
+}  // namespace capstan

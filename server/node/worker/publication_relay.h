@@ -1,0 +1,103 @@
+// Publish/subscribe between nodes. Each node tells the others its topics, and is sent only the publications that match.
+// A sender that could not deliver a publication reports the topic, and the receiver disconnects its subscribers.
+//
+//   publish 1 <sharded: 0 or 1> <channel> <message>
+//   pubsub 1 begin                                      first on a link: an `add` for each topic follows,
+//   pubsub 1 end                                        and then this; until then the node is sent everything
+//   pubsub 1 add|remove <kind> <name>
+//   pubsub 1 confirm <position>                         answered when all before it has reached the connections:
+//   pubsub 1 confirmed <position>
+//   pubsub 1 missed <kind> <name> <age in ms>           of the last publication that was not delivered
+//   pubsub 1 via <from> <to> add|remove|missed …        through the other nodes, while the own link is down
+//
+// Before protocol version 3 there is only `publish`, to every node that keeps up. Belongs to worker 0.
+#pragma once
+
+#include <array>
+#include <deque>
+#include <initializer_list>
+
+#include "base/protocol_version.h"
+#include "base/result.h"
+#include "server/client/pubsub/pubsub.h"
+#include "server/execution/executor_host.h"
+#include "server/node/worker/confirmation_window.h"
+#include "server/node/worker/peer_states.h"
+#include "server/node/worker/peer_topics.h"
+
+namespace capstan {
+
+class WordReader;
+
+inline constexpr std::string_view kPublishMessage = "publish";
+inline constexpr std::string_view kPubSubMessage = "pubsub";
+
+class PublicationRelay final : public RemoteSubscribers {
+ public:
+  // The references outlive the relay.
+  PublicationRelay(ClientHost& host, const PeerStates& states, PeerTransport& transport)
+      : host_(host), states_(states), transport_(transport) {}
+
+  PendingDelivery send(std::span<const Publication> publications) override;
+  PendingDelivery announce(std::span<const TopicChange> changes) override;
+
+  // A message of either name.
+  Result<> receive(unsigned node, std::span<const std::string_view> words);
+  // After the node's state in PeerStates has changed, and before the next message from it.
+  void link_changed(unsigned node);
+  // Before the messages of a loop iteration leave.
+  void flush(ProtocolVersion version);
+  // Ten times a second.
+  void tick();
+
+ private:
+  using Words = std::initializer_list<std::string_view>;
+  struct Peer {
+    uint64_t link = 0;      // counts the changes of the link
+    bool confirms = false;  // it is connected, and has been sent this node's topics
+    PeerTopics topics;
+    ConfirmationWindow window;
+    uint64_t requested = 0;  // the last position that it was asked to confirm
+    int64_t skipped_ms = 0;  // of the last publication that it did not get, for any reason
+  };
+  struct OwnTopic {
+    size_t subscribers = 0;
+    int64_t since_ms = 0;
+    PendingDelivery announcement;
+
+    bool answered() const { return !announcement || announcement->done; }
+  };
+  static constexpr size_t kChannelBuckets = 4096;
+
+  size_t nodes() const { return states_.names().size(); }
+  Peer& peer(unsigned node);
+  int64_t now_ms();
+  int64_t& last_published_ms(std::string_view channel);
+
+  void send_to(unsigned node, std::span<const Publication> publications, PendingDelivery& delivery);
+  void write(unsigned node, Words words);
+  void write_counted(unsigned node, Words words);
+  void write_via(unsigned node, std::string_view from, std::string_view to, std::span<const std::string_view> words);
+  void write_via_others(unsigned node, Words words);
+  void request_confirmation(unsigned node);
+  void send_topics(unsigned node);
+  void announce_topic(std::string_view verb, TopicKind kind, std::string_view name);
+  void report_missed(unsigned node);
+
+  bool take_message(unsigned node, WordReader& in);
+  bool take_via(WordReader& in);
+  bool take_about_topic(unsigned node, std::string_view verb, WordReader& in);
+  void take_topic(unsigned node, TopicKind kind, std::string_view name);
+  void take_missed(TopicKind kind, std::string_view name, int64_t age_ms);
+  void confirm_after_delivery(unsigned node, uint64_t position);
+
+  ClientHost& host_;
+  const PeerStates& states_;
+  PeerTransport& transport_;
+  bool enabled_ = false;    // the cluster uses protocol version 3
+  std::deque<Peer> peers_;  // by node
+  std::array<absl::flat_hash_map<std::string, OwnTopic>, kTopicKinds> own_topics_;
+  std::vector<int64_t> published_ms_;  // by a hash of the channel
+};
+
+}  // namespace capstan

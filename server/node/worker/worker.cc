@@ -1,0 +1,352 @@
+#include "server/node/worker/worker.h"
+
+#include <algorithm>
+
+#include "server/client/tracking/client_tracking.h"
+#include "server/config/tls_contexts.h"
+#include "server/node/memory_shares.h"
+#include "server/node/node.h"
+#include "server/process/log.h"
+#include "server/shard/store_maintenance.h"
+
+namespace capstan {
+namespace {
+
+// fdatasync is called by the worker itself while the last one took less.
+constexpr int64_t kQuickSyncNs = 1'000'000;
+
+event_base* new_event_base() {
+  event_config* const config = event_config_new();
+  event_config_set_flag(config, EVENT_BASE_FLAG_NOLOCK);
+  event_base* const base = event_base_new_with_config(config);
+  event_config_free(config);
+  CHECK(base != nullptr);
+  return base;
+}
+
+}  // namespace
+
+Worker::Worker(Node& node, unsigned index, SettingsSnapshot settings)
+    : node_(node),
+      base_(new_event_base(), &event_base_free),
+      completions_([this] { wake(); }),
+      outbox_(node.peer_states()),
+      host_(node.client_state(), index, base(), std::move(settings), outbox_),
+      publication_relay_(host_, node.peer_states(), outbox_) {
+  if (index == 0 && host_.settings().cluster) host_.shared().set_remote_subscribers(publication_relay_);
+  wake_event_ = event_new(base(), host_.mailbox().wake_descriptor(), EV_READ | EV_PERSIST, &Worker::on_wake, this);
+  tick_event_ = event_new(base(), -1, EV_PERSIST, &Worker::on_tick, this);
+  const timeval interval{0, kTickMs * 1000};
+  CHECK(event_add(wake_event_, nullptr) == 0 && event_add(tick_event_, &interval) == 0);
+}
+
+Worker::~Worker() {
+  journal_.reset();  // its threads wake this one
+  event_free(wake_event_);
+  event_free(tick_event_);
+}
+
+void Worker::take_journal(std::unique_ptr<lmdb_store::Journal> journal) { journal_ = std::move(journal); }
+
+// ---- the loop
+
+void Worker::run() {
+  while (!finishing_) {
+    const bool wait = !more_to_do_ && host_.mailbox().begin_sleep();
+    event_base_loop(base(), wait ? EVLOOP_ONCE : EVLOOP_ONCE | EVLOOP_NONBLOCK);
+    host_.mailbox().end_sleep();
+    end_turn();
+  }
+  close_shards();
+  release_held();
+}
+
+void Worker::end_turn() {
+  stats().counters().turns.add();
+  journal_->watch_space();
+  clients().process_received();
+  host_.receive_batches();
+  completions_.drain();
+  clients().resume_connections();
+  more_to_do_ = executor().run_ready();
+  host_.mailbox().run_posted();
+  end_group_turns();
+  const bool needs_sync = !make_durable();
+  groups_written();
+  serve_sync_waiters();
+  release_held();
+  stats().operations().end_turn(journal_->written(), journal_->synced(), needs_sync);
+  clients().send(journal_->written(), needs_sync);
+  host_.mailbox().send(journal_->written(), needs_sync);
+  more_to_do_ |= executor().turn(now_ms());
+  // What background work has to say to other workers leaves in the next turn.
+  more_to_do_ |= clients().has_work() || host_.mailbox().has_work();
+  clients().free_retired();
+  arm_timer();
+  host_.turn().scripts().end_turn();
+  host_.turn().end();
+}
+
+// For what has to be done at its time. A worker with groups turns at least once per heartbeat: a group that was not
+// turned for longer takes that for a standstill of the process, and does not campaign (Group::tick).
+void Worker::arm_timer() {
+  const int64_t timeout_ms = executor().next_timeout_ms();
+  if (more_to_do_ || (node_.peers() == nullptr && timeout_ms == INT64_MAX)) return;
+  int64_t wait_ms = node_.peers() != nullptr ? std::min(kTickMs, settings().heartbeat_ms) : kTickMs;
+  if (timeout_ms != INT64_MAX) wait_ms = std::clamp<int64_t>(timeout_ms - monotonic_ms(), 0, wait_ms);
+  const int64_t now = boot_ns();
+  const int64_t deadline = std::min(now + wait_ms * consensus::kMillisecond, executor().shards().next_deadline());
+  more_to_do_ = deadline <= now;
+  // Every turn visits all shards. So the more there are, the more deadlines share a wake-up.
+  const int64_t shards = executor().shards().end() - executor().shards().begin();
+  const int64_t step = std::clamp<int64_t>(shards, 2, 16) * consensus::kMillisecond / 4;
+  if (!more_to_do_) timer_.wake_by((deadline / step + 1) * step);
+}
+
+void Worker::on_wake(evutil_socket_t, short, void* self) { static_cast<Worker*>(self)->host_.mailbox().clear_wake(); }
+
+void Worker::on_tick(evutil_socket_t, short, void* self) { static_cast<Worker*>(self)->tick(); }
+
+void Worker::tick() {
+  const int64_t now = monotonic_now_ms();
+  if (settings().append_fsync == Fsync::kEverySecond && now - last_sync_request_ms_ >= 1000 &&
+      journal_->synced() < journal_->written()) {
+    last_sync_request_ms_ = now;
+    journal_->request_sync();
+  }
+  if (node_.peers() != nullptr) {
+    host_.redirector().resume_waiting();
+    subscriber_counts_.tick();
+    executor().check_deadlines(now);
+    mend_groups();
+    repairs_.tick();
+    apply_member_state(*this);
+    if (index() == 0) {
+      node_.peers()->gate().tick();
+      node_.peers()->gossip().tick();
+      node_.peers()->look_at_backlogs();
+      publication_relay_.tick();
+      node_.peers()->refresh_compatibility();
+    }
+  }
+  for (const auto& shard : executor().shards()) {
+    shard->maintenance().configure_scrubs(settings().scrub_rate, settings().scrub_interval_ms);
+    node_.directory().record_flushed(shard->id(), shard->flushed_position());
+  }
+  copy_installer_.tick(*this);
+  stats().sample_rates(now);
+  clients().tick(now);
+}
+
+// ---- durability
+
+bool Worker::make_durable() {
+  const lmdb_store::Position before = journal_->written();
+  const Result<lmdb_store::Position> written = journal_->write();
+  if (!written) fail_stop(written.error());
+  if (journal_->failed()) fail_stop(journal_->failure());
+  if (journal_->synced() >= *written) return true;
+  // In a cluster each reply has its own condition (PendingReplies).
+  if (node_.peers() != nullptr) {
+    // A leader's commits mostly do not wait for its own disk, so it goes on meanwhile; its followers' do for theirs.
+    if (executor().sync_is_urgent()) {
+      sync_now_or_soon(before);
+    } else if (executor().shards().awaits_sync(ShardSet::Role::kAny)) {
+      sync_soon();
+    }
+    return true;
+  }
+  if (settings().append_fsync == Fsync::kAlways) return sync_now_or_soon(before);
+  if (executor().replies_await_sync()) sync_soon();
+  return true;
+}
+
+// By this thread while the disk is quick and nothing is under way, else by the journal's own. True: it is done.
+bool Worker::sync_now_or_soon(lmdb_store::Position before) {
+  // Commit indexes are written without a sync of their own.
+  constexpr uint64_t kFewBytes = 4096;
+  const lmdb_store::Position synced_to = journal_->synced();
+  if (synced_to >= sync_requested_ && synced_to + kFewBytes >= before && journal_->last_sync_ns() < kQuickSyncNs) {
+    const Result<> synced = journal_->sync();
+    if (!synced) fail_stop(synced.error());
+    return true;
+  }
+  sync_soon();
+  return false;
+}
+
+void Worker::sync_soon() {
+  if (journal_->written() > sync_requested_) journal_->request_sync();
+  sync_requested_ = journal_->written();
+}
+
+void Worker::release_held() {
+  const lmdb_store::Position synced = journal_->synced();
+  clients().release(synced);
+  host_.mailbox().release(synced);
+}
+
+void Worker::when_synced(Callback done) { sync_waiters_.push_back({0, false, std::move(done)}); }
+
+// After the turn's write: what was evaluated when a waiter came lies below the journal's end now.
+void Worker::serve_sync_waiters() {
+  for (SyncWaiter& waiter : sync_waiters_) {
+    if (waiter.asked) continue;
+    waiter.asked = true;
+    waiter.position = journal_->written();
+    if (journal_->synced() < waiter.position) journal_->request_sync();
+  }
+  while (!sync_waiters_.empty() && sync_waiters_.front().position <= journal_->synced()) {
+    Callback done = std::move(sync_waiters_.front().done);
+    sync_waiters_.pop_front();
+    done(*this);
+  }
+}
+
+void Worker::fail_stop(const Error& error) {
+  // Never retried: after a failed write or fdatasync nobody knows what the disk holds (model, Journal).
+  check_failed(__FILE__, __LINE__, "the journal can be written", error.message);
+}
+
+// ---- other workers
+
+Worker& worker_of(const Session& session) { return session.host.shared().node()->worker(session.host.index()); }
+
+Worker& Worker::worker_at(unsigned index) { return node_.worker(index); }
+
+void Worker::on_every_worker(const std::function<void(Worker&)>& fn, const std::function<void(Worker&)>& done) {
+  // Touched on this worker's thread alone.
+  auto left = std::make_shared<unsigned>(node_.workers());
+  const unsigned self = index();
+  for (unsigned i = 0; i < node_.workers(); ++i) {
+    post(i, [fn, done, left, self](Worker& worker) {
+      fn(worker);
+      worker.post(self, [done, left](Worker& caller) {
+        if (--*left == 0) done(caller);
+      });
+    });
+  }
+}
+
+// ---- Raft groups
+
+void Worker::send_raft(ShardId shard, const consensus::Message& message) {
+  outbox_.send_raft(executor().shard(shard)->member()->node_of(message.to), shard, message);
+}
+
+Result<> Worker::receive_for_replica(unsigned node, ShardId shard, std::span<const std::string_view> words) {
+  if (repairs_.receive(words)) return {};
+  if (words[0] == kTrackingMessage) {
+    host_.tracking().relay().receive(node, shard, words);
+    return {};
+  }
+  return executor().on_replica_message(node, shard, words);
+}
+
+// Replicas whose disks were lost are replaced by those who lead.
+void Worker::mend_groups() {
+  if (!executor().shards().mend_groups() || votes_) return;
+  votes_ = true;
+  post(0, [](Worker& first) { first.node().peers()->admitted(); });
+}
+
+Result<> Worker::transfer(ShardId shard, std::string_view to) {
+  GroupMember* const member = executor().shard(shard)->member();
+  if (member != nullptr && member->group().leads()) {
+    if (to == member->leader()) return {};
+    if (!member->serves()) return Error{ErrorCode::kExists, "TRYAGAIN the leadership of the shard is moving"};
+    const Result<> begun = member->transfer(to, boot_ns());
+    return begun ? begun : Error{begun.error().code, "ERR " + begun.error().message};
+  }
+  if (!outbox_.request_transfer(executor().shards().leader_of(shard), shard, to)) {
+    return Error{ErrorCode::kNotFound, "CLUSTERDOWN no leader for shard " + std::to_string(shard)};
+  }
+  return {};
+}
+
+// Entries leave for the followers before this node's own disk has them; both then work at the same time.
+void Worker::end_group_turns() {
+  if (node_.peers() == nullptr) return;
+  node_.peers()->note_iteration(*this);
+  executor().shards().end_group_turns(boot_ns());
+  flush_to_peers();
+}
+
+void Worker::groups_written() {
+  executor().journal_advanced();
+  host_.tracking().end_turn();
+  if (node_.peers() == nullptr) return;
+  node_.peers()->follow_map(*this);
+  flush_to_peers();
+  leader_watch_.poll();
+  // What the groups gave the journal since is for the next turn, and so is whoever waited for them.
+  more_to_do_ |= journal_->end() != journal_->written() || executor().can_go_on();
+  if (retired_groups_ && (executor().groups_retired() || monotonic_now_ms() >= retire_until_ms_)) {
+    Callback done = std::move(retired_groups_);
+    retired_groups_ = nullptr;
+    done(*this);
+  }
+}
+
+void Worker::retire_groups(Callback done) {
+  constexpr int64_t kPatienceMs = 1000;
+  executor().shards().retire_groups();
+  retire_until_ms_ = monotonic_now_ms() + kPatienceMs;
+  if (node_.peers() == nullptr) return done(*this);
+  retired_groups_ = std::move(done);
+}
+
+// Worker 0 owns the links.
+void Worker::flush_to_peers() {
+  if (index() == 0) publication_relay_.flush(node_.peers()->compatibility().version());
+  outbox_.flush([this](unsigned node, PeerOutbox::Lane lane, resp::OutputBuffer& messages) {
+    if (index() == 0) return node_.peers()->send(node, messages.view(), lane);
+    post(0, [node, lane, moved = std::exchange(messages, resp::OutputBuffer())](Worker& first) {
+      first.node().peers()->send(node, moved.view(), lane);
+    });
+  });
+  if (index() == 0) node_.peers()->flush();
+}
+
+// ---- node-wide states
+
+void Worker::adopt_settings(SettingsSnapshot snapshot) {
+  host_.adopt_settings(std::move(snapshot));
+  if (index() == 0 && node_.peers() != nullptr) {
+    node_.peers()->set_tls(settings().tls_contexts->peers);
+    node_.peers()->gossip().refresh();
+  }
+  for (const auto& shard : executor().shards()) {
+    shard->set_tail_may_be_lost(settings().append_fsync != Fsync::kAlways);
+    shard->set_backlog_limit(settings().backlog_limit / settings().shards);
+    shard->configure_eviction(shard_eviction_options(settings()));
+    if (settings().cache_memory == 0) continue;
+    shard->keyspace().set_limits(settings().cache_memory / held_shards(settings()),
+                                 settings().dirty_memory / held_shards(settings()));
+  }
+}
+
+void Worker::reset_statistics() {
+  stats().reset();
+  for (const auto& shard : executor().shards()) shard->reset_stats();
+}
+
+// What was taken has been finished as far as one turn goes; the journal gets everything before the process ends.
+void Worker::finish() {
+  finishing_ = true;
+  more_to_do_ = true;
+}
+
+void Worker::close_shards() {
+  const Result<lmdb_store::Position> written = journal_->write();
+  if (!written) fail_stop(written.error());
+  for (const auto& shard : executor().shards()) {
+    const Result<> closed = shard->close(node_.flush_at_end());
+    if (!closed) log_warning("a shard could not be flushed, the journal has its data: " + closed.error().message);
+    node_.directory().record_flushed(shard->id(), shard->flushed_position());
+  }
+  const Result<> synced = journal_->sync();
+  if (!synced) fail_stop(synced.error());
+}
+
+}  // namespace capstan

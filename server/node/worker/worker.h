@@ -1,0 +1,150 @@
+// One worker: a thread with one event loop, which drives the worker's clients and shards (client_host.h), their journal
+// and their messages to other nodes. Workers talk to each other through their mailboxes.
+//
+// A turn of the loop: drain the sockets that are ready and evaluate every command at once; then go on with what waited;
+// write the journal once; sync it as appendfsync says; only then hand out the replies, one send per connection and one
+// batch per worker; then slices of background work.
+#pragma once
+
+#include <event2/event.h>
+
+#include <deque>
+#include <functional>
+#include <memory>
+#include <utility>
+
+#include "lmdb-store/backend/read_pool.h"
+#include "lmdb-store/journal/journal.h"
+#include "server/client/client_host.h"
+#include "server/node/repair_requests.h"
+#include "server/node/sentinel/leader_watch.h"
+#include "server/node/sentinel/subscriber_counts.h"
+#include "server/node/standby_job.h"
+#include "server/node/worker/deadline_timer.h"
+#include "server/node/worker/peer_outbox.h"
+#include "server/node/worker/publication_relay.h"
+
+namespace capstan {
+
+class Worker {
+ public:
+  using Callback = absl::AnyInvocable<void(Worker&)>;
+  static constexpr int64_t kTickMs = 100;
+
+  Worker(Node& node, unsigned index, SettingsSnapshot settings);
+  ~Worker();
+  Worker(const Worker&) = delete;
+  Worker& operator=(const Worker&) = delete;
+
+  // --- before the thread starts
+  // The journal's options.on_event: wakes the loop. Any thread.
+  void wake() { host_.mailbox().wake(); }
+  void take_journal(std::unique_ptr<lmdb_store::Journal> journal);
+  // The thread's function: returns after finish(), its shards flushed and its journal synced.
+  void run();
+
+  // --- for everybody on this worker's thread
+  unsigned index() const { return host_.index(); }
+  Node& node() { return node_; }
+  const Settings& settings() const { return host_.settings(); }
+  event_base* base() { return base_.get(); }
+  ClientHost& host() { return host_; }
+  ClientSet& clients() { return host_.clients(); }
+  CommandStats& stats() { return host_.stats(); }
+  PubSub& pubsub() { return host_.pubsub(); }
+  Executor& executor() { return host_.executor(); }
+  Dispatcher& dispatcher() { return host_.dispatcher(); }
+  LeaderWatch& leader_watch() { return leader_watch_; }
+  SubscriberCounts& subscriber_counts() { return subscriber_counts_; }
+  // Only worker 0's is used.
+  PublicationRelay& publication_relay() { return publication_relay_; }
+  PeerOutbox& outbox() { return outbox_; }
+  RepairRequests& repairs() { return repairs_; }
+  lmdb_store::Journal& journal() { return *journal_; }
+  lmdb_store::Completions& completions() { return completions_; }
+  int64_t now_ms() { return host_.turn().now_ms(); }
+  int64_t monotonic_now_ms() { return host_.turn().monotonic_now_ms(); }
+
+  // Calls action(Worker&) on that worker, with the guarantees of Mailbox::post().
+  template <typename F>
+  void post(unsigned worker, F action) {
+    host_.mailbox().post(worker, [&receiver = worker_at(worker), run = std::move(action)]() mutable { run(receiver); });
+  }
+  // Runs fn on every worker, then done on this one.
+  void on_every_worker(const std::function<void(Worker&)>& fn, const std::function<void(Worker&)>& done);
+  // Calls done, on this worker, when all that it has evaluated so far is durable.
+  void when_synced(Callback done);
+
+  // --- Raft groups
+  void send_raft(ShardId shard, const consensus::Message& message);
+  // A message about quorums, writer logs, state transfers or repair.
+  Result<> receive_for_replica(unsigned node, ShardId shard, std::span<const std::string_view> words);
+  // Has the shard's leader hand it over to that node; whoever leads is asked. Errors are ready to be replied.
+  Result<> transfer(ShardId shard, std::string_view to);
+  // Hands over what its shards lead, as far as others can take it, then calls done.
+  void retire_groups(Callback done);
+
+  // --- node-wide states, set on every worker through on_every_worker
+  void adopt_settings(SettingsSnapshot snapshot);
+  // CONFIG RESETSTAT.
+  void reset_statistics();
+  // Ends the loop. Call it after ClientSet::stop_accepting() on every worker.
+  void finish();
+
+ private:
+  struct SyncWaiter {
+    lmdb_store::Position position;
+    bool asked;  // position is known, and the sync asked for
+    Callback done;
+  };
+
+  static void on_wake(evutil_socket_t, short, void* self);
+  static void on_tick(evutil_socket_t, short, void* self);
+  Worker& worker_at(unsigned index);
+  void tick();
+  void end_turn();
+  // Writes and, if need be, syncs the journal. False: replies of this turn have to wait for a sync.
+  bool make_durable();
+  bool sync_now_or_soon(lmdb_store::Position before);
+  void sync_soon();
+  // Of a turn: before and after the journal is written.
+  void end_group_turns();
+  void groups_written();
+  void arm_timer();
+  void mend_groups();
+  void flush_to_peers();
+  void release_held();
+  void serve_sync_waiters();
+  void close_shards();
+  [[noreturn]] void fail_stop(const Error& error);
+
+  Node& node_;
+  const std::unique_ptr<event_base, void (*)(event_base*)> base_;
+  event* wake_event_ = nullptr;
+  event* tick_event_ = nullptr;
+  DeadlineTimer timer_{base()};
+  std::unique_ptr<lmdb_store::Journal> journal_;
+  lmdb_store::Completions completions_;
+  PeerOutbox outbox_;
+  ClientHost host_;
+  PublicationRelay publication_relay_;
+  LeaderWatch leader_watch_{*this};
+  SubscriberCounts subscriber_counts_{*this};
+  RepairRequests repairs_{*this};
+  CopyInstaller copy_installer_;
+
+  std::deque<SyncWaiter> sync_waiters_;
+  bool votes_ = false;  // in all its shards' groups
+  Callback retired_groups_;
+  int64_t retire_until_ms_ = 0;
+
+  bool more_to_do_ = false;
+  bool finishing_ = false;
+  int64_t last_sync_request_ms_ = 0;
+  lmdb_store::Position sync_requested_ = 0;  // what appendfsync always has asked the journal's thread for
+};
+
+// The worker of the session's connection.
+Worker& worker_of(const Session& session);
+
+}  // namespace capstan

@@ -1,0 +1,260 @@
+#include "server/replication/raft/replica.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/check.h"
+#include "server/replication/raft/vote_file.h"
+
+namespace capstan {
+
+using consensus::Index;
+using consensus::Ready;
+using consensus::Time;
+using lmdb_store::Journal;
+
+namespace {
+
+// Of the journal's room, what is left for terms, votes and the group's own entries, which have to be written whatever
+// comes: a hand-over is a few of them.
+constexpr uint64_t kSpareRoom = 64 * 1024;
+// What an entry takes besides its record: index, term, and the configuration of a change.
+constexpr uint64_t kEntryOverhead = 64;
+
+}  // namespace
+
+Replica::Replica(ShardId shard, const consensus::Options& options, Services services, consensus::Recovered recovered,
+                 lmdb_store::Position first_unapplied, uint64_t seed, Time now)
+    : shard_(shard),
+      services_(std::move(services)),
+      applied_(recovered.applied),
+      journaled_commit_(recovered.applied),
+      owes_log_base_(recovered.replaced || recovered.log.last_term() > recovered.hard_state.term),
+      owes_hard_state_(services_.vote_file && services_.vote_file->restore(recovered.hard_state)),
+      led_at_(now),
+      group_(options, *this, std::move(recovered), seed, now),
+      repeats_(services_.journal, services_.pinned_bytes) {
+  note_unapplied(applied_ + 1, group_.log().last(), first_unapplied);
+  consider_leading(now);
+}
+
+// Entries that take the place of others make these void.
+void Replica::note_unapplied(Index first, Index last, lmdb_store::Position position) {
+  while (!unapplied_.empty() && unapplied_.back().first >= first) unapplied_.pop_back();
+  if (!unapplied_.empty()) unapplied_.back().last = std::min(unapplied_.back().last, first - 1);
+  if (first <= last) unapplied_.push_back({first, last, position});
+}
+
+bool Replica::reserve(size_t record_bytes, uint64_t spare, bool waits) {
+  Journal& journal = services_.journal;
+  const uint64_t cost = journal.entry_cost(record_bytes + kEntryOverhead);
+  // Only what is certain counts: a Ready that was taken has to be written, whether the disk has space then or not.
+  const uint64_t needed = journal.promised() + cost + spare;
+  // As much as a large one needs may never be prepared ahead.
+  waits |= cost > journal.segment_room();
+  if (journal.room() < needed && !(waits && journal.reserve(needed))) return false;
+  promised_ += cost;
+  journal.promise(cost);
+  return true;
+}
+
+bool Replica::holds_context_of(Index index, std::string_view record) {
+  // Entries without an effect are of this size, and a new leader needs one.
+  constexpr size_t kSmall = 64;
+  const uint64_t spare = record.size() <= kSmall ? kSpareRoom / 2 : kSpareRoom;
+  if (!services_.holds_context_of(index, record)) return false;
+  if (reserve(record.size(), spare, false)) return true;
+  awaited_room_ = services_.journal.entry_cost(record.size() + kEntryOverhead) + spare;
+  return false;
+}
+
+// Keeps the gate closed in acknowledgements, or the leader would send the refused entries after every heartbeat.
+void Replica::hold_back_leader(std::span<consensus::Message> messages) {
+  const Journal& journal = services_.journal;
+  if (!journal.full() || journal.room() >= awaited_room_) {
+    awaited_room_ = 0;
+    return;
+  }
+  for (consensus::Message& message : messages) {
+    if (message.kind == consensus::MessageKind::kAppendReply && !message.rejected) message.gated = true;
+  }
+}
+
+bool Replica::reserve_empty_record() {
+  constexpr size_t kUsualBytes = 256;  // a larger one takes from the spare room
+  return reserve(kUsualBytes, kSpareRoom / 4, true);
+}
+
+void Replica::receive(const consensus::Message& message, Time now) {
+  if (owes_log_base_ && services_.journal.full()) return;
+  if (message.term > group_.term()) awaited_room_ = 0;  // another leader may have other entries
+  group_.receive(message, now);
+}
+
+std::optional<Index> Replica::propose(std::string_view record, Time now) {
+  // Others' entries come again; a client would be told that the disk is full, while the next segment is being prepared.
+  if (!reserve(record.size(), kSpareRoom, !services_.journal.full())) return std::nullopt;
+  return group_.propose(record, now);
+}
+
+void Replica::consider_leading(Time now) {
+  const Journal& journal = services_.journal;
+  // Where all disks are full, somebody has to lead all the same, for those who read.
+  constexpr Time kWithoutLeader = 2000 * consensus::kMillisecond;
+  if (group_.leader() != consensus::kNoPeer) led_at_ = now;
+  uint64_t enough = 2 * kSpareRoom;
+  if (now - led_at_ > kWithoutLeader) enough = has_vote_file() ? 0 : kSpareRoom / 2;
+  // A replica that could not serve at once leaves the first rounds of an election to the others.
+  constexpr Time kHeadStart = 500 * consensus::kMillisecond;
+  const bool defers = !group_.leads() && now - led_at_ < kHeadStart && !ready_to_lead(group_.self());
+  group_.set_willing(!retired_ && !defers && (!journal.full() || journal.room() >= enough), now);
+}
+
+void Replica::end_turn(Time now) {
+  Journal& journal = services_.journal;
+  consider_leading(now);
+  if (owes_log_base_ && !reserve(0, 0, true)) return;
+  owes_log_base_ = false;
+  Ready ready = group_.take_ready(now);
+  if (awaited_room_ != 0) hold_back_leader(ready.messages);
+  for (const consensus::Message& message : ready.messages) services_.send(message);
+  if (ready.mark != 0 || owes_hard_state_) persist(ready);
+  journal.redeem(std::exchange(promised_, 0));
+  journal_commit(ready.commit);
+  // Given to the journal before they are applied: a flush, which syncs it first, never covers what it may lose.
+  for (; applied_ < ready.commit && !group_.rebuilding(); ++applied_) {
+    services_.apply(applied_ + 1, group_.log().entry(applied_ + 1));
+  }
+  while (!unapplied_.empty() && unapplied_.front().last <= applied_) unapplied_.pop_front();
+  repeat_unapplied();
+}
+
+// Entries have reserved their room, which includes a hard state. A hard state alone may find none.
+void Replica::persist(Ready& ready) {
+  owes_hard_state_ |= ready.hard_state.has_value();
+  if (ready.mark != 0) unsaved_mark_ = ready.mark;
+  if (ready.first_new == 0 && !ready.replaced && !reserve(0, has_vote_file() ? kSpareRoom / 4 : 0, true)) {
+    if (unsaved_mark_ != 0 && has_vote_file() && services_.vote_file->save(group_.hard_state())) {
+      unsynced_.push_back({0, std::exchange(unsaved_mark_, 0)});
+    }
+    return;
+  }
+  if (std::exchange(owes_hard_state_, false)) ready.hard_state = group_.hard_state();
+  // A journal that cannot be written at all stops the node (Worker::make_durable).
+  Journal& journal = services_.journal;
+  const lmdb_store::Position begin = journal.end();
+  const Result<> appended = append_ready(ready, group_.log(), shard_, journal);
+  CHECK(appended.ok(), "the journal had room");
+  if (ready.first_new != 0) note_unapplied(ready.first_new, ready.last_new, begin);
+  if (unsaved_mark_ != 0) unsynced_.push_back({journal.end(), std::exchange(unsaved_mark_, 0)});
+}
+
+// Lets a replica that restarts alone apply what it had applied. The entry is written with the turn's batch, before the
+// replies leave, and is synced only along with others: a power loss leaves a lower index, which is just as true.
+bool Replica::journal_commit(Index commit) {
+  if (commit <= journaled_commit_ || group_.rebuilding() || !services_.journals_commit()) return false;
+  Journal& journal = services_.journal;
+  const uint64_t needed = journal.promised() + kSpareRoom / 2;
+  const bool room = journal.room() >= needed || (!journal.full() && journal.reserve(needed));
+  if (!room || !append_commit(commit, shard_, journal)) return false;
+  journaled_commit_ = commit;
+  return true;
+}
+
+void Replica::repeat_unapplied() {
+  if (unapplied_.empty() || !repeats_.due(unapplied_.front().position)) return;
+  Journal& journal = services_.journal;
+  const consensus::Log& log = group_.log();
+  const Index first = std::max(applied_ + 1, log.first());
+  uint64_t cost = 0;
+  for (Index index = first; index <= log.last(); ++index) {
+    cost += journal.entry_cost(log.bytes_at(index) + kEntryOverhead);
+  }
+  if (!repeats_.admits(unapplied_.front().position, cost, kSpareRoom)) return;
+  const lmdb_store::Position begin = journal.end();
+  const Result<> appended = append_again(first, log, shard_, journal);
+  CHECK(appended.ok(), "the journal had room");
+  repeats_.wrote(begin);
+}
+
+void Replica::journal_advanced(Time now) {
+  const lmdb_store::Position synced = services_.journal.synced();
+  if (const std::optional<lmdb_store::Position> begin = repeats_.take_durable()) {
+    for (Unapplied& run : unapplied_) run.position = std::max(run.position, *begin);
+  }
+  consensus::Mark durable = 0;
+  for (; !unsynced_.empty() && unsynced_.front().position <= synced; unsynced_.pop_front()) {
+    durable = unsynced_.front().mark;
+  }
+  if (durable == 0) return;
+  group_.durable(durable, now);
+  // A leader's own sync may complete the majority, after this turn's batch was written.
+  if (journal_commit(std::min(group_.commit(), group_.durable_index()))) {
+    CHECK(services_.journal.write().ok(), "the journal can be written");
+  }
+}
+
+bool Replica::make_room() { return services_.journal.reserve(services_.journal.promised() + kSpareRoom).ok(); }
+
+void Replica::rebuilt(Index base) {
+  CHECK(base >= applied_);
+  applied_ = base;
+  note_unapplied(group_.log().last() + 1, 0, 0);  // what the old log had behind it is void
+}
+
+void Replica::describe(ShardStatus& status, Time active_since) const {
+  status.leads = group_.leads();
+  status.term = group_.term();
+  status.commit = group_.commit();
+  status.applied = applied_;
+  status.last = group_.log().last();
+  status.first = group_.log().first();
+  status.log_bytes = group_.log().bytes();
+  for (const consensus::Member& member : group_.configuration().members()) {
+    ReplicaStatus& replica = status.replicas.emplace_back();
+    replica.node = member.node;
+    replica.peer = member.id;
+    replica.voter = group_.configuration().is_voter(member.id);
+    const consensus::Progress* const progress = status.leads ? group_.progress(member.id) : nullptr;
+    if (member.id == group_.self()) {
+      replica.rebuilding = group_.rebuilding();
+      if (!status.leads) continue;
+      replica.match = group_.durable_index();
+      replica.active = true;
+    } else if (progress != nullptr) {
+      replica.match = progress->match();
+      replica.active = progress->heard_at() > active_since;
+      replica.rebuilding = progress->state() == consensus::Progress::State::kRebuild;
+    }
+  }
+}
+
+void Replica::trim(uint64_t log_bytes, std::optional<Index> needed, Time now) {
+  const consensus::Log& entries = group_.log();
+  Index to = entries.base();
+  Index most = std::min(applied(), group_.durable_index());
+  // Who has only been away for a moment shall not have to be rebuilt, and who was rebuilt not again.
+  constexpr Time kMoment = 1000 * consensus::kMillisecond;
+  constexpr uint64_t kLogsOfAMoment = 8;
+  const bool patient = needed || entries.bytes() <= kLogsOfAMoment * log_bytes;
+  bool copying = !group_.leads();  // perhaps; a leader knows who is rebuilt
+  for (const consensus::Member& member : group_.configuration().members()) {
+    const consensus::Progress* const progress = group_.progress(member.id);
+    if (progress == nullptr) continue;
+    if (progress->state() == consensus::Progress::State::kRebuild) {
+      copying = true;
+    } else if (patient && now - progress->heard_at() < kMoment) {
+      most = std::min(most, progress->match());
+    }
+  }
+  if (copying && needed) most = std::min(most, *needed);
+  for (uint64_t bytes = entries.bytes(); to < most && bytes > log_bytes / 2;) bytes -= entries.bytes_at(++to);
+  if (to > entries.base()) cut(to);
+}
+
+void Replica::cut(Index index) {
+  CHECK(index <= applied_);
+  group_.cut(index);
+}
+
+}  // namespace capstan

@@ -1,0 +1,176 @@
+#include "server/replication/transfer/rebuild_driver.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+
+#include "server/process/log.h"
+#include "server/replication/repair_wire.h"
+
+namespace capstan {
+
+namespace {
+
+constexpr consensus::Time kRebuildRetry = 100 * consensus::kMillisecond;
+constexpr consensus::Time kRepairAlignTimeout = 10'000 * consensus::kMillisecond;
+constexpr int64_t kLeadingSourceTimeoutMs = 60'000;
+constexpr int64_t kOtherSourceTimeoutMs = 5'000;
+
+}  // namespace
+
+RebuildDriver::RebuildDriver(ShardId shard, LogId log, Services services, uint64_t seed)
+    : shard_(shard),
+      log_(log),
+      services_(std::move(services)),
+      source_(shard, log, services_.keyspace),
+      last_id_(seed) {}
+
+bool RebuildDriver::lacks_records() const {
+  return group().needs_rebuild() || group().rebuilding() ||
+         (services_.writers.lacks_what_was_cut() && !group().leads());
+}
+
+bool RebuildDriver::wanted() const {
+  if (!repair_ || rebuild_->begun()) return lacks_records();
+  return !lacks_records() && services_.whole() && group().term() == repair_->term && !services_.leader().empty();
+}
+
+bool RebuildDriver::start_repair(std::string_view source, const std::vector<MerkleBucket>& buckets, Time now) {
+  if (rebuild_ || lacks_records() || !services_.whole() || group().leads() || !services_.replica.make_room())
+    return false;
+  rebuild_.emplace(shard_, log_, ++last_id_, std::string(source), services_.keyspace);
+  rebuild_->replace_only(buckets);
+  repair_ = Repair{group().term(), now + kRepairAlignTimeout, totals_.bytes};
+  retry_at_ = now;
+  log_warning("shard " + std::to_string(shard_) + ": repairing " + std::to_string(buckets.size()) + " buckets from " +
+              std::string(source));
+  return true;
+}
+
+bool RebuildDriver::start_self_repair(std::string_view source, Time now) {
+  if (!start_repair(source, services_.keyspace.lost().buckets(), now)) return false;
+  rebuild_->restore_lost_keys();
+  return true;
+}
+
+// Ends the transfer, complete or not.
+void RebuildDriver::close() {
+  if (!rebuild_) return;
+  totals_.keys += rebuild_->keys();
+  if (finished_) ++totals_.transfers;
+  if (repair_) {
+    if (resp::OutputBuffer* const out = services_.to_node(rebuild_->source())) rebuild_->release_source(*out);
+    repair_outcome_ = {finished_ ? "" : "the transfer from " + rebuild_->source() + " was interrupted"};
+    repair_outcome_.repaired_keys = rebuild_->changed_keys();
+    repair_outcome_.bytes = totals_.bytes - repair_->bytes_before;
+    totals_.repaired_keys += rebuild_->changed_keys();
+  }
+  repair_.reset();
+  finished_.reset();
+  rebuild_.reset();
+}
+
+std::optional<Clock> RebuildDriver::needed(Time now) const {
+  return source_.needed(group().log().base(), now / consensus::kMillisecond);
+}
+
+Result<> RebuildDriver::receive(std::string_view node, std::span<const std::string_view> words, Time now) {
+  resp::OutputBuffer* const out = services_.to_node(node);
+  if (out == nullptr) return {};
+  const int64_t now_ms = now / consensus::kMillisecond;
+  if (words.size() > 3 && words[3].starts_with("ask")) {
+    const WriterLogs& writers = services_.writers;
+    // An older node would take lost keys for absent ones.
+    const lmdb_store::Keyspace& keyspace = services_.keyspace;
+    const bool readable =
+        services_.protocol_version() >= kQuorumProtocol ? !keyspace.needs_salvage() : !keyspace.damaged();
+    // Two damaged replicas must not wait for each other.
+    const bool busy = repair_ && keyspace.damaged() && words[3] == "ask-tree";
+    return source_.answer(words, readable && !busy && services_.whole() && services_.replica.applied() > 0,
+                          {group().log(), writers.logs(), writers.settled(), services_.retired, group().term()}, now_ms,
+                          *out);
+  }
+  if (!wanted()) close();  // the missing records arrived before the answer
+  if (!rebuild_ || rebuild_->source() != node || group().leads()) return {};
+  totals_.bytes += wire_bytes(words);
+  const bool begun = rebuild_->begun();
+  Result<> taken = rebuild_->receive(words, now_ms);
+  if (!begun && rebuild_->begun()) {
+    log_info("shard " + std::to_string(shard_) + ": rebuilding this replica from " + std::string(node));
+    if (!group().rebuilding()) group().begin_rebuild(now);
+  }
+  return taken;
+}
+
+void RebuildDriver::peer_lost(std::string_view node) {
+  if (rebuild_ && rebuild_->source() == node) rebuild_->give_up();
+}
+
+void RebuildDriver::drive(Time now) {
+  if (rebuild_ && rebuild_->state() == Rebuild::State::kDone) return finish(now);
+  if (!wanted()) return close();  // the transfer had not begun, and a new leader has the missing records
+  if (!rebuild_ && now >= retry_at_ && !services_.keyspace.needs_salvage()) start(now);
+  if (rebuild_) advance(now);
+}
+
+void RebuildDriver::start(Time now) {
+  const std::string_view source = services_.leader();
+  if (group().leads() || source.empty() || services_.to_node(source) == nullptr) return;
+  if (!services_.replica.make_room()) {
+    retry_at_ = now + kRebuildRetry;  // a transfer cannot finish on a full disk, so keep the old state readable
+    return;
+  }
+  rebuild_.emplace(shard_, log_, ++last_id_, std::string(source), services_.keyspace, failures_ > 0);
+  if (services_.protocol_version() >= kQuorumProtocol && !services_.keyspace.slots().merkle_leaves().empty()) {
+    rebuild_->keep_equal_buckets();
+  }
+}
+
+void RebuildDriver::advance(Time now) {
+  const int64_t now_ms = now / consensus::kMillisecond;
+  // A hung source keeps its connection. The leader gets more time: one command or one key may take seconds.
+  const std::string_view leader = services_.leader();
+  const bool replaceable = !leader.empty() && leader != rebuild_->source();
+  const bool hangs = rebuild_->waiting_ms(now_ms) > (replaceable ? kOtherSourceTimeoutMs : kLeadingSourceTimeoutMs);
+  if (repair_ && !rebuild_->aligned() && now > repair_->align_by) rebuild_->give_up();
+  resp::OutputBuffer* const to_source = services_.to_node(rebuild_->source());
+  if (to_source != nullptr && !hangs && rebuild_->state() != Rebuild::State::kFailed) {
+    const size_t before = to_source->size();
+    rebuild_->go_on(now_ms, *to_source);
+    totals_.bytes += to_source->size() - before;
+    return;
+  }
+  if (rebuild_->begun()) {
+    log_warning("shard " + std::to_string(shard_) + ": the rebuild from " + rebuild_->source() + " starts over");
+    ++failures_;
+  }
+  close();
+  retry_at_ = now + (kRebuildRetry << std::min(failures_, 10u));
+}
+
+// The state becomes durable first, then the journal gets the matching Raft log. A crash in between leaves an ordinary
+// lagging replica: it keeps its old log if that leads to the new state, and gets the rest from the leader.
+void RebuildDriver::finish(Time now) {
+  if (now < retry_at_) return;
+  retry_at_ = now + kRebuildRetry;  // do not try a full disk in every loop iteration
+  if (!services_.replica.make_room() || !services_.writers.adopt(rebuild_->records())) return;
+  if (!finished_) {
+    finished_ = rebuild_->finish();
+    // From here on any flush may store the state, and records are joined. Their contexts omit retired writers.
+    services_.retired = std::move(finished_->retired);
+  }
+  if (!services_.store()) return;
+  retry_at_ = now;
+  failures_ = 0;
+  group().rebuilt(finished_->base, {}, finished_->source_term, now);
+  services_.replica.rebuilt(finished_->base.index);
+  log_info("shard " + std::to_string(shard_) + ": rebuilt, " + std::to_string(rebuild_->keys()) + " keys");
+  close();
+}
+
+consensus::Time RebuildDriver::next_deadline(Time deadline) const {
+  const int64_t request_ms = rebuild_ ? rebuild_->next_question_ms() : INT64_MAX;
+  return request_ms == INT64_MAX ? deadline : std::min(deadline, request_ms * consensus::kMillisecond);
+}
+
+}  // namespace capstan

@@ -1,0 +1,103 @@
+// Runs the state transfers (rebuild.h) of one replica: starts a transfer when the replica needs compacted records,
+// restarts it after a failure, makes its result durable, and serves the transfers of other replicas.
+//
+// Belongs to the shard's worker.
+#pragma once
+
+#include <functional>
+#include <optional>
+#include <span>
+#include <string_view>
+
+#include "base/protocol_version.h"
+#include "quorum/repair/repair_message.h"
+#include "server/replication/raft/replica.h"
+#include "server/replication/transfer/rebuild.h"
+#include "server/replication/transfer/rebuild_source.h"
+#include "server/replication/writers/writer_logs.h"
+
+namespace capstan {
+
+class RebuildDriver {
+ public:
+  using Time = consensus::Time;
+  struct Services {
+    lmdb_store::Keyspace& keyspace;
+    Replica& replica;
+    WriterLogs& writers;
+    RetiredWriters& retired;
+    // The buffer for messages to a node; nullptr if it is not connected.
+    std::function<resp::OutputBuffer*(std::string_view node)> to_node;
+    // The leader's node; empty if none is known.
+    std::function<std::string_view()> leader;
+    // Whether this replica's state is complete, so that it can be a source.
+    std::function<bool()> whole;
+    // Makes the keyspace durable together with finished(). False: try again later.
+    std::function<bool()> store;
+    std::function<ProtocolVersion()> protocol_version;
+  };
+  // Of the transfers to this replica since the process started.
+  struct Totals {
+    uint64_t transfers = 0;  // complete ones
+    uint64_t keys = 0;
+    uint64_t bytes = 0;  // in both directions
+    uint64_t repaired_keys = 0;
+  };
+
+  RebuildDriver(ShardId shard, LogId log, Services services, uint64_t seed);
+
+  // Handles a `rebuild` message. kInvalid: malformed.
+  Result<> receive(std::string_view node, std::span<const std::string_view> words, Time now);
+  void peer_lost(std::string_view node);
+  // Called once per loop iteration.
+  void drive(Time now);
+  // The earlier of `deadline` and the time of the next request.
+  Time next_deadline(Time deadline) const;
+
+  // Transfers to other replicas still need the records above this clock.
+  std::optional<Clock> needed(Time now) const;
+  // The result of a transfer that is complete but not yet durable.
+  const std::optional<Rebuild::Outcome>& finished() const { return finished_; }
+  // The number of keys that the current transfer has installed.
+  uint64_t keys() const { return rebuild_ ? rebuild_->keys() : 0; }
+
+  const Totals& totals() const { return totals_; }
+
+  // Starts to replace these buckets with the source's. False: not possible now. If the transfer fails after it has
+  // changed the keyspace, an ordinary transfer from the leader follows.
+  bool start_repair(std::string_view source, const std::vector<MerkleBucket>& buckets, Time now);
+  // The same for the keys that this replica has lost.
+  bool start_self_repair(std::string_view source, Time now);
+  // The outcome of the last start_repair(); nullopt while it runs.
+  std::optional<RepairReport> repair_outcome() const { return repair_ ? std::nullopt : std::optional(repair_outcome_); }
+
+ private:
+  struct Repair {
+    consensus::Term term = 0;  // of the leader that ordered it
+    Time align_by = 0;
+    uint64_t bytes_before = 0;
+  };
+
+  consensus::Group& group() const { return services_.replica.group(); }
+  bool lacks_records() const;
+  bool wanted() const;
+  void close();
+  void start(Time now);
+  void advance(Time now);
+  void finish(Time now);
+
+  const ShardId shard_;
+  const LogId log_;
+  const Services services_;
+  RebuildSource source_;
+  std::optional<Rebuild> rebuild_;
+  std::optional<Rebuild::Outcome> finished_;
+  std::optional<Repair> repair_;  // set while rebuild_ is a repair
+  RepairReport repair_outcome_;
+  Totals totals_;
+  uint64_t last_id_;
+  Time retry_at_ = 0;
+  unsigned failures_ = 0;  // since the last complete transfer
+};
+
+}  // namespace capstan

@@ -1,0 +1,126 @@
+// Lua CJSON behind size checks. It keeps buffer sizes in ints (CVE-2022-24834), allocates outside the sandbox's
+// accounting, and exits the process when that fails. So the size of its work is established before it starts.
+#include <algorithm>
+
+#include "server/scripting/lua/libraries.h"
+#include "server/scripting/lua/lua_values.h"
+#include "server/scripting/lua/sandbox.h"
+
+extern "C" {
+#include <lua-cjson.h>
+}
+
+namespace capstan::scripting {
+namespace {
+
+// Escaping may multiply it by six, which still fits an int.
+constexpr size_t kMaxJsonBytes = 64 << 20;
+
+// Upvalue 1 of a guard is the library's configuration, where the original function expects it.
+constexpr int kJsonOriginal = lua_upvalueindex(2);
+constexpr int kJsonSparseSettings = lua_upvalueindex(3);
+
+// Estimates the size of a value as JSON, and raises an error as soon as that is too large.
+class JsonSize {
+ public:
+  explicit JsonSize(lua_State* lua) : lua_(lua) {}
+  size_t bytes() const { return bytes_; }
+
+  void add_value(int index, int depth) {
+    constexpr size_t kScalarBytes = 24;
+    add(lua_type(lua_, index) == LUA_TSTRING ? lua_objlen(lua_, index) + 3 : kScalarBytes);
+    if (lua_istable(lua_, index)) add_table(index, depth + 1);
+  }
+
+ private:
+  void add(size_t more) {
+    bytes_ += more;
+    if (bytes_ > kMaxJsonBytes) luaL_error(lua_, "Cannot serialise, the JSON text would be too large");
+  }
+
+  void add_table(int table, int depth) {
+    if (depth > kMaxNesting) luaL_error(lua_, "Cannot serialise, excessive nesting (%d)", depth);
+    luaL_checkstack(lua_, 6, "cjson.encode");
+    Sandbox::of(lua_).poll(lua_);
+    double entries = 0;
+    double highest_index = 0;
+    for (lua_pushnil(lua_); lua_next(lua_, table) != 0; lua_pop(lua_, 1), ++entries) {
+      if (lua_type(lua_, -2) == LUA_TNUMBER) highest_index = std::max(highest_index, lua_tonumber(lua_, -2));
+      if (lua_type(lua_, -2) == LUA_TSTRING) add(lua_objlen(lua_, -2) + 3);
+      add_value(lua_gettop(lua_), depth);
+    }
+    if (highest_index > entries) add_gaps(entries, std::min<double>(highest_index, INT32_MAX));
+  }
+
+  // The gaps of an array become nulls, as far as cjson.encode_sparse_array allows.
+  void add_gaps(double entries, double length) {
+    lua_pushvalue(lua_, kJsonSparseSettings);
+    lua_call(lua_, 0, 3);
+    const double ratio = lua_tonumber(lua_, -2);
+    if (ratio > 0) length = std::min(length, std::max(entries * ratio, lua_tonumber(lua_, -1)));
+    lua_pop(lua_, 3);
+    add(static_cast<size_t>(length) * sizeof "null");
+  }
+
+  lua_State* const lua_;
+  size_t bytes_ = 0;
+};
+
+int run_cjson(lua_State* lua, size_t memory_bytes) {
+  Sandbox::of(lua).require_memory(lua, memory_bytes);
+  const Sandbox::Uninterrupted uninterrupted(Sandbox::of(lua));
+  return lua_tocfunction(lua, kJsonOriginal)(lua);
+}
+
+int guard_json_encode(lua_State* lua) {
+  luaL_argcheck(lua, lua_gettop(lua) == 1, 1, "expected 1 argument");
+  JsonSize size(lua);
+  size.add_value(1, 0);
+  return run_cjson(lua, 2 * size.bytes());
+}
+
+int guard_json_decode(lua_State* lua) {
+  constexpr size_t kBytesPerValue = 64;
+  luaL_argcheck(lua, lua_gettop(lua) == 1, 1, "expected 1 argument");
+  const std::string_view text = check_text(lua, 1);
+  luaL_argcheck(lua, text.size() <= kMaxJsonBytes, 1, "the JSON text is too large");
+  const size_t values =
+      std::count_if(text.begin(), text.end(), [](char c) { return c == ',' || c == '[' || c == ':'; });
+  return run_cjson(lua, 2 * text.size() + kBytesPerValue * values);
+}
+
+void guard_json_function(lua_State* lua, const char* name, lua_CFunction guard) {
+  const int library = lua_gettop(lua);
+  lua_getfield(lua, library, name);
+  CHECK(lua_getupvalue(lua, -1, 1) != nullptr);
+  lua_insert(lua, -2);
+  lua_getfield(lua, library, "encode_sparse_array");
+  lua_pushcclosure(lua, guard, 3);
+  lua_setfield(lua, library, name);
+}
+
+int new_cjson(lua_State* lua) {
+  const Sandbox::Uninterrupted uninterrupted(Sandbox::of(lua));
+  lua_pushcfunction(lua, luaopen_cjson);
+  lua_call(lua, 0, 1);
+  // A kept buffer would stay as large as the largest text.
+  lua_getfield(lua, -1, "encode_keep_buffer");
+  lua_pushboolean(lua, 0);
+  lua_call(lua, 1, 0);
+  lua_pushnil(lua);
+  lua_setfield(lua, -2, "encode_keep_buffer");
+  guard_json_function(lua, "encode", guard_json_encode);
+  guard_json_function(lua, "decode", guard_json_decode);
+  lua_pushcfunction(lua, new_cjson);
+  lua_setfield(lua, -2, "new");
+  return 1;
+}
+
+}  // namespace
+
+void open_cjson(lua_State* lua) {
+  new_cjson(lua);
+  lua_setglobal(lua, "cjson");
+}
+
+}  // namespace capstan::scripting

@@ -1,0 +1,88 @@
+#include "server/shard/eviction/active_expiry.h"
+
+#include <algorithm>
+
+namespace capstan {
+
+bool ActiveExpiry::turn(int64_t now_ms, bool needs_room) {
+  // Weak writes must not depend on a majority, so writes wait only while slices are being proposed.
+  constexpr int64_t kMaxHoldMs = 500;
+  const int64_t time_ms = shard_.clock.time(now_ms);
+  searched_ms_ = std::min(searched_ms_, time_ms);  // the system's clock may have been set back
+  forget_finished_slices();
+  const uint64_t new_ttls = shard_.keyspace->ttl_writes() - std::exchange(ttl_writes_, shard_.keyspace->ttl_writes());
+  const bool active = (enabled_ || needs_room) && !paused() && leads() && runner_.room();
+  behind_ &= active;
+  debt_ = behind_ ? debt_ + new_ttls : 0;
+  caught_up_ = false;
+  if (active && may_propose() && (behind_ || needs_room || time_ms - searched_ms_ >= kIntervalMs)) remove_slice(now_ms);
+  holds_writes_ = behind_ && debt_ > 2 * kMaxSliceKeys && time_ms - searched_ms_ < kMaxHoldMs;
+  return behind_ && may_propose();
+}
+
+// Every search steps over the keys in flight, so there are few slices.
+bool ActiveExpiry::may_propose() const {
+  constexpr size_t kMaxSlicesInFlight = 4;
+  return in_flight_.size() < kMaxSlicesInFlight;
+}
+
+void ActiveExpiry::forget_finished_slices() {
+  if (led_ && !leads()) shard_.keyspace->rewind_expiry();  // proposals may be dropped
+  led_ = leads();
+  while (!in_flight_.empty() && (!led_ || shard_.keyspace->applied().covers(in_flight_.front().dot))) {
+    runner_.catalog().expiring_bytes() -= in_flight_.front().bytes;
+    in_flight_.pop_front();
+  }
+}
+
+size_t ActiveExpiry::slice_keys() const {
+  // Every replica may have to read each key from disk, on its worker.
+  constexpr uint64_t kMaxColdKeys = 256;
+  constexpr uint64_t kMaxRoundTripFactor = 8;
+  const auto round_trip_ms =
+      static_cast<uint64_t>(shard_.member ? shard_.member->group().round_trip() / consensus::kMillisecond : 0);
+  const uint64_t keys = kSliceKeys * std::min(1 + round_trip_ms, kMaxRoundTripFactor) + 2 * debt_;
+  return std::min(keys, shard_.keyspace->reads_at_once() ? kMaxSliceKeys : kMaxColdKeys);
+}
+
+void ActiveExpiry::remove_slice(int64_t now_ms) {
+  searched_ms_ = shard_.clock.time(now_ms);
+  const size_t count = slice_keys();
+  std::vector<std::pair<Database, std::string>> keys;
+  // A pending record may remove the key already, or give it a new life.
+  const auto is_pending = [this](Database database, std::string_view name) { return runner_.pending(database, name); };
+  behind_ = shard_.keyspace->expired_keys(searched_ms_, count, keys, is_pending);
+  debt_ -= std::min<uint64_t>(debt_, keys.empty() ? count : keys.size());
+  if (keys.empty() || propose(keys, now_ms)) {
+    caught_up_ = !behind_;
+  } else {
+    behind_ = false;  // without room they expire later; readers do not see them
+    shard_.keyspace->rewind_expiry();
+  }
+}
+
+bool ActiveExpiry::propose(const std::vector<std::pair<Database, std::string>>& keys, int64_t now_ms) {
+  runner_.begin(Level::kStrong, now_ms, true);
+  Evaluation& evaluation = runner_.evaluation();
+  evaluation.see_unsettled();
+  Slice slice{evaluation.effects().record().dot};
+  for (const auto& [database, name] : keys) {
+    const KeyRef key(database, name);
+    evaluation.effects().remove(database, evaluation.keep(name));  // the executor reads the record later
+    evaluation.notify(EventClass::kExpired, "expired", key);
+    if (shard_.member) slice.bytes += runner_.catalog().bytes_of(key);
+  }
+  if (!runner_.propose()) {
+    evaluation.events().clear();
+    return false;
+  }
+  shard_.stats.expired_keys += keys.size();
+  runner_.finish();  // the notifications wait for the commit
+  if (shard_.member) {
+    in_flight_.push_back(slice);
+    runner_.catalog().expiring_bytes() += slice.bytes;
+  }
+  return true;
+}
+
+}  // namespace capstan

@@ -1,0 +1,196 @@
+#include "server/shard/eviction/evictor.h"
+
+#include <algorithm>
+#include <cstdlib>
+
+#include "base/identity_tag.h"
+#include "server/process/log.h"
+#include "server/replication/words.h"
+
+namespace capstan {
+namespace {
+
+constexpr uint64_t kLimitTag = uint64_t{0xff} << 56;
+
+}  // namespace
+
+Evictor::Evictor(ShardState& shard, CommandRunner& runner, const ToNode& to_node, std::shared_ptr<MemoryBudget> budget)
+    : shard_(shard),
+      runner_(runner),
+      catalog_(runner.catalog()),
+      to_node_(to_node),
+      budget_(budget ? std::move(budget) : std::make_shared<MemoryBudget>(shard.id + 1)) {}
+
+bool Evictor::turn(int64_t monotonic_ms, int64_t now_ms) {
+  // After this long, a follower assumes that the leader is unreachable or has a higher limit.
+  constexpr int64_t kFollowerPatienceMs = 5000;
+  const bool wanted = catalog_.options().evicts() || catalog_.options().policy.order == EvictionPolicy::Order::kLfu;
+  const bool enabled = !awaits_confirmation() && wanted && !runner_.feed().read_only() &&
+                       !shard_.keyspace->rebuilding() && (!shard_.clustered || shard_.member);
+  monotonic_ms_ = monotonic_ms;
+  const bool more = catalog_.turn(monotonic_ms, enabled);
+  if (!std::exchange(was_enabled_, enabled) && !enabled) return false;
+  refresh_next_expiry(shard_.clock.time(now_ms));
+  publish_usage();
+  update_limit(shard_.clock.time(now_ms));
+  if (!lags() || leads()) kept_up_ms_ = monotonic_ms;
+  catalog_.set_stalled(monotonic_ms - kept_up_ms_ > kFollowerPatienceMs);
+  if (!catalog_.unshared_reads().empty()) share_reads();
+  return more;
+}
+
+// ---- the limit
+
+void Evictor::publish_usage() {
+  shard_.stats.maxmemory_used = catalog_.bytes();
+  budget_->publish(shard_.id, {catalog_.enabled(), catalog_.live_bytes(), catalog_.pinned_bytes(), next_expiry_ms_});
+}
+
+// A time in the future stays a lower bound until another TTL is set.
+void Evictor::refresh_next_expiry(int64_t time_ms) {
+  const bool written = ttl_writes_ != shard_.keyspace->ttl_writes();
+  ttl_writes_ = shard_.keyspace->ttl_writes();
+  if (!catalog_.enabled()) {
+    next_expiry_ms_ = 0;
+  } else if (written || next_expiry_ms_ < time_ms) {
+    next_expiry_ms_ = budget_->shards() == 1 ? INT64_MAX : shard_.keyspace->next_expiry_ms(time_ms);
+  }
+}
+
+void Evictor::update_limit(int64_t time_ms) {
+  const uint64_t max_bytes = catalog_.options().max_bytes;
+  const uint64_t others = budget_->bytes_beside(shard_.id);
+  uint64_t limit = max_bytes - std::min(max_bytes, others);
+  node_is_full_ = catalog_.enabled() && catalog_.options().evicts() && others + catalog_.live_bytes() > max_bytes;
+  if (node_is_full_) {
+    const MemoryBudget::Shortage shortage = budget_->shortage(max_bytes, time_ms);
+    limit = std::max(limit, shortage.level);
+    check_expiry_elsewhere(shortage.next_expiry_ms, time_ms);
+  } else {
+    awaited_expiry_ms_.reset();
+    awaits_expiry_ = false;
+  }
+  if (!leads() && node_is_full_ && !awaits_expiry_ && catalog_.excess_over(limit) > 0) report_limit(limit);
+  catalog_.set_limits(std::min(limit, replicas_limit()),
+                      static_cast<int64_t>(max_bytes - budget_->pinned_bytes_beside(shard_.id)));
+}
+
+// The expired keys of other shards may make enough room. When the node fills up, eviction waits for all of them. While
+// it stays full, it waits only for shards whose expiry lags. It gives up on those that may have no leader.
+void Evictor::check_expiry_elsewhere(int64_t next_expiry_ms, int64_t time_ms) {
+  constexpr int64_t kStaysFullMs = 1000;
+  constexpr int64_t kToleratedLagMs = 500;
+  constexpr int64_t kPatienceMs = 2500;
+  if (!awaited_expiry_ms_) awaited_expiry_ms_ = time_ms;
+  const bool stays_full = monotonic_ms_ - full_ms_ < kStaysFullMs;
+  const int64_t awaited_ms = stays_full ? time_ms - kToleratedLagMs : *awaited_expiry_ms_;
+  if (next_expiry_ms >= awaited_ms) awaited_expiry_ms_.reset();
+  const bool gave_up_before = stays_full && next_expiry_ms < time_ms - kPatienceMs;
+  awaits_expiry_ = awaited_expiry_ms_ && std::abs(time_ms - *awaited_expiry_ms_) < kPatienceMs && !gave_up_before;
+  if (!awaits_expiry_) full_ms_ = monotonic_ms_;
+}
+
+void Evictor::receive(std::string_view entries) {
+  const uint64_t first = Decoder(entries).u64();
+  if ((first & kLimitTag) != kLimitTag) return catalog_.add_shared_reads(entries);
+  received_limit_ = std::min(received_limit_, first & ~kLimitTag);
+}
+
+uint64_t Evictor::replicas_limit() {
+  constexpr int64_t kValidMs = 50;
+  const uint64_t received = std::exchange(received_limit_, UINT64_MAX);
+  if (received <= replica_limit_ || monotonic_ms_ - replica_limit_ms_ > kValidMs) {
+    replica_limit_ = received;
+    replica_limit_ms_ = monotonic_ms_;
+  }
+  // A node with all shards is at least as full as any other, whose reports may also be out of date.
+  return budget_->counted_shards() == budget_->shards() ? UINT64_MAX : replica_limit_;
+}
+
+void Evictor::report_limit(uint64_t bytes) {
+  constexpr int64_t kIntervalMs = 20;
+  if (budget_->shards() == 1 || !shard_.member || monotonic_ms_ - reported_ms_ < kIntervalMs) return;
+  reported_ms_ = monotonic_ms_;
+  std::string entry;
+  Encoder(entry).u64(kLimitTag | bytes);
+  send(shard_.member->leader(), entry);
+}
+
+// ---- eviction
+
+bool Evictor::awaits_confirmation() {
+  const auto is_old = [](const Dot& dot) { return dot.log.agreed() && !has_identity_tag(dot.log.value); };
+  const Clock& applied = shard_.keyspace->applied();
+  const bool awaits = catalog_.options().evicts() && !catalog_.options().evicts_old_data &&
+                      std::any_of(applied.begin(), applied.end(), is_old);
+  if (awaits && shard_.stats.eviction_unconfirmed == 0) {
+    log_warning("shard " + std::to_string(shard_.id) +
+                " was created by a release that ignored maxmemory, so none of its keys are evicted. To let "
+                "maxmemory-policy delete them, set maxmemory-evict-old-data yes");
+  }
+  shard_.stats.eviction_unconfirmed = awaits;
+  return awaits;
+}
+
+bool Evictor::lags() const {
+  constexpr uint64_t kMinSlackBytes = 256 << 10;
+  if (catalog_.backlog_bytes() <= kMinSlackBytes) return false;
+  const uint64_t share = catalog_.options().max_bytes / std::max<uint64_t>(budget_->counted_shards(), 1);
+  return catalog_.backlog_bytes() > share / 8 && (leads() || catalog_.complete());
+}
+
+bool Evictor::slice_in_flight() const {
+  return shard_.member && !shard_.member->pending().empty() && !shard_.keyspace->applied().covers(last_slice_);
+}
+
+// The last slice still counts as excess until it is applied.
+bool Evictor::due() const {
+  return catalog_.excess_bytes() > 0 && !awaits_expiry_ && leads() && runner_.room() && !slice_in_flight();
+}
+
+bool Evictor::evict_slice(int64_t now_ms) {
+  Evaluation& evaluation = runner_.evaluation();
+  const auto is_applied = [&](const KeyRef& key) { return !runner_.pending(key.database, key.name); };
+  std::vector<KeyCatalog::Victim> victims =
+      catalog_.choose_victims([&](const KeyRef& key) { return is_applied(key) && !evaluation.waits_for_reader(&key); });
+  // A bulk write that waits for eviction would never unlock its sources. It notices that one is gone, as after expiry.
+  if (victims.empty() && holds_writes()) victims = catalog_.choose_victims(is_applied);
+  if (victims.empty()) return false;
+  runner_.begin(Level::kStrong, now_ms, true);
+  evaluation.see_unsettled();
+  for (const auto& [database, name] : victims) {
+    evaluation.effects().remove(database, evaluation.keep(name));
+    evaluation.notify(EventClass::kEvicted, "evicted", KeyRef(database, name));
+  }
+  if (!runner_.propose()) {
+    evaluation.events().clear();
+    return false;
+  }
+  runner_.finish();  // the notifications wait for the commit
+  last_slice_ = evaluation.effects().record().dot;
+  shard_.stats.evicted_keys += victims.size();
+  publish_usage();
+  return true;
+}
+
+void Evictor::share_reads() {
+  constexpr int64_t kIntervalMs = 20;
+  constexpr size_t kMessageBytes = 32 << 10;
+  if (monotonic_ms_ - shared_ms_ < kIntervalMs && catalog_.unshared_reads().size() < kMessageBytes) return;
+  shared_ms_ = monotonic_ms_;
+  const std::string reads = std::exchange(catalog_.unshared_reads(), {});
+  if (!shard_.member) return;
+  for (const consensus::Member& replica : shard_.member->group().configuration().members()) send(replica.node, reads);
+}
+
+void Evictor::send(std::string_view node, std::string_view entries) {
+  resp::OutputBuffer* const out = shard_.member->protocol_version() < kQuorumProtocol ? nullptr : to_node_(node);
+  if (out == nullptr) return;
+  MessageWriter message(*out);
+  message.word(kReadsMessage);
+  message.word("1");
+  message.number(shard_.id);
+  message.word(entries);
+}
+
+}  // namespace capstan

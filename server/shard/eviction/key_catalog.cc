@@ -1,0 +1,261 @@
+#include "server/shard/eviction/key_catalog.h"
+
+#include <algorithm>
+
+#include "base/bytes.h"
+#include "server/eval/bulk_format.h"
+
+namespace capstan {
+namespace {
+
+using lmdb_store::Keyspace;
+using lmdb_store::TableRow;
+
+constexpr uint64_t kKeyIndexBytes = 40;  // in the row table and the eviction index
+
+uint64_t catalog_id(const KeyRef& key) { return lmdb_store::sort_key(key.database, slot_of(key.name), key.hash); }
+
+}  // namespace
+
+void KeyCatalog::configure(const EvictionOptions& options) {
+  if (options.policy.name != options_.policy.name) index_.reset();
+  options_ = options;
+}
+
+bool KeyCatalog::turn(int64_t monotonic_ms, bool enabled) {
+  ranking_.set_clock(monotonic_ms);
+  if (!restored_.empty() && (!shard_.member || shard_.member->pending().empty())) restored_.clear();
+  shard_.keyspace->keep_sizes(enabled);
+  if (!enabled) {
+    index_.reset();
+    unmeasured_.clear();
+    out_of_memory_ = false;
+    return false;
+  }
+  const uint64_t replacements = shard_.keyspace->rebuilds() + shard_.keyspace->salvages();
+  if (!index_ || replacements_ != replacements) {
+    index_ = std::make_unique<EvictionIndex>();
+    replacements_ = replacements;
+    backlog_bytes_ = 0;
+    restart_scan();
+  }
+  const bool measures = !unmeasured_.empty();
+  if (measures) measure_slice();
+  // Far above the limit the scan waits for evictions, which bounds the index.
+  const bool more = measures || (!scanned_all() && excess_bytes() <= options_.max_bytes && scan_slice());
+  check_memory();
+  return more;
+}
+
+uint64_t KeyCatalog::bytes_of(const KeyRef& key) const {
+  const EvictionIndex::Entry* const entry = index_ ? index_->find(catalog_id(key)) : nullptr;
+  return entry != nullptr ? entry->bytes() : 0;
+}
+
+// ---- reads
+
+void KeyCatalog::note_read(const KeyRef& key) {
+  const uint64_t id = catalog_id(key);
+  EvictionIndex::Entry* const entry = index_->find(id);
+  if (entry == nullptr) return;
+  const uint32_t before = std::exchange(entry->rank, ranking_.after_use(entry->rank));
+  if (shard_.member && (entry->rank != before || options_.policy.order == EvictionPolicy::Order::kLfu))
+    Encoder(unshared_reads_).u64(id);
+}
+
+void KeyCatalog::add_shared_reads(std::string_view reads) {
+  for (Decoder in(reads); counts_reads() && in.remaining() >= sizeof(uint64_t);) {
+    if (EvictionIndex::Entry* const entry = index_->find(in.u64())) entry->rank = ranking_.after_use(entry->rank);
+  }
+}
+
+KeyUsage::History KeyCatalog::history(const KeyRef& key) const {
+  const EvictionIndex::Entry* const entry = index_ ? index_->find(catalog_id(key)) : nullptr;
+  if (entry != nullptr) return ranking_.history_of(entry->rank);
+  return {std::nullopt, ranking_.history_of(ranking_.rank_of({})).frequency};
+}
+
+// ---- writes
+
+void KeyCatalog::follow(const Record& record) {
+  const uint64_t before = bytes();
+  for (const Database database : record.clears) {
+    if (!index_ || database >= kUserDatabases) continue;
+    index_->erase_database(database);
+    if (shard_.keyspace->keys(database) > 0) restart_scan();  // concurrent writes have survived
+  }
+  for (const KeyEffect& effect : record.keys) {
+    if (effect.database == kBulkDatabase && index_) follow_bulk_write(effect);
+    if (effect.database >= kUserDatabases) continue;
+    if (index_) follow_key(effect);
+    if (!restored_.empty()) apply_restored(KeyRef(effect.database, effect.key));
+  }
+  if (bytes() < before) {
+    backlog_bytes_ -= std::min(backlog_bytes_, before - bytes());
+  } else if (!shard_.member || shard_.member->serves() || !record.dot.log.agreed()) {
+    backlog_bytes_ = std::min(backlog_bytes_ + (bytes() - before), excess_bytes());
+  }
+  check_memory();
+}
+
+void KeyCatalog::follow_key(const KeyEffect& effect) {
+  const KeyRef key(effect.database, effect.key);
+  const EvictionIndex::Entry* const old = index_->find(catalog_id(key));
+  store(key, old == nullptr ? ranking_.rank_of({}) : ranking_.after_use(old->rank));
+}
+
+// The record that commits a bulk write need not change the target.
+void KeyCatalog::follow_bulk_write(const KeyEffect& effect) {
+  for (const ElementEffect& element : effect.elements) {
+    const std::optional<BulkIntent> intent =
+        element.id == kBulkIntentField ? BulkIntent::decode(element.value) : std::nullopt;
+    if (!intent || intent->database >= kUserDatabases) continue;
+    const KeyRef target(intent->database, effect.key);
+    if (const EvictionIndex::Entry* const entry = index_->find(catalog_id(target))) store(target, entry->rank);
+  }
+}
+
+// Whether a committed bulk write has yet to remove elements of the key.
+bool KeyCatalog::is_being_trimmed(const KeyRef& key) const {
+  Keyspace& keyspace = *shard_.keyspace;
+  if (keyspace.keys(kBulkDatabase) == 0 || keyspace.slots().at(kBulkDatabase, slot_of(key.name)).keys == 0)
+    return false;
+  Evaluation reader(keyspace);
+  reader.begin(false, 0, {{}, {}, keyspace.applied()});
+  reader.read_at_once(true);
+  const std::optional<BulkIntent> intent = BulkIntent::read(reader, KeyRef(kBulkDatabase, key.name));
+  return intent && intent->database == key.database && intent->action != BulkAction::kReplace;
+}
+
+// Where the size is not known yet, the index gets a lower bound: too large a figure would evict keys that fit.
+void KeyCatalog::store(const KeyRef& key, uint32_t rank) try {
+  Keyspace& keyspace = *shard_.keyspace;
+  const bool trimmed = is_being_trimmed(key);
+  const TableRow* const row = keyspace.find(key.database, key.name, key.hash, true).row;
+  const Keyspace::KeyInfo info = row != nullptr ? keyspace.info(*row, 0) : Keyspace::KeyInfo();
+  if (!info.exists) return index_->erase(catalog_id(key));
+  const Keyspace::KeySize size =
+      trimmed ? Keyspace::KeySize{row->allocated_bytes()} : keyspace.size_of(*row, measure_budget_);
+  if (!size.complete) unmeasured_.try_emplace(row->sort_key, key.name);
+  index_->put(row->sort_key, size.bytes + kKeyIndexBytes, ranking_.with_expiry(rank, info.expire_at_ms),
+              is_pinned(info.expire_at_ms));
+} catch (const lmdb_store::DamagedData&) {
+  index_->erase(catalog_id(key));
+}
+
+void KeyCatalog::measure_slice() {
+  constexpr uint64_t kSliceBytes = 256 << 10;
+  constexpr uint64_t kPageBytes = 4096;  // the least that a collection costs to read
+  for (measure_budget_ = kSliceBytes; measure_budget_ > 0 && !unmeasured_.empty();) {
+    const auto next = unmeasured_.extract(unmeasured_.begin());
+    if (const EvictionIndex::Entry* const entry = index_->find(next.key()))
+      store(KeyRef(lmdb_store::sort_key_database(next.key()), next.mapped()), entry->rank);
+    measure_budget_ -= std::min(measure_budget_, kPageBytes);
+  }
+  measure_budget_ = 0;
+}
+
+void KeyCatalog::restore_history(const KeyRef& key, const History& history) { restored_[catalog_id(key)] = history; }
+
+void KeyCatalog::apply_restored(const KeyRef& key) {
+  const auto restored = restored_.extract(catalog_id(key));
+  if (!restored) return;
+  const int64_t idle_s = std::min(restored.mapped().idle_s.value_or(0), EvictionRanking::kMaxIdleSeconds);
+  if (TableRow* const row = shard_.keyspace->cached_row(restored.key()))
+    shard_.keyspace->set_idle_s(*row, static_cast<uint32_t>(idle_s));
+  if (EvictionIndex::Entry* const entry = counts_reads() ? index_->find(restored.key()) : nullptr)
+    entry->rank = ranking_.rank_of(restored.mapped());
+}
+
+// ---- existing keys
+
+void KeyCatalog::restart_scan() {
+  scan_database_ = 0;
+  scan_position_ = 0;
+}
+
+bool KeyCatalog::scan_slice() try {
+  constexpr size_t kSliceKeys = 256;
+  Keyspace& keyspace = *shard_.keyspace;
+  for (; !scanned_all() && keyspace.keys(scan_database_) == 0; ++scan_database_) scan_position_ = 0;
+  if (scanned_all()) return false;
+  std::vector<Keyspace::ScannedKey> found;
+  keyspace.scan(scan_database_, scan_position_, kSliceKeys, Keyspace::kEverything, found, scan_position_);
+  for (const Keyspace::ScannedKey& scanned : found) {
+    const KeyRef key(scan_database_, scanned.name);
+    const uint64_t id = catalog_id(key);
+    if (index_->find(id) != nullptr) continue;
+    const TableRow* const row = keyspace.cached_row(id);
+    const int64_t idle_s = row != nullptr ? keyspace.idle_s(*row) : ranking_.now_ms() / 1000 + 1;
+    store(key, ranking_.rank_of({idle_s, std::nullopt}));
+  }
+  if (scan_position_ == 0) ++scan_database_;
+  return true;
+} catch (const lmdb_store::DamagedData&) {
+  return false;  // the scan goes on after the salvage
+}
+
+// ---- eviction
+
+void KeyCatalog::set_stalled(bool stalled) {
+  stalled_ = stalled;
+  check_memory();
+}
+
+void KeyCatalog::set_limits(uint64_t bytes, int64_t pinned_bytes) {
+  limit_bytes_ = bytes;
+  pinned_limit_bytes_ = pinned_bytes;
+  check_memory();
+}
+
+void KeyCatalog::check_memory() {
+  out_of_memory_ = index_ && options_.evicts() &&
+                   ((stalled_ && excess_bytes() > 0) || static_cast<int64_t>(pinned_bytes()) > pinned_limit_bytes_);
+}
+
+// Two keys may share a sort key, so the TTL is checked again.
+std::optional<std::string> KeyCatalog::evictable_name(uint64_t id) try {
+  Keyspace& keyspace = *shard_.keyspace;
+  const TableRow* row = keyspace.cached_row(id);
+  if (row == nullptr) {
+    const Database database = lmdb_store::sort_key_database(id);
+    std::vector<Keyspace::ScannedKey> found;
+    uint64_t next = 0;
+    keyspace.scan(database, lmdb_store::scan_position(id), 1, Keyspace::kEverything, found, next);
+    for (const Keyspace::ScannedKey& key : found) keyspace.find(database, key.name, hash64(key.name), true);
+    row = keyspace.cached_row(id);
+  }
+  if (row == nullptr || is_pinned(keyspace.info(*row, 0).expire_at_ms)) return std::nullopt;
+  return std::string(row->key());
+} catch (const lmdb_store::DamagedData&) {
+  return std::nullopt;
+}
+
+std::vector<KeyCatalog::Victim> KeyCatalog::choose_victims(absl::FunctionRef<bool(const KeyRef&)> available) {
+  constexpr uint64_t kMinSliceKeys = 16;
+  constexpr uint64_t kMaxSliceKeys = 2048;
+  constexpr uint64_t kMaxSliceNameBytes = 1 << 20;
+  constexpr uint32_t kMaxSamples = 64;
+  std::vector<Victim> victims;
+  if (excess_bytes() == 0 || index_->evictable_keys() == 0) return victims;
+  const uint64_t mean_bytes = (index_->bytes() - index_->pinned_bytes()) / index_->evictable_keys();
+  const uint64_t wanted = std::clamp(excess_bytes() / mean_bytes + 1, kMinSliceKeys, kMaxSliceKeys);
+  std::vector<EvictionIndex::Sample> samples = index_->sample(wanted * std::min(options_.samples, kMaxSamples));
+  for (EvictionIndex::Sample& sample : samples) sample.entry.rank = ranking_.score(sample.entry.rank);
+  const auto end = samples.begin() + static_cast<ptrdiff_t>(std::min(wanted, samples.size()));
+  std::partial_sort(samples.begin(), end, samples.end(), [](auto& a, auto& b) { return a.entry.rank > b.entry.rank; });
+  uint64_t freed = 0;
+  uint64_t name_bytes = 0;
+  for (auto next = samples.begin(); next != end && freed < excess_bytes() && name_bytes < kMaxSliceNameBytes; ++next) {
+    const Database database = lmdb_store::sort_key_database(next->id);
+    std::optional<std::string> name = evictable_name(next->id);
+    if (!name) index_->erase(next->id);
+    if (!name || !available(KeyRef(database, *name))) continue;
+    freed += next->entry.bytes();
+    name_bytes += name->size();
+    victims.push_back({database, std::move(*name)});
+  }
+  return victims;
+}
+
+}  // namespace capstan

@@ -1,0 +1,102 @@
+// Keeps a replica's EvictionIndex in step with its user keys: applied records and reads update it, and a background
+// scan adds the keys that were there before. Belongs to the shard's worker.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "server/shard/eviction/eviction_index.h"
+#include "server/shard/eviction/eviction_ranking.h"
+#include "server/shard/shard_state.h"
+
+namespace capstan {
+
+class KeyCatalog final : public KeyUsage {
+ public:
+  struct Victim {
+    Database database;
+    std::string name;
+  };
+
+  // `shard` outlives the catalog.
+  explicit KeyCatalog(ShardState& shard) : shard_(shard) {}
+
+  const EvictionOptions& options() const { return options_; }
+  void configure(const EvictionOptions& options);
+  // Once per loop iteration. The index exists only while it is enabled. Returns true if there is more to do at once.
+  bool turn(int64_t monotonic_ms, bool enabled);
+
+  // --- changes
+  bool counts_reads() const { return index_ != nullptr && ranking_.counts_uses(); }
+  // Precondition: counts_reads().
+  void note_read(const KeyRef& key);
+  void applied(const Record& record) {
+    if (index_ != nullptr || !restored_.empty()) [[unlikely]]
+      follow(record);
+  }
+  // The reads that the other replicas have not been told of, 8 bytes each.
+  std::string& unshared_reads() { return unshared_reads_; }
+  void add_shared_reads(std::string_view reads);
+
+  // --- eviction
+  bool enabled() const { return index_ != nullptr; }
+  // A lower bound until complete().
+  uint64_t bytes() const { return index_ ? index_->bytes() : 0; }
+  uint64_t bytes_of(const KeyRef& key) const;
+  uint64_t pinned_bytes() const { return index_ ? index_->pinned_bytes() : 0; }
+  bool complete() const { return scanned_all() && unmeasured_.empty(); }
+  // The size of the expired keys whose removal is not applied yet. ActiveExpiry maintains it.
+  uint64_t& expiring_bytes() { return expiring_bytes_; }
+  uint64_t live_bytes() const { return bytes() - std::min(bytes(), expiring_bytes_); }
+  // What the other shards leave of maxmemory: for all keys, and for the pinned ones, which may be negative.
+  void set_limits(uint64_t bytes, int64_t pinned_bytes);
+  uint64_t excess_over(uint64_t limit) const {
+    return live_bytes() - std::min(live_bytes(), std::max(limit, pinned_bytes()));
+  }
+  uint64_t excess_bytes() const { return options_.evicts() ? excess_over(limit_bytes_) : 0; }
+  // The part of the excess that comes from writes, not from a lower limit. A follower counts only weak writes.
+  uint64_t backlog_bytes() const { return std::min(backlog_bytes_, excess_bytes()); }
+  // Makes the shard out of memory, although it has keys that could be evicted.
+  void set_stalled(bool stalled);
+  // The next keys to evict among those that are `available`: enough to remove the excess, or one slice.
+  std::vector<Victim> choose_victims(absl::FunctionRef<bool(const KeyRef&)> available);
+
+  History history(const KeyRef& key) const override;
+  void restore_history(const KeyRef& key, const History& history) override;
+
+ private:
+  void follow(const Record& record);
+  void follow_key(const KeyEffect& effect);
+  void apply_restored(const KeyRef& key);
+  void follow_bulk_write(const KeyEffect& effect);
+  bool is_being_trimmed(const KeyRef& key) const;
+  void store(const KeyRef& key, uint32_t rank);
+  void measure_slice();
+  bool scanned_all() const { return scan_database_ == kUserDatabases; }
+  bool scan_slice();
+  std::optional<std::string> evictable_name(uint64_t id);
+  bool is_pinned(int64_t expire_at_ms) const { return options_.policy.volatile_only && expire_at_ms == kNeverExpires; }
+  void restart_scan();
+  void check_memory();
+
+  ShardState& shard_;
+  EvictionOptions options_;
+  EvictionRanking ranking_{options_};
+  std::unique_ptr<EvictionIndex> index_;
+  uint64_t replacements_ = 0;  // the keyspace's state transfers and salvages, when the index was created
+  Database scan_database_ = 0;
+  uint64_t scan_position_ = 0;
+  std::map<uint64_t, std::string> unmeasured_;  // large collections that are only partly measured
+  uint64_t measure_budget_ = 0;                 // bytes; 0 outside measure_slice()
+  absl::flat_hash_map<uint64_t, History> restored_;
+  std::string unshared_reads_;
+  uint64_t limit_bytes_ = UINT64_MAX;
+  int64_t pinned_limit_bytes_ = INT64_MAX;
+  uint64_t expiring_bytes_ = 0;
+  uint64_t backlog_bytes_ = 0;
+  bool stalled_ = false;
+};
+
+}  // namespace capstan

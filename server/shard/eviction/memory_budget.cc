@@ -1,0 +1,54 @@
+#include "server/shard/eviction/memory_budget.h"
+
+#include <algorithm>
+#include <cstdlib>
+
+namespace capstan {
+
+// Differences are modulo 2^64.
+void MemoryBudget::publish(ShardId shard, const Usage& usage) {
+  Published& own = shards_[shard];
+  if (usage.counted != own.counted) counted_shards_ += own.counted.exchange(usage.counted) ? ~uint64_t{0} : 1;
+  if (usage.bytes != own.bytes) bytes_ += usage.bytes - own.bytes.exchange(usage.bytes);
+  if (usage.pinned_bytes != own.pinned_bytes)
+    pinned_bytes_ += usage.pinned_bytes - own.pinned_bytes.exchange(usage.pinned_bytes);
+  if (usage.next_expiry_ms != own.next_expiry_ms) own.next_expiry_ms = usage.next_expiry_ms;
+}
+
+MemoryBudget::Shortage MemoryBudget::shortage(uint64_t max_bytes, int64_t now_ms) {
+  constexpr size_t kShardsPerMs = 64;
+  const auto max_age_ms = static_cast<int64_t>(shards_.size() / kShardsPerMs);
+  if (max_bytes == max_bytes_ && std::abs(now_ms - found_ms_) <= max_age_ms) return {level_, next_expiry_ms_};
+  const Shortage found = find_shortage(max_bytes);
+  level_ = found.level;
+  next_expiry_ms_ = found.next_expiry_ms;
+  max_bytes_ = max_bytes;
+  found_ms_ = now_ms;
+  return found;
+}
+
+MemoryBudget::Shortage MemoryBudget::find_shortage(uint64_t max_bytes) const {
+  Shortage found;
+  std::vector<Usage> usages;
+  for (const Published& shard : shards_) {
+    if (!shard.counted) continue;
+    usages.push_back({true, shard.bytes, shard.pinned_bytes});
+    found.next_expiry_ms = std::min(found.next_expiry_ms, shard.next_expiry_ms.load());
+  }
+  const auto fits = [&](uint64_t level) {
+    uint64_t kept = 0;
+    for (const Usage& usage : usages) kept += std::min(usage.bytes, std::max(usage.pinned_bytes, level));
+    return kept <= max_bytes;
+  };
+  for (uint64_t highest = max_bytes; found.level < highest;) {
+    const uint64_t middle = highest - (highest - found.level) / 2;
+    if (fits(middle)) {
+      found.level = middle;
+    } else {
+      highest = middle - 1;
+    }
+  }
+  return found;
+}
+
+}  // namespace capstan

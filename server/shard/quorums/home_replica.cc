@@ -1,0 +1,199 @@
+#include "server/shard/quorums/home_replica.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "server/process/log.h"
+
+namespace capstan {
+
+HomeReplica::HomeReplica(Shard& shard, lmdb_store::Journal& journal, const QuorumLinks& links,
+                         const QuorumSettings& settings, LossMarker marker, uint64_t incarnation)
+    : shard_(shard),
+      member_(*shard.member()),
+      journal_(journal),
+      links_(links),
+      settings_(settings),
+      coordinator_(links.nodes, *this, incarnation),
+      responder_(links.nodes, *this),
+      retirement_(
+          links.nodes, [this](NodeIndex node, uint64_t poll, LogId log) { links_.send(node, "poll", poll, log.value); },
+          incarnation),
+      fetching_(links.nodes.homes()),
+      marker_(std::move(marker)),
+      recovering_(marker_.is_set()) {
+  member_.writers().set_retirement_check([this](LogId log) {
+    return member_.protocol_version() < kQuorumProtocol || retirement_.may_retire(log, now_ms_);
+  });
+}
+
+// ---- the replica as the state machines see it
+
+ReplicaState HomeReplica::state() const {
+  if (!member_.whole()) return ReplicaState::kTransferring;
+  return recovering_ ? ReplicaState::kRecovering : ReplicaState::kComplete;
+}
+
+// A serving leader has applied every entry that it acknowledged.
+Clock HomeReplica::raft_tail() const {
+  const consensus::Index last = member_.group().log().last();
+  return last <= member_.applied() || member_.serves() ? Clock() : Clock{{member_.log(), last}};
+}
+
+std::optional<uint64_t> HomeReplica::digest(Database database, std::string_view key) {
+  return shard_.applied_digest(KeyRef(database, key));
+}
+
+bool HomeReplica::prepare_acknowledgement() {
+  acknowledged_ms_ = now_ms_;
+  acknowledged_position_ = journal_.end();
+  return settings_.sync_always || marker_.set().ok();
+}
+
+// Writers' records may depend on Raft entries, and there may be no leader to send those.
+void HomeReplica::catch_up_from(NodeIndex node) {
+  if (fetching_[node] || member_.rebuilding()) return;
+  fetching_[node] = true;
+  member_.writers().request_missing(links_.nodes.name(node));
+  links_.send(node, "fetch", member_.group().commit());
+}
+
+void HomeReplica::send(NodeIndex node, ProbeReply reply) {
+  const bool durable = !settings_.sync_always || journal_.synced() >= acknowledged_position_;
+  if (durable && unsynced_replies_.empty()) return links_.send(node, "reply", reply);
+  unsynced_replies_.push_back({acknowledged_position_, node, std::move(reply)});
+}
+
+// ---- hints
+
+HintSender::Backlog HomeReplica::backlog() const {
+  return {member_.whole() ? coordinator_.last_round() : 0, applied(), member_.writers().settled()};
+}
+
+RecordRun HomeReplica::read(Dot first, uint64_t max_bytes) {
+  RecordRun run{first};
+  member_.writers().read_records(first.log, first.number, max_bytes,
+                                 [&run](std::string_view record) { run.records.emplace_back(record); });
+  return run;
+}
+
+// A retired writer's log takes no more records.
+HomePosition HomeReplica::position_for(const Clock& offered) const {
+  HomePosition position;
+  for (const Dot& end : offered) {
+    const bool retired = member_.retired_writers().contains(end.log);
+    position.held.set(end.log, retired ? end.number : member_.writers().held()[end.log]);
+    position.settled.set(end.log, retired ? end.number : member_.writers().settled()[end.log]);
+  }
+  return position;
+}
+
+// ---- messages
+
+void HomeReplica::receive(NodeIndex from, std::string_view kind, WordReader& in) {
+  if (links_.nodes.is_home(from)) return receive_from_home(from, kind, in);
+  if (kind == "ping") {
+    links_.send(from, "pong");
+  } else if (kind == "offer") {
+    const auto offered = in.value<Clock>();
+    if (in.ok()) links_.send(from, "position", position_for(offered));
+  } else if (kind == "absent") {
+    const auto poll = in.number<uint64_t>();
+    const LogId log{in.number<uint64_t>()};
+    if (in.ok()) retirement_.receive_absent(from, poll, log);
+  }
+}
+
+void HomeReplica::receive_from_home(NodeIndex from, std::string_view kind, WordReader& in) {
+  if (kind == "probe") {
+    auto probe = in.value<Probe>();
+    if (in.ok()) responder_.receive(from, std::move(probe));
+  } else if (kind == "reply") {
+    const auto reply = in.value<ProbeReply>();
+    if (in.ok()) coordinator_.receive(from, reply);
+  } else if (kind == "fetch") {
+    const auto commit = in.number<consensus::Index>();
+    if (in.ok() && !member_.rebuilding()) member_.send_committed(links_.nodes.name(from), commit);
+    links_.send(from, "fetched");
+  } else if (kind == "fetched") {
+    fetching_[from] = false;
+  } else if (kind == "awaited") {
+    const auto unknown = in.value<Clock>();
+    if (in.ok()) member_.writers().note_awaited(unknown);
+  }
+}
+
+void HomeReplica::link_changed(NodeIndex node) {
+  retirement_.link_changed();
+  if (!links_.nodes.is_home(node)) return;
+  fetching_[node] = false;
+  coordinator_.link_changed(node);
+  responder_.link_changed(node);
+}
+
+void HomeReplica::nodes_changed(const PreferenceList& before) {
+  retirement_.link_changed();
+  fetching_.assign(links_.nodes.homes(), false);
+  unsynced_replies_.clear();  // their coordinators probe again
+  coordinator_.nodes_changed();
+  responder_.nodes_changed(before, links_.nodes);
+}
+
+// ---- the loop
+
+void HomeReplica::flush(int64_t now_ms) {
+  now_ms_ = now_ms;
+  maintain_marker();
+  report_unknown_logs();
+  responder_.flush(now_ms);
+  coordinator_.flush(now_ms);
+  for (; !unsynced_replies_.empty() && synced_to(unsynced_replies_.front().position); unsynced_replies_.pop_front()) {
+    links_.send(unsynced_replies_.front().to, "reply", unsynced_replies_.front().reply);
+  }
+}
+
+// A log may have been lost before any other replica got a record of it. Sessions wait for such a log until the leader
+// retires it, so the leader must hear of it. Records that are merely on their way get one interval to arrive.
+void HomeReplica::report_unknown_logs() {
+  constexpr int64_t kIntervalMs = 500;
+  if (now_ms_ < next_report_ms_) return;
+  next_report_ms_ = now_ms_ + kIntervalMs;
+  Clock unknown;
+  for (const Dot& end : std::exchange(awaited_earlier_, std::exchange(awaited_, {}))) {
+    const bool known =
+        end.log.agreed() || member_.writers().held()[end.log] != 0 || member_.retired_writers().contains(end.log);
+    if (!known) unknown.set(end.log, end.number);
+  }
+  const std::optional<NodeIndex> leader = links_.nodes.find(member_.leader());
+  if (unknown.empty() || !leader) return;
+  if (*leader == links_.nodes.self()) return member_.writers().note_awaited(unknown);
+  links_.send(*leader, "awaited", unknown);
+}
+
+void HomeReplica::maintain_marker() {
+  constexpr int64_t kIdleMs = 1000;
+  if (recovering_) {
+    const uint32_t write_quorum = std::max(settings_.write.needed(links_.nodes.replicas()), 2u);
+    if (!member_.whole() || !coordinator_.has_recovered(write_quorum)) return;
+    recovering_ = false;
+    acknowledged_position_ = journal_.end();
+    log_info("shard " + std::to_string(links_.shard) + ": this replica has caught up and counts towards read quorums");
+  }
+  if (marker_.is_set() && now_ms_ - acknowledged_ms_ >= kIdleMs && synced_to(acknowledged_position_)) marker_.clear();
+}
+
+// Requests the sync if it is still needed.
+bool HomeReplica::synced_to(lmdb_store::Position position) {
+  if (journal_.synced() >= position) return true;
+  if (sync_requested_ < position && journal_.written() >= position) {
+    sync_requested_ = journal_.written();
+    journal_.request_sync();
+  }
+  return false;
+}
+
+void HomeReplica::close() {
+  if (!recovering_) marker_.clear();
+}
+
+}  // namespace capstan

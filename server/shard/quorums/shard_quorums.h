@@ -1,0 +1,90 @@
+// A shard's quorums on this node, which is either a home replica or a fallback node. The executor asks here whether a
+// read may be evaluated and whether a write has its acknowledgements. Belongs to the shard's worker.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <span>
+#include <string>
+
+#include "server/shard/quorums/fallback_node.h"
+#include "server/shard/quorums/home_replica.h"
+#include "server/shard/quorums/read_only_notice.h"
+
+namespace capstan {
+
+class ShardQuorums {
+ public:
+  struct Services {
+    Shard& shard;
+    lmdb_store::Journal& journal;
+    std::function<resp::OutputBuffer*(std::string_view node)> to_node;
+    std::function<LossMarker()> marker;
+    uint64_t seed;  // differs at every start
+  };
+
+  ShardQuorums(Services services, PreferenceList nodes, std::unique_ptr<HintStore> hints, int64_t now_ms);
+  void configure(const QuorumSettings& settings) { settings_ = settings; }
+  // Open reads and writes go on with the new list. This node's own role should change only while there are none.
+  void set_nodes(PreferenceList nodes);
+
+  // --- writes
+  // Returns the round that covers the writes evaluated so far.
+  QuorumRound begin_write();
+  // Hints count only at the weak levels, and not towards ALL or the quorums per data centre.
+  QuorumStatus check_write(QuorumRound round, const Quorum& quorum, Level level);
+  // False while the blind writes of that round are only in memory.
+  bool has_stored(QuorumRound round) const { return !fallback_ || fallback_->has_stored(round); }
+  bool all_homes_down() const { return fallback_ && fallback_->homes().all_unreachable(); }
+  // Precondition: the node is a home replica.
+  bool is_silent(std::string_view node) const {
+    return fallback_ && fallback_->homes().silent(*links_.nodes.find(node));
+  }
+  // Returns nullptr unless this node takes blind writes now.
+  FallbackNode* blind_writes();
+  // The shard was a standby or being restored when this node last heard of it.
+  bool read_only() const { return read_only_notice_.read_only(); }
+
+  // --- reads, on a home replica
+  ReadTicket begin_read(std::span<const QuorumCoordinator::Key> keys);
+  QuorumCoordinator& coordinator() { return home_->coordinator(); }
+  void note_awaited(const Clock& clock) {
+    if (home_) home_->note_awaited(clock);
+  }
+  void count_failure() { ++report_.failures; }
+
+  // --- the worker
+  Result<> receive(std::string_view node, std::span<const std::string_view> words);
+  void set_connected(std::string_view node, bool connected);
+  void mark_failed(absl::FunctionRef<bool(std::string_view node)> is_dead) {
+    for (NodeIndex node = 0; node < links_.nodes.size(); ++node)
+      links_.nodes.set_failed(node, is_dead(links_.nodes.name(node)));
+  }
+  // Once per loop iteration, after the journal was written and new records were sent.
+  void flush(int64_t now_ms);
+  int64_t deadline_ms() const { return home_ && enabled() ? home_->deadline_ms() : INT64_MAX; }
+  // At shutdown, after the journal was synced.
+  void close();
+  QuorumReport report();
+
+ private:
+  bool enabled() const { return shard_.protocol_version() >= kQuorumProtocol; }
+  void start_role();
+  void read_links();
+  uint32_t hint_copies();
+
+  const Services services_;
+  const std::unique_ptr<HintStore> hints_;
+  uint64_t role_seed_;
+  Shard& shard_;
+  QuorumLinks links_;
+  ReadOnlyNotice read_only_notice_{shard_, links_, services_.marker().beside("read-only")};
+  QuorumSettings settings_;
+  std::optional<HomeReplica> home_;  // exactly one of these two
+  std::optional<FallbackNode> fallback_;
+  HintSender hint_sender_;
+  int64_t startup_ends_ms_;
+  QuorumReport report_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,76 @@
+#include "server/tools/connection/server_connection.h"
+
+#include <sstream>
+
+#include "base/ids.h"
+
+namespace capstan::tools {
+namespace {
+
+Json reply_to_json(const resp::Reply& reply, int depth = 0) {
+  constexpr int kMaxDepth = 16;
+  if (depth > kMaxDepth) throw ConnectionError("a reply is nested too deeply");
+  if (reply.is_null) return nullptr;
+  if (reply.type == ':') return std::stoll(std::string(reply.text));
+  if (reply.type != '*') return std::string(reply.text);
+  Json elements = Json::array();
+  for (const resp::Reply& item : resp::array_items(reply)) elements.push_back(reply_to_json(item, depth + 1));
+  return elements;
+}
+
+}  // namespace
+
+ServerConnection::ServerConnection(const ConnectionOptions& options) : socket_(options) {
+  if (!options.user.empty()) {
+    call({"AUTH", options.user, options.password});
+  } else if (!options.password.empty()) {
+    call({"AUTH", options.password});
+  }
+}
+
+Json ServerConnection::call(const std::vector<std::string>& command) {
+  std::string request;
+  append_array_header(request, command.size());
+  for (const std::string& argument : command) append_bulk(request, argument);
+  socket_.send(request);
+  const resp::Reply reply = socket_.read_reply();
+  if (!reply.is_error()) return reply_to_json(reply);
+  const std::string error(reply.text);
+  // Source and target have separate credentials.
+  throw ReplyError(
+      error.starts_with("NOAUTH") || error.starts_with("WRONGPASS") ? error + " (" + socket_.address() + ")" : error);
+}
+
+Json ServerConnection::call_for_rows(const std::vector<std::string>& command) {
+  Json rows = call(command);
+  for (Json& row : rows) row = to_object(row);
+  return rows;
+}
+
+std::map<std::string, std::string> ServerConnection::info(const std::string& section) {
+  std::map<std::string, std::string> fields;
+  std::istringstream lines(call({"INFO", section}).get<std::string>());
+  for (std::string line; std::getline(lines >> std::ws, line, '\r');) {
+    if (const size_t colon = line.find(':'); colon != std::string::npos) {
+      fields[line.substr(0, colon)] = line.substr(colon + 1);
+    }
+  }
+  return fields;
+}
+
+uint64_t ServerConnection::count_keys() {
+  uint64_t keys = 0;
+  for (int database = kUserDatabases - 1; database >= 0; --database) {  // ends in database 0
+    call({"SELECT", std::to_string(database)});
+    keys += call({"DBSIZE"}).get<uint64_t>();
+  }
+  return keys;
+}
+
+Json to_object(const Json& pairs) {
+  Json object = Json::object();
+  for (size_t i = 0; i + 1 < pairs.size(); i += 2) object[pairs.at(i).get<std::string>()] = pairs.at(i + 1);
+  return object;
+}
+
+}  // namespace capstan::tools

@@ -1,0 +1,30 @@
+// While an import follows a live server, only that server may expire keys: a command that renews a TTL can arrive after
+// the old TTL has passed. So expiry times are moved far into the future, and moved back at the end. A held time encodes
+// the real one, so restoring it needs nothing but the target.
+#pragma once
+
+#include "server/tools/import/write_pipeline.h"
+
+namespace capstan::tools {
+
+class ExpiryHold {
+ public:
+  // For the only import of a target.
+  ExpiryHold() = default;
+  // For one of several imports. Each source has its own range of held times, unless their names' hashes collide.
+  explicit ExpiryHold(std::string_view source);
+
+  int64_t hold(int64_t expire_at_ms);
+  // An earlier process may have held times of this range.
+  void assume_held() { holds_any_ = true; }
+  // These restore the expiry times in all databases, of this range or of all, and return how many. Both can be
+  // repeated.
+  uint64_t release(WritePipeline& target) const;
+  static uint64_t release_all(WritePipeline& target);
+
+ private:
+  int64_t range_ = 0;
+  bool holds_any_ = false;
+};
+
+}  // namespace capstan::tools

@@ -1,0 +1,194 @@
+#include "server/tools/import/import_target.h"
+
+#include <algorithm>
+#include <condition_variable>
+#include <random>
+
+#include "base/clock.h"
+
+namespace capstan::tools {
+namespace {
+
+using rdb::ImportState;
+
+std::string new_import_id() {
+  std::random_device random;
+  return std::to_string(std::uniform_int_distribution<int64_t>(1, INT64_MAX)(random));
+}
+
+uint64_t read_directive(ServerConnection& server, const std::string& name) {
+  return std::stoull(server.call({"CONFIG", "GET", name}).at(1).get<std::string>());
+}
+
+// The user may not run the command, or this node or the shard's leader does not have it.
+bool is_unavailable(std::string_view error) {
+  return error.starts_with("NOPERM") || error.starts_with("ERR unknown") || error.starts_with("ERR this command") ||
+         (error.starts_with("ERR node") && error.ends_with("upgrade it"));
+}
+
+}  // namespace
+
+bool is_superseded(std::string_view error) { return error.find("ERR another process") != std::string_view::npos; }
+
+std::string UnfinishedImport::describe() const {
+  const std::string name = "the import of " + source;
+  const std::string kept = snapshot.empty() ? "" : ", kept in " + snapshot;
+  // The lease outlasts a killed importer, so the operator may need the file's name even now.
+  if (running && state == ImportState::kLoading) return name + " has not loaded all of its snapshot yet" + kept;
+  if (state == ImportState::kStale) return name + " has keys that lack writes";
+  if (running) return name + " has not cut over yet";
+  if (state != ImportState::kLoading) return name + " ended before its cut-over";
+  return name + " was interrupted while it loaded its snapshot" + kept;
+}
+
+std::vector<UnfinishedImport> unfinished_imports(ServerConnection& server, const std::string& level) {
+  std::map<std::string, UnfinishedImport> by_source;
+  for (const Json& row : server.call({"CONSISTENCY", level, "RDB.IMPORTS"})) {
+    const ImportState state = rdb::parse_import_state(row.at(1).get<std::string>()).value_or(ImportState::kLoading);
+    const UnfinishedImport of_shard{row.at(0), state, row.at(2) == 1, row.at(3) == 1, row.at(4)};
+    UnfinishedImport& all = by_source.emplace(of_shard.source, of_shard).first->second;
+    all.state = std::max(all.state, state);
+    all.running &= of_shard.running;
+  }
+  std::vector<UnfinishedImport> imports;
+  imports.reserve(by_source.size());
+  for (const auto& [source, found] : by_source) imports.push_back(found);
+  return imports;
+}
+
+ImportTarget::ImportTarget(const ConnectionOptions& options)
+    : options_(options), lease_ms_(std::to_string(options.timeout_s * 1000)), id_(new_import_id()) {
+  constexpr uint64_t kMaxRecordBytes = 500 << 20;  // the server allows 512 MiB, with its own headers
+  connect(control_);
+  limits_.string_bytes = read_directive(control(), "proto-max-bulk-len");
+  limits_.command_bytes =
+      std::min(read_directive(control(), "client-query-buffer-limit"), std::max(kMaxRecordBytes, limits_.string_bytes));
+  read_unfinished();
+}
+
+void ImportTarget::connect(std::optional<ServerConnection>& connection) const {
+  connection.emplace(options_).call({"CONSISTENCY", "STRONG", "TIMEOUT", std::to_string(options_.timeout_s * 900)});
+}
+
+// A cluster that has just started needs a moment to agree on its protocol version.
+void ImportTarget::read_unfinished() {
+  const int64_t deadline_ms = monotonic_ms() + int64_t{options_.timeout_s} * 1000;
+  while (mark_problem_.empty()) {
+    try {
+      unfinished_ = unfinished_imports(control(), "STRONG");
+      mark_problem_ = check_permissions({{"RDB.IMPORT", "END", id_}, {"RDB.CHECK", "SCRIPT", ""}}, true);
+      return;
+    } catch (const ReplyError& error) {
+      const bool upgrading = error.has_prefix("TRYAGAIN imports");
+      if (!upgrading && !is_unavailable(error.what())) throw;
+      if (!upgrading || monotonic_ms() >= deadline_ms) mark_problem_ = error.what();
+    }
+    std::this_thread::sleep_for(std::chrono::milliseconds(100));
+  }
+}
+
+uint32_t ImportTarget::shards() { return static_cast<uint32_t>(read_directive(control(), "shards")); }
+
+std::string ImportTarget::check_code(RdbSurvey::Code code, std::string_view source, bool replaces_all) {
+  if (!mark_problem_.empty()) {
+    if (!replaces_all) return {};
+    throw std::runtime_error("--replace cannot check the snapshot's Lua code on this target: " + mark_problem_);
+  }
+  const char* const kind = code == RdbSurvey::Code::kScript ? "SCRIPT" : replaces_all ? "ALONE" : "MERGE";
+  try {
+    control().call({"RDB.CHECK", kind, std::string(source)});
+    return {};
+  } catch (const ReplyError& error) {
+    if (!error.has_prefix("ERR")) throw;
+    return error.what();
+  }
+}
+
+// A transaction checks each command's name and permissions when it is queued.
+std::string ImportTarget::check_permissions(const std::vector<std::vector<std::string>>& commands, bool with_keys) {
+  RespSocket& socket = control().socket();
+  socket.send_command({"MULTI"});
+  if (socket.read_reply().is_error()) return {};
+  std::string problem;
+  for (const std::vector<std::string>& command : commands) {
+    try {
+      control().call(command);
+    } catch (const ReplyError& error) {
+      const bool counts = with_keys || std::string_view(error.what()).find("the keys") == std::string_view::npos;
+      if (problem.empty() && counts && is_unavailable(error.what())) problem = error.what();
+    }
+  }
+  connect(control_);  // DISCARD may be denied
+  return problem;
+}
+
+void ImportTarget::change_mark(const std::string& action, std::vector<std::string> arguments) {
+  arguments.insert(arguments.begin(), {"RDB.IMPORT", action, id_});
+  if (mark_problem_.empty()) control().call(arguments);
+}
+
+void ImportTarget::start(const UnfinishedImport& mark, bool alone) {
+  reconnect();
+  state_ = mark.state;
+  change_mark("START", {std::string(rdb::name_of(state_)), lease_ms_, alone ? "ALONE" : "MERGE",
+                        mark.online ? "ONLINE" : "OFFLINE", mark.source, mark.snapshot});
+  if (mark_problem_.empty()) heartbeat_ = std::jthread([this](const std::stop_token& stop) { renew_lease(stop); });
+}
+
+void ImportTarget::reconnect() {
+  connect(control_);
+  connect(writer_);
+  if (mark_problem_.empty())
+    writer_->call({"CONSISTENCY", "STRONG", "TIMEOUT", std::to_string(options_.timeout_s * 900), "IMPORT", id_});
+  // Lets the shards work in parallel. Earlier releases refuse the command, and do so anyway.
+  writer_->socket().send_command({"CONSISTENCY", "ORDER", "SHARD"});
+  writer_->socket().read_reply();
+  pipeline_.emplace(writer_->socket());
+}
+
+// A thread, because the import itself may wait for its source for longer than the lease.
+void ImportTarget::renew_lease(const std::stop_token& stop) const {
+  const auto interval = std::chrono::milliseconds(std::min(options_.timeout_s * 250, 2000));
+  std::mutex mutex;
+  std::condition_variable_any stopped;
+  std::optional<ServerConnection> server;
+  for (std::unique_lock lock(mutex); !stopped.wait_for(lock, stop, interval, [&] { return stop.stop_requested(); });) {
+    try {
+      if (!server) connect(server);
+      server->call({"RDB.IMPORT", "RENEW", id_, lease_ms_});
+    } catch (const std::runtime_error&) {
+      server.reset();  // the import meets the same problem with its next write, or the next renewal succeeds
+    }
+  }
+}
+
+void ImportTarget::set_state(ImportState state) {
+  if (state == state_) return;
+  change_mark("STATE", {std::string(rdb::name_of(state))});
+  state_ = state;
+}
+
+void ImportTarget::keep_alive() {
+  if (monotonic_ms() - kept_alive_ms_ < 500) return;
+  kept_alive_ms_ = monotonic_ms();
+  control().call({"SELECT", "0"});
+  pipeline().add({"EXISTS", ""});
+}
+
+void ImportTarget::give_up() {
+  heartbeat_ = {};
+  change_mark("RENEW", {"0"});
+}
+
+void ImportTarget::finish() {
+  pipeline().drain();
+  heartbeat_ = {};
+  connect(control_);
+  change_mark("END", {});
+  // A single node would otherwise lose its last second in a power failure.
+  control().socket().send_command({"WAITAOF", "1", "0", std::to_string(options_.timeout_s * 900)});
+  control().socket().read_reply();
+  if (mark_problem_.empty()) unfinished_ = unfinished_imports(control(), "STRONG");
+}
+
+}  // namespace capstan::tools

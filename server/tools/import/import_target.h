@@ -1,0 +1,80 @@
+// The cluster that an import writes to, and the mark that keeps clients away from it until the import has finished
+// (server/commands/data/dump/import_marks.h).
+#pragma once
+
+#include <thread>
+
+#include "server/rdb/import_state.h"
+#include "server/tools/connection/server_connection.h"
+#include "server/tools/import/rdb_survey.h"
+#include "server/tools/import/write_pipeline.h"
+
+namespace capstan::tools {
+
+struct UnfinishedImport {
+  std::string source;
+  rdb::ImportState state = rdb::ImportState::kLoading;  // the worst of all shards
+  bool running = false;
+  bool online = false;
+  std::string snapshot;  // the path of its download
+
+  std::string describe() const;
+};
+
+// Whether the error says that the mark was removed or taken over.
+bool is_superseded(std::string_view error);
+// `level` is that of the question.
+std::vector<UnfinishedImport> unfinished_imports(ServerConnection& server, const std::string& level);
+
+class ImportTarget {
+ public:
+  explicit ImportTarget(const ConnectionOptions& options);
+
+  const TargetLimits& limits() const { return limits_; }
+  uint32_t shards();
+  // As of the construction, or of finish().
+  const std::vector<UnfinishedImport>& unfinished() const { return unfinished_; }
+  // Why the target cannot be marked: it is of an earlier release, or the user may not. Empty if it can.
+  const std::string& mark_problem() const { return mark_problem_; }
+  // For questions. It is independent of the pipeline.
+  ServerConnection& control() { return *control_; }
+  // Precondition: start().
+  WritePipeline& pipeline() { return *pipeline_; }
+
+  // Neither changes the target. They return the error, or nothing.
+  std::string check_code(RdbSurvey::Code code, std::string_view source, bool replaces_all);
+  std::string check_permissions(const std::vector<std::vector<std::string>>& commands, bool with_keys);
+
+  // Marks the target, and takes over from an earlier attempt; with `alone`, from all other imports.
+  void start(const UnfinishedImport& mark, bool alone);
+  void set_state(rdb::ImportState state);
+  // Keeps idle connections open, and makes the pipeline fail if the import has been superseded.
+  void keep_alive();
+  // Abandons what is in the pipeline.
+  void reconnect();
+  // Leaves the mark, and shows at once that nobody works on it.
+  void give_up();
+  // Removes the mark.
+  void finish();
+
+ private:
+  void connect(std::optional<ServerConnection>& connection) const;
+  void read_unfinished();
+  void renew_lease(const std::stop_token& stop) const;
+  void change_mark(const std::string& action, std::vector<std::string> arguments);
+
+  const ConnectionOptions options_;
+  const std::string lease_ms_;
+  const std::string id_;
+  TargetLimits limits_;
+  std::vector<UnfinishedImport> unfinished_;
+  std::string mark_problem_;
+  rdb::ImportState state_ = rdb::ImportState::kLoading;
+  int64_t kept_alive_ms_ = 0;
+  std::optional<ServerConnection> control_;
+  std::optional<ServerConnection> writer_;
+  std::optional<WritePipeline> pipeline_;
+  std::jthread heartbeat_;
+};
+
+}  // namespace capstan::tools

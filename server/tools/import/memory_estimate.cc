@@ -1,0 +1,67 @@
+#include "server/tools/import/memory_estimate.h"
+
+#include <algorithm>
+
+#include "cluster/map/shard_map.h"
+#include "lmdb-store/rows/row.h"
+
+namespace capstan::tools {
+
+void MemoryEstimate::add_element(size_t bytes, size_t longest_part) {
+  value_bytes_ += bytes;
+  ++elements_;
+  longest_part_ = std::max<uint64_t>(longest_part_, longest_part);
+}
+
+// Short strings and small collections lie in the key's row, whose size the allocator rounds up.
+uint64_t MemoryEstimate::size_of(const rdb::Key& key) const {
+  constexpr uint64_t kIndexBytes = 40;
+  constexpr uint64_t kStringRowBytes = 64;
+  constexpr uint64_t kCollectionRowBytes = 128;
+  constexpr uint64_t kTreeBytes = 640;
+  constexpr uint64_t kElementBytes = 24;
+  constexpr uint64_t kInlineElementBytes = 16;
+  constexpr uint64_t kMaxInlineStringBytes = 64 << 10;
+  constexpr uint64_t kMaxInlineElements = 128;
+  constexpr uint64_t kMaxInlineElementBytes = 64;
+  const auto row = [&](uint64_t bytes) {
+    return kIndexBytes + lmdb_store::TableRow::size_class(key.name.size() + bytes);
+  };
+  if (key.type == rdb::Type::kString)
+    return value_bytes_ > kMaxInlineStringBytes ? row(2 * kStringRowBytes) + value_bytes_
+                                                : row(kStringRowBytes + value_bytes_);
+  const rdb::Shape shape = rdb::shape_of(key.type);
+  const uint64_t bytes = value_bytes_ + elements_ * kElementBytes;
+  const uint64_t in_row = row(kCollectionRowBytes + value_bytes_ + elements_ * kInlineElementBytes);
+  const uint64_t in_tree = row(kCollectionRowBytes) + kTreeBytes + (shape == rdb::Shape::kSortedSet ? 2 : 1) * bytes;
+  if (elements_ > kMaxInlineElements) return in_tree;
+  if (longest_part_ <= kMaxInlineElementBytes) return in_row;
+  return shape == rdb::Shape::kStream ? std::max(in_row, in_tree) : in_tree;  // a stream's parts are overestimated
+}
+
+void MemoryEstimate::end_key(const rdb::Key& key) {
+  slots_.resize(kSlots);
+  SlotBytes& slot = slots_[slot_of(key.name)];
+  const uint64_t bytes = size_of(key);
+  (key.expire_at_ms ? slot.expiring : slot.lasting) += bytes;
+  if (key.expire_at_ms && key.type != rdb::Type::kString)
+    slot.largest_expiring_collection = std::max(slot.largest_expiring_collection, bytes);
+  discard_key();
+}
+
+MemoryEstimate::Need MemoryEstimate::need(const std::vector<uint32_t>& shards, uint32_t shard_count) const {
+  const ShardMap map(shard_count);
+  Need total;
+  for (const uint32_t shard : shards) {
+    uint64_t loading = 0;  // the shards load in parallel
+    for (size_t i = map.first_slot(shard); i < slots_.size() && map.shard_of(static_cast<Slot>(i)) == shard; ++i) {
+      total.all_bytes += slots_[i].lasting + slots_[i].expiring;
+      total.pinned_bytes += slots_[i].lasting;
+      loading = std::max(loading, slots_[i].largest_expiring_collection);
+    }
+    total.pinned_bytes += loading;
+  }
+  return total;
+}
+
+}  // namespace capstan::tools

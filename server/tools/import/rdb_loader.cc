@@ -1,0 +1,137 @@
+#include "server/tools/import/rdb_loader.h"
+
+#include "base/clock.h"
+#include "base/hash.h"
+#include "resp/number.h"
+#include "server/rdb/reader.h"
+
+namespace capstan::tools {
+namespace {
+
+std::string id_text(rdb::EntryId id) { return std::to_string(id.ms) + "-" + std::to_string(id.sequence); }
+
+class RdbLoader final : public rdb::FileVisitor {
+ public:
+  RdbLoader(WritePipeline& target, const LoadOptions& options) : target_(target), options_(options) {}
+
+  const LoadCounts& counts() const { return counts_; }
+
+ private:
+  void on_key(const rdb::Key& key) override {
+    const bool expired = options_.hold == nullptr && key.expire_at_ms && *key.expire_at_ms <= start_ms_;
+    counts_.expired += expired;
+    skips_ = expired || is_unsupported_key(key);
+    if (skips_) return;
+    ++counts_.keys;
+    if (options_.loaded_keys != nullptr) options_.loaded_keys->add_loaded(key.database, key.name);
+    key_ = key.name;
+    has_entries_ = false;
+    if (key.expire_at_ms)
+      expiry_ = std::to_string(options_.hold ? options_.hold->hold(*key.expire_at_ms) : *key.expire_at_ms);
+    target_.select(key.database);
+    if (options_.overwrite && key.type != rdb::Type::kString) target_.add({"DEL", key_});
+  }
+
+  // The TTL comes last, so that a key cannot expire between its pieces.
+  void on_key_end() override {
+    if (!expiry_.empty()) target_.add({"PEXPIREAT", key_, expiry_});
+    expiry_.clear();
+  }
+
+  void on_string(std::string_view value) override {
+    if (skips_) return;
+    expiry_.empty() ? target_.extend({"MSET"}, {key_, value}) : target_.add({"SET", key_, value, "PXAT", expiry_});
+    expiry_.clear();
+  }
+  void on_list_item(std::string_view item) override { add_element("RPUSH", {item}); }
+  void on_set_member(std::string_view member) override { add_element("SADD", {member}); }
+  void on_hash_field(std::string_view field, std::string_view value) override { add_element("HSET", {field, value}); }
+  void on_scored_member(std::string_view member, double score) override {
+    add_element("ZADD", {resp::format_double(score), member});
+  }
+  void add_element(std::string_view command, std::initializer_list<std::string_view> items) {
+    if (!skips_) target_.extend({command, key_}, items);
+  }
+
+  void on_stream_entry(rdb::EntryId id, Words fields) override {
+    if (skips_) return;
+    const std::string text = id_text(id);
+    std::vector<std::string_view> command = {"XADD", key_, text};
+    std::copy(fields.begin(), fields.end(), std::back_inserter(command));
+    target_.add(command);
+    has_entries_ = true;
+  }
+
+  void on_stream_counters(const rdb::StreamCounters& counters) override {
+    if (skips_) return;
+    if (!has_entries_) target_.add({"XADD", key_, "MAXLEN", "0", "0-1", "", ""});
+    target_.add({"XSETID", key_, id_text(counters.last_id), "ENTRIESADDED", std::to_string(counters.entries_added),
+                 "MAXDELETEDID", id_text(counters.max_deleted_id)});
+  }
+
+  void on_stream_group(const rdb::Group& group) override {
+    if (skips_) return;
+    target_.add({"XGROUP", "CREATE", key_, group.name, id_text(group.last_delivered), "ENTRIESREAD",
+                 std::to_string(group.entries_read)});
+    for (const rdb::Consumer& consumer : group.consumers) {
+      const std::string seen = std::to_string(consumer.seen_ms);
+      const std::initializer_list<std::string_view> head = {"RDB.CONSUMER", key_, group.name, consumer.name, seen};
+      if (consumer.pending.empty()) target_.add(head);
+      for (const rdb::Delivery& delivery : consumer.pending)
+        target_.extend(head, {id_text(delivery.id), std::to_string(delivery.time_ms), std::to_string(delivery.count)});
+    }
+  }
+
+  void on_function_library(std::string_view source) override {
+    if (!options_.refused_code.contains(hash64(source))) target_.add({"FUNCTION", "LOAD", "REPLACE", source});
+  }
+  // Redis 5 and 6 store their script cache.
+  void on_aux_field(std::string_view name, std::string_view value) override {
+    if (name == "lua" && !options_.refused_code.contains(hash64(value))) target_.add({"SCRIPT", "LOAD", value});
+  }
+  void on_unsupported(std::string_view) override {}
+
+  WritePipeline& target_;
+  const LoadOptions& options_;
+  const int64_t start_ms_ = wall_ms();
+  LoadCounts counts_;
+  // Of the current key.
+  std::string_view key_;
+  std::string expiry_;  // empty: none is left to set
+  bool skips_ = false;
+  bool has_entries_ = false;
+};
+
+}  // namespace
+
+LoadCounts load_rdb(rdb::Input& in, WritePipeline& target, const LoadOptions& options) {
+  RdbLoader loader(target, options);
+  rdb::read_file(in, loader);
+  target.drain();
+  return loader.counts();
+}
+
+void load_payload(std::string_view payload, const rdb::Key& key, WritePipeline& target, const LoadOptions& options) {
+  RdbLoader loader(target, options);
+  rdb::read_payload(payload, UINT64_MAX, key, loader);
+}
+
+std::vector<std::vector<std::string>> loader_commands(const RdbSurvey& survey) {
+  std::vector<std::vector<std::string>> commands = {{"SELECT", "0"}, {"PEXPIREAT", "k", "1"}};
+  const auto add = [&](rdb::Shape shape, std::initializer_list<std::vector<std::string>> examples) {
+    if (survey.shapes.contains(shape)) commands.insert(commands.end(), examples);
+  };
+  add(rdb::Shape::kOther, {{"SET", "k", "v"}, {"MSET", "k", "v"}});
+  add(rdb::Shape::kList, {{"RPUSH", "k", "v"}});
+  add(rdb::Shape::kSet, {{"SADD", "k", "v"}});
+  add(rdb::Shape::kHash, {{"HSET", "k", "f", "v"}});
+  add(rdb::Shape::kSortedSet, {{"ZADD", "k", "1", "v"}});
+  add(rdb::Shape::kStream, {{"XADD", "k", "*", "f", "v"},
+                            {"XSETID", "k", "1"},
+                            {"XGROUP", "CREATE", "k", "g", "0"},
+                            {"RDB.CONSUMER", "k", "g", "c", "0"}});
+  if (survey.libraries > 0) commands.push_back({"FUNCTION", "LOAD", ""});
+  return commands;
+}
+
+}  // namespace capstan::tools

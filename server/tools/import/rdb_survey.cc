@@ -1,0 +1,128 @@
+#include "server/tools/import/rdb_survey.h"
+
+#include <algorithm>
+
+#include "base/hash.h"
+#include "base/ids.h"
+#include "resp/limits.h"
+
+namespace capstan::tools {
+namespace {
+
+constexpr size_t kShownBytes = 100;
+
+// `more_words` and `more_bytes` stand for the rest of the command.
+bool fits(const TargetLimits& limits, std::span<const std::string_view> words, size_t more_words, uint64_t more_bytes) {
+  constexpr uint64_t kFramingBytes = 16;
+  uint64_t bytes = more_bytes;
+  for (const std::string_view word : words) {
+    if (word.size() > limits.string_bytes) return false;
+    bytes += word.size() + kFramingBytes;
+  }
+  return bytes <= limits.command_bytes && words.size() + more_words <= resp::Limits().max_arguments;
+}
+
+}  // namespace
+
+void Findings::add(std::string_view kind, std::optional<std::string_view> key) {
+  constexpr size_t kMaxKinds = 100;
+  constexpr size_t kNamedKeys = 10;
+  const std::string name(kind.substr(0, 3 * kShownBytes));
+  Entry& entry = kinds[kinds.size() < kMaxKinds || kinds.contains(name) ? name : "other content"];
+  ++entry.count;
+  if (!key || entry.first_keys.size() >= kNamedKeys) return;
+  const std::string_view shown = key->substr(0, kShownBytes);
+  if (std::count(entry.first_keys.begin(), entry.first_keys.end(), shown) == 0) entry.first_keys.emplace_back(shown);
+}
+
+void Findings::add_all(const Findings& others) {
+  for (const auto& [kind, entry] : others.kinds) {
+    const uint64_t count = kinds[kind].count + entry.count;
+    for (const std::string& key : entry.first_keys) add(kind, key);
+    kinds[kind].count = count;
+  }
+}
+
+bool TargetLimits::admit(std::span<const std::string_view> command) const { return fits(*this, command, 0, 0); }
+
+bool is_unsupported_key(const rdb::Key& key) {
+  return key.database >= kUserDatabases || key.in_transit || key.type == rdb::Type::kModule ||
+         key.type == rdb::Type::kArray;
+}
+
+void RdbSurvey::on_key(const rdb::Key& key) {
+  key_ = &key;
+  ++keys;
+  if (key.database >= kUserDatabases) on_unsupported(rdb::kHighDatabases);
+  if (key.in_transit) on_unsupported("keys of an unfinished slot migration");
+  if (!is_unsupported_key(key)) shapes.insert(rdb::shape_of(key.type));
+}
+
+void RdbSurvey::on_key_end() {
+  is_unsupported_key(*key_) ? memory.discard_key() : memory.end_key(*key_);
+  key_ = nullptr;
+}
+
+void RdbSurvey::on_string(std::string_view value) {
+  check_size({&value, 1});
+  memory.add_string(value.size());
+}
+
+void RdbSurvey::on_stream_entry(rdb::EntryId id, std::span<const std::string_view> fields) {
+  constexpr size_t kLengthBytes = 4;
+  check_size(fields);
+  size_t bytes = kLengthBytes;
+  for (const std::string_view word : fields) bytes += kLengthBytes + word.size();
+  memory.add_element(sizeof(id) + bytes, bytes);
+}
+
+// A pending entry is stored for its group and for its consumer.
+void RdbSurvey::on_stream_group(const rdb::Group& group) {
+  constexpr size_t kRecordBytes = 48;
+  const size_t group_bytes = kRecordBytes + group.name.size();
+  memory.add_element(group_bytes, group_bytes);
+  for (const rdb::Consumer& consumer : group.consumers) {
+    const size_t bytes = group_bytes + consumer.name.size();
+    for (size_t i = 0; i < 1 + 2 * consumer.pending.size(); ++i) memory.add_element(bytes, bytes);
+  }
+}
+
+void RdbSurvey::add_element(std::span<const std::string_view> element, size_t more_bytes) {
+  check_size(element);
+  size_t longest = 0;
+  for (const std::string_view word : element) {
+    more_bytes += word.size();
+    longest = std::max(longest, word.size());
+  }
+  memory.add_element(more_bytes, longest);
+}
+
+void RdbSurvey::check_size(std::span<const std::string_view> element) const {
+  constexpr uint64_t kOtherElementsBytes = 32 << 10;  // that WritePipeline::extend() may put before it
+  rdb::require(fits(limits_, element, 3, key_->name.size() + kOtherElementsBytes) || is_unsupported_key(*key_),
+               "an element exceeds the target's client-query-buffer-limit, or the size of one command");
+}
+
+void RdbSurvey::on_function_library(std::string_view source) {
+  ++libraries;
+  check_code(Code::kLibrary, source);
+}
+
+void RdbSurvey::on_aux_field(std::string_view name, std::string_view value) {
+  if (name == "repl-stream-db") stream_database = value;
+  if (name == "repl-id") replication_id = value;
+  if (name == "lua") check_code(Code::kScript, value);
+}
+
+void RdbSurvey::check_code(Code code, std::string_view source) {
+  const std::string problem = check_ ? check_(code, source) : "";
+  if (problem.empty()) return;
+  refused_code.insert(hash64(source));
+  unsupported.add("Lua code (" + problem + ")", source.substr(0, source.find('\n')));
+}
+
+void RdbSurvey::on_unsupported(std::string_view what) {
+  key_ != nullptr ? unsupported.add(what, key_->name) : unsupported.add(what);
+}
+
+}  // namespace capstan::tools

@@ -1,0 +1,83 @@
+// Counts what an RDB file holds, and what of it the target cannot take.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <set>
+
+#include "server/rdb/reader.h"
+#include "server/tools/import/memory_estimate.h"
+
+namespace capstan::tools {
+
+// Counts findings by kind, and keeps the first keys of each. Its size is bounded.
+class Findings {
+ public:
+  struct Entry {
+    uint64_t count = 0;
+    std::vector<std::string> first_keys;
+  };
+
+  void add(std::string_view kind, std::optional<std::string_view> key = {});
+  void add_all(const Findings& others);
+
+  std::map<std::string, Entry> kinds;
+};
+
+struct TargetLimits {
+  uint64_t string_bytes = UINT64_MAX;
+  uint64_t command_bytes = UINT64_MAX;
+
+  bool admit(std::span<const std::string_view> command) const;
+};
+
+// Whether the loader leaves the key out.
+bool is_unsupported_key(const rdb::Key& key);
+
+class RdbSurvey final : public rdb::FileVisitor {
+ public:
+  enum class Code : uint8_t { kLibrary, kScript };
+  // Returns why the target refuses the code, or nothing.
+  using CodeCheck = std::function<std::string(Code, std::string_view source)>;
+
+  RdbSurvey() = default;
+  // An element that exceeds the limits is a FormatError.
+  RdbSurvey(const TargetLimits& limits, CodeCheck check) : limits_(limits), check_(std::move(check)) {}
+
+  uint64_t keys = 0;
+  uint64_t libraries = 0;
+  Findings unsupported;
+  MemoryEstimate memory;
+  std::set<rdb::Shape> shapes;
+  std::set<uint64_t> refused_code;  // hashes of the sources
+  // The database in which the commands after a replica's snapshot begin.
+  std::string stream_database = "0";
+  std::string replication_id;  // it changes when the source restarts
+
+ private:
+  static constexpr size_t kPositionBytes = 8;
+  static constexpr size_t kStreamCountersBytes = 80;
+
+  void on_key(const rdb::Key& key) override;
+  void on_key_end() override;
+  void on_string(std::string_view value) override;
+  void on_list_item(std::string_view item) override { add_element({&item, 1}, kPositionBytes); }
+  void on_set_member(std::string_view member) override { add_element({&member, 1}, 0); }
+  void on_scored_member(std::string_view member, double) override { add_element({&member, 1}, sizeof(double)); }
+  void on_hash_field(std::string_view field, std::string_view value) override { add_element({{field, value}}, 0); }
+  void on_stream_entry(rdb::EntryId id, std::span<const std::string_view> fields) override;
+  void on_stream_counters(const rdb::StreamCounters&) override { memory.add_element(kStreamCountersBytes, 0); }
+  void on_stream_group(const rdb::Group& group) override;
+  void on_function_library(std::string_view source) override;
+  void on_aux_field(std::string_view name, std::string_view value) override;
+  void on_unsupported(std::string_view what) override;
+  void add_element(std::span<const std::string_view> element, size_t more_bytes);
+  void check_size(std::span<const std::string_view> element) const;
+  void check_code(Code code, std::string_view source);
+
+  TargetLimits limits_;
+  CodeCheck check_;
+  const rdb::Key* key_ = nullptr;
+};
+
+}  // namespace capstan::tools
