@@ -123,7 +123,7 @@ def test_two_clusters_race_for_an_empty_location(context):
                     Tool(context, *backup_command(sources[1]), "--keep", 1, **s3.variables) as other:
                 loser, winner = sorted((one.report(), other.report()), key=lambda report: report["ok"])
             assert winner["ok"] and "different cluster" in loser["error"]
-            assert len(s3.objects) == 2 and all(winner["id"] in key for key in s3.objects)
+            assert len(s3.objects) == 2 and all(winner["id"] in key for key in s3.objects), list(s3.objects)
 
 
 def test_the_archiver_and_a_restore_outlast_outages(context):

@@ -128,13 +128,15 @@ void Catalog::add_backup(const std::string& id, const StoredObject& manifest) {
   backups_.push_back(std::move(backup));
 }
 
-std::string Catalog::next_id() const {
+std::string Catalog::next_id(std::chrono::microseconds spread) const {
   std::string last = backups_.empty() ? "" : backups_.back().id;
   if (!adoptions_.empty()) last = std::max(last, adoptions_.back().id);
-  std::string id = Backup::new_id();
-  if (id > last) return id;
-  const absl::Duration step = absl::Microseconds(1 + std::random_device()() % 1'000'000);  // differs between processes
-  return absl::FormatTime(kIdFormat, *time_of_id(last) + step, absl::UTCTimeZone());
+  const int64_t last_us = last.empty() ? 0 : absl::ToUnixMicros(*time_of_id(last));
+  const int64_t now_us = wall_us();
+  const int64_t latest_us = now_us > last_us ? now_us : last_us + 1'000'000;
+  std::random_device random;
+  std::uniform_int_distribution<int64_t> time_us(std::max(last_us + 1, now_us - spread.count()), latest_us);
+  return absl::FormatTime(kIdFormat, absl::FromUnixMicros(time_us(random)), absl::UTCTimeZone());
 }
 
 void Catalog::require_keys() const {

@@ -3,6 +3,7 @@
 // A *generation* is the files of one cluster. The first is number 0, and each adoption of the location starts the next.
 #pragma once
 
+#include <chrono>
 #include <optional>
 #include <string>
 #include <vector>
@@ -88,8 +89,11 @@ class Catalog {
 
   // The one that new files belong to.
   int64_t generation() const { return adoptions_.empty() ? 0 : adoptions_.back().generation; }
-  // For a backup or an adoption: the present time, but after all IDs here even if a clock has gone back.
-  std::string next_id() const;
+  // For a backup or an adoption: a random time up to `spread` before the present, but after all IDs here even if a
+  // clock has gone back.
+  std::string next_id(std::chrono::microseconds spread = {}) const;
+  // Two tools that start in the same microsecond must not write, or discard, each other's files.
+  std::string next_backup_id() const { return next_id(std::chrono::seconds(1)); }
   // Throws KeyError unless the keys open every backup.
   void require_keys() const;
 

@@ -17,7 +17,7 @@ class BackupWriter {
   BackupWriter(FeedClient& source, const Catalog& catalog)
       : source_(source),
         store_(catalog.store()),
-        backup_{.id = catalog.next_id(), .manifest = {source.shards()}, .generation = catalog.generation()},
+        backup_{.id = catalog.next_backup_id(), .manifest = {source.shards()}, .generation = catalog.generation()},
         file_(store_.create(backup_.data().name)),
         cursors_(source.shards(), FeedCursor{{}, SnapshotPosition()}) {}
 
