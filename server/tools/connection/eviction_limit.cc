@@ -1,0 +1,60 @@
+#include "server/tools/connection/eviction_limit.h"
+
+#include <iostream>
+#include <numeric>
+
+namespace capstan::tools {
+namespace {
+
+// Empty if the server does not know the directive.
+std::string configured_value(ServerConnection& server, const char* name) {
+  const Json pair = server.call({"CONFIG", "GET", name});
+  return pair.empty() ? "" : pair.at(1).get<std::string>();
+}
+
+// An earlier release ignores maxmemory, and so does data that it has created.
+bool ignores_maxmemory(ServerConnection& server) try {
+  return server.info("memory")["maxmemory_unconfirmed_shards"] != "0";
+} catch (const ReplyError& error) {
+  if (!error.has_prefix("NOPERM")) throw;
+  return configured_value(server, "maxmemory-evict-old-data").empty();
+}
+
+}  // namespace
+
+std::optional<EvictionLimit> eviction_limit(ServerConnection& server) {
+  EvictionLimit limit{std::stoull(configured_value(server, "maxmemory")), configured_value(server, "maxmemory-policy")};
+  if (limit.bytes == 0 || limit.policy == "noeviction" || ignores_maxmemory(server)) return std::nullopt;
+  return limit;
+}
+
+std::string room_advice(uint64_t needed_bytes) {
+  return "To hold all keys, raise maxmemory to " + std::to_string(needed_bytes) +
+         " on every node, or run CONFIG SET maxmemory-policy noeviction on every node, which keeps all keys on disk";
+}
+
+void require_room(const EvictionLimit& limit, uint64_t needed_bytes, bool allow_eviction) {
+  if (needed_bytes <= limit.bytes) return;
+  const std::string problem = "the keys need about " + std::to_string(needed_bytes) +
+                              " bytes, which exceeds the target's maxmemory of " + std::to_string(limit.bytes) +
+                              ", and " + limit.policy + " then evicts some";
+  if (!allow_eviction)
+    throw OverLimit(problem + ". " + room_advice(needed_bytes) + ". To accept the loss, add " + kAllowEvictionFlag);
+  std::cerr << "Warning: " << problem << ".\n";
+}
+
+std::map<std::string, std::vector<uint32_t>> shards_by_node(ServerConnection& server, uint32_t shard_count) try {
+  std::map<std::string, std::vector<uint32_t>> nodes;
+  const Json map = to_object(server.call({"CAPSTAN", "MAP"}));
+  for (const Json& row : map.at("shards")) {
+    const Json shard = to_object(row);
+    for (const Json& node : shard.at("replicas")) nodes[node.get<std::string>()].push_back(shard.at("shard"));
+  }
+  return nodes;
+} catch (const ReplyError&) {
+  std::vector<uint32_t> all(shard_count);
+  std::iota(all.begin(), all.end(), 0);
+  return {{"", all}};
+}
+
+}  // namespace capstan::tools
