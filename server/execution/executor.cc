@@ -71,7 +71,7 @@ void Executor::run_forwarded(const ForwardedCommand& command, std::span<const st
   Stopwatch watch;
   const Outcome outcome = run(shard, call, command.consistency, command.reply_to.client);
   if (outcome != Outcome::kDone && outcome != Outcome::kHeld) return proceed(as_task(), outcome, {});
-  host_.sink.note_evaluated(command.reply_to.client, scratch_.view());
+  host_.sink.note_evaluated(command.shard, command.reply_to.client, scratch_.view());
   host_.sink.account(*command.spec, arguments, watch.lap_ns(), scratch_.view(), command.reply_to.client,
                      command.reply_to.worker);
   if (outcome == Outcome::kHeld) return hold(shard, command, command.consistency, scratch_.view());

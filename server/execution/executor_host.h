@@ -85,7 +85,7 @@ class ReplySink {
   // Returns nullptr if the subscribers have them. Otherwise the flag is set when they do.
   virtual std::shared_ptr<const bool> publish_events(std::span<const Event> events) = 0;
   // A task's command has run, on behalf of any client.
-  virtual void note_evaluated(uint64_t /*client*/, std::string_view /*reply*/) {}
+  virtual void note_evaluated(ShardId, uint64_t /*client*/, std::string_view /*reply*/) {}
   // Records a command in the statistics, unless its client is on another worker, which counts it when the reply comes.
   virtual void account(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
                        std::string_view reply, uint64_t client, unsigned client_worker) = 0;
@@ -118,7 +118,7 @@ struct ExecutorHost {
 
   // A local client's connection counts its commands itself, except for those inside a transaction that runs here.
   void account(Task& task, const Call& call, int64_t elapsed_ns, std::string_view reply) const {
-    sink.note_evaluated(task.reply_to.client, reply);
+    sink.note_evaluated(task.shard, task.reply_to.client, reply);
     const unsigned worker = task.remote ? turn.worker() : task.reply_to.worker;
     if (task.as<Transaction>()) {
       task.elapsed_ns += std::max<int64_t>(elapsed_ns, 1);

@@ -45,7 +45,7 @@ struct Nodes {
     wait([this] { return cluster.any_leader() != nullptr; });
     leader = cluster.any_leader();
     for (SimulatedNode& node : cluster.nodes()) {
-      if (&node != leader) (!node.home ? fallback : follower == nullptr ? follower : third) = &node;
+      if (&node != leader) (node.member() == nullptr ? fallback : follower == nullptr ? follower : third) = &node;
     }
     CHECK(call(fallback, "STRONG W ALL", "set ready 1", 99) == "+OK\r\n");
   }

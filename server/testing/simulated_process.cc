@@ -125,8 +125,8 @@ void SimulatedProcess::finish_task(std::unique_ptr<Task> task, std::string_view 
 }
 
 // The high bits of a forwarded command's client name its node.
-void SimulatedProcess::note_evaluated(uint64_t client, std::string_view reply) {
-  hooks_.evaluated(shard(), client & UINT32_MAX, reply);
+void SimulatedProcess::note_evaluated(ShardId id, uint64_t client, std::string_view reply) {
+  hooks_.evaluated(executor_.shards()[id], client & UINT32_MAX, reply);
 }
 
 // ---- other nodes

@@ -84,7 +84,7 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   void finish_task(std::unique_ptr<Task> task, std::string_view reply) override;
   void task_blocked(const Task& task) override { hooks_.blocked(task.reply_to.client); }
   std::shared_ptr<const bool> publish_events(std::span<const Event>) override { return nullptr; }
-  void note_evaluated(uint64_t client, std::string_view reply) override;
+  void note_evaluated(ShardId id, uint64_t client, std::string_view reply) override;
   void account(const CommandSpec&, std::span<const std::string_view>, int64_t, std::string_view, uint64_t,
                unsigned) override {}
   void count_forwarded() override {}
