@@ -132,12 +132,12 @@ def pytest_runtest_makereport(item):
 
 
 def pytest_terminal_summary(terminalreporter, config):
-    """Prints the tests' notes, and the count in the form that ./capstan adds up."""
+    """Prints the count in the form that ./capstan adds up. Notes of passed tests need -v or --deep."""
     if config.option.collectonly:
         return
     stats, write = terminalreporter.stats, terminalreporter.write_line
     passed, failed, errors, skipped = (stats.get(k, []) for k in ("passed", "failed", "error", "skipped"))
-    for report in passed + failed + skipped:
+    for report in passed + failed + skipped if config.option.verbose > 0 or config.option.deep else failed:
         for _, note in getattr(report, "user_properties", ()):
             write("note " + note)
     write("seed %d: %d passed, %d failed" % (config.option.seed, len(passed), len(failed + errors)))

@@ -227,6 +227,7 @@ how_to() {
   fi
   echo "  connect:  redis-cli -p $port"
   if port=$(grep -sx '[1-9][0-9]*' "${nodes[0]}/capstan.http"); then echo "  console:  http://127.0.0.1:$port/"; fi
+  echo "  tools:    ./capstan build adds capstan-admin to $release/bin"
   echo "  stop:     ./capstan down"
 }
 
@@ -282,7 +283,7 @@ up() {
   fi
   for folder in "${nodes[@]}"; do prepare "$folder"; done
   install_build_packages
-  build >&2
+  build_release bin/capstan-server >&2
   trap 'stop TERM "${started[@]}"' EXIT  # if it comes to nothing
   for folder in "${nodes[@]}"; do wake "$folder"; done
   # The journal may take a while to read. Then a STRONG read is answered as soon as a majority has agreed.
