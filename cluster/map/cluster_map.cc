@@ -5,7 +5,6 @@
 
 #include "base/bytes.h"
 #include "base/hash.h"
-#include "cluster/map/shard_map.h"
 
 namespace capstan::cluster {
 namespace {
@@ -80,15 +79,10 @@ ShardPlacement decode_shard(Decoder& in, const ClusterMap& map) {
   return shard;
 }
 
-// This release routes by equal ranges only.
+// The data directory, the peers' handshake and the change feed record only the number of shards.
 bool has_equal_ranges(const ClusterMap& map) {
-  if (map.shards.empty() || map.shards.size() > kSlots) return false;
-  const ShardMap slots(static_cast<uint32_t>(map.shards.size()));
-  for (ShardId id = 0; id < slots.shards(); ++id) {
-    const ShardPlacement& shard = map.shards[id];
-    if (shard.first_slot != slots.first_slot(id) || shard.last_slot + 1 != slots.first_slot(id + 1)) return false;
-  }
-  return true;
+  const Result<SlotTable> table = map.slot_table();
+  return table && table->ranges() == SlotTable::even(table->size()).ranges();
 }
 
 }  // namespace
@@ -158,6 +152,13 @@ MapNode* ClusterMap::find(std::string_view name) { return const_cast<MapNode*>(s
 bool ClusterMap::has_work() const {
   return std::any_of(nodes.begin(), nodes.end(), [](const MapNode& node) { return node.leaving; }) ||
          !std::all_of(shards.begin(), shards.end(), [](const ShardPlacement& shard) { return shard.at_target(); });
+}
+
+Result<SlotTable> ClusterMap::slot_table() const {
+  std::vector<SlotTable::Range> ranges(shards.size());
+  for (ShardId id = 0; id < shards.size(); ++id)
+    ranges[id] = {id, {shards[id].first_slot, static_cast<Slot>(shards[id].last_slot + 1)}};
+  return SlotTable::from_ranges(epoch, std::move(ranges));
 }
 
 std::string ClusterMap::encode() const {

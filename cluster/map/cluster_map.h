@@ -13,12 +13,13 @@
 #include "base/ids.h"
 #include "base/slot.h"
 #include "cluster/map/nodes.h"
+#include "cluster/map/slot_table.h"
 #include "consensus/configuration.h"
 
 namespace capstan::cluster {
 
-using Epoch = uint64_t;
-inline constexpr Epoch kFirstEpoch = 1;
+using Epoch = SlotTable::Epoch;
+inline constexpr Epoch kFirstEpoch = SlotTable::kFirstEpoch;
 
 struct MapNode : Node {
   uint64_t id = 0;             // never reused
@@ -89,8 +90,8 @@ struct ClusterMap {
   std::string cluster_name;
   Epoch epoch = kFirstEpoch;
   uint64_t next_node_id = 0;
-  std::vector<MapNode> nodes;  // in order of their ids
-  std::vector<ShardPlacement> shards;
+  std::vector<MapNode> nodes;          // in order of their ids
+  std::vector<ShardPlacement> shards;  // by id
   std::map<std::string, MapSetting, std::less<>> settings;
   std::vector<uint64_t> recent_requests;  // tells a node whether its change has committed
 
@@ -98,6 +99,8 @@ struct ClusterMap {
   MapNode* find(std::string_view name);
   // A replica has to move, or a node is leaving.
   bool has_work() const;
+  // Never fails for a map that first_map() or decode() has made.
+  Result<SlotTable> slot_table() const;
 
   std::string encode() const;
   // kCorrupt: damaged, inconsistent or of a newer format.

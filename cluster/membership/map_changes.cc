@@ -6,7 +6,6 @@
 #include "base/hash.h"
 #include "base/identity_tag.h"
 #include "cluster/map/replica_placement.h"
-#include "cluster/map/shard_map.h"
 #include "cluster/net/address.h"
 
 namespace capstan::cluster {
@@ -124,10 +123,11 @@ ClusterMap first_map(const Document& document, const Nodes& configured, uint32_t
                                   [](const Founder& founder) { return has_identity_tag(founder.life); });
   map.shards.resize(shards);
   CHECK(update_targets(map).ok());
-  for (ShardId id = 0; id < shards; ++id) {
+  const SlotTable table = SlotTable::even(shards);
+  for (const auto& [id, slots] : table.ranges()) {
     ShardPlacement& shard = map.shards[id];
-    shard.first_slot = ShardMap(shards).first_slot(id);
-    shard.last_slot = static_cast<Slot>(ShardMap(shards).first_slot(id + 1) - 1);
+    shard.first_slot = slots.first;
+    shard.last_slot = slots.last();
     shard.log = LogId{LogId::kAgreedBit | hash64(founders, id)};
     if (tagged) shard.log.value = with_identity_tag(shard.log.value);
     shard.replicas = shard.target;

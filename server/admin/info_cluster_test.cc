@@ -33,7 +33,7 @@ std::string of_the_data(const std::string& id, const std::string& offset) {
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(a_single_node) {
-  const Topology topology(nullptr, ShardMap(1), {ShardStatus{.leads = true, .serves = true}});
+  const Topology topology(nullptr, SlotTable::even(1), {ShardStatus{.leads = true, .serves = true}});
   BOOST_CHECK_EQUAL(replication(topology), "role:master\r\nconnected_slaves:0\r\n" + of_the_data("run", "0"));
   BOOST_CHECK_EQUAL(raft(topology), "");
 }
@@ -42,7 +42,7 @@ BOOST_AUTO_TEST_CASE(a_leader) {
   const cluster::Nodes nodes = three_nodes("n1");
   ShardStatus shard = led_by("n1", 0, 5);
   shard.replicas[2].rebuilding = true;
-  const Topology topology(&nodes, ShardMap(1), {shard});
+  const Topology topology(&nodes, SlotTable::even(1), {shard});
   BOOST_CHECK_EQUAL(replication(topology),
                     "role:master\r\nconnected_slaves:2\r\n"
                     "slave0:ip=::1,port=7002,state=online,offset=11,lag=0\r\n"
@@ -55,7 +55,7 @@ BOOST_AUTO_TEST_CASE(a_leader) {
 BOOST_AUTO_TEST_CASE(a_follower) {
   const cluster::Nodes nodes = three_nodes("n3");
   ShardStatus shard = shard_of_three(0, "n1", 5);
-  const Topology topology(&nodes, ShardMap(1), {shard});
+  const Topology topology(&nodes, SlotTable::even(1), {shard});
   BOOST_CHECK_EQUAL(replication(topology),
                     "role:slave\r\nmaster_host:10.0.0.1\r\nmaster_port:7001\r\nmaster_link_status:up\r\n"
                     "master_last_io_seconds_ago:0\r\nmaster_sync_in_progress:0\r\nslave_read_repl_offset:12\r\n"
@@ -69,7 +69,7 @@ BOOST_AUTO_TEST_CASE(a_learner_whose_leader_is_lost) {
   ShardStatus shard = shard_of_three(0, "", 5);
   shard.replicas[2].voter = false;
   shard.replicas[2].rebuilding = true;
-  const Topology topology(&nodes, ShardMap(1), {shard});
+  const Topology topology(&nodes, SlotTable::even(1), {shard});
   BOOST_CHECK(replication(topology).starts_with(
       "role:slave\r\nmaster_host:\r\nmaster_port:0\r\nmaster_link_status:down\r\nmaster_last_io_seconds_ago:-1\r\n"
       "master_sync_in_progress:1\r\nslave_read_repl_offset:12\r\nslave_repl_offset:12\r\n"

@@ -125,12 +125,12 @@ void write_backup(InfoText& text, const InfoContext& context) {
 }
 
 void write_shards(InfoText& text, const InfoContext& context) {
-  text.field("shards", context.settings.shards);
+  text.field("shards", context.topology.slot_table().size());
   for_each_shard(context, [&](const ShardReport& shard) {
     uint64_t keys = 0;
     for (const uint64_t in_database : shard.keys) keys += in_database;
     text.field("shard" + std::to_string(shard.id),
-               "worker=" + std::to_string(shard.id % context.node.workers()) + ",keys=" + std::to_string(keys) +
+               "worker=" + std::to_string(context.node.owner(shard.id).index()) + ",keys=" + std::to_string(keys) +
                    ",rows_in_memory=" + std::to_string(shard.rows) + ",memory=" + std::to_string(shard.memory_bytes) +
                    ",dirty=" + std::to_string(shard.dirty_bytes) + ",records=" + std::to_string(shard.stats.records) +
                    ",flushes=" + std::to_string(shard.stats.flushes));

@@ -18,9 +18,9 @@ bool is_address(const std::string& host) {
          inet_pton(AF_INET6, host.c_str(), ignored.data()) == 1;
 }
 
-std::string range_text(const Topology::SlotRange& range) {
+std::string range_text(const SlotRange& range) {
   const std::string first = std::to_string(range.first);
-  return range.first == range.last ? first : first + "-" + std::to_string(range.last);
+  return range.first == range.last() ? first : first + "-" + std::to_string(range.last());
 }
 
 size_t count_masters(const Topology& topology) {
@@ -51,9 +51,9 @@ void write_name_or_null(resp::Writer& writer, std::string_view name, std::string
 
 }  // namespace
 
-Topology::Topology(const cluster::Nodes* nodes, const ShardMap& map, std::vector<ShardStatus> shards,
+Topology::Topology(const cluster::Nodes* nodes, SlotTable table, std::vector<ShardStatus> shards,
                    const std::vector<bool>& connected)
-    : nodes_(nodes), map_(map), shards_(std::move(shards)) {
+    : nodes_(nodes), table_(std::move(table)), shards_(std::move(shards)) {
   std::sort(shards_.begin(), shards_.end(), [](const auto& a, const auto& b) { return a.id < b.id; });
   if (nodes == nullptr) return;
   for (const cluster::Node& node : nodes->all) {
@@ -125,11 +125,6 @@ void Topology::choose_masters() {
     }
     if (member.master != nullptr) member.epoch = member.master->epoch;
   }
-}
-
-Topology::SlotRange Topology::slots(ShardId shard) const {
-  const Slot end = shard + 1 == map_.shards() ? kSlots : map_.first_slot(shard + 1);
-  return {map_.first_slot(shard), static_cast<Slot>(end - 1)};
 }
 
 const ShardStatus* Topology::shard(ShardId id) const {
@@ -278,8 +273,8 @@ std::string cluster_info_text(const Topology& topology) {
   uint64_t with_leader = 0;
   consensus::Term epoch = 0;
   for (const ShardStatus& shard : topology.shards()) {
-    const Topology::SlotRange range = topology.slots(shard.id);
-    const uint64_t slots = range.last - range.first + 1u;
+    const SlotRange range = topology.slot_table().slots_of(shard.id);
+    const uint64_t slots = range.size();
     assigned += slots;
     const Topology::Member* const leader = topology.leader(shard);
     if (leader != nullptr && !leader->failing) with_leader += slots;
@@ -316,7 +311,7 @@ std::string cluster_nodes_text(const Topology& topology) {
     text.append(replica && member.master != nullptr ? std::string_view(member.master->id) : "-").append(" 0 0 ");
     text.append(std::to_string(member.epoch)).append(member.failing ? " disconnected" : " connected");
     for (const auto* const shards : {&member.leads, &member.led}) {
-      for (const ShardId shard : *shards) text.append(" ").append(range_text(topology.slots(shard)));
+      for (const ShardId shard : *shards) text.append(" ").append(range_text(topology.slot_table().slots_of(shard)));
     }
     text.append("\n");
   }
@@ -365,11 +360,11 @@ void write_slot_ranges(const Topology& topology, bool as_seeds, resp::Writer& wr
   for (const ShardStatus& shard : topology.shards()) {
     const std::vector<Topology::Holder> holders = advertised(useful_holders(topology, shard), as_seeds);
     if (holders.empty()) continue;
-    const Topology::SlotRange range = topology.slots(shard.id);
+    const SlotRange range = topology.slot_table().slots_of(shard.id);
     ++ranges;
     writer.array(2 + holders.size());
     writer.integer(range.first);
-    writer.integer(range.last);
+    writer.integer(range.last());
     for (const Topology::Holder& holder : holders) {
       writer.array(4);
       writer.bulk(holder.member->address.host);
@@ -394,13 +389,13 @@ void write_cluster_slots_without_seeds(const Topology& topology, resp::Writer& w
 void write_cluster_shards(const Topology& topology, resp::Writer& writer) {
   writer.array(topology.shards().size());
   for (const ShardStatus& shard : topology.shards()) {
-    const Topology::SlotRange range = topology.slots(shard.id);
+    const SlotRange range = topology.slot_table().slots_of(shard.id);
     const std::vector<Topology::Holder> holders = advertised(topology.holders(shard), count_masters(topology) < 2);
     writer.map(2);
     writer.bulk("slots");
     writer.array(2);
     writer.integer(range.first);
-    writer.integer(range.last);
+    writer.integer(range.last());
     writer.bulk("nodes");
     writer.array(holders.size());
     for (const Topology::Holder& holder : holders) write_shard_node(holder, writer);
@@ -431,7 +426,7 @@ void write_capstan_shards(const Topology& topology, resp::Writer& writer) {
   for (const ShardStatus& shard : topology.shards()) {
     writer.map(7);
     write_number(writer, "id", shard.id);
-    write_field(writer, "slots", range_text(topology.slots(shard.id)));
+    write_field(writer, "slots", range_text(topology.slot_table().slots_of(shard.id)));
     write_name_or_null(writer, "leader", shard.leader);
     write_truth(writer, "leads", shard.leads);
     write_number(writer, "term", shard.term);
@@ -445,7 +440,7 @@ void write_capstan_shards(const Topology& topology, resp::Writer& writer) {
 void write_capstan_shard(const Topology& topology, const ShardStatus& shard, resp::Writer& writer) {
   writer.map(shard.rebuilt_keys ? 16 : 15);
   write_number(writer, "id", shard.id);
-  write_field(writer, "slots", range_text(topology.slots(shard.id)));
+  write_field(writer, "slots", range_text(topology.slot_table().slots_of(shard.id)));
   write_name_or_null(writer, "leader", shard.leader);
   write_truth(writer, "leads", shard.leads);
   write_truth(writer, "serves", shard.serves);

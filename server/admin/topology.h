@@ -22,12 +22,12 @@
 #include <vector>
 
 #include "cluster/map/nodes.h"
+#include "cluster/map/slot_table.h"
 #include "resp/writer.h"
 #include "server/node/sentinel/client_address.h"
 #include "server/node/sentinel/node_id.h"
 #include "server/node/sentinel/reported_role.h"
 #include "server/replication/shard_status.h"
-#include "server/table/gather.h"
 
 namespace capstan {
 
@@ -55,15 +55,11 @@ class Topology {
     consensus::Index offset = 0;  // 0: not known to this node
     bool voter = true;
   };
-  struct SlotRange {
-    Slot first = 0;
-    Slot last = 0;
-  };
 
   // nodes: nullptr of a single node; else it outlives this. shards: in any order; of one that other nodes hold the
   // leader and the replicas' nodes. connected: by node in the configuration's order, this one aside; empty: that is not
   // known.
-  Topology(const cluster::Nodes* nodes, const ShardMap& map, std::vector<ShardStatus> shards,
+  Topology(const cluster::Nodes* nodes, SlotTable table, std::vector<ShardStatus> shards,
            const std::vector<bool>& connected = {});
   Topology(const Topology&) = delete;
   Topology(Topology&&) = default;
@@ -79,8 +75,7 @@ class Topology {
   // What identifies the data that the nodes have in common: 40 hex digits. Precondition: clustered().
   std::string history_id() const { return node_id(nodes_->cluster_name, ""); }
 
-  const ShardMap& map() const { return map_; }
-  SlotRange slots(ShardId shard) const;
+  const SlotTable& slot_table() const { return table_; }
   // In order of their ids.
   const std::vector<ShardStatus>& shards() const { return shards_; }
   // nullptr: nothing is known of it.
@@ -101,7 +96,7 @@ class Topology {
   consensus::Index offset(const ShardStatus& shard, const ReplicaStatus& replica, const Member& member) const;
 
   const cluster::Nodes* nodes_;
-  ShardMap map_;
+  SlotTable table_;
   std::vector<ShardStatus> shards_;
   std::vector<Member> members_;
   const Member* self_ = nullptr;

@@ -21,7 +21,7 @@ std::vector<ShardStatus> seen_by_n3() {
 
 struct View {
   View(const std::string& me, std::vector<ShardStatus> shards, uint32_t all_shards = 3)
-      : nodes(three_nodes(me)), topology(&nodes, ShardMap(all_shards), std::move(shards)) {
+      : nodes(three_nodes(me)), topology(&nodes, SlotTable::even(all_shards), std::move(shards)) {
     for (size_t i = 0; i < nodes.all.size(); ++i)
       topology.set_address(i, {nodes.all[i].host, nodes.all[i].port, nodes.all[i].port});
   }
@@ -62,14 +62,14 @@ BOOST_AUTO_TEST_CASE(ids_are_those_of_the_names) {
 
 BOOST_AUTO_TEST_CASE(shards_have_all_slots_once) {
   for (const uint32_t shards : {1u, 2u, 3u, 7u, 100u, 16384u}) {
-    const Topology topology(nullptr, ShardMap(shards), {});
+    const Topology topology(nullptr, SlotTable::even(shards), {});
     uint32_t next = 0;
     for (ShardId shard = 0; shard < shards; ++shard) {
-      const Topology::SlotRange range = topology.slots(shard);
+      const SlotRange range = topology.slot_table().slots_of(shard);
       BOOST_REQUIRE_EQUAL(range.first, next);
-      BOOST_REQUIRE(range.last >= range.first);
-      BOOST_REQUIRE_EQUAL(topology.map().shard_of(range.last), shard);
-      next = range.last + 1u;
+      BOOST_REQUIRE(range.last() >= range.first);
+      BOOST_REQUIRE_EQUAL(topology.slot_table().shard_of(range.last()), shard);
+      next = range.last() + 1u;
     }
     BOOST_CHECK_EQUAL(next, 16384u);
   }
@@ -190,7 +190,7 @@ BOOST_AUTO_TEST_CASE(only_who_does_not_answer_its_leader_fails) {
 
 BOOST_AUTO_TEST_CASE(who_is_not_connected_fails) {
   const cluster::Nodes nodes = three_nodes("n3");
-  const Topology topology(&nodes, ShardMap(3), seen_by_n3(), {true, false, false});
+  const Topology topology(&nodes, SlotTable::even(3), seen_by_n3(), {true, false, false});
   const std::vector<Topology::Member>& members = topology.members();
   BOOST_CHECK(!members[0].failing && members[1].failing && !members[2].failing);
 }
@@ -224,7 +224,7 @@ BOOST_AUTO_TEST_CASE(a_follower_tells_the_offsets_that_it_knows) {
 }
 
 BOOST_AUTO_TEST_CASE(role_of_a_single_node) {
-  const Topology topology(nullptr, ShardMap(1), {ShardStatus{.leads = true, .serves = true}});
+  const Topology topology(nullptr, SlotTable::even(1), {ShardStatus{.leads = true, .serves = true}});
   BOOST_CHECK_EQUAL(written([&](resp::Writer& writer) { write_role(topology, writer); }), "*3 $6 master :0 *0 ");
 }
 
@@ -256,7 +256,7 @@ BOOST_AUTO_TEST_CASE(capstan_nodes) {
                         bulk(id_of("n3")) +
                         "$7 address $8 db3:7003 $12 cluster-port :9003 "
                         "$4 zone _ $6 myself #f $6 health $6 online $5 leads :0 $7 follows :3 ");
-  const Topology alone(nullptr, ShardMap(1), {});
+  const Topology alone(nullptr, SlotTable::even(1), {});
   BOOST_CHECK_EQUAL(written([&](resp::Writer& writer) { write_capstan_nodes(alone, writer); }), "*0 ");
 }
 

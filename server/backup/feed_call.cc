@@ -23,10 +23,10 @@ std::optional<SlotRange> trailing_slots(const Call& call) {
   return SlotRange{static_cast<Slot>((*numbers)[0]), static_cast<Slot>((*numbers)[1])};
 }
 
-ShardId addressed_shard(const Call& call) { return ShardMap(call.shards).shard_of(call.args[2]); }
+ShardId addressed_shard(const Call& call) { return call.router->shard_of(call.args[2]); }
 
 FeedStatus status_of(Call& call, const FeedControl& control) {
-  FeedStatus status{.shards = call.shards, .log = call.eval().log(), .target = control.target};
+  FeedStatus status{.shards = call.router->table().size(), .log = call.eval().log(), .target = control.target};
   for (Database database = 0; database < kUserDatabases; ++database) status.keys += call.eval().count(database);
   status.has_functions = call.eval().count(kFunctionDatabase) > 0;
   return status;

@@ -6,6 +6,7 @@
 
 #include "server/backup/feed_control.h"
 #include "server/commands/data/common/arguments.h"
+#include "server/table/router.h"
 
 namespace capstan::backup {
 

@@ -32,7 +32,7 @@ std::optional<std::string> join_changes(const Call& call, std::span<const std::s
   std::string changes;
   for (const std::string_view piece : pieces) changes += piece;
   if (!are_valid_changes(changes)) return std::nullopt;
-  const SlotRange slots = SlotRange::of(ShardMap(call.shards), addressed_shard(call));
+  const SlotRange slots = call.router->table().slots_of(addressed_shard(call));
   Decoder in(changes);
   for (Change change; change.decode(in);) {
     if (!change.affects(slots)) return std::nullopt;

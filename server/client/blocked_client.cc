@@ -10,7 +10,7 @@ namespace capstan {
 namespace {
 
 void end_at_shard(ClientHost& host, uint64_t client, ShardId shard, Unblock how) {
-  host.post(host.dispatcher().owner(shard),
+  host.post(host.owner(shard),
             [client, shard, how](ClientHost& owner) { owner.executor().unblock(client, shard, how); });
 }
 

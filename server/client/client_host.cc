@@ -1,6 +1,7 @@
 #include "server/client/client_host.h"
 
 #include <algorithm>
+#include <set>
 
 #include "server/client/blocked_client.h"
 #include "server/client/monitor.h"
@@ -27,8 +28,8 @@ ClientHost::ClientHost(SharedClientState& shared, unsigned index, event_base* ba
       stats_(command_count()),
       mailbox_(index, shared.mailboxes()),
       executor_({turn_, *this, peers}, random_.next()),
-      dispatcher_(*this, settings->shards),
-      redirector_(*this, settings->shards),
+      dispatcher_(*this),
+      redirector_(*this),
       pubsub_(*this, shared.workers()),
       tracking_(std::make_unique<ClientTracking>(*this, peers)),
       monitors_(*this, shared.workers()),
@@ -58,6 +59,14 @@ void ClientHost::adopt_settings(SettingsSnapshot settings) {
   dispatcher_.meter().schedule_sample();
   stats_.slow_log().trim(settings_->slowlog_max_len);
   stats_.set_thresholds(settings_->slowlog_slower_than_us, settings_->latency_threshold_ms);
+}
+
+void ClientHost::adopt_slot_table(const SlotTable& table) {
+  turn_.set_slot_table(table);
+  std::set<unsigned> owners;
+  for (const ShardId shard : table.ids()) owners.insert(owner(shard));
+  owners_.assign(owners.begin(), owners.end());
+  redirector_.adopt_slot_table(table);
 }
 
 void ClientHost::receive_batches() {

@@ -7,6 +7,7 @@
 #include <array>
 #include <memory>
 #include <utility>
+#include <vector>
 
 #include "base/random.h"
 #include "server/client/access_control.h"
@@ -45,6 +46,11 @@ class ClientHost final : public ReplySink {
 
   unsigned index() const { return turn_.worker(); }
   unsigned workers() const { return shared_.workers(); }
+  unsigned owner(ShardId shard) const { return shared_.owner(shard); }
+  // The workers that have shards, ascending.
+  const std::vector<unsigned>& owners() const { return owners_; }
+  const Router& router() const { return turn_.router(); }
+  const SlotTable& slot_table() const { return router().table(); }
   SharedClientState& shared() { return shared_; }
   event_base* base() { return base_; }
   TurnContext& turn() { return turn_; }
@@ -62,6 +68,7 @@ class ClientHost final : public ReplySink {
 
   // --- settings and state
   void adopt_settings(SettingsSnapshot settings);
+  void adopt_slot_table(const SlotTable& table);
   const Settings& settings() const { return *settings_; }
   const resp::Limits& limits() const { return limits_; }
   // client-output-buffer-limit of ordinary clients, or of those that are subscribed; resp::Writer::kNoLimit: none.
@@ -116,6 +123,7 @@ class ClientHost final : public ReplySink {
   resp::Limits limits_;
   std::array<size_t, 2> hard_output_bytes_ = {};  // by "is subscribed"
   uint32_t flags_ = 0;
+  std::vector<unsigned> owners_;
   Random random_;
   CommandStats stats_;
   Mailbox mailbox_;

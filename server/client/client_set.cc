@@ -130,8 +130,8 @@ void ClientSet::retire(Connection& connection) {
   // At once: clients that come in this turn may have its place.
   host_.shared().dismiss_client();
   retired_.push_back(connection.session.id);
-  const Settings& settings = host_.settings();
-  for (unsigned i = 0; settings.cluster && i < std::min(host_.workers(), settings.shards); ++i) {
+  if (!host_.settings().cluster) return;
+  for (const unsigned i : host_.owners()) {
     host_.post(
         i, [client = connection.session.id](ClientHost& owner) { owner.executor().sessions().client_closed(client); });
   }

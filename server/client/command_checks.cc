@@ -180,7 +180,7 @@ CommandChecks::Next CommandChecks::queue(Connection& connection, const Request& 
     std::optional<Consistency>& strongest = request.own_level ? session.queue_named_level : session.queue_default_level;
     const Consistency level = level_of(session, request);
     if (!strongest) strongest = level;
-    if (*strongest != level) router_.strengthen(*strongest, level);
+    if (*strongest != level) rules_.strengthen(*strongest, level);
   }
   session.queue.push_back({request.spec, session.database, OwnedArguments(request.words)});
   session.queue_bytes += sizeof(TransactionCommand) + session.queue.back().arguments.bytes();
@@ -202,7 +202,7 @@ Consistency CommandChecks::level_of(const Session& session, const Request& reque
   // Cluster clients send READONLY on their own, and read from such connections when they have lost a master.
   const bool local_reads = session.has(kLocalReads) && session.listener != ListenerKind::kRedirect;
   if (local_reads && (request.spec->flags & kReadonly) != 0) return {{Level::kLocal}};
-  return router_.configured_level(*request.spec, request.words);
+  return rules_.configured_level(*request.spec, request.words);
 }
 
 // The strongest level among the commands. A level on MULTI or EXEC stands in for the commands that name none. With
@@ -213,8 +213,8 @@ Consistency CommandChecks::level_of_transaction(const Session& session, const Re
   const bool exec_counts =
       exec.own_level || (!session.watched.empty() && !session.multi_named_level) || (!named && !by_default);
   Consistency level = exec_counts ? level_of(session, exec) : named ? *named : *by_default;
-  if (named) router_.strengthen(level, *named);
-  if (by_default && !exec.own_level) router_.strengthen(level, *by_default);
+  if (named) rules_.strengthen(level, *named);
+  if (by_default && !exec.own_level) rules_.strengthen(level, *by_default);
   return level;
 }
 

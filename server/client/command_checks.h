@@ -6,7 +6,7 @@
 #include <string_view>
 
 #include "server/client/connection.h"
-#include "server/execution/router.h"
+#include "server/execution/consistency_rules.h"
 #include "server/table/command_cache.h"
 
 namespace capstan {
@@ -23,8 +23,8 @@ class CommandChecks {
   // Whether the client has its answer already.
   enum class Next : bool { kGoOn, kAnswered };
 
-  CommandChecks(ClientHost& host, const Router& router, CommandCache& commands)
-      : host_(host), router_(router), commands_(commands) {}
+  CommandChecks(ClientHost& host, const ConsistencyRules& rules, CommandCache& commands)
+      : host_(host), rules_(rules), commands_(commands) {}
 
   // Completes a request of which only the words are set, or rejects it.
   Next validate(Connection& connection, Request& request);
@@ -52,7 +52,7 @@ class CommandChecks {
   Next check(Connection& connection, Request& request);
 
   ClientHost& host_;
-  const Router& router_;
+  const ConsistencyRules& rules_;
   CommandCache& commands_;
 };
 

@@ -127,7 +127,8 @@ void Connection::give_up_waiting() {
 }
 
 void Connection::announce_departure() {
-  for (unsigned i = 0; outstanding() > 0 && i < std::min(host_.workers(), host_.settings().shards); ++i)
+  if (outstanding() == 0) return;
+  for (const unsigned i : host_.owners())
     host_.post(i, [client = session.id](ClientHost& owner) { owner.executor().client_departed(client); });
 }
 

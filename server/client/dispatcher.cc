@@ -81,10 +81,8 @@ std::string_view named_element(const CommandSpec& spec, std::span<const std::str
 
 }  // namespace
 
-Dispatcher::Dispatcher(ClientHost& host, uint32_t shards)
-    : host_(host), router_(host.turn(), host.executor().shards(), shards), meter_(host, host.stats().operations()) {}
-
-unsigned Dispatcher::owner(ShardId shard) const { return shard % host_.workers(); }
+Dispatcher::Dispatcher(ClientHost& host)
+    : host_(host), rules_(host.turn(), host.executor().shards()), meter_(host, host.stats().operations()) {}
 
 size_t Dispatcher::process(Connection& connection, std::string_view input) {
   size_t done = 0;
@@ -141,7 +139,7 @@ void Dispatcher::prefetch(std::span<const Received> received) {
   for (const Received& one : received.first(std::min(received.size(), kMaxPrefetchedKeys))) {
     const std::string_view key = second_word(one.bytes);
     if (key.empty()) continue;
-    Shard* const shard = host_.executor().shard(shard_map().shard_of(key));
+    Shard* const shard = host_.executor().shard(host_.router().shard_of(key));
     if (shard != nullptr) prefetcher_.add(shard->keyspace(), key, true);
   }
   prefetcher_.run();
@@ -218,7 +216,7 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
       connection.session.has(kOwnLevel) ? connection.session.consistency : host_.settings().levels.fallback();
   BasicConsistency consistency = parsed.level ? *parsed.level : default_level;
   fit_timeout(consistency, connection.session);
-  router_.complete(consistency, spec.flags);
+  rules_.complete(consistency, spec.flags);
   const ShardId shard = parsed.shard->id();
   if (!admit_to_shard(connection, spec, shard, consistency)) return false;
   note_write(connection.session, spec, consistency.level);
@@ -227,7 +225,7 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   if (host_.executor().runs_at_once(*parsed.shard, spec, consistency, connection.session.id) &&
       !consistency.read.is_set()) [[likely]] {
     run_here(connection, spec, parsed.command, *parsed.shard, consistency);
-  } else if (const Result<> possible = router_.check_read_quorum(consistency); !possible) {
+  } else if (const Result<> possible = rules_.check_read_quorum(consistency); !possible) {
     checks_.reject(connection, possible.error().message, &spec);
   } else {
     const Request request{parsed.command, &spec, false, {consistency}};
@@ -252,7 +250,7 @@ bool Dispatcher::admit_to_connection(Connection& connection, const CommandSpec& 
   if (connection.order.is_active()) {
     step_.has_effect |= spec.group == "server";
     if (spec.name == "exec" && (flags & (kPubsub | kAdmin)) == 0)
-      step_.target = shard_map().shards() == 1 ? 0 : EffectOrder::kSeveralShards;
+      step_.target = host_.slot_table().size() == 1 ? 0 : EffectOrder::kSeveralShards;
     if (!keeps_order(connection)) return false;
   }
   return !is_publication(spec) || host_.pubsub().admit_publisher(connection, words[1].size() + words[2].size());
@@ -284,9 +282,8 @@ uint64_t Dispatcher::open_place(Connection& connection, const CommandSpec& spec,
 }
 
 inline Shard* Dispatcher::local_shard(const CommandSpec& spec, std::span<const std::string_view> words) {
-  if (shard_map().shards() == 1) return host_.executor().shard(0);
-  const Placement placement = place(shard_map(), spec, words);
-  return placement.several ? nullptr : host_.executor().shard(placement.shard);
+  const std::optional<ShardId> shard = host_.router().only_shard(spec, words);
+  return shard ? host_.executor().shard(*shard) : nullptr;
 }
 
 // Precondition: Executor::runs_at_once().
@@ -371,10 +368,10 @@ bool Dispatcher::route(Connection& connection, Request& request) {
       spec.name == "exec" ? checks_.level_of_transaction(session, request) : checks_.level_of(session, request);
   const bool reads_digests = spec.name == "watch" || (spec.name == "exec" && !session.watched.empty());
   fit_timeout(request.consistency, session);
-  router_.complete(request.consistency,
-                   CommandChecks::flags_of(session, spec) | (reads_digests ? uint32_t{kReadonly} : 0));
+  rules_.complete(request.consistency,
+                  CommandChecks::flags_of(session, spec) | (reads_digests ? uint32_t{kReadonly} : 0));
   const bool on_connection = spec.scope == Scope::kConnection;
-  Result<Router::Route> found = on_connection ? Router::Route() : router_.route(spec, request.words);
+  Result<Router::Route> found = on_connection ? Router::Route() : host_.router().route(spec, request.words);
   const uint32_t target = found && found->parts.empty() ? found->shard : EffectOrder::kSeveralShards;
   if (on_connection ? !admit_to_connection(connection, spec, request.words, request.consistency.level)
                     : !admit_to_shard(connection, spec, target, request.consistency)) {
@@ -382,7 +379,7 @@ bool Dispatcher::route(Connection& connection, Request& request) {
   }
   note_write(session, spec, request.consistency.level);
   const OperationMeter::Dispatch measured = meter_.measure_and_trace(connection, spec, request.consistency);
-  if (const Result<> possible = router_.check_read_quorum(request.consistency); !possible) {
+  if (const Result<> possible = rules_.check_read_quorum(request.consistency); !possible) {
     checks_.reject(connection, possible.error().message, &spec);
     return true;
   }
@@ -448,7 +445,7 @@ void Dispatcher::send_to_shard(Connection& connection, const Request& request, S
     const uint64_t place = open_place(connection, *request.spec, request.words);
     auto task = begin_task(connection, request, id, request.words, session.origin(place));
     task->caller = AccessControl::script_caller(session);
-    return host_.submit(owner(id), std::move(task));
+    return host_.submit(host_.owner(id), std::move(task));
   }
   Shard* const shard = host_.executor().shard(id);
   if (shard != nullptr && !request.consistency.needs_task() &&
@@ -467,10 +464,7 @@ void Dispatcher::scatter(Connection& connection, const Request& request, std::ve
     return connection.end_reply(out);
   }
   const uint64_t place = open_place(connection, *request.spec, request.words);
-  auto gather = std::make_unique<Gather>(request.spec->join, parts.size(), host_.random());
-  for (uint32_t i = 0; i < parts.size(); ++i) gather->set_keys(i, parts[i].keys);
-  if (request.spec->join == Join::kCursor) gather->set_cursor(shard_map(), parts[0].shard);
-  connection.gather_at(place, std::move(gather));
+  connection.gather_at(place, host_.router().gather_for(*request.spec, parts, host_.random()));
   for (uint32_t i = 0; i < parts.size(); ++i) {
     send_part(connection, request, parts[i].shard, parts[i].arguments, connection.session.origin(place, i));
   }
@@ -480,9 +474,11 @@ void Dispatcher::scatter(Connection& connection, const Request& request, std::ve
 void Dispatcher::send_part(Connection& connection, const Request& request, ShardId shard,
                            std::span<const std::string_view> words, const RequestOrigin& origin) {
   if (may_block(*request.spec, words) || host_.executor().shard(shard) != nullptr || request.consistency.needs_task()) {
-    return host_.submit(owner(shard), begin_task(connection, request, shard, words, origin));
+    return host_.submit(host_.owner(shard), begin_task(connection, request, shard, words, origin));
   }
-  host_.mailbox().outgoing(owner(shard)).add_command({origin, request.spec, shard, 0, request.consistency}, words);
+  host_.mailbox()
+      .outgoing(host_.owner(shard))
+      .add_command({origin, request.spec, shard, 0, request.consistency}, words);
   host_.stats().counters().forwarded_commands.add();
   connection.add_outstanding_bytes(size_of_words(words));
 }

@@ -14,11 +14,12 @@
 #include "server/client/command_checks.h"
 #include "server/client/connection.h"
 #include "server/client/operation_meter.h"
-#include "server/execution/router.h"
+#include "server/execution/consistency_rules.h"
 #include "server/process/stopwatch.h"
 #include "server/shard/shard.h"
 #include "server/table/gather.h"
 #include "server/table/level.h"
+#include "server/table/router.h"
 
 namespace capstan {
 
@@ -32,7 +33,7 @@ struct Received {
 
 class Dispatcher {
  public:
-  Dispatcher(ClientHost& host, uint32_t shards);
+  explicit Dispatcher(ClientHost& host);
 
   // Takes commands off the front of `input` as long as the connection takes any; returns how many bytes are done with.
   size_t process(Connection& connection, std::string_view input);
@@ -42,10 +43,7 @@ class Dispatcher {
   void prefetch(std::span<const Received> received);
 
   OperationMeter& meter() { return meter_; }
-  const Router& router() const { return router_; }
-  const ShardMap& shard_map() const { return router_.shard_map(); }
-  // The worker that owns a shard.
-  unsigned owner(ShardId shard) const;
+  const ConsistencyRules& consistency_rules() const { return rules_; }
 
   // Shows a command that has run, or is on its way to its shard, to those who MONITOR.
   void feed_monitors(const Session& session, const CommandSpec& spec, Database database,
@@ -108,7 +106,7 @@ class Dispatcher {
   Shard* local_shard(const CommandSpec& spec, std::span<const std::string_view> words);
 
   ClientHost& host_;
-  const Router router_;
+  const ConsistencyRules rules_;
   std::array<Parsed, kAhead> ahead_;
   lmdb_store::Prefetcher prefetcher_;
   std::span<const std::string_view> arguments_;  // of the command that is being run
@@ -116,7 +114,7 @@ class Dispatcher {
   Stopwatch watch_;
   OperationMeter meter_;
   CommandCache commands_;
-  CommandChecks checks_{host_, router_, commands_};
+  CommandChecks checks_{host_, rules_, commands_};
 };
 
 }  // namespace capstan

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "server/client/client_host.h"
-#include "server/table/key_positions.h"
 
 namespace capstan {
 namespace {
@@ -18,9 +17,14 @@ bool spans_keyspace(const CommandSpec& spec) {
 
 }  // namespace
 
-Redirector::Redirector(ClientHost& host, uint32_t shards) : host_(host), shards_(shards, {{}, monotonic_ms()}) {}
+Redirector::Redirector(ClientHost& host) : host_(host) { adopt_slot_table(host.slot_table()); }
+
+void Redirector::adopt_slot_table(const SlotTable& table) {
+  shards_.resize(std::max<size_t>(shards_.size(), table.ids().back() + 1), {{}, monotonic_ms()});
+}
 
 void Redirector::set_route(ShardId shard, Route route) {
+  if (shards_.size() <= shard) shards_.resize(shard + 1);  // its owner may have got the new table first
   shards_[shard] = {std::move(route), host_.turn().monotonic_now_ms()};
   resume_waiting();
 }
@@ -29,40 +33,38 @@ void Redirector::resume_waiting() {
   if (std::exchange(has_waiting_, false)) host_.clients().resume_postponed();
 }
 
+bool Redirector::covers(ShardId shard) const { return host_.slot_table().size() == 1 || leads(shard); }
+
 bool Redirector::covers(const Publication& publication) const {
   const std::string_view channel = publication.channel;
   const bool key_in_channel = channel.starts_with("__keyspace@");
   if (!key_in_channel && !channel.starts_with("__keyevent@")) return true;
   const std::string_view key = key_in_channel ? channel.substr(channel.find(':') + 1) : publication.message;
-  return covers(host_.dispatcher().shard_map().shard_of(key));
+  return covers(host_.router().shard_of(key));
 }
 
 Redirector::Verdict Redirector::check(const Session& session, const CommandSpec& spec,
                                       std::span<const std::string_view> words, const BasicConsistency& consistency) {
   if (spans_keyspace(spec)) {
     // No node would report the keys of a shard without a leader.
-    for (ShardId shard = 0; shard < shards_.size(); ++shard) {
+    for (const ShardId shard : host_.slot_table().ids()) {
       if (!covers(shard) && shards_[shard].route.leader.empty()) return without_leader(shard, consistency);
     }
     return {};
   }
   if (spec.key_use == kNotKey) return {};  // shard channels reach every node
-  std::optional<Slot> slot;
-  for_each_key(spec, words, [&](size_t key) {
-    if (!slot) slot = slot_of(words[key]);
-  });
-  return slot ? check_slot(session, spec, *slot, consistency) : Verdict{};
+  const std::optional<Router::Location> key = host_.router().locate_first_key(spec, words);
+  return key ? check_key(session, spec, *key, consistency) : Verdict{};
 }
 
-Redirector::Verdict Redirector::check_slot(const Session& session, const CommandSpec& spec, Slot slot,
-                                           const BasicConsistency& consistency) {
-  const ShardMap& map = host_.dispatcher().shard_map();
-  const ShardId shard = map.shard_of(slot);
+Redirector::Verdict Redirector::check_key(const Session& session, const CommandSpec& spec, Router::Location key,
+                                          const BasicConsistency& consistency) {
+  const auto [slot, shard] = key;
   const Route& route = shards_[shard].route;
   if (route.leads) return {};
   if (route.has_replica && session.has(kLocalReads) && (spec.flags & kReadonly) != 0) return {};
   // After MOVED a client would repeat the transaction on another connection, without the WATCH.
-  if (!session.watched.empty() && map.shard_of(session.watched.front().name) == shard) return {};
+  if (!session.watched.empty() && host_.router().shard_of(session.watched.front().name) == shard) return {};
   const std::string address = route.leader.empty() ? std::string() : address_of_(route.leader, session.tls);
   if (!address.empty()) return {.error = "MOVED " + std::to_string(slot) + " " + address};
   return consistency.level == Level::kStrong ? without_leader(shard, consistency) : Verdict{};
@@ -78,13 +80,7 @@ Redirector::Verdict Redirector::without_leader(ShardId shard, const BasicConsist
 }
 
 void Redirector::narrow(const CommandSpec& spec, std::vector<Part>& parts) const {
-  if (!spans_keyspace(spec)) return;
-  if (spec.join == Join::kCursor) {
-    // A cursor of an earlier shard lies before all keys of a later one.
-    ShardId& shard = parts.front().shard;
-    while (shard + 1 < shards_.size() && !covers(shard)) ++shard;
-  }
-  std::erase_if(parts, [this](const Part& part) { return !covers(part.shard); });
+  if (spans_keyspace(spec)) host_.router().narrow(spec, parts, [this](ShardId shard) { return covers(shard); });
 }
 
 void Redirector::reply_without_shards(const CommandSpec& spec, resp::Writer writer) {

@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "server/client/session.h"
-#include "server/table/gather.h"
+#include "server/table/router.h"
 
 namespace capstan {
 
@@ -29,8 +29,10 @@ class Redirector {
   // Returns the host:port at which cluster clients reach a node, or nothing if the node is unknown.
   using AddressOf = std::function<std::string(std::string_view node, bool tls)>;
 
-  Redirector(ClientHost& host, uint32_t shards);
+  explicit Redirector(ClientHost& host);
 
+  // A new shard has no leader at first.
+  void adopt_slot_table(const SlotTable& table);
   void set_addresses(AddressOf address_of) { address_of_ = std::move(address_of); }
   void set_route(ShardId shard, Route route);
   // Several times a second, so that commands which wait for a leader can time out.
@@ -39,7 +41,7 @@ class Redirector {
   bool leads(ShardId shard) const { return shards_[shard].route.leads; }
   // Whether scans, key counts and key events include the shard. With a single shard every node stands for the whole
   // keyspace, as a Redis replica does.
-  bool covers(ShardId shard) const { return shards_.size() == 1 || leads(shard); }
+  bool covers(ShardId shard) const;
   // False for a keyspace notification about a shard that is not covered.
   bool covers(const Publication& publication) const;
 
@@ -57,12 +59,13 @@ class Redirector {
     int64_t since_ms = 0;
   };
 
-  Verdict check_slot(const Session& session, const CommandSpec& spec, Slot slot, const BasicConsistency& consistency);
+  Verdict check_key(const Session& session, const CommandSpec& spec, Router::Location key,
+                    const BasicConsistency& consistency);
   Verdict without_leader(ShardId shard, const BasicConsistency& consistency);
 
   ClientHost& host_;
   AddressOf address_of_;
-  std::vector<Entry> shards_;
+  std::vector<Entry> shards_;  // by id
   bool has_waiting_ = false;
 };
 

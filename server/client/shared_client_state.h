@@ -7,6 +7,7 @@
 #include <span>
 #include <vector>
 
+#include "base/ids.h"
 #include "server/acl/denial_log.h"
 
 namespace capstan {
@@ -23,6 +24,8 @@ class SharedClientState {
   // Client code only passes it on to commands (Call::node).
   Node* node() const { return node_; }
   unsigned workers() const { return static_cast<unsigned>(hosts_.size()); }
+  // The worker that a shard belongs to.
+  unsigned owner(ShardId shard) const { return shard % workers(); }
   void register_host(unsigned worker, ClientHost& host) { hosts_[worker] = &host; }
   ClientHost& host(unsigned worker) const { return *hosts_[worker]; }
   std::span<Mailbox*> mailboxes() { return mailboxes_; }

@@ -13,10 +13,11 @@
 #include "server/config/settings.h"
 #include "server/eval/event.h"
 #include "server/execution/task.h"
+#include "server/table/router.h"
 
 namespace capstan {
 
-// The settings and the time of one loop iteration of a worker. The clocks are read at their first use.
+// The settings, the slot table and the time of one loop iteration of a worker. The clocks are read at their first use.
 class TurnContext {
  public:
   explicit TurnContext(unsigned worker) : worker_(worker) {}
@@ -25,6 +26,8 @@ class TurnContext {
   const Settings& settings() const { return *settings_; }
   // The settings must stay alive until the next call.
   void set_settings(const Settings& settings) { settings_ = &settings; }
+  const Router& router() const { return router_; }
+  void set_slot_table(SlotTable table) { router_ = Router(std::move(table)); }
   ScriptEngine& scripts() const { return *scripts_; }
   void set_scripts(ScriptEngine& scripts) { scripts_ = &scripts; }
 
@@ -50,7 +53,7 @@ class TurnContext {
     call.now_ms = now_ms();
     call.writer = &writer;
     call.max_string_bytes = settings_->proto_max_bulk_bytes;
-    call.shards = settings_->shards;
+    call.router = &router_;
     call.bulk_threshold = settings_->bulk_threshold;
     call.state = state;
     call.resolve_rules = &settings_->resolutions;
@@ -67,6 +70,7 @@ class TurnContext {
 
   const unsigned worker_;
   const Settings* settings_ = nullptr;
+  Router router_;
   ScriptEngine* scripts_ = nullptr;
   bool begun_ = false;
   int64_t now_ms_ = 0;

@@ -126,33 +126,21 @@ BOOST_AUTO_TEST_CASE(client_queues_wait_for_both_rows_and_answers) {
   BOOST_TEST((queues.any_ready() && queues.runnable_front(key) != nullptr));
 }
 
-BOOST_FIXTURE_TEST_CASE(router_keeps_only_the_quorums_that_need_waiting, Nodes) {
-  const Router& router = leader->process->router();
-  const auto completed = [&router](const std::string& text, uint32_t flags) {
+BOOST_FIXTURE_TEST_CASE(consistency_rules_keep_only_the_quorums_that_need_waiting, Nodes) {
+  const ConsistencyRules& rules = leader->process->consistency_rules();
+  const auto completed = [&rules](const std::string& text, uint32_t flags) {
     Consistency consistency = consistency_of(text);
-    router.complete(consistency, flags);
+    rules.complete(consistency, flags);
     return consistency.to_string();
   };
   BOOST_TEST(completed("EVENTUAL", kWrite) == "EVENTUAL W QUORUM TIMEOUT 5000");
   BOOST_TEST(completed("EVENTUAL W ALL TIMEOUT 7", kReadonly) == "EVENTUAL R QUORUM TIMEOUT 7");
   BOOST_TEST(completed("STRONG W 2 R 3", kWrite | kReadonly) == "STRONG W 2 R 3 TIMEOUT 5000");
   BOOST_TEST(completed("STRONG W 1 R 1", kWrite | kReadonly) == "STRONG TIMEOUT 5000");
-  BOOST_TEST(!router.check_read_quorum(consistency_of("LOCAL R 4")).ok());
+  BOOST_TEST(!rules.check_read_quorum(consistency_of("LOCAL R 4")).ok());
   Consistency both = consistency_of("LOCAL W 3 TIMEOUT 9");
-  router.strengthen(both, consistency_of("EVENTUAL TIMEOUT 20"));
+  rules.strengthen(both, consistency_of("EVENTUAL TIMEOUT 20"));
   BOOST_TEST(both.to_string() == "EVENTUAL W 3 R QUORUM TIMEOUT 9");
-}
-
-BOOST_FIXTURE_TEST_CASE(router_splits_only_commands_that_allow_it, Nodes) {
-  const TurnContext turn(0);
-  const Router router(turn, shards(leader), 2);
-  const auto route = [&router](const std::vector<std::string_view>& words) {
-    return router.route(*find_command(words[0]), words);
-  };
-  BOOST_TEST(route({"get", "a"})->shard != route({"get", "b"})->shard);
-  BOOST_TEST(route({"mget", "a", "b"})->parts.size() == 2u);
-  BOOST_TEST(route({"rename", "a", "b"}).error().message.starts_with("CROSSSLOT"));
-  BOOST_TEST(!route({"mset", "a", "1", "b"}).ok());
 }
 
 BOOST_FIXTURE_TEST_CASE(shard_set_tracks_the_leader_without_a_replica, Nodes) {

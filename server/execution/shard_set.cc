@@ -70,7 +70,8 @@ PreferenceList ShardSet::preference_list(ShardId id) const {
     if (placed.has_joint_quorums() && replica_on(placed.next, name) == nullptr) home.part = PreferenceList::Part::kOld;
   }
   const auto homes = static_cast<uint32_t>(members.size());
-  for (const std::string& name : ring_->preference_list(id, host_.turn.settings().shards, placement_->nodes.size())) {
+  const auto shards = static_cast<uint32_t>(placement_->shards.size());
+  for (const std::string& name : ring_->preference_list(id, shards, placement_->nodes.size())) {
     if (std::none_of(members.begin(), members.begin() + homes, [&](const auto& home) { return home.name == name; }))
       members.push_back({name, std::string(placement_->find(name)->data_centre())});
   }
@@ -111,7 +112,7 @@ void ShardSet::configure_quorums() {
     const cluster::ShardPlacement& placed = placement_->shards[shard->id()];
     const bool takes_hints = !placement_->find(me)->leaving && placed.find(me) == nullptr;
     shard->quorums()->configure({settings.eventual_write_quorum, settings.sloppy,
-                                 takes_hints ? settings.hint_limit / settings.shards : 0,
+                                 takes_hints ? settings.hint_limit / placement_->shards.size() : 0,
                                  settings.append_fsync == Fsync::kAlways});
   }
 }

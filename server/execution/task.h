@@ -84,7 +84,7 @@ struct Task : RequestOrigin {
   using Payload = std::variant<OwnedArguments, Transaction, DigestRequest, HoldersRequest>;
 
   ShardId shard = 0;
-  Consistency consistency;            // with the defaults filled in (Router::complete)
+  Consistency consistency;            // with the defaults filled in (ConsistencyRules)
   const CommandSpec* spec = nullptr;  // of a transaction: EXEC's
   Payload payload;
   std::shared_ptr<const acl::ScriptCaller> caller;  // if it has scripts of a restricted user

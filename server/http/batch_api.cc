@@ -77,10 +77,9 @@ Exchange post_batch(ApiCall& call) {
   }
   BatchPlan plan;
   Words keys;
-  for (size_t i = 0; i < list.size(); ++i) {
+  for (size_t i = 0; i < list.size(); ++i)
     keys.push_back(plan.operations.emplace_back(parse_operation(std::move(list[i]), i)).key);
-    plan.by_shard[call.session.host.dispatcher().shard_map().shard_of(keys.back())].push_back(i);
-  }
+  plan.by_shard = call.session.host.router().group_by_shard(keys);
   if (call.session.restricted) {
     for (const char* const name : {"MULTI", "EXEC"}) require_permission(call.session, {name});
     for (const KeyOperation& operation : plan.operations) require_permission(call.session, operation.command());

@@ -84,13 +84,17 @@ Exchange get_cluster_nodes(ApiCall& call) {
 }
 
 Exchange get_cluster_leader(ApiCall& call) {
-  const ShardMap& map = call.session.host.dispatcher().shard_map();
+  const Router& router = call.session.host.router();
   const std::optional<std::string> key = call.parameters.take("key");
   const int64_t shard =
-      key ? map.shard_of(*key) : resp::parse_integer(call.parameters.take("shard").value_or("0")).value_or(-1);
-  if (shard < 0 || shard >= map.shards()) throw Refusal("'shard' must be below " + std::to_string(map.shards()));
+      key ? router.shard_of(*key) : resp::parse_integer(call.parameters.take("shard").value_or("0")).value_or(-1);
+  if (!router.table().contains(shard))
+    throw Refusal("'shard' must be below " + std::to_string(router.table().ids().back() + 1));
   return from_cluster_status(call, [shard](const Json& status) {
-    return describe_leader(status, status.at("shards").at(static_cast<size_t>(shard)));
+    const Json& shards = status.at("shards");
+    const auto found =
+        std::find_if(shards.begin(), shards.end(), [shard](const Json& each) { return each.at("id") == shard; });
+    return describe_leader(status, shards.at(static_cast<size_t>(found - shards.begin())));
   });
 }
 

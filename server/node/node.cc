@@ -88,12 +88,11 @@ std::vector<std::string> node_names(const Settings& settings) {
 }
 
 // A data file that was copied to the wrong shard would make all its keys seem absent.
-Result<> check_slots(Shard& shard, const Settings& settings) {
-  const ShardMap map(settings.shards);
+Result<> check_slots(Shard& shard, const SlotTable& table, const Settings& settings) {
   std::optional<ShardId> owner;
   for (const MerkleLeaf& leaf : shard.keyspace().slots().merkle_leaves()) {
     if (bucket_database(leaf.bucket) >= kUserDatabases) break;
-    owner = map.shard_of(bucket_slot(leaf.bucket));
+    owner = table.shard_of(bucket_slot(leaf.bucket));
     if (owner == shard.id()) return {};
   }
   if (!owner) return {};
@@ -122,7 +121,6 @@ Node::Node(SettingsSnapshot settings)
     : settings_(std::move(settings)),
       started_ms_(wall_ms()),
       run_id_(random_hex(40)),
-      shards_(settings_->shards),
       client_state_(this, settings_->io_threads),
       peer_states_(node_names(*settings_)),
       last_save_ms_(started_ms_) {}
@@ -174,8 +172,10 @@ Result<> Node::start() {
   trace_exporter_ = std::move(*exporter);
   read_pool_ = std::make_unique<lmdb_store::ReadPool>(settings_->read_threads);
   flush_thread_ = std::make_unique<lmdb_store::FlushThread>();
+  const SlotTable table = SlotTable::even(settings_->shards);
   for (unsigned i = 0; i < settings_->io_threads; ++i) {
     workers_.push_back(std::make_unique<Worker>(*this, i, settings_));
+    workers_.back()->host().adopt_slot_table(table);
   }
   // The sockets first: a port that is taken should not cost a recovery.
   const Result<> listening = open_listeners();
@@ -215,7 +215,7 @@ Result<> Node::open_shards() {
   const auto memory = std::make_shared<MemoryBudget>(settings_->shards);
   // The last one first: where shard 0 is, all have been made.
   for (ShardId id = settings_->shards; id-- > 0;) {
-    Worker& owner = *workers_[id % workers()];
+    Worker& owner = this->owner(id);
     Shard::Services services{*read_pool_,
                              *flush_thread_,
                              owner.completions(),
@@ -231,7 +231,7 @@ Result<> Node::open_shards() {
     Result<std::unique_ptr<Shard>> shard =
         Shard::open(id, directory + "/" + std::to_string(id), std::move(services), options);
     if (!shard) return shard.error();
-    if (Result<> own = check_slots(**shard, *settings_); !own) return own;
+    if (Result<> own = check_slots(**shard, slot_table(), *settings_); !own) return own;
     if (Result<> current = directory_->check_flushed(id, (*shard)->flushed_position()); !current) return current;
     (*shard)->configure_eviction(shard_eviction_options(*settings_));
     owner.executor().add_shard(std::move(*shard));
@@ -257,7 +257,7 @@ Result<> Node::open_journals() {
     return found;
   const Result<lmdb_store::JournalRecovery> recovery = lmdb_store::recover_journals(
       files, settings_->directory, recovery_options, [this](const lmdb_store::JournalEntry& entry) -> Result<> {
-        Shard* const shard = workers_[entry.shard % workers()]->executor().shard(entry.shard);
+        Shard* const shard = owner(entry.shard).executor().shard(entry.shard);
         if (shard == nullptr) {
           return Error{ErrorCode::kInvalid, "the journal has entries of shard " + std::to_string(entry.shard) +
                                                 ": start with as many shards as the data were written with"};

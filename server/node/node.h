@@ -39,8 +39,11 @@ class Node {
 
   unsigned workers() const { return static_cast<unsigned>(workers_.size()); }
   Worker& worker(unsigned index) { return *workers_[index]; }
+  // The worker that a shard belongs to.
+  Worker& owner(ShardId shard) const { return *workers_[client_state_.owner(shard)]; }
 
-  ShardId shards() const { return shards_; }
+  // Before the workers run, or on worker 0. Other workers have their own copies.
+  const SlotTable& slot_table() const { return workers_[0]->slot_table(); }
   // Before the workers run, or on the one worker that there is.
   template <typename F>
   void for_each_shard(F f) {
@@ -117,7 +120,6 @@ class Node {
   std::vector<std::unique_ptr<http::Listener>> http_listeners_;  // by port, then by worker
   std::unique_ptr<lmdb_store::ReadPool> read_pool_;
   std::unique_ptr<lmdb_store::FlushThread> flush_thread_;
-  ShardId shards_ = 0;
   SharedClientState client_state_;
   PeerStates peer_states_;
   MemberDirectory members_;

@@ -33,15 +33,15 @@ StandbyJob::StandbyJob(Worker& worker, uint64_t client, int64_t timeout_ms, Done
       client_(client),
       timeout_ms_(timeout_ms),
       done_(std::move(done)),
-      all_{0, worker.node().shards()},
-      statuses_(all_.end),
-      skipped_(all_.end) {}
+      all_(worker.slot_table().ids()),
+      statuses_(all_.size()),
+      skipped_(all_.size()) {}
 
 // ---- installing
 
 void StandbyJob::install() { run({step("status", all_), stage(&StandbyJob::verify_copy)}); }
 
-void StandbyJob::install_alone(ShardId shard) { run({step("install", {shard, shard + 1})}); }
+void StandbyJob::install_alone(ShardId shard) { run({step("install", {shard})}); }
 
 // The link has seen every shard complete, but a single node may have lost its last writes since.
 void StandbyJob::verify_copy() {
@@ -150,11 +150,11 @@ StandbyJob::Stage StandbyJob::sync() {
   };
 }
 
-StandbyJob::Stage StandbyJob::step(std::string_view name, Shards shards) {
+StandbyJob::Stage StandbyJob::step(std::string_view name, const Shards& shards) {
   return [this, name, shards] {
     open_calls_ = 1;
-    for (ShardId shard = shards.first; shard < shards.end; ++shard) {
-      if (skipped_[shard]) continue;
+    for (const ShardId shard : shards) {
+      if (skipped_[position(shard)]) continue;
       ++open_calls_;
       submit(name, shard, kStepAttempts);
     }
@@ -171,11 +171,11 @@ void StandbyJob::submit(std::string_view name, ShardId shard, int attempts) {
   const CommandSpec& spec = command_by_full_name(std::string(words[0]) + '|' + std::string(words[1]));
   auto task = make_task({{worker_.index(), 0, client_, 0}}, shard, {{Level::kStrong}}, spec, OwnedArguments(words));
   task->consistency.timeout_ms = timeout_ms_;
-  worker_.dispatcher().router().complete(task->consistency, spec.flags);
+  worker_.dispatcher().consistency_rules().complete(task->consistency, spec.flags);
   task->on_done = [self = shared_from_this(), name, shard, attempts](ClientHost&, Task&, std::string_view reply) {
     self->receive(name, shard, attempts, reply);
   };
-  worker_.host().submit(worker_.dispatcher().owner(shard), std::move(task));
+  worker_.host().submit(worker_.host().owner(shard), std::move(task));
 }
 
 void StandbyJob::receive(std::string_view name, ShardId shard, int attempts, std::string_view bytes) {
@@ -183,15 +183,19 @@ void StandbyJob::receive(std::string_view name, ShardId shard, int attempts, std
   if (bytes.starts_with('-')) {
     const bool transient = reply.text.starts_with("TRYAGAIN") || reply.text.starts_with("UNCERTAIN");
     if (transient && attempts > 1) return submit(name, shard, attempts - 1);
-    skipped_[shard] = skips_failures_;
+    skipped_[position(shard)] = skips_failures_;
     (skips_failures_ ? skipped_error_ : error_) = reply.text;
   } else if (name == kOldStatusStep) {
-    statuses_[shard].target = backup::from_bytes<backup::FeedStatus>(reply.text).value().target;
+    statuses_[position(shard)].target = backup::from_bytes<backup::FeedStatus>(reply.text).value().target;
   } else if (name != kOldPromoteStep) {
-    statuses_[shard] = backup::from_bytes<StandbyStatus>(reply.text).value();
-    if (name == "install" && has_batches_left(statuses_[shard])) return submit(name, shard, kStepAttempts);
+    statuses_[position(shard)] = backup::from_bytes<StandbyStatus>(reply.text).value();
+    if (name == "install" && has_batches_left(statuses_[position(shard)])) return submit(name, shard, kStepAttempts);
   }
   end_call();
+}
+
+size_t StandbyJob::position(ShardId shard) const {
+  return static_cast<size_t>(std::lower_bound(all_.begin(), all_.end(), shard) - all_.begin());
 }
 
 void StandbyJob::end_call() {

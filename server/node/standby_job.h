@@ -33,10 +33,7 @@ class StandbyJob : public std::enable_shared_from_this<StandbyJob> {
 
  private:
   using Stage = std::function<void()>;
-  struct Shards {
-    ShardId first;
-    ShardId end;
-  };
+  using Shards = std::vector<ShardId>;
 
   // Puts the stages before the remaining ones, and goes on. Every stage ends by calling one of these three.
   void run(std::initializer_list<Stage> stages);
@@ -44,9 +41,10 @@ class StandbyJob : public std::enable_shared_from_this<StandbyJob> {
   void fail(const std::string& error);
 
   // Runs the step on these shards at the same time, and stores their statuses.
-  Stage step(std::string_view name, Shards shards);
+  Stage step(std::string_view name, const Shards& shards);
   void submit(std::string_view name, ShardId shard, int attempts);
   void receive(std::string_view name, ShardId shard, int attempts, std::string_view bytes);
+  size_t position(ShardId shard) const;
   void end_call();
   Stage sync();
   Stage stage(void (StandbyJob::*method)());
@@ -61,12 +59,12 @@ class StandbyJob : public std::enable_shared_from_this<StandbyJob> {
   const uint64_t client_;
   const int64_t timeout_ms_;
   const Done done_;
-  const Shards all_;
-  const Shards first_{0, 1};
-  const Shards others_{1, all_.end};
+  const Shards all_;  // ascending
+  const Shards first_ = {0};
+  const Shards others_ = Shards(all_.begin() + 1, all_.end());
   std::deque<Stage> stages_;
-  std::vector<backup::StandbyStatus> statuses_;  // by shard
-  std::vector<bool> skipped_;                    // by shard
+  std::vector<backup::StandbyStatus> statuses_;  // by position in all_
+  std::vector<bool> skipped_;                    // likewise
   uint64_t copy_ = 0;
   size_t open_calls_ = 0;
   bool force_ = false;

@@ -2,12 +2,12 @@
 
 #include <algorithm>
 
-#include "cluster/map/shard_map.h"
 #include "server/acl/user.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/process/stopwatch.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
+#include "server/table/router.h"
 
 namespace capstan::scripting {
 namespace {
@@ -54,15 +54,9 @@ std::string CommandGateway::refusal(const CommandSpec* spec, Words words) const 
   const auto too_long = [this](std::string_view word) { return word.size() > script_.max_string_bytes; };
   if (std::any_of(words.begin(), words.end(), too_long))
     return "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
-  if (!stays_in_shard(*spec, words)) return "CROSSSLOT Script attempted to access keys of another shard";
+  if (!script_.router->stays_in(shard_->id, *spec, words))
+    return "CROSSSLOT Script attempted to access keys of another shard";
   return {};
-}
-
-bool CommandGateway::stays_in_shard(const CommandSpec& spec, Words words) const {
-  if (script_.shards == 1 || spec.scope == Scope::kConnection) return true;
-  bool stays = spec.scope != Scope::kEveryShard;
-  for_each_key(spec, words, [&](size_t i) { stays &= ShardMap(script_.shards).shard_of(words[i]) == shard_->id; });
-  return stays;
 }
 
 std::string_view CommandGateway::call(std::span<std::string_view> words, size_t max_reply_bytes) {

@@ -34,7 +34,6 @@ class CommandGateway {
 
  private:
   std::string refusal(const CommandSpec* spec, Words words) const;
-  bool stays_in_shard(const CommandSpec& spec, Words words) const;
   void run_without_connection(Call& call);
   void publish(Call& call, bool sharded);
 

@@ -26,6 +26,7 @@ namespace capstan {
 class BulkWriter;
 class Session;
 class Node;
+class Router;
 class ScriptEngine;
 struct RequestId;
 namespace acl {
@@ -173,8 +174,7 @@ struct Call {
   resp::Writer* writer = nullptr;
   // proto-max-bulk-len: no command makes a longer string.
   uint64_t max_string_bytes = uint64_t{64} << 20;
-  // Into how many the keyspace is divided (gather.h, ShardMap).
-  uint32_t shards = 1;
+  const Router* router = nullptr;  // of the worker
   // bulk-threshold: a command on more elements works in slices; 0: never.
   uint32_t bulk_threshold = 0;
   // nullptr: the command must finish in this turn (it is part of a transaction).

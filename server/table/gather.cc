@@ -7,7 +7,6 @@
 #include "base/random.h"
 #include "resp/number.h"
 #include "resp/writer.h"
-#include "server/table/key_positions.h"
 
 namespace capstan {
 namespace {
@@ -31,35 +30,6 @@ Header header_of(std::string_view bytes) {
 bool is_null(std::string_view reply) { return reply == "$-1\r\n" || reply == "_\r\n" || reply == "*-1\r\n"; }
 
 }  // namespace
-
-Placement place(const ShardMap& map, const CommandSpec& spec, std::span<const std::string_view> arguments) {
-  Placement placement;
-  for_each_key(spec, arguments, [&](size_t i) {
-    const ShardId shard = map.shard_of(arguments[i]);
-    if (!placement.any) placement.shard = shard;
-    placement.several |= shard != placement.shard;
-    placement.any = true;
-  });
-  return placement;
-}
-
-std::vector<Part> split(const ShardMap& map, const CommandSpec& spec, std::span<const std::string_view> arguments) {
-  std::vector<Part> parts;
-  uint32_t key = 0;
-  for_each_key(spec, arguments, [&](size_t i) {
-    const ShardId shard = map.shard_of(arguments[i]);
-    auto part = std::find_if(parts.begin(), parts.end(), [shard](const Part& p) { return p.shard == shard; });
-    if (part == parts.end()) {
-      part = parts.insert(parts.end(), Part{shard, {arguments[0]}, {}});
-    }
-    // What follows a key up to the next one is its own (MSET's value).
-    const size_t step = static_cast<size_t>(spec.keys.step);
-    part->arguments.insert(part->arguments.end(), arguments.begin() + i,
-                           arguments.begin() + std::min(i + step, arguments.size()));
-    part->keys.push_back(key++);
-  });
-  return parts;
-}
 
 size_t reply_length(std::string_view bytes) {
   size_t at = 0;
@@ -90,20 +60,21 @@ size_t reply_length(std::string_view bytes) {
   return at;
 }
 
-std::string continue_cursor(const ShardMap& map, ShardId shard, std::string_view reply) {
+std::string continue_cursor(SlotRange slots, std::string_view reply) {
   constexpr std::string_view kFinished = "*2\r\n$1\r\n0\r\n";
-  if (shard + 1 >= map.shards() || !reply.starts_with(kFinished)) return std::string(reply);
-  const std::string cursor = std::to_string(uint64_t{map.first_slot(shard + 1)} << kHashBits);
+  if (slots.end == kSlots || !reply.starts_with(kFinished)) return std::string(reply);
+  const std::string cursor = std::to_string(uint64_t{slots.end} << kHashBits);
   return "*2\r\n$" + std::to_string(cursor.size()) + "\r\n" + cursor + "\r\n" +
          std::string(reply.substr(kFinished.size()));
 }
 
-ShardId shard_of_cursor(const ShardMap& map, std::string_view cursor) {
+std::optional<Slot> slot_of_cursor(std::string_view cursor) {
   uint64_t position = 0;
   const auto [end, error] = std::from_chars(cursor.data(), cursor.data() + cursor.size(), position);
-  if (error != std::errc() || end != cursor.data() + cursor.size()) return 0;
+  if (error != std::errc() || end != cursor.data() + cursor.size()) return std::nullopt;
   const uint64_t slot = position >> kHashBits;
-  return slot < kSlots ? map.shard_of(static_cast<Slot>(slot)) : 0;
+  if (slot >= kSlots) return std::nullopt;
+  return static_cast<Slot>(slot);
 }
 
 bool Gather::add(uint32_t part, std::string_view reply, uint64_t weight) {
@@ -137,7 +108,7 @@ void Gather::write(resp::OutputBuffer& out) const {
     case Join::kPick:
       return write_pick(out);
     case Join::kCursor:
-      return out.append(continue_cursor(shard_map_, shard_, replies_[0].bytes));
+      return out.append(continue_cursor(scanned_, replies_[0].bytes));
     case Join::kFirstShard:
       return out.append(replies_[0].bytes);
     case Join::kAnd:

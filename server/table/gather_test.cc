@@ -11,9 +11,6 @@ using namespace capstan;
 
 namespace {
 
-constexpr CommandSpec kMget{.name = "mget", .arity = -2, .keys = {1, -1, 1}, .scope = Scope::kSplit};
-constexpr CommandSpec kMset{.name = "mset", .arity = -3, .keys = {1, -1, 2}, .scope = Scope::kSplit};
-
 std::string joined(const Gather& gather) {
   resp::OutputBuffer out;
   gather.write(out);
@@ -21,47 +18,6 @@ std::string joined(const Gather& gather) {
 }
 
 }  // namespace
-
-BOOST_AUTO_TEST_CASE(shards_are_contiguous_ranges_of_all_slots) {
-  for (const uint32_t shards : {1u, 2u, 3u, 7u, 16u, 1000u, 16384u}) {
-    const ShardMap map(shards);
-    ShardId last = 0;
-    for (unsigned slot = 0; slot < kSlots; ++slot) {
-      const ShardId shard = map.shard_of(static_cast<Slot>(slot));
-      BOOST_REQUIRE(shard == last || shard == last + 1);
-      if (shard != last) BOOST_REQUIRE_EQUAL(map.first_slot(shard), slot);
-      last = shard;
-    }
-    BOOST_CHECK_EQUAL(last, shards - 1);
-    BOOST_CHECK_EQUAL(map.first_slot(0), 0);
-  }
-}
-
-BOOST_AUTO_TEST_CASE(keys_with_one_tag_are_in_one_shard) {
-  const ShardMap map(16);
-  const std::vector<std::string_view> words = {"mget", "{a}1", "{a}2", "{a}3"};
-  const Placement placement = place(map, kMget, words);
-  BOOST_CHECK(placement.any && !placement.several);
-  BOOST_CHECK_EQUAL(placement.shard, map.shard_of("a"));
-}
-
-BOOST_AUTO_TEST_CASE(a_command_without_keys_has_no_place) {
-  constexpr CommandSpec kPing{.name = "ping", .arity = -1};
-  const std::vector<std::string_view> words = {"ping", "x"};
-  BOOST_CHECK(!place(ShardMap(4), kPing, words).any);
-}
-
-BOOST_AUTO_TEST_CASE(a_key_takes_along_what_belongs_to_it) {
-  const ShardMap map(16384);
-  const std::vector<std::string_view> words = {"MSET", "a", "1", "b", "2", "{a}c", "3"};
-  BOOST_CHECK(place(map, kMset, words).several);
-  const std::vector<Part> parts = split(map, kMset, words);
-  BOOST_REQUIRE_EQUAL(parts.size(), 2u);
-  const std::vector<std::string_view> first = {"MSET", "a", "1", "{a}c", "3"};
-  const std::vector<std::string_view> second = {"MSET", "b", "2"};
-  BOOST_CHECK(parts[0].arguments == first && parts[1].arguments == second);
-  BOOST_CHECK(parts[0].keys == (std::vector<uint32_t>{0, 2}) && parts[1].keys == (std::vector<uint32_t>{1}));
-}
 
 BOOST_AUTO_TEST_CASE(sums) {
   Gather gather(Join::kSum, 3, 0);
@@ -122,18 +78,18 @@ BOOST_AUTO_TEST_CASE(a_pick_is_weighted_and_never_null_when_there_is_a_key) {
 }
 
 BOOST_AUTO_TEST_CASE(a_cursor_walks_from_shard_to_shard) {
-  const ShardMap map(4);
+  const SlotTable table = SlotTable::even(4);
   const std::string going_on = "*2\r\n$2\r\n12\r\n*0\r\n";
-  BOOST_CHECK_EQUAL(continue_cursor(map, 1, going_on), going_on);
+  BOOST_CHECK_EQUAL(continue_cursor(table.slots_of(1), going_on), going_on);
   const std::string finished = "*2\r\n$1\r\n0\r\n*1\r\n$1\r\nk\r\n";
-  BOOST_CHECK_EQUAL(continue_cursor(map, 3, finished), finished);
-  const std::string next = continue_cursor(map, 1, finished);
-  const std::string cursor = std::to_string(uint64_t{map.first_slot(2)} << 39);
+  BOOST_CHECK_EQUAL(continue_cursor(table.slots_of(3), finished), finished);
+  const std::string next = continue_cursor(table.slots_of(1), finished);
+  const std::string cursor = std::to_string(uint64_t{table.slots_of(2).first} << 39);
   BOOST_CHECK_EQUAL(next, "*2\r\n$" + std::to_string(cursor.size()) + "\r\n" + cursor + "\r\n*1\r\n$1\r\nk\r\n");
-  BOOST_CHECK_EQUAL(shard_of_cursor(map, cursor), 2u);
-  BOOST_CHECK_EQUAL(shard_of_cursor(map, "0"), 0u);
-  BOOST_CHECK_EQUAL(shard_of_cursor(map, "nonsense"), 0u);
-  BOOST_CHECK_EQUAL(shard_of_cursor(map, "18446744073709551615"), 0u);
+  BOOST_CHECK_EQUAL(table.shard_of(slot_of_cursor(cursor).value()), 2u);
+  BOOST_CHECK_EQUAL(slot_of_cursor("0").value(), 0u);
+  BOOST_CHECK(!slot_of_cursor("nonsense"));
+  BOOST_CHECK(!slot_of_cursor("18446744073709551615"));
 }
 
 BOOST_AUTO_TEST_CASE(the_length_of_every_kind_of_reply) {

@@ -42,7 +42,7 @@ SimulatedProcess::SimulatedProcess(SimulatedDisk& disk, Settings settings, const
       hooks_(std::move(hooks)),
       random_(disk.random_word()),
       executor_(host_, random_.next()),
-      router_(turn_, executor_.shards(), 1) {
+      rules_(turn_, executor_.shards()) {
   turn_.set_settings(settings_);
   connected_.resize(host_.nodes().all.size());
   outboxes_.resize(connected_.size());
@@ -106,7 +106,7 @@ void SimulatedProcess::submit(SimulatedRequest request, OnReply on_reply) {
   const CommandSpec& spec = name.find('|') != std::string::npos ? command_by_full_name(name) : *find_command(name);
   const RequestOrigin origin{{.client = request.client, .place = last_place_}};
   std::unique_ptr<Task> task = make_task(origin, 0, request.consistency, spec, payload_of(request));
-  router_.complete(task->consistency, task->flags());
+  rules_.complete(task->consistency, task->flags());
   if (transaction) task->on_done = [](auto&&...) {};
   if (transaction || (spec.flags & kBlocking) != 0 || !task->consistency.is_basic())
     return executor_.submit(std::move(task));

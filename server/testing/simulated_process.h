@@ -8,8 +8,8 @@
 #include <string>
 #include <vector>
 
+#include "server/execution/consistency_rules.h"
 #include "server/execution/executor.h"
-#include "server/execution/router.h"
 #include "server/node/membership/map_agent.h"
 #include "server/testing/command_model_testing.h"
 #include "server/testing/simulated_disk.h"
@@ -55,7 +55,7 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   void start_map_agent(consensus::PeerId disk, std::function<bool(const cluster::MapSnapshot&)> adopt);
   MapAgent& map_agent() { return map_agent_.value(); }
   Executor& executor() { return executor_; }
-  const Router& router() const { return router_; }
+  const ConsistencyRules& consistency_rules() const { return rules_; }
   Shard& shard() { return executor_.shards()[0]; }
   size_t unanswered() const { return requests_.size(); }
   // Returns the size of the largest message about writer logs since the last call.
@@ -105,7 +105,7 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   TurnContext turn_{0};
   const ExecutorHost host_{turn_, *this, *this};
   Executor executor_;
-  Router router_;
+  ConsistencyRules rules_;
   std::optional<MapAgent> map_agent_;
   std::vector<bool> connected_;
   std::vector<resp::OutputBuffer> outboxes_;

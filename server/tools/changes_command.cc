@@ -75,8 +75,8 @@ class ChangePrinter {
 void print_changes(backup::FeedClient& source, backup::Subscription& subscription, const ChangesArguments& arguments) {
   constexpr std::chrono::milliseconds kPollInterval(20);
   constexpr int64_t kCursorIntervalMs = 10'000;
-  backup::ChangeWatcher watcher(source, arguments.cursor ? backup::WatchCursor(source.map(), *arguments.cursor)
-                                                         : backup::WatchCursor(source.map()));
+  backup::ChangeWatcher watcher(source, arguments.cursor ? backup::WatchCursor(source.slot_table(), *arguments.cursor)
+                                                         : backup::WatchCursor(source.slot_table()));
   ChangePrinter printer(watcher, arguments.pattern);
   // Earlier cursors stay valid for as long as the lease.
   const auto oldest_kept_ms = [&] { return std::max<int64_t>(watcher.time_ms() - subscription.lease_ms(), 0); };

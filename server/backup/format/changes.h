@@ -10,7 +10,7 @@
 #include <string_view>
 
 #include "base/slot.h"
-#include "cluster/map/shard_map.h"
+#include "cluster/map/slot_table.h"
 #include "quorum/model/record.h"
 
 namespace capstan::backup {
@@ -20,15 +20,6 @@ constexpr bool holds_code(Database database) { return database == kScriptDatabas
 constexpr bool is_backed_up(Database database) {
   return database < kUserDatabases || database == kBulkDatabase || holds_code(database);
 }
-
-struct SlotRange {
-  Slot first = 0;
-  Slot end = kSlots;
-
-  static SlotRange of(const ShardMap& map, ShardId shard) { return {map.first_slot(shard), map.first_slot(shard + 1)}; }
-  bool contains(Slot slot) const { return first <= slot && slot < end; }
-  bool operator==(const SlotRange&) const = default;
-};
 
 // Views its input.
 struct Change {

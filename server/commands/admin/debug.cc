@@ -82,7 +82,7 @@ Outcome object(Call& call) {
   const std::string_view key = call.args[2];
   auto task = std::make_unique<Task>();
   task->reply_to = session.reply_address;
-  task->shard = session.host.dispatcher().shard_map().shard_of(key);
+  task->shard = session.host.router().shard_of(key);
   task->protocol = session.protocol;
   task->spec = &command_by_full_name("exec");
   task->database = session.database;
@@ -93,7 +93,7 @@ Outcome object(Call& call) {
   commands.push_back(shard_command(session.database, "memory|usage", {"memory", "usage", key}));
   commands.push_back(shard_command(session.database, "object|idletime", {"object", "idletime", key}));
   task->on_done = describe_object;
-  const unsigned owner = session.host.dispatcher().owner(task->shard);
+  const unsigned owner = session.host.owner(task->shard);
   // Later in this turn, or at the owner: the place of the reply is not open yet.
   worker_of(session).post(session.host.index(), [owner, task = std::move(task)](Worker& self) mutable {
     self.host().submit(owner, std::move(task));
@@ -121,7 +121,7 @@ std::string_view diverge_key(Shard& holder, Database database, const std::string
 
 Outcome diverge(Call& call) {
   Worker& worker = worker_of(*call.session);
-  const ShardId id = worker.dispatcher().shard_map().shard_of(call.args[2]);
+  const ShardId id = worker.host().router().shard_of(call.args[2]);
   std::optional<std::string> source;
   if (call.args.size() == 4) source = call.args[3];
   auto change = [id, source, database = call.session->database, key = std::string(call.args[2]),
@@ -129,7 +129,7 @@ Outcome diverge(Call& call) {
     const std::string_view reply = diverge_key(*owner.executor().shard(id), database, key, source);
     owner.post(origin, [later, reply](Worker&) { later.send(reply); });
   };
-  worker.post(worker.dispatcher().owner(id), std::move(change));
+  worker.post(worker.host().owner(id), std::move(change));
   return Outcome::kLater;
 }
 

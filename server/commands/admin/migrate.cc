@@ -39,7 +39,7 @@ class KeyMigration final : public ShardJob {
   static constexpr size_t kMaxReplyBytes = 4096;
 
   const std::string& key() const { return options_.keys.front(); }
-  ShardId shard() const { return session_.host.dispatcher().shard_map().shard_of(key()); }
+  ShardId shard() const { return session_.host.router().shard_of(key()); }
 
   void read_key() {
     if (options_.keys.empty()) return !error_.empty() ? fail(error_) : finish(lookup_ ? "+OK\r\n" : "+NOKEY\r\n");

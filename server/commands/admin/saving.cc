@@ -27,7 +27,7 @@ void end_shard(Worker& caller, Checkpoint& checkpoint, const Result<>& result) {
 
 void begin_checkpoint(Worker& caller, std::function<void(Worker&, const Result<>&)> done) {
   auto checkpoint = std::make_shared<Checkpoint>();
-  checkpoint->left = caller.settings().shards;
+  checkpoint->left = caller.slot_table().size();
   checkpoint->done = std::move(done);
   caller.on_every_worker(
       [checkpoint, caller_index = caller.index()](Worker& worker) {

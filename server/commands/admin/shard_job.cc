@@ -40,12 +40,12 @@ void ShardJob::run_on_shard(ShardId shard, Database database, std::initializer_l
   if (spec.name != arguments[0]) arguments.insert(arguments.begin() + 1, spec.name);  // of a subcommand
   auto task =
       make_task({{host.index(), 0, session_.id, 0}, database}, shard, consistency_, spec, OwnedArguments(arguments));
-  host.dispatcher().router().complete(task->consistency, spec.flags);
+  host.dispatcher().consistency_rules().complete(task->consistency, spec.flags);
   task->on_done = [this, alive = std::weak_ptr(alive_), then = std::move(step)](ClientHost&, Task&,
                                                                                 std::string_view reply) {
     if (!alive.expired()) schedule([then, bytes = std::string(reply)] { then(resp::first_reply(bytes)); });
   };
-  host.submit(host.dispatcher().owner(shard), std::move(task));
+  host.submit(host.owner(shard), std::move(task));
 }
 
 void ShardJob::finish(std::string_view reply) {

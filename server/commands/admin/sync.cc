@@ -46,14 +46,14 @@ class RdbExport final : public ShardJob {
 
   void next_shard() {
     shard_done_ = false;
-    if (++shard_ < session_.host.dispatcher().shard_map().shards()) return;
-    shard_ = 0;
+    if (++range_ < table_.size()) return;
+    range_ = 0;
     ++database_;
   }
 
   // Retries, so that the export survives a change of leader.
   void request(std::initializer_list<std::string_view> words, void (RdbExport::*handle)(const resp::Reply&)) {
-    run_on_shard(shard_, database_, words, [this, handle](const resp::Reply& reply) {
+    run_on_shard(table_.ranges()[range_].shard, database_, words, [this, handle](const resp::Reply& reply) {
       failures_ = reply.is_error() ? failures_ + 1 : 0;
       if (failures_ == kMaxAttempts) return fail(reply.text);
       schedule([this] { advance(); }, failures_ > 0 ? kRetryDelayMs : 0);
@@ -168,7 +168,8 @@ class RdbExport final : public ShardJob {
   uint64_t crc_ = 0;
 
   Database database_ = 0;
-  ShardId shard_ = 0;
+  const SlotTable table_ = session_.host.slot_table();
+  size_t range_ = 0;  // of the table
   std::string scan_cursor_ = "0";
   bool shard_done_ = false;
 

@@ -16,19 +16,11 @@ namespace {
 constexpr uint32_t kFlags = kNoscript | kLoading | kStale | kFast | kAllowBusy | kNotQueued;
 
 // The one shard of all keys of the queue and of those watched; nullopt if there are several.
-std::optional<ShardId> only_shard(const Session& session, const ShardMap& map) {
-  std::optional<ShardId> only;
-  const auto meet = [&only](ShardId shard) { return *(only = only.value_or(shard)) == shard; };
-  for (const TransactionCommand& command : session.queue) {
-    if (!needs_shard(*command.spec)) continue;
-    if (command.spec->scope == Scope::kEveryShard && map.shards() > 1) return std::nullopt;
-    const Placement placement = place(map, *command.spec, command.arguments.words());
-    if (placement.several || !meet(placement.shard)) return std::nullopt;
-  }
-  for (const WatchedKey& key : session.watched) {
-    if (!meet(map.shard_of(key.name))) return std::nullopt;
-  }
-  return only.value_or(0);
+std::optional<ShardId> only_shard(const Session& session, const Router& router) {
+  Router::TransactionRoute route(router);
+  for (const TransactionCommand& command : session.queue) route.add(*command.spec, command.arguments.words());
+  for (const WatchedKey& key : session.watched) route.add_key(key.name);
+  return route.shard();
 }
 
 // SELECT runs after the shard part, but the commands behind it are meant for its database.
@@ -104,7 +96,7 @@ Outcome run_on_shard(Call& call, ShardId shard, std::vector<TransactionCommand> 
   std::unique_ptr<Task> task = exec_task(call, shard, std::move(queue));
   task->on_done = finish_shard_part;
   if (host.executor().shard(shard) == nullptr) {
-    host.submit(host.dispatcher().owner(shard), std::move(task));
+    host.submit(host.owner(shard), std::move(task));
     return Outcome::kLater;
   }
   resp::OutputBuffer replies;
@@ -195,7 +187,7 @@ Outcome run_mixed(Call& call, ShardId shard, std::vector<TransactionCommand> que
     finishing->instead = transaction.instead;
     begin_finishing(origin, done.reply_to, std::move(finishing));
   };
-  const unsigned owner = host.dispatcher().owner(shard);
+  const unsigned owner = host.owner(shard);
   // Later in this turn, or at the owner: the place of the reply is not open yet.
   host.post(host.index(),
             [owner, task = std::move(task)](ClientHost& self) mutable { self.submit(owner, std::move(task)); });
@@ -214,12 +206,12 @@ Outcome exec(Call& call) {
   if (!session.has(kInMulti)) return reply_error(call, "ERR EXEC without MULTI");
   const bool failed = session.queue_failed;
   if (session.restricted && !failed) session.host.access().recheck_queue(session);
-  const std::optional<ShardId> shard = only_shard(session, session.host.dispatcher().shard_map());
+  const std::optional<ShardId> shard = only_shard(session, *call.router);
   std::vector<TransactionCommand> queue = std::move(session.queue);
   session.leave_multi();
   if (failed || !shard) session.watched.clear();
   if (failed) return reply_error(call, "EXECABORT Transaction discarded because of previous errors.");
-  if (!shard) return reply_error(call, "CROSSSLOT Keys in request don't hash to the same slot");
+  if (!shard) return reply_error(call, kCrossSlotError);
   follow_selects(queue, session.database);
   const bool all_on_shard =
       std::all_of(queue.begin(), queue.end(), [](const TransactionCommand& c) { return needs_shard(*c.spec); });
@@ -259,9 +251,9 @@ Outcome watch(Call& call) {
   Session& session = *call.session;
   ClientHost& host = session.host;
   if (session.has(kInMulti)) return reply_error(call, "ERR WATCH inside MULTI is not allowed");
-  const Placement placement = place(host.dispatcher().shard_map(), *call.spec, call.args);
-  if (placement.several) return reply_error(call, "CROSSSLOT Keys in request don't hash to the same slot");
-  std::unique_ptr<Task> task = task_for(call, placement.shard, DigestRequest());
+  const std::optional<ShardId> shard = call.router->only_shard(*call.spec, call.args);
+  if (!shard) return reply_error(call, kCrossSlotError);
+  std::unique_ptr<Task> task = task_for(call, *shard, DigestRequest());
   for (size_t i = 1; i < call.args.size(); ++i) {
     task->as<DigestRequest>()->keys.push_back({session.database, std::string(call.args[i]), 0});
   }
@@ -270,8 +262,8 @@ Outcome watch(Call& call) {
     Session* const watching = connection == nullptr ? nullptr : &connection->session;
     origin.deliver(done.reply_to, end_watch(watching, *done.as<DigestRequest>(), error), 0);
   };
-  if (host.executor().shard(placement.shard) == nullptr) {
-    host.submit(host.dispatcher().owner(placement.shard), std::move(task));
+  if (host.executor().shard(*shard) == nullptr) {
+    host.submit(host.owner(*shard), std::move(task));
     return Outcome::kLater;
   }
   resp::OutputBuffer error;

@@ -3,6 +3,7 @@
 #include <event2/event.h>
 
 #include <algorithm>
+#include <map>
 #include <memory>
 #include <vector>
 
@@ -101,9 +102,9 @@ class WaitForCopies;
 // What has been found out. Shared with those who are asked; touched on the session's worker alone.
 struct Progress {
   WaitForCopies* waiting = nullptr;
-  unsigned unsynced = 0;               // workers whose journal is not known to be synced yet
-  std::vector<HoldersRequest> shards;  // as their leaders know it
-  size_t unanswered = 0;               // of the shards that were asked last
+  unsigned unsynced = 0;                     // workers whose journal is not known to be synced yet
+  std::map<ShardId, HoldersRequest> shards;  // as their leaders know it
+  size_t unanswered = 0;                     // of the shards that were asked last
 };
 
 class WaitForCopies : public Waiting {
@@ -156,10 +157,10 @@ class WaitForCopies : public Waiting {
 
   // Of all shards: the connection may have written to any.
   void ask_leaders() {
-    const Dispatcher& dispatcher = worker_.dispatcher();
-    progress_->shards.resize(dispatcher.shard_map().shards());
-    progress_->unanswered = progress_->shards.size();
-    for (ShardId shard = 0; shard < progress_->shards.size(); ++shard) {
+    const SlotTable& table = worker_.slot_table();
+    std::erase_if(progress_->shards, [&table](const auto& known) { return !table.contains(known.first); });
+    progress_->unanswered = table.size();
+    for (const ShardId shard : table.ids()) {
       auto task = std::make_unique<Task>();
       task->reply_to = {worker_.index(), 0, client_, 0};
       task->shard = shard;
@@ -170,7 +171,7 @@ class WaitForCopies : public Waiting {
         progress->shards[done.shard] = *done.as<HoldersRequest>();
         if (--progress->unanswered == 0 && progress->waiting != nullptr) progress->waiting->counted();
       };
-      worker_.host().submit(dispatcher.owner(shard), std::move(task));
+      worker_.host().submit(worker_.host().owner(shard), std::move(task));
     }
   }
 
@@ -180,9 +181,10 @@ class WaitForCopies : public Waiting {
   }
 
   void counted() {
-    const auto least = std::min_element(progress_->shards.begin(), progress_->shards.end(),
-                                        [](const auto& a, const auto& b) { return a.holders < b.holders; });
-    found_.replicas = std::max<int64_t>(found_.replicas, least->holders);
+    const auto least =
+        std::min_element(progress_->shards.begin(), progress_->shards.end(),
+                         [](const auto& a, const auto& b) { return a.second.holders < b.second.holders; });
+    found_.replicas = std::max<int64_t>(found_.replicas, least->second.holders);
     if (!end_if_enough()) CHECK(event_add(again_, &kPause) == 0);
   }
 
@@ -274,8 +276,8 @@ class WaitForSettling : public Waiting {
         spec_(spec),
         // The client's later commands queue behind a request, so it must not outlast the wait by much.
         attempt_ms_(timeout_ms == 0 ? kLongestAttemptMs : std::min(timeout_ms, kLongestAttemptMs)),
-        unsettled_shards_(worker_.node().shards()) {
-    for (ShardId shard = 0; shard < unsettled_shards_; ++shard) ask(shard);
+        unsettled_shards_(worker_.slot_table().size()) {
+    for (const ShardId shard : worker_.slot_table().ids()) ask(shard);
   }
 
  protected:
@@ -292,7 +294,7 @@ class WaitForSettling : public Waiting {
       if (!error.empty()) return ask(done.shard);
       if (--unsettled_shards_ == 0) end();
     };
-    worker_.post(worker_.dispatcher().owner(shard), [task = std::move(task)](Worker& owner) mutable {
+    worker_.post(worker_.host().owner(shard), [task = std::move(task)](Worker& owner) mutable {
       task->seen = owner.executor().sessions().unsettled_writes(ClientShard(*task));
       if (!task->seen) return owner.host().finish_task(std::move(task), {});
       owner.executor().submit(std::move(task));

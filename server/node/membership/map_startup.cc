@@ -28,7 +28,7 @@ constexpr std::string_view kForcedFile = "forced";  // exists until the first st
 
 std::string shards_directory(const Settings& settings) { return settings.directory + "/shards"; }
 Error cannot_start(std::string reason) { return {ErrorCode::kInvalid, std::move(reason)}; }
-Shard& shard_of(Node& node, ShardId id) { return node.worker(id % node.workers()).executor().shards()[id]; }
+Shard& shard_of(Node& node, ShardId id) { return node.owner(id).executor().shards()[id]; }
 
 // The directory may not have been created yet.
 Result<std::optional<std::string>> read_node_file(const Settings& settings, std::string_view name) {
@@ -114,7 +114,7 @@ Result<> check_replicas(Node& node, const std::optional<ClusterMap>& map, consen
   const std::string me = node.settings()->cluster->me;
   bool used = false;
   std::optional<ShardId> missing;
-  for (ShardId id = 0; id < node.shards(); ++id) {
+  for (const ShardId id : node.slot_table().ids()) {
     Shard& shard = shard_of(node, id);
     const bool expected = map && map->shards[id].expects_data_on(me);
     if (!shard.founded_as()) {
@@ -139,7 +139,7 @@ Result<> check_replicas(Node& node, const std::optional<ClusterMap>& map, consen
 // A shard that a single node wrote continues the last log in its clock. Other nodes could not derive that, so it counts
 // as a change of the map.
 Result<> keep_single_node_logs(Node& node, ClusterMap& map) {
-  for (ShardId id = 0; id < node.shards(); ++id) {
+  for (const ShardId id : node.slot_table().ids()) {
     if (shard_of(node, id).founded_as()) continue;
     for (const Dot& end : shard_of(node, id).keyspace().applied()) {
       map.shards[id].log = end.log;
@@ -255,7 +255,7 @@ Result<std::optional<ClusterMap>> starting_map(Node& node, const cluster::Docume
   Result<std::optional<ClusterMap>> map = load_map(*settings);
   if (!map) return map;
   if (!*map && !settings->cluster->seeds.empty()) {
-    for (ShardId id = 0; id < node.shards(); ++id) {
+    for (const ShardId id : node.slot_table().ids()) {
       if (shard_of(node, id).founded_as())
         return cannot_start("`cluster join` needs an empty directory, or else this node's `cluster node` lines");
     }
@@ -264,7 +264,7 @@ Result<std::optional<ClusterMap>> starting_map(Node& node, const cluster::Docume
     *map = std::move(joined->map);
     if (Result<> stored = store_map(*settings, **map); !stored) return stored.error();
   } else if (!*map && !document.empty()) {
-    *map = cluster::first_map(document, *settings->cluster, node.shards());
+    *map = cluster::first_map(document, *settings->cluster, node.slot_table().size());
     if (Result<> kept = keep_single_node_logs(node, **map); !kept) return kept.error();
   }
   if (Result<> complete = check_replicas(node, *map, disk); !complete) return complete.error();

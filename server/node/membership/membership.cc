@@ -88,7 +88,7 @@ bool Membership::adopt(const cluster::MapSnapshot& map) {
   if (self == nullptr && !agent_.map()) return false;
   const bool name_reused = self != nullptr && agent_.map() && agent_.map()->find(nodes_.me)->joined != self->joined;
   Result<> stored;
-  if (map->shards.size() != node_.shards()) {
+  if (map->shards.size() != node_.slot_table().size()) {
     stored = Error{ErrorCode::kInvalid, "it needs `shards " + std::to_string(map->shards.size()) + '`'};
   } else if (started_ && map->epoch > cluster::kFirstEpoch && !name_reused) {
     stored = store_map(*node_.settings(), *map);
@@ -107,8 +107,10 @@ bool Membership::adopt(const cluster::MapSnapshot& map) {
   }
   cluster::update_node_list(nodes_, *map, configured_);
   node_.publish(node_.worker(0), settings_with(*map), [](Worker&) {});
+  const SlotTable table = map->slot_table().value();
   for (unsigned i = 0; started_ && i < node_.workers(); ++i) {
-    node_.worker(0).post(i, [map, disk = disk_](Worker& worker) {
+    node_.worker(0).post(i, [map, table, disk = disk_](Worker& worker) {
+      if (table.epoch() > worker.slot_table().epoch()) worker.host().adopt_slot_table(table);
       const Result<> placed = worker.executor().adopt_map(map, disk);
       CHECK(placed.ok(), placed.error().message);
     });
@@ -232,7 +234,7 @@ void Membership::ask_for_newer_map() {
     if (!reply || reply->size() < 2 || reply->front() != "is") return;
     Result<ClusterMap> map = ClusterMap::decode((*reply)[1]);
     if (!map || map->cluster_name != nodes_.cluster_name) return;
-    if (!agent_.map() && map->find(nodes_.me) == nullptr && map->shards.size() == node_.shards()) {
+    if (!agent_.map() && map->find(nodes_.me) == nullptr && map->shards.size() == node_.slot_table().size()) {
       links_.call(asked.host, asked.cluster_port, join_request(*node_.settings()),
                   [](const cluster::GuestReply& answer) {
                     if (answer && answer->front() == "refused") log_warning("cluster: cannot join: " + answer->back());

@@ -69,7 +69,7 @@ void PeerGate::on_up(const std::string& name) {
   MessageWriter message(*out);
   message.word(kDirectoryMessage);
   message.word("hello");
-  message.number(node_.shards());
+  message.number(node_.slot_table().size());
   message.number(disk_);
   message.value(history);
 }
@@ -111,10 +111,10 @@ bool PeerGate::take_hello(const std::string& name, Peer& peer, WordReader& in) {
   peer.disk = in.number<uint64_t>();
   const auto history = in.value<cluster::RunHistory>();
   if (!in.ok()) return false;
-  if (shards != node_.shards()) {
+  if (shards != node_.slot_table().size()) {
     peer.stage = Stage::kRefused;
     log_warning("cluster: " + name + " is refused: it has `shards " + std::to_string(shards) +
-                "` and this node has `shards " + std::to_string(node_.shards()) +
+                "` and this node has `shards " + std::to_string(node_.slot_table().size()) +
                 "`. Correct the wrong one and start it with an empty directory");
     return true;
   }

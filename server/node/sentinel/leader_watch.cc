@@ -38,7 +38,7 @@ SentinelEvents::View view_for_sentinel_events(Worker& worker, bool tls) {
 
 }  // namespace
 
-LeaderWatch::LeaderWatch(Worker& worker) : worker_(worker), routes_(worker.settings().shards) {
+LeaderWatch::LeaderWatch(Worker& worker) : worker_(worker) {
   worker.host().redirector().set_addresses([&worker](std::string_view node, bool tls) {
     const std::optional<ClientAddress> address = client_address(worker, node, tls);
     return address ? address->host + ":" + std::to_string(address->port_for_cluster_clients()) : std::string();
@@ -50,6 +50,7 @@ void LeaderWatch::poll() {
   for (const auto& shard : shards) {
     const ShardId id = shard->id();
     const std::string_view leader = shards.current_leader(id);
+    if (routes_.size() <= id) routes_.resize(id + 1);
     const bool has_replica = shard->member() != nullptr;
     if (leader == routes_[id].leader && has_replica == routes_[id].has_replica) continue;
     routes_[id] = {std::string(leader), shards.leads(id), has_replica};

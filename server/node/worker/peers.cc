@@ -198,9 +198,7 @@ void Peers::tell_lives() {
 }
 
 void Peers::admitted() {
-  unsigned with_shards = 0;
-  for (unsigned i = 0; i < node_.workers(); ++i) with_shards += i < node_.shards() ? 1 : 0;
-  if (++admitted_workers_ != with_shards) return;
+  if (++admitted_workers_ != node_.worker(0).host().owners().size()) return;
   log_info("cluster: this node votes");
   if (founding_.state() != Founding::State::kStranger) return;
   founding_.admit();
@@ -224,7 +222,7 @@ void Peers::advance_founding() {
                                                  : "cluster: it was founded without this disk, which joins it");
     MapAgent& agent = membership_->agent();
     if (!agent.map())
-      static_cast<void>(agent.offer(cluster::first_map(founding_.document(), configured_, node_.shards())));
+      static_cast<void>(agent.offer(cluster::first_map(founding_.document(), configured_, node_.slot_table().size())));
   }
   tell_lives();
   const Founding::Messages messages = founding_.take_messages();
@@ -428,8 +426,8 @@ Result<> Peers::take_transfer(unsigned, std::span<const std::string_view> words)
   WordReader in(words.subspan(2));
   const auto shard = in.number<ShardId>();
   const std::string_view to = in.next();
-  if (!in.ok() || shard >= node_.shards()) return Error{ErrorCode::kInvalid, "a malformed transfer"};
-  node_.worker(0).post(shard % node_.workers(), [shard, to = std::string(to)](Worker& worker) {
+  if (!in.ok() || !node_.slot_table().contains(shard)) return Error{ErrorCode::kInvalid, "a malformed transfer"};
+  node_.worker(0).post(node_.owner(shard).index(), [shard, to = std::string(to)](Worker& worker) {
     // It was asked once; if it does not lead any more, whoever wants it asks again.
     const GroupMember* const member = worker.executor().shard(shard)->member();
     if (member == nullptr || !member->group().leads()) return;
@@ -443,8 +441,9 @@ Result<> Peers::take_leads(unsigned node, std::span<const std::string_view> word
   WordReader in(words.subspan(2));
   const auto shard = in.number<ShardId>();
   const auto term = in.number<consensus::Term>();
-  if (!in.ok() || shard >= node_.shards()) return Error{ErrorCode::kInvalid, "a malformed message of a leader"};
-  node_.worker(0).post(shard % node_.workers(),
+  if (!in.ok() || !node_.slot_table().contains(shard))
+    return Error{ErrorCode::kInvalid, "a malformed message of a leader"};
+  node_.worker(0).post(node_.owner(shard).index(),
                        [node, shard, term](Worker& worker) { worker.executor().on_leads(node, shard, term); });
   return {};
 }
@@ -453,9 +452,9 @@ Result<> Peers::take_leads(unsigned node, std::span<const std::string_view> word
 Result<> Peers::take_for_replica(unsigned node, std::span<const std::string_view> words) {
   WordReader in(words.subspan(2));
   const auto shard = in.number<ShardId>();
-  if (!in.ok() || words.size() < 4 || shard >= node_.shards())
+  if (!in.ok() || words.size() < 4 || !node_.slot_table().contains(shard))
     return Error{ErrorCode::kInvalid, "a malformed message between replicas"};
-  const unsigned owner = shard % node_.workers();
+  const unsigned owner = node_.owner(shard).index();
   if (owner == 0) return node_.worker(0).receive_for_replica(node, shard, words);
   node_.worker(0).post(owner, [node, shard, kept = OwnedArguments(words)](Worker& worker) {
     const Result<> taken = worker.receive_for_replica(node, shard, kept.words());
@@ -467,8 +466,9 @@ Result<> Peers::take_for_replica(unsigned node, std::span<const std::string_view
 Result<> Peers::take_raft(unsigned node, std::span<const std::string_view> words) {
   WordReader in(words.subspan(2));
   const auto shard = in.number<ShardId>();
-  if (!in.ok() || shard >= node_.shards()) return Error{ErrorCode::kInvalid, "a Raft message for an unknown shard"};
-  const unsigned owner = shard % node_.workers();
+  if (!in.ok() || !node_.slot_table().contains(shard))
+    return Error{ErrorCode::kInvalid, "a Raft message for an unknown shard"};
+  const unsigned owner = node_.owner(shard).index();
   if (owner == 0) return receive_raft(node_.worker(0), node, words);
   node_.worker(0).post(owner, [this, node, kept = OwnedArguments(words)](Worker& worker) {
     if (const Result<> taken = receive_raft(worker, node, kept.words()); !taken)
@@ -484,8 +484,9 @@ Result<> Peers::take_call(unsigned node, std::span<const std::string_view> words
     return {};
   }
   if (!task) return task.error();
-  if ((*task)->shard >= node_.shards()) return Error{ErrorCode::kInvalid, "a call for a shard that there is not"};
-  const unsigned owner = (*task)->shard % node_.workers();
+  if (!node_.slot_table().contains((*task)->shard))
+    return Error{ErrorCode::kInvalid, "a call for a shard that there is not"};
+  const unsigned owner = node_.owner((*task)->shard).index();
   if (owner == 0) {
     node_.worker(0).executor().on_call(node, std::move(*task));
     return {};

@@ -47,6 +47,7 @@ class Worker {
   unsigned index() const { return host_.index(); }
   Node& node() { return node_; }
   const Settings& settings() const { return host_.settings(); }
+  const SlotTable& slot_table() const { return host_.slot_table(); }
   event_base* base() { return base_.get(); }
   ClientHost& host() { return host_; }
   ClientSet& clients() { return host_.clients(); }

@@ -13,11 +13,11 @@ uint32_t cursor_checksum(std::string_view bytes) { return static_cast<uint32_t>(
 
 }  // namespace
 
-WatchCursor::WatchCursor(const ShardMap& map) {
-  for (ShardId shard = 0; shard < map.shards(); ++shard) shards_.push_back({SlotRange::of(map, shard)});
+WatchCursor::WatchCursor(const SlotTable& table) {
+  for (const auto& [shard, slots] : table.ranges()) shards_[shard].slots = slots;
 }
 
-WatchCursor::WatchCursor(const ShardMap& map, const std::string& text) : WatchCursor(map) {
+WatchCursor::WatchCursor(const SlotTable& table, const std::string& text) : WatchCursor(table) {
   std::string bytes;
   const bool decoded = absl::WebSafeBase64Unescape(text, &bytes);
   Decoder in(bytes);
@@ -27,7 +27,7 @@ WatchCursor::WatchCursor(const ShardMap& map, const std::string& text) : WatchCu
   if (!decoded || !in.ok() || version != kCursorVersion || checksum != cursor_checksum(entries))
     throw std::runtime_error("the cursor is malformed or incomplete");
   in = Decoder(entries);
-  for (ShardId shard = 0; shard < map.shards(); ++shard) {
+  for (const ShardId shard : table.ids()) {
     const SlotRange& slots = shards_[shard].slots;
     if (in.varint() != shard || in.varint() != slots.first || in.varint() != slots.end) in.fail();
     const FeedCursor cursor = FeedCursor::decode(in);
@@ -49,7 +49,7 @@ void WatchCursor::set(ShardId shard, const Clock& clock, int64_t newest_ms) {
 
 std::string WatchCursor::text() const {
   std::string entries;
-  for (const Entry& entry : shards_) entries += entry.bytes;
+  for (const auto& [shard, entry] : shards_) entries += entry.bytes;
   std::string bytes;
   Encoder out(bytes);
   out.u8(kCursorVersion);

@@ -1,6 +1,8 @@
 // Reads the transactions of all shards for `capstan-admin changes`. Each comes with a cursor from which to resume.
 #pragma once
 
+#include <map>
+
 #include "server/tools/backup/feed_client.h"
 
 namespace capstan::backup {
@@ -9,12 +11,12 @@ namespace capstan::backup {
 class WatchCursor {
  public:
   // At the present.
-  explicit WatchCursor(const ShardMap& map);
+  explicit WatchCursor(const SlotTable& table);
   // Throws if the text is no cursor of a cluster with these shards.
-  WatchCursor(const ShardMap& map, const std::string& text);
+  WatchCursor(const SlotTable& table, const std::string& text);
 
-  const FeedCursor& of(ShardId shard) const { return shards_[shard].cursor; }
-  SlotRange slots(ShardId shard) const { return shards_[shard].slots; }
+  const FeedCursor& of(ShardId shard) const { return shards_.at(shard).cursor; }
+  SlotRange slots(ShardId shard) const { return shards_.at(shard).slots; }
   void set(ShardId shard, const Clock& clock, int64_t newest_ms);
   std::string text() const;
 
@@ -24,7 +26,7 @@ class WatchCursor {
     FeedCursor cursor;
     std::string bytes;
   };
-  std::vector<Entry> shards_;
+  std::map<ShardId, Entry> shards_;
 };
 
 class ChangeWatcher {

@@ -19,11 +19,11 @@ Message parse_feed_reply(const std::string& reply) {
 
 FeedClient::FeedClient(Transport transport, AskEachNode ask_each_node)
     : transport_(std::move(transport)), ask_each_node_(std::move(ask_each_node)) {
-  map_ = ShardMap(status(0).shards);
+  table_ = SlotTable::even(status(0).shards);
   routing_keys_.assign(shards(), "");
   for (uint32_t found = 0, candidate = 0; found < shards(); ++candidate) {
     const std::string key = std::to_string(candidate);
-    found += std::exchange(routing_keys_[map_.shard_of(key)], key).empty();
+    found += std::exchange(routing_keys_[table_.shard_of(slot_of(key))], key).empty();
   }
 }
 

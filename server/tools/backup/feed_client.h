@@ -30,8 +30,8 @@ class FeedClient {
  public:
   explicit FeedClient(Transport transport, AskEachNode ask_each_node);
 
-  const ShardMap& map() const { return map_; }
-  uint32_t shards() const { return map_.shards(); }
+  const SlotTable& slot_table() const { return table_; }
+  uint32_t shards() const { return table_.size(); }
   std::string call(const char* subcommand, ShardId shard, std::vector<std::string> arguments);
   FeedStatus status(ShardId shard);
   // Throws FeedGap if no replica that answers has the next changes.
@@ -45,7 +45,7 @@ class FeedClient {
 
   Transport transport_;
   AskEachNode ask_each_node_;
-  ShardMap map_{1};
+  SlotTable table_;
   std::vector<std::string> routing_keys_{"0"};  // by shard
 };
 

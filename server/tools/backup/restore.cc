@@ -77,7 +77,7 @@ std::string describe_span(const FlushSpan& span) {
 void load_changes(ObjectStore& store, const RecoveryPlan& plan, FeedClient& target, std::vector<ShardLoader>& loaders,
                   const Progress& progress) {
   std::vector<std::vector<Overlap>> by_source(plan.backup.manifest.shards);
-  for (const Overlap& overlap : overlaps(ShardMap(plan.backup.manifest.shards), target.map()))
+  for (const Overlap& overlap : overlaps(SlotTable::even(plan.backup.manifest.shards), target.slot_table()))
     by_source[overlap.source].push_back(overlap);
   const size_t batch_bytes = std::min<size_t>(128 << 10, (32 << 20) / target.shards());
   const auto load = [&](ShardId source, int64_t, std::string_view changes) {
@@ -121,7 +121,7 @@ void restore(ObjectStore& store, const PreparedRestore& prepared, FeedClient& ta
   for (ShardId shard = 0; shard < target.shards(); ++shard)
     loaders.emplace_back(target, shard, target.status(shard).target, TargetState::Role::kRestore, replace).reset(copy);
   for (ShardId shard = 0; shard < target.shards(); ++shard) {
-    loaders[shard].clear(SlotRange::of(target.map(), shard));
+    loaders[shard].clear(target.slot_table().slots_of(shard));
     store_queue(loaders[shard]);
   }
   load_changes(store, prepared.plan, target, loaders, restore_phase(progress, "loading "));

@@ -51,12 +51,12 @@ std::vector<std::string> sibling_batches(std::string_view changes) {
 
 }  // namespace
 
-std::vector<Overlap> overlaps(const ShardMap& source, const ShardMap& target) {
+std::vector<Overlap> overlaps(const SlotTable& source, const SlotTable& target) {
   std::vector<Overlap> found;
   for (Slot first = 0; first < kSlots; first = found.back().slots.end) {
     const ShardId from = source.shard_of(first);
     const ShardId to = target.shard_of(first);
-    found.push_back({from, to, {first, std::min(source.first_slot(from + 1), target.first_slot(to + 1))}});
+    found.push_back({from, to, {first, std::min(source.slots_of(from).end, target.slots_of(to).end)}});
   }
   return found;
 }
@@ -76,7 +76,7 @@ ShardLoader::ShardLoader(FeedClient& target, ShardId shard, const TargetState& c
                          bool replace)
     : target_(target),
       shard_(shard),
-      slots_(SlotRange::of(target.map(), shard)),
+      slots_(target.slot_table().slots_of(shard)),
       state_{.role = role, .loading = true} {
   if (role == TargetState::Role::kStandby && current.role == role) state_ = current;
   state_.loader = random_identity();

@@ -15,7 +15,7 @@ struct Overlap {
   ShardId target = 0;
   SlotRange slots;
 };
-std::vector<Overlap> overlaps(const ShardMap& source, const ShardMap& target);
+std::vector<Overlap> overlaps(const SlotTable& source, const SlotTable& target);
 
 // For a loader or a staged copy: positive, also as a signed number.
 uint64_t random_identity();

@@ -86,7 +86,7 @@ StandbyLink::StandbyLink(FeedClient& source, FeedClient& target, const ReadOptio
     const bool is_standby = state.role == TargetState::Role::kStandby;
     shards_.push_back({ShardLoader(target, shard, state, TargetState::Role::kStandby, is_standby), {}});
   }
-  for (const Overlap& overlap : overlaps(source.map(), target.map()))
+  for (const Overlap& overlap : overlaps(source.slot_table(), target.slot_table()))
     shards_[overlap.target].feeds.push_back({overlap});
 }
 
@@ -301,7 +301,7 @@ void StandbyLink::begin_copy() {
       if (!feed.cursor.clock.empty()) feed.origin = feed.cursor.clock;
       if (feed.needs_snapshot || diverged || shard.damaged) feed.cursor = {{}, SnapshotPosition()};
     }
-    if (shard.damaged) shard.loader.clear(SlotRange::of(target_.map(), id));
+    if (shard.damaged) shard.loader.clear(target_.slot_table().slots_of(id));
     if (shard.loader.is_staging()) store(shard);
   }
 }

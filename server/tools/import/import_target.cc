@@ -87,7 +87,11 @@ void ImportTarget::read_unfinished() {
   }
 }
 
-uint32_t ImportTarget::shards() { return static_cast<uint32_t>(read_directive(control(), "shards")); }
+SlotTable ImportTarget::slot_table() {
+  const auto shards = read_directive(control(), "shards");
+  if (shards < 1 || shards > kSlots) throw std::runtime_error("the target reports an invalid number of shards");
+  return SlotTable::even(static_cast<uint32_t>(shards));
+}
 
 std::string ImportTarget::check_code(RdbSurvey::Code code, std::string_view source, bool replaces_all) {
   if (!mark_problem_.empty()) {

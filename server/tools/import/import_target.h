@@ -4,6 +4,7 @@
 
 #include <thread>
 
+#include "cluster/map/slot_table.h"
 #include "server/rdb/import_state.h"
 #include "server/tools/connection/server_connection.h"
 #include "server/tools/import/rdb_survey.h"
@@ -31,7 +32,7 @@ class ImportTarget {
   explicit ImportTarget(const ConnectionOptions& options);
 
   const TargetLimits& limits() const { return limits_; }
-  uint32_t shards();
+  SlotTable slot_table();
   // As of the construction, or of finish().
   const std::vector<UnfinishedImport>& unfinished() const { return unfinished_; }
   // Why the target cannot be marked: it is of an earlier release, or the user may not. Empty if it can.

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "cluster/map/shard_map.h"
 #include "lmdb-store/rows/row.h"
 
 namespace capstan::tools {
@@ -49,12 +48,12 @@ void MemoryEstimate::end_key(const rdb::Key& key) {
   discard_key();
 }
 
-MemoryEstimate::Need MemoryEstimate::need(const std::vector<uint32_t>& shards, uint32_t shard_count) const {
-  const ShardMap map(shard_count);
+MemoryEstimate::Need MemoryEstimate::need(const std::vector<uint32_t>& shards, const SlotTable& table) const {
   Need total;
   for (const uint32_t shard : shards) {
     uint64_t loading = 0;  // the shards load in parallel
-    for (size_t i = map.first_slot(shard); i < slots_.size() && map.shard_of(static_cast<Slot>(i)) == shard; ++i) {
+    const SlotRange range = table.slots_of(shard);
+    for (size_t i = range.first; i < range.end && i < slots_.size(); ++i) {
       total.all_bytes += slots_[i].lasting + slots_[i].expiring;
       total.pinned_bytes += slots_[i].lasting;
       loading = std::max(loading, slots_[i].largest_expiring_collection);

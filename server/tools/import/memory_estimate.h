@@ -3,6 +3,7 @@
 
 #include <vector>
 
+#include "cluster/map/slot_table.h"
 #include "server/rdb/reader.h"
 
 namespace capstan::tools {
@@ -21,8 +22,8 @@ class MemoryEstimate {
   void end_key(const rdb::Key& key);
   void discard_key() { value_bytes_ = elements_ = longest_part_ = 0; }
 
-  // For a node that holds those shards, of `shard_count` in all.
-  Need need(const std::vector<uint32_t>& shards, uint32_t shard_count) const;
+  // For a node that holds those shards of the table.
+  Need need(const std::vector<uint32_t>& shards, const SlotTable& table) const;
 
  private:
   struct SlotBytes {

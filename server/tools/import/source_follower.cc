@@ -42,7 +42,7 @@ SourceFollower::SourceFollower(ImportTarget& target, ExpiryHold& hold, const Fol
       hold_(hold),
       options_(options),
       finder_(target.control()),
-      map_(target.shards()),
+      table_(target.slot_table()),
       may_use_transactions_(target.mark_problem().empty()) {}
 
 void SourceFollower::begin(RedisSource& source, uint64_t database) {
@@ -169,7 +169,7 @@ void SourceFollower::plan_keyed(Write write, bool needs_copy) {
     write.copy_reason = "missing option";
   } else if (!target_.limits().admit(views_of(write.command))) {
     write.copy_reason = "too large";
-  } else if (!shard_of(keys) || (keys.reads_patterns && map_.shards() > 1)) {
+  } else if (!shard_of(keys) || (keys.reads_patterns && table_.size() > 1)) {
     write.copy_reason = "several shards";
   }
   for (const KeyName& key : keys.written) unsupported_keys_.erase(key);
@@ -220,8 +220,8 @@ void SourceFollower::report(std::string_view what, std::optional<std::string_vie
 // nullopt unless there are keys, all in one shard.
 std::optional<ShardId> SourceFollower::shard_of(const CommandKeys& keys) const {
   if (keys.written.empty()) return std::nullopt;
-  const ShardId shard = map_.shard_of(keys.written[0].name);
-  const auto is_there = [&](const KeyName& key) { return map_.shard_of(key.name) == shard; };
+  const ShardId shard = table_.shard_of(slot_of(keys.written[0].name));
+  const auto is_there = [&](const KeyName& key) { return table_.shard_of(slot_of(key.name)) == shard; };
   if (std::all_of(keys.written.begin(), keys.written.end(), is_there) &&
       std::all_of(keys.read.begin(), keys.read.end(), is_there))
     return shard;
@@ -248,7 +248,7 @@ void SourceFollower::apply_planned() {
       target_.pipeline().drain();
       send({{std::move(write)}});
     } else {
-      Group& group = groups_[map_.shard_of(write.keys.written[0].name)];
+      Group& group = groups_[table_.shard_of(slot_of(write.keys.written[0].name))];
       group.atomic = may_use_transactions_;
       group.writes.push_back(std::move(write));
     }

@@ -2,7 +2,7 @@
 // it, or its keys lie in several shards, the keys that it wrote are copied from the source instead (stale_keys.h).
 #pragma once
 
-#include "cluster/map/shard_map.h"
+#include "cluster/map/slot_table.h"
 #include "server/tools/import/command_keys.h"
 #include "server/tools/import/import_target.h"
 #include "server/tools/import/source_keys.h"
@@ -89,7 +89,7 @@ class SourceFollower {
   ExpiryHold& hold_;
   const FollowOptions options_;
   KeyFinder finder_;
-  const ShardMap map_;
+  const SlotTable table_;
   const bool may_use_transactions_;
 
   RedisSource* source_ = nullptr;

@@ -1,7 +1,6 @@
 #include "server/tools/import/target_memory.h"
 
 #include <algorithm>
-#include <numeric>
 
 namespace capstan::tools {
 namespace {
@@ -10,7 +9,7 @@ constexpr const char* kLiftLimit =
     "run CONFIG SET maxmemory-policy noeviction on every node, which keeps all keys on disk";
 
 // The shards of each node. Without a map, as on a single node, one node has them all.
-std::map<std::string, std::vector<uint32_t>> shards_by_node(ServerConnection& server, uint32_t count) try {
+std::map<std::string, std::vector<uint32_t>> shards_by_node(ServerConnection& server, const SlotTable& table) try {
   std::map<std::string, std::vector<uint32_t>> nodes;
   const Json map = to_object(server.call({"CAPSTAN", "MAP"}));
   for (const Json& row : map.at("shards")) {
@@ -19,16 +18,14 @@ std::map<std::string, std::vector<uint32_t>> shards_by_node(ServerConnection& se
   }
   return nodes;
 } catch (const ReplyError&) {
-  std::vector<uint32_t> all(count);
-  std::iota(all.begin(), all.end(), 0);
-  return {{"", all}};
+  return {{"", table.ids()}};
 }
 
 MemoryEstimate::Need need_of_fullest_node(ImportTarget& target, const MemoryEstimate& estimate) {
-  const uint32_t count = target.shards();
+  const SlotTable table = target.slot_table();
   MemoryEstimate::Need most;
-  for (const auto& [node, shards] : shards_by_node(target.control(), count)) {
-    const MemoryEstimate::Need need = estimate.need(shards, count);
+  for (const auto& [node, shards] : shards_by_node(target.control(), table)) {
+    const MemoryEstimate::Need need = estimate.need(shards, table);
     most = {std::max(most.all_bytes, need.all_bytes), std::max(most.pinned_bytes, need.pinned_bytes)};
   }
   return most;

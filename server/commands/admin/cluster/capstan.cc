@@ -24,7 +24,7 @@ Outcome shard(Call& call) {
   const std::optional<int64_t> number = integer_argument(call, 2);
   if (!number) return Outcome::kDone;
   return reply_from_topology(call, [number = *number](const Topology& topology, resp::Writer& writer) {
-    if (number < 0 || number >= topology.map().shards()) return writer.error("ERR there is no such shard");
+    if (!topology.slot_table().contains(number)) return writer.error("ERR there is no such shard");
     const ShardStatus* const status = topology.shard(static_cast<ShardId>(number));
     if (status == nullptr) return writer.error("ERR this node does not hold the shard");
     write_capstan_shard(topology, *status, writer);
@@ -56,12 +56,12 @@ Outcome transfer(Call& call) {
   const std::optional<int64_t> number = integer_argument(call, 2);
   if (!number) return Outcome::kDone;
   if (call.node->peers() == nullptr) return reply_error(call, "ERR a single node leads all its shards");
-  if (*number < 0 || *number >= call.node->shards()) return reply_error(call, "ERR there is no such shard");
+  if (!call.router->table().contains(*number)) return reply_error(call, "ERR there is no such shard");
   if (!call.session->host.settings().cluster->find(call.args[3])) return reply_error(call, "ERR there is no such node");
   Worker& worker = worker_of(*call.session);
   const auto shard = static_cast<ShardId>(*number);
-  worker.post(shard % call.node->workers(), [shard, to = std::string(call.args[3]), self = worker.index(),
-                                             later = LaterReply(*call.session)](Worker& owner) {
+  worker.post(worker.host().owner(shard), [shard, to = std::string(call.args[3]), self = worker.index(),
+                                           later = LaterReply(*call.session)](Worker& owner) {
     const Result<> asked = owner.transfer(shard, to);
     owner.post(self, [later, error = asked ? std::string() : asked.error().message](Worker&) {
       resp::OutputBuffer out;

@@ -59,13 +59,10 @@ Outcome keyslot(Call& call) {
 
 // What a node says of a slot is what it holds itself, as in Redis; nothing if the slot's shard is elsewhere.
 
-unsigned owner_of(const Call& call, Slot slot) {
-  const Dispatcher& dispatcher = call.session->host.dispatcher();
-  return dispatcher.owner(dispatcher.shard_map().shard_of(slot));
-}
+unsigned owner_of(const Call& call, Slot slot) { return call.session->host.owner(call.router->table().shard_of(slot)); }
 
 Keyspace* keyspace_of(Worker& owner, Slot slot) {
-  Shard* const shard = owner.executor().shard(owner.dispatcher().shard_map().shard_of(slot));
+  Shard* const shard = owner.executor().shard(owner.slot_table().shard_of(slot));
   return shard == nullptr ? nullptr : &shard->keyspace();
 }
 

@@ -194,7 +194,7 @@ Outcome capstan_map(Call& call) { return show_map(call, write_cluster_map); }
 Outcome capstan_move(Call& call) {
   const std::optional<int64_t> number = integer_argument(call, 2);
   if (!number) return Outcome::kDone;
-  if (*number < 0 || *number >= call.node->shards()) return reply_error(call, "ERR there is no such shard");
+  if (!call.router->table().contains(*number)) return reply_error(call, "ERR there is no such shard");
   return change_map(
       call, [id = static_cast<ShardId>(*number), from = std::string(call.args[3]), to = std::string(call.args[4])](
                 ClusterMap& map, const IsUp& is_up) { return move_replica(map, id, from, to, is_up); });

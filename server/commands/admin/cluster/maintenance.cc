@@ -27,8 +27,8 @@ struct MaintenanceCommand {
   unsigned client_worker;
   MaintenanceAction action;
   std::vector<MaintenanceField> fields;
-  ShardId next_shard;
-  ShardId end_shard;
+  std::vector<ShardId> shards;
+  size_t begun = 0;
   std::string error = {};
 };
 
@@ -48,11 +48,12 @@ void send_maintenance_reply(const MaintenanceCommand& command) {
 }
 
 void maintain_next_shard(Worker& worker, const std::shared_ptr<MaintenanceCommand>& command) {
-  if (command->next_shard == command->end_shard || !command->error.empty()) {
+  if (command->begun == command->shards.size() || !command->error.empty()) {
     return worker.post(command->client_worker, [command](Worker&) { send_maintenance_reply(*command); });
   }
-  worker.post(command->next_shard % worker.node().workers(), [command](Worker& owner) {
-    Shard& target = *owner.executor().shard(command->next_shard++);
+  const ShardId id = command->shards[command->begun++];
+  worker.post(worker.host().owner(id), [id, command](Worker& owner) {
+    Shard& target = *owner.executor().shard(id);
     (target.maintenance().*command->action)([&owner, &target, command, before = target.stats()](const Result<>& done) {
       if (!done) command->error = "ERR shard " + std::to_string(target.id()) + ": " + done.error().message;
       for (MaintenanceField& field : command->fields) field.sum += field.of_shard(before, target.stats());
@@ -64,17 +65,16 @@ void maintain_next_shard(Worker& worker, const std::shared_ptr<MaintenanceComman
 Outcome start_maintenance(Call& call, size_t shard_arguments, MaintenanceAction action,
                           std::vector<MaintenanceField> fields) {
   if (shard_arguments > 1) return reply_syntax_error(call);
-  ShardId first = 0, end = call.node->shards();
+  std::vector<ShardId> shards = call.router->table().ids();
   if (shard_arguments == 1) {
     const std::optional<int64_t> number = integer_argument(call, 2);
     if (!number) return Outcome::kDone;
-    if (*number < 0 || *number >= end) return reply_error(call, "ERR there is no such shard");
-    first = static_cast<ShardId>(*number);
-    end = first + 1;
+    if (!call.router->table().contains(*number)) return reply_error(call, "ERR there is no such shard");
+    shards = {static_cast<ShardId>(*number)};
   }
   fields.insert(fields.begin(), {"shards", [](auto&, auto&) { return uint64_t{1}; }});
   Worker& worker = worker_of(*call.session);
-  MaintenanceCommand command{LaterReply(*call.session), worker.index(), action, std::move(fields), first, end};
+  MaintenanceCommand command{LaterReply(*call.session), worker.index(), action, std::move(fields), std::move(shards)};
   maintain_next_shard(worker, std::make_shared<MaintenanceCommand>(std::move(command)));
   return Outcome::kLater;
 }

@@ -17,16 +17,15 @@ struct RepairCommand {
   LaterReply later;
   unsigned client_worker = 0;
   bool force = false;
-  unsigned first_shard = 0;
-  unsigned shards = 0;
-  unsigned finished = 0;
+  std::vector<ShardId> shards;
+  size_t finished = 0;
   RepairReport total = {};
 };
 
 void send_repair_reply(const RepairCommand& command) {
   const RepairReport& total = command.total;
   const std::pair<std::string_view, uint64_t> fields[] = {
-      {"shards", command.shards},
+      {"shards", command.shards.size()},
       {"compared-replicas", total.compared_replicas},
       {"unavailable-replicas", total.unavailable_replicas},
       {"differing-buckets", total.differing_buckets},
@@ -44,17 +43,17 @@ void send_repair_reply(const RepairCommand& command) {
       writer.integer(static_cast<int64_t>(value));
     }
   } else {
-    writer.error("TRYAGAIN shard " + std::to_string(command.first_shard + command.finished - 1) + ": " + total.error);
+    writer.error("TRYAGAIN shard " + std::to_string(command.shards[command.finished - 1]) + ": " + total.error);
   }
   command.later.send(out.view());
 }
 
 void repair_next_shard(Worker& worker, const std::shared_ptr<RepairCommand>& command) {
-  if (command->finished == command->shards || !command->total.error.empty()) {
+  if (command->finished == command->shards.size() || !command->total.error.empty()) {
     return worker.post(command->client_worker, [command](Worker&) { send_repair_reply(*command); });
   }
-  const auto shard_id = static_cast<ShardId>(command->first_shard + command->finished);
-  worker.post(shard_id % worker.node().workers(), [shard_id, command](Worker& owner) {
+  const ShardId shard_id = command->shards[command->finished];
+  worker.post(worker.host().owner(shard_id), [shard_id, command](Worker& owner) {
     owner.repairs().start(shard_id, command->force, [&owner, command](const RepairReport& report) {
       command->total.add(report);
       ++command->finished;
@@ -68,15 +67,14 @@ void repair_next_shard(Worker& worker, const std::shared_ptr<RepairCommand>& com
 Outcome capstan_repair(Call& call) {
   Worker& worker = worker_of(*call.session);
   const bool force = same_word(call.args.back(), "force");
-  RepairCommand command{LaterReply(*call.session), worker.index(), force, 0, call.node->shards()};
+  RepairCommand command{LaterReply(*call.session), worker.index(), force, call.router->table().ids()};
   const size_t shard_arguments = call.args.size() - (force ? 3 : 2);
   if (shard_arguments > 1) return reply_error(call, "ERR syntax error");
   if (shard_arguments == 1) {
     const std::optional<int64_t> number = integer_argument(call, 2);
     if (!number) return Outcome::kDone;
-    if (*number < 0 || *number >= call.node->shards()) return reply_error(call, "ERR there is no such shard");
-    command.first_shard = static_cast<unsigned>(*number);
-    command.shards = 1;
+    if (!call.router->table().contains(*number)) return reply_error(call, "ERR there is no such shard");
+    command.shards = {static_cast<ShardId>(*number)};
   }
   if (call.node->peers() == nullptr) return reply_error(call, "ERR a single node has no replicas to compare");
   repair_next_shard(worker, std::make_shared<RepairCommand>(std::move(command)));

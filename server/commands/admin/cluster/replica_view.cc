@@ -87,9 +87,9 @@ void ask_replicas(ClientHost& owner, const RequestOrigin& origin, ShardId shard,
 
 Outcome capstan_key(Call& call) {
   Session& session = *call.session;
-  const ShardId shard = session.host.dispatcher().shard_map().shard_of(call.args[2]);
+  const ShardId shard = session.host.router().shard_of(call.args[2]);
   session.host.post(
-      session.host.dispatcher().owner(shard),
+      session.host.owner(shard),
       [origin = session.origin(session.reply_address.place), shard, key = std::string(call.args[2]),
        reply = LaterReply(session)](ClientHost& owner) { ask_replicas(owner, origin, shard, key, reply); });
   return Outcome::kLater;

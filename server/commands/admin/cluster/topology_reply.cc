@@ -25,7 +25,7 @@ Topology topology_of(Worker& worker, std::vector<ShardStatus> shards, bool tls_p
     if (worker.node().members().find(worker.node().peer_states().names()[i]).health == cluster::Health::kDead)
       reachable[i] = false;
   }
-  Topology topology(nodes ? &*nodes : nullptr, worker.dispatcher().shard_map(), std::move(shards), reachable);
+  Topology topology(nodes ? &*nodes : nullptr, worker.slot_table(), std::move(shards), reachable);
   for (size_t i = 0; i < topology.members().size(); ++i) {
     if (auto address = client_address(worker, topology.members()[i].node->name, tls_ports))
       topology.set_address(i, std::move(*address));

@@ -13,7 +13,7 @@
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/bulk_commands.h"
 #include "server/commands/data/common/collection.h"
-#include "server/table/gather.h"
+#include "server/table/router.h"
 
 namespace capstan {
 
@@ -38,10 +38,8 @@ struct SortOptions {
 
 // Whether the keys that the pattern leads to lie in the shard of the key that is sorted, whatever the elements are.
 bool is_local(const Call& call, std::string_view pattern) {
-  if (call.shards == 1 || pattern == kElementItself) return true;
-  const std::string_view fixed = pattern.substr(0, pattern.find(kPlace));
-  const ShardMap map(call.shards);
-  return hash_tag(fixed).size() < fixed.size() && map.shard_of(fixed) == map.shard_of(call.args[1]);
+  return pattern == kElementItself ||
+         call.router->prefix_stays_with(call.args[1], pattern.substr(0, pattern.find(kPlace)));
 }
 
 Outcome refuse_pattern(Call& call, std::string_view option) {

@@ -1,4 +1,4 @@
-#include "server/execution/router.h"
+#include "server/execution/consistency_rules.h"
 
 #include <algorithm>
 #include <optional>
@@ -10,14 +10,14 @@
 
 namespace capstan {
 
-BasicConsistency Router::with_default_quorums(BasicConsistency consistency) const {
+BasicConsistency ConsistencyRules::with_default_quorums(BasicConsistency consistency) const {
   if (consistency.level != Level::kEventual) return consistency;
   if (!consistency.write.is_set()) consistency.write = turn_.settings().eventual_write_quorum;
   if (!consistency.read.is_set()) consistency.read = turn_.settings().eventual_read_quorum;
   return consistency;
 }
 
-void Router::complete_quorums(BasicConsistency& consistency, uint32_t flags) const {
+void ConsistencyRules::complete_quorums(BasicConsistency& consistency, uint32_t flags) const {
   consistency = with_default_quorums(consistency);
   const uint32_t replicas = shards_.replicas();
   // Only the evaluating replica counts by itself. A Raft commit does not: followers apply the entry later.
@@ -29,7 +29,7 @@ void Router::complete_quorums(BasicConsistency& consistency, uint32_t flags) con
 }
 
 // Only ALL implies both a quorum per data centre and a different kind of quorum.
-Quorum Router::stricter(const Quorum& a, const Quorum& b) const {
+Quorum ConsistencyRules::stricter(const Quorum& a, const Quorum& b) const {
   if (!a.is_set() || !b.is_set() || a == b) return a.is_set() ? a : b;
   const uint32_t replicas = shards_.replicas();
   const auto [smaller, larger] = std::minmax(a, b, [replicas](const Quorum& x, const Quorum& y) {
@@ -40,7 +40,7 @@ Quorum Router::stricter(const Quorum& a, const Quorum& b) const {
   return comparable ? larger : Quorum{Quorum::Kind::kAll};
 }
 
-void Router::strengthen(Consistency& into, const Consistency& other) const {
+void ConsistencyRules::strengthen(Consistency& into, const Consistency& other) const {
   const auto tighter = [](int64_t a, int64_t b) { return a < 0 || b < 0 ? std::max(a, b) : std::min(a, b); };
   const BasicConsistency own = with_default_quorums(into);
   const BasicConsistency others = with_default_quorums(other);
@@ -54,7 +54,7 @@ void Router::strengthen(Consistency& into, const Consistency& other) const {
   into.after = merge_tokens(into.after, other.after);
 }
 
-Consistency Router::configured_level(const CommandSpec& spec, std::span<const std::string_view> words) const {
+Consistency ConsistencyRules::configured_level(const CommandSpec& spec, std::span<const std::string_view> words) const {
   if ((spec.flags & kChangeFeed) != 0) return {{Level::kStrong}};
   const LevelPolicy& policy = turn_.settings().levels;
   if (!policy.has_patterns()) return policy.fallback();
@@ -68,33 +68,11 @@ Consistency Router::configured_level(const CommandSpec& spec, std::span<const st
   return chosen.value_or(policy.fallback());
 }
 
-Result<> Router::check_read_quorum(const BasicConsistency& consistency) const {
+Result<> ConsistencyRules::check_read_quorum(const BasicConsistency& consistency) const {
   if (!consistency.read.is_set()) return {};
   const QuorumTally most{shards_.replicas(), consistency.read.needed(shards_.replicas())};
   if (most.met()) return {};
   return Error{ErrorCode::kInvalid, read_quorum_error(most)};
-}
-
-Result<Router::Route> Router::route(const CommandSpec& spec, std::span<const std::string_view> words) const {
-  if (spec.scope == Scope::kEveryShard && map_.shards() > 1) {
-    Route route;
-    if (spec.join == Join::kCursor) {
-      route.parts.push_back({shard_of_cursor(map_, words[1]), {}, {}});
-    } else {
-      for (ShardId shard = 0; shard < map_.shards(); ++shard) route.parts.push_back({shard, {}, {}});
-    }
-    for (Part& part : route.parts) part.arguments.assign(words.begin(), words.end());
-    return route;
-  }
-  const Placement placement = place(map_, spec, words);
-  if (!placement.several) return Route{placement.shard};
-  if (spec.scope != Scope::kSplit)
-    return Error{ErrorCode::kInvalid, "CROSSSLOT Keys in request don't hash to the same slot"};
-  // Each shard checks only its own part, so all parts but the incomplete one would run.
-  if ((words.size() - static_cast<size_t>(spec.keys.first)) % static_cast<size_t>(spec.keys.step) != 0) {
-    return Error{ErrorCode::kInvalid, wrong_arity(spec)};
-  }
-  return Route{0, split(map_, spec, words)};
 }
 
 }  // namespace capstan

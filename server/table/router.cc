@@ -1,0 +1,113 @@
+#include "server/table/router.h"
+
+#include <algorithm>
+#include <string>
+
+#include "server/table/gather.h"
+#include "server/table/key_positions.h"
+
+namespace capstan {
+
+Result<Router::Route> Router::route(const CommandSpec& spec, Words words) const {
+  if (const std::optional<ShardId> shard = only_shard(spec, words)) return Route{*shard};
+  if (spec.scope == Scope::kEveryShard) return Route{0, to_every_shard(spec, words)};
+  if (spec.scope != Scope::kSplit) return Error{ErrorCode::kInvalid, std::string(kCrossSlotError)};
+  // Each shard checks only its own part, so all parts but the incomplete one would run.
+  if ((words.size() - static_cast<size_t>(spec.keys.first)) % static_cast<size_t>(spec.keys.step) != 0)
+    return Error{ErrorCode::kInvalid, wrong_arity(spec)};
+  return Route{0, split(spec, words)};
+}
+
+std::unique_ptr<Gather> Router::gather_for(const CommandSpec& spec, const std::vector<Part>& parts,
+                                           uint64_t random) const {
+  auto gather = std::make_unique<Gather>(spec.join, parts.size(), random);
+  for (uint32_t i = 0; i < parts.size(); ++i) gather->set_keys(i, parts[i].keys);
+  if (spec.join == Join::kCursor) gather->set_cursor(table_.slots_of(parts[0].shard));
+  return gather;
+}
+
+std::optional<ShardId> Router::only_shard_of_many(const CommandSpec& spec, Words words, ShardId without_keys) const {
+  if (spec.scope == Scope::kEveryShard) return std::nullopt;
+  std::optional<ShardId> first;
+  bool several = false;
+  for_each_key(spec, words, [&](size_t key) {
+    const ShardId shard = table_.shard_of(slot_of(words[key]));
+    if (!first) first = shard;
+    several |= shard != *first;
+  });
+  if (several) return std::nullopt;
+  return first.value_or(without_keys);
+}
+
+std::vector<Part> Router::split(const CommandSpec& spec, Words words) const {
+  std::vector<Part> parts;
+  uint32_t number = 0;
+  for_each_key(spec, words, [&](size_t key) {
+    const ShardId shard = shard_of(words[key]);
+    auto part = std::find_if(parts.begin(), parts.end(), [shard](const Part& each) { return each.shard == shard; });
+    if (part == parts.end()) part = parts.insert(parts.end(), Part{shard, {words[0]}, {}});
+    // The arguments up to the next key belong to this one, like MSET's value.
+    const Words own = words.subspan(key, std::min(static_cast<size_t>(spec.keys.step), words.size() - key));
+    part->arguments.insert(part->arguments.end(), own.begin(), own.end());
+    part->keys.push_back(number++);
+  });
+  return parts;
+}
+
+std::vector<Part> Router::to_every_shard(const CommandSpec& spec, Words words) const {
+  const std::vector<std::string_view> arguments(words.begin(), words.end());
+  if (spec.join == Join::kCursor) {
+    const std::optional<Slot> slot = slot_of_cursor(words[1]);
+    return {Part{slot ? table_.shard_of(*slot) : 0, arguments, {}}};  // shard 0 rejects an invalid cursor
+  }
+  std::vector<Part> parts;
+  parts.reserve(table_.size());
+  for (const SlotTable::Range& range : table_.ranges()) parts.push_back({range.shard, arguments, {}});
+  return parts;
+}
+
+void Router::TransactionRoute::add(const CommandSpec& spec, Words words) {
+  if (spec.scope != Scope::kConnection) add_shard(router_.only_shard(spec, words));
+}
+
+void Router::TransactionRoute::add_shard(std::optional<ShardId> shard) {
+  if (!first_) first_ = shard;
+  several_ |= !shard || shard != first_;
+}
+
+bool Router::stays_in(ShardId shard, const CommandSpec& spec, Words words) const {
+  return table_.size() == 1 || spec.scope == Scope::kConnection || only_shard_of_many(spec, words, shard) == shard;
+}
+
+bool Router::prefix_stays_with(std::string_view key, std::string_view prefix) const {
+  const bool has_tag = hash_tag(prefix).size() < prefix.size();
+  return table_.size() == 1 || (has_tag && shard_of(prefix) == shard_of(key));
+}
+
+std::map<ShardId, std::vector<size_t>> Router::group_by_shard(std::span<const std::string> keys) const {
+  std::map<ShardId, std::vector<size_t>> groups;
+  for (size_t i = 0; i < keys.size(); ++i) groups[shard_of(keys[i])].push_back(i);
+  return groups;
+}
+
+std::optional<Router::Location> Router::locate_first_key(const CommandSpec& spec, Words words) const {
+  std::optional<Location> first;
+  for_each_key(spec, words, [&](size_t key) {
+    if (first) return;
+    const Slot slot = slot_of(words[key]);
+    first = Location{slot, table_.shard_of(slot)};
+  });
+  return first;
+}
+
+void Router::narrow(const CommandSpec& spec, std::vector<Part>& parts, absl::FunctionRef<bool(ShardId)> keeps) const {
+  if (spec.join == Join::kCursor) {
+    // The cursor need not change: it lies before all keys of the shards with later slots.
+    std::optional<ShardId> shard = parts.front().shard;
+    while (shard && !keeps(*shard)) shard = table_.shard_after(*shard);
+    if (shard) parts.front().shard = *shard;
+  }
+  std::erase_if(parts, [keeps](const Part& part) { return !keeps(part.shard); });
+}
+
+}  // namespace capstan
