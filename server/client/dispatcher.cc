@@ -473,12 +473,11 @@ void Dispatcher::scatter(Connection& connection, const Request& request, std::ve
 // To a place that is open already. To other workers as a message in the batch, where that can say everything.
 void Dispatcher::send_part(Connection& connection, const Request& request, ShardId shard,
                            std::span<const std::string_view> words, const RequestOrigin& origin) {
-  if (may_block(*request.spec, words) || host_.executor().shard(shard) != nullptr || request.consistency.needs_task()) {
-    return host_.submit(host_.owner(shard), begin_task(connection, request, shard, words, origin));
+  const unsigned owner = host_.owner(shard);
+  if (may_block(*request.spec, words) || owner == host_.index() || request.consistency.needs_task()) {
+    return host_.submit(owner, begin_task(connection, request, shard, words, origin));
   }
-  host_.mailbox()
-      .outgoing(host_.owner(shard))
-      .add_command({origin, request.spec, shard, 0, request.consistency}, words);
+  host_.mailbox().outgoing(owner).add_command({origin, request.spec, shard, 0, request.consistency}, words);
   host_.stats().counters().forwarded_commands.add();
   connection.add_outstanding_bytes(size_of_words(words));
 }

@@ -44,6 +44,25 @@ void Executor::add_shard(std::unique_ptr<Shard> shard) {
   shards_.add(std::move(shard));
 }
 
+bool Executor::drain(ShardId id) {
+  const auto uses_shard = [id](const Task& task) { return task.shard == id; };
+  for (std::unique_ptr<Task>& task : blocked_.take_if(uses_shard)) refuse_for_closed_shard(std::move(task));
+  return queues_.find_if(uses_shard) == nullptr && !pending_.holds_any(id) && !forwarder_.has_calls(id);
+}
+
+void Executor::remove_shard(ShardId id) {
+  pending_.forget_shard(id);
+  sessions_.forget_shard(id);
+  shards_.remove(id);
+}
+
+void Executor::refuse_for_closed_shard(std::unique_ptr<Task> task) {
+  resp::OutputBuffer error;
+  refuse_task(*task, error, closed_shard_error(task->shard));
+  task->shown.emplace();
+  replies_.complete(std::move(task), error.view(), 0);
+}
+
 void Executor::want_events(uint32_t classes) {
   runner_.want_events(classes);
   for (const auto& shard : shards_) shard->want_events(classes);
@@ -59,10 +78,12 @@ void Executor::clear() {
 // ---- commands and tasks
 
 void Executor::run_forwarded(const ForwardedCommand& command, std::span<const std::string_view> arguments) {
-  Shard& shard = shards_[command.shard];
   const auto as_task = [&] {
     return make_task(command, command.shard, {command.consistency}, *command.spec, OwnedArguments(arguments));
   };
+  if (!shards_.accepts(command.shard)) [[unlikely]]
+    return refuse_for_closed_shard(as_task());
+  Shard& shard = shards_[command.shard];
   if (!runs_at_once(shard, *command.spec, command.consistency, command.reply_to.client)) return submit(as_task());
   std::unique_ptr<CommandState> state;
   scratch_.clear();
@@ -79,12 +100,15 @@ void Executor::run_forwarded(const ForwardedCommand& command, std::span<const st
 }
 
 void Executor::submit(std::unique_ptr<Task> task) {
+  if (!shards_.accepts(task->shard)) [[unlikely]]
+    return refuse_for_closed_shard(std::move(task));
   scratch_.clear();
   const Outcome outcome = try_now(*task, scratch_);
   proceed(std::move(task), outcome, scratch_.view());
 }
 
 void Executor::submit_to(std::string_view node, std::unique_ptr<Task> task) {
+  if (!shards_.accepts(task->shard)) return refuse_for_closed_shard(std::move(task));
   const Shard& shard = shards_[task->shard];
   const bool here = !shard.clustered() || node == host_.nodes().me;
   task->pinned = !here || !shard.serves(Level::kLocal);

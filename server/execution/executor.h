@@ -23,6 +23,10 @@ class Executor {
   ~Executor();
 
   void add_shard(std::unique_ptr<Shard> shard);
+  // After ShardSet::stop_accepting(): fails the shard's blocked tasks. Returns true once no task or reply needs it.
+  bool drain(ShardId id);
+  // Precondition: drain().
+  void remove_shard(ShardId id);
   ShardSet& shards() { return shards_; }
   const ShardSet& shards() const { return shards_; }
   // Returns nullptr if this worker has no such shard.
@@ -119,6 +123,7 @@ class Executor {
   Result<> on_quorum_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
   Outcome await_bulk_write(Task& task, resp::OutputBuffer& out);
   Outcome throttle(Task& task, resp::OutputBuffer& out);
+  void refuse_for_closed_shard(std::unique_ptr<Task> task);
   void enqueue(std::unique_ptr<Task> task, Outcome why);
   void wait(const ClientShard& key, Outcome why);
   void prefetch(Task& task);

@@ -205,6 +205,11 @@ void Forwarder::fail_calls(absl::FunctionRef<bool(const SentTask&)> lost) {
   }
 }
 
+bool Forwarder::has_calls(ShardId shard) const {
+  return std::any_of(calls_.begin(), calls_.end(),
+                     [shard](const auto& call) { return call.second.task->shard == shard; });
+}
+
 bool Forwarder::idle() const {
   return std::all_of(calls_.begin(), calls_.end(), [](const auto& call) { return call.second.blocked; });
 }

@@ -46,6 +46,7 @@ class Forwarder {
   void client_departed(uint64_t client);
   // No call is unanswered, other than those that wait for elements.
   bool idle() const;
+  bool has_calls(ShardId shard) const;
 
  private:
   struct SentTask {

@@ -39,6 +39,10 @@ class PendingReplies {
   bool awaits_sync() const;
   bool holds_any(ShardId id) const { return id < by_shard_.size() && by_shard_[id] && !by_shard_[id]->empty(); }
   bool empty() const;
+  // Precondition: !holds_any(id).
+  void forget_shard(ShardId id) {
+    if (id < by_shard_.size()) by_shard_[id].reset();
+  }
   void clear() { by_shard_.clear(); }
 
  private:

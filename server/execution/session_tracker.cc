@@ -121,6 +121,11 @@ void SessionTracker::wrote_blindly(const Task& task, const Dot& dot) {
     clock->set(dot.log, dot.number);
 }
 
+void SessionTracker::forget_shard(ShardId shard) {
+  seen_elsewhere_.erase(shard);
+  absl::erase_if(clients_, [shard](const auto& client) { return client.first.shard == shard; });
+}
+
 void SessionTracker::client_closed(uint64_t client) {
   for (const auto& shard : shards_) closed_.emplace_back(client, shard->id());
 }

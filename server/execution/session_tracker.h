@@ -41,6 +41,7 @@ class SessionTracker {
   void call_answered(const Task& task, unsigned node, const Clock& shown);
   void wrote_blindly(const Task& task, const Dot& dot);
 
+  void forget_shard(ShardId shard);
   void client_closed(uint64_t client);
   // Forgets the closed clients whose commands have all ended.
   void forget_closed(const ClientQueues& queues);

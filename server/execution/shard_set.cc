@@ -9,10 +9,20 @@
 
 namespace capstan {
 
+std::string closed_shard_error(ShardId id) {
+  return "TRYAGAIN shard " + std::to_string(id) + " is not open on this node";
+}
+
 void ShardSet::add(std::unique_ptr<Shard> shard) {
   if (by_id_.size() <= shard->id()) by_id_.resize(shard->id() + 1);
   by_id_[shard->id()].shard = shard.get();
+  by_id_[shard->id()].accepts = true;
   shards_.push_back(std::move(shard));
+}
+
+void ShardSet::remove(ShardId id) {
+  by_id_[id] = {};
+  std::erase_if(shards_, [id](const auto& shard) { return shard->id() == id; });
 }
 
 // ---- placement and leaders
@@ -31,19 +41,33 @@ Result<> ShardSet::adopt_map(cluster::MapSnapshot map, consensus::PeerId disk) {
     commit_quorum_ = std::min(commit_quorum_, placed.commit_quorum());
   }
   for (const auto& shard : shards_) {
-    Entry& entry = by_id_[shard->id()];
-    const cluster::ShardPlacement& placed = placement_->shards[shard->id()];
-    if (before && before->shards[shard->id()] == placed && before->nodes == placement_->nodes) continue;
-    if (!entry.replica) entry.replica.emplace(*shard, host_.nodes().me, disk);
-    // A move waits for a full disk; follow_map() tries again.
-    const Result<bool> created = entry.replica->create_if_missing(placed);
-    if (!created && placed.expects_data_on(host_.nodes().me)) return created.error();
-    if (Result<> done = place(*shard); !done) return done;
-    // After --force-new-cluster the terms may be lower than the removed leader's.
-    if (entry.announced_leader && host_.nodes().all[*entry.announced_leader].removed) entry.announced_term = 0;
-    for (unsigned node = 0; entry.group.serves && node < host_.nodes().all.size(); ++node) announce(shard->id(), node);
+    const ShardId id = shard->id();
+    if (before && before->shards[id] == placement_->shards[id] && before->nodes == placement_->nodes) continue;
+    if (Result<> applied = apply_map(*shard); !applied) return applied;
   }
   configure_quorums();
+  return {};
+}
+
+Result<> ShardSet::place_added(Shard& shard) {
+  if (!placement_) return {};
+  if (shard.id() >= placement_->shards.size()) return Error{ErrorCode::kNotFound, "the cluster map does not name it"};
+  if (Result<> applied = apply_map(shard); !applied) return applied;
+  configure_quorums();
+  return {};
+}
+
+Result<> ShardSet::apply_map(Shard& shard) {
+  Entry& entry = by_id_[shard.id()];
+  const cluster::ShardPlacement& placed = placement_->shards[shard.id()];
+  if (!entry.replica) entry.replica = std::make_unique<LocalReplica>(shard, host_.nodes().me, disk_);
+  // A move waits for a full disk; follow_map() tries again.
+  const Result<bool> created = entry.replica->create_if_missing(placed);
+  if (!created && placed.expects_data_on(host_.nodes().me)) return created.error();
+  if (Result<> done = place(shard); !done) return done;
+  // After --force-new-cluster the terms may be lower than the removed leader's.
+  if (entry.announced_leader && host_.nodes().all[*entry.announced_leader].removed) entry.announced_term = 0;
+  for (unsigned node = 0; entry.group.serves && node < host_.nodes().all.size(); ++node) announce(shard.id(), node);
   return {};
 }
 
@@ -124,6 +148,7 @@ uint32_t ShardSet::replicas() const {
 }
 
 bool ShardSet::leads(ShardId id) const {
+  if (find(id) == nullptr) return false;
   const GroupMember* const member = (*this)[id].member();
   return member != nullptr && member->group().leads();
 }
@@ -152,6 +177,7 @@ bool ShardSet::leader_is_new(ShardId id) const {
 }
 
 bool ShardSet::hear_leader(unsigned node, ShardId id, consensus::Term term) {
+  if (find(id) == nullptr) return false;
   Entry& entry = by_id_[id];
   if (term == 0 && entry.announced_leader == node) entry.announcement_holds = false;
   if (term == 0 || term < entry.announced_term) return false;
@@ -175,7 +201,7 @@ void ShardSet::announce(ShardId id, unsigned node) {
 
 ShardStatus ShardSet::status(const Shard& shard) const {
   ShardStatus status = shard.status();
-  if (const std::optional<LocalReplica>& local = by_id_[shard.id()].replica)
+  if (const LocalReplica* const local = by_id_[shard.id()].replica.get())
     status.catching_up = local->is_catching_up(placement_->shards[shard.id()], boot_ns());
   if (!held_elsewhere(shard.id())) return status;
   status.leader = current_leader(shard.id());
@@ -221,6 +247,7 @@ resp::OutputBuffer* ShardSet::to_node(std::string_view name) const {
 
 // The time is read here: after the message came (consensus/group.h).
 void ShardSet::receive_raft(unsigned node, ShardId id, const consensus::Message& message) {
+  if (find(id) == nullptr) return;
   if (GroupMember* const member = (*this)[id].member())
     member->receive(host_.nodes().all[node].name, message, boot_ns());
 }

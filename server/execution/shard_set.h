@@ -20,13 +20,22 @@ namespace capstan {
 // Of a shard's leader to the nodes that hold no replica of it: leads 1 <shard> <term>. Term 0: no longer.
 inline constexpr std::string_view kLeadsMessage = "leads";
 
+// The reply to a command for a shard that is closing, or is not open yet.
+std::string closed_shard_error(ShardId id);
+
 class ShardSet {
  public:
   explicit ShardSet(const ExecutorHost& host) : host_(host) {}
 
   void add(std::unique_ptr<Shard> shard);
+  // Applies the current map, if there is one, to a shard that was added since. After an error, remove the shard.
+  Result<> place_added(Shard& shard);
+  void stop_accepting(ShardId id) { by_id_[id].accepts = false; }
+  // The shard is open here, and takes new commands.
+  bool accepts(ShardId id) const { return id < by_id_.size() && by_id_[id].accepts; }
+  void remove(ShardId id);
   void clear() { shards_.clear(); }
-  // Returns nullptr if the shard belongs to another worker.
+  // Returns nullptr if the shard belongs to another worker, or is not open.
   Shard* find(ShardId id) const { return id < by_id_.size() ? by_id_[id].shard : nullptr; }
   Shard& operator[](ShardId id) const { return *by_id_[id].shard; }
   auto begin() const { return shards_.begin(); }
@@ -107,7 +116,8 @@ class ShardSet {
   };
   struct Entry {
     Shard* shard = nullptr;
-    std::optional<LocalReplica> replica;  // once there is a map
+    bool accepts = false;
+    std::unique_ptr<LocalReplica> replica;  // once there is a map
     bool home = false;
     std::vector<std::string> coordinators;
     GroupView group;  // as of the last loop iteration
@@ -118,6 +128,7 @@ class ShardSet {
     int64_t keep_until_ms = 0;
   };
 
+  Result<> apply_map(Shard& shard);
   Result<> place(Shard& shard);
   PreferenceList preference_list(ShardId id) const;
   void follow_placement(Shard& shard, bool idle, cluster::NodeProgress& progress);

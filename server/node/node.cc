@@ -19,10 +19,8 @@
 #include "server/http/listener.h"
 #include "server/http/trace_exporter.h"
 #include "server/node/membership/map_startup.h"
-#include "server/node/memory_shares.h"
 #include "server/node/user_store.h"
 #include "server/process/log.h"
-#include "server/replication/raft/replica.h"
 #include "server/shard/eviction/memory_budget.h"
 
 namespace capstan {
@@ -87,34 +85,6 @@ std::vector<std::string> node_names(const Settings& settings) {
   return names;
 }
 
-// A data file that was copied to the wrong shard would make all its keys seem absent.
-Result<> check_slots(Shard& shard, const SlotTable& table, const Settings& settings) {
-  std::optional<ShardId> owner;
-  for (const MerkleLeaf& leaf : shard.keyspace().slots().merkle_leaves()) {
-    if (bucket_database(leaf.bucket) >= kUserDatabases) break;
-    owner = table.shard_of(bucket_slot(leaf.bucket));
-    if (owner == shard.id()) return {};
-  }
-  if (!owner) return {};
-  return Error{ErrorCode::kCorrupt, "the data directory is inconsistent: " + settings.directory + "/shards/" +
-                                        std::to_string(shard.id()) + "/data.mdb holds the keys of shard " +
-                                        std::to_string(*owner) + ". Put each file back in its place"};
-}
-
-// Memory is shared out evenly; 0 leaves the keyspace's own defaults.
-void set_memory_options(lmdb_store::Keyspace::Options& options, const Settings& settings) {
-  const uint64_t shards = held_shards(settings);
-  constexpr uint64_t kPageBytes = 4096;
-  constexpr uint64_t kMaxBatchBytes = 128 << 20;
-  constexpr uint64_t kMinBatchPages = 256;
-  if (settings.cache_memory != 0) {
-    options.cache_bytes = settings.cache_memory / shards;
-    options.batch_pages = std::max(std::min(kMaxBatchBytes, settings.cache_memory / 8) / kPageBytes, kMinBatchPages);
-  }
-  if (settings.dirty_memory != 0) options.dirty_bytes = settings.dirty_memory / shards;
-  if (settings.machine_memory != 0) options.inline_read_bytes = settings.machine_memory / 2 / shards;
-}
-
 }  // namespace
 
 Node::Node(SettingsSnapshot settings)
@@ -172,10 +142,11 @@ Result<> Node::start() {
   trace_exporter_ = std::move(*exporter);
   read_pool_ = std::make_unique<lmdb_store::ReadPool>(settings_->read_threads);
   flush_thread_ = std::make_unique<lmdb_store::FlushThread>();
+  const ShardResources resources{*directory_, *read_pool_, *flush_thread_, std::make_shared<MemoryBudget>()};
   const SlotTable table = SlotTable::even(settings_->shards);
   for (unsigned i = 0; i < settings_->io_threads; ++i) {
-    workers_.push_back(std::make_unique<Worker>(*this, i, settings_));
-    workers_.back()->host().adopt_slot_table(table);
+    workers_.push_back(std::make_unique<Worker>(*this, i, settings_, resources));
+    workers_.back()->lifecycle().adopt_slot_table(table);
   }
   // The sockets first: a port that is taken should not cost a recovery.
   const Result<> listening = open_listeners();
@@ -189,55 +160,14 @@ Result<> Node::start() {
   return {};
 }
 
-// Of a shard; nullopt: a single node.
-std::optional<Shard::GroupOptions> Node::group_options() const {
-  if (!settings_->cluster) return std::nullopt;
-  constexpr uint64_t kLogBytes = uint64_t{64} << 20;  // of all shards together
-  constexpr uint64_t kMinLogBytes = uint64_t{1} << 20;
-  constexpr consensus::Time kBatchDelay = consensus::kMillisecond;
-  Shard::GroupOptions options;
-  options.consensus.heartbeat = settings_->heartbeat_ms * consensus::kMillisecond;
-  options.consensus.election_timeout_min = settings_->election_timeout_ms * consensus::kMillisecond;
-  options.consensus.election_timeout_max = 2 * options.consensus.election_timeout_min;
-  options.consensus.stall_timeout = settings_->stall_timeout_ms * consensus::kMillisecond;
-  options.consensus.batch_delay = kBatchDelay;
-  options.consensus.lease = settings_->lease_reads ? settings_->lease_ms * consensus::kMillisecond : 0;
-  options.log_bytes = std::max(kLogBytes / settings_->shards, kMinLogBytes);
-  options.pinned_bytes = std::max(settings_->journal_limit / 2, 2 * settings_->shards * JournalRepeats::kMostBytes);
-  options.backlog_limit = settings_->backlog_limit / settings_->shards;
-  options.adopts_single_node = settings_->cluster->all.size() == 1 && settings_->cluster->seeds.empty();
-  options.max_clock_skew_ms = settings_->max_clock_skew_ms;
-  return options;
-}
-
 Result<> Node::open_shards() {
-  const std::string directory = settings_->directory + "/shards";
-  const auto memory = std::make_shared<MemoryBudget>(settings_->shards);
-  // The last one first: where shard 0 is, all have been made.
-  for (ShardId id = settings_->shards; id-- > 0;) {
-    Worker& owner = this->owner(id);
-    Shard::Services services{*read_pool_,
-                             *flush_thread_,
-                             owner.completions(),
-                             [&owner, id](const consensus::Message& message) { owner.send_raft(id, message); },
-                             [&owner](std::string_view node) { return owner.executor().shards().to_node(node); },
-                             [&owner](const Record& record) { owner.executor().note_joined(record); }};
-    Shard::Options options;
-    options.journal_limit = settings_->journal_limit;
-    options.tail_may_be_lost = settings_->append_fsync != Fsync::kAlways;
-    options.group = group_options();
-    options.memory = memory;
-    set_memory_options(options.keyspace, *settings_);
-    Result<std::unique_ptr<Shard>> shard =
-        Shard::open(id, directory + "/" + std::to_string(id), std::move(services), options);
-    if (!shard) return shard.error();
-    if (Result<> own = check_slots(**shard, slot_table(), *settings_); !own) return own;
-    if (Result<> current = directory_->check_flushed(id, (*shard)->flushed_position()); !current) return current;
-    (*shard)->configure_eviction(shard_eviction_options(*settings_));
-    owner.executor().add_shard(std::move(*shard));
+  // Shard 0 is created last, so a directory that has it has all shards.
+  const std::vector<ShardId>& ids = slot_table().ids();
+  for (auto id = ids.rbegin(); id != ids.rend(); ++id) {
+    if (Result<> opened = owner(*id).lifecycle().open(*id); !opened) return opened;
   }
   if (!settings_->cluster) return {};
-  Result<std::unique_ptr<Peers>> peers = Peers::open(*this, *settings_->cluster, directory);
+  Result<std::unique_ptr<Peers>> peers = Peers::open(*this, *settings_->cluster, settings_->directory + "/shards");
   if (!peers) return peers.error();
   peers_ = std::move(*peers);
   return {};
@@ -280,10 +210,7 @@ Result<> Node::open_journals() {
     Result<std::unique_ptr<lmdb_store::Journal>> journal =
         lmdb_store::Journal::open(files, settings_->directory, worker->index(), options, recovery.value());
     if (!journal) return journal.error();
-    worker->take_journal(std::move(*journal));
-    for (const auto& shard : worker->executor().shards()) {
-      if (Result<> started = shard->start(worker->journal(), recovery_.cut); !started) return started;
-    }
+    if (Result<> started = worker->start(std::move(*journal), recovery_.cut); !started) return started;
   }
   return {};
 }

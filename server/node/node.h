@@ -44,13 +44,6 @@ class Node {
 
   // Before the workers run, or on worker 0. Other workers have their own copies.
   const SlotTable& slot_table() const { return workers_[0]->slot_table(); }
-  // Before the workers run, or on the one worker that there is.
-  template <typename F>
-  void for_each_shard(F f) {
-    for (const auto& worker : workers_) {
-      for (const auto& shard : worker->executor().shards()) f(*shard);
-    }
-  }
   // The other nodes; nullptr: this is a single one.
   Peers* peers() { return peers_.get(); }
 
@@ -87,7 +80,6 @@ class Node {
 
   DataDirectory& directory() { return *directory_; }
   const lmdb_store::JournalRecovery& journal_recovery() const { return recovery_; }
-  lmdb_store::ReadPool& read_pool() { return *read_pool_; }
 
   // Stops serving in order: no new connections and commands, what was taken is finished, shards are flushed (unless
   // `flush` is false: the journal has everything), the journal is synced, run() returns. On any worker; several calls
@@ -103,7 +95,6 @@ class Node {
   void limit_clients();
   Result<> open_shards();
   Result<> open_journals();
-  std::optional<Shard::GroupOptions> group_options() const;
   Result<> open_listeners();
   Result<> listen_http(uint16_t port, bool tls);
   // Opens one socket per worker, and passes each to `take`.

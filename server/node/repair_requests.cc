@@ -8,10 +8,13 @@
 
 namespace capstan {
 
+constexpr const char* kClosedShard = "it is not open on this node";
+
 RepairRequests::RepairRequests(Worker& worker) : worker_(worker), ids_(static_cast<uint64_t>(monotonic_ns())) {}
 
 void RepairRequests::start(ShardId shard, bool force, Done done) {
   constexpr size_t kMaxWaiting = 64;
+  if (worker_.executor().shard(shard) == nullptr) return done({kClosedShard});
   if (worker_.executor().shard(shard)->protocol_version() < kQuorumProtocol) {
     return done({"repair is not available until every node is upgraded"});
   }
@@ -32,6 +35,7 @@ void RepairRequests::tick() {
 
 void RepairRequests::advance(uint64_t id) {
   Request& request = requests_.at(id);
+  if (worker_.executor().shard(request.shard) == nullptr) return finish(id, {kClosedShard});
   const bool lost =
       !request.remote_leader.empty() && worker_.executor().shards().to_node(request.remote_leader) == nullptr;
   if (lost || worker_.monotonic_now_ms() - request.heard_ms > kRepairSilenceMs) {

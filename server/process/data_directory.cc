@@ -133,8 +133,7 @@ DataDirectory::DataDirectory(std::string path, const Options& options, lmdb_stor
     : path_(std::move(path)),
       options_(options),
       lock_(std::move(lock)),
-      journal_files_(std::make_unique<SegmentTracker>(*this, path_.size() + 1)),
-      flushed_(options.shards) {}
+      journal_files_(std::make_unique<SegmentTracker>(*this, path_.size() + 1)) {}
 
 Result<std::unique_ptr<DataDirectory>> DataDirectory::open(const std::string& path, const Options& options) {
   if (Result<> made = create_durable_directory(path); !made) return made.error();
@@ -161,8 +160,14 @@ std::string DataDirectory::flush_marker_path(ShardId shard, lmdb_store::Position
          std::to_string(position);
 }
 
+// Only the shard's worker uses the entry, and entries never move.
+lmdb_store::Position& DataDirectory::flushed(ShardId shard) {
+  const std::lock_guard lock(flushed_mutex_);
+  return flushed_[shard];
+}
+
 Result<> DataDirectory::check_flushed(ShardId shard, lmdb_store::Position position) {
-  if (position >= flushed_[shard]) return {};
+  if (position >= flushed(shard)) return {};
   const std::string problem = "the data directory is inconsistent: " + path_ + "/shards/" + std::to_string(shard) +
                               "/data.mdb is older than the rest. ";
   if (options_.accept_missing_journal) {
@@ -175,12 +180,12 @@ Result<> DataDirectory::check_flushed(ShardId shard, lmdb_store::Position positi
 
 // Not synced: a marker that lags behind only notices less.
 void DataDirectory::record_flushed(ShardId shard, lmdb_store::Position position) {
-  if (position == flushed_[shard]) return;
+  if (position == flushed(shard)) return;
   const std::string path = flush_marker_path(shard, position);
-  const bool recorded = flushed_[shard] == 0
+  const bool recorded = flushed(shard) == 0
                             ? posix_file_system().open(path, FileSystem::Open::kCreate).ok()
-                            : posix_file_system().rename(flush_marker_path(shard, flushed_[shard]), path).ok();
-  if (recorded) flushed_[shard] = position;
+                            : posix_file_system().rename(flush_marker_path(shard, flushed(shard)), path).ok();
+  if (recorded) flushed(shard) = position;
 }
 
 void DataDirectory::record(const std::string& name) const {
@@ -214,9 +219,7 @@ Result<> DataDirectory::check_manifest() {
   for (const std::string& name : manifest->missing) {
     if (Result<> accepted = report_missing(name); !accepted) return accepted;
   }
-  for (const auto& [shard, position] : manifest->flushed) {
-    if (shard < options_.shards) flushed_[shard] = position;
-  }
+  flushed_ = manifest->flushed;
   return {};
 }
 

@@ -8,6 +8,7 @@
 
 #include <map>
 #include <memory>
+#include <mutex>
 #include <string>
 #include <vector>
 
@@ -64,6 +65,7 @@ class DataDirectory {
   DataDirectory(std::string path, const Options& options, lmdb_store::DirectoryLock lock);
   std::string marker_path(std::string name) const;
   std::string flush_marker_path(ShardId shard, lmdb_store::Position position) const;
+  lmdb_store::Position& flushed(ShardId shard);
   Result<> check_manifest();
   Result<> check_shards();
   Result<> report_missing(const std::string& name);
@@ -73,7 +75,8 @@ class DataDirectory {
   const lmdb_store::DirectoryLock lock_;
   const std::unique_ptr<lmdb_store::FileSystem> journal_files_;
   bool lost_journal_ = false;
-  std::vector<lmdb_store::Position> flushed_;  // in the markers, by shard; 0: there is no marker
+  std::mutex flushed_mutex_;
+  std::map<ShardId, lmdb_store::Position> flushed_;  // in the markers; 0: there is no marker
 };
 
 }  // namespace capstan

@@ -35,6 +35,12 @@ void TrackingRelay::update_subscriptions() {
   for (const unsigned node : nodes_) send_subscriptions(node);
 }
 
+void TrackingRelay::shard_opened(Shard& shard) {
+  if (!subscribed_) return;
+  shard.notices().set_subscribed(ChangeNotices::kThisNode, true);
+  for (const unsigned node : nodes_) send(node, shard.id(), {"on"});
+}
+
 // To every node, because it may get a replica later.
 void TrackingRelay::send_subscriptions(unsigned node) {
   for (const auto& shard : host_.executor().shards()) send(node, shard->id(), {subscribed_ ? "on" : "off"});

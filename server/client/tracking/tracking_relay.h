@@ -13,6 +13,8 @@ namespace capstan {
 
 inline constexpr std::string_view kTrackingMessage = "tracking";
 
+class Shard;
+
 class TrackingRelay {
  public:
   // The references outlive the relay.
@@ -22,6 +24,8 @@ class TrackingRelay {
   void poll();
   // Precondition: the message has at least four words, and the shard is this worker's.
   void receive(unsigned node, ShardId shard, std::span<const std::string_view> words);
+  // Subscribes to a shard that has opened since the start.
+  void shard_opened(Shard& shard);
   // The link to the node has come up or gone down.
   void link_changed(unsigned node);
   // On every node. For a change of what this worker's shards return that is not a record.

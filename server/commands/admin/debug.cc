@@ -126,7 +126,9 @@ Outcome diverge(Call& call) {
   if (call.args.size() == 4) source = call.args[3];
   auto change = [id, source, database = call.session->database, key = std::string(call.args[2]),
                  origin = worker.index(), later = LaterReply(*call.session)](Worker& owner) {
-    const std::string_view reply = diverge_key(*owner.executor().shard(id), database, key, source);
+    Shard* const shard = owner.executor().shard(id);
+    const std::string reply = shard == nullptr ? '-' + closed_shard_error(id) + "\r\n"
+                                               : std::string(diverge_key(*shard, database, key, source));
     owner.post(origin, [later, reply](Worker&) { later.send(reply); });
   };
   worker.post(worker.host().owner(id), std::move(change));

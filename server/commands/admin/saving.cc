@@ -13,7 +13,7 @@ namespace {
 
 // Of one checkpoint; touched on the worker that began it.
 struct Checkpoint {
-  uint32_t left = 0;  // shards
+  size_t left = 1;  // shards, and one more until every worker has counted its own
   Result<> result;
   std::function<void(Worker&, const Result<>&)> done;
 };
@@ -27,17 +27,17 @@ void end_shard(Worker& caller, Checkpoint& checkpoint, const Result<>& result) {
 
 void begin_checkpoint(Worker& caller, std::function<void(Worker&, const Result<>&)> done) {
   auto checkpoint = std::make_shared<Checkpoint>();
-  checkpoint->left = caller.slot_table().size();
   checkpoint->done = std::move(done);
   caller.on_every_worker(
       [checkpoint, caller_index = caller.index()](Worker& worker) {
         for (const auto& shard : worker.executor().shards()) {
+          worker.post(caller_index, [checkpoint](Worker&) { ++checkpoint->left; });
           shard->checkpoint([checkpoint, caller_index, &worker](const Result<>& result) {
             worker.post(caller_index, [checkpoint, result](Worker& self) { end_shard(self, *checkpoint, result); });
           });
         }
       },
-      [](Worker&) {});
+      [checkpoint](Worker& self) { end_shard(self, *checkpoint, {}); });
 }
 
 void end_save(Worker& worker, const Result<>& result) { worker.node().end_save(result.ok(), worker.now_ms()); }

@@ -295,7 +295,8 @@ class WaitForSettling : public Waiting {
       if (--unsettled_shards_ == 0) end();
     };
     worker_.post(worker_.host().owner(shard), [task = std::move(task)](Worker& owner) mutable {
-      task->seen = owner.executor().sessions().unsettled_writes(ClientShard(*task));
+      if (owner.executor().shard(task->shard) != nullptr)
+        task->seen = owner.executor().sessions().unsettled_writes(ClientShard(*task));
       if (!task->seen) return owner.host().finish_task(std::move(task), {});
       owner.executor().submit(std::move(task));
     });

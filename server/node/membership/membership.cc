@@ -110,9 +110,9 @@ bool Membership::adopt(const cluster::MapSnapshot& map) {
   const SlotTable table = map->slot_table().value();
   for (unsigned i = 0; started_ && i < node_.workers(); ++i) {
     node_.worker(0).post(i, [map, table, disk = disk_](Worker& worker) {
-      if (table.epoch() > worker.slot_table().epoch()) worker.host().adopt_slot_table(table);
       const Result<> placed = worker.executor().adopt_map(map, disk);
       CHECK(placed.ok(), placed.error().message);
+      if (table.epoch() > worker.slot_table().epoch()) worker.lifecycle().adopt_slot_table(table);
     });
   }
   update_links();

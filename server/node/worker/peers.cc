@@ -150,7 +150,8 @@ Result<> Peers::start() {
   founds_ = !membership_->has_stored_map();
   if (!founds_) compatibility_.require(kQuorumProtocol);
   compatibility_.refresh(*node_.settings());
-  node_.for_each_shard([this](Shard& shard) { shard.set_protocol_version(compatibility_.version()); });
+  for (unsigned i = 0; i < node_.workers(); ++i)
+    node_.worker(i).lifecycle().set_protocol_version(compatibility_.version());
   if (Result<> started = gate_.start(links_, founding_.own(), only_copy); !started) return started;
   if (Result<> started = links_.start(node_.worker(0).base()); !started) return started;
   advance_founding();
@@ -262,9 +263,8 @@ void Peers::refresh_compatibility() {
   }
   gossip_.refresh();
   for (unsigned i = 0; i < node_.workers(); ++i) {
-    node_.worker(0).post(i, [version = compatibility_.version()](Worker& worker) {
-      for (const auto& shard : worker.executor().shards()) shard->set_protocol_version(version);
-    });
+    node_.worker(0).post(
+        i, [version = compatibility_.version()](Worker& worker) { worker.lifecycle().set_protocol_version(version); });
   }
 }
 
@@ -429,8 +429,7 @@ Result<> Peers::take_transfer(unsigned, std::span<const std::string_view> words)
   if (!in.ok() || !node_.slot_table().contains(shard)) return Error{ErrorCode::kInvalid, "a malformed transfer"};
   node_.worker(0).post(node_.owner(shard).index(), [shard, to = std::string(to)](Worker& worker) {
     // It was asked once; if it does not lead any more, whoever wants it asks again.
-    const GroupMember* const member = worker.executor().shard(shard)->member();
-    if (member == nullptr || !member->group().leads()) return;
+    if (!worker.executor().shards().leads(shard)) return;
     if (const Result<> begun = worker.transfer(shard, to); !begun)
       log_info("shard " + std::to_string(shard) + ": " + begun.error().message);
   });

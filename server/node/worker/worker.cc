@@ -4,9 +4,7 @@
 
 #include "server/client/tracking/client_tracking.h"
 #include "server/config/tls_contexts.h"
-#include "server/node/memory_shares.h"
 #include "server/node/node.h"
-#include "server/process/log.h"
 #include "server/shard/store_maintenance.h"
 
 namespace capstan {
@@ -26,12 +24,14 @@ event_base* new_event_base() {
 
 }  // namespace
 
-Worker::Worker(Node& node, unsigned index, SettingsSnapshot settings)
+Worker::Worker(Node& node, unsigned index, SettingsSnapshot settings, const ShardResources& resources)
     : node_(node),
       base_(new_event_base(), &event_base_free),
       completions_([this] { wake(); }),
       outbox_(node.peer_states()),
       host_(node.client_state(), index, base(), std::move(settings), outbox_),
+      lifecycle_(host_, resources, completions_,
+                 [this](ShardId shard, const consensus::Message& message) { send_raft(shard, message); }),
       publication_relay_(host_, node.peer_states(), outbox_) {
   if (index == 0 && host_.settings().cluster) host_.shared().set_remote_subscribers(publication_relay_);
   wake_event_ = event_new(base(), host_.mailbox().wake_descriptor(), EV_READ | EV_PERSIST, &Worker::on_wake, this);
@@ -46,7 +46,10 @@ Worker::~Worker() {
   event_free(tick_event_);
 }
 
-void Worker::take_journal(std::unique_ptr<lmdb_store::Journal> journal) { journal_ = std::move(journal); }
+Result<> Worker::start(std::unique_ptr<lmdb_store::Journal> journal, bool tail_cut) {
+  journal_ = std::move(journal);
+  return lifecycle_.start(*journal_, tail_cut);
+}
 
 // ---- the loop
 
@@ -67,6 +70,7 @@ void Worker::end_turn() {
   clients().process_received();
   host_.receive_batches();
   completions_.drain();
+  lifecycle_.turn();
   clients().resume_connections();
   more_to_do_ = executor().run_ready();
   host_.mailbox().run_posted();
@@ -235,7 +239,7 @@ void Worker::send_raft(ShardId shard, const consensus::Message& message) {
 }
 
 Result<> Worker::receive_for_replica(unsigned node, ShardId shard, std::span<const std::string_view> words) {
-  if (repairs_.receive(words)) return {};
+  if (repairs_.receive(words) || executor().shard(shard) == nullptr) return {};
   if (words[0] == kTrackingMessage) {
     host_.tracking().relay().receive(node, shard, words);
     return {};
@@ -251,6 +255,7 @@ void Worker::mend_groups() {
 }
 
 Result<> Worker::transfer(ShardId shard, std::string_view to) {
+  if (executor().shard(shard) == nullptr) return Error{ErrorCode::kNotFound, closed_shard_error(shard)};
   GroupMember* const member = executor().shard(shard)->member();
   if (member != nullptr && member->group().leads()) {
     if (to == member->leader()) return {};
@@ -316,14 +321,7 @@ void Worker::adopt_settings(SettingsSnapshot snapshot) {
     node_.peers()->set_tls(settings().tls_contexts->peers);
     node_.peers()->gossip().refresh();
   }
-  for (const auto& shard : executor().shards()) {
-    shard->set_tail_may_be_lost(settings().append_fsync != Fsync::kAlways);
-    shard->set_backlog_limit(settings().backlog_limit / settings().shards);
-    shard->configure_eviction(shard_eviction_options(settings()));
-    if (settings().cache_memory == 0) continue;
-    shard->keyspace().set_limits(settings().cache_memory / held_shards(settings()),
-                                 settings().dirty_memory / held_shards(settings()));
-  }
+  lifecycle_.adopt_settings();
 }
 
 void Worker::reset_statistics() {
@@ -340,11 +338,7 @@ void Worker::finish() {
 void Worker::close_shards() {
   const Result<lmdb_store::Position> written = journal_->write();
   if (!written) fail_stop(written.error());
-  for (const auto& shard : executor().shards()) {
-    const Result<> closed = shard->close(node_.flush_at_end());
-    if (!closed) log_warning("a shard could not be flushed, the journal has its data: " + closed.error().message);
-    node_.directory().record_flushed(shard->id(), shard->flushed_position());
-  }
+  lifecycle_.close_all(node_.flush_at_end());
   const Result<> synced = journal_->sync();
   if (!synced) fail_stop(synced.error());
 }

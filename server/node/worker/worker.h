@@ -23,6 +23,7 @@
 #include "server/node/worker/deadline_timer.h"
 #include "server/node/worker/peer_outbox.h"
 #include "server/node/worker/publication_relay.h"
+#include "server/node/worker/shard_lifecycle.h"
 
 namespace capstan {
 
@@ -31,7 +32,7 @@ class Worker {
   using Callback = absl::AnyInvocable<void(Worker&)>;
   static constexpr int64_t kTickMs = 100;
 
-  Worker(Node& node, unsigned index, SettingsSnapshot settings);
+  Worker(Node& node, unsigned index, SettingsSnapshot settings, const ShardResources& resources);
   ~Worker();
   Worker(const Worker&) = delete;
   Worker& operator=(const Worker&) = delete;
@@ -39,7 +40,8 @@ class Worker {
   // --- before the thread starts
   // The journal's options.on_event: wakes the loop. Any thread.
   void wake() { host_.mailbox().wake(); }
-  void take_journal(std::unique_ptr<lmdb_store::Journal> journal);
+  // After the replay of the old journals: starts the shards on the new one.
+  Result<> start(std::unique_ptr<lmdb_store::Journal> journal, bool tail_cut);
   // The thread's function: returns after finish(), its shards flushed and its journal synced.
   void run();
 
@@ -54,6 +56,7 @@ class Worker {
   CommandStats& stats() { return host_.stats(); }
   PubSub& pubsub() { return host_.pubsub(); }
   Executor& executor() { return host_.executor(); }
+  ShardLifecycle& lifecycle() { return lifecycle_; }
   Dispatcher& dispatcher() { return host_.dispatcher(); }
   LeaderWatch& leader_watch() { return leader_watch_; }
   SubscriberCounts& subscriber_counts() { return subscriber_counts_; }
@@ -77,7 +80,6 @@ class Worker {
   void when_synced(Callback done);
 
   // --- Raft groups
-  void send_raft(ShardId shard, const consensus::Message& message);
   // A message about quorums, writer logs, state transfers or repair.
   Result<> receive_for_replica(unsigned node, ShardId shard, std::span<const std::string_view> words);
   // Has the shard's leader hand it over to that node; whoever leads is asked. Errors are ready to be replied.
@@ -108,6 +110,7 @@ class Worker {
   bool make_durable();
   bool sync_now_or_soon(lmdb_store::Position before);
   void sync_soon();
+  void send_raft(ShardId shard, const consensus::Message& message);
   // Of a turn: before and after the journal is written.
   void end_group_turns();
   void groups_written();
@@ -128,6 +131,7 @@ class Worker {
   lmdb_store::Completions completions_;
   PeerOutbox outbox_;
   ClientHost host_;
+  ShardLifecycle lifecycle_;
   PublicationRelay publication_relay_;
   LeaderWatch leader_watch_{*this};
   SubscriberCounts subscriber_counts_{*this};

@@ -53,6 +53,10 @@ void maintain_next_shard(Worker& worker, const std::shared_ptr<MaintenanceComman
   }
   const ShardId id = command->shards[command->begun++];
   worker.post(worker.host().owner(id), [id, command](Worker& owner) {
+    if (owner.executor().shard(id) == nullptr) {
+      command->error = closed_shard_error(id);
+      return maintain_next_shard(owner, command);
+    }
     Shard& target = *owner.executor().shard(id);
     (target.maintenance().*command->action)([&owner, &target, command, before = target.stats()](const Result<>& done) {
       if (!done) command->error = "ERR shard " + std::to_string(target.id()) + ": " + done.error().message;

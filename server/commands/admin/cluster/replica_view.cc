@@ -57,6 +57,7 @@ std::unique_ptr<Task> replica_view_task(const RequestOrigin& origin, ShardId sha
 
 std::vector<std::string> replica_nodes(ClientHost& owner, ShardId shard) {
   if (!owner.settings().cluster) return {"local"};
+  if (owner.executor().shard(shard) == nullptr) return {owner.settings().cluster->me};
   std::set<std::string> nodes;
   const ShardStatus status = owner.executor().shards().status(*owner.executor().shard(shard));
   for (const ReplicaStatus& replica : status.replicas) nodes.insert(replica.node);
