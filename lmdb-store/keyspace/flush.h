@@ -30,6 +30,7 @@
 #include "lmdb-store/backend/store.h"
 #include "lmdb-store/collections/collection.h"
 #include "lmdb-store/journal/journal_format.h"
+#include "lmdb-store/keyspace/row_standing.h"
 #include "lmdb-store/rows/dirty_set.h"
 #include "lmdb-store/rows/log_dictionary.h"
 #include "lmdb-store/rows/lost_keys.h"
@@ -40,26 +41,6 @@
 #include "quorum/model/record.h"
 
 namespace capstan::lmdb_store {
-
-// What a row counts for: in the statistics of its slot and in the expiry index.
-struct RowStanding {
-  bool exists = false;  // the key exists (it has more than a TTL)
-  uint64_t digest = 0;
-  int64_t expire_at_ms = kNeverExpires;
-  uint64_t generation = 0;  // of its chunks or pages; 0: none
-  bool pages = false;
-
-  bool expiring() const { return exists && expire_at_ms != kNeverExpires; }
-};
-// What the row's slot gains when one takes the place of the other.
-inline SlotStatistic slot_change(const RowStanding& before, const RowStanding& after) {
-  return {after.digest - before.digest, uint64_t{after.exists} - uint64_t{before.exists},
-          uint64_t{after.expiring()} - uint64_t{before.expiring()}};
-}
-// hash: hash64 of the key. An empty payload stands for nothing.
-RowStanding standing_of(const StringForm& form, uint64_t hash, const LogDictionary& logs);
-RowStanding standing_of(const CollectionForm& form);
-RowStanding standing_of(std::string_view payload, uint64_t hash, const LogDictionary& logs);
 
 // Log R as the shard last promised to go on with it (model, "Identities").
 struct AgreedLog {
@@ -103,7 +84,7 @@ class FlushJob {
   FlushJob(Store& store, const RowKeys& row_keys, uint64_t batch_pages)
       : store_(store), row_keys_(row_keys), batch_pages_(batch_pages) {}
 
-  // Filled by the keyspace before run().
+  // Filled by Flusher before run().
   size_t first_bucket = 0;
   std::vector<DirtySet::Bucket> buckets;   // from the first on, without a gap
   std::vector<CollectionJob> collections;  // ascending by bucket

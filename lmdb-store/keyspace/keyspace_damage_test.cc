@@ -14,9 +14,9 @@ namespace {
 // The keys "good" and "bad", on disk only and too large to be read on the worker.
 struct DamagedKeyspace {
   DamagedKeyspace() {
-    set("good", "stays", keyspace->applied());
-    set("bad", "gets damaged", keyspace->applied());
-    BOOST_REQUIRE(keyspace->begin_flush(0, Keyspace::kWhole)->run().ok());
+    set("good", "stays", keyspace->meta().applied());
+    set("bad", "gets damaged", keyspace->meta().applied());
+    BOOST_REQUIRE(keyspace->flusher().begin(0, Flusher::kWhole)->run().ok());
     keyspace = open();
     const auto file = posix_file_system().open(environment->data_path(), FileSystem::Open::kExisting);
     std::string bytes(environment->size_bytes(), '\0');
@@ -31,9 +31,9 @@ struct DamagedKeyspace {
     record.context = context;
     record.keys.push_back({0, true, key, {ElementEffect()}});
     record.keys[0].elements[0].value = value;
-    keyspace->apply(record, Replay::kNo);
+    keyspace->applier().apply(record, Replay::kNo);
   }
-  bool has(std::string_view key) { return keyspace->find(0, key, hash64(key)).row != nullptr; }
+  bool has(std::string_view key) { return keyspace->rows().find(0, key, hash64(key)).row != nullptr; }
 
   TemporaryDirectory directory;
   std::unique_ptr<LmdbEnvironment> environment = open_environment(directory.path);
@@ -47,36 +47,46 @@ BOOST_FIXTURE_TEST_CASE(damage_that_the_read_pool_meets_fails_only_its_key, Dama
   Completions completions([] {});
   ReadPool pool{WithoutThreads{}};
   bool ready = false;
-  keyspace->fetch({{false, 0, "bad"}, {false, 0, "good"}}, pool, completions, [&ready] { ready = true; });
+  keyspace->fetcher().fetch({{false, 0, "bad"}, {false, 0, "good"}}, pool, completions, [&ready] { ready = true; });
   pool.run_next();
   completions.drain();
   BOOST_TEST((ready && has("good")));
   BOOST_CHECK_THROW(has("bad"), DamagedData);
-  BOOST_REQUIRE(keyspace->salvage_now().ok());
+  BOOST_REQUIRE(keyspace->salvager().salvage_now().ok());
   BOOST_CHECK_THROW(has("bad"), DamagedData);
 }
 
 BOOST_FIXTURE_TEST_CASE(a_concurrent_write_does_not_restore_a_lost_key, DamagedKeyspace) {
   set("bad", "may have a sibling", {});
   BOOST_CHECK_THROW(has("bad"), DamagedData);
-  set("bad", "replaces all", keyspace->applied());
-  BOOST_REQUIRE(keyspace->salvage_now().ok());
-  BOOST_TEST((has("bad") && !keyspace->damaged()));
-  BOOST_TEST(keyspace->keys(0) == 2u);
+  set("bad", "replaces all", keyspace->meta().applied());
+  BOOST_REQUIRE(keyspace->salvager().salvage_now().ok());
+  BOOST_TEST((has("bad") && !keyspace->damage().damaged()));
+  BOOST_TEST(keyspace->slots().keys(0) == 2u);
 }
 
 BOOST_FIXTURE_TEST_CASE(a_clear_that_meets_damage_spares_the_intact_concurrent_keys, DamagedKeyspace) {
   Record clear;
-  clear.context = keyspace->applied();
+  clear.context = keyspace->meta().applied();
   const std::string later = "foo";
   BOOST_REQUIRE(slot_of(later) > slot_of("bad"));
   set(later, "concurrent", {});
   clear.dot = {LogId{++writers}, 1};
   clear.clears.push_back(0);
-  keyspace->apply(clear, Replay::kNo);
-  BOOST_REQUIRE(keyspace->salvage_now().ok());
+  keyspace->applier().apply(clear, Replay::kNo);
+  BOOST_REQUIRE(keyspace->salvager().salvage_now().ok());
   BOOST_TEST(has(later));
-  BOOST_TEST((keyspace->is_lost(0, "bad") && (keyspace->is_lost(0, "good") || !has("good"))));
+  BOOST_TEST((keyspace->lost().contains_key(0, "bad") && (keyspace->lost().contains_key(0, "good") || !has("good"))));
+}
+
+BOOST_FIXTURE_TEST_CASE(a_replay_salvages_at_once_but_only_during_recovery, DamagedKeyspace) {
+  keyspace->salvager().end_recovery();
+  keyspace->salvager().prepare_replay(0, "bad");
+  BOOST_TEST(keyspace->salvager().salvages() == 0u);
+  keyspace = open();
+  keyspace->salvager().prepare_replay(0, "bad");
+  BOOST_TEST((keyspace->salvager().salvages() == 1 && !keyspace->damage().needs_salvage()));
+  BOOST_TEST((keyspace->lost().contains_key(0, "bad") && keyspace->slots().keys(0) == 1));
 }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -10,6 +10,7 @@
 #include "base/random_testing.h"
 #include "lmdb-store/backend/memory_store.h"
 #include "lmdb-store/collections/collection.h"
+#include "lmdb-store/testing/keyspace_testing.h"
 #include "quorum/model/effects.h"
 #include "quorum/model/element_value.h"
 #include "quorum/model/version.h"
@@ -18,225 +19,7 @@
 namespace capstan::lmdb_store {
 namespace {
 
-const LogId kAgreed{LogId::kAgreedBit | 7};
-const LogId kWriter{5};
-const LogId kOtherWriter{9};
-
-Keyspace::Options small_options() {
-  Keyspace::Options options;
-  options.batch_pages = 1;  // a transaction per few rows: flushes that are cut short stop in the middle
-  return options;
-}
-
-// A keyspace, the journal it would have, and the plain map of quorum/testing/oracle/state.h that it must equal.
-struct World {
-  explicit World(uint64_t seed, const Keyspace::Options& with = small_options()) : random(seed), options(with) {
-    open();
-  }
-  ~World() { finish(); }
-
-  void open() {
-    Result<std::unique_ptr<Keyspace>> opened = Keyspace::open(store, options);
-    BOOST_REQUIRE(opened.ok());
-    keyspace = std::move(*opened);
-    Record record;
-    for (const auto& [log, bytes] : journal) {
-      Decoder in(bytes);
-      BOOST_REQUIRE(decode_record_into(log, in, record));
-      if (keyspace->applied().covers(record.dot)) continue;
-      keyspace->apply(record, Replay::kYes);
-    }
-  }
-  void crash() {
-    finish();
-    keyspace.reset();
-    open();
-  }
-  void finish() {
-    if (!keyspace || !keyspace->flushing()) return;
-    write_flush();
-    while (keyspace->finish_flush()) {
-    }
-    job.reset();
-  }
-  // LMDB has it, the keyspace has not taken notice.
-  void write_flush() {
-    if (keyspace->flushing() && !job->done()) (void)job->run();
-  }
-  void begin_flush(uint64_t bytes = Keyspace::kWhole) {
-    if (keyspace->flushing() || !keyspace->needs_flush()) return;
-    job = keyspace->begin_flush(0, bytes);
-  }
-
-  // The effects gathered in `effects` become the next record of log, whose author had applied everything, or `context`.
-  void commit(LogId log = kAgreed) { commit(log, state.applied()); }
-  void commit(LogId log, const Clock& context) {
-    Record& record = effects.record();
-    record.context = context;
-    record.dot = Dot{log, state.applied()[log] + 1};
-    record.hlc = Hlc::at_ms(1000 + static_cast<int64_t>(++steps));
-    std::string bytes;
-    Encoder out(bytes);
-    encode_record(record, out);
-    keyspace->apply(record, Replay::kNo);
-    state.apply(record);
-    journal.emplace_back(log, std::move(bytes));
-    Clock& seen = authors[log] = context;
-    seen.set(log, record.dot.number);
-    closures.push_back(seen);
-    effects.reset();
-  }
-  // What the author of log has applied by now: what it had, and now everything, or some records with their causes.
-  Clock next_context(LogId log) {
-    Clock context = authors[log];
-    if (random.chance(0.4)) return state.applied();
-    for (uint64_t more = random.below(3); more > 0 && !closures.empty(); --more) {
-      context.merge(closures[random.below(closures.size())]);
-    }
-    return context;
-  }
-
-  void put(Database database, std::string_view name, std::string_view value, bool remove = true,
-           ElementKind kind = ElementKind::kString, std::string_view id = {}, bool additive = false) {
-    const std::string_view key = effects.keep(name);  // keys given to effects must outlive the record
-    if (remove) effects.remove(database, key);
-    ElementEffect effect;
-    effect.kind = kind;
-    effect.id = id;
-    effect.value = effects.keep(value);
-    effect.additive = additive;
-    effects.element(database, key, effect);
-  }
-  void expire(Database database, std::string_view key, int64_t at_ms) {
-    std::string value;
-    append_time(at_ms, value);
-    put(database, key, value, false, ElementKind::kTtl);
-  }
-  // A time put again with its key, under the stamp that it had.
-  void repeat_expiry(Database database, std::string_view key, int64_t at_ms, Hlc stamp) {
-    std::string value;
-    append_time(at_ms, value);
-    ElementEffect effect{.kind = ElementKind::kTtl, .value = effects.keep(value), .stamp = stamp};
-    effects.element(database, key, effect);
-  }
-  // The string's versions that an author with that context sees.
-  std::vector<Dot> seen_versions(Database database, std::string_view key, const Clock& context) const {
-    std::vector<Dot> dots;
-    const KeyState* now = state.find(database, key);
-    const ElementState* text = now ? now->find(ElementKind::kString) : nullptr;
-    for (const Version& version : text ? text->versions : Versions()) {
-      if (context.covers(version.dot)) dots.push_back(version.dot);
-    }
-    return dots;
-  }
-  // add or splice of the string's winning version; nothing if there is none.
-  void amend(Database database, std::string_view key, const ElementEffect& change) {
-    const KeyState* now = state.find(database, key);
-    const ElementState* text = now ? now->find(ElementKind::kString) : nullptr;
-    if (!text) return;
-    if (change.action == ElementEffect::Action::kSplice && !is_simple(text->versions)) return;
-    ElementEffect effect = change;
-    effect.anchor = text->versions[winner(text->versions)].dot;
-    effects.element(database, effects.keep(key), effect);
-  }
-
-  std::optional<std::string> text(Database database, const std::string& key) {
-    const Keyspace::Found found = keyspace->find(database, key, hash64(key));
-    if (!found.row) return std::nullopt;
-    KeyState decoded;
-    std::vector<WantedRow> missing;
-    while (!keyspace->decode(*found.row, decoded, missing)) keyspace->read_now(missing);
-    const ElementState* element = decoded.find(ElementKind::kString);
-    if (!element) return std::nullopt;
-    std::string scratch;
-    return std::string(*value_of(element->versions, scratch));
-  }
-  std::set<std::string> scan_all(Database database, size_t count) {
-    std::set<std::string> names;
-    std::vector<Keyspace::ScannedKey> page;
-    for (uint64_t position = 0;;) {
-      page.clear();
-      keyspace->scan(database, position, count, Keyspace::kEverything, page, position);
-      for (const auto& key : page) BOOST_TEST(names.insert(key.name).second, "met twice: " << key.name);
-      if (position == 0) return names;
-    }
-  }
-
-  void check() {
-    BOOST_TEST((keyspace->applied() == state.applied()));
-    std::map<Database, uint64_t> keys;
-    std::map<Database, uint64_t> expiring;
-    std::map<std::pair<Database, Slot>, uint64_t> leaves;
-    std::map<Database, std::set<std::string>> names;
-    for (const auto& [name, expected] : state.keys()) {
-      const uint64_t hash = hash64(name.second);
-      const Keyspace::Found found = keyspace->find(name.first, name.second, hash);
-      BOOST_REQUIRE_MESSAGE(found.row || expected.empty(), "missing key " << name.second);
-      if (!found.row) continue;
-      KeyState decoded;
-      std::vector<WantedRow> missing;
-      while (!keyspace->decode(*found.row, decoded, missing)) keyspace->read_now(missing);
-      BOOST_REQUIRE_MESSAGE(decoded == expected, "wrong state of " << name.second);
-      BOOST_TEST(keyspace->digest(*found.row, hash) == expected.digest(hash));
-      const int64_t now_ms = random.between(1, 9000);
-      const Keyspace::KeyInfo info = keyspace->info(*found.row, now_ms);
-      BOOST_TEST(info.exists == expected.exists());
-      if (expected.exists()) {
-        BOOST_TEST((info.kind == expected.visible_kind()));
-        BOOST_TEST(info.expired == expected.expired(now_ms));
-      }
-      keys[name.first] += expected.exists() ? 1 : 0;
-      expiring[name.first] += expected.exists() && expected.expire_at_ms() != kNeverExpires ? 1 : 0;
-      leaves[{name.first, slot_of(name.second)}] += expected.digest(hash);
-      names[name.first].insert(name.second);
-    }
-    for (Database database = 0; database < 3; ++database) {
-      BOOST_TEST(keyspace->keys(database) == keys[database]);
-      BOOST_TEST(keyspace->expiring_keys(database) == expiring[database]);
-      BOOST_TEST((scan_all(database, 1 + random.below(5)) == names[database]));
-    }
-    for (const auto& [at, digest] : leaves) BOOST_TEST(keyspace->slots().at(at.first, at.second).digest == digest);
-  }
-
-  // Keys whose elements lie in pages.
-  size_t large() {
-    size_t count = 0;
-    for (const auto& [name, expected] : state.keys()) {
-      const Keyspace::Found found = keyspace->find(name.first, name.second, hash64(name.second));
-      CollectionForm form;
-      count += found.row && parse_collection_form(found.row->payload(), form) && form.large;
-    }
-    return count;
-  }
-  // Without keys LMDB has nothing of them, whatever flushes failed or were cut off before.
-  void check_nothing_stays() {
-    finish();
-    for (Database database = 0; database < 3; ++database) effects.clear(database);
-    commit();
-    for (int pass = 0; pass < 5; ++pass) begin_flush(), finish();  // some may fail
-    const auto view = store.read();
-    for (const Table table : {Table::kKeys, Table::kElements, Table::kExpiry, Table::kSlots}) {
-      BOOST_TEST(!(*view)->cursor(table)->seek({}));
-    }
-    for (const std::string_view mark : {"dead", "building"}) {
-      const auto cursor = (*view)->cursor(Table::kMeta);
-      BOOST_TEST((!cursor->seek(mark) || !cursor->key().starts_with(mark)));
-    }
-  }
-
-  Random random;
-  Keyspace::Options options;
-  MemoryStore store;
-  std::unique_ptr<Keyspace> keyspace;
-  std::shared_ptr<FlushJob> job;
-  State state;
-  Effects effects;
-  std::vector<std::pair<LogId, std::string>> journal;
-  std::map<LogId, Clock> authors;  // the context of each log's last record, and the record
-  std::vector<Clock> closures;     // each record with its context
-  uint64_t steps = 0;
-  bool only_agreed = false;
-};
+using namespace keyspace_testing;
 
 std::string some_key(Random& random) {
   std::string name = "k" + std::to_string(random.below(12));
@@ -370,12 +153,13 @@ void random_step(World& world) {
   Random& random = world.random;
   switch (random.below(20)) {
     case 0:
-      return world.begin_flush(random.chance(0.3) ? Keyspace::kWhole : 1 + random.below(1000));
+      return world.begin_flush(random.chance(0.3) ? Flusher::kWhole : 1 + random.below(1000));
     case 1:
       return random.chance(0.5) ? world.finish() : world.write_flush();
     case 2:
-      if (!world.keyspace->flushing()) world.keyspace->set_limits(random.chance(0.5) ? 0 : uint64_t{1} << 30, 1 << 20);
-      world.keyspace->evict(1000);
+      if (!world.keyspace->flusher().flushing())
+        world.keyspace->memory().set_limits(random.chance(0.5) ? 0 : uint64_t{1} << 30, 1 << 20);
+      world.keyspace->memory().evict(1000);
       return;
     case 3:
       if (random.chance(0.3)) world.store.fail_commits(random.below(4), ErrorCode::kFull);
@@ -417,7 +201,7 @@ BOOST_AUTO_TEST_CASE(what_is_put_is_read_before_and_after_a_flush_and_a_restart)
   BOOST_TEST(*world.text(0, "a") == "2");
   world.crash();
   BOOST_TEST(*world.text(0, "a") == "2");
-  BOOST_TEST(world.keyspace->keys(0) == 1u);
+  BOOST_TEST(world.keyspace->slots().keys(0) == 1u);
 }
 
 BOOST_AUTO_TEST_CASE(a_long_string_lies_in_chunks_that_a_splice_changes_one_by_one) {
@@ -436,7 +220,7 @@ BOOST_AUTO_TEST_CASE(a_long_string_lies_in_chunks_that_a_splice_changes_one_by_o
   splice(value, splice_effect.offset, splice_effect.value);
   BOOST_TEST((*world.text(0, "long") == value));
   // Two chunks and the key row, not six.
-  BOOST_TEST(world.keyspace->dirty_bytes() < 3 * kChunkBytes);
+  BOOST_TEST(world.keyspace->memory().dirty_bytes() < 3 * kChunkBytes);
   world.crash();
   BOOST_TEST((*world.text(0, "long") == value));
 }
@@ -467,7 +251,7 @@ BOOST_AUTO_TEST_CASE(a_cleared_database_is_empty_at_once_and_on_disk_after_the_f
   world.effects.clear(0);
   world.commit();
   BOOST_TEST(!world.text(0, "k0"));
-  BOOST_TEST(world.keyspace->keys(0) == 0u);
+  BOOST_TEST(world.keyspace->slots().keys(0) == 0u);
   world.put(0, "k2", "new");
   world.commit();
   world.check();
@@ -491,18 +275,18 @@ BOOST_AUTO_TEST_CASE(expired_keys_are_found_in_memory_and_on_disk_and_only_while
   world.commit();
   for (int pass = 0; pass < 3; ++pass) {
     due.clear();
-    world.keyspace->expired_keys(6000, 10, due);
+    world.keyspace->expiry().expired_keys(6000, 10, due);
     BOOST_REQUIRE(due.size() == 1u);
     BOOST_TEST(due[0].second == "soon");
     if (pass == 0) world.begin_flush(), world.finish();
     if (pass == 1) world.crash();
   }
   due.clear();
-  world.keyspace->expired_keys(5000, 10, due);
+  world.keyspace->expiry().expired_keys(5000, 10, due);
   BOOST_TEST(due.empty());
   world.put(0, "soon", "w", false);
   world.commit();
-  BOOST_TEST(!world.keyspace->expired_keys(6000, 10, due));
+  BOOST_TEST(!world.keyspace->expiry().expired_keys(6000, 10, due));
   BOOST_TEST(due.size() == 1u, "changed since the flush, it is in the index of LMDB, too");
 }
 
@@ -516,9 +300,9 @@ BOOST_AUTO_TEST_CASE(the_search_for_expired_keys_says_when_it_stops_halfway) {
   for (int i = 0; i < 100; ++i) world.effects.remove(0, world.effects.keep(name(i)));
   world.commit();
   std::vector<std::pair<Database, std::string>> due;
-  BOOST_TEST(world.keyspace->expired_keys(6000, 10, due), "LMDB's index names keys that are gone");
+  BOOST_TEST(world.keyspace->expiry().expired_keys(6000, 10, due), "LMDB's index names keys that are gone");
   int calls = 1;
-  while (world.keyspace->expired_keys(6000, 10, due)) ++calls;
+  while (world.keyspace->expiry().expired_keys(6000, 10, due)) ++calls;
   BOOST_TEST(calls <= 100);
   BOOST_TEST(due.empty());
 }
@@ -528,11 +312,11 @@ BOOST_AUTO_TEST_CASE(evicted_rows_come_back_from_disk) {
   for (int i = 0; i < 500; ++i) world.put(0, "k" + std::to_string(i), std::to_string(i)), world.commit();
   world.begin_flush();
   world.finish();
-  world.keyspace->set_limits(0, 1 << 20);
-  while (world.keyspace->evict(1000)) {
+  world.keyspace->memory().set_limits(0, 1 << 20);
+  while (world.keyspace->memory().evict(1000)) {
   }
-  world.keyspace->evict(1000);
-  BOOST_TEST(world.keyspace->rows() == 0u);
+  world.keyspace->memory().evict(1000);
+  BOOST_TEST(world.keyspace->rows().size() == 0u);
   for (int i = 0; i < 500; ++i) BOOST_TEST(*world.text(0, "k" + std::to_string(i)) == std::to_string(i));
   BOOST_TEST(!world.text(0, "k500"));
 }
@@ -549,10 +333,10 @@ BOOST_AUTO_TEST_CASE(one_record_can_make_a_large_collection) {
     };
     const auto commit = [&] {
       Record& record = effects.record();
-      record.context = keyspace.applied();
-      record.dot = Dot{kAgreed, keyspace.applied()[kAgreed] + 1};
+      record.context = keyspace.meta().applied();
+      record.dot = Dot{kAgreed, keyspace.meta().applied()[kAgreed] + 1};
       record.hlc = Hlc::at_ms(1000);
-      keyspace.apply(record, Replay::kNo);
+      keyspace.applier().apply(record, Replay::kNo);
       effects.reset();
     };
     effects.remove(0, "set");
@@ -561,7 +345,7 @@ BOOST_AUTO_TEST_CASE(one_record_can_make_a_large_collection) {
     for (int i = 0; i < kMembers; ++i) put(std::to_string(i));
     commit();
     CollectionForm form;
-    BOOST_REQUIRE(parse_collection_form(keyspace.find(0, "set", hash64("set")).row->payload(), form));
+    BOOST_REQUIRE(parse_collection_form(keyspace.rows().find(0, "set", hash64("set")).row->payload(), form));
     BOOST_TEST(form.count == kMembers + (first == "few" ? 1u : 0u));
   }
 }
@@ -579,22 +363,22 @@ BOOST_AUTO_TEST_CASE(pages_that_were_read_once_count_as_memory) {
   }
   world.begin_flush();
   world.crash();
-  const uint64_t before = world.keyspace->memory_bytes();
+  const uint64_t before = world.keyspace->memory().used_bytes();
   for (uint64_t set = 0; set < kSets; ++set) {
     const std::string name = "s" + std::to_string(set);
-    const TableRow* const row = world.keyspace->find(0, name, hash64(name), true).row;
+    const TableRow* const row = world.keyspace->rows().find(0, name, hash64(name), true).row;
     CollectionForm form;
     BOOST_REQUIRE((row != nullptr && parse_collection_form(row->payload(), form) && form.large));
     uint64_t members = 0;
-    world.keyspace->pages(form, row->sort_key).visit([&](const ElementView&) { ++members; });
+    world.keyspace->collections().pages(form, row->sort_key).visit([&](const ElementView&) { ++members; });
     BOOST_TEST(members == kMembers);
   }
-  world.keyspace->evict(1);
-  BOOST_TEST(world.keyspace->memory_bytes() > before + kSets * kMembers * kMemberBytes);
-  world.keyspace->set_limits(0, 1 << 20);
-  while (world.keyspace->evict(100)) {
+  world.keyspace->memory().evict(1);
+  BOOST_TEST(world.keyspace->memory().used_bytes() > before + kSets * kMembers * kMemberBytes);
+  world.keyspace->memory().set_limits(0, 1 << 20);
+  while (world.keyspace->memory().evict(100)) {
   }
-  BOOST_TEST(world.keyspace->memory_bytes() < before + kMembers * kMemberBytes);
+  BOOST_TEST(world.keyspace->memory().used_bytes() < before + kMembers * kMemberBytes);
 }
 
 BOOST_AUTO_TEST_CASE(a_string_takes_the_place_of_a_large_collection_that_nobody_reads) {
@@ -624,7 +408,7 @@ BOOST_AUTO_TEST_CASE(dropped_collections_are_freed_as_fast_as_they_come) {
         world.effects.remove(0, "s");
         world.commit();
       }
-      BOOST_TEST(!world.keyspace->evict(1));
+      BOOST_TEST(!world.keyspace->memory().evict(1));
     }
   }
 }
@@ -638,24 +422,25 @@ BOOST_AUTO_TEST_CASE(what_a_flush_has_does_not_hold_up_what_is_dropped) {
   world.commit();
   for (const char* key : {"new", "flushed"}) world.effects.remove(0, key);
   world.commit();
-  world.keyspace->evict(1000);
+  world.keyspace->memory().evict(1000);
   world.finish();
-  BOOST_TEST(!world.keyspace->evict(1000));
+  BOOST_TEST(!world.keyspace->memory().evict(1000));
 }
 
 BOOST_AUTO_TEST_CASE(a_large_collection_of_one_element_counts_as_memory_until_it_is_evicted) {
   constexpr uint64_t kSets = 1000;
   World world(1);
-  const uint64_t before = world.keyspace->memory_bytes();
+  const uint64_t before = world.keyspace->memory().used_bytes();
   for (uint64_t set = 0; set < kSets; ++set) put_members(world, world.effects.keep("s" + std::to_string(set)), 1);
   world.commit();
-  BOOST_TEST(world.keyspace->memory_bytes() > before + kSets * sizeof(Collection));
+  BOOST_TEST(world.keyspace->memory().used_bytes() > before + kSets * sizeof(Collection));
   world.begin_flush();
   world.finish();
-  world.keyspace->set_limits(before + kSets * sizeof(Collection) / 10, 1 << 20);
-  while (world.keyspace->evict(10)) {
+  const uint64_t limit = before + kSets * sizeof(Collection) / 10;
+  world.keyspace->memory().set_limits(limit, 1 << 20);
+  while (world.keyspace->memory().evict(10)) {
   }
-  BOOST_TEST(world.keyspace->memory_bytes() <= world.keyspace->options().cache_bytes);
+  BOOST_TEST(world.keyspace->memory().used_bytes() <= limit);
 }
 
 // Were each collection looked for among all the others, this would take half a minute.
@@ -675,8 +460,8 @@ BOOST_AUTO_TEST_CASE(many_large_collections_are_flushed_replaced_and_cleared_at_
   }
   world.effects.clear(0);
   world.commit();
-  BOOST_TEST(world.keyspace->keys(0) == 0u);
-  BOOST_TEST(world.keyspace->dirty_bytes() == 0u);
+  BOOST_TEST(world.keyspace->slots().keys(0) == 0u);
+  BOOST_TEST(world.keyspace->memory().dirty_bytes() == 0u);
 }
 
 // The operator's word cut off records that rows in LMDB contain: these rows are still keys as others.
@@ -687,14 +472,14 @@ BOOST_AUTO_TEST_CASE(rows_that_are_newer_than_the_journal_can_be_removed) {
   world.finish();
   world.journal.clear();
   world.crash();
-  BOOST_REQUIRE(world.keyspace->has_newer_rows());
-  BOOST_TEST(world.keyspace->keys(0) > 0u);
-  BOOST_TEST(world.keyspace->keys(0) < 50u);
-  world.keyspace->accept_newer_rows();
-  BOOST_TEST((world.keyspace->applied() == world.state.applied()));
+  BOOST_REQUIRE(world.keyspace->meta().has_newer_rows());
+  BOOST_TEST(world.keyspace->slots().keys(0) > 0u);
+  BOOST_TEST(world.keyspace->slots().keys(0) < 50u);
+  world.keyspace->meta().accept_newer_rows();
+  BOOST_TEST((world.keyspace->meta().applied() == world.state.applied()));
   for (int i = 0; i < 50; ++i) world.effects.remove(0, world.effects.keep("k" + std::to_string(i)));
-  world.commit(kWriter, world.keyspace->applied());
-  BOOST_TEST(world.keyspace->keys(0) == 0u);
+  world.commit(kWriter, world.keyspace->meta().applied());
+  BOOST_TEST(world.keyspace->slots().keys(0) == 0u);
   for (int i = 0; i < 50; ++i) BOOST_TEST(!world.text(0, "k" + std::to_string(i)));
 }
 
@@ -724,13 +509,13 @@ BOOST_AUTO_TEST_CASE(a_rebuild_replaces_what_is_known_to_be_absent) {
   world.begin_flush();
   world.crash();  // from now on LMDB is asked for keys without a row
   KeyState state;
-  BOOST_REQUIRE(world.keyspace->state_of(0, "key", state));
-  world.keyspace->begin_rebuild(world.keyspace->applied());
+  BOOST_REQUIRE(world.keyspace->reader().state_of(0, "key", state));
+  world.keyspace->rebuilder().begin(world.keyspace->meta().applied());
   world.begin_flush();
   world.finish();
   BOOST_TEST(!world.text(0, "key"));
-  world.keyspace->install(0, "key", state);
-  world.keyspace->end_rebuild(world.keyspace->last_stamp());
+  world.keyspace->rebuilder().install(0, "key", state);
+  world.keyspace->rebuilder().end(world.keyspace->meta().last_stamp());
   BOOST_TEST((world.text(0, "key") == "value"));
 }
 
@@ -742,29 +527,29 @@ BOOST_AUTO_TEST_CASE(a_start_knows_that_a_rebuild_was_cut_short) {
   world.begin_flush();
   world.finish();
   KeyState state;
-  BOOST_REQUIRE(world.keyspace->state_of(0, "key1", state));
+  BOOST_REQUIRE(world.keyspace->reader().state_of(0, "key1", state));
   const auto rebuild = [&](bool ends) {
-    world.keyspace->begin_rebuild(world.keyspace->applied());
-    world.keyspace->install(0, "key1", state);
-    if (ends) world.keyspace->end_rebuild(world.keyspace->last_stamp());
+    world.keyspace->rebuilder().begin(world.keyspace->meta().applied());
+    world.keyspace->rebuilder().install(0, "key1", state);
+    if (ends) world.keyspace->rebuilder().end(world.keyspace->meta().last_stamp());
   };
-  BOOST_TEST(!world.keyspace->rebuilding());
+  BOOST_TEST(!world.keyspace->meta().rebuilding());
   for (const bool ends : {false, true}) {
     rebuild(ends);
     world.store.fail_commits(1, ErrorCode::kFull);
     world.begin_flush();
     world.crash();
-    BOOST_TEST(world.keyspace->rebuilding());
+    BOOST_TEST(world.keyspace->meta().rebuilding());
   }
   rebuild(false);
   world.begin_flush();
   world.crash();
-  BOOST_TEST(world.keyspace->rebuilding(), "all rows were stored, and are still no state");
+  BOOST_TEST(world.keyspace->meta().rebuilding(), "all rows were stored, and are still no state");
   rebuild(true);
   world.begin_flush();
   world.crash();
-  BOOST_TEST(!world.keyspace->rebuilding());
-  BOOST_TEST(world.keyspace->keys(0) == 1u);
+  BOOST_TEST(!world.keyspace->meta().rebuilding());
+  BOOST_TEST(world.keyspace->slots().keys(0) == 1u);
 }
 
 // Random records of a shard's log R and of two writers, whose authors had applied all or less, flushes in parts that

@@ -1,5 +1,6 @@
-// Loads into the CPU caches what Keyspace::find() and apply() will touch. A look-up is a chain of cache misses; this
-// takes each step for a batch of keys before the next step, so that their misses overlap. It changes no data.
+// Loads into the CPU caches what RowCache::find() and RecordApplier::apply() will touch. A look-up is a chain of cache
+// misses; this takes each step for a batch of keys before the next step, so that their misses overlap. It changes no
+// data.
 #pragma once
 
 #include <array>
@@ -16,7 +17,7 @@ class Prefetcher {
   void add(Keyspace& keyspace, std::string_view key, bool writes, std::string_view element = {}) {
     if (size_ == keys_.size()) run();
     keys_[size_] = {&keyspace, hash64(key), element, nullptr, writes};
-    keyspace.keys_.prefetch_part(keys_[size_++].hash);
+    keyspace.rows().key_rows().prefetch_part(keys_[size_++].hash);
     has_elements_ |= !element.empty();
   }
   // Prefetches the keys that were added, and forgets them.

@@ -2,11 +2,11 @@
 // for the disk. They return nothing, so a flush in between cannot make a result stale.
 #pragma once
 
-#include "lmdb-store/keyspace/keyspace.h"
+#include "lmdb-store/keyspace/row_cache.h"
 
 namespace capstan::lmdb_store {
 
-// What Keyspace::scan() reads with these arguments.
+// What KeyScanner::scan() reads with these arguments.
 ReadAhead read_ahead_keys(Database database, uint64_t position, uint64_t count);
 // What Collection::walk() reads for these ranks. Empty if their pages are in memory. Precondition: count > 0.
 ReadAhead read_ahead_elements(Collection& collection, const CollectionForm& form, uint64_t rank, uint64_t count);

@@ -1,7 +1,7 @@
 // Copies the intact part of a damaged environment into a new file, and works out which keys were lost. LMDB cannot
 // safely change a damaged tree in place. The slot statistics and the expiry index are derived anew from the keys.
 //
-// Keyspace::begin_salvage() creates it, run() may then be called on any thread, and Keyspace::finish_salvage() installs
+// Salvager::begin() creates it, run() may then be called on any thread, and Salvager::finish() installs
 // the result. No flush may run in between.
 #pragma once
 

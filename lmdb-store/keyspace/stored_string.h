@@ -4,7 +4,8 @@
 #include <optional>
 #include <vector>
 
-#include "lmdb-store/keyspace/keyspace.h"
+#include "lmdb-store/keyspace/string_chunks.h"
+#include "lmdb-store/rows/outline_form.h"
 #include "quorum/model/long_string.h"
 
 namespace capstan::lmdb_store {
@@ -15,12 +16,12 @@ KeyState string_state(const StringForm& form, const LogDictionary& logs);
 class StoredString final : public LongString {
  public:
   // Whether the row, which may be nullptr, is a string with element rows that can be amended in place.
-  static bool can_open(const Keyspace& keyspace, const TableRow* row);
+  static bool can_open(const StringChunks& chunks, const TableRow* row);
   // Precondition: string_rows() accepts the row.
-  StoredString(Keyspace& keyspace, const TableRow& row);
+  StoredString(StringChunks& chunks, const TableRow& row);
   // An empty one, for assign().
-  StoredString(Keyspace& keyspace, uint64_t generation, size_t bucket)
-      : keyspace_(&keyspace), generation_(generation), bucket_(bucket) {}
+  StoredString(StringChunks& chunks, uint64_t generation, size_t bucket)
+      : chunks_(&chunks), generation_(generation), bucket_(bucket) {}
 
   StringRows rows() const { return {generation_, base_size_, size_, patch_rows_}; }
   // Whether these bytes can be read without the read pool. If not, their rows are added to `missing`.
@@ -33,7 +34,7 @@ class StoredString final : public LongString {
   void write_base(uint64_t offset, std::string_view bytes) override;
   void write_patches(uint32_t block, std::string_view patches) override;
 
-  Keyspace* keyspace_;
+  StringChunks* chunks_;
   uint64_t generation_ = 0;
   size_t bucket_;
   uint64_t patch_rows_ = 0;

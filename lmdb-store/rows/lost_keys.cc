@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "base/hash.h"
+
 namespace capstan::lmdb_store {
 namespace {
 
@@ -9,6 +11,11 @@ namespace {
 constexpr uint64_t kLostDigestMark = UINT64_MAX;
 
 }  // namespace
+
+SortKeyRange SortKeyRange::of_key(Database database, std::string_view key) {
+  const uint64_t sort = sort_key(database, slot_of(key), hash64(key));
+  return {sort, sort};
+}
 
 bool LostKeys::contains(uint64_t key) const {
   const auto at = ranges_.lower_bound(key);

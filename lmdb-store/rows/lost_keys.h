@@ -19,6 +19,7 @@ struct SortKeyRange {
   uint64_t first = 0;
   uint64_t last = 0;  // inclusive
 
+  static SortKeyRange of_key(Database database, std::string_view key);
   static constexpr SortKeyRange of_bucket(MerkleBucket bucket) {
     const uint64_t start = sort_key(bucket_database(bucket), bucket_slot(bucket), 0);
     return {start, start | sort_key_hash(UINT64_MAX)};
@@ -40,6 +41,9 @@ class LostKeys {
   bool empty() const { return ranges_.empty(); }
   size_t size() const { return ranges_.size(); }
   bool contains(uint64_t key) const;
+  bool contains_key(Database database, std::string_view key) const {
+    return !empty() && contains(SortKeyRange::of_key(database, key).first);
+  }
   // The parts that lie within `bounds`, ascending.
   std::vector<SortKeyRange> ranges(SortKeyRange bounds = {0, UINT64_MAX}) const;
   // Ascending. Precondition: all ranges are of valid sort keys.

@@ -16,21 +16,21 @@ ShardReport report_shard(const Executor& executor, Shard& shard) {
   report.id = shard.id();
   report.status = executor.shards().status(shard);
   for (Database database = 0; database < kUserDatabases; ++database) {
-    report.keys[database] = keyspace.keys(database) - keyspace.unverified_keys(database);
-    report.expiring_keys[database] = std::min(keyspace.expiring_keys(database), report.keys[database]);
+    report.keys[database] = keyspace.slots().keys(database) - keyspace.damage().unverified_keys(database);
+    report.expiring_keys[database] = std::min(keyspace.slots().expiring(database), report.keys[database]);
   }
   for (Database database = 0; database < kDatabases; ++database)
-    report.unverified_keys += keyspace.unverified_keys(database);
-  report.scripts = keyspace.keys(kScriptDatabase);
-  report.memory_bytes = keyspace.memory_bytes();
-  report.dirty_bytes = keyspace.dirty_bytes();
-  report.rows = keyspace.rows();
-  for (const Dot& dot : keyspace.applied())
-    report.unflushed_records += dot.number - std::min(dot.number, keyspace.flushed()[dot.log]);
+    report.unverified_keys += keyspace.damage().unverified_keys(database);
+  report.scripts = keyspace.slots().keys(kScriptDatabase);
+  report.memory_bytes = keyspace.memory().used_bytes();
+  report.dirty_bytes = keyspace.memory().dirty_bytes();
+  report.rows = keyspace.rows().size();
+  for (const Dot& dot : keyspace.meta().applied())
+    report.unflushed_records += dot.number - std::min(dot.number, keyspace.meta().flushed()[dot.log]);
   report.conflicts_read = shard.last_evaluation().conflicts().conflicts_read();
   report.stats = shard.stats();
   report.feed = shard.feed_stats();
-  report.flushing = keyspace.flushing();
+  report.flushing = keyspace.flusher().flushing();
   return report;
 }
 

@@ -15,17 +15,16 @@
 namespace capstan::backup {
 
 using lmdb_store::CollectionForm;
-using lmdb_store::Keyspace;
 using lmdb_store::StringForm;
 using lmdb_store::TableRow;
 
 const TableRow* ChangeCapture::row_of(Database database, std::string_view key) {
-  return keyspace_.find(database, key, hash64(key), true).row;
+  return keyspace_.rows().find(database, key, hash64(key), true).row;
 }
 
 // A TTL that a later write has voided does not expire the key even at the end of time.
 int64_t ChangeCapture::expiry_of(const TableRow& row) {
-  const Keyspace::KeyInfo info = keyspace_.info(row, INT64_MAX);
+  const lmdb_store::KeyInfo info = keyspace_.reader().info(row, INT64_MAX);
   return info.expired || info.expire_at_ms == INT64_MAX ? info.expire_at_ms : kNeverExpires;
 }
 
@@ -68,7 +67,7 @@ void ChangeCapture::add_key(Database database, std::string_view key, const Table
     const int64_t expire_at_ms = text.has(lmdb_store::kShapeTtl) ? expiry_of(*row) : kNeverExpires;
     return encode_string_change({Change::Type::kReplace, database, key, expire_at_ms}, text.hlc, text.value, out);
   }
-  if (KeyState state; row != nullptr && keyspace_.state_of(database, key, state)) {
+  if (KeyState state; row != nullptr && keyspace_.reader().state_of(database, key, state)) {
     for (const ElementState& element : state.elements()) add_versions(element.kind, element.id, element.versions);
   }
   finish({Change::Type::kReplace, database, key}, row, out);
@@ -97,7 +96,7 @@ void ChangeCapture::add_effect(const KeyEffect& effect, std::string& out) {
   Change change{Change::Type::kUpdate, effect.database, effect.key};
   if (CollectionForm form; parse_collection_form(row->payload(), form)) {
     if (form.large) {
-      add_touched_elements(effect, form.kind, keyspace_.pages(form, row->sort_key));
+      add_touched_elements(effect, form.kind, keyspace_.collections().pages(form, row->sort_key));
     } else {
       lmdb_store::InlineElements elements(form);
       add_touched_elements(effect, form.kind, elements);
@@ -116,7 +115,7 @@ bool ChangeCapture::add_string_changes(const KeyEffect& effect, const TableRow& 
   if (!std::all_of(effect.elements.begin(), effect.elements.end(), is_partial)) return false;
   std::optional<lmdb_store::StoredString> long_string;
   StringForm text;
-  if (lmdb_store::string_rows(row.payload())) long_string.emplace(keyspace_, row);
+  if (lmdb_store::string_rows(row.payload())) long_string.emplace(keyspace_.chunks(), row);
   if (!long_string && !parse_string_form(row.payload(), text)) return false;
   const auto add_range = [&](uint64_t offset, uint64_t count) {
     if (offset > (long_string ? long_string->size() : text.size)) return;  // the amended version is gone
@@ -176,7 +175,8 @@ uint64_t ChangeCapture::add_snapshot(SnapshotPosition& at, Database end, SlotRan
   uint64_t keys = 0;
   while (at.database < end && out.size() < bytes) {
     const SlotRange wanted = holds_code(at.database) ? SlotRange() : slots;
-    if (!is_backed_up(at.database) || keyspace_.keys(at.database) == 0 || at.scan >= slot_position(wanted.end)) {
+    if (!is_backed_up(at.database) || keyspace_.slots().keys(at.database) == 0 ||
+        at.scan >= slot_position(wanted.end)) {
       at = {static_cast<Database>(at.database + 1)};
       continue;
     }
@@ -190,11 +190,11 @@ uint64_t ChangeCapture::add_snapshot(SnapshotPosition& at, Database end, SlotRan
 // Keys that share a scan position are taken in the order of their names.
 uint64_t ChangeCapture::add_some_keys(SnapshotPosition& at, SlotRange slots, size_t bytes, std::string& out) {
   constexpr size_t kKeysPerScan = 512;
-  std::vector<Keyspace::ScannedKey> scanned;
+  std::vector<lmdb_store::ScannedKey> scanned;
   uint64_t next = 0;
-  keyspace_.scan(at.database, at.scan, kKeysPerScan, Keyspace::kEverything, scanned, next);
+  keyspace_.scanner().scan(at.database, at.scan, kKeysPerScan, lmdb_store::kEverything, scanned, next);
   std::vector<std::pair<uint64_t, std::string>> keys;
-  for (Keyspace::ScannedKey& key : scanned) {
+  for (lmdb_store::ScannedKey& key : scanned) {
     const uint64_t sort_key = lmdb_store::sort_key(at.database, slot_of(key.name), hash64(key.name));
     keys.emplace_back(lmdb_store::scan_position(sort_key), std::move(key.name));
   }
@@ -221,7 +221,7 @@ void ChangeCapture::add_key_part(SnapshotPosition& at, const std::string& key, s
   if (row == nullptr || !lmdb_store::is_collection(row->payload())) return add_key(at.database, key, row, out);
   KeyState state;
   // The limit counts only ids and values, which are a fraction of a small element's encoding.
-  at.inside_key = keyspace_.part_of(at.database, key, behind, bytes / 4 + 1, state);
+  at.inside_key = keyspace_.reader().part_of(at.database, key, behind, bytes / 4 + 1, state);
   for (const ElementState& element : state.elements()) add_versions(element.kind, element.id, element.versions);
   finish({behind ? Change::Type::kUpdate : Change::Type::kReplace, at.database, key}, row, out);
   if (!at.inside_key) return;

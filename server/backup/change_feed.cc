@@ -17,8 +17,8 @@ constexpr int64_t kAcknowledgementMarginMs = 30'000;
 
 // The clock of the last flush job, and so of the log's last checkpoint.
 Clock flushed_rows_clock(const lmdb_store::Keyspace& keyspace) {
-  Clock clock = keyspace.applied();
-  clock.merge(keyspace.newest());
+  Clock clock = keyspace.meta().applied();
+  clock.merge(keyspace.meta().newest());
   return clock;
 }
 
@@ -36,7 +36,7 @@ ChangeFeed::ChangeFeed(lmdb_store::Keyspace& keyspace, lmdb_store::FileSystem& f
 // A replay applies the records that the log has before any others.
 void ChangeFeed::note(const Record& record) {
   const bool logged = replaying_ && log_.end().covers(record.dot);
-  if (log_.recording() && !logged && !capture(record)) log_.clear(keyspace_.applied());
+  if (log_.recording() && !logged && !capture(record)) log_.clear(keyspace_.meta().applied());
   if (replaying_ || stored_control_digest() != control_digest_ || (!log_.recording() && max_bytes_ != 0))
     maintain(wall_ms());
 }
@@ -72,7 +72,7 @@ uint64_t ChangeFeed::stored_control_digest() const {
 
 void ChangeFeed::load_control() try {
   KeyState state;
-  keyspace_.state_of(kFeedDatabase, kControlKey, state);
+  keyspace_.reader().state_of(kFeedDatabase, kControlKey, state);
   const ElementState* const text = state.find(ElementKind::kString);
   control_ = from_bytes<FeedControl>(text != nullptr ? text->versions[0].value : "").value_or(FeedControl());
   control_digest_ = stored_control_digest();
@@ -84,8 +84,8 @@ void ChangeFeed::load_control() try {
 void ChangeFeed::maintain(int64_t now_ms) {
   now_ms_ = now_ms;
   if (stored_control_digest() != control_digest_) load_control();
-  const bool was_capturing = log_.recording() && !replaying_ && log_.end() == keyspace_.applied();
-  replaying_ = replaying_ && log_.recording() && keyspace_.has_newer_rows() && !keyspace_.rebuilding();
+  const bool was_capturing = log_.recording() && !replaying_ && log_.end() == keyspace_.meta().applied();
+  replaying_ = replaying_ && log_.recording() && keyspace_.meta().has_newer_rows() && !keyspace_.meta().rebuilding();
   if (replaying_) return;
   max_bytes_ = 0;
   int64_t acknowledged_ms = now_ms;
@@ -95,7 +95,7 @@ void ChangeFeed::maintain(int64_t now_ms) {
     acknowledged_ms = std::min(acknowledged_ms, subscriber.acknowledged_ms);
   }
   const bool records = max_bytes_ != 0 && exact();
-  if (!records || log_.end() != keyspace_.applied()) log_.clear(keyspace_.applied());
+  if (!records || log_.end() != keyspace_.meta().applied()) log_.clear(keyspace_.meta().applied());
   if (!records) return;
   if (!was_capturing) loading_ = applied_load(keyspace_);
   log_.record(max_bytes_, now_ms);
@@ -104,7 +104,7 @@ void ChangeFeed::maintain(int64_t now_ms) {
 
 bool ChangeFeed::is_of_this_shard(const Clock& reader) const {
   return std::any_of(reader.begin(), reader.end(),
-                     [this](const Dot& dot) { return keyspace_.applied()[dot.log] != 0; });
+                     [this](const Dot& dot) { return keyspace_.meta().applied()[dot.log] != 0; });
 }
 
 Result<Frame> ChangeFeed::read_log(const FeedCursor& cursor, int64_t now_ms) {
@@ -115,7 +115,7 @@ Result<Frame> ChangeFeed::read_log(const FeedCursor& cursor, int64_t now_ms) {
   if (!frame && !is_of_this_shard(cursor.clock))
     return Error{ErrorCode::kNotFound, "ERR the source is a different cluster than before"};
   if (!frame) return frame;
-  frame->next.newest_ms = std::max(frame->next.newest_ms, keyspace_.last_stamp().ms());
+  frame->next.newest_ms = std::max(frame->next.newest_ms, keyspace_.meta().last_stamp().ms());
   return frame;
 }
 
@@ -132,7 +132,7 @@ Result<Frame> ChangeFeed::read(const FeedCursor& cursor, SlotRange slots, int64_
   if (!frame.caught_up) return frame;
   frame.time_ms = std::max(frame.time_ms, now_ms);
   if (!cursor.snapshot) return frame;
-  if (keyspace_.damaged()) throw lmdb_store::DamagedData("a snapshot would lack the damaged keys");
+  if (keyspace_.damage().damaged()) throw lmdb_store::DamagedData("a snapshot would lack the damaged keys");
   const int64_t start_ns = monotonic_ns();
   frame.snapshot_keys =
       capture_.add_snapshot(*frame.next.snapshot, kDatabases, slots, kFrameSnapshotBytes, frame.snapshot);

@@ -41,9 +41,9 @@ class ChangeFeed {
   FeedStats stats(int64_t now_ms) const;
 
  private:
-  bool in_use() const { return control_digest_ != 0 || keyspace_.keys(kFeedDatabase) != 0 || log_.in_use(); }
+  bool in_use() const { return control_digest_ != 0 || keyspace_.slots().keys(kFeedDatabase) != 0 || log_.in_use(); }
   // Whether the keys are exactly those of the applied clock.
-  bool exact() const { return !keyspace_.rebuilding() && !keyspace_.has_newer_rows(); }
+  bool exact() const { return !keyspace_.meta().rebuilding() && !keyspace_.meta().has_newer_rows(); }
   void note(const Record& record);
   bool capture(const Record& record);
   uint64_t stored_control_digest() const;

@@ -34,7 +34,7 @@ class KeyImport {
   const lmdb_store::TableRow* stored_row() const {
     const KeyEffect* const effect = effects_.find(change_.database, change_.key);
     if ((effect != nullptr && effect->remove) || effects_.clears(change_.database)) return nullptr;
-    return keyspace_.find(change_.database, change_.key, hash64(change_.key), true).row;
+    return keyspace_.rows().find(change_.database, change_.key, hash64(change_.key), true).row;
   }
 
   // Values keep their timestamps. With a new one, a TTL that has passed would no longer count.
@@ -53,7 +53,7 @@ class KeyImport {
     if (earlier(ElementKind::kTtl) != nullptr) return true;
     const lmdb_store::TableRow* const row = stored_row();
     if (row == nullptr) return false;
-    const lmdb_store::Keyspace::KeyInfo info = keyspace_.info(*row, 0);
+    const lmdb_store::KeyInfo info = keyspace_.reader().info(*row, 0);
     return !info.exists || info.expire_at_ms != kNeverExpires;
   }
 
@@ -87,7 +87,7 @@ class KeyImport {
   // For a splice that the record cannot take as an amendment.
   void rewrite_string(const ElementEffect* first, const ElementEffect& second) {
     KeyState state;
-    keyspace_.state_of(change_.database, change_.key, state);
+    keyspace_.reader().state_of(change_.database, change_.key, state);
     const ElementState* const text = state.find(ElementKind::kString);
     if (text == nullptr) return;
     // A former primary may hold the value as a sum of weak increments or bit patches.
@@ -122,9 +122,9 @@ uint64_t erase_some_keys(Database database, SlotRange slots, uint64_t position, 
   constexpr size_t kKeysPerRecord = 4096;
   position = std::max(position, slot_position(slots.first));
   if (position >= slot_position(slots.end)) return 0;
-  std::vector<lmdb_store::Keyspace::ScannedKey> keys;
+  std::vector<lmdb_store::ScannedKey> keys;
   uint64_t next = 0;
-  keyspace.scan(database, position, kKeysPerRecord, lmdb_store::Keyspace::kEverything, keys, next);
+  keyspace.scanner().scan(database, position, kKeysPerRecord, lmdb_store::kEverything, keys, next);
   for (const auto& key : keys) {
     if (slots.contains(slot_of(key.name))) effects.remove(database, effects.keep(key.name));
   }

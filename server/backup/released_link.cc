@@ -9,12 +9,12 @@ namespace capstan::backup {
 namespace {
 
 bool has_changing_bulk_write(Evaluation& evaluation) {
-  std::vector<lmdb_store::Keyspace::ScannedKey> keys;
+  std::vector<lmdb_store::ScannedKey> keys;
   uint64_t next = 0;
-  evaluation.keyspace().scan(kBulkDatabase, 0, SIZE_MAX, lmdb_store::Keyspace::kEverything, keys, next);
-  return std::ranges::any_of(keys, [&](const lmdb_store::Keyspace::ScannedKey& key) {
+  evaluation.keyspace().scanner().scan(kBulkDatabase, 0, SIZE_MAX, lmdb_store::kEverything, keys, next);
+  return std::ranges::any_of(keys, [&](const lmdb_store::ScannedKey& key) {
     const KeyRef staging(kBulkDatabase, evaluation.keep(key.name));
-    evaluation.keyspace().find(staging.database, staging.name, staging.hash, true);  // makes the row resident
+    evaluation.keyspace().rows().find(staging.database, staging.name, staging.hash, true);  // makes the row resident
     const std::optional<BulkIntent> intent = BulkIntent::read(evaluation, staging);
     return intent && intent->action == BulkAction::kChange;
   });
@@ -25,7 +25,7 @@ bool has_changing_bulk_write(Evaluation& evaluation) {
 bool admit_subscriber(Evaluation& evaluation, const FeedControl& control, std::string_view name) {
   const auto is_released_link = [](const Subscriber& each) { return each.name.starts_with(kReleasedLinkPrefix); };
   const KeyRef marker(kFeedDatabase, kReleasedLinkKey);
-  evaluation.keyspace().find(marker.database, marker.name, marker.hash, true);
+  evaluation.keyspace().rows().find(marker.database, marker.name, marker.hash, true);
   if (std::ranges::none_of(control.subscribers, is_released_link)) {
     evaluation.remove(marker);
     return true;

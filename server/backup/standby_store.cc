@@ -12,7 +12,7 @@ constexpr std::string_view kStandbyStateKey = "state";
 // Empty if the key is missing.
 std::string applied_string(lmdb_store::Keyspace& keyspace, Database database, std::string_view key) {
   KeyState state;
-  if (keyspace.keys(database) == 0 || !keyspace.state_of(database, key, state)) return {};
+  if (keyspace.slots().keys(database) == 0 || !keyspace.reader().state_of(database, key, state)) return {};
   const ElementState* const text = state.find(ElementKind::kString);
   return text != nullptr ? text->versions[0].value : std::string();
 }
@@ -53,7 +53,8 @@ void StandbyStore::save() {
 }
 
 StandbyStatus StandbyStore::status(const TargetState& target) {
-  return {target, state_, applied_weak_records(evaluation_.keyspace()), evaluation_.keyspace().keys(kStagingDatabase)};
+  return {target, state_, applied_weak_records(evaluation_.keyspace()),
+          evaluation_.keyspace().slots().keys(kStagingDatabase)};
 }
 
 // --- staging
@@ -124,7 +125,7 @@ void StandbyStore::erase_some(const Erasure& erasure) {
 
 uint64_t applied_weak_records(const lmdb_store::Keyspace& keyspace) {
   uint64_t records = 0;
-  for (const Dot& end : keyspace.applied()) records += end.log.agreed() ? 0 : end.number;
+  for (const Dot& end : keyspace.meta().applied()) records += end.log.agreed() ? 0 : end.number;
   return records;
 }
 
@@ -146,7 +147,7 @@ bool applied_load(lmdb_store::Keyspace& keyspace) try {
 
 uint64_t applied_role_version(const lmdb_store::Keyspace& keyspace) {
   static const Slot slot = slot_of(kControlKey);
-  return keyspace.keys(kFeedDatabase) == 0 ? 0 : keyspace.slots().at(kFeedDatabase, slot).digest;
+  return keyspace.slots().keys(kFeedDatabase) == 0 ? 0 : keyspace.slots().at(kFeedDatabase, slot).digest;
 }
 
 }  // namespace capstan::backup

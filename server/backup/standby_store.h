@@ -55,7 +55,7 @@ inline constexpr std::string_view kInstallingKey = "installing";
 
 // Whether the shard's data is between two states. Cheap enough for every command.
 inline bool installs_copy(const lmdb_store::Keyspace& keyspace) {
-  if (keyspace.keys(kStandbyDatabase) == 0) [[likely]]
+  if (keyspace.slots().keys(kStandbyDatabase) == 0) [[likely]]
     return false;
   static const Slot slot = slot_of(kInstallingKey);
   return keyspace.slots().at(kStandbyDatabase, slot).keys != 0;

@@ -17,11 +17,11 @@ constexpr size_t kUnstagedChunks = 4;
 
 bool BulkWriter::is_available(Evaluation& evaluation, BulkAction action) {
   const lmdb_store::Keyspace& keyspace = evaluation.keyspace();
-  if (action == BulkAction::kChange && keyspace.keys(kFeedDatabase) != 0 &&
+  if (action == BulkAction::kChange && keyspace.slots().keys(kFeedDatabase) != 0 &&
       keyspace.slots().at(kFeedDatabase, slot_of(kReleasedLinkKey)).keys != 0)
     return false;
   const ProtocolVersion needed = action == BulkAction::kChange ? kRelayProtocol : kQuorumProtocol;
-  return evaluation.log().agreed() && evaluation.protocol_version() >= needed && !keyspace.damaged();
+  return evaluation.log().agreed() && evaluation.protocol_version() >= needed && !keyspace.damage().damaged();
 }
 
 BulkWriter::BulkWriter(const KeyRef& key, ElementKind kind, BulkAction action, uint64_t chunk_elements)
@@ -35,7 +35,7 @@ BulkWriter::BulkWriter(const KeyRef& key, ElementKind kind, BulkAction action, u
 
 bool BulkWriter::claim(Evaluation& evaluation) {
   wants_staging_ = false;
-  evaluation.keyspace().find(staging_.database, staging_.name, staging_.hash, true);  // makes the row resident
+  evaluation.keyspace().rows().find(staging_.database, staging_.name, staging_.hash, true);  // makes the row resident
   if (BulkIntent::read(evaluation, staging_)) throw KeyBusy();
   if (!claim_ && !evaluation.is_locked(staging_)) claim_ = evaluation.lock(staging_);
   return claim_ != nullptr;

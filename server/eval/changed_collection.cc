@@ -36,7 +36,7 @@ void ChangedCollection::lay_over(TableRow* row) {
   if (!elements_) return;
   if (life_since_ != 0 || row == nullptr || row->absent()) return elements_->lay_over(nullptr, 0);
   CHECK(parse_collection_form(row->payload(), row_), "what lies under changes to a collection is none");
-  if (row_.large) return elements_->lay_over(&keyspace_.pages(row_, row->sort_key), row_.count);
+  if (row_.large) return elements_->lay_over(&keyspace_.collections().pages(row_, row->sort_key), row_.count);
   elements_->lay_over(&small_.emplace(row_), row_.count);
 }
 
@@ -65,7 +65,7 @@ bool ChangedCollection::apply(const KeyEffect& effect, const RecordHead& head) {
   if (!logs.index_of(head.dot.log) || !lmdb_store::puts_only(effect, anew && kind ? *kind : form_.kind)) return false;
   if (anew && !begin_life(effect, head, kind)) return false;
   elements_->set_record(head.dot.number);
-  CollectionJoin join(form_, *elements_, logs, key_hash_, keyspace_.applied());
+  CollectionJoin join(form_, *elements_, logs, key_hash_, keyspace_.meta().applied());
   join.apply(effect, head, Replay::kNo);
   keep_ttl();
   return true;
@@ -80,7 +80,7 @@ bool ChangedCollection::change(const ElementEffect& effect, const RecordHead& he
     ElementsReader* const base = elements_->base();
     original = base != nullptr && base->find(effect.id, below) ? &below : nullptr;
   }
-  CollectionJoin join(form_, *elements_, keyspace_.logs(), key_hash_, keyspace_.applied());
+  CollectionJoin join(form_, *elements_, keyspace_.logs(), key_hash_, keyspace_.meta().applied());
   join.replace(effect, original, head);
   keep_ttl();
   return true;

@@ -5,7 +5,7 @@
 namespace capstan {
 
 ChangedString::ChangedString(lmdb_store::Keyspace& keyspace, const lmdb_store::TableRow& row)
-    : stored_(std::in_place, keyspace, row) {
+    : stored_(std::in_place, keyspace.chunks(), row) {
   copy_outline();
 }
 
@@ -44,7 +44,7 @@ bool ChangedString::change(const ElementEffect& effect, const RecordHead& head, 
 void ChangedString::applied(lmdb_store::Keyspace& keyspace, const lmdb_store::TableRow* row, uint64_t number) {
   if (!stored_) return;
   stored_.reset();
-  if (lmdb_store::StoredString::can_open(keyspace, row)) stored_.emplace(keyspace, *row);
+  if (lmdb_store::StoredString::can_open(keyspace.chunks(), row)) stored_.emplace(keyspace.chunks(), *row);
   for (; !touched_.empty() && touched_.front().first <= number; touched_.pop_front()) {
     const auto block = blocks_.find(touched_.front().second);
     if (block->second.record == touched_.front().first) blocks_.erase(block);

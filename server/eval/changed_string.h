@@ -6,6 +6,7 @@
 #include <map>
 #include <optional>
 
+#include "lmdb-store/keyspace/keyspace.h"
 #include "lmdb-store/keyspace/stored_string.h"
 
 namespace capstan {

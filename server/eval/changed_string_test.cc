@@ -28,8 +28,8 @@ class LongStringHistory {
     if (random_.chance(0.1)) flush();
     if (queues_[0].empty() && random_.chance(0.1)) restart();
     KeyState stored;
-    keyspace_->state_of(0, key_.name, stored);
-    BOOST_REQUIRE(stored == model_ && keyspace_->key_digest(0, key_.name) == model_.digest(key_.hash));
+    keyspace_->reader().state_of(0, key_.name, stored);
+    BOOST_REQUIRE(stored == model_ && keyspace_->reader().key_digest(0, key_.name) == model_.digest(key_.hash));
     const PendingKey* const pending = pending_->find(0, key_.name);
     BOOST_REQUIRE((pending != nullptr ? pending->state() : stored) == seen_by(0));
   }
@@ -79,8 +79,8 @@ class LongStringHistory {
   }
 
   void write_record(size_t log) {
-    const Dot dot{kLogs[log], keyspace_->applied()[kLogs[log]] + queues_[log].size() + 1};
-    Record head{dot, Hlc{encoded_.size() + 1}, keyspace_->applied()};
+    const Dot dot{kLogs[log], keyspace_->meta().applied()[kLogs[log]] + queues_[log].size() + 1};
+    Record head{dot, Hlc{encoded_.size() + 1}, keyspace_->meta().applied()};
     head.context.set(dot.log, dot.number - 1);
     Evaluation evaluation(*keyspace_);
     evaluation.set_pending(&*pending_, nullptr);
@@ -107,7 +107,7 @@ class LongStringHistory {
     if (queues_[log].empty()) return;
     const Record& record = journal_.emplace_back(queues_[log].front());
     queues_[log].pop_front();
-    keyspace_->apply(record, Replay::kNo);
+    keyspace_->applier().apply(record, Replay::kNo);
     join(model_, record);
     log == 0 ? pending_->applied(record) : pending_->note_joined(record);
     pending_->rejoin([&](auto visit) { std::for_each(queues_[0].begin(), queues_[0].end(), visit); });
@@ -115,10 +115,10 @@ class LongStringHistory {
 
   // A partial flush leaves rows that are newer than the stored clock.
   void flush() {
-    const auto job = keyspace_->begin_flush(0, random_.chance(0.5) ? 1 : lmdb_store::Keyspace::kWhole);
+    const auto job = keyspace_->flusher().begin(0, random_.chance(0.5) ? 1 : lmdb_store::Flusher::kWhole);
     apply_next(random_.below(3));
     BOOST_REQUIRE(job->run().ok());
-    while (keyspace_->finish_flush()) {
+    while (keyspace_->flusher().finish()) {
     }
     const auto view = std::move(*store_.read());
     uint64_t generation = 0;
@@ -136,7 +136,7 @@ class LongStringHistory {
     keyspace_ = std::move(*lmdb_store::Keyspace::open(store_, {}));
     pending_.emplace(*keyspace_);
     for (const Record& record : journal_) {
-      if (!keyspace_->applied().covers(record.dot)) keyspace_->apply(record, Replay::kYes);
+      if (!keyspace_->meta().applied().covers(record.dot)) keyspace_->applier().apply(record, Replay::kYes);
     }
   }
 

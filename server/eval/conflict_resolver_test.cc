@@ -100,7 +100,7 @@ class TestReplica {
     evaluation_.conflicts().begin_command(rules_);
     record.dot = {log_, written_ + 1};
     record.hlc = stamp;
-    record.context = keyspace_->applied();
+    record.context = keyspace_->meta().applied();
     record.context.set(log_, written_);
     return record;
   }
@@ -156,7 +156,7 @@ class TestReplica {
   void deliver(const Record& record) {
     if (!reference_.admits(record)) return;
     reference_.apply(record);
-    keyspace_->apply(record, Replay::kNo);
+    keyspace_->applier().apply(record, Replay::kNo);
     if (record.dot.log == log_ && log_.agreed()) {
       pending_.applied(record);
       uncommitted_.pop_front();
@@ -168,14 +168,14 @@ class TestReplica {
     }
     for (const KeyEffect& effect : record.keys) {
       KeyState stored;
-      if (keyspace_->state_of(0, effect.key, stored) != (reference_.find(0, effect.key) != nullptr))
+      if (keyspace_->reader().state_of(0, effect.key, stored) != (reference_.find(0, effect.key) != nullptr))
         BOOST_FAIL("a row is missing or left over");
       if (stored.empty()) continue;
       const uint64_t hash = hash64(effect.key);
-      const lmdb_store::TableRow& row = *keyspace_->find(0, effect.key, hash).row;
+      const lmdb_store::TableRow& row = *keyspace_->rows().find(0, effect.key, hash).row;
       BOOST_REQUIRE(stored == *reference_.find(0, effect.key));
-      BOOST_REQUIRE_EQUAL(keyspace_->digest(row, hash), stored.digest(hash));
-      BOOST_REQUIRE(!stored.exists() || keyspace_->info(row, 1).expire_at_ms == stored.expire_at_ms());
+      BOOST_REQUIRE_EQUAL(keyspace_->reader().digest(row, hash), stored.digest(hash));
+      BOOST_REQUIRE(!stored.exists() || keyspace_->reader().info(row, 1).expire_at_ms == stored.expire_at_ms());
     }
   }
 

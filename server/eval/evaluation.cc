@@ -9,7 +9,6 @@
 
 namespace capstan {
 
-using lmdb_store::Keyspace;
 using lmdb_store::TableRow;
 using lmdb_store::WantedRow;
 
@@ -42,7 +41,7 @@ void Evaluation::settle() {
   unsettled_ = nullptr;
   saw_unsettled_ = true;
   Clock& context = effects_.record().context;
-  context = keyspace_.applied();
+  context = keyspace_.meta().applied();
   context.set(dot_.log, dot_.number - 1);
 }
 
@@ -57,8 +56,8 @@ void Evaluation::note_damage(Damage damage) {
 // --- seeing a key as this record has left it
 
 // A damaged key can be replaced.
-Keyspace::Found Evaluation::find_row(const KeyRef& key) try {
-  return keyspace_.find(key.database, key.name, key.hash, at_once_);
+lmdb_store::FoundRow Evaluation::find_row(const KeyRef& key) try {
+  return keyspace_.rows().find(key.database, key.name, key.hash, at_once_);
 } catch (const lmdb_store::DamagedData&) {
   forget();
   const KeyEffect* const effect = effects_.find(key.database, key.name);
@@ -81,17 +80,17 @@ const Evaluation::Sight& Evaluation::see(const KeyRef& key) {
   sight_.long_string = nullptr;
   sight_.kind = ElementKind::kString;
   sight_.expire_at_ms = kNeverExpires;
-  const Keyspace::Found found = find_row(key);
+  const lmdb_store::FoundRow found = find_row(key);
   sight_.row = found.row;
   const PendingKey* const pending = pending_ == nullptr ? nullptr : pending_->find(key.database, key.name);
   if (pending != nullptr) saw_pending_ = true;
-  if (found.presence == Keyspace::Presence::kUnknown && pending == nullptr) {
+  if (found.presence == lmdb_store::Presence::kUnknown && pending == nullptr) {
     missing_.push_back(WantedRow{false, key.database, std::string(key.name)});
     sight_.resident = false;
     forget();
     return sight_;
   }
-  if (found.row && use_) keyspace_.use(*found.row);
+  if (found.row && use_) keyspace_.rows().use(*found.row);
   const KeyEffect* const effect = effects_.empty() ? nullptr : effects_.find(key.database, key.name);
   if (effect != nullptr) {
     see_changed(key, pending, *effect);
@@ -119,9 +118,9 @@ void Evaluation::see_row(const KeyRef& key) {
   const bool whole = !text && !sight_.collection;
   if (whole && lmdb_store::string_rows(payload))
     return see_long_string(key, stored_string_.emplace(keyspace_, *sight_.row));
-  const Keyspace::KeyInfo info = text                ? Keyspace::info(sight_.form, now_ms_)
-                                 : sight_.collection ? keyspace_.info(sight_.collection_form, now_ms_)
-                                                     : keyspace_.info(payload, now_ms_);
+  const lmdb_store::KeyInfo info = text                ? lmdb_store::KeyReader::info(sight_.form, now_ms_)
+                                   : sight_.collection ? keyspace_.reader().info(sight_.collection_form, now_ms_)
+                                                       : keyspace_.reader().info(payload, now_ms_);
   sight_.exists = info.exists;
   sight_.kind = info.kind;
   sight_.expire_at_ms = info.expire_at_ms;
@@ -155,7 +154,7 @@ std::unique_ptr<ChangedString> Evaluation::changed_string(const PendingKey* pend
   std::unique_ptr<ChangedString> changed;
   if (pending != nullptr) {
     if (pending->long_string() != nullptr) changed = std::make_unique<ChangedString>(pending->long_string());
-  } else if (lmdb_store::StoredString::can_open(keyspace_, sight_.row)) {
+  } else if (lmdb_store::StoredString::can_open(keyspace_.chunks(), sight_.row)) {
     changed = std::make_unique<ChangedString>(keyspace_, *sight_.row);
   }
   return changed && changed->apply(effect, head()) ? std::move(changed) : nullptr;
@@ -259,7 +258,7 @@ void Evaluation::see_collection(const KeyRef& key, ChangedCollection& changed) {
   sight_.collection = true;
   sight_.changed = &changed;
   sight_.collection_form = changed.form();
-  const Keyspace::KeyInfo info = keyspace_.info(sight_.collection_form, now_ms_);
+  const lmdb_store::KeyInfo info = keyspace_.reader().info(sight_.collection_form, now_ms_);
   sight_.exists = true;
   sight_.kind = info.kind;
   sight_.expire_at_ms = info.expire_at_ms;
@@ -312,18 +311,18 @@ void Evaluation::remove_expired(const KeyRef& key) {
 }
 
 bool Evaluation::read(const TableRow& row, KeyState& out) {
-  while (!keyspace_.decode(row, out, missing_)) {
+  while (!keyspace_.reader().decode(row, out, missing_)) {
     if (!at_once_) return sight_.resident = false;
-    keyspace_.read_now(missing_);
+    keyspace_.rows().read_now(missing_);
   }
   return true;
 }
 
 bool Evaluation::read_chunks(const lmdb_store::StringForm& form, uint64_t offset, uint64_t size, std::string& out) {
-  while (!keyspace_.read_chunks(form, offset, size, out, missing_)) {
+  while (!keyspace_.chunks().read(form, offset, size, out, missing_)) {
     if (!at_once_) return false;
     out.clear();
-    keyspace_.read_now(missing_);
+    keyspace_.rows().read_now(missing_);
   }
   return true;
 }
@@ -352,12 +351,12 @@ uint64_t Evaluation::digest(const KeyRef& key) {
   const Sight& sight = see(key);
   if (!sight.exists) return 0;
   if (sight.changed != nullptr) return sight.collection_form.digest;
-  return sight.whole ? sight.state->digest(key.hash) : keyspace_.digest(*sight.row, key.hash);
+  return sight.whole ? sight.state->digest(key.hash) : keyspace_.reader().digest(*sight.row, key.hash);
 }
 
 uint32_t Evaluation::idle_s(const KeyRef& key) {
   const Sight& sight = see(key);
-  return sight.row ? keyspace_.idle_s(*sight.row) : 0;
+  return sight.row ? keyspace_.rows().idle_s(*sight.row) : 0;
 }
 
 bool Evaluation::remove(const KeyRef& key) try {
@@ -502,7 +501,7 @@ Lookup Evaluation::copy(const KeyRef& from, const KeyRef& to) {
 
 void Evaluation::clear(Database database) {
   see_unsettled();
-  if (!keyspace_.damaged() && count(database) == 0 && effects_.empty()) return;
+  if (!keyspace_.damage().damaged() && count(database) == 0 && effects_.empty()) return;
   effects_.clear(database);
   scan_index_.reset();
   changed_.clear();
@@ -634,7 +633,7 @@ Lookup Evaluation::add(const KeyRef& key, const Number& addend, std::string_view
   effect.addend = addend;
   effect.anchor = anchor(sight, false);
   const bool exact =
-      !sight.whole || conflicts_.anchor(key, text(sight)->versions, dot_.log, keyspace_.applied(), effect);
+      !sight.whole || conflicts_.anchor(key, text(sight)->versions, dot_.log, keyspace_.meta().applied(), effect);
   if (exact && prepare_amendment(key, effect)) {
     add_effect(key, effect);
   } else {

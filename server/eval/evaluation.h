@@ -418,7 +418,7 @@ class Evaluation {
       settle();
   }
   void settle();
-  lmdb_store::Keyspace::Found find_row(const KeyRef& key);
+  lmdb_store::FoundRow find_row(const KeyRef& key);
   bool existed(const KeyRef& key);
   std::vector<PlacedKey> touched_keys(Database database, uint64_t from, uint64_t end, size_t count);
   bool is_touched(Database database, std::string_view name);
@@ -476,7 +476,7 @@ class Evaluation {
   std::vector<Lock*> locks_;
   std::string joined_;               // a value that value_of() had to put together, until the next one
   std::deque<std::string> scratch_;  // what reads had to put together, until the next begin()
-  std::vector<lmdb_store::Keyspace::ScannedKey> scanned_;
+  std::vector<lmdb_store::ScannedKey> scanned_;
 };
 
 }  // namespace capstan

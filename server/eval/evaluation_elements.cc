@@ -19,7 +19,7 @@ ElementsReader& Evaluation::elements(Sight& sight) {
     return sight.states;
   }
   if (sight.changed != nullptr) return sight.changed->elements();
-  if (sight.collection_form.large) return keyspace_.pages(sight.collection_form, sight.row->sort_key);
+  if (sight.collection_form.large) return keyspace_.collections().pages(sight.collection_form, sight.row->sort_key);
   return sight.small.emplace(sight.collection_form);
 }
 
@@ -102,7 +102,7 @@ uint64_t Evaluation::rank(const KeyRef& key, const lmdb_store::Place& place) {
 
 uint64_t Evaluation::scan_elements(const KeyRef& key, uint64_t cursor, uint64_t count,
                                    absl::FunctionRef<void(const Element&)> f) {
-  constexpr unsigned kBelowCursor = 64 - lmdb_store::Keyspace::kPositionBits;
+  constexpr unsigned kBelowCursor = 64 - lmdb_store::kScanPositionBits;
   const std::optional<ElementKind> kind_now = this->kind(key);
   if (!kind_now) return 0;
   const ElementKind kind = *kind_now;
@@ -266,7 +266,7 @@ bool Evaluation::anchor_element(const KeyRef& key, const ElementView& found, con
   }
   const Versions versions = sight.whole ? sight.state->find(effect.kind, effect.id)->versions
                                         : lmdb_store::versions_of(found, keyspace_.logs());
-  return conflicts_.anchor(key, versions, dot_.log, keyspace_.applied(), effect);
+  return conflicts_.anchor(key, versions, dot_.log, keyspace_.meta().applied(), effect);
 }
 
 void Evaluation::add_to_element(const KeyRef& key, ElementKind kind, std::string_view id, const Number& addend,

@@ -10,11 +10,9 @@
 
 namespace capstan {
 
-using lmdb_store::Keyspace;
-
 namespace {
 
-constexpr uint64_t kPositionsPerSlot = (uint64_t{1} << Keyspace::kPositionBits) / kSlots;
+constexpr uint64_t kPositionsPerSlot = (uint64_t{1} << lmdb_store::kScanPositionBits) / kSlots;
 
 uint64_t position_of(Database database, std::string_view name) {
   return lmdb_store::scan_position(lmdb_store::sort_key(database, slot_of(name), hash64(name)));
@@ -25,8 +23,8 @@ uint64_t position_of(Database database, std::string_view name) {
 // Whether the applied layer has the key, expired or not, unless a pending record clears it.
 bool Evaluation::in_keyspace(const KeyRef& key, bool cleared) {
   if (cleared) return false;
-  const Keyspace::Found found = keyspace_.find(key.database, key.name, key.hash, true);
-  return found.row && keyspace_.info(*found.row, Keyspace::kEverything).exists;
+  const lmdb_store::FoundRow found = keyspace_.rows().find(key.database, key.name, key.hash, true);
+  return found.row && keyspace_.reader().info(*found.row, lmdb_store::kEverything).exists;
 }
 
 // Before this record did anything to it.
@@ -40,7 +38,7 @@ uint64_t Evaluation::count(Database database) {
   see_unsettled();
   if (!counted_ || counted_->database != database) {
     const bool pending_clear = pending_ != nullptr && pending_->clears(database);
-    uint64_t keys = pending_clear ? 0 : keyspace_.keys(database) - keyspace_.unverified_keys(database);
+    uint64_t keys = pending_clear ? 0 : keyspace_.slots().keys(database) - keyspace_.damage().unverified_keys(database);
     if (pending_ != nullptr) {
       saw_pending_ = true;
       pending_->for_each(database, [&](std::string_view name, const PendingKey& pending) {
@@ -102,7 +100,7 @@ Lookup Evaluation::scan(Database database, uint64_t& cursor, size_t count, std::
   scanned_.clear();
   uint64_t next = 0;
   const bool cleared = effects_.clears(database) || (pending_ != nullptr && pending_->clears(database));
-  if (!cleared) keyspace_.scan(database, cursor, count, now_ms_, scanned_, next);
+  if (!cleared) keyspace_.scanner().scan(database, cursor, count, now_ms_, scanned_, next);
   if (pending_ != nullptr || !effects_.empty()) {
     // A key comes with the piece that its position lies in, whether it is applied by then or not.
     std::vector<PlacedKey> touched = touched_keys(database, cursor, next, count);
@@ -125,7 +123,7 @@ Lookup Evaluation::scan(Database database, uint64_t& cursor, size_t count, std::
 }
 
 bool Evaluation::read_ahead_keys(Database database, uint64_t cursor, uint64_t count) {
-  if (at_once_ || !keyspace_.reads_ahead()) return false;
+  if (at_once_ || !keyspace_.scanner().reads_ahead()) return false;
   missing_.emplace_back().read_ahead = lmdb_store::read_ahead_keys(database, cursor, count);
   return true;
 }
@@ -133,9 +131,10 @@ bool Evaluation::read_ahead_keys(Database database, uint64_t cursor, uint64_t co
 bool Evaluation::read_ahead_elements(const KeyRef& key, uint64_t rank, uint64_t count) {
   const Sight& sight = see(key);
   const lmdb_store::CollectionForm& form = sight.collection_form;
-  if (at_once_ || count == 0 || !sight.collection || sight.changed || !form.large || !keyspace_.reads_ahead())
+  if (at_once_ || count == 0 || !sight.collection || sight.changed || !form.large || !keyspace_.scanner().reads_ahead())
     return false;
-  auto job = lmdb_store::read_ahead_elements(keyspace_.pages(form, sight.row->sort_key), form, rank, count);
+  auto job =
+      lmdb_store::read_ahead_elements(keyspace_.collections().pages(form, sight.row->sort_key), form, rank, count);
   if (!job) return false;
   missing_.emplace_back().read_ahead = std::move(job);
   return true;
@@ -143,7 +142,7 @@ bool Evaluation::read_ahead_elements(const KeyRef& key, uint64_t rank, uint64_t 
 
 // A slot by its number of keys, and a random hash in it.
 uint64_t Evaluation::random_cursor(Database database) {
-  const uint64_t keys = keyspace_.keys(database);
+  const uint64_t keys = keyspace_.slots().keys(database);
   if (keys == 0) return 0;
   const uint64_t slot = keyspace_.slots().slot_of_key(database, draw(keys));
   return slot * kPositionsPerSlot + draw(kPositionsPerSlot);
@@ -156,7 +155,7 @@ Lookup Evaluation::random_key(Database database, uint64_t cursor, std::string_vi
     for (size_t count = 1;; count *= 2) {
       scanned_.clear();
       uint64_t next = 0;
-      keyspace_.scan(database, from, count, now_ms_, scanned_, next);
+      keyspace_.scanner().scan(database, from, count, now_ms_, scanned_, next);
       // Names of different scans may lie in the same place.
       std::erase_if(scanned_, [&](const auto& found) {
         forget();
@@ -170,7 +169,7 @@ Lookup Evaluation::random_key(Database database, uint64_t cursor, std::string_vi
     key = scanned_[draw(scanned_.size())].name;
     return true;
   };
-  const uint64_t keys = keyspace_.keys(database);
+  const uint64_t keys = keyspace_.slots().keys(database);
   const bool cleared = effects_.clears(database) || (pending_ != nullptr && pending_->clears(database));
   if (keys > 0 && !cleared && (pick(cursor) || pick(cursor - cursor % kPositionsPerSlot) || pick(0)))
     return Lookup::kFound;

@@ -75,7 +75,7 @@ class Records {
     Record record;
     Decoder in(under_way_.front());
     BOOST_REQUIRE(decode_record_into(log_, in, record));
-    keyspace_->apply(record, Replay::kNo);
+    keyspace_->applier().apply(record, Replay::kNo);
     if (log_.agreed()) pending_.applied(record);
     under_way_.pop_front();
   }

@@ -21,9 +21,9 @@ bool replaces_by_string(const KeyEffect& effect) {
 
 // The pending state of a damaged key is wrong unless a record replaces the key. Marking it as lost hides that state.
 TableRow* PendingKeys::row(Database database, std::string_view key) try {
-  return keyspace_.find(database, key, hash64(key), true).row;
+  return keyspace_.rows().find(database, key, hash64(key), true).row;
 } catch (const lmdb_store::DamagedData&) {
-  keyspace_.mark_lost(database, key);
+  keyspace_.damage().mark_lost(database, key);
   return nullptr;
 }
 
@@ -31,14 +31,14 @@ uint64_t PendingKey::digest(uint64_t key_hash, int64_t now_ms) const {
   if (!exists()) return 0;
   if (!collection_) return decoded().expired(now_ms) ? 0 : decoded().digest(key_hash);
   CollectionForm form = collection_->form();
-  return keyspace_->info(form, now_ms).expired ? 0 : form.digest;
+  return keyspace_->reader().info(form, now_ms).expired ? 0 : form.digest;
 }
 
 void PendingKey::load(const TableRow* row, Database database, std::string_view key) {
-  if (lmdb_store::StoredString::can_open(*keyspace_, row)) {
+  if (lmdb_store::StoredString::can_open(keyspace_->chunks(), row)) {
     string_ = std::make_unique<ChangedString>(*keyspace_, *row);
   } else {
-    keyspace_->state_of(database, key, state_);
+    keyspace_->reader().state_of(database, key, state_);
   }
 }
 
@@ -117,7 +117,7 @@ void PendingKeys::add(const Record& record, const KeyEffect& effect) try {
   join(pending, effect, {record.dot, record.hlc, record.context});
   pending.last_ = record.dot.number;
 } catch (const lmdb_store::DamagedData&) {
-  keyspace_.mark_lost(effect.database, effect.key);
+  keyspace_.damage().mark_lost(effect.database, effect.key);
   keys_.erase(Name{effect.database, std::string(effect.key)});
   add(record, effect);  // now on an absent row
 }
@@ -187,7 +187,7 @@ void PendingKeys::rejoin(PendingKey& pending, const KeyEffect& effect, const Rec
   pending.last_ = record.dot.number;
   pending.join(effect, {record.dot, record.hlc, record.context});
 } catch (const lmdb_store::DamagedData&) {
-  keyspace_.mark_lost(effect.database, effect.key);
+  keyspace_.damage().mark_lost(effect.database, effect.key);
   pending = PendingKey(keyspace_);
   rejoin(pending, effect, record);
 }
@@ -202,7 +202,7 @@ void PendingKeys::rejoin(EachPending each_pending) {
     try {
       pending.load(row(name.database, name.key), name.database, name.key);
     } catch (const lmdb_store::DamagedData&) {
-      keyspace_.mark_lost(name.database, name.key);
+      keyspace_.damage().mark_lost(name.database, name.key);
     }
     anew.emplace(name, std::move(pending));
   }

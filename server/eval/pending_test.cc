@@ -34,10 +34,10 @@ std::unique_ptr<Keyspace> open(MemoryStore& store) {
 
 KeyState state_in(Keyspace& keyspace, Database database, std::string_view key) {
   KeyState state;
-  const Keyspace::Found found = keyspace.find(database, key, hash64(key), true);
+  const lmdb_store::FoundRow found = keyspace.rows().find(database, key, hash64(key), true);
   if (found.row == nullptr || found.row->absent()) return state;
   std::vector<lmdb_store::WantedRow> missing;
-  while (!keyspace.decode(*found.row, state, missing)) keyspace.read_now(missing);
+  while (!keyspace.reader().decode(*found.row, state, missing)) keyspace.rows().read_now(missing);
   return state;
 }
 
@@ -71,10 +71,10 @@ BOOST_AUTO_TEST_CASE(what_is_pending_shows_until_it_is_applied) {
   BOOST_TEST(!state_in(*keyspace, 0, "k").exists(), "nobody else sees it");
   BOOST_TEST(pending.find(1, "k") == nullptr);
   pending.add(second);
-  keyspace->apply(first, Replay::kNo);
+  keyspace->applier().apply(first, Replay::kNo);
   pending.applied(first);
   BOOST_TEST(pending.find(0, "k")->state().find(ElementKind::kString)->versions[0].value == "two");
-  keyspace->apply(second, Replay::kNo);
+  keyspace->applier().apply(second, Replay::kNo);
   pending.applied(second);
   BOOST_TEST(pending.empty());
 }
@@ -83,7 +83,7 @@ BOOST_AUTO_TEST_CASE(a_pending_removal_shows_as_a_key_without_elements) {
   MemoryStore store;
   const auto keyspace = open(store);
   PendingKeys pending(*keyspace);
-  keyspace->apply(record_of(1, "k", "there"), Replay::kNo);
+  keyspace->applier().apply(record_of(1, "k", "there"), Replay::kNo);
   pending.add(record_of(2, "k", {}, true));
   BOOST_REQUIRE(pending.find(0, "k") != nullptr);
   BOOST_TEST(pending.find(0, "k")->state().empty());
@@ -93,7 +93,7 @@ BOOST_AUTO_TEST_CASE(what_is_lost_with_the_leadership_was_never_there) {
   MemoryStore store;
   const auto keyspace = open(store);
   PendingKeys pending(*keyspace);
-  keyspace->apply(record_of(1, "k", "there"), Replay::kNo);
+  keyspace->applier().apply(record_of(1, "k", "there"), Replay::kNo);
   pending.add(record_of(2, "k", "lost"));
   pending.drop();
   BOOST_TEST(pending.find(0, "k") == nullptr);
@@ -117,7 +117,7 @@ BOOST_AUTO_TEST_CASE(pending_and_applied_records_give_what_applied_ones_do) {
         Record record;
         Decoder in(under_way.front());
         BOOST_REQUIRE(decode_record_into(kAgreed, in, record));
-        keyspace->apply(record, Replay::kNo);
+        keyspace->applier().apply(record, Replay::kNo);
         pending.applied(record);
         under_way.pop_front();
       };
@@ -135,8 +135,8 @@ BOOST_AUTO_TEST_CASE(pending_and_applied_records_give_what_applied_ones_do) {
         const bool written = seed % 2 == 1 && records.random().chance(0.2);
         record.clears.clear();
         record.retires.reset();
-        record.context = keyspace->applied();
-        record.dot = written ? Dot{writer, keyspace->applied()[writer] + 1} : Dot{kAgreed, ++number};
+        record.context = keyspace->meta().applied();
+        record.dot = written ? Dot{writer, keyspace->meta().applied()[writer] + 1} : Dot{kAgreed, ++number};
         if (!written) record.context.set(kAgreed, number - 1);
         for (KeyEffect& effect : record.keys) {
           effect.database = static_cast<Database>(effect.database % 2);
@@ -149,7 +149,7 @@ BOOST_AUTO_TEST_CASE(pending_and_applied_records_give_what_applied_ones_do) {
               if (is_only_for_raft(element)) element = {.value = element.value};
             }
           }
-          keyspace->apply(record, Replay::kNo);
+          keyspace->applier().apply(record, Replay::kNo);
           pending.note_joined(record);
           if (pending.stale()) pending.rejoin(each_pending);
         } else {
@@ -158,7 +158,7 @@ BOOST_AUTO_TEST_CASE(pending_and_applied_records_give_what_applied_ones_do) {
           encode_record(record, out);
           pending.add(record);
         }
-        at_once->apply(record, Replay::kNo);
+        at_once->applier().apply(record, Replay::kNo);
         for (const KeyEffect& effect : record.keys) {
           const PendingKey* const its = pending.find(effect.database, effect.key);
           BOOST_REQUIRE((its != nullptr ? its->state() : state_in(*keyspace, effect.database, effect.key)) ==
@@ -168,7 +168,7 @@ BOOST_AUTO_TEST_CASE(pending_and_applied_records_give_what_applied_ones_do) {
       }
       while (!under_way.empty()) apply_one();
       BOOST_REQUIRE(pending.empty());
-      BOOST_REQUIRE_EQUAL(keyspace->keys(0), at_once->keys(0));
+      BOOST_REQUIRE_EQUAL(keyspace->slots().keys(0), at_once->slots().keys(0));
     }
   };
   run(3957979552);  // a TTL of several versions on a collection
@@ -187,23 +187,23 @@ BOOST_AUTO_TEST_CASE(a_weak_write_leaves_a_large_pending_collection_undecoded) {
     for (uint64_t step = 0; step < 500; ++step) {
       const bool fills = step < texts.size();
       const LogId log = fills || random.chance(0.4) ? LogId{5} : kAgreed;
-      Record record{{log, at_once->applied()[log] + 1}, Hlc{step + 1}, keyspace->applied()};
+      Record record{{log, at_once->meta().applied()[log] + 1}, Hlc{step + 1}, keyspace->meta().applied()};
       record.context.set(log, record.dot.number - 1);
       ElementEffect effect{
           .kind = kind, .id = texts[fills ? step : random.below(4)], .value = texts[random.below(200)]};
       if (!fills && random.chance(0.3))
         effect = {.action = ElementEffect::Action::kRemove, .kind = kind, .id = effect.id};
       record.keys.push_back({.key = "k", .elements = {effect}});
-      at_once->apply(record, Replay::kNo);
+      at_once->applier().apply(record, Replay::kNo);
       if (log == kAgreed) {
         pending.add(under_way.emplace_back(record));
       } else {
-        keyspace->apply(record, Replay::kNo);
+        keyspace->applier().apply(record, Replay::kNo);
         pending.note_joined(record);
         pending.rejoin([&](auto join) { std::for_each(under_way.begin(), under_way.end(), join); });
       }
       for (; !under_way.empty() && random.chance(0.4); under_way.pop_front()) {
-        keyspace->apply(under_way.front(), Replay::kNo);
+        keyspace->applier().apply(under_way.front(), Replay::kNo);
         pending.applied(under_way.front());
       }
       if (under_way.empty()) continue;
@@ -220,7 +220,7 @@ BOOST_AUTO_TEST_CASE(what_a_writer_puts_outlives_a_pending_clear) {
   MemoryStore store;
   const auto keyspace = open(store);
   PendingKeys pending(*keyspace);
-  keyspace->apply(record_of(1, "old", "there"), Replay::kNo);
+  keyspace->applier().apply(record_of(1, "old", "there"), Replay::kNo);
   Record clear;
   clear.dot = {kAgreed, 2};
   clear.context.set(kAgreed, 1);
@@ -228,14 +228,14 @@ BOOST_AUTO_TEST_CASE(what_a_writer_puts_outlives_a_pending_clear) {
   pending.add(clear);
   Record written = record_of(1, "new", "written");
   written.dot.log = LogId{5};
-  written.context = keyspace->applied();
-  keyspace->apply(written, Replay::kNo);
+  written.context = keyspace->meta().applied();
+  keyspace->applier().apply(written, Replay::kNo);
   pending.note_joined(written);
   BOOST_REQUIRE(pending.stale());
   pending.rejoin([&](absl::FunctionRef<void(const Record&)> join) { join(clear); });
   BOOST_TEST(pending.find(0, "new")->exists());
   BOOST_TEST(!pending.find(0, "old")->exists());
-  keyspace->apply(clear, Replay::kNo);
+  keyspace->applier().apply(clear, Replay::kNo);
   pending.applied(clear);
   BOOST_TEST(pending.empty());
   BOOST_TEST(state_in(*keyspace, 0, "new").exists());

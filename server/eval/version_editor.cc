@@ -25,7 +25,7 @@ Lookup VersionEditor::read(const KeyRef& key, std::optional<std::string_view> id
 
 bool VersionEditor::has_seen(const Clock& clock) const {
   return std::all_of(clock.begin(), clock.end(), [this](const Dot& dot) {
-    return evaluation_.keyspace_.applied().covers(dot) || evaluation_.context_->covers(dot);
+    return evaluation_.keyspace_.meta().applied().covers(dot) || evaluation_.context_->covers(dot);
   });
 }
 

@@ -54,7 +54,8 @@ bool has_applied_token(const Task& task, const Shard& shard) {
 // WAITSETTLED asks for the digests of no keys. Other commands go on without writes that are lost for good.
 bool settles_lost_writes(const Task& task, Shard& shard) {
   const DigestRequest* const request = task.as<DigestRequest>();
-  return request != nullptr && request->keys.empty() && task.seen && !shard.keyspace().applied().covers(*task.seen);
+  return request != nullptr && request->keys.empty() && task.seen &&
+         !shard.keyspace().meta().applied().covers(*task.seen);
 }
 
 // The context of a RESOLVE may come from a replica that is ahead of this one.

@@ -96,7 +96,7 @@ void Executor::run_forwarded(const ForwardedCommand& command, std::span<const st
   host_.sink.account(*command.spec, arguments, watch.lap_ns(), scratch_.view(), command.reply_to.client,
                      command.reply_to.worker);
   if (outcome == Outcome::kHeld) return hold(shard, command, command.consistency, scratch_.view());
-  host_.sink.deliver(command.reply_to, scratch_.view(), shard.keyspace().keys(command.database));
+  host_.sink.deliver(command.reply_to, scratch_.view(), shard.keyspace().slots().keys(command.database));
 }
 
 void Executor::submit(std::unique_ptr<Task> task) {

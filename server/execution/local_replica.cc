@@ -41,7 +41,8 @@ Result<bool> LocalReplica::create_if_missing(const ShardPlacement& placement) {
 }
 
 bool LocalReplica::delete_if_obsolete(const ShardPlacement& placement) {
-  if (!shard_.founded_as() || exists(placement) || shard_.member()->group().leads() || shard_.keyspace().flushing())
+  if (!shard_.founded_as() || exists(placement) || shard_.member()->group().leads() ||
+      shard_.keyspace().flusher().flushing())
     return false;
   last_served_ = last_served();
   shard_.delete_replica();
@@ -94,7 +95,7 @@ bool LocalReplica::advance(const ShardPlacement& placement, bool idle, consensus
 // A replica that the move deletes may have the only intact copy of the keys that this one has lost.
 bool LocalReplica::needs_leaving_replica(const ShardPlacement& placement) const {
   const auto leaves = [&](const std::string& node) { return cluster::replica_on(placement.next, node) == nullptr; };
-  return shard_.keyspace().damaged() && !leaves(node_) &&
+  return shard_.keyspace().damage().damaged() && !leaves(node_) &&
          std::any_of(placement.replicas.begin(), placement.replicas.end(),
                      [&](const cluster::PlacedReplica& replica) { return leaves(replica.node); });
 }
@@ -115,7 +116,7 @@ bool LocalReplica::has_completed(const ShardPlacement& placement, bool idle, con
 // A replica that leaves also waits for records that it holds but cannot apply yet: it may have the only copy.
 bool LocalReplica::earlier_writes_have_settled(bool stays) {
   const WriterLogs& writers = shard_.member()->writers();
-  if (!must_settle_) must_settle_ = stays ? writers_of(shard_.keyspace().applied()) : writers.held();
+  if (!must_settle_) must_settle_ = stays ? writers_of(shard_.keyspace().meta().applied()) : writers.held();
   return writers.settled().covers(shard_.member()->retired_writers().read(*must_settle_));
 }
 

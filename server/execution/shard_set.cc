@@ -124,7 +124,7 @@ void ShardSet::follow_placement(Shard& shard, bool idle, cluster::NodeProgress& 
   mend_membership(shard);
   if (entry.replica->advance(placed, idle, boot_ns())) progress.completed[shard.id()] = placed.phase_epoch;
   for (Database database = 0; database < kUserDatabases; ++database)
-    progress.keys[shard.id()] += shard.keyspace().keys(database);
+    progress.keys[shard.id()] += shard.keyspace().slots().keys(database);
 }
 
 // A node that leaves, or becomes a home replica, must first get rid of its hints.
@@ -314,7 +314,7 @@ bool ShardSet::advance_group(Shard& shard, consensus::Time now, const Listener& 
   const consensus::Group& group = member.group();
   GroupView& view = by_id_[shard.id()].group;
   const GroupView before = std::exchange(
-      view, {group.leader(), group.term(), member.serves_reads(), shard.keyspace().applied(), group.heard_at()});
+      view, {group.leader(), group.term(), member.serves_reads(), shard.keyspace().meta().applied(), group.heard_at()});
   const bool new_term = view.term != before.term;
   if (new_term || (before.serves && !view.serves)) listener.stopped_serving(shard.id());
   if (view.leader != consensus::kNoPeer && view.leader != before.leader) {

@@ -28,15 +28,15 @@ void write_unblocked(Unblock how, resp::Protocol protocol, resp::OutputBuffer& o
 
 Clock shown_clock(Shard& shard, Level level) {
   const GroupMember* const member = shard.member();
-  if (member == nullptr) return shard.keyspace().applied();
+  if (member == nullptr) return shard.keyspace().meta().applied();
   if (level != Level::kStrong) return member->wire_clock();
   Clock clock = member->writers().settled();
-  clock.set(shard.log(), shard.keyspace().applied()[shard.log()]);
+  clock.set(shard.log(), shard.keyspace().meta().applied()[shard.log()]);
   return member->retired_writers().shorten(clock);
 }
 
 void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply) {
-  const uint64_t weight = shards_[task->shard].keyspace().keys(task->database);
+  const uint64_t weight = shards_[task->shard].keyspace().slots().keys(task->database);
   complete(std::move(task), reply, weight);
 }
 

@@ -67,7 +67,7 @@ void AntiEntropy::send(std::string_view node, const RepairMessage& message) {
 }
 
 bool AntiEntropy::may_coordinate() const {
-  return member_.serves() && member_.votes() && !services_.keyspace.damaged() &&
+  return member_.serves() && member_.votes() && !services_.keyspace.damage().damaged() &&
          member_.protocol_version() >= kQuorumProtocol;
 }
 

@@ -22,7 +22,7 @@ class AntiEntropy final : private RepairHost {
   AntiEntropy(ShardId shard, GroupMember& member, const GroupMember::Services& services, RebuildDriver& rebuilds,
               uint64_t seed, Time now);
   AntiEntropy(const AntiEntropy&) = delete;
-  ~AntiEntropy() override { services_.keyspace.record_digests(nullptr); }
+  ~AntiEntropy() override { services_.keyspace.applier().record_digests(nullptr); }
 
   // The pause between background comparisons; 0 turns them off.
   void set_interval(int64_t interval_ms) { coordinator_.set_interval(interval_ms); }
@@ -47,11 +47,13 @@ class AntiEntropy final : private RepairHost {
   bool may_coordinate() const override;
   std::vector<std::string> voters() const override;
   void transfer_leadership(std::string_view node) override;
-  bool whole() const override { return member_.whole() && !services_.keyspace.damaged(); }
-  const Clock& applied() const override { return services_.keyspace.applied(); }
+  bool whole() const override { return member_.whole() && !services_.keyspace.damage().damaged(); }
+  const Clock& applied() const override { return services_.keyspace.meta().applied(); }
   std::vector<MerkleLeaf> leaves() const override { return services_.keyspace.slots().merkle_leaves(); }
-  uint64_t key_digest(const QualifiedKey& key) override { return services_.keyspace.key_digest(key.first, key.second); }
-  void record_digests(DigestHistory* history) override { services_.keyspace.record_digests(history); }
+  uint64_t key_digest(const QualifiedKey& key) override {
+    return services_.keyspace.reader().key_digest(key.first, key.second);
+  }
+  void record_digests(DigestHistory* history) override { services_.keyspace.applier().record_digests(history); }
   bool start_repair(std::string_view source, const std::vector<MerkleBucket>& buckets) override;
   std::optional<RepairReport> repair_outcome() const override { return rebuilds_.repair_outcome(); }
 

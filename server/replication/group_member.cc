@@ -64,7 +64,7 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    [this](const Record& record) { note_joined(record); },
                },
                {options.log_bytes, options.record_bytes, options.pinned_bytes}, std::move(writers), ~seed),
-      settler_(stored.log, services_.keyspace.applied()),
+      settler_(stored.log, services_.keyspace.meta().applied()),
       pending_(services_.keyspace),
       replica_(shard, options.group,
                Replica::Services{
@@ -81,7 +81,7 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                std::move(recovered), first_unapplied, seed, now),
       rebuilds_(shard, stored.log, rebuild_services(), seed),
       anti_entropy_(std::make_unique<AntiEntropy>(shard, *this, services_, rebuilds_, seed + 1, now)) {
-  observe(services_.keyspace.last_stamp());
+  observe(services_.keyspace.meta().last_stamp());
 }
 
 GroupMember::~GroupMember() = default;
@@ -213,7 +213,7 @@ Record GroupMember::last_head() const {
   Record last;
   const consensus::Log& entries = group().log();
   if (entries.last() < entries.first()) {
-    last.hlc = services_.keyspace.last_stamp();  // its context is applied
+    last.hlc = services_.keyspace.meta().last_stamp();  // its context is applied
     return last;
   }
   Decoder in(entries.entry(entries.last()).record);
@@ -228,7 +228,7 @@ Record GroupMember::blank_record(Index index) {
   Record record;
   record.dot = {log_, index};
   record.hlc = services_.clock.next(0);  // it changes nothing: only its place counts, not the time
-  record.context = services_.keyspace.applied();
+  record.context = services_.keyspace.meta().applied();
   record.context.merge(last.context);
   record.context.set(log_, index - 1);
   return record;
@@ -284,7 +284,7 @@ void GroupMember::end_turn(Time now) {
   rebuilds_.drive(now);
   replica_.end_turn(now);
   notice_leadership(now);
-  if (!services_.keyspace.rebuilding()) join_writers();
+  if (!services_.keyspace.meta().rebuilding()) join_writers();
   if (replica_.applied() < inherited_) consider_read_only(now);
   settle_in_time(now);
   anti_entropy_->drive(now);
@@ -302,28 +302,28 @@ void GroupMember::apply(Index index, const Entry& entry) {
   Decoder in(entry.record);
   CHECK(decode_record_into(log_, in, record_), "a record of log R can be read");
   lmdb_store::Keyspace& keyspace = services_.keyspace;
-  CHECK(record_.dot.number == index && keyspace.applied()[log_] + 1 == index);
+  CHECK(record_.dot.number == index && keyspace.meta().applied()[log_] + 1 == index);
   retired_writers_.complete(record_.context);
-  if (keyspace.has_newer_rows() && !keyspace.newest().covers(record_.dot)) [[unlikely]] {
-    writers_.join_context(keyspace.newest());  // see WriterLogs::join()
+  if (keyspace.meta().has_newer_rows() && !keyspace.meta().newest().covers(record_.dot)) [[unlikely]] {
+    writers_.join_context(keyspace.meta().newest());  // see WriterLogs::join()
     rejoin_pending();
   }
-  if (!keyspace.applied().covers(record_.context)) {
+  if (!keyspace.meta().applied().covers(record_.context)) {
     // It was held when the entry was taken, so it can be joined, now that all before the entry is.
     writers_.join_context(record_.context);
     rejoin_pending();
-    CHECK(keyspace.applied().covers(record_.context), "a record's context is applied before it");
+    CHECK(keyspace.meta().applied().covers(record_.context), "a record's context is applied before it");
   }
-  keyspace.apply(record_, keyspace.has_newer_rows() ? Replay::kYes : Replay::kNo);
+  keyspace.applier().apply(record_, keyspace.meta().has_newer_rows() ? Replay::kYes : Replay::kNo);
   observe(record_.hlc);
   writers_.settle(record_.context);
   settler_.committed(index);
   if (record_.retires) {
-    if (keyspace.applied()[record_.retires->log] > record_.retires->number)
+    if (keyspace.meta().applied()[record_.retires->log] > record_.retires->number)
       rejoin_as_new_member("it has weak writes that the cluster has given up as lost");
     retired_writers_.add(*record_.retires, index);
     settler_.retired(retired_writers_, index);
-    keyspace.compact_clocks(retired_writers_);
+    keyspace.meta().compact_clocks(retired_writers_);
   }
   if (!pending_.empty()) pending_.applied(record_);
   if (services_.applied) services_.applied(record_);
@@ -368,7 +368,7 @@ void GroupMember::rejoin_pending() {
   pending_.rejoin([this](absl::FunctionRef<void(const Record&)> join) {
     const consensus::Log& entries = group().log();
     Record pending;
-    for (Index index = services_.keyspace.applied()[log_] + 1; index <= entries.last(); ++index) {
+    for (Index index = services_.keyspace.meta().applied()[log_] + 1; index <= entries.last(); ++index) {
       Decoder in(entries.entry(index).record);
       CHECK(decode_record_into(log_, in, pending), "a record of log R can be read");
       retired_writers_.complete(pending.context);
@@ -429,14 +429,14 @@ Result<> GroupMember::receive_writers(std::string_view node, std::span<const std
   const Result<bool> taken = writers_.receive(node, words, node == leader());
   if (!taken) return taken.error();
   if (!*taken) return {};
-  if (!services_.keyspace.rebuilding()) join_writers();
+  if (!services_.keyspace.meta().rebuilding()) join_writers();
   group().gate_opened(now);
   return {};
 }
 
 // A new leader's first record settles all that it has applied, and commits only when a majority holds that.
 bool GroupMember::ready_to_lead(consensus::PeerId peer) const {
-  if (peer == group().self() && services_.keyspace.needs_salvage()) return false;  // it would hand over again
+  if (peer == group().self() && services_.keyspace.damage().needs_salvage()) return false;  // it would hand over again
   return !(peer == group().self() ? writers_.exchange().has_own_backlog()
                                   : writers_.exchange().has_backlog(node_of(peer)));
 }
@@ -553,7 +553,7 @@ void GroupMember::describe(ShardStatus& status, Time now) const {
   status.repair = anti_entropy_->counters();
   status.backlog_bytes = writers_.backlog_bytes();
   if (rebuilding()) status.rebuilt_keys = rebuilds_.keys();
-  for (const Dot& end : services_.keyspace.applied()) {
+  for (const Dot& end : services_.keyspace.meta().applied()) {
     if (end.log.agreed()) continue;
     const bool own = end.log == writers_.identity().log;
     status.writers.push_back({end.log,

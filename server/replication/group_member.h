@@ -144,7 +144,7 @@ class GroupMember {
   // rebuild), nor one whose rows are newer than its clock (a start). And it has what this node has written.
   bool whole() const {
     const bool begun = replica_.applied() > 0 || group().log().configuration_at(0).is_voter(group().self());
-    return begun && !rebuilding() && !services_.keyspace.has_newer_rows() && writers_.may_write();
+    return begun && !rebuilding() && !services_.keyspace.meta().has_newer_rows() && writers_.may_write();
   }
   // Whether the applied state has all that was committed so long ago (consensus::Group::current_since).
   bool current_since(consensus::Time since) const;
@@ -158,10 +158,10 @@ class GroupMember {
   const WriterLogs& writers() const { return writers_; }
   WriterLogs& writers() { return writers_; }
   // The applied clock as other nodes and clients get it, without retired writers.
-  Clock wire_clock() const { return retired_writers_.shorten(services_.keyspace.applied()); }
+  Clock wire_clock() const { return retired_writers_.shorten(services_.keyspace.meta().applied()); }
   // Whether every record of a clock from another node or a client is applied here, or is lost for good.
   bool has_applied(const Clock& clock) const {
-    return services_.keyspace.applied().covers(retired_writers_.read(clock));
+    return services_.keyspace.meta().applied().covers(retired_writers_.read(clock));
   }
   // Sends the node's replica committed Raft entries that follow `index`. This needs no leader.
   void send_committed(std::string_view node, consensus::Index index);
@@ -209,7 +209,7 @@ class GroupMember {
   // Everything of the shard below it in the journals is applied, and nobody needs it from there.
   lmdb_store::Position flushable_position() const {
     const lmdb_store::Position position = std::min(replica_.flushable_position(), writers_.flushable_position());
-    return writers_.misleads(position) ? services_.keyspace.flushed_position() : position;
+    return writers_.misleads(position) ? services_.keyspace.meta().flushed_position() : position;
   }
   // More is in the log than it may keep, and cannot be cut.
   bool overloaded() const { return group().log().bytes() > kMostLogs * options_.log_bytes; }

@@ -7,7 +7,7 @@ namespace capstan {
 SingleNodeLog::SingleNodeLog(ShardId shard, LogId id, lmdb_store::Journal& journal, lmdb_store::Keyspace& keyspace,
                              HybridClock& clock, const std::string& boot, const bool& tail_may_be_lost)
     : shard_(shard),
-      next_{id, keyspace.applied()[id] + 1},
+      next_{id, keyspace.meta().applied()[id] + 1},
       journal_(journal),
       keyspace_(keyspace),
       clock_(clock),
@@ -23,20 +23,20 @@ Result<> SingleNodeLog::commit(const Record& record) {
   if (Result<lmdb_store::Position> position = journal_.end_entry(); !position) return position.error();
   clock_.advance_to(record.hlc);
   ++next_.number;
-  keyspace_.apply(record, Replay::kNo);
+  keyspace_.applier().apply(record, Replay::kNo);
   return {};
 }
 
 // Whether a later start will know, whatever happens, that records of this start may be lost.
 bool SingleNodeLog::identity_is_journaled() const {
-  const lmdb_store::AgreedLog& last = keyspace_.agreed_log();
+  const lmdb_store::AgreedLog& last = keyspace_.meta().agreed_log();
   return last.boot == boot_ && last.tail_may_be_lost >= tail_may_be_lost_;
 }
 
 // The entry must be durable before the first record. If both were lost, the next start would reuse the lost dots. So
 // the worker waits for the disk here, once per start.
 Result<> SingleNodeLog::journal_identity() {
-  if (keyspace_.has_unflushed_gap()) return Error{ErrorCode::kFull, "the truncated state is not stored yet"};
+  if (keyspace_.meta().has_unflushed_gap()) return Error{ErrorCode::kFull, "the truncated state is not stored yet"};
   const lmdb_store::AgreedLog next{next_.log, boot_, tail_may_be_lost_};
   Encoder out(journal_.begin_entry(kIdentityEntry, shard_));
   out.u64(next.id.value);
@@ -45,7 +45,7 @@ Result<> SingleNodeLog::journal_identity() {
   if (Result<lmdb_store::Position> position = journal_.end_entry(); !position) return position.error();
   if (Result<lmdb_store::Position> written = journal_.write(); !written) return written.error();
   if (Result<> synced = journal_.sync(); !synced) return synced;
-  keyspace_.set_agreed_log(next);
+  keyspace_.meta().set_agreed_log(next);
   return {};
 }
 

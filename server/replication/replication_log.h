@@ -46,7 +46,7 @@ class SingleNodeLog final : public ReplicationLog {
                 HybridClock& clock, const std::string& boot, const bool& tail_may_be_lost);
 
   Dot next_dot(bool) override { return next_; }
-  const Clock& next_context() override { return keyspace_.applied(); }
+  const Clock& next_context() override { return keyspace_.meta().applied(); }
   Result<> commit(const Record& record) override;
   Completion completion(bool, GroupMember::Saw) override { return {}; }
 
@@ -86,7 +86,7 @@ class OwnWriterLog final : public ReplicationLog {
       : member_(member), journal_(journal), keyspace_(keyspace), tail_may_be_lost_(tail_may_be_lost) {}
 
   Dot next_dot(bool writes) override { return writes ? member_.next_write() : Dot{}; }
-  const Clock& next_context() override { return keyspace_.applied(); }
+  const Clock& next_context() override { return keyspace_.meta().applied(); }
   Result<> commit(const Record& record) override { return member_.write(record); }
   Completion completion(bool wrote, GroupMember::Saw saw) override;
 

@@ -47,13 +47,13 @@ bool SelfRepair::hand_over(Time now) {
 
 void SelfRepair::drive(Time now) {
   const lmdb_store::Keyspace& keyspace = services_.keyspace;
-  if (keyspace.rebuilding()) return;
-  if (!keyspace.damaged()) {
+  if (keyspace.meta().rebuilding()) return;
+  if (!keyspace.damage().damaged()) {
     hand_overs_ = copies_ = {};
     return;
   }
   if (member_.group().leads()) return static_cast<void>(hand_over(now));
-  const bool possible = !keyspace.needs_salvage() && member_.protocol_version() >= kQuorumProtocol;
+  const bool possible = !keyspace.damage().needs_salvage() && member_.protocol_version() >= kQuorumProtocol;
   if (!possible || now < copies_.next || member_.leader().empty()) return;
   const std::vector<std::string> nodes = candidates(member_.group().configuration().members());
   if (nodes.empty()) return;

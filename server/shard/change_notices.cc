@@ -42,7 +42,7 @@ void ChangeNotices::set_subscribed(Subscriber subscriber, bool subscribed) {
 
 ChangeNotices::ReplicaState ChangeNotices::replica_state() const {
   const bool leads = shard_.member && shard_.member->group().leads();
-  return {leads ? shard_.member->group().term() : 0, shard_.keyspace->rebuilds()};
+  return {leads ? shard_.member->group().term() : 0, shard_.keyspace->rebuilder().rebuilds()};
 }
 
 void ChangeNotices::note_caller(uint64_t client, Level level) {

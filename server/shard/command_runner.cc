@@ -15,7 +15,6 @@
 
 namespace capstan {
 
-using lmdb_store::Keyspace;
 using lmdb_store::WantedRow;
 
 namespace {
@@ -141,10 +140,10 @@ void CommandRunner::notify_misses(const CommandSpec& spec, const Call& call) try
 }
 
 void CommandRunner::collect(const CommandSpec& spec, const Call& call, Level level) {
-  if (shard_.keyspace->reads_at_once()) return;
+  if (shard_.keyspace->rows().reads_at_once()) return;
   for_each_key(spec, call.args, [&](size_t i) {
     const KeyRef key = call.key(i);
-    const bool unknown = shard_.keyspace->needs_fetch(key.database, key.name, key.hash);
+    const bool unknown = shard_.keyspace->rows().needs_fetch(key.database, key.name, key.hash);
     // Other levels do not see what is pending.
     if (unknown && (level != Level::kStrong || !pending(key.database, key.name))) {
       wanted_.push_back(WantedRow{false, key.database, std::string(key.name)});
@@ -400,14 +399,14 @@ std::optional<uint64_t> CommandRunner::digest(const KeyRef& key, Level level, in
       return proposed->digest(key.hash, now_ms);
     }
   }
-  const Keyspace::Found found = shard_.keyspace->find(key.database, key.name, key.hash);
-  if (found.presence == Keyspace::Presence::kUnknown) {
+  const lmdb_store::FoundRow found = shard_.keyspace->rows().find(key.database, key.name, key.hash);
+  if (found.presence == lmdb_store::Presence::kUnknown) {
     wanted_.assign(1, WantedRow{false, key.database, std::string(key.name)});
     return std::nullopt;
   }
   if (!found.row) return 0;
-  const Keyspace::KeyInfo info = shard_.keyspace->info(*found.row, now_ms);
-  return info.exists && !info.expired ? shard_.keyspace->digest(*found.row, key.hash) : 0;
+  const lmdb_store::KeyInfo info = shard_.keyspace->reader().info(*found.row, now_ms);
+  return info.exists && !info.expired ? shard_.keyspace->reader().digest(*found.row, key.hash) : 0;
 } catch (const lmdb_store::DamagedData&) {
   return static_cast<uint64_t>(boot_ns());  // a damaged key never counts as unchanged
 }

@@ -12,8 +12,6 @@
 
 namespace capstan {
 
-using lmdb_store::Keyspace;
-
 namespace {
 
 constexpr int64_t kIdleFlush_ms = 10'000;
@@ -39,7 +37,7 @@ bool FlushScheduler::turn(int64_t now_ms) {
 
 void FlushScheduler::notice_time(int64_t now_ms) {
   // Its own writes, and as a follower its leader's.
-  const uint64_t applied = shard_.keyspace->applied()[shard_.log];
+  const uint64_t applied = shard_.keyspace->meta().applied()[shard_.log];
   if (std::exchange(applied_seen_, applied) != applied) last_write_ms_ = now_ms;
   // The system's clock may have been set back.
   last_write_ms_ = std::min(last_write_ms_, now_ms);
@@ -49,10 +47,10 @@ void FlushScheduler::notice_time(int64_t now_ms) {
 bool FlushScheduler::wants_flush(int64_t now_ms) const {
   if (paused_ || now_ms < retry_flush_ms_) return false;
   if (flush_soon_) return true;
-  const lmdb_store::Position flushed = shard_.keyspace->flushed_position();
-  if (shard_.keyspace->needs_flush()) {
+  const lmdb_store::Position flushed = shard_.keyspace->meta().flushed_position();
+  if (shard_.keyspace->flusher().needs_flush()) {
     if (!waiters_.empty() || now_ms - last_write_ms_ >= kIdleFlush_ms) return true;
-    if (shard_.keyspace->dirty_bytes() >= shard_.keyspace->options().dirty_bytes) return true;
+    if (shard_.keyspace->memory().dirty_bytes() >= shard_.keyspace->memory().dirty_limit()) return true;
   } else if (!shard_.journal->kept_for(shard_.id) || flushable_position() <= flushed) {
     // Else entries that the state on disk does not cover yet (terms, where a rebuilt log begins) keep the journal that
     // other shards go on writing.
@@ -60,7 +58,7 @@ bool FlushScheduler::wants_flush(int64_t now_ms) const {
   }
   // A round is to end when what it releases of the journal reaches the limit. Its jobs are spread over the time until
   // then, so that they take little of the machine at any time.
-  const double due = kFlushFrom + (1 - kFlushFrom) * shard_.keyspace->flush_progress();
+  const double due = kFlushFrom + (1 - kFlushFrom) * shard_.keyspace->flusher().progress();
   // Some of it may have to stay: what no group agrees on.
   const lmdb_store::Position flushable = flushable_position();
   if (flushable <= flushed) return false;
@@ -75,13 +73,13 @@ void FlushScheduler::start_flush() {
 }
 
 std::shared_ptr<lmdb_store::FlushJob> FlushScheduler::begin_flush(lmdb_store::Position position, uint64_t bytes) {
-  if (shard_.member) shard_.keyspace->set_group_state(shard_.member->stored_state());
+  if (shard_.member) shard_.keyspace->meta().set_group_state(shard_.member->stored_state());
   return take_rows(position, bytes);
 }
 
 // A replay cannot derive the changes of records that the stored rows already contain, so the feed is synced first.
 std::shared_ptr<lmdb_store::FlushJob> FlushScheduler::take_rows(lmdb_store::Position position, uint64_t bytes) {
-  std::shared_ptr<lmdb_store::FlushJob> job = shard_.keyspace->begin_flush(position, bytes);
+  std::shared_ptr<lmdb_store::FlushJob> job = shard_.keyspace->flusher().begin(position, bytes);
   job->prepare = feed_.checkpoint();
   return job;
 }
@@ -106,7 +104,7 @@ bool FlushScheduler::continue_flush(int64_t now_ms) {
   }
   if (!job_->done()) return false;
   // A scan may have finished a failed one.
-  if (shard_.keyspace->flushing() && shard_.keyspace->finish_flush()) return true;
+  if (shard_.keyspace->flusher().flushing() && shard_.keyspace->flusher().finish()) return true;
   end_flush(now_ms);
   return true;
 }
@@ -126,7 +124,7 @@ void FlushScheduler::end_flush(int64_t now_ms) {
     ++shard_.stats.flushes;
     shard_.stats.last_flush_ms = now_ms;
     flush_soon_ = false;
-    shard_.journal->release(shard_.id, shard_.keyspace->flushed_position());
+    shard_.journal->release(shard_.id, shard_.keyspace->meta().flushed_position());
   }
   end_waiting(result);
 }
@@ -134,7 +132,8 @@ void FlushScheduler::end_flush(int64_t now_ms) {
 // The journal's positions are the worker's, so entries of other shards may lie below a waiter's.
 void FlushScheduler::end_waiting(const Result<>& result) {
   for (Waiter& waiter : std::exchange(waiters_, {})) {
-    if (result.ok() && waiter.position > shard_.keyspace->flushed_position() && shard_.keyspace->needs_flush()) {
+    if (result.ok() && waiter.position > shard_.keyspace->meta().flushed_position() &&
+        shard_.keyspace->flusher().needs_flush()) {
       waiters_.push_back(std::move(waiter));
     } else {
       waiter.done(result);  // may ask for another checkpoint
@@ -143,19 +142,19 @@ void FlushScheduler::end_waiting(const Result<>& result) {
 }
 
 void FlushScheduler::checkpoint(std::function<void(Result<>)> done) {
-  if (!shard_.keyspace->needs_flush() && !job_) return done({});
+  if (!shard_.keyspace->flusher().needs_flush() && !job_) return done({});
   waiters_.push_back({shard_.journal->end(), std::move(done)});
 }
 
 Result<> FlushScheduler::flush_now(lmdb_store::Position position) {
-  if (!shard_.keyspace->needs_flush()) return {};
-  const auto now = begin_flush(position, Keyspace::kWhole);
+  if (!shard_.keyspace->flusher().needs_flush()) return {};
+  const auto now = begin_flush(position, lmdb_store::Flusher::kWhole);
   Result<> result = now->run();
-  while (shard_.keyspace->finish_flush()) {
+  while (shard_.keyspace->flusher().finish()) {
   }
   // A replay flushes only to bound its memory, and does so again with its next record.
   const bool salvaged = !result && result.error().code == ErrorCode::kCorrupt && shard_.journal == nullptr &&
-                        shard_.keyspace->salvage_now();
+                        shard_.keyspace->salvager().salvage_now();
   return salvaged ? Result<>() : result;
 }
 
@@ -165,12 +164,12 @@ void FlushScheduler::wait_for_job() {
 
 bool FlushScheduler::store_group(const StoredGroup& stored) {
   if (job_ || paused_) return false;
-  shard_.keyspace->set_group_state(stored.encode());
-  if (!shard_.keyspace->needs_flush()) return true;
+  shard_.keyspace->meta().set_group_state(stored.encode());
+  if (!shard_.keyspace->flusher().needs_flush()) return true;
   // Not by flush_now(), which would store the state as the group has it now.
-  const auto whole = take_rows(flushable_position(), Keyspace::kWhole);
+  const auto whole = take_rows(flushable_position(), lmdb_store::Flusher::kWhole);
   const Result<> flushed = whole->run();
-  while (shard_.keyspace->finish_flush()) {
+  while (shard_.keyspace->flusher().finish()) {
   }
   if (!flushed) stop_unless_temporary(flushed.error());
   return flushed.ok();

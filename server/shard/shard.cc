@@ -92,13 +92,13 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
     Result<RecoveredGroup> group = recovery->finish_group();
     if (!group) return group.error();
     shard.join_group(std::move(*group));
-  } else if (shard.keyspace->has_newer_rows()) {
-    shard.keyspace->accept_newer_rows();  // of a single node whose journal lost its tail
+  } else if (shard.keyspace->meta().has_newer_rows()) {
+    shard.keyspace->meta().accept_newer_rows();  // of a single node whose journal lost its tail
   }
   shard.runner.feed().turn(wall_ms());
   shard.evictor.turn(shard.age_ms, wall_ms());
-  if (shard.keyspace->needs_flush()) shard.flushes.flush_soon();
-  journal.release(shard.id, shard.keyspace->flushed_position());
+  if (shard.keyspace->flusher().needs_flush()) shard.flushes.flush_soon();
+  journal.release(shard.id, shard.keyspace->meta().flushed_position());
   return {};
 }
 
@@ -112,14 +112,14 @@ Result<> Shard::close(bool flush) {
   shard.flushes.wait_for_job();
   shard.maintenance.stop();
   if (!flush || !shard.journal) return {};
-  if (shard.member) shard.keyspace->set_group_state(shard.member->stored_state());
+  if (shard.member) shard.keyspace->meta().set_group_state(shard.member->stored_state());
   if (!shard.options.group) {
-    AgreedLog whole = shard.keyspace->agreed_log();
+    AgreedLog whole = shard.keyspace->meta().agreed_log();
     whole.tail_may_be_lost = false;  // all of it is synced
-    shard.keyspace->set_agreed_log(std::move(whole));
+    shard.keyspace->meta().set_agreed_log(std::move(whole));
   }
   if (Result<> flushed = shard.flushes.flush_now(shard.flushes.flushable_position()); !flushed) return flushed;
-  shard.journal->release(shard.id, shard.keyspace->flushed_position());
+  shard.journal->release(shard.id, shard.keyspace->meta().flushed_position());
   return {};
 }
 
@@ -165,20 +165,21 @@ bool Shard::serves(Level level) const {
 }
 
 bool Shard::has_applied(const Clock& clock) const {
-  return impl_->member ? impl_->member->has_applied(clock) : impl_->keyspace->applied().covers(clock);
+  return impl_->member ? impl_->member->has_applied(clock) : impl_->keyspace->meta().applied().covers(clock);
 }
 
 void Shard::fetch(std::function<void()> ready) {
   std::vector<lmdb_store::WantedRow> wanted = impl_->runner.take_wanted_rows();
   if (wanted.empty()) return ready();
-  impl_->keyspace->fetch(std::move(wanted), impl_->services.read_pool, impl_->services.completions, std::move(ready));
+  impl_->keyspace->fetcher().fetch(std::move(wanted), impl_->services.read_pool, impl_->services.completions,
+                                   std::move(ready));
 }
 
 std::optional<uint64_t> Shard::applied_digest(const KeyRef& key) try {
   if (bulk_guard().blocks(key, false)) return std::nullopt;
-  const Keyspace::Found found = impl_->keyspace->find(key.database, key.name, key.hash);
-  if (found.presence == Keyspace::Presence::kUnknown) return std::nullopt;
-  return found.row ? impl_->keyspace->digest(*found.row, key.hash) : 0;
+  const lmdb_store::FoundRow found = impl_->keyspace->rows().find(key.database, key.name, key.hash);
+  if (found.presence == lmdb_store::Presence::kUnknown) return std::nullopt;
+  return found.row ? impl_->keyspace->reader().digest(*found.row, key.hash) : 0;
 } catch (const lmdb_store::DamagedData&) {
   return std::nullopt;
 }
@@ -208,15 +209,15 @@ bool Shard::turn(int64_t now_ms) {
   Impl& shard = *impl_;
   shard.age_ms += std::max<int64_t>(now_ms - shard.last_turn_ms, 0);
   shard.last_turn_ms = now_ms;
-  shard.keyspace->set_clock(static_cast<uint32_t>(shard.age_ms / 1000));
+  shard.keyspace->rows().set_clock(static_cast<uint32_t>(shard.age_ms / 1000));
   shard.runner.feed().turn(now_ms);
   shard.runner.notices().clear_caller();
-  shard.stats.bulk_writes = shard.keyspace->keys(kBulkDatabase);
+  shard.stats.bulk_writes = shard.keyspace->slots().keys(kBulkDatabase);
   const bool applied_bulk = shard.stats.bulk_writes != 0 && !overloaded() && shard.bulk_applier.turn(now_ms);
   if (applied_bulk && !events().empty()) return true;  // another record would replace the events
   bool more = shard.evictor.turn(shard.age_ms, now_ms);
   more |= shard.remove_keys(now_ms);
-  more |= shard.keyspace->evict(kEvictionSlice);
+  more |= shard.keyspace->memory().evict(kEvictionSlice);
   shard.maintenance.turn(now_ms, protocol_version() >= kQuorumProtocol);
   return shard.flushes.turn(shard.clock.time(now_ms)) || more || applied_bulk;
 }
@@ -231,7 +232,7 @@ bool Shard::overloaded() const {
   const Keyspace& keyspace = *impl_->keyspace;
   return impl_->journal->starved() || (impl_->member && impl_->member->overloaded()) || impl_->evictor.holds_writes() ||
          impl_->expiry.holds_writes() ||
-         keyspace.dirty_bytes() + keyspace.flushing_bytes() >= 2 * keyspace.options().dirty_bytes;
+         keyspace.memory().dirty_bytes() + keyspace.flusher().flushing_bytes() >= 2 * keyspace.memory().dirty_limit();
 }
 
 // In a cluster a STRONG read still removes the expired key, or a leader with a slower clock could show it again.
@@ -289,7 +290,7 @@ Result<> Shard::found(consensus::PeerId self, LogId log, const consensus::Config
                       bool replaces_disk) {
   Impl& shard = *impl_;
   CHECK(shard.options.group && !shard.founded_as && shard.journal && log.agreed());
-  if (shard.keyspace->needs_salvage()) return Error{ErrorCode::kCorrupt, shard.directory + " is damaged"};
+  if (shard.keyspace->damage().needs_salvage()) return Error{ErrorCode::kCorrupt, shard.directory + " is damaged"};
   LossMarker marker(shard.services.platform.files(), shard.directory);
   if (!replaces_disk) marker.clear();
   if (Result<> marked = replaces_disk ? marker.set() : Result<>(); !marked) return marked;
@@ -300,14 +301,14 @@ Result<> Shard::found(consensus::PeerId self, LogId log, const consensus::Config
   }
   shard.flushes.wait_for_job();
   // The records of a single node count as a compacted log of term 1, so other replicas get them by a state transfer.
-  const consensus::Index base = shard.keyspace->applied()[log];
+  const consensus::Index base = shard.keyspace->meta().applied()[log];
   const consensus::Term term = base == 0 ? 0 : 1;
   const StoredGroup stored{self, log, {base, term, configuration}, {term, consensus::kNoPeer}};
-  shard.keyspace->set_agreed_log({});
-  shard.keyspace->set_group_state(stored.encode());
+  shard.keyspace->meta().set_agreed_log({});
+  shard.keyspace->meta().set_group_state(stored.encode());
   // Durable before anything is promised in the group's name.
   if (Result<> flushed = shard.flushes.flush_now(shard.journal->end()); !flushed) return flushed;
-  shard.journal->release(shard.id, shard.keyspace->flushed_position());
+  shard.journal->release(shard.id, shard.keyspace->meta().flushed_position());
   shard.log = log;
   shard.founded_as = self;
   consensus::Recovered empty{stored.hard_state, consensus::Log(stored.base), base, false, false};
@@ -322,7 +323,7 @@ void Shard::delete_replica() {
   shard.runner.evaluation().set_pending(nullptr, nullptr);
   shard.member.reset();
   shard.founded_as.reset();
-  shard.keyspace->erase_all();
+  shard.keyspace->rebuilder().erase_all();
   shard.deleted_at_flush = shard.stats.flushes;
   shard.flushes.flush_soon();
 }
@@ -379,6 +380,6 @@ void Shard::set_backlog_limit(uint64_t bytes) {
   if (impl_->member) impl_->member->writers().set_backlog_limit(bytes);
 }
 
-lmdb_store::Position Shard::flushed_position() const { return impl_->keyspace->flushed_position(); }
+lmdb_store::Position Shard::flushed_position() const { return impl_->keyspace->meta().flushed_position(); }
 
 }  // namespace capstan

@@ -83,7 +83,7 @@ BOOST_FIXTURE_TEST_CASE(runner_commits_only_commands_with_an_effect, Started) {
   BOOST_TEST(shard.run({"set", "a", "1"}) == "+OK\r\n");
   BOOST_TEST(shard.run({"setnx", "a", "2"}) == ":0\r\n");
   BOOST_TEST(shard.run({"mget", "a", "b"}) == "*2\r\n$1\r\n1\r\n$-1\r\n");
-  BOOST_TEST(shard.state.keyspace->applied()[shard.state.log] == 1u);
+  BOOST_TEST(shard.state.keyspace->meta().applied()[shard.state.log] == 1u);
   BOOST_TEST(shard.state.stats.keyspace_hits == 1u);
   BOOST_TEST(shard.state.stats.keyspace_misses == 1u);
 }
@@ -107,7 +107,7 @@ BOOST_FIXTURE_TEST_CASE(expiry_removes_due_keys_in_slices_while_enabled, Started
   BOOST_TEST(shard.expiry.turn(kNow + 20));
   BOOST_TEST(shard.state.stats.expired_keys == ActiveExpiry::kSliceKeys);
   BOOST_TEST(!shard.expiry.turn(kNow + 20));
-  BOOST_TEST(shard.state.keyspace->keys(0) == 1u);
+  BOOST_TEST(shard.state.keyspace->slots().keys(0) == 1u);
 }
 
 BOOST_FIXTURE_TEST_CASE(a_flush_waits_for_the_journal_to_be_durable, Started) {
@@ -119,7 +119,7 @@ BOOST_FIXTURE_TEST_CASE(a_flush_waits_for_the_journal_to_be_durable, Started) {
   shard.write_journal();
   shard.run_flushes(kNow);
   BOOST_TEST(done);
-  BOOST_TEST(shard.state.journal->synced() >= shard.state.keyspace->flushed_position());
+  BOOST_TEST(shard.state.journal->synced() >= shard.state.keyspace->meta().flushed_position());
 }
 
 BOOST_FIXTURE_TEST_CASE(a_flush_starts_at_the_journal_limit_and_when_idle, Started) {
@@ -142,7 +142,7 @@ BOOST_FIXTURE_TEST_CASE(a_flush_on_a_full_disk_is_retried_after_a_pause, Started
   BOOST_TEST(shard.state.stats.last_flush_failed);
   shard.run_flushes(kNow + 1000);
   BOOST_TEST(!shard.state.stats.last_flush_failed);
-  BOOST_TEST(!shard.state.keyspace->needs_flush());
+  BOOST_TEST(!shard.state.keyspace->flusher().needs_flush());
 }
 
 BOOST_FIXTURE_TEST_CASE(recovery_keeps_the_log_identity_unless_the_power_failed, Started) {

@@ -10,13 +10,13 @@ namespace capstan {
 using lmdb_store::AgreedLog;
 
 Result<> ShardRecovery::load(uint64_t window_bytes, bool adopts_single_node) {
-  shard_.log = shard_.keyspace->agreed_log().id;
-  if (!shard_.keyspace->group_state().empty()) {
-    Result<StoredGroup> stored = StoredGroup::decode(shard_.keyspace->group_state());
+  shard_.log = shard_.keyspace->meta().agreed_log().id;
+  if (!shard_.keyspace->meta().group_state().empty()) {
+    Result<StoredGroup> stored = StoredGroup::decode(shard_.keyspace->meta().group_state());
     if (!stored) return stored.error();
     shard_.log = stored->log;
     raft_.emplace(stored->base, stored->hard_state);
-    writers_.emplace(stored->writer, shard_.keyspace->applied(), window_bytes);
+    writers_.emplace(stored->writer, shard_.keyspace->meta().applied(), window_bytes);
     stored_group_ = std::move(*stored);
   }
   takes_single_node_data_ = !shard_.clustered || (adopts_single_node && !stored_group_);
@@ -26,7 +26,7 @@ Result<> ShardRecovery::load(uint64_t window_bytes, bool adopts_single_node) {
 // Only a cluster of one node can continue what a single node wrote: other founders would begin without it.
 Result<> ShardRecovery::check_kind_of_data() const {
   const bool of_cluster = stored_group_.has_value();
-  const bool of_single_node = shard_.keyspace->agreed_log().id != LogId{};
+  const bool of_single_node = shard_.keyspace->meta().agreed_log().id != LogId{};
   if (!takes_single_node_data_ && of_single_node) {
     return Error{ErrorCode::kInvalid,
                  "the data are those of a single node: to start a cluster from them, list only this node and let the "
@@ -42,7 +42,7 @@ Result<> ShardRecovery::replay(uint8_t entry_type, uint64_t position, std::strin
   const auto corrupt = [&](std::string_view what) {
     return Error{ErrorCode::kCorrupt, "journal position " + std::to_string(position) + ": " + std::string(what)};
   };
-  if (position < shard_.keyspace->flushed_position()) return {};
+  if (position < shard_.keyspace->meta().flushed_position()) return {};
   flushes_.flush_soon();  // until then, the entry keeps a segment of an earlier start
   if (is_raft_entry(entry_type) || is_writers_entry(entry_type)) {
     if (!raft_) return corrupt("an entry of a Raft group that the state on disk does not know");
@@ -57,14 +57,14 @@ Result<> ShardRecovery::replay(uint8_t entry_type, uint64_t position, std::strin
     AgreedLog promise{LogId{in.u64()}, std::string(in.bytes()), in.u8() != 0};
     if (!in.done() || !promise.id.agreed()) return corrupt("malformed identity");
     shard_.log = promise.id;
-    shard_.keyspace->set_agreed_log(std::move(promise));
+    shard_.keyspace->meta().set_agreed_log(std::move(promise));
     return {};
   }
   if (entry_type != kRecordEntry) return corrupt("unknown entry type " + std::to_string(entry_type));
   if (!decode_record_into(shard_.log, in, record_)) return corrupt("malformed record");
-  const uint64_t applied = shard_.keyspace->applied()[shard_.log];
+  const uint64_t applied = shard_.keyspace->meta().applied()[shard_.log];
   if (record_.dot.number <= applied) return {};
-  if (!shard_.keyspace->applied().covers(record_.context) || record_.dot.number != applied + 1) {
+  if (!shard_.keyspace->meta().applied().covers(record_.context) || record_.dot.number != applied + 1) {
     return corrupt("the data directory is inconsistent: shards/" + std::to_string(shard_.id) +
                    "/data.mdb lacks the writes before this record. Restore the whole directory from a backup");
   }
@@ -73,15 +73,15 @@ Result<> ShardRecovery::replay(uint8_t entry_type, uint64_t position, std::strin
 
 Result<> ShardRecovery::apply_record(uint64_t position) {
   // LMDB may hold rows newer than its clock, if a flush was cut short (flush.h).
-  shard_.keyspace->apply(record_, Replay::kYes);
+  shard_.keyspace->applier().apply(record_, Replay::kYes);
   feed_.applied(record_);
   ++shard_.stats.records;
-  shard_.keyspace->evict(kEvictionSlice);
-  if (shard_.keyspace->dirty_bytes() < replay_flush_bytes_) return {};
+  shard_.keyspace->memory().evict(kEvictionSlice);
+  if (shard_.keyspace->memory().dirty_bytes() < replay_flush_bytes_) return {};
   Result<> flushed = flushes_.flush_now(position + 1);
   if (flushed || flushed.error().code != ErrorCode::kFull) return flushed;
   // A node whose disk is full still starts, to be read and to be given space.
-  replay_flush_bytes_ = shard_.keyspace->dirty_bytes() * 2;
+  replay_flush_bytes_ = shard_.keyspace->memory().dirty_bytes() * 2;
   return {};
 }
 
@@ -89,28 +89,28 @@ Result<RecoveredGroup> ShardRecovery::finish_group() {
   CHECK(stored_group_ && raft_ && writers_);
   if (Result<> whole = writers_->end(); !whole) return whole.error();
   consensus::Recovered recovered = raft_->take();
-  recovered.rebuilding = shard_.keyspace->rebuilding();
+  recovered.rebuilding = shard_.keyspace->meta().rebuilding();
   recovered.committed = stored_group_->committed(*shard_.keyspace, *writers_, recovered.committed);
   return RecoveredGroup{*stored_group_, std::move(recovered), std::move(*writers_),
-                        std::max(shard_.keyspace->flushed_position(), stored_group_->log_position)};
+                        std::max(shard_.keyspace->meta().flushed_position(), stored_group_->log_position)};
 }
 
 Result<> ShardRecovery::finish_single_node(bool tail_cut, std::string_view boot, LogId fresh_log) {
-  const AgreedLog& last = shard_.keyspace->agreed_log();
+  const AgreedLog& last = shard_.keyspace->meta().agreed_log();
   // Records that rows contain are gone (journal-damage truncate). The next ones will have them in their contexts.
-  const bool newer_rows = shard_.keyspace->has_newer_rows();
+  const bool newer_rows = shard_.keyspace->meta().has_newer_rows();
   const bool tail_lost = tail_cut || newer_rows || (last.boot != boot && last.tail_may_be_lost);
   if (shard_.log == LogId{} || tail_lost) {
     shard_.log = fresh_log;
     // Nobody has seen anything of it yet.
-    shard_.keyspace->set_agreed_log({shard_.log, {}, false});
+    shard_.keyspace->meta().set_agreed_log({shard_.log, {}, false});
   }
   if (newer_rows) {
-    shard_.keyspace->accept_newer_rows();
+    shard_.keyspace->meta().accept_newer_rows();
     Result<> flushed = flushes_.flush_now(shard_.journal->end());
     if (!flushed && flushed.error().code != ErrorCode::kFull) return flushed;
   }
-  shard_.clock.advance_to(shard_.keyspace->last_stamp());
+  shard_.clock.advance_to(shard_.keyspace->meta().last_stamp());
   return {};
 }
 

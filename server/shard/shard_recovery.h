@@ -20,7 +20,7 @@ class ShardRecovery {
  public:
   // The references outlive the object.
   ShardRecovery(ShardState& shard, FlushScheduler& flushes, backup::ChangeFeed& feed)
-      : shard_(shard), flushes_(flushes), feed_(feed), replay_flush_bytes_(shard.keyspace->options().dirty_bytes) {}
+      : shard_(shard), flushes_(flushes), feed_(feed), replay_flush_bytes_(shard.keyspace->memory().dirty_limit()) {}
 
   // Reads the identities from the store. `window_bytes` of each writer log stay in memory.
   Result<> load(uint64_t window_bytes, bool adopts_single_node = false);

@@ -78,7 +78,7 @@ struct World {
     for (const auto& shard : shards) BOOST_REQUIRE(shard->close(true).ok());
     stop();
   }
-  LogId log(ShardId shard = 0) { return shards[shard]->keyspace().agreed_log().id; }
+  LogId log(ShardId shard = 0) { return shards[shard]->keyspace().meta().agreed_log().id; }
 
   // The reply to a command.
   std::string call(ShardId shard, std::initializer_list<std::string_view> words) {
@@ -119,7 +119,8 @@ struct World {
   // No flush is under way.
   void settle() {
     turn_until([this] {
-      return std::none_of(shards.begin(), shards.end(), [](const auto& s) { return s->keyspace().flushing(); });
+      return std::none_of(shards.begin(), shards.end(),
+                          [](const auto& s) { return s->keyspace().flusher().flushing(); });
     });
   }
   // All shards flush what is dirty, and what they released is gone.
@@ -192,7 +193,7 @@ BOOST_AUTO_TEST_CASE(keys_expire_after_the_systems_clock_was_set_back) {
   pass(2000);
   BOOST_TEST(world.call(0, {"SET", "lock", "1", "NX", "PX", "1000"}) == kOk);
   pass(2500);
-  BOOST_TEST(world.shards[0]->keyspace().keys(0) == 1u, "also those that nobody asks for");
+  BOOST_TEST(world.shards[0]->keyspace().slots().keys(0) == 1u, "also those that nobody asks for");
 }
 
 BOOST_AUTO_TEST_CASE(local_commands_see_nothing_of_what_is_pending_though_the_key_is_only_on_disk) {

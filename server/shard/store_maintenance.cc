@@ -60,13 +60,14 @@ void StoreMaintenance::compact(Done done) {
 void StoreMaintenance::accept_losses(Done done) {
   const auto accept = [this]() -> Result<> {
     uint64_t copies = 0;
-    for (Database database = 0; database < kDatabases; ++database) copies += shard_.keyspace->unverified_keys(database);
+    for (Database database = 0; database < kDatabases; ++database)
+      copies += shard_.keyspace->damage().unverified_keys(database);
     if (copies > 0) {
       return Error{ErrorCode::kInvalid, "this node has unverified copies of " + std::to_string(copies) +
                                             " lost keys; run CAPSTAN SCRUB KEEP-COPIES or DROP-COPIES first"};
     }
-    if (shard_.keyspace->needs_salvage()) throw lmdb_store::DamagedData("the copies cannot be counted");
-    shard_.keyspace->forget_lost({0, UINT64_MAX});
+    if (shard_.keyspace->damage().needs_salvage()) throw lmdb_store::DamagedData("the copies cannot be counted");
+    shard_.keyspace->damage().forget_lost({0, UINT64_MAX});
     return {};
   };
   change_losses(accept, "the loss of its damaged keys is accepted", std::move(done));
@@ -74,7 +75,7 @@ void StoreMaintenance::accept_losses(Done done) {
 
 void StoreMaintenance::keep_copies(Done done) {
   const auto keep = [this]() -> Result<> {
-    shard_.keyspace->trust_copies();
+    shard_.keyspace->damage().trust_copies();
     return {};
   };
   change_losses(keep, "its unverified copies of lost keys now count as current", std::move(done));
@@ -82,7 +83,7 @@ void StoreMaintenance::keep_copies(Done done) {
 
 void StoreMaintenance::drop_copies(Done done) {
   const auto drop = [this]() -> Result<> {
-    for (const auto& range : shard_.keyspace->lost().ranges()) shard_.keyspace->install_lost(range);
+    for (const auto& range : shard_.keyspace->lost().ranges()) shard_.keyspace->damage().install_lost(range);
     return {};
   };
   change_losses(drop, "its unverified copies of lost keys are deleted", std::move(done));
@@ -92,7 +93,7 @@ void StoreMaintenance::change_losses(absl::FunctionRef<Result<>()> change, std::
   if (shard_.keyspace->lost().empty()) return done({});
   Result<> changed = Error{ErrorCode::kInvalid, "a salvage or a state transfer is under way; try again"};
   try {
-    if (!shard_.keyspace->rebuilding()) changed = change();
+    if (!shard_.keyspace->meta().rebuilding()) changed = change();
   } catch (const lmdb_store::DamagedData&) {
     return done(changed);
   }
@@ -108,7 +109,7 @@ void StoreMaintenance::advance(int64_t now_ms, bool may_migrate) {
   last_turn_ms_ = now_ms;
   if (environment_ == nullptr) return;
   now_ms = monotonic_ms();
-  shard_.keyspace->end_recovery();
+  shard_.keyspace->salvager().end_recovery();
   if (std::optional<Result<>> result = rewrite_task_.take_result()) end_rewrite(std::move(*result), now_ms);
   update_stats();
   advance_scrub(now_ms);
@@ -121,9 +122,9 @@ void StoreMaintenance::update_stats() {
   ShardStats& stats = shard_.stats;
   stats.file_bytes = environment_->size_bytes();
   stats.scrubbed_bytes = scrubbed_bytes_;
-  stats.salvages = shard_.keyspace->salvages();
+  stats.salvages = shard_.keyspace->salvager().salvages();
   stats.lost_ranges = shard_.keyspace->lost().size();
-  stats.damaged = shard_.keyspace->damaged();
+  stats.damaged = shard_.keyspace->damage().damaged();
   stats.unchecksummed = !environment_->has_checksums();
 }
 
@@ -180,11 +181,11 @@ Result<> StoreMaintenance::run_scrub(bool throttled, const std::atomic<bool>& ca
 
 void StoreMaintenance::reclaim_after_clear(int64_t now_ms) {
   constexpr int64_t kDelayMs = 1000;  // a series of clears costs one flush
-  if (clears_seen_ == shard_.keyspace->clears()) return;
+  if (clears_seen_ == shard_.keyspace->applier().clears()) return;
   if (!reclaim_at_ms_) reclaim_at_ms_ = now_ms + kDelayMs;
   if (now_ms < *reclaim_at_ms_) return;
   reclaim_at_ms_.reset();
-  clears_seen_ = shard_.keyspace->clears();
+  clears_seen_ = shard_.keyspace->applier().clears();
   if (environment_->size_bytes() < kWorthReclaimingBytes && !shard_.journal->kept_for(shard_.id)) return;
   flushes_.checkpoint([this](const Result<>& flushed) {
     if (!flushed) clears_seen_ = 0;
@@ -200,7 +201,7 @@ void StoreMaintenance::start_salvage(int64_t now_ms) {
   if (rewrite_task_.active()) return rewrite_task_.cancel();
   flushes_.set_paused(true);
   if (!flushes_.idle()) return;
-  salvage_ = shard_.keyspace->begin_salvage(*environment_);
+  salvage_ = shard_.keyspace->salvager().begin(*environment_);
   compactions_.running = std::exchange(compactions_.waiting, {});  // a salvage compacts too
   rewrite_task_.start(true, [this](const auto& cancelled) { return salvage_->run(cancelled); });
 }
@@ -224,7 +225,7 @@ void StoreMaintenance::end_rewrite(Result<> result, int64_t now_ms) {
   constexpr int64_t kBetweenSalvagesMs = 1000;
   const std::string path = environment_->data_path();
   if (const std::unique_ptr<lmdb_store::Salvage> salvage = std::move(salvage_)) {
-    if (result) result = shard_.keyspace->finish_salvage(*salvage);
+    if (result) result = shard_.keyspace->salvager().finish(*salvage);
     flushes_.set_paused(false);
     flushes_.flush_soon();
     next_salvage_ms_ = now_ms + (result ? kBetweenSalvagesMs : kRetryMs);

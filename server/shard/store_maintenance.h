@@ -37,7 +37,7 @@ class StoreMaintenance {
   void compact(Done done);
   // Gives up the lost keys, durably: they count as absent again. Refused while there are unverified copies of them.
   void accept_losses(Done done);
-  // Serves the unverified copies (keyspace.h) as they are, or deletes them. Both are durable.
+  // Serves the unverified copies (damage_tracker.h) as they are, or deletes them. Both are durable.
   void keep_copies(Done done);
   void drop_copies(Done done);
 

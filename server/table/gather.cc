@@ -11,7 +11,7 @@
 namespace capstan {
 namespace {
 
-// A SCAN cursor: 14 bits of slot, then 39 bits of hash (lmdb_store::Keyspace::scan).
+// A SCAN cursor: 14 bits of slot, then 39 bits of hash (lmdb_store::KeyScanner::scan).
 constexpr unsigned kHashBits = 39;
 
 // The header line at the front: its number, and its length with the line end.

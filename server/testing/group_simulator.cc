@@ -80,7 +80,7 @@ void GroupSimulator::blocked(uint64_t client) {
 }
 
 void GroupSimulator::joined(Shard& shard, const Record& record) {
-  if (!shard.keyspace().applied().covers(record.context)) ++statistics_.orphans;
+  if (!shard.keyspace().meta().applied().covers(record.context)) ++statistics_.orphans;
   const auto [known, added] = history_.written.try_emplace(record.dot, SimulationHistory::WeakRecord{record.hlc.value});
   CHECK(known->second.timestamp == record.hlc.value, "a dot names two records");
   if (!added) return;
@@ -128,9 +128,9 @@ void GroupSimulator::turned(const SimulatedNode& node) {
   CHECK(node.process->shard().clock().last().ms() <= latest_ms + 1, "no clock follows another that is wrong");
   if (const auto served = history_.served.find(node.index); served != history_.served.end()) {
     CHECK(member.whole(), "a node serves weak commands without any other");
-    CHECK(node.keyspace().applied().covers(served->second), "a node serves all that it had applied");
+    CHECK(node.keyspace().meta().applied().covers(served->second), "a node serves all that it had applied");
   }
-  if (member.whole()) history_.served[node.index] = node.keyspace().applied();
+  if (member.whole()) history_.served[node.index] = node.keyspace().meta().applied();
   if (member.group().leads() && std::exchange(view.led, member.group().term()) != member.group().term())
     ++statistics_.leaders;
 }
@@ -335,7 +335,7 @@ bool GroupSimulator::quiet() {
     if (!node.home) continue;
     const GroupMember& member = *node.member();
     if (member.rebuilding() || !member.votes()) return false;
-    if (node.keyspace().applied()[member.log()] != last || member.group().log().last() != last) return false;
+    if (node.keyspace().meta().applied()[member.log()] != last || member.group().log().last() != last) return false;
     led |= member.serves();
   }
   return led && writers_quiet();
@@ -344,7 +344,7 @@ bool GroupSimulator::quiet() {
 // Every record is joined everywhere, and the logs of past writers are retired.
 bool GroupSimulator::writers_quiet() const {
   const std::vector<SimulatedNode*>& homes = cluster_.homes();
-  const Clock& applied = homes[0]->keyspace().applied();
+  const Clock& applied = homes[0]->keyspace().meta().applied();
   const auto ended = [&homes](const Dot& end) {
     if (end.log.agreed() || homes[0]->member()->retired_writers().contains(end.log)) return true;
     return std::any_of(homes.begin(), homes.end(),
@@ -353,7 +353,7 @@ bool GroupSimulator::writers_quiet() const {
   const Clock live = applied.without_retired();
   return std::all_of(live.begin(), live.end(), ended) &&
          std::all_of(homes.begin(), homes.end(), [&applied](const auto* node) {
-           return node->keyspace().applied() == applied && applied.covers(node->member()->writers().held());
+           return node->keyspace().meta().applied() == applied && applied.covers(node->member()->writers().held());
          });
 }
 

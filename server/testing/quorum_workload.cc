@@ -176,7 +176,7 @@ void QuorumWorkload::check_availability(const Client& client) {
 std::string QuorumWorkload::finish() {
   for (size_t index = 0; index < writes_.size(); ++index) {
     KeyState state;
-    cluster_.homes()[0]->keyspace().state_of(0, key_of(index), state);
+    cluster_.homes()[0]->keyspace().reader().state_of(0, key_of(index), state);
     const auto is_member = [id = std::to_string(index)](const ElementState& element) { return element.id == id; };
     const bool present = std::any_of(state.elements().begin(), state.elements().end(), is_member);
     const Write& write = writes_[index];

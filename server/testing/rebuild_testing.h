@@ -45,12 +45,12 @@ struct Replica {
   Replica() : keyspace(std::move(Keyspace::open(store, {}).value())) {}
   // Everything to LMDB, and nothing of it in memory.
   void forget_rows() {
-    if (!keyspace->needs_flush()) return;
-    BOOST_REQUIRE(keyspace->begin_flush(0, Keyspace::kWhole)->run().ok());
-    while (keyspace->finish_flush()) {
+    if (!keyspace->flusher().needs_flush()) return;
+    BOOST_REQUIRE(keyspace->flusher().begin(0, lmdb_store::Flusher::kWhole)->run().ok());
+    while (keyspace->flusher().finish()) {
     }
-    keyspace->set_limits(0, 1 << 20);
-    for (int pass = 0; pass < 3; ++pass) keyspace->evict(1'000'000);
+    keyspace->memory().set_limits(0, 1 << 20);
+    for (int pass = 0; pass < 3; ++pass) keyspace->memory().evict(1'000'000);
   }
   MemoryStore store;
   std::unique_ptr<Keyspace> keyspace;
@@ -84,7 +84,7 @@ struct Source : Replica {
     KeyEffect& key = record.keys.emplace_back();
     key.key = kNames[random.below(3)];
     KeyState state;
-    keyspace->state_of(0, key.key, state);
+    keyspace->reader().state_of(0, key.key, state);
     key.remove = !state.exists() || random.chance(0.003);
     const auto kind = key.remove ? static_cast<ElementKind>(1 + random.below(4)) : state.visible_kind();
     std::deque<std::string> texts;
@@ -137,11 +137,11 @@ struct Source : Replica {
   std::string apply(const Dot& dot, Record& record) {
     record.dot = dot;
     record.hlc = Hlc{++stamps << 16};
-    record.context = keyspace->applied();
+    record.context = keyspace->meta().applied();
     std::string bytes;
     Encoder out(bytes);
     encode_record(record, out);
-    keyspace->apply(record, Replay::kNo);
+    keyspace->applier().apply(record, Replay::kNo);
     return bytes;
   }
   resp::OutputBuffer answer(resp::OutputBuffer& question) {
@@ -161,16 +161,17 @@ struct Source : Replica {
 };
 
 inline void expect_same(Keyspace& one, Keyspace& other) {
-  BOOST_REQUIRE(one.applied() == other.applied());
+  BOOST_REQUIRE(one.meta().applied() == other.meta().applied());
   for (Database database = 0; database < kDatabases; ++database) {
-    BOOST_REQUIRE_EQUAL(one.keys(database), other.keys(database));
-    std::vector<Keyspace::ScannedKey> keys;
+    BOOST_REQUIRE_EQUAL(one.slots().keys(database), other.slots().keys(database));
+    std::vector<lmdb_store::ScannedKey> keys;
     for (uint64_t position = 0, first = true; first || position != 0; first = false) {
-      one.scan(database, position, 100, Keyspace::kEverything, keys, position);
+      one.scanner().scan(database, position, 100, lmdb_store::kEverything, keys, position);
     }
-    for (const Keyspace::ScannedKey& key : keys) {
+    for (const lmdb_store::ScannedKey& key : keys) {
       KeyState here, there;
-      BOOST_REQUIRE(one.state_of(database, key.name, here) && other.state_of(database, key.name, there));
+      BOOST_REQUIRE(one.reader().state_of(database, key.name, here) &&
+                    other.reader().state_of(database, key.name, there));
       BOOST_REQUIRE(here == there);
     }
   }
@@ -179,7 +180,7 @@ inline void expect_same(Keyspace& one, Keyspace& other) {
 // Applies the records that the replica lacks, as replication would.
 inline void catch_up(const Source& source, Replica& old) {
   RecordLogs since;
-  since.skip_to(old.keyspace->applied());
+  since.skip_to(old.keyspace->meta().applied());
   for (Index next = since.last()[kAgreed] + 1; next <= source.log.last(); ++next) {
     since.add({kAgreed, next}, source.log.entry(next).record);
   }

@@ -168,7 +168,7 @@ std::string SimulatedCluster::describe() const {
     text += " unanswered " + std::to_string(node.process->unanswered()) + (quorums.recovering ? " recovering" : "");
     text += " epoch " + std::to_string(node.map->epoch) + " phase " +
             std::to_string(static_cast<int>(node.map->shards[0].phase));
-    text += node.member() ? describe_replica(*node.member(), node.keyspace().applied())
+    text += node.member() ? describe_replica(*node.member(), node.keyspace().meta().applied())
                           : " hints " + std::to_string(quorums.hints);
   }
   return text;

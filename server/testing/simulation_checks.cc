@@ -50,7 +50,7 @@ std::string check_replies(const std::vector<const Operation*>& order, const Simu
   }
   for (const std::string& key : CommandSource::keys()) {
     KeyState state;
-    if (replica.keyspace().state_of(0, key, state) != model.has(key)) {
+    if (replica.keyspace().reader().state_of(0, key, state) != model.has(key)) {
       return key + (model.has(key) ? " is missing" : " is there");
     }
   }
@@ -106,8 +106,8 @@ std::string check_states(const SimulatedCluster& cluster, const SimulatedNode& r
   for (const auto& node : cluster.homes()) {
     for (const std::string& key : CommandSource::keys()) {
       KeyState one, other;
-      const bool here = replica.keyspace().state_of(0, key, one);
-      const bool there = node->keyspace().state_of(0, key, other);
+      const bool here = replica.keyspace().reader().state_of(0, key, one);
+      const bool there = node->keyspace().reader().state_of(0, key, other);
       if (here != there || (here && !(one == other))) return "replicas differ in " + key + " at " + node->name;
     }
   }
@@ -160,7 +160,7 @@ std::string check_pool(const SimulationHistory& history, const SimulatedNode& re
   std::map<std::string, int> found;
   std::set<std::string> added;
   KeyState left;
-  replica.keyspace().state_of(0, SimulationHistory::kPool, left);
+  replica.keyspace().reader().state_of(0, SimulationHistory::kPool, left);
   for (const ElementState& element : left.elements()) ++found[element.id];
   for (const Operation& operation : history.operations) {
     const auto there = operation.wrote ? history.committed.find(operation.position) : history.committed.end();
@@ -218,11 +218,11 @@ std::string check_join(const SimulationHistory& history, const SimulatedCluster&
   for (const auto& [key, elements] : history.origins) keys.push_back(key);
   keys.insert(keys.end(), CommandSource::keys().begin(), CommandSource::keys().end());
   for (const auto& node : cluster.homes()) {
-    if (node->keyspace().applied() != state.applied()) return "not everything is joined at " + node->name;
+    if (node->keyspace().meta().applied() != state.applied()) return "not everything is joined at " + node->name;
     for (const std::string& key : keys) {
       KeyState here;
       const KeyState* const there = state.find(0, key);
-      const bool exists = node->keyspace().state_of(0, key, here);
+      const bool exists = node->keyspace().reader().state_of(0, key, here);
       if (exists != (there != nullptr) || (exists && !(here == *there)))
         return key + " is joined wrongly at " + node->name;
     }

@@ -56,21 +56,21 @@ struct Scenario {
 
 Footprint footprint(const SimulatedNode& node, size_t message_bytes) {
   const auto row_bytes = [&](std::string_view key) {
-    return node.keyspace().find(0, key, hash64(key), true).row->payload().size();
+    return node.keyspace().rows().find(0, key, hash64(key), true).row->payload().size();
   };
   KeyState counter;
-  CHECK(node.keyspace().state_of(0, "counter", counter));
+  CHECK(node.keyspace().reader().state_of(0, "counter", counter));
   std::string scratch;
-  return {
-      .counter = std::string(value_of(counter.elements().front().versions, scratch).value_or("")),
-      .retired = node.member()->retired_writers().size(),
-      .clock_entries = std::max({node.member()->wire_clock().size(), node.keyspace().applied().without_retired().size(),
-                                 node.member()->writers().held().without_retired().size(),
-                                 node.member()->writers().settled().without_retired().size()}),
-      .logs = node.member()->writers().logs().logs().size(),
-      .dictionary = node.keyspace().logs().size(),
-      .row_bytes = std::max({row_bytes("counter"), row_bytes("hash"), row_bytes("new set")}),
-      .message_bytes = message_bytes};
+  return {.counter = std::string(value_of(counter.elements().front().versions, scratch).value_or("")),
+          .retired = node.member()->retired_writers().size(),
+          .clock_entries =
+              std::max({node.member()->wire_clock().size(), node.keyspace().meta().applied().without_retired().size(),
+                        node.member()->writers().held().without_retired().size(),
+                        node.member()->writers().settled().without_retired().size()}),
+          .logs = node.member()->writers().logs().logs().size(),
+          .dictionary = node.keyspace().logs().size(),
+          .row_bytes = std::max({row_bytes("counter"), row_bytes("hash"), row_bytes("new set")}),
+          .message_bytes = message_bytes};
 }
 
 }  // namespace
@@ -128,7 +128,7 @@ Healing run_backlog(uint64_t seed, unsigned nodes, size_t writes) {
   run.step_until([&] {
     run.cluster.enter(leader);
     leader.member()->prefer_leader(alone.name, boot_ns());
-    const uint64_t unsettled = fetched.backlog_bytes() - fetched.logs().bytes_above(leader.keyspace().applied());
+    const uint64_t unsettled = fetched.backlog_bytes() - fetched.logs().bytes_above(leader.keyspace().meta().applied());
     healing.unsettled_bytes = std::max(healing.unsettled_bytes, unsettled);
     measure();
     return !leader.member()->serves();
@@ -149,7 +149,7 @@ uint64_t run_lost_cause(uint64_t seed) {
   const Clock before = survivor.member()->writers().held();
   run.cluster.cut(first.index, survivor.index);
   run.write(first, {"hset", "hash", "field", std::string(10'000, 'v')});
-  run.step_until([&] { return second.keyspace().applied().covers(first.keyspace().applied()); });
+  run.step_until([&] { return second.keyspace().meta().applied().covers(first.keyspace().meta().applied()); });
   run.write(second, {"hset", "hash", "field", "new"});
   run.step_until([&] { return survivor.member()->writers().held() != before; });
   for (SimulatedNode* const node : {&first, &second}) run.simulator.crash(*node, true);

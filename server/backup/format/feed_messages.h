@@ -15,7 +15,7 @@ inline constexpr std::string_view kArchiveSubscriber = "archive";
 // How far a snapshot has come. The order of keys is the same on all replicas.
 struct SnapshotPosition {
   Database database = 0;
-  uint64_t scan = 0;  // of Keyspace::scan()
+  uint64_t scan = 0;  // of KeyScanner::scan()
   // Inside a large collection: the last element that was sent.
   bool inside_key = false;
   std::string key;

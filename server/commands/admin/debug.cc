@@ -112,8 +112,9 @@ std::string_view diverge_key(Shard& holder, Database database, const std::string
     return "-TRYAGAIN the replica is incomplete, or the key has uncommitted writes\r\n";
   }
   KeyState state;
-  if (source && !holder.keyspace().state_of(database, *source, state)) return "-ERR no such key in the same shard\r\n";
-  holder.keyspace().install(database, key, state);
+  if (source && !holder.keyspace().reader().state_of(database, *source, state))
+    return "-ERR no such key in the same shard\r\n";
+  holder.keyspace().rebuilder().install(database, key, state);
   return resp::kOk;
 } catch (const lmdb_store::DamagedData&) {
   return "-CORRUPT the key is damaged on disk\r\n";

@@ -59,11 +59,11 @@ Outcome usage(Call& call) {
   // A large collection counts without its unapplied changes, because they could be added only by reading all of it.
   const bool large = *kind != ElementKind::kString && evaluation.collection(key, *kind).size > lmdb_store::kMaxPacked;
   const bool applied = evaluation.settled(key);
-  const lmdb_store::TableRow* const row = evaluation.keyspace().find(key.database, key.name, key.hash, true).row;
+  const lmdb_store::TableRow* const row = evaluation.keyspace().rows().find(key.database, key.name, key.hash, true).row;
   uint64_t budget = call.state != nullptr ? kSliceBytes : UINT64_MAX;
-  const lmdb_store::Keyspace::KeySize size = row != nullptr && (applied || large)
-                                                 ? evaluation.keyspace().size_of(*row, budget)
-                                                 : lmdb_store::Keyspace::KeySize{unapplied_size(evaluation, key)};
+  const lmdb_store::KeySize size = row != nullptr && (applied || large)
+                                       ? evaluation.keyspace().reader().size_of(*row, budget)
+                                       : lmdb_store::KeySize{unapplied_size(evaluation, key)};
   if (!size.complete) return Outcome::kAgain;
   call.reply().integer(static_cast<int64_t>(size.bytes + kIndexBytes));
   return Outcome::kDone;

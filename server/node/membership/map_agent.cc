@@ -87,7 +87,7 @@ bool MapAgent::leads_with_latest_map() {
   if (!enabled() || shard.member() == nullptr || !shard.member()->serves()) return false;
   const consensus::Term term = shard.member()->group().term();
   if (term == read_term_ && shard.member()->applied() < written_index_) return false;
-  if ((term != read_term_ || written_index_ != 0) && shard.keyspace().keys(kMapDatabase) > 0) {
+  if ((term != read_term_ || written_index_ != 0) && shard.keyspace().slots().keys(kMapDatabase) > 0) {
     Result<ClusterMap> stored = Error{};
     const auto read = [&](Evaluation& in) {
       stored = ClusterMap::decode(in.string(KeyRef(kMapDatabase, kMapKey)).value);

@@ -141,7 +141,7 @@ Result<> check_replicas(Node& node, const std::optional<ClusterMap>& map, consen
 Result<> keep_single_node_logs(Node& node, ClusterMap& map) {
   for (const ShardId id : node.slot_table().ids()) {
     if (shard_of(node, id).founded_as()) continue;
-    for (const Dot& end : shard_of(node, id).keyspace().applied()) {
+    for (const Dot& end : shard_of(node, id).keyspace().meta().applied()) {
       map.shards[id].log = end.log;
       map.epoch = cluster::kFirstEpoch + 1;
     }

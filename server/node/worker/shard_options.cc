@@ -67,7 +67,7 @@ void reconfigure_shard(Shard& shard, const Settings& settings, uint32_t shards) 
   shard.configure_eviction(settings.eviction);
   if (settings.cache_memory == 0) return;
   const uint64_t held = held_shards(settings, shards);
-  shard.keyspace().set_limits(settings.cache_memory / held, settings.dirty_memory / held);
+  shard.keyspace().memory().set_limits(settings.cache_memory / held, settings.dirty_memory / held);
 }
 
 }  // namespace capstan

@@ -31,8 +31,8 @@ struct StoredGroup {
   // this node wrote last was written behind them, too. journaled: the commit index that the journal has.
   consensus::Index committed(const lmdb_store::Keyspace& keyspace, const WriterRecovery& writers,
                              consensus::Index journaled) const {
-    if (keyspace.rebuilding()) return 0;
-    return rebuilt ? journaled : std::max({journaled, keyspace.newest()[log], writers.agreed(log)});
+    if (keyspace.meta().rebuilding()) return 0;
+    return rebuilt ? journaled : std::max({journaled, keyspace.meta().newest()[log], writers.agreed(log)});
   }
 
   std::string encode() const;

@@ -94,8 +94,8 @@ Result<> Rebuild::take_tree(WordReader& in) {
   question_.emplace();
   ask_at_ms_ = 0;
   if (!descent_ || !descent_->done()) return {};
-  const bool rewound =
-      keyspace_.rebuilding() || !clock.covers(keyspace_.applied()) || !clock.covers(keyspace_.newest());
+  const bool rewound = keyspace_.meta().rebuilding() || !clock.covers(keyspace_.meta().applied()) ||
+                       !clock.covers(keyspace_.meta().newest());
   // The replica has gone on serving since the descent took its tree.
   const MerkleTree own(transfer_leaves(keyspace_, TransferSide::kTarget));
   if (begin_at(clock)) buckets_.emplace(keyspace_, differing_buckets(own, descent_->remote()), rewound);
@@ -105,12 +105,12 @@ Result<> Rebuild::take_tree(WordReader& in) {
 // The limit is the stored clock, not the one that an earlier attempt reached: its source may be lost, and the new one
 // may need this replica for a majority.
 bool Rebuild::begin_at(const Clock& clock) {
-  if (clock[log_] < keyspace_.clock_to_store()[log_]) {
+  if (clock[log_] < keyspace_.meta().clock_to_store()[log_]) {
     state_ = State::kFailed;
     return false;
   }
   begun_ = true;
-  keyspace_.begin_rebuild(clock, partial());
+  keyspace_.rebuilder().begin(clock, partial());
   return true;
 }
 
@@ -135,13 +135,13 @@ Result<> Rebuild::take_piece(std::span<const std::string_view> words) {
   // Keys are those of the source when it had applied exactly this.
   const bool whole = !keys.empty() || next.empty();
   if (!begun_ && !named_ && whole && !begin_at(clock)) return {};
-  if (!begun_ && named_ && records_.has_all_above(keyspace_.applied()) && begin_at(keyspace_.applied())) {
+  if (!begun_ && named_ && records_.has_all_above(keyspace_.meta().applied()) && begin_at(keyspace_.meta().applied())) {
     buckets_.emplace(keyspace_, *named_, false, scope_);
   }
   if (begun_) join(clock, reached.retired);
   // A repair may begin ahead of its source, and then asks for no keys until the source has caught up.
-  if (whole && begun_ && (!named_ || keyspace_.applied() == clock)) aligned_ = true;
-  if (aligned_ ? whole && (keyspace_.applied() != clock || !install(keys, next)) : !keys.empty()) {
+  if (whole && begun_ && (!named_ || keyspace_.meta().applied() == clock)) aligned_ = true;
+  if (aligned_ ? whole && (keyspace_.meta().applied() != clock || !install(keys, next)) : !keys.empty()) {
     state_ = State::kFailed;
     return malformed();
   }
@@ -187,7 +187,7 @@ void Rebuild::join(const Clock& clock, const RetiredWriters& retired) {
     if (record.dot.log != log_) return;
     for (const Dot& settled : record.context) records_.cut(settled);
   });
-  records_.cut({log_, std::min(clock[log_], keyspace_.applied()[log_])});
+  records_.cut({log_, std::min(clock[log_], keyspace_.meta().applied()[log_])});
 }
 
 bool Rebuild::install(std::string_view keys, std::string_view next) {
@@ -200,24 +200,24 @@ bool Rebuild::install(std::string_view keys, std::string_view next) {
   }
   for (const Piece::Key& key : piece->keys) {
     if (key.flag == kFurtherPart) {
-      keyspace_.install_more(key.database, key.name, key.state);
+      keyspace_.rebuilder().install_more(key.database, key.name, key.state);
     } else {
-      keyspace_.install(key.database, key.name, key.state);
+      keyspace_.rebuilder().install(key.database, key.name, key.state);
       ++keys_;
     }
   }
   // Of a full transfer. The source may have lost these keys after it sent them.
-  for (const auto& range : piece->lost.ranges()) keyspace_.distrust(range);
+  for (const auto& range : piece->lost.ranges()) keyspace_.damage().distrust(range);
   for (const MerkleBucket bucket : piece->lost.buckets()) {
     if (const auto digest = derive_lost_digest(keyspace_, bucket, piece->lost))
-      keyspace_.set_lost_digest(bucket, *digest);
+      keyspace_.damage().set_lost_digest(bucket, *digest);
   }
   return true;
 }
 
 Rebuild::Outcome Rebuild::finish() {
   CHECK(state_ == State::kDone);
-  keyspace_.end_rebuild(stamp_);
+  keyspace_.rebuilder().end(stamp_);
   return reached_;
 }
 

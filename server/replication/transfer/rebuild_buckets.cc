@@ -34,7 +34,7 @@ std::optional<uint64_t> derive_lost_digest(Keyspace& keyspace, MerkleBucket buck
   for (const auto& range : source_lost.ranges(whole)) only_here.remove(range);
   for (const auto& range : keyspace.lost().ranges(whole)) only_there.remove(range);
   if (!only_here.empty()) return std::nullopt;
-  for (const auto& range : only_there.ranges()) *digest -= keyspace.range_digest(range);
+  for (const auto& range : only_there.ranges()) *digest -= keyspace.damage().range_digest(range);
   return digest;
 }
 
@@ -42,7 +42,7 @@ RebuildBuckets::RebuildBuckets(Keyspace& keyspace, std::span<const MerkleBucket>
     : keyspace_(keyspace), rewound_(rewound), scope_(scope), wanted_(kMerkleBuckets) {
   for (const MerkleBucket bucket : differing) {
     wanted_[bucket] = true;
-    if (scope == Scope::kAllKeys) keyspace_.set_stale(bucket, true);
+    if (scope == Scope::kAllKeys) keyspace_.applier().set_stale(bucket, true);
   }
 }
 
@@ -53,10 +53,10 @@ uint64_t RebuildBuckets::scan(Range range, uint64_t count, int64_t now_ms, Visit
   Cursor at{database, lmdb_store::scan_position(range.first)};
   const uint64_t step = std::min({content.keys + 1, range.last - range.first + 1, kScanKeys});
   for (uint64_t scanned = 0; scanned < count; scanned += step) {
-    std::vector<Keyspace::ScannedKey> keys;
-    keyspace_.scan(database, at.position, step, now_ms, keys, at.position);
+    std::vector<lmdb_store::ScannedKey> keys;
+    keyspace_.scanner().scan(database, at.position, step, now_ms, keys, at.position);
     work_ += step;
-    for (const Keyspace::ScannedKey& key : keys) {
+    for (const lmdb_store::ScannedKey& key : keys) {
       const uint64_t sort_key = sort_key_of(database, key.name);
       if (range.first <= sort_key && sort_key <= range.last) visit(database, key);
     }
@@ -88,43 +88,43 @@ uint64_t RebuildBuckets::add_to_batch(Range rest) {
   batch_.push_back(next_);
   const uint64_t keys = keyspace_.slots().at(bucket_database(next_), bucket_slot(next_)).keys;
   work_ += keys;
-  end_ = keys <= kBatchKeys ? rest.last + 1 : scan(rest, kBatchKeys, Keyspace::kEverything, [](auto&&...) {});
+  end_ = keys <= kBatchKeys ? rest.last + 1 : scan(rest, kBatchKeys, lmdb_store::kEverything, [](auto&&...) {});
   return end_;
 }
 
 uint64_t RebuildBuckets::inspect(Range rest) {
   // At time 0 no key has expired.
-  const uint64_t reached = scan(rest, 1, 0, [this](Database database, const Keyspace::ScannedKey& key) {
+  const uint64_t reached = scan(rest, 1, 0, [this](Database database, const lmdb_store::ScannedKey& key) {
     if (key.kind != ElementKind::kString && is_ahead(database, key.name)) wanted_[next_] = true;
   });
   if (!wanted_[next_]) return reached;
-  keyspace_.set_stale(next_, true);
+  keyspace_.applier().set_stale(next_, true);
   return 0;
 }
 
 // A collection remembers the last records that changed it, and recovery skips those. One that names records beyond the
 // clock must be replaced even though its elements equal the source's, because these records will be applied again.
 bool RebuildBuckets::is_ahead(Database database, std::string_view key) {
-  const Keyspace::Found found = keyspace_.find(database, key, hash64(key), true);
+  const lmdb_store::FoundRow found = keyspace_.rows().find(database, key, hash64(key), true);
   lmdb_store::CollectionForm form;
   return found.row != nullptr && parse_collection_form(found.row->payload(), form) &&
-         !form.covered_by(keyspace_.applied(), keyspace_.logs());
+         !form.covered_by(keyspace_.meta().applied(), keyspace_.logs());
 }
 
 // ---- replacing
 
 uint64_t RebuildBuckets::usable_digest(Database database, std::string_view key) {
-  const uint64_t digest = keyspace_.key_digest(database, key);
+  const uint64_t digest = keyspace_.reader().key_digest(database, key);
   return digest != 0 && rewound_ && is_ahead(database, key) ? 0 : digest;
 }
 
 void RebuildBuckets::erase(Range range) {
-  scan(range, UINT64_MAX, Keyspace::kEverything, [this](Database database, const Keyspace::ScannedKey& key) {
+  scan(range, UINT64_MAX, lmdb_store::kEverything, [this](Database database, const lmdb_store::ScannedKey& key) {
     if (kept_ && kept_->first == database && kept_->second == key.name) return;
-    erased_[sort_key_of(database, key.name)] += keyspace_.key_digest(database, key.name);
-    keyspace_.install(database, key.name, {});
+    erased_[sort_key_of(database, key.name)] += keyspace_.reader().key_digest(database, key.name);
+    keyspace_.rebuilder().install(database, key.name, {});
   });
-  keyspace_.forget_lost(range);
+  keyspace_.damage().forget_lost(range);
   emptied_.add(range);
 }
 
@@ -147,12 +147,12 @@ void RebuildBuckets::sweep(Range range, const LostKeys& source_lost, uint64_t re
   for (const Range& part : replaced.ranges()) erase(part);
   if (all) {
     for (const Range& part : missing) {
-      keyspace_.distrust(part);
+      keyspace_.damage().distrust(part);
       open_.distrusted.add(part);
     }
     for (const Range& part : own) open_.distrusted.remove(part);
   } else if (open_.own_lost_digest) {
-    keyspace_.set_lost_digest(bucket, *open_.own_lost_digest);
+    keyspace_.damage().set_lost_digest(bucket, *open_.own_lost_digest);
   }
   if (range.last == whole.last) verify_copies(source_lost);
 }
@@ -163,24 +163,24 @@ void RebuildBuckets::sweep(Range range, const LostKeys& source_lost, uint64_t re
 void RebuildBuckets::verify_copies(const LostKeys& source_lost) {
   const std::optional<uint64_t> digest = derive_lost_digest(keyspace_, open_.bucket, source_lost);
   if (!digest) return;
-  keyspace_.set_lost_digest(open_.bucket, *digest);
+  keyspace_.damage().set_lost_digest(open_.bucket, *digest);
   std::vector<Range> copies;
   for (const Range& part : open_.distrusted.ranges()) {
     for (const Range& still_lost : keyspace_.lost().ranges(part)) copies.push_back(still_lost);
   }
-  if (open_.own_lost_digest && keyspace_.restore_if_current(copies, *digest - *open_.own_lost_digest))
-    keyspace_.set_lost_digest(open_.bucket, *open_.own_lost_digest);
+  if (open_.own_lost_digest && keyspace_.damage().restore_if_current(copies, *digest - *open_.own_lost_digest))
+    keyspace_.damage().set_lost_digest(open_.bucket, *open_.own_lost_digest);
 }
 
 void RebuildBuckets::make_way(Piece& piece, const Cursor& next) {
   const LostKeys source_lost = std::exchange(piece.lost, {});
   if (half_copied_) {
     for (const Range& part : source_lost.ranges(*std::exchange(half_copied_, std::nullopt)))
-      keyspace_.install_lost(part);
+      keyspace_.damage().install_lost(part);
   }
   absl::flat_hash_map<MerkleBucket, uint64_t> restored;
   for (const Piece::Key& key : piece.keys) {
-    if (key.flag == kFurtherPart || !keyspace_.is_lost(key.database, key.name)) continue;
+    if (key.flag == kFurtherPart || !keyspace_.lost().contains_key(key.database, key.name)) continue;
     restored[lmdb_store::sort_key_bucket(sort_key_of(key.database, key.name))] +=
         key.flag == kFirstPart ? key.digest : key.state.digest(hash64(key.name));
   }
@@ -197,7 +197,7 @@ void RebuildBuckets::make_way(Piece& piece, const Cursor& next) {
     if (from < until) sweep({from, until - 1}, source_lost, restored[bucket]);
   }
   swept_ = std::max(swept_, end);
-  keyspace_.set_stale_from(swept_);
+  keyspace_.applier().set_stale_from(swept_);
   std::erase_if(piece.keys,
                 [this](const Piece::Key& key) { return !emptied_.contains(sort_key_of(key.database, key.name)); });
   for (const Piece::Key& key : piece.keys) count_change(key);

@@ -1,7 +1,7 @@
 // The buckets that a partial state transfer (rebuild.h) has to replace. Hands them out in batches to be fetched, and
 // counts the keys that come back different. An old key is erased only when the piece that replaces it has arrived, so
 // damage that the source finds on the way costs no intact copy. A key that the source has lost is never erased: it
-// stays as an unverified copy (keyspace.h) until digests prove it current, or a replacement arrives.
+// stays as an unverified copy (damage_tracker.h) until digests prove it current, or a replacement arrives.
 //
 // Until then the key is *stale*, and records skip it. A digest covers only the number of a version's last
 // amendment, so an increment applied to an outdated counter would give a wrong value the right digest, and a transfer
@@ -24,7 +24,7 @@ class RebuildBuckets {
   // With kLostKeys, the buckets' other keys are current and stay.
   enum class Scope : uint8_t { kAllKeys, kLostKeys };
 
-  // Precondition: keyspace.rebuilding(). rewound: rows may have seen records beyond the keyspace's new clock.
+  // Precondition: keyspace.meta().rebuilding(). rewound: rows may have seen records beyond the keyspace's new clock.
   RebuildBuckets(lmdb_store::Keyspace& keyspace, std::span<const MerkleBucket> differing, bool rewound,
                  Scope scope = Scope::kAllKeys);
 
@@ -43,7 +43,7 @@ class RebuildBuckets {
 
  private:
   using Range = lmdb_store::SortKeyRange;
-  using Visit = absl::FunctionRef<void(Database, const lmdb_store::Keyspace::ScannedKey&)>;
+  using Visit = absl::FunctionRef<void(Database, const lmdb_store::ScannedKey&)>;
 
   // Visits at least `count` keys of a range within one bucket, if it has so many. Returns the sort key to go on from.
   uint64_t scan(Range range, uint64_t count, int64_t now_ms, Visit visit);

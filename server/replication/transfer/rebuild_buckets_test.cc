@@ -48,7 +48,7 @@ void put(Source& source, std::string_view key, std::string_view value) {
 
 void increment(Source& source, std::string_view key) {
   KeyState state;
-  if (!source.keyspace->state_of(0, key, state)) return put(source, key, "0");
+  if (!source.keyspace->reader().state_of(0, key, state)) return put(source, key, "0");
   Record record = record_on(key, {.action = ElementEffect::Action::kAdd,
                                   .anchor = state.elements()[0].versions[0].dot,
                                   .addend = Number::integer(1)});
@@ -82,7 +82,7 @@ void expect_converged(Source& source, Replica& replica) {
 // As a salvage leaves it, but without a digest.
 void lose(Replica& replica, std::string_view key) {
   const uint64_t sort_key = rebuild_wire::sort_key_of(0, key);
-  replica.keyspace->install_lost({sort_key, sort_key});
+  replica.keyspace->damage().install_lost({sort_key, sort_key});
 }
 
 // As a salvage leaves it if the slot's statistics are intact.
@@ -91,10 +91,10 @@ void lose_with_digest(Replica& replica, std::string_view key) {
   const MerkleBucket bucket = merkle_bucket(0, slot_of(key));
   const bool first = keyspace.lost().ranges(lmdb_store::SortKeyRange::of_bucket(bucket)).empty();
   const std::optional<uint64_t> before = first ? 0 : keyspace.lost().digest(bucket);
-  const uint64_t digest = keyspace.key_digest(0, key);
+  const uint64_t digest = keyspace.reader().key_digest(0, key);
   if (digest == 0) return;
   lose(replica, key);
-  if (before) keyspace.set_lost_digest(bucket, *before + digest);
+  if (before) keyspace.damage().set_lost_digest(bucket, *before + digest);
 }
 
 // As a dropped write would.
@@ -126,7 +126,7 @@ struct DamagedGroup {
   void write(size_t reached) {
     const std::string key = name(random.below(kKeys));
     KeyState state;
-    const bool exists = model.keyspace->state_of(0, key, state);
+    const bool exists = model.keyspace->reader().state_of(0, key, state);
     Record record = record_on(key, {.value = "0"});
     record.keys[0].remove = true;
     if (exists && random.chance(0.3)) {
@@ -141,20 +141,20 @@ struct DamagedGroup {
   }
   // Whether the replica has the key's current state, verified or not.
   bool holds(Source& replica, const std::string& key) {
-    return replica.keyspace->row_digest(0, key) == model.keyspace->key_digest(0, key);
+    return replica.keyspace->reader().row_digest(0, key) == model.keyspace->reader().key_digest(0, key);
   }
   // False: it was interrupted.
   bool transfer(Source& from, Source& to, bool self_repair, double interruption = 0) {
     std::map<std::string, uint64_t> before;
-    for (uint64_t key = 0; key < kKeys; ++key) before[name(key)] = to.keyspace->row_digest(0, name(key));
+    for (uint64_t key = 0; key < kKeys; ++key) before[name(key)] = to.keyspace->reader().row_digest(0, name(key));
     Transfer copy(from, to, ++transfers);
     self_repair ? copy.rebuild.restore_lost_keys() : copy.rebuild.keep_equal_buckets();
     bool interrupted = false;
     while (!interrupted && copy.step()) interrupted = random.chance(interruption);
     for (const auto& [key, digest] : before) {
-      const bool unchanged = to.keyspace->row_digest(0, key) == digest;
-      BOOST_REQUIRE(unchanged || (!from.keyspace->is_lost(0, key) && holds(to, key)));
-      BOOST_REQUIRE(interrupted || to.keyspace->is_lost(0, key) || holds(to, key));
+      const bool unchanged = to.keyspace->reader().row_digest(0, key) == digest;
+      BOOST_REQUIRE(unchanged || (!from.keyspace->lost().contains_key(0, key) && holds(to, key)));
+      BOOST_REQUIRE(interrupted || to.keyspace->lost().contains_key(0, key) || holds(to, key));
     }
     if (interrupted) return false;
     while (to.log.last() < model.log.last()) to.log.append(model.log.entry(to.log.last() + 1));
@@ -163,7 +163,7 @@ struct DamagedGroup {
   void repair_in_turn() {
     for (size_t round = 0; round < 12; ++round) {
       Source& to = replicas[round % 3];
-      if (to.keyspace->damaged()) transfer(replicas[(round + 1 + round / 3 % 2) % 3], to, true);
+      if (to.keyspace->damage().damaged()) transfer(replicas[(round + 1 + round / 3 % 2) % 3], to, true);
     }
   }
 
@@ -226,11 +226,11 @@ BOOST_AUTO_TEST_CASE(a_large_bucket_is_replaced_in_slices) {
   for (int i = 0; i < 5000; ++i) put(source, "{tag}" + std::to_string(i), "v");
   catch_up(source, old);
   old.forget_rows();
-  old.keyspace->install(0, "{tag}7", {});
+  old.keyspace->rebuilder().install(0, "{tag}7", {});
   Transfer transfer(source, old);
   transfer.rebuild.replace_only({merkle_bucket(0, slot_of("tag"))});
-  for (uint64_t keys = 5000; transfer.step(); keys = old.keyspace->keys(0))
-    BOOST_TEST(old.keyspace->keys(0) + 2500 > keys);
+  for (uint64_t keys = 5000; transfer.step(); keys = old.keyspace->slots().keys(0))
+    BOOST_TEST(old.keyspace->slots().keys(0) + 2500 > keys);
   BOOST_TEST(transfer.rebuild.changed_keys() == 1u);
   expect_converged(source, old);
 }
@@ -269,10 +269,10 @@ BOOST_AUTO_TEST_CASE(a_kept_collection_does_not_claim_records_beyond_the_clock) 
   Transfer transfer(source, ahead);
   transfer.rebuild.keep_equal_buckets();
   transfer.run();
-  ahead.keyspace->apply(add, Replay::kNo);
-  ahead.keyspace->apply(remove, Replay::kYes);  // as after a crash
+  ahead.keyspace->applier().apply(add, Replay::kNo);
+  ahead.keyspace->applier().apply(remove, Replay::kYes);  // as after a crash
   KeyState state;
-  BOOST_REQUIRE(ahead.keyspace->state_of(0, "set", state));
+  BOOST_REQUIRE(ahead.keyspace->reader().state_of(0, "set", state));
   BOOST_TEST(state.elements().size() == 1u);
 }
 
@@ -285,11 +285,11 @@ BOOST_AUTO_TEST_CASE(a_repair_replaces_the_named_buckets_and_no_others) {
       put(source, "kept", "v");
       catch_up(source, damaged);
       KeyState kept;
-      source.keyspace->state_of(0, "kept", kept);
-      source.keyspace->install(0, "kept", {});
+      source.keyspace->reader().state_of(0, "kept", kept);
+      source.keyspace->rebuilder().install(0, "kept", {});
       std::set<MerkleBucket> buckets;
       for (const std::string_view key : {"a", "counter1", "extra"}) {
-        damaged.keyspace->install(0, key, key == "extra" ? kept : KeyState());
+        damaged.keyspace->rebuilder().install(0, key, key == "extra" ? kept : KeyState());
         buckets.insert(merkle_bucket(0, slot_of(key)));
       }
       churn(source, 0, 20);
@@ -299,7 +299,7 @@ BOOST_AUTO_TEST_CASE(a_repair_replaces_the_named_buckets_and_no_others) {
         churn(source, 0, 20);
         if (!transfer.rebuild.begun() && source.records.random().chance(0.5)) catch_up(source, damaged);
       }
-      source.keyspace->install(0, "kept", kept);
+      source.keyspace->rebuilder().install(0, "kept", kept);
       expect_converged(source, damaged);
     }
   });
@@ -310,14 +310,14 @@ BOOST_AUTO_TEST_CASE(a_repair_waits_until_the_source_has_the_replicas_writes) {
   Record own = record_on("{a}own", {.value = "unsettled"});
   for (Source* const replica : {&source, &ahead}) put(*replica, "a", "v");
   ahead.write(own);
-  ahead.keyspace->install(0, "a", {});
+  ahead.keyspace->rebuilder().install(0, "a", {});
   Transfer transfer(source, ahead);
   transfer.rebuild.replace_only({merkle_bucket(0, slot_of("a"))});
   for (int i = 0; i < 5; ++i) BOOST_REQUIRE(transfer.step());
-  BOOST_TEST(ahead.keyspace->key_digest(0, "{a}own") != 0u);
+  BOOST_TEST(ahead.keyspace->reader().key_digest(0, "{a}own") != 0u);
   source.write(own);
   transfer.run();
-  BOOST_TEST(ahead.keyspace->keys(0) == 2u);
+  BOOST_TEST(ahead.keyspace->slots().keys(0) == 2u);
   expect_converged(source, ahead);
 
   resp::OutputBuffer end;
@@ -338,8 +338,8 @@ BOOST_AUTO_TEST_CASE(a_self_repair_keeps_the_keys_that_its_source_has_lost) {
   while (transfer.step()) {
     for (const char* const key : {"{a}1", "{a}4"}) increment(source, key);
   }
-  BOOST_TEST(damaged.keyspace->keys(0) == 19u);
-  BOOST_TEST((damaged.keyspace->lost().size() == 1 && damaged.keyspace->is_lost(0, "{a}3")));
+  BOOST_TEST(damaged.keyspace->slots().keys(0) == 19u);
+  BOOST_TEST((damaged.keyspace->lost().size() == 1 && damaged.keyspace->lost().contains_key(0, "{a}3")));
   lose(damaged, "{a}2");
   expect_converged(source, damaged);
 }
@@ -355,15 +355,15 @@ BOOST_AUTO_TEST_CASE(a_collection_that_the_source_loses_halfway_is_kept_only_if_
       if (i == (equal ? 499 : 498)) catch_up(source, old);
     }
     put(source, "{set}other", "v");
-    const uint64_t digest = source.keyspace->key_digest(0, "set");
+    const uint64_t digest = source.keyspace->reader().key_digest(0, "set");
     Transfer transfer(source, old);
     transfer.rebuild.keep_equal_buckets();
     while (!transfer.rebuild.aligned()) transfer.step();
     for (int i = 0; i < 3; ++i) BOOST_REQUIRE(transfer.step());
     lose(source, "set");
     transfer.run();
-    BOOST_TEST(old.keyspace->is_lost(0, "set") == !equal);
-    BOOST_TEST(old.keyspace->key_digest(0, "set") == (equal ? digest : 0));
+    BOOST_TEST(old.keyspace->lost().contains_key(0, "set") == !equal);
+    BOOST_TEST(old.keyspace->reader().key_digest(0, "set") == (equal ? digest : 0));
   }
 }
 
@@ -376,7 +376,8 @@ BOOST_AUTO_TEST_CASE(a_source_notices_rows_that_contradict_their_digest) {
     Replica empty;
     Rebuild rebuild(kShard, kAgreed, 1, "n1", *empty.keyspace);
     if (partial) rebuild.keep_equal_buckets();
-    BOOST_TEST((run_to_its_end(source, rebuild) == Rebuild::State::kFailed && source.keyspace->needs_salvage()));
+    BOOST_TEST(
+        (run_to_its_end(source, rebuild) == Rebuild::State::kFailed && source.keyspace->damage().needs_salvage()));
   }
 }
 
@@ -391,8 +392,9 @@ BOOST_AUTO_TEST_CASE(a_row_that_the_source_lacks_unawares_is_not_erased) {
     drop_first_row(source);
     Rebuild rebuild(kShard, kAgreed, 1, "n1", *old.keyspace);
     rebuild.keep_equal_buckets();
-    BOOST_TEST((run_to_its_end(source, rebuild) == Rebuild::State::kFailed && source.keyspace->needs_salvage()));
-    BOOST_TEST(old.keyspace->keys(0) == static_cast<uint64_t>(keys));
+    BOOST_TEST(
+        (run_to_its_end(source, rebuild) == Rebuild::State::kFailed && source.keyspace->damage().needs_salvage()));
+    BOOST_TEST(old.keyspace->slots().keys(0) == static_cast<uint64_t>(keys));
   }
 }
 
@@ -405,14 +407,14 @@ BOOST_AUTO_TEST_CASE(a_collection_is_not_erased_before_the_source_has_read_all_o
     source.commit(record);
     if (i == 38) catch_up(source, old);
   }
-  const uint64_t digest = old.keyspace->key_digest(0, "hash");
+  const uint64_t digest = old.keyspace->reader().key_digest(0, "hash");
   Transfer transfer(source, old);
   transfer.rebuild.keep_equal_buckets();
   while (!transfer.rebuild.aligned()) transfer.step();
   for (int i = 0; i < 2; ++i) BOOST_REQUIRE(transfer.step());
   lose(source, "hash");
   transfer.run();
-  BOOST_TEST((old.keyspace->is_lost(0, "hash") && old.keyspace->row_digest(0, "hash") == digest));
+  BOOST_TEST((old.keyspace->lost().contains_key(0, "hash") && old.keyspace->reader().row_digest(0, "hash") == digest));
 }
 
 BOOST_AUTO_TEST_CASE(a_copy_is_verified_although_both_sides_have_lost_another_key) {
@@ -426,8 +428,8 @@ BOOST_AUTO_TEST_CASE(a_copy_is_verified_although_both_sides_have_lost_another_ke
   Transfer transfer(source, old);
   transfer.rebuild.keep_equal_buckets();
   transfer.run();
-  BOOST_TEST((old.keyspace->lost().size() == 1 && old.keyspace->is_lost(0, "{a}gone")));
-  BOOST_TEST(old.keyspace->keys(0) == 3u);
+  BOOST_TEST((old.keyspace->lost().size() == 1 && old.keyspace->lost().contains_key(0, "{a}gone")));
+  BOOST_TEST(old.keyspace->slots().keys(0) == 3u);
 }
 
 BOOST_AUTO_TEST_CASE(a_full_transfer_keeps_a_key_that_the_source_loses_after_sending_it) {
@@ -437,10 +439,11 @@ BOOST_AUTO_TEST_CASE(a_full_transfer_keeps_a_key_that_the_source_loses_after_sen
   Transfer transfer(source, empty);
   BOOST_REQUIRE(transfer.step());
   for (const char* const key : {"0", "1", "2", "3", "4"}) {
-    if (empty.keyspace->key_digest(0, key) != 0) lose_with_digest(source, key);
+    if (empty.keyspace->reader().key_digest(0, key) != 0) lose_with_digest(source, key);
   }
   transfer.run();
-  BOOST_TEST((source.keyspace->damaged() && !empty.keyspace->damaged() && empty.keyspace->keys(0) == 5));
+  BOOST_TEST((source.keyspace->damage().damaged() && !empty.keyspace->damage().damaged() &&
+              empty.keyspace->slots().keys(0) == 5));
 }
 
 // DamagedGroup::transfer() checks that no copy is erased without a replacement, and that no outdated one is served.
@@ -465,7 +468,7 @@ BOOST_AUTO_TEST_CASE(damaged_replicas_lose_no_copy_and_serve_no_outdated_one) {
       group.repair_in_turn();
       if (!all_have_a_copy || written_after_damage) return;
       for (Source& replica : group.replicas) {
-        BOOST_REQUIRE(!replica.keyspace->damaged());
+        BOOST_REQUIRE(!replica.keyspace->damage().damaged());
         expect_same(*group.model.keyspace, *replica.keyspace);
       }
     }
@@ -491,18 +494,19 @@ BOOST_AUTO_TEST_CASE(an_erased_replica_frees_its_rows_in_slices) {
   Source source(1);
   Keyspace& keyspace = *source.keyspace;
   for (int i = 0; i < 3000; ++i) put(source, std::to_string(i), std::string(i % 500 == 0 ? 70'000 : 1, 'v'));
-  const auto job = keyspace.begin_flush(0, 100'000);
+  const auto job = keyspace.flusher().begin(0, 100'000);
   for (int i = 0; i < 100; ++i) put(source, std::to_string(i), "newer");
-  keyspace.erase_all();
+  keyspace.rebuilder().erase_all();
   BOOST_REQUIRE(job->run().ok());
-  while (keyspace.finish_flush()) {
+  while (keyspace.flusher().finish()) {
   }
-  BOOST_TEST((keyspace.keys(0) == 0 && keyspace.key_digest(0, "1") == 0 && keyspace.dirty_bytes() == 0));
+  BOOST_TEST((keyspace.slots().keys(0) == 0 && keyspace.reader().key_digest(0, "1") == 0 &&
+              keyspace.memory().dirty_bytes() == 0));
   int slices = 0;
-  while (keyspace.evict(100)) ++slices;
-  BOOST_TEST((slices > 5 && keyspace.row_bytes() == 0));
+  while (keyspace.memory().evict(100)) ++slices;
+  BOOST_TEST((slices > 5 && keyspace.rows().row_bytes() == 0));
   source.forget_rows();
-  BOOST_TEST(Keyspace::open(source.store, {}).value()->keys(0) == 0u);
+  BOOST_TEST(Keyspace::open(source.store, {}).value()->slots().keys(0) == 0u);
 }
 
 BOOST_AUTO_TEST_CASE(a_restarted_source_ends_the_transfer) {

@@ -82,10 +82,10 @@ Result<> RebuildDriver::receive(std::string_view node, std::span<const std::stri
     const WriterLogs& writers = services_.writers;
     // An older node would take lost keys for absent ones.
     const lmdb_store::Keyspace& keyspace = services_.keyspace;
-    const bool readable =
-        services_.protocol_version() >= kQuorumProtocol ? !keyspace.needs_salvage() : !keyspace.damaged();
+    const bool readable = services_.protocol_version() >= kQuorumProtocol ? !keyspace.damage().needs_salvage()
+                                                                          : !keyspace.damage().damaged();
     // Two damaged replicas must not wait for each other.
-    const bool busy = repair_ && keyspace.damaged() && words[3] == "ask-tree";
+    const bool busy = repair_ && keyspace.damage().damaged() && words[3] == "ask-tree";
     return source_.answer(words, readable && !busy && services_.whole() && services_.replica.applied() > 0,
                           {group().log(), writers.logs(), writers.settled(), services_.retired, group().term()}, now_ms,
                           *out);
@@ -109,7 +109,7 @@ void RebuildDriver::peer_lost(std::string_view node) {
 void RebuildDriver::drive(Time now) {
   if (rebuild_ && rebuild_->state() == Rebuild::State::kDone) return finish(now);
   if (!wanted()) return close();  // the transfer had not begun, and a new leader has the missing records
-  if (!rebuild_ && now >= retry_at_ && !services_.keyspace.needs_salvage()) start(now);
+  if (!rebuild_ && now >= retry_at_ && !services_.keyspace.damage().needs_salvage()) start(now);
   if (rebuild_) advance(now);
 }
 

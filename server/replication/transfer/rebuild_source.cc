@@ -10,7 +10,6 @@
 namespace capstan {
 
 using consensus::Index;
-using lmdb_store::Keyspace;
 using namespace rebuild_wire;
 
 namespace {
@@ -58,8 +57,8 @@ RebuildSource::Helped& RebuildSource::enrol(uint64_t rebuild, const Has& has) {
   Helped* const known = find(rebuild);
   Helped& helped = known != nullptr ? *known : helped_.emplace_back(Helped{rebuild});
   helped.has = has.settled;
-  helped.own_rebuilds = keyspace_.rebuilds();
-  for (const Dot& end : keyspace_.applied().without_retired()) {
+  helped.own_rebuilds = keyspace_.rebuilder().rebuilds();
+  for (const Dot& end : keyspace_.meta().applied().without_retired()) {
     if (end.log.agreed()) helped.has.set(end.log, end.number);  // a former single node may have had several
   }
   return helped;
@@ -72,7 +71,7 @@ Result<bool> RebuildSource::answer_tree(uint64_t rebuild, WordReader& in, const 
   if (helped == nullptr && (nodes.empty() || nodes.front() == MerkleTree::kRoot)) {
     helped = &enrol(rebuild, has);
     helped->tree.emplace(transfer_leaves(keyspace_, TransferSide::kSource));
-    helped->tree_clock = keyspace_.applied();
+    helped->tree_clock = keyspace_.meta().applied();
   }
   if (helped == nullptr || !helped->tree) return false;
   std::optional<std::vector<uint64_t>> hashes = helped->tree->children(nodes);
@@ -98,13 +97,13 @@ Result<bool> RebuildSource::answer_keys(uint64_t rebuild, bool partial, WordRead
   const bool first = !partial && from.empty();
   Helped* const helped = first ? &enrol(rebuild, has) : find(rebuild);
   // A full transfer names the lost keys only at its end, and would omit those that were repaired after it passed them.
-  if (helped == nullptr || (!partial && helped->own_rebuilds != keyspace_.rebuilds())) return false;
+  if (helped == nullptr || (!partial && helped->own_rebuilds != keyspace_.rebuilder().rebuilds())) return false;
   if (!first) helped->has = clock;
   helped->tree.reset();
-  for (const Dot& end : keyspace_.applied().ahead_of(helped->has)) {
+  for (const Dot& end : keyspace_.meta().applied().ahead_of(helped->has)) {
     if (end.log.agreed() && end.log != log_) return false;  // no records of a former single node's logs are kept
   }
-  return keyspace_.applied().covers(helped->has) && helped->has[log_] >= has.entries.base() &&
+  return keyspace_.meta().applied().covers(helped->has) && helped->has[log_] >= has.entries.base() &&
          has.writers.has_all_above(helped->has) && write_piece(*helped, std::move(walk), has, out);
 } catch (const lmdb_store::DamagedData&) {
   return false;  // a piece is written only after all its keys were read
@@ -124,7 +123,7 @@ std::optional<Clock> RebuildSource::needed(Index base, int64_t now_ms) const {
 }
 
 bool RebuildSource::write_piece(Helped& helped, Walk walk, const Has& has, resp::OutputBuffer& out) {
-  const Clock& applied = keyspace_.applied();
+  const Clock& applied = keyspace_.meta().applied();
   const auto record_of = [&](const Dot& dot) {
     return dot.log == log_ ? has.entries.entry(dot.number).record : has.writers.logs().at(dot.log).at(dot.number);
   };
@@ -161,7 +160,7 @@ bool RebuildSource::write_piece(Helped& helped, Walk walk, const Has& has, resp:
   message.number(has.entries.term_at(sent[log_]));
   message.word(has.entries.configuration_at(sent[log_]).encode());
   message.number(has.term);
-  message.number(keyspace_.last_stamp().value);
+  message.number(keyspace_.meta().last_stamp().value);
   message.value(has.retired);
   message.word(keys);
   message.value(helped.has);
@@ -184,7 +183,7 @@ bool RebuildSource::read_keys(Walk& walk, std::string& out) {
   if (walk.only != nullptr || walk.database == kDatabases) write_lost(walk, out);
   if (walk.audit.end_piece(keyspace_, from, walk.reached(), walk.only)) return true;
   log_warning("shard " + std::to_string(shard_) + ": a state transfer met missing or outdated keys in the data file");
-  keyspace_.report_damage();
+  keyspace_.damage().report_damage();
   return false;
 }
 
@@ -231,11 +230,11 @@ void RebuildSource::write_bucket(Walk& walk, std::string& out) {
 
 // The next `count` keys before the position `end`, or as much of them as fits into the piece.
 void RebuildSource::write_keys(Walk& walk, size_t count, uint64_t end, std::string& out) {
-  std::vector<Keyspace::ScannedKey> found;
+  std::vector<lmdb_store::ScannedKey> found;
   uint64_t next = 0;
-  keyspace_.scan(walk.database, walk.position, count, Keyspace::kEverything, found, next);
+  keyspace_.scanner().scan(walk.database, walk.position, count, lmdb_store::kEverything, found, next);
   std::vector<std::pair<uint64_t, std::string_view>> keys;
-  for (const Keyspace::ScannedKey& key : found)
+  for (const lmdb_store::ScannedKey& key : found)
     keys.emplace_back(lmdb_store::scan_position(sort_key_of(walk.database, key.name)), key.name);
   std::sort(keys.begin(), keys.end());
   for (const auto& [position, name] : keys) {
@@ -258,19 +257,19 @@ void RebuildSource::write_keys(Walk& walk, size_t count, uint64_t end, std::stri
 void RebuildSource::write_key(Walk& walk, std::string_view key, std::string& out) {
   const std::optional<Walk::Part> before = std::exchange(walk.part, std::nullopt);
   const MerkleBucket bucket = merkle_bucket(walk.database, static_cast<Slot>(walk.position / slot_position(1)));
-  if (keyspace_.is_lost(walk.database, key)) {
-    if (!before) walk.audit.add(bucket, keyspace_.row_digest(walk.database, key));
+  if (keyspace_.lost().contains_key(walk.database, key)) {
+    if (!before) walk.audit.add(bucket, keyspace_.reader().row_digest(walk.database, key));
     return;
   }
   std::optional<std::string_view> behind;
   if (before) behind = before->element;
   KeyState state;
   const uint64_t room = piece_bytes_ - std::min<uint64_t>(out.size(), piece_bytes_ - 1);
-  if (keyspace_.part_of(walk.database, key, behind, room, state)) {
+  if (keyspace_.reader().part_of(walk.database, key, behind, room, state)) {
     walk.part = Walk::Part{std::string(key), state.elements().back().id};
   }
   if (state.empty()) return;
-  const uint64_t digest = before ? 0 : keyspace_.key_digest(walk.database, key);
+  const uint64_t digest = before ? 0 : keyspace_.reader().key_digest(walk.database, key);
   walk.audit.add(bucket, digest);
   const EntryFlag flag = behind ? kFurtherPart : walk.part && walk.only != nullptr ? kFirstPart : kWholeKey;
   std::string bytes;

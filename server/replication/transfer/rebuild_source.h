@@ -42,7 +42,7 @@ class RebuildSource {
     Clock tree_clock = {};
     TransferAudit audit = {};
     TransferLookahead lookahead = {};
-    uint64_t own_rebuilds = 0;  // Keyspace::rebuilds() when it first asked
+    uint64_t own_rebuilds = 0;  // Rebuilder::rebuilds() when it first asked
   };
   struct Walk : rebuild_wire::Cursor {
     const std::vector<MerkleBucket>* only = nullptr;  // the buckets of a partial transfer

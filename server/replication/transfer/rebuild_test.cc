@@ -28,8 +28,8 @@ int rebuild(Source& source, Replica& old, Change change) {
     if (random.chance(0.2)) old.forget_rows();
   }
   const Index reached = rebuild.finish().base.index;
-  BOOST_TEST(!old.keyspace->has_newer_rows());
-  BOOST_REQUIRE_EQUAL(old.keyspace->applied()[kAgreed], reached);
+  BOOST_TEST(!old.keyspace->meta().has_newer_rows());
+  BOOST_REQUIRE_EQUAL(old.keyspace->meta().applied()[kAgreed], reached);
   // Of writers' logs it has what has not settled.
   for (const auto& [writer, last] : rebuild.records().last()) {
     if (writer != kAgreed) BOOST_REQUIRE_LE(rebuild.records().base(writer), source.settled[writer]);
@@ -108,7 +108,7 @@ BOOST_AUTO_TEST_CASE(another_source_may_have_applied_less) {
   first.go_on(0, question);
   resp::OutputBuffer piece = lost.answer(question);
   BOOST_REQUIRE(first.receive(Message(piece).words, 0).ok() && first.begun());
-  BOOST_TEST(old.keyspace->applied()[kAgreed] == next.log.last() + 1);
+  BOOST_TEST(old.keyspace->meta().applied()[kAgreed] == next.log.last() + 1);
   rebuild(next, old, [] {});
 }
 

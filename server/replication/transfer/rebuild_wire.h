@@ -37,7 +37,7 @@ namespace capstan {
 inline constexpr std::string_view kRebuildMessage = "rebuild";
 inline constexpr std::string_view kRebuildVersion = "3";
 
-// The position at which Keyspace::scan() enters a slot.
+// The position at which KeyScanner::scan() enters a slot.
 constexpr uint64_t slot_position(unsigned slot) { return uint64_t{slot} << (lmdb_store::kSortHashBits - 1); }
 
 namespace rebuild_wire {
@@ -59,7 +59,7 @@ uint64_t sort_key_of(Database database, std::string_view key);
 // <from> and <next>: where the walk through all databases is. Keys of one position go in the order of their names.
 struct Cursor {
   Database database = 0;
-  uint64_t position = 0;  // of Keyspace::scan()
+  uint64_t position = 0;  // of KeyScanner::scan()
   // The last element that was sent of a large collection at this position.
   struct Part {
     std::string key;

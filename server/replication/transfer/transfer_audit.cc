@@ -29,7 +29,8 @@ bool TransferAudit::end_piece(const lmdb_store::Keyspace& keyspace, uint64_t fro
   if (only != nullptr) return std::all_of(only->begin(), only->end(), matches);
   for (MerkleBucket bucket = lmdb_store::sort_key_bucket(from);
        bucket < kMerkleBuckets && SortKeyRange::of_bucket(bucket).first < end; ++bucket) {
-    if (keyspace.keys(bucket_database(bucket)) == 0) bucket = merkle_bucket(bucket_database(bucket), kSlots - 1);
+    if (keyspace.slots().keys(bucket_database(bucket)) == 0)
+      bucket = merkle_bucket(bucket_database(bucket), kSlots - 1);
     if (!matches(bucket)) return false;
   }
   return std::all_of(sums.begin(), sums.end(), [&](const auto& read) { return matches(read.first); });
@@ -43,7 +44,7 @@ bool TransferLookahead::check_bucket(lmdb_store::Keyspace& keyspace, MerkleBucke
     slice_keys_ = kSliceKeys;
   }
   if (sum_.next > whole.last) return true;
-  const lmdb_store::Keyspace::StoredSum slice = keyspace.sum_stored(sum_.next, slice_keys_);
+  const lmdb_store::StoredSum slice = keyspace.damage().sum_stored(sum_.next, slice_keys_);
   if (sum_.next != whole.first && slice.recorded != sum_.recorded) {
     // A flush has changed the bucket. Larger slices make sure that the check ends.
     sum_ = {.next = whole.first};
@@ -52,7 +53,7 @@ bool TransferLookahead::check_bucket(lmdb_store::Keyspace& keyspace, MerkleBucke
   }
   if (slice.next > whole.last && sum_.rows + slice.rows != slice.recorded) {
     log_warning("a state transfer met missing or outdated keys in slot " + std::to_string(bucket_slot(bucket)));
-    keyspace.report_damage();
+    keyspace.damage().report_damage();
     bucket_ = kMerkleBuckets;
     throw lmdb_store::DamagedData("a slot contradicts its digest");
   }
@@ -70,7 +71,7 @@ bool TransferLookahead::check_collection(lmdb_store::Keyspace& keyspace, Databas
   if (!element_) return true;
   std::optional<std::string_view> behind = *element_;
   KeyState slice;
-  const bool more = keyspace.part_of(database, sent.key, behind, kSliceBytes, slice);
+  const bool more = keyspace.reader().part_of(database, sent.key, behind, kSliceBytes, slice);
   element_ = more ? std::optional(slice.elements().back().id) : std::nullopt;
   return !more;
 }

@@ -41,7 +41,7 @@ class TransferLookahead {
 
  private:
   MerkleBucket bucket_ = kMerkleBuckets;
-  lmdb_store::Keyspace::StoredSum sum_;
+  lmdb_store::StoredSum sum_;
   uint64_t slice_keys_ = 0;
   std::optional<QualifiedKey> collection_;
   std::optional<std::string> element_;  // the last one that was read; none at the end

@@ -103,8 +103,8 @@ size_t RecordLogs::decode_if_ready(const Log& log, uint64_t number, const Clock&
 
 bool RecordLogs::join_up_to(const Clock& target, uint64_t max_bytes, lmdb_store::Keyspace& keyspace,
                             const RetiredWriters& retired, Joined joined) {
-  keyspace.compact_clocks(retired);
-  const Clock& applied = keyspace.applied();
+  keyspace.meta().compact_clocks(retired);
+  const Clock& applied = keyspace.meta().applied();
   uint64_t total = 0;
   for (bool moved = true; moved && !applied.covers(target);) {
     if (total >= max_bytes) return false;
@@ -115,7 +115,7 @@ bool RecordLogs::join_up_to(const Clock& target, uint64_t max_bytes, lmdb_store:
       for (uint64_t next = applied[id] + 1; next <= end && total - before < max_bytes; ++next) {
         const size_t size = decode_if_ready(log, next, applied, retired);
         if (size == 0) break;
-        keyspace.apply(record_, keyspace.has_newer_rows() ? Replay::kYes : Replay::kNo);
+        keyspace.applier().apply(record_, keyspace.meta().has_newer_rows() ? Replay::kYes : Replay::kNo);
         joined(record_);
         total += size;
         moved = true;

@@ -50,7 +50,7 @@ WriterLogs::WriterLogs(ShardId shard, Services services, Options options, Writer
       exchange_(*this, services_.retired, sender_, slice_bytes_),
       retirement_(*this, services_.retired, exchange_, sender_, random_.next()) {
   logs_.set_source({&services_.journal, shard_});
-  logs_.skip_to(writers_of(services_.keyspace.applied()));
+  logs_.skip_to(writers_of(services_.keyspace.meta().applied()));
   // "No journal begins above settled."
   for (const Dot& end : held()) settled_.set(end.log, logs_.base(end.log));
   note_settled();
@@ -85,8 +85,8 @@ Result<> WriterLogs::write(const Record& record) {
   if (Result<> done = journal(record.dot, encoded_); !done) return done;
   // It was evaluated on the applied state, so its causes are there, and it need not be decoded again.
   lmdb_store::Keyspace& keyspace = services_.keyspace;
-  CHECK(keyspace.applied()[record.dot.log] + 1 == record.dot.number);
-  keyspace.apply(record, keyspace.has_newer_rows() ? Replay::kYes : Replay::kNo);
+  CHECK(keyspace.meta().applied()[record.dot.log] + 1 == record.dot.number);
+  keyspace.applier().apply(record, keyspace.meta().has_newer_rows() ? Replay::kYes : Replay::kNo);
   services_.joined(record);
   return {};
 }
@@ -124,9 +124,9 @@ Result<> WriterLogs::journal_identity() {
 void WriterLogs::join() {
   if (services_.retired.last_index() != exchange_.known_retirement()) forget_retired();
   // The change feed continues from exactly the state of the stored rows, so a replay passes through it.
-  if (services_.keyspace.has_newer_rows()) {
-    join_context(services_.keyspace.newest());
-    if (services_.keyspace.has_newer_rows()) return;
+  if (services_.keyspace.meta().has_newer_rows()) {
+    join_context(services_.keyspace.meta().newest());
+    if (services_.keyspace.meta().has_newer_rows()) return;
   }
   const bool all = phase_ == Phase::kStarting;
   const uint64_t slice = paused_until_ && more_to_join_ ? 0 : slice_bytes_;
@@ -177,7 +177,7 @@ bool WriterLogs::pace_catch_up(bool leads) {
   if (!leads) fetched_bytes_ = 0;
   if (paused_until_ || fetched_bytes_ <= slice_bytes_) return false;
   fetched_bytes_ = paused_looks_ = 0;
-  paused_until_ = writers_of(services_.keyspace.applied());
+  paused_until_ = writers_of(services_.keyspace.meta().applied());
   return true;
 }
 
@@ -278,7 +278,7 @@ void WriterLogs::forget_old(const std::optional<Clock>& needed) {
   looks_with_absentee_ =
       std::any_of(exchange_.others().begin(), exchange_.others().end(), absent) ? looks_with_absentee_ + 1 : 0;
   const uint64_t most = (needed ? kPatience : 1) * options_.log_bytes;
-  const auto done = [this](LogId id) { return std::min(settled_[id], services_.keyspace.applied()[id]); };
+  const auto done = [this](LogId id) { return std::min(settled_[id], services_.keyspace.meta().applied()[id]); };
   for (const auto& [id, log] : logs_.logs()) {
     uint64_t to = std::min(done(id), needed ? (*needed)[id] : UINT64_MAX);
     for (const std::string& node : exchange_.others()) {
@@ -306,7 +306,7 @@ Result<bool> WriterLogs::receive(std::string_view node, std::span<const std::str
     if (from_leader) cut_ = std::move(cut->clock);
   } else if (const auto* const answer = std::get_if<EndAnswer>(&*message)) {
     retirement_.receive(node, *answer);
-  } else if (!services_.keyspace.rebuilding()) {
+  } else if (!services_.keyspace.meta().rebuilding()) {
     retirement_.receive(node, std::get<EndQuestion>(*message));
   }
   return false;

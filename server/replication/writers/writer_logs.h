@@ -82,7 +82,8 @@ class WriterLogs final : private HeldRecords {
   void written() { written_ = logs_.last()[identity_.log]; }
   // Its own earlier records are applied, those of earlier starts too: it may be evaluated on what is applied.
   bool may_write() const {
-    return phase_ == Phase::kServing && services_.keyspace.applied()[identity_.log] == logs_.last()[identity_.log];
+    return phase_ == Phase::kServing &&
+           services_.keyspace.meta().applied()[identity_.log] == logs_.last()[identity_.log];
   }
   // Journals and joins it. Precondition: its dot is next(), its context applied. kFull: no room. kInvalid: larger than
   // what others can be sent, or the backlog is at its limit; the message is for the client. Nothing was done then.
@@ -97,7 +98,7 @@ class WriterLogs final : private HeldRecords {
   void note_awaited(const Clock& clock) { logs_.note_awaited(clock); }
   // Joins what is held and may be joined by now; of a large backlog, one slice.
   void join();
-  bool has_more_to_join() const { return more_to_join_ && !paused_until_ && !services_.keyspace.rebuilding(); }
+  bool has_more_to_join() const { return more_to_join_ && !paused_until_ && !services_.keyspace.meta().rebuilding(); }
   // Joins all that the context covers.
   void join_context(const Clock& context);
   // Once per turn. A leader stops taking in a backlog until the part that it has applied is settled, so that a STRONG
@@ -157,7 +158,7 @@ class WriterLogs final : private HeldRecords {
   Result<bool> take_records(std::string_view node, const ReceivedRecords& message);
 
   LogId own_log() const override { return identity_.log; }
-  const Clock& applied() const override { return services_.keyspace.applied(); }
+  const Clock& applied() const override { return services_.keyspace.meta().applied(); }
   uint64_t base(LogId log) const override { return logs_.base(log); }
   RecordRange range(const Dot& first, uint64_t last, uint64_t max_bytes) const override;
   Clock missing_causes() const override { return logs_.missing_causes(applied(), services_.retired); }

@@ -30,9 +30,9 @@ struct Node {
   }
   void start() {
     keyspace = std::move(Keyspace::open(store, {}).value());
-    WriterRecovery recovery({}, keyspace->applied(), 4096);
+    WriterRecovery recovery({}, keyspace->meta().applied(), 4096);
     for (const lmdb_store::TestEntry& entry : disk.recovered) {
-      if (entry.position < keyspace->flushed_position() || !is_writers_entry(entry.type)) continue;
+      if (entry.position < keyspace->meta().flushed_position() || !is_writers_entry(entry.type)) continue;
       BOOST_REQUIRE(recovery.replay(entry.type, entry.position, entry.payload).ok());
     }
     BOOST_REQUIRE(recovery.end().ok());
@@ -51,15 +51,15 @@ struct Node {
   }
 
   void flush(lmdb_store::Position position) {
-    BOOST_REQUIRE(keyspace->begin_flush(position, Keyspace::kWhole)->run().ok());
-    while (keyspace->finish_flush()) {
+    BOOST_REQUIRE(keyspace->flusher().begin(position, lmdb_store::Flusher::kWhole)->run().ok());
+    while (keyspace->flusher().finish()) {
     }
   }
   void flush_and_release() {
     lmdb_store::Journal& journal = disk.journal();
     BOOST_REQUIRE(journal.write().ok() && journal.sync().ok());
     const lmdb_store::Position position = std::min(logs->flushable_position(), journal.end());
-    BOOST_REQUIRE_GE(position, keyspace->flushed_position());
+    BOOST_REQUIRE_GE(position, keyspace->meta().flushed_position());
     flush(position);
     journal.release(kShard, position);
     journal.release(kShard + 1, journal.end());
@@ -76,7 +76,7 @@ struct Node {
     Record record;
     record.dot = logs->next();
     record.hlc = Hlc{++stamps << 16};
-    record.context = keyspace->applied();
+    record.context = keyspace->meta().applied();
     record.keys.push_back({.database = 0, .remove = true, .key = "key", .elements = {{.value = value}}});
     BOOST_REQUIRE(logs->write(record).ok());
   }
@@ -225,14 +225,14 @@ BOOST_AUTO_TEST_CASE(a_full_log_dictionary_loses_no_write) {
   for (const std::string_view member : {"a", "b"}) {
     Record record;
     record.dot = node.logs->next();
-    record.context = node.keyspace->applied();
+    record.context = node.keyspace->meta().applied();
     record.keys.push_back({.database = 0, .key = "set", .elements = {{.kind = ElementKind::kMember, .id = member}}});
     BOOST_REQUIRE(node.logs->write(record).ok());
   }
   node.flush_and_release();
   node.lose_power();
   KeyState state;
-  BOOST_REQUIRE(node.keyspace->state_of(0, "set", state));
+  BOOST_REQUIRE(node.keyspace->reader().state_of(0, "set", state));
   BOOST_TEST(state.elements().size() == 2u);
 }
 
@@ -266,9 +266,9 @@ BOOST_AUTO_TEST_CASE(a_rebuild_that_was_not_stored_leaves_nothing) {
 
   // Nor later, when another state reaches that far.
   node.turn();
-  node.keyspace->begin_rebuild(Clock{{writer, 7}});
-  node.keyspace->end_rebuild({});
-  node.flush(node.keyspace->flushed_position());
+  node.keyspace->rebuilder().begin(Clock{{writer, 7}});
+  node.keyspace->rebuilder().end({});
+  node.flush(node.keyspace->meta().flushed_position());
   node.lose_power();
   BOOST_TEST(node.held()[writer] == 7u);
 }

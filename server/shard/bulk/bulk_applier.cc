@@ -22,7 +22,7 @@ bool BulkApplier::may_write() const {
 }
 
 bool BulkApplier::makes_progress() const {
-  return may_write() && !shard_.keyspace->damaged() && !shard_.stats.last_flush_failed;
+  return may_write() && !shard_.keyspace->damage().damaged() && !shard_.stats.last_flush_failed;
 }
 
 bool BulkApplier::turn(int64_t now_ms) try {

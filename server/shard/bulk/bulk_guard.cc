@@ -22,11 +22,11 @@ bool ignores_elements(const CommandSpec& spec) {
 std::vector<std::string> BulkGuard::staging_keys() {
   constexpr size_t kKeysPerScan = 256;
   std::vector<std::string> names;
-  if (keyspace_.keys(kBulkDatabase) == 0) return names;
-  std::vector<lmdb_store::Keyspace::ScannedKey> found;
+  if (keyspace_.slots().keys(kBulkDatabase) == 0) return names;
+  std::vector<lmdb_store::ScannedKey> found;
   uint64_t position = 0;
   do {
-    keyspace_.scan(kBulkDatabase, position, kKeysPerScan, lmdb_store::Keyspace::kEverything, found, position);
+    keyspace_.scanner().scan(kBulkDatabase, position, kKeysPerScan, lmdb_store::kEverything, found, position);
   } while (position != 0);
   for (auto& key : found) names.push_back(std::move(key.name));
   return names;
@@ -34,7 +34,7 @@ std::vector<std::string> BulkGuard::staging_keys() {
 
 // A wider lost range does not show that a staging key existed, and must not make every other key unreadable.
 bool BulkGuard::is_staging_lost(const KeyRef& staging) const {
-  if (!keyspace_.is_lost(staging.database, staging.name)) return false;
+  if (!keyspace_.lost().contains_key(staging.database, staging.name)) return false;
   const uint64_t at = lmdb_store::sort_key(staging.database, slot_of(staging.name), staging.hash);
   return !keyspace_.lost().contains(at - 1) && !keyspace_.lost().contains(at + 1);
 }
@@ -43,7 +43,7 @@ std::optional<Database> BulkGuard::locked_database(std::string_view name, bool s
   const KeyRef staging(kBulkDatabase, name);
   if (keyspace_.slots().at(kBulkDatabase, slot_of(name)).keys == 0 && !is_staging_lost(staging)) return std::nullopt;
   reader_.set_pending(shard_.member ? &shard_.member->pending() : nullptr, nullptr);
-  reader_.begin(strong, 0, {{}, {}, keyspace_.applied()});
+  reader_.begin(strong, 0, {{}, {}, keyspace_.meta().applied()});
   reader_.read_at_once(true);
   const std::optional<BulkIntent> intent = BulkIntent::read(reader_, staging);
   return intent ? std::optional(intent->database) : std::nullopt;
@@ -126,14 +126,14 @@ void BulkGuard::cancel_overwritten(Effects& effects) {
 
 bool BulkGuard::wait_if(bool blocked) {
   if (!blocked || std::exchange(has_waiters_, true)) return blocked;
-  staging_keys_seen_ = keyspace_.keys(kBulkDatabase);
+  staging_keys_seen_ = keyspace_.slots().keys(kBulkDatabase);
   copy_seen_ = backup::installs_copy(keyspace_);
   return true;
 }
 
 bool BulkGuard::take_retry(int64_t now_ms) {
   constexpr int64_t kRetryIntervalMs = 50;
-  const bool changed = std::exchange(released_, false) || keyspace_.keys(kBulkDatabase) != staging_keys_seen_ ||
+  const bool changed = std::exchange(released_, false) || keyspace_.slots().keys(kBulkDatabase) != staging_keys_seen_ ||
                        backup::installs_copy(keyspace_) != copy_seen_;
   if (!changed && std::abs(now_ms - retried_ms_) < kRetryIntervalMs) return false;
   retried_ms_ = now_ms;

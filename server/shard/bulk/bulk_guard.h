@@ -22,7 +22,7 @@ class BulkGuard final : private KeyGuard {
   explicit BulkGuard(ShardState& shard) : shard_(shard), keyspace_(*shard.keyspace), reader_(keyspace_) {}
 
   // False: no key is locked, and the other checks may be skipped.
-  bool active() const { return keyspace_.keys(kBulkDatabase) != 0 || !keyspace_.lost().empty(); }
+  bool active() const { return keyspace_.slots().keys(kBulkDatabase) != 0 || !keyspace_.lost().empty(); }
   // The names of all applied staging keys. May throw lmdb_store::DamagedData.
   std::vector<std::string> staging_keys();
 

@@ -10,7 +10,8 @@ bool ActiveExpiry::turn(int64_t now_ms, bool needs_room) {
   const int64_t time_ms = shard_.clock.time(now_ms);
   searched_ms_ = std::min(searched_ms_, time_ms);  // the system's clock may have been set back
   forget_finished_slices();
-  const uint64_t new_ttls = shard_.keyspace->ttl_writes() - std::exchange(ttl_writes_, shard_.keyspace->ttl_writes());
+  const uint64_t new_ttls =
+      shard_.keyspace->expiry().ttl_writes() - std::exchange(ttl_writes_, shard_.keyspace->expiry().ttl_writes());
   const bool active = (enabled_ || needs_room) && !paused() && leads() && runner_.room();
   behind_ &= active;
   debt_ = behind_ ? debt_ + new_ttls : 0;
@@ -27,9 +28,9 @@ bool ActiveExpiry::may_propose() const {
 }
 
 void ActiveExpiry::forget_finished_slices() {
-  if (led_ && !leads()) shard_.keyspace->rewind_expiry();  // proposals may be dropped
+  if (led_ && !leads()) shard_.keyspace->expiry().rewind();  // proposals may be dropped
   led_ = leads();
-  while (!in_flight_.empty() && (!led_ || shard_.keyspace->applied().covers(in_flight_.front().dot))) {
+  while (!in_flight_.empty() && (!led_ || shard_.keyspace->meta().applied().covers(in_flight_.front().dot))) {
     runner_.catalog().expiring_bytes() -= in_flight_.front().bytes;
     in_flight_.pop_front();
   }
@@ -42,7 +43,7 @@ size_t ActiveExpiry::slice_keys() const {
   const auto round_trip_ms =
       static_cast<uint64_t>(shard_.member ? shard_.member->group().round_trip() / consensus::kMillisecond : 0);
   const uint64_t keys = kSliceKeys * std::min(1 + round_trip_ms, kMaxRoundTripFactor) + 2 * debt_;
-  return std::min(keys, shard_.keyspace->reads_at_once() ? kMaxSliceKeys : kMaxColdKeys);
+  return std::min(keys, shard_.keyspace->rows().reads_at_once() ? kMaxSliceKeys : kMaxColdKeys);
 }
 
 void ActiveExpiry::remove_slice(int64_t now_ms) {
@@ -51,13 +52,13 @@ void ActiveExpiry::remove_slice(int64_t now_ms) {
   std::vector<std::pair<Database, std::string>> keys;
   // A pending record may remove the key already, or give it a new life.
   const auto is_pending = [this](Database database, std::string_view name) { return runner_.pending(database, name); };
-  behind_ = shard_.keyspace->expired_keys(searched_ms_, count, keys, is_pending);
+  behind_ = shard_.keyspace->expiry().expired_keys(searched_ms_, count, keys, is_pending);
   debt_ -= std::min<uint64_t>(debt_, keys.empty() ? count : keys.size());
   if (keys.empty() || propose(keys, now_ms)) {
     caught_up_ = !behind_;
   } else {
     behind_ = false;  // without room they expire later; readers do not see them
-    shard_.keyspace->rewind_expiry();
+    shard_.keyspace->expiry().rewind();
   }
 }
 

@@ -26,7 +26,7 @@ bool Evictor::turn(int64_t monotonic_ms, int64_t now_ms) {
   constexpr int64_t kFollowerPatienceMs = 5000;
   const bool wanted = catalog_.options().evicts() || catalog_.options().policy.order == EvictionPolicy::Order::kLfu;
   const bool enabled = !awaits_confirmation() && wanted && !runner_.feed().read_only() &&
-                       !shard_.keyspace->rebuilding() && (!shard_.clustered || shard_.member);
+                       !shard_.keyspace->meta().rebuilding() && (!shard_.clustered || shard_.member);
   monotonic_ms_ = monotonic_ms;
   const bool more = catalog_.turn(monotonic_ms, enabled);
   if (!std::exchange(was_enabled_, enabled) && !enabled) return false;
@@ -48,12 +48,12 @@ void Evictor::publish_usage() {
 
 // A time in the future stays a lower bound until another TTL is set.
 void Evictor::refresh_next_expiry(int64_t time_ms) {
-  const bool written = ttl_writes_ != shard_.keyspace->ttl_writes();
-  ttl_writes_ = shard_.keyspace->ttl_writes();
+  const bool written = ttl_writes_ != shard_.keyspace->expiry().ttl_writes();
+  ttl_writes_ = shard_.keyspace->expiry().ttl_writes();
   if (!catalog_.enabled()) {
     next_expiry_ms_ = 0;
   } else if (written || next_expiry_ms_ < time_ms) {
-    next_expiry_ms_ = budget_->shards() == 1 ? INT64_MAX : shard_.keyspace->next_expiry_ms(time_ms);
+    next_expiry_ms_ = budget_->shards() == 1 ? INT64_MAX : shard_.keyspace->expiry().next_expiry_ms(time_ms);
   }
 }
 
@@ -120,7 +120,7 @@ void Evictor::report_limit(uint64_t bytes) {
 
 bool Evictor::awaits_confirmation() {
   const auto is_old = [](const Dot& dot) { return dot.log.agreed() && !has_identity_tag(dot.log.value); };
-  const Clock& applied = shard_.keyspace->applied();
+  const Clock& applied = shard_.keyspace->meta().applied();
   const bool awaits = catalog_.options().evicts() && !catalog_.options().evicts_old_data &&
                       std::any_of(applied.begin(), applied.end(), is_old);
   if (awaits && shard_.stats.eviction_unconfirmed == 0) {
@@ -140,7 +140,7 @@ bool Evictor::lags() const {
 }
 
 bool Evictor::slice_in_flight() const {
-  return shard_.member && !shard_.member->pending().empty() && !shard_.keyspace->applied().covers(last_slice_);
+  return shard_.member && !shard_.member->pending().empty() && !shard_.keyspace->meta().applied().covers(last_slice_);
 }
 
 // The last slice still counts as excess until it is applied.

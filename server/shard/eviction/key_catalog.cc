@@ -25,14 +25,14 @@ void KeyCatalog::configure(const EvictionOptions& options) {
 bool KeyCatalog::turn(int64_t monotonic_ms, bool enabled) {
   ranking_.set_clock(monotonic_ms);
   if (!restored_.empty() && (!shard_.member || shard_.member->pending().empty())) restored_.clear();
-  shard_.keyspace->keep_sizes(enabled);
+  shard_.keyspace->collections().keep_sizes(enabled);
   if (!enabled) {
     index_.reset();
     unmeasured_.clear();
     out_of_memory_ = false;
     return false;
   }
-  const uint64_t replacements = shard_.keyspace->rebuilds() + shard_.keyspace->salvages();
+  const uint64_t replacements = shard_.keyspace->rebuilder().rebuilds() + shard_.keyspace->salvager().salvages();
   if (!index_ || replacements_ != replacements) {
     index_ = std::make_unique<EvictionIndex>();
     replacements_ = replacements;
@@ -82,7 +82,7 @@ void KeyCatalog::follow(const Record& record) {
   for (const Database database : record.clears) {
     if (!index_ || database >= kUserDatabases) continue;
     index_->erase_database(database);
-    if (shard_.keyspace->keys(database) > 0) restart_scan();  // concurrent writes have survived
+    if (shard_.keyspace->slots().keys(database) > 0) restart_scan();  // concurrent writes have survived
   }
   for (const KeyEffect& effect : record.keys) {
     if (effect.database == kBulkDatabase && index_) follow_bulk_write(effect);
@@ -118,10 +118,10 @@ void KeyCatalog::follow_bulk_write(const KeyEffect& effect) {
 // Whether a committed bulk write has yet to remove elements of the key.
 bool KeyCatalog::is_being_trimmed(const KeyRef& key) const {
   Keyspace& keyspace = *shard_.keyspace;
-  if (keyspace.keys(kBulkDatabase) == 0 || keyspace.slots().at(kBulkDatabase, slot_of(key.name)).keys == 0)
+  if (keyspace.slots().keys(kBulkDatabase) == 0 || keyspace.slots().at(kBulkDatabase, slot_of(key.name)).keys == 0)
     return false;
   Evaluation reader(keyspace);
-  reader.begin(false, 0, {{}, {}, keyspace.applied()});
+  reader.begin(false, 0, {{}, {}, keyspace.meta().applied()});
   reader.read_at_once(true);
   const std::optional<BulkIntent> intent = BulkIntent::read(reader, KeyRef(kBulkDatabase, key.name));
   return intent && intent->database == key.database && intent->action != BulkAction::kReplace;
@@ -131,11 +131,11 @@ bool KeyCatalog::is_being_trimmed(const KeyRef& key) const {
 void KeyCatalog::store(const KeyRef& key, uint32_t rank) try {
   Keyspace& keyspace = *shard_.keyspace;
   const bool trimmed = is_being_trimmed(key);
-  const TableRow* const row = keyspace.find(key.database, key.name, key.hash, true).row;
-  const Keyspace::KeyInfo info = row != nullptr ? keyspace.info(*row, 0) : Keyspace::KeyInfo();
+  const TableRow* const row = keyspace.rows().find(key.database, key.name, key.hash, true).row;
+  const lmdb_store::KeyInfo info = row != nullptr ? keyspace.reader().info(*row, 0) : lmdb_store::KeyInfo();
   if (!info.exists) return index_->erase(catalog_id(key));
-  const Keyspace::KeySize size =
-      trimmed ? Keyspace::KeySize{row->allocated_bytes()} : keyspace.size_of(*row, measure_budget_);
+  const lmdb_store::KeySize size =
+      trimmed ? lmdb_store::KeySize{row->allocated_bytes()} : keyspace.reader().size_of(*row, measure_budget_);
   if (!size.complete) unmeasured_.try_emplace(row->sort_key, key.name);
   index_->put(row->sort_key, size.bytes + kKeyIndexBytes, ranking_.with_expiry(rank, info.expire_at_ms),
               is_pinned(info.expire_at_ms));
@@ -161,8 +161,8 @@ void KeyCatalog::apply_restored(const KeyRef& key) {
   const auto restored = restored_.extract(catalog_id(key));
   if (!restored) return;
   const int64_t idle_s = std::min(restored.mapped().idle_s.value_or(0), EvictionRanking::kMaxIdleSeconds);
-  if (TableRow* const row = shard_.keyspace->cached_row(restored.key()))
-    shard_.keyspace->set_idle_s(*row, static_cast<uint32_t>(idle_s));
+  if (TableRow* const row = shard_.keyspace->rows().cached_row(restored.key()))
+    shard_.keyspace->rows().set_idle_s(*row, static_cast<uint32_t>(idle_s));
   if (EvictionIndex::Entry* const entry = counts_reads() ? index_->find(restored.key()) : nullptr)
     entry->rank = ranking_.rank_of(restored.mapped());
 }
@@ -177,16 +177,16 @@ void KeyCatalog::restart_scan() {
 bool KeyCatalog::scan_slice() try {
   constexpr size_t kSliceKeys = 256;
   Keyspace& keyspace = *shard_.keyspace;
-  for (; !scanned_all() && keyspace.keys(scan_database_) == 0; ++scan_database_) scan_position_ = 0;
+  for (; !scanned_all() && keyspace.slots().keys(scan_database_) == 0; ++scan_database_) scan_position_ = 0;
   if (scanned_all()) return false;
-  std::vector<Keyspace::ScannedKey> found;
-  keyspace.scan(scan_database_, scan_position_, kSliceKeys, Keyspace::kEverything, found, scan_position_);
-  for (const Keyspace::ScannedKey& scanned : found) {
+  std::vector<lmdb_store::ScannedKey> found;
+  keyspace.scanner().scan(scan_database_, scan_position_, kSliceKeys, lmdb_store::kEverything, found, scan_position_);
+  for (const lmdb_store::ScannedKey& scanned : found) {
     const KeyRef key(scan_database_, scanned.name);
     const uint64_t id = catalog_id(key);
     if (index_->find(id) != nullptr) continue;
-    const TableRow* const row = keyspace.cached_row(id);
-    const int64_t idle_s = row != nullptr ? keyspace.idle_s(*row) : ranking_.now_ms() / 1000 + 1;
+    const TableRow* const row = keyspace.rows().cached_row(id);
+    const int64_t idle_s = row != nullptr ? keyspace.rows().idle_s(*row) : ranking_.now_ms() / 1000 + 1;
     store(key, ranking_.rank_of({idle_s, std::nullopt}));
   }
   if (scan_position_ == 0) ++scan_database_;
@@ -216,16 +216,16 @@ void KeyCatalog::check_memory() {
 // Two keys may share a sort key, so the TTL is checked again.
 std::optional<std::string> KeyCatalog::evictable_name(uint64_t id) try {
   Keyspace& keyspace = *shard_.keyspace;
-  const TableRow* row = keyspace.cached_row(id);
+  const TableRow* row = keyspace.rows().cached_row(id);
   if (row == nullptr) {
     const Database database = lmdb_store::sort_key_database(id);
-    std::vector<Keyspace::ScannedKey> found;
+    std::vector<lmdb_store::ScannedKey> found;
     uint64_t next = 0;
-    keyspace.scan(database, lmdb_store::scan_position(id), 1, Keyspace::kEverything, found, next);
-    for (const Keyspace::ScannedKey& key : found) keyspace.find(database, key.name, hash64(key.name), true);
-    row = keyspace.cached_row(id);
+    keyspace.scanner().scan(database, lmdb_store::scan_position(id), 1, lmdb_store::kEverything, found, next);
+    for (const lmdb_store::ScannedKey& key : found) keyspace.rows().find(database, key.name, hash64(key.name), true);
+    row = keyspace.rows().cached_row(id);
   }
-  if (row == nullptr || is_pinned(keyspace.info(*row, 0).expire_at_ms)) return std::nullopt;
+  if (row == nullptr || is_pinned(keyspace.reader().info(*row, 0).expire_at_ms)) return std::nullopt;
   return std::string(row->key());
 } catch (const lmdb_store::DamagedData&) {
   return std::nullopt;

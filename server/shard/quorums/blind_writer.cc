@@ -45,7 +45,7 @@ Evaluation& BlindWriter::begin(int64_t now_ms) {
   evaluation_.begin(false, head.hlc.ms(), head);
   record.dot = head.dot;
   record.hlc = head.hlc;
-  record.context = keyspace_->applied();
+  record.context = keyspace_->meta().applied();
   return evaluation_;
 }
 
@@ -62,7 +62,7 @@ std::optional<RecordRun> BlindWriter::commit(uint64_t max_bytes) {
   Encoder out(run.records.emplace_back());
   encode_record(record, out);
   if (run.bytes() > max_bytes) return std::nullopt;
-  keyspace_->apply(record, Replay::kNo);
+  keyspace_->applier().apply(record, Replay::kNo);
   return run;
 }
 

@@ -22,8 +22,8 @@ class BlindWriter {
   BlindWriter(LogId log, HybridClock& clock);
 
   // The last record that was written; number 0 before the first.
-  Dot last() const { return {log_, keyspace_->applied()[log_]}; }
-  uint64_t memory_bytes() const { return keyspace_->memory_bytes(); }
+  Dot last() const { return {log_, keyspace_->meta().applied()[log_]}; }
+  uint64_t memory_bytes() const { return keyspace_->memory().used_bytes(); }
 
   // Starts a record. The caller runs commands on the result.
   Evaluation& begin(int64_t now_ms);

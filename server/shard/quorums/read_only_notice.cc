@@ -19,7 +19,7 @@ void ReadOnlyNotice::follow_replica() {
 void ReadOnlyNotice::send(NodeIndex node) const {
   lmdb_store::Keyspace& keyspace = shard_.keyspace();
   if (shard_.protocol_version() < kRelayProtocol || role_version_ != backup::applied_role_version(keyspace)) return;
-  links_.send(node, kMessageKind, keyspace.applied().agreed(), read_only_);
+  links_.send(node, kMessageKind, keyspace.meta().applied().agreed(), read_only_);
 }
 
 void ReadOnlyNotice::receive(WordReader& in) {

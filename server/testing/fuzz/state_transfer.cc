@@ -16,10 +16,10 @@ struct TransferReplica {
   void write() {
     const uint64_t index = log.last() + 1;
     const std::string text = std::to_string(index), member = text + std::string(64, 'm');
-    Record record{.dot = {kTransferLog, index}, .hlc = Hlc{index}, .context = keyspace->applied()};
+    Record record{.dot = {kTransferLog, index}, .hlc = Hlc{index}, .context = keyspace->meta().applied()};
     record.keys.push_back({.database = 0, .key = "{a}text", .elements = {{.value = text}}});
     record.keys.push_back({.database = 0, .key = "{a}set", .elements = {{.kind = ElementKind::kMember, .id = member}}});
-    keyspace->apply(record, Replay::kNo);
+    keyspace->applier().apply(record, Replay::kNo);
     log.append({1, encoded(record), {}});
   }
 
@@ -32,7 +32,7 @@ struct TransferReplica {
 bool transfer(uint8_t kind, const std::function<void(std::string&)>& tamper) {
   TransferReplica from, to;
   for (TransferReplica* const replica : {&to, &from, &from, &from}) replica->write();
-  from.keyspace->mark_lost(0, "{a}lost");
+  from.keyspace->damage().mark_lost(0, "{a}lost");
   RebuildSource source(0, kTransferLog, *from.keyspace, 100);
   Rebuild rebuild(0, kTransferLog, 1, "n1", *to.keyspace);
   if (kind == kMerkleTransfer) rebuild.keep_equal_buckets();
@@ -55,8 +55,8 @@ bool transfer(uint8_t kind, const std::function<void(std::string&)>& tamper) {
   }
   if (rebuild.state() != Rebuild::State::kDone) return false;
   const Rebuild::Outcome outcome = rebuild.finish();
-  CHECK(outcome.base.term <= outcome.source_term && outcome.base.index == to.keyspace->applied()[kTransferLog]);
-  CHECK(to.keyspace->begin_flush(0, lmdb_store::Keyspace::kWhole)->run().ok());
+  CHECK(outcome.base.term <= outcome.source_term && outcome.base.index == to.keyspace->meta().applied()[kTransferLog]);
+  CHECK(to.keyspace->flusher().begin(0, lmdb_store::Flusher::kWhole)->run().ok());
   return true;
 }
 

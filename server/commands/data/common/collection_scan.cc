@@ -12,7 +12,7 @@
 namespace capstan {
 namespace {
 
-constexpr uint64_t kLastCursor = (uint64_t{1} << lmdb_store::Keyspace::kPositionBits) - 1;
+constexpr uint64_t kLastCursor = (uint64_t{1} << lmdb_store::kScanPositionBits) - 1;
 // Up to here Redis packs whole scores as integers while a sorted set is small, and ZSCAN shows them as they are stored.
 constexpr double kMaxPackedInteger = 0x1p62;
 

@@ -201,7 +201,7 @@ Outcome restore(Call& call) {
 // nullopt: the error is replied.
 std::optional<uint64_t> dump_cursor(Call& call, std::string_view text) {
   const std::optional<uint64_t> cursor = parse_cursor(text);
-  if (cursor && *cursor >> lmdb_store::Keyspace::kPositionBits == 0) return cursor;
+  if (cursor && *cursor >> lmdb_store::kScanPositionBits == 0) return cursor;
   reply_error(call, "ERR invalid cursor");
   return std::nullopt;
 }
@@ -250,7 +250,7 @@ Outcome rdb_scan(Call& call) {
   constexpr size_t kKeysPerCall = 256;
   std::optional<uint64_t> cursor = dump_cursor(call, call.args[1]);
   if (!cursor) return Outcome::kDone;
-  if (call.eval().keyspace().damaged()) throw lmdb_store::DamagedData("an export would lack the damaged keys");
+  if (call.eval().keyspace().damage().damaged()) throw lmdb_store::DamagedData("an export would lack the damaged keys");
   call.eval().without_use();
   std::vector<Scanned> found;
   if (call.eval().scan(call.database, *cursor, kKeysPerCall, found) == Lookup::kNotResident) return Outcome::kFetch;

@@ -11,7 +11,7 @@ inline constexpr std::string_view kImportMarksKey = "imports";  // in kFeedDatab
 
 // False if the shard certainly has no mark, and the command is not an importer's.
 inline bool may_involve_import(const lmdb_store::Keyspace& keyspace, const Call& call) {
-  return keyspace.keys(kFeedDatabase) != 0 || call.importer != 0;
+  return keyspace.slots().keys(kFeedDatabase) != 0 || call.importer != 0;
 }
 
 // In the applied state.

@@ -28,7 +28,7 @@ Outcome scan(Call& call) {
     const char* const end = std::to_chars(digits, digits + sizeof digits, next).ptr;
     call.reply().bulk({digits, static_cast<size_t>(end - digits)});
   };
-  if (*cursor >> lmdb_store::Keyspace::kPositionBits != 0) {
+  if (*cursor >> lmdb_store::kScanPositionBits != 0) {
     // No cursor of ours; it lies behind all keys.
     write_cursor(0);
     call.reply().array(0);

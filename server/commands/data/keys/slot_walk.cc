@@ -15,10 +15,10 @@ constexpr uint64_t kFewestRows = 100;
 bool SlotWalk::advance(lmdb_store::Keyspace& keyspace, int64_t now_ms) {
   const uint64_t wanted = std::min(count_, keyspace.slots().at(database_, slot_).keys);
   if (keys_.size() >= wanted) return false;
-  std::vector<lmdb_store::Keyspace::ScannedKey> found;
+  std::vector<lmdb_store::ScannedKey> found;
   uint64_t next = 0;
-  keyspace.scan(database_, position_, std::clamp(wanted - keys_.size(), kFewestRows, kRowsPerTurn), now_ms, found,
-                next);
+  keyspace.scanner().scan(database_, position_, std::clamp(wanted - keys_.size(), kFewestRows, kRowsPerTurn), now_ms,
+                          found, next);
   for (auto& key : found) {
     if (keys_.size() >= wanted || slot_of(key.name) != slot_) return false;
     keys_.push_back(std::move(key.name));

@@ -22,7 +22,7 @@ class SlotWalk {
 
  private:
   static uint64_t first_position(Slot slot) {
-    return uint64_t{slot} << (lmdb_store::Keyspace::kPositionBits - 14);  // a slot has 14 bits
+    return uint64_t{slot} << (lmdb_store::kScanPositionBits - 14);  // a slot has 14 bits
   }
 
   const Database database_;

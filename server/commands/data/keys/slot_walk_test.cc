@@ -37,10 +37,10 @@ class World {
  private:
   void commit() {
     Record& record = effects_.record();
-    record.context = keyspace->applied();
+    record.context = keyspace->meta().applied();
     record.dot = Dot{kAgreed, record.context[kAgreed] + 1};
     record.hlc = Hlc::at_ms(static_cast<int64_t>(record.dot.number));
-    keyspace->apply(record, Replay::kNo);
+    keyspace->applier().apply(record, Replay::kNo);
     effects_.reset();
   }
 

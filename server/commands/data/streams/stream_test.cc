@@ -25,18 +25,18 @@ struct StreamReplica {
 
   Evaluation& begin(Hlc stamp = {}, int64_t now_ms = 1) {
     Record& record = evaluation.effects().record();
-    const Dot dot{log, keyspace->applied()[log] + 1};
+    const Dot dot{log, keyspace->meta().applied()[log] + 1};
     evaluation.begin(log.agreed(), now_ms, {dot, stamp, record.context});
     record.dot = dot;
     record.hlc = stamp;
-    record.context = keyspace->applied();
+    record.context = keyspace->meta().applied();
     return evaluation;
   }
 
   void deliver(const Record& record) {
     if (!reference.admits(record)) return;
     reference.apply(record);
-    keyspace->apply(record, Replay::kNo);
+    keyspace->applier().apply(record, Replay::kNo);
   }
 
   Entries entries() {

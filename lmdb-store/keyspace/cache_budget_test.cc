@@ -1,0 +1,47 @@
+#include "lmdb-store/keyspace/cache_budget.h"
+
+#include <boost/test/unit_test.hpp>
+
+#include "lmdb-store/testing/keyspace_testing.h"
+
+namespace capstan::lmdb_store {
+
+BOOST_AUTO_TEST_SUITE(cache_budget_test)
+
+using keyspace_testing::Fixture;
+
+BOOST_FIXTURE_TEST_CASE(only_clean_rows_and_pages_are_evicted, Fixture) {
+  set("key", "value");
+  add_members("set", 1000);
+  const uint64_t used = keyspace->memory().used_bytes();
+  evict_all();
+  BOOST_TEST(keyspace->memory().used_bytes() == used);
+  flush();
+  evict_all();
+  BOOST_TEST((keyspace->rows().size() == 0 && keyspace->collections().memory_bytes() == 0));
+  check();
+}
+
+BOOST_FIXTURE_TEST_CASE(eviction_stops_at_the_limit, Fixture) {
+  for (int i = 0; i < 100; ++i) set("key" + std::to_string(i), std::string(1000, 'v'));
+  flush();
+  CacheBudget& memory = keyspace->memory();
+  const uint64_t limit = memory.used_bytes() - keyspace->rows().row_bytes() / 2;
+  memory.set_limits(limit, 1);
+  for (int pass = 0; pass < 3; ++pass) memory.evict(1000);
+  BOOST_TEST((memory.used_bytes() <= limit && keyspace->rows().size() == 50));
+}
+
+BOOST_FIXTURE_TEST_CASE(eviction_waits_until_a_finished_flush_has_marked_its_rows, Fixture) {
+  set("clean", "value");
+  flush();
+  set("flushed", "value");
+  begin_flush();
+  write_flush();
+  evict_all();
+  BOOST_TEST(keyspace->rows().size() == 2u);
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan::lmdb_store

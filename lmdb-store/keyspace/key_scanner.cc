@@ -1,0 +1,132 @@
+#include "lmdb-store/keyspace/key_scanner.h"
+
+#include <algorithm>
+#include <memory>
+#include <span>
+
+#include "base/check.h"
+
+namespace capstan::lmdb_store {
+
+namespace {
+
+constexpr uint64_t kNoSortKey = UINT64_MAX;
+
+// Walks LMDB's key rows.
+class StoredRows {
+ public:
+  StoredRows(ReadView& view, uint64_t from) : cursor_(view.cursor(Table::kKeys)) {
+    char key[8];
+    store_be64(key, from);
+    valid_ = cursor_->seek({key, sizeof key});
+  }
+  uint64_t sort_key() const { return valid_ ? load_be64(cursor_->key().data()) : kNoSortKey; }
+  uint64_t sort_key_in(size_t bucket) const {
+    const uint64_t key = sort_key();
+    return key != kNoSortKey && DirtySet::bucket_of(key) == bucket ? key : kNoSortKey;
+  }
+  StoredRow row() const {
+    const Result<StoredRow> row = decode_row(cursor_->key(), cursor_->value());
+    CHECK(row.ok(), row.error().message);
+    return *row;
+  }
+  void next() { valid_ = cursor_->next(); }
+
+ private:
+  std::unique_ptr<Cursor> cursor_;
+  bool valid_ = false;
+};
+
+bool has_row_named(std::span<TableRow* const> rows, std::string_view key) {
+  return std::any_of(rows.begin(), rows.end(), [key](const TableRow* row) { return row->key() == key; });
+}
+
+}  // namespace
+
+bool KeyScanner::reads_ahead() const {
+  constexpr uint64_t kSmallStoreBytes = 1 << 20;
+  return rows_.store().size_bytes() > kSmallStoreBytes && !rows_.store().damaged();
+}
+
+void KeyScanner::add_if_visible(const StoredRow& row, int64_t now_ms, std::vector<ScannedKey>& out) const {
+  if (row.payload.empty()) return;
+  if (now_ms == kEverything) return out.push_back({std::string(row.id)});
+  if (!lost_.empty() && lost_.contains(row.word)) return;
+  const KeyInfo key = reader_.info(row.payload, now_ms);
+  if (key.exists && !key.expired) out.push_back({std::string(row.id), key.kind});
+}
+
+// A bucket's unflushed rows from a sort key on, in key order, including absent ones. Returns at least `count` if there
+// are as many, all rows at the last one's position, and one more. The limit matters because keys with a common hash tag
+// share a bucket.
+std::vector<TableRow*> KeyScanner::changed_rows(size_t bucket, uint64_t from, size_t count, const FlushJob* running) {
+  const auto before = [](const TableRow* row, uint64_t sort_key) { return row->sort_key < sort_key; };
+  const DirtySet::Rows& dirty = rows_.dirty().sorted_key_rows(bucket);
+  const auto first = std::lower_bound(dirty.begin(), dirty.end(), from, before);
+  const DirtySet::Bucket* flushing = running ? running->bucket(bucket) : nullptr;
+  if (!flushing || flushing->keys.empty()) {
+    auto end = first + static_cast<ptrdiff_t>(std::min(count, static_cast<size_t>(dirty.end() - first)));
+    while (end != first && end != dirty.end() &&
+           scan_position((*end)->sort_key) == scan_position((*(end - 1))->sort_key)) {
+      ++end;
+    }
+    return {first, end == dirty.end() ? end : end + 1};
+  }
+  std::vector<TableRow*> rows(first, dirty.end());
+  for (TableRow* row : flushing->keys) {
+    if (!row->has(TableRow::kReplaced) && row->sort_key >= from) rows.push_back(row);
+  }
+  std::sort(rows.begin(), rows.end(), in_key_order);
+  return rows;
+}
+
+void KeyScanner::scan(Database database, uint64_t position, size_t count, int64_t now_ms, std::vector<ScannedKey>& out,
+                      uint64_t& next) {
+  // Asked before the view opens: the view may lack the rows of a job that ends in between.
+  const FlushJob* const running = flusher_.running_job();
+  const std::unique_ptr<ReadView> view = rows_.open_view();
+  const uint64_t from = first_sort_key_at(database, position);
+  // Not ignores_store(): the rows that a finished job wrote after its clear are found only in LMDB.
+  const bool cleared = rows_.cleared(database) || (running && running->cleared[database]);
+  StoredRows stored(*view, cleared ? kNoSortKey : from);
+  size_t visited = 0;
+  uint64_t last_position = UINT64_MAX;
+  for (size_t bucket = DirtySet::bucket_of(from); bucket / DirtySet::kBucketsPerDatabase == database; ++bucket) {
+    const std::vector<TableRow*> changed = changed_rows(bucket, from, count - std::min(visited, count), running);
+    for (size_t i = 0;;) {
+      const uint64_t at = std::min(i < changed.size() ? changed[i]->sort_key : kNoSortKey, stored.sort_key_in(bucket));
+      if (at == kNoSortKey) break;
+      if (visited >= count && scan_position(at) != last_position) {
+        next = scan_position(at);
+        return;
+      }
+      last_position = scan_position(at);
+      const size_t first = i;
+      for (; i < changed.size() && changed[i]->sort_key == at; ++i, ++visited) {
+        add_if_visible({at, changed[i]->key(), changed[i]->payload()}, now_ms, out);
+      }
+      for (; stored.sort_key() == at; stored.next(), ++visited) {
+        const StoredRow row = stored.row();
+        if (!has_row_named(std::span(changed).subspan(first, i - first), row.id)) add_if_visible(row, now_ms, out);
+      }
+    }
+  }
+  next = 0;
+}
+
+void KeyScanner::for_each_key(SortKeyRange range, absl::FunctionRef<void(Database, std::string_view)> visit) {
+  constexpr uint64_t kKeysPerScan = 16;
+  const Database database = sort_key_database(range.first);
+  const uint64_t count = std::min(kKeysPerScan, range.last - range.first + 1);
+  uint64_t position = scan_position(range.first);
+  do {
+    std::vector<ScannedKey> found;
+    scan(database, position, count, kEverything, found, position);
+    for (const ScannedKey& key : found) {
+      const uint64_t sort = SortKeyRange::of_key(database, key.name).first;
+      if (range.first <= sort && sort <= range.last) visit(database, key.name);
+    }
+  } while (position != 0 && position <= scan_position(range.last));
+}
+
+}  // namespace capstan::lmdb_store

@@ -1,0 +1,42 @@
+// What a key row contributes to its slot's statistics and to the expiry index.
+#pragma once
+
+#include <cstdint>
+#include <string_view>
+
+#include "lmdb-store/collections/collection_form.h"
+#include "lmdb-store/rows/log_dictionary.h"
+#include "lmdb-store/rows/row.h"
+#include "lmdb-store/rows/slot_statistics.h"
+#include "lmdb-store/rows/string_form.h"
+
+namespace capstan::lmdb_store {
+
+struct RowStanding {
+  bool exists = false;  // the key has more than a TTL
+  uint64_t digest = 0;
+  int64_t expire_at_ms = kNeverExpires;
+  uint64_t generation = 0;  // of its chunks or pages; 0: none
+  bool pages = false;
+
+  bool expiring() const { return exists && expire_at_ms != kNeverExpires; }
+};
+
+// The change to a slot's statistics when one row replaces another.
+inline SlotStatistic slot_change(const RowStanding& before, const RowStanding& after) {
+  return {after.digest - before.digest, uint64_t{after.exists} - uint64_t{before.exists},
+          uint64_t{after.expiring()} - uint64_t{before.expiring()}};
+}
+
+// `hash` is hash64() of the key. An empty payload and a null row contribute nothing.
+RowStanding standing_of(const StringForm& form, uint64_t hash, const LogDictionary& logs);
+RowStanding standing_of(const CollectionForm& form);
+RowStanding standing_of(std::string_view payload, uint64_t hash, const LogDictionary& logs);
+inline RowStanding standing_of(const TableRow* row, uint64_t hash, const LogDictionary& logs) {
+  return row != nullptr ? standing_of(row->payload(), hash, logs) : RowStanding{};
+}
+
+// Returns kNeverExpires for a collection without a TTL.
+int64_t expiry_time_of(const CollectionForm& form);
+
+}  // namespace capstan::lmdb_store
