@@ -24,6 +24,7 @@ COVERED_ELSEWHERE = {
     "rdb.scan": "migration",
     "rdb.consumer": "migration",
     **dict.fromkeys(("rdb.check", "rdb.import", "rdb.imports"), "migration_failures"),
+    "rdb.usage": "migration_memory",
     "restore-asking": "migration_follow",
     "capstan|key": "http_cluster",
     "capstan|metrics": "monitoring",

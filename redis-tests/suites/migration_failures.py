@@ -1,16 +1,14 @@
 """What an import leaves when its input is bad, or when its source, its target or the tool itself dies."""
 
 import pathlib
-import re
 import signal
 
 from testbed.backup_tools import Tool, attempt
 from testbed.cluster import CALM
 from testbed.harness import info, wait_for
 from testbed.import_tools import (
-    DEADLINE_S, SOURCE, FakeSource, Importer, StallingProxy, address, following, rdb_file, rdb_key, rdb_string,
-    run_import)
-from testbed.link_relay import Relay
+    DEADLINE_S, SOURCE, FakeSource, Importer, StallingProxy, TargetRelay, address, following, rdb_file, rdb_key,
+    rdb_string, run_import)
 from testbed.released_server import LAST, released_server
 from testbed.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 
@@ -83,64 +81,6 @@ def test_checks_come_before_deleting(context):
     assert run_import(context, server, allowed, "--replace", "--user", "prefixed", "-a", "any")["imported"] == 1
 
 
-def memory_used(server):
-    return int(info(server, "memory")["maxmemory_used"])
-
-
-def test_the_memory_limit_is_checked_before_deleting(context):
-    server, source = target_with_data(context, **{"maxmemory-policy": "volatile-lru"}), context.reference_server(SOURCE)
-    replace = ("--from", address(source), "--replace")
-    fills = [[["SET", i, "v" * size] for i in range(keys)] for keys, size in ((500, 1), (100, 2000), (3, 70_000))]
-    for keys, elements, width in ((100, 1, 1), (10, 100, 20), (50, 2, 100), (2, 1000, 8)):
-        items = [(key, str(i).rjust(width, "v")) for key in range(keys) for i in range(elements)]
-        for name, *words in (["RPUSH"], ["SADD"], ["HSET"], ["ZADD", 0.1], ["XADD", "*", "field"]):
-            fills.append([[name, key, *words, item] + ([item] if name == "HSET" else []) for key, item in items])
-    fills.append(fills[-1] + [["XGROUP", "CREATE", 0, "g", 0], ["XREADGROUP", "GROUP", "g", "c", "STREAMS", 0, ">"]])
-    for fill in fills:
-        run_all(source, [["FLUSHALL"], *fill])
-        run_all(server, [["FLUSHALL"], ["CONFIG", "SET", "maxmemory", 1000], ["SET", "own", 1]])
-        error = run_import(context, server, *replace).get("error", "")
-        assert "cannot evict" in error and contents(server) == OWN and not downloads(server), error
-        advised = int(re.search(r"raise maxmemory to (\d+)", error)[1])
-        server.call("CONFIG", "SET", "maxmemory", advised)
-        assert run_import(context, server, *replace)["ok"], fill[-1]
-        wait_for(lambda: advised / 2 < memory_used(server) <= advised, f"the estimate for {fill[-1]} is close")
-
-
-def test_only_keys_without_a_ttl_must_fit(context):
-    server = target_with_data(context, **{"maxmemory": "1mb", "maxmemory-policy": "volatile-lru"})
-    expiry, value = b"\xfc" + FAR_MS.to_bytes(8, "little"), "v" * 50_000
-    long_list = expiry + b"\1\1l\x28" + rdb_string(value) * 40  # it has no TTL while it loads
-    path = written(server, rdb_file(long_list))
-    assert "cannot evict" in run_import(context, server, path, "--replace", "--dry-run")["error"]
-    for policy, prefix, warns in (("volatile-lru", expiry, 1), ("allkeys-lru", b"", 1), ("noeviction", b"", 0)):
-        server.call("CONFIG", "SET", "maxmemory-policy", policy)
-        path = written(server, rdb_file(*[prefix + rdb_key(i, value) for i in range(40)]))
-        with Importer(context, server, path, "--replace") as importer:
-            assert importer.report()["ok"] and importer.log().count("evicts some") == warns
-
-
-def test_each_node_needs_memory_only_for_its_shards(context):
-    limit = {"maxmemory": "1mb", "maxmemory-policy": "volatile-lru"}
-    node = context.cluster(2, {"shards": 8, **limit, **CALM}, replicas=1).nodes[0]
-    for keys, fits in ((2500, False), (1100, True)):
-        path = written(node, rdb_file(*[rdb_key(i, "v" * 900) for i in range(keys)]))
-        fields = run_import(context, node, path, "--replace")
-        assert fields["ok"] if fits else "cannot evict" in fields["error"], fields
-
-
-def test_running_out_of_memory_names_a_remedy(context):
-    server = target_with_data(context, **{"maxmemory": "1mb", "maxmemory-policy": "volatile-lru"})
-    source = context.reference_server(SOURCE)
-    with following(context, server, source) as importer:
-        source.call("SET", "large", "v" * 2_000_000)
-        wait_for(lambda: source.call("INCR", "n") and importer.process.poll() is not None, "it fails", DEADLINE_S)
-        remedy = re.search(r"CONFIG SET \S+ \S+", importer.report()["error"])[0]
-    assert server.call(*remedy.split()).value == b"OK"
-    assert run_import(context, server, "--from", address(source), "--replace")["ok"]
-    assert_holds(server, contents(source))
-
-
 def test_a_cluster_in_an_upgrade_is_not_marked(context):
     program = released_server(context, LAST)
     cluster = context.cluster(directives=CALM, start=False)
@@ -155,6 +95,48 @@ def test_a_cluster_in_an_upgrade_is_not_marked(context):
     with Importer(context, node, written(node, rdb_file(rdb_key("own", 1))), "--replace") as importer:
         assert importer.report()["ok"] and "Warning" in importer.log(), importer.log()
     assert run_import(context, node, "--finish")["ok"] and contents(node) == OWN
+    check_lua_code(context, node, has_alias=False)
+
+
+def check_lua_code(context, target, *options, has_alias, entry=None):
+    """Precondition: the target holds OWN."""
+    def load(*parts):
+        path = written(target, rdb_file(*parts, rdb_key("new", 1)))
+        return run_import(context, entry or target, path, "--replace", *options, timeout=SHORT_S)
+
+    good = library("good", "redis.register_function('answer', function() return 7 end) return -- the end")
+    valkey = library("valkey", "server.register_function('other', function() end)")
+    bad = [library("bad", "not lua"), library("bad", "redis.register_function('f')"),
+           b"\xfa" + rdb_string("lua") + rdb_string("not lua")]
+    functions = target.call("FUNCTION", "LIST").plain()
+    for code in bad + [valkey] * (not has_alias):
+        fields = load(good, code)
+        assert not fields["ok"] and [row["count"] for row in fields["unsupported"]] == [1], fields
+        assert contents(target) == OWN and target.call("FUNCTION", "LIST").plain() == functions
+    assert load(good, valkey * has_alias, b"\xfa" + rdb_string("lua") + rdb_string("return 1"))["ok"]
+    assert target.call("FCALL", "answer", 0).value == 7 and target.call("KEYS", "*").plain() == [b"new"]
+
+
+class EarlierRelease(TargetRelay):
+    def answer(self, server, command):
+        if command[0] in (b"RDB.IMPORT", b"RDB.IMPORTS", b"RDB.CHECK", b"RDB.USAGE"):
+            return b"-ERR unknown command\r\n"
+        return super().answer(server, command)
+
+
+def test_lua_code_is_checked_on_a_target_without_marks(context):
+    server = target_with_data(context)
+    with EarlierRelease(server) as relay:
+        check_lua_code(context, server, has_alias=False, entry=relay)
+    server = target_with_data(context)
+    server.call("ACL", "SETUSER", "old", "on", "nopass", "~*", "+@all", "-@admin", "+config|get")
+    check_lua_code(context, server, "--user", "old", "-a", "any", has_alias=True)
+
+
+def test_lua_code_is_checked_on_the_last_release(context):
+    server = context.server(program=released_server(context, LAST))
+    run_all(server, [["SET", "own", 1], ["FUNCTION", "LOAD", LIBRARY]])
+    check_lua_code(context, server, has_alias=False)
 
 
 def test_valkey_functions(context):
@@ -323,6 +305,80 @@ def test_the_importer_is_killed_while_following(context):
     assert run_import(context, server, "--finish") == {"imports": 0, "restored": 0, "ok": True}
 
 
+def test_a_killed_finish_does_not_open_the_target(context):
+    server, source = target_with_data(context), source_with_ttls(context)
+    with following(context, server, source) as importer:
+        importer.kill()
+    with TargetRelay(server, lambda command: command[0] == b"SCAN") as relay:
+        with Importer(context, relay, "--finish") as finisher:
+            finisher.wait_for(relay.stopped.is_set, "it begins to restore TTLs")
+    assert error_of(server, "TTL", "session") == error_of(server, "SET", "k", 1) == b"LOADING"
+    assert run_import(context, server, "--finish")["restored"] == 2
+    assert_holds(server, contents(source))
+
+
+def test_a_refused_write_is_marked_without_the_importer(context):
+    server = context.server()
+    for line in ("RPUSH own 1", "MOVE own 1", "COPY missing copy"):
+        relay = TargetRelay(server, lambda command: command[0] == b"RDB.IMPORT" and b"stale" in command)
+        with FakeSource() as source, relay, following(context, relay, source) as importer:
+            run_all(server, [["SET", "own", 1], ["COPY", "own", "own", "DB", 1]])
+            source.send(f"MULTI; {line}; SET later 1; EXEC")
+            importer.wait_for(relay.stopped.is_set, "it has read the reply")
+        assert "lack writes" in run_import(context, server, "--finish").get("error", ""), line
+
+
+def test_an_unfinished_import_is_not_exported(context):
+    server, source = target_with_data(context), source_with_ttls(context)
+    path = pathlib.Path(server.root, "out.rdb")
+    with following(context, server, source):
+        assert "not cut over" in report(context, server, "export", path).get("error", ""), "its TTLs are held"
+    assert run_import(context, server, "--finish")["ok"]
+    server.call("CONFIG", "RESETSTAT")
+    interrupt_loading(context, server, "--merge", "--online")
+    assert "LOADING" in report(context, server, "export", path).get("error", "") and not path.exists()
+    assert error_of(server, "RDB.SCAN", 0) == b"LOADING", "redis-cli --rdb relies on the server"
+    assert run_import(context, server, "--finish", "--force")["ok"] and report(context, server, "export", path)["ok"]
+
+
+def test_a_cut_over_from_a_replica_needs_its_primary(context):
+    server, primary = target_with_data(context), source_with_ttls(context)
+    replica = context.reference_server(SOURCE)
+    primary.call("CONFIG", "SET", "repl-ping-replica-period", 1)
+    replica.call("REPLICAOF", primary.host, primary.port)
+    wait_for(lambda: info(replica, "replication")["master_link_status"] == "up", "the replica is linked", DEADLINE_S)
+    with following(context, server, replica) as importer:
+        primary.call("SET", "later", 1)
+        importer.cut_over()
+    assert_holds(server, contents(primary))
+    with following(context, server, replica, timeout=SHORT_S) as importer:
+        primary.kill()
+        wait_for(lambda: info(replica, "replication")["master_link_status"] == "down", "the link breaks", DEADLINE_S)
+        importer.process.send_signal(signal.SIGINT)
+        assert "link to its primary is down" in importer.report().get("error", "")
+    assert error_of(server, "SET", "k", 1) == b"READONLY" and run_import(context, server, "--finish")["ok"]
+
+
+def test_a_cut_over_waits_for_a_replica_whose_link_is_silent(context):
+    server = context.server()
+    with FakeSource() as source, following(context, server, source) as importer:
+        source.more_info = b"master_link_status:up\r\n"
+        source.send("PING")
+        importer.process.send_signal(signal.SIGINT)
+        importer.wait_for(lambda: "Waiting to hear" in importer.log(), "it distrusts the replica")
+        source.send("SET own 1; PING")
+        assert importer.report()["ok"]
+    assert contents(server) == OWN
+
+
+def test_a_cut_over_gives_up_on_a_silent_replica(context):
+    context.require_deep()  # it waits for Redis' ping period
+    with FakeSource() as source, following(context, context.server(), source, timeout=SHORT_S) as importer:
+        source.more_info = b"master_link_status:up\r\n"
+        importer.process.send_signal(signal.SIGINT)
+        assert "is silent" in importer.report().get("error", "")
+
+
 def test_ttls_are_restored_in_a_backup_of_a_merge(context):
     server, source = context.server(), source_with_ttls(context)
     backups = pathlib.Path(server.root, "backups")
@@ -363,12 +419,12 @@ def test_malformed_marks(context):
     assert server.call("CONSISTENCY", "LOCAL", "IMPORT", 1).is_error and contents(server) == OWN
 
 
-class RefusingRelay(Relay):
+class RefusingRelay(TargetRelay):
     """Answers the write of the key `first` with TRYAGAIN, as a deposed leader does, and passes on the later ones."""
 
     def __init__(self, node):
-        super().__init__(node, lambda command: False)
-        self.root, self.queuing, self.doomed = node.root, False, False
+        super().__init__(node)
+        self.queuing, self.doomed = False, False
 
     def answer(self, server, command):
         self.queuing = command[0] == b"MULTI" or (self.queuing and command[0] != b"EXEC")

@@ -99,6 +99,34 @@ def test_every_write_command_of_other_versions(context):
         assert writes - ran == set(), program
 
 
+def consumers(server):
+    return {row[1] for row in server.call("XINFO", "CONSUMERS", "s", "g").plain()}
+
+
+def follow_idle_consumers(context, program):
+    """A source does not replicate every consumer that it creates. The target has those that its own replica has."""
+    source, replica = context.server(SOURCE, program=program), context.server(SOURCE, program=program)
+    replica.call("REPLICAOF", source.host, source.port)
+    wait_for(lambda: info(replica, "replication")["master_link_status"] == "up", "the replica is linked", DEADLINE_S)
+    with following(context, shared["one"], source) as importer:
+        run_all(source, parsed("""XADD s 1-1 f v; XADD s 2-1 f v; XADD s 3-1 f v; XGROUP CREATE s g 0;
+            XREADGROUP GROUP g busy STREAMS s >; XREADGROUP GROUP g late STREAMS s >; XGROUP CREATECONSUMER s g made;
+            XREADGROUP GROUP g noack NOACK STREAMS s >; XREADGROUP GROUP g history STREAMS s 0; XDEL s 2-1 3-1;
+            XCLAIM s g early 9000000 1-1; XCLAIM s g deleted 0 2-1; XAUTOCLAIM s g swept 0 3-1; SET done 1"""))
+        importer.cut_over()
+    wait_for(lambda: replica.call("EXISTS", "done").value, "the replica has all writes", DEADLINE_S)
+    assert {b"busy", b"made"} <= consumers(shared["one"]) == consumers(replica) <= consumers(source)
+
+
+def test_idle_consumers_of_redis_7(context):
+    follow_idle_consumers(context, context.reference)
+
+
+def test_idle_consumers_of_other_versions(context):
+    for program in other_servers(context):
+        follow_idle_consumers(context, program)
+
+
 def test_migrate_from_a_cluster_node(context):
     node, target = cluster_node(context, context.reference), shared["four"]
     run_all(node, [["RPUSH", "moved", 1, 2], ["PEXPIREAT", "moved", FAR_MS]])

@@ -11,6 +11,7 @@ import tempfile
 import threading
 
 from testbed.harness import Skip, free_port, wait_for
+from testbed.link_relay import Relay
 from testbed.resp import encode, to_bytes
 
 DEADLINE_S = 120
@@ -166,6 +167,14 @@ class StallingProxy(Listener):
         copy(client, server, self._limit)
 
 
+class TargetRelay(Relay):
+    """Stands in for the target of an Importer."""
+
+    def __init__(self, node, stops_at=lambda command: False):
+        super().__init__(node, stops_at)
+        self.root = node.root
+
+
 class FakeSource(Listener):
     """Serves one snapshot, then the commands given to send(). Every command has its key as its first argument."""
 
@@ -176,6 +185,7 @@ class FakeSource(Listener):
         self.offset = 0
         self.unsent_bytes = 0  # by which its data is ahead of the stream
         self.replication_id = b"f" * 40
+        self.more_info = b""  # lines of INFO replication
         self._transfer = b"$%d\r\n%s" % (len(snapshot) + missing_bytes, snapshot)
         self._dies = missing_bytes > 0
         self._link = None
@@ -217,7 +227,7 @@ class FakeSource(Listener):
         if words[0] == b"INFO":
             text = b"#\r\nmaster_replid:%s\r\nmaster_repl_offset:%d\r\n"
             position = self.replication_id, self.offset + self.unsent_bytes
-            return bulk(b"" if words[1] == b"keyspace" else text % position)
+            return bulk(b"" if words[1] == b"keyspace" else text % position + self.more_info)
         if words[0] == b"COMMAND":
             first = 0 if words[2].startswith(b"ft.") else 1
             return b"*1\r\n*6\r\n%s:-2\r\n*0\r\n:%d\r\n:%d\r\n:1\r\n" % (bulk(words[2]), first, first)

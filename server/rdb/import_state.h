@@ -27,4 +27,9 @@ constexpr std::optional<ImportState> parse_import_state(std::string_view name) {
   return std::nullopt;
 }
 
+// Whether a write that succeeded on the source has failed on the target, by its name in lower case and its RESP reply.
+constexpr bool has_failed(std::string_view command, std::string_view reply) {
+  return reply.starts_with('-') || (reply == ":0\r\n" && (command == "copy" || command == "move"));
+}
+
 }  // namespace capstan::rdb

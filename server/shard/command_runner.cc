@@ -346,8 +346,11 @@ Outcome CommandRunner::run_in_transaction(const CommandSpec& spec, Call& call) {
   evaluation_.take_lookups();  // of a stored script
   if (call.from_script && notices_.active() && (spec.flags & kReadonly) != 0)
     for_each_key(spec, call.args, [&](size_t i) { notices_.read_by_script(call.args[i]); });
+  const size_t reply_start = call.reply().position();
   const Outcome outcome = bulk_guard_.active() ? bulk_guard_.run(spec, call) : run_data_command(spec, call);
   count_lookups(spec, call);
+  if (call.importer != 0) [[unlikely]]
+    note_import_result(spec, call, reply_start);
   return outcome;
 }
 

@@ -1,15 +1,28 @@
 // capstan-admin export: downloads an RDB file by SYNC, and gives it its name once it is verified.
 #include <sys/stat.h>
 
+#include "server/tools/import/import_target.h"
 #include "server/tools/import/rdb_file.h"
 #include "server/tools/subcommand.h"
 
 namespace capstan::tools {
 namespace {
 
+// The server refuses the export too, but once the file has begun it cannot tell the client why. Earlier releases lack
+// the command, and the user may lack the permission.
+void require_no_import(const ConnectionOptions& options) try {
+  ServerConnection server(options);
+  const std::vector<UnfinishedImport> imports = unfinished_imports(server, "STRONG");
+  if (imports.empty()) return;
+  throw std::runtime_error("LOADING " + imports[0].describe() + "; complete it, or run import --finish");
+} catch (const ReplyError&) {
+  return;
+}
+
 Report export_rdb(const GlobalOptions& options, const std::string& path) {
   if (struct stat status{}; lstat(path.c_str(), &status) == 0 && !S_ISREG(status.st_mode))
     throw std::runtime_error(path + " exists and is not a regular file");
+  require_no_import(options.server);
   ServerConnection server(options.server);
   server.call({"CONSISTENCY", "STRONG"});
   const auto keys = static_cast<double>(std::max<uint64_t>(server.count_keys(), 1));
@@ -23,6 +36,7 @@ Report export_rdb(const GlobalOptions& options, const std::string& path) {
   try {
     socket.send_command({"SYNC"});
     survey_rdb(file.downloader(socket, progress), UINT64_MAX, survey);
+    require_no_import(options.server);
     file.publish(path);
   } catch (const std::runtime_error& error) {
     std::remove(partial.c_str());

@@ -1,4 +1,5 @@
 // capstan-admin import: loads an RDB file, or copies a live Redis and follows it until cut-over (docs/migration.md).
+#include <algorithm>
 #include <csignal>
 #include <filesystem>
 #include <iostream>
@@ -6,6 +7,8 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/number_text.h"
+#include "server/tools/import/code_check.h"
+#include "server/tools/import/cut_over.h"
 #include "server/tools/import/rdb_file.h"
 #include "server/tools/import/rdb_loader.h"
 #include "server/tools/import/source_follower.h"
@@ -28,6 +31,7 @@ struct ImportArguments {
   bool skip_unsupported = false;
   bool dry_run = false;
   bool online = false;
+  bool allow_eviction = false;
   bool finish = false;
   bool force = false;
 };
@@ -56,7 +60,7 @@ std::string download_path(const std::string& source, const std::string& target) 
 class Import {
  public:
   Import(const GlobalOptions& options, const ImportArguments& arguments)
-      : options_(options), arguments_(arguments), target_(options.server) {
+      : options_(options), arguments_(arguments), target_(options.server), memory_(target_, arguments.allow_eviction) {
     const bool live = !arguments.source_address.empty();
     mark_.source =
         live ? arguments.source_address : std::filesystem::absolute(arguments.file).lexically_normal().string();
@@ -79,7 +83,12 @@ class Import {
       while (arguments_.follow && !follow()) reload();
       source_.reset();
       hold_.release(target_.pipeline());
+      target_.reconnect();  // the server may have closed a connection that was idle during the load
+      evicts_ = memory_.check_result();
       target_.finish();
+    } catch (const OverLimit& error) {
+      loaded_ = true;
+      return failure(error.what());
     } catch (const std::runtime_error& error) {
       return failure(error.what());
     }
@@ -102,7 +111,7 @@ class Import {
   void survey(const rdb::Input::Source& input) {
     const bool replaces_all = arguments_.replace;
     survey_ = RdbSurvey(target_.limits(), [this, replaces_all](RdbSurvey::Code code, std::string_view source) {
-      return target_.check_code(code, source, replaces_all);
+      return check_target_code(target_, code, source, replaces_all);
     });
     survey_rdb(input, target_.limits().string_bytes, survey_);
   }
@@ -151,8 +160,15 @@ class Import {
   }
 
   void require_memory() {
-    const std::string warning = check_memory(target_, survey_.memory, arguments_.merge);
-    if (!warning.empty()) std::cerr << "Warning: " << printable(warning) << ".\n";
+    using Mode = TargetMemory::Mode;
+    const Mode merge = is_repeated() ? Mode::kRepeatedMerge : Mode::kMerge;
+    memory_.check_estimate(survey_.memory, arguments_.merge ? merge : Mode::kReplace);
+  }
+
+  bool is_repeated() const {
+    return std::any_of(target_.unfinished().begin(), target_.unfinished().end(), [this](const auto& earlier) {
+      return earlier.source == mark_.source || earlier.snapshot == mark_.source;
+    });
   }
 
   // A user who may mark the target may write all keys. PEXPIREAT without a valid time changes nothing.
@@ -257,12 +273,13 @@ class Import {
     std::cerr << "Following the source. To cut over, stop its writers, then press Ctrl-C.\n";
     ProgressBar bar(!options_.json);
     for (int64_t next_report_ms = 0; cut_over_requested == 0; follower_->step()) {
-      if (options_.json || monotonic_ms() < next_report_ms) continue;
-      bar.show(1, std::to_string(follower_->commands()) + " commands applied, " + lag_text());
+      if (monotonic_ms() < next_report_ms) continue;
+      memory_.check_growth();
+      if (!options_.json) bar.show(1, std::to_string(follower_->commands()) + " commands applied, " + lag_text());
       next_report_ms = monotonic_ms() + kReportIntervalMs;
     }
     bar.show(1, "cutting over once the source is idle");
-    cut_over();
+    cut_over(*source_, *follower_, options_.server.timeout_s);
     return true;
   } catch (const SnapshotNeeded& reason) {
     follower_->settle();
@@ -270,21 +287,11 @@ class Import {
     return false;
   }
 
-  void cut_over() {
-    constexpr int64_t kIdleMs = 500;
-    for (bool idle = false; !idle;) {
-      const int64_t asked_ms = monotonic_ms();
-      const int64_t end = source_->source_offset();
-      do {
-        follower_->step();
-      } while (!follower_->has_applied(end));
-      idle = follower_->last_write_ms() + kIdleMs <= asked_ms;
-    }
-  }
-
   std::string lag_text() {
     try {
-      return std::to_string(source_->source_offset() - source_->offset()) + " bytes behind";
+      const SourceStatus status = source_->status();
+      if (status.link_is_down) return "the source has lost its primary";
+      return std::to_string(status.offset - source_->offset()) + " bytes behind";
     } catch (const std::runtime_error& error) {
       return printable(error.what());
     }
@@ -295,7 +302,7 @@ class Import {
   // Leaves the target marked, with its TTLs restored if it has the whole snapshot. Returns the advice.
   std::string abandon() {
     const std::string repeat = std::string("again with ") + (arguments_.merge ? "--merge" : "--replace");
-    const bool whole = loaded_ && follower_->settle();
+    const bool whole = loaded_ && (!follower_ || follower_->settle());
     source_.reset();
     bool restored = false;
     try {
@@ -306,6 +313,7 @@ class Import {
         restored = true;
       }
       if (whole) target_.set_state(ImportState::kStopped);
+      if (whole && !follower_) remove_download();
       target_.give_up();
     } catch (const std::runtime_error& error) {
       std::cerr << "capstan-admin: cannot update the target: " << printable(error.what()) << '\n';
@@ -314,6 +322,7 @@ class Import {
       const bool kept = !mark_.snapshot.empty() && std::filesystem::exists(mark_.snapshot);
       return "The import is incomplete; run it " + repeat + (kept ? ". The snapshot is kept in " + mark_.snapshot : "");
     }
+    if (!follower_) return "The target has the whole snapshot. Run import --finish to end the import";
     return "The import is incomplete. The target has an earlier state of the source" + (whole ? "" : stale_text()) +
            (restored ? ", and its TTLs are restored" : "") + ". Run the import " + repeat +
            ", or keep that state with import --finish" + (whole ? "" : " --force");
@@ -327,7 +336,7 @@ class Import {
   }
 
   Report failure(const std::string& problem) {
-    const std::string error = is_superseded(problem) ? problem : problem + ". " + memory_advice(problem) + abandon();
+    const std::string error = is_superseded(problem) ? problem : problem + ". " + abandon();
     std::cerr << "capstan-admin: " << printable(error) << '\n';
     Report failed = report(false, "");
     failed.fields["error"] = error;
@@ -339,6 +348,7 @@ class Import {
         "Imported " + std::to_string(counts_.keys) + " keys; " + std::to_string(counts_.expired) + " had expired.\n";
     const uint64_t commands = follower_ ? follower_->commands() : 0;
     if (follower_) text += "Cut over after " + std::to_string(commands) + " further commands.\n";
+    if (evicts_) text += "The keys exceed the target's maxmemory, so it evicts some of them.\n";
     Json others = Json::array();
     std::string error;
     for (const UnfinishedImport& other : target_.unfinished()) {
@@ -351,6 +361,7 @@ class Import {
     Report done = report(error.empty(), text);
     done.fields.update(
         {{"imported", counts_.keys}, {"expired", counts_.expired}, {"commands", commands}, {"unfinished", others}});
+    done.fields["evicts"] = evicts_;
     if (!error.empty()) {
       std::cerr << "capstan-admin: " << printable(error) << '\n';
       done.fields["error"] = error;
@@ -373,39 +384,44 @@ class Import {
   const GlobalOptions& options_;
   const ImportArguments& arguments_;
   ImportTarget target_;
+  TargetMemory memory_;
   UnfinishedImport mark_;
   RdbSurvey survey_;
   LoadCounts counts_;
   ExpiryHold hold_;
   std::optional<RedisSource> source_;
   std::optional<SourceFollower> follower_;
-  bool loaded_ = false;  // the follower has begun
+  bool loaded_ = false;  // the follower has begun, or the whole snapshot has turned out too large
+  bool evicts_ = false;
 };
 
-// Accepts what unfinished imports have left. It needs no source, and can be repeated.
-Report finish_imports(const GlobalOptions& options, bool force) {
-  ImportTarget target(options.server);
-  UnfinishedImport mark{.source = "an earlier release", .state = ImportState::kFollowing, .online = true};
-  std::string text;
+void require_whole_data(const ImportTarget& target) {
   for (const UnfinishedImport& found : target.unfinished()) {
-    if (found.state > ImportState::kFollowing && !force)
+    if (found.state > ImportState::kFollowing)
       throw std::runtime_error(found.describe() + ". Repeat it, or accept the incomplete data with --finish --force");
-    const bool online = mark.online && found.online;
-    if (text.empty() || found.state > mark.state) mark = found;
-    mark.state = std::max(mark.state, ImportState::kFollowing);
-    mark.online = online;
-    text += "Accepted: " + printable(found.describe()) + ".\n";
   }
+}
+
+// Accepts what unfinished imports have left. It needs no source, and can be repeated.
+Report finish_imports(const GlobalOptions& options, const ImportArguments& arguments) {
+  ImportTarget target(options.server);
+  if (!arguments.force) require_whole_data(target);
   const size_t imports = target.unfinished().size();
-  target.start(mark, true);
-  ExpiryHold unmarked;  // the one range that an import without marks uses
+  std::string text;
+  for (const UnfinishedImport& found : target.unfinished()) text += "Accepted: " + printable(found.describe()) + ".\n";
+  target.adopt();
+  if (!arguments.force) require_whole_data(target);  // an import may have been running until now
+  ExpiryHold unmarked;                               // the one range that an import without marks uses
   unmarked.assume_held();
   const uint64_t restored =
-      imports > 0 || force ? ExpiryHold::release_all(target.pipeline()) : unmarked.release(target.pipeline());
+      imports > 0 || arguments.force ? ExpiryHold::release_all(target.pipeline()) : unmarked.release(target.pipeline());
+  target.reconnect();  // the server may have closed a connection that was idle during the scan
+  const bool evicts = imports > 0 && TargetMemory(target, arguments.allow_eviction).check_result();
   target.finish();
   return {true,
           {{"imports", imports}, {"restored", restored}},
-          text + "Restored " + std::to_string(restored) + " TTLs. The target is open to clients.\n"};
+          text + "Restored " + std::to_string(restored) + " TTLs. The target is open to clients" +
+              (evicts ? ", and evicts the keys that exceed its maxmemory.\n" : ".\n")};
 }
 
 std::string check_source_address(const std::string& address) {
@@ -439,13 +455,14 @@ Action define_import(CLI::App& command) {
       command.add_flag("--merge", arguments->merge, "Overwrite keys of the same name, and keep others")
           ->excludes(replace);
   command.add_flag("--online", arguments->online, "Serve the target's clients while merging")->needs(merge);
+  command.add_flag(kAllowEvictionFlag, arguments->allow_eviction, kAllowEvictionHelp);
   CLI::Option* const skip =
       command.add_flag("--skip-unsupported", arguments->skip_unsupported, "Leave out what Capstan cannot hold");
   CLI::Option* const dry_run =
       command.add_flag("--dry-run", arguments->dry_run, "Only run the checks")->excludes(follow);
   finish->excludes(file, from, replace, merge, skip, dry_run);
   return [arguments](const GlobalOptions& options) {
-    return arguments->finish ? finish_imports(options, arguments->force) : Import(options, *arguments).run();
+    return arguments->finish ? finish_imports(options, *arguments) : Import(options, *arguments).run();
   };
 }
 

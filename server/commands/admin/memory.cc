@@ -1,4 +1,4 @@
-// MEMORY.
+// MEMORY, and RDB.USAGE, which tells a tool that loads data whether the keys fit maxmemory.
 #include <algorithm>
 #include <string>
 
@@ -9,6 +9,7 @@
 #include "server/node/node.h"
 #include "server/process/memory_use.h"
 #include "server/process/text.h"
+#include "server/shard/eviction/key_catalog.h"
 
 namespace capstan {
 namespace {
@@ -178,6 +179,22 @@ Outcome help(Call& call) {
 
 constexpr std::string_view kGatherTips = "nondeterministic_output request_policy:all_shards response_policy:special";
 
+// Replies one row: the node's maxmemory (0 if the shard does not evict), its policy, the bytes of all keys, the bytes
+// of those that the policy cannot evict, and whether all keys have been measured.
+Outcome rdb_usage(Call& call) {
+  const auto& catalog = dynamic_cast<const KeyCatalog&>(*call.eval().usage());
+  const bool evicts = catalog.enabled() && catalog.options().evicts();
+  resp::Writer& reply = call.reply();
+  reply.array(1);
+  reply.array(5);
+  reply.integer(evicts ? static_cast<int64_t>(catalog.options().max_bytes) : 0);
+  reply.bulk(catalog.options().policy.name);
+  reply.integer(static_cast<int64_t>(catalog.live_bytes()));
+  reply.integer(static_cast<int64_t>(catalog.pinned_bytes()));
+  reply.integer(!evicts || catalog.complete() ? 1 : 0);
+  return Outcome::kDone;
+}
+
 constexpr CommandSpec kSubcommands[] = {
     {.name = "doctor",
      .arity = 2,
@@ -241,6 +258,20 @@ constexpr CommandSpec kCommands[] = {
      .complexity = "Depends on the subcommand",
      .summary = "What the memory is used for",
      .subcommands = kSubcommands},
+    {.name = "rdb.usage",
+     .arity = 1,
+     .flags = kAdmin | kNoscript | kNoMulti,
+     .keys = {},
+     .scope = Scope::kEveryShard,
+     .run = rdb_usage,
+     .categories = "",
+     .key_use = "",
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(1)",
+     .summary = "Internal to capstan-admin: reports the memory limit and the size of every shard",
+     .syntax = "",
+     .join = Join::kConcat},
 };
 
 }  // namespace

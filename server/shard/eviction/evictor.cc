@@ -4,6 +4,7 @@
 #include <cstdlib>
 
 #include "base/identity_tag.h"
+#include "server/commands/data/dump/import_marks.h"
 #include "server/process/log.h"
 #include "server/replication/words.h"
 
@@ -57,7 +58,12 @@ void Evictor::refresh_next_expiry(int64_t time_ms) {
   }
 }
 
+// An import writes a collection in pieces, and follows changes to keys, so none may go missing before it has ended.
 void Evictor::update_limit(int64_t time_ms) {
+  if (has_import_marks(*shard_.keyspace)) {
+    node_is_full_ = false;
+    return catalog_.set_limits(UINT64_MAX, INT64_MAX);
+  }
   const uint64_t max_bytes = catalog_.options().max_bytes;
   const uint64_t others = budget_->bytes_beside(shard_.id);
   uint64_t limit = max_bytes - std::min(max_bytes, others);

@@ -76,7 +76,7 @@ void ImportTarget::read_unfinished() {
   while (mark_problem_.empty()) {
     try {
       unfinished_ = unfinished_imports(control(), "STRONG");
-      mark_problem_ = check_permissions({{"RDB.IMPORT", "END", id_}, {"RDB.CHECK", "SCRIPT", ""}}, true);
+      mark_problem_ = check_permissions({{"RDB.IMPORT", "END", id_}, {"RDB.CHECK", "SCRIPT", ""}, {"RDB.USAGE"}}, true);
       return;
     } catch (const ReplyError& error) {
       const bool upgrading = error.has_prefix("TRYAGAIN imports");
@@ -91,21 +91,6 @@ SlotTable ImportTarget::slot_table() {
   const auto shards = read_directive(control(), "shards");
   if (shards < 1 || shards > kSlots) throw std::runtime_error("the target reports an invalid number of shards");
   return SlotTable::even(static_cast<uint32_t>(shards));
-}
-
-std::string ImportTarget::check_code(RdbSurvey::Code code, std::string_view source, bool replaces_all) {
-  if (!mark_problem_.empty()) {
-    if (!replaces_all) return {};
-    throw std::runtime_error("--replace cannot check the snapshot's Lua code on this target: " + mark_problem_);
-  }
-  const char* const kind = code == RdbSurvey::Code::kScript ? "SCRIPT" : replaces_all ? "ALONE" : "MERGE";
-  try {
-    control().call({"RDB.CHECK", kind, std::string(source)});
-    return {};
-  } catch (const ReplyError& error) {
-    if (!error.has_prefix("ERR")) throw;
-    return error.what();
-  }
 }
 
 // A transaction checks each command's name and permissions when it is queued.
@@ -137,6 +122,12 @@ void ImportTarget::start(const UnfinishedImport& mark, bool alone) {
   change_mark("START", {std::string(rdb::name_of(state_)), lease_ms_, alone ? "ALONE" : "MERGE",
                         mark.online ? "ONLINE" : "OFFLINE", mark.source, mark.snapshot});
   if (mark_problem_.empty()) heartbeat_ = std::jthread([this](const std::stop_token& stop) { renew_lease(stop); });
+}
+
+void ImportTarget::adopt() {
+  reconnect();
+  change_mark("ADOPT", {});
+  if (mark_problem_.empty()) unfinished_ = unfinished_imports(control(), "STRONG");
 }
 
 void ImportTarget::reconnect() {

@@ -33,21 +33,23 @@ class ImportTarget {
 
   const TargetLimits& limits() const { return limits_; }
   SlotTable slot_table();
-  // As of the construction, or of finish().
+  // As of the construction, adopt() or finish().
   const std::vector<UnfinishedImport>& unfinished() const { return unfinished_; }
   // Why the target cannot be marked: it is of an earlier release, or the user may not. Empty if it can.
   const std::string& mark_problem() const { return mark_problem_; }
+  bool has_earlier_release() const { return !mark_problem_.empty() && !mark_problem_.starts_with("NOPERM"); }
   // For questions. It is independent of the pipeline.
   ServerConnection& control() { return *control_; }
-  // Precondition: start().
+  // Precondition: start() or adopt().
   WritePipeline& pipeline() { return *pipeline_; }
 
-  // Neither changes the target. They return the error, or nothing.
-  std::string check_code(RdbSurvey::Code code, std::string_view source, bool replaces_all);
+  // Returns the error that one of the commands would get, or nothing. It does not change the target.
   std::string check_permissions(const std::vector<std::vector<std::string>>& commands, bool with_keys);
 
   // Marks the target, and takes over from an earlier attempt; with `alone`, from all other imports.
   void start(const UnfinishedImport& mark, bool alone);
+  // Takes over the marks of all imports, and stops those that still run. Clients gain no access until finish().
+  void adopt();
   void set_state(rdb::ImportState state);
   // Keeps idle connections open, and makes the pipeline fail if the import has been superseded.
   void keep_alive();

@@ -41,24 +41,18 @@ uint64_t MemoryEstimate::size_of(const rdb::Key& key) const {
 void MemoryEstimate::end_key(const rdb::Key& key) {
   slots_.resize(kSlots);
   SlotBytes& slot = slots_[slot_of(key.name)];
-  const uint64_t bytes = size_of(key);
-  (key.expire_at_ms ? slot.expiring : slot.lasting) += bytes;
-  if (key.expire_at_ms && key.type != rdb::Type::kString)
-    slot.largest_expiring_collection = std::max(slot.largest_expiring_collection, bytes);
+  (key.expire_at_ms ? slot.expiring : slot.lasting) += size_of(key);
   discard_key();
 }
 
 MemoryEstimate::Need MemoryEstimate::need(const std::vector<uint32_t>& shards, const SlotTable& table) const {
   Need total;
   for (const uint32_t shard : shards) {
-    uint64_t loading = 0;  // the shards load in parallel
     const SlotRange range = table.slots_of(shard);
     for (size_t i = range.first; i < range.end && i < slots_.size(); ++i) {
       total.all_bytes += slots_[i].lasting + slots_[i].expiring;
       total.pinned_bytes += slots_[i].lasting;
-      loading = std::max(loading, slots_[i].largest_expiring_collection);
     }
-    total.pinned_bytes += loading;
   }
   return total;
 }

@@ -12,7 +12,7 @@ class MemoryEstimate {
  public:
   struct Need {
     uint64_t all_bytes = 0;
-    uint64_t pinned_bytes = 0;  // the most that has no TTL at any time of the load
+    uint64_t pinned_bytes = 0;  // of the keys without a TTL
   };
 
   void add_string(size_t bytes) { value_bytes_ += bytes; }
@@ -29,7 +29,6 @@ class MemoryEstimate {
   struct SlotBytes {
     uint64_t lasting = 0;
     uint64_t expiring = 0;
-    uint64_t largest_expiring_collection = 0;  // it gets its TTL after its last element
   };
 
   uint64_t size_of(const rdb::Key& key) const;

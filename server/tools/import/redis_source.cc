@@ -119,9 +119,10 @@ Json RedisSource::call(const std::vector<std::string>& command) {
   return reply;
 }
 
-int64_t RedisSource::source_offset() {
+SourceStatus RedisSource::status() {
   const std::string info = call({"INFO", "replication"});
-  return parse_integer(info_field(info, "master_repl_offset")).value_or(0);
+  const std::string_view link = info_field(info, "master_link_status");
+  return {parse_integer(info_field(info, "master_repl_offset")).value_or(0), !link.empty(), link == "down"};
 }
 
 // One transaction per key, because a node of a Redis Cluster refuses keys of several slots in one.

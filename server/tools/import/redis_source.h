@@ -24,6 +24,12 @@ struct KeyCopy {
   std::optional<int64_t> expire_at_ms;
 };
 
+struct SourceStatus {
+  int64_t offset = 0;  // the end of its replication stream
+  bool is_replica = false;
+  bool link_is_down = false;  // to its primary
+};
+
 class RedisSource {
  public:
   // Requests a full synchronization. The snapshot is next on socket().
@@ -37,9 +43,9 @@ class RedisSource {
   // after it has passed on all that arrived.
   void poll(int64_t applied, const std::function<void(Words)>& apply);
 
-  // Positions in the replication stream: what poll() has passed on, and what the source has written by now.
+  // The position in the replication stream up to which poll() has passed commands on.
   int64_t offset() const { return offset_; }
-  int64_t source_offset();
+  SourceStatus status();
 
   Json call(const std::vector<std::string>& command);
   // Fails if the source has restarted, since it could have lost the keys.

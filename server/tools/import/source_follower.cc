@@ -92,9 +92,14 @@ void SourceFollower::take(Words command) {
     in_transaction_ = same_word(name, "multi");
   } else if (same_word(name, "select")) {
     database_ = static_cast<uint64_t>(parse_integer(command.back()).value_or(-1));
-  } else if (!is_named(name, {"ping", "replconf", "publish", "spublish"})) {
+  } else if (same_word(name, "ping")) {
+    idle_ping_offset_ = source_->offset();
+  } else if (!is_named(name, {"replconf", "publish", "spublish"})) {
     ++commands_;
-    if (!is_named(name, {"del", "unlink", "hdel"})) last_write_ms_ = monotonic_ms();  // expiry deletes
+    if (!is_named(name, {"del", "unlink", "hdel"})) {  // expiry deletes
+      last_write_ms_ = monotonic_ms();
+      idle_ping_offset_ = 0;
+    }
     for (const std::string_view word : command) planned_bytes_ += word.size() + sizeof(std::string);
     plan(Command(command.begin(), command.end()));
   }
@@ -313,7 +318,7 @@ bool SourceFollower::on_reply(const resp::Reply& reply, uint64_t number) {
   Sent& sent = sent_.front();
   const std::vector<Write>& writes = sent.group.writes;
   const auto is_refused = [this](const Write& write, const resp::Reply& result) {
-    if (!result.is_error()) return result.bytes == ":0\r\n" && is_named(write.command[0], {"copy", "move"});
+    if (!result.is_error()) return rdb::has_failed(lower(write.command[0]), result.bytes);
     if (!is_refusal(result)) throw std::runtime_error(write.command[0] + " failed: " + std::string(result.text));
     if (write.keys.written.empty()) report(write.command[0] + " (" + std::string(result.text) + ")", {});
     return true;

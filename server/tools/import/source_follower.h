@@ -38,6 +38,8 @@ class SourceFollower {
   bool has_applied(int64_t offset) const { return applied_offset_ >= offset && stale_.empty() && !in_transaction_; }
   // When the last write arrived that an idle source would not have made.
   int64_t last_write_ms() const { return last_write_ms_; }
+  // The position of the last PING, or 0 if such a write has followed it.
+  int64_t idle_ping_offset() const { return idle_ping_offset_; }
   uint64_t commands() const { return commands_; }
   const Findings& unsupported() const { return unsupported_; }
   // The commands that made copies necessary.
@@ -108,6 +110,7 @@ class SourceFollower {
   bool splits_transaction_ = false;
   int64_t applied_offset_ = 0;
   int64_t last_write_ms_ = 0;
+  int64_t idle_ping_offset_ = 0;
   int64_t last_stale_ms_ = 0;
 
   uint64_t commands_ = 0;

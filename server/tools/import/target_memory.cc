@@ -5,71 +5,84 @@
 namespace capstan::tools {
 namespace {
 
-constexpr const char* kLiftLimit =
-    "run CONFIG SET maxmemory-policy noeviction on every node, which keeps all keys on disk";
-
-// The shards of each node. Without a map, as on a single node, one node has them all.
-std::map<std::string, std::vector<uint32_t>> shards_by_node(ServerConnection& server, const SlotTable& table) try {
-  std::map<std::string, std::vector<uint32_t>> nodes;
-  const Json map = to_object(server.call({"CAPSTAN", "MAP"}));
-  for (const Json& row : map.at("shards")) {
-    const Json shard = to_object(row);
-    for (const Json& node : shard.at("replicas")) nodes[node.get<std::string>()].push_back(shard.at("shard"));
-  }
-  return nodes;
-} catch (const ReplyError&) {
-  return {{"", table.ids()}};
-}
-
-MemoryEstimate::Need need_of_fullest_node(ImportTarget& target, const MemoryEstimate& estimate) {
-  const SlotTable table = target.slot_table();
-  MemoryEstimate::Need most;
-  for (const auto& [node, shards] : shards_by_node(target.control(), table)) {
-    const MemoryEstimate::Need need = estimate.need(shards, table);
-    most = {std::max(most.all_bytes, need.all_bytes), std::max(most.pinned_bytes, need.pinned_bytes)};
-  }
-  return most;
-}
-
-// nullopt: the target ignores maxmemory, because an earlier release runs it or has created it.
-std::optional<uint64_t> used_bytes(ServerConnection& server) try {
-  std::map<std::string, std::string> memory = server.info("memory");
-  if (memory["maxmemory_unconfirmed_shards"] != "0") return std::nullopt;
-  return std::stoull(memory.at("maxmemory_used"));
-} catch (const ReplyError& error) {
-  if (!error.has_prefix("NOPERM")) throw;
-  return 0;
+MemoryEstimate::Need larger_of(MemoryEstimate::Need first, MemoryEstimate::Need second) {
+  return {std::max(first.all_bytes, second.all_bytes), std::max(first.pinned_bytes, second.pinned_bytes)};
 }
 
 }  // namespace
 
-std::string check_memory(ImportTarget& target, const MemoryEstimate& estimate, bool keeps_keys) {
-  const auto setting = [&](const char* name) {
-    return target.control().call({"CONFIG", "GET", name}).at(1).get<std::string>();
-  };
-  const uint64_t limit = std::stoull(setting("maxmemory"));
-  if (limit == 0) return {};
-  const std::string policy = setting("maxmemory-policy");
-  const std::optional<uint64_t> used = policy == "noeviction" ? std::nullopt : used_bytes(target.control());
-  if (!used) return {};
-  const MemoryEstimate::Need need = need_of_fullest_node(target, estimate);
-  const uint64_t kept = keeps_keys ? *used : 0;
-  const bool pins = policy.starts_with("volatile");
-  const std::string wanted = std::to_string(kept + need.all_bytes);
-  const std::string remedy = ". To hold all keys, raise maxmemory to " + wanted + " on every node, or " + kLiftLimit;
-  const std::string limit_text = "the target's maxmemory of " + std::to_string(limit);
-  if (pins && need.pinned_bytes > limit) {
-    throw std::runtime_error("the snapshot needs about " + std::to_string(need.pinned_bytes) + " bytes that " + policy +
-                             " cannot evict, which exceeds " + limit_text + remedy);
+TargetMemory::Need TargetMemory::Usage::of(const std::vector<uint32_t>& some_shards) const {
+  Need total;
+  for (const uint32_t shard : some_shards) {
+    total.all_bytes += shards.at(shard).all_bytes;
+    total.pinned_bytes += shards.at(shard).pinned_bytes;
   }
-  if (kept + need.all_bytes <= limit) return {};
-  return "the keys may exceed " + limit_text + ", and " + policy + " then evicts some" +
-         (pins && kept + need.pinned_bytes > limit ? " or fails the import with OOM" : "") + remedy;
+  return total;
 }
 
-std::string memory_advice(std::string_view error) {
-  if (error.find("OOM command not allowed") == std::string_view::npos) return {};
-  return std::string("The target is full: first raise its maxmemory, or ") + kLiftLimit + ". ";
+// Without a mark, the target could evict a collection between two of its pieces, and then serve the rest.
+TargetMemory::Usage TargetMemory::read_usage() {
+  Usage usage{.limit = eviction_limit(target_.control())};
+  if (!target_.mark_problem().empty()) {
+    if (!usage.limit) return usage;
+    throw std::runtime_error("the target evicts keys, and the import cannot suspend that (" + target_.mark_problem() +
+                             "). Run CONFIG SET maxmemory-policy noeviction on every node until the import has ended");
+  }
+  for (const Json& row : target_.control().call({"RDB.USAGE"})) {
+    const EvictionLimit limit{row.at(0), row.at(1)};
+    if (limit.bytes != 0 && (!usage.limit || limit.bytes < usage.limit->bytes)) usage.limit = limit;
+    usage.shards.push_back({row.at(2), row.at(3)});
+    usage.measured &= row.at(4) == 1;
+  }
+  return usage;
+}
+
+TargetMemory::Need TargetMemory::fullest_node(const Usage& usage,
+                                              const std::function<Need(const std::vector<uint32_t>&)>& need_of) {
+  Need most;
+  for (const auto& [node, shards] : shards_by_node(target_.control(), static_cast<uint32_t>(usage.shards.size())))
+    most = larger_of(most, need_of(shards));
+  return most;
+}
+
+void TargetMemory::check_need(const EvictionLimit& limit, Need need) const {
+  if (limit.policy.starts_with("volatile") && need.pinned_bytes > limit.bytes) {
+    throw OverLimit("the keys need about " + std::to_string(need.pinned_bytes) + " bytes that " + limit.policy +
+                    " cannot evict, which exceeds the target's maxmemory of " + std::to_string(limit.bytes) + ". " +
+                    room_advice(need.all_bytes));
+  }
+  require_room(limit, need.all_bytes, allow_eviction_);
+}
+
+void TargetMemory::check_estimate(const MemoryEstimate& estimate, Mode mode) {
+  const Usage usage = read_usage();
+  if (!usage.limit) return;
+  const SlotTable table = target_.slot_table();
+  const auto need_of = [&](const std::vector<uint32_t>& shards) -> Need {
+    const Need added = estimate.need(shards, table);
+    const Need kept = mode == Mode::kReplace ? Need() : usage.of(shards);
+    if (mode == Mode::kRepeatedMerge) return larger_of(added, kept);
+    return {added.all_bytes + kept.all_bytes, added.pinned_bytes + kept.pinned_bytes};
+  };
+  check_need(*usage.limit, fullest_node(usage, need_of));
+}
+
+bool TargetMemory::check_usage(const Usage& usage) {
+  if (!usage.limit) return false;
+  const Need used = fullest_node(usage, [&](const std::vector<uint32_t>& shards) { return usage.of(shards); });
+  check_need(*usage.limit, used);
+  return used.all_bytes > usage.limit->bytes;
+}
+
+void TargetMemory::check_growth() {
+  if (!allow_eviction_) check_usage(read_usage());
+}
+
+// After a start or a change of policy, a shard measures its keys in the background.
+bool TargetMemory::check_result() {
+  for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
+    if (const Usage usage = read_usage(); usage.measured) return check_usage(usage);
+  }
 }
 
 }  // namespace capstan::tools

@@ -1,14 +1,47 @@
-// Compares what a snapshot needs with the target's maxmemory.
+// Compares an import's keys with the target's maxmemory. A marked target evicts nothing, so the keys are still whole
+// when a check fails. The checks throw OverLimit.
 #pragma once
 
+#include "server/tools/connection/eviction_limit.h"
 #include "server/tools/import/import_target.h"
 
 namespace capstan::tools {
 
-// Throws if the snapshot alone would get OOM. Returns a warning if keys may be evicted, or if the snapshot may not fit
-// beside the target's keys; otherwise nothing.
-std::string check_memory(ImportTarget& target, const MemoryEstimate& estimate, bool keeps_keys);
-// What to do before an import that ended with this error is repeated. Empty unless the error is OOM.
-std::string memory_advice(std::string_view error);
+class TargetMemory {
+ public:
+  enum class Mode : uint8_t {
+    kReplace,
+    kMerge,
+    kRepeatedMerge,  // the target already has an unknown part of the snapshot
+  };
+
+  // `target` outlives the object.
+  TargetMemory(ImportTarget& target, bool allow_eviction) : target_(target), allow_eviction_(allow_eviction) {}
+
+  // Before the first change.
+  void check_estimate(const MemoryEstimate& estimate, Mode mode);
+  // While following, so that the import does not fail only at its cut-over.
+  void check_growth();
+  // Before the mark is removed. Returns whether the target is going to evict keys.
+  bool check_result();
+
+ private:
+  using Need = MemoryEstimate::Need;
+  struct Usage {
+    std::optional<EvictionLimit> limit;  // the lowest; nullopt: the target evicts nothing
+    std::vector<Need> shards;
+    bool measured = true;  // otherwise the sizes are lower bounds
+
+    Need of(const std::vector<uint32_t>& some_shards) const;
+  };
+
+  Usage read_usage();
+  Need fullest_node(const Usage& usage, const std::function<Need(const std::vector<uint32_t>&)>& need_of);
+  bool check_usage(const Usage& usage);
+  void check_need(const EvictionLimit& limit, Need need) const;
+
+  ImportTarget& target_;
+  const bool allow_eviction_;
+};
 
 }  // namespace capstan::tools

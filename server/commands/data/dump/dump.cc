@@ -250,6 +250,7 @@ Outcome rdb_scan(Call& call) {
   constexpr size_t kKeysPerCall = 256;
   std::optional<uint64_t> cursor = dump_cursor(call, call.args[1]);
   if (!cursor) return Outcome::kDone;
+  if (has_import_marks(call.eval())) return reply_error(call, "LOADING an import is unfinished");
   if (call.eval().keyspace().damage().damaged()) throw lmdb_store::DamagedData("an export would lack the damaged keys");
   call.eval().without_use();
   std::vector<Scanned> found;
@@ -379,7 +380,7 @@ constexpr CommandSpec kCommands[] = {
      .since = "capstan",
      .complexity = "O(1)",
      .summary = "Internal to capstan-admin import: marks the data as incomplete, or ends that",
-     .syntax = "(START|STATE|RENEW|END) <id:integer> [<argument:string>…]",
+     .syntax = "(START|STATE|RENEW|ADOPT|END) <id:integer> [<argument:string>…]",
      .join = Join::kOk,
      .all_keys = AllKeys::kWrites},
     {.name = "rdb.imports",

@@ -52,7 +52,7 @@ std::optional<ImportMarks> read_marks(Evaluation& eval) try {
   return ImportMarks{{.source = "an unknown source"}};
 }
 
-Outcome store_marks(Call& call, const ImportMarks& marks) {
+void write_marks(Call& call, const ImportMarks& marks) {
   std::string bytes;
   Encoder out(bytes);
   for (const ImportMark& mark : marks) {
@@ -68,6 +68,10 @@ Outcome store_marks(Call& call, const ImportMarks& marks) {
   } else {
     call.eval().set_string(KeyRef(kFeedDatabase, kImportMarksKey), call.eval().keep(bytes));
   }
+}
+
+Outcome store_marks(Call& call, const ImportMarks& marks) {
+  write_marks(call, marks);
   call.reply().ok();
   return Outcome::kDone;
 }
@@ -112,6 +116,16 @@ Outcome start_import(Call& call, ImportMarks& marks, ImportMark mark) {
   return store_marks(call, marks);
 }
 
+// The marks get no lease, so they keep clients away whether or not their new owner lives. It needs one on every shard.
+Outcome adopt_imports(Call& call, ImportMarks& marks, uint64_t importer) {
+  if (marks.empty()) marks.push_back({.state = ImportState::kFollowing, .online = true, .source = "an unknown source"});
+  for (ImportMark& mark : marks) {
+    mark.importer = importer;
+    mark.lease_end_ms = 0;
+  }
+  return store_marks(call, marks);
+}
+
 std::optional<int64_t> lease_end(const Call& call, size_t index) {
   const int64_t lease_ms = resp::parse_integer(call.args[index]).value_or(-1);
   if (lease_ms < 0 || lease_ms > kMaxImportLeaseMs) return std::nullopt;
@@ -120,9 +134,9 @@ std::optional<int64_t> lease_end(const Call& call, size_t index) {
 
 }  // namespace
 
-bool has_import_marks(Evaluation& eval) {
+bool has_import_marks(const lmdb_store::Keyspace& keyspace) {
   static const Slot slot = slot_of(kImportMarksKey);
-  return eval.keyspace().slots().at(kFeedDatabase, slot).digest != 0;
+  return keyspace.slots().keys(kFeedDatabase) != 0 && keyspace.slots().at(kFeedDatabase, slot).digest != 0;
 }
 
 bool is_snapshot_loading(std::string_view stored_marks) {
@@ -144,6 +158,15 @@ bool import_refuses(const CommandSpec& spec, Call& call) {
   return !error.empty();
 }
 
+void note_import_result(const CommandSpec& spec, Call& call, size_t reply_start) {
+  if (!rdb::has_failed(spec.name, call.reply().out().view().substr(reply_start))) return;
+  ImportMarks marks = read_marks(call.eval()).value();
+  const auto mark = find_mark(marks, call.importer);
+  if (mark == marks.end() || mark->state >= ImportState::kStale) return;
+  mark->state = ImportState::kStale;
+  write_marks(call, marks);
+}
+
 bool remove_import_marks(Call& call) {
   if (call.importer != 0 || !has_import_marks(call.eval())) return false;
   call.eval().effects().remove(kFeedDatabase, kImportMarksKey);
@@ -160,6 +183,7 @@ Outcome change_import_mark(Call& call) {
   const auto is = [&](std::string_view action, size_t words) {
     return same_word(call.args[1], action) && call.args.size() == words;
   };
+  if (is("adopt", 3)) return adopt_imports(call, *marks, static_cast<uint64_t>(importer));
   const auto state = is("start", 9) || is("state", 4) ? rdb::parse_import_state(call.args[3]) : std::nullopt;
   const auto end_ms = is("start", 9) || is("renew", 4) ? lease_end(call, is("renew", 4) ? 3 : 4) : std::nullopt;
   if (state && end_ms) return start_import(call, *marks, {static_cast<uint64_t>(importer), *state, false, *end_ms});
@@ -168,7 +192,7 @@ Outcome change_import_mark(Call& call) {
   if (mark == marks->end()) return reply_error(call, kImportSupersededError);
   mark->state = state.value_or(mark->state);
   mark->lease_end_ms = end_ms.value_or(mark->lease_end_ms);
-  if (is("end", 3)) marks->erase(mark);
+  if (is("end", 3)) std::erase_if(*marks, [id = mark->importer](const auto& own) { return own.importer == id; });
   return store_marks(call, *marks);
 }
 

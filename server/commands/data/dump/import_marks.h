@@ -1,6 +1,7 @@
 // The marks that `capstan-admin import` leaves on each shard until it has finished (docs/migration.md, "Interrupted
-// imports"). They keep clients away from incomplete data. The importer's own commands pass, because they carry its id
-// in the option IMPORT of CONSISTENCY. Several imports can be merged into one target at the same time.
+// imports"). They keep clients away from incomplete data, and suspend eviction. The importer's own commands pass,
+// because they carry its id in the option IMPORT of CONSISTENCY. Several imports can be merged into one target at the
+// same time.
 #pragma once
 
 #include "server/table/command.h"
@@ -15,11 +16,15 @@ inline bool may_involve_import(const lmdb_store::Keyspace& keyspace, const Call&
 }
 
 // In the applied state.
-bool has_import_marks(Evaluation& eval);
+bool has_import_marks(const lmdb_store::Keyspace& keyspace);
+inline bool has_import_marks(Evaluation& eval) { return has_import_marks(eval.keyspace()); }
 // Whether the shard has only a part of an import's snapshot, by the value of kImportMarksKey.
 bool is_snapshot_loading(std::string_view stored_marks);
 // Replies an error if the command may not run. Precondition: the evaluation reads missing rows at once.
 bool import_refuses(const CommandSpec& spec, Call& call);
+// For an importer's command in a transaction, whose reply begins at `reply_start`. If it has failed, the mark says so
+// in the same record: later commands still take effect, and the importer may die before it reads the reply.
+void note_import_result(const CommandSpec& spec, Call& call, size_t reply_start);
 // For a command that discards all keys of the shard. A running importer is refused from then on. Returns whether
 // there were marks.
 bool remove_import_marks(Call& call);

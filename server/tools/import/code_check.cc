@@ -1,0 +1,41 @@
+#include "server/tools/import/code_check.h"
+
+namespace capstan::tools {
+namespace {
+
+std::string code_error(ServerConnection& server, const std::vector<std::string>& command) try {
+  server.call(command);
+  return {};
+} catch (const ReplyError& error) {
+  if (!error.has_prefix("ERR")) throw;
+  return error.what();
+}
+
+// For a target without RDB.CHECK. The library is extended so that it fails after it has registered its functions, and
+// FUNCTION LOAD therefore stores nothing. Line numbers stay the same.
+std::string probe_library(ImportTarget& target, std::string_view source) {
+  constexpr std::string_view kUndefinedName = "capstan_import_check_passed";
+  const size_t newline = source.find('\n');
+  std::string probe(source.substr(0, newline));
+  if (newline != std::string_view::npos) {
+    // Only one shard's error comes back, and another's leader may lack Valkey's name for the API.
+    probe.append(target.has_earlier_release() ? "\nlocal server = 0; " : "\n").append("(function(...) ");
+    probe.append(source.substr(newline + 1)).append("\nend)() return ").append(kUndefinedName);
+  }
+  const std::string error = code_error(target.control(), {"FUNCTION", "LOAD", probe});
+  return error.find(kUndefinedName) == std::string::npos ? error : "";
+}
+
+}  // namespace
+
+std::string check_target_code(ImportTarget& target, RdbSurvey::Code code, std::string_view source, bool replaces_all) {
+  const bool is_script = code == RdbSurvey::Code::kScript;
+  if (target.mark_problem().empty()) {
+    const char* const library_kind = replaces_all ? "ALONE" : "MERGE";
+    return code_error(target.control(), {"RDB.CHECK", is_script ? "SCRIPT" : library_kind, std::string(source)});
+  }
+  return is_script ? code_error(target.control(), {"SCRIPT", "LOAD", std::string(source)})
+                   : probe_library(target, source);
+}
+
+}  // namespace capstan::tools

@@ -1,0 +1,11 @@
+// Asks the target whether it would accept a function library or a script. Its keys and functions stay unchanged.
+#pragma once
+
+#include "server/tools/import/import_target.h"
+
+namespace capstan::tools {
+
+// Returns the target's error, or nothing. With `replaces_all`, the target's own function names do not count as taken.
+std::string check_target_code(ImportTarget& target, RdbSurvey::Code code, std::string_view source, bool replaces_all);
+
+}  // namespace capstan::tools

@@ -1,0 +1,12 @@
+// The last step of following a source: applying the writes that it took before its clients were stopped.
+#pragma once
+
+#include "server/tools/import/source_follower.h"
+
+namespace capstan::tools {
+
+// Returns once the source is idle and the target has all its writes. Throws if the source is a replica that may lack
+// writes of its primary.
+void cut_over(RedisSource& source, SourceFollower& follower, int timeout_s);
+
+}  // namespace capstan::tools
