@@ -11,6 +11,7 @@
 #include "lmdb-store/testing/store_testing.h"
 #include "resp/writer.h"
 #include "server/backup/format/feed_messages.h"
+#include "server/table/router.h"
 
 namespace capstan {
 
@@ -96,6 +97,7 @@ struct World {
     call.args = args;
     call.now_ms = now_ms;
     call.writer = &writer;
+    call.router = &router;
     return shards[shard]->run(*call.spec, call, level);
   }
   // Turns of the only voter of a group, until it serves and everything is applied.
@@ -153,6 +155,7 @@ struct World {
   std::unique_ptr<lmdb_store::FlushThread> flush_thread;
   lmdb_store::Completions completions{[] {}};
   std::unique_ptr<lmdb_store::Journal> journal;
+  const Router router;
   std::vector<std::unique_ptr<Shard>> shards;
 };
 
