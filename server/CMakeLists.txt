@@ -127,6 +127,10 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/g
           process/machine_memory_test.cc
     BATCH commands/data/bitmaps/bitfield_test.cc commands/data/common/scan_options_test.cc
           eval/conflict_resolver_test.cc eval/changed_string_test.cc eval/evaluation_test.cc
+          eval/changed_keys_test.cc eval/collection_operations_test.cc eval/database_operations_test.cc
+          eval/dependencies_test.cc eval/key_operations_test.cc eval/key_view_test.cc eval/key_writer_test.cc
+          eval/lock_table_test.cc eval/row_reader_test.cc eval/string_operations_test.cc eval/write_set_test.cc
+          shard/bulk/bulk_intents_test.cc
           execution/blocked_tasks_test.cc execution/forwarding_test.cc table/gather_test.cc
     BATCH commands/data/common/expiry_time_test.cc config/directives_test.cc eval/pending_test.cc
           node/worker/shard_lifecycle_test.cc node/worker/worker_parts_test.cc replication/raft/raft_journal_test.cc

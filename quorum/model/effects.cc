@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <functional>
 
 #include "base/check.h"
 #include "quorum/model/bit_patch.h"
@@ -50,18 +51,23 @@ bool may_sum(const Number& a, const Number& b, LogId log) {
   return !__builtin_add_overflow(a.as_integer(), b.as_integer(), &sum);
 }
 
+bool starts_before(std::string_view a, std::string_view b) { return std::less<>()(a.data(), b.data()); }
+
+// `ranges` is sorted by address.
+bool lies_in(const std::vector<std::string_view>& ranges, std::string_view bytes) {
+  const auto after = std::upper_bound(ranges.begin(), ranges.end(), bytes, starts_before);
+  return after != ranges.begin() && std::less<>()(bytes.data(), after[-1].data() + after[-1].size());
+}
+
+void replace_dot(std::vector<Dot>& dots, Dot from, Dot to) {
+  if (std::erase(dots, from) != 0) add_dots(dots, {to});
+}
+
 }  // namespace
 
 void Effects::clear(Database database) {
   auto& keys = record_.keys;
-  if (std::erase_if(keys, [&](const KeyEffect& effect) { return effect.database == database; }) != 0) {
-    keys_.clear();
-    elements_.clear();
-    for (size_t i = 0; i < keys.size(); ++i) {
-      index_key(i);
-      index_elements(i);
-    }
-  }
+  if (std::erase_if(keys, [&](const KeyEffect& effect) { return effect.database == database; }) != 0) rebuild_indexes();
   auto& clears = record_.clears;
   const auto at = std::lower_bound(clears.begin(), clears.end(), database);
   if (at == clears.end() || *at != database) clears.insert(at, database);
@@ -200,6 +206,32 @@ bool Effects::clears(Database database) const {
 
 std::string_view Effects::keep(std::string_view bytes) { return kept_.add(bytes); }
 
+void Effects::own_bytes() {
+  const std::vector<std::string_view> owned = kept_.ranges();
+  const auto own = [&](std::string_view& bytes) {
+    if (!lies_in(owned, bytes)) bytes = keep(bytes);
+  };
+  for (KeyEffect& key : record_.keys) {
+    own(key.key);
+    for (ElementEffect& element : key.elements) {
+      own(element.id);
+      if (element.amended == 0) own(element.value);
+    }
+  }
+  rebuild_indexes();
+}
+
+// No anchor is the record's own dot, because an amendment of its own put changes that put.
+void Effects::move_to(Dot dot) {
+  const Dot old = std::exchange(record_.dot, dot);
+  for (KeyEffect& key : record_.keys) {
+    for (ElementEffect& element : key.elements) {
+      replace_dot(element.over, old, dot);
+      replace_dot(element.binds, old, dot);
+    }
+  }
+}
+
 // The effect's value as a string that only it views, so that many amendments of one value copy it once.
 std::string& Effects::own_value(ElementEffect& effect) {
   if (effect.amended != 0) return amended_[effect.amended - 1];
@@ -226,7 +258,7 @@ std::string_view Effects::Arena::add(std::string_view bytes) {
   const size_t size = bytes.size();
   char* to = at_;
   if (size > left_ && size > kBlockBytes / 4) {
-    to = large_.emplace_back(std::make_unique_for_overwrite<char[]>(size)).get();
+    to = large_.emplace_back(std::make_unique_for_overwrite<char[]>(size), size).first.get();
   } else {
     if (size > left_) {
       to = blocks_.emplace_back(std::make_unique_for_overwrite<char[]>(kBlockBytes)).get();
@@ -245,6 +277,15 @@ void Effects::Arena::reset() {
   if (blocks_.size() > 1) blocks_.resize(1);
   at_ = blocks_[0].get();
   left_ = kBlockBytes;
+}
+
+std::vector<std::string_view> Effects::Arena::ranges() const {
+  std::vector<std::string_view> ranges;
+  ranges.reserve(blocks_.size() + large_.size());
+  for (const auto& block : blocks_) ranges.emplace_back(block.get(), kBlockBytes);
+  for (const auto& [bytes, size] : large_) ranges.emplace_back(bytes.get(), size);
+  std::sort(ranges.begin(), ranges.end(), starts_before);
+  return ranges;
 }
 
 KeyEffect& Effects::key(Database database, std::string_view name) {
@@ -283,6 +324,15 @@ ptrdiff_t Effects::element_index(size_t index, ElementKind kind, std::string_vie
     if (elements[i].kind == kind && elements[i].id == id) return static_cast<ptrdiff_t>(i);
   }
   return -1;
+}
+
+void Effects::rebuild_indexes() {
+  keys_.clear();
+  elements_.clear();
+  for (size_t i = 0; i < record_.keys.size(); ++i) {
+    index_key(i);
+    index_elements(i);
+  }
 }
 
 void Effects::index_key(size_t index) {

@@ -50,6 +50,10 @@ class Effects {
 
   // A copy that lives until reset().
   std::string_view keep(std::string_view bytes);
+  // Copies every key, id and value that is still borrowed, so that the effects can outlive the commands' arguments.
+  void own_bytes();
+  // Gives the record another dot. References to the record's own versions follow.
+  void move_to(Dot dot);
 
   bool empty() const { return !record_.has_effect(); }
   // The record under construction: the effects are in normal form; dot, hlc and context are the caller's to set, the
@@ -66,6 +70,7 @@ class Effects {
   KeyEffect& key(Database database, std::string_view key);
   ptrdiff_t key_index(Database database, std::string_view key) const;
   ptrdiff_t element_index(size_t key, ElementKind kind, std::string_view id) const;
+  void rebuild_indexes();
   void index_key(size_t key);
   void index_elements(size_t key);
   void drop_elements(size_t key);
@@ -79,13 +84,16 @@ class Effects {
    public:
     std::string_view add(std::string_view bytes);
     void reset();
+    // Returns the memory that it owns, sorted by address.
+    std::vector<std::string_view> ranges() const;
 
    private:
     static constexpr size_t kBlockBytes = 4096;
 
     std::vector<std::unique_ptr<char[]>> blocks_;  // all but the first are given back
-    std::vector<std::unique_ptr<char[]>> large_;   // one for each run of bytes that would waste a block
-    char* at_ = nullptr;                           // in the last block
+    // With their sizes; one for each run of bytes that would waste a block.
+    std::vector<std::pair<std::unique_ptr<char[]>, size_t>> large_;
+    char* at_ = nullptr;  // in the last block
     size_t left_ = 0;
   };
 

@@ -421,6 +421,37 @@ BOOST_AUTO_TEST_CASE(a_hundred_thousand_keys_and_elements_are_found_again) {
   BOOST_TEST(effects.find(1, "hash", ElementKind::kField, names[5]) == nullptr);
 }
 
+BOOST_AUTO_TEST_CASE(owned_effects_outlive_their_arguments) {
+  Building effects;
+  std::vector<std::string> names;
+  for (size_t i = 0; i < 40; ++i) names.push_back(std::to_string(i) + std::string(i * 100, 'x'));
+  std::vector<std::string> arguments = names;
+  for (const std::string& name : arguments) {
+    effects.element(0, name, put(name));
+    effects.element(1, arguments[0], put(name, ElementKind::kField, name));
+  }
+  effects.own_bytes();
+  for (std::string& argument : arguments) std::fill(argument.begin(), argument.end(), '#');
+  const Effects moved = std::move(effects);
+  for (const std::string& name : names) {
+    const ElementEffect* const text = moved.find(0, name, ElementKind::kString, {});
+    const ElementEffect* const field = moved.find(1, names[0], ElementKind::kField, name);
+    BOOST_REQUIRE(text != nullptr && field != nullptr && text->value == name && field->value == name);
+  }
+}
+
+BOOST_AUTO_TEST_CASE(references_to_own_versions_move_with_the_dot) {
+  constexpr Dot kWeak{LogId{5}, 1}, kLater{kR, 9};
+  Building effects;
+  effects.element(0, "k", put("1"));
+  effects.record().keys[0].elements[0].binds = {kWeak, kOwn};
+  effects.move_to(kLater);
+  BOOST_TEST((effects.record().keys[0].elements[0].binds == std::vector{kWeak, kLater}));
+  BOOST_TEST(!effects.may_amend(0, "k", add(1, kOwn)));
+  effects.element(0, "k", add(1, kLater));
+  BOOST_TEST(show(effects) == "put 2");
+}
+
 BOOST_AUTO_TEST_CASE(the_net_effect_is_that_of_all_effects_in_their_order) {
   Changes changes(1);
   for (int run = 0; run < 3000; ++run) {

@@ -5,9 +5,9 @@ namespace capstan::backup {
 void write_control(Call& call, const FeedControl& control) {
   const KeyRef key(kFeedDatabase, kControlKey);
   if (control.read_only() || !control.subscribers.empty()) {
-    call.eval().set_string(key, call.eval().keep(to_bytes(control)));
+    call.eval().strings().set(key, call.eval().keep(to_bytes(control)));
   } else {
-    call.eval().remove(key);
+    call.eval().keys().remove(key);
   }
 }
 
@@ -27,8 +27,9 @@ ShardId addressed_shard(const Call& call) { return call.router->shard_of(call.ar
 
 FeedStatus status_of(Call& call, const FeedControl& control) {
   FeedStatus status{.shards = call.router->table().size(), .log = call.eval().log(), .target = control.target};
-  for (Database database = 0; database < kUserDatabases; ++database) status.keys += call.eval().count(database);
-  status.has_functions = call.eval().count(kFunctionDatabase) > 0;
+  for (Database database = 0; database < kUserDatabases; ++database)
+    status.keys += call.eval().databases().count(database);
+  status.has_functions = call.eval().databases().count(kFunctionDatabase) > 0;
   return status;
 }
 

@@ -20,8 +20,8 @@ Outcome with_control(Call& call) {
   if (eval.protocol_version() < kQuorumProtocol)
     return reply_error(call, "TRYAGAIN backups are unavailable until all nodes are upgraded to protocol version 2");
   // The reply waits until the applied weak writes have settled, so no reader has a write that a failover can lose.
-  eval.see_unsettled();
-  const StringRead stored = eval.string(KeyRef(kFeedDatabase, kControlKey));
+  eval.dependencies().add_all_keys();
+  const StringRead stored = eval.strings().get(KeyRef(kFeedDatabase, kControlKey));
   if (stored.lookup == Lookup::kNotResident) return Outcome::kFetch;
   FeedControl control = from_bytes<FeedControl>(stored.value).value_or(FeedControl());
   return Handler(call, control);

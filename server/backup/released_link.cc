@@ -27,10 +27,10 @@ bool admit_subscriber(Evaluation& evaluation, const FeedControl& control, std::s
   const KeyRef marker(kFeedDatabase, kReleasedLinkKey);
   evaluation.keyspace().rows().find(marker.database, marker.name, marker.hash, true);
   if (std::ranges::none_of(control.subscribers, is_released_link)) {
-    evaluation.remove(marker);
+    evaluation.keys().remove(marker);
     return true;
   }
-  if (!evaluation.exists(marker)) evaluation.set_string(marker, "1");
+  if (!evaluation.keys().exists(marker)) evaluation.strings().set(marker, "1");
   const Subscriber& newest = control.subscribers.back();
   return newest.name != name || !is_released_link(newest) || !has_changing_bulk_write(evaluation);
 }

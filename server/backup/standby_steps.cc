@@ -123,7 +123,9 @@ Outcome feed_standby(Call& call, FeedControl& control) {
   if (step == std::end(kSteps) || !copy_id) return reply_error(call, kMalformedArgument);
   StandbyStore store(evaluation);
   if (!store.load()) return Outcome::kFetch;
-  if (step->name == "install" && evaluation.has_locks() && evaluation.waits_for_reader(nullptr)) return Outcome::kAgain;
+  if (step->name == "install" && evaluation.locks().any_held() &&
+      evaluation.locks().delays_write(LockTarget::everything()))
+    return Outcome::kAgain;
   const std::string before = to_bytes(control.target);
   StandbySteps steps(evaluation, control.target, store, static_cast<uint64_t>((*copy_id)[0]));
   if (const std::string_view error = (steps.*step->run)(); !error.empty()) return reply_error(call, error);

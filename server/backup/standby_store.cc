@@ -27,7 +27,7 @@ Message applied_message(lmdb_store::Keyspace& keyspace, Database database, std::
 }  // namespace
 
 bool StandbyStore::load() {
-  const StringRead read = evaluation_.string(KeyRef(kStandbyDatabase, kStandbyStateKey));
+  const StringRead read = evaluation_.strings().get(KeyRef(kStandbyDatabase, kStandbyStateKey));
   if (read.lookup == Lookup::kNotResident) return false;
   state_ = from_bytes<StandbyState>(read.value).value_or(StandbyState());
   stored_ = to_bytes(state_);

@@ -23,7 +23,8 @@ std::optional<Outcome> refuse_loader(Call& call, const FeedControl& control, Sta
   if (sender.serial - target.serial > 1)
     return reply_error(call, "ERR the target has lost writes that it had acknowledged; run the command again");
   if (sender.serial != target.serial && store.state().copy.is_handed_over()) return reply_error(call, kInstallingError);
-  if (call.eval().has_locks() && call.eval().waits_for_reader(nullptr)) return Outcome::kAgain;
+  if (call.eval().locks().any_held() && call.eval().locks().delays_write(LockTarget::everything()))
+    return Outcome::kAgain;
   return std::nullopt;
 }
 

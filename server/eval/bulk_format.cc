@@ -32,8 +32,8 @@ std::optional<BulkIntent> BulkIntent::decode(std::string_view bytes) {
 }
 
 std::optional<BulkIntent> BulkIntent::read(Evaluation& evaluation, const KeyRef& staging) {
-  if (evaluation.collection(staging, ElementKind::kField).lookup != Lookup::kFound) return std::nullopt;
-  const std::optional<std::string_view> bytes = evaluation.element(staging, kBulkIntentField);
+  if (evaluation.collections().find(staging, ElementKind::kField).lookup != Lookup::kFound) return std::nullopt;
+  const std::optional<std::string_view> bytes = evaluation.collections().element(staging, kBulkIntentField);
   return bytes ? decode(*bytes) : std::nullopt;
 }
 

@@ -37,13 +37,13 @@ bool BulkWriter::claim(Evaluation& evaluation) {
   wants_staging_ = false;
   evaluation.keyspace().rows().find(staging_.database, staging_.name, staging_.hash, true);  // makes the row resident
   if (BulkIntent::read(evaluation, staging_)) throw KeyBusy();
-  if (!claim_ && !evaluation.is_locked(staging_)) claim_ = evaluation.lock(staging_);
+  if (!claim_) claim_ = evaluation.locks().try_lock(staging_, LockMode::kExclusive, true);
   return claim_ != nullptr;
 }
 
 bool BulkWriter::is_intact(Evaluation& evaluation) const {
-  return staged_ == 0 || (evaluation.collection(staging_, ElementKind::kField).size == staged_ + 1 &&
-                          evaluation.element(staging_, kBulkOwnerField) == owner_);
+  return staged_ == 0 || (evaluation.collections().find(staging_, ElementKind::kField).size == staged_ + 1 &&
+                          evaluation.collections().element(staging_, kBulkOwnerField) == owner_);
 }
 
 void BulkWriter::add(Element element) {
@@ -93,7 +93,7 @@ void BulkWriter::stage(Evaluation& evaluation) {
 // BulkGuard looks for a pending intent only where a staging key has been applied.
 bool BulkWriter::prepare_commit(Evaluation& evaluation) {
   if (staged_ == 0 && buffer_.size() < kUnstagedChunks && !is_full()) return true;
-  if (buffer_.empty()) return evaluation.settled(staging_);
+  if (buffer_.empty()) return evaluation.keys().is_applied(staging_);
   request_staging(evaluation);
   return false;
 }
@@ -104,23 +104,23 @@ void BulkWriter::commit(Evaluation& evaluation) {
   buffer_.push_front(std::move(first_chunk_));
   for (const std::string& chunk : buffer_) CHECK(decode_bulk_chunk(evaluation.keep(chunk), action_, kind_, first));
   if (action_ == BulkAction::kReplace) {
-    evaluation.set_elements(key, kind_, first);
+    evaluation.collections().assign(key, kind_, first);
   } else if (action_ == BulkAction::kChange) {
     std::vector<ElementChange> changes;
     changes.reserve(first.size());
     for (const auto& [id, value] : first) changes.push_back({id, value.empty() ? std::nullopt : std::optional(value)});
-    evaluation.change_elements(key, kind_, changes);
+    evaluation.collections().change(key, kind_, changes);
   } else {
     std::vector<std::string_view> ids;
     for (const Element& element : first) ids.push_back(element.id);
-    evaluation.remove_elements(key, kind_, ids);
+    evaluation.collections().remove(key, kind_, ids);
   }
   if (staged_ == 0) return;
   // By now the context covers every version of the key.
   const Record& record = evaluation.effects().record();
   const BulkIntent intent{action_, key.database, kind_, staged_, record.hlc, record.context};
-  evaluation.replace_element(KeyRef(kBulkDatabase, key.name), ElementKind::kField, kBulkOwnerField,
-                             {kBulkIntentField, evaluation.keep(intent.encode())});
+  evaluation.collections().replace(KeyRef(kBulkDatabase, key.name), ElementKind::kField, kBulkOwnerField,
+                                   {kBulkIntentField, evaluation.keep(intent.encode())});
 }
 
 }  // namespace capstan

@@ -30,7 +30,7 @@ class BulkWriter {
   // Whether the buffer should be staged before more is added.
   bool is_full() const;
   // Asks the shard for a staging record, unless the previous one is still pending.
-  void request_staging(Evaluation& evaluation) { wants_staging_ = evaluation.settled(staging_); }
+  void request_staging(Evaluation& evaluation) { wants_staging_ = evaluation.keys().is_applied(staging_); }
 
   // After the last add(). False: more must be staged and applied first, so call it again in a later evaluation.
   bool prepare_commit(Evaluation& evaluation);
@@ -49,7 +49,7 @@ class BulkWriter {
   const ElementKind kind_;
   const BulkAction action_;
   const uint64_t chunk_elements_;
-  std::unique_ptr<Evaluation::Lock> claim_;
+  std::unique_ptr<Lock> claim_;
   std::string owner_;
   std::string first_chunk_;         // goes into the commit record
   std::deque<std::string> buffer_;  // further chunks that are not staged yet

@@ -59,23 +59,23 @@ class LongStringHistory {
   void change(Evaluation& evaluation, std::string& value) {
     const uint64_t what = random_.below(60), at = offset();
     if (what == 0) {
-      evaluation.remove(key_);
+      evaluation.keys().remove(key_);
       value.clear();
     } else if (what == 1) {
-      evaluation.set_string(key_, evaluation.keep(value.assign(at + 1, 'x')));
+      evaluation.strings().set(key_, evaluation.keep(value.assign(at + 1, 'x')));
     } else if (what < 8 && !value.empty()) {
-      evaluation.set_expiry(key_, random_.between(1000, 2000));
+      evaluation.keys().set_expiry(key_, random_.between(1000, 2000));
     } else if (what < (evaluation.log().agreed() ? 14 : 9)) {
       const std::string_view bytes = evaluation.keep(std::to_string(random_.below(100'000)));
-      evaluation.splice(key_, at, bytes);
+      evaluation.strings().splice(key_, at, bytes);
       splice(value, at, bytes);
     } else {
       const uint64_t bit = random_.below(2);
       value.resize(std::max(value.size(), at + 1));
       if (random_.chance(0.9)) value[at] = static_cast<char>(value[at] ^ 0x80 >> bit);
-      VersionEditor(evaluation).set_bit(key_, at * 8 + bit, (value[at] & 0x80 >> bit) != 0, value[at]);
+      evaluation.version_editor().set_bit(key_, at * 8 + bit, (value[at] & 0x80 >> bit) != 0, value[at]);
     }
-    VersionEditor(evaluation).finish_command();
+    evaluation.version_editor().finish_command();
   }
 
   void write_record(size_t log) {
@@ -83,23 +83,24 @@ class LongStringHistory {
     Record head{dot, Hlc{encoded_.size() + 1}, keyspace_->meta().applied()};
     head.context.set(dot.log, dot.number - 1);
     Evaluation evaluation(*keyspace_);
-    evaluation.set_pending(&*pending_, nullptr);
+    evaluation.dependencies().attach(&*pending_, nullptr);
     evaluation.begin(log == 0, 0, {dot, head.hlc, head.context});
     evaluation.effects().record() = head;
     std::string value = value_in(seen_by(log));
     do {
       const uint64_t at = std::min(offset(), value.size());
-      BOOST_REQUIRE(evaluation.string_range(key_, at, 5).value == value.substr(at, 5));
+      BOOST_REQUIRE(evaluation.strings().range(key_, at, 5).value == value.substr(at, 5));
       change(evaluation, value);
     } while (random_.chance(0.6));
-    BOOST_REQUIRE(evaluation.string(key_).value == value);
+    BOOST_REQUIRE(evaluation.strings().get(key_).value == value);
     if (evaluation.effects().empty()) return;
     Encoder out(encoded_.emplace_back());
     encode_record(evaluation.effects().record(), out);
     Decoder in(encoded_.back());
     BOOST_REQUIRE(decode_record_into(dot.log, in, queues_[log].emplace_back()));
     const KeyState after = seen_by(log);
-    BOOST_REQUIRE(value_in(after) == value && (value.empty() || evaluation.digest(key_) == after.digest(key_.hash)));
+    BOOST_REQUIRE(value_in(after) == value &&
+                  (value.empty() || evaluation.keys().digest(key_) == after.digest(key_.hash)));
     if (log == 0) pending_->add(queues_[0].back());
   }
 

@@ -1,6 +1,6 @@
 // Chooses among siblings for the command that is being evaluated, by the `resolve` rules. At STRONG it collects the
 // mutations that make those choices permanent. They enter the record when the command ends (run_command.h), so the
-// command reads one unchanging state. Evaluation consults it only for keys that have several versions of something.
+// command reads one unchanging state. It is consulted only for keys that have several versions of something.
 #pragma once
 
 #include <map>

@@ -90,7 +90,7 @@ class TestReplica {
  public:
   // Without rules it is a single node.
   TestReplica(LogId log, const ResolveRules* rules, ProtocolVersion version) : log_(log), rules_(rules) {
-    if (rules != nullptr) evaluation_.set_pending(&pending_, nullptr);
+    if (rules != nullptr) evaluation_.dependencies().attach(&pending_, nullptr);
     evaluation_.set_protocol_version(version);
   }
 
@@ -119,11 +119,11 @@ class TestReplica {
 
   VisibleKey read(std::string_view name) {
     const KeyRef key(0, name);
-    VisibleKey visible{evaluation_.kind(key), evaluation_.expire_at_ms(key), {}};
+    VisibleKey visible{evaluation_.keys().kind(key), evaluation_.keys().expire_at_ms(key), {}};
     if (visible.kind == ElementKind::kString) {
-      visible.elements[""] = evaluation_.string(key).value;
+      visible.elements[""] = evaluation_.strings().get(key).value;
     } else {
-      evaluation_.for_each_element(
+      evaluation_.collections().for_each(
           key, [&](const Element& element) { visible.elements.emplace(element.id, element.value); });
     }
     return visible;
@@ -135,8 +135,8 @@ class TestReplica {
     std::vector<Element> elements;
     for (const auto& [id, value] : visible.elements)
       elements.push_back({evaluation_.keep(id), evaluation_.keep(value)});
-    evaluation_.set_elements(key, *visible.kind, elements);
-    evaluation_.set_expiry(key, visible.expire_at_ms);
+    evaluation_.collections().assign(key, *visible.kind, elements);
+    evaluation_.keys().set_expiry(key, visible.expire_at_ms);
   }
 
   // A weak write leaves hidden types alone, so removing an element may reveal one.

@@ -14,91 +14,24 @@
 
 #include "base/random.h"
 #include "base/random_testing.h"
-#include "lmdb-store/backend/memory_store.h"
-#include "server/eval/pending.h"
+#include "server/eval/evaluation_testing.h"
 
 namespace capstan {
 
-using lmdb_store::Keyspace;
-using lmdb_store::MemoryStore;
 using lmdb_store::Place;
 
 BOOST_AUTO_TEST_SUITE(evaluation_test)
 
 namespace {
 
-const LogId kAgreed{LogId::kAgreedBit | 7};
+using Records = EvaluationFixture;
+const LogId kAgreed = Records::kRaftLog;
 
 std::string score_bytes(double score) {
   std::string bytes(sizeof score, '\0');
   store_le(bytes.data(), std::bit_cast<uint64_t>(score));
   return bytes;
 }
-
-// Records of one log, evaluated one after the other: R's on what is pending, too.
-class Records {
- public:
-  explicit Records(LogId log = kAgreed)
-      : log_(log), keyspace_(open(store_)), pending_(*keyspace_), evaluation_(*keyspace_) {
-    evaluation_.set_pending(&pending_, nullptr);
-  }
-
-  Evaluation& evaluation() { return evaluation_; }
-  PendingKeys& pending() { return pending_; }
-
-  // The next record. It is dropped unless it is proposed.
-  Record& begin(int64_t now_ms = 0, Hlc stamp = {}) {
-    head_.dot = {log_, number_ + 1};
-    head_.hlc = stamp == Hlc{} ? Hlc{number_ + 1} : stamp;
-    head_.context.clear();
-    head_.context.set(log_, number_);
-    evaluation_.begin(log_.agreed(), now_ms, {head_.dot, head_.hlc, head_.context});
-    Record& made = evaluation_.effects().record();
-    made.dot = head_.dot;
-    made.hlc = head_.hlc;
-    made.context = head_.context;
-    return made;
-  }
-
-  void propose() {
-    const Record& made = evaluation_.effects().record();
-    if (!made.has_effect()) return;
-    ++number_;
-    under_way_.emplace_back();
-    Encoder out(under_way_.back());
-    encode_record(made, out);
-    if (log_.agreed()) pending_.add(made);
-  }
-
-  bool all_applied() const { return under_way_.empty(); }
-  void apply_one() {
-    Record record;
-    Decoder in(under_way_.front());
-    BOOST_REQUIRE(decode_record_into(log_, in, record));
-    keyspace_->applier().apply(record, Replay::kNo);
-    if (log_.agreed()) pending_.applied(record);
-    under_way_.pop_front();
-  }
-  void apply_all() {
-    while (!all_applied()) apply_one();
-  }
-
- private:
-  static std::unique_ptr<Keyspace> open(MemoryStore& store) {
-    Result<std::unique_ptr<Keyspace>> opened = Keyspace::open(store, {});
-    BOOST_REQUIRE(opened.ok());
-    return std::move(*opened);
-  }
-
-  const LogId log_;
-  MemoryStore store_;
-  std::unique_ptr<Keyspace> keyspace_;
-  PendingKeys pending_;
-  Evaluation evaluation_;
-  Record head_;
-  uint64_t number_ = 0;
-  std::deque<std::string> under_way_;  // encoded
-};
 
 class Collections {
  public:
@@ -136,7 +69,8 @@ class Collections {
   void change() {
     const uint64_t what = random_.below(20);
     if (what == 0) {
-      random_.chance(0.5) ? evaluation_.clear(key_.database) : static_cast<void>(evaluation_.remove(key_));
+      random_.chance(0.5) ? evaluation_.databases().clear(key_.database)
+                          : static_cast<void>(evaluation_.keys().remove(key_));
       model_.clear();
     } else if (what < 8 && !model_.empty()) {
       remove_some();
@@ -145,7 +79,7 @@ class Collections {
       const auto found = model_.find(std::string(id));
       const double before = found == model_.end() ? 0 : score_of(found->second);
       const std::string sum = score_bytes(before + 2);
-      evaluation_.add_to_element(key_, kind_, id, Number::real(2), sum);
+      evaluation_.collections().add(key_, kind_, id, Number::real(2), sum);
       model_[std::string(id)] = sum;
     } else {
       put_some();
@@ -158,7 +92,7 @@ class Collections {
       elements.push_back({evaluation_.keep(new_id()), evaluation_.keep(new_value())});
       model_[std::string(elements.back().id)] = elements.back().value;
     }
-    evaluation_.put_elements(key_, kind_, elements);
+    evaluation_.collections().put(key_, kind_, elements);
   }
 
   void remove_some() {
@@ -169,7 +103,7 @@ class Collections {
       gone.push_back(evaluation_.keep(at->first));
       model_.erase(at);
     }
-    BOOST_TEST(evaluation_.remove_elements(key_, kind_, gone) == model_.empty());
+    BOOST_TEST(evaluation_.collections().remove(key_, kind_, gone) == model_.empty());
   }
 
   static double score_of(std::string_view value) { return std::bit_cast<double>(load_le<uint64_t>(value.data())); }
@@ -182,12 +116,12 @@ class Collections {
   bool ordered() const { return kind_ == ElementKind::kScore || kind_ == ElementKind::kPosition; }
 
   void verify() {
-    const CollectionRead read = evaluation_.collection(key_, kind_);
+    const CollectionRead read = evaluation_.collections().find(key_, kind_);
     BOOST_REQUIRE((read.lookup == (model_.empty() ? Lookup::kMissing : Lookup::kFound)));
     BOOST_REQUIRE_EQUAL(read.size, model_.size());
     const std::string id = new_id();
     const auto found = model_.find(id);
-    const std::optional<std::string_view> shown = evaluation_.element(key_, id);
+    const std::optional<std::string_view> shown = evaluation_.collections().element(key_, id);
     BOOST_REQUIRE_EQUAL(shown.has_value(), found != model_.end());
     if (shown) BOOST_REQUIRE_EQUAL(*shown, found->second);
     if (model_.empty()) return;
@@ -197,13 +131,14 @@ class Collections {
 
   void verify_order() {
     std::vector<std::pair<std::string, std::string>> all;
-    evaluation_.for_each_element(key_, [&](const Element& element) { all.emplace_back(element.id, element.value); });
+    evaluation_.collections().for_each(key_,
+                                       [&](const Element& element) { all.emplace_back(element.id, element.value); });
     BOOST_REQUIRE((std::map<std::string, std::string>(all.begin(), all.end()) == model_));
     BOOST_REQUIRE_EQUAL(all.size(), model_.size());
     const uint64_t from = random_.below(all.size());
-    BOOST_REQUIRE_EQUAL(evaluation_.element_at(key_, from).id, all[from].first);
+    BOOST_REQUIRE_EQUAL(evaluation_.collections().at(key_, from).id, all[from].first);
     uint64_t next = from;
-    evaluation_.walk_elements(key_, from, true, [&](const Element& element) {
+    evaluation_.collections().walk(key_, from, true, [&](const Element& element) {
       BOOST_REQUIRE_EQUAL(element.id, all[next].first);
       return next-- > 0;
     });
@@ -212,7 +147,7 @@ class Collections {
     for (size_t i = 1; i < all.size(); ++i) {
       BOOST_REQUIRE((place_of(all[i - 1].first, all[i - 1].second) < place_of(all[i].first, all[i].second)));
     }
-    BOOST_REQUIRE_EQUAL(evaluation_.rank(key_, place_of(all[from].first, all[from].second)), from);
+    BOOST_REQUIRE_EQUAL(evaluation_.collections().rank(key_, place_of(all[from].first, all[from].second)), from);
   }
 
   void verify_scan() {
@@ -220,8 +155,8 @@ class Collections {
     std::map<std::string, std::string> seen;
     uint64_t cursor = 0;
     do {
-      cursor = evaluation_.scan_elements(key_, cursor, 1 + random_.below(50),
-                                         [&](const Element& element) { seen.emplace(element.id, element.value); });
+      cursor = evaluation_.collections().scan(key_, cursor, 1 + random_.below(50),
+                                              [&](const Element& element) { seen.emplace(element.id, element.value); });
     } while (cursor != 0);
     BOOST_REQUIRE((seen == model_));
   }
@@ -247,11 +182,11 @@ class Strings {
         if (random_.chance(0.7)) verify();
       }
       verify();
-      const uint64_t digest = evaluation_.digest(key_);
+      const uint64_t digest = evaluation_.keys().digest(key_);
       records_.propose();
       while (!records_.all_applied() && (!log_.agreed() || random_.chance(0.45))) records_.apply_one();
       records_.begin();
-      BOOST_REQUIRE_EQUAL(evaluation_.digest(key_), digest);
+      BOOST_REQUIRE_EQUAL(evaluation_.keys().digest(key_), digest);
       verify();
     }
   }
@@ -260,33 +195,33 @@ class Strings {
   void change() {
     const uint64_t what = random_.below(20);
     if (what == 0) {
-      evaluation_.remove(key_);
+      evaluation_.keys().remove(key_);
       text_.reset();
     } else if (what < 4) {
       text_ = std::string(random_.chance(0.3) ? 9000 : random_.below(30), 's');
-      evaluation_.set_string(key_, evaluation_.keep(*text_), random_.chance(0.5));
+      evaluation_.strings().set(key_, evaluation_.keep(*text_), random_.chance(0.5));
     } else if (what < 7 && text_) {
       const auto at_ms = static_cast<int64_t>(1000 + random_.below(1000));
-      evaluation_.set_expiry(key_, at_ms);
-      BOOST_REQUIRE_EQUAL(evaluation_.expire_at_ms(key_), at_ms);
+      evaluation_.keys().set_expiry(key_, at_ms);
+      BOOST_REQUIRE_EQUAL(evaluation_.keys().expire_at_ms(key_), at_ms);
     } else if (const auto number = text_ ? Number::parse(*text_) : Number::integer(0);
                what < 11 && number && !number->is_real()) {
       text_ = std::to_string(number->as_integer() + 5);
-      evaluation_.add(key_, Number::integer(5), *text_);
+      evaluation_.strings().add(key_, Number::integer(5), *text_);
     } else {
       const uint64_t offset = random_.below(text_ ? text_->size() + 5 : 5);
       const std::string bytes(1 + random_.below(3), static_cast<char>('0' + random_.below(10)));
       if (!text_) text_.emplace();
       splice(*text_, offset, bytes);
-      BOOST_REQUIRE((evaluation_.splice(key_, offset, evaluation_.keep(bytes)) == Lookup::kFound));
+      BOOST_REQUIRE((evaluation_.strings().splice(key_, offset, evaluation_.keep(bytes)) == Lookup::kFound));
     }
   }
 
   void verify() {
-    const StringRead read = evaluation_.string(key_);
+    const StringRead read = evaluation_.strings().get(key_);
     BOOST_REQUIRE((read.lookup == (text_ ? Lookup::kFound : Lookup::kMissing)));
     uint64_t size = 0;
-    evaluation_.string_size(key_, size);
+    evaluation_.strings().size(key_, size);
     BOOST_REQUIRE_EQUAL(size, text_ ? text_->size() : 0);
     if (text_) BOOST_REQUIRE_EQUAL(read.value, *text_);
   }
@@ -328,13 +263,13 @@ BOOST_AUTO_TEST_CASE(a_large_string_is_changed_in_place) {
     const KeyRef key(0, "key");
     const std::string large(50 << 20, 'x');
     records.begin();
-    evaluation.set_string(key, large);
+    evaluation.strings().set(key, large);
     records.propose();
     records.apply_all();
     records.begin();
     for (uint64_t i = 0; i < 10000; ++i) {
-      BOOST_REQUIRE((evaluation.splice(KeyRef(0, evaluation.keep("key")), 1000 * i, "y") == Lookup::kFound));
-      BOOST_REQUIRE_EQUAL(evaluation.string_range(key, 1000 * i, 2).value, "yx");
+      BOOST_REQUIRE((evaluation.strings().splice(KeyRef(0, evaluation.keep("key")), 1000 * i, "y") == Lookup::kFound));
+      BOOST_REQUIRE_EQUAL(evaluation.strings().range(key, 1000 * i, 2).value, "yx");
     }
   }
 }
@@ -353,13 +288,13 @@ BOOST_AUTO_TEST_CASE(a_set_that_takes_a_strings_place_is_kept_as_one) {
   const auto add_members = [&] {
     for (int i = 0; i < 5000; ++i) {
       const Element element{evaluation.keep(std::to_string(members++)), {}};
-      evaluation.put_elements(key, ElementKind::kMember, std::span(&element, 1));
-      BOOST_REQUIRE_EQUAL(evaluation.collection(key, ElementKind::kMember).size, members);
+      evaluation.collections().put(key, ElementKind::kMember, std::span(&element, 1));
+      BOOST_REQUIRE_EQUAL(evaluation.collections().find(key, ElementKind::kMember).size, members);
     }
   };
-  make_record([&] { evaluation.set_string(key, "text"); });
+  make_record([&] { evaluation.strings().set(key, "text"); });
   make_record([&] {
-    evaluation.remove(key);
+    evaluation.keys().remove(key);
     add_members();
   });
   BOOST_TEST((records.pending().find(0, "key")->collection() != nullptr));
@@ -371,8 +306,8 @@ namespace {
 void write_text_and_set(Records& records, Hlc stamp) {
   const Element member{"member", {}};
   records.begin(0, stamp);
-  records.evaluation().set_string(KeyRef(0, "text"), "value");
-  records.evaluation().put_elements(KeyRef(0, "set"), ElementKind::kMember, std::span(&member, 1));
+  records.evaluation().strings().set(KeyRef(0, "text"), "value");
+  records.evaluation().collections().put(KeyRef(0, "set"), ElementKind::kMember, std::span(&member, 1));
   records.propose();
   records.apply_all();
 }
@@ -387,16 +322,16 @@ BOOST_AUTO_TEST_CASE(what_bears_a_later_time_expires_nevertheless) {
   for (const char* const name : {"text", "set"}) {
     const KeyRef key(0, name);
     records.begin(1000);
-    evaluation.set_expiry(key, 2000);
+    evaluation.keys().set_expiry(key, 2000);
     records.propose();
     records.apply_all();
     records.begin(3000);
-    BOOST_TEST(evaluation.kind(key).has_value());
-    BOOST_TEST(evaluation.expire_at_ms(key) == 5000);
+    BOOST_TEST(evaluation.keys().kind(key).has_value());
+    BOOST_TEST(evaluation.keys().expire_at_ms(key) == 5000);
     records.propose();
     records.apply_all();
     records.begin(5001);
-    BOOST_TEST(!evaluation.kind(key).has_value());
+    BOOST_TEST(!evaluation.keys().kind(key).has_value());
     records.propose();
     records.apply_all();
   }
@@ -409,13 +344,13 @@ BOOST_AUTO_TEST_CASE(what_no_longer_expires_stays) {
   for (const char* const name : {"text", "set"}) {
     for (const int64_t at_ms : {int64_t{2000}, kNeverExpires}) {
       records.begin(1000);
-      evaluation.set_expiry(KeyRef(0, name), at_ms);
+      evaluation.keys().set_expiry(KeyRef(0, name), at_ms);
       records.propose();
       records.apply_all();
     }
     records.begin(3000);
-    BOOST_TEST(evaluation.kind(KeyRef(0, name)).has_value());
-    BOOST_TEST(evaluation.expire_at_ms(KeyRef(0, name)) == kNeverExpires);
+    BOOST_TEST(evaluation.keys().kind(KeyRef(0, name)).has_value());
+    BOOST_TEST(evaluation.keys().expire_at_ms(KeyRef(0, name)) == kNeverExpires);
     records.propose();
     records.apply_all();
   }
@@ -426,15 +361,15 @@ BOOST_AUTO_TEST_CASE(a_walk_removes_the_expired_key_and_no_other) {
   Records records;
   Evaluation& evaluation = records.evaluation();
   records.begin();
-  for (const char* const name : {"a", "b", "c", "d", "e", "f"}) evaluation.set_string(KeyRef(0, name), "value");
+  for (const char* const name : {"a", "b", "c", "d", "e", "f"}) evaluation.strings().set(KeyRef(0, name), "value");
   records.propose();
   records.apply_all();
   std::vector<Scanned> found;
   uint64_t cursor = 0;
   records.begin();
-  evaluation.scan(0, cursor, 100, found);
+  evaluation.databases().scan(0, cursor, 100, found);
   const std::string expired(found.front().key);  // where a draw ends that finds nothing behind it
-  evaluation.set_expiry(KeyRef(0, expired), 1000);
+  evaluation.keys().set_expiry(KeyRef(0, expired), 1000);
   records.propose();
   const auto removes_it = [&](const Record& record) {
     return record.keys.size() == 1 && record.keys[0].remove && record.keys[0].key == expired;
@@ -442,13 +377,16 @@ BOOST_AUTO_TEST_CASE(a_walk_removes_the_expired_key_and_no_other) {
 
   const Record& scanning = records.begin(2000);
   found.clear();
-  evaluation.scan(0, cursor, 100, found);
+  evaluation.databases().scan(0, cursor, 100, found);
   BOOST_TEST(found.size() == 5);
   BOOST_TEST(removes_it(scanning));
 
   const Record& drawing = records.begin(2000);
   std::string_view drawn;
-  for (int i = 0; i < 1000; ++i) BOOST_REQUIRE((evaluation.random_key(0, drawn) == Lookup::kFound && drawn != expired));
+  for (int i = 0; i < 1000; ++i)
+    BOOST_REQUIRE(
+        (evaluation.databases().random_key(0, evaluation.databases().random_cursor(0), drawn) == Lookup::kFound &&
+         drawn != expired));
   BOOST_TEST(removes_it(drawing));
 }
 
@@ -461,13 +399,13 @@ BOOST_AUTO_TEST_CASE(many_elements_are_popped_from_either_end) {
     std::vector<Element> elements;
     records.begin();
     for (int i = 0; i < 300000; ++i) elements.push_back({evaluation.keep(std::to_string(1000000 + i)), "value"});
-    evaluation.put_elements(key, ElementKind::kPosition, elements);
+    evaluation.collections().put(key, ElementKind::kPosition, elements);
     records.propose();
     records.apply_all();
     records.begin();
     for (uint64_t left = elements.size(); left > 0; --left) {
-      const std::string_view id = evaluation.keep(evaluation.element_at(key, last ? left - 1 : 0).id);
-      BOOST_REQUIRE_EQUAL(evaluation.remove_elements(key, ElementKind::kPosition, std::span(&id, 1)), left == 1);
+      const std::string_view id = evaluation.keep(evaluation.collections().at(key, last ? left - 1 : 0).id);
+      BOOST_REQUIRE_EQUAL(evaluation.collections().remove(key, ElementKind::kPosition, std::span(&id, 1)), left == 1);
     }
   }
 }
@@ -478,7 +416,7 @@ BOOST_AUTO_TEST_CASE(a_scan_meets_keys_once_while_they_are_applied) {
   Evaluation& evaluation = records.evaluation();
   const auto set_keys = [&](int from, int to) {
     records.begin();
-    for (int i = from; i < to; ++i) evaluation.set_string(KeyRef(0, evaluation.keep(std::to_string(i))), "value");
+    for (int i = from; i < to; ++i) evaluation.strings().set(KeyRef(0, evaluation.keep(std::to_string(i))), "value");
     records.propose();
   };
   set_keys(0, 300);
@@ -491,7 +429,7 @@ BOOST_AUTO_TEST_CASE(a_scan_meets_keys_once_while_they_are_applied) {
   do {
     records.begin();
     std::vector<Scanned> found;
-    evaluation.scan(0, cursor, 20, found);
+    evaluation.databases().scan(0, cursor, 20, found);
     BOOST_TEST(found.size() <= 40);
     for (const Scanned& key : found) ++met[std::string(key.key)];
     if (++pieces % 5 == 0 && !records.all_applied()) records.apply_one();
@@ -506,15 +444,15 @@ BOOST_AUTO_TEST_CASE(a_scan_shows_what_a_key_has_become) {
   const KeyRef key(0, "key");
   const Element member{"member", {}};
   records.begin();
-  evaluation.set_string(key, "value");
+  evaluation.strings().set(key, "value");
   records.propose();
   records.apply_all();
   records.begin();
-  evaluation.set_elements(key, ElementKind::kMember, std::span(&member, 1));
+  evaluation.collections().assign(key, ElementKind::kMember, std::span(&member, 1));
   const auto shows_a_set = [&] {
     std::vector<Scanned> found;
     uint64_t cursor = 0;
-    evaluation.scan(0, cursor, 10, found);
+    evaluation.databases().scan(0, cursor, 10, found);
     return found.size() == 1 && found[0].kind == ElementKind::kMember;
   };
   BOOST_TEST(shows_a_set(), "in the record itself");
@@ -528,24 +466,24 @@ BOOST_AUTO_TEST_CASE(keys_are_counted_as_the_record_leaves_them) {
   Evaluation& evaluation = records.evaluation();
   const KeyRef a(0, "a"), b(0, "b"), c(0, "c"), elsewhere(1, "a");
   records.begin();
-  evaluation.set_string(a, "value");
+  evaluation.strings().set(a, "value");
   records.propose();
   records.begin();
-  BOOST_TEST(evaluation.count(0) == 1);
-  evaluation.set_string(a, "other");
-  evaluation.set_string(b, "value");
-  evaluation.set_string(elsewhere, "value");
-  BOOST_TEST(evaluation.count(0) == 2);
-  evaluation.remove(a);
-  evaluation.set_string(c, "value");
-  BOOST_TEST(evaluation.count(0) == 2);
-  BOOST_TEST(evaluation.count(1) == 1);
-  evaluation.remove(c);
-  BOOST_TEST(evaluation.count(0) == 1);
-  evaluation.clear(0);
-  BOOST_TEST(evaluation.count(0) == 0);
-  evaluation.set_string(a, "value");
-  BOOST_TEST(evaluation.count(0) == 1);
+  BOOST_TEST(evaluation.databases().count(0) == 1);
+  evaluation.strings().set(a, "other");
+  evaluation.strings().set(b, "value");
+  evaluation.strings().set(elsewhere, "value");
+  BOOST_TEST(evaluation.databases().count(0) == 2);
+  evaluation.keys().remove(a);
+  evaluation.strings().set(c, "value");
+  BOOST_TEST(evaluation.databases().count(0) == 2);
+  BOOST_TEST(evaluation.databases().count(1) == 1);
+  evaluation.keys().remove(c);
+  BOOST_TEST(evaluation.databases().count(0) == 1);
+  evaluation.databases().clear(0);
+  BOOST_TEST(evaluation.databases().count(0) == 0);
+  evaluation.strings().set(a, "value");
+  BOOST_TEST(evaluation.databases().count(0) == 1);
 }
 
 BOOST_AUTO_TEST_SUITE_END()

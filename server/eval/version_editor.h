@@ -1,19 +1,18 @@
-// Reads and writes of individual versions, where Evaluation offers only resolved values: SIBLINGS and RESOLVE, the
-// writes that merge with concurrent ones (SETBIT, PFADD), and the fixes of STRONG reads. A temporary view of an
-// Evaluation. Ids and values must outlive the record (Evaluation::keep).
+// Reads and writes of individual versions, where the other operations offer only resolved values: SIBLINGS and RESOLVE,
+// the writes that merge with concurrent ones (SETBIT, PFADD), and the fixes of STRONG reads. Writes borrow their bytes.
 #pragma once
 
 #include <optional>
 #include <string_view>
 #include <vector>
 
-#include "server/eval/evaluation.h"
+#include "server/eval/string_operations.h"
 
 namespace capstan {
 
 class VersionEditor {
  public:
-  explicit VersionEditor(Evaluation& evaluation) : evaluation_(evaluation) {}
+  VersionEditor(EvaluationState& state, StringOperations& strings) : state_(state), strings_(strings) {}
 
   // Copies the key's versions without choosing among them. Of a plain collection it copies only the element `id`, and
   // answers kWrongType unless the collection has values by name (a hash or a sorted set).
@@ -27,7 +26,7 @@ class VersionEditor {
   void remove(const KeyRef& key, ElementKind kind, std::string_view id);
 
   // SETBIT. `byte` is the new content of the byte that holds the bit, which the command has read.
-  // Preconditions and result as Evaluation::splice.
+  // Preconditions and result as StringOperations::splice.
   Lookup set_bit(const KeyRef& key, uint64_t offset, bool on, char byte);
   // Whether PFADD may splice registers of the dense HyperLogLog at `key`.
   bool may_splice_registers(const KeyRef& key);
@@ -42,7 +41,8 @@ class VersionEditor {
   bool amend_bit(const KeyRef& key, uint64_t offset, bool on, ElementEffect& effect);
   void apply_fix(const KeyRef& key, const ElementEffect& fix);
 
-  Evaluation& evaluation_;
+  EvaluationState& state_;
+  StringOperations& strings_;
 };
 
 }  // namespace capstan

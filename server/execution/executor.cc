@@ -157,7 +157,7 @@ Outcome Executor::attempt(Task& task, resp::OutputBuffer& out) {
   blocking_.serve();
   const Outcome outcome = task.trace ? run_traced(host_, runner_, task, shard, out) : runner_.run(task, shard, out);
   // Time spent in or behind a sliced command that advances does not count towards the timeouts.
-  const bool advances = outcome == Outcome::kAgain ? shard.last_evaluation().has_locks()
+  const bool advances = outcome == Outcome::kAgain ? shard.last_evaluation().locks().any_held()
                                                    : outcome == Outcome::kWait && shard.bulk_applier().makes_progress();
   if (advances && !task.remote) task.parked_since_ms = host_.turn.monotonic_now_ms();
   return outcome == Outcome::kWait ? await_bulk_write(task, out) : outcome;

@@ -140,7 +140,7 @@ Outcome TaskRunner::write_blindly(Task& task, Shard& shard, resp::OutputBuffer& 
   resp::Writer writer(out, task.protocol);
   std::vector<Event> events;
   const Result<Dot> written = shard.quorums()->blind_writes()->write(host_.turn.now_ms(), [&](Evaluation& evaluation) {
-    evaluation.want_events(wanted_events_ & ~static_cast<uint32_t>(EventClass::kNewKey));
+    evaluation.notifier().set_classes(wanted_events_ & ~static_cast<uint32_t>(EventClass::kNewKey));
     task.for_each_command([&](const CommandSpec& spec, Database database, std::span<const std::string_view> words) {
       Call call = host_.turn.make_call(spec, words, database, writer, nullptr);
       call.evaluation = &evaluation;

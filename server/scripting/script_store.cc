@@ -14,21 +14,21 @@ class StoredHash {
  public:
   StoredHash(Evaluation& evaluation, std::string_view name) : evaluation_(evaluation), key_(kFunctionDatabase, name) {}
 
-  size_t size() { return evaluation_.collection(key_, ElementKind::kField).size; }
+  size_t size() { return evaluation_.collections().find(key_, ElementKind::kField).size; }
   std::optional<std::string_view> get(std::string_view field) {
-    return size() == 0 ? std::nullopt : evaluation_.element(key_, field);
+    return size() == 0 ? std::nullopt : evaluation_.collections().element(key_, field);
   }
   void for_each(absl::FunctionRef<void(const Element&)> visit) {
-    if (size() != 0) evaluation_.for_each_element(key_, visit);
+    if (size() != 0) evaluation_.collections().for_each(key_, visit);
   }
   void put(std::string_view field, std::string_view value) {
     const Element element{evaluation_.keep(field), evaluation_.keep(value)};
-    evaluation_.put_elements(key_, ElementKind::kField, {&element, 1});
+    evaluation_.collections().put(key_, ElementKind::kField, {&element, 1});
   }
   bool remove(std::string_view field) {
     if (!get(field)) return false;
     const std::string_view kept = evaluation_.keep(field);
-    evaluation_.remove_elements(key_, ElementKind::kField, {&kept, 1});
+    evaluation_.collections().remove(key_, ElementKind::kField, {&kept, 1});
     return true;
   }
 
@@ -40,7 +40,7 @@ class StoredHash {
 }  // namespace
 
 void ScriptStore::add_script(std::string_view sha, std::string_view source) {
-  if (!has_script(sha)) evaluation_.set_string(script_key(sha), source);
+  if (!has_script(sha)) evaluation_.strings().set(script_key(sha), source);
 }
 
 std::vector<std::string> ScriptStore::library_names() {

@@ -22,11 +22,11 @@ class ScriptStore {
   static constexpr std::string_view kNotWritable =
       "ERR scripts and functions cannot be stored until all nodes are upgraded to protocol version 2";
 
-  bool has_script(std::string_view sha) { return evaluation_.exists(script_key(sha)); }
-  std::string_view script_source(std::string_view sha) { return evaluation_.string(script_key(sha)).value; }
+  bool has_script(std::string_view sha) { return evaluation_.keys().exists(script_key(sha)); }
+  std::string_view script_source(std::string_view sha) { return evaluation_.strings().get(script_key(sha)).value; }
   // `source` outlives the record.
   void add_script(std::string_view sha, std::string_view source);
-  void remove_scripts() { evaluation_.clear(kScriptDatabase); }
+  void remove_scripts() { evaluation_.databases().clear(kScriptDatabase); }
 
   // In alphabetical order.
   std::vector<std::string> library_names();
@@ -39,7 +39,7 @@ class ScriptStore {
   void add_library(const Library& library, std::string_view source);
   // False: there is none.
   bool remove_library(std::string_view library);
-  void remove_libraries() { evaluation_.clear(kFunctionDatabase); }
+  void remove_libraries() { evaluation_.databases().clear(kFunctionDatabase); }
 
  private:
   KeyRef script_key(std::string_view sha) { return {kScriptDatabase, evaluation_.keep(sha)}; }

@@ -36,11 +36,11 @@ Remembered result_of(const Call& call, std::string_view reply) {
 bool meets_lock(Evaluation& evaluation, const CommandSpec& spec, const Call& call) {
   if (call.state != nullptr && *call.state && (*call.state)->holds_locks()) return false;
   // FLUSHALL and its like name no key and mean all.
-  if (!has_keys(spec)) return evaluation.waits_for_reader(nullptr);
+  if (!has_keys(spec)) return evaluation.locks().delays_write(LockTarget::everything());
   bool waits = false;
   for_each_key(spec, call.args, [&](size_t i) {
     const KeyRef key = call.key(i);
-    waits |= evaluation.waits_for_reader(&key);
+    waits |= evaluation.locks().delays_write(key);
   });
   return waits;
 }
@@ -51,9 +51,9 @@ bool changes_user_keys(const Record& record) {
 }
 
 [[gnu::noinline]] bool refused_by_import(const CommandSpec& spec, Call& call) {
-  call.eval().read_at_once(true);
+  call.eval().rows().read_at_once(true);
   const bool refused = import_refuses(spec, call);
-  call.eval().read_at_once(false);
+  call.eval().rows().read_at_once(false);
   return refused;
 }
 
@@ -78,7 +78,7 @@ bool changes_user_keys(const Record& record) {
 }
 
 Result<> CommandRunner::propose() {
-  if (evaluation_.damage() == Evaluation::Damage::kInWrite) [[unlikely]] {
+  if (evaluation_.damage() == Damage::kInWrite) [[unlikely]] {
     evaluation_.effects().reset();
     return Error{ErrorCode::kInvalid, std::string(kCorruptError)};
   }
@@ -113,18 +113,18 @@ ReplyFate CommandRunner::fate(const Completion& of) const {
 }
 
 void CommandRunner::count_lookups(const CommandSpec& spec, const Call& call) {
-  const Evaluation::Lookups lookups = evaluation_.take_lookups();
+  const LookupCounts lookups = evaluation_.lookups().take();
   if (catalog_.counts_reads()) [[unlikely]]
     note_reads(spec, call);
   if ((spec.flags & (kReadonly | kScripting)) != kReadonly) return;  // a script's commands count for themselves
   shard_.stats.keyspace_hits += lookups.hits;
   shard_.stats.keyspace_misses += lookups.misses;
-  if (lookups.misses > 0 && evaluation_.wants(EventClass::kKeyMiss)) notify_misses(spec, call);
+  if (lookups.misses > 0 && evaluation_.notifier().wants(EventClass::kKeyMiss)) notify_misses(spec, call);
 }
 
 // A key that changes counts as used when the record is applied.
 void CommandRunner::note_reads(const CommandSpec& spec, const Call& call) {
-  if (!evaluation_.take_use() || (spec.flags & kScripting) != 0) return;
+  if (!evaluation_.lookups().take_use() || (spec.flags & kScripting) != 0) return;
   for_each_key(spec, call.args, [&](size_t i) {
     if (evaluation_.effects().find(call.database, call.args[i]) == nullptr) catalog_.note_read(call.key(i));
   });
@@ -133,10 +133,10 @@ void CommandRunner::note_reads(const CommandSpec& spec, const Call& call) {
 void CommandRunner::notify_misses(const CommandSpec& spec, const Call& call) try {
   // Redis says nothing of the keys that OBJECT and MEMORY look for.
   if (command_full_name(spec).find('|') != std::string::npos) return;
-  for_each_key(spec, call.args, [&](size_t i) { evaluation_.notify_if_missing(call.key(i)); });
-  evaluation_.take_lookups();
+  for_each_key(spec, call.args, [&](size_t i) { evaluation_.keys().notify_if_missing(call.key(i)); });
+  evaluation_.lookups().take();
 } catch (const lmdb_store::DamagedData&) {
-  evaluation_.take_lookups();
+  evaluation_.lookups().take();
 }
 
 void CommandRunner::collect(const CommandSpec& spec, const Call& call, Level level) {
@@ -153,11 +153,11 @@ void CommandRunner::collect(const CommandSpec& spec, const Call& call, Level lev
 
 // Outcome: it is not to be executed, or not now.
 std::optional<Outcome> CommandRunner::repeat(Call& call) try {
-  const StringRead read = evaluation_.string(KeyRef(kSessionDatabase, call.once->client));
-  evaluation_.take_lookups();  // no user's key
+  const StringRead read = evaluation_.strings().get(KeyRef(kSessionDatabase, call.once->client));
+  evaluation_.lookups().take();  // no user's key
   if (read.lookup == Lookup::kMissing) return std::nullopt;
   if (read.lookup == Lookup::kNotResident) {
-    wanted_ = std::move(evaluation_.missing_rows());
+    wanted_ = std::move(evaluation_.rows().missing());
     return Outcome::kFetch;
   }
   const std::optional<Remembered> last = Remembered::decode(read.value);
@@ -182,7 +182,7 @@ bool CommandRunner::hands_over_for_damage(Level level) {
 }
 
 void CommandRunner::remember(const RequestId& request, const Remembered& result) {
-  evaluation_.set_string(KeyRef(kSessionDatabase, request.client), evaluation_.keep(result.encode()));
+  evaluation_.strings().set(KeyRef(kSessionDatabase, request.client), evaluation_.keep(result.encode()));
 }
 
 Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level) {
@@ -190,9 +190,9 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level) {
 }
 
 Outcome CommandRunner::run_at_once(const CommandSpec& spec, Call& call, Level level) {
-  evaluation_.read_at_once(true);
+  evaluation_.rows().read_at_once(true);
   const Outcome outcome = run(spec, call, level, true);
-  evaluation_.read_at_once(false);
+  evaluation_.rows().read_at_once(false);
   return outcome;
 }
 
@@ -205,7 +205,7 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
     call.reply().error(kNoRoom);
     return Outcome::kDone;
   }
-  if ((spec.flags & kWrite) != 0 && !at_once && evaluation_.has_locks() && meets_lock(evaluation_, spec, call))
+  if ((spec.flags & kWrite) != 0 && !at_once && evaluation_.locks().any_held() && meets_lock(evaluation_, spec, call))
       [[unlikely]]
     return Outcome::kAgain;
   begin(level, call.now_ms, (spec.flags & kWrite) != 0);
@@ -222,12 +222,12 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
   const bool special =
       (spec.flags & (kScripting | kChangeFeed)) != 0 || bulk_guard_.active() || catalog_.out_of_memory();
   const Outcome outcome = special ? run_special(spec, call, level) : run_data_command(spec, call);
-  if (outcome == Outcome::kFetch) wanted_ = std::move(evaluation_.missing_rows());
+  if (outcome == Outcome::kFetch) wanted_ = std::move(evaluation_.rows().missing());
   if (outcome != Outcome::kDone) {
-    evaluation_.take_lookups();
+    evaluation_.lookups().take();
     return outcome == Outcome::kAgain ? stage_bulk_write(call, level) : outcome;
   }
-  if (evaluation_.damage() != Evaluation::Damage::kNone && !at_once && hands_over_for_damage(level)) [[unlikely]] {
+  if (evaluation_.damage() != Damage::kNone && !at_once && hands_over_for_damage(level)) [[unlikely]] {
     out.truncate(before);
     return Outcome::kAgain;
   }
@@ -243,8 +243,7 @@ Outcome CommandRunner::run(const CommandSpec& spec, Call& call, Level level, boo
       out.truncate(before);
       call.reply().error(refusal(proposed.error()));
     }
-    const bool too_large =
-        proposed.error().code == ErrorCode::kInvalid && evaluation_.damage() == Evaluation::Damage::kNone;
+    const bool too_large = proposed.error().code == ErrorCode::kInvalid && evaluation_.damage() == Damage::kNone;
     if (too_large && call.once != nullptr) remember_refusal(call, level, out.view().substr(before));
   }
   if (from_feed_ && !is_write_ && !shard_.member) [[unlikely]]
@@ -306,9 +305,9 @@ Outcome CommandRunner::run_guarded(const CommandSpec& spec, Call& call, Level le
   const size_t reply_start = call.reply().position();
   const auto run_command = [this](Call& command) { return run_in_transaction(*command.spec, command); };
   const auto evaluate = [&] { CHECK(run_data_command(spec, call) == Outcome::kDone); };
-  evaluation_.read_at_once(true);
+  evaluation_.rows().read_at_once(true);
   const Result<Outcome> outcome = call.scripts->attempt(*call.state, {shard_.id, run_command}, evaluate);
-  evaluation_.read_at_once(false);
+  evaluation_.rows().read_at_once(false);
   if (outcome && *outcome == Outcome::kDone) return Outcome::kDone;
   call.reply().out().truncate(reply_start);
   begin(level, call.now_ms, (spec.flags & kWrite) != 0);  // discards the effects
@@ -326,14 +325,14 @@ bool CommandRunner::also_resident(const CommandSpec& spec, const Call& call, Lev
 }
 
 bool CommandRunner::waits_for_reader(const CommandSpec& spec, const Call& call) {
-  return (spec.flags & kWrite) != 0 && evaluation_.has_locks() && meets_lock(evaluation_, spec, call);
+  return (spec.flags & kWrite) != 0 && evaluation_.locks().any_held() && meets_lock(evaluation_, spec, call);
 }
 
 Result<> CommandRunner::begin_transaction(Level level, int64_t now_ms, bool writes) {
   if (writes && !room()) return Error{ErrorCode::kFull, std::string(kNoRoom)};
   transaction_is_kept_ = writes || shard_.member != nullptr;
   begin(level, now_ms, writes);
-  evaluation_.read_at_once(true);
+  evaluation_.rows().read_at_once(true);
   return {};
 }
 
@@ -343,7 +342,7 @@ Outcome CommandRunner::run_in_transaction(const CommandSpec& spec, Call& call) {
   call.evaluation = &evaluation_;
   if (may_involve_import(*shard_.keyspace, call) && import_refuses(spec, call)) [[unlikely]]
     return Outcome::kDone;
-  evaluation_.take_lookups();  // of a stored script
+  evaluation_.lookups().take();  // of a stored script
   if (call.from_script && notices_.active() && (spec.flags & kReadonly) != 0)
     for_each_key(spec, call.args, [&](size_t i) { notices_.read_by_script(call.args[i]); });
   const size_t reply_start = call.reply().position();
@@ -355,14 +354,14 @@ Outcome CommandRunner::run_in_transaction(const CommandSpec& spec, Call& call) {
 }
 
 std::optional<Remembered> CommandRunner::recall(const RequestId& id) try {
-  const StringRead read = evaluation_.string(KeyRef(kSessionDatabase, id.client));
-  evaluation_.take_lookups();
+  const StringRead read = evaluation_.strings().get(KeyRef(kSessionDatabase, id.client));
+  evaluation_.lookups().take();
   if (read.lookup == Lookup::kMissing) return std::nullopt;
   std::optional<Remembered> last = Remembered::decode(read.value);
   CHECK(read.lookup == Lookup::kFound && last, "what is remembered of a client can be read");
   return last;
 } catch (const lmdb_store::DamagedData&) {
-  evaluation_.note_damage(Evaluation::Damage::kInWrite);
+  evaluation_.note_damage(Damage::kInWrite);
   return std::nullopt;
 }
 
@@ -371,7 +370,7 @@ Result<Outcome> CommandRunner::end_transaction() {
     discard_transaction();
     return Outcome::kWait;
   }
-  evaluation_.read_at_once(false);
+  evaluation_.rows().read_at_once(false);
   if (Result<> proposed = propose(); !proposed) {
     evaluation_.events().clear();
     if (transaction_is_kept_) return Error{ErrorCode::kFull, std::string(refusal(proposed.error()))};
@@ -381,7 +380,7 @@ Result<Outcome> CommandRunner::end_transaction() {
 
 void CommandRunner::discard_transaction() {
   bulk_guard_.take_interrupted();
-  evaluation_.read_at_once(false);
+  evaluation_.rows().read_at_once(false);
   evaluation_.effects().reset();
   evaluation_.events().clear();
   completion_ = {};

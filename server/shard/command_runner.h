@@ -114,7 +114,7 @@ class CommandRunner {
   bool is_write_ = false;
   bool from_feed_ = false;
   Completion completion_;
-  BulkGuard bulk_guard_{shard_};
+  BulkGuard bulk_guard_{shard_, evaluation_.locks()};
 };
 
 }  // namespace capstan

@@ -238,11 +238,11 @@ bool Shard::overloaded() const {
 // In a cluster a STRONG read still removes the expired key, or a leader with a slower clock could show it again.
 void Shard::pause_expiry(bool paused) {
   impl_->expiry.set_paused(paused);
-  impl_->runner.evaluation().keep_expired(paused && !clustered_);
+  impl_->runner.evaluation().view().keep_expired(paused && !clustered_);
 }
 
 void Shard::set_active_expiry(bool on) { impl_->expiry.set_enabled(on); }
-void Shard::want_events(uint32_t classes) { impl_->runner.evaluation().want_events(classes); }
+void Shard::want_events(uint32_t classes) { impl_->runner.evaluation().notifier().set_classes(classes); }
 std::vector<Event>& Shard::events() { return impl_->runner.evaluation().events(); }
 const HybridClock& Shard::clock() const { return impl_->clock; }
 ShardId Shard::id() const { return impl_->id; }
@@ -283,7 +283,7 @@ void Shard::Impl::join_group(RecoveredGroup group) {
                   std::make_shared<OwnWriterLog>(*member, *journal, *keyspace, options.tail_may_be_lost));
   member->writers().set_backlog_limit(options.group->backlog_limit);
   member->set_protocol_version(runner.evaluation().protocol_version());
-  runner.evaluation().set_pending(&member->pending(), &member->unsettled());
+  runner.evaluation().dependencies().attach(&member->pending(), &member->unsettled());
 }
 
 Result<> Shard::found(consensus::PeerId self, LogId log, const consensus::Configuration& configuration,
@@ -320,7 +320,7 @@ Result<> Shard::found(consensus::PeerId self, LogId log, const consensus::Config
 void Shard::delete_replica() {
   Impl& shard = *impl_;
   shard.runner.set_logs(nullptr, nullptr);
-  shard.runner.evaluation().set_pending(nullptr, nullptr);
+  shard.runner.evaluation().dependencies().attach(nullptr, nullptr);
   shard.member.reset();
   shard.founded_as.reset();
   shard.keyspace->rebuilder().erase_all();

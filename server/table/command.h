@@ -124,7 +124,7 @@ enum class AllKeys : uint8_t { kNo, kReads, kWrites };
 
 enum class Outcome : uint8_t {
   kDone,   // replied (exactly one reply was written)
-  kFetch,  // nothing replied, no effect: rows are missing (Evaluation::missing_rows); run again when they are in memory
+  kFetch,  // nothing replied, no effect: rows are missing (RowReader::missing); run again when they are in memory
   kAgain,  // nothing replied yet: more work, in the next turn (Call::state keeps what is needed)
   kLater,  // nothing replied: somebody else will (LaterReply)
   kHeld,   // of a shard, not of commands: replied, but the reply may not leave yet (Shard::completion)
@@ -136,7 +136,7 @@ enum class Outcome : uint8_t {
 // What a command that goes on over several turns keeps between them.
 struct CommandState {
   virtual ~CommandState() = default;
-  // True: the command does not wait for Evaluation::Locks any more, which could be its own.
+  // True: the command does not wait for Locks any more, which could be its own.
   virtual bool holds_locks() const { return false; }
   // The bulk write that it is staging, if any.
   virtual BulkWriter* bulk_writer() { return nullptr; }

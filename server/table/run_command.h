@@ -25,11 +25,11 @@ inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
     if (!conflicts.has_outcome()) [[likely]]
       return outcome;
     const bool refused = conflicts.refused();
-    if (refused || outcome == Outcome::kDone) VersionEditor(call.eval()).finish_command();
+    if (refused || outcome == Outcome::kDone) call.eval().version_editor().finish_command();
     if (!refused) return outcome;
   } catch (const lmdb_store::DamagedData&) {
     const bool writes = (spec.flags & kWrite) != 0 || call.once != nullptr || !call.eval().effects().empty();
-    call.eval().note_damage(writes ? Evaluation::Damage::kInWrite : Evaluation::Damage::kInRead);
+    call.eval().note_damage(writes ? Damage::kInWrite : Damage::kInRead);
     call.reply().out().truncate(reply_start);
     return reply_error(call, kCorruptError);
   }

@@ -34,12 +34,12 @@ bool parse_samples(Call& call) {
 // The size of a key as a transaction or a pending record has left it. Precondition: it exists.
 uint64_t unapplied_size(Evaluation& evaluation, const KeyRef& key) {
   constexpr uint64_t kRowOverheadBytes = 48;
-  const ElementKind kind = evaluation.kind(key).value();
+  const ElementKind kind = evaluation.keys().kind(key).value();
   uint64_t bytes = 0;
   if (kind == ElementKind::kString) {
-    evaluation.string_size(key, bytes);
+    evaluation.strings().size(key, bytes);
   } else {
-    evaluation.for_each_element(
+    evaluation.collections().for_each(
         key, [&](const Element& element) { bytes += lmdb_store::element_size(kind, element.id, element.value); });
   }
   return kRowOverheadBytes + key.name.size() + bytes;
@@ -50,16 +50,17 @@ Outcome usage(Call& call) {
   constexpr uint64_t kIndexBytes = 10;  // an entry of the row table at its usual load
   if (!parse_samples(call)) return Outcome::kDone;
   Evaluation& evaluation = call.eval();
-  evaluation.without_use();
+  evaluation.lookups().without_use();
   const KeyRef key = call.key(2);
-  const std::optional<ElementKind> kind = evaluation.kind(key);
+  const std::optional<ElementKind> kind = evaluation.keys().kind(key);
   if (!kind) {
     call.reply().null();
     return Outcome::kDone;
   }
   // A large collection counts without its unapplied changes, because they could be added only by reading all of it.
-  const bool large = *kind != ElementKind::kString && evaluation.collection(key, *kind).size > lmdb_store::kMaxPacked;
-  const bool applied = evaluation.settled(key);
+  const bool large =
+      *kind != ElementKind::kString && evaluation.collections().find(key, *kind).size > lmdb_store::kMaxPacked;
+  const bool applied = evaluation.keys().is_applied(key);
   const lmdb_store::TableRow* const row = evaluation.keyspace().rows().find(key.database, key.name, key.hash, true).row;
   uint64_t budget = call.state != nullptr ? kSliceBytes : UINT64_MAX;
   const lmdb_store::KeySize size = row != nullptr && (applied || large)

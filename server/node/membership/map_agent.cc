@@ -25,7 +25,7 @@ Error other_cluster_error() {
 bool evaluate_on_leader(Shard& shard, bool writes, absl::FunctionRef<void(Evaluation&)> evaluate) try {
   if (!shard.begin_transaction(Level::kStrong, wall_ms(), writes)) return false;
   evaluate(shard.last_evaluation());
-  shard.last_evaluation().take_lookups();
+  shard.last_evaluation().lookups().take();
   shard.events().clear();
   return shard.end_transaction().ok();
 } catch (const lmdb_store::DamagedData&) {
@@ -90,7 +90,7 @@ bool MapAgent::leads_with_latest_map() {
   if ((term != read_term_ || written_index_ != 0) && shard.keyspace().slots().keys(kMapDatabase) > 0) {
     Result<ClusterMap> stored = Error{};
     const auto read = [&](Evaluation& in) {
-      stored = ClusterMap::decode(in.string(KeyRef(kMapDatabase, kMapKey)).value);
+      stored = ClusterMap::decode(in.strings().get(KeyRef(kMapDatabase, kMapKey)).value);
     };
     if (!evaluate_on_leader(shard, false, read) || !stored || !offer(std::move(*stored))) return false;
   }
@@ -111,7 +111,7 @@ void MapAgent::consider(const ClusterMap& proposal) {
 // A write that finds no room is made again at a later tick.
 void MapAgent::write(const ClusterMap& next) {
   Shard& shard = shards_[0];
-  const auto set = [&](Evaluation& in) { in.set_string(KeyRef(kMapDatabase, kMapKey), in.keep(next.encode())); };
+  const auto set = [&](Evaluation& in) { in.strings().set(KeyRef(kMapDatabase, kMapKey), in.keep(next.encode())); };
   if (evaluate_on_leader(shard, true, set)) written_index_ = shard.member()->group().log().last();
 }
 

@@ -32,7 +32,7 @@ bool BulkApplier::turn(int64_t now_ms) try {
   });
   if (shard_.member && in_flight_.size() >= max_chunks_in_flight(shard_.member->group())) return false;
   for (bool refilled = false; !round_.empty() || !std::exchange(refilled, true);) {
-    if (round_.empty()) round_ = runner_.bulk_guard().staging_keys();
+    if (round_.empty()) round_ = runner_.bulk_guard().intents().staging_keys();
     if (round_.empty()) break;
     const std::string name = std::move(round_.back());
     round_.pop_back();
@@ -45,15 +45,15 @@ bool BulkApplier::turn(int64_t now_ms) try {
 
 bool BulkApplier::advance(const std::string& name, int64_t now_ms) {
   runner_.begin(Level::kStrong, now_ms, true);
-  evaluation_.read_at_once(true);
-  evaluation_.without_use();
+  evaluation_.rows().read_at_once(true);
+  evaluation_.lookups().without_use();
   try {
     build_record(KeyRef(kBulkDatabase, evaluation_.keep(name)));
   } catch (const lmdb_store::DamagedData&) {
-    evaluation_.note_damage(Evaluation::Damage::kInWrite);  // it waits for a repair, or for a DEL of the key
+    evaluation_.note_damage(Damage::kInWrite);  // it waits for a repair, or for a DEL of the key
   }
-  evaluation_.read_at_once(false);
-  evaluation_.take_lookups();
+  evaluation_.rows().read_at_once(false);
+  evaluation_.lookups().take();
   if (evaluation_.effects().empty() || !runner_.propose()) {
     evaluation_.events().clear();
     return false;
@@ -66,13 +66,13 @@ bool BulkApplier::advance(const std::string& name, int64_t now_ms) {
 void BulkApplier::build_record(const KeyRef& staging) {
   const std::optional<BulkIntent> intent = BulkIntent::read(evaluation_, staging);
   if (!intent) {
-    if (!evaluation_.is_locked(staging)) evaluation_.remove(staging);
+    if (!evaluation_.locks().is_held(staging)) evaluation_.keys().remove(staging);
     return;
   }
   const KeyRef target(intent->database, staging.name);
-  if (!evaluation_.exists(target)) return cancel(target);
+  if (!evaluation_.keys().exists(target)) return cancel(target);
   // A concurrent weak write can leave the pending state decoded. That ends when it has been applied.
-  if (evaluation_.is_decoded(target) && !evaluation_.settled(target)) return;
+  if (evaluation_.keys().is_decoded(target) && !evaluation_.keys().is_applied(target)) return;
   move_chunks(staging, target, *intent);
 }
 
@@ -81,13 +81,13 @@ void BulkApplier::cancel(const KeyRef& target) { evaluation_.effects().remove(ta
 
 void BulkApplier::move_chunks(const KeyRef& staging, const KeyRef& target, const BulkIntent& intent) {
   // Each record rewrites a key that has a type conflict, so such a key gets few large ones.
-  const size_t wanted_bytes = evaluation_.is_decoded(target) ? size_t{8} << 20 : 1;
-  uint64_t left = evaluation_.collection(staging, ElementKind::kField).size - 1;
+  const size_t wanted_bytes = evaluation_.keys().is_decoded(target) ? size_t{8} << 20 : 1;
+  uint64_t left = evaluation_.collections().find(staging, ElementKind::kField).size - 1;
   std::vector<std::string_view> fields;
   std::vector<Element> elements;
   for (size_t bytes = 0; left > 0 && bytes < wanted_bytes; --left) {
     fields.push_back(evaluation_.keep(bulk_chunk_field(intent.chunks - left)));
-    const std::optional<std::string_view> chunk = evaluation_.element(staging, fields.back());
+    const std::optional<std::string_view> chunk = evaluation_.collections().element(staging, fields.back());
     if (!chunk || !decode_bulk_chunk(evaluation_.keep(*chunk), intent.action, intent.kind, elements)) {
       log_warning("shard " + std::to_string(shard_.id) + ": deleting a key whose bulk write was restored only in part");
       return cancel(target);
@@ -99,9 +99,9 @@ void BulkApplier::move_chunks(const KeyRef& staging, const KeyRef& target, const
   for (const Element& element : elements) changes.push_back(effect_of(target, element, intent));
   for (const ElementEffect& change : changes) evaluation_.effects().element(target.database, target.name, change);
   if (left > 0) {
-    evaluation_.remove_elements(staging, ElementKind::kField, fields);
+    evaluation_.collections().remove(staging, ElementKind::kField, fields);
   } else {
-    evaluation_.remove(staging);
+    evaluation_.keys().remove(staging);
     runner_.bulk_guard().note_released();
   }
 }
@@ -119,9 +119,9 @@ ElementEffect BulkApplier::effect_of(const KeyRef& target, const Element& elemen
     effect.has_over = true;
     return effect;
   }
-  if (!evaluation_.replicated()) return effect;
+  if (!evaluation_.dependencies().replicated()) return effect;
   // No version of a Raft log is newer than the lock, though a restore gives them other dots.
-  for (const Version& version : evaluation_.versions(target, intent.kind, element.id)) {
+  for (const Version& version : evaluation_.view().versions(target, intent.kind, element.id)) {
     if (version.dot.log.agreed() || intent.context.covers(version.dot)) {
       effect.over.push_back(version.dot);
     } else {

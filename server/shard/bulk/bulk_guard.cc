@@ -2,8 +2,9 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <string>
+#include <vector>
 
-#include "server/eval/bulk_format.h"
 #include "server/table/key_positions.h"
 #include "server/table/run_command.h"
 
@@ -19,48 +20,18 @@ bool ignores_elements(const CommandSpec& spec) {
 
 }  // namespace
 
-std::vector<std::string> BulkGuard::staging_keys() {
-  constexpr size_t kKeysPerScan = 256;
-  std::vector<std::string> names;
-  if (keyspace_.slots().keys(kBulkDatabase) == 0) return names;
-  std::vector<lmdb_store::ScannedKey> found;
-  uint64_t position = 0;
-  do {
-    keyspace_.scanner().scan(kBulkDatabase, position, kKeysPerScan, lmdb_store::kEverything, found, position);
-  } while (position != 0);
-  for (auto& key : found) names.push_back(std::move(key.name));
-  return names;
-}
-
-// A wider lost range does not show that a staging key existed, and must not make every other key unreadable.
-bool BulkGuard::is_staging_lost(const KeyRef& staging) const {
-  if (!keyspace_.lost().contains_key(staging.database, staging.name)) return false;
-  const uint64_t at = lmdb_store::sort_key(staging.database, slot_of(staging.name), staging.hash);
-  return !keyspace_.lost().contains(at - 1) && !keyspace_.lost().contains(at + 1);
-}
-
-std::optional<Database> BulkGuard::locked_database(std::string_view name, bool strong) {
-  const KeyRef staging(kBulkDatabase, name);
-  if (keyspace_.slots().at(kBulkDatabase, slot_of(name)).keys == 0 && !is_staging_lost(staging)) return std::nullopt;
-  reader_.set_pending(shard_.member ? &shard_.member->pending() : nullptr, nullptr);
-  reader_.begin(strong, 0, {{}, {}, keyspace_.meta().applied()});
-  reader_.read_at_once(true);
-  const std::optional<BulkIntent> intent = BulkIntent::read(reader_, staging);
-  return intent ? std::optional(intent->database) : std::nullopt;
-}
-
-bool BulkGuard::may_be_locked(Database database, std::string_view name, bool strong) try {
-  return database < kUserDatabases && locked_database(name, strong) == database;
+bool BulkGuard::may_be_locked(const KeyRef& key, bool strong) try {
+  return key.database < kUserDatabases && locks_.excludes(key, strong);
 } catch (const lmdb_store::DamagedData&) {
   return true;
 }
 
 void BulkGuard::check(const KeyRef& key) {
-  if (key.database < kUserDatabases && locked_database(key.name, strong_) == key.database) throw KeyBusy();
+  if (key.database < kUserDatabases && locks_.excludes(key, strong_)) throw KeyBusy();
 }
 
 bool BulkGuard::blocks(const KeyRef& key, bool strong) try {
-  return wait_if(active() && locked_database(key.name, strong) == key.database);
+  return wait_if(active() && locks_.excludes(key, strong));
 } catch (const lmdb_store::DamagedData&) {
   return false;  // run() reports it
 }
@@ -78,7 +49,7 @@ Outcome BulkGuard::run(const CommandSpec& spec, Call& call) {
   strong_ = evaluation.log().agreed();
   // The commands of a script come here one by one.
   const bool checked = !ignores_elements(spec) && (spec.flags & kScripting) == 0;
-  evaluation.set_guard(checked ? this : nullptr);
+  evaluation.view().set_guard(checked ? this : nullptr);
   Outcome outcome = Outcome::kDone;
   try {
     if (!interrupted_) outcome = run_data_command(spec, call);
@@ -86,39 +57,33 @@ Outcome BulkGuard::run(const CommandSpec& spec, Call& call) {
     evaluation.conflicts().reset();
     interrupted_ = wait_if(true);
   }
-  evaluation.set_guard(nullptr);
+  evaluation.view().set_guard(nullptr);
   if (!interrupted_) return outcome;
   call.reply().out().truncate(reply_start);
   return reply_error(call, "TRYAGAIN a key is locked");
 }
 
-std::vector<std::string> BulkGuard::cleared_targets(const Record& record) try {
-  if (record.clears.empty()) return {};
-  std::vector<std::string> names = staging_keys();
-  std::erase_if(names, [&](const std::string& name) {
-    return std::none_of(record.clears.begin(), record.clears.end(),
-                        [&](Database database) { return may_be_locked(database, name, record.dot.log.agreed()); });
-  });
-  return names;
-} catch (const lmdb_store::DamagedData&) {
-  return {};  // BulkApplier cancels a write whose target is missing
-}
-
 bool BulkGuard::blocks(const Record& record) {
   const bool strong = record.dot.log.agreed();
-  const auto forbidden = [&](const KeyEffect& effect) {
-    return !(strong && effect.remove) && may_be_locked(effect.database, effect.key, strong);
+  const auto is_forbidden = [&](const KeyEffect& effect) {
+    return !(strong && effect.remove) && may_be_locked({effect.database, effect.key}, strong);
   };
-  return wait_if(std::any_of(record.keys.begin(), record.keys.end(), forbidden) ||
-                 (!strong && !cleared_targets(record).empty()));
+  const auto has_lock = [&](Database database) {
+    return locks_.excludes(LockTarget::whole_database(database), strong);
+  };
+  return wait_if(std::ranges::any_of(record.keys, is_forbidden) ||
+                 (!strong && std::ranges::any_of(record.clears, has_lock)));
 }
 
 void BulkGuard::cancel_overwritten(Effects& effects) {
   const Record& record = effects.record();
   if (!record.dot.log.agreed()) return;
-  std::vector<std::string> names = cleared_targets(record);
+  std::vector<std::string> names;
+  for (const Database database : record.clears) {
+    for (std::string& name : intents_.targets(database, true)) names.push_back(std::move(name));
+  }
   for (const KeyEffect& effect : record.keys) {
-    if (effect.remove && may_be_locked(effect.database, effect.key, true)) names.emplace_back(effect.key);
+    if (effect.remove && intents_.may_lock({effect.database, effect.key}, true)) names.emplace_back(effect.key);
   }
   for (const std::string& name : names) effects.remove(kBulkDatabase, effects.keep(name));
   released_ |= !names.empty();

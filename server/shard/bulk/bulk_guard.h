@@ -1,30 +1,28 @@
-// Keeps commands away from keys whose bulk write has committed but is not fully applied (docs/model.md, "Bulk writes").
-// The locks are the intents in the keyspace, so they hold on every replica and after a restart. Belongs to the shard's
-// worker.
+// Keeps commands away from keys that have an exclusive lock in the shard's lock table, and tells when to retry them.
+// Such a key belongs to a bulk write that has committed but is not fully applied (docs/model.md, "Bulk writes").
+// Belongs to the shard's worker.
 //
 // `strong` selects the state with the leader's pending records, instead of the applied one.
 #pragma once
 
-#include <optional>
-#include <string>
 #include <utility>
-#include <vector>
 
 #include "server/backup/standby_store.h"
-#include "server/shard/shard_state.h"
+#include "server/shard/bulk/bulk_intents.h"
 #include "server/table/command.h"
 
 namespace capstan {
 
 class BulkGuard final : private KeyGuard {
  public:
-  // `shard` outlives the guard.
-  explicit BulkGuard(ShardState& shard) : shard_(shard), keyspace_(*shard.keyspace), reader_(keyspace_) {}
+  // Both outlive the guard, which becomes the table's source of stored locks.
+  BulkGuard(ShardState& shard, LockTable& locks) : keyspace_(*shard.keyspace), locks_(locks), intents_(shard) {
+    locks_.set_stored_locks(intents_);
+  }
 
-  // False: no key is locked, and the other checks may be skipped.
-  bool active() const { return keyspace_.slots().keys(kBulkDatabase) != 0 || !keyspace_.lost().empty(); }
-  // The names of all applied staging keys. May throw lmdb_store::DamagedData.
-  std::vector<std::string> staging_keys();
+  // False: no key has an exclusive lock, and the other checks may be skipped.
+  bool active() const { return intents_.may_exist() || locks_.holds_exclusive_user_lock(); }
+  BulkIntents& intents() { return intents_; }
 
   // --- before an evaluation
   bool blocks(const KeyRef& key, bool strong);
@@ -51,17 +49,13 @@ class BulkGuard final : private KeyGuard {
 
  private:
   void check(const KeyRef& key) override;
-  // The database in which the key of that name is locked. Throws lmdb_store::DamagedData if that is unknown.
-  std::optional<Database> locked_database(std::string_view name, bool strong);
-  bool is_staging_lost(const KeyRef& staging) const;
-  bool may_be_locked(Database database, std::string_view name, bool strong);
-  std::vector<std::string> cleared_targets(const Record& record);
+  bool may_be_locked(const KeyRef& key, bool strong);
   bool wait_if(bool blocked);
   bool take_retry(int64_t now_ms);
 
-  ShardState& shard_;
   lmdb_store::Keyspace& keyspace_;
-  Evaluation reader_;
+  LockTable& locks_;
+  BulkIntents intents_;
   bool strong_ = false;  // of the command in run()
   bool interrupted_ = false;
   bool has_waiters_ = false;

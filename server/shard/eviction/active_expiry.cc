@@ -65,12 +65,12 @@ void ActiveExpiry::remove_slice(int64_t now_ms) {
 bool ActiveExpiry::propose(const std::vector<std::pair<Database, std::string>>& keys, int64_t now_ms) {
   runner_.begin(Level::kStrong, now_ms, true);
   Evaluation& evaluation = runner_.evaluation();
-  evaluation.see_unsettled();
+  evaluation.dependencies().add_all_keys();
   Slice slice{evaluation.effects().record().dot};
   for (const auto& [database, name] : keys) {
     const KeyRef key(database, name);
     evaluation.effects().remove(database, evaluation.keep(name));  // the executor reads the record later
-    evaluation.notify(EventClass::kExpired, "expired", key);
+    evaluation.notifier().notify(EventClass::kExpired, "expired", key);
     if (shard_.member) slice.bytes += runner_.catalog().bytes_of(key);
   }
   if (!runner_.propose()) {

@@ -157,16 +157,16 @@ bool Evictor::due() const {
 bool Evictor::evict_slice(int64_t now_ms) {
   Evaluation& evaluation = runner_.evaluation();
   const auto is_applied = [&](const KeyRef& key) { return !runner_.pending(key.database, key.name); };
-  std::vector<KeyCatalog::Victim> victims =
-      catalog_.choose_victims([&](const KeyRef& key) { return is_applied(key) && !evaluation.waits_for_reader(&key); });
+  std::vector<KeyCatalog::Victim> victims = catalog_.choose_victims(
+      [&](const KeyRef& key) { return is_applied(key) && !evaluation.locks().delays_write(key); });
   // A bulk write that waits for eviction would never unlock its sources. It notices that one is gone, as after expiry.
   if (victims.empty() && holds_writes()) victims = catalog_.choose_victims(is_applied);
   if (victims.empty()) return false;
   runner_.begin(Level::kStrong, now_ms, true);
-  evaluation.see_unsettled();
+  evaluation.dependencies().add_all_keys();
   for (const auto& [database, name] : victims) {
     evaluation.effects().remove(database, evaluation.keep(name));
-    evaluation.notify(EventClass::kEvicted, "evicted", KeyRef(database, name));
+    evaluation.notifier().notify(EventClass::kEvicted, "evicted", KeyRef(database, name));
   }
   if (!runner_.propose()) {
     evaluation.events().clear();

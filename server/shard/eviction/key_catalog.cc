@@ -122,7 +122,7 @@ bool KeyCatalog::is_being_trimmed(const KeyRef& key) const {
     return false;
   Evaluation reader(keyspace);
   reader.begin(false, 0, {{}, {}, keyspace.meta().applied()});
-  reader.read_at_once(true);
+  reader.rows().read_at_once(true);
   const std::optional<BulkIntent> intent = BulkIntent::read(reader, KeyRef(kBulkDatabase, key.name));
   return intent && intent->database == key.database && intent->action != BulkAction::kReplace;
 }

@@ -35,8 +35,8 @@ BlindWriter::BlindWriter(LogId log, HybridClock& clock)
       clock_(clock),
       keyspace_(std::move(lmdb_store::Keyspace::open(store_, {}).value())),
       evaluation_(*keyspace_) {
-  evaluation_.read_at_once(true);
-  evaluation_.set_pending(&pending_, nullptr);
+  evaluation_.rows().read_at_once(true);
+  evaluation_.dependencies().attach(&pending_, nullptr);
 }
 
 Evaluation& BlindWriter::begin(int64_t now_ms) {

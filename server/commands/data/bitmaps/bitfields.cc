@@ -137,7 +137,7 @@ std::optional<Outcome> run_together(Call& call, std::span<const Operation> opera
     touched.add(operation);
     if (operation.writes()) written.add(operation);
   }
-  const StringRead read = call.eval().string_range(key, touched.first, touched.end - touched.first);
+  const StringRead read = call.eval().strings().range(key, touched.first, touched.end - touched.first);
   if (!is_usable(read.lookup)) return refuse(call, read.lookup);
   std::string bytes(read.value);
   // The string grows to what is written, even if an operation then fails. What lies behind is zero.
@@ -145,11 +145,11 @@ std::optional<Outcome> run_together(Call& call, std::span<const Operation> opera
   execute(operations, bytes.data(), bytes.size(), touched.first, results);
   // What leaves every byte as it was is no write: WATCH does not see it.
   const bool changes = !written.empty() && bytes != read.value;
-  call.eval().drop(read);
+  call.eval().strings().release(read);
   if (!changes) return std::nullopt;
   const std::string_view new_bytes =
       std::string_view(bytes).substr(written.first - touched.first, written.end - written.first);
-  const Lookup spliced = call.eval().splice(key, written.first, call.eval().keep(new_bytes));
+  const Lookup spliced = call.eval().strings().splice(key, written.first, call.eval().keep(new_bytes));
   if (spliced == Lookup::kNotResident) return refuse(call, spliced);
   changed = true;
   return std::nullopt;
@@ -158,7 +158,7 @@ std::optional<Outcome> run_together(Call& call, std::span<const Operation> opera
 Outcome run_operations(Call& call, const Operations& operations) {
   const KeyRef key = call.key(1);
   uint64_t size = 0;
-  const Lookup lookup = call.eval().string_size(key, size);
+  const Lookup lookup = call.eval().strings().size(key, size);
   if (!is_usable(lookup)) return refuse(call, lookup);
   Extent touched;
   for (const Operation& operation : operations) touched.add(operation);
@@ -171,8 +171,8 @@ Outcome run_operations(Call& call, const Operations& operations) {
     const std::optional<Outcome> refused = run_together(call, {&operations[i], count}, results, changed);
     if (refused) return *refused;
   }
-  if (changed && wrote(operations, results)) call.eval().notify(EventClass::kString, "setbit", key);
-  if (!changed && (call.spec->flags & kWrite) != 0) call.eval().notify_if_missing(key);
+  if (changed && wrote(operations, results)) call.eval().notifier().notify(EventClass::kString, "setbit", key);
+  if (!changed && (call.spec->flags & kWrite) != 0) call.eval().keys().notify_if_missing(key);
   call.reply().array(results.size());
   for (const std::optional<int64_t>& result : results) {
     if (result) {

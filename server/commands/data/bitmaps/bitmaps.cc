@@ -21,16 +21,16 @@ Outcome setbit(Call& call) {
   const std::string_view bit = call.args[3];
   if (bit != "0" && bit != "1") return reply_error(call, "ERR bit is not an integer or out of range");
   const KeyRef key = call.key(1);
-  const StringRead read = call.eval().string_range(key, *offset / 8, 1);
+  const StringRead read = call.eval().strings().range(key, *offset / 8, 1);
   if (!is_usable(read.lookup)) return refuse(call, read.lookup);
   char byte = read.value.empty() ? '\0' : read.value.front();
   const uint64_t old = load_bits({&byte, 1}, *offset % 8, 1);
   // A bit that has its value already is no write: WATCH does not see it.
   if (read.value.empty() || old != uint64_t{bit == "1"}) {
     store_bits(&byte, *offset % 8, 1, bit == "1");
-    const Lookup spliced = VersionEditor(call.eval()).set_bit(key, *offset, bit == "1", byte);
+    const Lookup spliced = call.eval().version_editor().set_bit(key, *offset, bit == "1", byte);
     if (spliced == Lookup::kNotResident) return refuse(call, spliced);
-    call.eval().notify(EventClass::kString, "setbit", key);
+    call.eval().notifier().notify(EventClass::kString, "setbit", key);
   }
   call.reply().integer(static_cast<int64_t>(old));
   return Outcome::kDone;
@@ -39,7 +39,7 @@ Outcome setbit(Call& call) {
 Outcome getbit(Call& call) {
   const std::optional<uint64_t> offset = parse_bit_offset(call.args[2], call.max_string_bytes);
   if (!offset) return reply_bad_offset(call);
-  const StringRead read = call.eval().string_range(call.key(1), *offset / 8, 1);
+  const StringRead read = call.eval().strings().range(call.key(1), *offset / 8, 1);
   if (!is_usable(read.lookup)) return refuse(call, read.lookup);
   call.reply().integer(static_cast<int64_t>(load_bits(read.value, *offset % 8, 1)));
   return Outcome::kDone;
@@ -90,7 +90,7 @@ std::optional<BitRange> bit_range(Call& call, size_t index, uint64_t size, Range
 Outcome bitcount(Call& call) {
   const KeyRef key = call.key(1);
   uint64_t size = 0;
-  const Lookup lookup = call.eval().string_size(key, size);
+  const Lookup lookup = call.eval().strings().size(key, size);
   if (!is_usable(lookup)) return refuse(call, lookup);
   uint64_t count = 0;
   // The other words of a missing key are not even looked at.
@@ -99,10 +99,10 @@ Outcome bitcount(Call& call) {
     const std::optional<BitRange> range = bit_range(call, 2, size, RangeOf::kBitcount);
     if (!range) return Outcome::kDone;
     if (!range->empty) {
-      const StringRead read = call.eval().string_range(key, range->first_byte(), range->bytes());
+      const StringRead read = call.eval().strings().range(key, range->first_byte(), range->bytes());
       if (read.lookup != Lookup::kFound) return refuse(call, read.lookup);
       count = count_bits(read.value, range->first_in_bytes(), range->last_in_bytes());
-      call.eval().drop(read);
+      call.eval().strings().release(read);
     }
   }
   call.reply().integer(static_cast<int64_t>(count));
@@ -121,7 +121,7 @@ Outcome bitpos(Call& call) {
   if (*bit != 0 && *bit != 1) return reply_error(call, "ERR The bit argument must be 1 or 0.");
   const KeyRef key = call.key(1);
   uint64_t size = 0;
-  const Lookup lookup = call.eval().string_size(key, size);
+  const Lookup lookup = call.eval().strings().size(key, size);
   if (!is_usable(lookup)) return refuse(call, lookup);
   // A missing key is an endless row of zeros; its other words are not even looked at.
   if (lookup == Lookup::kMissing) return reply_position(call, *bit == 1 ? kNone : 0);
@@ -132,15 +132,15 @@ Outcome bitpos(Call& call) {
   // Pieces of growing size, so that the cost follows the distance to the bit.
   for (uint64_t first = range->first, bits = 4096; first <= range->last; first += bits, bits *= 4) {
     const BitRange piece{first, std::min(range->last, first + bits - 1)};
-    const StringRead read = call.eval().string_range(key, piece.first_byte(), piece.bytes());
+    const StringRead read = call.eval().strings().range(key, piece.first_byte(), piece.bytes());
     if (read.lookup == Lookup::kNotResident) {
       // The command starts over, so the earlier pieces must be in memory together with the rest.
-      call.eval().string_range(key, piece.last / 8, range->last / 8 - piece.last / 8 + 1);
+      call.eval().strings().range(key, piece.last / 8, range->last / 8 - piece.last / 8 + 1);
     }
     if (read.lookup != Lookup::kFound) return refuse(call, read.lookup);
     const std::optional<uint64_t> found =
         find_bit(read.value, *bit == 1, piece.first_in_bytes(), piece.last_in_bytes());
-    call.eval().drop(read);
+    call.eval().strings().release(read);
     if (found) return reply_position(call, static_cast<int64_t>(piece.first_byte() * 8 + *found));
   }
   // Where no end is given, zeros follow the string.
@@ -197,20 +197,20 @@ Outcome bitop(Call& call) {
   std::string result;
   for (size_t i = kFirstSource; i < call.args.size(); ++i) {
     const KeyRef source = call.key(i);
-    const StringRead read = call.eval().string(source);
+    const StringRead read = call.eval().strings().get(source);
     if (!is_usable(read.lookup)) return refuse(call, read.lookup);
     if (read.value.size() > result.size()) result.resize(read.value.size());
     combine_into(result, i == kFirstSource && *operation == BitOperation::kAnd ? BitOperation::kOr : *operation,
                  read.value);
-    call.eval().drop(read);  // there may be hundreds, all of them large
-    call.eval().notify_if_missing(source);
+    call.eval().strings().release(read);  // there may be hundreds, all of them large
+    call.eval().keys().notify_if_missing(source);
   }
   const KeyRef destination = call.key(2);
   if (result.empty()) {
-    if (call.eval().remove(destination)) call.eval().notify(EventClass::kGeneric, "del", destination);
+    if (call.eval().keys().remove(destination)) call.eval().notifier().notify(EventClass::kGeneric, "del", destination);
   } else {
-    call.eval().set_string(destination, call.eval().keep(result));
-    call.eval().notify(EventClass::kString, "set", destination);
+    call.eval().strings().set(destination, call.eval().keep(result));
+    call.eval().notifier().notify(EventClass::kString, "set", destination);
   }
   call.reply().integer(static_cast<int64_t>(result.size()));
   return Outcome::kDone;

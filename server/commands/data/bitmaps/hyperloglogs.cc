@@ -17,7 +17,7 @@ Outcome reply_no_value(Call& call) {
 Outcome reply_malformed(Call& call) { return reply_error(call, "INVALIDOBJ Corrupted HLL object detected"); }
 
 Outcome reply_changes(Call& call, const KeyRef& key, bool changes) {
-  if (changes) call.eval().notify(EventClass::kString, "pfadd", key);
+  if (changes) call.eval().notifier().notify(EventClass::kString, "pfadd", key);
   call.reply().integer(changes ? 1 : 0);
   return Outcome::kDone;
 }
@@ -38,7 +38,7 @@ Outcome add_to_sparse(Call& call, const KeyRef& key, const StringRead& read) {
       const hyperloglog::Place place = hyperloglog::place_of(call.args[i]);
       registers[place.index] = std::max(registers[place.index], place.rank);
     }
-    VersionEditor(call.eval()).store_hyperloglog(key, call.eval().keep(hyperloglog::encode(registers, true)));
+    call.eval().version_editor().store_hyperloglog(key, call.eval().keep(hyperloglog::encode(registers, true)));
   }
   return reply_changes(call, key, changes);
 }
@@ -46,11 +46,11 @@ Outcome add_to_sparse(Call& call, const KeyRef& key, const StringRead& read) {
 // In place where possible: a register costs the bytes that it lies in.
 Outcome add_to_dense(Call& call, const KeyRef& key, std::string_view value) {
   std::string changed(value);
-  VersionEditor editor(call.eval());
+  VersionEditor& editor = call.eval().version_editor();
   const bool in_place = editor.may_splice_registers(key);
   const auto write = [&](size_t offset, std::string_view bytes) {
     changed.replace(offset, bytes.size(), bytes);
-    return !in_place || call.eval().splice(key, offset, call.eval().keep(bytes)) != Lookup::kNotResident;
+    return !in_place || call.eval().strings().splice(key, offset, call.eval().keep(bytes)) != Lookup::kNotResident;
   };
   bool changes = false;
   for (size_t i = 2; i < call.args.size(); ++i) {
@@ -68,7 +68,7 @@ Outcome add_to_dense(Call& call, const KeyRef& key, std::string_view value) {
 
 Outcome pfadd(Call& call) {
   const KeyRef key = call.key(1);
-  const StringRead read = call.eval().string(key);
+  const StringRead read = call.eval().strings().get(key);
   if (!is_usable(read.lookup)) return refuse(call, read.lookup);
   if (read.lookup == Lookup::kMissing) return add_to_sparse(call, key, read);
   if (!hyperloglog::is_value(read.value)) return reply_no_value(call);
@@ -78,7 +78,7 @@ Outcome pfadd(Call& call) {
 // Raises the registers to those of all keys from `first` on. nullopt: done; else the outcome, which is replied.
 std::optional<Outcome> merge_keys(Call& call, size_t first, Registers& registers, bool& any_dense) {
   for (size_t i = first; i < call.args.size(); ++i) {
-    const StringRead read = call.eval().string(call.key(i));
+    const StringRead read = call.eval().strings().get(call.key(i));
     if (!is_usable(read.lookup)) return refuse(call, read.lookup);
     if (read.lookup == Lookup::kMissing) continue;
     if (!hyperloglog::is_value(read.value)) return reply_no_value(call);
@@ -100,10 +100,10 @@ Outcome pfmerge(Call& call) {
   Registers registers{};
   bool any_dense = false;
   if (const std::optional<Outcome> failed = merge_keys(call, 1, registers, any_dense)) return *failed;
-  for (size_t i = 1; i < call.args.size(); ++i) call.eval().notify_if_missing(call.key(i));
+  for (size_t i = 1; i < call.args.size(); ++i) call.eval().keys().notify_if_missing(call.key(i));
   const KeyRef key = call.key(1);
-  VersionEditor(call.eval()).store_hyperloglog(key, call.eval().keep(hyperloglog::encode(registers, !any_dense)));
-  call.eval().notify(EventClass::kString, "pfadd", key);
+  call.eval().version_editor().store_hyperloglog(key, call.eval().keep(hyperloglog::encode(registers, !any_dense)));
+  call.eval().notifier().notify(EventClass::kString, "pfadd", key);
   call.reply().ok();
   return Outcome::kDone;
 }

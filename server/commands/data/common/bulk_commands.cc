@@ -15,9 +15,9 @@ BulkWriter* advance_bulk_write(SlicedRun& run, SliceReader read) {
 }
 
 void remove_all(Evaluation& evaluation, const KeyRef& key, ElementKind kind, std::string_view event) {
-  evaluation.remove(key);
-  evaluation.notify(event_class(kind), event, key);
-  evaluation.notify(EventClass::kGeneric, "del", key);
+  evaluation.keys().remove(key);
+  evaluation.notifier().notify(event_class(kind), event, key);
+  evaluation.notifier().notify(EventClass::kGeneric, "del", key);
 }
 
 // A long element counts as several. The middle one serves as the sample.
@@ -25,7 +25,7 @@ uint64_t work_of_copy(Call& call, const KeyRef& key, ElementKind kind, uint64_t 
   constexpr uint64_t kBytesPerElement = 256;
   constexpr uint64_t kFewElements = 16;
   if (size < kFewElements || kind == ElementKind::kScore) return size;
-  const Element sample = call.eval().element_at(key, size / 2);
+  const Element sample = call.eval().collections().at(key, size / 2);
   return size * (1 + (sample.id.size() + sample.value.size()) / kBytesPerElement);
 }
 
@@ -48,7 +48,7 @@ Outcome store_staged(Call& call, BulkWriter& writer, const KeyRef& key, ElementK
     store_elements(call, key, kind, {}, event);
   } else {
     writer.commit(call.eval());
-    call.eval().notify(event_class(kind), event, key);
+    call.eval().notifier().notify(event_class(kind), event, key);
   }
   call.reply().integer(static_cast<int64_t>(writer.elements()));
   return Outcome::kDone;
@@ -59,15 +59,15 @@ void remove_staged(Call& call, BulkWriter& writer, const KeyRef& key, ElementKin
   if (writer.elements() == 0) return;
   if (writer.elements() == size) return remove_all(call.eval(), key, kind, event);
   writer.commit(call.eval());
-  call.eval().notify(event_class(kind), event, key);
+  call.eval().notifier().notify(event_class(kind), event, key);
 }
 
 Outcome copy_key(Call& call, const KeyRef& from, const KeyRef& to) {
   Evaluation& evaluation = call.eval();
-  const ElementKind kind = *evaluation.kind(from);
-  const uint64_t size = kind == ElementKind::kString ? 0 : evaluation.collection(from, kind).size;
+  const ElementKind kind = *evaluation.keys().kind(from);
+  const uint64_t size = kind == ElementKind::kString ? 0 : evaluation.collections().find(from, kind).size;
   const auto copy_at_once = [&] {
-    return evaluation.copy(from, to) == Lookup::kFound ? Outcome::kDone : Outcome::kFetch;
+    return evaluation.keys().copy(from, to) == Lookup::kFound ? Outcome::kDone : Outcome::kFetch;
   };
   if (size == 0) return copy_at_once();
   SlicedRun run(call, {{{from, size}}, work_of_copy(call, from, kind, size)}, BulkTarget{to, kind});
@@ -82,17 +82,18 @@ Outcome copy_key(Call& call, const KeyRef& from, const KeyRef& to) {
     return elements;
   });
   if (writer == nullptr) return run.pause();
-  const int64_t expire_at_ms = evaluation.expire_at_ms(from);
-  evaluation.remove(to);  // the copy is reported as a new key
+  const int64_t expire_at_ms = evaluation.keys().expire_at_ms(from);
+  evaluation.keys().remove(to);  // the copy is reported as a new key
   writer->commit(evaluation);
-  if (expire_at_ms != kNeverExpires && !evaluation.conflicts().refused()) evaluation.set_expiry(to, expire_at_ms);
+  if (expire_at_ms != kNeverExpires && !evaluation.conflicts().refused())
+    evaluation.keys().set_expiry(to, expire_at_ms);
   return Outcome::kDone;
 }
 
 Outcome remove_ranges(Call& call, const KeyRef& key, ElementKind kind, std::span<const RankRange> ranges,
                       std::string_view event) {
   Evaluation& evaluation = call.eval();
-  const uint64_t size = evaluation.collection(key, kind).size;
+  const uint64_t size = evaluation.collections().find(key, kind).size;
   uint64_t count = 0;
   for (const RankRange& range : ranges) count += range.count;
   const auto read = [&](Slice slice) {
@@ -112,9 +113,9 @@ Outcome remove_ranges(Call& call, const KeyRef& key, ElementKind kind, std::span
   } else {
     absl::InlinedVector<std::string_view, 8> ids;
     for (const Element& element : read({})) ids.push_back(element.id);
-    evaluation.remove_elements(key, kind, ids);
+    evaluation.collections().remove(key, kind, ids);
   }
-  evaluation.notify(event_class(kind), event, key);
+  evaluation.notifier().notify(event_class(kind), event, key);
   return Outcome::kDone;
 }
 

@@ -23,7 +23,7 @@ Outcome store_staged(Call& call, BulkWriter& writer, const KeyRef& key, ElementK
 void remove_staged(Call& call, BulkWriter& writer, const KeyRef& key, ElementKind kind, uint64_t size,
                    std::string_view event);
 
-// As Evaluation::copy(). Does not reply.
+// As KeyOperations::copy(). Does not reply.
 Outcome copy_key(Call& call, const KeyRef& from, const KeyRef& to);
 
 // As take_elements(), for disjoint ranges of an existing list or sorted set. Does not reply.

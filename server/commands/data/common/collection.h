@@ -18,16 +18,16 @@ using CollectionFunction = Outcome (*)(Call& call, const KeyRef& key, uint64_t s
 template <ElementKind kind, CollectionFunction function>
 Outcome on_collection(Call& call) {
   const KeyRef key = call.key(1);
-  const CollectionRead read = call.eval().collection(key, kind);
+  const CollectionRead read = call.eval().collections().find(key, kind);
   return is_usable(read.lookup) ? function(call, key, read.size) : refuse(call, read.lookup);
 }
 
 // Removes elements, says so under the event's name ("srem"), and that the key is gone if it went with them.
 inline void take_elements(Call& call, const KeyRef& key, ElementKind kind, std::span<const std::string_view> ids,
                           std::string_view event) {
-  const bool gone = call.eval().remove_elements(key, kind, ids);
-  call.eval().notify(event_class(kind), event, key);
-  if (gone) call.eval().notify(EventClass::kGeneric, "del", key);
+  const bool gone = call.eval().collections().remove(key, kind, ids);
+  call.eval().notifier().notify(event_class(kind), event, key);
+  if (gone) call.eval().notifier().notify(EventClass::kGeneric, "del", key);
 }
 
 // How many elements there are (SCARD, HLEN, …).
@@ -38,7 +38,7 @@ inline Outcome reply_size(Call& call, const KeyRef& /*key*/, uint64_t size) {
 
 // Whether args[2] is one of the elements (SISMEMBER, HEXISTS).
 inline Outcome reply_whether_there(Call& call, const KeyRef& key, uint64_t /*size*/) {
-  call.reply().integer(call.eval().peek_element(key, call.args[2]).exists);
+  call.reply().integer(call.eval().collections().peek(key, call.args[2]).exists);
   return Outcome::kDone;
 }
 
@@ -47,7 +47,7 @@ inline Outcome take_named_elements(Call& call, const KeyRef& key, ElementKind ki
   absl::InlinedVector<std::string_view, 8> gone;
   absl::flat_hash_set<std::string_view> seen;
   for (const std::string_view id : call.args.subspan(2)) {
-    if (!call.eval().peek_element(key, id).exists) continue;
+    if (!call.eval().collections().peek(key, id).exists) continue;
     if (call.args.size() == 3 || seen.insert(id).second) gone.push_back(id);
   }
   if (!gone.empty()) take_elements(call, key, kind, gone, event);
@@ -59,10 +59,10 @@ inline Outcome take_named_elements(Call& call, const KeyRef& key, ElementKind ki
 inline void store_elements(Call& call, const KeyRef& key, ElementKind kind, std::span<const Element> elements,
                            std::string_view event) {
   if (!elements.empty()) {
-    call.eval().set_elements(key, kind, elements);
-    call.eval().notify(event_class(kind), event, key);
-  } else if (call.eval().remove(key)) {
-    call.eval().notify(EventClass::kGeneric, "del", key);
+    call.eval().collections().assign(key, kind, elements);
+    call.eval().notifier().notify(event_class(kind), event, key);
+  } else if (call.eval().keys().remove(key)) {
+    call.eval().notifier().notify(EventClass::kGeneric, "del", key);
   }
 }
 

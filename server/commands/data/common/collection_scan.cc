@@ -40,7 +40,7 @@ Outcome scan_collection(Call& call, ElementKind kind) {
   const std::optional<uint64_t> cursor = parse_cursor(call.args[2]);
   if (!cursor) return reply_error(call, "ERR invalid cursor");
   const KeyRef key = call.key(1);
-  const Lookup lookup = call.eval().collection(key, kind).lookup;
+  const Lookup lookup = call.eval().collections().find(key, kind).lookup;
   if (!is_usable(lookup)) return refuse(call, lookup);
   if (lookup == Lookup::kMissing) {
     reply_scan(call, 0, 0, {});
@@ -51,7 +51,8 @@ Outcome scan_collection(Call& call, ElementKind kind) {
   if (options.filter.type || options.refusal == ScanOptions::Refusal::kSyntax) return reply_syntax_error(call);
   if (options.refusal == ScanOptions::Refusal::kNotInteger) return reply_not_integer(call);
 
-  const bool packed = (call.eval().met(key) & (lmdb_store::kMetLong | lmdb_store::kMetMany)) == 0;
+  const bool packed =
+      (call.eval().collections().encoding_flags(key) & (lmdb_store::kMetLong | lmdb_store::kMetMany)) == 0;
   resp::OutputBuffer elements;
   resp::Writer writer(elements, call.reply().protocol());
   size_t items = 0;
@@ -62,7 +63,7 @@ Outcome scan_collection(Call& call, ElementKind kind) {
     if (kind == ElementKind::kScore) write_score(writer, element.value, packed);
     items += kind == ElementKind::kMember ? 1 : 2;
   };
-  const uint64_t next = call.eval().scan_elements(key, std::min(*cursor, kLastCursor), options.count, write);
+  const uint64_t next = call.eval().collections().scan(key, std::min(*cursor, kLastCursor), options.count, write);
   reply_scan(call, next, items, elements.view());
   return Outcome::kDone;
 }

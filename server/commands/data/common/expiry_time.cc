@@ -26,17 +26,17 @@ Outcome reply_invalid_expiry(Call& call) {
 void expire_at(Call& call, const KeyRef& key, int64_t at_ms) {
   const bool lives = at_ms > call.eval().now_ms();
   if (lives) {
-    call.eval().set_expiry(key, at_ms);
+    call.eval().keys().set_expiry(key, at_ms);
   } else {
-    call.eval().remove(key);
+    call.eval().keys().remove(key);
   }
-  call.eval().notify(EventClass::kGeneric, lives ? "expire" : "del", key);
+  call.eval().notifier().notify(EventClass::kGeneric, lives ? "expire" : "del", key);
 }
 
 bool persist(Call& call, const KeyRef& key) {
-  if (call.eval().expire_at_ms(key) == kNeverExpires) return false;
-  call.eval().set_expiry(key, kNeverExpires);
-  call.eval().notify(EventClass::kGeneric, "persist", key);
+  if (call.eval().keys().expire_at_ms(key) == kNeverExpires) return false;
+  call.eval().keys().set_expiry(key, kNeverExpires);
+  call.eval().notifier().notify(EventClass::kGeneric, "persist", key);
   return true;
 }
 

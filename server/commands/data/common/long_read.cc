@@ -12,7 +12,7 @@ constexpr unsigned kMostBeginnings = 2;
 constexpr size_t kMostReserved = size_t{64} << 20;
 
 struct LongRead final : CommandState {
-  std::unique_ptr<Evaluation::Lock> lock;
+  std::unique_ptr<Lock> lock;
   resp::OutputBuffer reply;  // so far
   uint64_t digest = 0;       // of the key that it is about
   uint64_t done = 0;         // elements
@@ -25,7 +25,7 @@ void write_elements(Call& call, const KeyRef& key, const ElementRun& run,
                     absl::FunctionRef<void(const Element&)> write) {
   uint64_t left = run.count;
   if (left == 0) return;
-  call.eval().walk_elements(key, run.rank, run.backwards, [&](const Element& element) {
+  call.eval().collections().walk(key, run.rank, run.backwards, [&](const Element& element) {
     write(element);
     return --left > 0;
   });
@@ -44,13 +44,13 @@ bool reads_piece_ahead(Call& call, const KeyRef& key, const ElementRun& run, Lon
   if (std::exchange(read.read_ahead, false) || read.done >= run.count) return false;
   const uint64_t count = std::min(run.count - read.done, kElementsPerTurn);
   const uint64_t first = run.backwards ? run.rank + 1 - read.done - count : run.rank + read.done;
-  return read.read_ahead = call.eval().read_ahead_elements(key, first, count);
+  return read.read_ahead = call.eval().collections().read_ahead(key, first, count);
 }
 
 // nullptr: somebody waits to write to the key.
 LongRead* begun(Call& call, const KeyRef& key) {
   if (*call.state == nullptr) {
-    std::unique_ptr<Evaluation::Lock> lock = call.eval().lock(key);
+    std::unique_ptr<Lock> lock = call.eval().locks().try_lock(key, LockMode::kShared, call.eval().log().agreed());
     if (!lock) return nullptr;
     auto read = std::make_unique<LongRead>();
     read->lock = std::move(lock);
@@ -71,11 +71,11 @@ Outcome reply_elements(Call& call, const KeyRef& key, const ElementRun& run, abs
   }
   LongRead* const read = begun(call, key);
   // The order of elements may change when a pending record is applied.
-  if (read == nullptr || !call.eval().settled(key)) return Outcome::kAgain;
+  if (read == nullptr || !call.eval().keys().is_applied(key)) return Outcome::kAgain;
   if (reads_piece_ahead(call, key, run, *read)) return Outcome::kFetch;
   resp::OutputBuffer& out = call.reply().out();
   const size_t before = out.size();
-  const uint64_t digest = call.eval().digest(key);
+  const uint64_t digest = call.eval().keys().digest(key);
   if (read->beginnings == 0 || read->digest != digest) {
     ++read->beginnings;
     read->digest = digest;

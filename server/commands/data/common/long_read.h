@@ -1,5 +1,5 @@
 // Replies with the elements of a collection, however many: a piece is written per turn, so that no other client waits
-// for them long. Meanwhile writes to the key wait (Evaluation::lock()). Where it changes all the same (another replica
+// for them long. Meanwhile writes to the key wait (lock_table.h). Where it changes all the same (another replica
 // leads the shard), the reply begins anew; the third time it is written at once.
 #pragma once
 
@@ -11,7 +11,7 @@
 
 namespace capstan {
 
-// As Evaluation::walk_elements(). Precondition: there are as many.
+// As CollectionOperations::walk(). Precondition: there are as many.
 struct ElementRun {
   uint64_t rank = 0;
   uint64_t count = 0;

@@ -28,7 +28,7 @@ std::vector<uint64_t> draw_ranks(Call& call, uint64_t count, uint64_t size) {
   absl::flat_hash_set<uint64_t> drawn;
   std::vector<uint64_t> ranks;
   for (uint64_t below = size - count; below < size; ++below) {
-    const uint64_t rank = call.eval().draw(below + 1);
+    const uint64_t rank = call.eval().random().below(below + 1);
     ranks.push_back(drawn.insert(rank).second ? rank : below);
     drawn.insert(ranks.back());
   }
@@ -41,11 +41,12 @@ void for_each_drawn(Call& call, const KeyRef& key, uint64_t size, uint64_t count
   const RankRange drawn = even_share(count, slice);
   const RankRange spared = even_share(size - count, slice);
   for (const uint64_t rank : draw_ranks(call, drawn.count, drawn.count + spared.count))
-    visit(call.eval().element_at(key, drawn.first + spared.first + rank));
+    visit(call.eval().collections().at(key, drawn.first + spared.first + rank));
 }
 
 Outcome reply_drawn_element(Call& call, const KeyRef& key, uint64_t size) {
-  size == 0 ? call.reply().null() : call.reply().bulk(call.eval().element_at(key, call.eval().draw(size)).id);
+  size == 0 ? call.reply().null()
+            : call.reply().bulk(call.eval().collections().at(key, call.eval().random().below(size)).id);
   return Outcome::kDone;
 }
 
@@ -74,7 +75,7 @@ Outcome reply_drawn_elements(Call& call, const KeyRef& key, uint64_t size, int64
     if (count > 0) for_each_drawn(call, key, size, total, slice, write_one);
     const uint64_t repeated = count < 0 ? even_share(total, slice).count : 0;
     for (uint64_t i = 0; i < repeated && !call.reply().over_limit(); ++i)
-      write_one(call.eval().element_at(key, call.eval().draw(size)));
+      write_one(call.eval().collections().at(key, call.eval().random().below(size)));
     return written * items;
   });
 }

@@ -11,7 +11,7 @@ uint64_t plan_slices(Call& call, const SlicedInput& input) {
   const uint64_t intended = SlicedCommand::slice_elements(call);
   uint64_t overhead = 0;
   for (const auto& [key, size] : input.sources)
-    overhead += 1 + (call.eval().is_decoded(key) ? size : std::min(size, intended / 8));
+    overhead += 1 + (call.eval().keys().is_decoded(key) ? size : std::min(size, intended / 8));
   return std::max<uint64_t>(input.work / std::max(intended, overhead), 1);
 }
 
@@ -29,10 +29,11 @@ struct SlicedCount final : CommandState {
 }  // namespace
 
 void for_each_in_slice(Call& call, const KeyRef& key, Slice slice, absl::FunctionRef<void(const Element&)> visit) {
-  if (slice.count == 1) return call.eval().for_each_element(key, visit);
+  if (slice.count == 1) return call.eval().collections().for_each(key, visit);
   const uint64_t width = UINT64_MAX / slice.count;
   const uint64_t first = slice.index * width;
-  call.eval().for_each_hashed(key, first, slice.index + 1 == slice.count ? UINT64_MAX : first + width - 1, visit);
+  call.eval().collections().for_each_hashed(key, first, slice.index + 1 == slice.count ? UINT64_MAX : first + width - 1,
+                                            visit);
 }
 
 RankRange part_of(RankRange ranks, Slice slice) {
@@ -52,7 +53,7 @@ void for_each_of_run(Call& call, const KeyRef& key, const ElementRun& run, Slice
   uint64_t left = part.count;
   if (left == 0) return;
   const uint64_t first = run.backwards ? run.rank - part.first : run.rank + part.first;
-  call.eval().walk_elements(key, first, run.backwards, [&](const Element& element) {
+  call.eval().collections().walk(key, first, run.backwards, [&](const Element& element) {
     visit(element);
     return --left > 0;
   });
@@ -77,11 +78,11 @@ SlicedCommand* SlicedCommand::resume(Call& call, const SlicedInput& input) {
   return !command->ready_ || command->follow_sources(call, input) ? command : nullptr;
 }
 
-// Every write searches the list of locks, so further sources rely on the digest alone.
+// Sources beyond kMaxLocks rely on the digest alone.
 bool SlicedCommand::lock(Evaluation& evaluation, const SlicedInput& input) {
   constexpr size_t kMaxLocks = 256;
   for (size_t i = 0; i < std::min(input.sources.size(), kMaxLocks); ++i) {
-    locks_.push_back(evaluation.lock(input.sources[i].key));
+    locks_.push_back(evaluation.locks().try_lock(input.sources[i].key, LockMode::kShared, evaluation.log().agreed()));
     if (locks_.back()) continue;
     locks_.clear();
     return false;
@@ -94,8 +95,8 @@ bool SlicedCommand::follow_sources(Call& call, const SlicedInput& input) {
   constexpr unsigned kMaxAttempts = 2;
   uint64_t digest = input.variant;
   for (const SlicedInput::Source& source : input.sources) {
-    digest = mix64(digest, call.eval().digest(source.key));
-    ready_ &= call.eval().settled(source.key);  // slices of pending changes are slow
+    digest = mix64(digest, call.eval().keys().digest(source.key));
+    ready_ &= call.eval().keys().is_applied(source.key);  // slices of pending changes are slow
   }
   if (std::exchange(digest_, digest) != digest) {
     restart();
@@ -132,7 +133,9 @@ Outcome reply_sliced_count(Call& call, const SlicedInput& input, uint64_t limit,
     if (command->has_slices() && sum < limit) return command->pause(call);
     command->finish(call);
   } else {
-    const auto settled = [&call](const SlicedInput::Source& source) { return call.eval().settled(source.key); };
+    const auto settled = [&call](const SlicedInput::Source& source) {
+      return call.eval().keys().is_applied(source.key);
+    };
     const bool may_stop_early = limit < input.work && std::all_of(input.sources.begin(), input.sources.end(), settled);
     for (Slice slice{0, may_stop_early ? plan_slices(call, input) : 1}; slice.index < slice.count && sum < limit;
          ++slice.index)

@@ -81,7 +81,7 @@ class SlicedCommand final : public CommandState {
   bool lock(Evaluation& evaluation, const SlicedInput& input);
   bool follow_sources(Call& call, const SlicedInput& input);
 
-  std::vector<std::unique_ptr<Evaluation::Lock>> locks_;
+  std::vector<std::unique_ptr<Lock>> locks_;
   bool locked_ = false;
   bool ready_ = false;
   bool paused_ = false;

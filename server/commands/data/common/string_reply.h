@@ -10,7 +10,7 @@ namespace capstan {
 inline Outcome reply_string(Call& call, const StringRead& read) {
   if (read.lookup == Lookup::kFound) {
     call.reply().bulk(read.value);
-    call.eval().drop(read);
+    call.eval().strings().release(read);
   } else if (read.lookup == Lookup::kMissing) {
     call.reply().null();
   } else {

@@ -61,8 +61,8 @@ struct SlicedDump final : SlicedResult {
 
 Outcome dump(Call& call) {
   const KeyRef key = call.key(1);
-  if (const std::optional<ElementKind> kind = call.eval().kind(key); kind && kind != ElementKind::kString) {
-    const uint64_t size = call.eval().collection(key, *kind).size;
+  if (const std::optional<ElementKind> kind = call.eval().keys().kind(key); kind && kind != ElementKind::kString) {
+    const uint64_t size = call.eval().collections().find(key, *kind).size;
     if (SlicedRun run{call, {{{key, size}}, size}}) {
       auto* const result =
           run.advance<SlicedDump>([&](SlicedDump& so_far, Slice) { return so_far.step(call, run.slice_elements()); });
@@ -140,10 +140,10 @@ class DecodedPayload {
   // Replaces the key.
   void store() {
     Evaluation& evaluation = call_.eval();
-    if (kind_ == ElementKind::kString) return evaluation.set_string(key_, elements_.front().value);
-    evaluation.remove(key_);  // it is reported as a new key
+    if (kind_ == ElementKind::kString) return evaluation.strings().set(key_, elements_.front().value);
+    evaluation.keys().remove(key_);  // it is reported as a new key
     if (staged_ != nullptr) return staged_->commit(evaluation);
-    if (kind_ != ElementKind::kPosition) return evaluation.set_elements(key_, kind_, elements_);
+    if (kind_ != ElementKind::kPosition) return evaluation.collections().assign(key_, kind_, elements_);
     std::vector<std::string_view> items;
     items.reserve(elements_.size());
     for (const Element& element : elements_) items.push_back(element.value);
@@ -175,7 +175,8 @@ Outcome restore(Call& call) {
   RestoreOptions options;
   if (!parse_restore_options(call, options)) return Outcome::kDone;
   const KeyRef key = call.key(1);
-  if (!options.replace && call.eval().exists(key)) return reply_error(call, "BUSYKEY Target key name already exists.");
+  if (!options.replace && call.eval().keys().exists(key))
+    return reply_error(call, "BUSYKEY Target key name already exists.");
   const std::optional<int64_t> ttl = integer_argument(call, 2);
   if (!ttl) return Outcome::kDone;
   if (*ttl < 0) return reply_error(call, "ERR Invalid TTL value, must be >= 0");
@@ -187,12 +188,12 @@ Outcome restore(Call& call) {
     return Outcome::kDone;
   if (*ttl == 0 || base_ms + *ttl > call.eval().now_ms()) {
     value.store();
-    if (*ttl != 0) call.eval().set_expiry(key, base_ms + *ttl);
+    if (*ttl != 0) call.eval().keys().set_expiry(key, base_ms + *ttl);
     if (KeyUsage* const usage = call.eval().usage(); usage && (options.history.idle_s || options.history.frequency))
       usage->restore_history(key, options.history);
-    call.eval().notify(EventClass::kGeneric, "restore", key);
-  } else if (call.eval().remove(key)) {
-    call.eval().notify(EventClass::kGeneric, "del", key);
+    call.eval().notifier().notify(EventClass::kGeneric, "restore", key);
+  } else if (call.eval().keys().remove(key)) {
+    call.eval().notifier().notify(EventClass::kGeneric, "del", key);
   }
   call.reply().ok();
   return Outcome::kDone;
@@ -222,15 +223,15 @@ Outcome rdb_read(Call& call) {
   const bool whole = same_word(call.args[2], "all");
   std::optional<uint64_t> cursor = dump_cursor(call, whole ? "0" : call.args[2]);
   if (!cursor) return Outcome::kDone;
-  call.eval().without_use();
+  call.eval().lookups().without_use();
   const KeyRef key = call.key(1);
   std::string bytes;
   const Lookup lookup = export_value(call.eval(), key, *cursor, whole ? SIZE_MAX : kDumpPieceBytes, bytes);
   if (lookup != Lookup::kFound) return reply_string(call, {lookup, {}});
   call.reply().array(4);
   call.reply().bulk(std::to_string(*cursor));
-  call.reply().bulk(VersionText(call.eval().digest(key)).view());
-  call.reply().integer(call.eval().expire_at_ms(key));
+  call.reply().bulk(VersionText(call.eval().keys().digest(key)).view());
+  call.reply().integer(call.eval().keys().expire_at_ms(key));
   call.reply().bulk(bytes);
   return Outcome::kDone;
 }
@@ -241,7 +242,7 @@ bool dump_small_key(Evaluation& evaluation, const KeyRef& key, std::string& out)
   std::string value;
   uint64_t cursor = 0;
   if (export_value(evaluation, key, cursor, kDumpPieceBytes / 16, value) != Lookup::kFound || cursor != 0) return false;
-  rdb::Output(out).key(key.name, evaluation.expire_at_ms(key), value);
+  rdb::Output(out).key(key.name, evaluation.keys().expire_at_ms(key), value);
   return true;
 }
 
@@ -252,12 +253,13 @@ Outcome rdb_scan(Call& call) {
   if (!cursor) return Outcome::kDone;
   if (has_import_marks(call.eval())) return reply_error(call, "LOADING an import is unfinished");
   if (call.eval().keyspace().damage().damaged()) throw lmdb_store::DamagedData("an export would lack the damaged keys");
-  call.eval().without_use();
+  call.eval().lookups().without_use();
   std::vector<Scanned> found;
-  if (call.eval().scan(call.database, *cursor, kKeysPerCall, found) == Lookup::kNotResident) return Outcome::kFetch;
+  if (call.eval().databases().scan(call.database, *cursor, kKeysPerCall, found) == Lookup::kNotResident)
+    return Outcome::kFetch;
   for (Scanned& scanned : found) scanned.key = call.eval().keep(scanned.key);
   bool resident = true;
-  for (const Scanned& scanned : found) resident &= call.eval().resident({call.database, scanned.key});
+  for (const Scanned& scanned : found) resident &= call.eval().keys().resident({call.database, scanned.key});
   if (!resident) return Outcome::kFetch;
   std::string bytes;
   std::erase_if(found, [&](const Scanned& one) {

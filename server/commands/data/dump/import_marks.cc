@@ -44,8 +44,8 @@ ImportMarks decode_marks(std::string_view bytes) {
 
 // Includes pending changes. nullopt: the row has to be fetched.
 std::optional<ImportMarks> read_marks(Evaluation& eval) try {
-  const StringRead stored = eval.string(KeyRef(kFeedDatabase, kImportMarksKey));
-  eval.take_lookups();  // no user's key
+  const StringRead stored = eval.strings().get(KeyRef(kFeedDatabase, kImportMarksKey));
+  eval.lookups().take();  // no user's key
   if (stored.lookup == Lookup::kNotResident) return std::nullopt;
   return decode_marks(stored.value);
 } catch (const lmdb_store::DamagedData&) {
@@ -66,7 +66,7 @@ void write_marks(Call& call, const ImportMarks& marks) {
   if (marks.empty()) {
     call.eval().effects().remove(kFeedDatabase, kImportMarksKey);
   } else {
-    call.eval().set_string(KeyRef(kFeedDatabase, kImportMarksKey), call.eval().keep(bytes));
+    call.eval().strings().set(KeyRef(kFeedDatabase, kImportMarksKey), call.eval().keep(bytes));
   }
 }
 

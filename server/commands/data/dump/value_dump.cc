@@ -18,11 +18,11 @@ class ValueDumper {
       : evaluation_(evaluation), key_(key), target_bytes_(target_bytes), out_(out) {}
 
   Lookup dump_string() {
-    const StringRead read = evaluation_.string(key_);
+    const StringRead read = evaluation_.strings().get(key_);
     if (read.lookup != Lookup::kFound) return read.lookup;
     out_.type(rdb::Type::kString);
     out_.string(read.value);
-    evaluation_.drop(read);
+    evaluation_.strings().release(read);
     return Lookup::kFound;
   }
 
@@ -30,7 +30,7 @@ class ValueDumper {
     constexpr uint64_t kElementsPerScan = 32;
     if (cursor == 0) write_header(is_hash ? rdb::Type::kHash : rdb::Type::kSet, size);
     do {
-      cursor = evaluation_.scan_elements(key_, cursor, kElementsPerScan, [&](const Element& element) {
+      cursor = evaluation_.collections().scan(key_, cursor, kElementsPerScan, [&](const Element& element) {
         out_.string(element.id);
         if (is_hash) out_.string(element.value);
       });
@@ -41,7 +41,7 @@ class ValueDumper {
   uint64_t dump_list_or_sorted_set(bool is_list, uint64_t size, uint64_t rank) {
     if (rank == 0) write_header(is_list ? rdb::Type::kList : rdb::Type::kSortedSet, size);
     if (rank >= size) return 0;
-    evaluation_.walk_elements(key_, rank, false, [&](const Element& element) {
+    evaluation_.collections().walk(key_, rank, false, [&](const Element& element) {
       out_.string(is_list ? element.value : element.id);
       if (!is_list) out_.raw(element.value);
       ++rank;
@@ -167,14 +167,14 @@ class ValueDumper {
 }  // namespace
 
 Lookup dump_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, size_t target_bytes, std::string& out) {
-  const std::optional<ElementKind> kind = evaluation.kind(key);
+  const std::optional<ElementKind> kind = evaluation.keys().kind(key);
   if (!kind) return Lookup::kMissing;
   ValueDumper dumper(evaluation, key, target_bytes, out);
   if (kind == ElementKind::kString) {
     cursor = 0;
     return dumper.dump_string();
   }
-  const CollectionRead read = evaluation.collection(key, *kind);
+  const CollectionRead read = evaluation.collections().find(key, *kind);
   if (read.lookup != Lookup::kFound) return read.lookup;
   cursor = dumper.dump_elements(*kind, read.size, cursor);
   if (kind == ElementKind::kEntry && cursor == 0) dumper.dump_groups().finish();
@@ -182,8 +182,8 @@ Lookup dump_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, s
 }
 
 rdb::Steps dump_collection(Evaluation& evaluation, KeyRef key, std::string& out) {
-  const ElementKind kind = evaluation.kind(key).value();
-  const uint64_t size = evaluation.collection(key, kind).size;
+  const ElementKind kind = evaluation.keys().kind(key).value();
+  const uint64_t size = evaluation.collections().find(key, kind).size;
   uint64_t cursor = 0;
   do {
     constexpr size_t kBytesPerStep = 8 << 10;

@@ -45,7 +45,7 @@ Outcome geodist(Call& call) {
     unit_m = *read;
   }
   const KeyRef key = call.key(1);
-  const Lookup lookup = call.eval().collection(key, kScore).lookup;
+  const Lookup lookup = call.eval().collections().find(key, kScore).lookup;
   if (!is_usable(lookup)) return refuse(call, lookup);
   const std::optional<GeoPoint> from = place_of(call, key, call.args[2]);
   const std::optional<GeoPoint> to = place_of(call, key, call.args[3]);

@@ -18,7 +18,7 @@ std::optional<double> unit_argument(Call& call, size_t index);
 // A score of any sorted set as a geohash.
 uint64_t geohash_of(double score);
 
-// Preconditions as Evaluation::element()'s.
+// Preconditions as CollectionOperations::element()'s.
 std::optional<GeoPoint> place_of(Call& call, const KeyRef& key, std::string_view member);
 
 // As a bulk string with four decimals.

@@ -212,8 +212,9 @@ class PlaceScan {
     for (const GeohashRange& range : cover(search.area)) {
       if (index++ < ranges_done_) continue;
       if (budget == 0) return true;
-      const uint64_t rank = call.eval().rank(key, lmdb_store::place_by_score(static_cast<double>(range.first), ""));
-      call.eval().walk_elements(key, rank + examined_, false, [&](const Element& element) {
+      const uint64_t rank =
+          call.eval().collections().rank(key, lmdb_store::place_by_score(static_cast<double>(range.first), ""));
+      call.eval().collections().walk(key, rank + examined_, false, [&](const Element& element) {
         const double score = score_of(element);
         if (score >= static_cast<double>(range.end)) return false;
         const std::optional<double> distance_m = distance_within_m(search.area, geohash_point(geohash_of(score)));
@@ -335,9 +336,9 @@ Outcome search(Call& call) {
   constexpr size_t kSource = form == Form::kSearchStore ? 2 : 1;
   constexpr std::string_view kEvent = form == Form::kSearchStore ? "geosearchstore" : "georadiusstore";
   const KeyRef source = call.key(kSource);
-  const auto [lookup, size] = call.eval().collection(source, kScore);
+  const auto [lookup, size] = call.eval().collections().find(source, kScore);
   if (!is_usable(lookup)) return refuse(call, lookup);
-  if ((call.spec->flags & kWrite) != 0) call.eval().notify_if_missing(source);  // else the shard says it
+  if ((call.spec->flags & kWrite) != 0) call.eval().keys().notify_if_missing(source);  // else the shard says it
   SearchReader reader(call, form, source, lookup == Lookup::kFound);
   if (center != Center::kNone && !reader.read_fixed(center)) return Outcome::kDone;
   if (!reader.read_options(kSource + 1)) return Outcome::kDone;

@@ -26,11 +26,11 @@ uint64_t put_fields(Call& call, const KeyRef& key) {
   absl::InlinedVector<Element, 4> known, fresh;
   for (size_t i = 2; i < call.args.size(); i += 2) {
     const Element element{call.args[i], call.args[i + 1]};
-    (call.eval().peek_element(key, element.id).exists ? known : fresh).push_back(element);
+    (call.eval().collections().peek(key, element.id).exists ? known : fresh).push_back(element);
   }
-  if (!known.empty()) call.eval().put_elements(key, kField, known);
-  const uint64_t added = fresh.empty() ? 0 : call.eval().put_elements(key, kField, fresh);
-  call.eval().notify(EventClass::kHash, "hset", key);
+  if (!known.empty()) call.eval().collections().put(key, kField, known);
+  const uint64_t added = fresh.empty() ? 0 : call.eval().collections().put(key, kField, fresh);
+  call.eval().notifier().notify(EventClass::kHash, "hset", key);
   return added;
 }
 
@@ -52,7 +52,7 @@ Outcome on_pairs(Call& call) {
 }
 
 Outcome hsetnx(Call& call, const KeyRef& key, uint64_t /*size*/) {
-  const bool there = call.eval().peek_element(key, call.args[2]).exists;
+  const bool there = call.eval().collections().peek(key, call.args[2]).exists;
   if (!there) put_fields(call, key);
   call.reply().integer(!there);
   return Outcome::kDone;
@@ -68,10 +68,10 @@ Outcome hincrby(Call& call) {
   const std::optional<int64_t> addend = integer_argument(call, 3);
   if (!addend) return Outcome::kDone;
   const KeyRef key = call.key(1);
-  const Lookup lookup = call.eval().collection(key, kField).lookup;
+  const Lookup lookup = call.eval().collections().find(key, kField).lookup;
   if (!is_usable(lookup)) return refuse(call, lookup);
   int64_t sum = 0;
-  if (const auto text = call.eval().element(key, call.args[2])) {
+  if (const auto text = call.eval().collections().element(key, call.args[2])) {
     const std::optional<int64_t> value = resp::parse_integer(*text);
     if (!value) return reply_error(call, "ERR hash value is not an integer");
     sum = *value;
@@ -81,8 +81,8 @@ Outcome hincrby(Call& call) {
   }
   std::string text;
   Number::integer(sum).append_to(text);
-  call.eval().add_to_element(key, kField, call.args[2], Number::integer(*addend), text);
-  call.eval().notify(EventClass::kHash, "hincrby", key);
+  call.eval().collections().add(key, kField, call.args[2], Number::integer(*addend), text);
+  call.eval().notifier().notify(EventClass::kHash, "hincrby", key);
   call.reply().integer(sum);
   return Outcome::kDone;
 }
@@ -92,10 +92,10 @@ Outcome hincrbyfloat(Call& call) {
   if (!addend) return reply_error(call, "ERR value is not a valid float");
   if (!std::isfinite(*addend)) return reply_error(call, "ERR value is NaN or Infinity");
   const KeyRef key = call.key(1);
-  const Lookup lookup = call.eval().collection(key, kField).lookup;
+  const Lookup lookup = call.eval().collections().find(key, kField).lookup;
   if (!is_usable(lookup)) return refuse(call, lookup);
   long double sum = *addend;
-  if (const auto text = call.eval().element(key, call.args[2])) {
+  if (const auto text = call.eval().collections().element(key, call.args[2])) {
     const std::optional<long double> value = parse_long_double(*text);
     if (!value) return reply_error(call, "ERR hash value is not a float");
     sum = add_extended(sum, *value);
@@ -103,8 +103,8 @@ Outcome hincrbyfloat(Call& call) {
   if (!std::isfinite(sum)) return reply_error(call, "ERR increment would produce NaN or Infinity");
   std::string text;
   Number::real(sum).append_to(text);
-  call.eval().add_to_element(key, kField, call.args[2], Number::real(*addend), text);
-  call.eval().notify(EventClass::kHash, "hincrbyfloat", key);
+  call.eval().collections().add(key, kField, call.args[2], Number::real(*addend), text);
+  call.eval().notifier().notify(EventClass::kHash, "hincrbyfloat", key);
   call.reply().bulk(text);
   return Outcome::kDone;
 }
@@ -116,18 +116,19 @@ void reply_value(Call& call, const std::optional<std::string_view>& value) {
 }
 
 Outcome hget(Call& call, const KeyRef& key, uint64_t /*size*/) {
-  reply_value(call, call.eval().element(key, call.args[2]));
+  reply_value(call, call.eval().collections().element(key, call.args[2]));
   return Outcome::kDone;
 }
 
 Outcome hmget(Call& call, const KeyRef& key, uint64_t /*size*/) {
   call.reply().array(call.args.size() - 2);
-  for (const std::string_view field : call.args.subspan(2)) reply_value(call, call.eval().element(key, field));
+  for (const std::string_view field : call.args.subspan(2))
+    reply_value(call, call.eval().collections().element(key, field));
   return Outcome::kDone;
 }
 
 Outcome hstrlen(Call& call, const KeyRef& key, uint64_t /*size*/) {
-  const auto value = call.eval().element(key, call.args[2]);
+  const auto value = call.eval().collections().element(key, call.args[2]);
   call.reply().integer(value ? static_cast<int64_t>(value->size()) : 0);
   return Outcome::kDone;
 }
@@ -165,7 +166,7 @@ Outcome hrandfield(Call& call) {
     return reply_error(call, "ERR value is out of range");
   }
   const KeyRef key = call.key(1);
-  const auto [lookup, size] = call.eval().collection(key, kField);
+  const auto [lookup, size] = call.eval().collections().find(key, kField);
   if (!is_usable(lookup)) return refuse(call, lookup);
   // RESP3 has an array for each pair.
   const bool nested = with_values && call.reply().protocol() == resp::Protocol::kResp3;

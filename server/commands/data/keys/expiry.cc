@@ -29,7 +29,8 @@ Outcome expire_in_form(Call& call, TimeForm form) {
   if (!at_ms) return reply_invalid_expiry(call);
   const KeyRef key = call.key(1);
   const bool unconditional = call.args.size() == 3;
-  const bool sets = call.eval().exists(key) && (unconditional || options.allow(call.eval().expire_at_ms(key), *at_ms));
+  const bool sets =
+      call.eval().keys().exists(key) && (unconditional || options.allow(call.eval().keys().expire_at_ms(key), *at_ms));
   if (sets) expire_at(call, key, *at_ms);
   call.reply().integer(sets);
   return Outcome::kDone;
@@ -49,11 +50,11 @@ int64_t to_seconds(int64_t time_ms) { return static_cast<int64_t>((static_cast<u
 Outcome reply_ttl(Call& call, TimeForm form) {
   constexpr int64_t kNoKey = -2;
   constexpr int64_t kNoTtl = -1;
-  call.eval().without_use();
+  call.eval().lookups().without_use();
   const KeyRef key = call.key(1);
   int64_t time = kNoKey;
-  if (call.eval().exists(key)) {
-    const int64_t at_ms = call.eval().expire_at_ms(key);
+  if (call.eval().keys().exists(key)) {
+    const int64_t at_ms = call.eval().keys().expire_at_ms(key);
     if (at_ms == kNeverExpires) {
       time = kNoTtl;
     } else {

@@ -15,9 +15,10 @@ Outcome KeyWalk::advance(Call& call, const KeyFilter& filter) {
   while (true) {
     const uint64_t positions = std::min(stride_, kPositionsPerTurn);
     found_.clear();
-    read_ahead_ = !read_ahead_ && call.state && call.eval().read_ahead_keys(call.database, cursor_, positions);
+    read_ahead_ = !read_ahead_ && call.state && call.eval().databases().read_ahead(call.database, cursor_, positions);
     if (read_ahead_) return Outcome::kFetch;
-    if (call.eval().scan(call.database, cursor_, positions, found_) == Lookup::kNotResident) return Outcome::kFetch;
+    if (call.eval().databases().scan(call.database, cursor_, positions, found_) == Lookup::kNotResident)
+      return Outcome::kFetch;
     looked_at += positions;
     remaining_ -= std::min<uint64_t>(remaining_, found_.size());
     // Removed keys leave positions behind for a while; the more of them in a row, the longer the next stride.

@@ -11,8 +11,8 @@ Outcome del(Call& call) {
   int64_t removed = 0;
   for (size_t i = 1; i < call.args.size(); ++i) {
     const KeyRef key = call.key(i);
-    if (!call.eval().remove(key)) continue;
-    call.eval().notify(EventClass::kGeneric, "del", key);
+    if (!call.eval().keys().remove(key)) continue;
+    call.eval().notifier().notify(EventClass::kGeneric, "del", key);
     ++removed;
   }
   call.reply().integer(removed);
@@ -21,28 +21,28 @@ Outcome del(Call& call) {
 
 Outcome count_existing(Call& call) {
   int64_t found = 0;
-  for (size_t i = 1; i < call.args.size(); ++i) found += call.eval().exists(call.key(i));
+  for (size_t i = 1; i < call.args.size(); ++i) found += call.eval().keys().exists(call.key(i));
   call.reply().integer(found);
   return Outcome::kDone;
 }
 
 Outcome exists(Call& call) {
-  call.eval().without_use();
+  call.eval().lookups().without_use();
   return count_existing(call);
 }
 
 Outcome touch(Call& call) { return count_existing(call); }
 
 Outcome type(Call& call) {
-  call.eval().without_use();
-  const std::optional<ElementKind> kind = call.eval().kind(call.key(1));
+  call.eval().lookups().without_use();
+  const std::optional<ElementKind> kind = call.eval().keys().kind(call.key(1));
   call.reply().simple(kind ? kind_name(*kind) : "none");
   return Outcome::kDone;
 }
 
 // A copy of a stream writes given IDs and consumer groups, which only the Raft log may do. True: the error is replied.
 bool refuse_weak_stream_copy(Call& call) {
-  if (call.eval().log().agreed() || call.eval().kind(call.key(1)) != ElementKind::kEntry) return false;
+  if (call.eval().log().agreed() || call.eval().keys().kind(call.key(1)) != ElementKind::kEntry) return false;
   reply_error(call, "ERR renaming, copying or moving a stream needs the consistency level STRONG");
   return true;
 }
@@ -52,16 +52,16 @@ Outcome rename_key(Call& call) {
   const KeyRef from = call.key(1);
   const KeyRef to = call.key(2);
   if (const Outcome copied = copy_key(call, from, to); copied != Outcome::kDone) return copied;
-  call.eval().remove(from);
-  call.eval().notify(EventClass::kGeneric, "rename_from", from);
-  call.eval().notify(EventClass::kGeneric, "rename_to", to);
+  call.eval().keys().remove(from);
+  call.eval().notifier().notify(EventClass::kGeneric, "rename_from", from);
+  call.eval().notifier().notify(EventClass::kGeneric, "rename_to", to);
   return Outcome::kDone;
 }
 
 Outcome reply_no_such_key(Call& call) { return reply_error(call, "ERR no such key"); }
 
 Outcome rename(Call& call) {
-  if (!call.eval().exists(call.key(1))) return reply_no_such_key(call);
+  if (!call.eval().keys().exists(call.key(1))) return reply_no_such_key(call);
   if (call.args[1] != call.args[2] && refuse_weak_stream_copy(call)) return Outcome::kDone;
   const Outcome outcome = call.args[1] != call.args[2] ? rename_key(call) : Outcome::kDone;
   if (outcome == Outcome::kDone) call.reply().ok();
@@ -69,8 +69,8 @@ Outcome rename(Call& call) {
 }
 
 Outcome renamenx(Call& call) {
-  if (!call.eval().exists(call.key(1))) return reply_no_such_key(call);
-  const bool renames = call.args[1] != call.args[2] && !call.eval().exists(call.key(2));
+  if (!call.eval().keys().exists(call.key(1))) return reply_no_such_key(call);
+  const bool renames = call.args[1] != call.args[2] && !call.eval().keys().exists(call.key(2));
   if (renames && refuse_weak_stream_copy(call)) return Outcome::kDone;
   const Outcome outcome = renames ? rename_key(call) : Outcome::kDone;
   if (outcome == Outcome::kDone) call.reply().integer(renames);
@@ -108,13 +108,13 @@ Outcome copy(Call& call) {
   const KeyRef from = call.key(1);
   const KeyRef to(options->database, call.args[2]);
   if (from.database == to.database && from.name == to.name) return reply_same_key(call);
-  if (!call.eval().resident(to)) return Outcome::kFetch;
-  call.eval().notify_if_missing(from);
-  const bool copies = call.eval().exists(from) && (options->replace || !call.eval().exists(to));
+  if (!call.eval().keys().resident(to)) return Outcome::kFetch;
+  call.eval().keys().notify_if_missing(from);
+  const bool copies = call.eval().keys().exists(from) && (options->replace || !call.eval().keys().exists(to));
   if (copies) {
     if (refuse_weak_stream_copy(call)) return Outcome::kDone;
     if (const Outcome copied = copy_key(call, from, to); copied != Outcome::kDone) return copied;
-    call.eval().notify(EventClass::kGeneric, "copy_to", to);
+    call.eval().notifier().notify(EventClass::kGeneric, "copy_to", to);
   }
   call.reply().integer(copies);
   return Outcome::kDone;
@@ -126,24 +126,24 @@ Outcome move(Call& call) {
   if (*database == call.database) return reply_same_key(call);
   const KeyRef from = call.key(1);
   const KeyRef to(*database, call.args[1]);
-  if (!call.eval().resident(to)) return Outcome::kFetch;
-  const bool moves = call.eval().exists(from) && !call.eval().exists(to);
+  if (!call.eval().keys().resident(to)) return Outcome::kFetch;
+  const bool moves = call.eval().keys().exists(from) && !call.eval().keys().exists(to);
   if (moves) {
     if (refuse_weak_stream_copy(call)) return Outcome::kDone;
     if (const Outcome copied = copy_key(call, from, to); copied != Outcome::kDone) return copied;
-    call.eval().remove(from);
-    call.eval().notify(EventClass::kGeneric, "move_from", from);
-    call.eval().notify(EventClass::kGeneric, "move_to", to);
+    call.eval().keys().remove(from);
+    call.eval().notifier().notify(EventClass::kGeneric, "move_from", from);
+    call.eval().notifier().notify(EventClass::kGeneric, "move_to", to);
   }
   call.reply().integer(moves);
   return Outcome::kDone;
 }
 
 Outcome version(Call& call) {
-  call.eval().without_use();
+  call.eval().lookups().without_use();
   const KeyRef key = call.key(1);
-  if (call.eval().exists(key)) {
-    call.reply().bulk(VersionText(call.eval().digest(key)).view());
+  if (call.eval().keys().exists(key)) {
+    call.reply().bulk(VersionText(call.eval().keys().digest(key)).view());
   } else {
     call.reply().null();
   }

@@ -44,13 +44,13 @@ struct RandomKeyDraw final : CommandState {
 
 Outcome randomkey(Call& call) {
   const auto* const drawn = call.state != nullptr ? static_cast<RandomKeyDraw*>(call.state->get()) : nullptr;
-  const uint64_t cursor = drawn != nullptr ? drawn->cursor : call.eval().random_cursor(call.database);
-  if (call.state != nullptr && drawn == nullptr && call.eval().read_ahead_keys(call.database, cursor, 1)) {
+  const uint64_t cursor = drawn != nullptr ? drawn->cursor : call.eval().databases().random_cursor(call.database);
+  if (call.state != nullptr && drawn == nullptr && call.eval().databases().read_ahead(call.database, cursor, 1)) {
     *call.state = std::make_unique<RandomKeyDraw>(cursor);
     return Outcome::kFetch;
   }
   std::string_view key;
-  const Lookup lookup = call.eval().random_key(call.database, cursor, key);
+  const Lookup lookup = call.eval().databases().random_key(call.database, cursor, key);
   if (lookup == Lookup::kFound) {
     call.reply().bulk(key);
   } else if (lookup == Lookup::kMissing) {
@@ -62,7 +62,7 @@ Outcome randomkey(Call& call) {
 }
 
 Outcome dbsize(Call& call) {
-  call.reply().integer(static_cast<int64_t>(call.eval().count(call.database)));
+  call.reply().integer(static_cast<int64_t>(call.eval().databases().count(call.database)));
   return Outcome::kDone;
 }
 
@@ -74,14 +74,14 @@ bool has_valid_flush_mode(const Call& call) {
 
 Outcome flushdb(Call& call) {
   if (!has_valid_flush_mode(call)) return reply_syntax_error(call);
-  call.eval().clear(call.database);
+  call.eval().databases().clear(call.database);
   call.reply().ok();
   return Outcome::kDone;
 }
 
 Outcome flushall(Call& call) {
   if (!has_valid_flush_mode(call)) return reply_syntax_error(call);
-  for (Database database = 0; database < kUserDatabases; ++database) call.eval().clear(database);
+  for (Database database = 0; database < kUserDatabases; ++database) call.eval().databases().clear(database);
   remove_import_marks(call);
   call.reply().ok();
   return Outcome::kDone;

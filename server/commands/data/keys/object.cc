@@ -34,14 +34,14 @@ std::string_view collection_encoding(ElementKind kind, uint8_t met) {
 }
 
 Outcome encoding(Call& call) {
-  call.eval().without_use();
+  call.eval().lookups().without_use();
   const KeyRef key = call.key(2);
-  if (const auto kind = call.eval().kind(key); kind && has_id(*kind)) {
-    call.reply().bulk(collection_encoding(*kind, call.eval().met(key)));
+  if (const auto kind = call.eval().keys().kind(key); kind && has_id(*kind)) {
+    call.reply().bulk(collection_encoding(*kind, call.eval().collections().encoding_flags(key)));
     return Outcome::kDone;
   }
   // Enough to tell the encodings apart.
-  const StringRead read = call.eval().string_range(key, 0, kMaxEmbeddedBytes + 1);
+  const StringRead read = call.eval().strings().range(key, 0, kMaxEmbeddedBytes + 1);
   if (read.lookup == Lookup::kFound) {
     call.reply().bulk(string_encoding(read.value));
   } else if (read.lookup == Lookup::kMissing) {
@@ -53,13 +53,13 @@ Outcome encoding(Call& call) {
 }
 
 Outcome refcount(Call& call) {
-  call.eval().without_use();
+  call.eval().lookups().without_use();
   const KeyRef key = call.key(2);
-  if (!call.eval().exists(key)) {
+  if (!call.eval().keys().exists(key)) {
     call.reply().null();
     return Outcome::kDone;
   }
-  const StringRead read = call.eval().string_range(key, 0, kMaxEmbeddedBytes + 1);
+  const StringRead read = call.eval().strings().range(key, 0, kMaxEmbeddedBytes + 1);
   if (read.lookup == Lookup::kNotResident) return refuse(call, read.lookup);
   const std::optional<int64_t> integer = resp::parse_integer(read.value);
   const bool shared = integer && *integer >= 0 && *integer < kSharedIntegers;
@@ -73,10 +73,10 @@ KeyUsage::History usage_history(Call& call) {
 }
 
 Outcome idletime(Call& call) {
-  call.eval().without_use();
+  call.eval().lookups().without_use();
   const KeyRef key = call.key(2);
-  if (call.eval().exists(key)) {
-    call.reply().integer(usage_history(call).idle_s.value_or(call.eval().idle_s(key)));
+  if (call.eval().keys().exists(key)) {
+    call.reply().integer(usage_history(call).idle_s.value_or(call.eval().keys().idle_s(key)));
   } else {
     call.reply().null();
   }
@@ -84,8 +84,8 @@ Outcome idletime(Call& call) {
 }
 
 Outcome freq(Call& call) {
-  call.eval().without_use();
-  if (!call.eval().exists(call.key(2))) {
+  call.eval().lookups().without_use();
+  if (!call.eval().keys().exists(call.key(2))) {
     call.reply().null();
     return Outcome::kDone;
   }

@@ -102,7 +102,7 @@ Outcome list_siblings(Call& call) {
   if (!parse_sibling_target(call.args, 0, field)) return reply_syntax_error(call);
   KeyState state;
   ElementKind visible = field ? ElementKind::kField : ElementKind::kString;
-  const Lookup lookup = VersionEditor(call.eval()).read(call.key(1), field, state, visible);
+  const Lookup lookup = call.eval().version_editor().read(call.key(1), field, state, visible);
   if (!is_usable(lookup)) return refuse(call, lookup);
   const std::optional<ElementKind> kind = listed_kind(state, visible, field);
   if (!kind) return reply_wrong_type(call);
@@ -143,15 +143,15 @@ void replace_siblings(Call& call, const KeyState& state, const ResolveRequest& r
       if (was_listed(version)) replaced.push_back(version.dot);
     }
   }
-  VersionEditor editor(call.eval());
+  VersionEditor& editor = call.eval().version_editor();
   editor.replace(key, kind, {request.id(), value}, std::move(replaced));
   for (const ElementState& other : state.elements()) {
     if (other.kind == kind || other.kind == ElementKind::kTtl) continue;
     if (std::all_of(other.versions.begin(), other.versions.end(), was_listed))
       editor.remove(key, other.kind, call.eval().keep(other.id));
   }
-  if (kind == ElementKind::kString) return call.eval().notify(EventClass::kString, "set", key);
-  call.eval().notify(event_class(kind), kind == ElementKind::kField ? "hset" : "zadd", key);
+  if (kind == ElementKind::kString) return call.eval().notifier().notify(EventClass::kString, "set", key);
+  call.eval().notifier().notify(event_class(kind), kind == ElementKind::kField ? "hset" : "zadd", key);
 }
 
 Outcome resolve_siblings(Call& call) {
@@ -164,7 +164,7 @@ Outcome resolve_siblings(Call& call) {
     if (!score) return Outcome::kDone;
     value = keep_score(call, *score);
   }
-  VersionEditor editor(call.eval());
+  VersionEditor& editor = call.eval().version_editor();
   if (!editor.has_seen(request->context.clock)) {
     return reply_error(call, "STALE this replica has not received all siblings in the context yet");
   }

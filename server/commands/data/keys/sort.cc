@@ -129,17 +129,17 @@ Found look_up(Call& call, std::string_view pattern, std::string_view element) {
   std::string name(pattern.substr(0, place));
   name.append(element).append(behind);
   const KeyRef key(call.database, call.eval().keep(name));
-  if (!call.eval().resident(key)) return {.resident = false};
-  call.eval().notify_if_missing(key);
+  if (!call.eval().keys().resident(key)) return {.resident = false};
+  call.eval().keys().notify_if_missing(key);
   if (!field.empty()) {
-    if (call.eval().collection(key, ElementKind::kField).lookup != Lookup::kFound) return {};
-    const std::optional<std::string_view> value = call.eval().element(key, field);
+    if (call.eval().collections().find(key, ElementKind::kField).lookup != Lookup::kFound) return {};
+    const std::optional<std::string_view> value = call.eval().collections().element(key, field);
     return {.value = value ? std::optional(call.eval().keep(*value)) : std::nullopt};
   }
-  const StringRead read = call.eval().string(key);
+  const StringRead read = call.eval().strings().get(key);
   if (read.lookup != Lookup::kFound) return {.resident = read.lookup != Lookup::kNotResident};
   const std::string_view value = call.eval().keep(read.value);
-  call.eval().drop(read);
+  call.eval().strings().release(read);
   return {.value = value};
 }
 
@@ -195,9 +195,9 @@ std::vector<Item> read_items(Call& call, const KeyRef& key, uint64_t size, uint6
                              bool backwards) {
   std::vector<Item> items;
   if (count == 0) return items;
-  const bool values = call.eval().kind(key) == ElementKind::kPosition;
+  const bool values = call.eval().keys().kind(key) == ElementKind::kPosition;
   items.reserve(count);
-  call.eval().walk_elements(key, backwards ? size - 1 - first : first, backwards, [&](const Element& element) {
+  call.eval().collections().walk(key, backwards ? size - 1 - first : first, backwards, [&](const Element& element) {
     items.push_back({call.eval().keep(values ? element.value : element.id)});
     return items.size() < count;
   });
@@ -208,10 +208,10 @@ std::vector<Item> read_items(Call& call, const KeyRef& key, uint64_t size, uint6
 
 // The number of elements of a list, set or sorted set.
 CollectionRead sortable(Call& call, const KeyRef& key) {
-  const std::optional<ElementKind> kind = call.eval().kind(key);
+  const std::optional<ElementKind> kind = call.eval().keys().kind(key);
   if (!kind) return {};
   const bool can = *kind == ElementKind::kPosition || *kind == ElementKind::kMember || *kind == ElementKind::kScore;
-  return can ? call.eval().collection(key, *kind) : CollectionRead{Lookup::kWrongType};
+  return can ? call.eval().collections().find(key, *kind) : CollectionRead{Lookup::kWrongType};
 }
 
 // Which of the sorted elements LIMIT asks for.
@@ -224,7 +224,7 @@ RankRange limited_ranks(const SortOptions& options, uint64_t size) {
 std::optional<Outcome> select_items(Call& call, const KeyRef& key, uint64_t size, const SortOptions& options,
                                     std::vector<Item>& items) {
   const auto [first, count] = limited_ranks(options, size);
-  const std::optional<ElementKind> kind = call.eval().kind(key);
+  const std::optional<ElementKind> kind = call.eval().keys().kind(key);
   if (!options.sorted) {
     items = read_items(call, key, size, first, count, options.descending && kind != ElementKind::kMember);
     return std::nullopt;
@@ -260,7 +260,7 @@ class SlicedSort final : public SlicedResult {
   bool step(Call& call, const KeyRef& key, uint64_t size, const SortOptions& options, uint64_t budget) {
     const RankRange wanted = limited_ranks(options, size);
     if (!options.sorted) {
-      const bool backwards = options.descending && call.eval().kind(key) != ElementKind::kMember;
+      const bool backwards = options.descending && call.eval().keys().kind(key) != ElementKind::kMember;
       const uint64_t count = std::min(budget, wanted.count - items);
       for (const Item& item : read_items(call, key, size, wanted.first + items, count, backwards))
         output(call, item.element);
@@ -330,8 +330,8 @@ Outcome sort(Call& call) {
   const KeyRef key = call.key(1);
   const auto [lookup, size] = sortable(call, key);
   if (!is_usable(lookup)) return refuse(call, lookup);
-  if (may_store) call.eval().notify_if_missing(key);  // else the shard says it
-  if (!options->sorted && options->store != 0 && call.eval().kind(key) == ElementKind::kMember) {
+  if (may_store) call.eval().keys().notify_if_missing(key);  // else the shard says it
+  if (!options->sorted && options->store != 0 && call.eval().keys().kind(key) == ElementKind::kMember) {
     // A list that is made of a set shall not depend on how the set is stored.
     options->sorted = options->alpha = true;
     options->by = {};

@@ -59,7 +59,7 @@ template <ListEnd end>
 Outcome pop_list(Call& call) {
   return take_or_wait(call, 1, call.args.size() - 2, call.args.size() - 1, [&](size_t index) {
     const KeyRef key = call.key(index);
-    const auto [lookup, size] = call.eval().collection(key, ElementKind::kPosition);
+    const auto [lookup, size] = call.eval().collections().find(key, ElementKind::kPosition);
     if (lookup != Lookup::kFound) return lookup;
     call.reply().array(2);
     call.reply().bulk(key.name);
@@ -78,7 +78,7 @@ Outcome blmpop(Call& call) {
 
 Outcome move_or_wait(Call& call, ListEnd from, ListEnd to, size_t timeout_index) {
   return take_or_wait(call, 1, 1, timeout_index, [&](size_t) {
-    const Lookup source = call.eval().collection(call.key(1), ElementKind::kPosition).lookup;
+    const Lookup source = call.eval().collections().find(call.key(1), ElementKind::kPosition).lookup;
     if (source == Lookup::kMissing && call.state == nullptr) {
       call.reply().null();  // as LMOVE, not as what waits
       return Lookup::kFound;

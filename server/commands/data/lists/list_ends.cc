@@ -41,10 +41,10 @@ Outcome pop_several(Call& call, const KeyRef& key, uint64_t size, ListEnd end, u
 std::string new_position(Call& call, const KeyRef& key, uint64_t size, uint64_t rank) {
   const LogId log = call.eval().log();
   if (size == 0) return position_of(log, first_position());
-  if (rank == 0) return position_of(log, position_before(call.eval().element_at(key, 0).id));
-  const std::string low(call.eval().element_at(key, rank - 1).id);
+  if (rank == 0) return position_of(log, position_before(call.eval().collections().at(key, 0).id));
+  const std::string low(call.eval().collections().at(key, rank - 1).id);
   if (rank == size) return position_of(log, position_after(low));
-  return position_of(log, position_between(low, call.eval().element_at(key, rank).id));
+  return position_of(log, position_between(low, call.eval().collections().at(key, rank).id));
 }
 
 void push_elements(Call& call, const KeyRef& key, uint64_t size, ListEnd end,
@@ -59,7 +59,7 @@ void push_elements(Call& call, const KeyRef& key, uint64_t size, ListEnd end,
     }
     fresh.push_back({call.eval().keep(position), value});
   }
-  call.eval().put_elements(key, kPosition, fresh);
+  call.eval().collections().put(key, kPosition, fresh);
 }
 
 void pop_elements(Call& call, const KeyRef& key, uint64_t size, ListEnd end, uint64_t count) {
@@ -69,7 +69,7 @@ void pop_elements(Call& call, const KeyRef& key, uint64_t size, ListEnd end, uin
     ids.push_back(call.eval().keep(element.id));
     return ids.size() < count;
   };
-  call.eval().walk_elements(key, rank_at(end, size), end == ListEnd::kRight && count > 1, pop);
+  call.eval().collections().walk(key, rank_at(end, size), end == ListEnd::kRight && count > 1, pop);
   take_elements(call, key, kPosition, ids, pop_event(end));
 }
 
@@ -81,22 +81,22 @@ std::optional<ListEnd> parse_list_end(std::string_view word) {
 
 Lookup move_element(Call& call, ListEnd from, ListEnd to) {
   const KeyRef source = call.key(1), target = call.key(2);
-  const auto [found, source_size] = call.eval().collection(source, kPosition);
+  const auto [found, source_size] = call.eval().collections().find(source, kPosition);
   if (found != Lookup::kFound) return found;
-  const auto [usable, target_size] = call.eval().collection(target, kPosition);
+  const auto [usable, target_size] = call.eval().collections().find(target, kPosition);
   if (!is_usable(usable)) return usable;
-  const Element moved = call.eval().element_at(source, rank_at(from, source_size));
+  const Element moved = call.eval().collections().at(source, rank_at(from, source_size));
   const std::string_view id = call.eval().keep(moved.id), value = call.eval().keep(moved.value);
   call.reply().bulk(value);
   if (source.name == target.name) {
     const std::string position = new_position(call, source, source_size, to == ListEnd::kLeft ? 0 : source_size);
-    call.eval().replace_element(source, kPosition, id, {call.eval().keep(position), value});
-    call.eval().notify(EventClass::kList, push_event(to), source);
-    call.eval().notify(EventClass::kList, pop_event(from), source);
+    call.eval().collections().replace(source, kPosition, id, {call.eval().keep(position), value});
+    call.eval().notifier().notify(EventClass::kList, push_event(to), source);
+    call.eval().notifier().notify(EventClass::kList, pop_event(from), source);
     return Lookup::kFound;
   }
   push_elements(call, target, target_size, to, std::span(&value, 1));
-  call.eval().notify(EventClass::kList, push_event(to), target);
+  call.eval().notifier().notify(EventClass::kList, push_event(to), target);
   take_elements(call, source, kPosition, std::span(&id, 1), pop_event(from));
   return Lookup::kFound;
 }
@@ -104,7 +104,7 @@ Lookup move_element(Call& call, ListEnd from, ListEnd to) {
 Popped pop_first_list(Call& call, std::span<const std::string_view> keys, ListEnd end, uint64_t count) {
   for (const std::string_view name : keys) {
     const KeyRef key(call.database, name);
-    const auto [lookup, size] = call.eval().collection(key, kPosition);
+    const auto [lookup, size] = call.eval().collections().find(key, kPosition);
     if (lookup == Lookup::kMissing) continue;
     if (lookup != Lookup::kFound) return {lookup};
     const uint64_t taken = std::min(count, size);
@@ -130,7 +130,7 @@ Outcome push(Call& call, const KeyRef& key, uint64_t size) {
     return Outcome::kDone;
   }
   push_elements(call, key, size, end, values);
-  call.eval().notify(EventClass::kList, push_event(end), key);
+  call.eval().notifier().notify(EventClass::kList, push_event(end), key);
   call.reply().integer(static_cast<int64_t>(size + values.size()));
   return Outcome::kDone;
 }
@@ -142,7 +142,7 @@ Outcome pop(Call& call) {
   const std::optional<int64_t> count = counted ? resp::parse_integer(call.args[2]) : 1;
   if (!count || *count < 0) return reply_error(call, "ERR value is out of range, must be positive");
   const KeyRef key = call.key(1);
-  const auto [lookup, size] = call.eval().collection(key, kPosition);
+  const auto [lookup, size] = call.eval().collections().find(key, kPosition);
   if (!is_usable(lookup)) return refuse(call, lookup);
   if (size == 0) {
     counted ? call.reply().null_array() : call.reply().null();

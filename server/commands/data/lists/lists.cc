@@ -45,7 +45,7 @@ Outcome lindex(Call& call, const KeyRef& key, uint64_t size) {
   const std::optional<int64_t> index = integer_argument(call, 2);
   if (!index) return Outcome::kDone;
   const std::optional<uint64_t> rank = rank_of(*index, size);
-  rank ? call.reply().bulk(call.eval().element_at(key, *rank).value) : call.reply().null();
+  rank ? call.reply().bulk(call.eval().collections().at(key, *rank).value) : call.reply().null();
   return Outcome::kDone;
 }
 
@@ -55,7 +55,7 @@ Outcome lrange(Call& call) {
   const std::optional<int64_t> stop = integer_argument(call, 3);
   if (!stop) return Outcome::kDone;
   const KeyRef key = call.key(1);
-  const auto [lookup, size] = call.eval().collection(key, kPosition);
+  const auto [lookup, size] = call.eval().collections().find(key, kPosition);
   if (!is_usable(lookup)) return refuse(call, lookup);
   const Ranks ranks = ranks_of(*start, *stop, size);
   const uint64_t count = ranks.end - ranks.first;
@@ -70,9 +70,9 @@ Outcome lset(Call& call, const KeyRef& key, uint64_t size) {
   if (!index) return Outcome::kDone;
   const std::optional<uint64_t> rank = rank_of(*index, size);
   if (!rank) return reply_error(call, "ERR index out of range");
-  const Element element{call.eval().keep(call.eval().element_at(key, *rank).id), call.args[3]};
-  call.eval().put_elements(key, kPosition, std::span(&element, 1));
-  call.eval().notify(EventClass::kList, "lset", key);
+  const Element element{call.eval().keep(call.eval().collections().at(key, *rank).id), call.args[3]};
+  call.eval().collections().put(key, kPosition, std::span(&element, 1));
+  call.eval().notifier().notify(EventClass::kList, "lset", key);
   call.reply().ok();
   return Outcome::kDone;
 }
@@ -93,7 +93,7 @@ void shorten_positions(Call& call, const KeyRef& key, uint64_t size, uint64_t ra
   std::deque<Element> moved;
   std::string low, high;
   const auto gather = [&](uint64_t from, bool backwards, std::string& end) {
-    call.eval().walk_elements(key, from, backwards, [&](const Element& element) {
+    call.eval().collections().walk(key, from, backwards, [&](const Element& element) {
       if (element.id.size() <= kShortPosition) {
         end = element.id;
         return false;
@@ -116,18 +116,18 @@ void shorten_positions(Call& call, const KeyRef& key, uint64_t size, uint64_t ra
   for (const Element& element : moved) {
     if (!taken.contains(element.id)) left.push_back(element.id);
   }
-  call.eval().put_elements(key, kPosition, placed);
-  if (!left.empty()) call.eval().remove_elements(key, kPosition, left);
+  call.eval().collections().put(key, kPosition, placed);
+  if (!left.empty()) call.eval().collections().remove(key, kPosition, left);
 }
 
 Outcome linsert(Call& call) {
   const bool after = same_word(call.args[2], "after");
   if (!after && !same_word(call.args[2], "before")) return reply_syntax_error(call);
   const KeyRef key = call.key(1);
-  const auto [lookup, size] = call.eval().collection(key, kPosition);
+  const auto [lookup, size] = call.eval().collections().find(key, kPosition);
   if (!is_usable(lookup)) return refuse(call, lookup);
   uint64_t pivot = 0;
-  call.eval().walk_elements(key, 0, false, [&](const Element& element) {
+  call.eval().collections().walk(key, 0, false, [&](const Element& element) {
     if (element.value == call.args[3]) return false;
     ++pivot;
     return true;
@@ -143,8 +143,8 @@ Outcome linsert(Call& call) {
     position = new_position(call, key, size, rank);
   }
   const Element element{call.eval().keep(position), call.args[4]};
-  call.eval().put_elements(key, kPosition, std::span(&element, 1));
-  call.eval().notify(EventClass::kList, "linsert", key);
+  call.eval().collections().put(key, kPosition, std::span(&element, 1));
+  call.eval().notifier().notify(EventClass::kList, "linsert", key);
   call.reply().integer(static_cast<int64_t>(size + 1));
   return Outcome::kDone;
 }
@@ -167,7 +167,7 @@ Outcome remove_matches_in_slices(Call& call, SlicedRun& run, const KeyRef& key, 
 std::vector<std::string_view> find_matches(Call& call, const KeyRef& key, const ElementRun& list, uint64_t most) {
   std::vector<std::string_view> found;
   if (most == 0) return found;
-  call.eval().walk_elements(key, list.rank, list.backwards, [&](const Element& element) {
+  call.eval().collections().walk(key, list.rank, list.backwards, [&](const Element& element) {
     if (element.value == call.args[3]) found.push_back(call.eval().keep(element.id));
     return found.size() < most;
   });
@@ -179,7 +179,7 @@ Outcome lrem(Call& call) {
   const std::optional<int64_t> count = integer_argument(call, 2);
   if (!count) return Outcome::kDone;
   const KeyRef key = call.key(1);
-  const auto [lookup, size] = call.eval().collection(key, kPosition);
+  const auto [lookup, size] = call.eval().collections().find(key, kPosition);
   if (!is_usable(lookup)) return refuse(call, lookup);
   const bool backwards = *count < 0;
   const uint64_t most = *count == 0 ? size : backwards ? -static_cast<uint64_t>(*count) : static_cast<uint64_t>(*count);
@@ -202,7 +202,7 @@ Outcome ltrim(Call& call) {
   const std::optional<int64_t> stop = integer_argument(call, 3);
   if (!stop) return Outcome::kDone;
   const KeyRef key = call.key(1);
-  const auto [lookup, size] = call.eval().collection(key, kPosition);
+  const auto [lookup, size] = call.eval().collections().find(key, kPosition);
   if (!is_usable(lookup)) return refuse(call, lookup);
   const Ranks kept = ranks_of(*start, *stop, size);
   const RankRange gone[] = {{0, kept.first}, {kept.end, size - kept.end}};
@@ -259,7 +259,7 @@ std::vector<uint64_t> matches(Call& call, const KeyRef& key, uint64_t size, cons
   const uint64_t most = search.most_compared == 0 ? size : static_cast<uint64_t>(search.most_compared);
   std::vector<uint64_t> found;
   uint64_t compared = 0;
-  call.eval().walk_elements(key, backwards ? size - 1 : 0, backwards, [&](const Element& element) {
+  call.eval().collections().walk(key, backwards ? size - 1 : 0, backwards, [&](const Element& element) {
     if (element.value == call.args[2]) {
       if (to_skip == 0) found.push_back(backwards ? size - 1 - compared : compared);
       to_skip -= to_skip > 0;
@@ -273,7 +273,7 @@ Outcome lpos(Call& call) {
   const std::optional<PositionSearch> search = parse_search(call);
   if (!search) return Outcome::kDone;
   const KeyRef key = call.key(1);
-  const auto [lookup, size] = call.eval().collection(key, kPosition);
+  const auto [lookup, size] = call.eval().collections().find(key, kPosition);
   if (!is_usable(lookup)) return refuse(call, lookup);
   const std::vector<uint64_t> found = matches(call, key, size, *search);
   if (search->count) call.reply().array(found.size());

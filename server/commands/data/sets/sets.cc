@@ -24,10 +24,10 @@ using Members = std::vector<std::string_view>;
 Outcome sadd(Call& call, const KeyRef& key, uint64_t /*size*/) {
   absl::InlinedVector<Element, 8> fresh;
   for (const std::string_view member : call.args.subspan(2)) {
-    if (!call.eval().element(key, member)) fresh.push_back({member, {}});
+    if (!call.eval().collections().element(key, member)) fresh.push_back({member, {}});
   }
-  const uint64_t added = fresh.empty() ? 0 : call.eval().put_elements(key, kMember, fresh);
-  if (added > 0) call.eval().notify(EventClass::kSet, "sadd", key);
+  const uint64_t added = fresh.empty() ? 0 : call.eval().collections().put(key, kMember, fresh);
+  if (added > 0) call.eval().notifier().notify(EventClass::kSet, "sadd", key);
   call.reply().integer(static_cast<int64_t>(added));
   return Outcome::kDone;
 }
@@ -39,7 +39,7 @@ Outcome srem(Call& call, const KeyRef& key, uint64_t /*size*/) {
 Outcome smismember(Call& call, const KeyRef& key, uint64_t /*size*/) {
   call.reply().array(call.args.size() - 2);
   for (const std::string_view member : call.args.subspan(2)) {
-    call.reply().integer(call.eval().element(key, member).has_value());
+    call.reply().integer(call.eval().collections().element(key, member).has_value());
   }
   return Outcome::kDone;
 }
@@ -47,22 +47,22 @@ Outcome smismember(Call& call, const KeyRef& key, uint64_t /*size*/) {
 Outcome smove(Call& call) {
   const KeyRef from = call.key(1), to = call.key(2);
   const std::string_view member = call.args[3];
-  const Lookup source = call.eval().collection(from, kMember).lookup;
+  const Lookup source = call.eval().collections().find(from, kMember).lookup;
   if (source == Lookup::kMissing) {
     call.reply().integer(0);
     return Outcome::kDone;
   }
   if (source != Lookup::kFound) return refuse(call, source);
-  const Lookup target = call.eval().collection(to, kMember).lookup;
+  const Lookup target = call.eval().collections().find(to, kMember).lookup;
   if (!is_usable(target)) return refuse(call, target);
-  const bool there = call.eval().element(from, member).has_value();
+  const bool there = call.eval().collections().element(from, member).has_value();
   if (there && from.name != to.name) {
-    const bool had = call.eval().element(to, member).has_value();
+    const bool had = call.eval().collections().element(to, member).has_value();
     take_elements(call, from, kMember, std::span(&member, 1), "srem");
     const Element element{member, {}};
     if (!had) {
-      call.eval().put_elements(to, kMember, std::span(&element, 1));
-      call.eval().notify(EventClass::kSet, "sadd", to);
+      call.eval().collections().put(to, kMember, std::span(&element, 1));
+      call.eval().notifier().notify(EventClass::kSet, "sadd", to);
     }
   }
   call.reply().integer(there);
@@ -70,7 +70,7 @@ Outcome smove(Call& call) {
 }
 
 void reply_members(Call& call, const KeyRef& key) {
-  call.eval().for_each_element(key, [&](const Element& element) { call.reply().bulk(element.id); });
+  call.eval().collections().for_each(key, [&](const Element& element) { call.reply().bulk(element.id); });
 }
 
 Outcome smembers(Call& call, const KeyRef& key, uint64_t size) {
@@ -86,7 +86,7 @@ Outcome spop_one(Call& call, const KeyRef& key, uint64_t size) {
     call.reply().null();
     return Outcome::kDone;
   }
-  const Element element = call.eval().element_at(key, call.eval().draw(size));
+  const Element element = call.eval().collections().at(key, call.eval().random().below(size));
   const std::string_view member = call.eval().keep(element.id);
   call.reply().bulk(member);
   take_elements(call, key, kMember, std::span(&member, 1), "spop");
@@ -102,7 +102,7 @@ Outcome spop(Call& call) {
     count = *read;
   }
   const KeyRef key = call.key(1);
-  const CollectionRead set = call.eval().collection(key, kMember);
+  const CollectionRead set = call.eval().collections().find(key, kMember);
   if (!is_usable(set.lookup)) return refuse(call, set.lookup);
   const uint64_t size = set.size;
   if (call.args.size() == 2) return spop_one(call, key, size);
@@ -116,15 +116,15 @@ Outcome spop(Call& call) {
   if (taken == size) {
     reply_members(call, key);
     if (size > 0) {
-      call.eval().remove(key);
-      call.eval().notify(EventClass::kSet, "spop", key);
-      call.eval().notify(EventClass::kGeneric, "del", key);
+      call.eval().keys().remove(key);
+      call.eval().notifier().notify(EventClass::kSet, "spop", key);
+      call.eval().notifier().notify(EventClass::kGeneric, "del", key);
     }
     return Outcome::kDone;
   }
   Members gone;
   for (const uint64_t rank : draw_ranks(call, taken, size)) {
-    gone.push_back(call.eval().keep(call.eval().element_at(key, rank).id));
+    gone.push_back(call.eval().keep(call.eval().collections().at(key, rank).id));
     call.reply().bulk(gone.back());
   }
   if (!gone.empty()) take_elements(call, key, kMember, gone, "spop");
@@ -137,7 +137,7 @@ Outcome srandmember(Call& call) {
   const std::optional<int64_t> count = draw_count_argument(call);
   if (!count) return Outcome::kDone;
   const KeyRef key = call.key(1);
-  const auto [lookup, size] = call.eval().collection(key, kMember);
+  const auto [lookup, size] = call.eval().collections().find(key, kMember);
   if (!is_usable(lookup)) return refuse(call, lookup);
   return reply_drawn_elements(call, key, size, *count, 1,
                               [&](const Element& element) { call.reply().bulk(element.id); });
@@ -153,7 +153,7 @@ std::optional<SlicedInput> read_sets(Call& call, Operation operation, size_t fir
   auto& sets = input.sources;
   for (size_t i = first; i < last; ++i) {
     const KeyRef key = call.key(i);
-    const CollectionRead read = call.eval().collection(key, kMember);
+    const CollectionRead read = call.eval().collections().find(key, kMember);
     if (!is_usable(read.lookup)) {
       outcome = refuse(call, read.lookup);
       return std::nullopt;
@@ -173,7 +173,9 @@ Members filter_first(Call& call, const SlicedInput& input, Slice slice, bool in_
                     [&](const Element& element) { candidates.push_back(call.eval().keep(element.id)); });
   Members found;
   for (const std::string_view member : candidates) {
-    const auto agrees = [&](const auto& set) { return call.eval().element(set.key, member).has_value() == in_others; };
+    const auto agrees = [&](const auto& set) {
+      return call.eval().collections().element(set.key, member).has_value() == in_others;
+    };
     if (std::all_of(input.sources.begin() + 1, input.sources.end(), agrees)) found.push_back(member);
     if (limit != 0 && found.size() == limit) break;
   }
@@ -240,7 +242,7 @@ Outcome store_combined(Call& call) {
   Outcome outcome = Outcome::kDone;
   const std::optional<SlicedInput> input = read_sets(call, operation, 2, call.args.size(), outcome);
   if (!input) return outcome;
-  for (size_t i = 2; i < call.args.size(); ++i) call.eval().notify_if_missing(call.key(i));
+  for (size_t i = 2; i < call.args.size(); ++i) call.eval().keys().notify_if_missing(call.key(i));
   return store_result(call, *input, call.key(1), kMember, store_event(operation), [&](Slice slice) {
     std::vector<Element> elements;
     for (const std::string_view member : combine(call, operation, *input, slice)) elements.push_back({member, {}});

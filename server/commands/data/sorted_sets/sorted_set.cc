@@ -22,7 +22,7 @@ std::optional<double> score_before_add(Call& call, const KeyRef& key, std::strin
                                        const AddOptions& options) {
   if (options.greater_only || options.less_only || (options.count_changed && !options.absent_only))
     return score_of(call, key, member);
-  const ElementPeek peek = call.eval().peek_element(key, member);
+  const ElementPeek peek = call.eval().collections().peek(key, member);
   if (!peek.exists) return std::nullopt;
   return peek.value ? score_of(Element{member, *peek.value}) : std::numeric_limits<double>::quiet_NaN();
 }
@@ -45,7 +45,7 @@ std::string_view keep_score(Call& call, double score) {
 }
 
 Outcome add_members(Call& call, const KeyRef& key, std::span<const ScoredMember> members, const AddOptions& options) {
-  const Lookup lookup = call.eval().collection(key, kScore).lookup;
+  const Lookup lookup = call.eval().collections().find(key, kScore).lookup;
   if (!is_usable(lookup)) return refuse(call, lookup);
   absl::InlinedVector<Element, 4> elements;
   absl::flat_hash_map<std::string_view, double> earlier;  // of several members, those among `elements`
@@ -60,8 +60,8 @@ Outcome add_members(Call& call, const KeyRef& key, std::span<const ScoredMember>
     if (members.size() > 1) earlier[member] = score;
   }
   if (!elements.empty()) {
-    call.eval().put_elements(key, kScore, elements);
-    call.eval().notify(EventClass::kSortedSet, "zadd", key);
+    call.eval().collections().put(key, kScore, elements);
+    call.eval().notifier().notify(EventClass::kSortedSet, "zadd", key);
   }
   call.reply().integer(options.count_changed ? added + changed : added);
   return Outcome::kDone;

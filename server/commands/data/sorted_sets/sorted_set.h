@@ -29,7 +29,7 @@ inline double score_of(const Element& element) {
 
 // nullopt: the key, which is missing or a sorted set, has no such member.
 inline std::optional<double> score_of(Call& call, const KeyRef& key, std::string_view member) {
-  const std::optional<std::string_view> value = call.eval().element(key, member);
+  const std::optional<std::string_view> value = call.eval().collections().element(key, member);
   if (!value) return std::nullopt;
   return score_of(Element{member, *value});
 }

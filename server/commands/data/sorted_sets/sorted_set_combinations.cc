@@ -35,7 +35,7 @@ double score_in(const Source& source, const Element& element) {
 }
 
 std::optional<double> score_in(Call& call, const Source& source, std::string_view member) {
-  const std::optional<std::string_view> value = call.eval().element(source.key, member);
+  const std::optional<std::string_view> value = call.eval().collections().element(source.key, member);
   if (!value) return std::nullopt;
   return score_in(source, Element{member, *value});
 }
@@ -112,7 +112,7 @@ Members intersect(Call& call, Sources& sources, Aggregate aggregate, Slice slice
 Members subtract(Call& call, const Sources& sources, Slice slice) {
   const auto in_another = [&](const ScoredMember& member) {
     for (const Source& source : std::span(sources).subspan(1)) {
-      if (call.eval().element(source.key, member.member)) return true;
+      if (call.eval().collections().element(source.key, member.member)) return true;
     }
     return false;
   };
@@ -162,10 +162,10 @@ Sources read_sources(Call& call, size_t index, Outcome& outcome) {
   Sources sources;
   for (size_t i = index + 1; i <= index + static_cast<size_t>(*count); ++i) {
     Source source{.key = call.key(i)};
-    CollectionRead read = call.eval().collection(source.key, source.kind);
+    CollectionRead read = call.eval().collections().find(source.key, source.kind);
     if (read.lookup == Lookup::kWrongType) {
       source.kind = ElementKind::kMember;
-      read = call.eval().collection(source.key, source.kind);
+      read = call.eval().collections().find(source.key, source.kind);
     }
     if (!is_usable(read.lookup)) {
       outcome = refuse(call, read.lookup);
@@ -294,7 +294,7 @@ Outcome store_combined(Call& call) {
   Sources sources = read_sources(call, 2, outcome);
   if (sources.empty()) return outcome;
   if (!read_options(call, 3 + sources.size(), operation, true, sources, options)) return Outcome::kDone;
-  for (const Source& source : sources) call.eval().notify_if_missing(source.key);
+  for (const Source& source : sources) call.eval().keys().notify_if_missing(source.key);
   const SlicedInput input = input_of(operation, sources);
   return store_result(call, input, call.key(1), ElementKind::kScore, store_event(operation), [&](Slice slice) {
     std::vector<Element> elements;

@@ -44,7 +44,7 @@ Outcome zpop(Call& call) {
   const std::optional<int64_t> count = counted ? resp::parse_integer(call.args[2]) : 1;
   if (!count || *count < 0) return reply_error(call, "ERR value is out of range, must be positive");
   const KeyRef key = call.key(1);
-  const auto [lookup, size] = call.eval().collection(key, kScore);
+  const auto [lookup, size] = call.eval().collections().find(key, kScore);
   if (!is_usable(lookup)) return refuse(call, lookup);
   const uint64_t taken = std::min(static_cast<uint64_t>(*count), size);
   if (!counted && taken == 1) {
@@ -86,7 +86,7 @@ constexpr CommandSpec kCommands[] = {
 Popped pop_from_first(Call& call, std::span<const std::string_view> keys, End end, uint64_t count, PopReply shape) {
   for (const std::string_view name : keys) {
     const KeyRef key(call.database, name);
-    const auto [lookup, size] = call.eval().collection(key, kScore);
+    const auto [lookup, size] = call.eval().collections().find(key, kScore);
     if (lookup == Lookup::kMissing) continue;
     if (lookup != Lookup::kFound) return {lookup};
     const uint64_t taken = std::min(count, size);

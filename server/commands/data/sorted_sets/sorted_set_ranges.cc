@@ -50,13 +50,13 @@ uint64_t members_before(Call& call, const KeyRef& key, uint64_t size, const Boun
     case Bound::At::kLowest:
       return 0;
     case Bound::At::kScore:
-      return call.eval().rank(key, {ordered_score(bound.score) + (behind ? 1 : 0), {}});
+      return call.eval().collections().rank(key, {ordered_score(bound.score) + (behind ? 1 : 0), {}});
     case Bound::At::kMember: {
       // All members have the same score (ranks_of_bounds).
-      const uint64_t score = ordered_score(score_of(call.eval().element_at(key, 0)));
+      const uint64_t score = ordered_score(score_of(call.eval().collections().at(key, 0)));
       std::string member(bound.member);
       if (behind) member.push_back('\0');
-      return call.eval().rank(key, {score, member});
+      return call.eval().collections().rank(key, {score, member});
     }
     case Bound::At::kHighest:
       break;
@@ -83,7 +83,7 @@ std::pair<uint64_t, uint64_t> search_members(Call& call, const KeyRef& key, uint
   constexpr uint64_t kLinearSearch = 128;
   // Whether the member at an index, counted in the range's direction, comes before its start or its end.
   const auto precedes = [&](uint64_t index, bool end) {
-    const std::string_view member = call.eval().element_at(key, range.reverse ? size - 1 - index : index).id;
+    const std::string_view member = call.eval().collections().at(key, range.reverse ? size - 1 - index : index).id;
     const bool high = end != range.reverse;
     const Bound& bound = high ? range.high : range.low;
     return is_before(member, bound, bound.exclusive != high) != range.reverse;
@@ -107,8 +107,8 @@ std::pair<uint64_t, uint64_t> search_members(Call& call, const KeyRef& key, uint
 
 std::pair<uint64_t, uint64_t> ranks_of_bounds(Call& call, const KeyRef& key, uint64_t size, const Range& range) {
   if (range.by == By::kMember) {
-    const double lowest = score_of(call.eval().element_at(key, 0));
-    if (lowest != score_of(call.eval().element_at(key, size - 1))) return search_members(call, key, size, range);
+    const double lowest = score_of(call.eval().collections().at(key, 0));
+    if (lowest != score_of(call.eval().collections().at(key, size - 1))) return search_members(call, key, size, range);
   }
   return {members_before(call, key, size, range.low, range.low.exclusive),
           members_before(call, key, size, range.high, !range.high.exclusive)};
@@ -238,7 +238,7 @@ Outcome zrange(Call& call) {
   RangeOptions options;
   if (!read_range(call, 2, form, options)) return Outcome::kDone;
   const KeyRef key = call.key(1);
-  const auto [lookup, size] = call.eval().collection(key, kKind);
+  const auto [lookup, size] = call.eval().collections().find(key, kKind);
   if (!is_usable(lookup)) return refuse(call, lookup);
   const RankRange ranks = ranks_in(call, key, size, options.range);
   const bool backwards = options.range.reverse;
@@ -253,9 +253,9 @@ Outcome zrangestore(Call& call) {
   RangeOptions options;
   if (!read_range(call, 3, {.open = true, .stores = true}, options)) return Outcome::kDone;
   const KeyRef source = call.key(2);
-  const auto [lookup, size] = call.eval().collection(source, kKind);
+  const auto [lookup, size] = call.eval().collections().find(source, kKind);
   if (!is_usable(lookup)) return refuse(call, lookup);
-  call.eval().notify_if_missing(source);  // it writes, so nobody else says it
+  call.eval().keys().notify_if_missing(source);  // it writes, so nobody else says it
   const RankRange ranks = ranks_in(call, source, size, options.range);
   return store_result(call, {{{source, size}}, ranks.count}, call.key(1), kKind, "zrangestore", [&](Slice slice) {
     std::vector<Element> members;
@@ -271,7 +271,7 @@ Outcome zcount(Call& call) {
   Range range = {.by = by};
   if (!read_bounds(call, 2, range)) return Outcome::kDone;
   const KeyRef key = call.key(1);
-  const auto [lookup, size] = call.eval().collection(key, kKind);
+  const auto [lookup, size] = call.eval().collections().find(key, kKind);
   if (!is_usable(lookup)) return refuse(call, lookup);
   call.reply().integer(static_cast<int64_t>(ranks_in(call, key, size, range).count));
   return Outcome::kDone;
@@ -294,7 +294,7 @@ Outcome zremrange(Call& call) {
   Range range = {.by = by};
   if (!read_bounds(call, 2, range)) return Outcome::kDone;
   const KeyRef key = call.key(1);
-  const auto [lookup, size] = call.eval().collection(key, kKind);
+  const auto [lookup, size] = call.eval().collections().find(key, kKind);
   if (!is_usable(lookup)) return refuse(call, lookup);
   const RankRange ranks = ranks_in(call, key, size, range);
   const Outcome outcome =

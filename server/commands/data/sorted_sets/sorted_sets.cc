@@ -68,7 +68,7 @@ bool read_add_arguments(Call& call, AddArguments& arguments) {
 
 Outcome increment(Call& call, const AddOptions& options, const ScoredMember& by) {
   const KeyRef key = call.key(1);
-  const Lookup lookup = call.eval().collection(key, kScore).lookup;
+  const Lookup lookup = call.eval().collections().find(key, kScore).lookup;
   if (!is_usable(lookup)) return refuse(call, lookup);
   const std::optional<double> before = score_of(call, key, by.member);
   const double sum = before ? *before + by.score : by.score;
@@ -82,8 +82,8 @@ Outcome increment(Call& call, const AddOptions& options, const ScoredMember& by)
     return Outcome::kDone;
   }
   if (sum != before) {
-    call.eval().add_to_element(key, kScore, by.member, Number::real(by.score), keep_score(call, sum));
-    call.eval().notify(EventClass::kSortedSet, "zincr", key);
+    call.eval().collections().add(key, kScore, by.member, Number::real(by.score), keep_score(call, sum));
+    call.eval().notifier().notify(EventClass::kSortedSet, "zincr", key);
   }
   call.reply().real(sum);
   return Outcome::kDone;
@@ -128,7 +128,7 @@ Outcome zrank(Call& call, const KeyRef& key, uint64_t size) {
     call.reply().null();
     return Outcome::kDone;
   }
-  const uint64_t rank = call.eval().rank(key, lmdb_store::place_by_score(*score, member));
+  const uint64_t rank = call.eval().collections().rank(key, lmdb_store::place_by_score(*score, member));
   call.reply().integer(static_cast<int64_t>(reverse ? size - 1 - rank : rank));
   return Outcome::kDone;
 }
@@ -144,7 +144,7 @@ Outcome zrandmember(Call& call) {
     return reply_error(call, "ERR value is out of range");
   }
   const KeyRef key = call.key(1);
-  const auto [lookup, size] = call.eval().collection(key, kScore);
+  const auto [lookup, size] = call.eval().collections().find(key, kScore);
   if (!is_usable(lookup)) return refuse(call, lookup);
   return reply_drawn_elements(call, key, size, *count, items_of_member(call, with_scores), [&](const Element& element) {
     reply_member(call, {element.id, score_of(element)}, with_scores);

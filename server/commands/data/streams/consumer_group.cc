@@ -275,14 +275,14 @@ void ConsumerGroup::remove_pending(const PendingEntry& entry) {
 
 void ConsumerGroup::unmark_undelivered(Stream& stream, const StreamInterval& interval) {
   StreamElements& elements = stream.elements();
-  if (!stream.has_groups() || !elements.evaluation().replicated()) return;
+  if (!stream.has_groups() || !elements.evaluation().dependencies().replicated()) return;
   const StreamKey section(StreamSection::kUndelivered);
   elements.for_each_number(
       section, [&](uint64_t group) { elements.remove_ranks(ranks_of_ids(elements, section.with(group), interval)); });
 }
 
 void ConsumerGroup::unmark_up_to(StreamId last) {
-  if (!elements().evaluation().replicated() || last < marks_.first) return;
+  if (!elements().evaluation().dependencies().replicated() || last < marks_.first) return;
   elements().remove_ranks(ranks_of_ids(elements(), prefix(StreamSection::kUndelivered), {marks_.first, last}));
   marks_ = StreamInterval::after(last);
 }
@@ -296,7 +296,7 @@ uint64_t ConsumerGroup::deliverable() {
 ConsumerGroup::Ids ConsumerGroup::deliver_late_entries(uint64_t limit,
                                                        absl::FunctionRef<void(const StreamEntry&)> visit) {
   Ids ids;
-  if (!elements().evaluation().replicated()) return ids;
+  if (!elements().evaluation().dependencies().replicated()) return ids;
   for (StreamInterval rest = marks_; ids.size() < limit;) {
     const std::optional<StreamId> id = first_id(prefix(StreamSection::kUndelivered), rest);
     if (!id || *id > stored_.position.last_delivered) break;

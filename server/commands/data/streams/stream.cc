@@ -21,7 +21,7 @@ void encode_entry(size_t list, std::span<const std::string_view> fields, std::st
 }
 
 Stream::Stream(Evaluation& evaluation, const KeyRef& key) : elements_(evaluation, key) {
-  const CollectionRead read = evaluation.collection(key, ElementKind::kEntry);
+  const CollectionRead read = evaluation.collections().find(key, ElementKind::kEntry);
   lookup_ = read.lookup;
   size_ = read.size;
   if (!exists()) return;
@@ -68,7 +68,7 @@ size_t Stream::share_names(std::string_view names) {
     if (!unused && name_list(number) != names) continue;
     if (unused) add_name_list(number, names);
     // If the entry survives a concurrent DEL, its names must too.
-    if (unused || elements_.evaluation().replicated())
+    if (unused || elements_.evaluation().dependencies().replicated())
       elements_.put(StreamKey(StreamSection::kFieldNames).with(number).view(), names);
     return number;
   }

@@ -115,7 +115,7 @@ StreamConsumer active_consumer(Stream& stream, ConsumerGroup& group, std::string
   std::optional<StreamConsumer> consumer = group.find_consumer(name);
   if (!consumer) {
     consumer = group.new_consumer(name);
-    evaluation.notify(EventClass::kStream, "xgroup-createconsumer", stream.elements().key());
+    evaluation.notifier().notify(EventClass::kStream, "xgroup-createconsumer", stream.elements().key());
   }
   consumer->seen_ms = evaluation.now_ms();
   return std::move(*consumer);

@@ -45,13 +45,13 @@ StreamConsumer active_consumer(Stream& stream, ConsumerGroup& group, std::string
 // Commits the stream's changes, and announces them as a keyspace notification.
 inline void commit_and_notify(Stream& stream, std::string_view event) {
   stream.commit();
-  stream.elements().evaluation().notify(EventClass::kStream, event, stream.elements().key());
+  stream.elements().evaluation().notifier().notify(EventClass::kStream, event, stream.elements().key());
 }
 
 // The same for changes that may remove large ranges. See StreamElements::commit_in_slices().
 inline Outcome commit_in_slices_and_notify(Call& call, Stream& stream, std::string_view event) {
   const Outcome outcome = stream.elements().commit_in_slices(call);
-  if (outcome == Outcome::kDone) call.eval().notify(EventClass::kStream, event, stream.elements().key());
+  if (outcome == Outcome::kDone) call.eval().notifier().notify(EventClass::kStream, event, stream.elements().key());
   return outcome;
 }
 

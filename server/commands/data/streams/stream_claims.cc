@@ -7,7 +7,7 @@ namespace {
 
 Outcome xack(Call& call, Stream& stream) {
   if (!require_strong(call)) return Outcome::kDone;
-  call.eval().notify_if_missing(stream.elements().key());
+  call.eval().keys().notify_if_missing(stream.elements().key());
   int64_t acknowledged = 0;
   if (std::optional<ConsumerGroup> group = ConsumerGroup::find(stream, call.args[2])) {
     const std::optional<std::vector<StreamId>> ids = stream_id_set_arguments(call, 3);
@@ -118,7 +118,7 @@ bool parse_claim_options(Call& call, size_t first, ClaimOptions& options) {
 Outcome xclaim(Call& call, Stream& stream) {
   constexpr size_t kFirstId = 5;
   if (!require_strong(call)) return Outcome::kDone;
-  call.eval().notify_if_missing(stream.elements().key());
+  call.eval().keys().notify_if_missing(stream.elements().key());
   std::optional<ConsumerGroup> group = group_argument(call, stream, call.args[2]);
   ClaimOptions options;
   if (!group || !parse_claim_number(call, 4, "min-idle-time", options.min_idle_ms)) return Outcome::kDone;
@@ -232,7 +232,7 @@ Outcome xautoclaim(Call& call) {
   if (!interval || !parse_autoclaim_options(call, options, count) || !require_strong(call)) return Outcome::kDone;
   Stream stream(call.eval(), call.key(1));
   if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
-  call.eval().notify_if_missing(stream.elements().key());
+  call.eval().keys().notify_if_missing(stream.elements().key());
   std::optional<ConsumerGroup> group = group_argument(call, stream, call.args[2]);
   if (!group) return Outcome::kDone;
   EntryClaimer claimer(call, stream, *group, options);

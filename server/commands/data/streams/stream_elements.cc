@@ -79,9 +79,9 @@ void StreamElements::expand_ranges() {
 
 // The TTL stays.
 void StreamElements::replace_key(absl::FunctionRef<void()> replace) {
-  const int64_t expire_at_ms = evaluation_.expire_at_ms(key_);
+  const int64_t expire_at_ms = evaluation_.keys().expire_at_ms(key_);
   replace();
-  if (expire_at_ms != kNeverExpires) evaluation_.set_expiry(key_, expire_at_ms);
+  if (expire_at_ms != kNeverExpires) evaluation_.keys().set_expiry(key_, expire_at_ms);
 }
 
 void StreamElements::rewrite_at_once() {
@@ -92,11 +92,11 @@ void StreamElements::rewrite_at_once() {
   for (const auto& [id, value] : changes_) {
     if (value) kept.push_back({id, *value});
   }
-  replace_key([&] { evaluation_.set_elements(key_, ElementKind::kEntry, kept); });
+  replace_key([&] { evaluation_.collections().assign(key_, ElementKind::kEntry, kept); });
 }
 
 void StreamElements::apply_changes() {
-  if (!changes_.empty()) evaluation_.change_elements(key_, ElementKind::kEntry, changes_);
+  if (!changes_.empty()) evaluation_.collections().change(key_, ElementKind::kEntry, changes_);
   changes_.clear();
   removed_.clear();
   rewrites_ = false;

@@ -18,20 +18,22 @@ class StreamElements {
 
   Evaluation& evaluation() { return evaluation_; }
   const KeyRef& key() const { return key_; }
-  uint64_t size() { return evaluation_.collection(key_, ElementKind::kEntry).size; }
+  uint64_t size() { return evaluation_.collections().find(key_, ElementKind::kEntry).size; }
 
   // The views of these two are valid until the next read.
-  Element at(uint64_t rank) { return evaluation_.element_at(key_, rank); }
-  std::optional<std::string_view> find(std::string_view id) { return evaluation_.element(key_, id); }
+  Element at(uint64_t rank) { return evaluation_.collections().at(key_, rank); }
+  std::optional<std::string_view> find(std::string_view id) { return evaluation_.collections().element(key_, id); }
   // The number of elements before the key.
   uint64_t rank(const StreamKey& key) {
-    return evaluation_.rank(key_, lmdb_store::place_by_id(ElementKind::kEntry, key.view()));
+    return evaluation_.collections().rank(key_, lmdb_store::place_by_id(ElementKind::kEntry, key.view()));
   }
   // Of the elements from `first` up to, but not including, `end`.
   RankRange ranks(const StreamKey& first, const StreamKey& end);
   RankRange ranks(const StreamKey& prefix) { return ranks(prefix, prefix.end()); }
   uint64_t count(const StreamKey& prefix) { return ranks(prefix).count; }
-  void walk(uint64_t rank, bool backwards, Visitor visit) { evaluation_.walk_elements(key_, rank, backwards, visit); }
+  void walk(uint64_t rank, bool backwards, Visitor visit) {
+    evaluation_.collections().walk(key_, rank, backwards, visit);
+  }
   void for_each(RankRange ranks, absl::FunctionRef<void(const Element&)> visit);
   // Visits the elements from `first` up to, but not including, `end`.
   void scan(const StreamKey& first, const StreamKey& end, Visitor visit) {

@@ -161,7 +161,7 @@ template <Outcome (*subcommand)(Call&, Stream&)>
 Outcome xinfo(Call& call) {
   Stream stream(call.eval(), call.key(2));
   if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
-  call.eval().notify_if_missing(stream.elements().key());
+  call.eval().keys().notify_if_missing(stream.elements().key());
   return stream.exists() ? subcommand(call, stream) : reply_error(call, "ERR no such key");
 }
 

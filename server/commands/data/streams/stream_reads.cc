@@ -87,7 +87,7 @@ class StreamRead {
       const Lookup lookup = stream_->lookup();
       if (lookup == Lookup::kNotResident || (lookup == Lookup::kWrongType && awaited_ == nullptr))
         return refuse(call_, lookup);
-      if (awaited_ == nullptr) call_.eval().notify_if_missing(stream_->elements().key());
+      if (awaited_ == nullptr) call_.eval().keys().notify_if_missing(stream_->elements().key());
       if (!check_group() || (awaited_ == nullptr && !parse_start(i))) return Outcome::kDone;
     }
     if (const std::optional<Outcome> paused = read_slice()) return *paused;

@@ -21,7 +21,7 @@ const KeyRef kStreamKey(0, "s");
 using Entries = std::map<StreamId, std::string>;  // with the text of their fields
 
 struct StreamReplica {
-  explicit StreamReplica(LogId its_log) : log(its_log) { evaluation.set_pending(&pending, nullptr); }
+  explicit StreamReplica(LogId its_log) : log(its_log) { evaluation.dependencies().attach(&pending, nullptr); }
 
   Evaluation& begin(Hlc stamp = {}, int64_t now_ms = 1) {
     Record& record = evaluation.effects().record();

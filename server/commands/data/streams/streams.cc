@@ -159,7 +159,7 @@ Outcome xadd(Call& call) {
   }
   const Outcome outcome = commit_in_slices_and_notify(call, stream, "xadd");
   if (outcome != Outcome::kDone) return outcome;
-  if (trimmed) call.eval().notify(EventClass::kStream, "xtrim", stream.elements().key());
+  if (trimmed) call.eval().notifier().notify(EventClass::kStream, "xtrim", stream.elements().key());
   write_stream_id(call.reply(), *id);
   return Outcome::kDone;
 }

@@ -17,7 +17,7 @@ constexpr size_t kMaxIntegerBytes = 20;  // "-9223372036854775808"
 
 Outcome increment(Call& call, int64_t addend) {
   const KeyRef key = call.key(1);
-  const StringRead read = call.eval().string(key);
+  const StringRead read = call.eval().strings().get(key);
   int64_t sum = 0;
   if (read.lookup == Lookup::kFound) {
     const std::optional<int64_t> value = resp::parse_integer(read.value);
@@ -32,9 +32,9 @@ Outcome increment(Call& call, int64_t addend) {
   char digits[kMaxIntegerBytes];
   const char* const end = std::to_chars(digits, digits + sizeof digits, sum).ptr;
   const std::string_view text(digits, static_cast<size_t>(end - digits));
-  const Lookup added = call.eval().add(key, Number::integer(addend), text);
+  const Lookup added = call.eval().strings().add(key, Number::integer(addend), text);
   if (added == Lookup::kNotResident) return refuse(call, added);
-  call.eval().notify(EventClass::kString, "incrby", key);
+  call.eval().notifier().notify(EventClass::kString, "incrby", key);
   call.reply().integer(sum);
   return Outcome::kDone;
 }
@@ -57,7 +57,7 @@ Outcome decrby(Call& call) {
 
 Outcome incrbyfloat(Call& call) {
   const KeyRef key = call.key(1);
-  const StringRead read = call.eval().string(key);
+  const StringRead read = call.eval().strings().get(key);
   if (!is_usable(read.lookup)) return refuse(call, read.lookup);
   const std::optional<Number> value = read.lookup == Lookup::kFound ? Number::parse(read.value) : Number::integer(0);
   const std::optional<Number> addend = Number::parse(call.args[2]);
@@ -67,9 +67,9 @@ Outcome incrbyfloat(Call& call) {
   if (!std::isfinite(sum)) return reply_error(call, "ERR increment would produce NaN or Infinity");
   std::string text;
   Number::real(sum).append_to(text);
-  const Lookup added = call.eval().add(key, Number::real(addend->as_real()), text);
+  const Lookup added = call.eval().strings().add(key, Number::real(addend->as_real()), text);
   if (added == Lookup::kNotResident) return refuse(call, added);
-  call.eval().notify(EventClass::kString, "incrbyfloat", key);
+  call.eval().notifier().notify(EventClass::kString, "incrbyfloat", key);
   call.reply().bulk(text);
   return Outcome::kDone;
 }

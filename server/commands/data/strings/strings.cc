@@ -27,19 +27,19 @@ std::optional<int64_t> requested_expiry(Call& call, const SetOptions& options) {
 }
 
 void put(Call& call, const KeyRef& key, std::string_view value, bool keep_ttl = false) {
-  call.eval().set_string(key, value, keep_ttl);
-  call.eval().notify(EventClass::kString, "set", key);
+  call.eval().strings().set(key, value, keep_ttl);
+  call.eval().notifier().notify(EventClass::kString, "set", key);
 }
 
 void put_expiring(Call& call, const KeyRef& key, std::string_view value, int64_t at_ms) {
   put(call, key, value);
   if (at_ms > call.eval().now_ms()) return expire_at(call, key, at_ms);
-  call.eval().remove(key);
-  call.eval().notify(EventClass::kGeneric, "expire", key);
-  call.eval().notify(EventClass::kExpired, "expired", key);
+  call.eval().keys().remove(key);
+  call.eval().notifier().notify(EventClass::kGeneric, "expire", key);
+  call.eval().notifier().notify(EventClass::kExpired, "expired", key);
 }
 
-Outcome get(Call& call) { return reply_string(call, call.eval().string(call.key(1))); }
+Outcome get(Call& call) { return reply_string(call, call.eval().strings().get(call.key(1))); }
 
 // Whether SET's condition holds. `old` is the value, read where GET or IFEQ need it.
 bool holds(Call& call, const KeyRef& key, const SetOptions& options, const StringRead& old) {
@@ -47,13 +47,13 @@ bool holds(Call& call, const KeyRef& key, const SetOptions& options, const Strin
     case Condition::kNone:
       return true;
     case Condition::kMissing:
-      return !call.eval().exists(key);
+      return !call.eval().keys().exists(key);
     case Condition::kExists:
-      return call.eval().exists(key);
+      return call.eval().keys().exists(key);
     case Condition::kValue:
       return old.lookup == Lookup::kFound && old.value == options.operand;
     case Condition::kVersion:
-      return call.eval().exists(key) && VersionText(call.eval().digest(key)).view() == options.operand;
+      return call.eval().keys().exists(key) && VersionText(call.eval().keys().digest(key)).view() == options.operand;
   }
   return false;
 }
@@ -69,12 +69,12 @@ Outcome set_with_options(Call& call) {
   }
   const KeyRef key = call.key(1);
   StringRead old;
-  if (options->get || options->condition == Condition::kValue) old = call.eval().string(key);
+  if (options->get || options->condition == Condition::kValue) old = call.eval().strings().get(key);
   if (!is_usable(old.lookup)) return refuse(call, old.lookup);
   const bool sets = holds(call, key, *options, old);
   if (options->get) {
     reply_string(call, old);
-    call.eval().notify_if_missing(key);
+    call.eval().keys().notify_if_missing(key);
   } else if (sets) {
     call.reply().ok();
   } else {
@@ -98,7 +98,7 @@ Outcome set(Call& call) {
 
 Outcome setnx(Call& call) {
   const KeyRef key = call.key(1);
-  const bool sets = !call.eval().exists(key);
+  const bool sets = !call.eval().keys().exists(key);
   if (sets) put(call, key, call.args[2]);
   call.reply().integer(sets);
   return Outcome::kDone;
@@ -120,23 +120,23 @@ Outcome psetex(Call& call) { return set_for(call, {.seconds = false}); }
 
 Outcome getset(Call& call) {
   const KeyRef key = call.key(1);
-  const StringRead old = call.eval().string(key);
+  const StringRead old = call.eval().strings().get(key);
   const Outcome outcome = reply_string(call, old);
   if (!is_usable(old.lookup)) return outcome;
-  call.eval().notify_if_missing(key);
+  call.eval().keys().notify_if_missing(key);
   put(call, key, call.args[2]);
   return outcome;
 }
 
 Outcome getdel(Call& call) {
   const KeyRef key = call.key(1);
-  const StringRead old = call.eval().string(key);
+  const StringRead old = call.eval().strings().get(key);
   const Outcome outcome = reply_string(call, old);
   if (old.lookup == Lookup::kFound) {
-    call.eval().remove(key);
-    call.eval().notify(EventClass::kGeneric, "del", key);
+    call.eval().keys().remove(key);
+    call.eval().notifier().notify(EventClass::kGeneric, "del", key);
   } else if (old.lookup == Lookup::kMissing) {
-    call.eval().notify_if_missing(key);
+    call.eval().keys().notify_if_missing(key);
   }
   return outcome;
 }
@@ -145,8 +145,8 @@ Outcome getex(Call& call) {
   const std::optional<SetOptions> options = parse_getex_options(call.args.subspan(2));
   if (!options) return reply_syntax_error(call);
   const KeyRef key = call.key(1);
-  const StringRead read = call.eval().string(key);
-  if (read.lookup == Lookup::kMissing) call.eval().notify_if_missing(key);
+  const StringRead read = call.eval().strings().get(key);
+  if (read.lookup == Lookup::kMissing) call.eval().keys().notify_if_missing(key);
   if (read.lookup != Lookup::kFound || options->ttl == Ttl::kUnspecified) return reply_string(call, read);
   if (options->ttl == Ttl::kPersist) {
     reply_string(call, read);
@@ -165,14 +165,14 @@ Outcome mget(Call& call) {
   const size_t position = call.reply().position();
   call.reply().array(call.args.size() - 1);
   for (size_t i = 1; i < call.args.size() && !call.reply().over_limit(); ++i) {
-    const StringRead read = call.eval().string(call.key(i));
+    const StringRead read = call.eval().strings().get(call.key(i));
     if (read.lookup == Lookup::kNotResident) {
       call.reply().out().truncate(position);
       return Outcome::kFetch;
     }
     if (read.lookup == Lookup::kFound) {
       call.reply().bulk(read.value);
-      call.eval().drop(read);
+      call.eval().strings().release(read);
     } else {
       call.reply().null();
     }
@@ -200,7 +200,7 @@ Outcome mset(Call& call) {
 Outcome msetnx(Call& call) {
   if (!has_whole_pairs(call)) return reply_odd_arguments(call);
   bool sets = true;
-  for (size_t i = 1; i < call.args.size() && sets; i += 2) sets = !call.eval().exists(call.key(i));
+  for (size_t i = 1; i < call.args.size() && sets; i += 2) sets = !call.eval().keys().exists(call.key(i));
   if (sets) set_pairs(call);
   call.reply().integer(sets);
   return Outcome::kDone;

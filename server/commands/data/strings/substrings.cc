@@ -18,23 +18,23 @@ Outcome append(Call& call) {
   const KeyRef key = call.key(1);
   const std::string_view bytes = call.args[2];
   uint64_t size = 0;
-  const Lookup lookup = call.eval().string_size(key, size);
+  const Lookup lookup = call.eval().strings().size(key, size);
   if (!is_usable(lookup)) return refuse(call, lookup);
   if (!is_allowed_size(call, size, bytes.size())) return reply_too_long(call);
   if (lookup == Lookup::kMissing) {
-    call.eval().set_string(key, bytes, true);
+    call.eval().strings().set(key, bytes, true);
   } else if (!bytes.empty()) {
-    const Lookup spliced = call.eval().splice(key, size, bytes);
+    const Lookup spliced = call.eval().strings().splice(key, size, bytes);
     if (spliced == Lookup::kNotResident) return refuse(call, spliced);
   }
-  call.eval().notify(EventClass::kString, "append", key);
+  call.eval().notifier().notify(EventClass::kString, "append", key);
   call.reply().integer(static_cast<int64_t>(size + bytes.size()));
   return Outcome::kDone;
 }
 
 Outcome strlen(Call& call) {
   uint64_t size = 0;
-  const Lookup lookup = call.eval().string_size(call.key(1), size);
+  const Lookup lookup = call.eval().strings().size(call.key(1), size);
   if (!is_usable(lookup)) return refuse(call, lookup);
   call.reply().integer(static_cast<int64_t>(size));
   return Outcome::kDone;
@@ -47,14 +47,14 @@ Outcome getrange(Call& call) {
   if (!end) return Outcome::kDone;
   const KeyRef key = call.key(1);
   uint64_t size = 0;
-  const Lookup lookup = call.eval().string_size(key, size);
+  const Lookup lookup = call.eval().strings().size(key, size);
   if (!is_usable(lookup)) return refuse(call, lookup);
   const std::optional<IndexRange> range = clip_range(*start, *end, size);
   if (!range) {
     call.reply().bulk("");
     return Outcome::kDone;
   }
-  return reply_string(call, call.eval().string_range(key, range->first, range->last - range->first + 1));
+  return reply_string(call, call.eval().strings().range(key, range->first, range->last - range->first + 1));
 }
 
 Outcome setrange(Call& call) {
@@ -64,14 +64,14 @@ Outcome setrange(Call& call) {
   const KeyRef key = call.key(1);
   const std::string_view bytes = call.args[3];
   uint64_t size = 0;
-  const Lookup lookup = call.eval().string_size(key, size);
+  const Lookup lookup = call.eval().strings().size(key, size);
   if (!is_usable(lookup)) return refuse(call, lookup);
   if (!bytes.empty()) {
     const auto at = static_cast<uint64_t>(*offset);
     if (!is_allowed_size(call, at, bytes.size())) return reply_too_long(call);
-    const Lookup spliced = call.eval().splice(key, at, bytes);
+    const Lookup spliced = call.eval().strings().splice(key, at, bytes);
     if (spliced == Lookup::kNotResident) return refuse(call, spliced);
-    call.eval().notify(EventClass::kString, "setrange", key);
+    call.eval().notifier().notify(EventClass::kString, "setrange", key);
     size = std::max<uint64_t>(size, at + bytes.size());
   }
   call.reply().integer(static_cast<int64_t>(size));
@@ -149,8 +149,8 @@ void reply_lcs_indexes(Call& call, const std::vector<LcsMatch>& matches, const L
 }
 
 Outcome lcs(Call& call) {
-  const StringRead a = call.eval().string(call.key(1));
-  const StringRead b = call.eval().string(call.key(2));
+  const StringRead a = call.eval().strings().get(call.key(1));
+  const StringRead b = call.eval().strings().get(call.key(2));
   if (a.lookup == Lookup::kWrongType || b.lookup == Lookup::kWrongType) {
     return reply_error(call, "ERR The specified keys must contain string values");
   }

@@ -18,19 +18,20 @@ std::optional<std::string_view> take_kv_option(std::span<const std::string_view>
 }
 
 bool has_kv_version(Call& call, const KeyRef& key, std::string_view version) {
-  return call.eval().exists(key) ? VersionText(call.eval().digest(key)).view() == version : same_word(version, "none");
+  return call.eval().keys().exists(key) ? VersionText(call.eval().keys().digest(key)).view() == version
+                                        : same_word(version, "none");
 }
 
 // A STRONG choice among siblings changes the version, so it must enter the record first.
 void reply_kv_version(Call& call, const KeyRef& key) {
   const ConflictResolver& conflicts = call.eval().conflicts();
-  if (conflicts.has_outcome() && !conflicts.refused()) VersionEditor(call.eval()).finish_command();
-  call.reply().bulk(VersionText(call.eval().digest(key)).view());
+  if (conflicts.has_outcome() && !conflicts.refused()) call.eval().version_editor().finish_command();
+  call.reply().bulk(VersionText(call.eval().keys().digest(key)).view());
 }
 
 Outcome kv_get(Call& call) {
   const KeyRef key = call.key(1);
-  const StringRead read = call.eval().string(key);
+  const StringRead read = call.eval().strings().get(key);
   if (read.lookup != Lookup::kFound) return reply_string(call, read);
   call.reply().array(2);
   call.reply().bulk(read.value);
@@ -50,8 +51,8 @@ Outcome kv_put(Call& call) {
   }
   const KeyRef key = call.key(1);
   if (version && !has_kv_version(call, key, *version)) return reply_error(call, kVersionMismatch);
-  call.eval().set_string(key, call.args[2]);
-  call.eval().notify(EventClass::kString, "set", key);
+  call.eval().strings().set(key, call.args[2]);
+  call.eval().notifier().notify(EventClass::kString, "set", key);
   if (at_ms) expire_at(call, key, *at_ms);
   reply_kv_version(call, key);
   return Outcome::kDone;
@@ -63,8 +64,8 @@ Outcome kv_delete(Call& call) {
   if (!options.empty()) return reply_syntax_error(call);
   const KeyRef key = call.key(1);
   if (version && !has_kv_version(call, key, *version)) return reply_error(call, kVersionMismatch);
-  const bool removed = call.eval().remove(key);
-  if (removed) call.eval().notify(EventClass::kGeneric, "del", key);
+  const bool removed = call.eval().keys().remove(key);
+  if (removed) call.eval().notifier().notify(EventClass::kGeneric, "del", key);
   call.reply().integer(removed);
   return Outcome::kDone;
 }

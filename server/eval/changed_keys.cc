@@ -1,0 +1,126 @@
+#include "server/eval/changed_keys.h"
+
+namespace capstan {
+
+using lmdb_store::TableRow;
+
+void ChangedKeys::add(const KeyRef& key, const ElementEffect& effect) {
+  if (conflicts_.refused()) return;
+  note_change(key);
+  Effects& effects = writes_.effects;
+  const auto cached = cache_.empty() ? cache_.end() : cache_.find({key.database, key.name});
+  if (cached == cache_.end()) return effects.element(key.database, key.name, effect);
+  const ElementEffect* const earlier = effects.find(key.database, key.name, effect.kind, effect.id);
+  const bool again = earlier != nullptr && earlier->action != ElementEffect::Action::kRemove;
+  effects.element(key.database, key.name, effect);
+  const ElementEffect& net_effect = *effects.find(key.database, key.name, effect.kind, effect.id);
+  ChangedKey& changed = cached->second;
+  const bool updated = changed.collection    ? changed.collection->change(net_effect, writes_.head())
+                       : changed.long_string ? changed.long_string->change(effect, writes_.head(), again)
+                                             : update_state(changed.state, effect, again);
+  if (!updated) cache_.erase(cached);
+}
+
+void ChangedKeys::remove(const KeyRef& key) {
+  if (conflicts_.refused()) return;
+  note_change(key);
+  writes_.effects.remove(key.database, key.name);
+  if (!cache_.empty()) cache_.erase({key.database, key.name});
+}
+
+void ChangedKeys::clear(Database database) {
+  writes_.effects.clear(database);
+  reset();
+}
+
+// Applies an effect on a string or a TTL in place. `again`: the write set had already put or amended the element.
+// Returns false if the key has to be joined again instead, which is cheap for numbers.
+bool ChangedKeys::update_state(KeyState& state, const ElementEffect& effect, bool again) const {
+  if (effect.kind != ElementKind::kString && effect.kind != ElementKind::kTtl) return false;
+  if (effect.has_over || (again && effect.amends() && effect.action != ElementEffect::Action::kSplice)) return false;
+  if (again && effect.action == ElementEffect::Action::kSplice) {
+    state.splice_more(effect.anchor, effect.offset, effect.value);
+    return true;
+  }
+  KeyEffect change;
+  change.elements.push_back(effect);
+  // The effect also replaces a version that this record has put.
+  const RecordHead head = writes_.head();
+  Clock context = head.context;
+  context.set(head.dot.log, head.dot.number);
+  state.apply(change, {head.dot, head.hlc, context}, Replay::kNo);
+  return true;
+}
+
+ChangedKey* ChangedKeys::join(const KeyRef& key, const KeyEffect& effect, const PendingKey* pending, TableRow* row) {
+  const auto [cached, is_new] = cache_.try_emplace({key.database, effect.key});
+  ChangedKey& changed = cached->second;
+  if (is_new) {
+    changed.collection = join_collection(key, effect, pending, row);
+    if (!changed.collection) changed.long_string = join_long_string(effect, pending, row);
+    if (!changed.collection && !changed.long_string && !join_state(effect, pending, row, changed.state)) {
+      cache_.erase(cached);
+      return nullptr;
+    }
+  }
+  if (ChangedString::reads_faster_than(changed.state))
+    changed.long_string = std::make_unique<ChangedString>(std::exchange(changed.state, {}));
+  return &changed;
+}
+
+// Returns nullptr unless the result is a collection of one kind.
+std::unique_ptr<ChangedCollection> ChangedKeys::join_collection(const KeyRef& key, const KeyEffect& effect,
+                                                                const PendingKey* pending, TableRow* row) {
+  auto changed = std::make_unique<ChangedCollection>(keyspace_, key.hash);
+  const bool removed = removes_all(effect);
+  if (!removed && pending != nullptr) {
+    ChangedCollection* const below = pending->collection();
+    if (below == nullptr && pending->exists()) return nullptr;
+    if (below != nullptr && below->exists()) {
+      changed->begin(below->form());
+      changed->lay_over(below->elements(), below->form().count);
+    }
+  } else if (!removed && row != nullptr && !row->absent()) {
+    lmdb_store::CollectionForm form;
+    if (!lmdb_store::parse_collection_form(row->payload(), form)) return nullptr;
+    changed->begin(form);
+    changed->lay_over(row);
+  }
+  return changed->apply(effect, writes_.head()) ? std::move(changed) : nullptr;
+}
+
+// Returns nullptr unless the effect amends a long string.
+std::unique_ptr<ChangedString> ChangedKeys::join_long_string(const KeyEffect& effect, const PendingKey* pending,
+                                                             const TableRow* row) {
+  if (removes_all(effect)) return nullptr;
+  std::unique_ptr<ChangedString> changed;
+  if (pending != nullptr) {
+    if (pending->long_string() != nullptr) changed = std::make_unique<ChangedString>(pending->long_string());
+  } else if (lmdb_store::StoredString::can_open(keyspace_.chunks(), row)) {
+    changed = std::make_unique<ChangedString>(keyspace_, *row);
+  }
+  return changed && changed->apply(effect, writes_.head()) ? std::move(changed) : nullptr;
+}
+
+// Returns false if rows must be fetched first.
+bool ChangedKeys::join_state(const KeyEffect& effect, const PendingKey* pending, const TableRow* row, KeyState& out) {
+  if (!removes_all(effect)) {
+    if (pending != nullptr) {
+      out = pending->state();
+    } else if (row != nullptr && !rows_.decode(*row, out)) {
+      return false;
+    }
+  }
+  out.apply(effect, writes_.head(), Replay::kNo);
+  return true;
+}
+
+void ChangedKeys::watch(Database database) {
+  watched_ = database;
+  changed_names_.clear();
+  for (const KeyEffect& effect : writes_.effects.record().keys) {
+    if (effect.database == database) changed_names_.push_back(effect.key);
+  }
+}
+
+}  // namespace capstan

@@ -1,0 +1,79 @@
+// Adds changes of keys to a write set. For each changed key that is read again, it caches the key with those changes
+// joined in, and updates that copy with every further change. A transaction that alternates reads and writes of one key
+// therefore takes linear time.
+//
+// The copies point into rows and pending keys, so they must be reset before any record is proposed or applied.
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+
+#include <memory>
+#include <optional>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "server/eval/conflict_resolver.h"
+#include "server/eval/dependencies.h"
+#include "server/eval/row_reader.h"
+#include "server/eval/write_set.h"
+
+namespace capstan {
+
+// A key as the write set leaves it. `state` is used if both pointers are null.
+struct ChangedKey {
+  std::unique_ptr<ChangedCollection> collection;
+  std::unique_ptr<ChangedString> long_string;
+  KeyState state;
+};
+
+class ChangedKeys {
+ public:
+  ChangedKeys(lmdb_store::Keyspace& keyspace, WriteSet& writes, RowReader& rows, Dependencies& dependencies,
+              const ConflictResolver& conflicts)
+      : keyspace_(keyspace), writes_(writes), rows_(rows), dependencies_(dependencies), conflicts_(conflicts) {}
+
+  // These two ignore the changes of a command that was refused with CONFLICT.
+  void add(const KeyRef& key, const ElementEffect& effect);
+  void remove(const KeyRef& key);
+  void clear(Database database);
+
+  // Returns the key with `effect`, its part of the write set, joined over `pending`, or else over `row`. Both may be
+  // nullptr. Returns nullptr if rows must be fetched first.
+  ChangedKey* join(const KeyRef& key, const KeyEffect& effect, const PendingKey* pending, lmdb_store::TableRow* row);
+
+  // From now on take_changed_names() reports the changed keys of this database, beginning with all so far.
+  void watch(Database database);
+  std::vector<std::string_view> take_changed_names() { return std::exchange(changed_names_, {}); }
+
+  // Drops the cached copies, and ends watch().
+  void reset() {
+    if (!cache_.empty()) cache_.clear();
+    watched_.reset();
+  }
+
+ private:
+  void note_change(const KeyRef& key) {
+    dependencies_.add_key(key);
+    if (watched_ == key.database) changed_names_.push_back(key.name);
+  }
+  // The write set's context covers everything that it was evaluated on, so no version survives its removals.
+  bool removes_all(const KeyEffect& effect) const { return effect.remove || writes_.effects.clears(effect.database); }
+  std::unique_ptr<ChangedCollection> join_collection(const KeyRef& key, const KeyEffect& effect,
+                                                     const PendingKey* pending, lmdb_store::TableRow* row);
+  std::unique_ptr<ChangedString> join_long_string(const KeyEffect& effect, const PendingKey* pending,
+                                                  const lmdb_store::TableRow* row);
+  bool join_state(const KeyEffect& effect, const PendingKey* pending, const lmdb_store::TableRow* row, KeyState& out);
+  bool update_state(KeyState& state, const ElementEffect& effect, bool again) const;
+
+  lmdb_store::Keyspace& keyspace_;
+  WriteSet& writes_;
+  RowReader& rows_;
+  Dependencies& dependencies_;
+  const ConflictResolver& conflicts_;
+  absl::flat_hash_map<std::pair<Database, std::string_view>, ChangedKey> cache_;
+  std::optional<Database> watched_;
+  std::vector<std::string_view> changed_names_;
+};
+
+}  // namespace capstan

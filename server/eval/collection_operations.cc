@@ -1,0 +1,235 @@
+#include "server/eval/collection_operations.h"
+
+#include <utility>
+
+#include "base/check.h"
+#include "lmdb-store/keyspace/read_ahead.h"
+
+namespace capstan {
+
+using lmdb_store::ElementView;
+
+CollectionRead CollectionOperations::find(const KeyRef& key, ElementKind kind) {
+  const LoadedKey& loaded = state_.view.load_resolved(key);
+  if (!loaded.resident) return {Lookup::kNotResident};
+  if (!loaded.exists) return {Lookup::kMissing};
+  if (loaded.kind != kind) return {Lookup::kWrongType};
+  return {Lookup::kFound, state_.view.element_count()};
+}
+
+// --- reads
+
+std::string_view CollectionOperations::resolve(const KeyRef& key, const ElementView& element, ElementKind kind) {
+  if (!element.general) return element.value;
+  if (kind == ElementKind::kMember) return "";
+  const Versions versions = lmdb_store::versions_of(element, state_.keyspace.logs());
+  return buffers_.emplace_back(state_.conflicts.read_value(key, kind, element.place.id, versions, resolved_));
+}
+
+std::optional<std::string_view> CollectionOperations::element(const KeyRef& key, std::string_view id) {
+  const LoadedKey& loaded = state_.view.load(key);
+  ElementView found;
+  if (!loaded.exists || !state_.view.elements().find(id, found)) return std::nullopt;
+  return resolve(key, found, loaded.kind);
+}
+
+ElementPeek CollectionOperations::peek(const KeyRef& key, std::string_view id) {
+  const LoadedKey& loaded = state_.view.load(key);
+  ElementView found;
+  if (!loaded.exists || !state_.view.elements().find(id, found)) return {};
+  if (found.has_several_versions()) return {true, std::nullopt};
+  return {true, resolve(key, found, loaded.kind)};
+}
+
+Element CollectionOperations::at(const KeyRef& key, uint64_t rank) {
+  std::optional<Element> found;
+  walk(key, rank, false, [&](const Element& element) {
+    found = element;
+    return false;
+  });
+  CHECK(found, "a collection has fewer elements than it said");
+  return *found;
+}
+
+void CollectionOperations::for_each(const KeyRef& key, Visitor visit) {
+  walk(key, 0, false, [&](const Element& element) {
+    visit(element);
+    return true;
+  });
+}
+
+void CollectionOperations::walk(const KeyRef& key, uint64_t rank, bool backwards,
+                                absl::FunctionRef<bool(const Element&)> visit) {
+  const LoadedKey& loaded = state_.view.load(key);
+  if (!loaded.exists) return;
+  const ElementKind kind = loaded.kind;
+  state_.view.ordered_elements(key).walk(rank, backwards, [&](const ElementView& element) {
+    return visit({element.place.id, resolve(key, element, kind)});
+  });
+}
+
+uint64_t CollectionOperations::rank(const KeyRef& key, const lmdb_store::Place& place) {
+  return state_.view.load(key).exists ? state_.view.ordered_elements(key).rank(place) : 0;
+}
+
+uint64_t CollectionOperations::scan(const KeyRef& key, uint64_t cursor, uint64_t count, Visitor visit) {
+  constexpr unsigned kBelowCursor = 64 - lmdb_store::kScanPositionBits;
+  const LoadedKey& loaded = state_.view.load_resolved(key);
+  if (!loaded.exists) return 0;
+  const ElementKind kind = loaded.kind;
+  // As in Redis, a small collection is returned whole: its order changes when it grows.
+  if (find(key, kind).size <= lmdb_store::kMaxInline) {
+    for_each(key, visit);
+    return 0;
+  }
+  uint64_t visited = 0, last = cursor, next = 0;
+  state_.view.elements().scan(cursor << kBelowCursor, [&](const ElementView& element) {
+    const uint64_t position = element.place.word >> kBelowCursor;
+    // Elements with the same position belong to one call.
+    if (visited >= count && position != last) {
+      next = position;
+      return false;
+    }
+    last = position;
+    ++visited;
+    visit({element.place.id, resolve(key, element, kind)});
+    return true;
+  });
+  return next;
+}
+
+void CollectionOperations::for_each_hashed(const KeyRef& key, uint64_t first, uint64_t last, Visitor visit) {
+  const LoadedKey& loaded = state_.view.load(key);
+  if (!loaded.exists) return;
+  const ElementKind kind = loaded.kind;
+  state_.view.elements().scan(first, [&](const ElementView& element) {
+    if (element.place.word > last) return false;
+    visit({element.place.id, resolve(key, element, kind)});
+    return true;
+  });
+}
+
+uint8_t CollectionOperations::encoding_flags(const KeyRef& key) {
+  const LoadedKey& loaded = state_.view.load(key);
+  if (!loaded.is_decoded) return loaded.collection_form.met;
+  // A decoded key has no history, so only its present elements count.
+  uint8_t flags = 0;
+  uint64_t count = 0;
+  state_.view.elements().visit(
+      [&](const ElementView& element) { flags |= lmdb_store::met_by(loaded.kind, element, ++count); });
+  return flags;
+}
+
+bool CollectionOperations::read_ahead(const KeyRef& key, uint64_t rank, uint64_t count) {
+  const LoadedKey& loaded = state_.view.load(key);
+  const lmdb_store::CollectionForm& form = loaded.collection_form;
+  if (count == 0 || !loaded.is_collection || loaded.changed || !form.large || !state_.rows.reads_ahead()) return false;
+  auto job = lmdb_store::read_ahead_elements(state_.keyspace.collections().pages(form, loaded.row->sort_key), form,
+                                             rank, count);
+  if (!job) return false;
+  state_.rows.request_read_ahead(std::move(job));
+  return true;
+}
+
+// --- writes
+
+uint64_t CollectionOperations::put(const KeyRef& key, ElementKind kind, std::span<const Element> elements) {
+  state_.writer.prepare_put(key, state_.view.load(key));
+  uint64_t first_puts = 0;
+  ElementEffect effect;
+  effect.kind = kind;
+  for (const Element& element : elements) {
+    const ElementEffect* const earlier = state_.writes.effects.find(key.database, key.name, kind, element.id);
+    first_puts += earlier == nullptr || earlier->action == ElementEffect::Action::kRemove;
+    effect.id = element.id;
+    effect.value = element.value;
+    state_.changes.add(key, effect);
+  }
+  state_.view.invalidate();
+  return first_puts;
+}
+
+void CollectionOperations::assign(const KeyRef& key, ElementKind kind, std::span<const Element> elements) {
+  state_.writer.prepare_overwrite(key);
+  state_.changes.remove(key);
+  state_.writer.put_collection(key, kind, elements);
+  state_.view.invalidate();
+}
+
+bool CollectionOperations::remove(const KeyRef& key, ElementKind kind, std::span<const std::string_view> ids) {
+  const CollectionRead read = find(key, kind);
+  CHECK(read.lookup == Lookup::kFound && ids.size() <= read.size);
+  const bool removes_key = ids.size() == read.size;
+  if (removes_key) {
+    state_.changes.remove(key);
+  } else {
+    ElementEffect effect;
+    effect.action = ElementEffect::Action::kRemove;
+    effect.kind = kind;
+    for (const std::string_view id : ids) {
+      effect.id = id;
+      state_.changes.add(key, effect);
+    }
+  }
+  state_.view.invalidate();
+  return removes_key;
+}
+
+void CollectionOperations::change(const KeyRef& key, ElementKind kind, std::span<const ElementChange> changes) {
+  state_.writer.prepare_put(key, state_.view.load(key));
+  ElementEffect effect;
+  effect.kind = kind;
+  for (const auto& [id, value] : changes) {
+    effect.action = value ? ElementEffect::Action::kPut : ElementEffect::Action::kRemove;
+    effect.id = id;
+    effect.value = value.value_or(std::string_view());
+    state_.changes.add(key, effect);
+  }
+  state_.view.invalidate();
+}
+
+void CollectionOperations::replace(const KeyRef& key, ElementKind kind, std::string_view id, const Element& by) {
+  CHECK(id != by.id);
+  const ElementChange changes[] = {{by.id, by.value}, {id, std::nullopt}};
+  change(key, kind, changes);
+}
+
+// Chooses the version that the increment amends. Returns false if the sum has to be put instead.
+bool CollectionOperations::set_anchor(const KeyRef& key, const LoadedKey& loaded, const ElementView& element,
+                                      ElementEffect& increment) {
+  lmdb_store::Keyspace& keyspace = state_.keyspace;
+  if (!loaded.is_decoded && !element.general) {
+    increment.anchor = {keyspace.logs().at(element.dot.log), element.dot.number};
+    return true;
+  }
+  const Versions versions = loaded.is_decoded ? loaded.state->find(increment.kind, increment.id)->versions
+                                              : lmdb_store::versions_of(element, keyspace.logs());
+  return state_.conflicts.anchor(key, versions, state_.writes.dot().log, keyspace.meta().applied(), increment);
+}
+
+void CollectionOperations::add(const KeyRef& key, ElementKind kind, std::string_view id, const Number& addend,
+                               std::string_view sum) {
+  const LoadedKey& loaded = state_.view.load(key);
+  ElementView found;
+  const bool exists = loaded.exists && state_.view.elements().find(id, found);
+  ElementEffect increment;
+  increment.action = ElementEffect::Action::kAdd;
+  increment.kind = kind;
+  increment.id = id;
+  increment.addend = addend;
+  if (exists && set_anchor(key, loaded, found, increment) && state_.writer.prepare_amendment(key, increment)) {
+    state_.changes.add(key, increment);
+    return state_.view.invalidate();
+  }
+  state_.writer.prepare_put(key, loaded);
+  ElementEffect result;
+  result.kind = kind;
+  result.id = id;
+  result.value = state_.writes.effects.keep(sum);
+  result.additive = !exists;
+  if (!exists) result.origin = state_.writer.origin(Origin::kCounter);
+  state_.changes.add(key, result);
+  state_.view.invalidate();
+}
+
+}  // namespace capstan

@@ -1,0 +1,97 @@
+// Reads and writes of hashes, sets, lists, sorted sets and streams, which differ only in the kind of their elements.
+//
+// Ranks count from 0. Lists and streams are ordered by id, and sorted sets by score and then member. The order of a
+// hash or set lasts until its next change.
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include <cstdint>
+#include <deque>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+
+#include "quorum/model/number.h"
+#include "server/eval/evaluation_state.h"
+
+namespace capstan {
+
+struct CollectionRead {
+  Lookup lookup = Lookup::kMissing;
+  uint64_t size = 0;  // the number of elements, if found
+};
+
+// An element, without a choice among its siblings.
+struct ElementPeek {
+  bool exists = false;
+  std::optional<std::string_view> value;  // nullopt also if it has several versions
+};
+
+struct ElementChange {
+  std::string_view id;
+  std::optional<std::string_view> value;  // nullopt removes the element
+};
+
+class CollectionOperations {
+ public:
+  using Visitor = absl::FunctionRef<void(const Element&)>;
+
+  explicit CollectionOperations(EvaluationState& state) : state_(state) {}
+
+  // All other methods require that this has returned kFound or kMissing for the key, unless they say otherwise.
+  CollectionRead find(const KeyRef& key, ElementKind kind);
+
+  // --- reads; their results are valid until the next call, so use Evaluation::keep() to hold them longer
+  std::optional<std::string_view> element(const KeyRef& key, std::string_view id);
+  // For commands that test for an element, overwrite it or remove it.
+  ElementPeek peek(const KeyRef& key, std::string_view id);
+  // Precondition: the rank exists.
+  Element at(const KeyRef& key, uint64_t rank);
+  void for_each(const KeyRef& key, Visitor visit);
+  // Visits elements from that rank on, or back to the first, until `visit` returns false.
+  void walk(const KeyRef& key, uint64_t rank, bool backwards, absl::FunctionRef<bool(const Element&)> visit);
+  // Counts the elements before a place (lmdb_store::place_by_score, place_by_id), which need not be occupied.
+  uint64_t rank(const KeyRef& key, const lmdb_store::Place& place);
+  // HSCAN, SSCAN and ZSCAN: visits at least `count` elements from the cursor (53 bits) on, and returns the next cursor.
+  // 0 is the start and the end. An element that exists from the first call to the last is visited.
+  uint64_t scan(const KeyRef& key, uint64_t cursor, uint64_t count, Visitor visit);
+  // Visits the elements of a hash, set or sorted set whose ids have a hash in [first, last].
+  void for_each_hashed(const KeyRef& key, uint64_t first, uint64_t last, Visitor visit);
+  // Returns the kMet bits (collection_form.h), from which OBJECT ENCODING derives its answer. The key must exist.
+  uint8_t encoding_flags(const KeyRef& key);
+  // True: these ranks may be only on disk, and the read pool was asked for them. The command then returns
+  // Outcome::kFetch, and must not ask for the same range again.
+  bool read_ahead(const KeyRef& key, uint64_t rank, uint64_t count);
+
+  // --- writes; ids and values are borrowed, so they must be arguments of the command or come from Evaluation::keep()
+  // Creates a missing key, and keeps the TTL. Returns the number of distinct ids that the write set had not put before.
+  uint64_t put(const KeyRef& key, ElementKind kind, std::span<const Element> elements);
+  // Replaces a key of any type, and its TTL, by at least one element.
+  void assign(const KeyRef& key, ElementKind kind, std::span<const Element> elements);
+  // The ids must exist and differ. Returns true if they were the last ones, so that the key is gone.
+  bool remove(const KeyRef& key, ElementKind kind, std::span<const std::string_view> ids);
+  // Puts and removes elements in the given order. Creates a missing key, and keeps the TTL.
+  void change(const KeyRef& key, ElementKind kind, std::span<const ElementChange> changes);
+  // Removes an existing element and puts another. The key and its TTL stay, even if it had only that element.
+  void replace(const KeyRef& key, ElementKind kind, std::string_view id, const Element& by);
+  // Increments a field or a score, or creates it. `sum` is the result as the caller computed it, and is not borrowed.
+  void add(const KeyRef& key, ElementKind kind, std::string_view id, const Number& addend, std::string_view sum);
+
+  // Frees all values that were read.
+  void reset() {
+    if (!buffers_.empty()) buffers_.clear();
+  }
+
+ private:
+  std::string_view resolve(const KeyRef& key, const lmdb_store::ElementView& element, ElementKind kind);
+  bool set_anchor(const KeyRef& key, const LoadedKey& loaded, const lmdb_store::ElementView& element,
+                  ElementEffect& increment);
+
+  EvaluationState& state_;
+  std::string resolved_;             // the last value that the resolver had to compute
+  std::deque<std::string> buffers_;  // copies of resolved values
+};
+
+}  // namespace capstan

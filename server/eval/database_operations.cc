@@ -1,0 +1,211 @@
+#include "server/eval/database_operations.h"
+
+#include <algorithm>
+#include <span>
+#include <utility>
+
+#include "base/hash.h"
+#include "base/slot.h"
+#include "lmdb-store/keyspace/read_ahead.h"
+#include "lmdb-store/rows/row_key.h"
+
+namespace capstan {
+
+namespace {
+
+constexpr uint64_t kPositionsPerSlot = (uint64_t{1} << lmdb_store::kScanPositionBits) / kSlots;
+
+uint64_t scan_position_of(Database database, std::string_view name) {
+  return lmdb_store::scan_position(lmdb_store::sort_key(database, slot_of(name), hash64(name)));
+}
+
+}  // namespace
+
+bool DatabaseOperations::is_cleared(Database database) const {
+  return state_.writes.effects.clears(database) || state_.dependencies.pending_clears(database);
+}
+
+bool DatabaseOperations::is_changed(Database database, std::string_view name) const {
+  return state_.writes.effects.find(database, name) != nullptr ||
+         state_.dependencies.peek_pending(database, name) != nullptr;
+}
+
+bool DatabaseOperations::exists(Database database, std::string_view name) {
+  return state_.view.load(KeyRef(database, name)).exists;
+}
+
+// --- counting
+
+// An expired key counts.
+bool DatabaseOperations::is_in_keyspace(const KeyRef& key) const {
+  const lmdb_store::FoundRow found = state_.keyspace.rows().find(key.database, key.name, key.hash, true);
+  return found.row && state_.keyspace.reader().info(*found.row, lmdb_store::kEverything).exists;
+}
+
+// Whether the key existed before the write set changed it.
+bool DatabaseOperations::existed(const KeyRef& key) const {
+  if (state_.writes.effects.clears(key.database)) return false;
+  const PendingKey* const pending = state_.dependencies.peek_pending(key.database, key.name);
+  return pending != nullptr ? pending->exists() : is_in_keyspace(key);
+}
+
+uint64_t DatabaseOperations::count_without_write_set(Database database) {
+  const bool cleared = state_.dependencies.pending_clears(database);
+  uint64_t keys =
+      cleared ? 0 : state_.keyspace.slots().keys(database) - state_.keyspace.damage().unverified_keys(database);
+  state_.dependencies.read_all_pending(database, [&](std::string_view name, const PendingKey& pending) {
+    keys += uint64_t{pending.exists()} - uint64_t{!cleared && is_in_keyspace(KeyRef(database, name))};
+  });
+  return keys;
+}
+
+uint64_t DatabaseOperations::count(Database database) {
+  state_.dependencies.add_all_keys();
+  if (!last_count_ || last_count_->database != database) {
+    const uint64_t keys = count_without_write_set(database);
+    last_count_ = Count{database, state_.writes.effects.clears(database) ? 0 : keys, {}};
+    state_.changes.watch(database);
+  }
+  for (const std::string_view name : state_.changes.take_changed_names()) {
+    const auto [before, is_new] = last_count_->exists.try_emplace(name, false);
+    if (is_new) before->second = existed(KeyRef(database, name));
+    const bool now = exists(database, name);
+    last_count_->keys += uint64_t{now} - uint64_t{before->second};
+    before->second = now;
+  }
+  return last_count_->keys;
+}
+
+void DatabaseOperations::clear(Database database) {
+  state_.dependencies.add_all_keys();
+  if (!state_.keyspace.damage().damaged() && count(database) == 0 && state_.writes.effects.empty()) return;
+  state_.changes.clear(database);
+  reset();
+  state_.view.invalidate();
+}
+
+// --- scanning
+
+// Returns the keys that pending records or the write set change, sorted, with positions in [from, end). An `end` of 0
+// is no limit. The result may stop after `positions` + 1 positions.
+std::vector<DatabaseOperations::PositionedKey> DatabaseOperations::changed_keys(Database database, uint64_t from,
+                                                                                uint64_t end, size_t positions) {
+  const Effects& effects = state_.writes.effects;
+  std::vector<PositionedKey> changed;
+  if (!effects.clears(database)) {
+    state_.dependencies.read_all_pending(database, [&](std::string_view name, const PendingKey&) {
+      if (effects.find(database, name) != nullptr) return;
+      const uint64_t position = scan_position_of(database, name);
+      if (position >= from && (end == 0 || position < end)) changed.push_back({position, std::string(name)});
+    });
+  }
+  ScanIndex& index = scan_index_ ? *scan_index_ : scan_index_.emplace();
+  for (const KeyEffect& effect : std::span(effects.record().keys).subspan(index.size()))
+    index.emplace(effect.database, scan_position_of(effect.database, effect.key), effect.key);
+  size_t seen = 0;
+  for (auto at = index.lower_bound({database, from, {}}); at != index.end() && seen <= positions; ++at) {
+    const auto& [in_database, position, name] = *at;
+    if (in_database != database || (end != 0 && position >= end)) break;
+    seen += seen == 0 || changed.back().position != position;
+    changed.push_back({position, std::string(name)});
+  }
+  std::sort(changed.begin(), changed.end(), [](const auto& a, const auto& b) { return a.position < b.position; });
+  return changed;
+}
+
+// Corrects scanned_, which covers [from, next), and may lower `next`. A key belongs to the call that covers its
+// position, whether it has been applied by then or not.
+void DatabaseOperations::merge_changed_keys(Database database, uint64_t from, size_t positions, uint64_t& next) {
+  std::vector<PositionedKey> changed = changed_keys(database, from, next, positions);
+  size_t end = std::min(positions, changed.size());
+  while (end > 0 && end < changed.size() && changed[end].position == changed[end - 1].position) ++end;
+  if (end < changed.size()) next = changed[end].position;
+  changed.resize(end);
+  std::erase_if(scanned_, [&](const auto& key) {
+    return is_changed(database, key.name) || (next != 0 && scan_position_of(database, key.name) >= next);
+  });
+  for (PositionedKey& key : changed) {
+    const LoadedKey& loaded = state_.view.load(KeyRef(database, key.name));
+    if (loaded.exists) scanned_.push_back({std::move(key.name), loaded.kind});
+    state_.view.invalidate();  // another name may reuse the address
+  }
+}
+
+Lookup DatabaseOperations::scan(Database database, uint64_t& cursor, size_t positions, std::vector<Scanned>& out) {
+  state_.dependencies.add_all_keys();
+  scanned_.clear();
+  uint64_t next = 0;
+  if (!is_cleared(database))
+    state_.keyspace.scanner().scan(database, cursor, positions, state_.writes.now_ms, scanned_, next);
+  if (state_.dependencies.has_pending() || !state_.writes.effects.empty())
+    merge_changed_keys(database, cursor, positions, next);
+  for (const auto& key : scanned_) out.push_back(Scanned{key.name, key.kind});
+  cursor = next;
+  return Lookup::kFound;
+}
+
+bool DatabaseOperations::read_ahead(Database database, uint64_t cursor, uint64_t positions) {
+  if (!state_.rows.reads_ahead()) return false;
+  state_.rows.request_read_ahead(lmdb_store::read_ahead_keys(database, cursor, positions));
+  return true;
+}
+
+// --- random keys
+
+// Draws a slot in proportion to its number of keys, and a position in it.
+uint64_t DatabaseOperations::random_cursor(Database database) {
+  const uint64_t keys = state_.keyspace.slots().keys(database);
+  if (keys == 0) return 0;
+  const uint64_t slot = state_.keyspace.slots().slot_of_key(database, state_.random.below(keys));
+  return slot * kPositionsPerSlot + state_.random.below(kPositionsPerSlot);
+}
+
+// Skips expired and removed keys in steps that double, so that all steps together cost as much as one scan.
+bool DatabaseOperations::draw_applied_key(Database database, uint64_t from, std::string_view& key) {
+  for (size_t positions = 1;; positions *= 2) {
+    scanned_.clear();
+    uint64_t next = 0;
+    state_.keyspace.scanner().scan(database, from, positions, state_.writes.now_ms, scanned_, next);
+    std::erase_if(scanned_, [&](const auto& found) {
+      state_.view.invalidate();  // the name may reuse the address of another
+      return is_changed(database, found.name) && !exists(database, found.name);
+    });
+    state_.view.invalidate();
+    if (!scanned_.empty() || next == 0) break;
+    from = next;
+  }
+  if (scanned_.empty()) return false;
+  key = scanned_[state_.random.below(scanned_.size())].name;
+  return true;
+}
+
+bool DatabaseOperations::find_pending_key(Database database, std::string_view& key) {
+  std::vector<std::string_view> names;
+  state_.dependencies.read_all_pending(database, [&](std::string_view name, const PendingKey& pending) {
+    if (pending.exists()) names.push_back(name);
+  });
+  for (const std::string_view name : names) {
+    state_.view.invalidate();
+    if (!exists(database, name)) continue;
+    key = state_.writes.effects.keep(name);
+    return true;
+  }
+  return false;
+}
+
+Lookup DatabaseOperations::random_key(Database database, uint64_t cursor, std::string_view& key) {
+  state_.dependencies.add_all_keys();
+  if (state_.keyspace.slots().keys(database) > 0 && !is_cleared(database)) {
+    for (const uint64_t from : {cursor, cursor - cursor % kPositionsPerSlot, uint64_t{0}}) {
+      if (draw_applied_key(database, from, key)) return Lookup::kFound;
+    }
+  }
+  for (const KeyEffect& effect : state_.writes.effects.record().keys) {
+    if (effect.database != database || !exists(database, effect.key)) continue;
+    key = effect.key;
+    return Lookup::kFound;
+  }
+  return find_pending_key(database, key) ? Lookup::kFound : Lookup::kMissing;
+}
+
+}  // namespace capstan

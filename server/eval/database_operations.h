@@ -1,0 +1,83 @@
+// Counts, scans and clears a whole database. The applied keyspace gives the first answer, which is then corrected for
+// the few keys that pending records and the write set change.
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+
+#include <cstdint>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+#include <tuple>
+#include <vector>
+
+#include "server/eval/evaluation_state.h"
+
+namespace capstan {
+
+// A key that a scan found.
+struct Scanned {
+  std::string_view key;
+  ElementKind kind = ElementKind::kString;
+};
+
+class DatabaseOperations {
+ public:
+  explicit DatabaseOperations(EvaluationState& state) : state_(state) {}
+
+  // Expired keys count until they are removed.
+  uint64_t count(Database database);
+  // Appends the live keys of at least `positions` positions from `cursor` on, and advances the cursor (53 bits: the
+  // slot, then 39 bits of the hash). 0 is the start and the end. A key that exists from the first call to the last is
+  // returned exactly once. The names are valid until the next call. Returns kFound.
+  Lookup scan(Database database, uint64_t& cursor, size_t positions, std::vector<Scanned>& out);
+  // Finds a live key near a cursor from random_cursor(), or returns kMissing. The name is valid until the next call.
+  // The two steps are separate so that the caller can read ahead from the cursor.
+  Lookup random_key(Database database, uint64_t cursor, std::string_view& key);
+  uint64_t random_cursor(Database database);
+  // True: these keys may be only on disk, and the read pool was asked for them. The command then returns
+  // Outcome::kFetch, and must not ask for the same range again.
+  bool read_ahead(Database database, uint64_t cursor, uint64_t positions);
+
+  // Removes every key.
+  void clear(Database database);
+
+  // Drops what was cached about the write set.
+  void reset() {
+    last_count_.reset();
+    scan_index_.reset();
+  }
+
+ private:
+  // Lets the next count() examine only the keys that have changed since.
+  struct Count {
+    Database database;
+    uint64_t keys;
+    absl::flat_hash_map<std::string_view, bool> exists;  // for the keys in the write set
+  };
+  struct PositionedKey {
+    uint64_t position;
+    std::string name;
+  };
+  // The write set's keys by database and position.
+  using ScanIndex = std::set<std::tuple<Database, uint64_t, std::string_view>>;
+
+  bool is_cleared(Database database) const;
+  bool is_changed(Database database, std::string_view name) const;
+  bool exists(Database database, std::string_view name);
+  bool is_in_keyspace(const KeyRef& key) const;
+  bool existed(const KeyRef& key) const;
+  uint64_t count_without_write_set(Database database);
+  std::vector<PositionedKey> changed_keys(Database database, uint64_t from, uint64_t end, size_t positions);
+  void merge_changed_keys(Database database, uint64_t from, size_t positions, uint64_t& next);
+  bool draw_applied_key(Database database, uint64_t from, std::string_view& key);
+  bool find_pending_key(Database database, std::string_view& key);
+
+  EvaluationState& state_;
+  std::optional<Count> last_count_;
+  std::optional<ScanIndex> scan_index_;  // as of the last scan
+  std::vector<lmdb_store::ScannedKey> scanned_;
+};
+
+}  // namespace capstan

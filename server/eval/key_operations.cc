@@ -1,0 +1,143 @@
+#include "server/eval/key_operations.h"
+
+#include <absl/cleanup/cleanup.h>
+
+#include <algorithm>
+#include <vector>
+
+#include "quorum/model/position.h"
+
+namespace capstan {
+namespace {
+
+Hlc newest_timestamp(const LoadedKey& loaded) {
+  if (!loaded.exists) return {};
+  if (loaded.is_collection) return loaded.collection_form.latest;
+  if (!loaded.is_decoded) return loaded.string_form.hlc;
+  Hlc newest;
+  for (const ElementState& element : loaded.state->elements()) {
+    if (element.kind == ElementKind::kTtl) continue;
+    for (const Version& version : element.versions) newest = std::max(newest, version.hlc);
+  }
+  return newest;
+}
+
+// The source's positions may belong to another log that is pushing to the destination.
+void assign_new_positions(WriteSet& writes, std::vector<Element>& list) {
+  std::sort(list.begin(), list.end(), [](const Element& a, const Element& b) { return a.id < b.id; });
+  std::string_view position;
+  for (Element& element : list) {
+    element.id = position = writes.effects.keep(
+        position_of(writes.dot().log, position.empty() ? first_position() : position_after(position)));
+  }
+}
+
+}  // namespace
+
+std::optional<ElementKind> KeyOperations::kind(const KeyRef& key) {
+  const LoadedKey& loaded = state_.view.load_resolved(key);
+  if (!loaded.exists) return std::nullopt;
+  return loaded.kind;
+}
+
+int64_t KeyOperations::expire_at_ms(const KeyRef& key) {
+  const LoadedKey& loaded = state_.view.load_resolved(key);
+  // The TTL of a string reveals which of its SETs has won.
+  if (loaded.exists && loaded.is_decoded && loaded.kind == ElementKind::kString &&
+      loaded.state->find(ElementKind::kTtl) != nullptr) {
+    state_.conflicts.read_string(key, *loaded.state, loaded.expire_at_ms, resolved_);
+  }
+  return loaded.exists ? loaded.expire_at_ms : kNeverExpires;
+}
+
+uint64_t KeyOperations::digest(const KeyRef& key) {
+  const LoadedKey& loaded = state_.view.load(key);
+  if (!loaded.exists) return 0;
+  if (loaded.changed != nullptr) return loaded.collection_form.digest;
+  return loaded.is_decoded ? loaded.state->digest(key.hash) : state_.keyspace.reader().digest(*loaded.row, key.hash);
+}
+
+uint32_t KeyOperations::idle_s(const KeyRef& key) {
+  const LoadedKey& loaded = state_.view.load(key);
+  return loaded.row ? state_.keyspace.rows().idle_s(*loaded.row) : 0;
+}
+
+bool KeyOperations::remove(const KeyRef& key) {
+  try {
+    if (!exists(key)) return false;
+  } catch (const lmdb_store::DamagedData&) {
+    // A damaged key counts as existing.
+  }
+  state_.changes.remove(key);
+  state_.view.invalidate();
+  return true;
+}
+
+void KeyOperations::set_expiry(const KeyRef& key, int64_t expire_at_ms) {
+  constexpr int64_t kLongestDelayMs = 10'000;
+  const ElementEffect* const text = state_.writes.effects.find(key.database, key.name, ElementKind::kString, {});
+  const bool written_now =
+      text != nullptr && text->action == ElementEffect::Action::kPut && !text->has_over && !text->stamp;
+  // A node whose clock is ahead may have written the value. A TTL that ends before that write, or has an older
+  // timestamp, would not count.
+  Hlc written = written_now ? Hlc() : newest_timestamp(state_.view.load(key));
+  if (expire_at_ms != kNeverExpires && written.ms() - kLongestDelayMs > expire_at_ms && rewrite(key)) written = {};
+  if (expire_at_ms != kNeverExpires) expire_at_ms = std::max(expire_at_ms, written.ms());
+  state_.writer.put_ttl(key, expire_at_ms, written > state_.writes.head().hlc ? std::optional(written) : std::nullopt);
+  state_.view.invalidate();
+}
+
+// Writes the key again with this record's timestamp, and without events. Returns false if it is too large for that.
+bool KeyOperations::rewrite(const KeyRef& key) {
+  constexpr uint64_t kMostElements = 100'000;
+  const LoadedKey& loaded = state_.view.load(key);
+  if (loaded.is_collection && loaded.collection_form.count > kMostElements) return false;
+  const uint32_t event_classes = state_.notifier.classes();
+  const bool at_once = state_.rows.reads_at_once();
+  const absl::Cleanup restore = [&] {
+    state_.rows.read_at_once(at_once);
+    state_.notifier.set_classes(event_classes);
+  };
+  state_.notifier.set_classes(0);
+  state_.rows.read_at_once(true);
+  copy(key, key);
+  return true;
+}
+
+Lookup KeyOperations::copy(const KeyRef& from, const KeyRef& to) {
+  const LoadedKey& source = state_.view.load_resolved(from);
+  if (!source.resident) return Lookup::kNotResident;
+  const ElementKind source_kind = source.kind;
+  const int64_t expiry = expire_at_ms(from);
+  KeyState decoded;
+  if (source.long_string != nullptr) {
+    decoded = source.long_string->state();
+  } else if (source.is_decoded || source.changed != nullptr) {
+    decoded = source.is_decoded ? *source.state : source.changed->state();
+  } else if (!state_.view.decode_row(decoded)) {
+    return Lookup::kNotResident;
+  }
+  Effects& effects = state_.writes.effects;
+  std::vector<Element> copies;
+  for (const ElementState& element : decoded.elements()) {
+    // Elements that a type conflict hides are not copied: with equal timestamps, they could become visible.
+    if (element.kind != source_kind) continue;
+    const std::string_view value =
+        state_.conflicts.read_value(from, source_kind, element.id, element.versions, resolved_);
+    copies.push_back({effects.keep(element.id), effects.keep(value)});
+  }
+  // Redis reports a new key even if the copy replaces one.
+  if (state_.notifier.classes() != 0) state_.writer.create(to, state_.view.load(to));
+  state_.changes.remove(to);
+  if (source_kind == ElementKind::kPosition) assign_new_positions(state_.writes, copies);
+  if (source_kind == ElementKind::kString) {
+    state_.writer.put_string(to, copies[0].value, Origin::kSet);
+  } else {
+    state_.writer.put_collection(to, source_kind, copies);
+  }
+  if (expiry != kNeverExpires) state_.writer.put_ttl(to, expiry);
+  state_.view.invalidate();
+  return Lookup::kFound;
+}
+
+}  // namespace capstan

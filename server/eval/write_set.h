@@ -1,0 +1,34 @@
+// The uncommitted state of a command or transaction: the record under construction, and what has to happen when it
+// commits. Everything else in an Evaluation is configuration or a cache.
+#pragma once
+
+#include <cstdint>
+#include <vector>
+
+#include "quorum/model/effects.h"
+#include "quorum/model/join.h"
+#include "server/eval/event.h"
+
+namespace capstan {
+
+// Whether commands have met damaged data. After kInWrite the effects are incomplete and must not be committed.
+enum class Damage : uint8_t { kNone, kInRead, kInWrite };
+
+// Movable. Inside an Evaluation it borrows the commands' arguments; Evaluation::suspend() returns one that owns them.
+struct WriteSet {
+  Effects effects;            // its record() has the dot, the timestamp, the context and the changed keys
+  std::vector<Event> events;  // to publish after the commit
+  int64_t now_ms = 0;         // the time with which TTLs are compared
+  bool strong = true;
+  bool saw_pending = false;    // a read depends on an uncommitted Raft entry
+  bool saw_unsettled = false;  // the context was extended to cover unsettled weak writes
+  Damage damage = Damage::kNone;
+
+  const Dot& dot() const { return effects.record().dot; }
+  RecordHead head() const {
+    const Record& record = effects.record();
+    return {record.dot, record.hlc, record.context};
+  }
+};
+
+}  // namespace capstan
