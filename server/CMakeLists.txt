@@ -117,7 +117,7 @@ set_source_files_properties(admin/compatibility_test.cc config/config_test.cc PR
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/group_simulation_test.cc
     testing/feed_simulation_test.cc execution/executor_test.cc shard/shard_parts_test.cc
-    commands/data/streams/stream_test.cc
+    commands/data/streams/stream_test.cc testing/sharded_simulation_test.cc
     BATCH tools/backup/catalog_test.cc tools/backup/flush_tracker_test.cc
     BATCH admin/info_cluster_test.cc admin/topology_test.cc client/pubsub/subscriptions_test.cc
           commands/data/common/arguments_test.cc commands/data/bitmaps/bits_test.cc

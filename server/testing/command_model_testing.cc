@@ -63,7 +63,7 @@ std::string CommandModel::run(const CommandWords& words, std::string_view told) 
   const auto any = [&verb](std::initializer_list<std::string_view> verbs) {
     return std::find(verbs.begin(), verbs.end(), verb) != verbs.end();
   };
-  if (any({"set", "del", "rename", "copy", "mset", "mget", "expire", "persist"})) return run_on_keys(words);
+  if (any({"set", "del", "exists", "rename", "copy", "mset", "mget", "expire", "persist"})) return run_on_keys(words);
   if (any({"blpop", "bzpopmin"})) return run_blocking(words, told);
   if (any({"get", "incr", "append"})) {
     return with<std::string>(key, [&](std::string& value) { return run_on_string(value, words); });
@@ -78,7 +78,11 @@ std::string CommandModel::run(const CommandWords& words, std::string_view told) 
 
 std::string CommandModel::run_on_keys(const CommandWords& words) {
   const std::string &verb = words[0], &key = words[1];
-  if (verb == "del") return integer(erase(key));
+  if (verb == "del" || verb == "exists") {
+    int64_t found = 0;
+    for (size_t i = 1; i < words.size(); ++i) found += verb == "del" ? erase(words[i]) : has(words[i]);
+    return integer(found);
+  }
   if (verb == "persist") return integer(static_cast<int64_t>(expiring_.erase(key)));
   if (verb == "expire") {
     if (has(key)) expiring_.insert(key);

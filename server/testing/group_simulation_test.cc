@@ -43,19 +43,7 @@ void simulate_moves(uint64_t seed, GroupSimulator::Statistics& sum) {
   BOOST_REQUIRE_MESSAGE(violation.empty(), "seed " << seed << ": " << violation);
 }
 
-void tell(const GroupSimulator::Statistics& s) {
-  std::printf(
-      "%lu turns, %lu records, commands: %lu applied (%lu after their leader), %lu unknown, %lu refused; %lu leaders, "
-      "%lu crashes, %lu of them with loss of power, %lu lost disks, %lu rebuilds; %lu commands waited for elements, "
-      "%lu got some\n",
-      s.turns, s.records, s.applied, s.late, s.unknown, s.refused, s.leaders, s.crashes, s.power_losses, s.lost_disks,
-      s.rebuilds, s.blocked, s.served);
-  if (s.written == 0) return;
-  std::printf("%lu records of writers, %lu writers retired, %lu records whose cause was lost\n", s.written, s.retired,
-              s.orphans);
-  std::printf("%lu quorum writes, %lu hinted, %lu blind; %lu quorum reads; reads had to return a write %lu times\n",
-              s.quorum_writes, s.hinted_writes, s.blind_writes, s.quorum_reads, s.required);
-}
+void tell(const GroupSimulator::Statistics& sum) { std::fputs(sum.describe().c_str(), stdout); }
 
 }  // namespace
 
@@ -63,13 +51,13 @@ BOOST_AUTO_TEST_CASE(histories_are_linearizable) {
   GroupSimulator::Statistics sum;
   for (uint64_t seed = 1; seed <= kFixedRuns; ++seed) simulate(seed, sum);
   tell(sum);
-  BOOST_TEST(sum.applied > 1000u);
-  BOOST_TEST((sum.late > 0u || kFixedRuns < 70));  // rare
-  BOOST_TEST(sum.unknown > 0u);
+  BOOST_TEST(sum.shards[0].applied > 1000u);
+  BOOST_TEST((sum.shards[0].late > 0u || kFixedRuns < 70));  // rare
+  BOOST_TEST(sum.shards[0].unknown > 0u);
   BOOST_TEST(sum.lost_disks > 0u);
-  BOOST_TEST(sum.rebuilds > 0u);
-  BOOST_TEST(sum.served > 0u);
-  BOOST_TEST(sum.forwarded > 0u);
+  BOOST_TEST(sum.shards[0].rebuilds > 0u);
+  BOOST_TEST(sum.shards[0].served > 0u);
+  BOOST_TEST(sum.shards[0].forwarded > 0u);
   BOOST_TEST(sum.power_losses > 0u);
 }
 
@@ -78,22 +66,21 @@ BOOST_AUTO_TEST_CASE(weak_levels_keep_their_promises) {
   GroupSimulator::Statistics sum;
   for (uint64_t seed = 1; seed <= kFixedRuns; ++seed) simulate(seed, sum, true);
   tell(sum);
-  BOOST_TEST(sum.rebuilds > 0u);
-  BOOST_TEST(sum.retired > 0u);
-  BOOST_TEST(sum.quorum_writes > 0u);
-  BOOST_TEST(sum.hinted_writes > 0u);
-  BOOST_TEST(sum.blind_writes > 0u);
-  BOOST_TEST(sum.quorum_reads > 0u);
-  BOOST_TEST(sum.required > 0u);
+  BOOST_TEST(sum.shards[0].rebuilds > 0u);
+  BOOST_TEST(sum.shards[0].retired > 0u);
+  BOOST_TEST(sum.shards[0].quorum_writes > 0u);
+  BOOST_TEST(sum.shards[0].hinted_writes > 0u);
+  BOOST_TEST(sum.shards[0].blind_writes > 0u);
+  BOOST_TEST(sum.shards[0].quorum_reads > 0u);
+  BOOST_TEST(sum.shards[0].required > 0u);
 }
 
 BOOST_AUTO_TEST_CASE(all_levels_keep_their_promises_while_nodes_join_and_leave) {
   GroupSimulator::Statistics sum;
   for (uint64_t seed = 1; seed <= kRepeatedRuns; ++seed) simulate_moves(seed, sum);
   tell(sum);
-  std::printf("%lu changes of the map, %lu crashes of moving replicas\n", sum.map_changes, sum.crashes_in_moves);
-  BOOST_TEST(sum.crashes_in_moves > 0u);
-  BOOST_TEST(sum.required > 0u);
+  BOOST_TEST(sum.shards[0].crashes_in_moves > 0u);
+  BOOST_TEST(sum.shards[0].required > 0u);
 }
 
 BOOST_AUTO_TEST_CASE(a_record_whose_cause_is_lost_is_joined) {

@@ -50,11 +50,12 @@ Result<> MembershipWorkload::make_change(cluster::ClusterMap& map, const cluster
   const std::string name(kMembershipScript[position].substr(1));
   if (kind == '+') return add_node(map, {name, name});
   if (kind == '-') return drain_node(map, name, is_up);
-  const cluster::ReplicaSet& replicas = map.shards[0].replicas;
+  const ShardId shard = cluster_.any_shard(random_);
+  const cluster::ReplicaSet& replicas = map.shards[shard].replicas;
   const std::string from = replicas[random_.below(replicas.size())].node;
   std::vector<cluster::MapNode> free = map.nodes;
   std::erase_if(free, [&](const auto& node) { return replica_on(replicas, node.name) != nullptr; });
-  return move_replica(map, 0, from, free[random_.below(free.size())].name, is_up);
+  return move_replica(map, shard, from, free[random_.below(free.size())].name, is_up);
 }
 
 }  // namespace capstan

@@ -5,12 +5,8 @@
 namespace capstan {
 
 QuorumWorkload::QuorumWorkload(uint64_t seed, SimulatedCluster& cluster, const SimulationHistory& history,
-                               SimulationStatistics& statistics)
-    : random_(seed),
-      cluster_(cluster),
-      history_(history),
-      statistics_(statistics),
-      replicas_(cluster.options().replicas) {
+                               ShardCoverage& coverage)
+    : random_(seed), cluster_(cluster), history_(history), coverage_(coverage), replicas_(cluster.options().replicas) {
   for (const SimulatedNode& node : cluster.nodes()) {
     clients_.push_back({&node, ++last_client_});
     clients_.push_back({&node, ++last_client_});
@@ -54,12 +50,14 @@ void QuorumWorkload::step() {
 
 void QuorumWorkload::send_write(Client& client, const Consistency& consistency) {
   const size_t index = writes_.size();
+  if (index % kMembersPerKey == 0)
+    keys_.push_back(cluster_.keys(history_.shard).key("quorum-" + std::to_string(keys_.size())));
   writes_.push_back({{client.id, consistency, cluster_.now()}});
   writes_.back().replicas = replicas_;
   for (const SimulatedNode& node : cluster_.nodes()) {
     if (!node.map) continue;
     writes_.back().replicas =
-        std::min(writes_.back().replicas, static_cast<uint32_t>(node.map->shards[0].replicas.size()));
+        std::min(writes_.back().replicas, static_cast<uint32_t>(node.map->shards[history_.shard].replicas.size()));
   }
   const auto on_reply = [this, &client, index](const SimulatedReply& reply) {
     client.busy = false;
@@ -103,8 +101,8 @@ void QuorumWorkload::note_write(size_t index, const SimulatedReply& reply) {
   write.copies = write.consistency.write.needed(write.replicas);
   write.home_copies = write.consistency.write.needed(replicas_);  // a move preserves majorities and ALL
   if (write.consistency.level == Level::kStrong) return;
-  statistics_.quorum_writes += write.copies > 1;
-  statistics_.blind_writes += !cluster_.nodes()[reply.node].home;
+  coverage_.quorum_writes += write.copies > 1;
+  coverage_.blind_writes += !cluster_.nodes()[reply.node].is_home(history_.shard);
   write.maybe_hinted =
       cluster_.options().settings.sloppy && cluster_.nodes().size() > replicas_ && write.home_copies < replicas_;
   if (!write.maybe_hinted) return;
@@ -113,7 +111,7 @@ void QuorumWorkload::note_write(size_t index, const SimulatedReply& reply) {
   uint32_t holders = 0;
   for (const auto& [node, applied] : history_.served) holders += dot && applied.covers(*dot);
   write.home_copies = cluster_.options().elastic ? 0 : std::min(write.copies, holders);
-  statistics_.hinted_writes += write.home_copies < write.copies;
+  coverage_.hinted_writes += write.home_copies < write.copies;
 }
 
 void QuorumWorkload::node_crashed(const SimulatedNode& node, bool lost_data) {
@@ -150,22 +148,23 @@ bool QuorumWorkload::must_see(const Request& read, const Write& write) const {
 
 void QuorumWorkload::check_read(const Request& read, size_t first_write, const SimulatedReply& reply) {
   if (reply.refused() || reply.uncertain() || reply.bytes.starts_with("-NOREPLICAS")) return;
-  statistics_.quorum_reads += read.consistency.read.needed(replicas_) > 1;
+  coverage_.quorum_reads += read.consistency.read.needed(replicas_) > 1;
   const std::vector<std::string> members = array_elements(reply.bytes);
   for (size_t index = first_write; index < std::min(first_write + kMembersPerKey, writes_.size()); ++index) {
     if (!must_see(read, writes_[index])) continue;
-    ++statistics_.required;
+    ++coverage_.required;
     if (std::find(members.begin(), members.end(), std::to_string(index)) == members.end())
       fail("read " + read.describe() + " misses write " + writes_[index].describe());
   }
 }
 
 // A command may fail at first: the leadership may be moving, and with a tiny log a slow replica is rebuilt.
-void QuorumWorkload::check_availability(const Client& client) {
+void QuorumWorkload::check_connection(const Client& client) {
+  const std::string key = cluster_.keys(history_.shard).key("available");
   constexpr Quorum kAll{Quorum::Kind::kAll};
   for (const Consistency& consistency : {Consistency{{Level::kStrong}}, Consistency{{Level::kEventual, kAll, kAll}},
                                          Consistency{{Level::kLocal}, -1, true}}) {
-    const SimulatedRequest request{client.id, consistency, {{"incr", "available"}, {"get", "available"}}};
+    const SimulatedRequest request{client.id, consistency, {{"incr", key}, {"get", key}}};
     std::string reply;
     if (!cluster_.step_until([&] { return (reply = cluster_.call(*client.node, request)).starts_with(':'); }))
       return fail("after healing, " + consistency.to_string() + " through " + client.node->name + " is answered " +
@@ -173,10 +172,10 @@ void QuorumWorkload::check_availability(const Client& client) {
   }
 }
 
-std::string QuorumWorkload::finish() {
+std::string QuorumWorkload::check_history() {
   for (size_t index = 0; index < writes_.size(); ++index) {
     KeyState state;
-    cluster_.homes()[0]->keyspace().reader().state_of(0, key_of(index), state);
+    cluster_.homes(history_.shard)[0]->keyspace(history_.shard).reader().state_of(0, key_of(index), state);
     const auto is_member = [id = std::to_string(index)](const ElementState& element) { return element.id == id; };
     const bool present = std::any_of(state.elements().begin(), state.elements().end(), is_member);
     const Write& write = writes_[index];
@@ -185,8 +184,12 @@ std::string QuorumWorkload::finish() {
       fail("write " + write.describe() + " with " + std::to_string(write.copies) + " copies is lost after " +
            std::to_string(write.losses.size()) + " nodes lost data");
   }
+  return violation_;
+}
+
+std::string QuorumWorkload::check_availability() {
   for (const Client& client : clients_) {
-    if (client.node->process) check_availability(client);
+    if (client.node->process) check_connection(client);
   }
   return violation_;
 }

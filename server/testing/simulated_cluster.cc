@@ -3,6 +3,7 @@
 #include <cstdlib>
 #include <utility>
 
+#include "base/hash.h"
 #include "server/process/log.h"
 
 namespace capstan {
@@ -57,7 +58,8 @@ SimulatedCluster::SimulatedCluster(uint64_t seed, Options options, SimulationObs
     replace_disk(node);
     if (!options_.elastic || node.index == 0) document.founders.push_back({node.name, node.peer});
   }
-  note_map(std::make_shared<const cluster::ClusterMap>(cluster::first_map(document, {}, 1)));
+  note_map(std::make_shared<const cluster::ClusterMap>(cluster::first_map(document, {}, shards())));
+  for (const cluster::ShardPlacement& placement : map_->shards) keys_.emplace_back(placement);
   for (SimulatedNode& node : std::span(nodes_).first(document.founders.size())) {
     node.map = map_;
     start(node);
@@ -68,9 +70,12 @@ void SimulatedCluster::note_map(const cluster::MapSnapshot& adopted) {
   CHECK(!map_ || adopted->epoch != map_->epoch || *adopted == *map_, "an epoch has one map");
   if (map_ && adopted->epoch <= map_->epoch) return;
   map_ = adopted;
-  for (SimulatedNode* const node : std::exchange(homes_, {})) node->home = false;
-  for (const std::string& name : map_->shards[0].homes())
-    homes_.emplace_back(&nodes_[std::stoul(name.substr(1)) - 1])->home = true;
+  homes_.resize(shards());
+  for (ShardId shard = 0; shard < shards(); ++shard) {
+    for (SimulatedNode* const node : std::exchange(homes_[shard], {})) node->placed.erase(shard);
+    for (const std::string& name : map_->shards[shard].homes())
+      homes_[shard].emplace_back(&nodes_[std::stoul(name.substr(1)) - 1])->placed.insert(shard);
+  }
 }
 
 SimulatedCluster::~SimulatedCluster() {
@@ -107,20 +112,30 @@ Shard::Options SimulatedCluster::random_limits() {
   return limits;
 }
 
+void SimulatedCluster::add_to_trace(const SimulatedNode& node, std::initializer_list<uint64_t> event) {
+  trace_ = mix64(trace_ + static_cast<uint64_t>(now_), node.index);
+  for (const uint64_t word : event) trace_ = mix64(trace_, word);
+}
+
 SimulatedProcess::Hooks SimulatedCluster::hooks_of(const SimulatedNode& node) {
   return {
-      [this, &node](unsigned to, const consensus::Message& message) {
-        raft_flights_.emplace(arrival(0.1), RaftFlight{node.index, to, consensus::Parcel(message)});
+      [this, &node](unsigned to, ShardId shard, const consensus::Message& message) {
+        add_to_trace(node, {to, shard, static_cast<uint64_t>(message.kind), message.term, message.previous,
+                            message.entries.size(), message.commit, message.match});
+        raft_flights_.emplace(arrival(0.1), RaftFlight{node.index, to, shard, consensus::Parcel(message)});
       },
       [this, &node](unsigned to, std::string_view messages) {
+        add_to_trace(node, {to, hash64(messages)});
         path(node.index, to).stream.emplace_back(arrival(options_.link_delays), messages);
       },
       [this, &node](Shard& shard, uint64_t client, std::string_view reply) {
+        add_to_trace(node, {shard.id(), client, hash64(reply)});
         observer_.evaluated(node, shard, client, reply);
       },
-      [this](uint64_t client) { observer_.blocked(client); },
-      [this](Shard& shard, const Record& record) { observer_.joined(shard, record); },
+      [this](ShardId shard, uint64_t client) { observer_.blocked(shard, client); },
+      [this, &node](Shard& shard, const Record& record) { observer_.joined(node, shard, record); },
       [this, &node](Shard& shard) { observer_.raft_advanced(node, shard); },
+      options_.mutation,
   };
 }
 
@@ -151,10 +166,10 @@ void SimulatedCluster::replace_disk(SimulatedNode& node) {
   node.peer = ++last_peer_;
 }
 
-SimulatedNode* SimulatedCluster::any_leader() {
+SimulatedNode* SimulatedCluster::any_leader(ShardId shard) {
   std::vector<SimulatedNode*> leaders;
-  for (SimulatedNode* const node : homes_) {
-    if (node->member() != nullptr && node->member()->serves()) leaders.push_back(node);
+  for (SimulatedNode* const node : homes_[shard]) {
+    if (node->member(shard) != nullptr && node->member(shard)->serves()) leaders.push_back(node);
   }
   return leaders.empty() ? nullptr : leaders[random_.below(leaders.size())];
 }
@@ -164,12 +179,15 @@ std::string SimulatedCluster::describe() const {
   for (const SimulatedNode& node : nodes_) {
     text += "\n" + node.name + " as " + std::to_string(node.peer) + (node.process ? "" : " is down");
     if (!node.process) continue;
-    const QuorumReport quorums = node.process->shard().status().quorums;
-    text += " unanswered " + std::to_string(node.process->unanswered()) + (quorums.recovering ? " recovering" : "");
-    text += " epoch " + std::to_string(node.map->epoch) + " phase " +
-            std::to_string(static_cast<int>(node.map->shards[0].phase));
-    text += node.member() ? describe_replica(*node.member(), node.keyspace().meta().applied())
-                          : " hints " + std::to_string(quorums.hints);
+    text += " unanswered " + std::to_string(node.process->unanswered()) + " epoch " + std::to_string(node.map->epoch);
+    for (ShardId shard = 0; shard < shards(); ++shard) {
+      const QuorumReport quorums = node.process->shard(shard).status().quorums;
+      text += "\n  shard " + std::to_string(shard) + (quorums.recovering ? " recovering" : "") + " phase " +
+              std::to_string(static_cast<int>(node.map->shards[shard].phase));
+      text += node.member(shard) != nullptr
+                  ? describe_replica(*node.member(shard), node.keyspace(shard).meta().applied())
+                  : " hints " + std::to_string(quorums.hints);
+    }
   }
   return text;
 }
@@ -195,7 +213,8 @@ void SimulatedCluster::deliver_raft(bool faults) {
   while (!raft_flights_.empty() && raft_flights_.begin()->first <= now_) {
     const RaftFlight flight = std::move(raft_flights_.extract(raft_flights_.begin()).mapped());
     const bool lost = path(flight.from, flight.to).cut || (faults && random_.chance(0.01));
-    if (!lost && nodes_[flight.to].process) enter(nodes_[flight.to]).receive_raft(flight.from, flight.message.view());
+    if (!lost && nodes_[flight.to].process)
+      enter(nodes_[flight.to]).receive_raft(flight.from, flight.shard, flight.message.view());
   }
 }
 

@@ -4,9 +4,11 @@
 #pragma once
 
 #include <deque>
+#include <set>
 
 #include "base/simulated_time.h"
 #include "consensus/testing/journal_testing.h"
+#include "server/testing/shard_keys.h"
 #include "server/testing/simulated_process.h"
 
 namespace capstan {
@@ -14,7 +16,7 @@ namespace capstan {
 struct SimulatedNode {
   unsigned index = 0;
   std::string name;
-  bool home = false;                            // it holds a replica
+  std::set<ShardId> placed;                     // the shards of which the newest map makes it a home
   consensus::PeerId peer = consensus::kNoPeer;  // changes with the disk
   cluster::MapSnapshot map;                     // the stored one; nullptr before the node joins and after it has left
   std::unique_ptr<SimulatedDisk> disk;
@@ -22,19 +24,21 @@ struct SimulatedNode {
   double clock_rate = 1;
   consensus::Time clock_offset = 0;
   int64_t wall_offset_ms = 0;
+  int64_t most_wall_offset_ms = 0;  // so far
 
+  bool is_home(ShardId shard = 0) const { return placed.contains(shard); }
   // Returns nullptr if the node is down or holds no replica.
-  GroupMember* member() const { return process ? process->shard().member() : nullptr; }
-  lmdb_store::Keyspace& keyspace() const { return process->shard().keyspace(); }
+  GroupMember* member(ShardId shard = 0) const { return process ? process->shard(shard).member() : nullptr; }
+  lmdb_store::Keyspace& keyspace(ShardId shard = 0) const { return process->shard(shard).keyspace(); }
 };
 
-// SimulatedProcess::Hooks describes the first four events.
+// SimulatedProcess::Hooks describes the first four events. While a node recovers, its `process` is still nullptr.
 class SimulationObserver {
  public:
   virtual ~SimulationObserver() = default;
   virtual void evaluated(const SimulatedNode&, Shard&, uint64_t /*client*/, std::string_view /*reply*/) {}
-  virtual void blocked(uint64_t /*client*/) {}
-  virtual void joined(Shard&, const Record&) {}
+  virtual void blocked(ShardId, uint64_t /*client*/) {}
+  virtual void joined(const SimulatedNode&, Shard&, const Record&) {}
   virtual void raft_advanced(const SimulatedNode&, Shard&) {}
   virtual void turned(const SimulatedNode&) {}
 };
@@ -45,11 +49,12 @@ class SimulatedCluster {
   struct Options {
     unsigned nodes = 3;
     uint32_t replicas = 3;
-    Settings settings;             // without `cluster`
+    Settings settings;             // without `cluster`; `shards` is the number of shards
     uint64_t log_bytes = 0;        // Shard::GroupOptions; 0: random at each start, like the other limits
     double failure_detection = 1;  // the chance per step that a dead link is noticed
     double link_delays = 0.02;     // the chance that a link delays a batch of messages by up to 30 ms
     bool elastic = false;          // only the first node founds the cluster, and the map can change
+    SimulatedProcess::Mutation mutation;
   };
 
   // Starts the founders. The observer outlives the cluster.
@@ -65,12 +70,19 @@ class SimulatedCluster {
   // The newest map that a node has adopted.
   const cluster::MapSnapshot& map() const { return map_; }
   // By that map. The preferred leader is the first.
-  const std::vector<SimulatedNode*>& homes() const { return homes_; }
+  const std::vector<SimulatedNode*>& homes(ShardId shard = 0) const { return homes_[shard]; }
+  uint32_t shards() const { return options_.settings.shards; }
+  const ShardKeys& keys(ShardId shard) const { return keys_[shard]; }
+  // Draws no number if there is one shard.
+  ShardId any_shard(Random& random) const { return shards() == 1 ? 0 : static_cast<ShardId>(random.below(shards())); }
+  SimulatedNode& any_node(Random& random) { return nodes_[random.below(nodes_.size())]; }
   // A random node that leads or thinks so; nullptr if there is none.
-  SimulatedNode* any_leader();
+  SimulatedNode* any_leader(ShardId shard = 0);
   // Switches to the node's clocks and wakes its process. Precondition: the node is up.
   SimulatedProcess& enter(const SimulatedNode& node);
   std::string describe() const;
+  // A hash of all messages and evaluated replies so far, with their times and nodes.
+  uint64_t trace() const { return trace_; }
 
   // Half a millisecond. With `faults`, syncs are delayed and Raft messages are lost.
   void step(bool faults = false);
@@ -94,6 +106,7 @@ class SimulatedCluster {
  private:
   struct RaftFlight {
     unsigned from, to;
+    ShardId shard;
     consensus::Parcel message;
   };
   struct Path {
@@ -106,6 +119,7 @@ class SimulatedCluster {
   void note_map(const cluster::MapSnapshot& adopted);
   Shard::Options random_limits();
   SimulatedProcess::Hooks hooks_of(const SimulatedNode& node);
+  void add_to_trace(const SimulatedNode& node, std::initializer_list<uint64_t> event);
   Time arrival(double chance_of_delay);
   void deliver_raft(bool faults);
   void maintain_link(const SimulatedNode& a, const SimulatedNode& b);
@@ -120,10 +134,12 @@ class SimulatedCluster {
   cluster::MapSnapshot map_;
   consensus::PeerId last_peer_ = 0;
   std::vector<SimulatedNode> nodes_;
-  std::vector<SimulatedNode*> homes_;
+  std::vector<std::vector<SimulatedNode*>> homes_;  // by shard
+  std::vector<ShardKeys> keys_;                     // by shard
   std::vector<Path> paths_;
   std::multimap<Time, RaftFlight> raft_flights_;
   std::function<void(SimulatedNode&)> crash_point_;
+  uint64_t trace_ = 0;
 };
 
 }  // namespace capstan

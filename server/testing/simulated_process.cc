@@ -9,10 +9,15 @@
 namespace capstan {
 namespace {
 
+std::vector<std::string_view> views_of(const CommandWords& words) { return {words.begin(), words.end()}; }
+
+const CommandSpec& spec_of(const SimulatedRequest& request) {
+  const std::string name = request.commands.size() > 1 ? "exec" : request.commands[0][0];
+  return name.find('|') != std::string::npos ? command_by_full_name(name) : *find_command(name);
+}
+
 Task::Payload payload_of(const SimulatedRequest& request) {
-  const auto own = [](const CommandWords& words) {
-    return OwnedArguments(std::vector<std::string_view>(words.begin(), words.end()));
-  };
+  const auto own = [](const CommandWords& words) { return OwnedArguments(views_of(words)); };
   if (request.commands.size() == 1) return own(request.commands[0]);
   Transaction transaction{.watched = request.watched};
   for (const CommandWords& words : request.commands)
@@ -21,11 +26,6 @@ Task::Payload payload_of(const SimulatedRequest& request) {
 }
 
 }  // namespace
-
-bool SimulatedReply::refused() const {
-  const auto errors = {"-CLUSTERDOWN", "-TRYAGAIN", "-STALE", "-OVERLOADED", "-MISCONF"};
-  return std::any_of(errors.begin(), errors.end(), [this](const char* error) { return bytes.starts_with(error); });
-}
 
 std::vector<std::string> array_elements(std::string_view reply) {
   if (reply == "*0\r\n") return {};
@@ -44,39 +44,54 @@ SimulatedProcess::SimulatedProcess(SimulatedDisk& disk, Settings settings, const
       executor_(host_, random_.next()),
       rules_(turn_, executor_.shards()) {
   turn_.set_settings(settings_);
+  turn_.set_slot_table(SlotTable::even(settings_.shards));
   connected_.resize(host_.nodes().all.size());
   outboxes_.resize(connected_.size());
   answering_node_ = static_cast<unsigned>(&host_.nodes().self() - host_.nodes().all.data());
-  const auto send_raft = [this](const consensus::Message& message) {
-    if (const auto node = host_.find_node(shard().member()->node_of(message.to))) hooks_.send_raft(*node, message);
-  };
-  const auto to_node = [this](std::string_view name) { return executor_.shards().to_node(name); };
-  const auto joined = [this](const Record& record) {
-    executor_.note_joined(record);
-    record.dot.log.agreed() ? hooks_.raft_advanced(shard()) : hooks_.joined(shard(), record);
-  };
-  const Shard::Services services{read_pool_, flush_thread_, completions_, send_raft, to_node, joined, disk};
-  executor_.add_shard(std::move(Shard::open(0, "data/shard", services, options).value()));
-  shard().set_protocol_version(kNewestProtocol);
+  for (ShardId id = settings_.shards; id-- > 0;) open_shard(id, options);
   CHECK(disk.journals().start().ok());
   for (const lmdb_store::TestEntry& entry : disk.journals().recovered) {
-    const Result<> replayed = shard().replay(entry.type, entry.position, entry.payload);
+    const Result<> replayed = shard(entry.shard).replay(entry.type, entry.position, entry.payload);
     CHECK(replayed.ok(), replayed.error().message);
   }
-  const Result<> started = shard().start(disk.journals().journal(), disk.journals().recovery.cut);
-  CHECK(started.ok(), started.error().message);
+  for (const auto& each : executor_.shards()) {
+    const Result<> started = each->start(disk.journals().journal(), disk.journals().recovery.cut);
+    CHECK(started.ok(), started.error().message);
+  }
+}
+
+void SimulatedProcess::open_shard(ShardId id, const Shard::Options& options) {
+  const auto send_raft = [this, id](const consensus::Message& message) {
+    if (const auto node = host_.find_node(shard(id).member()->node_of(message.to)))
+      hooks_.send_raft(*node, id, message);
+  };
+  const auto to_node = [this](std::string_view name) { return executor_.shards().to_node(name); };
+  const auto joined = [this, id](const Record& record) {
+    executor_.note_joined(record);
+    hooks_.joined(shard(id), record);
+  };
+  const Shard::Services services{read_pool_, flush_thread_, completions_, send_raft, to_node, joined, disk_};
+  executor_.add_shard(std::move(Shard::open(id, "data/shard" + std::to_string(id), services, options).value()));
+  shard(id).set_protocol_version(kNewestProtocol);
 }
 
 SimulatedProcess::~SimulatedProcess() {
   disk_.fail_commits(random_.below(4), 1);  // a running flush has come that far
   flush_thread_.run_next();
+  disk_.fail_commits(0, UINT32_MAX);  // those of other shards have not begun
+  while (flush_thread_.run_next()) {
+  }
   disk_.fail_commits(0, 0);
   while (read_pool_.run_next()) {
   }
   completions_.discard();
   executor_.clear();
   disk_.journals().stop();
-  for (const auto& [place, on_reply] : requests_) on_reply({"-UNCERTAIN the connection was lost\r\n"});
+  requests_.disconnect();
+}
+
+void SimulatedProcess::report_raft_logs() {
+  for (const auto& each : executor_.shards()) hooks_.raft_advanced(*each);
 }
 
 void SimulatedProcess::start_map_agent(consensus::PeerId disk, std::function<bool(const cluster::MapSnapshot&)> adopt) {
@@ -90,7 +105,7 @@ void SimulatedProcess::start_map_agent(consensus::PeerId disk, std::function<boo
 void SimulatedProcess::follow_map() {
   if (!map_agent_ || boot_ns() < next_map_tick_) return;
   next_map_tick_ = boot_ns() + 5 * consensus::kMillisecond;
-  hooks_.raft_advanced(shard());
+  report_raft_logs();
   if (std::optional<cluster::NodeProgress> progress = executor_.follow_map())
     map_agent_->set_own_progress(std::move(*progress));
   map_agent_->tick();
@@ -100,21 +115,45 @@ void SimulatedProcess::follow_map() {
 
 void SimulatedProcess::submit(SimulatedRequest request, OnReply on_reply) {
   wake();
-  requests_.emplace(++last_place_, std::move(on_reply));
-  const bool transaction = request.commands.size() > 1;
-  const std::string name = transaction ? "exec" : request.commands[0][0];
-  const CommandSpec& spec = name.find('|') != std::string::npos ? command_by_full_name(name) : *find_command(name);
-  const RequestOrigin origin{{.client = request.client, .place = last_place_}};
-  std::unique_ptr<Task> task = make_task(origin, 0, request.consistency, spec, payload_of(request));
+  const RequestOrigin origin{{.client = request.client, .place = requests_.open(std::move(on_reply))}};
+  Result<Router::Route> found = route(request);
+  if (hooks_.mutation) hooks_.mutation(request, found);
+  if (!found) return deliver(origin.reply_to, '-' + found.error().message + "\r\n", 0);
+  found->parts.empty() ? run_on_shard(origin, found->shard, request) : scatter(origin, found->parts, request);
+}
+
+Result<Router::Route> SimulatedProcess::route(const SimulatedRequest& request) const {
+  if (request.commands.size() == 1) return turn_.router().route(spec_of(request), views_of(request.commands[0]));
+  Router::TransactionRoute transaction(turn_.router());
+  for (const CommandWords& words : request.commands) transaction.add(*find_command(words[0]), views_of(words));
+  for (const WatchedKey& key : request.watched) transaction.add_key(key.name);
+  if (const std::optional<ShardId> only = transaction.shard()) return Router::Route{*only};
+  return Error{ErrorCode::kInvalid, std::string(kCrossSlotError)};
+}
+
+void SimulatedProcess::run_on_shard(const RequestOrigin& origin, ShardId id, const SimulatedRequest& request) {
+  const CommandSpec& spec = spec_of(request);
+  std::unique_ptr<Task> task = make_task(origin, id, request.consistency, spec, payload_of(request));
   rules_.complete(task->consistency, task->flags());
+  const bool transaction = request.commands.size() > 1;
   if (transaction) task->on_done = [](auto&&...) {};
   if (transaction || (spec.flags & kBlocking) != 0 || !task->consistency.is_basic())
     return executor_.submit(std::move(task));
-  executor_.run_forwarded({origin, &spec, 0, 0, task->consistency}, task->words());
+  executor_.run_forwarded({origin, &spec, id, 0, task->consistency}, task->words());
 }
 
-void SimulatedProcess::deliver(const ReplyAddress& to, std::string_view reply, uint64_t) {
-  replies_.emplace_back(to.place, SimulatedReply{std::string(reply), answering_node_});
+void SimulatedProcess::scatter(RequestOrigin origin, const std::vector<Part>& parts, const SimulatedRequest& request) {
+  requests_.expect_parts(origin.reply_to.place, parts,
+                         turn_.router().gather_for(spec_of(request), parts, random_.next()));
+  for (const Part& part : parts) {
+    const CommandWords words(part.arguments.begin(), part.arguments.end());
+    run_on_shard(origin, part.shard, {request.client, request.consistency, {words}});
+    ++origin.reply_to.part;
+  }
+}
+
+void SimulatedProcess::deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) {
+  requests_.deliver(to, {std::string(reply), answering_node_}, weight);
 }
 
 void SimulatedProcess::finish_task(std::unique_ptr<Task> task, std::string_view reply) {
@@ -126,14 +165,14 @@ void SimulatedProcess::finish_task(std::unique_ptr<Task> task, std::string_view 
 
 // The high bits of a forwarded command's client name its node.
 void SimulatedProcess::note_evaluated(ShardId id, uint64_t client, std::string_view reply) {
-  hooks_.evaluated(executor_.shards()[id], client & UINT32_MAX, reply);
+  hooks_.evaluated(shard(id), client & UINT32_MAX, reply);
 }
 
 // ---- other nodes
 
-void SimulatedProcess::receive_raft(unsigned node, const consensus::Message& message) {
+void SimulatedProcess::receive_raft(unsigned node, ShardId id, const consensus::Message& message) {
   wake();
-  executor_.shards().receive_raft(node, 0, message);
+  executor_.shards().receive_raft(node, id, message);
 }
 
 void SimulatedProcess::receive(unsigned node, std::string_view messages) {
@@ -164,11 +203,14 @@ void SimulatedProcess::dispatch(unsigned node, std::span<const std::string_view>
   } else if (words[0] == kMapMessage) {
     CHECK(map_agent().receive(host_.nodes().all[node].name, words).ok());
   } else if (words[0] == kLeadsMessage) {
-    executor_.on_leads(node, 0, WordReader(words.subspan(3)).number<consensus::Term>());
+    WordReader in(words.subspan(2));
+    const auto id = in.number<ShardId>();
+    executor_.on_leads(node, id, in.number<consensus::Term>());
   } else {
-    const Result<> taken = executor_.on_replica_message(node, 0, words);
+    const auto id = WordReader(words.subspan(2)).number<ShardId>();
+    const Result<> taken = executor_.on_replica_message(node, id, words);
     CHECK(taken.ok(), taken.error().message);
-    hooks_.raft_advanced(shard());
+    hooks_.raft_advanced(shard(id));
   }
 }
 
@@ -212,7 +254,7 @@ void SimulatedProcess::begin_turn() {
   if (boot_ns() >= next_tick_) tick();
   completions_.drain();
   executor_.run_ready();
-  hooks_.raft_advanced(shard());
+  report_raft_logs();
   executor_.shards().end_group_turns(boot_ns());
   flush_outboxes();
 }
@@ -226,8 +268,10 @@ void SimulatedProcess::end_turn(bool syncs) {
   if (syncs && awaits_sync()) CHECK(journal.sync().ok());
   const lmdb_store::Position synced = journal.synced();
   // Entries can commit and be compacted within Executor::journal_advanced(), so the hook must see them first.
-  if (GroupMember* const member = shard().member()) member->journal_advanced(boot_ns());
-  hooks_.raft_advanced(shard());
+  for (const auto& each : executor_.shards()) {
+    if (GroupMember* const member = each->member()) member->journal_advanced(boot_ns());
+  }
+  report_raft_logs();
   executor_.journal_advanced();
   follow_map();
   flush_outboxes();
@@ -238,11 +282,7 @@ void SimulatedProcess::end_turn(bool syncs) {
       more ? 0
            : std::min({boot_ns() + sleep_ms * consensus::kMillisecond, next_tick_, executor_.shards().next_deadline()});
   turn_.end();
-  for (const auto& [place, reply] : std::exchange(replies_, {})) {
-    const auto request = requests_.extract(place);
-    CHECK(!request.empty(), "a request is answered once");
-    request.mapped()(reply);
-  }
+  requests_.send();
 }
 
 }  // namespace capstan

@@ -1,9 +1,9 @@
-// One run of a server with one shard, from its start to its crash. It drives the production Executor and Shard in the
-// order of Worker's loop, without threads or sockets. The caller sets the simulated clocks before each call.
+// One run of a server, from its start to its crash: one worker with all shards and one journal. It drives the
+// production Router, Executor and Shard in the order of Worker's loop, without threads or sockets. The caller sets the
+// simulated clocks before each call.
 #pragma once
 
 #include <functional>
-#include <map>
 #include <memory>
 #include <string>
 #include <vector>
@@ -12,6 +12,7 @@
 #include "server/execution/executor.h"
 #include "server/node/membership/map_agent.h"
 #include "server/testing/command_model_testing.h"
+#include "server/testing/open_requests.h"
 #include "server/testing/simulated_disk.h"
 
 namespace capstan {
@@ -23,27 +24,20 @@ struct SimulatedRequest {
   std::vector<WatchedKey> watched;     // of a transaction
 };
 
-struct SimulatedReply {
-  std::string bytes;  // of a transaction: its commands' replies in a row, or a null array if it was aborted
-  unsigned node = 0;  // that evaluated the request
-
-  // The request may or may not have taken effect.
-  bool uncertain() const { return bytes.starts_with("-UNCERTAIN"); }
-  // The error promises that the request has had no effect.
-  bool refused() const;
-};
-
 class SimulatedProcess final : private ReplySink, private PeerTransport {
  public:
-  using OnReply = std::function<void(const SimulatedReply&)>;
+  using OnReply = OpenRequests::OnReply;
+  // Changes a request's level or route after the Router has seen it: a deliberate bug that the checks have to find.
+  using Mutation = std::function<void(SimulatedRequest&, Result<Router::Route>&)>;
   struct Hooks {
-    std::function<void(unsigned to, const consensus::Message&)> send_raft;
+    std::function<void(unsigned to, ShardId, const consensus::Message&)> send_raft;
     std::function<void(unsigned to, std::string_view messages)> send;
     // A command of this or another node's client was evaluated. A transaction's record is not committed yet.
     std::function<void(Shard&, uint64_t client, std::string_view reply)> evaluated;
-    std::function<void(uint64_t client)> blocked;
-    std::function<void(Shard&, const Record&)> joined;  // a weak write
+    std::function<void(ShardId, uint64_t client)> blocked;
+    std::function<void(Shard&, const Record&)> joined;  // of any log
     std::function<void(Shard&)> raft_advanced;          // before committed entries can be compacted
+    Mutation mutation;                                  // usually empty
   };
 
   // Recovers from the disk, which outlives the process.
@@ -56,14 +50,14 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   MapAgent& map_agent() { return map_agent_.value(); }
   Executor& executor() { return executor_; }
   const ConsistencyRules& consistency_rules() const { return rules_; }
-  Shard& shard() { return executor_.shards()[0]; }
+  Shard& shard(ShardId id = 0) { return executor_.shards()[id]; }
   size_t unanswered() const { return requests_.size(); }
   // Returns the size of the largest message about writer logs since the last call.
   size_t take_largest_message() { return std::exchange(largest_message_, 0); }
 
   // --- events
   void submit(SimulatedRequest request, OnReply on_reply);
-  void receive_raft(unsigned node, const consensus::Message& message);
+  void receive_raft(unsigned node, ShardId id, const consensus::Message& message);
   void receive(unsigned node, std::string_view messages);
   // kNoPeer: the link is down.
   void set_link(unsigned node, consensus::PeerId peer);
@@ -82,7 +76,7 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
  private:
   void deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) override;
   void finish_task(std::unique_ptr<Task> task, std::string_view reply) override;
-  void task_blocked(const Task& task) override { hooks_.blocked(task.reply_to.client); }
+  void task_blocked(const Task& task) override { hooks_.blocked(task.shard, task.reply_to.client); }
   std::shared_ptr<const bool> publish_events(std::span<const Event>) override { return nullptr; }
   void note_evaluated(ShardId id, uint64_t client, std::string_view reply) override;
   void account(const CommandSpec&, std::span<const std::string_view>, int64_t, std::string_view, uint64_t,
@@ -90,6 +84,11 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   void count_forwarded() override {}
   resp::OutputBuffer& to_peer(unsigned node) override { return outboxes_[node]; }
 
+  void open_shard(ShardId id, const Shard::Options& options);
+  Result<Router::Route> route(const SimulatedRequest& request) const;
+  void run_on_shard(const RequestOrigin& origin, ShardId id, const SimulatedRequest& request);
+  void scatter(RequestOrigin origin, const std::vector<Part>& parts, const SimulatedRequest& request);
+  void report_raft_logs();
   void dispatch(unsigned node, std::span<const std::string_view> words);
   void tick();
   void follow_map();
@@ -109,9 +108,7 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   std::optional<MapAgent> map_agent_;
   std::vector<bool> connected_;
   std::vector<resp::OutputBuffer> outboxes_;
-  std::map<uint64_t, OnReply> requests_;                      // by place
-  std::vector<std::pair<uint64_t, SimulatedReply>> replies_;  // until the journal is written
-  uint64_t last_place_ = 0;
+  OpenRequests requests_;
   unsigned answering_node_ = 0;  // this one, except while an answer is received
   consensus::Time wake_at_ = 0;
   consensus::Time next_tick_ = 0;

@@ -13,15 +13,21 @@ namespace {
 using consensus::Index;
 using Operation = SimulationHistory::Operation;
 
-std::string show(const Operation& operation) {
-  std::string text;
-  for (const CommandWords& words : operation.commands) {
-    for (size_t i = 0; i < std::min<size_t>(words.size(), 8); ++i) text += (i == 0 ? "" : " ") + words[i].substr(0, 40);
-    if (words.size() > 8) text += " …";
-    if (&words != &operation.commands.back()) text += "; ";
-  }
-  return text;
-}
+// The replica whose state stands for the shard's.
+struct Witness {
+  Witness(const SimulatedCluster& cluster, ShardId shard)
+      : keys(cluster.keys(shard)),
+        keyspace(cluster.homes(shard)[0]->keyspace(shard)),
+        member(*cluster.homes(shard)[0]->member(shard)) {}
+
+  const ShardKeys& keys;
+  lmdb_store::Keyspace& keyspace;
+  const GroupMember& member;
+  const std::string counter = keys.key(SimulationHistory::kCounter);
+  const std::string pool = keys.key(SimulationHistory::kPool);
+};
+
+std::string show(const Operation& operation) { return describe_commands(operation.commands); }
 
 // Of the reply to GET or INCR.
 int64_t number_in(std::string_view reply) {
@@ -30,16 +36,16 @@ int64_t number_in(std::string_view reply) {
   return std::stoll(std::string(reply.substr(1)));
 }
 
-bool counts(const Operation& operation) {
+bool counts(const Operation& operation, const Witness& replica) {
   const std::string& key = operation.commands[0][1];
-  return key == SimulationHistory::kCounter || key == SimulationHistory::kPool;
+  return key == replica.counter || key == replica.pool;
 }
 
 // What replies say, in the log's order, and what is there in the end.
-std::string check_replies(const std::vector<const Operation*>& order, const SimulatedNode& replica) {
+std::string check_replies(const std::vector<const Operation*>& order, const Witness& replica) {
   CommandModel model;
   for (const Operation* const operation : order) {
-    if (counts(*operation)) continue;
+    if (counts(*operation, replica)) continue;
     for (size_t i = 0; i < operation->commands.size(); ++i) {
       const std::string& told = operation->replies[i];
       const std::string wanted = model.run(operation->commands[i], told);
@@ -48,9 +54,10 @@ std::string check_replies(const std::vector<const Operation*>& order, const Simu
              wanted;
     }
   }
-  for (const std::string& key : CommandSource::keys()) {
+  for (const std::string& name : CommandSource::keys()) {
+    const std::string key = replica.keys.key(name);
     KeyState state;
-    if (replica.keyspace().reader().state_of(0, key, state) != model.has(key)) {
+    if (replica.keyspace.reader().state_of(0, key, state) != model.has(key)) {
       return key + (model.has(key) ? " is missing" : " is there");
     }
   }
@@ -81,7 +88,7 @@ std::string check_times(const std::vector<const Operation*>& order) {
   return {};
 }
 
-std::string check_history(const SimulationHistory& history, const SimulatedNode& replica) {
+std::string check_history(const SimulationHistory& history, const Witness& replica) {
   std::vector<const Operation*> order;
   for (const Operation& operation : history.operations) {
     const auto there = operation.wrote ? history.committed.find(operation.position) : history.committed.end();
@@ -102,12 +109,13 @@ std::string check_history(const SimulationHistory& history, const SimulatedNode&
   return wrong.empty() ? check_times(order) : wrong;
 }
 
-std::string check_states(const SimulatedCluster& cluster, const SimulatedNode& replica) {
-  for (const auto& node : cluster.homes()) {
-    for (const std::string& key : CommandSource::keys()) {
+std::string check_states(const SimulatedCluster& cluster, ShardId shard, const Witness& replica) {
+  for (const auto& node : cluster.homes(shard)) {
+    for (const std::string& name : CommandSource::keys()) {
+      const std::string key = replica.keys.key(name);
       KeyState one, other;
-      const bool here = replica.keyspace().reader().state_of(0, key, one);
-      const bool there = node->keyspace().reader().state_of(0, key, other);
+      const bool here = replica.keyspace.reader().state_of(0, key, one);
+      const bool there = node->keyspace(shard).reader().state_of(0, key, other);
       if (here != there || (here && !(one == other))) return "replicas differ in " + key + " at " + node->name;
     }
   }
@@ -115,13 +123,13 @@ std::string check_states(const SimulatedCluster& cluster, const SimulatedNode& r
 }
 
 // "A record's context never falls below the previous one's."
-std::string check_contexts(const SimulationHistory& history, const SimulatedNode& replica) {
+std::string check_contexts(const SimulationHistory& history, const Witness& replica) {
   Record record;
   Clock before;
   RetiredWriters retired;
   for (const auto& [index, entry] : history.committed) {
     Decoder in(entry.record);
-    CHECK(decode_record_head_into(replica.member()->log(), in, record));
+    CHECK(decode_record_head_into(replica.member.log(), in, record));
     retired.complete(record.context);
     if (record.retires) retired.add(*record.retires, index);
     if (!record.context.covers(before)) return "the context of record " + std::to_string(index) + " falls back";
@@ -131,11 +139,10 @@ std::string check_contexts(const SimulationHistory& history, const SimulatedNode
 }
 
 // The counter never goes back, as clients see it.
-std::string check_counts(const SimulationHistory& history) {
+std::string check_counts(const SimulationHistory& history, const Witness& replica) {
   std::vector<const Operation*> by_begin;
   for (const Operation& operation : history.operations) {
-    const bool told =
-        operation.commands[0][1] == SimulationHistory::kCounter && operation.fate == Operation::Fate::kApplied;
+    const bool told = operation.commands[0][1] == replica.counter && operation.fate == Operation::Fate::kApplied;
     if (told) by_begin.push_back(&operation);
   }
   std::vector<const Operation*> by_end = by_begin;
@@ -156,25 +163,25 @@ std::string check_counts(const SimulationHistory& history) {
 }
 
 // What was added is taken by one client, or is there; but for what was lost with the power.
-std::string check_pool(const SimulationHistory& history, const SimulatedNode& replica) {
+std::string check_pool(const SimulationHistory& history, const Witness& replica) {
   std::map<std::string, int> found;
   std::set<std::string> added;
   KeyState left;
-  replica.keyspace().reader().state_of(0, SimulationHistory::kPool, left);
+  replica.keyspace.reader().state_of(0, replica.pool, left);
   for (const ElementState& element : left.elements()) ++found[element.id];
   for (const Operation& operation : history.operations) {
     const auto there = operation.wrote ? history.committed.find(operation.position) : history.committed.end();
     const bool happened = there != history.committed.end() && there->second == operation.entry;
-    if (operation.commands[0][1] != SimulationHistory::kPool || !happened) continue;
+    if (operation.commands[0][1] != replica.pool || !happened) continue;
     if (operation.commands[0][0] == "sadd") {
       added.insert(operation.commands[0][2]);
       continue;
     }
     for (const std::string& member : array_elements(operation.replies[0])) ++found[member];
   }
-  const auto origins = history.origins.find(SimulationHistory::kPool);
+  const auto origins = history.origins.find(replica.pool);
   for (const auto& [member, dot] : origins != history.origins.end() ? origins->second : std::map<std::string, Dot>()) {
-    if (replica.member()->writers().held().covers(dot)) added.insert(member);
+    if (replica.member.writers().held().covers(dot)) added.insert(member);
   }
   for (const std::string& member : added) {
     if (found[member] != 1) return member + " was found " + std::to_string(found[member]) + " times";
@@ -183,9 +190,9 @@ std::string check_pool(const SimulationHistory& history, const SimulatedNode& re
 }
 
 // All that was written and committed, in an order that rule 1 admits.
-State join_all(const SimulationHistory& history, const SimulatedNode& replica) {
+State join_all(const SimulationHistory& history, const Witness& replica) {
   State state;
-  const Clock& held = replica.member()->writers().held();
+  const Clock& held = replica.member.writers().held();
   for (bool moved = true; moved;) {
     moved = false;
     const auto take = [&](const Dot& dot, std::string_view bytes) {
@@ -196,9 +203,9 @@ State join_all(const SimulationHistory& history, const SimulatedNode& replica) {
       state.apply(*record);
       return moved = true;
     };
-    for (auto at = history.committed.upper_bound(state.applied()[replica.member()->log()]);
-         at != history.committed.end(); ++at) {
-      if (!take({replica.member()->log(), at->first}, at->second.record)) break;
+    for (auto at = history.committed.upper_bound(state.applied()[replica.member.log()]); at != history.committed.end();
+         ++at) {
+      if (!take({replica.member.log(), at->first}, at->second.record)) break;
     }
     for (const Dot& end : held) {
       for (Dot next{end.log, state.applied()[end.log] + 1}; next.number <= end.number; ++next.number) {
@@ -211,18 +218,30 @@ State join_all(const SimulationHistory& history, const SimulatedNode& replica) {
 
 }  // namespace
 
+std::string describe_commands(const std::vector<CommandWords>& commands) {
+  std::string text;
+  for (const CommandWords& words : commands) {
+    for (size_t i = 0; i < std::min<size_t>(words.size(), 8); ++i) text += (i == 0 ? "" : " ") + words[i].substr(0, 40);
+    if (words.size() > 8) text += " …";
+    if (&words != &commands.back()) text += "; ";
+  }
+  return text;
+}
+
 // The order in which a replica joined does not matter.
 std::string check_join(const SimulationHistory& history, const SimulatedCluster& cluster) {
-  const State state = join_all(history, *cluster.homes()[0]);
-  std::vector<std::string> keys = {SimulationHistory::kCounter, SimulationHistory::kPool};
+  const Witness replica(cluster, history.shard);
+  const State state = join_all(history, replica);
+  std::vector<std::string> keys = {replica.counter, replica.pool};
   for (const auto& [key, elements] : history.origins) keys.push_back(key);
-  keys.insert(keys.end(), CommandSource::keys().begin(), CommandSource::keys().end());
-  for (const auto& node : cluster.homes()) {
-    if (node->keyspace().meta().applied() != state.applied()) return "not everything is joined at " + node->name;
+  for (const std::string& name : CommandSource::keys()) keys.push_back(replica.keys.key(name));
+  for (const auto& node : cluster.homes(history.shard)) {
+    if (node->keyspace(history.shard).meta().applied() != state.applied())
+      return "not everything is joined at " + node->name;
     for (const std::string& key : keys) {
       KeyState here;
       const KeyState* const there = state.find(0, key);
-      const bool exists = node->keyspace().reader().state_of(0, key, here);
+      const bool exists = node->keyspace(history.shard).reader().state_of(0, key, here);
       if (exists != (there != nullptr) || (exists && !(here == *there)))
         return key + " is joined wrongly at " + node->name;
     }
@@ -231,11 +250,12 @@ std::string check_join(const SimulationHistory& history, const SimulatedCluster&
 }
 
 std::string check_simulation(const SimulationHistory& history, const SimulatedCluster& cluster) {
-  const SimulatedNode& replica = *cluster.homes()[0];
+  const Witness replica(cluster, history.shard);
   if (std::string wrong = check_history(history, replica); !wrong.empty()) return wrong;
   if (std::string wrong = check_contexts(history, replica); !wrong.empty()) return wrong;
-  if (std::string wrong = check_states(cluster, replica); !wrong.empty() || history.written.empty()) return wrong;
-  if (std::string wrong = check_counts(history); !wrong.empty()) return wrong;
+  if (std::string wrong = check_states(cluster, history.shard, replica); !wrong.empty() || history.written.empty())
+    return wrong;
+  if (std::string wrong = check_counts(history, replica); !wrong.empty()) return wrong;
   if (std::string wrong = check_pool(history, replica); !wrong.empty()) return wrong;
   return check_join(history, cluster);
 }

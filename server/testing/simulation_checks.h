@@ -1,4 +1,4 @@
-// Checks of a simulated run after the cluster has healed and converged. Each returns the violation, or an empty string.
+// Checks of one shard after the cluster has healed and converged. Each returns the violation, or an empty string.
 //
 // The linearizability check knows the order that the cluster itself chose: the log's. A command with an effect stands
 // at its record's index, one without behind the last record that its evaluation saw. The history is linearizable in
@@ -11,6 +11,9 @@
 #include "server/testing/simulation_history.h"
 
 namespace capstan {
+
+// Shortened, for messages.
+std::string describe_commands(const std::vector<CommandWords>& commands);
 
 // All checks.
 std::string check_simulation(const SimulationHistory& history, const SimulatedCluster& cluster);

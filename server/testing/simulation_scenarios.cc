@@ -135,7 +135,7 @@ Healing run_backlog(uint64_t seed, unsigned nodes, size_t writes) {
   });
   healing.unspread_bytes = alone.member()->writers().logs().bytes_above(fetched.held());
   run.check_convergence();
-  healing.rebuilds = run.statistics.rebuilds;
+  healing.rebuilds = run.statistics.shards[0].rebuilds;
   return healing;
 }
 
@@ -156,7 +156,7 @@ uint64_t run_lost_cause(uint64_t seed) {
   for (SimulatedNode* const node : {&first, &second}) run.cluster.start(*node);
   run.cluster.heal();
   run.check_convergence();
-  return run.statistics.orphans;
+  return run.statistics.shards[0].orphans;
 }
 
 }  // namespace capstan
