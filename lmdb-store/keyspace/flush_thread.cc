@@ -36,6 +36,14 @@ bool FlushThread::run_next() {
   return true;
 }
 
+void FlushThread::yield() {
+  if (thread_.joinable()) {
+    std::this_thread::yield();
+  } else {
+    run_next();
+  }
+}
+
 void FlushThread::run() {
   do {
     std::unique_lock lock(mutex_);

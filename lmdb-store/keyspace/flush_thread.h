@@ -26,6 +26,8 @@ class FlushThread {
   void submit(std::shared_ptr<FlushJob> job, Completions& completions, std::function<void()> done);
   // Runs the oldest waiting job on this thread. Returns false if there is none.
   bool run_next();
+  // For a caller that spins until its job has ended: gives way to the thread, or runs a job if there is no thread.
+  void yield();
 
  private:
   struct Task {

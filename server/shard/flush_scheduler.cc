@@ -3,7 +3,6 @@
 #include <spdlog/spdlog.h>
 
 #include <algorithm>
-#include <thread>
 #include <utility>
 
 #include "base/check.h"
@@ -159,7 +158,7 @@ Result<> FlushScheduler::flush_now(lmdb_store::Position position) {
 }
 
 void FlushScheduler::wait_for_job() {
-  for (; job_; std::this_thread::yield()) continue_flush(wall_ms());
+  for (; job_; thread_.yield()) continue_flush(wall_ms());
 }
 
 bool FlushScheduler::store_group(const StoredGroup& stored) {
