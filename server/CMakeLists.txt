@@ -29,7 +29,7 @@ capstan_batch(capstan-server replication replication/raft)
 capstan_batch(capstan-server replication/writers)
 capstan_batch(capstan-server replication/transfer)
 capstan_batch(capstan-server backup)
-capstan_batch(capstan-server shard shard/bulk)
+capstan_batch(capstan-server shard shard/bulk shard/commands shard/replica)
 capstan_batch(capstan-server shard/eviction shard/quorums)
 capstan_batch(capstan-server execution)
 capstan_batch(capstan-server client)
@@ -116,8 +116,9 @@ target_link_libraries(capstan-admin PRIVATE capstan-tools CLI11::CLI11)
 set_source_files_properties(admin/compatibility_test.cc config/config_test.cc PROPERTIES
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/group_simulation_test.cc
-    testing/feed_simulation_test.cc execution/executor_test.cc shard/shard_parts_test.cc
-    commands/data/streams/stream_test.cc testing/sharded_simulation_test.cc
+    testing/feed_simulation_test.cc execution/executor_test.cc commands/data/streams/stream_test.cc
+    testing/sharded_simulation_test.cc
+    BATCH shard/shard_parts_test.cc shard/commands/command_parts_test.cc shard/replica/replica_parts_test.cc
     BATCH tools/backup/catalog_test.cc tools/backup/flush_tracker_test.cc
     BATCH admin/info_cluster_test.cc admin/topology_test.cc client/pubsub/subscriptions_test.cc
           commands/data/common/arguments_test.cc commands/data/bitmaps/bits_test.cc

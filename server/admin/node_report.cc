@@ -27,7 +27,7 @@ ShardReport report_shard(const Executor& executor, Shard& shard) {
   report.rows = keyspace.rows().size();
   for (const Dot& dot : keyspace.meta().applied())
     report.unflushed_records += dot.number - std::min(dot.number, keyspace.meta().flushed()[dot.log]);
-  report.conflicts_read = shard.last_evaluation().conflicts().conflicts_read();
+  report.conflicts_read = shard.conflicts_read();
   report.stats = shard.stats();
   report.feed = shard.feed_stats();
   report.flushing = keyspace.flusher().flushing();

@@ -7,13 +7,12 @@ constexpr std::string_view kStandbyError = "READONLY You can't write against a s
 
 }  // namespace
 
-bool TargetGuard::refuses(const CommandSpec& spec, Call& call) const {
+std::string_view TargetGuard::refusal(const CommandSpec& spec) const {
   // The commands of a script are checked one by one.
-  if ((spec.flags & (kChangeFeed | kMayReplicate)) != 0) return false;
-  if ((spec.flags & (kAdmin | kReadonly | kWrite)) == kAdmin) return false;
-  if (!state_.loading && (spec.flags & kWrite) == 0) return false;
-  call.reply().error(state_.loading ? kLoadingError : kStandbyError);
-  return true;
+  if ((spec.flags & (kChangeFeed | kMayReplicate)) != 0) return {};
+  if ((spec.flags & (kAdmin | kReadonly | kWrite)) == kAdmin) return {};
+  if (!state_.loading && (spec.flags & kWrite) == 0) return {};
+  return state_.loading ? kLoadingError : kStandbyError;
 }
 
 }  // namespace capstan::backup

@@ -15,8 +15,8 @@ class TargetGuard {
 
   // Only a loader may change the users' keys. Not even expiry may, because the source may have extended the TTL.
   bool read_only() const { return state_.role != TargetState::Role::kPrimary; }
-  // Replies an error if the command may not run. Precondition: read_only().
-  bool refuses(const CommandSpec& spec, Call& call) const;
+  // Returns the error for a command that may not run, or else an empty string. Precondition: read_only().
+  std::string_view refusal(const CommandSpec& spec) const;
 
  private:
   TargetState state_;

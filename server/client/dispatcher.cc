@@ -295,22 +295,22 @@ void Dispatcher::run_here(Connection& connection, const CommandSpec& spec, std::
   resp::Writer writer(out, session.protocol, host_.hard_output_bytes(session.has(kSubscribed)));
   Call call = host_.turn().make_call(spec, words, session.database, writer, &state);
   const size_t before = out.size();
-  const Outcome outcome = host_.executor().run(shard, call, consistency, session.id);
-  if (outcome != Outcome::kDone && outcome != Outcome::kHeld) [[unlikely]] {
+  CommandResult result = host_.executor().run(shard, call, consistency, session.id);
+  if (!result.replied()) [[unlikely]] {
     const Request request{words, &spec, false, {consistency}};
     std::unique_ptr<Task> task =
         begin_task(connection, request, shard.id(), words, session.origin(open_place(connection, spec, words)));
     task->state = std::move(state);
-    return host_.executor().proceed(std::move(task), outcome, {});
+    return host_.executor().proceed(std::move(task), std::move(result), {});
   }
   const std::string_view reply = out.view().substr(before);
-  if (outcome == Outcome::kDone) [[likely]] {
+  if (result.outcome == Outcome::kDone) [[likely]] {
     host_.account(spec, words, watch_.lap_ns(), reply, session.id, host_.index());
     close_if_over_limit(connection, reply);
     return connection.end_reply(out);
   }
   // Places come later than this; nothing of them is in the buffer yet.
-  host_.executor().hold(shard, session.origin(connection.next_place()), consistency, reply);
+  host_.executor().hold(shard, session.origin(connection.next_place()), consistency, reply, std::move(result));
   out.truncate(before);
   connection.end_reply(out);
   open_place(connection, spec, words);

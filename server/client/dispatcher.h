@@ -1,5 +1,5 @@
 // From words to effects: finds the command, checks what must be checked, and sends it where it runs. In the ordinary
-// state (no flag set, shard on this worker) that is one look-up and Shard::run with the reply written in place.
+// state (no flag set, shard on this worker) that is one look-up and CommandRunner::run with the reply written in place.
 #pragma once
 
 #include <array>

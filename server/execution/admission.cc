@@ -48,7 +48,7 @@ bool is_blind(const Task& task) {
 bool has_applied_token(const Task& task, const Shard& shard) {
   if (task.consistency.after.empty()) return true;
   const std::optional<Clock> clock = token_clock(task.consistency.after, shard.id());
-  return clock && shard.has_applied(*clock);
+  return clock && shard.clocks().has_applied(*clock);
 }
 
 // WAITSETTLED asks for the digests of no keys. Other commands go on without writes that are lost for good.
@@ -63,7 +63,7 @@ bool has_applied_contexts(const Task& task, const Shard& shard) {
   bool applied = true;
   task.for_each_command([&](const CommandSpec& spec, Database, std::span<const std::string_view> words) {
     const std::optional<Clock> context = required_clock(spec, words);
-    applied &= !context || shard.has_applied(*context);
+    applied &= !context || shard.clocks().has_applied(*context);
   });
   return applied;
 }
@@ -76,9 +76,10 @@ bool is_young_enough(Task& task, Shard& shard) {
   const consensus::Time now = boot_ns();
   consensus::Time& since = task.current_since_ns;
   if (since < 0) since = std::max<int64_t>(now - task.consistency.max_age_ms * consensus::kMillisecond, 0);
-  const GroupMember& member = *shard.member();
-  if (!member.current_since(since)) return false;
-  if (!has_quorums(shard) || (since + kSettlingTime <= now && member.current_since(since + kSettlingTime))) return true;
+  const ReplicaView replica = shard.replica();
+  if (!replica.current_since(since)) return false;
+  if (!has_quorums(shard) || (since + kSettlingTime <= now && replica.current_since(since + kSettlingTime)))
+    return true;
   return shard.quorums()->coordinator().fresh_since(since / consensus::kMillisecond + 1);
 }
 
@@ -104,7 +105,7 @@ Admission::Verdict Admission::check(Task& task) {
     if (task.as<OwnedArguments>() && may_block(*task.spec, task.words())) {
       return refused("ERR a command that waits for elements needs the level STRONG where a shard has several replicas");
     }
-    if (!task.remote && shards_.placement() == nullptr && shard.member() == nullptr) {
+    if (!task.remote && shards_.placement() == nullptr && !shard.replica().exists()) {
       return refused("CLUSTERDOWN bootstrap incomplete: all nodes of a new cluster must connect once");
     }
   }

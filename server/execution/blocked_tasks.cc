@@ -59,7 +59,8 @@ void BlockedTasks::make_ready(const Key& key, Queue& queue) {
   if (!std::exchange(queue.ready, true)) ready_.push_back(key);
 }
 
-void BlockedTasks::note(const Record& record) {
+void BlockedTasks::wake_waiters(const Record& record) {
+  if (empty()) return;
   for (const Database database : record.clears) {
     for (auto& [key, queue] : queues_) {
       if (key.database == database && key.kind == ElementKind::kEntry) make_ready(key, queue);

@@ -20,10 +20,11 @@
 
 #include "quorum/model/record.h"
 #include "server/execution/task.h"
+#include "server/shard/commands/record_observer.h"
 
 namespace capstan {
 
-class BlockedTasks {
+class BlockedTasks final : public RecordObserver {
  public:
   // What a task waits for: elements of that kind.
   struct Key {
@@ -48,9 +49,13 @@ class BlockedTasks {
   // Preconditions: its state is an Awaited, blocked_since_ms is set, and its caller has no other task here.
   void add(std::unique_ptr<Task> task);
 
-  // What a record did: keys that it gave elements for which somebody waits become ready. So do streams that it
-  // removed, or that lost a consumer group.
-  void note(const Record& record);
+  // A key becomes ready when STRONG commands can see new elements in it: at the proposal of this node's own records,
+  // and when another node's weak write is applied. So does a stream that is removed or loses a consumer group.
+  bool wants_records() const override { return !empty(); }
+  void on_proposal(const Record& record, bool) override { wake_waiters(record); }
+  void on_applied(const Record& record) override {
+    if (!record.dot.log.agreed()) wake_waiters(record);
+  }
   // A waiter for the key has met a bulk write. The key becomes ready again with retry_deferred().
   void defer(const Key& key) { deferred_.insert(key); }
   void retry_deferred();
@@ -92,6 +97,7 @@ class BlockedTasks {
   // INT64_MAX: none.
   static int64_t deadline_ms(const Task& task);
   std::unique_ptr<Task> take_of(const Caller& caller);
+  void wake_waiters(const Record& record);
   void make_ready(const Key& key, Queue& queue);
 
   absl::btree_map<Turn, std::unique_ptr<Task>> tasks_;

@@ -62,13 +62,13 @@ BOOST_AUTO_TEST_CASE(keys_are_ready_once_and_in_order) {
   blocked.add(task(1, {"a", "b"}));
   Record record;
   record.keys = {put("x"), put("b"), put("a")};
-  blocked.note(record);
-  blocked.note(record);
+  blocked.on_proposal(record, true);
+  blocked.on_proposal(record, true);
   BOOST_TEST(blocked.any_ready());
   BOOST_TEST(blocked.next_ready()->name == "b");
   BOOST_TEST(blocked.next_ready()->name == "a");
   BOOST_TEST(!blocked.next_ready());
-  blocked.note(record);
+  blocked.on_proposal(record, true);
   BOOST_TEST(blocked.any_ready());
 }
 
@@ -77,10 +77,10 @@ BOOST_AUTO_TEST_CASE(who_waits_for_a_list_is_not_woken_by_a_sorted_set) {
   blocked.add(task(1, {"a"}));
   Record record;
   record.keys = {put("a", ElementKind::kScore)};
-  blocked.note(record);
+  blocked.on_proposal(record, true);
   BOOST_TEST(!blocked.any_ready());
   blocked.add(task(2, {"a"}, 1000, 0, "bzpopmin"));
-  blocked.note(record);
+  blocked.on_proposal(record, true);
   const std::optional<BlockedTasks::Key> key = blocked.next_ready();
   BOOST_REQUIRE(key);
   BlockedTasks::Turn turn;
@@ -93,13 +93,13 @@ BOOST_AUTO_TEST_CASE(only_elements_that_are_put_count) {
   blocked.add(task(1, {"a"}));
   Record record;
   record.keys = {put("a", ElementKind::kMember)};
-  blocked.note(record);
+  blocked.on_proposal(record, true);
   record.keys = {put("a")};
   record.keys[0].elements[0].action = ElementEffect::Action::kRemove;
-  blocked.note(record);
+  blocked.on_proposal(record, true);
   record.keys = {put("a")};
   record.keys[0].database = 1;
-  blocked.note(record);
+  blocked.on_proposal(record, true);
   BOOST_TEST(!blocked.any_ready());
 }
 

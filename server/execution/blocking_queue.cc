@@ -4,14 +4,15 @@
 
 #include "base/check.h"
 #include "server/execution/forwarding.h"
+#include "server/shard/commands/key_digests.h"
 
 namespace capstan {
 
-void BlockingQueue::block(std::unique_ptr<Task> task) {
+void BlockingQueue::block(std::unique_ptr<Task> task, const CommandResult& result) {
   if (task->remote && !host_.peers.connected(task->reply_to.worker)) return;
   // A read-only leader may have inherited a push, which wakes nobody when it commits.
   Shard& shard = shards_[task->shard];
-  if (shard.member() != nullptr && !shard.member()->serves() && shard.last_evaluation().saw_unsettled())
+  if (shard.replica().exists() && !shard.replica().can_propose() && result.saw_unsettled)
     return replies_.fail(std::move(task), "TRYAGAIN an earlier write to the key has not committed yet");
   if (task->blocked_since_ms == 0) task->blocked_since_ms = host_.turn.monotonic_now_ms();
   if (task->client_departed) return end(std::move(task), Unblock::kAbandoned);
@@ -24,6 +25,7 @@ void BlockingQueue::block(std::unique_ptr<Task> task) {
     host_.sink.task_blocked(*task);
   }
   blocked_.add(std::move(task));
+  shard.add_observer(blocked_);
 }
 
 // A client sends a new serial only when it has given up the earlier ones. Those must not take an element.
@@ -50,19 +52,20 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
     Shard& shard = shards_[task->shard];
     if (!shard.serves(Level::kStrong)) return leave(shard.id());
     // XREADGROUP ends with an error when its stream is gone.
-    const bool emptied = key.kind != ElementKind::kEntry &&
-                         shard.digest(KeyRef(key.database, key.name), Level::kStrong, host_.turn.now_ms()) == 0;
+    const bool emptied =
+        key.kind != ElementKind::kEntry &&
+        shard.digests().visible(KeyRef(key.database, key.name), Level::kStrong, host_.turn.now_ms()) == 0;
     if (emptied) return;
     Awaited& state = static_cast<Awaited&>(*task->state);
     state.woken_by = key.name;
     reply_.clear();
-    const Outcome outcome = runner_.run(*task, shard, reply_);
+    CommandResult result = runner_.run(*task, shard, reply_);
     state.woken_by.reset();  // the task may outlive `key`
-    if (outcome == Outcome::kWait) blocked_.defer(key);
-    if (outcome == Outcome::kBlock || outcome == Outcome::kWait) continue;
+    if (result.outcome == Outcome::kWait) blocked_.defer(key);
+    if (result.outcome == Outcome::kBlock || result.outcome == Outcome::kWait) continue;
     std::unique_ptr<Task> served = blocked_.take(turn);
     rerun_copies(*served);
-    reply(std::move(served), outcome);
+    reply(std::move(served), std::move(result));
   }
 }
 
@@ -78,16 +81,16 @@ void BlockingQueue::end(std::unique_ptr<Task> task, Unblock how) {
   if (!shard.serves(Level::kStrong)) return queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
   if (how == Unblock::kNo) task->unblock = Unblock::kAsTimeout;
   reply_.clear();
-  const Outcome outcome = runner_.end_unblocked(*task, shard, reply_);
+  CommandResult result = runner_.end_unblocked(*task, shard, reply_);
   host_.account(*task, {.spec = task->spec, .args = task->words()}, task->elapsed_ns, reply_.view());
   if (task->remembers_unblock()) rerun_copies(*task);
   task->unblock = how;
-  reply(std::move(task), outcome);
+  reply(std::move(task), std::move(result));
 }
 
-void BlockingQueue::reply(std::unique_ptr<Task> task, Outcome outcome) {
-  if (outcome == Outcome::kHeld) return pending_.hold(std::move(task), reply_.view());
-  CHECK(outcome == Outcome::kDone);
+void BlockingQueue::reply(std::unique_ptr<Task> task, CommandResult&& result) {
+  if (result.outcome == Outcome::kHeld) return pending_.hold(std::move(task), reply_.view(), std::move(result));
+  CHECK(result.outcome == Outcome::kDone);
   replies_.complete(std::move(task), reply_.view());
 }
 

@@ -4,6 +4,7 @@
 
 #include <memory>
 
+#include "server/execution/blocked_tasks.h"
 #include "server/execution/task_runner.h"
 
 namespace capstan {
@@ -20,7 +21,8 @@ class BlockingQueue {
         pending_(pending),
         runner_(runner) {}
 
-  void block(std::unique_ptr<Task> task);
+  // `result` is that of the attempt which found nothing.
+  void block(std::unique_ptr<Task> task, const CommandResult& result);
   // Runs the tasks whose keys have got elements. Call it before any other command is evaluated.
   void serve() {
     while (blocked_.any_ready()) serve(*blocked_.next_ready());
@@ -38,7 +40,7 @@ class BlockingQueue {
   void end(std::unique_ptr<Task> task, Unblock how);
   void fail_abandoned_requests(const Task& task);
   void rerun_copies(const Task& ended);
-  void reply(std::unique_ptr<Task> task, Outcome outcome);
+  void reply(std::unique_ptr<Task> task, CommandResult&& result);
   void put_back(std::vector<std::unique_ptr<Task>> tasks);
   void unblock_queued(Task* task, Unblock how);
 

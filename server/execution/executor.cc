@@ -6,6 +6,7 @@
 #include "server/execution/task_tracing.h"
 #include "server/process/stopwatch.h"
 #include "server/shard/bulk/bulk_applier.h"
+#include "server/shard/commands/record_committer.h"
 #include "server/shard/eviction/evictor.h"
 #include "server/shard/quorums/shard_quorums.h"
 
@@ -34,7 +35,7 @@ Executor::Executor(const ExecutorHost& host, uint64_t seed)
       sessions_(host_, shards_, pending_),
       forwarder_(host_, shards_, queues_, replies_, sessions_, seed),
       admission_(shards_, sessions_, forwarder_),
-      runner_(host_, blocked_, sessions_, pending_),
+      runner_(host_, sessions_, pending_),
       blocking_(host_, shards_, blocked_, queues_, replies_, pending_, runner_) {}
 
 Executor::~Executor() = default;
@@ -90,12 +91,13 @@ void Executor::run_forwarded(const ForwardedCommand& command, std::span<const st
   resp::Writer writer = command.reply_writer(scratch_);
   Call call = host_.turn.make_call(*command.spec, arguments, command.database, writer, &state);
   Stopwatch watch;
-  const Outcome outcome = run(shard, call, command.consistency, command.reply_to.client);
-  if (outcome != Outcome::kDone && outcome != Outcome::kHeld) return proceed(as_task(), outcome, {});
+  CommandResult result = run(shard, call, command.consistency, command.reply_to.client);
+  if (!result.replied()) return proceed(as_task(), std::move(result), {});
   host_.sink.note_evaluated(command.shard, command.reply_to.client, scratch_.view());
   host_.sink.account(*command.spec, arguments, watch.lap_ns(), scratch_.view(), command.reply_to.client,
                      command.reply_to.worker);
-  if (outcome == Outcome::kHeld) return hold(shard, command, command.consistency, scratch_.view());
+  if (result.outcome == Outcome::kHeld)
+    return hold(shard, command, command.consistency, scratch_.view(), std::move(result));
   host_.sink.deliver(command.reply_to, scratch_.view(), shard.keyspace().slots().keys(command.database));
 }
 
@@ -103,8 +105,8 @@ void Executor::submit(std::unique_ptr<Task> task) {
   if (!shards_.accepts(task->shard)) [[unlikely]]
     return refuse_for_closed_shard(std::move(task));
   scratch_.clear();
-  const Outcome outcome = try_now(*task, scratch_);
-  proceed(std::move(task), outcome, scratch_.view());
+  CommandResult result = try_now(*task, scratch_);
+  proceed(std::move(task), std::move(result), scratch_.view());
 }
 
 void Executor::submit_to(std::string_view node, std::unique_ptr<Task> task) {
@@ -117,13 +119,13 @@ void Executor::submit_to(std::string_view node, std::unique_ptr<Task> task) {
   submit(std::move(task));
 }
 
-Outcome Executor::try_now(Task& task, resp::OutputBuffer& out) {
+CommandResult Executor::try_now(Task& task, resp::OutputBuffer& out) {
   if (task.consistency.trace.sampled) [[unlikely]]
     task.trace = std::make_unique<TaskTrace>(task.consistency.trace, task.shard, task.remote);
   return queues_.contains(ClientShard(task)) ? Outcome::kAgain : attempt(task, out);
 }
 
-Outcome Executor::attempt(Task& task, resp::OutputBuffer& out) {
+CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   Shard& shard = shards_[task.shard];
   if (task.unblock != Unblock::kNo && !task.remembers_unblock()) [[unlikely]] {
     write_unblocked(task.unblock, task.protocol, out);
@@ -155,12 +157,14 @@ Outcome Executor::attempt(Task& task, resp::OutputBuffer& out) {
   if (!reply_window().admits(task) && !task.state) [[unlikely]]
     return throttle(task, out);
   blocking_.serve();
-  const Outcome outcome = task.trace ? run_traced(host_, runner_, task, shard, out) : runner_.run(task, shard, out);
+  CommandResult result = task.trace ? run_traced(host_, runner_, task, shard, out) : runner_.run(task, shard, out);
+  const Outcome outcome = result.outcome;
   // Time spent in or behind a sliced command that advances does not count towards the timeouts.
-  const bool advances = outcome == Outcome::kAgain ? shard.last_evaluation().locks().any_held()
+  const bool advances = outcome == Outcome::kAgain ? shard.records().evaluation().locks().any_held()
                                                    : outcome == Outcome::kWait && shard.bulk_applier().makes_progress();
   if (advances && !task.remote) task.parked_since_ms = host_.turn.monotonic_now_ms();
-  return outcome == Outcome::kWait ? await_bulk_write(task, out) : outcome;
+  if (outcome == Outcome::kWait) result.outcome = await_bulk_write(task, out);
+  return result;
 }
 
 Outcome Executor::await_bulk_write(Task& task, resp::OutputBuffer& out) {
@@ -189,10 +193,11 @@ int64_t Executor::waited_ms(const Task& task) const {
   return task.parked_since_ms == 0 ? 0 : host_.turn.monotonic_now_ms() - task.parked_since_ms;
 }
 
-void Executor::proceed(std::unique_ptr<Task> task, Outcome outcome, std::string_view reply) {
+void Executor::proceed(std::unique_ptr<Task> task, CommandResult&& result, std::string_view reply) {
+  const Outcome outcome = result.outcome;
   if (outcome == Outcome::kDone) return replies_.complete(std::move(task), reply);
-  if (outcome == Outcome::kHeld) return pending_.hold(std::move(task), reply);
-  if (outcome == Outcome::kBlock) return blocking_.block(std::move(task));
+  if (outcome == Outcome::kHeld) return pending_.hold(std::move(task), reply, std::move(result));
+  if (outcome == Outcome::kBlock) return blocking_.block(std::move(task), result);
   const std::optional<unsigned> node = outcome == Outcome::kWait ? forwarder_.destination(*task) : std::nullopt;
   if (node) return forwarder_.send(std::move(task), *node);
   enqueue(std::move(task), outcome);
@@ -225,20 +230,21 @@ void Executor::prefetch(Task& task) {
   if (!task.as<OwnedArguments>() || writes_parked_) return;
   Shard& shard = shards_[task.shard];
   const Call call{.spec = task.spec, .args = task.words(), .database = task.database};
-  if (!shard.resident(*task.spec, call, task.level())) shard.fetch([] {});
+  shard.prefetch(call, task.level());
 }
 
 void Executor::run_queue(const ClientShard& key) {
   while (Task* const task = queues_.runnable_front(key)) {
     scratch_.clear();
-    const Outcome outcome = attempt(*task, scratch_);
+    CommandResult result = attempt(*task, scratch_);
+    const Outcome outcome = result.outcome;
     const std::optional<unsigned> node = outcome == Outcome::kWait ? forwarder_.destination(*task) : std::nullopt;
     if (node) {
       forwarder_.send(queues_.pop(key), *node);
     } else if (outcome == Outcome::kWait || outcome == Outcome::kFetch || outcome == Outcome::kAgain) {
       return wait(key, outcome);
     } else {
-      proceed(queues_.pop(key), outcome, scratch_.view());
+      proceed(queues_.pop(key), std::move(result), scratch_.view());
     }
   }
 }
@@ -247,11 +253,6 @@ void Executor::run_queue(const ClientShard& key) {
 
 void Executor::unblock(uint64_t client, ShardId shard, Unblock how) {
   if (!forwarder_.unblock(client, how)) blocking_.unblock({client, shard}, how);
-}
-
-void Executor::note_joined(const Record& record) {
-  // Records of log R wake blocked clients earlier, when they are proposed.
-  if (!blocked_.empty() && !record.dot.log.agreed()) blocked_.note(record);
 }
 
 // ---- other nodes
@@ -285,11 +286,7 @@ Result<> Executor::on_replica_message(unsigned node, ShardId shard, std::span<co
     shards_[shard].add_shared_reads(words[3]);
     return {};
   }
-  GroupMember* const member = shards_[shard].member();
-  if (member == nullptr) return {};
-  const std::string& name = host_.nodes().all[node].name;
-  return words[0] == kWritersMessage ? member->receive_writers(name, words, boot_ns())
-                                     : member->receive_rebuild(name, words, boot_ns());
+  return shards_[shard].driver().receive(host_.nodes().all[node].name, words, boot_ns());
 }
 
 void Executor::on_peer_connected(unsigned node) {
@@ -331,11 +328,14 @@ bool Executor::turn(int64_t now_ms) {
   bool more = false;
   bool parked = false;
   for (const auto& shard : shards_) {
-    const uint64_t records_before = shard->stats().records;
     more |= shard->turn(now_ms);
-    if (shard->stats().records != records_before && !blocked_.empty()) blocked_.note(shard->last_record());
-    // Keys have expired or were evicted.
-    if (!shard->events().empty()) shard->clustered() ? pending_.hold_events(*shard) : runner_.publish_events(*shard);
+    for (CommandResult& result : shard->records().take_background_results()) {
+      if (shard->clustered()) {
+        pending_.hold_events(*shard, std::move(result));
+      } else {
+        host_.sink.publish_events(result.events);
+      }
+    }
     parked |= shard->overloaded();
     if (shard->bulk_guard().should_retry(now_ms)) {
       blocked_.retry_deferred();

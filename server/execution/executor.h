@@ -46,13 +46,14 @@ class Executor {
   }
   // Precondition: runs_at_once(). After kHeld, take the reply back and hold() it. After any other outcome but kDone,
   // nothing was replied: make a task and proceed() with it.
-  Outcome run(Shard& shard, Call& call, const BasicConsistency& consistency, uint64_t client) {
+  CommandResult run(Shard& shard, Call& call, const BasicConsistency& consistency, uint64_t client) {
     blocking_.serve();
     shard.notices().set_caller(client, consistency.level);
     return runner_.run(shard, call, consistency);
   }
-  void hold(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view reply) {
-    pending_.hold(shard, origin, consistency, reply);
+  void hold(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view reply,
+            CommandResult&& result) {
+    pending_.hold(shard, origin, consistency, reply, std::move(result));
   }
   // A command from another worker.
   void run_forwarded(const ForwardedCommand& command, std::span<const std::string_view> arguments);
@@ -63,8 +64,8 @@ class Executor {
   // Runs a LOCAL read on that node's replica, or fails it. A single node ignores the name.
   void submit_to(std::string_view node, std::unique_ptr<Task> task);
   // The two halves of submit(), for callers that handle kDone themselves.
-  Outcome try_now(Task& task, resp::OutputBuffer& out);
-  void proceed(std::unique_ptr<Task> task, Outcome outcome, std::string_view reply);
+  CommandResult try_now(Task& task, resp::OutputBuffer& out);
+  void proceed(std::unique_ptr<Task> task, CommandResult&& result, std::string_view reply);
   // A local client has closed its connection, at least for sending. Its blocking command ends, and its commands no
   // longer wait for a leader: the client may have timed out and sent them again. Not to be called from a ReplySink.
   void client_departed(uint64_t client);
@@ -75,8 +76,6 @@ class Executor {
   void unblock_call(unsigned node, uint64_t call, Unblock how) { blocking_.unblock_call(node, call, how); }
   // When the next one times out, on the monotonic clock; INT64_MAX: never.
   int64_t next_timeout_ms() const { return blocked_.any_ready() ? 0 : blocked_.next_deadline_ms(); }
-  // A weak write was applied, which may give a blocked task its element.
-  void note_joined(const Record& record);
 
   // --- other nodes
   // Submits a task that decode_call() made.
@@ -119,7 +118,7 @@ class Executor {
   size_t waiting_tasks() const { return queues_.tasks(); }
 
  private:
-  Outcome attempt(Task& task, resp::OutputBuffer& out);
+  CommandResult attempt(Task& task, resp::OutputBuffer& out);
   Result<> on_quorum_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
   Outcome await_bulk_write(Task& task, resp::OutputBuffer& out);
   Outcome throttle(Task& task, resp::OutputBuffer& out);

@@ -23,9 +23,9 @@ bool LocalReplica::is_catching_up(const ShardPlacement& placement, consensus::Ti
   const cluster::PlacedReplica* const own = cluster::replica_on(switching ? placement.next : placement.replicas, node_);
   if (own == nullptr) return false;
   if (!exists(placement)) return true;
-  const GroupMember& member = *shard_.member();
-  const bool lacks_vote = own->voter && !switching && !member.votes();
-  return lacks_vote || !member.whole() || !member.group().current_since(now - kTolerableLag);
+  const ReplicaView replica = shard_.replica();
+  const bool lacks_vote = own->voter && !switching && !replica.votes();
+  return lacks_vote || !replica.is_complete() || !replica.raft().current_since(now - kTolerableLag);
 }
 
 Result<bool> LocalReplica::create_if_missing(const ShardPlacement& placement) {
@@ -41,8 +41,7 @@ Result<bool> LocalReplica::create_if_missing(const ShardPlacement& placement) {
 }
 
 bool LocalReplica::delete_if_obsolete(const ShardPlacement& placement) {
-  if (!shard_.founded_as() || exists(placement) || shard_.member()->group().leads() ||
-      shard_.keyspace().flusher().flushing())
+  if (!shard_.founded_as() || exists(placement) || shard_.replica().leads() || shard_.keyspace().flusher().flushing())
     return false;
   last_served_ = last_served();
   shard_.delete_replica();
@@ -56,7 +55,7 @@ void LocalReplica::update_coordination(const ShardPlacement& placement) {
   if (coordinates) {
     last_served_.clear();
   } else if (shard_.serves(Level::kLocal)) {
-    last_served_ = shard_.member()->wire_clock();
+    last_served_ = shard_.clocks().visible_at(Level::kLocal);
   }
   shard_.set_coordinates(coordinates);
 }
@@ -64,8 +63,8 @@ void LocalReplica::update_coordination(const ShardPlacement& placement) {
 // A replica that no longer coordinates, or not yet, may still lead.
 Clock LocalReplica::last_served() const {
   Clock served = last_served_;
-  if (shard_.member() != nullptr && !shard_.coordinates())
-    served.set(shard_.log(), std::max(served[shard_.log()], shard_.member()->applied()));
+  if (shard_.replica().exists() && !shard_.coordinates())
+    served.set(shard_.log(), std::max(served[shard_.log()], shard_.replica().applied_index()));
   return served;
 }
 
@@ -77,15 +76,11 @@ bool LocalReplica::advance(const ShardPlacement& placement, bool idle, consensus
     must_settle_.reset();
     completed_ = reported_damage_ = false;
   }
-  GroupMember& member = *shard_.member();
   if (now >= next_reminder_) {
     next_reminder_ = now + kReminderInterval;
-    member.writers().restart_exchange();
-    // A restarted replica learns only from a new Raft entry what has settled.
-    if (placement.phase == MovePhase::kJoint) member.settle_all(now);
-    if (placement.phase == MovePhase::kForced) member.force_sole_voter(node_, now);
+    shard_.control().drive_move(placement.phase, node_, now);
   }
-  completed_ = completed_ || (member.whole() && has_completed(placement, idle, now));
+  completed_ = completed_ || (shard_.replica().is_complete() && has_completed(placement, idle, now));
   if (!needs_leaving_replica(placement)) return completed_;
   if (!std::exchange(reported_damage_, true))
     log_warning("shard " + std::to_string(shard_.id()) + ": the move waits until this replica has no damaged keys");
@@ -101,38 +96,34 @@ bool LocalReplica::needs_leaving_replica(const ShardPlacement& placement) const 
 }
 
 bool LocalReplica::has_completed(const ShardPlacement& placement, bool idle, consensus::Time now) {
-  const GroupMember& member = *shard_.member();
+  const ReplicaView replica = shard_.replica();
   const bool stays = cluster::replica_on(placement.next, node_) != nullptr;
   if (placement.phase == MovePhase::kJoint) return earlier_writes_have_settled(stays);
   const QuorumReport quorums = shard_.quorums()->report();
   if (placement.phase == MovePhase::kCopying) {
     if (cluster::replica_on(placement.replicas, node_) != nullptr) return !quorums.recovering;
-    return idle && quorums.hint_bytes == 0 && member.current_since(std::max(phase_began_, now - kTolerableLag));
+    return idle && quorums.hint_bytes == 0 && replica.current_since(std::max(phase_began_, now - kTolerableLag));
   }
   if (!has_applied_voters(placement.next)) return false;
-  return stays ? member.current_since(phase_began_) && !quorums.recovering : idle && !member.group().leads();
+  return stays ? replica.current_since(phase_began_) && !quorums.recovering : idle && !replica.leads();
 }
 
 // A replica that leaves also waits for records that it holds but cannot apply yet: it may have the only copy.
 bool LocalReplica::earlier_writes_have_settled(bool stays) {
-  const WriterLogs& writers = shard_.member()->writers();
-  if (!must_settle_) must_settle_ = stays ? writers_of(shard_.keyspace().meta().applied()) : writers.held();
-  return writers.settled().covers(shard_.member()->retired_writers().read(*must_settle_));
+  if (!must_settle_)
+    must_settle_ = stays ? writers_of(shard_.keyspace().meta().applied()) : shard_.clocks().held_writes();
+  return shard_.clocks().has_settled(*must_settle_);
 }
 
 bool LocalReplica::has_applied_voters(const cluster::ReplicaSet& replicas) const {
-  const consensus::Group& group = shard_.member()->group();
-  const consensus::Configuration& configuration = group.configuration();
-  if (configuration.joint() || group.log().configuration_index() > shard_.member()->applied()) return false;
+  const std::optional<std::vector<std::string>> actual = shard_.replica().applied_voters();
   const cluster::PlacedReplica* const own = cluster::replica_on(replicas, node_);
-  if (own != nullptr && own->voter != configuration.is_voter(group.self())) return false;
-  std::vector<std::string> actual;
-  for (const consensus::Member& voter : configuration.voters()) actual.push_back(voter.node);
+  if (!actual || (own != nullptr && own->voter != shard_.replica().votes())) return false;
   std::vector<std::string> wanted;
   for (const cluster::PlacedReplica& replica : replicas) {
     if (replica.voter) wanted.push_back(replica.node);
   }
-  return std::is_permutation(actual.begin(), actual.end(), wanted.begin(), wanted.end());
+  return std::is_permutation(actual->begin(), actual->end(), wanted.begin(), wanted.end());
 }
 
 }  // namespace capstan

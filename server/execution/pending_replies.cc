@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "server/shard/commands/record_committer.h"
 #include "server/shard/quorums/shard_quorums.h"
 
 namespace capstan {
@@ -27,28 +28,27 @@ std::string error_reply(resp::Protocol protocol, std::string_view message) {
 
 // A command that failed has written nothing, so it waits for no acknowledgements.
 void PendingReplies::hold(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency,
-                          std::string_view reply) {
+                          std::string_view reply, CommandResult&& result) {
   BasicConsistency wanted = consistency;
   if (reply.starts_with('-')) wanted.write = {};
-  add(shard, origin, wanted, reply);
+  add(shard, origin, wanted, reply, std::move(result));
 }
 
-void PendingReplies::hold(std::unique_ptr<Task> task, std::string_view reply) {
+void PendingReplies::hold(std::unique_ptr<Task> task, std::string_view reply, CommandResult&& result) {
   Shard& shard = shards_[task->shard];
   BasicConsistency wanted = task->consistency;
   const Transaction* const transaction = task->as<Transaction>();
   if (transaction != nullptr ? transaction->aborted || transaction->refused : reply.starts_with('-')) wanted.write = {};
-  if (task->remote && task->level() != Level::kStrong) task->shown = shown_clock(shard, task->level());
-  Reply& held = add(shard, *task, wanted, reply);
+  if (task->remote && task->level() != Level::kStrong) task->shown = shard.clocks().visible_at(task->level());
+  Reply& held = add(shard, *task, wanted, reply, std::move(result));
   held.task = std::move(task);
 }
 
-void PendingReplies::hold_events(Shard& shard) { add(shard, {}, {}, {}); }
+void PendingReplies::hold_events(Shard& shard, CommandResult&& result) { add(shard, {}, {}, {}, std::move(result)); }
 
-bool PendingReplies::publish_at_once(Shard& shard) {
-  published_at_once_ = publish(shard.events());
-  shard.events().clear();
-  return published_at_once_.delivered == nullptr;
+void PendingReplies::publish_at_once(CommandResult& result) {
+  published_at_once_ = publish(std::exchange(result.events, {}));
+  if (published_at_once_.delivered) result.outcome = Outcome::kHeld;
 }
 
 PendingReplies::Publications PendingReplies::publish(std::span<const Event> events) {
@@ -58,13 +58,14 @@ PendingReplies::Publications PendingReplies::publish(std::span<const Event> even
 }
 
 PendingReplies::Reply& PendingReplies::add(Shard& shard, const RequestOrigin& origin,
-                                           const BasicConsistency& consistency, std::string_view bytes) {
+                                           const BasicConsistency& consistency, std::string_view bytes,
+                                           CommandResult&& result) {
   if (by_shard_.size() <= shard.id()) by_shard_.resize(shard.id() + 1);
   std::unique_ptr<ShardReplies>& held = by_shard_[shard.id()];
   if (!held) held = std::make_unique<ShardReplies>();
-  const Completion& completion = shard.completion();
+  const Completion& completion = result.completion;
   const bool raft = completion.kind == Completion::Kind::kRaft;
-  const bool committed = raft && completion.gate.point.index <= shard.member()->group().commit();
+  const bool committed = raft && completion.gate.point.index <= shard.replica().raft().commit();
   Reply& reply = (!raft ? held->for_sync : committed ? held->for_read_index : held->for_commit).emplace_back();
   reply.origin = origin;
   if (raft && origin.reply_to.client != 0) ++held->strong_commands[origin.reply_to.client];
@@ -75,7 +76,7 @@ PendingReplies::Reply& PendingReplies::add(Shard& shard, const RequestOrigin& or
   reply.bytes = bytes;
   if (bytes.size() >= ReplyWindow::kLargeReplyBytes)
     reply.window_hold = replies_.window().hold({origin.reply_to.client, shard.id()}, reply.level, bytes.size());
-  if (!shard.events().empty()) reply.events.swap(shard.events());
+  reply.events = std::move(result.events);
   if (published_at_once_.delivered) reply.publications = std::exchange(published_at_once_, {});
   // A weak write is applied already, so the replicas work while this node syncs.
   if (!raft && reply.write.is_set() && shard.clustered()) reply.round = shard.quorums()->begin_write();
@@ -106,7 +107,7 @@ void PendingReplies::release() {
 
 void PendingReplies::release_completed(Shard& shard, std::deque<Reply>& queue) {
   while (!queue.empty()) {
-    const ReplyFate fate = shard.fate(queue.front().completion);
+    const ReplyFate fate = shard.records().fate(queue.front().completion);
     if (fate == ReplyFate::kOpen) return;
     Reply reply = std::move(queue.front());
     queue.pop_front();
@@ -191,7 +192,7 @@ void PendingReplies::give_up(Shard& shard, Reply& reply, std::string_view messag
   if (!reply.task) return host_.sink.deliver(reply.origin.reply_to, error_reply(reply.origin.protocol, message), 0);
   // A blocking command that found nothing goes on at the next leader.
   const ReplyGate& gate = reply.completion.gate;
-  if (reply.task->blocked_since_ms != 0 && !gate.wrote && !shard.member()->leads_in(gate.term)) {
+  if (reply.task->blocked_since_ms != 0 && !gate.wrote && !shard.replica().leads_in(gate.term)) {
     return queues_.put_back(std::move(reply.task), host_.turn.monotonic_now_ms());
   }
   replies_.fail(std::move(reply.task), message);
@@ -222,7 +223,7 @@ void PendingReplies::expire_uncommitted(Shard& shard, std::deque<Reply>& queue, 
   for (Reply& reply : overdue) {
     end_strong_command(shard, reply);
     const ReplyGate& gate = reply.completion.gate;
-    const bool leads = shard.member()->leads_in(gate.term);
+    const bool leads = shard.replica().leads_in(gate.term);
     give_up(shard, reply, gate.wrote ? (leads ? kNotAgreed : kLeaderLostError) : leads ? kNotConfirmed : kTryAgain);
   }
 }

@@ -21,13 +21,15 @@ class PendingReplies {
   PendingReplies(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues, TaskReplies& replies)
       : host_(host), shards_(shards), queues_(queues), replies_(replies) {}
 
-  // These hold the reply of the command that the shard evaluated last.
-  void hold(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view reply);
-  void hold(std::unique_ptr<Task> task, std::string_view reply);
-  // The same for the notifications of expired keys.
-  void hold_events(Shard& shard);
-  // Publishes the events of that command, which is complete. Returns false if its reply must be held for them.
-  bool publish_at_once(Shard& shard);
+  // These take the completion and the events from the result, whose outcome is kHeld.
+  void hold(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view reply,
+            CommandResult&& result);
+  void hold(std::unique_ptr<Task> task, std::string_view reply, CommandResult&& result);
+  // The same for background work, which has no reply.
+  void hold_events(Shard& shard, CommandResult&& result);
+  // Publishes the events of a complete command. The outcome becomes kHeld if its reply must wait for their delivery;
+  // the caller then holds that reply before any other.
+  void publish_at_once(CommandResult& result);
 
   // Sends the replies whose outcome is known.
   void release();
@@ -84,7 +86,8 @@ class PendingReplies {
     }
   };
 
-  Reply& add(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view bytes);
+  Reply& add(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view bytes,
+             CommandResult&& result);
   std::deque<Reply>& quorum_queue(ShardReplies& replies, const Quorum& write, Level level);
   void release_completed(Shard& shard, std::deque<Reply>& queue);
   void end_strong_command(const Shard& shard, const Reply& reply);

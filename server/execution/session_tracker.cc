@@ -14,7 +14,7 @@ const SessionTracker::Client& SessionTracker::find(const ClientShard& key) const
 }
 
 bool SessionTracker::has_caught_up(Shard& shard, const Clock& seen) {
-  if (shard.has_applied(seen)) return true;
+  if (shard.clocks().has_applied(seen)) return true;
   if (ShardQuorums* const quorums = shard.quorums()) quorums->note_awaited(seen);
   return false;
 }
@@ -66,11 +66,8 @@ bool SessionTracker::prepare_forwarding(Task& task) const {
 // The writes of all local clients are in one log, and are not told apart.
 std::optional<Clock> SessionTracker::unsettled_writes(const ClientShard& key) const {
   Clock written = find(key).unsettled;
-  if (const GroupMember* const member = shards_[key.shard].member()) {
-    const WriterLogs& writers = member->writers();
-    const Dot own{writers.identity().log, writers.held()[writers.identity().log]};
-    if (!writers.settled().covers(own)) written.set(own.log, own.number);
-  }
+  if (const std::optional<Dot> own = shards_[key.shard].clocks().unsettled_own_write())
+    written.set(own->log, own->number);
   if (written.empty()) return std::nullopt;
   return written;
 }
@@ -83,8 +80,9 @@ Clock SessionTracker::seen_elsewhere(ShardId shard) const {
 }
 
 Clock SessionTracker::seen_by_clients(Shard& shard) const {
-  Clock clock = shown_clock(shard, Level::kLocal);
-  if (const Clock elsewhere = seen_elsewhere(shard.id()); !shard.has_applied(elsewhere)) clock.merge(elsewhere);
+  Clock clock = shard.clocks().visible_at(Level::kLocal);
+  if (const Clock elsewhere = seen_elsewhere(shard.id()); !shard.clocks().has_applied(elsewhere))
+    clock.merge(elsewhere);
   return clock;
 }
 
@@ -136,9 +134,7 @@ void SessionTracker::forget_closed(const ClientQueues& queues) {
     clients_.erase(key);
     return true;
   });
-  for (auto& [shard, clock] : seen_elsewhere_) {
-    if (const GroupMember* const member = shards_[shard].member()) clock = member->retired_writers().shorten(clock);
-  }
+  for (auto& [shard, clock] : seen_elsewhere_) clock = shards_[shard].clocks().without_retired_writers(clock);
 }
 
 }  // namespace capstan

@@ -119,8 +119,8 @@ void ShardSet::follow_placement(Shard& shard, bool idle, cluster::NodeProgress& 
   if (idle && entry.replica->delete_if_obsolete(placed)) entry.group = {};
   if (const Result<bool> created = entry.replica->create_if_missing(placed); created && *created)
     CHECK(place(shard).ok());
-  progress.drained = progress.drained && idle && shard.member() == nullptr && shard.quorums()->report().hint_bytes == 0;
-  if (placed.phase == cluster::MovePhase::kNone || shard.member() == nullptr) return;
+  progress.drained = progress.drained && idle && !shard.replica().exists() && shard.quorums()->report().hint_bytes == 0;
+  if (placed.phase == cluster::MovePhase::kNone || !shard.replica().exists()) return;
   mend_membership(shard);
   if (entry.replica->advance(placed, idle, boot_ns())) progress.completed[shard.id()] = placed.phase_epoch;
   for (Database database = 0; database < kUserDatabases; ++database)
@@ -147,15 +147,11 @@ uint32_t ShardSet::replicas() const {
   return nodes ? std::min(nodes->replicas, static_cast<uint32_t>(nodes->all.size())) : 1;
 }
 
-bool ShardSet::leads(ShardId id) const {
-  if (find(id) == nullptr) return false;
-  const GroupMember* const member = (*this)[id].member();
-  return member != nullptr && member->group().leads();
-}
+bool ShardSet::leads(ShardId id) const { return find(id) != nullptr && (*this)[id].replica().leads(); }
 
 std::string_view ShardSet::leader_of(ShardId id) const {
-  const GroupMember* const member = (*this)[id].member();
-  if (member != nullptr && !held_elsewhere(id)) return member->leader();
+  const ReplicaView replica = (*this)[id].replica();
+  if (replica.exists() && !held_elsewhere(id)) return replica.leader();
   const std::optional<unsigned> node = by_id_[id].announced_leader;
   return node ? std::string_view(host_.nodes().all[*node].name) : std::string_view();
 }
@@ -172,8 +168,8 @@ std::string_view ShardSet::current_leader(ShardId id) const {
 }
 
 bool ShardSet::leader_is_new(ShardId id) const {
-  const GroupMember* const member = (*this)[id].member();
-  return member != nullptr && member->group().leader() != by_id_[id].group.leader;
+  const ReplicaView replica = (*this)[id].replica();
+  return replica.exists() && replica.raft().leader() != by_id_[id].group.leader;
 }
 
 bool ShardSet::hear_leader(unsigned node, ShardId id, consensus::Term term) {
@@ -218,7 +214,7 @@ ShardStatus ShardSet::status(const Shard& shard) const {
 void ShardSet::peer_connected(unsigned node) {
   const std::string& name = host_.nodes().all[node].name;
   for (const auto& shard : shards_) {
-    if (GroupMember* const member = shard->member()) member->peer_connected(name, boot_ns());
+    shard->driver().set_connected(name, true, boot_ns());
     if (placement_) shard->quorums()->set_connected(name, true);
     if (by_id_[shard->id()].group.serves) announce(shard->id(), node);
   }
@@ -227,7 +223,7 @@ void ShardSet::peer_connected(unsigned node) {
 void ShardSet::peer_lost(unsigned node) {
   const std::string& name = host_.nodes().all[node].name;
   for (const auto& shard : shards_) {
-    if (GroupMember* const member = shard->member()) member->peer_lost(name, boot_ns());
+    shard->driver().set_connected(name, false, boot_ns());
     if (placement_) shard->quorums()->set_connected(name, false);
     hear_leader(node, shard->id(), 0);
   }
@@ -247,9 +243,7 @@ resp::OutputBuffer* ShardSet::to_node(std::string_view name) const {
 
 // The time is read here: after the message came (consensus/group.h).
 void ShardSet::receive_raft(unsigned node, ShardId id, const consensus::Message& message) {
-  if (find(id) == nullptr) return;
-  if (GroupMember* const member = (*this)[id].member())
-    member->receive(host_.nodes().all[node].name, message, boot_ns());
+  if (find(id) != nullptr) (*this)[id].driver().receive(host_.nodes().all[node].name, message, boot_ns());
 }
 
 // A node that comes and goes leads nothing.
@@ -265,7 +259,7 @@ void ShardSet::mend_membership(Shard& shard) {
     const std::optional<unsigned> node = host_.find_node(name);
     return node && *node < incarnations_.size() ? incarnations_[*node] : consensus::kNoPeer;
   };
-  shard.member()->mend_membership(placement_->shards[shard.id()], disk_of, boot_ns());
+  shard.control().mend_membership(placement_->shards[shard.id()], disk_of, boot_ns());
 }
 
 bool ShardSet::mend_groups() {
@@ -273,16 +267,15 @@ bool ShardSet::mend_groups() {
   incarnations_.resize(host_.nodes().all.size(), consensus::kNoPeer);
   bool votes = true;
   for (const auto& shard : shards_) {
-    GroupMember* const member = shard->member();
     const cluster::ShardPlacement& placed = placement_->shards[shard->id()];
     const cluster::PlacedReplica* const own = replica_on(placed.target, host_.nodes().me);
-    if (own != nullptr && own->voter) votes = votes && member != nullptr && member->votes();
-    if (member == nullptr) continue;
+    if (own != nullptr && own->voter) votes = votes && shard->replica().votes();
+    if (!shard->replica().exists()) continue;
     mend_membership(*shard);
     if (host_.turn.monotonic_now_ms() < by_id_[shard->id()].keep_until_ms) continue;
     const std::string& preferred = placed.target.front().node;
     const std::optional<unsigned> node = host_.find_node(preferred);
-    if (node && placed.at_target() && has_stable_link(*node)) member->prefer_leader(preferred, boot_ns());
+    if (node && placed.at_target() && has_stable_link(*node)) shard->control().prefer_leader(preferred, boot_ns());
   }
   return votes;
 }
@@ -290,31 +283,24 @@ bool ShardSet::mend_groups() {
 // ---- the loop
 
 void ShardSet::end_group_turns(consensus::Time now) {
-  for (const auto& shard : shards_) {
-    GroupMember* const member = shard->member();
-    if (member == nullptr) continue;
-    member->group().tick(now);
-    member->end_turn(now);
-  }
+  for (const auto& shard : shards_) shard->driver().tick(now);
 }
 
 bool ShardSet::journal_advanced(consensus::Time now, const Listener& listener) {
   bool changed = false;
   for (const auto& shard : shards_) {
-    if (shard->member() != nullptr) changed |= advance_group(*shard, now, listener);
+    if (shard->replica().exists()) changed |= advance_group(*shard, now, listener);
     if (placement_) shard->quorums()->flush(now / consensus::kMillisecond);
   }
   return changed;
 }
 
 bool ShardSet::advance_group(Shard& shard, consensus::Time now, const Listener& listener) {
-  GroupMember& member = *shard.member();
-  member.journal_advanced(now);
-  member.end_turn(now);  // entries that became durable may commit, and acknowledgements waited for them
-  const consensus::Group& group = member.group();
+  shard.driver().journal_advanced(now);
+  const consensus::Group& group = shard.replica().raft();
   GroupView& view = by_id_[shard.id()].group;
-  const GroupView before = std::exchange(
-      view, {group.leader(), group.term(), member.serves_reads(), shard.keyspace().meta().applied(), group.heard_at()});
+  const GroupView before = std::exchange(view, {group.leader(), group.term(), shard.serves(Level::kStrong),
+                                                shard.keyspace().meta().applied(), group.heard_at()});
   const bool new_term = view.term != before.term;
   if (new_term || (before.serves && !view.serves)) listener.stopped_serving(shard.id());
   if (view.leader != consensus::kNoPeer && view.leader != before.leader) {
@@ -330,15 +316,14 @@ bool ShardSet::advance_group(Shard& shard, consensus::Time now, const Listener& 
 
 bool ShardSet::awaits_sync(Role role) const {
   return std::any_of(shards_.begin(), shards_.end(), [role](const auto& shard) {
-    const GroupMember* const member = shard->member();
-    return member != nullptr && member->awaits_sync() && (role == Role::kAny || !member->group().leads());
+    return shard->driver().awaits_sync() && (role == Role::kAny || !shard->replica().leads());
   });
 }
 
 consensus::Time ShardSet::next_deadline() const {
   consensus::Time next = INT64_MAX;
   for (const auto& shard : shards_) {
-    if (const GroupMember* const member = shard->member()) next = std::min(next, member->next_deadline());
+    next = std::min(next, shard->driver().next_deadline());
     const int64_t quorum_ms = placement_ ? shard->quorums()->deadline_ms() : INT64_MAX;
     if (quorum_ms != INT64_MAX) next = std::min(next, quorum_ms * consensus::kMillisecond);
   }
@@ -347,7 +332,7 @@ consensus::Time ShardSet::next_deadline() const {
 
 void ShardSet::retire_groups() {
   for (const auto& shard : shards_) {
-    if (GroupMember* const member = shard->member()) member->retire();
+    if (shard->replica().exists()) shard->control().retire();
   }
 }
 

@@ -26,15 +26,6 @@ void write_unblocked(Unblock how, resp::Protocol protocol, resp::OutputBuffer& o
   }
 }
 
-Clock shown_clock(Shard& shard, Level level) {
-  const GroupMember* const member = shard.member();
-  if (member == nullptr) return shard.keyspace().meta().applied();
-  if (level != Level::kStrong) return member->wire_clock();
-  Clock clock = member->writers().settled();
-  clock.set(shard.log(), shard.keyspace().meta().applied()[shard.log()]);
-  return member->retired_writers().shorten(clock);
-}
-
 void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply) {
   const uint64_t weight = shards_[task->shard].keyspace().slots().keys(task->database);
   complete(std::move(task), reply, weight);
@@ -48,7 +39,7 @@ void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, u
     refuse_task(*task, error, "ERR the command was executed, but its reply is too large to be forwarded");
     reply = error.view();
   }
-  const Clock shown = task->shown ? *task->shown : shown_clock(shards_[task->shard], task->level());
+  const Clock shown = task->shown ? *task->shown : shards_[task->shard].clocks().visible_at(task->level());
   const unsigned node = task->reply_to.worker;
   encode_answer(*task, reply, weight, shown, host_.peers.to_peer(node));
   if (reply.size() < ReplyWindow::kLargeReplyBytes || shards_[task->shard].protocol_version() < kQuorumProtocol) return;

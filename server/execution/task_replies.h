@@ -17,8 +17,6 @@ Outcome refuse_task(Task& task, resp::OutputBuffer& out, std::string_view messag
 // The reply of a blocking command that was ended before it got anything; kNo: its time was up.
 void write_unblocked(Unblock how, resp::Protocol protocol, resp::OutputBuffer& out);
 inline constexpr std::string_view kUnblockedReply = "-UNBLOCKED client unblocked via CLIENT UNBLOCK";
-// The records that a reply evaluated now may show. At STRONG these include only settled weak writes.
-Clock shown_clock(Shard& shard, Level level);
 
 class TaskReplies {
  public:

@@ -6,6 +6,7 @@
 #include "server/execution/transaction_runner.h"
 #include "server/process/stopwatch.h"
 #include "server/shard/bulk/bulk_guard.h"
+#include "server/shard/commands/key_digests.h"
 #include "server/shard/quorums/shard_quorums.h"
 #include "server/table/run_command.h"
 
@@ -24,48 +25,40 @@ constexpr CommandSpec kEndWithError{.scope = Scope::kShard, .run = reply_unblock
 
 }  // namespace
 
-void TaskRunner::publish_events(Shard& shard) {
-  if (shard.events().empty()) return;
-  host_.sink.publish_events(shard.events());
-  shard.events().clear();
-}
-
-Outcome TaskRunner::run_and_notify(Shard& shard, Call& call, const BasicConsistency& consistency,
-                                   bool reads_disk_here) {
+CommandResult TaskRunner::run_and_notify(Shard& shard, Call& call, const BasicConsistency& consistency,
+                                         bool reads_disk_here) {
   resp::OutputBuffer& out = call.writer->out();
   const size_t before = out.size();
   const Level level = consistency.level;
-  const Outcome outcome =
-      reads_disk_here ? shard.run_at_once(*call.spec, call, level) : shard.run(*call.spec, call, level);
-  if (outcome != Outcome::kDone && outcome != Outcome::kHeld) {
-    shard.events().clear();  // the command will run again
-    return outcome;
-  }
-  if (!blocked_.empty()) blocked_.note(shard.last_record());
-  if (outcome == Outcome::kHeld || consistency.write.is_set()) return Outcome::kHeld;
-  if (!shard.events().empty()) {
+  CommandResult result =
+      reads_disk_here ? shard.commands().run_at_once(call, level) : shard.commands().run(call, level);
+  if (result.outcome != Outcome::kDone) return result;
+  if (consistency.write.is_set()) {
+    result.outcome = Outcome::kHeld;
+  } else if (!result.events.empty()) {
     // A client that subscribes to its own notifications gets them before the reply.
     const std::string reply(out.view().substr(before));
     out.truncate(before);
-    const bool delivered = pending_.publish_at_once(shard);
+    pending_.publish_at_once(result);
     out.append(reply);
-    if (!delivered) return Outcome::kHeld;
   }
-  return Outcome::kDone;
+  return result;
 }
 
 // Messages to other nodes leave before the journal is written. So an answer that may show an unwritten weak write is
 // held, without any further condition.
-Outcome TaskRunner::run(Task& task, Shard& shard, resp::OutputBuffer& out) {
+CommandResult TaskRunner::run(Task& task, Shard& shard, resp::OutputBuffer& out) {
   shard.notices().set_caller(task.reply_to.client, task.level());
-  const Outcome outcome = run_payload(task, shard, out);
-  const bool answers_peer = task.remote && task.level() != Level::kStrong && outcome == Outcome::kDone;
-  if (!answers_peer || !shard.member()->writers().unwritten()) return outcome;
-  shard.confirm(task.level());
-  return Outcome::kHeld;
+  CommandResult result = run_payload(task, shard, out);
+  const bool answers_peer = task.remote && task.level() != Level::kStrong && result.outcome == Outcome::kDone;
+  if (answers_peer && shard.clocks().has_buffered_writes()) {
+    result.outcome = Outcome::kHeld;
+    result.completion = {};
+  }
+  return result;
 }
 
-Outcome TaskRunner::run_payload(Task& task, Shard& shard, resp::OutputBuffer& out) {
+CommandResult TaskRunner::run_payload(Task& task, Shard& shard, resp::OutputBuffer& out) {
   if (task.as<OwnedArguments>()) return run_command(task, shard, out);
   if (task.as<Transaction>()) return run_transaction(task, shard, out);
   if (task.as<DigestRequest>()) return read_digests(task, shard);
@@ -73,7 +66,7 @@ Outcome TaskRunner::run_payload(Task& task, Shard& shard, resp::OutputBuffer& ou
   return Outcome::kDone;
 }
 
-Outcome TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuffer& out) {
+CommandResult TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuffer& out) {
   resp::Writer writer = task.reply_writer(out);
   Call call = host_.turn.make_call(*task.spec, task.words(), task.database, writer, &task.state);
   if (task.consistency.id) call.once = &*task.consistency.id;
@@ -83,18 +76,17 @@ Outcome TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuffer& ou
   const size_t before = out.size();
   // No other command may take the element first, so a woken command cannot wait for rows.
   const bool woken = task.blocked_since_ms != 0 && static_cast<Awaited&>(*task.state).woken_by;
-  const Outcome outcome = run_and_notify(shard, call, task.consistency, woken);
+  CommandResult result = run_and_notify(shard, call, task.consistency, woken);
   task.elapsed_ns += watch.lap_ns();
-  if (outcome == Outcome::kHeld && task.state && task.state->holds_locks()) task.state.reset();
-  if (outcome == Outcome::kDone || outcome == Outcome::kHeld)
-    host_.account(task, call, task.elapsed_ns, out.view().substr(before));
-  return outcome;
+  if (result.outcome == Outcome::kHeld && task.state && task.state->holds_locks()) task.state.reset();
+  if (result.replied()) host_.account(task, call, task.elapsed_ns, out.view().substr(before));
+  return result;
 }
 
-Outcome TaskRunner::end_unblocked(Task& task, Shard& shard, resp::OutputBuffer& out) {
+CommandResult TaskRunner::end_unblocked(Task& task, Shard& shard, resp::OutputBuffer& out) {
   if (!task.remembers_unblock()) {
     write_unblocked(task.unblock, task.protocol, out);
-    return shard.confirm(task.level());
+    return shard.records().confirm(task.level());
   }
   resp::Writer writer = task.reply_writer(out);
   const CommandSpec& ending = task.unblock == Unblock::kWithError ? kEndWithError : kEndAsTimeout;
@@ -103,42 +95,44 @@ Outcome TaskRunner::end_unblocked(Task& task, Shard& shard, resp::OutputBuffer& 
   return run_and_notify(shard, call, task.consistency, true);
 }
 
-Outcome TaskRunner::run_transaction(Task& task, Shard& shard, resp::OutputBuffer& out) {
-  const Outcome outcome = TransactionRunner(host_, task, shard, out).run();
+CommandResult TaskRunner::run_transaction(Task& task, Shard& shard, resp::OutputBuffer& out) {
+  CommandResult result = TransactionRunner(host_, task, shard, out).run();
   const Transaction& transaction = *task.as<Transaction>();
-  if ((outcome != Outcome::kDone && outcome != Outcome::kHeld) || transaction.aborted || transaction.refused)
-    return outcome;
-  if (!blocked_.empty()) blocked_.note(shard.last_record());
-  if (outcome == Outcome::kHeld || task.consistency.write.is_set()) return Outcome::kHeld;
-  return shard.events().empty() || pending_.publish_at_once(shard) ? Outcome::kDone : Outcome::kHeld;
+  if (result.outcome != Outcome::kDone || transaction.aborted || transaction.refused) return result;
+  if (task.consistency.write.is_set()) {
+    result.outcome = Outcome::kHeld;
+  } else if (!result.events.empty()) {
+    pending_.publish_at_once(result);
+  }
+  return result;
 }
 
-Outcome TaskRunner::read_digests(Task& task, Shard& shard) {
+CommandResult TaskRunner::read_digests(Task& task, Shard& shard) {
   for (WatchedKey& key : task.as<DigestRequest>()->keys) {
     if (shard.bulk_guard().blocks(KeyRef(key.database, key.name), task.level() == Level::kStrong))
       return Outcome::kWait;
     const std::optional<uint64_t> digest =
-        shard.digest(KeyRef(key.database, key.name), task.level(), host_.turn.now_ms());
+        shard.digests().visible(KeyRef(key.database, key.name), task.level(), host_.turn.now_ms());
     if (!digest) return Outcome::kFetch;
     key.digest = *digest;
   }
-  return shard.confirm(task.level());
+  return shard.records().confirm(task.level());
 }
 
 void TaskRunner::count_holders(HoldersRequest& request, Shard& shard) {
-  CHECK(shard.member() != nullptr);
-  GroupMember& member = *shard.member();
+  CHECK(shard.replica().exists());
   if (request.index == 0) {
     // A replica that has a Raft entry also has the weak writes in its context.
-    if (!member.settle(boot_ns())) return;
-    request.index = member.unsettled().empty() ? member.applied() : member.group().log().last();
+    const std::optional<consensus::Index> index = shard.control().settle_applied(boot_ns());
+    if (!index) return;
+    request.index = *index;
   }
-  request.holders = member.others_with(request.index);
+  request.holders = shard.replica().followers_with(request.index);
 }
 
-Outcome TaskRunner::write_blindly(Task& task, Shard& shard, resp::OutputBuffer& out) {
+CommandResult TaskRunner::write_blindly(Task& task, Shard& shard, resp::OutputBuffer& out) {
   resp::Writer writer(out, task.protocol);
-  std::vector<Event> events;
+  CommandResult result(Outcome::kHeld);
   const Result<Dot> written = shard.quorums()->blind_writes()->write(host_.turn.now_ms(), [&](Evaluation& evaluation) {
     evaluation.notifier().set_classes(wanted_events_ & ~static_cast<uint32_t>(EventClass::kNewKey));
     task.for_each_command([&](const CommandSpec& spec, Database database, std::span<const std::string_view> words) {
@@ -150,18 +144,16 @@ Outcome TaskRunner::write_blindly(Task& task, Shard& shard, resp::OutputBuffer& 
       host_.account(task, call, watch.lap_ns(), out.view().substr(before));
       if (task.as<Transaction>()) task.as<Transaction>()->reply_ends.push_back(out.size());
     });
-    events.swap(evaluation.events());
+    result.events.swap(evaluation.events());
   });
   if (!written) {
     out.clear();
     return refuse_task(task, out, written.error().message);
   }
-  shard.confirm(task.level());  // forgets the completion of a replica that has moved away
   sessions_.wrote_blindly(task, *written);
-  shard.events().swap(events);
   // Even W 1 waits: for this node's own hint store.
   if (!task.consistency.write.is_set()) task.consistency.write = {Quorum::Kind::kNumber, 1};
-  return Outcome::kHeld;
+  return result;
 }
 
 }  // namespace capstan

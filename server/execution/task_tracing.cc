@@ -11,19 +11,19 @@ void trace_admission(Task& task, bool waits) {
   }
 }
 
-Outcome run_traced(const ExecutorHost& host, TaskRunner& runner, Task& task, Shard& shard, resp::OutputBuffer& out) {
+CommandResult run_traced(const ExecutorHost& host, TaskRunner& runner, Task& task, Shard& shard,
+                         resp::OutputBuffer& out) {
   TaskTrace& trace = *task.trace;
-  const ConflictResolver& conflicts = shard.last_evaluation().conflicts();
-  const uint64_t conflicts_before = conflicts.conflicts_read();
-  const uint64_t records_before = shard.stats().records;
+  const uint64_t conflicts_before = shard.conflicts_read();
   trace.enter("evaluate");
-  const Outcome outcome = runner.run(task, shard, out);
-  const bool wrote = shard.stats().records != records_before;
-  if (conflicts.conflicts_read() != conflicts_before || (wrote && task.spec != nullptr && task.spec->name == "resolve"))
+  CommandResult result = runner.run(task, shard, out);
+  const Outcome outcome = result.outcome;
+  const bool wrote = result.record != nullptr;
+  if (shard.conflicts_read() != conflicts_before || (wrote && task.spec != nullptr && task.spec->name == "resolve"))
     trace.add_detail("conflict.resolve");
   if (outcome == Outcome::kFetch) trace.enter("disk.read");
   if (outcome == Outcome::kBlock) trace.enter("blocked");
-  const bool awaits_raft = outcome == Outcome::kHeld && shard.completion().kind == Completion::Kind::kRaft;
+  const bool awaits_raft = outcome == Outcome::kHeld && result.completion.kind == Completion::Kind::kRaft;
   if (awaits_raft) {
     trace.enter(wrote ? "raft.commit" : "raft.read_index");
   } else if (outcome == Outcome::kHeld) {
@@ -31,7 +31,7 @@ Outcome run_traced(const ExecutorHost& host, TaskRunner& runner, Task& task, Sha
   }
   if (wrote && (awaits_raft || host.turn.settings().append_fsync == Fsync::kAlways))
     host.sink.trace_sync(trace.context());
-  return outcome;
+  return result;
 }
 
 }  // namespace capstan

@@ -8,6 +8,7 @@ namespace capstan {
 // After Admission::check(). `waits`: the task cannot run here yet.
 void trace_admission(Task& task, bool waits);
 // Replaces runner.run(task, shard, out).
-Outcome run_traced(const ExecutorHost& host, TaskRunner& runner, Task& task, Shard& shard, resp::OutputBuffer& out);
+CommandResult run_traced(const ExecutorHost& host, TaskRunner& runner, Task& task, Shard& shard,
+                         resp::OutputBuffer& out);
 
 }  // namespace capstan

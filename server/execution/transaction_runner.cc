@@ -5,45 +5,48 @@
 #include "server/process/stopwatch.h"
 #include "server/scripting/script_engine.h"
 #include "server/shard/bulk/bulk_guard.h"
+#include "server/shard/commands/key_digests.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan {
 
-Outcome TransactionRunner::run() {
-  const std::optional<RequestId>& id = task_.consistency.id;
+CommandResult TransactionRunner::run() {
+  const bool has_id = task_.consistency.id.has_value();
   const std::optional<bool> unchanged = watched_keys_unchanged();
   if (!unchanged) return Outcome::kFetch;
-  if (!*unchanged && !id) {
+  if (!*unchanged && !has_id) {
     transaction_.aborted = true;
-    return shard_.confirm(task_.level());  // the change may not have committed yet
+    return shard_.records().confirm(task_.level());  // the change may not have committed yet
   }
   if (const std::optional<Outcome> outcome = obstacle()) return *outcome;
-  const Result<> begun = shard_.begin_transaction(task_.level(), host_.turn.now_ms(), task_.writes() || id);
+  const uint32_t flags = task_.flags();
+  const Result<> begun = shard_transaction_.begin(host_.turn.now_ms(), (flags & kWrite) != 0 || has_id);
   if (!begun) return refuse_task(task_, out_, begun.error().message);
   const auto run_or_abort = [&] {
     transaction_.aborted = !*unchanged;
     if (*unchanged) run_commands();
   };
-  const auto evaluate = [&] { id ? run_at_most_once(*id, run_or_abort) : run_commands(); };
-  if ((task_.flags() & kScripting) == 0) {
+  const auto evaluate = [&] { run_checked(*unchanged ? flags : 0, run_or_abort); };
+  if ((flags & kScripting) == 0) {
     evaluate();
-  } else if (const std::optional<Outcome> stopped = attempt_with_scripts(evaluate)) {
-    return *stopped;
+  } else if (std::optional<CommandResult> stopped = attempt_with_scripts(evaluate)) {
+    return std::move(*stopped);
   }
-  const Result<Outcome> ended = shard_.end_transaction();
-  if (ended && *ended == Outcome::kWait) discard_replies();
-  return ended ? *ended : fail(ended.error().message);
+  Result<CommandResult> result = shard_transaction_.commit();
+  if (!result) return fail(result.error().message);
+  if (!result->replied()) discard_replies();
+  return std::move(*result);
 }
 
 // Nothing took effect. With an ID the error is remembered, so that a late copy of the request does not run either.
 // A full disk is the exception: the client repeats the request when there is space.
-Outcome TransactionRunner::fail(const std::string& error) {
+CommandResult TransactionRunner::fail(const std::string& error) {
   const auto refuse = [&] { refuse_task(task_, out_, error); };
   discard_replies();
-  if (task_.consistency.id && !error.starts_with("MISCONF") &&
-      shard_.begin_transaction(task_.level(), host_.turn.now_ms(), true)) {
-    run_at_most_once(*task_.consistency.id, refuse);
-    if (const Result<Outcome> ended = shard_.end_transaction(); ended && *ended != Outcome::kWait) return *ended;
+  if (task_.consistency.id && error != kDiskFullError && shard_transaction_.begin(host_.turn.now_ms(), true)) {
+    run_checked(0, refuse);
+    if (Result<CommandResult> result = shard_transaction_.commit(); result && result->replied())
+      return std::move(*result);
     discard_replies();
   }
   refuse();
@@ -51,14 +54,14 @@ Outcome TransactionRunner::fail(const std::string& error) {
 }
 
 // Returns nullopt if the transaction is to be committed. A script that is stopped takes all its commands back.
-std::optional<Outcome> TransactionRunner::attempt_with_scripts(absl::FunctionRef<void()> evaluate) {
-  const auto run_command = [this](Call& call) { return shard_.run_in_transaction(*call.spec, call); };
+std::optional<CommandResult> TransactionRunner::attempt_with_scripts(absl::FunctionRef<void()> evaluate) {
+  const auto run_command = [this](Call& call) { return shard_transaction_.run(call); };
   const Result<Outcome> outcome = host_.turn.scripts().attempt(task_.state, {shard_.id(), run_command}, evaluate);
   if (outcome && *outcome == Outcome::kDone) return std::nullopt;
-  shard_.discard_transaction();
+  shard_transaction_.discard();
   discard_replies();
-  if (outcome) return *outcome;
-  return fail("EXECABORT Transaction discarded because of: " + outcome.error().message);
+  if (outcome) return CommandResult(*outcome);
+  return fail(std::string(kExecAbortPrefix) + outcome.error().message);
 }
 
 void TransactionRunner::discard_replies() {
@@ -71,7 +74,7 @@ void TransactionRunner::discard_replies() {
 std::optional<bool> TransactionRunner::watched_keys_unchanged() {
   for (const WatchedKey& key : transaction_.watched) {
     const std::optional<uint64_t> digest =
-        shard_.digest(KeyRef(key.database, key.name), task_.level(), host_.turn.now_ms());
+        shard_.digests().visible(KeyRef(key.database, key.name), task_.level(), host_.turn.now_ms());
     if (!digest) return std::nullopt;
     if (*digest != key.digest) return false;
   }
@@ -80,29 +83,35 @@ std::optional<bool> TransactionRunner::watched_keys_unchanged() {
 
 // A transaction cannot pause, so it waits for rows, long reads and bulk writes before it begins.
 std::optional<Outcome> TransactionRunner::obstacle() {
-  BulkGuard& guard = shard_.bulk_guard();
-  const bool strong = task_.level() == Level::kStrong;
   for (const WatchedKey& key : transaction_.watched) {
-    if (guard.blocks(KeyRef(key.database, key.name), strong)) return Outcome::kWait;
+    if (shard_.bulk_guard().blocks(KeyRef(key.database, key.name), task_.level() == Level::kStrong))
+      return Outcome::kWait;
   }
-  bool resident = true;
   for (const TransactionCommand& command : transaction_.commands) {
-    const Call call = make_call(command);
-    const bool first = &command == &transaction_.commands.front();
-    resident = first ? shard_.resident(*command.spec, call, task_.level())
-                     : shard_.also_resident(*command.spec, call, task_.level());
-    if (shard_.waits_for_reader(*command.spec, call)) return Outcome::kAgain;
-    if (guard.blocks(*command.spec, call, strong)) return Outcome::kWait;
+    Call call = make_call(command);
+    if (const std::optional<Outcome> wait = shard_transaction_.announce(call)) return wait;
   }
-  if (resident) return std::nullopt;
-  return Outcome::kFetch;
+  return shard_transaction_.needs_rows() ? std::optional(Outcome::kFetch) : std::nullopt;
+}
+
+// Evaluates the transaction unless a check answers it, and remembers the result of one with an ID.
+void TransactionRunner::run_checked(uint32_t flags, absl::FunctionRef<void()> evaluate) {
+  const RequestIdentity request = identity();
+  if (const std::optional<Objection> objection = shard_transaction_.check(flags, request)) {
+    if (objection->first_reply) return repeat(*objection->first_reply);
+    refuse_task(task_, out_, objection->error);
+    if (!objection->is_result) return;
+  } else {
+    evaluate();
+  }
+  // Earlier releases cannot read a remembered refusal.
+  if (request.id == nullptr || (transaction_.refused && shard_.protocol_version() < kRelayProtocol)) return;
+  shard_transaction_.remember(
+      request,
+      {.aborted = transaction_.aborted, .reply_ends = transaction_.reply_ends, .reply = std::string(out_.view())});
 }
 
 void TransactionRunner::run_commands() {
-  if (shard_.last_evaluation().out_of_memory() && (task_.flags() & kDenyOom) != 0) {
-    refuse_task(task_, out_, "EXECABORT Transaction discarded because of: " + std::string(kOutOfMemoryError));
-    return;
-  }
   for (const TransactionCommand& command : transaction_.commands) {
     Call call = make_call(command);
     const size_t before = out_.size();
@@ -111,7 +120,7 @@ void TransactionRunner::run_commands() {
     if (transaction_.instead == kReplyOverLimit && (command.spec->flags & (kReadonly | kScripting)) == kReadonly) {
       out_.append(kReplyOverLimit);
     } else {
-      CHECK(shard_.run_in_transaction(*command.spec, call) == Outcome::kDone);
+      CHECK(shard_transaction_.run(call) == Outcome::kDone);
     }
     host_.account(task_, call, watch.lap_ns(), out_.view().substr(before));
     if (out_.view().substr(before) == kReplyOverLimit) transaction_.instead = kReplyOverLimit;
@@ -119,24 +128,11 @@ void TransactionRunner::run_commands() {
   }
 }
 
-void TransactionRunner::run_at_most_once(const RequestId& id, absl::FunctionRef<void()> evaluate) {
+RequestIdentity TransactionRunner::identity() const {
+  if (!task_.consistency.id) return {};
   uint64_t hash = hash_command(std::span(&task_.spec->name, 1));
   for (const TransactionCommand& command : transaction_.commands) hash = hash_command(command.arguments.words(), hash);
-  const std::optional<Remembered> last = shard_.recall(id);
-  if (const auto error = last ? check_repetition(*last, id.serial, hash, task_.protocol) : std::nullopt) {
-    if (error->empty()) return repeat(*last);
-    refuse_task(task_, out_, *error);
-    return;
-  }
-  evaluate();
-  // Earlier releases cannot read a remembered refusal.
-  if (transaction_.refused && shard_.protocol_version() < kRelayProtocol) return;
-  shard_.remember(id, {.serial = id.serial,
-                       .command = hash,
-                       .protocol = task_.protocol,
-                       .aborted = transaction_.aborted,
-                       .reply_ends = transaction_.reply_ends,
-                       .reply = std::string(out_.view())});
+  return {&*task_.consistency.id, hash, task_.protocol};
 }
 
 void TransactionRunner::repeat(const Remembered& first) {

@@ -4,6 +4,7 @@
 #include <optional>
 
 #include "server/execution/executor_host.h"
+#include "server/shard/commands/shard_transaction.h"
 #include "server/shard/shard.h"
 
 namespace capstan {
@@ -16,28 +17,31 @@ class TransactionRunner {
         task_(task),
         transaction_(*task.as<Transaction>()),
         shard_(shard),
+        shard_transaction_(shard.transaction(task.level())),
         out_(out),
         writer_(task.reply_writer(out)) {}
 
-  // After kDone or kHeld, the replies are in `out` and the transaction says how it ended. After kFetch or kAgain,
+  // After kDone or kHeld, the replies are in `out` and the transaction says how it ended. After any other outcome,
   // nothing was done.
-  Outcome run();
+  CommandResult run();
 
  private:
   std::optional<bool> watched_keys_unchanged();
   std::optional<Outcome> obstacle();
-  std::optional<Outcome> attempt_with_scripts(absl::FunctionRef<void()> evaluate);
+  std::optional<CommandResult> attempt_with_scripts(absl::FunctionRef<void()> evaluate);
+  void run_checked(uint32_t flags, absl::FunctionRef<void()> evaluate);
   void run_commands();
   void discard_replies();
-  void run_at_most_once(const RequestId& id, absl::FunctionRef<void()> evaluate);
+  RequestIdentity identity() const;
   void repeat(const Remembered& first);
-  Outcome fail(const std::string& error);
+  CommandResult fail(const std::string& error);
   Call make_call(const TransactionCommand& command);
 
   const ExecutorHost& host_;
   Task& task_;
   Transaction& transaction_;
   Shard& shard_;
+  ShardTransaction shard_transaction_;
   resp::OutputBuffer& out_;
   resp::Writer writer_;
 };

@@ -4,7 +4,6 @@
 
 #include "base/clock.h"
 #include "server/node/worker/worker.h"
-#include "server/replication/anti_entropy.h"
 
 namespace capstan {
 
@@ -26,9 +25,7 @@ void RepairRequests::start(ShardId shard, bool force, Done done) {
 
 void RepairRequests::tick() {
   for (const auto& shard : worker_.executor().shards()) {
-    if (GroupMember* const member = shard->member()) {
-      member->anti_entropy().set_interval(worker_.settings().anti_entropy_interval_ms);
-    }
+    if (shard->replica().exists()) shard->control().set_repair_interval(worker_.settings().anti_entropy_interval_ms);
   }
   for (auto request = requests_.begin(); request != requests_.end();) advance(request++->first);
 }
@@ -43,11 +40,11 @@ void RepairRequests::advance(uint64_t id) {
   }
   if (request.sent) return;
   const RepairMessage message{.kind = RepairMessage::Kind::kRequest, .id = id, .force = request.force};
-  GroupMember* const member = worker_.executor().shard(request.shard)->member();
+  Shard& shard = *worker_.executor().shard(request.shard);
   const std::string_view leader = worker_.executor().shards().leader_of(request.shard);
-  if (member != nullptr && member->group().leads()) {
+  if (shard.replica().leads()) {
     request.sent = true;
-    member->anti_entropy().request(
+    shard.control().request_repair(
         message, [this](const RepairMessage& answer) { take(answer); }, boot_ns());
   } else if (resp::OutputBuffer* const out = worker_.executor().shards().to_node(leader)) {
     request.sent = true;

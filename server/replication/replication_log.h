@@ -16,7 +16,7 @@ namespace capstan {
 inline constexpr uint8_t kIdentityEntry = 1;  // log R's identity from here on, and what a crash of the system may take
 inline constexpr uint8_t kRecordEntry = 2;    // a record of log R
 
-// What a reply waits for. Shard::fate() tells whether it has happened.
+// The condition that a reply waits for. RecordCommitter::fate() tells whether it is met.
 struct Completion {
   enum class Kind : uint8_t { kNothing, kSync, kRaft };
   Kind kind = Kind::kNothing;

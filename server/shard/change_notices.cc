@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "server/shard/commands/record_observers.h"
+
 namespace capstan {
 namespace {
 
@@ -35,6 +37,7 @@ void ChangeNotices::set_subscribed(Subscriber subscriber, bool subscribed) {
   if (!active()) state_ = replica_state();
   if (subscribed) {
     subscriptions_.try_emplace(subscriber);
+    observers_.add(*this);
   } else {
     subscriptions_.erase(subscriber);
   }
@@ -58,11 +61,12 @@ void ChangeNotices::read_by_script(std::string_view key) {
   add(found->first, found->second, {ChangeNotice::Kind::kReadByScript, readers_at(caller_level_), caller_, key});
 }
 
-void ChangeNotices::proposed(const Record& record) {
-  if (caller_ != 0) authors_[{record.hlc.value, record.dot.number}] = caller_;
+void ChangeNotices::on_proposal(const Record& record, bool by_write) {
+  if (active() && by_write && caller_ != 0) authors_[{record.hlc.value, record.dot.number}] = caller_;
 }
 
-void ChangeNotices::applied(const Record& record) {
+void ChangeNotices::on_applied(const Record& record) {
+  if (!active()) return;
   const auto author = authors_.extract({record.hlc.value, record.dot.number});
   const Readers readers = !shard_.member || shard_.member->group().leads() ? kAllReaders : kWeakReaders;
   for (const Database database : record.clears) {

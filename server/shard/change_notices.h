@@ -13,10 +13,13 @@
 #include <string>
 
 #include "base/bytes.h"
+#include "server/shard/commands/record_observer.h"
 #include "server/shard/shard_state.h"
 #include "server/table/level.h"
 
 namespace capstan {
+
+class RecordObservers;
 
 // A set of readers, by the level of their reads.
 using Readers = uint8_t;
@@ -42,15 +45,15 @@ struct ChangeNotice {
   static ChangeNotice decode(Decoder& in);
 };
 
-class ChangeNotices {
+class ChangeNotices final : private RecordObserver {
  public:
   // 0 is this node, and another node is its number plus one. Client ids carry it above kClientIdBits.
   using Subscriber = unsigned;
   static constexpr Subscriber kThisNode = 0;
   static constexpr unsigned kClientIdBits = 48;
 
-  // `shard` outlives the object.
-  explicit ChangeNotices(ShardState& shard) : shard_(shard) {}
+  // The references outlive the object.
+  ChangeNotices(ShardState& shard, RecordObservers& observers) : shard_(shard), observers_(observers) {}
 
   bool active() const { return !subscriptions_.empty(); }
   void set_subscribed(Subscriber subscriber, bool subscribed);
@@ -61,10 +64,8 @@ class ChangeNotices {
       note_caller(client, level);
   }
   void clear_caller() { caller_ = 0; }
-  // Precondition of these three: active().
+  // Precondition: active().
   void read_by_script(std::string_view key);
-  void proposed(const Record& record);
-  void applied(const Record& record);
 
   // Hands out the encoded notices. Call it once per loop iteration, after records were applied.
   void drain(absl::FunctionRef<void(Subscriber, std::string)> send);
@@ -79,12 +80,16 @@ class ChangeNotices {
     uint64_t rebuilds = 0;
   };
 
+  bool wants_records() const override { return active(); }
+  void on_proposal(const Record& record, bool by_write) override;
+  void on_applied(const Record& record) override;
   void note_caller(uint64_t client, Level level);
   ReplicaState replica_state() const;
   void broadcast(const ChangeNotice& notice);
   static void add(Subscriber subscriber, Subscription& subscription, ChangeNotice notice);
 
   ShardState& shard_;
+  RecordObservers& observers_;
   std::map<Subscriber, Subscription> subscriptions_;
   uint64_t caller_ = 0;
   Level caller_level_ = Level::kStrong;

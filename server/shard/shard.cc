@@ -7,6 +7,8 @@
 #include "base/identity_tag.h"
 #include "server/replication/raft/vote_file.h"
 #include "server/shard/bulk/bulk_applier.h"
+#include "server/shard/commands/command_parts.h"
+#include "server/shard/commands/shard_transaction.h"
 #include "server/shard/eviction/active_expiry.h"
 #include "server/shard/eviction/evictor.h"
 #include "server/shard/quorums/shard_quorums.h"
@@ -30,21 +32,18 @@ struct Shard::Impl : ShardState {
   const std::string directory;
   const Services services;
   Options options;
-  CommandRunner runner{*this, services.platform.files(), directory};
-  BulkApplier bulk_applier{*this, runner};
-  ActiveExpiry expiry{*this, runner};
-  Evictor evictor{*this, runner, services.to_node, options.memory};
+  CommandParts parts{*this, services.platform.files(), directory};
+  BulkApplier bulk_applier{*this, parts.records, parts.bulk_guard};
+  ActiveExpiry expiry{*this, parts.records, parts.catalog};
+  Evictor evictor{*this, parts.records, parts.catalog, services.to_node, options.memory};
   bool may_evict_first = false;
   int64_t last_turn_ms = INT64_MAX;
   int64_t age_ms = 0;  // for OBJECT IDLETIME; it ignores backward steps of the wall clock
-  FlushScheduler flushes{*this,
-                         runner.feed(),
-                         services.flush_thread,
-                         services.completions,
-                         {options.journal_limit, options.flush_job_bytes}};
+  FlushScheduler flushes{
+      *this, parts.feed, services.flush_thread, services.completions, {options.journal_limit, options.flush_job_bytes}};
   StoreMaintenance maintenance{*this, flushes, services.completions};
   std::unique_ptr<ShardRecovery> recovery =
-      std::make_unique<ShardRecovery>(*this, flushes, runner.feed());  // until start()
+      std::make_unique<ShardRecovery>(*this, flushes, parts.feed);  // until start()
   std::optional<consensus::PeerId> founded_as;
   bool coordinates = true;
   std::optional<uint64_t> deleted_at_flush;  // stats.flushes when a replica was deleted
@@ -71,7 +70,12 @@ Result<std::unique_ptr<Shard>> Shard::open(ShardId id, const std::string& direct
 }
 
 Shard::Shard(std::unique_ptr<Impl> impl)
-    : impl_(std::move(impl)), clustered_(impl_->clustered), notices_(impl_->runner.notices()) {}
+    : impl_(std::move(impl)),
+      state_(*impl_),
+      parts_(impl_->parts),
+      records_(parts_.records),
+      notices_(parts_.notices),
+      clustered_(state_.clustered) {}
 Shard::~Shard() = default;
 
 Result<> Shard::replay(uint8_t entry_type, uint64_t position, std::string_view payload) {
@@ -87,7 +91,7 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
     if (Result<> done = recovery->finish_single_node(tail_cut, shard.options.boot, fresh_log); !done) return done;
     const auto only_log = std::make_shared<SingleNodeLog>(shard.id, shard.log, journal, *shard.keyspace, shard.clock,
                                                           shard.options.boot, shard.options.tail_may_be_lost);
-    shard.runner.set_logs(only_log, only_log);
+    records_.set_logs(only_log, only_log);
   } else if (recovery->stored_group()) {
     Result<RecoveredGroup> group = recovery->finish_group();
     if (!group) return group.error();
@@ -95,7 +99,7 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
   } else if (shard.keyspace->meta().has_newer_rows()) {
     shard.keyspace->meta().accept_newer_rows();  // of a single node whose journal lost its tail
   }
-  shard.runner.feed().turn(wall_ms());
+  parts_.feed.turn(wall_ms());
   shard.evictor.turn(shard.age_ms, wall_ms());
   if (shard.keyspace->flusher().needs_flush()) shard.flushes.flush_soon();
   journal.release(shard.id, shard.keyspace->meta().flushed_position());
@@ -125,37 +129,11 @@ Result<> Shard::close(bool flush) {
 
 // ---- commands
 
-Outcome Shard::run(const CommandSpec& spec, Call& call, Level level) { return impl_->runner.run(spec, call, level); }
-Outcome Shard::run_at_once(const CommandSpec& spec, Call& call, Level level) {
-  return impl_->runner.run_at_once(spec, call, level);
-}
-bool Shard::resident(const CommandSpec& spec, const Call& call, Level level) {
-  return impl_->runner.resident(spec, call, level);
-}
-bool Shard::also_resident(const CommandSpec& spec, const Call& call, Level level) {
-  return impl_->runner.also_resident(spec, call, level);
-}
-bool Shard::waits_for_reader(const CommandSpec& spec, const Call& call) {
-  return impl_->runner.waits_for_reader(spec, call);
-}
-Result<> Shard::begin_transaction(Level level, int64_t now_ms, bool writes) {
-  return impl_->runner.begin_transaction(level, now_ms, writes);
-}
-Outcome Shard::run_in_transaction(const CommandSpec& spec, Call& call) {
-  return impl_->runner.run_in_transaction(spec, call);
-}
-std::optional<Remembered> Shard::recall(const RequestId& id) { return impl_->runner.recall(id); }
-void Shard::remember(const RequestId& id, const Remembered& result) { impl_->runner.remember(id, result); }
-Result<Outcome> Shard::end_transaction() { return impl_->runner.end_transaction(); }
-void Shard::discard_transaction() { impl_->runner.discard_transaction(); }
-Outcome Shard::confirm(Level level) { return impl_->runner.confirm(level); }
-const Completion& Shard::completion() const { return impl_->runner.completion(); }
-ReplyFate Shard::fate(const Completion& completion) const { return impl_->runner.fate(completion); }
-std::optional<uint64_t> Shard::digest(const KeyRef& key, Level level, int64_t now_ms) {
-  return impl_->runner.digest(key, level, now_ms);
-}
-Evaluation& Shard::last_evaluation() { return impl_->runner.evaluation(); }
-const Record& Shard::last_record() const { return impl_->runner.evaluation().effects().record(); }
+ShardTransaction Shard::transaction(Level level) { return {parts_, level}; }
+KeyDigests& Shard::digests() { return parts_.digests; }
+BulkGuard& Shard::bulk_guard() { return parts_.bulk_guard; }
+void Shard::add_observer(RecordObserver& observer) { parts_.observers.add(observer); }
+void Shard::want_events(uint32_t classes) { records_.evaluation().notifier().set_classes(classes); }
 
 bool Shard::serves(Level level) const {
   if (!clustered_) return true;
@@ -164,30 +142,22 @@ bool Shard::serves(Level level) const {
          (level == Level::kStrong ? member->serves_reads() : impl_->coordinates && member->whole());
 }
 
-bool Shard::has_applied(const Clock& clock) const {
-  return impl_->member ? impl_->member->has_applied(clock) : impl_->keyspace->meta().applied().covers(clock);
-}
-
 void Shard::fetch(std::function<void()> ready) {
-  std::vector<lmdb_store::WantedRow> wanted = impl_->runner.take_wanted_rows();
+  std::vector<lmdb_store::WantedRow> wanted = parts_.missing_rows.take();
   if (wanted.empty()) return ready();
   impl_->keyspace->fetcher().fetch(std::move(wanted), impl_->services.read_pool, impl_->services.completions,
                                    std::move(ready));
 }
 
-std::optional<uint64_t> Shard::applied_digest(const KeyRef& key) try {
-  if (bulk_guard().blocks(key, false)) return std::nullopt;
-  const lmdb_store::FoundRow found = impl_->keyspace->rows().find(key.database, key.name, key.hash);
-  if (found.presence == lmdb_store::Presence::kUnknown) return std::nullopt;
-  return found.row ? impl_->keyspace->reader().digest(*found.row, key.hash) : 0;
-} catch (const lmdb_store::DamagedData&) {
-  return std::nullopt;
+void Shard::prefetch(const Call& call, Level level) {
+  parts_.missing_rows.clear();
+  parts_.missing_rows.add_keys_of(call, level);
+  if (!parts_.missing_rows.empty()) fetch([] {});
 }
 
 // ---- background work
 
-// At most one record per turn, because the executor reads it afterwards. Eviction follows a search that has left no
-// expired key behind.
+// Writes at most one record per loop iteration. Eviction follows a search that has left no expired key behind.
 bool Shard::Impl::remove_keys(int64_t now_ms) {
   const auto evict = [&] { return !expiry.paused() && evictor.due() && evictor.evict_slice(now_ms); };
   if (std::exchange(may_evict_first, false) && evict()) return true;
@@ -195,11 +165,11 @@ bool Shard::Impl::remove_keys(int64_t now_ms) {
   const bool more = expiry.turn(now_ms, evictor.needs_room());
   if (stats.records == records) return (expiry.caught_up() && evict()) || more;
   may_evict_first = expiry.caught_up() && evictor.due();
-  return more || may_evict_first || runner.notices().active();
+  return more || may_evict_first || parts.notices.active();
 }
 
 void Shard::configure_eviction(const EvictionOptions& options) {
-  impl_->runner.catalog().configure(options);
+  parts_.catalog.configure(options);
   if (impl_->journal != nullptr) impl_->evictor.turn(impl_->age_ms, wall_ms());
 }
 
@@ -210,11 +180,11 @@ bool Shard::turn(int64_t now_ms) {
   shard.age_ms += std::max<int64_t>(now_ms - shard.last_turn_ms, 0);
   shard.last_turn_ms = now_ms;
   shard.keyspace->rows().set_clock(static_cast<uint32_t>(shard.age_ms / 1000));
-  shard.runner.feed().turn(now_ms);
-  shard.runner.notices().clear_caller();
+  parts_.feed.turn(now_ms);
+  notices_.clear_caller();
+  parts_.observers.drop_idle();
   shard.stats.bulk_writes = shard.keyspace->slots().keys(kBulkDatabase);
   const bool applied_bulk = shard.stats.bulk_writes != 0 && !overloaded() && shard.bulk_applier.turn(now_ms);
-  if (applied_bulk && !events().empty()) return true;  // another record would replace the events
   bool more = shard.evictor.turn(shard.age_ms, now_ms);
   more |= shard.remove_keys(now_ms);
   more |= shard.keyspace->memory().evict(kEvictionSlice);
@@ -222,7 +192,6 @@ bool Shard::turn(int64_t now_ms) {
   return shard.flushes.turn(shard.clock.time(now_ms)) || more || applied_bulk;
 }
 
-BulkGuard& Shard::bulk_guard() { return impl_->runner.bulk_guard(); }
 BulkApplier& Shard::bulk_applier() { return impl_->bulk_applier; }
 StoreMaintenance& Shard::maintenance() { return impl_->maintenance; }
 void Shard::checkpoint(std::function<void(Result<>)> done) { impl_->flushes.checkpoint(std::move(done)); }
@@ -238,23 +207,19 @@ bool Shard::overloaded() const {
 // In a cluster a STRONG read still removes the expired key, or a leader with a slower clock could show it again.
 void Shard::pause_expiry(bool paused) {
   impl_->expiry.set_paused(paused);
-  impl_->runner.evaluation().view().keep_expired(paused && !clustered_);
+  records_.evaluation().view().keep_expired(paused && !clustered_);
 }
 
 void Shard::set_active_expiry(bool on) { impl_->expiry.set_enabled(on); }
-void Shard::want_events(uint32_t classes) { impl_->runner.evaluation().notifier().set_classes(classes); }
-std::vector<Event>& Shard::events() { return impl_->runner.evaluation().events(); }
-const HybridClock& Shard::clock() const { return impl_->clock; }
-ShardId Shard::id() const { return impl_->id; }
-Keyspace& Shard::keyspace() { return *impl_->keyspace; }
-const Shard::Stats& Shard::stats() const { return impl_->stats; }
 
 backup::FeedStats Shard::feed_stats() const {
-  backup::FeedStats stats = impl_->runner.feed().stats(wall_ms());
+  backup::FeedStats stats = parts_.feed.stats(wall_ms());
   stats.copying = backup::applied_copy_phase(*impl_->keyspace) != backup::StagedCopy::Phase::kNone;
   stats.loading &= !backup::installs_copy(*impl_->keyspace);
   return stats;
 }
+
+uint64_t Shard::conflicts_read() const { return records_.evaluation().conflicts().conflicts_read(); }
 
 void Shard::reset_stats() {
   impl_->stats.expired_keys = impl_->stats.evicted_keys = impl_->stats.keyspace_hits = impl_->stats.keyspace_misses = 0;
@@ -267,10 +232,7 @@ void Shard::Impl::join_group(RecoveredGroup group) {
   of_member.pinned_bytes = options.group->pinned_bytes;
   of_member.max_clock_skew_ms = options.group->max_clock_skew_ms;
   of_member.group.self = group.stored.self;
-  const auto applied = [this](const Record& record) {
-    runner.applied(record);
-    if (services.joined) services.joined(record);
-  };
+  const auto applied = [this](const Record& record) { parts.observers.announce_applied(record); };
   GroupMember::Services services_of_member{
       *journal,      *keyspace,        clock,
       services.send, services.to_node, [this](const StoredGroup& stored) { return flushes.store_group(stored); },
@@ -279,11 +241,11 @@ void Shard::Impl::join_group(RecoveredGroup group) {
   member = std::make_unique<GroupMember>(id, group.stored, of_member, std::move(services_of_member),
                                          std::move(group.raft), std::move(group.writers), group.first_unapplied,
                                          services.platform.random_word(), boot_ns());
-  runner.set_logs(std::make_shared<RaftLog>(*member),
-                  std::make_shared<OwnWriterLog>(*member, *journal, *keyspace, options.tail_may_be_lost));
+  parts.records.set_logs(std::make_shared<RaftLog>(*member),
+                         std::make_shared<OwnWriterLog>(*member, *journal, *keyspace, options.tail_may_be_lost));
   member->writers().set_backlog_limit(options.group->backlog_limit);
-  member->set_protocol_version(runner.evaluation().protocol_version());
-  runner.evaluation().dependencies().attach(&member->pending(), &member->unsettled());
+  member->set_protocol_version(parts.records.evaluation().protocol_version());
+  parts.records.evaluation().dependencies().attach(&member->pending(), &member->unsettled());
 }
 
 Result<> Shard::found(consensus::PeerId self, LogId log, const consensus::Configuration& configuration,
@@ -319,8 +281,8 @@ Result<> Shard::found(consensus::PeerId self, LogId log, const consensus::Config
 // A crash before the flush ends leaves an incomplete replica, which is deleted again.
 void Shard::delete_replica() {
   Impl& shard = *impl_;
-  shard.runner.set_logs(nullptr, nullptr);
-  shard.runner.evaluation().dependencies().attach(nullptr, nullptr);
+  records_.set_logs(nullptr, nullptr);
+  records_.evaluation().dependencies().attach(nullptr, nullptr);
   shard.member.reset();
   shard.founded_as.reset();
   shard.keyspace->rebuilder().erase_all();
@@ -341,7 +303,10 @@ Result<> Shard::set_preference_list(PreferenceList nodes) {
   ShardPlatform& platform = shard.services.platform;
   Result<std::unique_ptr<HintStore>> hints = HintStore::open(platform, shard.directory + "/hints");
   if (!hints) return hints.error();
-  ShardQuorums::Services services{*this, *shard.journal, shard.services.to_node,
+  ShardQuorums::Services services{*this,
+                                  shard.member,
+                                  *shard.journal,
+                                  shard.services.to_node,
                                   [&] { return LossMarker(platform.files(), shard.directory); },
                                   platform.random_word()};
   shard.quorums = std::make_unique<ShardQuorums>(std::move(services), std::move(nodes), std::move(*hints),
@@ -356,13 +321,11 @@ void Shard::set_log(LogId log) {
   CHECK(clustered_ && !impl_->founded_as);
   impl_->log = log;
 }
-ProtocolVersion Shard::protocol_version() const { return impl_->runner.evaluation().protocol_version(); }
+ProtocolVersion Shard::protocol_version() const { return records_.evaluation().protocol_version(); }
 void Shard::set_protocol_version(ProtocolVersion version) {
-  impl_->runner.evaluation().set_protocol_version(version);
+  records_.evaluation().set_protocol_version(version);
   if (impl_->member) impl_->member->set_protocol_version(version);
 }
-LogId Shard::log() const { return impl_->log; }
-GroupMember* Shard::member() { return impl_->member.get(); }
 
 ShardStatus Shard::status() const {
   ShardStatus status;

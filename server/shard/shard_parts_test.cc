@@ -1,11 +1,9 @@
-// CommandRunner, ActiveExpiry, FlushScheduler, ShardRecovery, HintStore and LossMarker, on a simulated disk.
+// ActiveExpiry, FlushScheduler, ShardRecovery, HintStore and LossMarker, on a simulated disk.
 #include <boost/test/unit_test.hpp>
 
-#include "server/shard/eviction/active_expiry.h"
 #include "server/shard/quorums/hint_store.h"
 #include "server/shard/quorums/loss_marker.h"
-#include "server/shard/shard_recovery.h"
-#include "server/testing/simulated_disk.h"
+#include "server/testing/single_node_parts.h"
 
 namespace capstan {
 
@@ -13,61 +11,11 @@ BOOST_AUTO_TEST_SUITE(shard_parts_test)
 
 namespace {
 
-constexpr int64_t kNow = 1'000'000;
-
-ShardState open_state(SimulatedDisk& disk) {
-  ShardState state{.store = std::move(disk.open_store("data/shard").value())};
-  state.keyspace = std::move(lmdb_store::Keyspace::open(*state.store, {.inline_read_bytes = 0}).value());
-  return state;
-}
-
-// One start of a single node's shard.
-struct Parts {
-  explicit Parts(SimulatedDisk& disk)
-      : state(open_state(disk)), boot(disk.boot_identity()), runner(state, disk.files(), "shard") {
-    disk.journals().stop();
-    CHECK(recovery.load(0).ok() && disk.journals().start().ok());
-    for (const auto& entry : disk.journals().recovered)
-      CHECK(recovery.replay(entry.type, entry.position, entry.payload).ok());
-    state.journal = &disk.journals().journal();
-    CHECK(recovery.finish_single_node(false, boot, LogId{LogId::kAgreedBit | disk.random_word()}).ok());
-    const auto log = std::make_shared<SingleNodeLog>(0, state.log, *state.journal, *state.keyspace, state.clock, boot,
-                                                     tail_may_be_lost);
-    runner.set_logs(log, log);
-  }
-
-  // Returns the reply, which is empty if rows must be fetched.
-  std::string run(const std::vector<std::string_view>& words) {
-    resp::OutputBuffer out;
-    resp::Writer writer(out, resp::Protocol::kResp2);
-    Call call{.spec = find_command(words[0]), .args = words, .now_ms = kNow, .writer = &writer};
-    const Outcome outcome = runner.run(*call.spec, call, Level::kStrong);
-    CHECK(outcome == (out.empty() ? Outcome::kFetch : Outcome::kDone));
-    return std::string(out.view());
-  }
-  void write_journal() const { CHECK(state.journal->write().ok()); }
-  void run_flushes(int64_t now_ms) {
-    for (int turn = 0; turn < 20; ++turn) {
-      flushes.turn(now_ms);
-      thread.run_next();
-      completions.drain();
-    }
-  }
-
-  ShardState state;
-  std::string boot;
-  bool tail_may_be_lost = true;
-  lmdb_store::Completions completions{[] {}};
-  lmdb_store::FlushThread thread{lmdb_store::WithoutThreads{}};
-  CommandRunner runner;
-  ActiveExpiry expiry{state, runner};
-  FlushScheduler flushes{state, runner.feed(), thread, completions, {100'000, 1 << 20}};
-  ShardRecovery recovery{state, flushes, runner.feed()};
-};
+constexpr int64_t kNow = TestCall::kNow;
 
 struct Started {
   SimulatedDisk disk{1};
-  Parts shard{disk};
+  SingleNodeParts shard{disk};
 };
 
 struct Hints {
@@ -78,25 +26,6 @@ struct Hints {
 };
 
 }  // namespace
-
-BOOST_FIXTURE_TEST_CASE(runner_commits_only_commands_with_an_effect, Started) {
-  BOOST_TEST(shard.run({"set", "a", "1"}) == "+OK\r\n");
-  BOOST_TEST(shard.run({"setnx", "a", "2"}) == ":0\r\n");
-  BOOST_TEST(shard.run({"mget", "a", "b"}) == "*2\r\n$1\r\n1\r\n$-1\r\n");
-  BOOST_TEST(shard.state.keyspace->meta().applied()[shard.state.log] == 1u);
-  BOOST_TEST(shard.state.stats.keyspace_hits == 1u);
-  BOOST_TEST(shard.state.stats.keyspace_misses == 1u);
-}
-
-BOOST_FIXTURE_TEST_CASE(runner_names_the_rows_to_fetch_and_changes_nothing, Started) {
-  shard.run({"set", "a", "1"});
-  shard.write_journal();
-  BOOST_REQUIRE(shard.flushes.flush_now(shard.flushes.flushable_position()).ok());
-  Parts restarted(disk);
-  BOOST_TEST(restarted.run({"del", "a", "b"}).empty());
-  BOOST_TEST(restarted.runner.take_wanted_rows().size() == 2u);
-  BOOST_TEST(restarted.state.stats.records == 0u);
-}
 
 BOOST_FIXTURE_TEST_CASE(expiry_removes_due_keys_in_slices_while_enabled, Started) {
   for (size_t key = 0; key <= ActiveExpiry::kSliceKeys; ++key) shard.run({"psetex", std::to_string(key), "10", "v"});
@@ -148,11 +77,11 @@ BOOST_FIXTURE_TEST_CASE(a_flush_on_a_full_disk_is_retried_after_a_pause, Started
 BOOST_FIXTURE_TEST_CASE(recovery_keeps_the_log_identity_unless_the_power_failed, Started) {
   shard.run({"incr", "a"});
   shard.write_journal();
-  Parts restarted(disk);
+  SingleNodeParts restarted(disk);
   BOOST_TEST(restarted.run({"incr", "a"}) == ":2\r\n");
   BOOST_TEST(restarted.state.log.value == shard.state.log.value);
   disk.lose_power();
-  BOOST_TEST(Parts(disk).state.log.value != shard.state.log.value);
+  BOOST_TEST(SingleNodeParts(disk).state.log.value != shard.state.log.value);
 }
 
 BOOST_FIXTURE_TEST_CASE(recovery_rejects_malformed_entries_and_data_of_a_single_node_in_a_cluster, Started) {

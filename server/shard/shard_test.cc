@@ -12,6 +12,7 @@
 #include "resp/writer.h"
 #include "server/backup/format/feed_messages.h"
 #include "server/table/router.h"
+#include "server/testing/shard_probe.h"
 
 namespace capstan {
 
@@ -84,10 +85,11 @@ struct World {
   // The reply to a command.
   std::string call(ShardId shard, std::initializer_list<std::string_view> words) {
     resp::OutputBuffer out;
-    BOOST_REQUIRE(run(shard, words, Level::kStrong, out) == Outcome::kDone);
+    BOOST_REQUIRE(run(shard, words, Level::kStrong, out).outcome == Outcome::kDone);
     return std::string(out.view());
   }
-  Outcome run(ShardId shard, std::initializer_list<std::string_view> words, Level level, resp::OutputBuffer& out) {
+  CommandResult run(ShardId shard, std::initializer_list<std::string_view> words, Level level,
+                    resp::OutputBuffer& out) {
     const std::vector<std::string_view> args(words);
     resp::Writer writer(out, resp::Protocol::kResp2);
     Call call;
@@ -98,11 +100,11 @@ struct World {
     call.now_ms = now_ms;
     call.writer = &writer;
     call.router = &router;
-    return shards[shard]->run(*call.spec, call, level);
+    return shards[shard]->commands().run(call, level);
   }
   // Turns of the only voter of a group, until it serves and everything is applied.
   void agree(ShardId shard) {
-    GroupMember& member = *shards[shard]->member();
+    GroupMember& member = *ShardProbe::member(*shards[shard]);
     do {
       member.group().tick(boot_ns());
       member.end_turn(boot_ns());
@@ -205,13 +207,13 @@ BOOST_AUTO_TEST_CASE(local_commands_see_nothing_of_what_is_pending_though_the_ke
   BOOST_REQUIRE(world.shards[0]->found(1, LogId{LogId::kAgreedBit | 1}, alone).ok());
   world.agree(0);
   resp::OutputBuffer out;
-  BOOST_TEST((world.run(0, {"SET", "k", "v"}, Level::kStrong, out) == Outcome::kHeld));
+  BOOST_TEST((world.run(0, {"SET", "k", "v"}, Level::kStrong, out).outcome == Outcome::kHeld));
   world.agree(0);
   world.stop_cleanly();
   world.start();
   world.agree(0);
-  BOOST_TEST((world.run(0, {"FLUSHDB"}, Level::kStrong, out) == Outcome::kHeld));
-  BOOST_TEST((world.run(0, {"EXISTS", "k"}, Level::kLocal, out) == Outcome::kFetch));
+  BOOST_TEST((world.run(0, {"FLUSHDB"}, Level::kStrong, out).outcome == Outcome::kHeld));
+  BOOST_TEST((world.run(0, {"EXISTS", "k"}, Level::kLocal, out).outcome == Outcome::kFetch));
 }
 
 // ---- the identity of log R (model, "Identities")
@@ -254,13 +256,13 @@ BOOST_AUTO_TEST_CASE(a_read_of_the_change_feed_waits_for_the_journals_sync) {
   resp::OutputBuffer out;
   const std::string present = backup::to_bytes(backup::FeedCursor());
   const auto read = [&] { return world.run(0, {"changefeed", "read", "0", present, "0", "1"}, Level::kStrong, out); };
-  BOOST_REQUIRE(read() == Outcome::kHeld);
-  const Completion completion = world.shards[0]->completion();
+  const CommandResult held = read();
+  BOOST_REQUIRE(held.outcome == Outcome::kHeld);
   world.turn();
-  BOOST_TEST((world.shards[0]->fate(completion) == ReplyFate::kOpen));
+  BOOST_TEST((world.shards[0]->records().fate(held.completion) == ReplyFate::kOpen));
   BOOST_REQUIRE(world.journal->sync().ok());
-  BOOST_TEST((world.shards[0]->fate(completion) == ReplyFate::kTrue));
-  BOOST_TEST((read() == Outcome::kDone));
+  BOOST_TEST((world.shards[0]->records().fate(held.completion) == ReplyFate::kTrue));
+  BOOST_TEST((read().outcome == Outcome::kDone));
 }
 
 BOOST_AUTO_TEST_CASE(with_appendfsync_always_a_crash_of_the_system_takes_nothing_until_that_is_changed) {

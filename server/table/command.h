@@ -127,7 +127,7 @@ enum class Outcome : uint8_t {
   kFetch,  // nothing replied, no effect: rows are missing (RowReader::missing); run again when they are in memory
   kAgain,  // nothing replied yet: more work, in the next turn (Call::state keeps what is needed)
   kLater,  // nothing replied: somebody else will (LaterReply)
-  kHeld,   // of a shard, not of commands: replied, but the reply may not leave yet (Shard::completion)
+  kHeld,   // of a shard, not of commands: replied, but the reply may not leave yet (CommandResult)
   kWait,   // not of commands: nothing replied; run again when the shard has a leader, or a bulk write has ended
   kBlock,  // nothing replied, no effect: it waits for its keys (Call::state is an Awaited) and is run again when one of
            // them gets elements
@@ -237,6 +237,8 @@ std::span<const CommandSpec* const> all_commands();
 size_t command_number(const CommandSpec& spec);
 size_t command_count();
 const CommandSpec& command_by_number(size_t number);
+// The command of which this is a subcommand, or nullptr.
+const CommandSpec* container_of(const CommandSpec& spec);
 // As Redis names it in INFO and errors: "get", "client|list".
 std::string command_full_name(const CommandSpec& spec);
 // By that name, whether or not clients can still call it so (rename_command). Precondition: there is one.

@@ -169,8 +169,10 @@ size_t command_count() { return table().rows().size(); }
 
 const CommandSpec& command_by_number(size_t number) { return table().rows()[number]; }
 
+const CommandSpec* container_of(const CommandSpec& spec) { return table().container(command_number(spec)); }
+
 std::string command_full_name(const CommandSpec& spec) {
-  const CommandSpec* const container = table().container(command_number(spec));
+  const CommandSpec* const container = container_of(spec);
   std::string name;
   if (container != nullptr) name.append(container->name).append("|");
   return name.append(spec.name);

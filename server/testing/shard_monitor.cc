@@ -37,7 +37,7 @@ void ShardMonitor::note_weak_record(Shard& shard, const Record& record) {
 }
 
 void ShardMonitor::raft_advanced(const SimulatedNode& node, Shard& shard) {
-  const GroupMember* const member = shard.member();
+  const GroupMember* const member = ShardProbe::member(shard);
   if (member == nullptr) {
     history_.served.erase(node.index);
     return;

@@ -28,7 +28,7 @@ struct SimulatedNode {
 
   bool is_home(ShardId shard = 0) const { return placed.contains(shard); }
   // Returns nullptr if the node is down or holds no replica.
-  GroupMember* member(ShardId shard = 0) const { return process ? process->shard(shard).member() : nullptr; }
+  GroupMember* member(ShardId shard = 0) const { return process ? ShardProbe::member(process->shard(shard)) : nullptr; }
   lmdb_store::Keyspace& keyspace(ShardId shard = 0) const { return process->shard(shard).keyspace(); }
 };
 

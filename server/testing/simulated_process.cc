@@ -62,16 +62,14 @@ SimulatedProcess::SimulatedProcess(SimulatedDisk& disk, Settings settings, const
 
 void SimulatedProcess::open_shard(ShardId id, const Shard::Options& options) {
   const auto send_raft = [this, id](const consensus::Message& message) {
-    if (const auto node = host_.find_node(shard(id).member()->node_of(message.to)))
+    if (const auto node = host_.find_node(shard(id).replica().node_of(message.to)))
       hooks_.send_raft(*node, id, message);
   };
   const auto to_node = [this](std::string_view name) { return executor_.shards().to_node(name); };
-  const auto joined = [this, id](const Record& record) {
-    executor_.note_joined(record);
-    hooks_.joined(shard(id), record);
-  };
-  const Shard::Services services{read_pool_, flush_thread_, completions_, send_raft, to_node, joined, disk_};
+  const Shard::Services services{read_pool_, flush_thread_, completions_, send_raft, to_node, disk_};
   executor_.add_shard(std::move(Shard::open(id, "data/shard" + std::to_string(id), services, options).value()));
+  shard(id).add_observer(
+      applied_hooks_.emplace_back([this, id](const Record& record) { hooks_.joined(shard(id), record); }));
   shard(id).set_protocol_version(kNewestProtocol);
 }
 
@@ -269,7 +267,7 @@ void SimulatedProcess::end_turn(bool syncs) {
   const lmdb_store::Position synced = journal.synced();
   // Entries can commit and be compacted within Executor::journal_advanced(), so the hook must see them first.
   for (const auto& each : executor_.shards()) {
-    if (GroupMember* const member = each->member()) member->journal_advanced(boot_ns());
+    if (GroupMember* const member = ShardProbe::member(*each)) member->journal_advanced(boot_ns());
   }
   report_raft_logs();
   executor_.journal_advanced();

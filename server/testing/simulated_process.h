@@ -3,6 +3,7 @@
 // simulated clocks before each call.
 #pragma once
 
+#include <deque>
 #include <functional>
 #include <memory>
 #include <string>
@@ -13,6 +14,7 @@
 #include "server/node/membership/map_agent.h"
 #include "server/testing/command_model_testing.h"
 #include "server/testing/open_requests.h"
+#include "server/testing/shard_probe.h"
 #include "server/testing/simulated_disk.h"
 
 namespace capstan {
@@ -103,6 +105,7 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   lmdb_store::FlushThread flush_thread_{lmdb_store::WithoutThreads{}};
   TurnContext turn_{0};
   const ExecutorHost host_{turn_, *this, *this};
+  std::deque<AppliedRecordHook> applied_hooks_;  // one per shard
   Executor executor_;
   ConsistencyRules rules_;
   std::optional<MapAgent> map_agent_;

@@ -13,13 +13,13 @@ bool has_flag(const CommandWords& words, uint32_t flag) { return (find_command(w
 
 // Notes where in the Raft log the shard's last evaluation stands.
 void locate_attempt(Shard& shard, const GroupMember& member, bool timed_out, SimulationHistory::Attempt& attempt) {
-  Evaluation& evaluation = shard.last_evaluation();
+  Evaluation& evaluation = shard.records().evaluation();
   const bool saw_uncommitted = timed_out || evaluation.saw_pending() || evaluation.saw_unsettled();
   attempt.position = saw_uncommitted ? member.group().log().last() : member.group().commit();
   attempt.entry.term = member.group().term();
   attempt.wrote = !timed_out && !evaluation.effects().empty();
   if (!attempt.wrote) return;
-  const Record& record = shard.last_record();
+  const Record& record = evaluation.effects().record();
   attempt.position = record.dot.number;
   Encoder out(attempt.entry.record);
   encode_record(record, member.retired_writers().shorten(record.context), out);

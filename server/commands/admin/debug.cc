@@ -106,9 +106,9 @@ Outcome object(Call& call) {
 // Returns the reply.
 std::string_view diverge_key(Shard& holder, Database database, const std::string& key,
                              const std::optional<std::string>& source) try {
-  GroupMember* const member = holder.member();
-  if (member == nullptr) return "-ERR this node holds no cluster replica of the key's shard\r\n";
-  if (!member->whole() || member->pending().find(database, key) != nullptr) {
+  const ReplicaView replica = holder.replica();
+  if (!replica.exists()) return "-ERR this node holds no cluster replica of the key's shard\r\n";
+  if (!replica.is_complete() || replica.has_pending_write(database, key)) {
     return "-TRYAGAIN the replica is incomplete, or the key has uncommitted writes\r\n";
   }
   KeyState state;

@@ -100,13 +100,13 @@ Outcome run_on_shard(Call& call, ShardId shard, std::vector<TransactionCommand> 
     return Outcome::kLater;
   }
   resp::OutputBuffer replies;
-  const Outcome outcome = host.executor().try_now(*task, replies);
-  if (outcome == Outcome::kDone) {
+  CommandResult result = host.executor().try_now(*task, replies);
+  if (result.outcome == Outcome::kDone) {
     write_outcome(call.reply(), *task, replies.view());
     feed_monitors(*call.session, *task);
     return Outcome::kDone;
   }
-  host.executor().proceed(std::move(task), outcome, replies.view());
+  host.executor().proceed(std::move(task), std::move(result), replies.view());
   return Outcome::kLater;
 }
 
@@ -267,12 +267,12 @@ Outcome watch(Call& call) {
     return Outcome::kLater;
   }
   resp::OutputBuffer error;
-  const Outcome outcome = host.executor().try_now(*task, error);
-  if (outcome == Outcome::kDone) {
+  CommandResult result = host.executor().try_now(*task, error);
+  if (result.outcome == Outcome::kDone) {
     call.reply().raw(end_watch(&session, *task->as<DigestRequest>(), error.view()));
     return Outcome::kDone;
   }
-  host.executor().proceed(std::move(task), outcome, error.view());
+  host.executor().proceed(std::move(task), std::move(result), error.view());
   return Outcome::kLater;
 }
 

@@ -167,14 +167,8 @@ void apply_member_state(Worker& worker) {
   const auto is_dead = [&](std::string_view name) { return directory->find(name).health == cluster::Health::kDead; };
   for (const auto& shard : worker.executor().shards()) {
     if (shard->quorums() != nullptr) shard->quorums()->mark_failed(is_dead);
-    if (shard->member() == nullptr) continue;
-    consensus::Group& group = shard->member()->group();
-    int64_t longest_us = 0;
-    for (const consensus::Member& member : group.configuration().members()) {
-      if (!group.configuration().is_voter(member.id)) continue;
-      longest_us = std::max(longest_us, directory->find(member.node).round_trip_us);
-    }
-    group.set_round_trip(longest_us * 1000);
+    shard->driver().set_round_trips(
+        [&](const std::string& node) { return directory->find(node).round_trip_us * 1000; });
   }
 }
 

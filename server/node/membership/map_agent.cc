@@ -5,6 +5,7 @@
 
 #include "server/execution/shard_set.h"
 #include "server/replication/words.h"
+#include "server/shard/commands/shard_transaction.h"
 
 namespace capstan {
 
@@ -22,15 +23,17 @@ Error other_cluster_error() {
 }
 
 // One STRONG record that shows in no statistics or notifications. Returns false if the disk is full or the row damaged.
-bool evaluate_on_leader(Shard& shard, bool writes, absl::FunctionRef<void(Evaluation&)> evaluate) try {
-  if (!shard.begin_transaction(Level::kStrong, wall_ms(), writes)) return false;
-  evaluate(shard.last_evaluation());
-  shard.last_evaluation().lookups().take();
-  shard.events().clear();
-  return shard.end_transaction().ok();
-} catch (const lmdb_store::DamagedData&) {
-  shard.discard_transaction();
-  return false;
+bool evaluate_on_leader(Shard& shard, bool writes, absl::FunctionRef<void(Evaluation&)> evaluate) {
+  ShardTransaction transaction = shard.transaction(Level::kStrong);
+  if (!transaction.begin(wall_ms(), writes)) return false;
+  try {
+    evaluate(transaction.evaluation());
+    transaction.evaluation().lookups().take();
+    return transaction.commit().ok();
+  } catch (const lmdb_store::DamagedData&) {
+    transaction.discard();
+    return false;
+  }
 }
 
 }  // namespace
@@ -84,9 +87,9 @@ ClusterMap MapAgent::successor() const {
 // A serving leader has applied all that it inherited, so only its own write can be uncommitted.
 bool MapAgent::leads_with_latest_map() {
   Shard& shard = shards_[0];
-  if (!enabled() || shard.member() == nullptr || !shard.member()->serves()) return false;
-  const consensus::Term term = shard.member()->group().term();
-  if (term == read_term_ && shard.member()->applied() < written_index_) return false;
+  if (!enabled() || !shard.replica().can_propose()) return false;
+  const consensus::Term term = shard.replica().raft().term();
+  if (term == read_term_ && shard.replica().applied_index() < written_index_) return false;
   if ((term != read_term_ || written_index_ != 0) && shard.keyspace().slots().keys(kMapDatabase) > 0) {
     Result<ClusterMap> stored = Error{};
     const auto read = [&](Evaluation& in) {
@@ -112,7 +115,7 @@ void MapAgent::consider(const ClusterMap& proposal) {
 void MapAgent::write(const ClusterMap& next) {
   Shard& shard = shards_[0];
   const auto set = [&](Evaluation& in) { in.strings().set(KeyRef(kMapDatabase, kMapKey), in.keep(next.encode())); };
-  if (evaluate_on_leader(shard, true, set)) written_index_ = shard.member()->group().log().last();
+  if (evaluate_on_leader(shard, true, set)) written_index_ = shard.replica().raft().log().last();
 }
 
 // ---- this node's changes

@@ -121,7 +121,7 @@ Result<> check_replicas(Node& node, const std::optional<ClusterMap>& map, consen
       if (expected) missing = id;
       continue;
     }
-    const consensus::Group& group = shard.member()->group();
+    const consensus::Group& group = shard.replica().raft();
     used |= group.term() > 0 &&
             (group.configuration().voters().size() > 1 || group.hard_state().voted_for != consensus::kNoPeer);
     const bool moved_away = !expected && map && map->epoch > cluster::kFirstEpoch;
@@ -176,12 +176,12 @@ Result<> force_map(Node& node, ClusterMap& map) {
                         ",other; shards that none of them holds will be empty");
   }
   for (const ShardId id : forced->without_majority) {
-    const GroupMember* const member = shard_of(node, id).member();
+    const ReplicaView replica = shard_of(node, id).replica();
     const std::string& holder = map.shards[id].replicas[0].node;
-    if (holder == survivors[0] && (member == nullptr || member->rebuilding()))
+    if (holder == survivors[0] && (!replica.exists() || replica.in_state_transfer()))
       return cannot_start("this node's replica of shard " + std::to_string(id) + " is incomplete");
     const std::string end =
-        holder == survivors[0] ? " at Raft index " + std::to_string(member->group().log().last()) : "";
+        holder == survivors[0] ? " at Raft index " + std::to_string(replica.raft().log().last()) : "";
     log_warning("force-new-cluster: shard " + std::to_string(id) + " continues from " + holder + end +
                 "; acknowledged writes that had not reached that node may be lost");
   }

@@ -13,13 +13,7 @@ constexpr int64_t kHandoverPatienceMs = 10'000;
 
 uint64_t records_held_only_by(Worker& worker) {
   uint64_t records = 0;
-  for (const auto& shard : worker.executor().shards()) {
-    if (shard->member() == nullptr) continue;
-    const WriterLogs& writers = shard->member()->writers();
-    Clock elsewhere = writers.settled();
-    for (const std::string& node : writers.exchange().others()) elsewhere.merge(writers.held_by(node));
-    for (const Dot& end : writers.held().ahead_of(elsewhere)) records += end.number - elsewhere[end.log];
-  }
+  for (const auto& shard : worker.executor().shards()) records += shard->clocks().writes_held_only_here();
   return records;
 }
 

@@ -51,7 +51,7 @@ void LeaderWatch::poll() {
     const ShardId id = shard->id();
     const std::string_view leader = shards.current_leader(id);
     if (routes_.size() <= id) routes_.resize(id + 1);
-    const bool has_replica = shard->member() != nullptr;
+    const bool has_replica = shard->replica().exists();
     if (leader == routes_[id].leader && has_replica == routes_[id].has_replica) continue;
     routes_[id] = {std::string(leader), shards.leads(id), has_replica};
     for (unsigned i = 0; i < worker_.node().workers(); ++i) {

@@ -34,23 +34,13 @@ void replace_frozen_leader(Node& node, const std::string& name) {
   log_info("cluster: " + name + " seems frozen: it sends no keepalives");
   for (unsigned i = 0; i < node.workers(); ++i) {
     node.worker(0).post(i, [name](Worker& worker) {
-      for (const auto& shard : worker.executor().shards()) {
-        GroupMember* const member = shard->member();
-        if (member != nullptr && member->leader() == name)
-          member->group().peer_lost(member->group().leader(), boot_ns());
-      }
+      for (const auto& shard : worker.executor().shards()) shard->driver().suspect_leader(name, boot_ns());
     });
   }
 }
 
 void excuse_silence(Worker& worker, absl::FunctionRef<bool(const std::string& node)> is_excused) {
-  for (const auto& shard : worker.executor().shards()) {
-    if (shard->member() == nullptr) continue;
-    consensus::Group& group = shard->member()->group();
-    for (const consensus::Member& member : group.configuration().members()) {
-      if (is_excused(member.node)) group.excuse_silence(member.id, boot_ns());
-    }
-  }
+  for (const auto& shard : worker.executor().shards()) shard->driver().excuse_silence(is_excused, boot_ns());
 }
 
 void wait_for_computing_peer(Node& node, const std::string& name) {

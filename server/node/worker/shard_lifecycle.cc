@@ -44,12 +44,9 @@ Result<> ShardLifecycle::open(ShardId id) {
 
 Result<std::unique_ptr<Shard>> ShardLifecycle::open_store(ShardId id) {
   Executor& executor = host_.executor();
-  Shard::Services services{resources_.read_pool,
-                           resources_.flush_thread,
-                           completions_,
+  Shard::Services services{resources_.read_pool, resources_.flush_thread, completions_,
                            [this, id](const consensus::Message& message) { send_raft_(id, message); },
-                           [&executor](std::string_view node) { return executor.shards().to_node(node); },
-                           [&executor](const Record& record) { executor.note_joined(record); }};
+                           [&executor](std::string_view node) { return executor.shards().to_node(node); }};
   Shard::Options options = shard_options(host_.settings(), host_.slot_table().size());
   options.memory = resources_.memory;
   const std::string directory = host_.settings().directory + "/shards/" + std::to_string(id);

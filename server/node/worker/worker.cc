@@ -235,7 +235,7 @@ void Worker::on_every_worker(const std::function<void(Worker&)>& fn, const std::
 // ---- Raft groups
 
 void Worker::send_raft(ShardId shard, const consensus::Message& message) {
-  outbox_.send_raft(executor().shard(shard)->member()->node_of(message.to), shard, message);
+  outbox_.send_raft(executor().shard(shard)->replica().node_of(message.to), shard, message);
 }
 
 Result<> Worker::receive_for_replica(unsigned node, ShardId shard, std::span<const std::string_view> words) {
@@ -256,13 +256,7 @@ void Worker::mend_groups() {
 
 Result<> Worker::transfer(ShardId shard, std::string_view to) {
   if (executor().shard(shard) == nullptr) return Error{ErrorCode::kNotFound, closed_shard_error(shard)};
-  GroupMember* const member = executor().shard(shard)->member();
-  if (member != nullptr && member->group().leads()) {
-    if (to == member->leader()) return {};
-    if (!member->serves()) return Error{ErrorCode::kExists, "TRYAGAIN the leadership of the shard is moving"};
-    const Result<> begun = member->transfer(to, boot_ns());
-    return begun ? begun : Error{begun.error().code, "ERR " + begun.error().message};
-  }
+  if (executor().shards().leads(shard)) return executor().shard(shard)->control().transfer_leadership(to, boot_ns());
   if (!outbox_.request_transfer(executor().shards().leader_of(shard), shard, to)) {
     return Error{ErrorCode::kNotFound, "CLUSTERDOWN no leader for shard " + std::to_string(shard)};
   }

@@ -17,7 +17,7 @@ size_t max_chunks_in_flight(const consensus::Group& group) {
 }  // namespace
 
 bool BulkApplier::may_write() const {
-  return enabled_ && runner_.room() && !runner_.feed().read_only() &&
+  return enabled_ && records_.has_room() && !records_.read_only() &&
          (!shard_.clustered || (shard_.member && shard_.member->serves()));
 }
 
@@ -32,7 +32,7 @@ bool BulkApplier::turn(int64_t now_ms) try {
   });
   if (shard_.member && in_flight_.size() >= max_chunks_in_flight(shard_.member->group())) return false;
   for (bool refilled = false; !round_.empty() || !std::exchange(refilled, true);) {
-    if (round_.empty()) round_ = runner_.bulk_guard().intents().staging_keys();
+    if (round_.empty()) round_ = guard_.intents().staging_keys();
     if (round_.empty()) break;
     const std::string name = std::move(round_.back());
     round_.pop_back();
@@ -44,7 +44,7 @@ bool BulkApplier::turn(int64_t now_ms) try {
 }
 
 bool BulkApplier::advance(const std::string& name, int64_t now_ms) {
-  runner_.begin(Level::kStrong, now_ms, true);
+  const OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
   evaluation_.rows().read_at_once(true);
   evaluation_.lookups().without_use();
   try {
@@ -54,12 +54,8 @@ bool BulkApplier::advance(const std::string& name, int64_t now_ms) {
   }
   evaluation_.rows().read_at_once(false);
   evaluation_.lookups().take();
-  if (evaluation_.effects().empty() || !runner_.propose()) {
-    evaluation_.events().clear();
-    return false;
-  }
+  if (!records_.commit_in_background(record)) return false;
   if (shard_.member) in_flight_.push_back(evaluation_.effects().record().dot.number);
-  runner_.finish();  // the target may have expired, which is published when the record has committed
   return true;
 }
 
@@ -76,7 +72,7 @@ void BulkApplier::build_record(const KeyRef& staging) {
   move_chunks(staging, target, *intent);
 }
 
-// CommandRunner::propose() adds the removal of the staging key.
+// RecordCommitter::propose() adds the removal of the staging key.
 void BulkApplier::cancel(const KeyRef& target) { evaluation_.effects().remove(target.database, target.name); }
 
 void BulkApplier::move_chunks(const KeyRef& staging, const KeyRef& target, const BulkIntent& intent) {
@@ -102,7 +98,7 @@ void BulkApplier::move_chunks(const KeyRef& staging, const KeyRef& target, const
     evaluation_.collections().remove(staging, ElementKind::kField, fields);
   } else {
     evaluation_.keys().remove(staging);
-    runner_.bulk_guard().note_released();
+    guard_.note_released();
   }
 }
 

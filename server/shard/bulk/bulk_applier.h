@@ -8,14 +8,15 @@
 #include <vector>
 
 #include "server/eval/bulk_format.h"
-#include "server/shard/command_runner.h"
+#include "server/shard/commands/record_committer.h"
 
 namespace capstan {
 
 class BulkApplier {
  public:
-  // Both outlive it.
-  BulkApplier(ShardState& shard, CommandRunner& runner) : shard_(shard), runner_(runner) {}
+  // The references outlive the object.
+  BulkApplier(ShardState& shard, RecordCommitter& records, BulkGuard& guard)
+      : shard_(shard), records_(records), guard_(guard) {}
 
   // Returns true if it has written a record.
   bool turn(int64_t now_ms);
@@ -33,8 +34,9 @@ class BulkApplier {
   void cancel(const KeyRef& target);
 
   ShardState& shard_;
-  CommandRunner& runner_;
-  Evaluation& evaluation_ = runner_.evaluation();
+  RecordCommitter& records_;
+  BulkGuard& guard_;
+  Evaluation& evaluation_ = records_.evaluation();
   std::vector<std::string> round_;  // staging keys that have not had their turn
   std::deque<uint64_t> in_flight_;  // Raft indexes
   bool enabled_ = true;

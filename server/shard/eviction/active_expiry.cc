@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "server/shard/replica/replica_view.h"
+
 namespace capstan {
 
 bool ActiveExpiry::turn(int64_t now_ms, bool needs_room) {
@@ -12,7 +14,7 @@ bool ActiveExpiry::turn(int64_t now_ms, bool needs_room) {
   forget_finished_slices();
   const uint64_t new_ttls =
       shard_.keyspace->expiry().ttl_writes() - std::exchange(ttl_writes_, shard_.keyspace->expiry().ttl_writes());
-  const bool active = (enabled_ || needs_room) && !paused() && leads() && runner_.room();
+  const bool active = (enabled_ || needs_room) && !paused() && leads() && records_.has_room();
   behind_ &= active;
   debt_ = behind_ ? debt_ + new_ttls : 0;
   caught_up_ = false;
@@ -31,7 +33,7 @@ void ActiveExpiry::forget_finished_slices() {
   if (led_ && !leads()) shard_.keyspace->expiry().rewind();  // proposals may be dropped
   led_ = leads();
   while (!in_flight_.empty() && (!led_ || shard_.keyspace->meta().applied().covers(in_flight_.front().dot))) {
-    runner_.catalog().expiring_bytes() -= in_flight_.front().bytes;
+    catalog_.expiring_bytes() -= in_flight_.front().bytes;
     in_flight_.pop_front();
   }
 }
@@ -51,7 +53,9 @@ void ActiveExpiry::remove_slice(int64_t now_ms) {
   const size_t count = slice_keys();
   std::vector<std::pair<Database, std::string>> keys;
   // A pending record may remove the key already, or give it a new life.
-  const auto is_pending = [this](Database database, std::string_view name) { return runner_.pending(database, name); };
+  const auto is_pending = [this](Database database, std::string_view name) {
+    return ReplicaView(shard_).has_pending_write(database, name);
+  };
   behind_ = shard_.keyspace->expiry().expired_keys(searched_ms_, count, keys, is_pending);
   debt_ -= std::min<uint64_t>(debt_, keys.empty() ? count : keys.size());
   if (keys.empty() || propose(keys, now_ms)) {
@@ -63,25 +67,21 @@ void ActiveExpiry::remove_slice(int64_t now_ms) {
 }
 
 bool ActiveExpiry::propose(const std::vector<std::pair<Database, std::string>>& keys, int64_t now_ms) {
-  runner_.begin(Level::kStrong, now_ms, true);
-  Evaluation& evaluation = runner_.evaluation();
+  const OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
+  Evaluation& evaluation = records_.evaluation();
   evaluation.dependencies().add_all_keys();
   Slice slice{evaluation.effects().record().dot};
   for (const auto& [database, name] : keys) {
     const KeyRef key(database, name);
-    evaluation.effects().remove(database, evaluation.keep(name));  // the executor reads the record later
+    evaluation.effects().remove(database, evaluation.keep(name));
     evaluation.notifier().notify(EventClass::kExpired, "expired", key);
-    if (shard_.member) slice.bytes += runner_.catalog().bytes_of(key);
+    if (shard_.member) slice.bytes += catalog_.bytes_of(key);
   }
-  if (!runner_.propose()) {
-    evaluation.events().clear();
-    return false;
-  }
+  if (!records_.commit_in_background(record)) return false;
   shard_.stats.expired_keys += keys.size();
-  runner_.finish();  // the notifications wait for the commit
   if (shard_.member) {
     in_flight_.push_back(slice);
-    runner_.catalog().expiring_bytes() += slice.bytes;
+    catalog_.expiring_bytes() += slice.bytes;
   }
   return true;
 }

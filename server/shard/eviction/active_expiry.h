@@ -5,7 +5,8 @@
 
 #include <deque>
 
-#include "server/shard/command_runner.h"
+#include "server/shard/commands/record_committer.h"
+#include "server/shard/eviction/key_catalog.h"
 
 namespace capstan {
 
@@ -16,12 +17,13 @@ class ActiveExpiry {
   static constexpr size_t kMaxSliceKeys = 4096;
 
   // The references outlive the object.
-  ActiveExpiry(ShardState& shard, CommandRunner& runner) : shard_(shard), runner_(runner) {}
+  ActiveExpiry(ShardState& shard, RecordCommitter& records, KeyCatalog& catalog)
+      : shard_(shard), records_(records), catalog_(catalog) {}
 
   void set_enabled(bool enabled) { enabled_ = enabled; }
   // Unlike set_enabled(), this also holds when memory is needed.
   void set_paused(bool paused) { paused_ = paused; }
-  bool paused() const { return paused_ || runner_.feed().read_only(); }
+  bool paused() const { return paused_ || records_.read_only(); }
 
   // Once per loop iteration. With `needs_room` it does not wait for the interval. Returns true if the next slice can
   // follow at once.
@@ -44,7 +46,8 @@ class ActiveExpiry {
   bool propose(const std::vector<std::pair<Database, std::string>>& keys, int64_t now_ms);
 
   ShardState& shard_;
-  CommandRunner& runner_;
+  RecordCommitter& records_;
+  KeyCatalog& catalog_;
   bool enabled_ = true;
   bool paused_ = false;
   bool led_ = false;

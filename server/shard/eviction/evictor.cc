@@ -7,6 +7,7 @@
 #include "server/commands/data/dump/import_marks.h"
 #include "server/process/log.h"
 #include "server/replication/words.h"
+#include "server/shard/replica/replica_view.h"
 
 namespace capstan {
 namespace {
@@ -15,10 +16,11 @@ constexpr uint64_t kLimitTag = uint64_t{0xff} << 56;
 
 }  // namespace
 
-Evictor::Evictor(ShardState& shard, CommandRunner& runner, const ToNode& to_node, std::shared_ptr<MemoryBudget> budget)
+Evictor::Evictor(ShardState& shard, RecordCommitter& records, KeyCatalog& catalog, const ToNode& to_node,
+                 std::shared_ptr<MemoryBudget> budget)
     : shard_(shard),
-      runner_(runner),
-      catalog_(runner.catalog()),
+      records_(records),
+      catalog_(catalog),
       to_node_(to_node),
       budget_(budget ? std::move(budget) : std::make_shared<MemoryBudget>(shard.id + 1)) {}
 
@@ -26,7 +28,7 @@ bool Evictor::turn(int64_t monotonic_ms, int64_t now_ms) {
   // After this long, a follower assumes that the leader is unreachable or has a higher limit.
   constexpr int64_t kFollowerPatienceMs = 5000;
   const bool wanted = catalog_.options().evicts() || catalog_.options().policy.order == EvictionPolicy::Order::kLfu;
-  const bool enabled = !awaits_confirmation() && wanted && !runner_.feed().read_only() &&
+  const bool enabled = !awaits_confirmation() && wanted && !records_.read_only() &&
                        !shard_.keyspace->meta().rebuilding() && (!shard_.clustered || shard_.member);
   monotonic_ms_ = monotonic_ms;
   const bool more = catalog_.turn(monotonic_ms, enabled);
@@ -151,28 +153,26 @@ bool Evictor::slice_in_flight() const {
 
 // The last slice still counts as excess until it is applied.
 bool Evictor::due() const {
-  return catalog_.excess_bytes() > 0 && !awaits_expiry_ && leads() && runner_.room() && !slice_in_flight();
+  return catalog_.excess_bytes() > 0 && !awaits_expiry_ && leads() && records_.has_room() && !slice_in_flight();
 }
 
 bool Evictor::evict_slice(int64_t now_ms) {
-  Evaluation& evaluation = runner_.evaluation();
-  const auto is_applied = [&](const KeyRef& key) { return !runner_.pending(key.database, key.name); };
+  Evaluation& evaluation = records_.evaluation();
+  const auto is_applied = [&](const KeyRef& key) {
+    return !ReplicaView(shard_).has_pending_write(key.database, key.name);
+  };
   std::vector<KeyCatalog::Victim> victims = catalog_.choose_victims(
       [&](const KeyRef& key) { return is_applied(key) && !evaluation.locks().delays_write(key); });
   // A bulk write that waits for eviction would never unlock its sources. It notices that one is gone, as after expiry.
   if (victims.empty() && holds_writes()) victims = catalog_.choose_victims(is_applied);
   if (victims.empty()) return false;
-  runner_.begin(Level::kStrong, now_ms, true);
+  const OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
   evaluation.dependencies().add_all_keys();
   for (const auto& [database, name] : victims) {
     evaluation.effects().remove(database, evaluation.keep(name));
     evaluation.notifier().notify(EventClass::kEvicted, "evicted", KeyRef(database, name));
   }
-  if (!runner_.propose()) {
-    evaluation.events().clear();
-    return false;
-  }
-  runner_.finish();  // the notifications wait for the commit
+  if (!records_.commit_in_background(record)) return false;
   last_slice_ = evaluation.effects().record().dot;
   shard_.stats.evicted_keys += victims.size();
   publish_usage();

@@ -13,7 +13,8 @@
 #include <memory>
 #include <optional>
 
-#include "server/shard/command_runner.h"
+#include "server/shard/commands/record_committer.h"
+#include "server/shard/eviction/key_catalog.h"
 #include "server/shard/eviction/memory_budget.h"
 
 namespace capstan {
@@ -25,7 +26,8 @@ class Evictor {
   using ToNode = std::function<resp::OutputBuffer*(std::string_view node)>;
 
   // The references outlive the object. Without a budget, the shard has maxmemory to itself.
-  Evictor(ShardState& shard, CommandRunner& runner, const ToNode& to_node, std::shared_ptr<MemoryBudget> budget);
+  Evictor(ShardState& shard, RecordCommitter& records, KeyCatalog& catalog, const ToNode& to_node,
+          std::shared_ptr<MemoryBudget> budget);
 
   // Once per loop iteration. Returns true if there is more to do at once.
   bool turn(int64_t monotonic_ms, int64_t now_ms);
@@ -38,7 +40,7 @@ class Evictor {
   // Precondition: due(). Returns true if it wrote a record.
   bool evict_slice(int64_t now_ms);
   // Writes have outrun eviction and must wait.
-  bool holds_writes() const { return lags() && !catalog_.out_of_memory() && runner_.room(); }
+  bool holds_writes() const { return lags() && !catalog_.out_of_memory() && records_.has_room(); }
 
  private:
   bool leads() const { return !shard_.clustered || (shard_.member && shard_.member->serves()); }
@@ -55,7 +57,7 @@ class Evictor {
   void send(std::string_view node, std::string_view entries);
 
   ShardState& shard_;
-  CommandRunner& runner_;
+  RecordCommitter& records_;
   KeyCatalog& catalog_;
   const ToNode& to_node_;
   const std::shared_ptr<MemoryBudget> budget_;

@@ -35,6 +35,7 @@ bool KeyCatalog::turn(int64_t monotonic_ms, bool enabled) {
   const uint64_t replacements = shard_.keyspace->rebuilder().rebuilds() + shard_.keyspace->salvager().salvages();
   if (!index_ || replacements_ != replacements) {
     index_ = std::make_unique<EvictionIndex>();
+    observers_.add(*this);
     replacements_ = replacements;
     backlog_bytes_ = 0;
     restart_scan();
@@ -77,7 +78,8 @@ KeyUsage::History KeyCatalog::history(const KeyRef& key) const {
 
 // ---- writes
 
-void KeyCatalog::follow(const Record& record) {
+void KeyCatalog::on_applied(const Record& record) {
+  if (!wants_records()) return;
   const uint64_t before = bytes();
   for (const Database database : record.clears) {
     if (!index_ || database >= kUserDatabases) continue;
@@ -155,7 +157,10 @@ void KeyCatalog::measure_slice() {
   measure_budget_ = 0;
 }
 
-void KeyCatalog::restore_history(const KeyRef& key, const History& history) { restored_[catalog_id(key)] = history; }
+void KeyCatalog::restore_history(const KeyRef& key, const History& history) {
+  restored_[catalog_id(key)] = history;
+  observers_.add(*this);
+}
 
 void KeyCatalog::apply_restored(const KeyRef& key) {
   const auto restored = restored_.extract(catalog_id(key));

@@ -7,35 +7,32 @@
 #include <string>
 #include <utility>
 
+#include "server/shard/commands/record_observers.h"
 #include "server/shard/eviction/eviction_index.h"
 #include "server/shard/eviction/eviction_ranking.h"
 #include "server/shard/shard_state.h"
 
 namespace capstan {
 
-class KeyCatalog final : public KeyUsage {
+class KeyCatalog final : public KeyUsage, private RecordObserver {
  public:
   struct Victim {
     Database database;
     std::string name;
   };
 
-  // `shard` outlives the catalog.
-  explicit KeyCatalog(ShardState& shard) : shard_(shard) {}
+  // The references outlive the catalog.
+  KeyCatalog(ShardState& shard, RecordObservers& observers) : shard_(shard), observers_(observers) {}
 
   const EvictionOptions& options() const { return options_; }
   void configure(const EvictionOptions& options);
   // Once per loop iteration. The index exists only while it is enabled. Returns true if there is more to do at once.
   bool turn(int64_t monotonic_ms, bool enabled);
 
-  // --- changes
+  // --- reads
   bool counts_reads() const { return index_ != nullptr && ranking_.counts_uses(); }
   // Precondition: counts_reads().
   void note_read(const KeyRef& key);
-  void applied(const Record& record) {
-    if (index_ != nullptr || !restored_.empty()) [[unlikely]]
-      follow(record);
-  }
   // The reads that the other replicas have not been told of, 8 bytes each.
   std::string& unshared_reads() { return unshared_reads_; }
   void add_shared_reads(std::string_view reads);
@@ -67,7 +64,8 @@ class KeyCatalog final : public KeyUsage {
   void restore_history(const KeyRef& key, const History& history) override;
 
  private:
-  void follow(const Record& record);
+  bool wants_records() const override { return index_ != nullptr || !restored_.empty(); }
+  void on_applied(const Record& record) override;
   void follow_key(const KeyEffect& effect);
   void apply_restored(const KeyRef& key);
   void follow_bulk_write(const KeyEffect& effect);
@@ -82,6 +80,7 @@ class KeyCatalog final : public KeyUsage {
   void check_memory();
 
   ShardState& shard_;
+  RecordObservers& observers_;
   EvictionOptions options_;
   EvictionRanking ranking_{options_};
   std::unique_ptr<EvictionIndex> index_;

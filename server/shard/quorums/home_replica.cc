@@ -4,13 +4,14 @@
 #include <utility>
 
 #include "server/process/log.h"
+#include "server/shard/commands/key_digests.h"
 
 namespace capstan {
 
-HomeReplica::HomeReplica(Shard& shard, lmdb_store::Journal& journal, const QuorumLinks& links,
+HomeReplica::HomeReplica(Shard& shard, GroupMember& member, lmdb_store::Journal& journal, const QuorumLinks& links,
                          const QuorumSettings& settings, LossMarker marker, uint64_t incarnation)
     : shard_(shard),
-      member_(*shard.member()),
+      member_(member),
       journal_(journal),
       links_(links),
       settings_(settings),
@@ -41,7 +42,7 @@ Clock HomeReplica::raft_tail() const {
 }
 
 std::optional<uint64_t> HomeReplica::digest(Database database, std::string_view key) {
-  return shard_.applied_digest(KeyRef(database, key));
+  return shard_.digests().applied(KeyRef(database, key));
 }
 
 bool HomeReplica::prepare_acknowledgement() {

@@ -17,9 +17,9 @@ namespace capstan {
 
 class HomeReplica final : private QuorumHost {
  public:
-  // All references outlive the object. Precondition: the shard has a group member.
-  HomeReplica(Shard& shard, lmdb_store::Journal& journal, const QuorumLinks& links, const QuorumSettings& settings,
-              LossMarker marker, uint64_t incarnation);
+  // All references outlive the object.
+  HomeReplica(Shard& shard, GroupMember& member, lmdb_store::Journal& journal, const QuorumLinks& links,
+              const QuorumSettings& settings, LossMarker marker, uint64_t incarnation);
 
   QuorumCoordinator& coordinator() { return coordinator_; }
   bool recovering() const { return recovering_; }

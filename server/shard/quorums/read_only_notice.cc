@@ -7,7 +7,7 @@
 namespace capstan {
 
 void ReadOnlyNotice::follow_replica() {
-  if (!shard_.member()->whole()) return role_version_.reset();
+  if (!shard_.replica().is_complete()) return role_version_.reset();
   const uint64_t version = backup::applied_role_version(shard_.keyspace());
   if (std::exchange(role_version_, version) == version) return;
   const bool read_only = backup::applied_role(shard_.keyspace()) != backup::TargetState::Role::kPrimary;

@@ -36,11 +36,11 @@ void ShardQuorums::start_role() {
   fallback_.reset();
   const uint64_t seed = std::exchange(role_seed_, Random(role_seed_).next());
   if (links_.nodes.is_home(links_.nodes.self())) {
-    home_.emplace(shard_, services_.journal, links_, settings_, services_.marker(), seed);
+    home_.emplace(shard_, *services_.member, services_.journal, links_, settings_, services_.marker(), seed);
     return;
   }
   fallback_.emplace(links_, settings_, *hints_, seed);
-  if (shard_.member() != nullptr) shard_.member()->writers().set_retirement_check([](LogId) { return false; });
+  if (services_.member) services_.member->writers().set_retirement_check([](LogId) { return false; });
 }
 
 void ShardQuorums::read_links() {

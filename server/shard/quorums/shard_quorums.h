@@ -17,6 +17,7 @@ class ShardQuorums {
  public:
   struct Services {
     Shard& shard;
+    const std::unique_ptr<GroupMember>& member;  // null while the node has no replica
     lmdb_store::Journal& journal;
     std::function<resp::OutputBuffer*(std::string_view node)> to_node;
     std::function<LossMarker()> marker;

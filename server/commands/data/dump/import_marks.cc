@@ -144,18 +144,13 @@ bool is_snapshot_loading(std::string_view stored_marks) {
   return std::any_of(marks.begin(), marks.end(), [](const auto& mark) { return mark.state == ImportState::kLoading; });
 }
 
-bool import_refuses(const CommandSpec& spec, Call& call) {
-  if (spec.name == "rdb.import") return false;
-  if (call.importer == 0 && (!has_import_marks(call.eval()) || passes_marks(spec))) return false;
+std::string_view import_refusal(Call& call) {
+  const CommandSpec& spec = *call.spec;
+  if (spec.name == "rdb.import") return {};
+  if (call.importer == 0 && (!has_import_marks(call.eval()) || passes_marks(spec))) return {};
   ImportMarks marks = read_marks(call.eval()).value();
-  std::string_view error;
-  if (call.importer == 0) {
-    error = client_refusal(marks, spec, call.now_ms);
-  } else if (find_mark(marks, call.importer) == marks.end()) {
-    error = kImportSupersededError;
-  }
-  if (!error.empty()) call.reply().error(error);
-  return !error.empty();
+  if (call.importer == 0) return client_refusal(marks, spec, call.now_ms);
+  return find_mark(marks, call.importer) == marks.end() ? kImportSupersededError : std::string_view();
 }
 
 void note_import_result(const CommandSpec& spec, Call& call, size_t reply_start) {

@@ -20,8 +20,9 @@ bool has_import_marks(const lmdb_store::Keyspace& keyspace);
 inline bool has_import_marks(Evaluation& eval) { return has_import_marks(eval.keyspace()); }
 // Whether the shard has only a part of an import's snapshot, by the value of kImportMarksKey.
 bool is_snapshot_loading(std::string_view stored_marks);
-// Replies an error if the command may not run. Precondition: the evaluation reads missing rows at once.
-bool import_refuses(const CommandSpec& spec, Call& call);
+// Returns the error for a command that may not run, or else an empty string. Precondition: the evaluation reads missing
+// rows at once.
+std::string_view import_refusal(Call& call);
 // For an importer's command in a transaction, whose reply begins at `reply_start`. If it has failed, the mark says so
 // in the same record: later commands still take effect, and the importer may die before it reads the reply.
 void note_import_result(const CommandSpec& spec, Call& call, size_t reply_start);

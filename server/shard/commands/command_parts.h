@@ -1,0 +1,37 @@
+// The objects of one shard that take part in running commands, wired to each other. CommandRunner and ShardTransaction
+// drive them. Belongs to the shard's worker.
+#pragma once
+
+#include <string>
+
+#include "server/shard/change_notices.h"
+#include "server/shard/commands/key_digests.h"
+#include "server/shard/commands/read_accounting.h"
+#include "server/shard/commands/shard_checks.h"
+
+namespace capstan {
+
+struct CommandParts {
+  // `its_shard` outlives the parts. Construct them before the journal is replayed.
+  CommandParts(ShardState& its_shard, lmdb_store::FileSystem& files, const std::string& directory)
+      : shard(its_shard), feed(*shard.keyspace, files, directory) {
+    evaluation.set_usage(catalog);
+  }
+  CommandParts(const CommandParts&) = delete;
+
+  ShardState& shard;
+  backup::ChangeFeed feed;
+  RecordObservers observers{feed};
+  KeyCatalog catalog{shard, observers};
+  ChangeNotices notices{shard, observers};
+  Evaluation evaluation{*shard.keyspace};
+  BulkGuard bulk_guard{shard, evaluation.locks()};
+  RecordCommitter records{shard, evaluation, feed, bulk_guard, observers};
+  MissingRows missing_rows{shard};
+  KeyDigests digests{shard, bulk_guard, missing_rows};
+  ReadAccounting reads{shard.stats, catalog};
+  RememberedReplies replies{evaluation};
+  ShardChecks checks{{shard, records, feed, bulk_guard, catalog, replies}};
+};
+
+}  // namespace capstan

@@ -1,0 +1,190 @@
+#include "server/shard/commands/command_runner.h"
+
+#include "base/check.h"
+#include "server/eval/bulk_writer.h"
+#include "server/scripting/script_engine.h"
+#include "server/shard/commands/command_parts.h"
+#include "server/table/key_positions.h"
+#include "server/table/run_command.h"
+
+namespace capstan {
+namespace {
+
+RequestIdentity identity_of(const Call& call) {
+  if (call.once == nullptr) return {};
+  return {call.once, hash_command(call.args), call.writer->protocol()};
+}
+
+void reply_objection(Call& call, const Objection& objection) {
+  objection.first_reply ? call.reply().raw(objection.first_reply->reply) : call.reply().error(objection.error);
+}
+
+// A reader of a single node's change feed must not get changes that a power failure can still take back.
+void hold_until_synced(CommandResult& result, const lmdb_store::Journal& journal) {
+  if (journal.synced() >= journal.end()) return;
+  result.outcome = Outcome::kHeld;
+  result.completion = {Completion::Kind::kSync, journal.end()};
+}
+
+}  // namespace
+
+// The second half of a command that has replied.
+[[gnu::always_inline]] inline CommandResult CommandRunner::conclude(Call& call, OpenRecord& record, size_t reply_start,
+                                                                    bool can_wait) {
+  if (parts_.checks.any_active<kAfterCommand>({}) && hands_over(call, record.level, can_wait)) [[unlikely]] {
+    call.reply().out().truncate(reply_start);
+    return Outcome::kAgain;
+  }
+  parts_.reads.count(call);
+  if (call.once != nullptr) [[unlikely]]
+    remember_reply(call, reply_start);
+  if (const Result<> proposed = parts_.records.propose(record); !proposed) [[unlikely]]
+    reply_failed_proposal(call, record, reply_start, proposed.error());
+  return parts_.records.finish(record);
+}
+
+// This is run_checked() for the case that no check is active and the command is an ordinary one.
+CommandResult CommandRunner::run(Call& call, Level level) {
+  const CommandSpec& spec = *call.spec;
+  parts_.missing_rows.clear();
+  parts_.missing_rows.add_keys_of(call, level);
+  if (!parts_.missing_rows.empty()) return Outcome::kFetch;
+  if ((spec.flags & (kScripting | kChangeFeed)) != 0 ||
+      parts_.checks.any_active<kBeforeCommand | kAtCommand>({spec.flags, level, true, &call, {call.once}})) [[unlikely]]
+    return run_checked(call, level, true);
+  const size_t reply_start = call.reply().position();
+  OpenRecord record = parts_.records.begin(level, call.now_ms, (spec.flags & kWrite) != 0);
+  call.evaluation = &parts_.evaluation;
+  if (const Outcome outcome = run_data_command(spec, call); outcome != Outcome::kDone) [[unlikely]]
+    return suspend(call, level, outcome);
+  return conclude(call, record, reply_start, true);
+}
+
+CommandResult CommandRunner::run_at_once(Call& call, Level level) {
+  parts_.evaluation.rows().read_at_once(true);
+  CommandResult result = run_checked(call, level, false);
+  parts_.evaluation.rows().read_at_once(false);
+  return result;
+}
+
+[[gnu::noinline]] CommandResult CommandRunner::run_checked(Call& call, Level level, bool can_wait) {
+  const CheckedRequest request{call.spec->flags, level, can_wait, &call, identity_of(call)};
+  if (const std::optional<Objection> objection = parts_.checks.check(kBeforeCommand, request)) {
+    if (objection->outcome == Outcome::kDone) reply_objection(call, *objection);
+    return objection->outcome;
+  }
+  const size_t reply_start = call.reply().position();
+  OpenRecord record = parts_.records.begin(level, call.now_ms, request.has(kWrite));
+  call.evaluation = &parts_.evaluation;
+  if (const std::optional<Objection> objection = parts_.checks.check(kAtCommand, request)) {
+    if (objection->outcome != Outcome::kDone) return suspend(call, level, objection->outcome);
+    reply_objection(call, *objection);
+    if (!objection->is_result) return parts_.records.finish(record);
+  } else if (const Outcome outcome = evaluate(call, record); outcome != Outcome::kDone) {
+    return suspend(call, level, outcome);
+  }
+  CommandResult result = conclude(call, record, reply_start, can_wait);
+  if (record.from_feed && !record.by_write && !parts_.shard.member) hold_until_synced(result, *parts_.shard.journal);
+  return result;
+}
+
+Outcome CommandRunner::evaluate(Call& call, OpenRecord& record) {
+  const CommandSpec& spec = *call.spec;
+  if ((spec.flags & kChangeFeed) != 0) {
+    record.from_feed = true;
+    call.feed = &parts_.feed;
+    return run_data_command(spec, call);
+  }
+  const bool is_script = (spec.flags & kScripting) != 0;
+  BulkGuard& guard = parts_.bulk_guard;
+  if (!guard.active()) return is_script ? evaluate_script(call, record) : run_data_command(spec, call);
+  // The command may reach a locked key that its arguments do not name.
+  const size_t reply_start = call.reply().position();
+  const Outcome outcome = is_script ? evaluate_script(call, record) : guard.run(spec, call);
+  if (!guard.take_interrupted() && !(outcome == Outcome::kDone && guard.blocks(call.eval().effects().record())))
+    return outcome;
+  call.reply().out().truncate(reply_start);
+  parts_.records.discard();
+  return Outcome::kWait;
+}
+
+// A script is a transaction whose commands are not known in advance.
+Outcome CommandRunner::evaluate_script(Call& call, OpenRecord& record) {
+  const size_t reply_start = call.reply().position();
+  const auto run_command = [this](Call& command) { return run_nested(command); };
+  const auto run_script = [&call] { CHECK(run_data_command(*call.spec, call) == Outcome::kDone); };
+  call.eval().rows().read_at_once(true);
+  const Result<Outcome> outcome = call.scripts->attempt(*call.state, {parts_.shard.id, run_command}, run_script);
+  call.eval().rows().read_at_once(false);
+  if (outcome && *outcome == Outcome::kDone) return Outcome::kDone;
+  call.reply().out().truncate(reply_start);
+  record = parts_.records.begin(record.level, call.now_ms, record.by_write);  // drops the effects
+  return outcome ? *outcome : reply_error(call, outcome.error().message);
+}
+
+Outcome CommandRunner::run_nested(Call& call) {
+  const CommandSpec& spec = *call.spec;
+  call.evaluation = &parts_.evaluation;
+  const CheckedRequest request{.flags = spec.flags, .can_wait = false, .call = &call};
+  if (parts_.checks.any_active<kNestedCommand>(request)) [[unlikely]] {
+    if (const auto objection = parts_.checks.check(kNestedCommand, request)) return reply_error(call, objection->error);
+  }
+  call.eval().lookups().take();  // loading a stored script does not count
+  if (call.from_script && parts_.notices.active() && (spec.flags & kReadonly) != 0)
+    for_each_key(spec, call.args, [&](size_t i) { parts_.notices.read_by_script(call.args[i]); });
+  const size_t reply_start = call.reply().position();
+  const Outcome outcome = parts_.bulk_guard.active() ? parts_.bulk_guard.run(spec, call) : run_data_command(spec, call);
+  parts_.reads.count(call);
+  if (call.importer != 0) [[unlikely]]
+    note_import_result(spec, call, reply_start);
+  return outcome;
+}
+
+// ---- rare endings
+
+[[gnu::noinline]] bool CommandRunner::hands_over(Call& call, Level level, bool can_wait) {
+  return parts_.checks.check(kAfterCommand, {call.spec->flags, level, can_wait, &call}).has_value();
+}
+
+[[gnu::noinline]] void CommandRunner::remember_reply(Call& call, size_t reply_start) {
+  parts_.replies.remember(identity_of(call), {.reply = std::string(call.reply().out().view().substr(reply_start))});
+}
+
+[[gnu::noinline]] void CommandRunner::reply_failed_proposal(Call& call, OpenRecord& record, size_t reply_start,
+                                                            const Error& error) {
+  // A single node answers a read although it cannot remove the expired keys, which stay hidden. A leader must not,
+  // because the next leader's clock may be behind.
+  if (!record.by_write && call.once == nullptr && !parts_.shard.member) return;
+  call.reply().out().truncate(reply_start);
+  call.reply().error(proposal_error_reply(error));
+  const bool too_large = error.code == ErrorCode::kInvalid && call.eval().damage() == Damage::kNone;
+  if (!too_large || call.once == nullptr) return;
+  // A late copy of the request must not run either. If this record fails too, the disk is full.
+  record = parts_.records.begin(record.level, call.now_ms, true);
+  remember_reply(call, reply_start);
+  static_cast<void>(parts_.records.propose(record));
+}
+
+// The command has not replied, and its record is dropped.
+[[gnu::noinline]] CommandResult CommandRunner::suspend(Call& call, Level level, Outcome outcome) {
+  call.eval().lookups().take();
+  if (outcome == Outcome::kAgain) return stage_bulk_write(call, level);
+  if (outcome == Outcome::kFetch) parts_.missing_rows.assign(std::move(call.eval().rows().missing()));
+  CommandResult result(outcome);
+  result.saw_unsettled = call.eval().saw_unsettled();
+  return result;
+}
+
+// A command that works in slices may have chunks for a record of their own.
+CommandResult CommandRunner::stage_bulk_write(Call& call, Level level) {
+  BulkWriter* const writer = call.state != nullptr && *call.state ? (*call.state)->bulk_writer() : nullptr;
+  if (writer == nullptr || !writer->wants_staging()) return Outcome::kAgain;
+  OpenRecord record = parts_.records.begin(level, call.now_ms, true);
+  writer->stage(call.eval());
+  const Result<> proposed = parts_.records.propose(record);
+  if (proposed) return Outcome::kAgain;
+  call.reply().error(proposal_error_reply(proposed.error()));
+  return parts_.records.finish(record);
+}
+
+}  // namespace capstan

@@ -1,0 +1,31 @@
+// Reads the digest of a key outside a command. The digest changes with every change of the key.
+// Belongs to the shard's worker.
+#pragma once
+
+#include <optional>
+
+#include "server/shard/bulk/bulk_guard.h"
+#include "server/shard/commands/missing_rows.h"
+
+namespace capstan {
+
+class KeyDigests {
+ public:
+  // The references outlive the object.
+  KeyDigests(ShardState& shard, BulkGuard& bulk_guard, MissingRows& missing_rows)
+      : shard_(shard), bulk_guard_(bulk_guard), missing_rows_(missing_rows) {}
+
+  // For WATCH: of the key as a command at that level would see it; 0 if it is missing or has expired. Returns nullopt
+  // if the row has to be fetched first.
+  std::optional<uint64_t> visible(const KeyRef& key, Level level, int64_t now_ms);
+  // For quorum reads: of the applied state, even if the key has expired. Returns nullopt if the row is not in memory,
+  // locked or damaged.
+  std::optional<uint64_t> applied(const KeyRef& key);
+
+ private:
+  ShardState& shard_;
+  BulkGuard& bulk_guard_;
+  MissingRows& missing_rows_;
+};
+
+}  // namespace capstan

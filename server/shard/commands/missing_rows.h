@@ -1,0 +1,37 @@
+// Collects the rows that a command needs and that are not in memory, until Shard::fetch() reads them.
+// Belongs to the shard's worker.
+#pragma once
+
+#include <utility>
+#include <vector>
+
+#include "server/shard/shard_state.h"
+#include "server/table/command.h"
+#include "server/table/level.h"
+
+namespace capstan {
+
+class MissingRows {
+ public:
+  using Rows = std::vector<lmdb_store::WantedRow>;
+
+  // `shard` outlives the object.
+  explicit MissingRows(ShardState& shard) : shard_(shard) {}
+
+  bool empty() const { return rows_.empty(); }
+  void clear() { rows_.clear(); }
+  // Adds the rows of the keys in the command's arguments.
+  void add_keys_of(const Call& call, Level level) {
+    if (!shard_.keyspace->rows().reads_at_once()) collect(call, level);
+  }
+  void assign(Rows rows) { rows_ = std::move(rows); }
+  Rows take() { return std::exchange(rows_, {}); }
+
+ private:
+  void collect(const Call& call, Level level);
+
+  ShardState& shard_;
+  Rows rows_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,24 @@
+#include "server/shard/commands/read_accounting.h"
+
+#include "server/table/key_positions.h"
+
+namespace capstan {
+
+// A key that changes counts as used when the record is applied.
+void ReadAccounting::update_ranks(Call& call) {
+  if (!call.eval().lookups().take_use() || (call.spec->flags & kScripting) != 0) return;
+  for_each_key(*call.spec, call.args, [&](size_t i) {
+    if (call.eval().effects().find(call.database, call.args[i]) == nullptr) catalog_.note_read(call.key(i));
+  });
+}
+
+void ReadAccounting::notify_misses(Call& call) try {
+  // Redis reports no misses of subcommands, such as those of OBJECT and MEMORY.
+  if (container_of(*call.spec) != nullptr) return;
+  for_each_key(*call.spec, call.args, [&](size_t i) { call.eval().keys().notify_if_missing(call.key(i)); });
+  call.eval().lookups().take();
+} catch (const lmdb_store::DamagedData&) {
+  call.eval().lookups().take();
+}
+
+}  // namespace capstan

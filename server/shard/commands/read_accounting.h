@@ -1,0 +1,35 @@
+// Accounts for the keys that a command has read: hits and misses in INFO, `keymiss` notifications, and the ranks of the
+// eviction policy. Belongs to the shard's worker.
+#pragma once
+
+#include "server/shard/eviction/key_catalog.h"
+#include "server/table/command.h"
+
+namespace capstan {
+
+class ReadAccounting {
+ public:
+  // The references outlive the object.
+  ReadAccounting(ShardStats& stats, KeyCatalog& catalog) : stats_(stats), catalog_(catalog) {}
+
+  // Call it right after the command has run.
+  void count(Call& call) {
+    const LookupCounts lookups = call.eval().lookups().take();
+    if (catalog_.counts_reads()) [[unlikely]]
+      update_ranks(call);
+    // The commands of a script count for themselves.
+    if ((call.spec->flags & (kReadonly | kScripting)) != kReadonly) return;
+    stats_.keyspace_hits += lookups.hits;
+    stats_.keyspace_misses += lookups.misses;
+    if (lookups.misses > 0 && call.eval().notifier().wants(EventClass::kKeyMiss)) notify_misses(call);
+  }
+
+ private:
+  void update_ranks(Call& call);
+  static void notify_misses(Call& call);
+
+  ShardStats& stats_;
+  KeyCatalog& catalog_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,95 @@
+#include "server/shard/commands/record_committer.h"
+
+#include <algorithm>
+
+#include "server/table/run_command.h"
+
+namespace capstan {
+namespace {
+
+bool changes_user_keys(const Record& record) {
+  return std::any_of(record.keys.begin(), record.keys.end(),
+                     [](const KeyEffect& key) { return key.database < kUserDatabases; });
+}
+
+}  // namespace
+
+[[gnu::flatten]] OpenRecord RecordCommitter::begin(Level level, int64_t now_ms, bool by_write) {
+  // The shard's clock advances to this timestamp only if the record is proposed.
+  const int64_t time_ms = shard_.clock.time(now_ms);
+  const Hlc timestamp = std::max(Hlc{shard_.clock.last().value + 1}, Hlc::at_ms(time_ms));
+  ReplicationLog& log = level == Level::kStrong ? *strong_log_ : *weak_log_;
+  const Dot dot = log.next_dot(by_write);
+  evaluation_.begin(level == Level::kStrong, std::max(time_ms, timestamp.ms()), {dot, timestamp, log.next_context()});
+  return {&log, level, by_write};
+}
+
+Result<> RecordCommitter::propose(OpenRecord& record) {
+  Effects& effects = evaluation_.effects();
+  if (evaluation_.damage() == Damage::kInWrite) [[unlikely]] {
+    discard();
+    return Error{ErrorCode::kInvalid, std::string(kCorruptError)};
+  }
+  if (effects.empty()) return {};
+  // On a standby, reads remove neither expired keys nor losing siblings.
+  if (read_only() && !record.from_feed && changes_user_keys(effects.record())) [[unlikely]] {
+    discard();
+    return {};
+  }
+  if (bulk_guard_.active() && !record.from_feed) [[unlikely]]
+    bulk_guard_.cancel_overwritten(effects);
+  observers_.announce_proposal(effects.record(), record.by_write);
+  if (Result<> committed = record.log->commit(effects.record()); !committed) [[unlikely]] {
+    evaluation_.events().clear();
+    return committed;
+  }
+  // In a cluster the replica announces the record when it applies it.
+  if (!shard_.member) observers_.announce_applied(effects.record());
+  record.proposed = true;
+  ++shard_.stats.records;
+  return {};
+}
+
+CommandResult RecordCommitter::finish(const OpenRecord& record) {
+  CommandResult result(Outcome::kDone);
+  if (record.proposed) result.record = &evaluation_.effects().record();
+  if (!evaluation_.events().empty()) [[unlikely]]
+    result.events.swap(evaluation_.events());
+  // A single node's log has no conditions, so its fast path skips the call.
+  if (shard_.member)
+    await(result, record.log->completion(record.proposed, {evaluation_.saw_pending(), evaluation_.saw_unsettled()}));
+  return result;
+}
+
+void RecordCommitter::discard() {
+  evaluation_.effects().reset();
+  evaluation_.events().clear();
+}
+
+bool RecordCommitter::commit_in_background(OpenRecord record) {
+  if (!propose(record) || !record.proposed) return false;
+  CommandResult result = finish(record);
+  result.record = nullptr;  // the next record may begin before the result is taken
+  if (!result.events.empty()) background_results_.push_back(std::move(result));
+  return true;
+}
+
+CommandResult RecordCommitter::confirm(Level level) {
+  CommandResult result(Outcome::kDone);
+  if (shard_.member && level == Level::kStrong)
+    await(result, strong_log_->completion(false, {.pending = true, .unsettled = !shard_.member->unsettled().empty()}));
+  return result;
+}
+
+void RecordCommitter::await(CommandResult& result, const Completion& completion) const {
+  result.completion = completion;
+  if (fate(completion) != ReplyFate::kTrue) result.outcome = Outcome::kHeld;
+}
+
+ReplyFate RecordCommitter::fate(const Completion& completion) const {
+  if (completion.kind == Completion::Kind::kRaft) return shard_.member->fate(completion.gate);
+  const bool met = completion.kind == Completion::Kind::kNothing || shard_.journal->synced() >= completion.position;
+  return met ? ReplyFate::kTrue : ReplyFate::kOpen;
+}
+
+}  // namespace capstan

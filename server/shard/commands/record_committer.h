@@ -1,0 +1,93 @@
+// Turns the effects of an evaluation into a record in the log of its level. Commands, transactions and background work
+// all take the same steps, one record at a time: begin(), changes through evaluation(), propose(), finish().
+// Belongs to the shard's worker.
+#pragma once
+
+#include <memory>
+#include <utility>
+#include <vector>
+
+#include "server/shard/bulk/bulk_guard.h"
+#include "server/shard/commands/command_result.h"
+#include "server/shard/commands/record_observers.h"
+#include "server/shard/shard_state.h"
+#include "server/table/level.h"
+
+namespace capstan {
+
+inline constexpr std::string_view kDiskFullError =
+    "MISCONF the disk is full: until there is space no key can change, or expire";
+
+// The reply for an error of RecordCommitter::propose().
+inline std::string_view proposal_error_reply(const Error& error) {
+  return error.code == ErrorCode::kInvalid ? std::string_view(error.message) : kDiskFullError;
+}
+
+// A record between begin() and finish().
+struct OpenRecord {
+  ReplicationLog* log = nullptr;
+  Level level = Level::kStrong;
+  bool by_write = false;   // a read has an effect only if it expires a key or resolves a conflict
+  bool from_feed = false;  // it may change the keys of a standby
+  bool proposed = false;
+};
+
+class RecordCommitter {
+ public:
+  // The references outlive the object.
+  RecordCommitter(ShardState& shard, Evaluation& evaluation, const backup::ChangeFeed& feed, BulkGuard& bulk_guard,
+                  RecordObservers& observers)
+      : shard_(shard), feed_(feed), bulk_guard_(bulk_guard), observers_(observers), evaluation_(evaluation) {}
+
+  // Call it before the first record. A single node has one log for all levels.
+  void set_logs(std::shared_ptr<ReplicationLog> strong, std::shared_ptr<ReplicationLog> weak) {
+    strong_log_ = std::move(strong);
+    weak_log_ = std::move(weak);
+  }
+  Evaluation& evaluation() { return evaluation_; }
+
+  // False if the disk is full. While it has space, an append that meets no prepared segment waits for one.
+  bool has_room() const { return shard_.journal->room() >= kMinimalRoom || !shard_.journal->full(); }
+  // The shard is a standby or is being restored, so only the change feed may change users' keys.
+  bool read_only() const { return feed_.read_only(); }
+
+  // --- one record
+  // Drops the effects and events of the previous evaluation.
+  OpenRecord begin(Level level, int64_t now_ms, bool by_write);
+  // Hands the effects to the log, if there are any. After an error nothing has taken effect, and the events are gone.
+  // Errors: kFull; kInvalid if the record is too large or a key is damaged.
+  Result<> propose(OpenRecord& record);
+  // The outcome is kHeld if the reply has to wait for the completion, else kDone.
+  CommandResult finish(const OpenRecord& record);
+  // Instead of propose() and finish().
+  void discard();
+
+  // --- background work: expiry, eviction and bulk writes
+  // Proposes and finishes the record. Returns false if it has no effect or was refused.
+  bool commit_in_background(OpenRecord record);
+  // The results of those records that have events to publish, oldest first.
+  std::vector<CommandResult> take_background_results() { return std::exchange(background_results_, {}); }
+
+  // --- replies
+  // For a reply that reports the current state without a record, such as a timeout of BLPOP. At STRONG in a cluster it
+  // has to wait until this node's leadership is confirmed and all pending records have committed.
+  CommandResult confirm(Level level);
+  ReplyFate fate(const Completion& completion) const;
+
+ private:
+  // A write must find this much room before it is evaluated. Larger records are checked when they are encoded.
+  static constexpr uint64_t kMinimalRoom = uint64_t{64} << 10;
+
+  void await(CommandResult& result, const Completion& completion) const;
+
+  ShardState& shard_;
+  const backup::ChangeFeed& feed_;
+  BulkGuard& bulk_guard_;
+  RecordObservers& observers_;
+  Evaluation& evaluation_;
+  std::shared_ptr<ReplicationLog> strong_log_;
+  std::shared_ptr<ReplicationLog> weak_log_;
+  std::vector<CommandResult> background_results_;
+};
+
+}  // namespace capstan

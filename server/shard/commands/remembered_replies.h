@@ -1,0 +1,45 @@
+// STRONG ID on a shard, for single commands and transactions alike: recognises a repeated request, and stores the reply
+// of a new one in the request's own record. table/once.h has the rules and the format. Belongs to the shard's worker.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "server/table/command.h"
+#include "server/table/once.h"
+
+namespace capstan {
+
+struct RequestIdentity {
+  const RequestId* id = nullptr;  // nullptr: the request has no ID
+  uint64_t hash = 0;              // hash_command() of all its commands
+  resp::Protocol protocol = resp::Protocol::kResp2;
+};
+
+class RememberedReplies {
+ public:
+  struct Recall {
+    enum class Kind : uint8_t {
+      kNew,          // the request is to be executed
+      kRepeated,     // `first` is its reply
+      kRefused,      // `error` is its reply
+      kNotResident,  // RowReader::missing() have to be fetched
+    };
+    Kind kind;
+    std::string error = {};
+    Remembered first = {};
+  };
+
+  // `evaluation` outlives the object.
+  explicit RememberedReplies(Evaluation& evaluation) : evaluation_(evaluation) {}
+
+  // Precondition of both: the request has an ID, and its record has begun.
+  Recall recall(const RequestIdentity& request);
+  // Fills in the serial, the hash and the protocol of `reply`.
+  void remember(const RequestIdentity& request, Remembered reply);
+
+ private:
+  Evaluation& evaluation_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,49 @@
+// Asks this node's replica of a shard to act: on leadership, membership, settling and repair. A short-lived value from
+// Shard::control(). Precondition of all methods: the node has a replica. Belongs to the shard's worker.
+#pragma once
+
+#include <functional>
+#include <optional>
+
+#include "server/shard/shard_state.h"
+
+namespace capstan {
+
+struct RepairMessage;
+
+class ReplicaControl {
+ public:
+  using Time = consensus::Time;
+
+  explicit ReplicaControl(ShardState& shard) : member_(*shard.member) {}
+
+  // --- leadership
+  // Starts a transfer to that node. Errors are replies for the client. Precondition: the replica leads.
+  Result<> transfer_leadership(std::string_view node, Time now);
+  // Starts a transfer if this replica leads and that node is ready to.
+  void prefer_leader(std::string_view node, Time now) { member_.prefer_leader(node, now); }
+  // Hands over if it leads, and never campaigns again.
+  void retire() { member_.retire(); }
+
+  // --- membership. Call these periodically.
+  // The leader takes the group one step towards the members that the map names.
+  void mend_membership(const cluster::ShardPlacement& placement, cluster::MembershipPlanner::DiskOf disk_of, Time now) {
+    member_.mend_membership(placement, disk_of, now);
+  }
+  // Repeats the steps that this phase of a move waits for. `node` is this node's name.
+  void drive_move(cluster::MovePhase phase, const std::string& node, Time now);
+
+  // --- weak writes and repair
+  // On the leader: returns a Raft index whose commit implies that all applied records have committed or settled. It may
+  // have to propose an entry for that, and returns nullopt if it cannot.
+  std::optional<consensus::Index> settle_applied(Time now);
+  // The pause between background comparisons; 0 turns them off.
+  void set_repair_interval(int64_t interval_ms);
+  // On the leader. `answers` gets the answers to all of this node's requests.
+  void request_repair(const RepairMessage& request, std::function<void(const RepairMessage&)> answers, Time now);
+
+ private:
+  GroupMember& member_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,55 @@
+// Read-only questions about this node's replica of a shard: its role in the Raft group, and how current it is.
+// A view is a short-lived value from Shard::replica(). Belongs to the shard's worker.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "server/shard/shard_state.h"
+
+namespace capstan {
+
+class ReplicaView {
+ public:
+  explicit ReplicaView(const ShardState& shard) : member_(shard.member.get()) {}
+
+  // False on a single node, before bootstrap, and if only other nodes hold the shard. All other predicates are then
+  // false too, and names are empty.
+  bool exists() const { return member_ != nullptr; }
+
+  // --- role
+  bool leads() const { return exists() && member_->group().leads(); }
+  bool leads_in(consensus::Term term) const { return exists() && member_->leads_in(term); }
+  // The replica leads, has applied the entries of earlier terms, and is not handing over.
+  bool can_propose() const { return exists() && member_->serves(); }
+  // The replica is a voter, and the configuration is not joint.
+  bool votes() const { return exists() && member_->votes(); }
+  // These return node names.
+  std::string_view leader() const { return exists() ? member_->leader() : std::string_view(); }
+  std::string_view node_of(consensus::PeerId peer) const { return exists() ? member_->node_of(peer) : ""; }
+  // Returns nullopt until the latest configuration is applied and no longer joint.
+  std::optional<std::vector<std::string>> applied_voters() const;
+
+  // --- data
+  // The keyspace is a state that the group has had, and includes this node's own writes.
+  bool is_complete() const { return exists() && member_->whole(); }
+  bool in_state_transfer() const { return exists() && member_->rebuilding(); }
+  // The replica has applied all entries that had committed at `time`.
+  bool current_since(consensus::Time time) const { return exists() && member_->current_since(time); }
+  // An uncommitted Raft entry changes the key.
+  bool has_pending_write(Database database, std::string_view key) const {
+    return exists() && !member_->pending().empty() && member_->pending().find(database, key) != nullptr;
+  }
+
+  // --- the Raft log. Precondition: exists().
+  const consensus::Group& raft() const { return member_->group(); }
+  consensus::Index applied_index() const { return member_->applied(); }
+  // On the leader: the number of other replicas that have synced the log up to `index`.
+  uint32_t followers_with(consensus::Index index) const { return member_->others_with(index); }
+
+ private:
+  GroupMember* member_;
+};
+
+}  // namespace capstan
