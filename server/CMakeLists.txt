@@ -137,7 +137,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/g
           node/worker/shard_lifecycle_test.cc node/worker/worker_parts_test.cc replication/raft/raft_journal_test.cc
           replication/transfer/rebuild_buckets_test.cc replication/transfer/rebuild_test.cc
     BATCH replication/raft/replica_test.cc table/key_positions_test.cc table/level_test.cc table/once_test.cc
-          table/router_test.cc table/syntax_test.cc
+          table/router_test.cc table/syntax_test.cc table/command_traits_test.cc
     BATCH backup/change_log_test.cc replication/writers/writer_logs_test.cc shard/shard_test.cc)
 if(CAPSTAN_TESTS)
   target_link_libraries(server-tests PRIVATE capstan-tools)

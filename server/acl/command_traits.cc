@@ -15,16 +15,16 @@ KeyAccess access_of_use(const std::vector<std::string>& use) {
   return access;
 }
 
-ChannelArguments channel_arguments(const std::string& name) {
-  if (name == "publish" || name == "spublish") return ChannelArguments::kOne;
-  if (name == "subscribe" || name == "ssubscribe") return ChannelArguments::kAll;
-  return name == "psubscribe" ? ChannelArguments::kPatterns : ChannelArguments::kNone;
+ChannelArguments channel_arguments(const CommandSpec& spec) {
+  if (is_publication(spec)) return ChannelArguments::kOne;
+  if (!spec.is(kSubscribes)) return ChannelArguments::kNone;
+  return spec.is(kTakesPatterns) ? ChannelArguments::kPatterns : ChannelArguments::kAll;
 }
 
 CommandTraits derive_traits(const CommandSpec& spec) {
   CommandTraits traits;
   for (const std::string_view category : acl_categories(spec)) traits.categories |= category_bit(category);
-  traits.channels = channel_arguments(command_full_name(spec));
+  traits.channels = channel_arguments(spec);
   traits.has_keys = has_keys(spec);
   if (!traits.has_keys) return traits;
   const std::vector<KeySpecification> keys = key_specifications(spec);

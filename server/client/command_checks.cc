@@ -38,16 +38,8 @@ std::string unknown_subcommand(const CommandSpec& container, std::string_view wo
   return "ERR unknown subcommand '" + std::string(word.substr(0, kMaxQuoted)) + "'. Try " + name + " HELP.";
 }
 
-// The sentinel port may have no password, so it offers nothing that touches data or other clients.
 bool is_offered(const Session& session, const CommandSpec& spec) {
-  static constexpr std::string_view kForSentinels[] = {
-      "auth",           "client",         "client|getname", "client|id", "client|info", "client|reply",
-      "client|setinfo", "client|setname", "hello",          "info",      "ping",        "psubscribe",
-      "punsubscribe",   "quit",           "role",           "subscribe", "unsubscribe"};
-  if (session.listener != ListenerKind::kSentinel || spec.group == "sentinel") return true;
-  const std::string name = command_full_name(spec);
-  return name.substr(0, name.find('|')) == "command" ||
-         std::find(std::begin(kForSentinels), std::end(kForSentinels), name) != std::end(kForSentinels);
+  return session.listener != ListenerKind::kSentinel || spec.is(kOnSentinelPort);
 }
 
 }  // namespace
@@ -62,7 +54,7 @@ CommandChecks::Next CommandChecks::validate(Connection& connection, Request& req
 CommandChecks::Next CommandChecks::strip_prefix(Connection& connection, Request& request) {
   if (request.words.size() < 3 || !parse_level(request.words[1])) return Next::kGoOn;
   const CommandSpec* const spec = commands_.look_up(request.words[0]);  // it may have another name, or none
-  if (spec == nullptr || spec->name != "consistency") return Next::kGoOn;
+  if (spec == nullptr || !spec->is(kLevelPrefix)) return Next::kGoOn;
   Result<ParsedConsistency> parsed = parse_consistency(request.words.subspan(1));
   if (!parsed) {
     reject(connection, parsed.error().message);
@@ -130,7 +122,7 @@ CommandChecks::Next CommandChecks::check(Connection& connection, Request& reques
   } else if (!AccessControl::allows(session, spec, request.words)) {
     error = host_.access().refusal(connection.session, spec, request.words);
     // Libraries ignore this refusal, and still need their own replies.
-    if (spec.name == "setinfo") connection.session.library.note_info(request.words[2], request.words[3]);
+    if (spec.is(kNamesLibrary)) connection.session.library.note_info(request.words[2], request.words[3]);
   } else if (lost_among_messages(session, spec)) {
     error = "ERR Can't execute '" + command_full_name(spec) +
             "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
@@ -142,7 +134,7 @@ CommandChecks::Next CommandChecks::check(Connection& connection, Request& reques
     error = "ERR in MULTI, ID belongs to EXEC";
   } else if (!request.consistency.after.empty() && !decode_token(request.consistency.after)) {
     error = "ERR AFTER needs a token of CONSISTENCY TOKEN";
-  } else if (request.consistency.id && spec.scope == Scope::kConnection && spec.name != "exec") {
+  } else if (request.consistency.id && spec.scope == Scope::kConnection && !spec.is(kRunsTransaction)) {
     error = "ERR ID is for commands that need a shard, and for EXEC";
   }
   if (error.empty()) return Next::kGoOn;
@@ -171,7 +163,7 @@ std::optional<CommandChecks::Next> CommandChecks::redirect(Connection& connectio
 
 CommandChecks::Next CommandChecks::queue(Connection& connection, const Request& request) {
   Session& session = connection.session;
-  if (request.own_level && !session.has(kInMulti) && request.spec->name == "multi") {
+  if (request.own_level && !session.has(kInMulti) && request.spec->is(kBeginsTransaction)) {
     session.multi_named_level = true;
     session.queue_named_level = request.consistency;
   }
@@ -222,7 +214,7 @@ void CommandChecks::reject(Connection& connection, std::string_view message, con
   if (spec != nullptr) host_.stats().counters().by_command[command_number(*spec)].rejected.add();
   Session& session = connection.session;
   std::string aborted;
-  if (spec != nullptr && spec->name == "exec") {
+  if (spec != nullptr && spec->is(kRunsTransaction)) {
     aborted = message.starts_with("ERR ") ? message.substr(4) : message;
     aborted.insert(0, "EXECABORT Transaction discarded because of: ");
     message = aborted;
@@ -240,7 +232,7 @@ void CommandChecks::reject(Connection& connection, std::string_view message, con
 
 uint32_t CommandChecks::flags_of(const Session& session, const CommandSpec& spec) {
   uint32_t flags = spec.flags;
-  if (session.queue.empty() || spec.name != "exec") return flags;
+  if (session.queue.empty() || !spec.is(kRunsTransaction)) return flags;
   for (const TransactionCommand& queued : session.queue) flags |= queued.spec->flags;
   return flags;
 }

@@ -75,8 +75,8 @@ std::string_view second_word(std::string_view bytes) {
 // The element of a collection that the command is about, or the first of them; empty: none that is known.
 std::string_view named_element(const CommandSpec& spec, std::span<const std::string_view> words) {
   if ((spec.flags & kFast) == 0 || words.size() < 3) return {};
-  if (spec.categories == "hash" || spec.categories == "set") return words[2];
-  return spec.categories == "sortedset" ? words.back() : std::string_view();
+  if (spec.elements == ElementKind::kField || spec.elements == ElementKind::kMember) return words[2];
+  return spec.elements == ElementKind::kScore ? words.back() : std::string_view();
 }
 
 }  // namespace
@@ -181,7 +181,7 @@ void Dispatcher::look_ahead(size_t commands) {
 
 // A prefix with an error, or with options that need a Task, is left to the slow path.
 void Dispatcher::take_level_prefix(Parsed& parsed) {
-  if (parsed.words.size() < 3 || parsed.spec->name != "consistency") return;
+  if (parsed.words.size() < 3 || !parsed.spec->is(kLevelPrefix)) return;
   const Result<ParsedConsistency> prefix = parse_consistency(parsed.command.subspan(1));
   if (!prefix || 1 + prefix->used == parsed.words.size() || !is_fast_level(prefix->consistency)) return;
   parsed.level = prefix->consistency;
@@ -248,8 +248,8 @@ bool Dispatcher::admit_to_connection(Connection& connection, const CommandSpec& 
   step_ = {EffectOrder::kServer, level, (flags & (kEffectFlags | kPubsub | kAdmin)) != 0};
   if ((spec.flags & kPubsub) != 0) step_.target = EffectOrder::kChannels;
   if (connection.order.is_active()) {
-    step_.has_effect |= spec.group == "server";
-    if (spec.name == "exec" && (flags & (kPubsub | kAdmin)) == 0)
+    step_.has_effect |= spec.is(kServerState);
+    if (spec.is(kRunsTransaction) && (flags & (kPubsub | kAdmin)) == 0)
       step_.target = host_.slot_table().size() == 1 ? 0 : EffectOrder::kSeveralShards;
     if (!keeps_order(connection)) return false;
   }
@@ -365,8 +365,8 @@ bool Dispatcher::route(Connection& connection, Request& request) {
   Session& session = connection.session;
   const CommandSpec& spec = *request.spec;
   request.consistency =
-      spec.name == "exec" ? checks_.level_of_transaction(session, request) : checks_.level_of(session, request);
-  const bool reads_digests = spec.name == "watch" || (spec.name == "exec" && !session.watched.empty());
+      spec.is(kRunsTransaction) ? checks_.level_of_transaction(session, request) : checks_.level_of(session, request);
+  const bool reads_digests = spec.is(kWatchesKeys) || (spec.is(kRunsTransaction) && !session.watched.empty());
   fit_timeout(request.consistency, session);
   rules_.complete(request.consistency,
                   CommandChecks::flags_of(session, spec) | (reads_digests ? uint32_t{kReadonly} : 0));
@@ -410,7 +410,7 @@ void Dispatcher::run_connection_command(Connection& connection, const CommandSpe
     connection.add_outstanding_bytes(size_of_words(words));
     if ((spec.flags & kLetsOthersPass) == 0) connection.session.set(kStalled);
     // EXEC comes behind its commands.
-    if (spec.name != "exec") feed_monitors(connection.session, spec, connection.session.database, arguments_);
+    if (!spec.is(kRunsTransaction)) feed_monitors(connection.session, spec, connection.session.database, arguments_);
     return;
   }
   feed_monitors(connection.session, spec, connection.session.database, arguments_);

@@ -38,9 +38,6 @@ struct FinishingTransaction {
 };
 
 inline bool needs_shard(const CommandSpec& spec) { return spec.scope != Scope::kConnection; }
-inline bool is_publication(const CommandSpec& spec) {
-  return (spec.flags & (kPubsub | kMayReplicate)) == (kPubsub | kMayReplicate);
-}
 
 // Shows EXEC to MONITOR, after the commands of its transaction.
 void feed_exec(const Session& session, const CommandSpec& exec);

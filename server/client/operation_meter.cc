@@ -33,7 +33,7 @@ TraceContext OperationMeter::choose_parent(const Connection& connection, const T
 OperationMeter::Dispatch OperationMeter::measure_and_trace(Connection& connection, const CommandSpec& spec,
                                                            Consistency& consistency) {
   const TraceContext requested = std::exchange(consistency.trace, {});
-  if (spec.scope == Scope::kConnection && spec.name != "exec") return {stats_, connection};
+  if (spec.scope == Scope::kConnection && !spec.is(kRunsTransaction)) return {stats_, connection};
   if (const TraceContext parent = choose_parent(connection, requested); parent.sampled) {
     const SpanKind kind = connection.gateway() ? SpanKind::kInternal : SpanKind::kServer;
     connection.operation.span = std::make_unique<Span>(parent, command_full_name(spec), kind);

@@ -12,7 +12,7 @@ namespace {
 bool spans_keyspace(const CommandSpec& spec) {
   // Cluster clients send FUNCTION LOAD, DELETE and RESTORE to every master, and a shard refuses the repetition.
   if ((spec.flags & (kScripting | kWrite | kMayReplicate)) == (kScripting | kWrite)) return true;
-  return spec.scope == Scope::kEveryShard && spec.categories.starts_with("keyspace");
+  return spec.is(kSpansKeyspace);
 }
 
 }  // namespace

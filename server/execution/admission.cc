@@ -92,7 +92,7 @@ std::string read_quorum_error(const QuorumTally& tally) {
 
 bool Admission::admits_at_once(Shard& shard, const BasicConsistency& consistency, const CommandSpec& spec,
                                uint64_t client) const {
-  if (consistency.read.is_set() || !shard.serves(consistency.level) || spec.name == "resolve") return false;
+  if (consistency.read.is_set() || !shard.serves(consistency.level) || spec.is(kResolvesSiblings)) return false;
   if (consistency.level != Level::kStrong && (spec.flags & kBlocking) != 0) return false;
   return (!uses_quorums(consistency) || has_quorums(shard)) &&
          sessions_.may_run_here(shard, client, consistency.level, spec.flags);

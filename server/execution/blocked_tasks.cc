@@ -10,11 +10,6 @@ namespace {
 
 const Awaited& awaited(const Task& task) { return static_cast<const Awaited&>(*task.state); }
 
-ElementKind awaited_kind(const Task& task) {
-  if (task.spec->group == "stream") return ElementKind::kEntry;
-  return task.spec->group == "sorted-set" ? ElementKind::kScore : ElementKind::kPosition;
-}
-
 bool wakes_waiters(const KeyEffect& effect, ElementKind kind) {
   if (kind == ElementKind::kEntry && effect.remove) return true;
   return std::any_of(effect.elements.begin(), effect.elements.end(), [kind](const ElementEffect& element) {
@@ -35,7 +30,7 @@ BlockedTasks::Caller BlockedTasks::caller(const Task& task) {
 std::vector<BlockedTasks::Key> BlockedTasks::keys(const Task& task) {
   std::vector<Key> keys;
   for (const std::string_view name : task.words().subspan(awaited(task).first_key, awaited(task).keys)) {
-    keys.push_back({task.database, std::string(name), awaited_kind(task)});
+    keys.push_back({task.database, std::string(name), task.spec->elements});
   }
   return keys;
 }

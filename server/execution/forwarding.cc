@@ -126,9 +126,9 @@ bool valid_database(Database database) { return database < kUserDatabases; }
 const CommandSpec* find_for_shard(std::string_view name, size_t words, bool in_transaction = false) {
   const CommandSpec* const spec = find_by_full_name(name);
   if (spec == nullptr || !arity_fits(*spec, words)) return nullptr;
-  const bool publishes = in_transaction && (name == "publish" || name == "spublish");
-  const bool promotes = !in_transaction && name == "capstan|promote";  // one shard, before protocol version 3
-  return spec->scope != Scope::kConnection || publishes || promotes ? spec : nullptr;
+  const bool publishes = in_transaction && is_publication(*spec);
+  const bool forwardable = !in_transaction && spec->is(kPeersMayForward);
+  return spec->scope != Scope::kConnection || publishes || forwardable ? spec : nullptr;
 }
 
 bool read_command(WordReader& words, Task& task) {

@@ -19,7 +19,7 @@ CommandResult run_traced(const ExecutorHost& host, TaskRunner& runner, Task& tas
   CommandResult result = runner.run(task, shard, out);
   const Outcome outcome = result.outcome;
   const bool wrote = result.record != nullptr;
-  if (shard.conflicts_read() != conflicts_before || (wrote && task.spec != nullptr && task.spec->name == "resolve"))
+  if (shard.conflicts_read() != conflicts_before || (wrote && task.spec != nullptr && task.spec->is(kResolvesSiblings)))
     trace.add_detail("conflict.resolve");
   if (outcome == Outcome::kFetch) trace.enter("disk.read");
   if (outcome == Outcome::kBlock) trace.enter("blocked");

@@ -86,19 +86,15 @@ std::string_view CommandGateway::call(std::span<std::string_view> words, size_t 
 
 // The client's connection may be on another worker or node, so only these commands are available.
 void CommandGateway::run_without_connection(Call& call) {
-  const std::string_view name = call.spec->name;
-  if (name == "time" || name == "echo") {
+  if (call.spec->is(kNeedsNoSession)) {
     call.spec->run(call);
-  } else if (name == "publish" || name == "spublish") {
-    publish(call, name == "spublish");
-  } else if (name == "select") {
+  } else if (is_publication(*call.spec)) {
+    publish(call, call.spec->key_use == kNotKey);
+  } else if (call.spec->is(kSelectsDatabase)) {
     const std::optional<Database> database = database_argument(call, 1);
     if (!database) return;
     script_.database = *database;
     call.reply().ok();
-  } else if (name == "ping") {
-    if (call.args.size() > 2) return call.reply().error(wrong_arity(*call.spec));
-    call.args.size() == 2 ? call.reply().bulk(call.args[1]) : call.reply().raw(resp::kPong);
   } else {
     call.reply().error(kNotFromScript);
   }

@@ -101,6 +101,41 @@ enum CommandFlag : uint32_t {
   kChangeFeed = 1u << 31,
 };
 
+// Properties by which the server treats a command specially. COMMAND does not show them. Code outside a command's own
+// file tests these, and never the command's name.
+enum CommandTrait : uint32_t {
+  // --- on a shard
+  // It has its intended effect without the stored value, so a node without a replica may take it. See is_conditional.
+  kBlindWrite = 1u << 0,
+  // It needs only the existence and type of keys, and so does not wait while a bulk write is applied.
+  kIgnoresElements = 1u << 1,
+  // It is about the keys of all shards. The redirect port limits it to the shards that the node leads.
+  kSpansKeyspace = 1u << 2,
+  kResolvesSiblings = 1u << 3,  // its arguments name a clock that the replica must have applied
+  kRunsDuringImport = 1u << 4,  // although the shard's data is incomplete
+  kChangesImportMarks = 1u << 5,
+
+  // --- transactions
+  kBeginsTransaction = 1u << 6,
+  kRunsTransaction = 1u << 7,  // it counts as all the queued commands together
+  kWatchesKeys = 1u << 8,
+  kUncounted = 1u << 9,  // it stands in for a queued command, and has no row and no statistics
+
+  // --- on a connection
+  kLevelPrefix = 1u << 10,  // another command may follow its arguments
+  kSelectsDatabase = 1u << 11,
+  kSubscribes = 1u << 12,
+  kUnsubscribes = 1u << 13,
+  kTakesPatterns = 1u << 14,       // of channels
+  kNamesLibrary = 1u << 15,        // its arguments identify the client library, even if the command is refused
+  kChoosesCaching = 1u << 16,      // for the next command of a tracking client
+  kKeepsCachingChoice = 1u << 17,  // for the command after it; subcommands inherit this
+  kOnSentinelPort = 1u << 18,      // that port may have no password, so it must not touch data or other clients
+  kNeedsNoSession = 1u << 19,      // so a script may call it
+  kServerState = 1u << 20,      // it waits for the connection's earlier commands; the table sets it for group "server"
+  kPeersMayForward = 1u << 21,  // to a shard, although its scope is the connection
+};
+
 // Positions of keys as Redis' COMMAND reports them: first, last (negative: from the end), step; first 0: no keys there.
 struct KeyPositions {
   int first = 0;
@@ -196,11 +231,14 @@ struct Call {
 };
 
 using CommandFunction = Outcome (*)(Call&);
+// args[0] is the command's name, and the arity fits.
+using ArgumentTest = bool (*)(std::span<const std::string_view> args);
 
 struct CommandSpec {
   std::string_view name;  // lower case; of a subcommand only its own word
   int arity = 0;          // as Redis: negative means "at least"; counts the name (and for subcommands both words)
   uint32_t flags = 0;
+  uint32_t traits = 0;
   KeyPositions keys;
   Scope scope = Scope::kConnection;
   CommandFunction run = nullptr;  // nullptr for a container of subcommands
@@ -227,7 +265,31 @@ struct CommandSpec {
   AllKeys all_keys = AllKeys::kNo;
   // Nodes with protocol version 1 lack the command. The table sets this for whole families.
   bool needs_upgraded_peer = false;
+  // The kind of collection that the command is about; kString: none in particular.
+  ElementKind elements = ElementKind::kString;
+  // With kBlindWrite: whether these arguments make the command depend on the stored value after all.
+  ArgumentTest is_conditional = nullptr;
+  // With VARIABLE_FLAGS in key_use: returns the key's use for these arguments.
+  std::string_view (*exact_key_use)(std::span<const std::string_view> args) = nullptr;
+
+  // Whether the command has any of these traits.
+  constexpr bool is(uint32_t any_of) const { return (traits & any_of) != 0; }
 };
+
+// For rows that a function builds.
+constexpr CommandSpec with_traits(uint32_t traits, CommandSpec row, ArgumentTest is_conditional = nullptr) {
+  row.traits |= traits;
+  row.is_conditional = is_conditional;
+  return row;
+}
+
+inline bool is_blind_write(const CommandSpec& spec, std::span<const std::string_view> args) {
+  return spec.is(kBlindWrite) && (spec.is_conditional == nullptr || !spec.is_conditional(args));
+}
+
+inline bool is_publication(const CommandSpec& spec) {
+  return (spec.flags & (kPubsub | kMayReplicate)) == (kPubsub | kMayReplicate);
+}
 
 // The whole table, sorted by name; built once from the families. It holds copies of their rows: what it returns, and
 // the subcommands in it, are one object per command for the life of the process.

@@ -52,18 +52,6 @@ bool contains(std::span<const std::string_view> words, std::string_view word) {
   return std::any_of(words.begin(), words.end(), [word](std::string_view each) { return same_word(each, word); });
 }
 
-// What a command that VARIABLE_FLAGS is said of does with its key, which depends on its words.
-std::vector<std::string> variable_use(const CommandSpec& spec, std::span<const std::string_view> words) {
-  if (spec.name == "set") {
-    if (contains(words.subspan(3), "get")) return {"RW", "access", "update"};
-    return {"OW", "update"};
-  }
-  // BITFIELD
-  const bool changes = contains(words.subspan(2), "set") || contains(words.subspan(2), "incrby");
-  if (changes) return {"RW", "access", "update"};
-  return {"RO", "access"};
-}
-
 // Scripts are routed as writes, but Redis does not call them so.
 uint32_t shown_flags(const CommandSpec& spec) {
   return (spec.flags & kMayReplicate) != 0 ? spec.flags & ~kWrite : spec.flags;
@@ -157,7 +145,7 @@ std::vector<UsedKey> used_keys(const CommandSpec& spec, std::span<const std::str
   if (spec.keys.numkeys != 0 && counted_keys(spec, words) == 0) return keys;
   std::vector<KeySpecification> specifications = key_specifications(spec);
   for (KeySpecification& specification : specifications) {
-    if (specification.use.back() == "variable_flags") specification.use = variable_use(spec, words);
+    if (specification.use.back() == "variable_flags") specification.use = use_of(spec.exact_key_use(words));
   }
   // No command uses its keys in more than two ways: the first, and the others.
   for_each_key(spec, words, [&](size_t i) {

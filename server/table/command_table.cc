@@ -100,6 +100,7 @@ class CommandTable {
     for (size_t i = 0; i < top.size(); ++i) adopt_subcommands(i);
     for (CommandSpec& row : rows_) {
       if (row.arity > 0) row.flags |= kTrailingLevel;
+      if (row.group == "server") row.traits |= kServerState;
       const bool movable =
           row.keys.numkeys != 0 || row.keys.streams != 0 || row.keys.listed != 0 || !row.key_options.empty();
       CHECK(!movable || (row.flags & kMovableKeys) != 0, row.name);
@@ -142,7 +143,9 @@ class CommandTable {
     const size_t first = rows_.size();
     for (const CommandSpec& subcommand : spec.subcommands) {
       containers_[rows_.size()] = &spec;
-      rows_.emplace_back(subcommand).needs_upgraded_peer |= spec.needs_upgraded_peer;
+      CommandSpec& row = rows_.emplace_back(subcommand);
+      row.needs_upgraded_peer |= spec.needs_upgraded_peer;
+      row.traits |= spec.traits & kKeepsCachingChoice;
     }
     spec.subcommands = std::span(&rows_[first], rows_.size() - first);
   }

@@ -76,9 +76,9 @@ void ClientTracking::before_command(Session& session, const CommandSpec& spec, s
   relay_.poll();
   TrackedClient& client = clients_.at(session.id);
   if (session.connection.outstanding() == 0) client.invalidations.deliver(client.options.redirect);
-  if (spec.name != "exec") return track_command(session, spec, words, level);
+  if (!spec.is(kRunsTransaction)) return track_command(session, spec, words, level);
   for (const TransactionCommand& queued : session.queue) {
-    if (queued.spec->name == "caching")
+    if (queued.spec->is(kChoosesCaching))
       client.caching_called |= same_word(queued.arguments.words()[2], client.options.opt_in ? "yes" : "no");
     track_command(session, *queued.spec, queued.arguments.words(), level);
   }
@@ -86,7 +86,7 @@ void ClientTracking::before_command(Session& session, const CommandSpec& spec, s
 
 void ClientTracking::after_command(const Session& session, const CommandSpec* spec) {
   bool& called = clients_.at(session.id).caching_called;
-  called = called && (session.has(kInMulti) || (spec != nullptr && command_full_name(*spec).starts_with("client|")));
+  called = called && (session.has(kInMulti) || (spec != nullptr && spec->is(kKeepsCachingChoice)));
 }
 
 void ClientTracking::track_command(Session& session, const CommandSpec& spec, std::span<const std::string_view> words,

@@ -171,7 +171,8 @@ Outcome acl_cat(Call& call) {
 
 // The command behind a CONSISTENCY prefix, as the dispatcher would find it.
 acl::Words without_level_prefix(acl::Words words) {
-  if (words.size() < 3 || find_command(words[0]) != find_by_full_name("consistency")) return words;
+  const CommandSpec* const first = words.size() < 3 ? nullptr : find_command(words[0]);
+  if (first == nullptr || !first->is(kLevelPrefix)) return words;
   const Result<ParsedConsistency> parsed = parse_consistency(words.subspan(1));
   return parsed && 1 + parsed->used < words.size() ? words.subspan(1 + parsed->used) : words;
 }

@@ -97,6 +97,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "info",
      .arity = -1,
      .flags = kLoading | kStale,
+     .traits = kOnSentinelPort,
      .run = info,
      .categories = "dangerous",
      .group = "server",

@@ -14,6 +14,7 @@ inline constexpr CommandSpec kClientCaching = {
     .name = "caching",
     .arity = 3,
     .flags = kNoscript | kLoading | kStale,
+    .traits = kChoosesCaching,
     .run = client_caching,
     .categories = "connection",
     .group = "connection",

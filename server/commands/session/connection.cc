@@ -17,7 +17,8 @@ namespace {
 
 Outcome ping(Call& call) {
   if (call.args.size() > 2) return reply_wrong_arity(call, *call.spec);
-  const bool looks_like_message = call.session->has(kSubscribed) && call.session->protocol == resp::Protocol::kResp2;
+  const bool looks_like_message =
+      call.session != nullptr && call.session->has(kSubscribed) && call.session->protocol == resp::Protocol::kResp2;
   if (looks_like_message) {
     call.reply().array(2);
     call.reply().bulk("pong");
@@ -160,6 +161,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "ping",
      .arity = -1,
      .flags = kFast | kWhileSubscribed,
+     .traits = kNeedsNoSession | kOnSentinelPort,
      .run = ping,
      .categories = "connection",
      .group = "connection",
@@ -171,6 +173,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "echo",
      .arity = 2,
      .flags = kLoading | kStale | kFast,
+     .traits = kNeedsNoSession,
      .run = echo,
      .categories = "connection",
      .group = "connection",
@@ -181,6 +184,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "quit",
      .arity = -1,
      .flags = kNoscript | kLoading | kStale | kFast | kNoAuth | kAllowBusy | kNotQueued | kWhileSubscribed,
+     .traits = kOnSentinelPort,
      .run = quit,
      .categories = "connection",
      .group = "connection",
@@ -190,6 +194,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "select",
      .arity = 2,
      .flags = kLoading | kStale | kFast,
+     .traits = kSelectsDatabase,
      .run = select,
      .categories = "connection",
      .group = "connection",
@@ -200,6 +205,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "auth",
      .arity = -2,
      .flags = kNoscript | kLoading | kStale | kFast | kNoAuth | kAllowBusy | kAllSecret,
+     .traits = kOnSentinelPort,
      .run = auth,
      .categories = "connection",
      .group = "connection",
@@ -210,6 +216,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "hello",
      .arity = -1,
      .flags = kNoscript | kLoading | kStale | kFast | kNoAuth | kAllowBusy | kSomeSecret,
+     .traits = kOnSentinelPort,
      .run = hello,
      .categories = "connection",
      .group = "connection",

@@ -95,6 +95,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "consistency",
      .arity = -2,
      .flags = kLoading | kStale | kFast | kMovableKeys | kAfterOthers,
+     .traits = kLevelPrefix,
      .run = consistency,
      .categories = "connection",
      .group = "connection",

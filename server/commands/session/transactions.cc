@@ -27,7 +27,7 @@ std::optional<ShardId> only_shard(const Session& session, const Router& router) 
 void follow_selects(std::vector<TransactionCommand>& queue, Database database) {
   for (TransactionCommand& command : queue) {
     command.database = database;
-    if (command.spec->name != "select") continue;
+    if (!command.spec->is(kSelectsDatabase)) continue;
     const std::optional<int64_t> index = resp::parse_integer(command.arguments.words()[1]);
     if (index && *index >= 0 && *index < kUserDatabases) database = static_cast<Database>(*index);
   }
@@ -125,7 +125,7 @@ bool records_all_publications(const Session& session, const std::vector<Transact
   const auto writes = [](const TransactionCommand& each) {
     return needs_shard(*each.spec) && (each.spec->flags & kWrite) != 0;
   };
-  const auto subscribes = [](const TransactionCommand& each) { return each.spec->name.ends_with("subscribe"); };
+  const auto subscribes = [](const TransactionCommand& each) { return each.spec->is(kSubscribes | kUnsubscribes); };
   return (session.host.settings().cluster || session.effective.id) && std::any_of(queue.begin(), queue.end(), writes) &&
          std::none_of(queue.begin(), queue.end(), subscribes);
 }
@@ -286,6 +286,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "multi",
      .arity = 1,
      .flags = kFlags,
+     .traits = kBeginsTransaction,
      .run = multi,
      .categories = "transaction",
      .group = "transactions",
@@ -295,6 +296,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "exec",
      .arity = 1,
      .flags = kNoscript | kLoading | kStale | kSkipSlowlog | kNotQueued,
+     .traits = kRunsTransaction,
      .run = exec,
      .categories = "transaction",
      .group = "transactions",
@@ -313,6 +315,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "watch",
      .arity = -2,
      .flags = kFlags,
+     .traits = kWatchesKeys,
      .keys = {1, -1, 1},
      .run = watch,
      .categories = "transaction",

@@ -9,16 +9,6 @@
 #include "server/table/run_command.h"
 
 namespace capstan {
-namespace {
-
-// From the commit record on, a key has its final existence and type.
-bool ignores_elements(const CommandSpec& spec) {
-  constexpr std::string_view kNames[] = {"dbsize", "del",       "exists", "flushall", "flushdb",
-                                         "keys",   "randomkey", "scan",   "type",     "unlink"};
-  return std::find(std::begin(kNames), std::end(kNames), spec.name) != std::end(kNames);
-}
-
-}  // namespace
 
 bool BulkGuard::may_be_locked(const KeyRef& key, bool strong) try {
   return key.database < kUserDatabases && locks_.excludes(key, strong);
@@ -37,7 +27,7 @@ bool BulkGuard::blocks(const KeyRef& key, bool strong) try {
 }
 
 bool BulkGuard::blocks(const CommandSpec& spec, const Call& call, bool strong) {
-  if (!active() || ignores_elements(spec)) return false;
+  if (!active() || spec.is(kIgnoresElements)) return false;
   bool blocked = false;
   for_each_key(spec, call.args, [&](size_t i) { blocked = blocked || blocks(call.key(i), strong); });
   return blocked;
@@ -48,7 +38,7 @@ Outcome BulkGuard::run(const CommandSpec& spec, Call& call) {
   const size_t reply_start = call.reply().position();
   strong_ = evaluation.log().agreed();
   // The commands of a script come here one by one.
-  const bool checked = !ignores_elements(spec) && (spec.flags & kScripting) == 0;
+  const bool checked = !spec.is(kIgnoresElements) && (spec.flags & kScripting) == 0;
   evaluation.view().set_guard(checked ? this : nullptr);
   Outcome outcome = Outcome::kDone;
   try {

@@ -1,34 +1,6 @@
 #include "server/shard/quorums/blind_writer.h"
 
-#include <algorithm>
-
-#include "server/commands/data/strings/set_options.h"
-#include "server/process/text.h"
-
 namespace capstan {
-
-bool is_blind_write(const CommandSpec& spec, std::span<const std::string_view> words) {
-  constexpr std::string_view kAlwaysBlind[] = {"decr",   "decrby", "hincrby",     "hincrbyfloat", "hmset",  "hset",
-                                               "incr",   "incrby", "incrbyfloat", "lpush",        "mset",   "pfadd",
-                                               "psetex", "rpush",  "sadd",        "setex",        "zincrby"};
-  if (spec.name == "set") {
-    const std::optional<SetOptions> options = parse_set_options(words.subspan(3));
-    // A malformed command gets its syntax error.
-    return !options || (options->condition == SetOptions::Condition::kNone && !options->get &&
-                        options->ttl != SetOptions::Ttl::kKeep);
-  }
-  if (spec.name == "publish" || spec.name == "spublish") return true;  // in a transaction
-  if (spec.name == "kv.put") return words.size() == 3 || !same_word(words[3], "ifversion");
-  if (spec.name == "zadd" || spec.name == "geoadd") {
-    const auto is_unconditional_flag = [](std::string_view word) {
-      return same_word(word, "ch") || same_word(word, "incr");
-    };
-    const auto next = std::find_if_not(words.begin() + 2, words.end(), is_unconditional_flag);
-    return next == words.end() ||
-           !(same_word(*next, "nx") || same_word(*next, "xx") || same_word(*next, "gt") || same_word(*next, "lt"));
-  }
-  return std::find(std::begin(kAlwaysBlind), std::end(kAlwaysBlind), spec.name) != std::end(kAlwaysBlind);
-}
 
 BlindWriter::BlindWriter(LogId log, HybridClock& clock)
     : log_(log),

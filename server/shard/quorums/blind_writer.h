@@ -13,9 +13,6 @@
 
 namespace capstan {
 
-// Whether the command has its intended effect without knowing the stored value.
-bool is_blind_write(const CommandSpec& spec, std::span<const std::string_view> words);
-
 class BlindWriter {
  public:
   // `clock` outlives the writer.

@@ -237,6 +237,7 @@ constexpr CommandSpec kSubcommands[] = {
     {.name = "promote",
      .arity = -2,
      .flags = backup::kFeedCommandFlags | kWrite | kAfterOthers,
+     .traits = kPeersMayForward,  // before protocol version 3
      .run = capstan_promote,
      .group = "server",
      .since = "capstan",

@@ -198,6 +198,11 @@ Outcome bitfield_ro(Call& call) {
   return run_operations(call, *operations);
 }
 
+std::string_view bitfield_key_use(std::span<const std::string_view> args) {
+  const auto writes = [](std::string_view word) { return same_word(word, "set") || same_word(word, "incrby"); };
+  return std::any_of(args.begin() + 2, args.end(), writes) ? "RW ACCESS UPDATE" : "RO ACCESS";
+}
+
 constexpr KeyPositions kOneKey = {1, 1, 1};
 
 constexpr CommandSpec kCommands[] = {
@@ -215,7 +220,8 @@ constexpr CommandSpec kCommands[] = {
      .summary = "Reads and changes integers of any width within a string",
      .syntax = "<key:key> [GET <encoding:string> <offset:integer>|[OVERFLOW (WRAP|SAT|FAIL)] "
                "SET <encoding:string> <offset:integer> <value:integer>|[OVERFLOW (WRAP|SAT|FAIL)] "
-               "INCRBY <encoding:string> <offset:integer> <increment:integer>]…"},
+               "INCRBY <encoding:string> <offset:integer> <increment:integer>]…",
+     .exact_key_use = bitfield_key_use},
     {.name = "bitfield_ro",
      .arity = -2,
      .flags = kReadonly | kFast,

@@ -112,6 +112,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "pfadd",
      .arity = -2,
      .flags = kWrite | kDenyOom | kFast,
+     .traits = kBlindWrite,
      .keys = {1, 1, 1},
      .scope = Scope::kShard,
      .run = pfadd,

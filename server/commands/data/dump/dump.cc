@@ -373,6 +373,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "rdb.import",
      .arity = -3,
      .flags = kWrite | kAdmin | kNoscript | kNoMulti | kSkipSlowlog,
+     .traits = kChangesImportMarks,
      .keys = {},
      .scope = Scope::kEveryShard,
      .run = change_import_mark,

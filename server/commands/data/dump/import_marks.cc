@@ -82,8 +82,9 @@ ImportMarks::iterator find_mark(ImportMarks& marks, uint64_t importer) {
 
 // The commands of a script are checked one by one. FLUSHALL and a restore discard the import.
 bool passes_marks(const CommandSpec& spec) {
-  if ((spec.flags & kChangeFeed) != 0) return (spec.flags & kWrite) != 0 || spec.name == "status";
-  return (spec.flags & kScripting) != 0 || (spec.flags & (kReadonly | kWrite)) == 0 || spec.name == "flushall";
+  if (spec.is(kRunsDuringImport)) return true;
+  if ((spec.flags & kChangeFeed) != 0) return (spec.flags & kWrite) != 0;
+  return (spec.flags & kScripting) != 0 || (spec.flags & (kReadonly | kWrite)) == 0;
 }
 
 // Returns the error for a client, or nothing.
@@ -146,7 +147,7 @@ bool is_snapshot_loading(std::string_view stored_marks) {
 
 std::string_view import_refusal(Call& call) {
   const CommandSpec& spec = *call.spec;
-  if (spec.name == "rdb.import") return {};
+  if (spec.is(kChangesImportMarks)) return {};
   if (call.importer == 0 && (!has_import_marks(call.eval()) || passes_marks(spec))) return {};
   ImportMarks marks = read_marks(call.eval()).value();
   if (call.importer == 0) return client_refusal(marks, spec, call.now_ms);

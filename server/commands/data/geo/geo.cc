@@ -74,9 +74,11 @@ Outcome geopos(Call& call, const KeyRef& key, uint64_t /*size*/) {
 constexpr KeyPositions kFirst = {1, 1, 1};
 
 constexpr CommandSpec kCommands[] = {
-    geo_row("geoadd", -5, kWrite | kDenyOom, kFirst, geoadd, "RW UPDATE", "3.2.0", "O(log(N)) per place",
-            "Adds places, or moves them, and replies how many are new",
-            "<key:key> [NX|XX] [CH] (<longitude:double> <latitude:double> <member:string>)…"),
+    with_traits(kBlindWrite,
+                geo_row("geoadd", -5, kWrite | kDenyOom, kFirst, geoadd, "RW UPDATE", "3.2.0", "O(log(N)) per place",
+                        "Adds places, or moves them, and replies how many are new",
+                        "<key:key> [NX|XX] [CH] (<longitude:double> <latitude:double> <member:string>)…"),
+                has_add_condition),
     geo_row("geodist", -4, kReadonly, kFirst, geodist, "RO ACCESS", "3.2.0", "O(1)", "Distance between two places",
             "<key:key> <member1:string> <member2:string> [M|KM|FT|MI]"),
     geo_row("geohash", -2, kReadonly, kFirst, on_collection<kScore, geohash_texts>, "RO ACCESS", "3.2.0",

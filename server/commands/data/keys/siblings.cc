@@ -200,6 +200,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "resolve",
      .arity = -5,
      .flags = kWrite | kDenyOom | kTrailingLevel,
+     .traits = kResolvesSiblings,
      .keys = {1, 1, 1},
      .scope = Scope::kShard,
      .run = resolve_siblings,
@@ -217,7 +218,7 @@ constexpr CommandSpec kCommands[] = {
 std::span<const CommandSpec> sibling_commands() { return kCommands; }
 
 std::optional<Clock> required_clock(const CommandSpec& spec, std::span<const std::string_view> args) {
-  if (spec.run != resolve_siblings) return std::nullopt;
+  if (!spec.is(kResolvesSiblings)) return std::nullopt;
   const Result<ResolveRequest> request = parse_resolve(args);
   return request ? std::optional(request->context.clock) : std::nullopt;
 }

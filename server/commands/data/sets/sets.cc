@@ -271,9 +271,10 @@ constexpr KeyPositions kFirst = {1, 1, 1};
 constexpr KeyPositions kAll = {1, -1, 1};
 
 constexpr CommandSpec kCommands[] = {
-    collection_row("set", "sadd", -3, kWrite | kDenyOom | kFast, kFirst, on_collection<kMember, sadd>, "RW INSERT",
-                   "1.0.0", "O(1) per member", "Adds members to a set, and replies how many were not there",
-                   "<key:key> <member:string>…"),
+    with_traits(kBlindWrite, collection_row("set", "sadd", -3, kWrite | kDenyOom | kFast, kFirst,
+                                            on_collection<kMember, sadd>, "RW INSERT", "1.0.0", "O(1) per member",
+                                            "Adds members to a set, and replies how many were not there",
+                                            "<key:key> <member:string>…")),
     collection_row("set", "scard", 2, kReadonly | kFast, kFirst, on_collection<kMember, reply_size>, "RO", "1.0.0",
                    "O(1)", "Number of a set's members", "<key:key>"),
     collection_row("set", "sdiff", -2, kReadonly, kAll, reply_combined<Operation::kDifference>, "RO ACCESS", "1.0.0",

@@ -2,6 +2,7 @@
 
 #include <absl/container/flat_hash_map.h>
 
+#include <algorithm>
 #include <limits>
 #include <vector>
 
@@ -42,6 +43,13 @@ std::string_view keep_score(Call& call, double score) {
   char bytes[sizeof score];
   store_le(bytes, std::bit_cast<uint64_t>(score + 0.0));
   return call.eval().keep({bytes, sizeof bytes});
+}
+
+bool has_add_condition(std::span<const std::string_view> args) {
+  const auto is_other_option = [](std::string_view word) { return same_word(word, "ch") || same_word(word, "incr"); };
+  const auto next = std::find_if_not(args.begin() + 2, args.end(), is_other_option);
+  return next != args.end() &&
+         (same_word(*next, "nx") || same_word(*next, "xx") || same_word(*next, "gt") || same_word(*next, "lt"));
 }
 
 Outcome add_members(Call& call, const KeyRef& key, std::span<const ScoredMember> members, const AddOptions& options) {

@@ -67,6 +67,9 @@ struct AddOptions {
   bool count_changed = false;  // CH: replies also how many got another score
 };
 
+// Whether the arguments of ZADD or GEOADD have NX, XX, GT or LT.
+bool has_add_condition(std::span<const std::string_view> args);
+
 // Puts members with their scores, and replies how many are new. Of several scores for one member the last one counts.
 // The members outlive the record.
 Outcome add_members(Call& call, const KeyRef& key, std::span<const ScoredMember> members, const AddOptions& options);

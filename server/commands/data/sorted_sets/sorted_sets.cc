@@ -156,14 +156,17 @@ Outcome zrandmember(Call& call) {
 constexpr KeyPositions kFirst = {1, 1, 1};
 
 constexpr CommandSpec kCommands[] = {
-    collection_row("sorted-set", "zadd", -4, kWrite | kDenyOom | kFast, kFirst, zadd<false>, "RW UPDATE", "1.2.0",
-                   "O(log N) per member", "Adds members with their scores, or gives them new ones",
-                   "<key:key> [NX|XX] [GT|LT] [CH] [INCR] (<score:double> <member:string>)…"),
+    with_traits(kBlindWrite,
+                collection_row("sorted-set", "zadd", -4, kWrite | kDenyOom | kFast, kFirst, zadd<false>, "RW UPDATE",
+                               "1.2.0", "O(log N) per member", "Adds members with their scores, or gives them new ones",
+                               "<key:key> [NX|XX] [GT|LT] [CH] [INCR] (<score:double> <member:string>)…"),
+                has_add_condition),
     collection_row("sorted-set", "zcard", 2, kReadonly | kFast, kFirst, on_collection<kScore, reply_size>, "RO",
                    "1.2.0", "O(1)", "Number of a sorted set's members", "<key:key>"),
-    collection_row("sorted-set", "zincrby", 4, kWrite | kDenyOom | kFast, kFirst, zadd<true>, "RW ACCESS UPDATE",
-                   "1.2.0", "O(log N)", "Adds to a member's score; a missing one counts as 0",
-                   "<key:key> <increment:integer> <member:string>"),
+    with_traits(kBlindWrite, collection_row("sorted-set", "zincrby", 4, kWrite | kDenyOom | kFast, kFirst, zadd<true>,
+                                            "RW ACCESS UPDATE", "1.2.0", "O(log N)",
+                                            "Adds to a member's score; a missing one counts as 0",
+                                            "<key:key> <increment:integer> <member:string>")),
     collection_row("sorted-set", "zmscore", -3, kReadonly | kFast, kFirst, on_collection<kScore, zmscore>, "RO ACCESS",
                    "6.2.0", "O(1) per member", "Scores of members", "<key:key> <member:string>…"),
     collection_row("sorted-set", "zrandmember", -2, kReadonly, kFirst, zrandmember, "RO ACCESS", "6.2.0",

@@ -1,4 +1,5 @@
 // Strings as a whole: GET, SET and their relatives.
+#include <algorithm>
 #include <array>
 #include <charconv>
 
@@ -7,6 +8,7 @@
 #include "server/commands/data/common/string_reply.h"
 #include "server/commands/data/common/version_text.h"
 #include "server/commands/data/strings/set_options.h"
+#include "server/process/text.h"
 
 namespace capstan {
 namespace {
@@ -210,6 +212,18 @@ constexpr KeyPositions kOneKey = {1, 1, 1};
 constexpr KeyPositions kAllKeys = {1, -1, 1};
 constexpr KeyPositions kPairs = {1, -1, 2};
 
+// A malformed command is not, so that it gets its syntax error.
+bool set_is_conditional(std::span<const std::string_view> args) {
+  const std::optional<SetOptions> options = parse_set_options(args.subspan(3));
+  return options &&
+         (options->condition != SetOptions::Condition::kNone || options->get || options->ttl == SetOptions::Ttl::kKeep);
+}
+
+std::string_view set_key_use(std::span<const std::string_view> args) {
+  const auto is_get = [](std::string_view word) { return same_word(word, "get"); };
+  return std::any_of(args.begin() + 3, args.end(), is_get) ? "RW ACCESS UPDATE" : "OW UPDATE";
+}
+
 constexpr CommandSpec kCommands[] = {
     {.name = "get",
      .arity = 2,
@@ -227,6 +241,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "set",
      .arity = -3,
      .flags = kWrite | kDenyOom | kTrailingLevel,
+     .traits = kBlindWrite,
      .keys = kOneKey,
      .scope = Scope::kShard,
      .run = set,
@@ -238,7 +253,9 @@ constexpr CommandSpec kCommands[] = {
      .summary = "Makes a key a string with this value, whatever it was, under conditions and with a TTL if told",
      .syntax = "<key:key> <value:string> [NX|XX|IFEQ <comparison:string>|IFVERSION <version:string>] [GET] "
                "[EX <seconds:integer>|PX <milliseconds:integer>|EXAT <unix-time-seconds:unix-time>|"
-               "PXAT <unix-time-milliseconds:unix-time>|KEEPTTL]"},
+               "PXAT <unix-time-milliseconds:unix-time>|KEEPTTL]",
+     .is_conditional = set_is_conditional,
+     .exact_key_use = set_key_use},
     {.name = "setnx",
      .arity = 3,
      .flags = kWrite | kDenyOom | kFast | kTrailingLevel,
@@ -255,6 +272,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "setex",
      .arity = 4,
      .flags = kWrite | kDenyOom | kTrailingLevel,
+     .traits = kBlindWrite,
      .keys = kOneKey,
      .scope = Scope::kShard,
      .run = setex,
@@ -268,6 +286,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "psetex",
      .arity = 4,
      .flags = kWrite | kDenyOom | kTrailingLevel,
+     .traits = kBlindWrite,
      .keys = kOneKey,
      .scope = Scope::kShard,
      .run = psetex,
@@ -336,6 +355,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "mset",
      .arity = -3,
      .flags = kWrite | kDenyOom,
+     .traits = kBlindWrite,
      .keys = kPairs,
      .scope = Scope::kSplit,
      .run = mset,

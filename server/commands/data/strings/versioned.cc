@@ -70,6 +70,10 @@ Outcome kv_delete(Call& call) {
   return Outcome::kDone;
 }
 
+bool kv_put_is_conditional(std::span<const std::string_view> args) {
+  return args.size() > 3 && same_word(args[3], "ifversion");
+}
+
 constexpr CommandSpec kCommands[] = {
     {.name = "kv.get",
      .arity = 2,
@@ -87,6 +91,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "kv.put",
      .arity = -3,
      .flags = kWrite | kDenyOom,
+     .traits = kBlindWrite,
      .keys = {1, 1, 1},
      .scope = Scope::kShard,
      .run = kv_put,
@@ -96,7 +101,8 @@ constexpr CommandSpec kCommands[] = {
      .since = "capstan",
      .complexity = "O(1)",
      .summary = "Sets a string and replies its new version; the version `none` requires a missing key",
-     .syntax = "<key:key> <value:string> [IFVERSION <version:string>] [PX <milliseconds:integer>]"},
+     .syntax = "<key:key> <value:string> [IFVERSION <version:string>] [PX <milliseconds:integer>]",
+     .is_conditional = kv_put_is_conditional},
     {.name = "kv.delete",
      .arity = -2,
      .flags = kWrite,
