@@ -50,13 +50,7 @@ void for_each_in_slice(Call& call, const KeyRef& key, RankRange ranks, Slice sli
 void for_each_of_run(Call& call, const KeyRef& key, const ElementRun& run, Slice slice,
                      absl::FunctionRef<void(const Element&)> visit) {
   const RankRange part = part_of({0, run.count}, slice);
-  uint64_t left = part.count;
-  if (left == 0) return;
-  const uint64_t first = run.backwards ? run.rank - part.first : run.rank + part.first;
-  call.eval().collections().walk(key, first, run.backwards, [&](const Element& element) {
-    visit(element);
-    return --left > 0;
-  });
+  visit_run(call, key, run.part(part.first, part.count), visit);
 }
 
 uint64_t SlicedCommand::slice_elements(const Call& call) {
@@ -82,43 +76,36 @@ SlicedCommand* SlicedCommand::resume(Call& call, const SlicedInput& input) {
 bool SlicedCommand::lock(Evaluation& evaluation, const SlicedInput& input) {
   constexpr size_t kMaxLocks = 256;
   for (size_t i = 0; i < std::min(input.sources.size(), kMaxLocks); ++i) {
-    locks_.push_back(evaluation.locks().try_lock(input.sources[i].key, LockMode::kShared, evaluation.log().agreed()));
-    if (locks_.back()) continue;
-    locks_.clear();
-    return false;
+    if (!sources_.lock(evaluation, input.sources[i].key)) return false;
   }
   return locked_ = true;
 }
 
 // False: slicing is given up.
 bool SlicedCommand::follow_sources(Call& call, const SlicedInput& input) {
-  constexpr unsigned kMaxAttempts = 2;
   uint64_t digest = input.variant;
   for (const SlicedInput::Source& source : input.sources) {
     digest = mix64(digest, call.eval().keys().digest(source.key));
     ready_ &= call.eval().keys().is_applied(source.key);  // slices of pending changes are slow
   }
-  if (std::exchange(digest_, digest) != digest) {
+  if (sources_.begins_attempt(digest)) {
     restart();
-    next_.count = ++attempts_ > kMaxAttempts ? 1 : plan_slices(call, input);
+    next_.count = sources_.may_pause() ? plan_slices(call, input) : 1;
   }
   return next_.count > 1;
 }
 
 void SlicedCommand::restart() {
   next_.index = 0;
-  fixes_.clear();
+  sources_.discard_fixes();
   result_.reset();
 }
 
 Outcome SlicedCommand::pause(Call& call) {
-  finish(call);
-  fixes_ = call.eval().conflicts().take_fixes();
+  sources_.pause(call.eval());
   paused_ = true;
   return Outcome::kAgain;
 }
-
-void SlicedCommand::finish(Call& call) { call.eval().conflicts().restore_fixes(std::exchange(fixes_, {})); }
 
 Outcome reply_sliced_count(Call& call, const SlicedInput& input, uint64_t limit,
                            absl::FunctionRef<uint64_t(Slice)> count) {

@@ -1,6 +1,5 @@
-// Lets a command work through large collections one slice per loop iteration. The command runs from its beginning each
-// time, and takes effect in its last run. Writes to its sources wait meanwhile. If a source changes all the same (by a
-// weak write from another node, or expiry), the work starts again; the third time it is done in one run.
+// Lets a command work through large collections one slice per loop iteration (slicing.h). The command takes effect in
+// its last run.
 #pragma once
 
 #include <absl/container/inlined_vector.h>
@@ -11,8 +10,7 @@
 #include <utility>
 #include <vector>
 
-#include "server/commands/data/common/long_read.h"
-#include "server/table/command.h"
+#include "server/commands/data/common/slicing.h"
 
 namespace capstan {
 
@@ -72,7 +70,7 @@ class SlicedCommand final : public CommandState {
 
   // Each run ends with one of these. pause() returns kAgain.
   Outcome pause(Call& call);
-  void finish(Call& call);
+  void finish(Call& call) { sources_.finish(call.eval()); }
 
   bool holds_locks() const override { return locked_; }
   BulkWriter* bulk_writer() override { return result_ ? result_->bulk_writer() : nullptr; }
@@ -81,14 +79,11 @@ class SlicedCommand final : public CommandState {
   bool lock(Evaluation& evaluation, const SlicedInput& input);
   bool follow_sources(Call& call, const SlicedInput& input);
 
-  std::vector<std::unique_ptr<Lock>> locks_;
+  SourceGuard sources_;
   bool locked_ = false;
   bool ready_ = false;
   bool paused_ = false;
-  std::optional<uint64_t> digest_;  // of all sources
-  unsigned attempts_ = 0;
   Slice next_;
-  ConflictResolver::Fixes fixes_;
   std::unique_ptr<CommandState> result_;
 };
 

@@ -3,20 +3,14 @@
 #include <algorithm>
 
 namespace capstan {
-namespace {
-
-// A fraction of a millisecond's work.
-constexpr uint64_t kPositionsPerTurn = 2000;
-
-}  // namespace
 
 Outcome KeyWalk::advance(Call& call, const KeyFilter& filter) {
   uint64_t looked_at = 0;
   while (true) {
-    const uint64_t positions = std::min(stride_, kPositionsPerTurn);
+    const uint64_t positions = std::min(stride_, kSliceBudget);
     found_.clear();
-    read_ahead_ = !read_ahead_ && call.state && call.eval().databases().read_ahead(call.database, cursor_, positions);
-    if (read_ahead_) return Outcome::kFetch;
+    const auto request = [&] { return call.eval().databases().read_ahead(call.database, cursor_, positions); };
+    if (call.state != nullptr && read_ahead_.must_wait(request)) return Outcome::kFetch;
     if (call.eval().databases().scan(call.database, cursor_, positions, found_) == Lookup::kNotResident)
       return Outcome::kFetch;
     looked_at += positions;
@@ -26,7 +20,7 @@ Outcome KeyWalk::advance(Call& call, const KeyFilter& filter) {
     std::erase_if(found_, [&filter](const Scanned& scanned) { return !filter.matches(scanned.key, scanned.kind); });
     if (cursor_ == 0 || remaining_ == 0) return Outcome::kDone;
     keep_found(call.reply().protocol());
-    if (looked_at >= kPositionsPerTurn && call.state != nullptr) return Outcome::kAgain;
+    if (looked_at >= kSliceBudget && call.state != nullptr) return Outcome::kAgain;
   }
 }
 

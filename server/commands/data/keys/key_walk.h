@@ -1,4 +1,4 @@
-// A walk over the keys of a database, a piece per turn, so that no other client waits for it long.
+// A walk over the keys of a database, one slice per loop iteration (slicing.h).
 #pragma once
 
 #include <cstdint>
@@ -8,7 +8,7 @@
 #include "resp/output_buffer.h"
 #include "resp/writer.h"
 #include "server/commands/data/common/scan_options.h"
-#include "server/table/command.h"
+#include "server/commands/data/common/slicing.h"
 
 namespace capstan {
 
@@ -33,8 +33,8 @@ class KeyWalk final : public CommandState {
 
   uint64_t cursor_;
   uint64_t remaining_;
-  uint64_t stride_;          // positions to look at next
-  bool read_ahead_ = false;  // the read pool has been asked for them
+  uint64_t stride_;  // positions to look at next
+  SliceReadAhead read_ahead_;
   // Names from earlier turns, as they are in the reply, and how many.
   resp::OutputBuffer names_;
   size_t kept_ = 0;

@@ -2,11 +2,11 @@
 
 #include <algorithm>
 
+#include "server/commands/data/common/slicing.h"
+
 namespace capstan {
 namespace {
 
-// Rows that one turn looks at: a fraction of a millisecond's work.
-constexpr uint64_t kRowsPerTurn = 2000;
 // Removed keys leave rows behind for a while; what is left of them should not cost a turn each.
 constexpr uint64_t kFewestRows = 100;
 
@@ -17,7 +17,7 @@ bool SlotWalk::advance(lmdb_store::Keyspace& keyspace, int64_t now_ms) {
   if (keys_.size() >= wanted) return false;
   std::vector<lmdb_store::ScannedKey> found;
   uint64_t next = 0;
-  keyspace.scanner().scan(database_, position_, std::clamp(wanted - keys_.size(), kFewestRows, kRowsPerTurn), now_ms,
+  keyspace.scanner().scan(database_, position_, std::clamp(wanted - keys_.size(), kFewestRows, kSliceBudget), now_ms,
                           found, next);
   for (auto& key : found) {
     if (keys_.size() >= wanted || slot_of(key.name) != slot_) return false;

@@ -1,4 +1,4 @@
-// The keys of one slot, a piece per turn, so that no other client waits for it long.
+// The keys of one slot, one slice per loop iteration (slicing.h).
 #pragma once
 
 #include <cstdint>
