@@ -85,7 +85,6 @@ class LongStringHistory {
     Evaluation evaluation(*keyspace_);
     evaluation.dependencies().attach(&*pending_, nullptr);
     evaluation.begin(log == 0, 0, {dot, head.hlc, head.context});
-    evaluation.effects().record() = head;
     std::string value = value_in(seen_by(log));
     do {
       const uint64_t at = std::min(offset(), value.size());

@@ -95,14 +95,11 @@ class TestReplica {
   }
 
   const Record& begin(Hlc stamp) {
-    Record& record = evaluation_.effects().record();
-    evaluation_.begin(log_.agreed(), 1, {{log_, written_ + 1}, stamp, record.context});
+    Clock context = keyspace_->meta().applied();
+    context.set(log_, written_);
+    evaluation_.begin(log_.agreed(), 1, {{log_, written_ + 1}, stamp, context});
     evaluation_.conflicts().begin_command(rules_);
-    record.dot = {log_, written_ + 1};
-    record.hlc = stamp;
-    record.context = keyspace_->meta().applied();
-    record.context.set(log_, written_);
-    return record;
+    return evaluation_.effects().record();
   }
 
   std::string run(const Script& script) {

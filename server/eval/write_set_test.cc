@@ -34,7 +34,7 @@ const Family kSets{"SADD K N N", "SADD K L", "SREM K N", "SMOVE K K N", "SISMEMB
 const Family kSortedSets{"ZADD K N N", "ZADD K N L", "ZINCRBY K N N", "ZPOPMAX K", "ZRANGE K 0 -1 WITHSCORES"};
 const Family kLists{"RPUSH K N L", "LPUSH K N", "LSET K 0 N", "RPOPLPUSH K K", "LREM K 1 N", "LRANGE K 0 -1"};
 const Family kStreams{
-    "XADD K * f N", "XADD K MAXLEN 2 * f L", "XGROUP CREATE K g 0 MKSTREAM", "XREADGROUP GROUP g c STREAMS K >",
+    "XADD K * f N", "XADD K MAXLEN 2 * f L", "xgroup create K g 0 MKSTREAM", "XREADGROUP GROUP g c STREAMS K >",
     "XRANGE K - +", "XPENDING K g"};
 
 Words draw_words(Random& random, const Family& of_type) {
@@ -55,6 +55,7 @@ std::string run_words(Evaluation& evaluation, const Words& words) {
   resp::Writer writer(out, resp::Protocol::kResp2);
   const std::vector<std::string_view> args(words.begin(), words.end());
   Call call{.spec = find_command(args[0]), .args = args, .evaluation = &evaluation, .writer = &writer};
+  if (!call.spec->subcommands.empty()) call.spec = &command_by_full_name(words[0] + '|' + words[1]);
   BOOST_REQUIRE(run_data_command(*call.spec, call) == Outcome::kDone);
   return std::string(out.view());
 }
@@ -213,7 +214,7 @@ BOOST_AUTO_TEST_CASE(a_weak_write_during_the_suspension_comes_before_the_write_s
     resume(std::move(suspended));
     commit();
     BOOST_TEST(evaluation().strings().get(kKey).value == (clears ? "" : "strong"));
-    BOOST_TEST(evaluation().view().versions(kKey, ElementKind::kString, {}).size() == (clears ? 0 : 1));
+    BOOST_TEST(!evaluation().conflicts().has_outcome(), "no sibling is left");
   }
 }
 
