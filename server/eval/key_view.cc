@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/check.h"
 #include "quorum/model/element_value.h"
 
 namespace capstan {
@@ -202,8 +203,10 @@ Versions KeyView::versions(const KeyRef& key, ElementKind kind, std::string_view
     const ElementState* const element = key_.state->find(kind, id);
     return element != nullptr ? element->versions : Versions();
   }
+  if (key_.kind != kind) return {};
+  CHECK(key_.is_collection, "a string in compact form has no element reader");
   lmdb_store::ElementView found;
-  if (key_.kind != kind || !elements().find(id, found)) return {};
+  if (!elements().find(id, found)) return {};
   return lmdb_store::versions_of(found, keyspace_.logs());
 }
 

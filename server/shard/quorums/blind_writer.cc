@@ -12,12 +12,8 @@ BlindWriter::BlindWriter(LogId log, HybridClock& clock)
 }
 
 Evaluation& BlindWriter::begin(int64_t now_ms) {
-  Record& record = evaluation_.effects().record();
-  const RecordHead head{{log_, last().number + 1}, clock_.next(clock_.time(now_ms)), record.context};
+  const RecordHead head{{log_, last().number + 1}, clock_.next(clock_.time(now_ms)), keyspace_->meta().applied()};
   evaluation_.begin(false, head.hlc.ms(), head);
-  record.dot = head.dot;
-  record.hlc = head.hlc;
-  record.context = keyspace_->meta().applied();
   return evaluation_;
 }
 

@@ -24,12 +24,8 @@ struct StreamReplica {
   explicit StreamReplica(LogId its_log) : log(its_log) { evaluation.dependencies().attach(&pending, nullptr); }
 
   Evaluation& begin(Hlc stamp = {}, int64_t now_ms = 1) {
-    Record& record = evaluation.effects().record();
-    const Dot dot{log, keyspace->meta().applied()[log] + 1};
-    evaluation.begin(log.agreed(), now_ms, {dot, stamp, record.context});
-    record.dot = dot;
-    record.hlc = stamp;
-    record.context = keyspace->meta().applied();
+    const Clock& applied = keyspace->meta().applied();
+    evaluation.begin(log.agreed(), now_ms, {{log, applied[log] + 1}, stamp, applied});
     return evaluation;
   }
 
