@@ -6,7 +6,7 @@
 
 #include <boost/test/unit_test.hpp>
 #include <fstream>
-#include <thread>
+#include <utility>
 
 #include "cluster/membership/map_changes.h"
 #include "lmdb-store/testing/store_testing.h"
@@ -64,10 +64,7 @@ struct OneWorker {
     host.turn().end();
   }
   void wait(absl::FunctionRef<bool()> condition) {
-    for (const int64_t deadline_ms = monotonic_ms() + 60'000; !condition(); std::this_thread::yield()) {
-      CHECK(monotonic_ms() < deadline_ms);
-      turn();
-    }
+    for (const int64_t deadline_ms = monotonic_ms() + 60'000; !condition(); turn()) CHECK(monotonic_ms() < deadline_ms);
   }
   void send(const std::string& command) {
     const std::string line = command + "\r\n";
@@ -169,7 +166,11 @@ BOOST_FIXTURE_TEST_CASE(closing_ends_blocked_commands, OneWorker) {
 
 BOOST_FIXTURE_TEST_CASE(closing_waits_for_a_sliced_command, OneWorker) {
   lifecycle.adopt_slot_table(table_with(1));
-  BOOST_TEST(ask("eval \"for i = 1, 9000 do redis.call('set', '{b}' .. i, 1) end\" 1 b") == "$-1\r\n");
+  std::string mset = "mset";
+  for (int key = 1; key <= 9000; ++key) {
+    mset += " {b}" + std::to_string(key) + " 1";
+    if (key % 1000 == 0) BOOST_REQUIRE(ask(std::exchange(mset, "mset")) == "+OK\r\n");
+  }
   send("scan 0 match {b}9000 count 10000");
   BOOST_REQUIRE(host.executor().waiting_tasks() == 1U);
   lifecycle.adopt_slot_table({});
