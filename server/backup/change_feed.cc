@@ -70,15 +70,12 @@ uint64_t ChangeFeed::stored_control_digest() const {
   return keyspace_.slots().at(kFeedDatabase, slot).digest;
 }
 
-void ChangeFeed::load_control() try {
-  KeyState state;
-  keyspace_.reader().state_of(kFeedDatabase, kControlKey, state);
-  const ElementState* const text = state.find(ElementKind::kString);
-  control_ = from_bytes<FeedControl>(text != nullptr ? text->versions[0].value : "").value_or(FeedControl());
+void ChangeFeed::load_control() {
   control_digest_ = stored_control_digest();
+  std::optional<FeedControl> control = applied_control(keyspace_);
+  if (!control) return;  // the last known role stays until the key is repaired
+  control_ = std::move(*control);
   target_.set_state(control_.target);
-} catch (const lmdb_store::DamagedData&) {
-  control_digest_ = stored_control_digest();  // the last known role stays until the key is repaired
 }
 
 void ChangeFeed::maintain(int64_t now_ms) {

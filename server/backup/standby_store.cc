@@ -1,7 +1,6 @@
 #include "server/backup/standby_store.h"
 
 #include "server/backup/change_import.h"
-#include "server/backup/feed_control.h"
 #include "server/commands/data/dump/import_marks.h"
 
 namespace capstan::backup {
@@ -17,11 +16,13 @@ std::string applied_string(lmdb_store::Keyspace& keyspace, Database database, st
   return text != nullptr ? text->versions[0].value : std::string();
 }
 
+// A default message if the key is missing, and nullopt if it is damaged.
 template <typename Message>
-Message applied_message(lmdb_store::Keyspace& keyspace, Database database, std::string_view key) try {
+std::optional<Message> applied_message(lmdb_store::Keyspace& keyspace, Database database, std::string_view key) try {
+  if (keyspace.is_lost(database, key)) return std::nullopt;
   return from_bytes<Message>(applied_string(keyspace, database, key)).value_or(Message());
 } catch (const lmdb_store::DamagedData&) {
-  return {};
+  return std::nullopt;
 }
 
 }  // namespace
@@ -129,17 +130,23 @@ uint64_t applied_weak_records(const lmdb_store::Keyspace& keyspace) {
   return records;
 }
 
+std::optional<FeedControl> applied_control(lmdb_store::Keyspace& keyspace) {
+  return applied_message<FeedControl>(keyspace, kFeedDatabase, kControlKey);
+}
+
 StagedCopy::Phase applied_copy_phase(lmdb_store::Keyspace& keyspace) {
-  return applied_message<StandbyState>(keyspace, kStandbyDatabase, kStandbyStateKey).copy.phase;
+  return applied_message<StandbyState>(keyspace, kStandbyDatabase, kStandbyStateKey)
+      .value_or(StandbyState())
+      .copy.phase;
 }
 
 TargetState::Role applied_role(lmdb_store::Keyspace& keyspace) {
-  return applied_message<FeedControl>(keyspace, kFeedDatabase, kControlKey).target.role;
+  return applied_control(keyspace).value_or(FeedControl()).target.role;
 }
 
 bool applied_load(lmdb_store::Keyspace& keyspace) try {
   if (is_snapshot_loading(applied_string(keyspace, kFeedDatabase, kImportMarksKey))) return true;
-  return applied_message<FeedControl>(keyspace, kFeedDatabase, kControlKey).target.loading &&
+  return applied_control(keyspace).value_or(FeedControl()).target.loading &&
          applied_copy_phase(keyspace) != StagedCopy::Phase::kInstallingAlone;
 } catch (const lmdb_store::DamagedData&) {
   return true;

@@ -2,6 +2,7 @@
 // so they are replicated like any key, but never counted, evicted or backed up.
 #pragma once
 
+#include "server/backup/feed_control.h"
 #include "server/backup/format/standby_messages.h"
 #include "server/eval/evaluation.h"
 
@@ -45,6 +46,8 @@ class StandbyStore {
 // not know the shard's role has accepted a write.
 uint64_t applied_weak_records(const lmdb_store::Keyspace& keyspace);
 
+// Returns nullopt if the key is damaged.
+std::optional<FeedControl> applied_control(lmdb_store::Keyspace& keyspace);
 // These describe the applied state. A damaged key counts as missing.
 StagedCopy::Phase applied_copy_phase(lmdb_store::Keyspace& keyspace);
 TargetState::Role applied_role(lmdb_store::Keyspace& keyspace);

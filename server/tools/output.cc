@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <iostream>
 
+#include "server/tools/backup/json_string.h"
+
 namespace capstan::tools {
 namespace {
 
@@ -16,14 +18,7 @@ std::string hex_digits(char byte) {
 
 void encode_binary_strings(Json& value) {
   if (value.is_structured()) std::for_each(value.begin(), value.end(), encode_binary_strings);
-  if (!value.is_string()) return;
-  try {
-    value.dump();
-  } catch (const Json::type_error&) {
-    std::string hex;
-    for (const char byte : value.get_ref<const std::string&>()) hex += hex_digits(byte);
-    value = {{"hex", hex}};
-  }
+  if (value.is_string()) value = backup::json_of_bytes(value.get_ref<const std::string&>());
 }
 
 }  // namespace

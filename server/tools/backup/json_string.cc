@@ -7,17 +7,21 @@
 
 namespace capstan::backup {
 
+nlohmann::ordered_json json_of_bytes(std::string_view bytes) try {
+  nlohmann::ordered_json text(bytes);
+  text.dump();  // checks the encoding
+  return text;
+} catch (const nlohmann::ordered_json::type_error&) {
+  return {{"hex", absl::BytesToHexString({bytes.data(), bytes.size()})}};
+}
+
 void append_json_string(std::string_view bytes, std::string& out) {
   const auto needs_no_escape = [](char byte) { return byte >= ' ' && byte <= '~' && byte != '"' && byte != '\\'; };
   if (std::all_of(bytes.begin(), bytes.end(), needs_no_escape)) {
     out.append("\"").append(bytes).append("\"");
     return;
   }
-  try {
-    out += nlohmann::json(bytes).dump(-1, ' ', true);
-  } catch (const nlohmann::json::type_error&) {
-    out.append(R"({"hex":")").append(absl::BytesToHexString({bytes.data(), bytes.size()})).append("\"}");
-  }
+  out += json_of_bytes(bytes).dump(-1, ' ', true);
 }
 
 }  // namespace capstan::backup
