@@ -5,8 +5,8 @@ import pathlib
 import shutil
 import tempfile
 
-from testbed.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, moment, run_all, succeed,
-                                  wait_archived)
+from testbed.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, moment, output, run_all,
+                                  succeed, wait_archived)
 from testbed.cluster import local
 from testbed.data_files import maintain
 from testbed.elastic_cluster import ElasticCluster
@@ -62,6 +62,31 @@ def test_a_node_with_an_empty_disk_is_refused(context):
         assert adopt(context, server, place) and not adopt(context, server, place)
         taken = back_up(context, server, place, "--keep", 1)
         assert listed(context, place) == [taken["id"]] and taken["keys"] == len(expected)
+
+
+def test_a_restore_advises_adoption_only_where_backups_would_be_refused(context):
+    def advises(node, *more):
+        return "adopt" in output(context, "restore", "--from", place, "--to", address(node), "--replace", *more)
+
+    context.require_capstan()
+    for source in (context.server({"shards": "3"}), context.cluster(3, {"shards": "2"}).nodes[0]):
+        with tempfile.TemporaryDirectory() as place:
+            run_all(source, [("SET", n, "strong") for n in range(20)] + [local("SET", n, "weak") for n in range(9)])
+            back_up(context, source, place)
+            assert not advises(source)
+            with archive(context, source, place) as archiver:
+                wait_archived(context, archiver, place)
+                before = moment()
+                run_all(source, [("FLUSHALL",)])
+                wait_archived(context, archiver, place)
+                assert not advises(source, "--until", before)
+                wait_archived(context, archiver, place)
+                assert archiver.stop()["ok"]
+            assert not advises(source, "--until", "latest")
+            back_up(context, source, place)
+            other = context.server()
+            assert advises(other) and "adopt" in refusal(context, "backup", other, place)
+            assert adopt(context, other, place) and not advises(other)
 
 
 def test_history_across_disasters(context):

@@ -7,7 +7,7 @@ import time
 
 from testbed.backup_tools import (LIBRARY, PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, repeatedly,
                                   run_all, succeed, write_randomly)
-from testbed.cluster import error_word, local
+from testbed.cluster import error_word, local, strong
 from testbed.directories import copy_directory, restore_directory
 from testbed.harness import wait_for
 from testbed.link_relay import Relay, after
@@ -192,6 +192,43 @@ def test_a_promoted_cluster_refuses_the_link_until_it_is_demoted(context):
     with link(context, [source.start()], [target]) as tool:
         catch_up(tool, source, target)
         assert_same(dump(target), dump(source))
+
+
+def test_a_single_node_is_promoted_at_every_level(context):
+    context.require_capstan()
+    server = context.server({"shards": "2"})
+    for level in ("STRONG", "EVENTUAL", "LOCAL", "STRONG ID operator 1"):
+        assert server.call("CAPSTAN", "DEMOTE").plain() == b"OK"
+        command = ("CONSISTENCY", *level.split(), "CAPSTAN", "PROMOTE")
+        assert [server.call(*command).plain() for _ in range(2)] == [b"OK"] * 2, command
+        assert server.call("MSET", *MARKERS).plain() == b"OK"
+    server.call("CAPSTAN", "DEMOTE")
+    server.call(*command)  # its ID has been used
+    assert error_word(server.call("SET", "k", "v")) == "READONLY"
+
+
+def test_a_cluster_is_promoted_only_at_the_level_strong(context):
+    cluster = context.cluster(2, {"shards": "2", "consistency": "local"})
+    node, promotion, write = cluster.nodes[0], ("CAPSTAN", "PROMOTE"), strong(5000, "MSET", *MARKERS)
+    for prefix in ("", "CONSISTENCY STRONG", "CONSISTENCY STRONG W ALL TIMEOUT 9000", "CONSISTENCY STRONG ID me 1"):
+        cluster.insist(node, "CAPSTAN", "DEMOTE")
+        for level in ("LOCAL", "EVENTUAL"):
+            with node.connect() as client:
+                replies = client.pipeline([("CONSISTENCY", level, *promotion), ("CONSISTENCY", level), promotion])
+            assert replies[0].value == replies[2].value == b"ERR this command needs the level STRONG"
+        wait_for(lambda: error_word(node.call(*write)) == "READONLY", "it is a standby", PATIENCE_S)
+        assert run_all(node, [(*prefix.split(), *promotion)] * 2) == [b"OK"] * 2
+        assert run_all(node, [write]) == [b"OK"]
+
+
+def test_a_promotion_waits_for_its_write_quorum(context):
+    cluster = context.cluster(3)
+    leader = cluster.wait_for_leader()
+    cluster.insist(leader, "CAPSTAN", "DEMOTE")
+    cluster.others(leader)[0].kill()
+    assert leader.call("CONSISTENCY", "STRONG", "W", "ALL", "TIMEOUT", 1000, "CAPSTAN", "PROMOTE").is_error
+    promote(leader)
+    assert run_all(leader, [("SET", "k", "v")]) == [b"OK"]
 
 
 def test_switching_back(context):

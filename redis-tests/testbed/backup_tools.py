@@ -33,13 +33,13 @@ def address(*nodes):
 class Tool:
     """A running capstan-admin. It inherits no credentials or proxy, and its S3 endpoint is always on loopback."""
 
-    def __init__(self, context, *arguments, timeout_s=60, **variables):
+    def __init__(self, context, *arguments, timeout_s=60, as_json=True, **variables):
         context.require_capstan()
         program = os.path.join(os.path.dirname(context.program), "capstan-admin")
         environment = {name: value for name, value in os.environ.items() if name.endswith("SAN_OPTIONS")}
         environment.update(AWS_ENDPOINT_URL="http://127.0.0.1:%d" % free_port(), AWS_SHARED_CREDENTIALS_FILE=os.devnull)
         self._log = tempfile.TemporaryFile()
-        line = [program, "--json", "--timeout", str(timeout_s), *map(str, arguments)]
+        line = [program, *["--json"] * as_json, "--timeout", str(timeout_s), *map(str, arguments)]
         self.process = subprocess.Popen(line, stdout=subprocess.PIPE, stderr=self._log, env=environment | variables)
 
     def __enter__(self):
@@ -80,6 +80,14 @@ def succeed(context, *arguments, **variables):
     fields = attempt(context, *arguments, **variables)
     assert fields["ok"], fields
     return fields
+
+
+def output(context, *arguments):
+    """The text that a successful run prints for people."""
+    with Tool(context, *arguments, as_json=False) as tool:
+        text = tool.process.communicate(timeout=2 * PATIENCE_S)[0].decode()
+        assert tool.process.returncode == 0, text
+        return text
 
 
 def figure(node, name):

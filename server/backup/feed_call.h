@@ -11,12 +11,13 @@
 namespace capstan::backup {
 
 inline constexpr std::string_view kMalformedArgument = "ERR malformed change feed argument";
+inline constexpr std::string_view kNeedsStrongError = "ERR this command needs the level STRONG";
 
 // Runs `Handler` with the shard's control state, which includes pending changes.
 template <Outcome (*Handler)(Call&, FeedControl&)>
 Outcome with_control(Call& call) {
   Evaluation& eval = call.eval();
-  if (call.feed == nullptr || !eval.log().agreed()) return reply_error(call, "ERR this command needs the level STRONG");
+  if (call.feed == nullptr || !eval.log().agreed()) return reply_error(call, kNeedsStrongError);
   if (eval.protocol_version() < kQuorumProtocol)
     return reply_error(call, "TRYAGAIN backups are unavailable until all nodes are upgraded to protocol version 2");
   // The reply waits until the applied weak writes have settled, so no reader has a write that a failover can lose.

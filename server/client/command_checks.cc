@@ -134,7 +134,8 @@ CommandChecks::Next CommandChecks::check(Connection& connection, Request& reques
     error = "ERR in MULTI, ID belongs to EXEC";
   } else if (!request.consistency.after.empty() && !decode_token(request.consistency.after)) {
     error = "ERR AFTER needs a token of CONSISTENCY TOKEN";
-  } else if (request.consistency.id && spec.scope == Scope::kConnection && !spec.is(kRunsTransaction)) {
+  } else if (request.consistency.id && spec.scope == Scope::kConnection && !spec.is(kRunsTransaction) &&
+             (spec.flags & kChangeFeed) == 0) {
     error = "ERR ID is for commands that need a shard, and for EXEC";
   }
   if (error.empty()) return Next::kGoOn;

@@ -26,12 +26,20 @@ bool has_batches_left(const StandbyStatus& status) {
   return copy.phase == CopyPhase::kInstallingAlone || (copy.is_installing() && copy.installed_pieces < copy.pieces);
 }
 
+// ID belongs to a shard's first change, without which the later steps do nothing. W belongs to its last.
+Consistency consistency_of_step(std::string_view name, Consistency consistency) {
+  const bool is_whole_change = name == "demote" || name == kOldPromoteStep;
+  if (!is_whole_change && name != "fence") consistency.id.reset();
+  if (!is_whole_change && name != "promote") consistency.write = {};
+  return consistency;
+}
+
 }  // namespace
 
-StandbyJob::StandbyJob(Worker& worker, uint64_t client, int64_t timeout_ms, Done done)
+StandbyJob::StandbyJob(Worker& worker, uint64_t client, Consistency consistency, Done done)
     : worker_(worker),
       client_(client),
-      timeout_ms_(timeout_ms),
+      consistency_(std::move(consistency)),
       done_(std::move(done)),
       all_(worker.slot_table().ids()),
       statuses_(all_.size()),
@@ -169,8 +177,9 @@ void StandbyJob::submit(std::string_view name, ShardId shard, int attempts) {
   if (name == kOldPromoteStep) words = {"capstan", "promote"};
   if (name == kOldPromoteStep && force_) words.emplace_back("force");
   const CommandSpec& spec = command_by_full_name(std::string(words[0]) + '|' + std::string(words[1]));
-  auto task = make_task({{worker_.index(), 0, client_, 0}}, shard, {{Level::kStrong}}, spec, OwnedArguments(words));
-  task->consistency.timeout_ms = timeout_ms_;
+  auto task = make_task({{worker_.index(), 0, client_, 0}}, shard, consistency_of_step(name, consistency_), spec,
+                        OwnedArguments(words));
+  if (task->consistency.write.is_set()) attempts = 1;  // a repetition would write nothing, and so wait for no replica
   worker_.dispatcher().consistency_rules().complete(task->consistency, spec.flags);
   task->on_done = [self = shared_from_this(), name, shard, attempts](ClientHost&, Task&, std::string_view reply) {
     self->receive(name, shard, attempts, reply);
@@ -216,7 +225,7 @@ void CopyInstaller::tick(Worker& worker) {
     const CopyPhase phase = backup::applied_copy_phase(shard->keyspace());
     if (phase != CopyPhase::kInstallingAlone && (phase < CopyPhase::kDecided || shard->id() != 0)) continue;
     running_ = true;
-    const auto job = std::make_shared<StandbyJob>(worker, 0, -1, done);
+    const auto job = std::make_shared<StandbyJob>(worker, 0, Consistency(), done);
     phase == CopyPhase::kInstallingAlone ? job->install_alone(shard->id()) : job->install();
   }
 }

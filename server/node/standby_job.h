@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "server/backup/format/standby_messages.h"
+#include "server/table/level.h"
 
 namespace capstan {
 
@@ -21,8 +22,8 @@ class StandbyJob : public std::enable_shared_from_this<StandbyJob> {
   // The error is ready to be replied; empty for success.
   using Done = std::function<void(const std::string& error)>;
 
-  // `timeout_ms` is for each step; negative: the default.
-  StandbyJob(Worker& worker, uint64_t client, int64_t timeout_ms, Done done);
+  // `consistency` is the client's, at the level STRONG. Its timeout is for each step.
+  StandbyJob(Worker& worker, uint64_t client, Consistency consistency, Done done);
 
   // Installs the copy that shard 0 has decided on, if any.
   void install();
@@ -57,7 +58,7 @@ class StandbyJob : public std::enable_shared_from_this<StandbyJob> {
 
   Worker& worker_;
   const uint64_t client_;
-  const int64_t timeout_ms_;
+  const Consistency consistency_;
   const Done done_;
   const Shards all_;  // ascending
   const Shards first_ = {0};

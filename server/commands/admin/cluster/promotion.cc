@@ -13,16 +13,19 @@ namespace {
 // The job runs on worker 0, and goes on if the client disconnects.
 Outcome start_standby_job(Call& call, std::function<void(StandbyJob&)> start) {
   const Session& session = *call.session;
+  Consistency consistency = session.effective;
+  if (call.node->peers() == nullptr) consistency.level = Level::kStrong;  // a single node has one log for all levels
+  if (consistency.level != Level::kStrong) return reply_error(call, backup::kNeedsStrongError);
   Worker& worker = worker_of(session);
-  worker.post(0, [begin = std::move(start), origin = worker.index(), client = session.id,
-                  timeout_ms = session.effective.timeout_ms, later = LaterReply(session)](Worker& zero) {
+  worker.post(0, [begin = std::move(start), origin = worker.index(), client = session.id, consistency,
+                  later = LaterReply(session)](Worker& zero) {
     const auto reply = [&zero, origin, later](const std::string& error) {
       resp::OutputBuffer out;
       resp::Writer writer(out, later.protocol());
       error.empty() ? writer.ok() : writer.error(error);
       zero.post(origin, [later, bytes = std::string(out.view())](Worker&) { later.send(bytes); });
     };
-    begin(*std::make_shared<StandbyJob>(zero, client, timeout_ms, reply));
+    begin(*std::make_shared<StandbyJob>(zero, client, consistency, reply));
   });
   return Outcome::kLater;
 }
