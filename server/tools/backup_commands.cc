@@ -8,6 +8,7 @@
 #include "server/tools/backup/verify.h"
 #include "server/tools/feed_endpoint.h"
 #include "server/tools/subcommand.h"
+#include "server/tools/target_room.h"
 
 namespace capstan::tools {
 namespace {
@@ -21,6 +22,7 @@ struct BackupArguments {
   backup::RestoreRequest request;
   double interval_s = 10;
   bool stop = false;
+  bool allow_eviction = false;
 };
 
 backup::Progress backup_progress(const GlobalOptions& options) {
@@ -90,6 +92,19 @@ std::string adoption_advice(backup::ObjectStore& store, backup::FeedClient& targ
   return "";
 }
 
+backup::PreparedRestore prepare_with_room(const backup::Catalog& catalog, const BackupArguments& arguments,
+                                          FeedEndpoint& target, const backup::Progress& progress) {
+  const std::optional<EvictingCluster> evicting = find_eviction(target);
+  backup::RestoreRequest request = arguments.request;
+  request.needs_size = evicting.has_value();
+  backup::PreparedRestore prepared = prepare_restore(catalog, request, target.client, progress);
+  if (evicting && !check_room_for_restore(*evicting, prepared.size, arguments.allow_eviction)) {
+    if (!prepared.warning.empty()) prepared.warning += ' ';
+    prepared.warning += "The target now evicts the keys that exceed its maxmemory.";
+  }
+  return prepared;
+}
+
 Report run_restore(const GlobalOptions& options, const BackupArguments& arguments) {
   bool loading = false;  // the target serves no data, and giving up would leave it so
   backup::Location location = arguments.location;
@@ -97,8 +112,8 @@ Report run_restore(const GlobalOptions& options, const BackupArguments& argument
   const auto store = open_store(location, false);
   const backup::Catalog catalog(*store);
   FeedEndpoint target(options.server, arguments.target);
-  const auto prepared = prepare_restore(catalog, arguments.request, target.client, backup_progress(options));
-  const auto& [plan, warning, staged] = prepared;
+  const backup::PreparedRestore prepared = prepare_with_room(catalog, arguments, target, backup_progress(options));
+  const auto& [plan, warning, staged, size] = prepared;
   try {
     loading = true;
     backup::restore(*store, prepared, target.client, arguments.request.replace, backup_progress(options));
@@ -262,6 +277,7 @@ Action define_restore(CLI::App& command) {
                     "Recover to just before this time (RFC 3339, Unix seconds, latest)")
         ->check(reject_empty);
     command.add_flag("--replace", arguments.request.replace, "Delete the target's data");
+    command.add_flag(kAllowEvictionFlag, arguments.allow_eviction, kAllowEvictionHelp);
   });
 }
 

@@ -3,6 +3,7 @@
 #include "server/tools/backup/standby_link.h"
 #include "server/tools/feed_endpoint.h"
 #include "server/tools/subcommand.h"
+#include "server/tools/target_room.h"
 
 namespace capstan::tools {
 namespace {
@@ -14,6 +15,7 @@ struct StandbyArguments {
   std::string target_password;
   TlsArguments target_tls;
   backup::ReadOptions read;
+  bool allow_eviction = false;
 };
 
 Report run_standby(const GlobalOptions& options, const StandbyArguments& arguments) try {
@@ -28,6 +30,8 @@ Report run_standby(const GlobalOptions& options, const StandbyArguments& argumen
     wait_forever("source")(error, first);
     backup::check_standby_target(target.client);
   });
+  if (const std::optional<EvictingCluster> evicting = find_eviction(target))
+    check_room_for_link(*evicting, find_eviction(source), arguments.allow_eviction);
   backup::StandbyLink link(source.client, target.client, arguments.read, log_feed_event);
   source.connection.on_failure([&](const std::string& error, bool first) {
     wait_forever("source")(error, first);
@@ -53,6 +57,7 @@ Action define_standby(CLI::App& command) {
   command.add_option("--to-user", arguments->target_user, "The user name at the standby, if it differs");
   command.add_option("--to-pass", arguments->target_password, "The password at the standby, if it differs")
       ->envname("STANDBY_AUTH");
+  command.add_flag(kAllowEvictionFlag, arguments->allow_eviction, kAllowEvictionHelp);
   arguments->target_tls.define(command, "--to-");
   return [arguments](const GlobalOptions& options) {
     backup::catch_stop_signals();

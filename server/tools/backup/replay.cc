@@ -125,7 +125,7 @@ void replay(ObjectStore& store, const RecoveryPlan& plan, const ChangeSink& sink
       store, plan, sink, [](const Frame&, bool) {}, progress);
 }
 
-Rehearsal rehearse(ObjectStore& store, const RecoveryPlan& plan, const Progress& progress) {
+Rehearsal rehearse(ObjectStore& store, const RecoveryPlan& plan, const Progress& progress, const ChangeSink& sink) {
   Rehearsal result;
   std::optional<FlushTracker> with_archive;
   const auto observe = [&](const Frame& frame, bool archived) {
@@ -133,8 +133,7 @@ Rehearsal rehearse(ObjectStore& store, const RecoveryPlan& plan, const Progress&
     if (!with_archive) with_archive = result.after_backup;
     with_archive->add_archive_frame(frame);
   };
-  const size_t segments = replay_files(
-      store, plan, [](ShardId, int64_t, std::string_view) {}, observe, progress);
+  const size_t segments = replay_files(store, plan, sink, observe, progress);
   if (!with_archive) {
     result.inside = result.after_backup.unfinished();
     return result;

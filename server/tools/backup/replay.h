@@ -27,6 +27,8 @@ struct Rehearsal {
 };
 
 // Reads all that replay() would, and changes nothing.
-Rehearsal rehearse(ObjectStore& store, const RecoveryPlan& plan, const Progress& progress);
+Rehearsal rehearse(
+    ObjectStore& store, const RecoveryPlan& plan, const Progress& progress,
+    const ChangeSink& sink = [](ShardId, int64_t, std::string_view) {});
 
 }  // namespace capstan::backup

@@ -1,6 +1,8 @@
 #include "server/tools/backup/restore.h"
 
+#include "base/clock.h"
 #include "server/tools/backup/interrupt.h"
+#include "server/tools/backup/restored_size.h"
 #include "server/tools/backup/shard_loader.h"
 
 namespace capstan::backup {
@@ -74,6 +76,18 @@ std::string describe_span(const FlushSpan& span) {
                            (ends ? ", or " + time_text(span.last_ms + 1) + " for the state after it" : ""));
 }
 
+// Returns the flush or restore that the plan ends in.
+std::optional<FlushSpan> verify_and_measure(ObjectStore& store, bool needs_size, PreparedRestore& prepared,
+                                            const Progress& progress) {
+  RestoredSize size(wall_ms());
+  const auto measure = [&](ShardId shard, int64_t, std::string_view changes) {
+    if (needs_size) size.add(shard, changes);
+  };
+  const Rehearsal rehearsal = rehearse(store, prepared.plan, restore_phase(progress, "verifying "), measure);
+  prepared.size = size.finish();
+  return rehearsal.inside;
+}
+
 void load_changes(ObjectStore& store, const RecoveryPlan& plan, FeedClient& target, std::vector<ShardLoader>& loaders,
                   const Progress& progress) {
   std::vector<std::vector<Overlap>> by_source(plan.backup.manifest.shards);
@@ -96,7 +110,7 @@ PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& re
                                 const Progress& progress) {
   PreparedRestore prepared{plan_recovery(catalog, request.id, request.until), ""};
   if (!request.replace) require_empty(target);
-  while (const auto span = rehearse(catalog.store(), prepared.plan, restore_phase(progress, "verifying ")).inside) {
+  while (const auto span = verify_and_measure(catalog.store(), request.needs_size, prepared, progress)) {
     if (prepared.plan.until_ms == 0) {
       prepared.warning = "Backup " + prepared.plan.backup.id + " ends inside " + describe_span(*span) +
                          ", and has only a part of the keys.";

@@ -2,20 +2,23 @@
 #pragma once
 
 #include "server/tools/backup/replay.h"
+#include "server/tools/import/memory_estimate.h"
 
 namespace capstan::backup {
 
-// The command line's; `id` and `until` may be empty.
+// `id` and `until` are the command line's, and may be empty.
 struct RestoreRequest {
   std::string id;
   std::string until;
   bool replace = false;
+  bool needs_size = false;  // the target evicts
 };
 
 struct PreparedRestore {
   RecoveryPlan plan;
   std::string warning;
-  bool staged = false;  // the target keeps its data until all of the new data is stored beside it
+  bool staged = false;              // the target keeps its data until all of the new data is stored beside it
+  tools::MemoryEstimate size = {};  // empty unless the request needs it
 };
 
 // Verifies the files and checks the target. It refuses a time inside a flush or a restore, and moves `latest` before
