@@ -358,6 +358,77 @@ def test_copies_that_may_be_outdated_are_kept_but_not_served(context):
     wait_until_reads(cluster.nodes, values, [b"same-value", b"by-hand", None])
 
 
+def wait_until_answers(node, decision, text):
+    """Waits until the reply to the decision has the text. A node may be busy at first, but must not carry it out."""
+
+    def matches():
+        reply = node.call("CAPSTAN", "SCRUB", decision)
+        assert reply.is_error, "%s has carried out %s" % (node, decision)
+        return text in reply.value.decode()
+
+    wait_for(matches, "%s answers %s" % (node, text), 2 * DEADLINE_S, 0.1)
+
+
+def decide(node, decision):
+    wait_for(lambda: not node.call("CAPSTAN", "SCRUB", decision).is_error, decision + " succeeds", 2 * DEADLINE_S, 0.1)
+
+
+def test_accepting_a_loss_waits_for_the_decision_on_the_copies_of_other_nodes(context):
+    for decision, value in (("KEEP-COPIES", b"old-value"), ("DROP-COPIES", None)):
+        cluster = cluster_with_a_lagging_replica(context, {"key": b"old-value"}, ("SET", "key", "new-value"))
+        lagging, *current = cluster.nodes
+        for node in current:
+            flip(data_file(node), b"new-value")
+        cluster.start()
+        wait_for(lambda: lmdb_field(lagging, "unverified_keys") == 1, "the copy is kept", 2 * DEADLINE_S)
+        for node in current:
+            wait_for(lambda: lmdb_field(node, "lost_ranges") == 1, "the damage is found", DEADLINE_S)
+            wait_until_answers(node, "ACCEPT-LOSS", "DROP-COPIES on %s first" % lagging)
+        assert lmdb_field(lagging, "unverified_keys") == 1
+        decide(lagging, decision)
+        for node in current:  # where a copy is kept, this only hastens the repair
+            decide(node, "ACCEPT-LOSS")
+        decide(lagging, "ACCEPT-LOSS")
+        wait_until_reads(cluster.nodes, ["key"], [value])
+        cluster.kill_all()
+
+
+def test_no_decision_overrules_a_replica_that_is_down(context):
+    cluster = cluster_with_a_lagging_replica(context, {"key": b"old-value"}, ("SET", "key", "new-value"))
+    lagging, damaged, intact = cluster.nodes
+    flip(data_file(damaged), b"new-value")
+    for node in (damaged, lagging):
+        node.start()
+    wait_for(lambda: lmdb_field(lagging, "unverified_keys") == 1, "the copy is kept", 2 * DEADLINE_S)
+    wait_until_answers(lagging, "KEEP-COPIES", "node %s is unreachable" % intact)
+    decide(lagging, "DROP-COPIES")
+    wait_until_answers(damaged, "ACCEPT-LOSS", "CAPSTAN LEAVE %s FORCE" % intact)
+    intact.start()
+    for node in (damaged, lagging):
+        decide(node, "ACCEPT-LOSS")
+        assert "is accepted" not in node.log()
+    wait_until_reads(cluster.nodes, ["key"], [b"new-value"])
+
+
+def test_a_loss_can_be_accepted_once_the_missing_node_is_removed(context):
+    cluster = ElasticCluster(context).found(["", "", ""], shards=1)
+    cluster.insist("n1", "SET", "key", "only-copy")
+    for node in cluster.members.values():
+        eventually(node, "CONSISTENCY LOCAL GET key", b"only-copy")
+        wait_for(lambda: os.path.exists(node.directory + "/shards/protocol"), "the version is agreed", DEADLINE_S)
+    for node in cluster.members.values():
+        node.terminate()
+        flip(data_file(node), b"only-copy")
+    staying = [cluster["n1"].start(), cluster["n2"].start()]
+    for node in staying:
+        wait_for(lambda: lmdb_field(node, "lost_ranges") == 1, "the damage is found", DEADLINE_S)
+    wait_until_answers(staying[0], "ACCEPT-LOSS", "CAPSTAN LEAVE n3 FORCE")
+    cluster.insist("n1", "CAPSTAN", "LEAVE", "n3", "FORCE")
+    assert cluster.insist("n1", "CAPSTAN", "SCRUB", "ACCEPT-LOSS") == ["shards", 1, "accepted-ranges", 1]
+    decide(staying[1], "ACCEPT-LOSS")
+    wait_until_reads(staying, ["key"], [None])
+
+
 def test_accepting_a_loss_brings_no_deleted_key_back(context):
     context.require_capstan()
     server = context.server(NO_SCRUB)

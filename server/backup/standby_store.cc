@@ -19,7 +19,7 @@ std::string applied_string(lmdb_store::Keyspace& keyspace, Database database, st
 // A default message if the key is missing, and nullopt if it is damaged.
 template <typename Message>
 std::optional<Message> applied_message(lmdb_store::Keyspace& keyspace, Database database, std::string_view key) try {
-  if (keyspace.is_lost(database, key)) return std::nullopt;
+  if (keyspace.lost().contains_key(database, key)) return std::nullopt;
   return from_bytes<Message>(applied_string(keyspace, database, key)).value_or(Message());
 } catch (const lmdb_store::DamagedData&) {
   return std::nullopt;

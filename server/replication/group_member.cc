@@ -470,6 +470,7 @@ RebuildDriver::Services GroupMember::rebuild_services() {
 }
 
 Result<> GroupMember::receive_rebuild(std::string_view node, std::span<const std::string_view> words, Time now) {
+  if (words[0] == kLossesMessage) return anti_entropy_->self_repair().survey().receive(node, words);
   return words[0] == kRepairMessage ? anti_entropy_->receive(node, words, now) : rebuilds_.receive(node, words, now);
 }
 

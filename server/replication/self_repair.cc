@@ -1,10 +1,23 @@
 #include "server/replication/self_repair.h"
 
 #include <algorithm>
+#include <set>
 
 #include "server/process/log.h"
 
 namespace capstan {
+
+SelfRepair::SelfRepair(ShardId shard, GroupMember& member, const GroupMember::Services& services,
+                       RebuildDriver& rebuilds, uint64_t seed)
+    : shard_(shard),
+      member_(member),
+      services_(services),
+      rebuilds_(rebuilds),
+      random_(seed),
+      survey_(shard,
+              {services.keyspace, services.to_node, [&member] { return member.wire_clock(); },
+               [&member](const Clock& clock) { return member.whole() && member.has_applied(clock); }},
+              seed) {}
 
 const std::string& SelfRepair::Backoff::choose(const std::vector<std::string>& nodes) const {
   if (attempts == 0) return nodes.front();
@@ -31,7 +44,29 @@ std::vector<std::string> SelfRepair::candidates(const std::vector<consensus::Mem
     if (progress != nullptr && progress->state() != consensus::Progress::State::kReplicate) continue;
     nodes.insert(member.id == group.leader() ? nodes.begin() : nodes.end(), member.node);
   }
+  if (const auto found = std::find(nodes.begin(), nodes.end(), preferred_); found != nodes.end())
+    std::iter_swap(nodes.begin(), found);
   return nodes;
+}
+
+std::vector<std::string> SelfRepair::other_nodes() const {
+  const std::string_view own = member_.node_of(member_.group().self());
+  std::set<std::string> nodes;
+  for (const consensus::Member& member : member_.group().configuration().members()) {
+    if (member.node != own) nodes.insert(member.node);
+  }
+  return {nodes.begin(), nodes.end()};
+}
+
+std::optional<LossSurvey::Obstacle> SelfRepair::poll_survey(LossSurvey::Copies copies, Time now) {
+  constexpr Time kPreferenceInterval = 500 * consensus::kMillisecond;
+  std::optional<LossSurvey::Obstacle> obstacle = survey_.poll(other_nodes(), copies, now / consensus::kMillisecond);
+  if (obstacle && obstacle->kind == LossSurvey::Obstacle::Kind::kIntact && now >= next_preference_) {
+    next_preference_ = now + kPreferenceInterval;
+    preferred_ = obstacle->node;
+    hand_overs_ = copies_ = {};
+  }
+  return obstacle;
 }
 
 bool SelfRepair::hand_over(Time now) {
@@ -50,6 +85,7 @@ void SelfRepair::drive(Time now) {
   if (keyspace.meta().rebuilding()) return;
   if (!keyspace.damage().damaged()) {
     hand_overs_ = copies_ = {};
+    preferred_.clear();
     return;
   }
   if (member_.group().leads()) return static_cast<void>(hand_over(now));

@@ -5,6 +5,7 @@
 
 #include "base/random.h"
 #include "server/replication/group_member.h"
+#include "server/replication/loss_survey.h"
 
 namespace capstan {
 
@@ -13,13 +14,18 @@ class SelfRepair {
   using Time = consensus::Time;
 
   SelfRepair(ShardId shard, GroupMember& member, const GroupMember::Services& services, RebuildDriver& rebuilds,
-             uint64_t seed)
-      : shard_(shard), member_(member), services_(services), rebuilds_(rebuilds), random_(seed) {}
+             uint64_t seed);
 
   // Called once per loop iteration.
   void drive(Time now);
   // Returns true if this replica has begun to transfer its leadership.
   bool hand_over(Time now);
+
+  // Polls the survey of all other members. If one of them has not lost the keys, the repair from it starts at once.
+  std::optional<LossSurvey::Obstacle> poll_survey(LossSurvey::Copies copies, Time now);
+  LossSurvey& survey() { return survey_; }
+  // The nodes of the other members, connected or not.
+  std::vector<std::string> other_nodes() const;
 
  private:
   struct Backoff {
@@ -31,7 +37,7 @@ class SelfRepair {
     void tried(const std::string& node, Time now, Random& random);
   };
 
-  // The nodes of the other members that are connected, the leader first.
+  // The nodes of the other members that are connected. The first is the preferred one, or else the leader.
   std::vector<std::string> candidates(const std::vector<consensus::Member>& members) const;
 
   const ShardId shard_;
@@ -41,6 +47,9 @@ class SelfRepair {
   Random random_;
   Backoff hand_overs_;
   Backoff copies_;
+  LossSurvey survey_;
+  std::string preferred_;  // by the survey, it has some of the lost keys
+  Time next_preference_ = 0;
 };
 
 }  // namespace capstan

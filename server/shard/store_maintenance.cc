@@ -26,6 +26,7 @@ StoreMaintenance::StoreMaintenance(ShardState& shard, FlushScheduler& flushes,
     : shard_(shard),
       flushes_(flushes),
       environment_(dynamic_cast<lmdb_store::LmdbEnvironment*>(shard.store.get())),
+      decisions_(shard),
       scrub_task_(completions, scrubs_in_process),
       rewrite_task_(completions, rewrites_in_process) {
   if (environment_ != nullptr) update_stats();
@@ -38,6 +39,7 @@ void StoreMaintenance::stop() {
   rewrite_task_.stop();
   salvage_.reset();
   flushes_.set_paused(false);
+  decisions_.cancel();
   for (Requests* const requests : {&scrubs_, &compactions_}) {
     for (Done& done : std::exchange(requests->waiting, {})) requests->running.push_back(std::move(done));
     requests->answer(Error{ErrorCode::kInvalid, "the shard is closing"});
@@ -57,51 +59,14 @@ void StoreMaintenance::compact(Done done) {
   });
 }
 
-void StoreMaintenance::accept_losses(Done done) {
-  const auto accept = [this]() -> Result<> {
-    uint64_t copies = 0;
-    for (Database database = 0; database < kDatabases; ++database)
-      copies += shard_.keyspace->damage().unverified_keys(database);
-    if (copies > 0) {
-      return Error{ErrorCode::kInvalid, "this node has unverified copies of " + std::to_string(copies) +
-                                            " lost keys; run CAPSTAN SCRUB KEEP-COPIES or DROP-COPIES first"};
-    }
-    if (shard_.keyspace->damage().needs_salvage()) throw lmdb_store::DamagedData("the copies cannot be counted");
-    shard_.keyspace->damage().forget_lost({0, UINT64_MAX});
-    return {};
-  };
-  change_losses(accept, "the loss of its damaged keys is accepted", std::move(done));
-}
-
-void StoreMaintenance::keep_copies(Done done) {
-  const auto keep = [this]() -> Result<> {
-    shard_.keyspace->damage().trust_copies();
-    return {};
-  };
-  change_losses(keep, "its unverified copies of lost keys now count as current", std::move(done));
-}
-
-void StoreMaintenance::drop_copies(Done done) {
-  const auto drop = [this]() -> Result<> {
-    for (const auto& range : shard_.keyspace->lost().ranges()) shard_.keyspace->damage().install_lost(range);
-    return {};
-  };
-  change_losses(drop, "its unverified copies of lost keys are deleted", std::move(done));
-}
-
-void StoreMaintenance::change_losses(absl::FunctionRef<Result<>()> change, std::string_view logged, Done done) {
-  if (shard_.keyspace->lost().empty()) return done({});
-  Result<> changed = Error{ErrorCode::kInvalid, "a salvage or a state transfer is under way; try again"};
-  try {
-    if (!shard_.keyspace->meta().rebuilding()) changed = change();
-  } catch (const lmdb_store::DamagedData&) {
-    return done(changed);
-  }
-  if (!changed) return done(changed);
-  log_warning("shard " + std::to_string(shard_.id) + ": " + std::string(logged));
-  update_stats();
-  // The change has no journal position, so a flush that is already under way could end the first checkpoint.
-  flushes_.checkpoint([this, answer = std::move(done)](const Result<>&) { flushes_.checkpoint(answer); });
+void StoreMaintenance::decide(LossDecisions::Kind kind, Done done) {
+  decisions_.request(kind, [this, answer = std::move(done)](const Result<bool>& changed) {
+    if (!changed) return answer(changed.error());
+    update_stats();
+    if (!*changed) return answer({});
+    // The change has no journal position, so a flush that is already under way could end the first checkpoint.
+    flushes_.checkpoint([this, answer](const Result<>&) { flushes_.checkpoint(answer); });
+  });
 }
 
 // The caller's time only tells when to look again: it is a wall clock's.
@@ -111,6 +76,7 @@ void StoreMaintenance::advance(int64_t now_ms, bool may_migrate) {
   now_ms = monotonic_ms();
   shard_.keyspace->salvager().end_recovery();
   if (std::optional<Result<>> result = rewrite_task_.take_result()) end_rewrite(std::move(*result), now_ms);
+  decisions_.advance();
   update_stats();
   advance_scrub(now_ms);
   reclaim_after_clear(now_ms);

@@ -8,6 +8,7 @@
 
 #include "server/shard/background_task.h"
 #include "server/shard/flush_scheduler.h"
+#include "server/shard/loss_decisions.h"
 
 namespace capstan {
 
@@ -35,11 +36,12 @@ class StoreMaintenance {
   void scrub(Done done);
   // Flushes, and rewrites the file without its free pages.
   void compact(Done done);
-  // Gives up the lost keys, durably: they count as absent again. Refused while there are unverified copies of them.
-  void accept_losses(Done done);
-  // Serves the unverified copies (damage_tracker.h) as they are, or deletes them. Both are durable.
-  void keep_copies(Done done);
-  void drop_copies(Done done);
+  // The operator's decisions on lost keys (loss_decisions.h). Each is durable when it is answered.
+  void accept_losses(Done done) { decide(LossDecisions::Kind::kAcceptLoss, std::move(done)); }
+  void keep_copies(Done done) { decide(LossDecisions::Kind::kKeepCopies, std::move(done)); }
+  void drop_copies(Done done) { decide(LossDecisions::Kind::kDropCopies, std::move(done)); }
+  // The lost ranges that have been given up since the start.
+  uint64_t accepted_ranges() const { return decisions_.accepted_ranges(); }
 
  private:
   // Requests that come while the work runs wait for the next run.
@@ -49,7 +51,7 @@ class StoreMaintenance {
     void answer(const Result<>& result);
   };
 
-  void change_losses(absl::FunctionRef<Result<>()> change, std::string_view logged, Done done);
+  void decide(LossDecisions::Kind kind, Done done);
   void advance(int64_t now_ms, bool may_migrate);
   void advance_scrub(int64_t now_ms);
   Result<> run_scrub(bool throttled, const std::atomic<bool>& cancelled);
@@ -64,6 +66,7 @@ class StoreMaintenance {
   lmdb_store::LmdbEnvironment* const environment_;  // nullptr: simulated
   int64_t last_turn_ms_ = 0;
   bool awaited_ = false;  // a client waits
+  LossDecisions decisions_;
 
   std::atomic<uint64_t> scrub_rate_{0};
   std::atomic<uint64_t> scrubbed_bytes_{0};

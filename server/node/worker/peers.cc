@@ -13,6 +13,7 @@
 #include "server/node/membership/membership.h"
 #include "server/node/node.h"
 #include "server/process/log.h"
+#include "server/replication/loss_survey.h"
 #include "server/replication/words.h"
 #include "server/shard/eviction/evictor.h"
 #include "server/shard/quorums/quorum_links.h"
@@ -345,6 +346,7 @@ const Peers::MessageType* Peers::find_message_type(std::string_view name) {
       {kQuorumMessage, kQuorumMessageVersion, kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kGossipMessage, "1", kQuorumProtocol, &Peers::take_gossip, OtherVersion::kIgnore},
       {kRepairMessage, kRepairVersion, kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kLossesMessage, kLossesVersion, kRelayProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kPoliciesMessage, "1", kQuorumProtocol, &Peers::take_policies, OtherVersion::kIgnore},
   };
   static_assert(std::all_of(std::begin(kTypes), std::end(kTypes),

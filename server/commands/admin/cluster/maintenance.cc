@@ -13,10 +13,16 @@
 namespace capstan {
 namespace {
 
+struct MaintenanceStats : ShardStats {
+  explicit MaintenanceStats(Shard& shard)
+      : ShardStats(shard.stats()), accepted_ranges(shard.maintenance().accepted_ranges()) {}
+  uint64_t accepted_ranges;
+};
+
 // A field of the reply: the sum over the shards of what their statistics were before and after.
 struct MaintenanceField {
   std::string_view name;
-  uint64_t (*of_shard)(const ShardStats& before, const ShardStats& after);
+  uint64_t (*of_shard)(const MaintenanceStats& before, const MaintenanceStats& after);
   uint64_t sum = 0;
 };
 using MaintenanceAction = void (StoreMaintenance::*)(StoreMaintenance::Done);
@@ -58,9 +64,10 @@ void maintain_next_shard(Worker& worker, const std::shared_ptr<MaintenanceComman
       return maintain_next_shard(owner, command);
     }
     Shard& target = *owner.executor().shard(id);
-    (target.maintenance().*command->action)([&owner, &target, command, before = target.stats()](const Result<>& done) {
+    const MaintenanceStats before(target);
+    (target.maintenance().*command->action)([&owner, &target, command, before](const Result<>& done) {
       if (!done) command->error = "ERR shard " + std::to_string(target.id()) + ": " + done.error().message;
-      for (MaintenanceField& field : command->fields) field.sum += field.of_shard(before, target.stats());
+      for (MaintenanceField& field : command->fields) field.sum += field.of_shard(before, MaintenanceStats(target));
       maintain_next_shard(owner, command);
     });
   });
@@ -88,7 +95,9 @@ Outcome start_maintenance(Call& call, size_t shard_arguments, MaintenanceAction 
 Outcome capstan_scrub(Call& call) {
   if (same_word(call.args.back(), "accept-loss")) {
     return start_maintenance(call, call.args.size() - 3, &StoreMaintenance::accept_losses,
-                             {{"accepted-ranges", [](auto& before, auto&) { return before.lost_ranges; }}});
+                             {{"accepted-ranges", [](auto& before, auto& after) {
+                                 return after.accepted_ranges - before.accepted_ranges;
+                               }}});
   }
   if (const bool keeps = same_word(call.args.back(), "keep-copies");
       keeps || same_word(call.args.back(), "drop-copies")) {
