@@ -119,7 +119,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/g
     testing/feed_simulation_test.cc execution/executor_test.cc commands/data/streams/stream_test.cc
     testing/sharded_simulation_test.cc
     BATCH shard/shard_parts_test.cc shard/commands/command_parts_test.cc shard/replica/replica_parts_test.cc
-    BATCH tools/backup/catalog_test.cc tools/backup/flush_tracker_test.cc
+    BATCH tools/backup/catalog_test.cc tools/backup/flush_tracker_test.cc tools/backup/restored_size_test.cc
     BATCH admin/info_cluster_test.cc admin/topology_test.cc client/pubsub/subscriptions_test.cc
           commands/data/common/arguments_test.cc commands/data/bitmaps/bits_test.cc
           commands/data/keys/expire_options_test.cc commands/data/geo/geohash_test.cc commands/data/strings/lcs_test.cc
@@ -136,6 +136,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/g
     BATCH commands/data/common/expiry_time_test.cc config/directives_test.cc eval/pending_test.cc
           node/worker/shard_lifecycle_test.cc node/worker/worker_parts_test.cc replication/raft/raft_journal_test.cc
           replication/transfer/rebuild_buckets_test.cc replication/transfer/rebuild_test.cc
+          replication/loss_survey_test.cc
     BATCH replication/raft/replica_test.cc table/key_positions_test.cc table/level_test.cc table/once_test.cc
           table/router_test.cc table/syntax_test.cc table/command_traits_test.cc
     BATCH backup/change_log_test.cc replication/writers/writer_logs_test.cc shard/shard_test.cc)
