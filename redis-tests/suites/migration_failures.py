@@ -385,9 +385,41 @@ def test_ttls_are_restored_in_a_backup_of_a_merge(context):
     with following(context, server, source, "--merge") as importer:
         assert attempt(context, "backup", "--from", address(server), "--to", backups, "--load-percent", 100)["ok"]
         importer.cut_over()
-    assert attempt(context, "restore", "--from", backups, "--to", address(server), "--replace")["ok"]
+    restore = ("restore", "--from", backups, "--to", address(server), "--replace")
+    fields = attempt(context, *restore)
+    assert fields["ok"] and "2 keys have TTLs" in fields["warning"], fields
     assert run_import(context, server, "--finish", "--force")["restored"] == 2
     assert_holds(server, contents(source))
+    assert attempt(context, "backup", "--from", address(server), "--to", backups, "--load-percent", 100)["ok"]
+    assert not attempt(context, *restore).get("warning")
+
+
+def stopped_import(context, server):
+    """Leaves an import of ten keys whose source has died. Returns the source."""
+    source = context.reference_server(SOURCE)
+    run_all(source, [["SET", number, 1] for number in range(10)])
+    with following(context, server, source, timeout=SHORT_S) as importer:
+        source.kill()
+        assert not importer.report()["ok"]
+    return source
+
+
+def test_a_restarted_source_does_not_replace_what_was_followed(context):
+    server = context.server({"shards": "2"})
+    source = stopped_import(context, server)
+    source.start()
+    run_all(source, [["FLUSHALL"], ["SET", "new", 1]])
+    assert "under half" in run_import(context, server, "--from", address(source), "--replace")["error"]
+    assert run_import(context, server, "--finish")["ok"] and server.call("DBSIZE").value == 10
+
+
+def test_finishing_needs_a_user_who_may_mark(context):
+    server = context.server()
+    stopped_import(context, server)
+    for rule in ("-@admin", "-rdb.import"):
+        server.call("ACL", "SETUSER", "narrow", "on", "nopass", "~*", "+@all", rule, "+config|get")
+        assert "NOPERM" in run_import(context, server, "--finish", "--user", "narrow", "-a", "any")["error"]
+        assert error_of(server, "SET", "k", 1) == b"READONLY"
 
 
 def test_a_second_import_stops_the_first(context):

@@ -57,6 +57,14 @@ std::string download_path(const std::string& source, const std::string& target) 
   return std::filesystem::absolute(directory != nullptr ? directory : "/var/tmp") / name;
 }
 
+// Unlike DBSIZE, INFO is answered while an import keeps clients away.
+uint64_t keys_by_info(ServerConnection& server) {
+  uint64_t keys = 0;
+  for (const auto& [database, counts] : server.info("keyspace"))
+    keys += std::stoull(counts.substr(counts.find('=') + 1));
+  return keys;
+}
+
 class Import {
  public:
   Import(const GlobalOptions& options, const ImportArguments& arguments)
@@ -127,9 +135,8 @@ class Import {
     ConnectionOptions source = arguments_.source.at(arguments_.source_address);
     source.timeout_s = options_.server.timeout_s;
     source.tls = arguments_.source_tls.load();
-    double keys = 0;
-    for (const auto& [database, counts] : ServerConnection(source).info("keyspace"))
-      keys += std::stod(counts.substr(counts.find('=') + 1));
+    ServerConnection questions(source);
+    const auto keys = static_cast<double>(keys_by_info(questions));
     RdbFile file = RdbFile::temporary(mark_.snapshot);
     ProgressBar bar(!options_.json);
     const auto progress = [&] { bar.show(static_cast<double>(survey_.keys) / std::max(keys, 1.0), "downloading"); };
@@ -192,12 +199,16 @@ class Import {
 
   // A supervisor may repeat the import after the source has restarted without its data. The import would then delete
   // the only whole copy, and a merge would declare the half-loaded keys complete.
-  void check_same_source(const UnfinishedImport& earlier) const {
+  void check_same_source(const UnfinishedImport& earlier) {
     const bool has_download = earlier.state == ImportState::kLoading && std::filesystem::exists(earlier.snapshot);
     const std::string advice = has_download ? ". Import that file first, or discard the target's data with FLUSHALL"
                                             : ". Keep that data with import --finish, or discard it with FLUSHALL";
     if (survey_.keys == 0) throw std::runtime_error("the source is empty, and " + earlier.describe() + advice);
-    if (!has_download) return;
+    if (!has_download) {
+      if (arguments_.replace && 2 * survey_.keys < keys_by_info(target_.control()))
+        throw std::runtime_error("the source has under half the target's keys, and " + earlier.describe() + advice);
+      return;
+    }
     RdbSurvey kept;
     RdbFile download = RdbFile::open(earlier.snapshot);
     survey_rdb(download.reader([](double) {}), UINT64_MAX, kept);
@@ -402,9 +413,19 @@ void require_whole_data(const ImportTarget& target) {
   }
 }
 
+// For a user who cannot remove marks. PEXPIREAT without a valid time changes nothing, but a mark refuses it.
+void require_no_marks(ImportTarget& target) {
+  RespSocket& socket = target.control().socket();
+  socket.send_command({"PEXPIREAT", "", "never"});
+  const bool refused = socket.read_reply().text.find(" an import ") != std::string_view::npos;
+  if (refused || !target.unfinished().empty())
+    throw std::runtime_error("this user cannot finish the target's import: " + target.mark_problem());
+}
+
 // Accepts what unfinished imports have left. It needs no source, and can be repeated.
 Report finish_imports(const GlobalOptions& options, const ImportArguments& arguments) {
   ImportTarget target(options.server);
+  if (target.mark_problem().starts_with("NOPERM")) require_no_marks(target);
   if (!arguments.force) require_whole_data(target);
   const size_t imports = target.unfinished().size();
   std::string text;

@@ -1,6 +1,7 @@
 #include "server/tools/backup/restore.h"
 
 #include "base/clock.h"
+#include "server/tools/backup/held_ttls.h"
 #include "server/tools/backup/interrupt.h"
 #include "server/tools/backup/restored_size.h"
 #include "server/tools/backup/shard_loader.h"
@@ -80,11 +81,14 @@ std::string describe_span(const FlushSpan& span) {
 std::optional<FlushSpan> verify_and_measure(ObjectStore& store, bool needs_size, PreparedRestore& prepared,
                                             const Progress& progress) {
   RestoredSize size(wall_ms());
+  HeldTtls held;
   const auto measure = [&](ShardId shard, int64_t, std::string_view changes) {
     if (needs_size) size.add(shard, changes);
+    held.add(shard, changes);
   };
   const Rehearsal rehearsal = rehearse(store, prepared.plan, restore_phase(progress, "verifying "), measure);
   prepared.size = size.finish();
+  prepared.held_ttls = held.count();
   return rehearsal.inside;
 }
 
@@ -120,6 +124,11 @@ PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& re
     if (request.until != "latest") refuse_time_inside(*span, prepared.plan.until_ms);
     prepared = {plan_recovery(catalog, request.id, time_text(span->first_ms)),
                 "The archive ends inside " + describe_span(*span) + ", so this is the state before it."};
+  }
+  if (prepared.held_ttls > 0) {
+    prepared.warning += (prepared.warning.empty() ? "" : " ") + std::to_string(prepared.held_ttls) +
+                        " keys have TTLs that an unfinished import was holding, so they do not expire. Run "
+                        "`capstan-admin import --finish --force` to restore the TTLs.";
   }
   if (!request.replace) require_empty(target);  // clients may have written meanwhile
   prepared.staged = prepare_staging(target) && holds_data(target);

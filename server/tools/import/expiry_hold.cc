@@ -69,6 +69,10 @@ int64_t ExpiryHold::hold(int64_t expire_at_ms) {
   return std::max<int64_t>(expire_at_ms, 0) + range_start_ms(range_);
 }
 
+bool ExpiryHold::is_held(int64_t expire_at_ms) {
+  return expire_at_ms >= range_start_ms(0) && expire_at_ms < range_start_ms(kHeldRanges);
+}
+
 uint64_t ExpiryHold::release(WritePipeline& target) const {
   return holds_any_ ? release_ranges(target, range_, range_ + 1) : 0;
 }

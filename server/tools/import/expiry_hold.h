@@ -15,6 +15,8 @@ class ExpiryHold {
   explicit ExpiryHold(std::string_view source);
 
   int64_t hold(int64_t expire_at_ms);
+  // Whether the time lies in the range of any import.
+  static bool is_held(int64_t expire_at_ms);
   // An earlier process may have held times of this range.
   void assume_held() { holds_any_ = true; }
   // These restore the expiry times in all databases, of this range or of all, and return how many. Both can be
