@@ -35,6 +35,10 @@ include(CheckLinkerFlag)
 check_linker_flag(CXX -fuse-ld=mold HAVE_MOLD)
 if(HAVE_MOLD)
   add_link_options(-fuse-ld=mold)
+  # The linker keeps the first copy of an inline function, and the tests' copies are unoptimised. With the libraries
+  # first, an order that mold accepts, the simulations take half the time.
+  string(REGEX REPLACE "<OBJECTS>(.*)<LINK_LIBRARIES>" "<LINK_LIBRARIES>\\1<OBJECTS>" CMAKE_CXX_LINK_EXECUTABLE
+         "${CMAKE_CXX_LINK_EXECUTABLE}")
 endif()
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   add_compile_options(-Wzero-as-null-pointer-constant)
@@ -59,12 +63,6 @@ endif()
 if(CAPSTAN_SANITIZE)
   add_compile_options(-fsanitize=${CAPSTAN_SANITIZE} -fno-sanitize-recover=all)
   add_link_options(-fsanitize=${CAPSTAN_SANITIZE})
-  # The linker keeps the first copy of an inline function, and the tests' copies are unoptimised. With the libraries
-  # first, an order that mold accepts, the simulations take half the time.
-  if(HAVE_MOLD)
-    string(REGEX REPLACE "<OBJECTS>(.*)<LINK_LIBRARIES>" "<LINK_LIBRARIES>\\1<OBJECTS>" CMAKE_CXX_LINK_EXECUTABLE
-           "${CMAKE_CXX_LINK_EXECUTABLE}")
-  endif()
   # clang compiles faster with jemalloc and huge pages.
   list(PREPEND CMAKE_CXX_COMPILER_LAUNCHER env LD_PRELOAD=libjemalloc.so.2 MALLOC_CONF=thp:always)
 endif()
@@ -114,12 +112,10 @@ if(CAPSTAN_TESTS)
   add_library(test-options INTERFACE)
   target_link_libraries(test-options INTERFACE Boost::unit_test_framework)
   target_compile_definitions(test-options INTERFACE BOOST_TEST_DYN_LINK CAPSTAN_TESTING)
-  # Optimising what BOOST_TEST expands to takes most of the build.
+  # Optimising what BOOST_TEST expands to would take most of the build.
+  target_compile_options(test-options INTERFACE -O0)
   if(CAPSTAN_SANITIZE)
     target_compile_definitions(test-options INTERFACE CAPSTAN_SANITIZED)  # long runs are shorter
-    target_compile_options(test-options INTERFACE -O0)
-  else()
-    target_compile_options(test-options INTERFACE $<$<CONFIG:Release>:-O1>)
   endif()
   add_library(precompiled-for-tests OBJECT ${CMAKE_BINARY_DIR}/empty.cc)
   target_precompile_headers(precompiled-for-tests PRIVATE ${THIRD_PARTY_HEADERS} <boost/test/unit_test.hpp>)
