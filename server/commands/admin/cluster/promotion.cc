@@ -3,6 +3,7 @@
 #include "server/backup/feed_call.h"
 #include "server/backup/standby_steps.h"
 #include "server/client/session.h"
+#include "server/node/node.h"
 #include "server/node/standby_job.h"
 #include "server/node/worker/worker.h"
 #include "server/process/text.h"
