@@ -2,11 +2,11 @@
 
 #include <algorithm>
 #include <charconv>
-#include <concepts>
 #include <iterator>
 #include <limits>
 #include <string>
 
+#include "cluster/net/words.h"
 #include "resp/writer.h"
 
 namespace capstan::cluster {
@@ -59,13 +59,6 @@ void write_number(resp::Writer& writer, uint64_t value) {
   writer.bulk({digits, static_cast<size_t>(end - digits)});
 }
 
-template <std::unsigned_integral T>
-[[nodiscard]] bool read_number(std::string_view text, T& value) {
-  const char* const end = text.data() + text.size();
-  const auto [stop, error] = std::from_chars(text.data(), end, value);
-  return error == std::errc() && stop == end;
-}
-
 // Few messages have more than a handful of fields: they and their count are found in one pass over the message.
 struct Present {
   const Field* fields[kFieldCount];
@@ -86,93 +79,63 @@ size_t record_bytes(const Message& message) {
   return bytes;
 }
 
-// Reads the words one by one; the first that is wrong ends it.
-class Reader {
- public:
-  Reader(std::span<const std::string_view> words, ShardMessage& decoded) : words_(words), decoded_(decoded) {}
+Error malformed_raft_message(std::string_view why) {
+  return Error{ErrorCode::kInvalid, "a Raft message is malformed: " + std::string(why)};
+}
 
-  Result<> read() {
-    if (words_.size() < kHeadWords || words_[0] != kRaftMessage) return malformed("its head is not complete");
-    if (words_[1] != kVersion) return malformed("its version is not 1");
-    Message& message = decoded_.message;
-    message.entries.clear();
-    message = Message{.entries = std::move(message.entries)};
-    if (!read_number(words_[2], decoded_.shard)) return malformed("the shard is no number");
-    if (!read_number(words_[4], message.from) || !read_number(words_[5], message.to)) {
-      return malformed("a replica's identity is no number");
+// Fields come in the order of the table, so the search begins at `next`, behind the previous one.
+const Field* find_field(std::string_view name, size_t& next) {
+  for (size_t tries = 0; tries < kFieldCount; ++tries) {
+    const Field& field = kFields[next];
+    next = next + 1 == kFieldCount ? 0 : next + 1;
+    if (field.name == name) return &field;
+  }
+  return nullptr;
+}
+
+Result<> read_entries(WordReader& in, Message& message) {
+  const auto count = in.number<size_t>();
+  const std::span<const std::string_view> words = in.rest();
+  if (!in.ok() || words.size() % kWordsPerEntry != 0 || count != words.size() / kWordsPerEntry)
+    return malformed_raft_message("its entries are not as many as it says");
+  if (count > std::numeric_limits<consensus::Index>::max() - message.previous)
+    return malformed_raft_message("its entries' indexes are too large");
+  message.entries.reserve(count);
+  WordReader entries(words);
+  while (entries.more()) {
+    Entry& entry = message.entries.emplace_back();
+    entry.term = entries.number<consensus::Term>();
+    entry.record = entries.next();
+    entry.configuration = entries.next();
+  }
+  return entries.ok() ? Result<>() : malformed_raft_message("an entry's term is no number");
+}
+
+Result<> read_fields(WordReader& in, Message& message) {
+  size_t next = 0;
+  uint32_t seen = 0;  // one bit per field
+  while (in.more()) {
+    const std::string_view name = in.next();
+    if (!in.more()) return malformed_raft_message("a name has no value");
+    if (name == kEntries) return read_entries(in, message);
+    const Field* const field = find_field(name, next);
+    if (field == nullptr) {
+      in.next();
+      continue;
     }
-    if (!read_number(words_[6], message.term)) return malformed("the term is no number");
-    if (Result<> read = read_fields(); !read) return read;
-    const auto* const kind = std::find(std::begin(kKinds), std::end(kKinds), words_[3]);
-    if (kind == std::end(kKinds)) return Error{ErrorCode::kNotFound, "a Raft message is of an unknown kind"};
-    message.kind = static_cast<MessageKind>(kind - std::begin(kKinds) + 1);
-    return {};
-  }
-
- private:
-  static Error malformed(std::string_view why) {
-    return Error{ErrorCode::kInvalid, "a Raft message is malformed: " + std::string(why)};
-  }
-
-  Result<> read_fields() {
-    for (size_t at = kHeadWords; at < words_.size(); at += 2) {
-      if (at + 1 == words_.size()) return malformed("a name has no value");
-      if (words_[at] == kEntries) return read_entries(words_[at + 1], words_.subspan(at + 2));
-      const Field* const field = find(words_[at]);
-      if (field == nullptr) continue;
-      if (!take(*field, words_[at + 1])) return malformed("a field's value is no number, or stands there twice");
-    }
-    return {};
-  }
-
-  // Fields come in the order of the table: nearly always the first look finds one.
-  const Field* find(std::string_view name) {
-    for (size_t tries = 0; tries < kFieldCount; ++tries) {
-      const Field& field = kFields[next_];
-      next_ = next_ + 1 == kFieldCount ? 0 : next_ + 1;
-      if (field.name == name) return &field;
-    }
-    return nullptr;
-  }
-
-  [[nodiscard]] bool take(const Field& field, std::string_view text) {
-    const uint32_t bit = 1u << (&field - kFields);
-    uint64_t value;
-    if ((seen_ & bit) != 0 || !read_number(text, value)) return false;
-    seen_ |= bit;
-    if (field.flag == nullptr) {
-      decoded_.message.*field.number = value;
+    const uint32_t bit = 1u << (field - kFields);
+    const auto value = in.number<uint64_t>();
+    if (!in.ok() || (seen & bit) != 0 || (field->flag != nullptr && value > 1))
+      return malformed_raft_message("a field's value is no number, or stands there twice");
+    seen |= bit;
+    if (field->flag != nullptr) {
+      message.*field->flag = value != 0;
     } else {
-      decoded_.message.*field.flag = value != 0;
+      message.*field->number = value;
     }
-    return field.flag == nullptr || value <= 1;
   }
-
-  Result<> read_entries(std::string_view count_text, std::span<const std::string_view> words) {
-    size_t count;
-    if (!read_number(count_text, count) || words.size() % kWordsPerEntry != 0 ||
-        count != words.size() / kWordsPerEntry) {
-      return malformed("its entries are not as many as it says");
-    }
-    Message& message = decoded_.message;
-    if (count > std::numeric_limits<consensus::Index>::max() - message.previous) {
-      return malformed("its entries' indexes are too large");
-    }
-    message.entries.reserve(count);
-    for (; !words.empty(); words = words.subspan(kWordsPerEntry)) {
-      Entry& entry = message.entries.emplace_back();
-      if (!read_number(words[0], entry.term)) return malformed("an entry's term is no number");
-      entry.record = words[1];
-      entry.configuration = words[2];
-    }
-    return {};
-  }
-
-  const std::span<const std::string_view> words_;
-  ShardMessage& decoded_;
-  size_t next_ = 0;    // the field that is looked at first
-  uint32_t seen_ = 0;  // one bit per field
-};
+  return {};
+}
 static_assert(kFieldCount <= 32);
 
 }  // namespace
@@ -206,7 +169,22 @@ void encode_message(ShardId shard, const Message& message, resp::OutputBuffer& o
 }
 
 Result<> decode_message(std::span<const std::string_view> words, ShardMessage& decoded) {
-  return Reader(words, decoded).read();
+  WordReader in(words);
+  if (words.size() < kHeadWords || in.next() != kRaftMessage) return malformed_raft_message("its head is not complete");
+  if (in.next() != kVersion) return malformed_raft_message("its version is not 1");
+  Message& message = decoded.message;
+  message.entries.clear();
+  message = Message{.entries = std::move(message.entries)};
+  decoded.shard = in.number<ShardId>();
+  const auto* const kind = std::find(std::begin(kKinds), std::end(kKinds), in.next());
+  message.from = in.number<consensus::PeerId>();
+  message.to = in.number<consensus::PeerId>();
+  message.term = in.number<consensus::Term>();
+  if (!in.ok()) return malformed_raft_message("the shard, a replica's identity or the term is no number");
+  if (Result<> read = read_fields(in, message); !read) return read;
+  if (kind == std::end(kKinds)) return Error{ErrorCode::kNotFound, "a Raft message is of an unknown kind"};
+  message.kind = static_cast<MessageKind>(kind - std::begin(kKinds) + 1);
+  return {};
 }
 
 }  // namespace capstan::cluster

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <string>
 
+#include "cluster/net/words.h"
 #include "server/acl/users.h"
-#include "server/replication/words.h"
 #include "server/table/arity.h"
 
 namespace capstan {

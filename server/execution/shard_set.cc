@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "base/check.h"
-#include "server/replication/words.h"
+#include "cluster/net/words.h"
 #include "server/shard/quorums/shard_quorums.h"
 
 namespace capstan {

@@ -2,8 +2,8 @@
 
 #include <utility>
 
+#include "cluster/net/words.h"
 #include "server/execution/forwarding.h"
-#include "server/replication/words.h"
 
 namespace capstan {
 

@@ -1,6 +1,6 @@
 #include "server/replication/loss_survey.h"
 
-#include "server/replication/words.h"
+#include "cluster/net/words.h"
 
 namespace capstan {
 namespace {

@@ -6,8 +6,8 @@
 #include <string>
 #include <string_view>
 
+#include "cluster/net/words.h"
 #include "quorum/repair/repair_message.h"
-#include "server/replication/words.h"
 
 namespace capstan {
 

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "cluster/net/words.h"
 #include "resp/parser.h"
-#include "server/replication/words.h"
 
 namespace capstan {
 namespace {

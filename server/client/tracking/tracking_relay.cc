@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
+#include "cluster/net/words.h"
 #include "server/client/client_host.h"
 #include "server/client/tracking/client_tracking.h"
-#include "server/replication/words.h"
 
 namespace capstan {
 namespace {

@@ -4,9 +4,9 @@
 #include <utility>
 
 #include "base/clock.h"
+#include "cluster/net/words.h"
 #include "server/node/node.h"
 #include "server/process/log.h"
-#include "server/replication/words.h"
 #include "server/shard/quorums/shard_quorums.h"
 
 namespace capstan {

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "cluster/net/words.h"
 #include "server/execution/shard_set.h"
-#include "server/replication/words.h"
 #include "server/shard/commands/shard_transaction.h"
 
 namespace capstan {

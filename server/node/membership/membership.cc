@@ -3,12 +3,12 @@
 #include <algorithm>
 #include <utility>
 
+#include "cluster/net/words.h"
 #include "server/config/config.h"
 #include "server/node/membership/map_startup.h"
 #include "server/node/node.h"
 #include "server/node/user_store.h"
 #include "server/process/log.h"
-#include "server/replication/words.h"
 
 namespace capstan {
 

@@ -2,10 +2,10 @@
 
 #include <utility>
 
+#include "cluster/net/words.h"
 #include "server/node/membership/history_file.h"
 #include "server/node/membership/write_handover.h"
 #include "server/node/node.h"
-#include "server/replication/words.h"
 
 namespace capstan {
 namespace {

@@ -1,8 +1,8 @@
 #include "server/node/sentinel/leader_watch.h"
 
+#include "cluster/net/words.h"
 #include "server/node/node.h"
 #include "server/node/sentinel/node_id.h"
-#include "server/replication/words.h"
 
 namespace capstan {
 namespace {

@@ -3,10 +3,10 @@
 #include <utility>
 
 #include "base/hash.h"
+#include "cluster/net/words.h"
 #include "resp/number.h"
 #include "server/process/log.h"
 #include "server/process/small_files.h"
-#include "server/replication/words.h"
 
 namespace capstan {
 namespace {

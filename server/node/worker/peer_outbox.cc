@@ -1,6 +1,6 @@
 #include "server/node/worker/peer_outbox.h"
 
-#include "server/replication/words.h"
+#include "cluster/net/words.h"
 
 namespace capstan {
 

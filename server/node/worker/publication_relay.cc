@@ -4,8 +4,8 @@
 #include <functional>
 #include <string>
 
+#include "cluster/net/words.h"
 #include "server/client/client_host.h"
-#include "server/replication/words.h"
 
 namespace capstan {
 namespace {

@@ -23,11 +23,11 @@
 #include "base/hlc.h"
 #include "base/ids.h"
 #include "base/result.h"
+#include "cluster/net/words.h"
 #include "consensus/log.h"
 #include "lmdb-store/keyspace/keyspace.h"
 #include "resp/output_buffer.h"
 #include "server/replication/transfer/rebuild_buckets.h"
-#include "server/replication/words.h"
 #include "server/replication/writers/record_logs.h"
 
 namespace capstan {

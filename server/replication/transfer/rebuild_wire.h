@@ -28,9 +28,9 @@
 #include <vector>
 
 #include "base/result.h"
+#include "cluster/net/words.h"
 #include "lmdb-store/rows/lost_keys.h"
 #include "quorum/model/key_state.h"
-#include "server/replication/words.h"
 
 namespace capstan {
 

@@ -21,8 +21,8 @@
 #include <variant>
 
 #include "base/result.h"
+#include "cluster/net/words.h"
 #include "quorum/writers/writer_protocol.h"
-#include "server/replication/words.h"
 #include "server/replication/writers/record_logs.h"
 
 namespace capstan {

@@ -4,9 +4,9 @@
 #include <cstdlib>
 
 #include "base/identity_tag.h"
+#include "cluster/net/words.h"
 #include "server/commands/data/dump/import_marks.h"
 #include "server/process/log.h"
-#include "server/replication/words.h"
 #include "server/shard/replica/replica_view.h"
 
 namespace capstan {

@@ -15,8 +15,8 @@
 #include <string_view>
 
 #include "base/ids.h"
+#include "cluster/net/words.h"
 #include "quorum/quorums/preference_list.h"
-#include "server/replication/words.h"
 
 namespace capstan {
 
