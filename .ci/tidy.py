@@ -36,7 +36,7 @@ MAY_INCLUDE = {
 LAYERS = {
     "server": ["process", "stats", "rdb", "eval", "table", "acl", "commands/data", "scripting", "config",
                "replication", "inspect", "backup", "shard", "execution", "client", "http", "node", "admin",
-               "commands/admin", "commands/session", "tools/connection", "tools/backup", "tools/import", "tools",
+               "commands/admin", "commands/session", "tools/connection", "tools/import", "tools/backup", "tools",
                "testing"],
     "quorum": ["model", "quorums", "writers", "repair", "testing"],
     "cluster": ["map", "net", "membership"],
