@@ -7,8 +7,8 @@
 #include <vector>
 
 #include "server/tools/connection/eviction_limit.h"
-#include "server/tools/connection/memory_estimate.h"
 #include "server/tools/feed_endpoint.h"
+#include "server/tools/import/memory_estimate.h"
 
 namespace capstan::tools {
 

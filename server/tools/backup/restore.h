@@ -2,7 +2,7 @@
 #pragma once
 
 #include "server/tools/backup/replay.h"
-#include "server/tools/connection/memory_estimate.h"
+#include "server/tools/import/memory_estimate.h"
 
 namespace capstan::backup {
 

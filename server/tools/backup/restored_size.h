@@ -8,7 +8,7 @@
 #include <string_view>
 
 #include "server/backup/format/changes.h"
-#include "server/tools/connection/memory_estimate.h"
+#include "server/tools/import/memory_estimate.h"
 
 namespace capstan::backup {
 

@@ -6,7 +6,7 @@
 #include <set>
 
 #include "server/rdb/reader.h"
-#include "server/tools/connection/memory_estimate.h"
+#include "server/tools/import/memory_estimate.h"
 
 namespace capstan::tools {
 

@@ -1,4 +1,4 @@
-#include "server/tools/connection/memory_estimate.h"
+#include "server/tools/import/memory_estimate.h"
 
 #include <algorithm>
 
