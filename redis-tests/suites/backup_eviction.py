@@ -5,7 +5,7 @@ import tempfile
 
 from testbed.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, run_all,
                                   wait_archived, write_randomly)
-from testbed.harness import info, wait_for
+from testbed.harness import free_port, info, wait_for
 from suites.backup import archive, back_up, restore
 from suites.standby import catch_up, link, promote
 
@@ -76,11 +76,23 @@ def test_the_limit_of_every_node_counts(context):
     assert "--allow-eviction" in report["error"]
 
 
+def test_a_node_that_cannot_be_checked_is_named(context):
+    source, target = large_source(context), context.server()
+    down = "127.0.0.1:%d" % free_port()
+    with tempfile.TemporaryDirectory() as place:
+        back_up(context, source, place)
+        with Tool(context, "restore", "--from", place, "--to", address(target) + "," + down) as tool:
+            assert tool.report()["ok"] and "cannot check whether " + down in tool.log()
+
+
 def test_a_standby_must_be_able_to_keep_what_its_source_may_hold(context):
     source, target = large_source(context), context.server(CACHE)
     line = ("standby", "--from", address(source), "--to", address(target), "--load-percent", 100)
     assert "no size limit" in attempt(context, *line)["error"]
-    source.call("CONFIG", "SET", "maxmemory", "9mb", "maxmemory-policy", "allkeys-lru")
+    source.call("CONFIG", "SET", "maxmemory", "1mb", "maxmemory-policy", "volatile-lru")
+    assert "no size limit" in attempt(context, *line)["error"]
+    source.call("CONFIG", "SET", "maxmemory", "9mb")
+    source.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
     assert "raise maxmemory to %d" % (9 << 20) in attempt(context, *line)["error"]
     assert figure(target, "standby") == 0
     with Tool(context, *line, "--allow-eviction") as tool:

@@ -413,13 +413,23 @@ def test_a_restarted_source_does_not_replace_what_was_followed(context):
     assert run_import(context, server, "--finish")["ok"] and server.call("DBSIZE").value == 10
 
 
-def test_finishing_needs_a_user_who_may_mark(context):
+def test_ending_an_import_needs_a_user_who_may_mark(context):
     server = context.server()
     stopped_import(context, server)
+    replace = (written(server, rdb_file(rdb_key("k", 1))), "--replace")
     for rule in ("-@admin", "-rdb.import"):
         server.call("ACL", "SETUSER", "narrow", "on", "nopass", "~*", "+@all", rule, "+config|get")
-        assert "NOPERM" in run_import(context, server, "--finish", "--user", "narrow", "-a", "any")["error"]
-        assert error_of(server, "SET", "k", 1) == b"READONLY"
+        for action in (["--finish"], replace):
+            assert "NOPERM" in run_import(context, server, *action, "--user", "narrow", "-a", "any")["error"]
+        assert error_of(server, "SET", "k", 1) == b"READONLY" and server.call("DBSIZE").value == 10
+
+
+def test_a_backup_names_an_unfinished_import(context):
+    server = context.server()
+    stopped_import(context, server)
+    backup = ("backup", "--from", address(server), "--to", server.root + "/backups", "--load-percent", 100)
+    assert "ended before its cut-over" in attempt(context, *backup)["warning"]
+    assert run_import(context, server, "--finish")["ok"] and "warning" not in attempt(context, *backup)
 
 
 def test_a_second_import_stops_the_first(context):

@@ -7,6 +7,7 @@
 #include "server/tools/backup/take_backup.h"
 #include "server/tools/backup/verify.h"
 #include "server/tools/feed_endpoint.h"
+#include "server/tools/import/import_target.h"
 #include "server/tools/subcommand.h"
 #include "server/tools/target_room.h"
 
@@ -62,6 +63,20 @@ Report run_prune(const GlobalOptions& options, const BackupArguments& arguments)
   return pruning_report(prune(*open_store(arguments.location, false), arguments.retention, backup_progress(options)));
 }
 
+// Advice must not fail a backup that is complete. Earlier releases, and users without RDB.IMPORTS, get none.
+std::string import_warning(FeedEndpoint& source) {
+  for (const ConnectionOptions& node : source.connection.nodes()) {
+    try {
+      ServerConnection server(node);
+      const std::vector<UnfinishedImport> imports = unfinished_imports(server, "LOCAL");
+      return imports.empty() ? "" : "The backup holds an unfinished import: " + imports[0].describe() + ".";
+    } catch (const std::runtime_error&) {
+      continue;
+    }
+  }
+  return "";
+}
+
 Report run_backup(const GlobalOptions& options, const BackupArguments& arguments) {
   FeedEndpoint source(options.server, arguments.source);
   const auto store = open_store(arguments.location, true);
@@ -80,6 +95,10 @@ Report run_backup(const GlobalOptions& options, const BackupArguments& arguments
   report.fields.update(backup_row(taken));
   report.text += "Backup " + taken.id + " is complete: " + std::to_string(taken.manifest.keys) + " keys, " +
                  std::to_string(taken.bytes) + " bytes.\n";
+  if (const std::string warning = import_warning(source); !warning.empty()) {
+    report.fields["warning"] = warning;
+    report.text += printable(warning) + "\n";
+  }
   return report;
 }
 

@@ -65,6 +65,17 @@ uint64_t keys_by_info(ServerConnection& server) {
   return keys;
 }
 
+// A user who may not mark the target cannot take over from a marked import. PEXPIREAT without a valid time changes
+// nothing, but shows whether there is a mark.
+void require_permission_for_marks(ImportTarget& target) {
+  if (!target.mark_problem().starts_with("NOPERM")) return;
+  RespSocket& socket = target.control().socket();
+  socket.send_command({"PEXPIREAT", "", "never"});
+  const bool refused = socket.read_reply().text.find(" an import ") != std::string_view::npos;
+  if (refused || !target.unfinished().empty())
+    throw std::runtime_error("the target has an unfinished import that this user cannot end: " + target.mark_problem());
+}
+
 class Import {
  public:
   Import(const GlobalOptions& options, const ImportArguments& arguments)
@@ -149,6 +160,7 @@ class Import {
 
   void check_target(RdbFile& file) {
     target_.reconnect();  // the server may have closed a connection that was idle during the download
+    require_permission_for_marks(target_);
     std::vector<Command> commands = loader_commands(survey_);
     if (arguments_.replace) commands.insert(commands.end(), {{"FLUSHALL"}, {"FUNCTION", "FLUSH"}});
     if (arguments_.merge && arguments_.follow) commands.push_back({"DEL", "k"});
@@ -413,19 +425,10 @@ void require_whole_data(const ImportTarget& target) {
   }
 }
 
-// For a user who cannot remove marks. PEXPIREAT without a valid time changes nothing, but a mark refuses it.
-void require_no_marks(ImportTarget& target) {
-  RespSocket& socket = target.control().socket();
-  socket.send_command({"PEXPIREAT", "", "never"});
-  const bool refused = socket.read_reply().text.find(" an import ") != std::string_view::npos;
-  if (refused || !target.unfinished().empty())
-    throw std::runtime_error("this user cannot finish the target's import: " + target.mark_problem());
-}
-
 // Accepts what unfinished imports have left. It needs no source, and can be repeated.
 Report finish_imports(const GlobalOptions& options, const ImportArguments& arguments) {
   ImportTarget target(options.server);
-  if (target.mark_problem().starts_with("NOPERM")) require_no_marks(target);
+  require_permission_for_marks(target);
   if (!arguments.force) require_whole_data(target);
   const size_t imports = target.unfinished().size();
   std::string text;

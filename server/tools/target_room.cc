@@ -40,9 +40,15 @@ std::optional<EvictingCluster> find_eviction(FeedEndpoint& cluster) {
     const SlotTable& table = cluster.client.slot_table();
     cluster.client.status(0);  // waits for the cluster as every other call does
     std::optional<EvictingCluster> found;
-    bool answered = false;
-    for (const ConnectionOptions& node : cluster.connection.nodes()) answered |= add_limit_of_node(node, table, found);
-    if (answered) return found;
+    std::vector<std::string> unreachable;
+    for (const ConnectionOptions& node : cluster.connection.nodes()) {
+      if (!add_limit_of_node(node, table, found)) unreachable.push_back(node.address());
+    }
+    if (unreachable.size() < cluster.connection.nodes().size()) {
+      for (const std::string& address : unreachable)
+        std::cerr << "Warning: cannot check whether " + address + " evicts keys: it does not answer\n";
+      return found;
+    }
     backup::interruptible_sleep(std::chrono::milliseconds(100));
   }
   throw ConnectionError("no node answers CONFIG GET maxmemory");
@@ -58,17 +64,21 @@ bool check_room_for_restore(const EvictingCluster& target, const MemoryEstimate&
 
 void check_room_for_link(const EvictingCluster& target, const std::optional<EvictingCluster>& source,
                          bool allow_eviction) {
-  if (source) {
-    const double ratio = largest_share(target) / largest_share(*source);
-    const auto needed_bytes = static_cast<uint64_t>(static_cast<double>(source->limit.bytes) * ratio);
-    return require_room(target.limit, needed_bytes, allow_eviction);
-  }
-  const std::string problem = "the source has no size limit, and after a promotion " + target.limit.policy +
-                              " would evict what exceeds the target's maxmemory of " +
-                              std::to_string(target.limit.bytes);
+  // A volatile policy does not bound the keys without a TTL, which only a volatile target would keep too.
+  const auto keeps_persistent_keys = [](const EvictingCluster& of) { return of.limit.policy.starts_with("volatile"); };
+  const bool bounded = source && (!keeps_persistent_keys(*source) || keeps_persistent_keys(target));
+  const double ratio = bounded ? largest_share(target) / largest_share(*source) : 0;
+  const auto needed_bytes = bounded ? static_cast<uint64_t>(static_cast<double>(source->limit.bytes) * ratio) : 0;
+  if (bounded && needed_bytes <= target.limit.bytes) return;
+  const std::string problem =
+      (bounded ? "the source may grow to " + std::to_string(needed_bytes) + " bytes" : "the source has no size limit") +
+      ", and after a promotion " + target.limit.policy + " would evict what exceeds the target's maxmemory of " +
+      std::to_string(target.limit.bytes);
   if (!allow_eviction) {
-    throw OverLimit(problem + ". To hold all keys, set maxmemory-policy noeviction on every node of the target. " +
-                    "To accept the loss, add " + kAllowEvictionFlag);
+    const std::string advice = bounded
+                                   ? room_advice(needed_bytes)
+                                   : "To hold all keys, set maxmemory-policy noeviction on every node of the target";
+    throw OverLimit(problem + ". " + advice + ". To accept the loss, add " + kAllowEvictionFlag);
   }
   std::cerr << "Warning: " << problem << ".\n";
 }
