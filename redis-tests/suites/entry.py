@@ -217,6 +217,14 @@ def test_building_without_apt(context):
     assert said.endswith("packages: ninja-build liblmdb-dev\n"), said
 
 
+def test_up_builds_only_the_server_and_prints_one_line_of_progress(context):
+    here = context.tree()
+    here.program("cmake", 'echo "cmake $*"; for n in $(seq 300); do echo "[$n/300] Building"; done')
+    said = here.succeeds("up", "--single")
+    assert "--target bin/capstan-server\n" in said and "Building" not in said, said
+    assert "\nbuilding in build/release: 10% 20% 30% 40% 50% 60% 70% 80% 90% 100%\n" in said, said
+
+
 def test_a_pattern_selects_tests(context):
     here = context.tree()
     with open(here.path("build/release/CTestTestfile.cmake"), "w", encoding="ascii") as file:
