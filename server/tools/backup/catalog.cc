@@ -133,9 +133,9 @@ std::string Catalog::next_id(std::chrono::microseconds spread) const {
   if (!adoptions_.empty()) last = std::max(last, adoptions_.back().id);
   const int64_t last_us = last.empty() ? 0 : absl::ToUnixMicros(*time_of_id(last));
   const int64_t now_us = wall_us();
-  const int64_t latest_us = now_us > last_us ? now_us : last_us + 1'000'000;
+  const int64_t latest_us = now_us > last_us ? now_us + spread.count() : last_us + 1'000'000;
   std::random_device random;
-  std::uniform_int_distribution<int64_t> time_us(std::max(last_us + 1, now_us - spread.count()), latest_us);
+  std::uniform_int_distribution<int64_t> time_us(std::max(last_us + 1, now_us), latest_us);
   return absl::FormatTime(kIdFormat, absl::FromUnixMicros(time_us(random)), absl::UTCTimeZone());
 }
 

@@ -89,11 +89,9 @@ class Catalog {
 
   // The one that new files belong to.
   int64_t generation() const { return adoptions_.empty() ? 0 : adoptions_.back().generation; }
-  // For a backup or an adoption: a random time up to `spread` before the present, but after all IDs here even if a
+  // For a backup or an adoption: a random time up to `spread` after the present, but after all IDs here even if a
   // clock has gone back.
   std::string next_id(std::chrono::microseconds spread = {}) const;
-  // Two tools that start in the same microsecond must not write, or discard, each other's files.
-  std::string next_backup_id() const { return next_id(std::chrono::seconds(1)); }
   // Throws KeyError unless the keys open every backup.
   void require_keys() const;
 

@@ -18,7 +18,7 @@ struct FrozenLocation {
   void adopt_at(const std::string& id) const { store->put(Adoption{id, 1}.object().name, ""); }
   std::set<std::string> hundred_backup_ids() const {
     std::set<std::string> ids;
-    for (int i = 0; i < 100; ++i) ids.insert(Catalog(*store).next_backup_id());
+    for (int i = 0; i < 100; ++i) ids.insert(Catalog(*store).next_id(std::chrono::seconds(1)));
     return ids;
   }
 
@@ -33,8 +33,8 @@ BOOST_FIXTURE_TEST_SUITE(catalog_test, FrozenLocation)
 BOOST_AUTO_TEST_CASE(backups_that_start_at_the_same_time_get_different_ids) {
   const std::set<std::string> ids = hundred_backup_ids();
   BOOST_TEST(ids.size() > 90U);
-  BOOST_TEST(*ids.begin() >= "20291231T235959.000000Z");
-  BOOST_TEST(*ids.rbegin() <= "20300101T000000.000000Z");
+  BOOST_TEST(*ids.begin() >= "20300101T000000.000000Z");
+  BOOST_TEST(*ids.rbegin() <= "20300101T000001.000000Z");
 }
 
 BOOST_AUTO_TEST_CASE(an_id_follows_a_recent_one) {

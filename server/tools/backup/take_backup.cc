@@ -12,12 +12,21 @@
 namespace capstan::backup {
 namespace {
 
+// Two tools that start in the same microsecond must not write, or discard, each other's files. So the ID is a random
+// time in the near future. Waiting for that time keeps the IDs of successive backups in order.
+std::string choose_backup_id(const Catalog& catalog) {
+  constexpr std::chrono::milliseconds kSpread(50);
+  std::string id = catalog.next_id(kSpread);
+  interruptible_sleep(kSpread);
+  return id;
+}
+
 class BackupWriter {
  public:
   BackupWriter(FeedClient& source, const Catalog& catalog)
       : source_(source),
         store_(catalog.store()),
-        backup_{.id = catalog.next_backup_id(), .manifest = {source.shards()}, .generation = catalog.generation()},
+        backup_{.id = choose_backup_id(catalog), .manifest = {source.shards()}, .generation = catalog.generation()},
         file_(store_.create(backup_.data().name)),
         cursors_(source.shards(), FeedCursor{{}, SnapshotPosition()}) {}
 
