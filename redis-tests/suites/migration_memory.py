@@ -102,6 +102,35 @@ def test_a_merge_counts_the_keys_of_the_target(context):
     assert run_import(context, server, path, "--replace")["evicts"] is False
 
 
+def test_the_limit_of_every_node_counts(context):
+    cluster = context.cluster(3, CALM)
+    leader = cluster.settle()
+    small, path = cluster.others(leader)[0], strings(leader, range(30))
+    small.call("CONFIG", "SET", *(word for pair in CACHE.items() for word in pair))
+    assert "--allow-eviction" in run_import(context, leader, path, "--replace").get("error", "")
+    assert leader.call("EXISTS", 0).value == 0
+    small.kill()
+    with Importer(context, leader, path, "--replace") as importer:
+        assert importer.report()["ok"] and importer.log().count("cannot check whether " + address(small)) == 1
+    with TargetRelay(leader) as relay, Importer(context, relay, path, "--replace") as importer:
+        assert importer.report()["ok"] and "cannot check whether another node" in importer.log()
+
+
+def test_a_limit_that_is_raised_while_following_counts(context):
+    server, source = target_with_data(context, **CACHE), context.reference_server(SOURCE)
+    with following(context, server, source) as importer:
+        server.call("CONFIG", "SET", "maxmemory", "9mb")
+        run_all(source, [["SET", i, VALUE] for i in range(30)])
+        importer.wait_for(lambda: server.call("DBSIZE").value == 30, "the keys arrive")
+        checks = usage_checks(server)
+        importer.wait_for(lambda: usage_checks(server) > checks, "the import measures them")
+        assert importer.cut_over()["evicts"] is False
+
+
+def usage_checks(server):
+    return int(re.match(r"calls=(\d+)", info(server, "commandstats")["cmdstat_rdb.usage"])[1])
+
+
 def assert_whole_keys(server, source):
     wait_for(lambda: memory_used(server) <= 1 << 20, "the excess is evicted", DEADLINE_S)
     found, expected = contents(server), contents(source)

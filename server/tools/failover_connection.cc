@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "server/tools/backup/feed_client.h"
 #include "server/tools/backup/interrupt.h"
+#include "server/tools/connection/cluster_nodes.h"
 
 namespace capstan::tools {
 namespace {
@@ -44,19 +45,9 @@ void FailoverConnection::connect() {
   discovered_ = true;
 }
 
-// Behind a tunnel or NAT, the announced addresses could belong to other servers. So they are used only if this node
-// was reached at its own.
 void FailoverConnection::discover_nodes() {
-  const ConnectionOptions entry = nodes_[current_];
-  std::vector<ConnectionOptions> others;
-  for (const Json& row : server_->call_for_rows({"CAPSTAN", "NODES"})) {
-    if (row.at("myself") != 1) {
-      others.push_back(entry.at(row.at("address")));
-    } else if (row.at("address") != entry.address()) {
-      return;
-    }
-  }
-  nodes_.insert(nodes_.end(), others.begin(), others.end());
+  const OtherNodes others = other_nodes(*server_, nodes_[current_]);
+  if (others.usable) nodes_.insert(nodes_.end(), others.announced.begin(), others.announced.end());
 }
 
 void FailoverConnection::next_node() {

@@ -10,26 +10,12 @@
 namespace capstan::tools {
 namespace {
 
-std::string hex_digits(char byte) {
-  constexpr std::string_view kDigits = "0123456789abcdef";
-  const auto value = static_cast<unsigned char>(byte);
-  return {kDigits[value >> 4], kDigits[value & 15]};
-}
-
 void encode_binary_strings(Json& value) {
   if (value.is_structured()) std::for_each(value.begin(), value.end(), encode_binary_strings);
   if (value.is_string()) value = backup::json_of_bytes(value.get_ref<const std::string&>());
 }
 
 }  // namespace
-
-std::string printable(std::string_view bytes) {
-  std::string text;
-  for (const char byte : bytes) {
-    text += byte >= ' ' && byte <= '~' && byte != '\\' ? std::string(1, byte) : "\\x" + hex_digits(byte);
-  }
-  return text;
-}
 
 std::string cell_text(const Json& value) {
   if (value.empty()) return "-";

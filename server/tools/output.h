@@ -5,12 +5,11 @@
 #include <string_view>
 #include <vector>
 
+#include "server/tools/connection/printable.h"
 #include "server/tools/connection/server_connection.h"
 
 namespace capstan::tools {
 
-// Writes bytes other than printable ASCII as \xNN, so that stored data cannot control the terminal.
-std::string printable(std::string_view bytes);
 // Null is "-", and the elements of an array are separated by commas.
 std::string cell_text(const Json& value);
 // Formats these fields of an array of objects under a heading, followed by an empty line. Empty without rows.

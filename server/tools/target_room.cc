@@ -4,26 +4,9 @@
 #include <iostream>
 
 #include "server/tools/backup/interrupt.h"
-#include "server/tools/output.h"
 
 namespace capstan::tools {
 namespace {
-
-// Returns false if the node cannot be reached.
-bool add_limit_of_node(const ConnectionOptions& node, const SlotTable& table,
-                       std::optional<EvictingCluster>& found) try {
-  ServerConnection server(node);
-  const std::optional<EvictionLimit> limit = eviction_limit(server);
-  if (limit && (!found || limit->bytes < found->limit.bytes))
-    found = EvictingCluster{*limit, table, shards_by_node(server, table.size())};
-  return true;
-} catch (const ConnectionError&) {
-  return false;
-} catch (const ReplyError& error) {
-  if (!error.has_prefix("NOPERM") && !error.has_prefix("ERR unknown")) return false;
-  std::cerr << "Warning: cannot check whether " + node.address() + " evicts keys: " + printable(error.what()) + "\n";
-  return true;
-}
 
 // The part of all keys that the fullest node holds.
 double largest_share(const EvictingCluster& cluster) {
@@ -36,22 +19,20 @@ double largest_share(const EvictingCluster& cluster) {
 
 std::optional<EvictingCluster> find_eviction(FeedEndpoint& cluster) {
   constexpr int kAttempts = 50;
-  for (int attempt = 0; attempt < kAttempts; ++attempt) {
+  for (int attempt = 1;; ++attempt) {
     const SlotTable& table = cluster.client.slot_table();
     cluster.client.status(0);  // waits for the cluster as every other call does
-    std::optional<EvictingCluster> found;
-    std::vector<std::string> unreachable;
-    for (const ConnectionOptions& node : cluster.connection.nodes()) {
-      if (!add_limit_of_node(node, table, found)) unreachable.push_back(node.address());
-    }
-    if (unreachable.size() < cluster.connection.nodes().size()) {
-      for (const std::string& address : unreachable)
-        std::cerr << "Warning: cannot check whether " + address + " evicts keys: it does not answer\n";
-      return found;
+    try {
+      NodeLimits limits(cluster.connection.nodes());
+      const std::optional<EvictionLimit> limit = limits.read_lowest();
+      if (!limit) return std::nullopt;
+      ServerConnection server = limits.connect();
+      return EvictingCluster{*limit, table, shards_by_node(server, table.size())};
+    } catch (const ConnectionError&) {
+      if (attempt == kAttempts) throw;
     }
     backup::interruptible_sleep(std::chrono::milliseconds(100));
   }
-  throw ConnectionError("no node answers CONFIG GET maxmemory");
 }
 
 bool check_room_for_restore(const EvictingCluster& target, const MemoryEstimate& size, bool allow_eviction) {

@@ -1,7 +1,11 @@
 #include "server/tools/connection/eviction_limit.h"
 
+#include <algorithm>
 #include <iostream>
 #include <numeric>
+
+#include "server/tools/connection/cluster_nodes.h"
+#include "server/tools/connection/printable.h"
 
 namespace capstan::tools {
 namespace {
@@ -20,12 +24,62 @@ bool ignores_maxmemory(ServerConnection& server) try {
   return configured_value(server, "maxmemory-evict-old-data").empty();
 }
 
-}  // namespace
-
+// nullopt: this node evicts nothing.
 std::optional<EvictionLimit> eviction_limit(ServerConnection& server) {
   EvictionLimit limit{std::stoull(configured_value(server, "maxmemory")), configured_value(server, "maxmemory-policy")};
   if (limit.bytes == 0 || limit.policy == "noeviction" || ignores_maxmemory(server)) return std::nullopt;
   return limit;
+}
+
+}  // namespace
+
+NodeLimits::NodeLimits(const std::vector<ConnectionOptions>& nodes) {
+  for (const ConnectionOptions& node : nodes) add(node);
+}
+
+void NodeLimits::add(ConnectionOptions node) {
+  constexpr int kMaxTimeoutS = 5;  // the caller's other connections are idle meanwhile
+  node.timeout_s = std::min(node.timeout_s, kMaxTimeoutS);
+  if (std::ranges::count(nodes_, node.address(), &ConnectionOptions::address) == 0) nodes_.push_back(std::move(node));
+}
+
+void NodeLimits::discover(ServerConnection& server, const ConnectionOptions& entry) try {
+  const OtherNodes others = other_nodes(server, entry);
+  if (others.usable) {
+    for (const ConnectionOptions& node : others.announced) add(node);
+  } else if (nodes_.size() <= others.announced.size()) {
+    warn("another node", entry.address() + " is not the address that its node announces");
+  }
+} catch (const ReplyError& error) {
+  warn("another node", error.what());
+}
+
+void NodeLimits::warn(const std::string& nodes, const std::string& reason) {
+  if (warned_.insert(nodes).second)
+    std::cerr << "Warning: cannot check whether " + nodes + " evicts keys: " + printable(reason) + "\n";
+}
+
+std::optional<EvictionLimit> NodeLimits::read_lowest() {
+  std::optional<EvictionLimit> lowest;
+  std::map<std::string, std::string> problems;
+  answered_.reset();
+  for (size_t next = 0; next < nodes_.size();) {
+    const ConnectionOptions node = nodes_[next++];  // discover() adds to the list
+    try {
+      ServerConnection server(node);
+      if (!answered_) discover(server, node);
+      answered_ = node;
+      const std::optional<EvictionLimit> limit = eviction_limit(server);
+      if (limit && (!lowest || limit->bytes < lowest->bytes)) lowest = limit;
+    } catch (const ConnectionError&) {
+      problems[node.address()] = "it does not answer";
+    } catch (const ReplyError& error) {
+      problems[node.address()] = error.what();
+    }
+  }
+  if (!answered_) throw ConnectionError("no node answers CONFIG GET maxmemory");
+  for (const auto& [address, problem] : problems) warn(address, problem);
+  return lowest;
 }
 
 std::string room_advice(uint64_t needed_bytes) {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <optional>
+#include <set>
 
 #include "server/tools/connection/server_connection.h"
 
@@ -21,8 +22,28 @@ struct OverLimit : std::runtime_error {
   using runtime_error::runtime_error;
 };
 
-// nullopt: this node evicts nothing.
-std::optional<EvictionLimit> eviction_limit(ServerConnection& server);
+// Asks every node of a cluster for its limit, because a follower evicts by its own once it leads. Prints one warning
+// for each node that it cannot check.
+class NodeLimits {
+ public:
+  // The first of these nodes to answer names the others.
+  explicit NodeLimits(const std::vector<ConnectionOptions>& nodes);
+
+  // Returns nullopt if no node that answers evicts. Throws ConnectionError if none answers.
+  std::optional<EvictionLimit> read_lowest();
+  // Connects to the last node that answered read_lowest().
+  ServerConnection connect() const { return ServerConnection(answered_.value()); }
+
+ private:
+  void add(ConnectionOptions node);
+  void discover(ServerConnection& server, const ConnectionOptions& entry);
+  void warn(const std::string& nodes, const std::string& reason);
+
+  std::vector<ConnectionOptions> nodes_;
+  std::optional<ConnectionOptions> answered_;
+  std::set<std::string> warned_;
+};
+
 // Tells the operator how to make the target keep so many bytes.
 std::string room_advice(uint64_t needed_bytes);
 // If the fullest node needs more than the limit, throws OverLimit, or with `allow_eviction` prints a warning.

@@ -31,6 +31,7 @@ class ImportTarget {
  public:
   explicit ImportTarget(const ConnectionOptions& options);
 
+  const ConnectionOptions& options() const { return options_; }
   const TargetLimits& limits() const { return limits_; }
   SlotTable slot_table();
   // As of the construction, adopt() or finish().

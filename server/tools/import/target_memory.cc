@@ -22,14 +22,14 @@ TargetMemory::Need TargetMemory::Usage::of(const std::vector<uint32_t>& some_sha
 
 // Without a mark, the target could evict a collection between two of its pieces, and then serve the rest.
 TargetMemory::Usage TargetMemory::read_usage() {
-  Usage usage{.limit = eviction_limit(target_.control())};
+  Usage usage{.limit = limit_};
   if (!target_.mark_problem().empty()) {
     if (!usage.limit) return usage;
     throw std::runtime_error("the target evicts keys, and the import cannot suspend that (" + target_.mark_problem() +
                              "). Run CONFIG SET maxmemory-policy noeviction on every node until the import has ended");
   }
   for (const Json& row : target_.control().call({"RDB.USAGE"})) {
-    const EvictionLimit limit{row.at(0), row.at(1)};
+    const EvictionLimit limit{row.at(0), row.at(1)};  // the leader may be a node that this tool cannot reach
     if (limit.bytes != 0 && (!usage.limit || limit.bytes < usage.limit->bytes)) usage.limit = limit;
     usage.shards.push_back({row.at(2), row.at(3)});
     usage.measured &= row.at(4) == 1;
@@ -45,6 +45,10 @@ TargetMemory::Need TargetMemory::fullest_node(const Usage& usage,
   return most;
 }
 
+TargetMemory::Need TargetMemory::fullest_node(const Usage& usage) {
+  return fullest_node(usage, [&](const std::vector<uint32_t>& shards) { return usage.of(shards); });
+}
+
 void TargetMemory::check_need(const EvictionLimit& limit, Need need) const {
   if (limit.policy.starts_with("volatile") && need.pinned_bytes > limit.bytes) {
     throw OverLimit("the keys need about " + std::to_string(need.pinned_bytes) + " bytes that " + limit.policy +
@@ -55,6 +59,7 @@ void TargetMemory::check_need(const EvictionLimit& limit, Need need) const {
 }
 
 void TargetMemory::check_estimate(const MemoryEstimate& estimate, Mode mode) {
+  limit_ = nodes_.read_lowest();
   const Usage usage = read_usage();
   if (!usage.limit) return;
   const SlotTable table = target_.slot_table();
@@ -69,17 +74,23 @@ void TargetMemory::check_estimate(const MemoryEstimate& estimate, Mode mode) {
 
 bool TargetMemory::check_usage(const Usage& usage) {
   if (!usage.limit) return false;
-  const Need used = fullest_node(usage, [&](const std::vector<uint32_t>& shards) { return usage.of(shards); });
+  const Need used = fullest_node(usage);
   check_need(*usage.limit, used);
   return used.all_bytes > usage.limit->bytes;
 }
 
+// A silent node would delay every check, so the nodes are asked only whether a limit that seems exceeded was raised.
 void TargetMemory::check_growth() {
-  if (!allow_eviction_) check_usage(read_usage());
+  if (allow_eviction_) return;
+  const Usage usage = read_usage();
+  if (!usage.limit || fullest_node(usage).all_bytes <= usage.limit->bytes) return;
+  limit_ = nodes_.read_lowest();
+  check_usage(read_usage());
 }
 
 // After a start or a change of policy, a shard measures its keys in the background.
 bool TargetMemory::check_result() {
+  limit_ = nodes_.read_lowest();
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
     if (const Usage usage = read_usage(); usage.measured) return check_usage(usage);
   }

@@ -16,7 +16,8 @@ class TargetMemory {
   };
 
   // `target` outlives the object.
-  TargetMemory(ImportTarget& target, bool allow_eviction) : target_(target), allow_eviction_(allow_eviction) {}
+  TargetMemory(ImportTarget& target, bool allow_eviction)
+      : target_(target), nodes_({target.options()}), allow_eviction_(allow_eviction) {}
 
   // Before the first change.
   void check_estimate(const MemoryEstimate& estimate, Mode mode);
@@ -35,12 +36,16 @@ class TargetMemory {
     Need of(const std::vector<uint32_t>& some_shards) const;
   };
 
+  // Uses limit_, so the caller decides when to ask the nodes again.
   Usage read_usage();
+  Need fullest_node(const Usage& usage);
   Need fullest_node(const Usage& usage, const std::function<Need(const std::vector<uint32_t>&)>& need_of);
   bool check_usage(const Usage& usage);
   void check_need(const EvictionLimit& limit, Need need) const;
 
   ImportTarget& target_;
+  NodeLimits nodes_;
+  std::optional<EvictionLimit> limit_;  // the lowest when the nodes were last asked
   const bool allow_eviction_;
 };
 
