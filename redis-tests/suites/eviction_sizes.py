@@ -140,6 +140,20 @@ def test_one_shard_may_use_all_the_memory(context):
     wait_for(lambda: error_word(server.call("SET", "third", 1)) == "OOM", "every shard refuses writes")
 
 
+def test_memory_that_one_shard_frees_is_available_to_the_next_command(context):
+    context.require_capstan()
+    directives = {"maxmemory": LIMIT, "maxmemory-policy": "volatile-lru", "shards": 4}
+    for threads in (1, 2):
+        server = context.server({**directives, "io-threads": threads})
+        writes = [("SET", key, 1, "EX", 9000) for key in "abcd"]  # one for each shard
+        for removal in [("FLUSHALL",), ("FLUSHDB",), ("DEL", "large")] * 3:
+            run_all(server, [("FLUSHALL",), ("SET", "large", "v" * 2 * LIMIT)])
+            wait_for(lambda: all(error_word(server.call(*write)) == "OOM" for write in writes), "writes are refused")
+            with server.connect() as client:
+                assert [reply.plain() for reply in client.pipeline([removal, *writes])[1:]] == [b"OK"] * 4, removal
+            assert server.call("EXISTS", *"abcd").value == 4
+
+
 def test_every_node_fits_although_they_hold_different_shards(context):
     cluster = context.cluster(4, {**CALM, **LRU, "maxmemory": LIMIT, "shards": 8}, replicas=3)
     node = cluster.nodes[0]

@@ -25,10 +25,12 @@ class KeyUsage {
   virtual void restore_history(const KeyRef& key, const History& history) = 0;
 
   // The shard is over its limit and eviction does not help: commands with the flag kDenyOom are refused.
-  bool out_of_memory() const { return out_of_memory_; }
+  bool out_of_memory() const { return out_of_memory_ && still_out_of_memory(); }
 
  protected:
   ~KeyUsage() = default;
+  // Other shards may have made room since out_of_memory_ was set.
+  virtual bool still_out_of_memory() const = 0;
 
   bool out_of_memory_ = false;
 };

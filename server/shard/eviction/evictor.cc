@@ -22,7 +22,9 @@ Evictor::Evictor(ShardState& shard, RecordCommitter& records, KeyCatalog& catalo
       records_(records),
       catalog_(catalog),
       to_node_(to_node),
-      budget_(budget ? std::move(budget) : std::make_shared<MemoryBudget>(shard.id + 1)) {}
+      budget_(budget ? std::move(budget) : std::make_shared<MemoryBudget>(shard.id + 1)) {
+  catalog_.share(budget_);
+}
 
 bool Evictor::turn(int64_t monotonic_ms, int64_t now_ms) {
   // After this long, a follower assumes that the leader is unreachable or has a higher limit.

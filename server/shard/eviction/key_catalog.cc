@@ -81,6 +81,7 @@ KeyUsage::History KeyCatalog::history(const KeyRef& key) const {
 void KeyCatalog::on_applied(const Record& record) {
   if (!wants_records()) return;
   const uint64_t before = bytes();
+  const uint64_t pinned_before = pinned_bytes();
   for (const Database database : record.clears) {
     if (!index_ || database >= kUserDatabases) continue;
     index_->erase_database(database);
@@ -97,6 +98,9 @@ void KeyCatalog::on_applied(const Record& record) {
   } else if (!shard_.member || shard_.member->serves() || !record.dot.log.agreed()) {
     backlog_bytes_ = std::min(backlog_bytes_ + (bytes() - before), excess_bytes());
   }
+  // The reply leaves before the evictor's next turn, and the client's next write may go to another shard.
+  if (budget_ && (!record.clears.empty() || pinned_bytes() < pinned_before))
+    budget_->publish_sizes(shard_.id, live_bytes(), pinned_bytes());
   check_memory();
 }
 
@@ -216,6 +220,11 @@ void KeyCatalog::set_limits(uint64_t bytes, int64_t pinned_bytes) {
 void KeyCatalog::check_memory() {
   out_of_memory_ = index_ && options_.evicts() &&
                    ((stalled_ && excess_bytes() > 0) || static_cast<int64_t>(pinned_bytes()) > pinned_limit_bytes_);
+}
+
+bool KeyCatalog::still_out_of_memory() const {
+  if (!budget_ || (stalled_ && excess_bytes() > 0)) return true;
+  return pinned_bytes() + budget_->pinned_bytes_beside(shard_.id) > options_.max_bytes;
 }
 
 // Two keys may share a sort key, so the TTL is checked again.

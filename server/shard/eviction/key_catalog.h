@@ -10,6 +10,7 @@
 #include "server/shard/commands/record_observers.h"
 #include "server/shard/eviction/eviction_index.h"
 #include "server/shard/eviction/eviction_ranking.h"
+#include "server/shard/eviction/memory_budget.h"
 #include "server/shard/shard_state.h"
 
 namespace capstan {
@@ -26,6 +27,8 @@ class KeyCatalog final : public KeyUsage, private RecordObserver {
 
   const EvictionOptions& options() const { return options_; }
   void configure(const EvictionOptions& options);
+  // Lets the node's other shards see at once when this one frees memory, and the reverse.
+  void share(std::shared_ptr<MemoryBudget> budget) { budget_ = std::move(budget); }
   // Once per loop iteration. The index exists only while it is enabled. Returns true if there is more to do at once.
   bool turn(int64_t monotonic_ms, bool enabled);
 
@@ -78,9 +81,11 @@ class KeyCatalog final : public KeyUsage, private RecordObserver {
   bool is_pinned(int64_t expire_at_ms) const { return options_.policy.volatile_only && expire_at_ms == kNeverExpires; }
   void restart_scan();
   void check_memory();
+  bool still_out_of_memory() const override;
 
   ShardState& shard_;
   RecordObservers& observers_;
+  std::shared_ptr<MemoryBudget> budget_;  // may be nullptr
   EvictionOptions options_;
   EvictionRanking ranking_{options_};
   std::unique_ptr<EvictionIndex> index_;

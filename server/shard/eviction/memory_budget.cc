@@ -35,6 +35,11 @@ void MemoryBudget::publish(ShardId shard, const Usage& usage) {
   if (usage.next_expiry_ms != own.next_expiry_ms) own.next_expiry_ms = usage.next_expiry_ms;
 }
 
+void MemoryBudget::publish_sizes(ShardId shard, uint64_t bytes, uint64_t pinned_bytes) {
+  const Published& own = published(shard);
+  if (own.counted) publish(shard, {true, bytes, pinned_bytes, own.next_expiry_ms});
+}
+
 MemoryBudget::Shortage MemoryBudget::shortage(uint64_t max_bytes, int64_t now_ms) {
   constexpr size_t kShardsPerMs = 64;
   const auto max_age_ms = static_cast<int64_t>(shards_ / kShardsPerMs);

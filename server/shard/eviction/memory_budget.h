@@ -32,6 +32,8 @@ class MemoryBudget {
   void add(ShardId shard);
   void remove(ShardId shard);
   void publish(ShardId shard, const Usage& usage);
+  // Changes only the sizes, and only of a shard that counts.
+  void publish_sizes(ShardId shard, uint64_t bytes, uint64_t pinned_bytes);
 
   uint64_t shards() const { return shards_; }
   uint64_t counted_shards() const { return counted_shards_; }
