@@ -57,6 +57,22 @@ int64_t ExpiryIndex::next_expiry_ms(int64_t now_ms) try {
   return now_ms;
 }
 
+bool ExpiryIndex::any_between(int64_t from_ms, int64_t end_ms) const {
+  const auto unflushed = unflushed_.lower_bound({from_ms, 0});
+  if (unflushed != unflushed_.end() && unflushed->first < end_ms) return true;
+  std::string from(8, '\0');
+  store_be64(from.data(), static_cast<uint64_t>(from_ms));
+  const std::unique_ptr<ReadView> view = rows_.open_view();
+  const auto cursor = view->cursor(Table::kExpiry);
+  for (bool more = cursor->seek(from); more; more = cursor->next()) {
+    const Result<StoredRow> entry = decode_row(cursor->key(), cursor->value());
+    CHECK(entry.ok(), entry.error().message);
+    if (static_cast<int64_t>(entry->word) >= end_ms) return false;
+    if (read_if_expired(*view, entry->id, end_ms)) return true;
+  }
+  return false;
+}
+
 int64_t ExpiryIndex::take_unflushed(int64_t now_ms, KeyFilter take) {
   for (auto it = unflushed_.begin(); it != unflushed_.end();) {
     if (it->first >= now_ms) return it->first;

@@ -31,6 +31,8 @@ class ExpiryIndex {
   void rewind() { position_.clear(); }
   // A lower bound of the TTLs that expired_keys() has yet to report; INT64_MAX if there are none.
   int64_t next_expiry_ms(int64_t now_ms);
+  // Whether a key expires at or after from_ms, and before end_ms. Throws DamagedData.
+  bool any_between(int64_t from_ms, int64_t end_ms) const;
   // The number of TTLs set since the start.
   uint64_t ttl_writes() const { return ttl_writes_; }
 

@@ -39,6 +39,21 @@ BOOST_FIXTURE_TEST_CASE(the_next_expiry_follows_the_ttl_and_only_changes_count_a
   BOOST_TEST(expiry.next_expiry_ms(2000) == 7000);
 }
 
+BOOST_FIXTURE_TEST_CASE(a_search_by_time_finds_only_current_ttls, Fixture) {
+  const ExpiryIndex& expiry = keyspace->expiry();
+  set("key", "value");
+  for (const int64_t at_ms : {5000, 7000}) {
+    expire(0, "key", at_ms);
+    commit();
+    for (const bool flushed : {false, true}) {
+      if (flushed) flush();
+      BOOST_TEST(expiry.any_between(at_ms, at_ms + 1));
+      BOOST_TEST(!expiry.any_between(1, at_ms));
+      BOOST_TEST(!expiry.any_between(at_ms + 1, 9000));
+    }
+  }
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::lmdb_store

@@ -6,9 +6,19 @@
 #include "server/backup/standby_store.h"
 #include "server/backup/target_commands.h"
 #include "server/commands/data/dump/import_marks.h"
+#include "server/rdb/import_state.h"
 
 namespace capstan::backup {
 namespace {
+
+// A damaged key must not prevent a promotion.
+bool standby_has_held_ttls(Evaluation& evaluation, const TargetState& target) try {
+  return target.role == TargetState::Role::kStandby &&
+         evaluation.keyspace().expiry().any_between(rdb::held_range_start_ms(0),
+                                                    rdb::held_range_start_ms(rdb::kHeldRanges));
+} catch (const lmdb_store::DamagedData&) {
+  return false;
+}
 
 // Each step returns an error for the client, or nothing.
 class StandbySteps {
@@ -57,7 +67,10 @@ class StandbySteps {
     return {};
   }
 
-  std::string_view promote() {
+  std::string_view promote() { return promote_with_marks(false); }
+  std::string_view overfill() { return promote_with_marks(true); }
+
+  std::string_view make_writable() {
     if (target_.loader != 0 || (target_.role == TargetState::Role::kStandby && !state_.promoted))
       return "ERR another process has just changed the target";
     if (copy_.is_handed_over()) return kInstallingError;
@@ -85,6 +98,15 @@ class StandbySteps {
  private:
   using Phase = StagedCopy::Phase;
 
+  std::string_view promote_with_marks(bool over_limit) {
+    std::vector<std::string_view> marks;
+    if (standby_has_held_ttls(evaluation_, target_)) marks.push_back(rdb::kPromotedWithHeldTtls);
+    if (over_limit && target_.role == TargetState::Role::kStandby) marks.push_back(rdb::kPromotedOverLimit);
+    const std::string_view error = make_writable();
+    if (error.empty()) add_stopped_imports(evaluation_, marks);
+    return error;
+  }
+
   void adopt_copy() {
     target_.loading = copy_.cursors.empty();
     target_.source_time_ms = copy_.source_time_ms;
@@ -107,9 +129,10 @@ struct NamedStep {
 };
 
 constexpr NamedStep kSteps[] = {
-    {"status", &StandbySteps::status},   {"abort", &StandbySteps::abort},     {"hold", &StandbySteps::hold},
-    {"install", &StandbySteps::install}, {"open", &StandbySteps::open},       {"fence", &StandbySteps::fence},
-    {"unfence", &StandbySteps::unfence}, {"promote", &StandbySteps::promote}, {"demote", &StandbySteps::demote},
+    {"status", &StandbySteps::status},   {"abort", &StandbySteps::abort},       {"hold", &StandbySteps::hold},
+    {"install", &StandbySteps::install}, {"open", &StandbySteps::open},         {"fence", &StandbySteps::fence},
+    {"unfence", &StandbySteps::unfence}, {"promote", &StandbySteps::promote},   {"demote", &StandbySteps::demote},
+    {"inspect", &StandbySteps::status},  {"overfill", &StandbySteps::overfill},
 };
 
 }  // namespace
@@ -122,7 +145,8 @@ Outcome feed_standby(Call& call, FeedControl& control) {
   const auto copy_id = trailing_numbers<1>(call);
   if (step == std::end(kSteps) || !copy_id) return reply_error(call, kMalformedArgument);
   StandbyStore store(evaluation);
-  if (!store.load()) return Outcome::kFetch;
+  const bool may_mark = step->name == "promote" || step->name == "overfill";
+  if (!store.load() || (may_mark && !import_marks_are_resident(evaluation))) return Outcome::kFetch;
   if (step->name == "install" && evaluation.locks().any_held() &&
       evaluation.locks().delays_write(LockTarget::everything()))
     return Outcome::kAgain;
@@ -131,7 +155,9 @@ Outcome feed_standby(Call& call, FeedControl& control) {
   if (const std::string_view error = (steps.*step->run)(); !error.empty()) return reply_error(call, error);
   store.save();
   if (to_bytes(control.target) != before) write_control(call, control);
-  call.reply().bulk(to_bytes(store.status(control.target)));
+  StandbyStatus status = store.status(control.target);
+  status.has_held_ttls = step->name == "inspect" && standby_has_held_ttls(evaluation, control.target);
+  call.reply().bulk(to_bytes(status));
   return Outcome::kDone;
 }
 
@@ -144,7 +170,7 @@ Outcome promote_shard(Call& call, FeedControl& control) {
   if (control.target.loading && !force) return reply_error(call, kIncompleteError);
   StandbySteps steps(call.eval(), control.target, store, 0);
   steps.fence();
-  steps.promote();
+  steps.make_writable();
   store.save();
   return store_control(call, control);
 }

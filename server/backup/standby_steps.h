@@ -3,13 +3,15 @@
 // repeated.
 //
 //   status    changes nothing
+//   inspect   the same, but also searches a standby for TTLs that an import into its source was holding
 //   abort     discards a decided copy
 //   hold      makes commands wait; from now on the copy must be installed
 //   install   applies the next staged batch
 //   open      ends the wait after the last batch
 //   fence     refuses the loader, and all later links
 //   unfence   accepts links again
-//   promote   makes a fenced shard writable, and discards its staged copy
+//   promote   makes a fenced shard writable, and discards its staged copy; leaves an import mark for held TTLs
+//   overfill  the same, and leaves an import mark that suspends eviction
 //   demote    makes the shard a standby that has its data but no source
 //
 // abort, hold and open change nothing unless the shard has that copy.

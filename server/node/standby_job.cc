@@ -6,6 +6,7 @@
 #include "server/backup/standby_steps.h"
 #include "server/backup/standby_store.h"
 #include "server/backup/target_commands.h"
+#include "server/node/memory_survey.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"
 #include "server/process/log.h"
@@ -21,6 +22,18 @@ constexpr std::string_view kOldStatusStep = "changefeed|status";
 constexpr std::string_view kOldPromoteStep = "capstan|promote";
 constexpr int kStepAttempts = 5;
 
+constexpr std::string_view kHeldTtlsError =
+    "ERR an import into the source is unfinished, so keys have held TTLs and do not expire. Wait for its cut-over, or "
+    "run "
+    "CAPSTAN PROMOTE FORCE and then capstan-admin import --finish";
+constexpr std::string_view kEvictionAdvice =
+    ". To keep all keys, raise maxmemory or set maxmemory-policy noeviction on every node, and repeat the command. To "
+    "accept the loss, run CAPSTAN PROMOTE ALLOW-EVICTION";
+constexpr std::string_view kUnmeasuredError =
+    "TRYAGAIN the standby has not finished comparing its keys with maxmemory; CAPSTAN PROMOTE FORCE does not need that";
+
+bool is_standby(const StandbyStatus& status) { return status.target.role == backup::TargetState::Role::kStandby; }
+
 bool has_batches_left(const StandbyStatus& status) {
   const backup::StagedCopy& copy = status.state.copy;
   return copy.phase == CopyPhase::kInstallingAlone || (copy.is_installing() && copy.installed_pieces < copy.pieces);
@@ -30,7 +43,7 @@ bool has_batches_left(const StandbyStatus& status) {
 Consistency consistency_of_step(std::string_view name, Consistency consistency) {
   const bool is_whole_change = name == "demote" || name == kOldPromoteStep;
   if (!is_whole_change && name != "fence") consistency.id.reset();
-  if (!is_whole_change && name != "promote") consistency.write = {};
+  if (!is_whole_change && name != "promote" && name != "overfill") consistency.write = {};
   return consistency;
 }
 
@@ -76,21 +89,65 @@ void StandbyJob::install_held_copy() {
 
 // ---- changing the role
 
-void StandbyJob::promote(bool force) {
-  force_ = skips_failures_ = force;
+// The data is checked twice: before the fence, so that a refusal leaves the link running, and once it cannot change.
+void StandbyJob::promote(PromoteOptions options) {
+  options_ = options;
+  skips_failures_ = options.force;
   if (worker_.executor().shard(0)->protocol_version() < kRelayProtocol)
-    return run({step(kOldStatusStep, all_), stage(&StandbyJob::check_complete), step(kOldPromoteStep, all_)});
-  run({step("status", all_), stage(&StandbyJob::check_complete), step("fence", first_), step("fence", others_),
-       stage(&StandbyJob::finish_copies), step("install", all_), stage(&StandbyJob::make_writable)});
+    return run({step(kOldStatusStep, all_), stage(&StandbyJob::check_before_fence), step(kOldPromoteStep, all_)});
+  checks_memory_ = !options.allow_eviction;
+  run({step("inspect", all_), stage(&StandbyJob::check_before_fence), step("fence", first_), step("fence", others_),
+       stage(&StandbyJob::finish_copies), step("install", all_), step("inspect", all_), stage(&StandbyJob::check_data),
+       stage(&StandbyJob::make_writable)});
 }
 
-void StandbyJob::check_complete() {
+void StandbyJob::check_before_fence() {
+  const auto begin = [this] {
+    if (!refusal_.empty()) return fail(refusal_);
+    has_effect_ = true;
+    next();
+  };
   const CopyPhase phase = statuses_[0].state.copy.phase;
   const bool has_full_copy = phase == CopyPhase::kDecided || phase == CopyPhase::kInstalling;
-  if (!force_ && !has_full_copy && std::ranges::any_of(statuses_, &StandbyStatus::is_incomplete))
-    return fail(std::string(backup::kIncompleteError));
-  has_effect_ = true;
-  next();
+  options_.force || has_full_copy ? begin() : run({stage(&StandbyJob::check_data), begin});
+}
+
+void StandbyJob::check_data() {
+  const bool has_held_ttls = std::ranges::any_of(statuses_, &StandbyStatus::has_held_ttls);
+  if (options_.force) {
+    if (has_held_ttls) log_warning("promoting with TTLs that an import was holding; run capstan-admin import --finish");
+  } else if (std::ranges::any_of(statuses_, &StandbyStatus::is_incomplete)) {
+    refusal_ = backup::kIncompleteError;
+  } else if (has_held_ttls) {
+    refusal_ = kHeldTtlsError;
+  }
+  // A restore makes its own check, and a cluster that is writable evicts already.
+  refusal_.empty() && checks_memory_&& std::ranges::any_of(statuses_, is_standby) ? check_memory() : next();
+}
+
+void StandbyJob::check_memory() {
+  const auto judge = [this, self = shared_from_this()](const MemorySurvey::Findings& found) {
+    for (const std::string& node : found.silent_nodes)
+      log_warning("CAPSTAN PROMOTE cannot check whether " + node + " evicts keys: it does not answer");
+    checks_memory_ = found.has_limit;  // otherwise a second check would only wait for the silent nodes again
+    if (options_.force) {
+      suspends_eviction_ = !found.excess.empty() || (found.has_limit && !found.complete);
+    } else if (!found.excess.empty()) {
+      refusal_ = "ERR the promoted cluster would evict keys: " + found.excess + std::string(kEvictionAdvice);
+    } else if (!found.complete) {
+      refusal_ = kUnmeasuredError;
+    }
+    if (suspends_eviction_) {
+      log_warning("promoting with eviction suspended until capstan-admin import --finish: " +
+                  (found.excess.empty() ? "the keys are not measured yet" : found.excess));
+    }
+    next();
+  };
+  Shards reachable = all_;
+  std::erase_if(reachable, [this](ShardId shard) { return skipped_[position(shard)]; });
+  const int64_t timeout_ms =
+      consistency_.timeout_ms >= 0 ? consistency_.timeout_ms : worker_.settings().strong_timeout_ms;
+  std::make_shared<MemorySurvey>(worker_, client_, std::move(reachable), timeout_ms, judge)->start();
 }
 
 // Once shard 0 is fenced, no further copy can be decided. Whether a complete one was, only all shards together know.
@@ -103,11 +160,10 @@ void StandbyJob::finish_copies() {
   std::ranges::any_of(statuses_, is_in_doubt) ? fail(skipped_error_) : next();
 }
 
-// A shard can still be incomplete if its copy was aborted, or if the link of the previous release has just met a gap.
+// The second check can fail if a copy was installed or aborted, or if the link has written since the first.
 void StandbyJob::make_writable() {
-  if (force_ || std::ranges::none_of(statuses_, &StandbyStatus::is_incomplete))
-    return run({step("promote", all_), sync()});
-  run({step("unfence", all_), [this] { done_(std::string(backup::kIncompleteError)); }});
+  if (refusal_.empty()) return run({step(suspends_eviction_ ? "overfill" : "promote", all_), sync()});
+  run({step("unfence", all_), [this] { done_(refusal_); }});
 }
 
 void StandbyJob::demote() {
@@ -175,7 +231,7 @@ void StandbyJob::submit(std::string_view name, ShardId shard, int attempts) {
   std::vector<std::string_view> words{"changefeed", "standby", "", name, copy};
   if (name == kOldStatusStep) words = {"changefeed", "status", ""};
   if (name == kOldPromoteStep) words = {"capstan", "promote"};
-  if (name == kOldPromoteStep && force_) words.emplace_back("force");
+  if (name == kOldPromoteStep && options_.force) words.emplace_back("force");
   const CommandSpec& spec = command_by_full_name(std::string(words[0]) + '|' + std::string(words[1]));
   auto task = make_task({{worker_.index(), 0, client_, 0}}, shard, consistency_of_step(name, consistency_), spec,
                         OwnedArguments(words));

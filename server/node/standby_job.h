@@ -22,6 +22,11 @@ class StandbyJob : public std::enable_shared_from_this<StandbyJob> {
   // The error is ready to be replied; empty for success.
   using Done = std::function<void(const std::string& error)>;
 
+  struct PromoteOptions {
+    bool force = false;
+    bool allow_eviction = false;
+  };
+
   // `consistency` is the client's, at the level STRONG. Its timeout is for each step.
   StandbyJob(Worker& worker, uint64_t client, Consistency consistency, Done done);
 
@@ -29,7 +34,7 @@ class StandbyJob : public std::enable_shared_from_this<StandbyJob> {
   void install();
   void install_alone(ShardId shard);
   // Precondition of both: the worker has shard 0.
-  void promote(bool force);
+  void promote(PromoteOptions options);
   void demote();
 
  private:
@@ -52,9 +57,12 @@ class StandbyJob : public std::enable_shared_from_this<StandbyJob> {
 
   void verify_copy();
   void install_held_copy();
-  void check_complete();
+  void check_before_fence();
   void finish_copies();
   void make_writable();
+  // Sets refusal_ if the data is incomplete, has held TTLs or would be evicted.
+  void check_data();
+  void check_memory();
 
   Worker& worker_;
   const uint64_t client_;
@@ -68,9 +76,12 @@ class StandbyJob : public std::enable_shared_from_this<StandbyJob> {
   std::vector<bool> skipped_;                    // likewise
   uint64_t copy_ = 0;
   size_t open_calls_ = 0;
-  bool force_ = false;
+  PromoteOptions options_;
+  bool checks_memory_ = false;
+  bool suspends_eviction_ = false;
   bool skips_failures_ = false;  // a shard that fails takes no part in later steps
   bool has_effect_ = false;
+  std::string refusal_;        // of the promotion
   std::string error_;          // of the current step
   std::string skipped_error_;  // of a skipped shard
 };

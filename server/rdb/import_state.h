@@ -27,6 +27,18 @@ constexpr std::optional<ImportState> parse_import_state(std::string_view name) {
   return std::nullopt;
 }
 
+// An import holds a TTL by moving it into one of these ranges, which begin some 170,000 years ahead
+// (server/tools/import/expiry_hold.h).
+inline constexpr int64_t kHeldRangeMs = int64_t{1} << 44;
+inline constexpr int64_t kHeldRanges = 128;
+
+constexpr int64_t held_range_start_ms(int64_t range) { return 5'432'100'000'000'000 + range * kHeldRangeMs; }
+
+// CAPSTAN PROMOTE FORCE leaves the marks of a stopped import with these sources, so that `import --finish` ends its
+// work.
+inline constexpr std::string_view kPromotedWithHeldTtls = "a promotion with held TTLs";
+inline constexpr std::string_view kPromotedOverLimit = "a promotion above maxmemory";
+
 // Whether a write that succeeded on the source has failed on the target, by its name in lower case and its RESP reply.
 constexpr bool has_failed(std::string_view command, std::string_view reply) {
   return reply.starts_with('-') || (reply == ":0\r\n" && (command == "copy" || command == "move"));

@@ -38,10 +38,11 @@ void StandbyStatus::encode(Encoder& out) const {
   state.encode(out);
   out.varint(weak_records);
   out.varint(stored_pieces);
+  out.u8(has_held_ttls);
 }
 
 StandbyStatus StandbyStatus::decode(Decoder& in) {
-  return {TargetState::decode(in), StandbyState::decode(in), in.varint(), in.varint()};
+  return {TargetState::decode(in), StandbyState::decode(in), in.varint(), in.varint(), in.u8() != 0};
 }
 
 void Erasure::encode(Encoder& out) const {

@@ -56,6 +56,7 @@ struct StandbyStatus {
   StandbyState state;
   uint64_t weak_records = 0;  // now
   uint64_t stored_pieces = 0;
+  bool has_held_ttls = false;  // only the step `inspect` sets it
 
   bool refuses_link() const { return state.promoted && target.loader == 0; }
   bool is_incomplete() const { return target.loading && !state.copy.is_installing(); }

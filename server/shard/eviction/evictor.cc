@@ -30,8 +30,8 @@ bool Evictor::turn(int64_t monotonic_ms, int64_t now_ms) {
   // After this long, a follower assumes that the leader is unreachable or has a higher limit.
   constexpr int64_t kFollowerPatienceMs = 5000;
   const bool wanted = catalog_.options().evicts() || catalog_.options().policy.order == EvictionPolicy::Order::kLfu;
-  const bool enabled = !awaits_confirmation() && wanted && !records_.read_only() &&
-                       !shard_.keyspace->meta().rebuilding() && (!shard_.clustered || shard_.member);
+  const bool enabled =
+      !awaits_confirmation() && wanted && !shard_.keyspace->meta().rebuilding() && (!shard_.clustered || shard_.member);
   monotonic_ms_ = monotonic_ms;
   const bool more = catalog_.turn(monotonic_ms, enabled);
   if (!std::exchange(was_enabled_, enabled) && !enabled) return false;
@@ -63,8 +63,10 @@ void Evictor::refresh_next_expiry(int64_t time_ms) {
 }
 
 // An import writes a collection in pieces, and follows changes to keys, so none may go missing before it has ended.
+// A standby follows its source's evictions. It measures its keys all the same, because CAPSTAN PROMOTE needs their
+// size.
 void Evictor::update_limit(int64_t time_ms) {
-  if (has_import_marks(*shard_.keyspace)) {
+  if (records_.read_only() || has_import_marks(*shard_.keyspace)) {
     node_is_full_ = false;
     return catalog_.set_limits(UINT64_MAX, INT64_MAX);
   }

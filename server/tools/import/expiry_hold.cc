@@ -5,15 +5,14 @@
 #include "base/hash.h"
 #include "base/ids.h"
 #include "base/number_text.h"
+#include "server/rdb/import_state.h"
 
 namespace capstan::tools {
 namespace {
 
-// Times before the year 2527 move to one of the ranges that begin some 170,000 years ahead. Later ones need no hold.
-constexpr int64_t kHeldRangeMs = int64_t{1} << 44;
-constexpr int64_t kHeldRanges = 128;
-
-constexpr int64_t range_start_ms(int64_t range) { return 5'432'100'000'000'000 + range * kHeldRangeMs; }
+using rdb::held_range_start_ms;
+using rdb::kHeldRangeMs;
+using rdb::kHeldRanges;
 
 resp::Reply read_success(RespSocket& socket) {
   const resp::Reply reply = socket.read_reply();
@@ -48,8 +47,8 @@ uint64_t release_ranges(WritePipeline& target, int64_t first, int64_t end) {
       const std::vector<resp::Reply> keys = resp::array_items(parts.at(1));
       const std::vector<int64_t> times = read_expiry_times(socket, keys);
       for (size_t i = 0; i < keys.size(); ++i) {
-        if (times[i] < range_start_ms(first) || times[i] >= range_start_ms(end)) continue;
-        target.add({"PEXPIREAT", keys[i].text, std::to_string((times[i] - range_start_ms(0)) % kHeldRangeMs)});
+        if (times[i] < held_range_start_ms(first) || times[i] >= held_range_start_ms(end)) continue;
+        target.add({"PEXPIREAT", keys[i].text, std::to_string((times[i] - held_range_start_ms(0)) % kHeldRangeMs)});
         ++released;
       }
       cursor = parts[0].text;
@@ -63,14 +62,15 @@ uint64_t release_ranges(WritePipeline& target, int64_t first, int64_t end) {
 
 ExpiryHold::ExpiryHold(std::string_view source) : range_(static_cast<int64_t>(hash64(source) % kHeldRanges)) {}
 
+// Times after the year 2527 need no hold.
 int64_t ExpiryHold::hold(int64_t expire_at_ms) {
   if (expire_at_ms >= kHeldRangeMs) return expire_at_ms;
   holds_any_ = true;
-  return std::max<int64_t>(expire_at_ms, 0) + range_start_ms(range_);
+  return std::max<int64_t>(expire_at_ms, 0) + held_range_start_ms(range_);
 }
 
 bool ExpiryHold::is_held(int64_t expire_at_ms) {
-  return expire_at_ms >= range_start_ms(0) && expire_at_ms < range_start_ms(kHeldRanges);
+  return expire_at_ms >= held_range_start_ms(0) && expire_at_ms < held_range_start_ms(kHeldRanges);
 }
 
 uint64_t ExpiryHold::release(WritePipeline& target) const {

@@ -31,6 +31,10 @@ bool is_unavailable(std::string_view error) {
 bool is_superseded(std::string_view error) { return error.find("ERR another process") != std::string_view::npos; }
 
 std::string UnfinishedImport::describe() const {
+  if (source == rdb::kPromotedWithHeldTtls)
+    return "the promoted cluster has TTLs that an import was holding; those keys do not expire until import --finish";
+  if (source == rdb::kPromotedOverLimit)
+    return "the promoted cluster's keys may exceed its maxmemory; it evicts nothing until import --finish";
   const std::string name = "the import of " + source;
   const std::string kept = snapshot.empty() ? "" : ", kept in " + snapshot;
   // The lease outlasts a killed importer, so the operator may need the file's name even now.

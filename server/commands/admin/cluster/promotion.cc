@@ -35,9 +35,17 @@ Outcome start_standby_job(Call& call, std::function<void(StandbyJob&)> start) {
 
 Outcome capstan_promote(Call& call) {
   if (call.session == nullptr) return backup::with_control<backup::promote_shard>(call);
-  const bool force = call.args.size() == 3 && same_word(call.args[2], "force");
-  if (call.args.size() > 2 && !force) return reply_syntax_error(call);
-  return start_standby_job(call, [force](StandbyJob& job) { job.promote(force); });
+  StandbyJob::PromoteOptions options;
+  for (size_t i = 2; i < call.args.size(); ++i) {
+    if (same_word(call.args[i], "force")) {
+      options.force = true;
+    } else if (same_word(call.args[i], "allow-eviction")) {
+      options.allow_eviction = true;
+    } else {
+      return reply_syntax_error(call);
+    }
+  }
+  return start_standby_job(call, [options](StandbyJob& job) { job.promote(options); });
 }
 
 Outcome capstan_demote(Call& call) {

@@ -5,7 +5,7 @@
 
 namespace capstan {
 
-// CAPSTAN PROMOTE [FORCE]
+// CAPSTAN PROMOTE [FORCE] [ALLOW-EVICTION]
 Outcome capstan_promote(Call& call);
 // CAPSTAN DEMOTE
 Outcome capstan_demote(Call& call);

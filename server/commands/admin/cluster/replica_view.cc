@@ -1,9 +1,8 @@
 #include "server/commands/admin/cluster/replica_view.h"
 
-#include <set>
-
 #include "resp/reply.h"
 #include "server/client/client_host.h"
+#include "server/node/replica_nodes.h"
 
 namespace capstan {
 namespace {
@@ -53,16 +52,6 @@ std::unique_ptr<Task> replica_view_task(const RequestOrigin& origin, ShardId sha
   }
   const BasicConsistency local{.level = Level::kLocal, .timeout_ms = kTimeoutMs};
   return make_task(origin, shard, {local}, command_by_full_name("exec"), std::move(reads));
-}
-
-std::vector<std::string> replica_nodes(ClientHost& owner, ShardId shard) {
-  if (!owner.settings().cluster) return {"local"};
-  if (owner.executor().shard(shard) == nullptr) return {owner.settings().cluster->me};
-  std::set<std::string> nodes;
-  const ShardStatus status = owner.executor().shards().status(*owner.executor().shard(shard));
-  for (const ReplicaStatus& replica : status.replicas) nodes.insert(replica.node);
-  if (nodes.empty()) return {owner.settings().cluster->me};  // which answers why it has no replica
-  return {nodes.begin(), nodes.end()};
 }
 
 void ask_replicas(ClientHost& owner, const RequestOrigin& origin, ShardId shard, std::string_view key,

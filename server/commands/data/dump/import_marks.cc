@@ -52,7 +52,7 @@ std::optional<ImportMarks> read_marks(Evaluation& eval) try {
   return ImportMarks{{.source = "an unknown source"}};
 }
 
-void write_marks(Call& call, const ImportMarks& marks) {
+void write_marks(Evaluation& eval, const ImportMarks& marks) {
   std::string bytes;
   Encoder out(bytes);
   for (const ImportMark& mark : marks) {
@@ -64,14 +64,14 @@ void write_marks(Call& call, const ImportMarks& marks) {
     out.bytes(mark.snapshot);
   }
   if (marks.empty()) {
-    call.eval().effects().remove(kFeedDatabase, kImportMarksKey);
+    eval.effects().remove(kFeedDatabase, kImportMarksKey);
   } else {
-    call.eval().strings().set(KeyRef(kFeedDatabase, kImportMarksKey), call.eval().keep(bytes));
+    eval.strings().set(KeyRef(kFeedDatabase, kImportMarksKey), eval.keep(bytes));
   }
 }
 
 Outcome store_marks(Call& call, const ImportMarks& marks) {
-  write_marks(call, marks);
+  write_marks(call.eval(), marks);
   call.reply().ok();
   return Outcome::kDone;
 }
@@ -160,13 +160,23 @@ void note_import_result(const CommandSpec& spec, Call& call, size_t reply_start)
   const auto mark = find_mark(marks, call.importer);
   if (mark == marks.end() || mark->state >= ImportState::kStale) return;
   mark->state = ImportState::kStale;
-  write_marks(call, marks);
+  write_marks(call.eval(), marks);
 }
 
 bool remove_import_marks(Call& call) {
   if (call.importer != 0 || !has_import_marks(call.eval())) return false;
   call.eval().effects().remove(kFeedDatabase, kImportMarksKey);
   return true;
+}
+
+bool import_marks_are_resident(Evaluation& eval) { return read_marks(eval).has_value(); }
+
+void add_stopped_imports(Evaluation& eval, std::span<const std::string_view> sources) {
+  if (sources.empty()) return;
+  ImportMarks marks = read_marks(eval).value();
+  for (const std::string_view source : sources)
+    marks.push_back({.state = ImportState::kStopped, .online = true, .source = std::string(source)});
+  write_marks(eval, marks);
 }
 
 Outcome change_import_mark(Call& call) {

@@ -29,6 +29,10 @@ void note_import_result(const CommandSpec& spec, Call& call, size_t reply_start)
 // For a command that discards all keys of the shard. A running importer is refused from then on. Returns whether
 // there were marks.
 bool remove_import_marks(Call& call);
+// If this is false, the command has to return Outcome::kFetch before it adds marks.
+bool import_marks_are_resident(Evaluation& eval);
+// Adds marks that let clients and backups pass. They suspend eviction until `import --finish` removes them.
+void add_stopped_imports(Evaluation& eval, std::span<const std::string_view> sources);
 
 // RDB.IMPORT and RDB.IMPORTS.
 Outcome change_import_mark(Call& call);

@@ -1,0 +1,152 @@
+"""Promoting a standby that would evict keys, or whose source has an unfinished import."""
+
+import re
+import tempfile
+
+from testbed.backup_tools import PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, run_all
+from testbed.cluster import CALM, error_word, local
+from testbed.harness import wait_for
+from testbed.import_tools import SOURCE, following, run_import
+
+from suites.backup import back_up
+from suites.backup_eviction import CACHE, KEYS, field, large_source
+from suites.standby import MARKERS, catch_up, link, promote
+
+SETTINGS = [word for pair in CACHE.items() for word in pair]
+
+
+def setup(context):
+    context.require_capstan()
+
+
+def refusal(node, *options):
+    reply = node.call("CAPSTAN", "PROMOTE", *options)
+    assert error_word(reply) == "ERR" and figure(node, "standby") == 1, reply
+    return reply.value.decode()
+
+
+def problems(context, node):
+    return " ".join(attempt(context, "-h", node.host, "-p", node.port, "status")["problems"])
+
+
+def overfull_standby(context):
+    source, target = large_source(context), context.server({"shards": "2"})
+    with link(context, [source], [target]) as tool:
+        catch_up(tool, source, target)
+    run_all(target, [("CONFIG", "SET", *SETTINGS)])
+    return source, target
+
+
+def wait_for_eviction(node):
+    wait_for(lambda: node.call("DBSIZE").value < KEYS, "the promoted cluster evicts", PATIENCE_S)
+
+
+def test_a_source_that_has_outgrown_its_standby(context):
+    source, target = context.server(CACHE), context.server({**CACHE, "shards": "3", "io-threads": "2"})
+    with link(context, [source], [target]) as tool:
+        catch_up(tool, source, target)
+        source.call("CONFIG", "SET", "maxmemory", "20mb")
+        run_all(source, [("SET", n, "%01000d" % n) for n in range(KEYS)])
+        catch_up(tool, source, target)
+        needed = int(re.search(r"would evict keys: the keys need (\d+) bytes", refusal(target))[1])
+        assert field(target, "memory", "maxmemory_used") == needed
+        catch_up(tool, source, target)  # the refusal has not ended the link
+        target.call("CONFIG", "SET", "maxmemory", needed)
+        promote(target)
+        assert tool.report()["promoted"]
+    assert_same(dump(target), dump(source))
+    assert not problems(context, target)
+
+
+def test_eviction_needs_consent(context):
+    _, target = overfull_standby(context)
+    assert "ALLOW-EVICTION" in refusal(target)
+    assert run_all(target, [("CAPSTAN", "PROMOTE", "ALLOW-EVICTION")]) == [b"OK"]
+    wait_for_eviction(target)
+    assert not problems(context, target)
+
+
+def test_force_keeps_all_keys_until_the_operator_decides(context):
+    source, target = overfull_standby(context)
+    assert run_all(target, [("CAPSTAN", "PROMOTE", "FORCE")]) == [b"OK"]
+    target.restart()
+    target.call("CONFIG", "SET", *SETTINGS)
+    assert "exceed its maxmemory" in problems(context, target)
+    assert "--allow-eviction" in run_import(context, target, "--finish")["error"]
+    for node in (source, target):
+        assert run_all(node, [("SET", "later", 1)]) == [b"OK"]
+    assert_same(dump(target), dump(source))
+    with tempfile.TemporaryDirectory() as place:
+        back_up(context, target, place)
+    assert run_import(context, target, "--finish", "--allow-eviction")["ok"]
+    wait_for_eviction(target)
+    assert not problems(context, target)
+
+
+def test_the_limit_of_a_follower_counts(context):
+    source, cluster = large_source(context), context.cluster(3, CALM)
+    leader = cluster.settle()
+    small, entry = cluster.others(leader)
+    cluster.insist(leader, "FLUSHALL")
+    with link(context, [source], cluster.nodes) as tool:
+        catch_up(tool, source, leader)
+    wait_for(lambda: small.call(*local("EXISTS", *MARKERS)).value == len(MARKERS), "the follower has the keys")
+    small.call("CONFIG", "SET", *SETTINGS)
+    assert "bytes on " + small.name in refusal(entry)
+    small.kill()
+    promote(entry)
+    assert_same(dump(entry), dump(source))
+
+
+def test_each_node_needs_memory_only_for_its_shards(context):
+    source, cluster = large_source(context), context.cluster(2, {**CALM, **CACHE, "shards": 8}, replicas=1)
+    entry = cluster.nodes[0]
+    cluster.insist(entry, "FLUSHALL")
+    with Tool(context, "standby", "--from", address(source), "--to", address(entry), "--allow-eviction") as tool:
+        catch_up(tool, source, entry)
+    needed = re.search(r"need (\d+) bytes on", refusal(entry))[1]
+    assert int(needed) == max(field(node, "memory", "maxmemory_used") for node in cluster.nodes)
+    for node in cluster.nodes:
+        node.call("CONFIG", "SET", "maxmemory", needed)
+    promote(entry)
+    assert_same(dump(entry), dump(source))
+
+
+def test_a_full_cache_with_the_same_limit_is_promoted(context):
+    source, target = (context.server({**CACHE, "shards": 3}) for _ in range(2))
+    with link(context, [source], [target]) as tool:
+        run_all(source, [("SET", n, "%01000d" % n) for n in range(KEYS)])
+        tool.wait_for(lambda: field(source, "memory", "maxmemory_used") <= 1 << 20, "the source has evicted")
+        tool.wait_for(lambda: "is following" in tool.log() and dump(target) == dump(source), "the standby has the keys")
+        promote(target)
+
+
+def test_a_promotion_during_an_import(context):
+    redis, source, target = context.reference_server(SOURCE), context.server(), context.server({"shards": "3"})
+    run_all(redis, [("SET", "lasting", 1)])
+    run_all(redis, [("SET", "brief", 1, "EX", 5000)], database=3)
+    with following(context, source, redis), link(context, [source], [target]) as tool:
+        tool.wait_for(lambda: "is following" in tool.log() and dump(target) == dump(source), "the standby has the keys")
+        assert "import --finish" in refusal(target)
+    target.restart()  # the TTL is now on disk only
+    assert "import --finish" in refusal(target, "ALLOW-EVICTION")
+    assert run_all(target, [("CAPSTAN", "PROMOTE", "FORCE"), ("SET", "new", 1)]) == [b"OK", b"OK"]
+    assert "TTLs" in problems(context, target)
+    assert run_import(context, target, "--finish")["restored"] == 1
+    assert 0 < run_all(target, [("TTL", "brief")], database=3)[0] <= 5000
+    assert not problems(context, target)
+
+
+def test_a_promotion_after_the_cut_over(context):
+    redis, source, target = context.reference_server(SOURCE), context.server(), context.server()
+    run_all(redis, [("SET", "brief", 1, "EX", 5000)])
+    with following(context, source, redis) as importer:
+        with link(context, [source], [target]) as tool:
+            tool.wait_for(lambda: target.call("EXISTS", "brief").value == 1, "the standby has the key")
+        target.restart()
+        assert "held TTLs" in refusal(target)
+        assert importer.cut_over()["ok"]
+    with link(context, [source], [target]) as tool:
+        catch_up(tool, source, target)
+        promote(target)
+    assert 0 < target.call("TTL", "brief").value <= 5000 and not problems(context, target)
