@@ -28,8 +28,8 @@ inline constexpr Database kSessionDatabase = 16;
 // Stored Lua code (server/scripting/script_store.h). Written only from kQuorumProtocol on.
 inline constexpr Database kScriptDatabase = 17;
 inline constexpr Database kFunctionDatabase = 18;
-// The cluster map, in shard 0.
-inline constexpr Database kMapDatabase = 19;
+// The cluster map in shard 0, and in every shard its open transactions (server/eval/transaction_rows.h).
+inline constexpr Database kSystemDatabase = 19;
 // A shard's change feed subscribers and standby role (server/backup/feed_control.h). From kQuorumProtocol on.
 inline constexpr Database kFeedDatabase = 20;
 // A copy that is being loaded, and the state of the load (server/backup/standby_store.h).

@@ -6,10 +6,10 @@
 
 namespace capstan::lmdb_store {
 
-void RecordApplier::apply(const Record& record, Replay replay) {
-  const RecordHead head{record.dot, record.hlc, record.context};
+[[gnu::always_inline]] inline void RecordApplier::apply_as(const Record& record, const RecordHead& head,
+                                                           Replay replay) {
   if (!record.clears.empty()) [[unlikely]]
-    apply_clears(record);
+    apply_clears(record, head.context);
   if (history_ != nullptr || !stale_.empty()) [[unlikely]] {
     apply_watched(record, head, replay);
   } else {
@@ -18,13 +18,25 @@ void RecordApplier::apply(const Record& record, Replay replay) {
   meta_.note_applied(record.dot, record.hlc);
 }
 
-void RecordApplier::apply_clears(const Record& record) {
+void RecordApplier::apply(const Record& record, Replay replay) {
+  if (record.evaluated) [[unlikely]]
+    return apply_as_evaluated(record, replay);
+  apply_as(record, {record.dot, record.hlc, record.context}, replay);
+}
+
+[[gnu::noinline]] void RecordApplier::apply_as_evaluated(const Record& record, Replay replay) {
+  Clock seen = record.context;
+  record.limit_to_seen(seen);
+  apply_as(record, {record.dot, record.version_timestamp(), seen}, replay);
+}
+
+void RecordApplier::apply_clears(const Record& record, const Clock& context) {
   // If the context covers every version, no key survives, and LMDB need not be read.
-  if (record.context.covers(meta_.applied())) {
+  if (context.covers(meta_.applied())) {
     clearer_.drop(record.clears);
     ++clears_;
   } else {
-    for (const Database database : record.clears) clearer_.remove_covered(database, record.context);
+    for (const Database database : record.clears) clearer_.remove_covered(database, context);
     clears_ += record.clears.size();
   }
   if (history_ != nullptr) history_->invalidate();

@@ -38,7 +38,9 @@ class RecordApplier {
   void clear_stale();
 
  private:
-  void apply_clears(const Record& record);
+  void apply_as(const Record& record, const RecordHead& head, Replay replay);
+  void apply_as_evaluated(const Record& record, Replay replay);
+  void apply_clears(const Record& record, const Clock& context);
   void apply_watched(const Record& record, const RecordHead& head, Replay replay);
   void apply_key(const KeyEffect& effect, const RecordHead& head, Replay replay);
   void apply_to_lost(const KeyEffect& effect, const RecordHead& head, Replay replay);

@@ -221,6 +221,13 @@ void Effects::own_bytes() {
   rebuild_indexes();
 }
 
+void Effects::forget(Database database, std::string_view key) {
+  const ptrdiff_t index = key_index(database, key);
+  if (index < 0) return;
+  record_.keys.erase(record_.keys.begin() + index);
+  rebuild_indexes();
+}
+
 // No anchor is the record's own dot, because an amendment of its own put changes that put.
 void Effects::move_to(Dot dot) {
   const Dot old = std::exchange(record_.dot, dot);
@@ -244,6 +251,7 @@ std::string& Effects::own_value(ElementEffect& effect) {
   record_.dot = {};
   record_.hlc = {};
   record_.context.clear();
+  record_.evaluated.reset();
   record_.clears.clear();
   record_.keys.clear();
   if (record_.keys.capacity() > kKeptKeys) record_.keys.shrink_to_fit();

@@ -52,6 +52,8 @@ class Effects {
   std::string_view keep(std::string_view bytes);
   // Copies every key, id and value that is still borrowed, so that the effects can outlive the commands' arguments.
   void own_bytes();
+  // Takes back everything that the record does to the key.
+  void forget(Database database, std::string_view key);
   // Gives the record another dot. References to the record's own versions follow.
   void move_to(Dot dot);
 

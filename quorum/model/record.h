@@ -100,6 +100,16 @@ struct KeyEffect {
   absl::InlinedVector<ElementEffect, 2> elements;  // room for a SET with a TTL
 };
 
+// A shard's part of a transaction is evaluated some time before it commits. The join treats its effects as if they had
+// been written then, so a weak write in between is concurrent with them (docs/model.md, "Transactions").
+struct EarlierEvaluation {
+  Hlc hlc;  // the timestamp of the record's versions
+  // For each writer of which the context covers more than the evaluation saw: the last record that it saw, or number 0.
+  // Ascending by log.
+  std::vector<Dot> seen;
+  bool operator==(const EarlierEvaluation&) const = default;
+};
+
 struct Record {
   Dot dot;
   Hlc hlc;
@@ -111,8 +121,16 @@ struct Record {
   // Of log R: this writer is gone for good, and its log ends at that number, 0 if nobody has any of it
   // (retired_writers.h).
   std::optional<Dot> retires;
+  // Only in log R, from kTransactionProtocol on. `hlc` is then the commit time, which all shards' parts share.
+  std::optional<EarlierEvaluation> evaluated;
 
   bool has_effect() const { return !clears.empty() || !keys.empty(); }
+  Hlc version_timestamp() const { return evaluated ? evaluated->hlc : hlc; }
+  // Turns the record's context into the clock of the versions that its effects replace.
+  void limit_to_seen(Clock& clock) const {
+    if (!evaluated) return;
+    for (const Dot& last : evaluated->seen) clock.set(last.log, last.number);
+  }
 };
 
 // Encodes all but the log, which whoever stores or sends the record names once for many (grammar: lmdb-store/FORMAT.md,

@@ -14,7 +14,7 @@ namespace {
 using Action = ElementEffect::Action;
 
 // First byte of a record's body.
-enum RecordFlag : uint8_t { kOwnContext = 1, kClears = 2, kRetires = 4 };
+enum RecordFlag : uint8_t { kOwnContext = 1, kClears = 2, kRetires = 4, kEvaluatedEarlier = 8 };
 // First byte of a key: five bits of database, then these; the two highest bits count the elements.
 constexpr uint8_t kDatabaseBits = 0x1f;
 constexpr uint8_t kRemovesKey = 0x20;
@@ -319,6 +319,28 @@ void decode_retires(Decoder& in, Record& out) {
   if (!may_retire(out.dot.log, writer)) in.fail();
 }
 
+[[gnu::noinline]] void encode_evaluation(const EarlierEvaluation& evaluated, Encoder out) {
+  out.u64(evaluated.hlc.value);
+  out.varint(evaluated.seen.size());
+  for (const Dot& last : evaluated.seen) {
+    out.u64(last.log.value);
+    out.varint(last.number);
+  }
+}
+
+void decode_evaluation(Decoder& in, Record& out) {
+  EarlierEvaluation& evaluated = out.evaluated.emplace();
+  evaluated.hlc.value = in.u64();
+  if (!out.dot.log.agreed()) in.fail();
+  LogId before;
+  for (uint64_t left = in.varint(); left != 0 && in.ok(); --left) {
+    const LogId writer{in.u64()};
+    if (writer <= before || writer.agreed()) in.fail();
+    evaluated.seen.push_back({writer, in.varint()});
+    before = writer;
+  }
+}
+
 }  // namespace
 
 [[gnu::noinline]] void encode_dots(const std::vector<Dot>& dots, Encoder& out) {
@@ -348,7 +370,8 @@ void decode_dots(Decoder& in, std::vector<Dot>& out) {
   const bool own = is_own(context, record.dot.log, record.dot.number);
   out.varint(record.dot.number);
   out.u64(record.hlc.value);
-  out.u8((own ? kOwnContext : 0) | (record.clears.empty() ? 0 : kClears) | (record.retires ? kRetires : 0));
+  out.u8((own ? kOwnContext : 0) | (record.clears.empty() ? 0 : kClears) | (record.retires ? kRetires : 0) |
+         (record.evaluated ? kEvaluatedEarlier : 0));
   if (!own) {
     Encoder clock = out.encoder();
     context.encode(clock);
@@ -362,6 +385,7 @@ void decode_dots(Decoder& in, std::vector<Dot>& out) {
     out.u64(record.retires->log.value);
     out.varint(record.retires->number);
   }
+  if (record.evaluated) encode_evaluation(*record.evaluated, out.encoder());
   out.varint(record.keys.size());
   for (const KeyEffect& key : record.keys) encode_key(key, record.dot.log, out);
 }
@@ -370,12 +394,14 @@ bool decode_record_head_into(LogId log, Decoder& in, Record& out) {
   out.dot = Dot{log, in.varint()};
   out.hlc.value = in.u64();
   const uint8_t flags = in.u8();
-  if (!names_a_record(out.dot) || (flags & ~(kOwnContext | kClears | kRetires)) != 0) in.fail();
+  if (!names_a_record(out.dot) || (flags & ~(kOwnContext | kClears | kRetires | kEvaluatedEarlier)) != 0) in.fail();
   decode_context(in, (flags & kOwnContext) != 0, out);
   out.clears.clear();
   if ((flags & kClears) != 0) decode_clears(in, out);
   out.retires.reset();
   if ((flags & kRetires) != 0) decode_retires(in, out);
+  out.evaluated.reset();
+  if ((flags & kEvaluatedEarlier) != 0) decode_evaluation(in, out);
   return in.ok();
 }
 

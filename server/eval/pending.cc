@@ -17,6 +17,9 @@ bool replaces_by_string(const KeyEffect& effect) {
          effect.elements[0].action == ElementEffect::Action::kPut;
 }
 
+// EarlierEvaluation::seen plays no part here: the keys of such a record stay locked until it is applied.
+RecordHead head_of(const Record& record) { return {record.dot, record.version_timestamp(), record.context}; }
+
 }  // namespace
 
 // The pending state of a damaged key is wrong unless a record replaces the key. Marking it as lost hides that state.
@@ -107,14 +110,14 @@ void PendingKeys::add(const Record& record) {
 void PendingKeys::add(const Record& record, const KeyEffect& effect) try {
   if (replaces_by_string(effect)) {
     PendingKey fresh(keyspace_);
-    fresh.state_.apply(effect, {record.dot, record.hlc, record.context}, Replay::kNo);
+    fresh.state_.apply(effect, head_of(record), Replay::kNo);
     fresh.last_ = record.dot.number;
     keys_.insert_or_assign(Name{effect.database, std::string(effect.key)}, std::move(fresh));
     return;
   }
   PendingKey& pending = touch(effect.database, effect.key);
   if (pending.collection_) pending.collection_->lay_over(row(effect.database, effect.key));
-  join(pending, effect, {record.dot, record.hlc, record.context});
+  join(pending, effect, head_of(record));
   pending.last_ = record.dot.number;
 } catch (const lmdb_store::DamagedData&) {
   keyspace_.damage().mark_lost(effect.database, effect.key);
@@ -185,7 +188,7 @@ void PendingKeys::rejoin_collections(EachPending each_pending) {
 
 void PendingKeys::rejoin(PendingKey& pending, const KeyEffect& effect, const Record& record) try {
   pending.last_ = record.dot.number;
-  pending.join(effect, {record.dot, record.hlc, record.context});
+  pending.join(effect, head_of(record));
 } catch (const lmdb_store::DamagedData&) {
   keyspace_.damage().mark_lost(effect.database, effect.key);
   pending = PendingKey(keyspace_);

@@ -28,6 +28,7 @@ void State::apply(const Record& record, Replay replay) {
 void State::join(const Record& record, Replay replay) {
   Clock context = record.context;
   retired_.complete(context);
+  record.limit_to_seen(context);
   for (const Database database : record.clears) {
     for (auto at = keys_.lower_bound(Key(database, "")); at != keys_.end() && at->first.first == database;) {
       const auto next = std::next(at);
@@ -36,7 +37,7 @@ void State::join(const Record& record, Replay replay) {
       at = next;
     }
   }
-  const RecordHead head{record.dot, record.hlc, context};
+  const RecordHead head{record.dot, record.version_timestamp(), context};
   for (const KeyEffect& effect : record.keys) {
     const auto at = keys_.try_emplace(Key(effect.database, effect.key)).first;
     at->second.apply(effect, head, replay);

@@ -90,10 +90,10 @@ bool MapAgent::leads_with_latest_map() {
   if (!enabled() || !shard.replica().can_propose()) return false;
   const consensus::Term term = shard.replica().raft().term();
   if (term == read_term_ && shard.replica().applied_index() < written_index_) return false;
-  if ((term != read_term_ || written_index_ != 0) && shard.keyspace().slots().keys(kMapDatabase) > 0) {
+  if ((term != read_term_ || written_index_ != 0) && shard.keyspace().slots().at(kSystemDatabase, 0).keys > 0) {
     Result<ClusterMap> stored = Error{};
     const auto read = [&](Evaluation& in) {
-      stored = ClusterMap::decode(in.strings().get(KeyRef(kMapDatabase, kMapKey)).value);
+      stored = ClusterMap::decode(in.strings().get(KeyRef(kSystemDatabase, kMapKey)).value);
     };
     if (!evaluate_on_leader(shard, false, read) || !stored || !offer(std::move(*stored))) return false;
   }
@@ -114,7 +114,7 @@ void MapAgent::consider(const ClusterMap& proposal) {
 // A write that finds no room is made again at a later tick.
 void MapAgent::write(const ClusterMap& next) {
   Shard& shard = shards_[0];
-  const auto set = [&](Evaluation& in) { in.strings().set(KeyRef(kMapDatabase, kMapKey), in.keep(next.encode())); };
+  const auto set = [&](Evaluation& in) { in.strings().set(KeyRef(kSystemDatabase, kMapKey), in.keep(next.encode())); };
   if (evaluate_on_leader(shard, true, set)) written_index_ = shard.replica().raft().log().last();
 }
 
