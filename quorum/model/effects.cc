@@ -221,11 +221,8 @@ void Effects::own_bytes() {
   rebuild_indexes();
 }
 
-void Effects::forget(Database database, std::string_view key) {
-  const ptrdiff_t index = key_index(database, key);
-  if (index < 0) return;
-  record_.keys.erase(record_.keys.begin() + index);
-  rebuild_indexes();
+void Effects::forget(absl::FunctionRef<bool(const KeyEffect&)> matches) {
+  if (std::erase_if(record_.keys, matches) != 0) rebuild_indexes();
 }
 
 // No anchor is the record's own dot, because an amendment of its own put changes that put.

@@ -7,6 +7,7 @@
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
+#include <absl/functional/function_ref.h>
 
 #include <deque>
 #include <memory>
@@ -52,8 +53,8 @@ class Effects {
   std::string_view keep(std::string_view bytes);
   // Copies every key, id and value that is still borrowed, so that the effects can outlive the commands' arguments.
   void own_bytes();
-  // Takes back everything that the record does to the key.
-  void forget(Database database, std::string_view key);
+  // Takes back everything that the record does to the keys that match.
+  void forget(absl::FunctionRef<bool(const KeyEffect&)> matches);
   // Gives the record another dot. References to the record's own versions follow.
   void move_to(Dot dot);
 

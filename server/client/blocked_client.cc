@@ -9,11 +9,6 @@
 namespace capstan {
 namespace {
 
-void end_at_shard(ClientHost& host, uint64_t client, ShardId shard, Unblock how) {
-  host.post(host.owner(shard),
-            [client, shard, how](ClientHost& owner) { owner.executor().unblock(client, shard, how); });
-}
-
 bool is_timeout_reply(std::string_view reply) { return reply == "*-1\r\n" || reply == "_\r\n"; }
 
 class WaitingAtShard : public BlockedCommand {
@@ -24,7 +19,9 @@ class WaitingAtShard : public BlockedCommand {
   // It may have been served already: only the reply says.
   void unblock(bool with_error, Unblocked done) override {
     asked_.push_back(std::move(done));
-    end_at_shard(session_.host, session_.id, shard_, with_error ? Unblock::kWithError : Unblock::kAsTimeout);
+    const Unblock how = with_error ? Unblock::kWithError : Unblock::kAsTimeout;
+    if (!session_.host.spanning_waits().unblock(session_.id, how))
+      end_at_shard(session_.host, session_.id, shard_, how);
   }
 
   void answered(std::string_view reply) { tell(is_timeout_reply(reply) || reply.starts_with(kUnblockedReply)); }
@@ -41,7 +38,13 @@ class WaitingAtShard : public BlockedCommand {
 
 }  // namespace
 
+void end_at_shard(ClientHost& host, uint64_t client, ShardId shard, Unblock how) {
+  host.post(host.owner(shard),
+            [client, shard, how](ClientHost& owner) { owner.executor().unblock(client, shard, how); });
+}
+
 void client_blocks(ClientHost& host, uint64_t client, ShardId shard) {
+  if (!host.spanning_waits().on_blocked(client, shard)) return;
   Connection* const connection = host.clients().find(client);
   if (connection == nullptr) return end_at_shard(host, client, shard, Unblock::kAbandoned);
   if ((host.flags() & kShuttingDown) != 0) return end_at_shard(host, client, shard, Unblock::kAsTimeout);

@@ -15,6 +15,9 @@ namespace capstan {
 // The client's command begins to wait, or does again. A client that is gone by now takes nothing.
 void client_blocks(ClientHost& host, uint64_t client, ShardId shard);
 
+// Ends the client's command at that shard, unless it has been served.
+void end_at_shard(ClientHost& host, uint64_t client, ShardId shard, Unblock how);
+
 // Task::on_done of every blocking command.
 void answer_blocking(ClientHost& host, Task& task, std::string_view reply);
 

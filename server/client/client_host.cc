@@ -6,6 +6,7 @@
 #include "server/client/blocked_client.h"
 #include "server/client/monitor.h"
 #include "server/client/tracking/client_tracking.h"
+#include "server/execution/transactions/transaction_manager.h"
 
 namespace capstan {
 namespace {
@@ -105,11 +106,59 @@ void ClientHost::finish_task(std::unique_ptr<Task> task, std::string_view reply)
   // These belong to the shard's worker.
   task->read_ticket = {};
   task->state.reset();
+  task->reservations.reset();
   const uint32_t to = task->reply_to.worker;
   post(to, [task = std::move(task), bytes = std::string(reply)](ClientHost& origin) {
-    task->on_done(origin, *task, bytes);
+    origin.note_positions(*task);
+    task->on_done ? task->on_done(origin, *task, bytes) : origin.deliver(task->reply_to, bytes, 0);
   });
 }
+
+// These messages reach the shards' workers before the client's next command.
+void ClientHost::note_positions(const Task& task) {
+  if (task.positions.empty() || clients_.find(task.reply_to.client) == nullptr) return;
+  for (const auto& [shard, position] : task.positions) {
+    auto note = [key = ClientShard(task.reply_to.client, shard), at = position](ClientHost& worker) {
+      worker.executor_.sessions().transaction_ended(key, at);
+    };
+    owner(shard) == index() ? note(*this) : post(owner(shard), note);
+  }
+}
+
+void ClientHost::submit_to_owner(std::unique_ptr<Task> task) {
+  const unsigned worker = owner(task->shard);
+  submit(worker, std::move(task));
+}
+
+void ClientHost::finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) {
+  const uint64_t place = task->reply_to.place;
+  if (task->reply_to.worker == index()) return executor_.transactions().client().receive(place, reply);
+  post(task->reply_to.worker, [place, bytes = std::string(reply)](ClientHost& sender) {
+    sender.executor_.transactions().client().receive(place, bytes);
+  });
+}
+
+void ClientHost::collect_unsettled_writes(uint64_t client, absl::AnyInvocable<void(ShardClocks)> done) {
+  // Only this worker touches it.
+  struct Collection {
+    size_t awaited;
+    ShardClocks writes;
+    absl::AnyInvocable<void(ShardClocks)> done;
+  };
+  const auto collection = std::make_shared<Collection>(Collection{owners_.size(), {}, std::move(done)});
+  for (const unsigned worker : owners_) {
+    post(worker, [client, collection, asker = index()](ClientHost& other) {
+      other.post(asker,
+                 [collection, writes = other.executor_.sessions().unsettled_writes(client)](ClientHost&) mutable {
+                   collection->writes.merge(writes);
+                   if (--collection->awaited == 0)
+                     std::exchange(collection->done, nullptr)(std::move(collection->writes));
+                 });
+    });
+  }
+}
+
+void ClientHost::count_weak_transaction() { ++executor_.transactions().statistics().weak_requests; }
 
 void ClientHost::task_blocked(const Task& task) {
   post(task.reply_to.worker,

@@ -20,6 +20,7 @@
 #include "server/client/redirector.h"
 #include "server/client/script_services.h"
 #include "server/client/shared_client_state.h"
+#include "server/client/spanning_waits.h"
 #include "server/execution/executor.h"
 
 namespace capstan {
@@ -63,6 +64,7 @@ class ClientHost final : public ReplySink {
   PubSub& pubsub() { return pubsub_; }
   ClientTracking& tracking() { return *tracking_; }
   MonitorFeed& monitors() { return monitors_; }
+  SpanningWaits& spanning_waits() { return spanning_waits_; }
   ClientSet& clients() { return clients_; }
   uint64_t random() { return random_.next(); }
 
@@ -90,6 +92,10 @@ class ClientHost final : public ReplySink {
   // --- ReplySink
   void deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) override;
   void finish_task(std::unique_ptr<Task> task, std::string_view reply) override;
+  void submit_to_owner(std::unique_ptr<Task> task) override;
+  void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) override;
+  void collect_unsettled_writes(uint64_t client, absl::AnyInvocable<void(ShardClocks)> done) override;
+  void count_weak_transaction() override;
   void task_blocked(const Task& task) override;
   void trace_sync(const TraceContext& parent) override { stats_.operations().trace_sync(parent); }
   void count_forwarded() override { stats_.counters().forwarded_commands.add(); }
@@ -112,6 +118,7 @@ class ClientHost final : public ReplySink {
   void account_waited(WaitingCommand& command, std::string_view reply, uint64_t client);
 
  private:
+  void note_positions(const Task& task);
   void send_to_worker(const ReplyAddress& to, std::string_view reply, uint64_t weight);
   void account_slow(const CommandSpec& spec, const SlowLogWords& words, int64_t elapsed_ns, uint64_t client,
                     unsigned client_worker);
@@ -135,6 +142,7 @@ class ClientHost final : public ReplySink {
   PubSub pubsub_;
   const std::unique_ptr<ClientTracking> tracking_;
   MonitorFeed monitors_;
+  SpanningWaits spanning_waits_{*this};
   ClientSet clients_;  // last: a connection may use the other parts while it is destroyed
 };
 

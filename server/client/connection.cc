@@ -128,6 +128,7 @@ void Connection::give_up_waiting() {
 
 void Connection::announce_departure() {
   if (outstanding() == 0) return;
+  host_.spanning_waits().unblock(session.id, Unblock::kAbandoned);
   for (const unsigned i : host_.owners())
     host_.post(i, [client = session.id](ClientHost& owner) { owner.executor().client_departed(client); });
 }

@@ -25,7 +25,8 @@ bool plainly_fits(const CommandSpec& spec, size_t words) {
   return (spec.flags & kTrailingLevel) == 0 || words <= words_needed(spec) + 1;
 }
 
-constexpr uint32_t kEffectFlags = kWrite | kMayReplicate;
+// Even a script that only reads must not overtake a write, because it may read any shard.
+constexpr uint32_t kEffectFlags = kWrite | kMayReplicate | kScripting;
 
 size_t size_of_words(std::span<const std::string_view> words) {
   size_t bytes = 0;
@@ -275,7 +276,7 @@ uint64_t Dispatcher::open_place(Connection& connection, const CommandSpec& spec,
                                 std::span<const std::string_view> words) {
   const bool may_publish =
       step_.has_effect && ((spec.flags & kScripting) != 0 || host_.pubsub().wanted_event_classes() != 0);
-  connection.order.add(step_, may_publish);
+  connection.order.add(step_, may_publish, spec.is(kInvokesScript));
   const int64_t started_ns = watch_.lap_start_ns();
   watch_.lap_ns();
   return connection.open_place({&spec, step_, started_ns, 0, host_.loggable_words(spec, words)});
@@ -294,6 +295,7 @@ void Dispatcher::run_here(Connection& connection, const CommandSpec& spec, std::
   resp::OutputBuffer& out = connection.begin_reply();
   resp::Writer writer(out, session.protocol, host_.hard_output_bytes(session.has(kSubscribed)));
   Call call = host_.turn().make_call(spec, words, session.database, writer, &state);
+  call.confined = session.is_confined();
   const size_t before = out.size();
   CommandResult result = host_.executor().run(shard, call, consistency, session.id);
   if (!result.replied()) [[unlikely]] {
@@ -371,8 +373,16 @@ bool Dispatcher::route(Connection& connection, Request& request) {
   rules_.complete(request.consistency,
                   CommandChecks::flags_of(session, spec) | (reads_digests ? uint32_t{kReadonly} : 0));
   const bool on_connection = spec.scope == Scope::kConnection;
-  Result<Router::Route> found = on_connection ? Router::Route() : host_.router().route(spec, request.words);
-  const uint32_t target = found && found->parts.empty() ? found->shard : EffectOrder::kSeveralShards;
+  Result<Router::Route> found = find_route(session, request);
+  if (found && found->spans) {
+    // Its parts do not pass through the queues that keep a client's commands in order.
+    if (connection.outstanding() > 0) {
+      session.set(kStalled);
+      return false;
+    }
+    if (std::exchange(request.consistency.level, Level::kStrong) != Level::kStrong) host_.count_weak_transaction();
+  }
+  const uint32_t target = found && found->parts.empty() && !found->spans ? found->shard : EffectOrder::kSeveralShards;
   if (on_connection ? !admit_to_connection(connection, spec, request.words, request.consistency.level)
                     : !admit_to_shard(connection, spec, target, request.consistency)) {
     return false;
@@ -387,16 +397,35 @@ bool Dispatcher::route(Connection& connection, Request& request) {
   if (on_connection) {
     session.effective = request.consistency;
     run_connection_command(connection, spec, request.words);
-    return true;
-  }
-  feed_monitors(session, spec, session.database, arguments_);
-  if (!found) {
-    checks_.reject(connection, found.error().message, &spec);
-  } else if (!refuse_as_unavailable(connection, spec, request.words)) {
-    found->parts.empty() ? send_to_shard(connection, request, found->shard)
-                         : scatter(connection, request, found->parts);
+  } else {
+    dispatch(connection, request, found);
   }
   return true;
+}
+
+Result<Router::Route> route_transaction(const Session& session, Level level) {
+  Router::TransactionRoute route(session.host.router());
+  for (const TransactionCommand& command : session.queue) route.add(*command.spec, command.arguments.words());
+  for (const WatchedKey& key : session.watched) route.add_key(key.name);
+  return route.route(session.host.turn().reach(level, session.is_confined()));
+}
+
+Result<Router::Route> Dispatcher::find_route(const Session& session, const Request& request) const {
+  const Level level = request.consistency.level;
+  const Router& router = host_.router();
+  if (request.spec->scope != Scope::kConnection)
+    return router.route(*request.spec, request.words, host_.turn().reach(level, session.is_confined()));
+  const bool runs_queue = request.spec->is(kRunsTransaction) && router.table().size() > 1;
+  return runs_queue && session.has(kInMulti) && !session.queue_failed ? route_transaction(session, level)
+                                                                      : Router::Route();
+}
+
+void Dispatcher::dispatch(Connection& connection, const Request& request, Result<Router::Route>& found) {
+  feed_monitors(connection.session, *request.spec, connection.session.database, arguments_);
+  if (!found) return checks_.reject(connection, found.error().message, request.spec);
+  if (refuse_as_unavailable(connection, *request.spec, request.words)) return;
+  if (found->spans) return send_spanning(connection, request, found->shard);
+  found->parts.empty() ? send_to_shard(connection, request, found->shard) : scatter(connection, request, found->parts);
 }
 
 void Dispatcher::run_connection_command(Connection& connection, const CommandSpec& spec,
@@ -454,6 +483,17 @@ void Dispatcher::send_to_shard(Connection& connection, const Request& request, S
   }
   const uint64_t place = open_place(connection, *request.spec, request.words);
   send_part(connection, request, id, request.words, connection.session.origin(place));
+}
+
+void Dispatcher::send_spanning(Connection& connection, const Request& request, ShardId home) {
+  Session& session = connection.session;
+  const uint64_t place = open_place(connection, *request.spec, request.words);
+  std::unique_ptr<Task> task = begin_task(connection, request, home, request.words, session.origin(place));
+  session.set(kStalled);
+  task->spans = true;
+  if (session.restricted && task->invokes_script()) task->caller = AccessControl::script_caller(session);
+  if (may_block(*request.spec, request.words)) return host_.spanning_waits().begin(std::move(task));
+  host_.submit(host_.owner(home), std::move(task));
 }
 
 void Dispatcher::scatter(Connection& connection, const Request& request, std::vector<Part>& parts) {

@@ -25,6 +25,9 @@ namespace capstan {
 
 class ClientHost;
 
+// Routes the commands and the watched keys of an EXEC.
+Result<Router::Route> route_transaction(const Session& session, Level level);
+
 // What came from one connection in this turn.
 struct Received {
   Connection* connection;
@@ -82,6 +85,9 @@ class Dispatcher {
   bool run_slowly(Connection& connection);
   bool route(Connection& connection, Request& request);
 
+  Result<Router::Route> find_route(const Session& session, const Request& request) const;
+  void dispatch(Connection& connection, const Request& request, Result<Router::Route>& found);
+
   // These set step_, and stall the connection if the command may not begin yet.
   bool admit_to_shard(Connection& connection, const CommandSpec& spec, uint32_t target,
                       const BasicConsistency& consistency);
@@ -95,6 +101,7 @@ class Dispatcher {
   static void note_write(Session& session, const CommandSpec& spec, Level level);
   void run_connection_command(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
   void send_to_shard(Connection& connection, const Request& request, ShardId shard);
+  void send_spanning(Connection& connection, const Request& request, ShardId home);
   void scatter(Connection& connection, const Request& request, std::vector<Part>& parts);
   void run_here(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words, Shard& shard,
                 const BasicConsistency& consistency);

@@ -1,6 +1,6 @@
 // Makes the effects of a pipeline visible in its order. A shard keeps the order of one client's commands, and a worker
 // that of its publications. Between these paths, a command with an effect waits until the earlier ones are answered.
-// Reads never wait here. Belongs to a connection.
+// A read waits only for a script of another shard, which may turn out to write its keys. Belongs to a connection.
 #pragma once
 
 #include <algorithm>
@@ -36,11 +36,13 @@ class EffectOrder {
 
   // `by_default`: the value of across_shards that the node's directive gives.
   bool must_wait(const Step& next, bool by_default) {
-    holding_ = next.has_effect && conflicts(next, across_shards.value_or(by_default));
+    const bool may_meet_script = has_script_ && next.target != shard_ && next.target <= kSeveralShards;
+    holding_ = (next.has_effect || may_meet_script) && conflicts(next, across_shards.value_or(by_default));
     return holding_;
   }
   // The command has become outstanding. `may_publish`: it is a script, or may cause keyspace notifications.
-  void add(const Step& step, bool may_publish) {
+  void add(const Step& step, bool may_publish, bool is_script = false) {
+    has_script_ |= is_script;
     if (step.target == kChannels) on_channels_ = true;
     if (step.target > kSeveralShards) return;
     shard_ = shard_ == kNoShard || shard_ == step.target ? step.target : kSeveralShards;
@@ -49,7 +51,7 @@ class EffectOrder {
   // All commands have been answered.
   void clear() {
     shard_ = kNoShard;
-    on_channels_ = holding_ = false;
+    on_channels_ = holding_ = has_script_ = false;
     publishing_levels_ = 0;
   }
 
@@ -96,6 +98,7 @@ class EffectOrder {
   // Of the outstanding commands.
   uint32_t shard_ = kNoShard;
   bool on_channels_ = false;
+  bool has_script_ = false;
   unsigned publishing_levels_ = 0;
 
   bool holding_ = false;  // a command waits for them

@@ -13,7 +13,8 @@ ScriptServices::ScriptServices(ClientHost& host) : host_(host) { host.turn().set
 void ScriptServices::configure(const Settings& settings) {
   // Followers wait this long for a leader that is connected but silent.
   const int64_t silence_ms = settings.cluster ? settings.election_timeout_ms + settings.stall_timeout_ms : INT64_MAX;
-  engine_.set_limits({std::min(settings.script_time_limit_ms, silence_ms / 2), settings.script_memory_limit});
+  engine_.set_limits({std::min(settings.script_time_limit_ms, silence_ms / 2), settings.script_memory_limit,
+                      settings.script_time_limit_ms});
 }
 
 void ScriptServices::script_called(const Call& call, int64_t elapsed_ns, std::string_view reply) {

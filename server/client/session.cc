@@ -5,7 +5,8 @@
 namespace capstan {
 
 RequestOrigin Session::origin(uint64_t place, uint32_t part) const {
-  return {{host.index(), part, id, place}, database, protocol, host.hard_output_bytes(has(kSubscribed))};
+  return {{host.index(), part, id, place},          database,      protocol,
+          host.hard_output_bytes(has(kSubscribed)), is_confined(), wrote_alone};
 }
 
 void LaterReply::send(std::string_view bytes) const { host_->deliver(address_, bytes, 0); }

@@ -77,6 +77,8 @@ class Session {
   resp::Protocol protocol = resp::Protocol::kResp2;
   // Where the reply of the command that runs goes if it returns Outcome::kLater.
   ReplyAddress reply_address;
+  // Requests keep to one shard, as in Redis Cluster.
+  bool is_confined() const { return listener == ListenerKind::kRedirect; }
   RequestOrigin origin(uint64_t place, uint32_t part = 0) const;
 
   std::unique_ptr<BlockedCommand> blocked;

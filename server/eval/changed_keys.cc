@@ -15,7 +15,8 @@ void ChangedKeys::add(const KeyRef& key, const ElementEffect& effect) {
   effects.element(key.database, key.name, effect);
   const ElementEffect& net_effect = *effects.find(key.database, key.name, effect.kind, effect.id);
   ChangedKey& changed = cached->second;
-  const bool updated = changed.collection    ? changed.collection->change(net_effect, writes_.head())
+  const bool updated = changed.needs_base    ? false
+                       : changed.collection  ? changed.collection->change(net_effect, writes_.head())
                        : changed.long_string ? changed.long_string->change(effect, writes_.head(), again)
                                              : update_state(changed.state, effect, again);
   if (!updated) cache_.erase(cached);
@@ -55,7 +56,9 @@ bool ChangedKeys::update_state(KeyState& state, const ElementEffect& effect, boo
 ChangedKey* ChangedKeys::join(const KeyRef& key, const KeyEffect& effect, const PendingKey* pending, TableRow* row) {
   const auto [cached, is_new] = cache_.try_emplace({key.database, effect.key});
   ChangedKey& changed = cached->second;
-  if (is_new) {
+  const bool lost_base = std::exchange(changed.needs_base, false) && !removes_all(effect) &&
+                         !lay_over_base(*changed.collection, pending, row, false);
+  if (is_new || lost_base) {
     changed.collection = join_collection(key, effect, pending, row);
     if (!changed.collection) changed.long_string = join_long_string(effect, pending, row);
     if (!changed.collection && !changed.long_string && !join_state(effect, pending, row, changed.state)) {
@@ -72,21 +75,36 @@ ChangedKey* ChangedKeys::join(const KeyRef& key, const KeyEffect& effect, const 
 std::unique_ptr<ChangedCollection> ChangedKeys::join_collection(const KeyRef& key, const KeyEffect& effect,
                                                                 const PendingKey* pending, TableRow* row) {
   auto changed = std::make_unique<ChangedCollection>(keyspace_, key.hash);
-  const bool removed = removes_all(effect);
-  if (!removed && pending != nullptr) {
-    ChangedCollection* const below = pending->collection();
-    if (below == nullptr && pending->exists()) return nullptr;
-    if (below != nullptr && below->exists()) {
-      changed->begin(below->form());
-      changed->lay_over(below->elements(), below->form().count);
-    }
-  } else if (!removed && row != nullptr && !row->absent()) {
-    lmdb_store::CollectionForm form;
-    if (!lmdb_store::parse_collection_form(row->payload(), form)) return nullptr;
-    changed->begin(form);
-    changed->lay_over(row);
-  }
+  if (!removes_all(effect) && !lay_over_base(*changed, pending, row, true)) return nullptr;
   return changed->apply(effect, writes_.head()) ? std::move(changed) : nullptr;
+}
+
+// Returns false if the key below the write set is no collection.
+bool ChangedKeys::lay_over_base(ChangedCollection& changed, const PendingKey* pending, TableRow* row, bool is_new) {
+  if (pending != nullptr) {
+    ChangedCollection* const below = pending->collection();
+    if (below == nullptr || !below->exists()) return below != nullptr || !pending->exists();
+    if (is_new) changed.begin(below->form());
+    changed.lay_over(below->elements(), below->form().count);
+  } else if (row != nullptr && !row->absent()) {
+    lmdb_store::CollectionForm form;
+    if (!lmdb_store::parse_collection_form(row->payload(), form)) return false;
+    if (is_new) changed.begin(form);
+    changed.lay_over(row);
+  }
+  return true;
+}
+
+ChangedKeys::Cache ChangedKeys::take_large_collections() {
+  constexpr uint64_t kLargeElements = 1000;
+  Cache large;
+  for (auto& [key, changed] : cache_) {
+    if (!changed.collection || changed.collection->form().count < kLargeElements) continue;
+    changed.needs_base = true;
+    large.emplace(key, std::move(changed));
+  }
+  cache_.clear();
+  return large;
 }
 
 // Returns nullptr unless the effect amends a long string.

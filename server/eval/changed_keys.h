@@ -25,10 +25,13 @@ struct ChangedKey {
   std::unique_ptr<ChangedCollection> collection;
   std::unique_ptr<ChangedString> long_string;
   KeyState state;
+  bool needs_base = false;  // the collection has outlived the row or pending key that it lay over
 };
 
 class ChangedKeys {
  public:
+  using Cache = absl::flat_hash_map<std::pair<Database, std::string_view>, ChangedKey>;
+
   ChangedKeys(lmdb_store::Keyspace& keyspace, WriteSet& writes, RowReader& rows, Dependencies& dependencies,
               const ConflictResolver& conflicts)
       : keyspace_(keyspace), writes_(writes), rows_(rows), dependencies_(dependencies), conflicts_(conflicts) {}
@@ -46,6 +49,11 @@ class ChangedKeys {
   void watch(Database database);
   std::vector<std::string_view> take_changed_names() { return std::exchange(changed_names_, {}); }
 
+  // For a write set that is suspended: takes out the large collections, which would be slow to join again. Their keys
+  // must not change until restore().
+  Cache take_large_collections();
+  void restore(Cache collections) { cache_ = std::move(collections); }
+
   // Drops the cached copies, and ends watch().
   void reset() {
     if (!cache_.empty()) cache_.clear();
@@ -61,6 +69,7 @@ class ChangedKeys {
   bool removes_all(const KeyEffect& effect) const { return effect.remove || writes_.effects.clears(effect.database); }
   std::unique_ptr<ChangedCollection> join_collection(const KeyRef& key, const KeyEffect& effect,
                                                      const PendingKey* pending, lmdb_store::TableRow* row);
+  bool lay_over_base(ChangedCollection& changed, const PendingKey* pending, lmdb_store::TableRow* row, bool is_new);
   std::unique_ptr<ChangedString> join_long_string(const KeyEffect& effect, const PendingKey* pending,
                                                   const lmdb_store::TableRow* row);
   bool join_state(const KeyEffect& effect, const PendingKey* pending, const lmdb_store::TableRow* row, KeyState& out);
@@ -71,7 +80,7 @@ class ChangedKeys {
   RowReader& rows_;
   Dependencies& dependencies_;
   const ConflictResolver& conflicts_;
-  absl::flat_hash_map<std::pair<Database, std::string_view>, ChangedKey> cache_;
+  Cache cache_;
   std::optional<Database> watched_;
   std::vector<std::string_view> changed_names_;
 };

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/check.h"
-
 namespace capstan {
 
 void Evaluation::set_protocol_version(ProtocolVersion version) {
@@ -12,7 +10,7 @@ void Evaluation::set_protocol_version(ProtocolVersion version) {
   effects().allow_splice_lists(version >= kQuorumProtocol);
 }
 
-inline void Evaluation::drop_caches() {
+void Evaluation::drop_caches() {
   state_.changes.reset();
   databases_.reset();
   state_.view.invalidate();
@@ -50,7 +48,6 @@ void Evaluation::note_damage(Damage damage) {
 }
 
 WriteSet Evaluation::suspend() {
-  effects().own_bytes();
   WriteSet writes = std::exchange(state_.writes, WriteSet());
   set_protocol_version(protocol_version());  // for the new Effects
   start();
@@ -58,15 +55,18 @@ WriteSet Evaluation::suspend() {
 }
 
 void Evaluation::resume(WriteSet writes, Dot dot, const Clock& context) {
-  CHECK(dot.log == writes.dot().log && dot.number >= writes.dot().number, "a write set resumes later in its own log");
-  writes.effects.move_to(dot);
+  // Extending the context is cheaper than looking up many keys.
+  constexpr size_t kCheckedKeys = 64;
+  if (dot != writes.dot()) writes.effects.move_to(dot);
+  writes.saw_pending |= writes.saw_unsettled;  // a pending record may have settled them since
   Record& record = writes.effects.record();
   record.context = context;
-  const bool covers_all_keys = std::exchange(writes.saw_unsettled, false) || !record.clears.empty();
+  const bool covers_all_keys =
+      std::exchange(writes.saw_unsettled, false) || !record.clears.empty() || record.keys.size() > kCheckedKeys;
   state_.writes = std::move(writes);
   set_protocol_version(protocol_version());  // it may have changed meanwhile
   start();
-  if (covers_all_keys) state_.dependencies.add_all_keys();
+  if (covers_all_keys) return state_.dependencies.add_all_keys();
   for (const KeyEffect& effect : effects().record().keys) state_.dependencies.add_key({effect.database, effect.key});
 }
 

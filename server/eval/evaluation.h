@@ -25,6 +25,16 @@
 
 namespace capstan {
 
+// For a command that finds the names of keys while it runs, which may then be in other shards.
+class ForeignKeys {
+ public:
+  // False: the key is in another shard, and the command returns Outcome::kFetch to get a copy of it.
+  virtual bool is_readable(const KeyRef& key) = 0;
+
+ protected:
+  ~ForeignKeys() = default;
+};
+
 class Evaluation {
  public:
   explicit Evaluation(lmdb_store::Keyspace& keyspace) : state_(keyspace) { set_protocol_version(kNewestProtocol); }
@@ -73,28 +83,35 @@ class Evaluation {
   // Call it when lmdb_store::DamagedData has ended a command.
   void note_damage(Damage damage);
 
-  // Takes the write set out, between two commands, so that other records can be evaluated, proposed and applied. The
-  // result owns all its bytes; dropping it rolls the writes back. Values that were read become invalid.
+  // Takes the write set out, between two commands, so that other records can be evaluated, proposed and applied.
+  // Dropping the result rolls the writes back. It still borrows the commands' arguments, unless those came from keep()
+  // or Effects::own_bytes() was called. Values that were read become invalid.
   WriteSet suspend();
   // In place of begin(): continues a suspended write set, whose writes are visible again.
   //
-  // `dot` and `context` are those of the log's next record, and replace the old ones. The write set's own versions move
-  // to the new dot. At STRONG the context is extended again if the write set had seen unsettled weak writes, or changes
-  // a key that has some now. The timestamp and now_ms() stay, so no key expires in the middle of a transaction.
+  // `dot` and `context` replace the old ones, and the write set's own versions move to the new dot. At STRONG the
+  // context is extended again if the write set had seen unsettled weak writes, or changes a key that has some now. The
+  // timestamp and now_ms() stay, so no key expires in the middle of a transaction.
   //
-  // The caller guarantees:
-  // - The shard and the log are the same, and a leader has stayed in its term.
-  // - No record has changed a key that the write set read or changed, including by expiry, eviction or a clear. Hold a
-  //   shared lock on each key read and an exclusive lock on each key changed; for databases(), lock the database.
+  // No record of log R may have changed a key that the write set read or changed, including by expiry, eviction or a
+  // clear. Hold a shared lock on each key read and an exclusive lock on each key changed; for databases(), lock the
+  // database.
   //
-  // Locks cannot stop the weak writes of other nodes. The context covers one that has arrived meanwhile, so later reads
-  // see it, and the write set's puts and removals overwrite it. An amendment has no effect if its anchor was replaced.
+  // Locks cannot stop weak writes. The context covers one that has arrived meanwhile, so later reads see it, and the
+  // write set's puts and removals overwrite it unless Record::evaluated says otherwise.
   void resume(WriteSet writes, Dot dot, const Clock& context);
+  ChangedKeys& changes() { return state_.changes; }
+  // Call it after taking effects back.
+  void drop_caches();
+
+  // --- keys of other shards
+  // nullptr except while a transaction's branch runs a command.
+  ForeignKeys* foreign_keys() const { return foreign_keys_; }
+  void set_foreign_keys(ForeignKeys* keys) { foreign_keys_ = keys; }
 
  private:
   // Makes the other parts follow a new write set.
   void start();
-  void drop_caches();
 
   EvaluationState state_;
   KeyOperations keys_{state_};
@@ -104,6 +121,7 @@ class Evaluation {
   VersionEditor version_editor_{state_, strings_};
   LockTable locks_;
   KeyUsage* usage_ = nullptr;
+  ForeignKeys* foreign_keys_ = nullptr;
 };
 
 }  // namespace capstan

@@ -9,22 +9,23 @@ bool LockTarget::overlaps(const LockTarget& other) const {
   return !key || !other.key || key->name == other.key->name;
 }
 
-Lock::Lock(LockTable& table, const LockTarget& target, LockMode mode)
-    : table_(table), name_(target.key ? target.key->name : ""), target_(target), mode_(mode) {
+Lock::Lock(LockTable& table, const LockTarget& target, LockMode mode, LockOwner* owner)
+    : table_(table), name_(target.key ? target.key->name : ""), target_(target), mode_(mode), owner_(owner) {
   if (target_.key) target_.key->name = name_;
   table_.insert(*this);
 }
 
 Lock::~Lock() { table_.erase(*this); }
 
-bool LockTable::is_exclusive_user_lock(const Lock& lock) {
-  return lock.mode_ == LockMode::kExclusive && lock.target_.database.value_or(0) < kUserDatabases;
+bool LockTable::is_excluding(const Lock& lock) {
+  return lock.owner_ != nullptr ||
+         (lock.mode_ == LockMode::kExclusive && lock.target_.database.value_or(0) < kUserDatabases);
 }
 
 void LockTable::insert(Lock& lock) {
   (lock.target_.key ? key_locks_[lock.target_.key->hash] : database_locks_).push_back(&lock);
-  ++held_;
-  exclusive_user_locks_ += is_exclusive_user_lock(lock);
+  ++(lock.owner_ != nullptr ? owned_ : held_);
+  excluding_ += is_excluding(lock);
 }
 
 void LockTable::erase(Lock& lock) {
@@ -32,8 +33,8 @@ void LockTable::erase(Lock& lock) {
   Locks& locks = key ? key_locks_[key->hash] : database_locks_;
   locks.erase(std::find(locks.begin(), locks.end(), &lock));
   if (key && locks.empty()) key_locks_.erase(key->hash);
-  --held_;
-  exclusive_user_locks_ -= is_exclusive_user_lock(lock);
+  --(lock.owner_ != nullptr ? owned_ : held_);
+  excluding_ -= is_excluding(lock);
 }
 
 template <typename Test>
@@ -49,28 +50,88 @@ bool LockTable::any_overlapping(const LockTarget& target, Test test) const {
 
 std::unique_ptr<Lock> LockTable::try_lock(const LockTarget& target, LockMode mode, bool strong) {
   const auto conflicts = [mode](const Lock& held) {
-    return mode == LockMode::kExclusive || held.mode_ == LockMode::kExclusive || held.has_waiting_writer_;
+    return held.owner_ == nullptr &&
+           (mode == LockMode::kExclusive || held.mode_ == LockMode::kExclusive || held.has_waiting_writer_);
   };
   if (any_overlapping(target, conflicts) || (stored_ != nullptr && stored_->overlap(target, strong))) return nullptr;
-  return std::unique_ptr<Lock>(new Lock(*this, target, mode));
+  return std::unique_ptr<Lock>(new Lock(*this, target, mode, nullptr));
 }
 
 bool LockTable::is_held(const LockTarget& target) const {
-  return any_overlapping(target, [](const Lock&) { return true; });
+  return any_overlapping(target, [](const Lock& lock) { return lock.owner_ == nullptr; });
 }
 
 bool LockTable::delays_write(const LockTarget& target) {
   bool delayed = false;
   any_overlapping(target, [&delayed](Lock& held) {
-    delayed = held.has_waiting_writer_ = true;
+    if (held.owner_ == nullptr) delayed = held.has_waiting_writer_ = true;
     return false;
   });
   return delayed;
 }
 
 bool LockTable::excludes(const LockTarget& target, bool strong) const {
-  const auto is_exclusive = [](const Lock& held) { return held.mode_ == LockMode::kExclusive; };
+  const auto is_exclusive = [](const Lock& held) {
+    return held.owner_ == nullptr && held.mode_ == LockMode::kExclusive;
+  };
   return (strong && any_overlapping(target, is_exclusive)) || (stored_ != nullptr && stored_->overlap(target, strong));
+}
+
+// ---- owned locks
+
+// Precondition: the lock overlaps the target.
+bool LockTable::covers(const Lock& lock, const LockTarget& target, LockMode mode) {
+  const bool wide_enough = (target.key || !lock.target_.key) && (target.database || !lock.target_.database);
+  return wide_enough && lock.mode_ >= mode;
+}
+
+Lock& LockTable::request(const LockTarget& target, LockMode mode, LockOwner& owner) {
+  Lock* found = nullptr;
+  any_overlapping(target, [&](Lock& lock) {
+    if (lock.owner_ == &owner && covers(lock, target, mode) && (found == nullptr || lock.granted_)) found = &lock;
+    return false;
+  });
+  if (found != nullptr) return *found;
+  Lock& added = *owner.locks_.emplace_back(new Lock(*this, target, mode, &owner));
+  added.granted_ = false;
+  return added;
+}
+
+LockGrant LockTable::acquire(const LockTarget& target, LockMode mode, LockOwner& owner) {
+  Lock& wanted = request(target, mode, owner);
+  if (wanted.granted_) return LockGrant::kGranted;
+  const bool writes = wanted.mode_ == LockMode::kExclusive;
+  bool waits = false;
+  const bool meets_older = any_overlapping(wanted.target_, [&](Lock& other) {
+    if (other.owner_ == &owner) return false;
+    if (other.owner_ == nullptr) {
+      if (writes && other.mode_ == LockMode::kShared) waits = other.has_waiting_writer_ = true;
+      return false;
+    }
+    if (!writes && other.mode_ == LockMode::kShared && !other.owner_->disturbed_ && !other.has_waiting_writer_)
+      return false;
+    waits |= other.granted_;
+    return other.owner_->age_ <= owner.age_;
+  });
+  if (meets_older) return LockGrant::kDie;
+  wanted.granted_ = !waits;
+  return waits ? LockGrant::kWait : LockGrant::kGranted;
+}
+
+bool LockTable::owner_excludes(const LockTarget& target, LockMode mode) {
+  const bool writes = mode == LockMode::kExclusive;
+  return owned_ != 0 && any_overlapping(target, [writes](Lock& lock) {
+           if (lock.owner_ == nullptr || !lock.granted_) return false;
+           lock.has_waiting_writer_ |= writes;
+           return writes || lock.mode_ == LockMode::kExclusive || lock.owner_->disturbed_;
+         });
+}
+
+void LockTable::disturb(const LockTarget& target) {
+  any_overlapping(target, [](const Lock& lock) {
+    if (lock.owner_ != nullptr && lock.granted_) lock.owner_->disturbed_ = true;
+    return false;
+  });
 }
 
 }  // namespace capstan

@@ -1,7 +1,8 @@
-// A shard's locks, shared or exclusive, on a key, a database or everything. A lock has one of two homes:
+// A shard's locks, shared or exclusive, on a key, a database or everything. There are three kinds:
 //
-// - Held locks live in this table and end with their Lock object. A read that takes several loop iterations holds a
+// - Held locks belong to one command, and end with their Lock object. A read that takes several loop iterations holds a
 //   shared lock on its keys, and a bulk write holds an exclusive lock on its staging key.
+// - Owned locks belong to a transaction's branch (LockOwner), and bind only the commands of the Raft log.
 // - Stored locks are exclusive, and live in the keyspace, so they bind every replica and survive a restart. The intent
 //   of a committed bulk write is one.
 //
@@ -11,11 +12,13 @@
 #include <absl/container/flat_hash_map.h>
 #include <absl/container/inlined_vector.h>
 
+#include <compare>
 #include <cstdint>
 #include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "server/eval/key_ref.h"
 
@@ -47,24 +50,58 @@ class StoredLocks {
   ~StoredLocks() = default;
 };
 
+class LockOwner;
 class LockTable;
 
-// A held lock. It must be destroyed before its table.
+// It must be destroyed before its table.
 class Lock {
  public:
   Lock(const Lock&) = delete;
   ~Lock();
 
+  const LockTarget& target() const { return target_; }
+
  private:
   friend class LockTable;
-  Lock(LockTable& table, const LockTarget& target, LockMode mode);
+  Lock(LockTable& table, const LockTarget& target, LockMode mode, LockOwner* owner);
 
   LockTable& table_;
   const std::string name_;
   LockTarget target_;  // views name_
   const LockMode mode_;
+  LockOwner* const owner_;  // nullptr for a held lock
+  bool granted_ = true;     // false: its owner waits for it
   bool has_waiting_writer_ = false;
 };
+
+// Decides conflicts between transactions. The smaller age is the older, and a retry keeps its age.
+struct LockAge {
+  int64_t since_us = 0;
+  uint64_t tie_breaker = 0;
+  auto operator<=>(const LockAge&) const = default;
+};
+
+// The locks of a transaction's branch, or the reservations of a waiting command. They end with it.
+class LockOwner {
+ public:
+  explicit LockOwner(LockAge age) : age_(age) {}
+  LockOwner(const LockOwner&) = delete;
+
+  const std::vector<std::unique_ptr<Lock>>& locks() const { return locks_; }
+  // A weak write has changed a locked key. The owner has not seen that write, so no other STRONG command may see it
+  // first: its shared locks now count as exclusive.
+  bool disturbed() const { return disturbed_; }
+  void set_disturbed(bool disturbed) { disturbed_ = disturbed; }
+
+ private:
+  friend class LockTable;
+
+  const LockAge age_;
+  std::vector<std::unique_ptr<Lock>> locks_;
+  bool disturbed_ = false;
+};
+
+enum class LockGrant : uint8_t { kGranted, kWait, kDie };
 
 class LockTable {
  public:
@@ -84,10 +121,27 @@ class LockTable {
   // As is_held(), and registers a waiting writer with the locks that it finds.
   bool delays_write(const LockTarget& target);
 
-  // --- exclusive locks, which also keep readers out
-  // Whether a held lock may exclude users' keys. Stored locks do not count.
-  bool holds_exclusive_user_lock() const { return exclusive_user_locks_ != 0; }
-  // Whether an exclusive lock overlaps the target. Weak commands (`strong` is false) see only applied stored locks.
+  // --- owned locks
+  // Wait-die: an owner waits for younger ones and for long reads, and has to give up if it meets an older one. After
+  // kWait its request stays in the table, and keeps younger owners out.
+  LockGrant acquire(const LockTarget& target, LockMode mode, LockOwner& owner);
+  // Keeps younger owners out, without ever being granted.
+  void reserve(const LockTarget& target, LockMode mode, LockOwner& owner) { request(target, mode, owner); }
+  // Grants an exclusive lock whatever others hold: prepared branches may have shared the target.
+  void restore(const LockTarget& target, LockOwner& owner) {
+    request(target, LockMode::kExclusive, owner).granted_ = true;
+  }
+  bool any_owned() const { return owned_ != 0; }
+  // Whether a command that needs the target in this mode has to wait for an owner.
+  bool owner_excludes(const LockTarget& target, LockMode mode);
+  // Call it when a weak write to the target is applied.
+  void disturb(const LockTarget& target);
+
+  // --- locks that also keep readers out
+  // Whether a held or owned lock may exclude users' keys. Stored locks do not count.
+  bool may_exclude_user_keys() const { return excluding_ != 0; }
+  // Whether an exclusive held or stored lock overlaps the target. Weak commands (`strong` is false) see only applied
+  // stored locks.
   bool excludes(const LockTarget& target, bool strong) const;
 
  private:
@@ -96,15 +150,19 @@ class LockTable {
 
   void insert(Lock& lock);
   void erase(Lock& lock);
-  static bool is_exclusive_user_lock(const Lock& lock);
-  // Calls `test` for the held locks that overlap the target, until it returns true.
+  // Returns the owner's lock, which it adds as not granted if there is none.
+  Lock& request(const LockTarget& target, LockMode mode, LockOwner& owner);
+  static bool is_excluding(const Lock& lock);
+  static bool covers(const Lock& lock, const LockTarget& target, LockMode mode);
+  // Calls `test` for the held and owned locks that overlap the target, until it returns true.
   template <typename Test>
   bool any_overlapping(const LockTarget& target, Test test) const;
 
   absl::flat_hash_map<uint64_t, Locks> key_locks_;  // by the hash of the name
   Locks database_locks_;                            // on one database or on all
   size_t held_ = 0;
-  size_t exclusive_user_locks_ = 0;
+  size_t owned_ = 0;
+  size_t excluding_ = 0;
   StoredLocks* stored_ = nullptr;
 };
 

@@ -14,7 +14,7 @@ namespace capstan {
 // Whether commands have met damaged data. After kInWrite the effects are incomplete and must not be committed.
 enum class Damage : uint8_t { kNone, kInRead, kInWrite };
 
-// Movable. Inside an Evaluation it borrows the commands' arguments; Evaluation::suspend() returns one that owns them.
+// Movable. It borrows the commands' arguments.
 struct WriteSet {
   Effects effects;            // its record() has the dot, the timestamp, the context and the changed keys
   std::vector<Event> events;  // to publish after the commit

@@ -23,8 +23,8 @@ bool wakes_waiters(const KeyEffect& effect, ElementKind kind) {
 }  // namespace
 
 BlockedTasks::Caller BlockedTasks::caller(const Task& task) {
-  if (task.remote) return {task.reply_to.worker + 1, task.reply_to.place};
-  return {0, task.reply_to.client};
+  if (task.remote) return {task.reply_to.worker + 1, task.reply_to.place, 0};
+  return {0, task.reply_to.client, task.shard};
 }
 
 std::vector<BlockedTasks::Key> BlockedTasks::keys(const Task& task) {

@@ -56,7 +56,7 @@ class BlockedTasks final : public RecordObserver {
   void on_applied(const Record& record) override {
     if (!record.dot.log.agreed()) wake_waiters(record);
   }
-  // A waiter for the key has met a bulk write. The key becomes ready again with retry_deferred().
+  // A waiter for the key has met a lock, or was passed over. The key becomes ready again with retry_deferred().
   void defer(const Key& key) { deferred_.insert(key); }
   void retry_deferred();
   bool any_ready() const { return !ready_.empty(); }
@@ -69,8 +69,8 @@ class BlockedTasks final : public RecordObserver {
   // Precondition: it is there.
   std::unique_ptr<Task> take(Turn turn);
   // Of a client of this node, or a call of another node. nullptr: it does not wait here.
-  std::unique_ptr<Task> take_of_client(uint64_t client) { return take_of({0, client}); }
-  std::unique_ptr<Task> take_of_call(unsigned node, uint64_t call) { return take_of({node + 1, call}); }
+  std::unique_ptr<Task> take_of_client(const ClientShard& key) { return take_of({0, key.client, key.shard}); }
+  std::unique_ptr<Task> take_of_call(unsigned node, uint64_t call) { return take_of({node + 1, call, 0}); }
   // The shard's tasks that have a STRONG ID of the same client, with a serial up to `last_serial`.
   std::vector<std::unique_ptr<Task>> take_requests(ShardId shard, const std::string& client, uint64_t last_serial);
   // One whose time is up; nullptr: there is none.
@@ -83,8 +83,8 @@ class BlockedTasks final : public RecordObserver {
   int64_t next_deadline_ms() const { return deadlines_.empty() ? INT64_MAX : deadlines_.begin()->first; }
 
  private:
-  // {0, client}, or {node + 1, call}.
-  using Caller = std::pair<unsigned, uint64_t>;
+  // {0, client, shard}, or {node + 1, call, 0}.
+  using Caller = std::tuple<unsigned, uint64_t, ShardId>;
   // The shard, client and serial of a STRONG ID.
   using Request = std::tuple<ShardId, std::string, uint64_t, Turn>;
   struct Queue {

@@ -50,9 +50,9 @@ BOOST_AUTO_TEST_CASE(who_waits_longest_comes_first) {
   blocked.add(task(3, {"a"}, 900));  // it has waited on another node
   BOOST_TEST(waiting(blocked, "a") == Clients({3, 1, 2}));
   BOOST_TEST(waiting(blocked, "b") == Clients({2}));
-  BOOST_TEST(blocked.take_of_client(1) != nullptr);
-  BOOST_TEST(blocked.take_of_client(1) == nullptr);
-  BOOST_TEST(blocked.take_of_client(2) != nullptr);
+  BOOST_TEST(blocked.take_of_client({1, 0}) != nullptr);
+  BOOST_TEST(blocked.take_of_client({1, 0}) == nullptr);
+  BOOST_TEST(blocked.take_of_client({2, 0}) != nullptr);
   BOOST_TEST(waiting(blocked, "a") == Clients({3}));
   BOOST_TEST(waiting(blocked, "b") == Clients());
 }
@@ -126,7 +126,7 @@ BOOST_AUTO_TEST_CASE(calls_of_other_nodes_are_no_clients) {
     call->reply_to.place = 5;
     blocked.add(std::move(call));
   }
-  BOOST_TEST(blocked.take_of_client(7) == nullptr);
+  BOOST_TEST(blocked.take_of_client({7, 0}) == nullptr);
   BOOST_TEST(blocked.take_of_call(1, 5)->reply_to.worker == 1u);
   BOOST_TEST(blocked.take_if([](const Task& each) { return each.reply_to.worker == 0; }).size() == 1u);
   BOOST_TEST(blocked.empty());

@@ -14,7 +14,8 @@ void BlockingQueue::block(std::unique_ptr<Task> task, const CommandResult& resul
   Shard& shard = shards_[task->shard];
   if (shard.replica().exists() && !shard.replica().can_propose() && result.saw_unsettled)
     return replies_.fail(std::move(task), "TRYAGAIN an earlier write to the key has not committed yet");
-  if (task->blocked_since_ms == 0) task->blocked_since_ms = host_.turn.monotonic_now_ms();
+  if (task->blocked_since_ms == 0)
+    task->blocked_since_ms = host_.turn.monotonic_now_ms() - task->probe_waited_ms.value_or(0);
   if (task->client_departed) return end(std::move(task), Unblock::kAbandoned);
   if (const Unblock how = task->unblock; how != Unblock::kNo) return end(std::move(task), how);
   task->read_ticket = {};
@@ -46,8 +47,10 @@ void BlockingQueue::rerun_copies(const Task& ended) {
   queues_.wake();
 }
 
+// A probe takes nothing, so one element would wake them all. Only the first is woken, and the next when a lock ends.
 void BlockingQueue::serve(const BlockedTasks::Key& key) {
   BlockedTasks::Turn turn;
+  bool woke_probe = false;
   while (Task* const task = blocked_.next(key, turn)) {
     Shard& shard = shards_[task->shard];
     if (!shard.serves(Level::kStrong)) return leave(shard.id());
@@ -56,6 +59,12 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
         key.kind != ElementKind::kEntry &&
         shard.digests().visible(KeyRef(key.database, key.name), Level::kStrong, host_.turn.now_ms()) == 0;
     if (emptied) return;
+    const bool competes = task->probe_waited_ms && (task->spec->flags & kWrite) != 0;
+    if (competes && woke_probe) {
+      blocked_.defer(key);
+      shard.bulk_guard().expect_retry();
+      continue;
+    }
     Awaited& state = static_cast<Awaited&>(*task->state);
     state.woken_by = key.name;
     reply_.clear();
@@ -64,6 +73,7 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
     if (result.outcome == Outcome::kWait) blocked_.defer(key);
     if (result.outcome == Outcome::kBlock || result.outcome == Outcome::kWait) continue;
     std::unique_ptr<Task> served = blocked_.take(turn);
+    woke_probe |= competes && !reply_.view().starts_with('-');
     rerun_copies(*served);
     reply(std::move(served), std::move(result));
   }
@@ -95,7 +105,7 @@ void BlockingQueue::reply(std::unique_ptr<Task> task, CommandResult&& result) {
 }
 
 void BlockingQueue::unblock(const ClientShard& key, Unblock how) {
-  if (std::unique_ptr<Task> task = blocked_.take_of_client(key.client)) return end(std::move(task), how);
+  if (std::unique_ptr<Task> task = blocked_.take_of_client(key)) return end(std::move(task), how);
   // It may be waiting for the next leader. Its client sends no command after it.
   Task* const last = queues_.back(key);
   if (last != nullptr && last->blocked_since_ms != 0) unblock_queued(last, how);

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "server/execution/task_tracing.h"
+#include "server/execution/transactions/transaction_manager.h"
 #include "server/process/stopwatch.h"
 #include "server/shard/bulk/bulk_applier.h"
 #include "server/shard/commands/record_committer.h"
@@ -36,7 +37,8 @@ Executor::Executor(const ExecutorHost& host, uint64_t seed)
       forwarder_(host_, shards_, queues_, replies_, sessions_, seed),
       admission_(shards_, sessions_, forwarder_),
       runner_(host_, sessions_, pending_),
-      blocking_(host_, shards_, blocked_, queues_, replies_, pending_, runner_) {}
+      blocking_(host_, shards_, blocked_, queues_, replies_, pending_, runner_),
+      transactions_(std::make_unique<TransactionManager>(host_, shards_, queues_, replies_, seed)) {}
 
 Executor::~Executor() = default;
 
@@ -48,7 +50,8 @@ void Executor::add_shard(std::unique_ptr<Shard> shard) {
 bool Executor::drain(ShardId id) {
   const auto uses_shard = [id](const Task& task) { return task.shard == id; };
   for (std::unique_ptr<Task>& task : blocked_.take_if(uses_shard)) refuse_for_closed_shard(std::move(task));
-  return queues_.find_if(uses_shard) == nullptr && !pending_.holds_any(id) && !forwarder_.has_calls(id);
+  return queues_.find_if(uses_shard) == nullptr && !pending_.holds_any(id) && !forwarder_.has_calls(id) &&
+         !transactions_->has_requests(id);
 }
 
 void Executor::remove_shard(ShardId id) {
@@ -71,6 +74,7 @@ void Executor::want_events(uint32_t classes) {
 
 // The tasks go first, because a long read holds a lock in its shard.
 void Executor::clear() {
+  transactions_->stop();
   queues_.clear();
   pending_.clear();
   shards_.clear();
@@ -90,6 +94,7 @@ void Executor::run_forwarded(const ForwardedCommand& command, std::span<const st
   scratch_.clear();
   resp::Writer writer = command.reply_writer(scratch_);
   Call call = host_.turn.make_call(*command.spec, arguments, command.database, writer, &state);
+  call.confined = command.confined;
   Stopwatch watch;
   CommandResult result = run(shard, call, command.consistency, command.reply_to.client);
   if (!result.replied()) return proceed(as_task(), std::move(result), {});
@@ -127,6 +132,9 @@ CommandResult Executor::try_now(Task& task, resp::OutputBuffer& out) {
 
 CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   Shard& shard = shards_[task.shard];
+  std::unique_ptr<LockOwner> reservations = std::move(task.reservations);
+  if (lacks_earlier_writes(task)) [[unlikely]]
+    return Outcome::kFetch;
   if (task.unblock != Unblock::kNo && !task.remembers_unblock()) [[unlikely]] {
     write_unblocked(task.unblock, task.protocol, out);
     return Outcome::kDone;
@@ -142,6 +150,19 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
     return waited_ms(task) > task.consistency.timeout_ms ? refuse_task(task, out, admission_.timeout_error(task))
                                                          : Outcome::kWait;
   }
+  if (const std::optional<Outcome> outcome = admit(task, shard, out)) return *outcome;
+  blocking_.serve();
+  CommandResult result = task.trace ? run_traced(host_, runner_, task, shard, out) : runner_.run(task, shard, out);
+  // Time spent in or behind a sliced command that advances does not count towards the timeouts.
+  if (result.outcome == Outcome::kAgain && shard.records().evaluation().locks().any_held() && !task.remote)
+    task.parked_since_ms = host_.turn.monotonic_now_ms();
+  if (result.outcome == Outcome::kWait) result.outcome = await_lock(task, std::move(reservations), out);
+  return result;
+}
+
+// The shard serves the task's level. Returns nullopt if the task may be evaluated now.
+[[gnu::always_inline]] inline std::optional<Outcome> Executor::admit(Task& task, Shard& shard,
+                                                                     resp::OutputBuffer& out) {
   if (shard.bulk_guard().blocks_all() && (task.flags() & kChangeFeed) == 0) [[unlikely]] {
     if (task.blocked_since_ms == 0) task.state.reset();  // a long read starts again on the new data
     return is_overdue(task, waited_ms(task)) ? refuse_task(task, out, "LOADING the standby is installing a new copy")
@@ -156,21 +177,63 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   // A long read that has begun holds a lock on its key, so it goes on.
   if (!reply_window().admits(task) && !task.state) [[unlikely]]
     return throttle(task, out);
-  blocking_.serve();
-  CommandResult result = task.trace ? run_traced(host_, runner_, task, shard, out) : runner_.run(task, shard, out);
-  const Outcome outcome = result.outcome;
-  // Time spent in or behind a sliced command that advances does not count towards the timeouts.
-  const bool advances = outcome == Outcome::kAgain ? shard.records().evaluation().locks().any_held()
-                                                   : outcome == Outcome::kWait && shard.bulk_applier().makes_progress();
-  if (advances && !task.remote) task.parked_since_ms = host_.turn.monotonic_now_ms();
-  if (outcome == Outcome::kWait) result.outcome = await_bulk_write(task, out);
-  return result;
+  if (task.spans) return Outcome::kSpan;
+  if (task.branch_request() != nullptr && lets_waiters_pass(task, shard)) return Outcome::kAgain;
+  return std::nullopt;
 }
 
-Outcome Executor::await_bulk_write(Task& task, resp::OutputBuffer& out) {
-  return is_overdue(task, waited_ms(task))
-             ? refuse_task(task, out, "TRYAGAIN a large write to the key is still being applied")
-             : Outcome::kWait;
+// A command that has waited for a while keeps younger transactions away from its keys, so that they cannot starve it.
+Outcome Executor::await_lock(Task& task, std::unique_ptr<LockOwner> reservations, resp::OutputBuffer& out) {
+  constexpr int64_t kReserveAfterMs = 10;
+  Shard& shard = shards_[task.shard];
+  if (task.branch_request() != nullptr) return Outcome::kWait;  // it has its own patience
+  if (!reservations && waited_ms(task) >= kReserveAfterMs)
+    reservations = std::make_unique<LockOwner>(LockAge{(host_.turn.now_ms() - waited_ms(task)) * 1000});
+  const bool by_branch = shard.bulk_guard().take_branch_conflict(reservations.get());
+  if (!by_branch && !task.remote && shard.bulk_applier().makes_progress())
+    task.parked_since_ms = host_.turn.monotonic_now_ms();
+  if (is_overdue(task, waited_ms(task))) {
+    return refuse_task(task, out,
+                       by_branch ? "TRYAGAIN a transaction or a long script has locked the key"
+                                 : "TRYAGAIN a large write to the key is still being applied");
+  }
+  task.reservations = std::move(reservations);
+  return Outcome::kWait;
+}
+
+// A commit and the next call for the same key often arrive together. The commands that have waited run in between.
+bool Executor::lets_waiters_pass(Task& task, Shard& shard) {
+  BranchRequest& request = *task.branch_request();
+  const int64_t now_ms = host_.turn.now_ms();
+  if (request.calls.empty() || !shard.bulk_guard().is_contended(now_ms) || std::exchange(request.has_yielded, true))
+    return false;
+  if (shard.bulk_guard().should_retry(now_ms)) retry_locked_out();
+  return true;
+}
+
+void Executor::retry_locked_out() {
+  blocked_.retry_deferred();
+  queues_.wake();
+}
+
+// A STRONG request sees its client's earlier weak writes. Those to other shards are known to other workers.
+bool Executor::lacks_earlier_writes(const Task& task) const {
+  return task.wrote_weakly && !task.earlier_writes && task.level() == Level::kStrong && host_.turn.settings().cluster &&
+         host_.turn.reach(Level::kStrong, task.confined) != Router::Reach::kOneShard &&
+         host_.turn.router().table().size() > 1 && (task.spans || task.invokes_script());
+}
+
+// The task was admitted as a transaction, or its script has turned out to need one.
+void Executor::span(std::unique_ptr<Task> task) {
+  if (task->spans) return transactions_->submit(std::move(task));
+  if (task->remote && task->level() != Level::kStrong)
+    return encode_spans(*task, host_.peers.to_peer(task->reply_to.worker));
+  const ClientShard key(*task);
+  make_spanning(*task, host_.sink);
+  if (task->parked_since_ms == 0) task->parked_since_ms = host_.turn.monotonic_now_ms();
+  task->elapsed_ns = 0;
+  queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
+  queues_.retry_soon(key);
 }
 
 // A calling node gives up after the timeout. The shard serves the task's level, so kWait does not forward it.
@@ -198,6 +261,7 @@ void Executor::proceed(std::unique_ptr<Task> task, CommandResult&& result, std::
   if (outcome == Outcome::kDone) return replies_.complete(std::move(task), reply);
   if (outcome == Outcome::kHeld) return pending_.hold(std::move(task), reply, std::move(result));
   if (outcome == Outcome::kBlock) return blocking_.block(std::move(task), result);
+  if (outcome == Outcome::kSpan) return span(std::move(task));
   const std::optional<unsigned> node = outcome == Outcome::kWait ? forwarder_.destination(*task) : std::nullopt;
   if (node) return forwarder_.send(std::move(task), *node);
   enqueue(std::move(task), outcome);
@@ -220,14 +284,19 @@ void Executor::wait(const ClientShard& key, Outcome why) {
     return;
   }
   if (why == Outcome::kAgain) return queues_.retry_soon(key);
+  Task& task = *queues_.runnable_front(key);
   queues_.begin_fetch(key);
-  shards_[key.shard].fetch([this, key] { queues_.end_fetch(key); });
+  if (!lacks_earlier_writes(task)) return shards_[key.shard].fetch([this, key] { queues_.end_fetch(key); });
+  host_.sink.collect_unsettled_writes(key.client, [this, key, &task](ShardClocks writes) {
+    task.earlier_writes = std::make_unique<ShardClocks>(std::move(writes));
+    queues_.end_fetch(key);
+  });
 }
 
 // A client's pipelined reads wait for the disk and for the replicas together.
 void Executor::prefetch(Task& task) {
   admission_.begin_read(task);
-  if (!task.as<OwnedArguments>() || writes_parked_) return;
+  if (!task.as<OwnedArguments>() || writes_parked_ || task.spans) return;
   Shard& shard = shards_[task.shard];
   const Call call{.spec = task.spec, .args = task.words(), .database = task.database};
   shard.prefetch(call, task.level());
@@ -251,8 +320,12 @@ void Executor::run_queue(const ClientShard& key) {
 
 // ---- blocking commands
 
+int64_t Executor::next_timeout_ms() const {
+  return blocked_.any_ready() ? 0 : std::min(blocked_.next_deadline_ms(), transactions_->next_run_ms());
+}
+
 void Executor::unblock(uint64_t client, ShardId shard, Unblock how) {
-  if (!forwarder_.unblock(client, how)) blocking_.unblock({client, shard}, how);
+  if (!forwarder_.unblock({client, shard}, how)) blocking_.unblock({client, shard}, how);
 }
 
 // ---- other nodes
@@ -310,9 +383,15 @@ bool Executor::run_ready() {
   const auto run_key = [this](const ClientShard& key) { run_queue(key); };
   if (reply_window().has_resumable()) reply_window().resume(run_key);
   queues_.drain_ready(run_key);
+  transactions_->run();
   blocking_.serve();
   blocking_.time_out();
   return can_go_on();
+}
+
+bool Executor::can_go_on() const {
+  return (queues_.any_ready() && !writes_parked_) || replies_.window().has_resumable() ||
+         transactions_->next_run_ms() == 0;
 }
 
 void Executor::journal_advanced() {
@@ -338,8 +417,7 @@ bool Executor::turn(int64_t now_ms) {
     }
     parked |= shard->overloaded();
     if (shard->bulk_guard().should_retry(now_ms)) {
-      blocked_.retry_deferred();
-      queues_.wake();
+      retry_locked_out();
       more = true;
     }
   }
@@ -364,7 +442,7 @@ void Executor::fail_waiting_tasks(std::string_view error) {
 
 bool Executor::groups_retired() const {
   const auto leads = [this](const auto& shard) { return shards_.leads(shard->id()); };
-  return !queues_.any_ready() && pending_.empty() && forwarder_.idle() &&
+  return !queues_.any_ready() && pending_.empty() && forwarder_.idle() && transactions_->idle() &&
          std::none_of(shards_.begin(), shards_.end(), leads);
 }
 

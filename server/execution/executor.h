@@ -4,6 +4,7 @@
 //   Admission ─┬─ run ───→ TaskRunner ─┬─ done ────→ TaskReplies
 //       ↑      ├─ forward → Forwarder  ├─ held ────→ PendingReplies
 //       │      └─ wait ─┐              ├─ blocked ─→ BlockingQueue
+//       │               │              ├─ spans ───→ TransactionManager
 //       └─ ClientQueues ←──────────────┴─ needs rows, memory or another loop iteration
 #pragma once
 
@@ -14,6 +15,8 @@
 #include "server/execution/blocking_queue.h"
 
 namespace capstan {
+
+class TransactionManager;
 
 class Executor {
  public:
@@ -32,6 +35,7 @@ class Executor {
   // Returns nullptr if this worker has no such shard.
   Shard* shard(ShardId id) { return shards_.find(id); }
   SessionTracker& sessions() { return sessions_; }
+  TransactionManager& transactions() { return *transactions_; }
   ReplyWindow& reply_window() { return replies_.window(); }
   // Keyspace notifications of these classes (event.h) are published; 0: none.
   void want_events(uint32_t classes);
@@ -74,8 +78,8 @@ class Executor {
   // These end the command of a local client, or another node's call, unless it has been served.
   void unblock(uint64_t client, ShardId shard, Unblock how);
   void unblock_call(unsigned node, uint64_t call, Unblock how) { blocking_.unblock_call(node, call, how); }
-  // When the next one times out, on the monotonic clock; INT64_MAX: never.
-  int64_t next_timeout_ms() const { return blocked_.any_ready() ? 0 : blocked_.next_deadline_ms(); }
+  // When the next one times out, or a transaction starts again, on the monotonic clock; INT64_MAX: never.
+  int64_t next_timeout_ms() const;
 
   // --- other nodes
   // Submits a task that decode_call() made.
@@ -98,7 +102,7 @@ class Executor {
   // --- the loop
   // Before the journal is written: runs the tasks that are ready. Returns can_go_on().
   bool run_ready();
-  bool can_go_on() const { return (queues_.any_ready() && !writes_parked_) || replies_.window().has_resumable(); }
+  bool can_go_on() const;
   // A reply or a follower's acknowledgement waits for the journal to be synced.
   bool sync_is_urgent() const { return shards_.awaits_sync(ShardSet::Role::kFollower) || pending_.awaits_sync(); }
   bool replies_await_sync() const { return pending_.awaits_sync(); }
@@ -120,7 +124,12 @@ class Executor {
  private:
   CommandResult attempt(Task& task, resp::OutputBuffer& out);
   Result<> on_quorum_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
-  Outcome await_bulk_write(Task& task, resp::OutputBuffer& out);
+  std::optional<Outcome> admit(Task& task, Shard& shard, resp::OutputBuffer& out);
+  Outcome await_lock(Task& task, std::unique_ptr<LockOwner> reservations, resp::OutputBuffer& out);
+  bool lets_waiters_pass(Task& task, Shard& shard);
+  void retry_locked_out();
+  bool lacks_earlier_writes(const Task& task) const;
+  void span(std::unique_ptr<Task> task);
   Outcome throttle(Task& task, resp::OutputBuffer& out);
   void refuse_for_closed_shard(std::unique_ptr<Task> task);
   void enqueue(std::unique_ptr<Task> task, Outcome why);
@@ -140,6 +149,7 @@ class Executor {
   Admission admission_;
   TaskRunner runner_;
   BlockingQueue blocking_;
+  const std::unique_ptr<TransactionManager> transactions_;
   bool writes_parked_ = false;
   resp::OutputBuffer scratch_;
 };

@@ -28,6 +28,13 @@ class TurnContext {
   void set_settings(const Settings& settings) { settings_ = &settings; }
   const Router& router() const { return router_; }
   void set_slot_table(SlotTable table) { router_ = Router(std::move(table)); }
+  // The protocol version that all nodes support.
+  void set_protocol_version(ProtocolVersion version) { protocol_version_ = version; }
+  // How a request at that level is routed.
+  Router::Reach reach(Level level, bool confined) const {
+    if (confined || protocol_version_ < kTransactionProtocol) return Router::Reach::kOneShard;
+    return level == Level::kStrong ? Router::Reach::kStrong : Router::Reach::kWeak;
+  }
   ScriptEngine& scripts() const { return *scripts_; }
   void set_scripts(ScriptEngine& scripts) { scripts_ = &scripts; }
 
@@ -71,6 +78,7 @@ class TurnContext {
   const unsigned worker_;
   const Settings* settings_ = nullptr;
   Router router_;
+  ProtocolVersion protocol_version_ = kNewestProtocol;
   ScriptEngine* scripts_ = nullptr;
   bool begun_ = false;
   int64_t now_ms_ = 0;
@@ -82,8 +90,15 @@ class ReplySink {
  public:
   // `weight`: for Join::kPick.
   virtual void deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) = 0;
-  // Has task->on_done called on the client's worker, but not before this returns.
+  // On the client's worker, and not before this returns: notes task->positions, and calls task->on_done or delivers the
+  // reply.
   virtual void finish_task(std::unique_ptr<Task> task, std::string_view reply) = 0;
+  // Passes the task to Executor::submit() on the worker of its shard.
+  virtual void submit_to_owner(std::unique_ptr<Task> task) = 0;
+  // Passes a branch request to BranchClient::receive() on the worker that sent it.
+  virtual void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) = 0;
+  // Calls `done` on this worker with SessionTracker::unsettled_writes() of all workers.
+  virtual void collect_unsettled_writes(uint64_t client, absl::AnyInvocable<void(ShardClocks)> done) = 0;
   // The task has begun to wait for elements.
   virtual void task_blocked(const Task& task) = 0;
   // Returns nullptr if the subscribers have them. Otherwise the flag is set when they do.
@@ -97,12 +112,23 @@ class ReplySink {
   virtual void account_queued(const CommandSpec&, std::span<const std::string_view> /*words*/, int64_t /*elapsed_ns*/,
                               std::string_view /*reply*/, uint64_t /*client*/, unsigned /*client_worker*/) {}
   virtual void count_forwarded() = 0;
+  // A request at a weak level runs at STRONG, because it needs a transaction.
+  virtual void count_weak_transaction() {}
   // Adds a span that lasts until the current journal batch is synced.
   virtual void trace_sync(const TraceContext& /*parent*/) {}
 
  protected:
   ~ReplySink() = default;
 };
+
+// Makes the task a transaction with locks. It has to be admitted again.
+inline void make_spanning(Task& task, ReplySink& sink) {
+  if (std::exchange(task.consistency.level, Level::kStrong) != Level::kStrong) {
+    sink.count_weak_transaction();
+    task.seen.reset();
+  }
+  task.spans = true;
+}
 
 // The links to the other nodes, which are numbered by their position in Settings::cluster.
 class PeerTransport {

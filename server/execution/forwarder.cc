@@ -68,6 +68,7 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
     }
     task->max_reply_bytes = resp::Writer::kNoLimit;
   }
+  task->confined |= shards_[task->shard].protocol_version() < kTransactionProtocol;
   last_call_ = (last_call_ + 1) & ((uint64_t{1} << kCallNumberBits) - 1);
   const uint64_t id = uint64_t{host_.turn.worker()} << kCallNumberBits | last_call_;
   const int64_t now_ms = host_.turn.monotonic_now_ms();
@@ -80,7 +81,7 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
   const int64_t deadline_ms = now_ms + call_patience_ms(*task);
   task->forwarded = true;
   if (task->parked_since_ms == 0) task->parked_since_ms = now_ms;
-  if (task->blocked_since_ms != 0) blocked_calls_[task->reply_to.client] = id;
+  if (task->blocked_since_ms != 0) blocked_calls_[ClientShard(*task)] = id;
   sessions_.call_sent(*task);
   calls_.emplace(id, SentTask{std::move(task), node, deadline_ms});
 }
@@ -90,7 +91,16 @@ void Forwarder::on_answer(unsigned node, const Answer& answer) {
   if (answer.outcome == Answer::Outcome::kBlocked) return on_blocked(answer, node);
   const auto sent = calls_.find(answer.id);
   if (sent == calls_.end() || sent->second.node != node) return;  // the call has timed out
+  if (answer.outcome == Answer::Outcome::kRunning) {
+    sent->second.deadline_ms += answer.more_ms;
+    return;
+  }
   std::unique_ptr<Task> task = take_call(answer.id);
+  if (answer.outcome == Answer::Outcome::kSpans) {
+    make_spanning(*task, host_.sink);
+    queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
+    return queues_.wake();
+  }
   if (answer.outcome == Answer::Outcome::kRefused) {
     if (task->level() != Level::kStrong) silent_.insert(node);  // another replica is asked next
     return queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
@@ -104,7 +114,7 @@ void Forwarder::on_answer(unsigned node, const Answer& answer) {
 std::unique_ptr<Task> Forwarder::take_call(uint64_t id) {
   const auto sent = calls_.find(id);
   std::unique_ptr<Task> task = std::move(sent->second.task);
-  if (task->blocked_since_ms != 0) blocked_calls_.erase(task->reply_to.client);
+  if (task->blocked_since_ms != 0) blocked_calls_.erase(ClientShard(*task));
   sessions_.call_ended(*task);
   if (sent->second.handed_over) queues_.answer_came(ClientShard(*task));
   calls_.erase(sent);
@@ -125,7 +135,7 @@ void Forwarder::on_blocked(const Answer& answer, unsigned node) {
   if (!answer.more.empty()) static_cast<Awaited&>(*task.state).resume_point = answer.more[0];
   sent.blocked = true;
   sent.deadline_ms = INT64_MAX;
-  blocked_calls_[task.reply_to.client] = id;
+  blocked_calls_[ClientShard(task)] = id;
   host_.sink.task_blocked(task);
   if (task.unblock != Unblock::kNo) send_unblock(node, id, task.unblock);
 }
@@ -137,8 +147,8 @@ void Forwarder::send_unblock(unsigned node, uint64_t id, Unblock how) {
   encode_unblock({id, understood ? how : Unblock::kAsTimeout}, host_.peers.to_peer(node));
 }
 
-bool Forwarder::unblock(uint64_t client, Unblock how) {
-  const auto call = blocked_calls_.find(client);
+bool Forwarder::unblock(const ClientShard& key, Unblock how) {
+  const auto call = blocked_calls_.find(key);
   if (call == blocked_calls_.end()) return false;
   const SentTask& sent = calls_.find(call->second)->second;
   sent.task->unblock = how;  // in case it is sent back, or does not wait there yet
@@ -196,7 +206,7 @@ void Forwarder::fail_calls(absl::FunctionRef<bool(const SentTask&)> lost) {
   std::sort(ids.begin(), ids.end());  // the clients' order
   for (const uint64_t id : ids) {
     std::unique_ptr<Task> task = take_call(id);
-    if (task->writes()) {
+    if (!task->is_repeatable()) {
       const std::string_view error = task->level() == Level::kStrong ? kLeaderLostError : kReplicaLostError;
       replies_.fail(std::move(task), error);
     } else {

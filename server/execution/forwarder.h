@@ -42,7 +42,7 @@ class Forwarder {
   void check_deadlines(int64_t now_ms);
 
   // Ends the client's blocking command on another node. Returns false if it has none there.
-  bool unblock(uint64_t client, Unblock how);
+  bool unblock(const ClientShard& key, Unblock how);
   void client_departed(uint64_t client);
   // No call is unanswered, other than those that wait for elements.
   bool idle() const;
@@ -70,8 +70,8 @@ class Forwarder {
   TaskReplies& replies_;
   SessionTracker& sessions_;
   absl::flat_hash_map<uint64_t, SentTask> calls_;
-  absl::flat_hash_map<uint64_t, uint64_t> blocked_calls_;  // by client
-  absl::flat_hash_set<unsigned> silent_;                   // nodes that missed a deadline and have not answered since
+  absl::flat_hash_map<ClientShard, uint64_t> blocked_calls_;
+  absl::flat_hash_set<unsigned> silent_;  // nodes that missed a deadline and have not answered since
   uint64_t last_call_;
 };
 

@@ -34,6 +34,36 @@ constexpr std::string_view kAsTimeout = "timeout";
 constexpr std::string_view kWithError = "error";
 constexpr std::string_view kAbandoned = "abandoned";
 constexpr std::string_view kAborted = "aborted";
+constexpr std::string_view kBranch = "branch";
+constexpr std::string_view kReach = "reach";
+constexpr std::string_view kProbe = "probe";
+constexpr std::string_view kEarlier = "earlier";
+constexpr std::string_view kSpanned = "spanned";
+constexpr std::string_view kRunning = "running";
+constexpr std::string_view kSpans = "spans";
+
+enum ReachFlag : unsigned { kOtherShards = 1, kSpansShards = 2, kTentative = 4 };
+
+// Task::positions as one word.
+struct Positions {
+  std::vector<std::pair<ShardId, Dot>> all;
+
+  void encode(Encoder& out) const {
+    for (const auto& [shard, dot] : all) {
+      out.varint(shard);
+      out.u64(dot.log.value);
+      out.varint(dot.number);
+    }
+  }
+  static Positions decode(Decoder& in) {
+    Positions positions;
+    while (in.remaining() > 0) {
+      const auto shard = static_cast<ShardId>(in.varint());
+      positions.all.emplace_back(shard, Dot{LogId{in.u64()}, in.varint()});
+    }
+    return positions;
+  }
+};
 
 Error malformed(std::string_view what) { return {ErrorCode::kInvalid, "malformed " + std::string(what)}; }
 
@@ -118,6 +148,56 @@ void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
       message.word(resume_point(task));
     }
   }
+}
+
+void write_spanning_options(MessageWriter& message, const Task& task) {
+  if (task.spans || (!task.confined && task.invokes_script())) {
+    message.word(kReach);
+    message.number((task.confined ? 0U : kOtherShards) | (task.spans ? kSpansShards : 0U) |
+                   (task.tentative ? kTentative : 0U));
+  }
+  if (task.probe_waited_ms) {
+    message.word(kProbe);
+    message.number(static_cast<uint64_t>(*task.probe_waited_ms));
+  }
+  if (!task.earlier_writes) return;
+  for (const auto& [shard, clock] : *task.earlier_writes) {
+    message.word(kEarlier);
+    message.number(shard);
+    message.value(clock);
+  }
+}
+
+bool read_spanning_option(WordReader& words, std::string_view kind, Task& task) {
+  if (kind == kReach) {
+    const auto flags = words.number<unsigned>();
+    task.confined = (flags & kOtherShards) == 0;
+    task.spans = (flags & kSpansShards) != 0;
+    task.tentative = (flags & kTentative) != 0;
+  } else if (kind == kProbe) {
+    task.probe_waited_ms = static_cast<int64_t>(std::min<uint64_t>(words.number<uint64_t>(), uint64_t{1} << 39));
+  } else if (kind == kEarlier) {
+    if (!task.earlier_writes) task.earlier_writes = std::make_unique<ShardClocks>();
+    const auto shard = words.number<ShardId>();
+    (*task.earlier_writes)[shard] = words.value<Clock>();
+  } else {
+    return false;
+  }
+  return words.ok();
+}
+
+bool read_branch(WordReader& words, Task& task) {
+  task.payload = std::make_unique<BranchRequest>(words.value<BranchRequest>());
+  task.spec = find_by_full_name(kExec);
+  task.confined = false;
+  return true;
+}
+
+// Only commands and transactions span shards, at STRONG, and only a blocking command is a probe.
+bool has_fitting_options(const Task& task) {
+  const bool is_command = task.as<OwnedArguments>() != nullptr;
+  if (task.probe_waited_ms && !(is_command && (task.spec->flags & kBlocking) != 0)) return false;
+  return !task.spans || (task.level() == Level::kStrong && (is_command || task.as<Transaction>() != nullptr));
 }
 
 bool valid_database(Database database) { return database < kUserDatabases; }
@@ -208,7 +288,7 @@ bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task&
   } else if (kind == kResume && task.state) {
     static_cast<Awaited&>(*task.state).resume_point = words.next();
   } else {
-    return false;
+    return read_spanning_option(words, kind, task);
   }
   return words.ok();
 }
@@ -230,6 +310,7 @@ uint64_t forwarded_bytes(const Task& task) {
   if (task.as<OwnedArguments>()) bytes += bytes_of(*task.as<OwnedArguments>());
   if (task.caller) bytes += task.caller->user->describe().size() + task.caller->client_info.size();
   if (task.consistency.id) bytes += task.consistency.id->client.size();
+  if (task.branch_request() != nullptr) bytes += task.branch_request()->bytes();
   if (task.as<DigestRequest>()) bytes += bytes_of_keys(task.as<DigestRequest>()->keys);
   if (!task.as<Transaction>()) return bytes;
   for (const TransactionCommand& command : task.as<Transaction>()->commands)
@@ -248,7 +329,12 @@ void encode_call(uint64_t id, const Task& task, int64_t now_ms, resp::OutputBuff
   message.number(static_cast<uint64_t>(task.protocol));
   message.number(static_cast<uint64_t>(task.consistency.timeout_ms));
   write_options(message, task, now_ms);
+  write_spanning_options(message, task);
   if (task.caller) write_caller(message, *task.caller);
+  if (const BranchRequest* const request = task.branch_request()) {
+    message.word(kBranch);
+    return message.value(*request);
+  }
   if (task.as<Transaction>()) return write_transaction(message, *task.as<Transaction>());
   if (task.as<DigestRequest>()) {
     message.word(kWatch);
@@ -273,7 +359,7 @@ Result<std::unique_ptr<Task>> decode_call(std::span<const std::string_view> give
   WordReader words(given);
   if (words.next() != kCallMessage || words.next() != kVersion) return malformed("call: its version is not 1");
   auto task = std::make_unique<Task>();
-  task->remote = true;
+  task->remote = task->confined = true;
   task->reply_to.place = words.number<uint64_t>();
   task->reply_to.client = words.number<uint64_t>();
   task->shard = words.number<ShardId>();
@@ -289,9 +375,11 @@ Result<std::unique_ptr<Task>> decode_call(std::span<const std::string_view> give
                      : kind == kExec    ? read_transaction(words, *task)
                      : kind == kWatch   ? read_watch(words, *task)
                      : kind == kHolders ? read_holders(words, *task)
+                     : kind == kBranch  ? read_branch(words, *task)
                                         : false;
   if (!words.ok()) return malformed("call");
   if (!known) return Error{ErrorCode::kNotFound, "a call of a command that this node does not know"};
+  if (!has_fitting_options(*task)) return malformed("call: its options");
   return task;
 }
 
@@ -301,7 +389,8 @@ void encode_answer(const Task& task, std::string_view reply, uint64_t weight, co
   message.word(kAnswerMessage);
   message.word(kVersion);
   message.number(task.reply_to.place);
-  message.word(kDone);
+  message.word(task.positions.empty() ? kDone : kSpanned);
+  if (!task.positions.empty()) message.value(Positions{task.positions});
   message.number(weight);
   message.value(seen);
   message.word(reply);
@@ -337,6 +426,12 @@ void encode_short_answer(const Task& task, std::string_view outcome, resp::Outpu
 }  // namespace
 
 void encode_refusal(const Task& task, resp::OutputBuffer& out) { encode_short_answer(task, kRefused, out); }
+
+void encode_spans(const Task& task, resp::OutputBuffer& out) { encode_short_answer(task, kSpans, out); }
+
+void encode_running(const Task& task, int64_t more_ms, resp::OutputBuffer& out) {
+  encode_short_answer(task, kRunning, out, std::to_string(std::min<int64_t>(more_ms, UINT32_MAX)));
+}
 
 void encode_blocked(const Task& task, resp::OutputBuffer& out) {
   encode_short_answer(task, kBlocked, out, resume_point(task));
@@ -384,8 +479,13 @@ Result<Answer> decode_answer(std::span<const std::string_view> given) {
   const std::string_view kind = words.next();
   answer.outcome = kind == kRefused   ? Answer::Outcome::kRefused
                    : kind == kBlocked ? Answer::Outcome::kBlocked
+                   : kind == kRunning ? Answer::Outcome::kRunning
+                   : kind == kSpans   ? Answer::Outcome::kSpans
                                       : Answer::Outcome::kDone;
-  if (!words.ok() || (answer.outcome == Answer::Outcome::kDone && kind != kDone)) return malformed("answer");
+  if (kind == kRunning) answer.more_ms = words.number<uint32_t>();
+  if (kind == kSpanned) answer.positions = words.value<Positions>().all;
+  if (!words.ok() || (answer.outcome == Answer::Outcome::kDone && kind != kDone && kind != kSpanned))
+    return malformed("answer");
   if (answer.outcome == Answer::Outcome::kBlocked) answer.more = words.rest();
   if (answer.outcome != Answer::Outcome::kDone) return answer;
   answer.weight = words.number<uint64_t>();
@@ -397,6 +497,7 @@ Result<Answer> decode_answer(std::span<const std::string_view> given) {
 }
 
 bool take_answer(const Answer& answer, Task& task) {
+  if (!answer.positions.empty()) task.positions = answer.positions;
   const bool refused = answer.more.size() == 1 && answer.more[0] == kRefused;
   if (refused && !task.as<Transaction>()) return true;
   WordReader words(answer.more);

@@ -6,20 +6,29 @@
 //                                                [maxreply <bytes>] [trace <traceparent>]
 //                                                [caller <user> <permissions> <client info>]
 //                                                [blocked <ms that it has waited for elements> [resume <point>]]
+//                                                [reach <flags>] [probe <ms that its command has waited>]
+//                                                (earlier <shard> <clock>)…
 //                                                then one of
 //                                                command <database> <name> <word>…
 //                                                exec <n> (<database> <key> <digest>)ⁿ (<database> <name> <m> <word>ᵐ)…
 //                                                watch (<database> <key>)…
 //                                                holders <index>
+//                                                branch <BranchRequest>
 //   answer 1 <id> done <weight> <seen> <reply>                     of a command
 //   answer 1 <id> done <weight> <seen> <replies> aborted|refused   of EXEC; or [instead <error>] <end of a reply>…
 //   answer 1 <id> done <weight> <seen> <reply> <digest>…           of WATCH
 //   answer 1 <id> done <weight> <seen> <reply> <index> <holders>   of WAIT
 //   answer 1 <id> done 0 <seen> <error> refused                    of any call with an unknown command or option
+//   answer 1 <id> spanned <positions> <weight> <seen> <reply> …    as done, of a transaction with locks
+//   answer 1 <id> running <ms>                                     a long script; the answer may take so much longer
+//   answer 1 <id> spans                                            a weak script has to be sent again as a transaction
 //   answer 1 <id> refused                                          does not lead; the task was not accepted
 //   answer 1 <id> blocked [<resume point>]                         waits for elements; another answer will follow
 //   unblock 1 <id> timeout|error|abandoned                         ends that, unless it has been served
 //                                                                  (abandoned: from kRelayProtocol on)
+//
+// The flags of `reach` are 1: it may use other shards; 2: Task::spans; 4: Task::tentative. All that is about
+// transactions needs kTransactionProtocol.
 //
 // The name is the command's own, whatever a node's rename-command makes of it; the words are the client's. `client`
 // tells the calling node's clients apart: what one of them sends takes effect in its order.
@@ -57,14 +66,18 @@ Result<std::unique_ptr<Task>> decode_call(std::span<const std::string_view> word
 void encode_answer(const Task& task, std::string_view reply, uint64_t weight, const Clock& seen,
                    resp::OutputBuffer& out);
 void encode_refusal(const Task& task, resp::OutputBuffer& out);
+void encode_spans(const Task& task, resp::OutputBuffer& out);
+void encode_running(const Task& task, int64_t more_ms, resp::OutputBuffer& out);
 void encode_blocked(const Task& task, resp::OutputBuffer& out);
 // Answers a call for which decode_call() returned kNotFound with an error that names `node`, this node.
 void encode_unsupported(std::span<const std::string_view> call, std::string_view node, resp::OutputBuffer& out);
 
 struct Answer {
-  enum class Outcome : uint8_t { kDone, kRefused, kBlocked };
+  enum class Outcome : uint8_t { kDone, kRefused, kBlocked, kRunning, kSpans };
   uint64_t id = 0;
   Outcome outcome = Outcome::kDone;
+  uint32_t more_ms = 0;  // of kRunning
+  std::vector<std::pair<ShardId, Dot>> positions;
   uint64_t weight = 0;
   Clock seen;
   std::string_view reply;

@@ -45,7 +45,9 @@ bool SessionTracker::fix_session(Task& task) const {
   return true;
 }
 
+// The request of a coordinator belongs to no session.
 bool SessionTracker::prepare_forwarding(Task& task) const {
+  if (task.branch_request() != nullptr) return true;
   const ClientShard key(task);
   const Client& client = find(key);
   if (task.level() == Level::kStrong) {
@@ -72,6 +74,15 @@ std::optional<Clock> SessionTracker::unsettled_writes(const ClientShard& key) co
   return written;
 }
 
+ShardClocks SessionTracker::unsettled_writes(uint64_t client) const {
+  ShardClocks all;
+  for (const auto& shard : shards_) {
+    if (std::optional<Clock> written = unsettled_writes(ClientShard(client, shard->id())))
+      all[shard->id()] = std::move(*written);
+  }
+  return all;
+}
+
 Clock SessionTracker::seen_elsewhere(ShardId shard) const {
   const auto found = seen_elsewhere_.find(shard);
   Clock seen = found == seen_elsewhere_.end() ? Clock() : found->second;
@@ -87,6 +98,7 @@ Clock SessionTracker::seen_by_clients(Shard& shard) const {
 }
 
 void SessionTracker::count_call(const Task& task, int change) {
+  if (task.branch_request() != nullptr) return;
   Client& client = clients_[ClientShard(task)];
   client.calls += change;
   if (task.level() == Level::kStrong) {
@@ -98,6 +110,7 @@ void SessionTracker::count_call(const Task& task, int change) {
 }
 
 void SessionTracker::call_answered(const Task& task, unsigned node, const Clock& shown) {
+  if (task.branch_request() != nullptr) return;
   seen_elsewhere_[task.shard].merge(shown);
   Client& client = clients_[ClientShard(task)];
   const LogId raft_log = shards_[task.shard].log();
@@ -110,6 +123,13 @@ void SessionTracker::call_answered(const Task& task, unsigned node, const Clock&
     client.last_write = shown;
     client.last_writer = node;
   }
+}
+
+void SessionTracker::transaction_ended(const ClientShard& key, const Dot& position) {
+  if (shards_.find(key.shard) == nullptr) return;
+  seen_elsewhere_[key.shard].merge({position});
+  Client& client = clients_[key];
+  client.raft_index = std::max(client.raft_index, position.number);
 }
 
 void SessionTracker::wrote_blindly(const Task& task, const Dot& dot) {

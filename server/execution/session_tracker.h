@@ -32,6 +32,8 @@ class SessionTracker {
   bool prepare_forwarding(Task& task) const;
   // Covers the client's weak writes that may be unsettled; nullopt if there are none.
   std::optional<Clock> unsettled_writes(const ClientShard& key) const;
+  // The same for all shards of this worker.
+  ShardClocks unsettled_writes(uint64_t client) const;
   // All that this node's clients can have seen of the shard.
   Clock seen_by_clients(Shard& shard) const;
 
@@ -39,6 +41,8 @@ class SessionTracker {
   void call_ended(const Task& task) { count_call(task, -1); }
   // `shown`: the records that the reply of that node may show.
   void call_answered(const Task& task, unsigned node, const Clock& shown);
+  // A transaction of the client has read or written the shard at that record of log R.
+  void transaction_ended(const ClientShard& key, const Dot& position);
   void wrote_blindly(const Task& task, const Dot& dot);
 
   void forget_shard(ShardId shard);

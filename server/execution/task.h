@@ -4,6 +4,7 @@
 #include <absl/functional/any_invocable.h>
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -13,6 +14,7 @@
 #include "quorum/model/clock.h"
 #include "quorum/quorums/coordinator.h"
 #include "resp/writer.h"
+#include "server/shard/transactions/branch_messages.h"
 #include "server/stats/task_trace.h"
 #include "server/table/command.h"
 #include "server/table/level.h"
@@ -37,6 +39,8 @@ struct RequestOrigin {
   Database database = 0;
   resp::Protocol protocol = resp::Protocol::kResp2;
   size_t max_reply_bytes = resp::Writer::kNoLimit;
+  bool confined = false;      // to one shard, as on the redirect port
+  bool wrote_weakly = false;  // the connection has made weak writes
 
   resp::Writer reply_writer(resp::OutputBuffer& out) const { return {out, protocol, max_reply_bytes}; }
 };
@@ -80,8 +84,11 @@ struct HoldersRequest {
 // remember it, and a repetition goes on waiting.
 enum class Unblock : uint8_t { kNo, kAsTimeout, kWithError, kAbandoned };
 
+using ShardClocks = std::map<ShardId, Clock>;
+
 struct Task : RequestOrigin {
-  using Payload = std::variant<OwnedArguments, Transaction, DigestRequest, HoldersRequest>;
+  using Payload =
+      std::variant<OwnedArguments, Transaction, DigestRequest, HoldersRequest, std::unique_ptr<BranchRequest>>;
 
   ShardId shard = 0;
   Consistency consistency;            // with the defaults filled in (ConsistencyRules)
@@ -98,7 +105,18 @@ struct Task : RequestOrigin {
   bool pinned = false;
   std::unique_ptr<TaskTrace> trace;  // if it is sampled
 
+  // --- across shards
+  bool spans = false;      // it runs as a transaction with locks, and `shard` is its home
+  bool tentative = false;  // of a blocking command that spans: STRONG ID does not remember that it found nothing
+  // Set for a probe (client/spanning_waits.h): how long its command had waited before.
+  std::optional<int64_t> probe_waited_ms;
+  // The client's unsettled weak writes, which the transaction has to see. nullptr: not collected.
+  std::unique_ptr<ShardClocks> earlier_writes;
+  // Of the transaction's records, which the client's later commands have to see.
+  std::vector<std::pair<ShardId, Dot>> positions;
+
   // While it waits.
+  std::unique_ptr<LockOwner> reservations;
   std::unique_ptr<CommandState> state;
   // What has to be applied where it runs: of a session what its own earlier commands saw; of a command that is sent to
   // another node, what this one's clients wrote at other levels. nullopt: not known yet, or nothing.
@@ -124,6 +142,10 @@ struct Task : RequestOrigin {
   const Kind* as() const {
     return std::get_if<Kind>(&payload);
   }
+  BranchRequest* branch_request() const {
+    const auto* const request = as<std::unique_ptr<BranchRequest>>();
+    return request == nullptr ? nullptr : request->get();
+  }
   // Precondition: the payload is a single command.
   std::span<const std::string_view> words() const { return as<OwnedArguments>()->words(); }
 
@@ -137,6 +159,8 @@ struct Task : RequestOrigin {
   }
   // The flags of all its commands together. No command blocks inside a transaction.
   uint32_t flags() const {
+    if (const BranchRequest* const request = branch_request()) return request->flags();
+    if (probe_waited_ms) return (spec->flags & ~kWrite) | kReadonly;
     uint32_t all = as<DigestRequest>() ? uint32_t{kReadonly} : 0;
     for_each_command([&all](const CommandSpec& command, Database, auto) { all |= command.flags; });
     return as<Transaction>() ? all & ~kBlocking : all;
@@ -144,6 +168,13 @@ struct Task : RequestOrigin {
   // The command ends without an element, and its leader must remember that.
   bool remembers_unblock() const { return consistency.id && unblock != Unblock::kNo && unblock != Unblock::kAbandoned; }
   bool writes() const { return (flags() & kWrite) != 0; }
+  // Whether it may be sent again when its outcome is unknown.
+  bool is_repeatable() const { return branch_request() != nullptr ? branch_request()->is_idempotent() : !writes(); }
+  bool invokes_script() const {
+    bool any = false;
+    for_each_command([&any](const CommandSpec& command, Database, auto) { any |= command.is(kInvokesScript); });
+    return any;
+  }
 };
 
 inline std::unique_ptr<Task> make_task(const RequestOrigin& origin, ShardId shard, Consistency consistency,

@@ -32,8 +32,11 @@ void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply) {
 }
 
 void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, uint64_t weight) {
-  if (task->on_done) return host_.sink.finish_task(std::move(task), reply);
-  if (!task->remote) return host_.sink.deliver(task->reply_to, reply, weight);
+  if (!task->remote) {
+    if (task->on_done || !task->positions.empty()) return host_.sink.finish_task(std::move(task), reply);
+    if (task->branch_request() != nullptr) return host_.sink.finish_branch_request(std::move(task), reply);
+    return host_.sink.deliver(task->reply_to, reply, weight);
+  }
   resp::OutputBuffer error;
   if (reply.size() > kMaxForwardedBytes) [[unlikely]] {
     refuse_task(*task, error, "ERR the command was executed, but its reply is too large to be forwarded");

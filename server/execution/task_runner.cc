@@ -8,6 +8,7 @@
 #include "server/shard/bulk/bulk_guard.h"
 #include "server/shard/commands/key_digests.h"
 #include "server/shard/quorums/shard_quorums.h"
+#include "server/shard/transactions/participant.h"
 #include "server/table/run_command.h"
 
 namespace capstan {
@@ -59,7 +60,9 @@ CommandResult TaskRunner::run(Task& task, Shard& shard, resp::OutputBuffer& out)
 }
 
 CommandResult TaskRunner::run_payload(Task& task, Shard& shard, resp::OutputBuffer& out) {
-  if (task.as<OwnedArguments>()) return run_command(task, shard, out);
+  if (task.as<OwnedArguments>())
+    return task.probe_waited_ms ? run_probe(task, shard, out) : run_command(task, shard, out);
+  if (task.branch_request() != nullptr) return run_branch_request(task, shard, out);
   if (task.as<Transaction>()) return run_transaction(task, shard, out);
   if (task.as<DigestRequest>()) return read_digests(task, shard);
   count_holders(*task.as<HoldersRequest>(), shard);
@@ -70,6 +73,7 @@ CommandResult TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuff
   resp::Writer writer = task.reply_writer(out);
   Call call = host_.turn.make_call(*task.spec, task.words(), task.database, writer, &task.state);
   if (task.consistency.id) call.once = &*task.consistency.id;
+  call.confined = task.confined;
   call.caller = task.caller.get();
   call.importer = task.consistency.importer;
   Stopwatch watch;
@@ -81,6 +85,48 @@ CommandResult TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuff
   if (result.outcome == Outcome::kHeld && task.state && task.state->holds_locks()) task.state.reset();
   if (result.replied()) host_.account(task, call, task.elapsed_ns, out.view().substr(before));
   return result;
+}
+
+// Runs a blocking command, and takes its effect back. Of a write, only an error is worth replying.
+CommandResult TaskRunner::run_probe(Task& task, Shard& shard, resp::OutputBuffer& out) {
+  resp::Writer writer = task.reply_writer(out);
+  Call call = host_.turn.make_call(*task.spec, task.words(), task.database, writer, &task.state);
+  call.bulk_threshold = 0;
+  ShardTransaction trial = shard.transaction(Level::kStrong);
+  if (shard.bulk_guard().blocks(*task.spec, call, true)) return Outcome::kWait;
+  CHECK(trial.begin(host_.turn.now_ms(), false).ok());
+  const Outcome outcome = trial.run(call);
+  trial.discard();
+  if (outcome != Outcome::kDone) return outcome;
+  if ((task.spec->flags & kWrite) == 0 || out.view().starts_with('-')) return shard.records().confirm(Level::kStrong);
+  out.clear();
+  writer.ok();
+  return Outcome::kDone;
+}
+
+CommandResult TaskRunner::run_branch_request(Task& task, Shard& shard, resp::OutputBuffer& out) {
+  BranchRequest& request = *task.branch_request();
+  resp::Writer unused = task.reply_writer(out);
+  Participant::Environment environment{host_.turn.make_call(*task.spec, {}, 0, unused, nullptr),
+                                       host_.turn.monotonic_now_ms(), host_.turn.settings().max_clock_skew_ms};
+  environment.call.importer = task.consistency.importer;
+  if (shard.notices().active()) set_tracking_client(request.header, shard);
+  CommandResult result = shard.participant().handle(request, environment, out);
+  if (result.outcome != Outcome::kDone) return result;
+  if (task.consistency.write.is_set()) {
+    result.outcome = Outcome::kHeld;
+  } else if (!result.events.empty()) {
+    pending_.publish_at_once(result);
+  }
+  return result;
+}
+
+void TaskRunner::set_tracking_client(const TransactionHeader& header, Shard& shard) const {
+  const bool is_remote = shard.clustered() && header.client_node != host_.nodes().me;
+  const std::optional<unsigned> node = is_remote ? host_.find_node(header.client_node) : std::nullopt;
+  if (header.client == 0 || (is_remote && !node)) return shard.notices().clear_caller();
+  shard.notices().set_caller(header.client | (node ? uint64_t{*node + 1} << ChangeNotices::kClientIdBits : 0),
+                             Level::kStrong);
 }
 
 CommandResult TaskRunner::end_unblocked(Task& task, Shard& shard, resp::OutputBuffer& out) {

@@ -32,6 +32,9 @@ class TaskRunner {
   CommandResult run_and_notify(Shard& shard, Call& call, const BasicConsistency& consistency, bool reads_disk_here);
   CommandResult run_payload(Task& task, Shard& shard, resp::OutputBuffer& out);
   CommandResult run_command(Task& task, Shard& shard, resp::OutputBuffer& out);
+  CommandResult run_probe(Task& task, Shard& shard, resp::OutputBuffer& out);
+  CommandResult run_branch_request(Task& task, Shard& shard, resp::OutputBuffer& out);
+  void set_tracking_client(const TransactionHeader& header, Shard& shard) const;
   CommandResult run_transaction(Task& task, Shard& shard, resp::OutputBuffer& out);
   CommandResult read_digests(Task& task, Shard& shard);
   static void count_holders(HoldersRequest& request, Shard& shard);

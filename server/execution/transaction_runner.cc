@@ -10,6 +10,27 @@
 
 namespace capstan {
 
+RequestIdentity request_identity(const Task& task) {
+  if (!task.consistency.id) return {};
+  const Transaction* const transaction = task.as<Transaction>();
+  if (transaction == nullptr) return {&*task.consistency.id, hash_command(task.words()), task.protocol};
+  uint64_t hash = hash_command(std::span(&task.spec->name, 1));
+  for (const TransactionCommand& command : transaction->commands) hash = hash_command(command.arguments.words(), hash);
+  return {&*task.consistency.id, hash, task.protocol};
+}
+
+void take_result(Transaction& transaction, const Remembered& result) {
+  transaction.aborted = result.aborted;
+  transaction.refused = result.refused();
+  transaction.reply_ends = result.reply_ends;
+  size_t begin = 0;
+  for (const size_t end : result.reply_ends) {
+    if (std::string_view(result.reply).substr(begin, end - begin) == kReplyOverLimit)
+      transaction.instead = kReplyOverLimit;
+    begin = end;
+  }
+}
+
 CommandResult TransactionRunner::run() {
   const bool has_id = task_.consistency.id.has_value();
   const std::optional<bool> unchanged = watched_keys_unchanged();
@@ -56,7 +77,9 @@ CommandResult TransactionRunner::fail(const std::string& error) {
 // Returns nullopt if the transaction is to be committed. A script that is stopped takes all its commands back.
 std::optional<CommandResult> TransactionRunner::attempt_with_scripts(absl::FunctionRef<void()> evaluate) {
   const auto run_command = [this](Call& call) { return shard_transaction_.run(call); };
-  const Result<Outcome> outcome = host_.turn.scripts().attempt(task_.state, {shard_.id(), run_command}, evaluate);
+  const ScriptReach reach = script_reach(shard_transaction_.evaluation(), task_.invokes_script(), task_.confined);
+  const Result<Outcome> outcome =
+      host_.turn.scripts().attempt(task_.state, {shard_.id(), run_command, reach}, evaluate);
   if (outcome && *outcome == Outcome::kDone) return std::nullopt;
   shard_transaction_.discard();
   discard_replies();
@@ -96,9 +119,12 @@ std::optional<Outcome> TransactionRunner::obstacle() {
 
 // Evaluates the transaction unless a check answers it, and remembers the result of one with an ID.
 void TransactionRunner::run_checked(uint32_t flags, absl::FunctionRef<void()> evaluate) {
-  const RequestIdentity request = identity();
+  const RequestIdentity request = request_identity(task_);
   if (const std::optional<Objection> objection = shard_transaction_.check(flags, request)) {
-    if (objection->first_reply) return repeat(*objection->first_reply);
+    if (objection->first_reply) {
+      take_result(transaction_, *objection->first_reply);
+      return out_.append(objection->first_reply->reply);
+    }
     refuse_task(task_, out_, objection->error);
     if (!objection->is_result) return;
   } else {
@@ -128,27 +154,9 @@ void TransactionRunner::run_commands() {
   }
 }
 
-RequestIdentity TransactionRunner::identity() const {
-  if (!task_.consistency.id) return {};
-  uint64_t hash = hash_command(std::span(&task_.spec->name, 1));
-  for (const TransactionCommand& command : transaction_.commands) hash = hash_command(command.arguments.words(), hash);
-  return {&*task_.consistency.id, hash, task_.protocol};
-}
-
-void TransactionRunner::repeat(const Remembered& first) {
-  transaction_.aborted = first.aborted;
-  transaction_.refused = first.refused();
-  transaction_.reply_ends = first.reply_ends;
-  out_.append(first.reply);
-  size_t begin = 0;
-  for (const size_t end : first.reply_ends) {
-    if (out_.view().substr(begin, end - begin) == kReplyOverLimit) transaction_.instead = kReplyOverLimit;
-    begin = end;
-  }
-}
-
 Call TransactionRunner::make_call(const TransactionCommand& command) {
   Call call = host_.turn.make_call(*command.spec, command.arguments.words(), command.database, writer_, nullptr);
+  call.confined = task_.confined;
   call.caller = task_.caller.get();
   call.importer = task_.consistency.importer;
   return call;

@@ -9,6 +9,11 @@
 
 namespace capstan {
 
+// For STRONG ID, of a command or a transaction.
+RequestIdentity request_identity(const Task& task);
+// Sets how the transaction has ended.
+void take_result(Transaction& transaction, const Remembered& result);
+
 class TransactionRunner {
  public:
   // Precondition: the task's payload is a transaction, and `out` is empty.
@@ -32,8 +37,6 @@ class TransactionRunner {
   void run_checked(uint32_t flags, absl::FunctionRef<void()> evaluate);
   void run_commands();
   void discard_replies();
-  RequestIdentity identity() const;
-  void repeat(const Remembered& first);
   CommandResult fail(const std::string& error);
   Call make_call(const TransactionCommand& command);
 

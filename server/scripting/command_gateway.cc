@@ -36,6 +36,10 @@ std::optional<acl::Denial> CommandGateway::check_permissions(const CommandSpec& 
   return script_.caller == nullptr ? std::nullopt : script_.caller->user->check(spec, words);
 }
 
+bool CommandGateway::may_leave_shard() const {
+  return shard_->reach.in_transaction ? !script_.confined : shard_->reach.other_shards;
+}
+
 // Returns the error, or nothing if the script may run the command.
 std::string CommandGateway::refusal(const CommandSpec* spec, Words words) const {
   if (spec == nullptr) return "ERR Unknown Redis command called from script";
@@ -54,7 +58,7 @@ std::string CommandGateway::refusal(const CommandSpec* spec, Words words) const 
   const auto too_long = [this](std::string_view word) { return word.size() > script_.max_string_bytes; };
   if (std::any_of(words.begin(), words.end(), too_long))
     return "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
-  if (!script_.router->stays_in(shard_->id, *spec, words))
+  if (!may_leave_shard() && !script_.router->stays_in(shard_->id, *spec, words))
     return "CROSSSLOT Script attempted to access keys of another shard";
   return {};
 }
@@ -67,18 +71,22 @@ std::string_view CommandGateway::call(std::span<std::string_view> words, size_t 
     writer.error(error);
     return reply_.view();
   }
+  if (shard_->reach.other_shards && spec->scope != Scope::kConnection &&
+      script_.router->only_shard(*spec, words, shard_->id) != shard_->id)
+    return {};
   // Effects view their arguments, and Evaluation recognises a key by its address, which Lua may reuse.
   for (std::string_view& word : words.subspan(1)) word = script_.eval().keep(word);
-  allow_oom_ |= (spec->flags & kWrite) != 0;
   Call command = script_;
+  command.denies_oom = (spec->flags & kDenyOom) != 0 && !allow_oom_;
+  allow_oom_ |= (spec->flags & kWrite) != 0;
   command.spec = spec;
   command.args = words;
   command.writer = &writer;
   Stopwatch watch;
   if (spec->scope == Scope::kConnection) {
     run_without_connection(command);
-  } else {
-    CHECK(shard_->run(command) == Outcome::kDone);
+  } else if (shard_->run(command) != Outcome::kDone) {
+    return {};
   }
   host_.script_called(command, watch.lap_ns(), reply_.view());
   return reply_.view();

@@ -29,11 +29,13 @@ class CommandGateway {
   const CommandSpec* find(Words words);
   // Checks the permissions of the script's caller. Precondition: the arity fits.
   std::optional<acl::Denial> check_permissions(const CommandSpec& spec, Words words) const;
-  // Returns the reply, which is valid until the next call. It replaces `words` by copies that belong to the record.
+  // Returns the reply, which is valid until the next call, or nothing if the script has to stop. It replaces `words` by
+  // copies that belong to the record.
   std::string_view call(std::span<std::string_view> words, size_t max_reply_bytes);
 
  private:
   std::string refusal(const CommandSpec* spec, Words words) const;
+  bool may_leave_shard() const;
   void run_without_connection(Call& call);
   void publish(Call& call, bool sharded);
 

@@ -14,6 +14,7 @@ constexpr CommandSpec invocation_row(CommandSpec row) {
   row.arity = -3;
   row.flags |= kScripting | kNoscript | kStale | kSkipMonitor | kNoMandatoryKeys | kMovableKeys;
   if (writes) row.flags |= kMayReplicate;
+  row.traits |= kInvokesScript;
   row.keys = {.numkeys = 2};
   row.scope = Scope::kShard;
   row.categories = row.group = "scripting";

@@ -34,8 +34,9 @@ Outcome fcall(Call& call) {
   const std::optional<int64_t> keys = resp::parse_integer(call.args[2]);
   if (!keys) return reply_error(call, "ERR Bad number of keys provided");
   if (!check_key_count(call, *keys)) return Outcome::kDone;
+  call.scripts->function_called(call);
   call.scripts->interpreter().run(function->second, call, *keys, call.scripts->shard());
-  call.scripts->function_returned(call);
+  call.scripts->function_returned();
   return Outcome::kDone;
 }
 

@@ -60,6 +60,7 @@ bool run_command(lua_State* lua) {
     return false;
   }
   const std::string_view reply = gateway_of(lua).call({words.data(), words.size()}, Sandbox::of(lua).memory_limit());
+  if (reply.empty()) Sandbox::of(lua).interrupt();
   Sandbox::of(lua).require_memory(lua, reply == kReplyOverLimit ? Sandbox::of(lua).memory_limit() : reply.size());
   lua_settop(lua, 0);
   push_reply(lua, reply);

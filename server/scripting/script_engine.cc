@@ -6,7 +6,7 @@ namespace capstan {
 namespace {
 
 using scripting::coarse_ms;
-using Exceeded = scripting::Sandbox::Exceeded;
+using scripting::Exceeded;
 
 // Enough for a new client to connect and send SCRIPT KILL, and for a round of Raft messages.
 constexpr int64_t kPauseBetweenAttemptsMs = 30;
@@ -24,14 +24,18 @@ Error script_stopped(const std::string& why) { return scripting::script_error("S
 
 }  // namespace
 
+Error script_killed_error() { return script_stopped("killed by user with SCRIPT KILL"); }
+Error script_time_error(int64_t limit_ms) {
+  return script_stopped("exceeded the time limit of " + std::to_string(limit_ms) + " ms");
+}
+Error script_memory_error() { return script_stopped("exceeded script-memory-limit"); }
+
 ScriptEngine::ScriptEngine(ScriptHost& host) : host_(host) {}
 ScriptEngine::~ScriptEngine() = default;
 
 Result<Outcome> ScriptEngine::attempt(std::unique_ptr<CommandState>& state, const ScriptShard& shard,
                                       absl::FunctionRef<void()> evaluate) {
-  shard_ = &shard;
-  Result<Outcome> outcome = run_if_due(state, evaluate);
-  shard_ = nullptr;
+  Result<Outcome> outcome = run_if_due(state, shard, evaluate);
   if (outcome && *outcome == Outcome::kAgain) {
     progress_of(state);
   } else {
@@ -40,33 +44,65 @@ Result<Outcome> ScriptEngine::attempt(std::unique_ptr<CommandState>& state, cons
   return outcome;
 }
 
-Result<Outcome> ScriptEngine::run_if_due(std::unique_ptr<CommandState>& state, absl::FunctionRef<void()> evaluate) {
+Result<Outcome> ScriptEngine::run_if_due(std::unique_ptr<CommandState>& state, const ScriptShard& shard,
+                                         absl::FunctionRef<void()> evaluate) {
   const int64_t started_ms = coarse_ms();
   const unsigned attempts = state ? progress_of(state)->attempts : 0;
-  if (state && progress_of(state)->killed) return script_stopped("killed by user with SCRIPT KILL");
+  if (state && progress_of(state)->killed) return script_killed_error();
   if (attempts > 0 && started_ms < retry_at_ms_) return Outcome::kAgain;
-  if (attempts == kAttempts)
-    return script_stopped("exceeded the time limit of " + std::to_string(limits_.time_ms) + " ms");
+  if (attempts == kAttempts) return script_time_error(limits_.time_ms);
   int64_t& used_ms = used_ms_[state != nullptr];
   if (used_ms > slice_ms(0)) return Outcome::kAgain;
 
-  if (!interpreter_) interpreter_ = std::make_unique<scripting::Interpreter>(host_);
-  interpreter_->sandbox().set_limits({started_ms + slice_ms(attempts), limits_.memory_bytes});
-  evaluate();
-  const Exceeded exceeded = interpreter_->sandbox().exceeded();
-  if (!interpreter_->prepare_for_reuse()) interpreter_.reset();
+  const int64_t time_ms = shard.reach.long_runs ? std::min(slice_ms(0), kFirstSliceMs) : slice_ms(attempts);
+  const Exceeded exceeded = run(shard, {started_ms + time_ms, limits_.memory_bytes}, evaluate);
   used_ms += coarse_ms() - started_ms;
   if (exceeded == Exceeded::kNothing) return Outcome::kDone;
-  if (exceeded == Exceeded::kMemory) return script_stopped("exceeded script-memory-limit");
+  if (exceeded == Exceeded::kMemory) return script_memory_error();
+  if (exceeded == Exceeded::kInterrupted || shard.reach.long_runs) return Outcome::kSpan;
   note_interruption(progress_of(state), started_ms);
   return Outcome::kAgain;
 }
 
-size_t ScriptEngine::lua_bytes() const { return interpreter_ ? interpreter_->sandbox().used_bytes() : 0; }
+Exceeded ScriptEngine::run(const ScriptShard& shard, const scripting::SandboxLimits& limits,
+                           absl::FunctionRef<void()> evaluate) {
+  if (!interpreter_) interpreter_ = std::make_unique<scripting::Interpreter>(host_);
+  interpreter_->sandbox().set_limits(limits);
+  interrupted_call_.clear();
+  shard_ = &shard;
+  evaluate();
+  shard_ = nullptr;
+  const Exceeded exceeded = interpreter_->sandbox().exceeded();
+  if (!interpreter_->prepare_for_reuse()) interpreter_.reset();
+  return exceeded;
+}
 
-void ScriptEngine::function_returned(const Call& call) {
+std::unique_ptr<ScriptEngine> ScriptEngine::lend() {
+  if (idle_engines_.empty()) return std::make_unique<ScriptEngine>(host_);
+  std::unique_ptr<ScriptEngine> engine = std::move(idle_engines_.back());
+  idle_engines_.pop_back();
+  return engine;
+}
+
+// An interpreter that is kept saves the next script its compilation, but a large one is not worth its memory.
+void ScriptEngine::take_back(std::unique_ptr<ScriptEngine> lent) {
+  constexpr size_t kMaxIdleBytes = 16 << 20;
+  if (lent->lua_bytes() <= kMaxIdleBytes) idle_engines_.push_back(std::move(lent));
+}
+
+size_t ScriptEngine::lua_bytes() const {
+  const auto bytes_of = [](const ScriptEngine& engine) {
+    return engine.interpreter_ ? engine.interpreter_->sandbox().used_bytes() : 0;
+  };
+  size_t bytes = bytes_of(*this);
+  for (const auto& idle : idle_engines_) bytes += bytes_of(*idle);
+  return bytes;
+}
+
+void ScriptEngine::function_returned() {
+  const std::span<const std::string_view> call = std::exchange(running_function_, {});
   if (interpreter_->sandbox().exceeded() == Exceeded::kTime && interrupted_call_.empty())
-    interrupted_call_.assign(call.args.begin(), call.args.end());
+    interrupted_call_.assign(call.begin(), call.end());
 }
 
 void ScriptEngine::note_interruption(const std::shared_ptr<Progress>& progress, int64_t started_ms) {
@@ -74,6 +110,10 @@ void ScriptEngine::note_interruption(const std::shared_ptr<Progress>& progress, 
   progress->function_call = std::exchange(interrupted_call_, {});
   if (++progress->attempts > 1) return;
   progress->started_ms = started_ms;
+  add_busy(progress);
+}
+
+void ScriptEngine::add_busy(const std::shared_ptr<Progress>& progress) {
   std::erase_if(busy_, [](const auto& each) { return each.expired(); });
   busy_.push_back(progress);
 }

@@ -1,8 +1,8 @@
 // Decides when and for how long the scripts of one worker run.
 //
-// A script blocks the worker's loop, which also drives Raft, and it cannot pause because the keyspace would change
-// under it. But its effects are only a record that nobody has seen. So a script that outlasts its time slice is rolled
-// back, and starts again with twice the time. Between attempts the worker serves heartbeats, clients and SCRIPT KILL.
+// A script first runs without locks, and blocks the worker's loop. Its effects are only a record that nobody has seen,
+// so it is rolled back if it outlasts its time slice or needs another shard. It then starts again as a transaction with
+// locks, in which it can pause (pausing_script.h). Where that is not possible, it starts again with twice the time.
 #pragma once
 
 #include <array>
@@ -12,17 +12,27 @@
 
 #include "base/result.h"
 #include "server/scripting/script_host.h"
+#include "server/scripting/script_limits.h"
 
 namespace capstan {
 namespace scripting {
 class Interpreter;
 }
 
+// The replies for a script that was stopped.
+Error script_killed_error();
+Error script_time_error(int64_t limit_ms);
+Error script_memory_error();
+
 class ScriptEngine {
  public:
+  // The longest first time slice of a script that can go on as a transaction.
+  static constexpr int64_t kFirstSliceMs = 50;
+
   struct Limits {
     int64_t time_ms = 0;  // of the last attempt
     size_t memory_bytes = 0;
+    int64_t total_time_ms = 0;  // of a script that pauses
   };
   // A command or transaction between two attempts.
   struct Progress {
@@ -36,19 +46,31 @@ class ScriptEngine {
   ~ScriptEngine();
 
   void set_limits(const Limits& limits) { limits_ = limits; }
+  const Limits& limits() const { return limits_; }
   // Call it once per loop iteration.
   void end_turn() { used_ms_ = {}; }
 
   // Calls `evaluate`, which builds one record from commands with the flag kScripting and any others. Unless the result
   // is kDone, the caller must discard the record and the replies: after kAgain it tries again in a later iteration
-  // with the same `state`, and an error is ready to be replied.
+  // with the same `state`, after kSpan it runs a transaction, and an error is ready to be replied.
   Result<Outcome> attempt(std::unique_ptr<CommandState>& state, const ScriptShard& shard,
                           absl::FunctionRef<void()> evaluate);
 
   // --- within attempt()
   scripting::Interpreter& interpreter() { return *interpreter_; }
   const ScriptShard& shard() const { return *shard_; }
-  void function_returned(const Call& call);
+  void function_called(const Call& call) { running_function_ = call.args; }
+  void function_returned();
+
+  // --- for scripts that pause
+  // An engine with an interpreter of its own.
+  std::unique_ptr<ScriptEngine> lend();
+  void take_back(std::unique_ptr<ScriptEngine> lent);
+  // Calls `evaluate` once. Returns the limit that has stopped it.
+  scripting::Exceeded run(const ScriptShard& shard, const scripting::SandboxLimits& limits,
+                          absl::FunctionRef<void()> evaluate);
+  std::span<const std::string_view> running_function() const { return running_function_; }
+  void add_busy(const std::shared_ptr<Progress>& progress);
 
   size_t lua_bytes() const;
   // The scripts that were interrupted and have not ended yet, oldest first.
@@ -58,7 +80,8 @@ class ScriptEngine {
   static constexpr unsigned kAttempts = 5;
 
   int64_t slice_ms(unsigned attempts) const { return limits_.time_ms >> (kAttempts - 1 - attempts); }
-  Result<Outcome> run_if_due(std::unique_ptr<CommandState>& state, absl::FunctionRef<void()> evaluate);
+  Result<Outcome> run_if_due(std::unique_ptr<CommandState>& state, const ScriptShard& shard,
+                             absl::FunctionRef<void()> evaluate);
   void note_interruption(const std::shared_ptr<Progress>& progress, int64_t started_ms);
 
   ScriptHost& host_;
@@ -69,7 +92,9 @@ class ScriptEngine {
   std::array<int64_t, 2> used_ms_ = {};
   int64_t retry_at_ms_ = 0;
   std::vector<std::weak_ptr<Progress>> busy_;
+  std::span<const std::string_view> running_function_;
   std::vector<std::string> interrupted_call_;
+  std::vector<std::unique_ptr<ScriptEngine>> idle_engines_;
 };
 
 }  // namespace capstan

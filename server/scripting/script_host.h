@@ -24,11 +24,26 @@ class ScriptHost {
   ~ScriptHost() = default;
 };
 
+// What becomes of a script that one short evaluation on one shard cannot finish.
+struct ScriptReach {
+  // These two let it start again as a transaction with locks (Outcome::kSpan).
+  bool other_shards = false;    // else a key of another shard is an error
+  bool long_runs = false;       // else it starts again with a longer time slice
+  bool in_transaction = false;  // it is such a transaction
+};
+
+// Precondition: the call's record has begun. A long weak script must not depend on a majority.
+inline ScriptReach script_reach(const Evaluation& evaluation, bool invokes_script, bool confined) {
+  const bool has_transactions = invokes_script && evaluation.protocol_version() >= kTransactionProtocol;
+  return {has_transactions && !confined, has_transactions && evaluation.log().agreed()};
+}
+
 // The shard whose record is being built.
 struct ScriptShard {
   ShardId id;
-  // Adds a data command to the record.
+  // Adds a data command to the record. Any outcome but kDone stops the script.
   absl::FunctionRef<Outcome(Call&)> run;
+  ScriptReach reach = {};
 };
 
 }  // namespace capstan

@@ -14,6 +14,7 @@
 #include "server/shard/quorums/shard_quorums.h"
 #include "server/shard/shard_recovery.h"
 #include "server/shard/store_maintenance.h"
+#include "server/shard/transactions/participant.h"
 
 namespace capstan {
 
@@ -33,6 +34,7 @@ struct Shard::Impl : ShardState {
   const Services services;
   Options options;
   CommandParts parts{*this, services.platform.files(), directory};
+  Participant participant{parts};
   BulkApplier bulk_applier{*this, parts.records, parts.bulk_guard};
   ActiveExpiry expiry{*this, parts.records, parts.catalog};
   Evictor evictor{*this, parts.records, parts.catalog, services.to_node, options.memory};
@@ -132,6 +134,7 @@ Result<> Shard::close(bool flush) {
 ShardTransaction Shard::transaction(Level level) { return {parts_, level}; }
 KeyDigests& Shard::digests() { return parts_.digests; }
 BulkGuard& Shard::bulk_guard() { return parts_.bulk_guard; }
+Participant& Shard::participant() { return impl_->participant; }
 void Shard::add_observer(RecordObserver& observer) { parts_.observers.add(observer); }
 void Shard::want_events(uint32_t classes) { records_.evaluation().notifier().set_classes(classes); }
 
@@ -183,6 +186,7 @@ bool Shard::turn(int64_t now_ms) {
   parts_.feed.turn(now_ms);
   notices_.clear_caller();
   parts_.observers.drop_idle();
+  shard.participant.turn(now_ms);
   shard.stats.bulk_writes = shard.keyspace->slots().keys(kBulkDatabase);
   const bool applied_bulk = shard.stats.bulk_writes != 0 && !overloaded() && shard.bulk_applier.turn(now_ms);
   bool more = shard.evictor.turn(shard.age_ms, now_ms);

@@ -2,6 +2,7 @@
 // creates and deletes this node's replica. For everything else it hands out narrow parts:
 //
 //   commands(), transaction()      evaluate commands to a record, and propose it     shard/commands/
+//   participant()                  take part in transactions across shards           shard/transactions/
 //   replica(), clocks()            read the state of this node's replica             shard/replica/
 //   driver(), control()            feed that replica, and ask it to act              shard/replica/
 //   quorums()                      W, R and hints                                    shard/quorums/
@@ -41,6 +42,7 @@ class BulkApplier;
 class BulkGuard;
 class KeyDigests;
 class MemoryBudget;
+class Participant;
 class RecordCommitter;
 class ShardQuorums;
 class ShardTransaction;
@@ -112,6 +114,7 @@ class Shard {
   RecordCommitter& records() { return records_; }
   KeyDigests& digests();
   BulkGuard& bulk_guard();
+  Participant& participant();
   // After Outcome::kFetch: reads the missing rows, inline or by the pool. It then calls `ready` on this thread, perhaps
   // before it returns.
   void fetch(std::function<void()> ready);

@@ -40,7 +40,7 @@ class ChangeFeed;
 // Where a command runs.
 enum class Scope : uint8_t {
   kConnection,  // on the connection's worker; needs no shard
-  kShard,       // on the worker of its keys' shard; all keys in one shard, else CROSSSLOT
+  kShard,       // on the worker of its keys' shard; keys in several shards need a transaction
   kSplit,       // like kShard, but keys may lie in several shards: the router splits it and joins the replies
   kEveryShard,  // on every shard (DBSIZE, FLUSHALL, SCAN, …): the router asks all and joins the replies
 };
@@ -114,6 +114,15 @@ enum CommandTrait : uint32_t {
   kResolvesSiblings = 1u << 3,  // its arguments name a clock that the replica must have applied
   kRunsDuringImport = 1u << 4,  // although the shard's data is incomplete
   kChangesImportMarks = 1u << 5,
+  kSpansDatabases = 1u << 27,  // with kSpansKeyspace: of all databases
+
+  // --- with keys in several shards. By default a command runs at its destination, on copies of the other keys.
+  kMovesKey = 1u << 22,       // from the first key to the second
+  kMovesElement = 1u << 23,   // the same for an element at an end of a list, or the member in the last argument
+  kPopsFirstKey = 1u << 24,   // it uses only the first of its keys that exists
+  kSetsIfAllNew = 1u << 25,   // it is an MSET if none of its keys exists
+  kReadsPatterns = 1u << 28,  // its options BY and GET name keys by a pattern
+  kInvokesScript = 1u << 26,  // it may call any command
 
   // --- transactions
   kBeginsTransaction = 1u << 6,
@@ -166,6 +175,7 @@ enum class Outcome : uint8_t {
   kWait,   // not of commands: nothing replied; run again when the shard has a leader, or a bulk write has ended
   kBlock,  // nothing replied, no effect: it waits for its keys (Call::state is an Awaited) and is run again when one of
            // them gets elements
+  kSpan,   // of a script: nothing replied, no effect; it has to run as a transaction with locks
 };
 
 // What a command that goes on over several turns keeps between them.
@@ -200,7 +210,9 @@ struct Call {
   std::span<const std::string_view> args;
   Database database = 0;
   bool from_script = false;
-  int64_t now_ms = 0;  // the node's wall clock at the start of the turn
+  bool confined = false;    // RequestOrigin::confined
+  bool denies_oom = false;  // of a script's command: the script has not written yet, and must not on a full shard
+  int64_t now_ms = 0;       // the node's wall clock at the start of the turn
   // Scopes kShard, kSplit, kEveryShard; nullptr for kConnection.
   Evaluation* evaluation = nullptr;
   // Scope kConnection; nullptr for the others.

@@ -27,6 +27,23 @@ StreamKeys stream_keys(std::span<const std::string_view> words) {
   return {};
 }
 
+std::vector<std::string_view> with_keys(const CommandSpec& spec, std::span<const std::string_view> words,
+                                        std::span<const size_t> positions) {
+  thread_local std::string count;
+  size_t first = 0;
+  size_t keys = 0;
+  for_each_key(spec, words, [&](size_t i) { first = keys++ == 0 ? i : first; });
+  std::vector<std::string_view> kept(words.begin(), words.begin() + static_cast<ptrdiff_t>(first));
+  if (spec.keys.numkeys != 0) kept.back() = count = std::to_string(positions.size());
+  for (const size_t i : positions) kept.push_back(words[i]);
+  if (spec.keys.streams == 0) {
+    kept.insert(kept.end(), words.begin() + static_cast<ptrdiff_t>(first + keys), words.end());
+  } else {
+    for (const size_t i : positions) kept.push_back(words[i + keys]);  // the streams' IDs
+  }
+  return kept;
+}
+
 size_t first_listed_key(const CommandSpec& spec, std::span<const std::string_view> words) {
   for (auto i = static_cast<size_t>(spec.keys.listed); i < words.size(); ++i) {
     if (same_word(words[i], "keys")) return i + 1;

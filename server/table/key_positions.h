@@ -4,6 +4,7 @@
 #include <cstddef>
 #include <span>
 #include <string_view>
+#include <vector>
 
 #include "server/table/command.h"
 
@@ -26,6 +27,11 @@ StreamKeys stream_keys(std::span<const std::string_view> words);
 
 // The index after MIGRATE's word KEYS; 0: the word is not there.
 size_t first_listed_key(const CommandSpec& spec, std::span<const std::string_view> words);
+
+// The same command with only the keys at these positions. Its keys must follow each other. The result views `words`,
+// and a count that is valid on this thread until the next call.
+std::vector<std::string_view> with_keys(const CommandSpec& spec, std::span<const std::string_view> words,
+                                        std::span<const size_t> positions);
 
 // Whether the command may wait for elements. XREAD and XREADGROUP do so only with BLOCK.
 inline bool may_block(const CommandSpec& spec, std::span<const std::string_view> words) {

@@ -3,19 +3,40 @@
 #include <algorithm>
 #include <string>
 
+#include "server/process/text.h"
 #include "server/table/gather.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {
 
-Result<Router::Route> Router::route(const CommandSpec& spec, Words words) const {
+Result<Router::Route> Router::route(const CommandSpec& spec, Words words, Reach reach) const {
   if (const std::optional<ShardId> shard = only_shard(spec, words)) return Route{*shard};
-  if (spec.scope == Scope::kEveryShard) return Route{0, to_every_shard(spec, words)};
-  if (spec.scope != Scope::kSplit) return Error{ErrorCode::kInvalid, std::string(kCrossSlotError)};
   // Each shard checks only its own part, so all parts but the incomplete one would run.
-  if ((words.size() - static_cast<size_t>(spec.keys.first)) % static_cast<size_t>(spec.keys.step) != 0)
+  if (spec.scope == Scope::kSplit &&
+      (words.size() - static_cast<size_t>(spec.keys.first)) % static_cast<size_t>(spec.keys.step) != 0)
     return Error{ErrorCode::kInvalid, wrong_arity(spec)};
-  return Route{0, split(spec, words)};
+  const bool clears = spec.is(kSpansKeyspace) && (spec.flags & kWrite) != 0;
+  if (spec.scope == Scope::kEveryShard && !(clears && reach == Reach::kStrong))
+    return Route{0, to_every_shard(spec, words)};
+  if (spec.scope == Scope::kSplit && reach != Reach::kStrong) return Route{0, split(spec, words)};
+  TransactionRoute transaction(*this);
+  transaction.add(spec, words);
+  return transaction.route(reach);
+}
+
+bool Router::patterns_stay(const CommandSpec& spec, Words words) const {
+  for (auto i = static_cast<size_t>(std::abs(spec.arity)); i + 1 < words.size(); ++i) {
+    const auto option =
+        std::ranges::find_if(spec.key_options, [&](const KeyOption& each) { return same_word(each.word, words[i]); });
+    if (option == spec.key_options.end()) continue;
+    const std::string_view pattern = words[i + 1];
+    const size_t place = pattern.find('*');
+    const bool names_keys = place != std::string_view::npos || (same_word(words[i], "get") && pattern != "#");
+    if (option->other_arguments == 1 && names_keys && !prefix_stays_with(words[1], pattern.substr(0, place)))
+      return false;
+    i += std::max<size_t>(option->other_arguments, 1);
+  }
+  return true;
 }
 
 std::unique_ptr<Gather> Router::gather_for(const CommandSpec& spec, const std::vector<Part>& parts,
@@ -67,12 +88,30 @@ std::vector<Part> Router::to_every_shard(const CommandSpec& spec, Words words) c
 }
 
 void Router::TransactionRoute::add(const CommandSpec& spec, Words words) {
-  if (spec.scope != Scope::kConnection) add_shard(router_.only_shard(spec, words));
+  if (spec.scope == Scope::kConnection) return;
+  const Use use = (spec.flags & kWrite) != 0 ? Use::kWritten : Use::kRead;
+  if (router_.table_.size() == 1) return add_shard(0, use);
+  bool has_keys = false;
+  for_each_key(spec, words, [&](size_t key) {
+    add_shard(router_.shard_of(words[key]), use);
+    has_keys = true;
+  });
+  if (!has_keys) add_shard(0, use);
+  several_ |= spec.scope == Scope::kEveryShard;
+  patterns_leave_ |= spec.is(kReadsPatterns) && !router_.patterns_stay(spec, words);
 }
 
-void Router::TransactionRoute::add_shard(std::optional<ShardId> shard) {
-  if (!first_) first_ = shard;
-  several_ |= !shard || shard != first_;
+void Router::TransactionRoute::add_shard(ShardId shard, Use use) {
+  several_ |= home_ && home_->second != shard;
+  if (!home_ || std::pair(use, shard) < *home_) home_ = {use, shard};
+}
+
+// SORT itself refuses a pattern that it may not follow.
+Result<Router::Route> Router::TransactionRoute::route(Reach reach) const {
+  const ShardId home = home_ ? home_->second : 0;
+  if (reach != Reach::kOneShard) return Route{home, {}, several_ || patterns_leave_};
+  if (several_) return Error{ErrorCode::kInvalid, std::string(kCrossSlotError)};
+  return Route{home};
 }
 
 bool Router::stays_in(ShardId shard, const CommandSpec& spec, Words words) const {

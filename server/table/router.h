@@ -38,37 +38,49 @@ class Router {
   const SlotTable& table() const { return table_; }
   ShardId shard_of(std::string_view key) const { return table_.size() == 1 ? 0 : table_.shard_of(slot_of(key)); }
 
+  // What becomes of a request with keys in several shards.
+  enum class Reach : uint8_t {
+    kOneShard,  // it is split if it can be, and else refused, as in Redis Cluster
+    kWeak,      // it is split if it can be, and else a transaction
+    kStrong,    // it is a transaction, unless it only reads whole databases
+  };
   struct Route {
     ShardId shard = 0;        // if there are no parts
     std::vector<Part> parts;  // of Scope::kEveryShard, in slot order
+    bool spans = false;       // it is a transaction across shards, and `shard` is its home
   };
   // A command without keys runs on shard 0. The message of an error is for the client.
-  Result<Route> route(const CommandSpec& spec, Words words) const;
+  Result<Route> route(const CommandSpec& spec, Words words, Reach reach) const;
   // What joins the replies of the parts. `random` is for Join::kPick.
   std::unique_ptr<Gather> gather_for(const CommandSpec& spec, const std::vector<Part>& parts, uint64_t random) const;
   // Returns nullopt if the command needs several shards.
-  std::optional<ShardId> only_shard(const CommandSpec& spec, Words words) const {
-    return table_.size() == 1 ? 0 : only_shard_of_many(spec, words, 0);
+  std::optional<ShardId> only_shard(const CommandSpec& spec, Words words, ShardId without_keys = 0) const {
+    if (table_.size() == 1) return 0;
+    return spec.is(kReadsPatterns) && !patterns_stay(spec, words) ? std::nullopt
+                                                                  : only_shard_of_many(spec, words, without_keys);
   }
 
-  // Finds the one shard of a transaction's commands and watched keys.
+  // Routes the commands and the watched keys of a transaction.
   class TransactionRoute {
    public:
     explicit TransactionRoute(const Router& router) : router_(router) {}
     void add(const CommandSpec& spec, Words words);
-    void add_key(std::string_view key) { add_shard(router_.shard_of(key)); }
-    // Returns nullopt if the transaction needs several shards.
-    std::optional<ShardId> shard() const { return several_ ? std::nullopt : std::optional(first_.value_or(0)); }
+    void add_key(std::string_view key) { add_shard(router_.shard_of(key), Use::kWatched); }
+    // The home is the lowest shard that a command may write, or else reads. A repeated request with an ID has the same
+    // one, whatever it watches.
+    Result<Route> route(Reach reach) const;
 
    private:
-    void add_shard(std::optional<ShardId> shard);
+    enum class Use : uint8_t { kWritten, kRead, kWatched };
+    void add_shard(ShardId shard, Use use);
 
     const Router& router_;
-    std::optional<ShardId> first_;
+    std::optional<std::pair<Use, ShardId>> home_;
     bool several_ = false;
+    bool patterns_leave_ = false;
   };
 
-  // Whether a script that runs on `shard` may call the command.
+  // Whether a script that is confined to `shard` may call the command.
   bool stays_in(ShardId shard, const CommandSpec& spec, Words words) const;
   // Whether every key that begins with `prefix` is in the shard of `key`.
   bool prefix_stays_with(std::string_view key, std::string_view prefix) const;
@@ -87,6 +99,7 @@ class Router {
 
  private:
   std::optional<ShardId> only_shard_of_many(const CommandSpec& spec, Words words, ShardId without_keys) const;
+  bool patterns_stay(const CommandSpec& spec, Words words) const;
   std::vector<Part> split(const CommandSpec& spec, Words words) const;
   std::vector<Part> to_every_shard(const CommandSpec& spec, Words words) const;
 

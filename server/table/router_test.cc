@@ -14,7 +14,7 @@ using Command = std::vector<std::string_view>;
 
 // The keys "b", "c" and "a" have the slots 3300, 7365 and 15495.
 struct ThreeShards {
-  Result<Router::Route> route(const Command& words) const { return router.route(*find_command(words[0]), words); }
+  Result<Router::Route> route(const Command& words) const { return router.route(*find_command(words[0]), words, Router::Reach::kOneShard); }
   static std::vector<ShardId> shards_of_parts(const std::vector<Part>& parts) {
     std::vector<ShardId> shards(parts.size());
     std::transform(parts.begin(), parts.end(), shards.begin(), [](const Part& part) { return part.shard; });
@@ -24,7 +24,8 @@ struct ThreeShards {
     Router::TransactionRoute found(router);
     for (const Command& words : commands) found.add(*find_command(words[0]), words);
     for (const std::string_view key : watched) found.add_key(key);
-    return found.shard();
+    const Result<Router::Route> routed = found.route(Router::Reach::kOneShard);
+    return routed ? std::optional(routed->shard) : std::nullopt;
   }
 
   const Router router{SlotTable::from_ranges(2, {{5, {0, 4000}}, {0, {4000, 9000}}, {3, {9000, kSlots}}}).value()};
@@ -119,7 +120,7 @@ BOOST_AUTO_TEST_CASE(a_single_shard_takes_everything) {
   const Router router;
   for (const Command& words : {Command{"rename", "a", "b"}, Command{"dbsize"}, Command{"scan", "0"}}) {
     const CommandSpec& spec = *find_command(words[0]);
-    BOOST_TEST(router.route(spec, words)->parts.empty());
+    BOOST_TEST(router.route(spec, words, Router::Reach::kStrong)->parts.empty());
     BOOST_TEST(router.stays_in(0, spec, words));
   }
   BOOST_TEST(router.prefix_stays_with("a", "weight_"));

@@ -5,6 +5,7 @@
 
 #include "cluster/net/words.h"
 #include "resp/parser.h"
+#include "server/execution/transactions/transaction_manager.h"
 
 namespace capstan {
 namespace {
@@ -121,12 +122,12 @@ void SimulatedProcess::submit(SimulatedRequest request, OnReply on_reply) {
 }
 
 Result<Router::Route> SimulatedProcess::route(const SimulatedRequest& request) const {
-  if (request.commands.size() == 1) return turn_.router().route(spec_of(request), views_of(request.commands[0]));
+  if (request.commands.size() == 1)
+    return turn_.router().route(spec_of(request), views_of(request.commands[0]), Router::Reach::kOneShard);
   Router::TransactionRoute transaction(turn_.router());
   for (const CommandWords& words : request.commands) transaction.add(*find_command(words[0]), views_of(words));
   for (const WatchedKey& key : request.watched) transaction.add_key(key.name);
-  if (const std::optional<ShardId> only = transaction.shard()) return Router::Route{*only};
-  return Error{ErrorCode::kInvalid, std::string(kCrossSlotError)};
+  return transaction.route(Router::Reach::kOneShard);
 }
 
 void SimulatedProcess::run_on_shard(const RequestOrigin& origin, ShardId id, const SimulatedRequest& request) {
@@ -159,6 +160,10 @@ void SimulatedProcess::finish_task(std::unique_ptr<Task> task, std::string_view 
   if (transaction.aborted) reply = "*-1\r\n";
   if (!transaction.instead.empty()) reply = transaction.instead;
   deliver(task->reply_to, reply, 0);
+}
+
+void SimulatedProcess::finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) {
+  executor_.transactions().client().receive(task->reply_to.place, reply);
 }
 
 // The high bits of a forwarded command's client name its node.

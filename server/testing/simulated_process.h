@@ -78,6 +78,11 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
  private:
   void deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) override;
   void finish_task(std::unique_ptr<Task> task, std::string_view reply) override;
+  void submit_to_owner(std::unique_ptr<Task> task) override { executor_.submit(std::move(task)); }
+  void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) override;
+  void collect_unsettled_writes(uint64_t client, absl::AnyInvocable<void(ShardClocks)> done) override {
+    done(executor_.sessions().unsettled_writes(client));
+  }
   void task_blocked(const Task& task) override { hooks_.blocked(task.shard, task.reply_to.client); }
   std::shared_ptr<const bool> publish_events(std::span<const Event>) override { return nullptr; }
   void note_evaluated(ShardId id, uint64_t client, std::string_view reply) override;

@@ -15,14 +15,6 @@ namespace {
 
 constexpr uint32_t kFlags = kNoscript | kLoading | kStale | kFast | kAllowBusy | kNotQueued;
 
-// The one shard of all keys of the queue and of those watched; nullopt if there are several.
-std::optional<ShardId> only_shard(const Session& session, const Router& router) {
-  Router::TransactionRoute route(router);
-  for (const TransactionCommand& command : session.queue) route.add(*command.spec, command.arguments.words());
-  for (const WatchedKey& key : session.watched) route.add_key(key.name);
-  return route.shard();
-}
-
 // SELECT runs after the shard part, but the commands behind it are meant for its database.
 void follow_selects(std::vector<TransactionCommand>& queue, Database database) {
   for (TransactionCommand& command : queue) {
@@ -39,8 +31,10 @@ std::unique_ptr<Task> task_for(const Call& call, ShardId shard, Task::Payload pa
                    std::move(payload));
 }
 
-std::unique_ptr<Task> exec_task(const Call& call, ShardId shard, std::vector<TransactionCommand> commands) {
-  auto task = task_for(call, shard, Transaction{std::move(commands), std::move(call.session->watched)});
+std::unique_ptr<Task> exec_task(const Call& call, const Router::Route& route,
+                                std::vector<TransactionCommand> commands) {
+  auto task = task_for(call, route.shard, Transaction{std::move(commands), std::move(call.session->watched)});
+  task->spans = route.spans;
   if (call.session->restricted && (task->flags() & kScripting) != 0)
     task->caller = AccessControl::script_caller(*call.session);
   return task;
@@ -91,9 +85,10 @@ void finish_shard_part(ClientHost& host, Task& task, std::string_view replies) {
 }
 
 // All commands need the shard: one task. Where it can run at once, the reply is written in place.
-Outcome run_on_shard(Call& call, ShardId shard, std::vector<TransactionCommand> queue) {
+Outcome run_on_shard(Call& call, const Router::Route& route, std::vector<TransactionCommand> queue) {
+  const ShardId shard = route.shard;
   ClientHost& host = call.session->host;
-  std::unique_ptr<Task> task = exec_task(call, shard, std::move(queue));
+  std::unique_ptr<Task> task = exec_task(call, route, std::move(queue));
   task->on_done = finish_shard_part;
   if (host.executor().shard(shard) == nullptr) {
     host.submit(host.owner(shard), std::move(task));
@@ -160,7 +155,7 @@ std::vector<TransactionCommand> take_shard_part(const Session& session, Finishin
 }
 
 // Commands that need no shard are among them: first the shard part, then these.
-Outcome run_mixed(Call& call, ShardId shard, std::vector<TransactionCommand> queue) {
+Outcome run_mixed(Call& call, const Router::Route& route, std::vector<TransactionCommand> queue) {
   ClientHost& host = call.session->host;
   auto finishing = std::make_unique<FinishingTransaction>();
   finishing->exec = call.spec;
@@ -171,7 +166,7 @@ Outcome run_mixed(Call& call, ShardId shard, std::vector<TransactionCommand> que
                                 ClientHost& self) mutable { begin_finishing(self, to, std::move(finishing)); });
     return Outcome::kLater;
   }
-  std::unique_ptr<Task> task = exec_task(call, shard, std::move(for_shard));
+  std::unique_ptr<Task> task = exec_task(call, route, std::move(for_shard));
   task->on_done = [finishing = std::move(finishing)](ClientHost& origin, Task& done, std::string_view replies) mutable {
     const Transaction& transaction = *done.as<Transaction>();
     if (transaction.aborted || transaction.refused) return finish_shard_part(origin, done, replies);
@@ -187,7 +182,7 @@ Outcome run_mixed(Call& call, ShardId shard, std::vector<TransactionCommand> que
     finishing->instead = transaction.instead;
     begin_finishing(origin, done.reply_to, std::move(finishing));
   };
-  const unsigned owner = host.owner(shard);
+  const unsigned owner = host.owner(route.shard);
   // Later in this turn, or at the owner: the place of the reply is not open yet.
   host.post(host.index(),
             [owner, task = std::move(task)](ClientHost& self) mutable { self.submit(owner, std::move(task)); });
@@ -206,12 +201,12 @@ Outcome exec(Call& call) {
   if (!session.has(kInMulti)) return reply_error(call, "ERR EXEC without MULTI");
   const bool failed = session.queue_failed;
   if (session.restricted && !failed) session.host.access().recheck_queue(session);
-  const std::optional<ShardId> shard = only_shard(session, *call.router);
+  const Result<Router::Route> route = route_transaction(session, session.effective.level);
   std::vector<TransactionCommand> queue = std::move(session.queue);
   session.leave_multi();
-  if (failed || !shard) session.watched.clear();
+  if (failed || !route) session.watched.clear();
   if (failed) return reply_error(call, "EXECABORT Transaction discarded because of previous errors.");
-  if (!shard) return reply_error(call, kCrossSlotError);
+  if (!route) return reply_error(call, route.error().message);
   follow_selects(queue, session.database);
   const bool all_on_shard =
       std::all_of(queue.begin(), queue.end(), [](const TransactionCommand& c) { return needs_shard(*c.spec); });
@@ -219,7 +214,7 @@ Outcome exec(Call& call) {
     call.reply().array(0);
     return Outcome::kDone;
   }
-  return all_on_shard ? run_on_shard(call, *shard, std::move(queue)) : run_mixed(call, *shard, std::move(queue));
+  return all_on_shard ? run_on_shard(call, *route, std::move(queue)) : run_mixed(call, *route, std::move(queue));
 }
 
 Outcome discard(Call& call) {
@@ -247,12 +242,40 @@ std::string_view end_watch(Session* session, const DigestRequest& digests, std::
   return resp::kOk;
 }
 
+// The keys count as watched when all shards have answered, and none with an error.
+Outcome watch_in_several_shards(Call& call) {
+  struct Answers {
+    size_t awaited = 0;
+    DigestRequest digests;
+    std::string error;
+  };
+  ClientHost& host = call.session->host;
+  std::map<ShardId, DigestRequest> requests;
+  for (const std::string_view key : call.args.subspan(1))
+    requests[call.router->shard_of(key)].keys.push_back({call.session->database, std::string(key), 0});
+  const auto answers = std::make_shared<Answers>(Answers{requests.size()});
+  for (auto& [shard, request] : requests) {
+    std::unique_ptr<Task> task = task_for(call, shard, std::move(request));
+    task->on_done = [answers](ClientHost& origin, Task& done, std::string_view error) {
+      std::ranges::move(done.as<DigestRequest>()->keys, std::back_inserter(answers->digests.keys));
+      if (!error.empty()) answers->error = error;
+      if (--answers->awaited != 0) return;
+      Connection* const connection = origin.clients().find(done.reply_to.client);
+      Session* const watching = connection == nullptr ? nullptr : &connection->session;
+      origin.deliver(done.reply_to, end_watch(watching, answers->digests, answers->error), 0);
+    };
+    host.submit(host.owner(shard), std::move(task));
+  }
+  return Outcome::kLater;
+}
+
 Outcome watch(Call& call) {
   Session& session = *call.session;
   ClientHost& host = session.host;
   if (session.has(kInMulti)) return reply_error(call, "ERR WATCH inside MULTI is not allowed");
   const std::optional<ShardId> shard = call.router->only_shard(*call.spec, call.args);
-  if (!shard) return reply_error(call, kCrossSlotError);
+  const bool confined = host.turn().reach(session.effective.level, session.is_confined()) == Router::Reach::kOneShard;
+  if (!shard) return confined ? reply_error(call, kCrossSlotError) : watch_in_several_shards(call);
   std::unique_ptr<Task> task = task_for(call, *shard, DigestRequest());
   for (size_t i = 1; i < call.args.size(); ++i) {
     task->as<DigestRequest>()->keys.push_back({session.database, std::string(call.args[i]), 0});

@@ -165,6 +165,7 @@ void ShardLifecycle::adopt_settings() {
 
 void ShardLifecycle::set_protocol_version(ProtocolVersion version) {
   protocol_version_ = version;
+  host_.turn().set_protocol_version(version);
   for (const auto& shard : host_.executor().shards()) shard->set_protocol_version(version);
 }
 

@@ -4,6 +4,7 @@
 
 #include "server/client/tracking/client_tracking.h"
 #include "server/config/tls_contexts.h"
+#include "server/execution/transactions/transaction_manager.h"
 #include "server/node/node.h"
 #include "server/shard/store_maintenance.h"
 
@@ -60,6 +61,7 @@ void Worker::run() {
     host_.mailbox().end_sleep();
     end_turn();
   }
+  executor().transactions().stop();
   close_shards();
   release_held();
 }

@@ -3,6 +3,8 @@
 // touches has its latest committed value in the applied state, and a confirmed leader may serve it.
 #pragma once
 
+#include <algorithm>
+
 #include "base/check.h"
 #include "consensus/log.h"
 #include "quorum/writers/settler.h"
@@ -22,6 +24,9 @@ inline void mark_undecided_keys(const consensus::Log& entries, const Dot& applie
   const auto mark = [&](LogId log, std::string_view bytes) {
     Decoder in(bytes);
     CHECK(decode_record_into(log, in, record), "a record can be read");
+    // A prepare record locks keys that it does not change.
+    const auto is_system_row = [](const KeyEffect& effect) { return effect.database == kSystemDatabase; };
+    if (record.clears.empty() && std::ranges::any_of(record.keys, is_system_row)) record.clears.push_back(0);
     if (!record.keys.empty() || !record.clears.empty()) settler.joined(record);
   };
   for (uint64_t index = applied.number + 1; index <= entries.last(); ++index)

@@ -146,6 +146,9 @@ void Sandbox::poll(lua_State* lua) { require_memory(lua, 0); }
 
 void Sandbox::require_memory(lua_State* lua, size_t bytes) {
   --limits_.polls;
+  const bool pauses =
+      limits_.pauser != nullptr && exceeded_ == Exceeded::kNothing && coarse_ms() >= limits_.pause_at_ms;
+  if (pauses && !limits_.pauser->pause()) interrupt();
   check_limits(bytes);
   // This allocation fails. Unlike lua_error(), that calls no xpcall handler, which would run with the hook disabled.
   if (exceeded_ != Exceeded::kNothing) lua_newuserdata(lua, 0);
@@ -179,6 +182,8 @@ void* Sandbox::allocate(void* self, void* block, size_t old_size, size_t size) {
 
 bool Sandbox::prepare_for_reuse() {
   constexpr size_t kToleratedGarbageBytes = 8 << 20;
+  limits_.pauser = nullptr;
+  if (exceeded_ == Exceeded::kInterrupted) exceeded_ = Exceeded::kNothing;
   if (exceeded_ != Exceeded::kNothing) return false;
   const size_t most_retained = limits_.memory_bytes / 4;
   if (used_bytes_ <= std::min(2 * live_bytes_ + kToleratedGarbageBytes, 2 * most_retained)) return true;

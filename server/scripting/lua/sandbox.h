@@ -10,6 +10,7 @@
 #include <string_view>
 
 #include "base/result.h"
+#include "server/scripting/script_limits.h"
 
 namespace capstan::scripting {
 
@@ -18,12 +19,8 @@ int64_t coarse_ms();
 
 class Sandbox {
  public:
-  struct Limits {
-    int64_t deadline_ms = INT64_MAX;  // of coarse_ms()
-    size_t memory_bytes = SIZE_MAX;
-    uint64_t polls = UINT64_MAX;  // limits the work independently of the machine's speed
-  };
-  enum class Exceeded : uint8_t { kNothing, kTime, kMemory };
+  using Limits = SandboxLimits;
+  using Exceeded = scripting::Exceeded;
 
   // While it exists, no allocation fails: for C code that would leak on an error. Call require_memory() first.
   class Uninterrupted {
@@ -41,6 +38,15 @@ class Sandbox {
   static Sandbox& of(lua_State* lua);
 
   void set_limits(const Limits& limits);
+  // After a pause. `others_bytes` is what other work has allocated on this thread meanwhile.
+  void continue_until(int64_t pause_at_ms, int64_t others_bytes) {
+    limits_.pause_at_ms = pause_at_ms;
+    thread_baseline_ += others_bytes;
+  }
+  // Stops the script at the next poll, as an exceeded limit does. The sandbox can be reused afterwards.
+  void interrupt() {
+    if (exceeded_ == Exceeded::kNothing) exceeded_ = Exceeded::kInterrupted;
+  }
   size_t used_bytes() const { return used_bytes_; }
   size_t memory_limit() const { return limits_.memory_bytes; }
   // A script cannot catch an exceeded limit. The sandbox runs nothing afterwards, and must be replaced.

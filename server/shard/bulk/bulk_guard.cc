@@ -16,20 +16,67 @@ bool BulkGuard::may_be_locked(const KeyRef& key, bool strong) try {
   return true;
 }
 
-void BulkGuard::check(const KeyRef& key) {
-  if (key.database < kUserDatabases && locks_.excludes(key, strong_)) throw KeyBusy();
+// If the locks cannot be loaded, every key counts as locked.
+bool BulkGuard::owner_excludes(const LockTarget& target, LockMode mode) try {
+  if (loader_ != nullptr) loader_->load_locks();
+  return locks_.owner_excludes(target, mode);
+} catch (const lmdb_store::DamagedData&) {
+  return true;
 }
 
-bool BulkGuard::blocks(const KeyRef& key, bool strong) try {
-  return wait_if(active() && locks_.excludes(key, strong));
+bool BulkGuard::branch_blocks(const LockTarget& target, LockMode mode) {
+  if (target.database >= kUserDatabases && target.database != kSessionDatabase) return false;
+  if (!owner_excludes(target, mode)) return false;
+  conflict_ = {target.database, target.key ? std::optional<std::string>(target.key->name) : std::nullopt, mode};
+  return true;
+}
+
+bool BulkGuard::take_branch_conflict(LockOwner* reservations) {
+  const std::optional<Conflict> conflict = std::exchange(conflict_, std::nullopt);
+  if (conflict && conflict->database && reservations != nullptr) {
+    const LockTarget target = conflict->key ? LockTarget(KeyRef(*conflict->database, *conflict->key))
+                                            : LockTarget::whole_database(*conflict->database);
+    locks_.reserve(target, conflict->mode, *reservations);
+  }
+  return conflict.has_value();
+}
+
+void BulkGuard::check(const KeyRef& key) {
+  if (key.database >= kUserDatabases) return;
+  if (branch_ != nullptr) {
+    branch_->check(key);
+  } else if (strong_ && branch_blocks(key, LockMode::kShared)) {
+    throw KeyBusy();
+  }
+  if (needs_elements_ && locks_.excludes(key, strong_)) throw KeyBusy();
+}
+
+bool BulkGuard::bulk_write_blocks(const KeyRef& key, bool strong) try {
+  return key.database < kUserDatabases && locks_.excludes(key, strong);
 } catch (const lmdb_store::DamagedData&) {
   return false;  // run() reports it
 }
 
+bool BulkGuard::blocks(const KeyRef& key, bool strong, LockMode mode) {
+  return wait_if(active() && ((binds_branches(strong) && branch_blocks(key, mode)) || bulk_write_blocks(key, strong)));
+}
+
 bool BulkGuard::blocks(const CommandSpec& spec, const Call& call, bool strong) {
-  if (!active() || spec.is(kIgnoresElements)) return false;
+  if (!active()) return false;
+  const LockMode mode = (spec.flags & kWrite) != 0 ? LockMode::kExclusive : LockMode::kShared;
   bool blocked = false;
-  for_each_key(spec, call.args, [&](size_t i) { blocked = blocked || blocks(call.key(i), strong); });
+  for_each_key(spec, call.args, [&](size_t i) {
+    const KeyRef key = call.key(i);
+    blocked = blocked || (binds_branches(strong) && branch_blocks(key, mode)) ||
+              (!spec.is(kIgnoresElements) && bulk_write_blocks(key, strong));
+  });
+  return wait_if(blocked);
+}
+
+bool BulkGuard::awaits_bulk_write(const Call& call) {
+  if (!intents_.may_exist() || call.spec->is(kIgnoresElements)) return false;
+  bool blocked = false;
+  for_each_key(*call.spec, call.args, [&](size_t i) { blocked = blocked || bulk_write_blocks(call.key(i), true); });
   return blocked;
 }
 
@@ -37,8 +84,9 @@ Outcome BulkGuard::run(const CommandSpec& spec, Call& call) {
   Evaluation& evaluation = call.eval();
   const size_t reply_start = call.reply().position();
   strong_ = evaluation.log().agreed();
-  // The commands of a script come here one by one.
-  const bool checked = !spec.is(kIgnoresElements) && (spec.flags & kScripting) == 0;
+  needs_elements_ = !spec.is(kIgnoresElements);
+  // A scan shows the keys as they are before the open transactions. The commands of a script come here one by one.
+  const bool checked = !spec.is(kSpansKeyspace) && (spec.flags & kScripting) == 0;
   evaluation.view().set_guard(checked ? this : nullptr);
   Outcome outcome = Outcome::kDone;
   try {
@@ -56,18 +104,20 @@ Outcome BulkGuard::run(const CommandSpec& spec, Call& call) {
 bool BulkGuard::blocks(const Record& record) {
   const bool strong = record.dot.log.agreed();
   const auto is_forbidden = [&](const KeyEffect& effect) {
-    return !(strong && effect.remove) && may_be_locked({effect.database, effect.key}, strong);
+    const KeyRef key(effect.database, effect.key);
+    return (strong && branch_blocks(key, LockMode::kExclusive)) ||
+           (!(strong && effect.remove) && may_be_locked(key, strong));
   };
   const auto has_lock = [&](Database database) {
-    return locks_.excludes(LockTarget::whole_database(database), strong);
+    const LockTarget target = LockTarget::whole_database(database);
+    return strong ? branch_blocks(target, LockMode::kExclusive) : locks_.excludes(target, strong);
   };
-  return wait_if(std::ranges::any_of(record.keys, is_forbidden) ||
-                 (!strong && std::ranges::any_of(record.clears, has_lock)));
+  return wait_if(std::ranges::any_of(record.keys, is_forbidden) || std::ranges::any_of(record.clears, has_lock));
 }
 
 void BulkGuard::cancel_overwritten(Effects& effects) {
   const Record& record = effects.record();
-  if (!record.dot.log.agreed()) return;
+  if (!record.dot.log.agreed() || !intents_.may_exist()) return;
   std::vector<std::string> names;
   for (const Database database : record.clears) {
     for (std::string& name : intents_.targets(database, true)) names.push_back(std::move(name));
@@ -87,7 +137,6 @@ bool BulkGuard::wait_if(bool blocked) {
 }
 
 bool BulkGuard::take_retry(int64_t now_ms) {
-  constexpr int64_t kRetryIntervalMs = 50;
   const bool changed = std::exchange(released_, false) || keyspace_.slots().keys(kBulkDatabase) != staging_keys_seen_ ||
                        backup::installs_copy(keyspace_) != copy_seen_;
   if (!changed && std::abs(now_ms - retried_ms_) < kRetryIntervalMs) return false;

@@ -1,35 +1,60 @@
-// Keeps commands away from keys that have an exclusive lock in the shard's lock table, and tells when to retry them.
-// Such a key belongs to a bulk write that has committed but is not fully applied (docs/model.md, "Bulk writes").
+// Keeps commands away from locked keys, and tells when to retry them. A lock belongs to a transaction's branch, or to a
+// bulk write that has committed but is not fully applied (docs/model.md, "Transactions" and "Bulk writes").
 // Belongs to the shard's worker.
 //
 // `strong` selects the state with the leader's pending records, instead of the applied one.
 #pragma once
 
+#include <cstdlib>
+#include <optional>
+#include <string>
 #include <utility>
 
 #include "server/backup/standby_store.h"
+#include "server/eval/transaction_rows.h"
 #include "server/shard/bulk/bulk_intents.h"
 #include "server/table/command.h"
 
 namespace capstan {
 
+// Brings the lock table's owned locks up to date with the leader's term.
+class LockLoader {
+ public:
+  virtual void load_locks() = 0;
+
+ protected:
+  ~LockLoader() = default;
+};
+
 class BulkGuard final : private KeyGuard {
  public:
   // Both outlive the guard, which becomes the table's source of stored locks.
-  BulkGuard(ShardState& shard, LockTable& locks) : keyspace_(*shard.keyspace), locks_(locks), intents_(shard) {
+  BulkGuard(ShardState& shard, LockTable& locks)
+      : keyspace_(*shard.keyspace), locks_(locks), intents_(shard), clustered_(shard.clustered) {
     locks_.set_stored_locks(intents_);
   }
 
-  // False: no key has an exclusive lock, and the other checks may be skipped.
-  bool active() const { return intents_.may_exist() || locks_.holds_exclusive_user_lock(); }
+  // `loader` outlives all further queries.
+  void set_loader(LockLoader& loader) { loader_ = &loader; }
+  // While a branch evaluates, it is asked instead of the other branches' locks. nullptr ends that.
+  void set_branch(KeyGuard* branch) { branch_ = branch; }
+
+  // False: no key is locked, and the other checks may be skipped.
+  bool active() const {
+    return intents_.may_exist() || locks_.may_exclude_user_keys() || has_transaction_rows(keyspace_);
+  }
   BulkIntents& intents() { return intents_; }
 
   // --- before an evaluation
-  bool blocks(const KeyRef& key, bool strong);
+  bool blocks(const KeyRef& key, bool strong, LockMode mode = LockMode::kShared);
+  // For expiry and eviction: whether a branch has any lock on the key.
+  bool is_in_transaction(const KeyRef& key) { return active() && owner_excludes(key, LockMode::kExclusive); }
   // A standby that installs a copy has locked all its keys. This does not make the guard active().
   bool blocks_all() { return wait_if(backup::installs_copy(keyspace_)); }
   // Looks at the keys in the arguments. run() notices any others.
   bool blocks(const CommandSpec& spec, const Call& call, bool strong);
+  // The same for a branch's command, which has its own locks.
+  bool awaits_bulk_write(const Call& call);
 
   // As run_data_command(). From the first access to a locked key on, the record's commands only reply an error.
   Outcome run(const CommandSpec& spec, Call& call);
@@ -37,18 +62,36 @@ class BulkGuard final : private KeyGuard {
   // --- after an evaluation
   // Whether run() has met a locked key since the last call. The record and its replies must then be discarded.
   bool take_interrupted() { return std::exchange(interrupted_, false); }
-  // Only the Raft log may change a locked key, and only by removing or replacing it.
+  // Only the Raft log may change the key of a bulk write, and only by removing or replacing it.
   bool blocks(const Record& record);
   // Adds the removal of the staging keys whose target the record removes.
   void cancel_overwritten(Effects& effects);
 
+  // --- waiting
   // Whether blocked commands should run again: a lock may have ended, or they have to check their timeouts.
   bool should_retry(int64_t now_ms) { return has_waiters_ && take_retry(now_ms); }
-  // A proposed record ends a lock.
+  void expect_retry() { wait_if(true); }
+  // A lock has ended, or a proposed record ends one.
   void note_released() { released_ = true; }
+  // Commands have lately had to wait, so they should run before a branch takes new locks.
+  bool is_contended(int64_t now_ms) const { return has_waiters_ || std::abs(now_ms - retried_ms_) < kRetryIntervalMs; }
+  // Whether it was a branch that blocked the last command. If so, and with `reservations`, younger transactions are
+  // kept away from what the command needs.
+  bool take_branch_conflict(LockOwner* reservations);
 
  private:
+  static constexpr int64_t kRetryIntervalMs = 50;
+  struct Conflict {
+    std::optional<Database> database;
+    std::optional<std::string> key;
+    LockMode mode = LockMode::kShared;
+  };
+
   void check(const KeyRef& key) override;
+  bool binds_branches(bool strong) const { return strong || !clustered_; }
+  bool owner_excludes(const LockTarget& target, LockMode mode);
+  bool branch_blocks(const LockTarget& target, LockMode mode);
+  bool bulk_write_blocks(const KeyRef& key, bool strong);
   bool may_be_locked(const KeyRef& key, bool strong);
   bool wait_if(bool blocked);
   bool take_retry(int64_t now_ms);
@@ -56,7 +99,13 @@ class BulkGuard final : private KeyGuard {
   lmdb_store::Keyspace& keyspace_;
   LockTable& locks_;
   BulkIntents intents_;
-  bool strong_ = false;  // of the command in run()
+  const bool clustered_;
+  LockLoader* loader_ = nullptr;
+  KeyGuard* branch_ = nullptr;
+  std::optional<Conflict> conflict_;
+  // Of the command in run().
+  bool strong_ = false;
+  bool needs_elements_ = false;
   bool interrupted_ = false;
   bool has_waiters_ = false;
   bool released_ = false;

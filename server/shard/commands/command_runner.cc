@@ -101,8 +101,10 @@ Outcome CommandRunner::evaluate(Call& call, OpenRecord& record) {
   // The command may reach a locked key that its arguments do not name.
   const size_t reply_start = call.reply().position();
   const Outcome outcome = is_script ? evaluate_script(call, record) : guard.run(spec, call);
-  if (!guard.take_interrupted() && !(outcome == Outcome::kDone && guard.blocks(call.eval().effects().record())))
-    return outcome;
+  const bool interrupted = guard.take_interrupted();
+  if (!interrupted && !(outcome == Outcome::kDone && guard.blocks(call.eval().effects().record()))) return outcome;
+  // A command that works in slices has used up what it had collected.
+  if (!interrupted && call.state != nullptr && *call.state && (*call.state)->holds_locks()) call.state->reset();
   call.reply().out().truncate(reply_start);
   parts_.records.discard();
   return Outcome::kWait;
@@ -114,7 +116,9 @@ Outcome CommandRunner::evaluate_script(Call& call, OpenRecord& record) {
   const auto run_command = [this](Call& command) { return run_nested(command); };
   const auto run_script = [&call] { CHECK(run_data_command(*call.spec, call) == Outcome::kDone); };
   call.eval().rows().read_at_once(true);
-  const Result<Outcome> outcome = call.scripts->attempt(*call.state, {parts_.shard.id, run_command}, run_script);
+  const ScriptShard shard{parts_.shard.id, run_command,
+                          script_reach(call.eval(), call.spec->is(kInvokesScript), call.confined)};
+  const Result<Outcome> outcome = call.scripts->attempt(*call.state, shard, run_script);
   call.eval().rows().read_at_once(false);
   if (outcome && *outcome == Outcome::kDone) return Outcome::kDone;
   call.reply().out().truncate(reply_start);

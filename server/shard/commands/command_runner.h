@@ -19,8 +19,9 @@ class CommandRunner {
   //   kHeld   The reply is written, but has to be held until the fate of the result's completion is known.
   //   kFetch  Rows are missing. Call Shard::fetch(), then run the command again.
   //   kAgain  The command works in slices, or waits for one that does. Run it again in the next loop iteration.
-  //   kWait   A bulk write has locked a key. BulkGuard::should_retry() tells when to run the command again.
+  //   kWait   A key is locked. BulkGuard::should_retry() tells when to run the command again.
   //   kBlock  A blocking command has found no element.
+  //   kSpan   A script has to run as a transaction with locks.
   CommandResult run(Call& call, Level level);
   // The same for a command that must not lose its turn. It reads missing rows on this thread, so kFetch does not occur.
   CommandResult run_at_once(Call& call, Level level);

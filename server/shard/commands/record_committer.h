@@ -45,6 +45,9 @@ class RecordCommitter {
     weak_log_ = std::move(weak);
   }
   Evaluation& evaluation() { return evaluation_; }
+  BulkGuard& guard() { return bulk_guard_; }
+  // Precondition: the shard serves STRONG.
+  const Clock& next_strong_context() { return strong_log_->next_context(); }
 
   // False if the disk is full. While it has space, an append that meets no prepared segment waits for one.
   bool has_room() const { return shard_.journal->room() >= kMinimalRoom || !shard_.journal->full(); }

@@ -78,10 +78,14 @@ std::optional<Objection> OutOfMemory::object(const Context&, const CheckedReques
   return Objection{.error = error.append(kOutOfMemoryError), .is_result = true};
 }
 
-std::optional<Objection> BulkWrite::object(const Context& on, const CheckedRequest& request) {
+std::optional<Objection> LockedKey::object(const Context& on, const CheckedRequest& request) {
   const Call& call = *request.call;
   const bool strong = request.level == Level::kStrong;
-  return retry_if(!request.has(kChangeFeed) && on.bulk_guard.blocks(*call.spec, call, strong), Outcome::kWait);
+  if (request.has(kChangeFeed)) return std::nullopt;
+  const bool id_is_locked =
+      call.once != nullptr && request.can_wait &&
+      on.bulk_guard.blocks(KeyRef(kSessionDatabase, call.once->client), strong, LockMode::kExclusive);
+  return retry_if(id_is_locked || on.bulk_guard.blocks(*call.spec, call, strong), Outcome::kWait);
 }
 
 std::optional<Objection> DamagedKey::object(const Context& on, const CheckedRequest& request) {

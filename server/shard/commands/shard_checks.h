@@ -106,8 +106,8 @@ struct OutOfMemory {
   static std::optional<Objection> object(const Context& on, const CheckedRequest& request);
 };
 
-// A bulk write has locked a key in the command's arguments.
-struct BulkWrite {
+// A bulk write or a transaction has locked a key in the command's arguments, or its ID.
+struct LockedKey {
   static constexpr unsigned kPoints = kAtCommand | kQueuedCommand;
   static bool active(const Context& on, const CheckedRequest&) { return on.bulk_guard.active(); }
   static std::optional<Objection> object(const Context& on, const CheckedRequest& request);
@@ -126,7 +126,7 @@ template <typename... Checks>
 struct List {};
 
 // The first objection counts.
-using CheckList = List<FullDisk, LongRead, Standby, UnfinishedImport, Repetition, OutOfMemory, BulkWrite, DamagedKey>;
+using CheckList = List<FullDisk, LongRead, Standby, UnfinishedImport, Repetition, OutOfMemory, LockedKey, DamagedKey>;
 
 }  // namespace checks
 

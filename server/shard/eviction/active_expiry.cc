@@ -52,11 +52,14 @@ void ActiveExpiry::remove_slice(int64_t now_ms) {
   searched_ms_ = shard_.clock.time(now_ms);
   const size_t count = slice_keys();
   std::vector<std::pair<Database, std::string>> keys;
-  // A pending record may remove the key already, or give it a new life.
-  const auto is_pending = [this](Database database, std::string_view name) {
-    return ReplicaView(shard_).has_pending_write(database, name);
+  // A pending record or a transaction may remove the key already, or give it a new TTL.
+  const auto is_busy = [this](Database database, std::string_view name) {
+    const bool locked = records_.guard().is_in_transaction(KeyRef(database, name));
+    skipped_locked_key_ |= locked;
+    return locked || ReplicaView(shard_).has_pending_write(database, name);
   };
-  behind_ = shard_.keyspace->expiry().expired_keys(searched_ms_, count, keys, is_pending);
+  behind_ = shard_.keyspace->expiry().expired_keys(searched_ms_, count, keys, is_busy);
+  if (!behind_ && std::exchange(skipped_locked_key_, false)) shard_.keyspace->expiry().rewind();
   debt_ -= std::min<uint64_t>(debt_, keys.empty() ? count : keys.size());
   if (keys.empty() || propose(keys, now_ms)) {
     caught_up_ = !behind_;

@@ -54,6 +54,7 @@ class ActiveExpiry {
   bool behind_ = false;  // the last slice has left expired keys
   bool caught_up_ = false;
   bool holds_writes_ = false;
+  bool skipped_locked_key_ = false;
   int64_t searched_ms_ = 0;
   uint64_t ttl_writes_ = 0;  // of the keyspace, at the last turn
   uint64_t debt_ = 0;        // TTLs that were set while behind_, less the slices since

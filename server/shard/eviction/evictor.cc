@@ -163,7 +163,7 @@ bool Evictor::due() const {
 bool Evictor::evict_slice(int64_t now_ms) {
   Evaluation& evaluation = records_.evaluation();
   const auto is_applied = [&](const KeyRef& key) {
-    return !ReplicaView(shard_).has_pending_write(key.database, key.name);
+    return !ReplicaView(shard_).has_pending_write(key.database, key.name) && !records_.guard().is_in_transaction(key);
   };
   std::vector<KeyCatalog::Victim> victims = catalog_.choose_victims(
       [&](const KeyRef& key) { return is_applied(key) && !evaluation.locks().delays_write(key); });

@@ -36,9 +36,9 @@ struct SortOptions {
 
 // --- options
 
-// Whether the keys that the pattern leads to lie in the shard of the key that is sorted, whatever the elements are.
-bool is_local(const Call& call, std::string_view pattern) {
-  return pattern == kElementItself ||
+// Outside a transaction across shards, the pattern must lead to the shard of the key that is sorted.
+bool is_reachable(Call& call, std::string_view pattern) {
+  return pattern == kElementItself || call.eval().foreign_keys() != nullptr ||
          call.router->prefix_stays_with(call.args[1], pattern.substr(0, pattern.find(kPlace)));
 }
 
@@ -63,7 +63,7 @@ bool parse_by(Call& call, std::string_view pattern, SortOptions& options) {
   options.by = pattern;
   if (pattern.find(kPlace) == std::string_view::npos) {
     options.sorted = false;
-  } else if (!is_local(call, pattern)) {
+  } else if (!is_reachable(call, pattern)) {
     refuse_pattern(call, "BY");
     return false;
   }
@@ -72,7 +72,7 @@ bool parse_by(Call& call, std::string_view pattern, SortOptions& options) {
 
 bool parse_get(Call& call, std::string_view pattern, SortOptions& options) {
   options.get.push_back(pattern);
-  if (is_local(call, pattern)) return true;
+  if (is_reachable(call, pattern)) return true;
   refuse_pattern(call, "GET");
   return false;
 }
@@ -129,7 +129,9 @@ Found look_up(Call& call, std::string_view pattern, std::string_view element) {
   std::string name(pattern.substr(0, place));
   name.append(element).append(behind);
   const KeyRef key(call.database, call.eval().keep(name));
-  if (!call.eval().keys().resident(key)) return {.resident = false};
+  ForeignKeys* const foreign = call.eval().foreign_keys();
+  if ((foreign != nullptr && !foreign->is_readable(key)) || !call.eval().keys().resident(key))
+    return {.resident = false};
   call.eval().keys().notify_if_missing(key);
   if (!field.empty()) {
     if (call.eval().collections().find(key, ElementKind::kField).lookup != Lookup::kFound) return {};
@@ -365,6 +367,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "sort",
      .arity = -2,
      .flags = kWrite | kDenyOom | kMovableKeys,
+     .traits = kReadsPatterns,
      .keys = {1, 1, 1},
      .scope = Scope::kShard,
      .run = sort<true>,
@@ -380,6 +383,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "sort_ro",
      .arity = -2,
      .flags = kReadonly | kMovableKeys,
+     .traits = kReadsPatterns,
      .keys = {1, 1, 1},
      .scope = Scope::kShard,
      .run = sort<false>,

@@ -69,10 +69,12 @@ Outcome zmpop(Call& call) {
 constexpr KeyPositions kFirst = {1, 1, 1};
 
 constexpr CommandSpec kCommands[] = {
-    collection_row("sorted-set", "zmpop", -4, kWrite | kMovableKeys, {.numkeys = 1}, zmpop, "RW ACCESS DELETE", "7.0.0",
-                   "O(K) + O(M log N) for K keys and M members that are taken",
-                   "Removes and replies the lowest or highest members of the first sorted set that has some",
-                   "<numkeys:integer> <key:key>… (MIN|MAX) [COUNT <count:integer>]"),
+    with_traits(
+        kPopsFirstKey,
+        collection_row("sorted-set", "zmpop", -4, kWrite | kMovableKeys, {.numkeys = 1}, zmpop, "RW ACCESS DELETE",
+                       "7.0.0", "O(K) + O(M log N) for K keys and M members that are taken",
+                       "Removes and replies the lowest or highest members of the first sorted set that has some",
+                       "<numkeys:integer> <key:key>… (MIN|MAX) [COUNT <count:integer>]")),
     collection_row("sorted-set", "zpopmax", -2, kWrite | kFast, kFirst, zpop<End::kHighest>, "RW ACCESS DELETE",
                    "5.0.0", "O(log N) per member", "Removes and replies the members with the highest scores",
                    "<key:key> [<count:integer>]"),

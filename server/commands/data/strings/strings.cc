@@ -371,6 +371,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "msetnx",
      .arity = -3,
      .flags = kWrite | kDenyOom,
+     .traits = kSetsIfAllNew,
      .keys = kPairs,
      .scope = Scope::kShard,
      .run = msetnx,

@@ -1,0 +1,123 @@
+#include "server/client/spanning_waits.h"
+
+#include <map>
+
+#include "server/client/blocked_client.h"
+#include "server/client/client_host.h"
+#include "server/execution/transactions/branch_client.h"
+#include "server/execution/transactions/request_program.h"
+#include "server/table/key_positions.h"
+
+namespace capstan {
+
+void SpanningWaits::begin(std::unique_ptr<Task> task) {
+  Wait& wait = waits_[task->reply_to.client];
+  wait.command = std::move(task);
+  wait.since_ms = host_.turn().monotonic_now_ms();
+  attempt(wait, true);
+}
+
+// ---- attempts
+
+void SpanningWaits::attempt(Wait& wait, bool tentative) {
+  const Task& command = *wait.command;
+  auto task = make_task(command, command.shard, command.consistency, *command.spec, OwnedArguments(command.words()));
+  task->spans = true;
+  task->tentative = tentative;
+  task->on_done = [](ClientHost& origin, Task& done, std::string_view reply) {
+    origin.spanning_waits().on_attempted(done, reply);
+  };
+  host_.submit(host_.owner(command.shard), std::move(task));
+}
+
+void SpanningWaits::on_attempted(const Task& attempt, std::string_view reply) {
+  Wait& wait = waits_.at(attempt.reply_to.client);
+  if (!is_nothing_found(reply)) return finish(wait, reply);
+  if (!attempt.tentative) wait.command->consistency.id.reset();  // the end is remembered
+  wait.ending == Unblock::kNo ? send_probes(wait) : end_without_element(wait);
+}
+
+// With an ID, a last attempt has the home shard remember the result.
+void SpanningWaits::end_without_element(Wait& wait) {
+  if (wait.command->consistency.id && wait.ending != Unblock::kAbandoned) return attempt(wait, false);
+  resp::OutputBuffer out;
+  write_unblocked(wait.ending, wait.command->protocol, out);
+  finish(wait, out.view());
+}
+
+void SpanningWaits::finish(Wait& wait, std::string_view reply) {
+  const std::string bytes(reply);
+  const std::unique_ptr<Task> command = std::move(wait.command);
+  command->client_departed = wait.ending == Unblock::kAbandoned;
+  waits_.erase(command->reply_to.client);
+  command->on_done(host_, *command, bytes);
+}
+
+// ---- probes
+
+// A move waits only for its source. Its probe names that key twice, because the destination is in another shard.
+void SpanningWaits::send_probes(Wait& wait) {
+  const Task& command = *wait.command;
+  const CommandSpec& spec = *command.spec;
+  std::map<ShardId, std::vector<size_t>> keys;
+  for_each_key(spec, command.words(), [&](size_t i) {
+    const size_t key = spec.is(kMovesElement) ? 1 : i;
+    keys[host_.router().shard_of(command.words()[key])].push_back(key);
+  });
+  wait.ends_probes = false;
+  wait.blocked.clear();
+  for (const auto& [shard, positions] : keys) {
+    Consistency consistency = strong_within(command.consistency.timeout_ms);
+    auto probe =
+        make_task(command, shard, consistency, spec, OwnedArguments(with_keys(spec, command.words(), positions)));
+    probe->probe_waited_ms = host_.turn().monotonic_now_ms() - wait.since_ms;
+    probe->on_done = [](ClientHost& origin, Task& done, std::string_view reply) {
+      origin.spanning_waits().on_probe_answered(done, reply);
+    };
+    wait.probes.insert(shard);
+    host_.submit(host_.owner(shard), std::move(probe));
+  }
+}
+
+bool SpanningWaits::on_blocked(uint64_t client, ShardId shard) {
+  const auto found = waits_.find(client);
+  if (found == waits_.end()) return true;
+  Wait& wait = found->second;
+  wait.blocked.insert(shard);
+  if (wait.ends_probes) end_at_shard(host_, client, shard, Unblock::kAbandoned);
+  return !wait.ends_probes && wait.blocked == wait.probes;
+}
+
+// The probe of a read has the command's reply, because XREAD answers only for the stream that wakes it.
+void SpanningWaits::on_probe_answered(const Task& probe, std::string_view reply) {
+  Wait& wait = waits_.at(probe.reply_to.client);
+  wait.probes.erase(probe.shard);
+  if (!wait.ends_probes) {
+    if (is_nothing_found(reply)) {
+      wait.ending = Unblock::kAsTimeout;
+    } else if (reply.starts_with('-') || (probe.spec->flags & kWrite) == 0) {
+      wait.reply = reply;
+    }
+    end_probes(wait);
+  }
+  if (!wait.probes.empty()) return;
+  if (wait.reply) return finish(wait, *wait.reply);
+  wait.ending == Unblock::kNo ? attempt(wait, true) : end_without_element(wait);
+}
+
+// A probe that does not wait yet is ended when it does.
+void SpanningWaits::end_probes(Wait& wait) {
+  if (std::exchange(wait.ends_probes, true)) return;
+  for (const ShardId shard : wait.probes)
+    end_at_shard(host_, wait.command->reply_to.client, shard, Unblock::kAbandoned);
+}
+
+bool SpanningWaits::unblock(uint64_t client, Unblock how) {
+  const auto found = waits_.empty() ? waits_.end() : waits_.find(client);
+  if (found == waits_.end()) return false;
+  found->second.ending = std::max(found->second.ending, how);
+  end_probes(found->second);
+  return true;
+}
+
+}  // namespace capstan

@@ -1,0 +1,277 @@
+#include "server/execution/transactions/command_planner.h"
+
+#include <algorithm>
+#include <map>
+
+#include "server/commands/data/streams/stream_arguments.h"
+#include "server/shard/transactions/branch_commands.h"
+#include "server/shard/transactions/key_copy.h"
+#include "server/table/key_positions.h"
+#include "server/table/reply_limit.h"
+
+namespace capstan {
+namespace {
+
+using WordList = std::vector<std::string_view>;
+
+bool is_error_reply(std::string_view reply) { return reply.starts_with('-'); }
+
+std::string error_reply_of(std::string_view message) {
+  resp::OutputBuffer out;
+  resp::Writer(out, resp::Protocol::kResp2).error(message);
+  return std::string(out.view());
+}
+
+PlannedCommand with_words(PlannedCommand command, const CommandSpec& spec, Router::Words words) {
+  command.spec = &spec;
+  command.words = words;
+  return command;
+}
+
+// A command that begins by reading a key names its destination last.
+size_t destination_of(const PlannedCommand& command) {
+  const bool is_last = (command.spec->flags & kWrite) != 0 && command.spec->key_use.starts_with("RO");
+  size_t found = 0;
+  for_each_key(*command.spec, command.words,
+               [&](size_t i) { found = found == 0 || (is_last && i > found) ? i : found; });
+  return found;
+}
+
+// The reply of XREAD for one stream is a null, or an array or map with one entry.
+std::string join_stream_replies(std::span<const std::string> replies) {
+  const std::string* header = nullptr;
+  std::string entries;
+  size_t streams = 0;
+  for (const std::string& reply : replies) {
+    if (is_error_reply(reply)) return reply;
+    if (reply[1] != '1') continue;
+    header = &reply;
+    entries.append(reply, reply.find('\n') + 1);
+    ++streams;
+  }
+  return header == nullptr ? replies[0] : header->front() + std::to_string(streams) + "\r\n" + entries;
+}
+
+}  // namespace
+
+// ---- calls and replies
+
+Coordinator::Ticket CommandPlanner::call(ShardId shard, const PlannedCommand& command, std::vector<GuestKey> guests) {
+  return rounds_.add(shard, {command.spec, command.database, command.protocol, command.from_script,
+                             OwnedArguments(command.words), std::move(guests)});
+}
+
+// Calls a command whose first argument is a key.
+Coordinator::Ticket CommandPlanner::call(const PlannedCommand& within, const CommandSpec& spec,
+                                         Router::Words arguments) {
+  WordList words{spec.name};
+  words.insert(words.end(), arguments.begin(), arguments.end());
+  return call(router_.shard_of(arguments[0]), with_words(within, spec, words));
+}
+
+void CommandPlanner::lock_keys(const PlannedCommand& command) {
+  if (command.spec->scope == Scope::kConnection) return;
+  std::map<ShardId, WordList> keys;
+  for_each_key(*command.spec, command.words,
+               [&](size_t i) { keys[router_.shard_of(command.words[i])].push_back(command.words[i]); });
+  for (const auto& each : keys)
+    call(command, (command.spec->flags & kWrite) != 0 ? kLockKeys : kShareKeys, each.second);
+}
+
+bool CommandPlanner::flush(bool last) {
+  return rounds_.run_round(last) &&
+         std::ranges::all_of(std::exchange(pending_, {}), [this](Pending& pending) { return finish(pending); });
+}
+
+// A write that fails on some of its shards must not take effect on the others.
+bool CommandPlanner::finish(Pending& pending) {
+  if (!pending.gather) {
+    *pending.reply = std::move(rounds_.result(pending.tickets[0]).reply);
+    return true;
+  }
+  bool any_succeeded = false;
+  for (uint32_t i = 0; i < pending.tickets.size(); ++i) {
+    const CallResult& result = rounds_.result(pending.tickets[i]);
+    any_succeeded |= !is_error_reply(result.reply);
+    pending.gather->add(i, result.reply, result.weight);
+  }
+  resp::OutputBuffer out;
+  pending.gather->write(out);
+  *pending.reply = out.view();
+  const bool torn = pending.writes && any_succeeded && is_error_reply(out.view());
+  if (torn) rounds_.fail(out.view().substr(1, out.size() - 3));
+  return !torn;
+}
+
+// ---- plans
+
+bool CommandPlanner::start(const PlannedCommand& command, std::string& reply) {
+  const CommandSpec& spec = *command.spec;
+  const std::optional<ShardId> only =
+      spec.scope == Scope::kConnection ? home_ : router_.only_shard(spec, command.words, home_);
+  if (only) {
+    pending_.push_back({{call(*only, command)}, nullptr, &reply});
+    return true;
+  }
+  if (spec.scope != Scope::kShard) return start_split(command, reply);
+  if (spec.is(kSetsIfAllNew)) return start_set_if_all_new(command, reply);
+  if (spec.is(kPopsFirstKey)) return start_pop(command, reply);
+  if (spec.is(kMovesKey | kMovesElement)) return start_move(command, reply);
+  return spec.keys.streams != 0 ? read_streams(command, reply) : start_at_destination(command, reply);
+}
+
+bool CommandPlanner::start_split(const PlannedCommand& command, std::string& reply) {
+  const CommandSpec& spec = *command.spec;
+  const Result<Router::Route> route = router_.route(spec, command.words, Router::Reach::kOneShard);
+  if (!route) {
+    reply = error_reply_of(route.error().message);
+    return true;
+  }
+  Pending pending{{}, router_.gather_for(spec, route->parts, mix64(++random_, 0)), &reply, (spec.flags & kWrite) != 0};
+  for (const Part& part : route->parts)
+    pending.tickets.push_back(call(part.shard, with_words(command, spec, part.arguments)));
+  pending_.push_back(std::move(pending));
+  return true;
+}
+
+bool CommandPlanner::start_set_if_all_new(const PlannedCommand& command, std::string& reply) {
+  if (command.words.size() % 2 == 0) {
+    pending_.push_back({{call(home_, command)}, nullptr, &reply});  // for its error
+    return true;
+  }
+  WordList keys{"exists"};
+  for_each_key(*command.spec, command.words, [&](size_t i) { keys.push_back(command.words[i]); });
+  lock_keys(command);
+  if (!start(with_words(command, command_by_full_name("exists"), keys), reply) || !flush()) return false;
+  if (reply != ":0\r\n") {
+    if (!is_error_reply(reply)) reply = ":0\r\n";
+    return true;
+  }
+  if (!start(with_words(command, command_by_full_name("mset"), command.words), reply) || !flush()) return false;
+  if (!is_error_reply(reply)) reply = ":1\r\n";
+  return true;
+}
+
+// The command runs at the shard of the first key that exists. Keys of other shards are missing there.
+bool CommandPlanner::start_pop(const PlannedCommand& command, std::string& reply) {
+  std::vector<Coordinator::Ticket> digests;
+  lock_keys(command);
+  for_each_key(*command.spec, command.words,
+               [&](size_t i) { digests.push_back(call(command, kReadDigest, command.words.subspan(i, 1))); });
+  if (!flush()) return false;
+  const auto exists = [this](const Coordinator::Ticket& ticket) {
+    return digest_in(rounds_.result(ticket).reply) != 0;
+  };
+  const auto first = std::ranges::find_if(digests, exists);
+  pending_.push_back({{call(first != digests.end() ? first->shard : home_, command)}, nullptr, &reply});
+  return true;
+}
+
+// Both shards run the command, each with enough of the other's key to come to the same result.
+bool CommandPlanner::start_move(const PlannedCommand& command, std::string& reply) {
+  const Router::Words words = command.words;
+  const auto sample = [&](size_t key) { return call(command, kSampleKey, WordList{words[key], words.back()}); };
+  const Source sources[] = {
+      {std::string(words[1]), command.spec->is(kMovesKey) ? call(command, kTakeKey, words.subspan(1, 1)) : sample(1)},
+      {std::string(words[2]), sample(2)}};
+  std::vector<GuestKey> guests;
+  if (!flush()) return false;
+  if (!take_copies(sources, guests, reply)) return true;
+  pending_.push_back({{call(sources[0].ticket.shard, command, {std::move(guests[1])}),
+                       call(sources[1].ticket.shard, command, {std::move(guests[0])})},
+                      std::make_unique<Gather>(Join::kFirstShard, 2, 0),
+                      &reply,
+                      true});
+  return true;
+}
+
+// ---- streams
+
+bool CommandPlanner::read_streams(const PlannedCommand& command, std::string& reply) {
+  reply.clear();
+  if ((command.spec->flags & kWrite) != 0 && !check_groups(command, reply)) return false;
+  if (!reply.empty()) return true;
+  const StreamKeys keys = stream_keys(command.words);
+  std::vector<std::string> replies(keys.count);
+  for (size_t i = 0; i < keys.count; ++i) {
+    const WordList words = with_keys(*command.spec, command.words, std::vector{keys.first + i});
+    start(with_words(command, *command.spec, words), replies[i]);
+  }
+  if (!flush()) return false;
+  reply = join_stream_replies(replies);
+  return true;
+}
+
+// An error about one stream means that none delivers. So each is first asked for the history after the last possible
+// ID, which is empty. Sets `reply` to the first error.
+bool CommandPlanner::check_groups(const PlannedCommand& command, std::string& reply) {
+  const StreamKeys keys = stream_keys(command.words);
+  std::vector<std::string> replies(keys.count);
+  for (size_t i = 0; i < keys.count; ++i) {
+    WordList words = with_keys(*command.spec, command.words, std::vector{keys.first + i});
+    if (words.back() == ">" || parse_stream_id(words.back()))
+      words.back() = "18446744073709551615-18446744073709551614";
+    start(with_words(command, *command.spec, words), replies[i]);
+  }
+  if (!flush()) return false;
+  const auto failed = std::ranges::find_if(replies, is_error_reply);
+  if (failed != replies.end()) reply = *failed;
+  return true;
+}
+
+// ---- commands that compute from copies
+
+// SORT learns the names of further keys while it runs.
+bool CommandPlanner::start_at_destination(const PlannedCommand& command, std::string& reply) {
+  const ShardId shard = router_.shard_of(command.words[destination_of(command)]);
+  std::set<std::string> names;
+  for_each_key(*command.spec, command.words, [&](size_t i) {
+    if (router_.shard_of(command.words[i]) != shard) names.emplace(command.words[i]);
+  });
+  std::vector<GuestKey> guests;
+  reply.clear();
+  while (fetch_guests(command, names, guests, reply)) {
+    if (!reply.empty()) return true;
+    if (!command.spec->is(kReadsPatterns)) {
+      pending_.push_back({{call(shard, command, std::move(guests))}, nullptr, &reply});
+      return true;
+    }
+    const Coordinator::Ticket ticket = call(shard, command, guests);
+    if (!flush()) break;
+    CallResult& result = rounds_.result(ticket);
+    reply = std::move(result.reply);
+    if (!reply.empty()) return true;
+    names = {result.missing_keys.begin(), result.missing_keys.end()};
+  }
+  return false;
+}
+
+// Sets `reply` if the command cannot go on.
+bool CommandPlanner::fetch_guests(const PlannedCommand& command, const std::set<std::string>& names,
+                                  std::vector<GuestKey>& guests, std::string& reply) {
+  if (names.empty()) return true;
+  std::vector<Source> sources;
+  sources.reserve(names.size());
+  for (const std::string& name : names) sources.push_back({name, call(command, kCopyKey, WordList{name})});
+  if (!flush()) return false;
+  take_copies(sources, guests, reply);
+  return true;
+}
+
+// Returns false, and sets `reply`, if a key could not be copied.
+bool CommandPlanner::take_copies(std::span<const Source> sources, std::vector<GuestKey>& guests, std::string& reply) {
+  for (const Source& source : sources) {
+    const std::string& copy = rounds_.result(source.ticket).reply;
+    if (is_error_reply(copy)) {
+      reply = copy == kReplyOverLimit ? error_reply_of(kCopyTooLargeError) : copy;
+      return false;
+    }
+    guests.push_back({source.name, copy.substr(1)});
+  }
+  size_t bytes = 0;
+  for (const GuestKey& guest : guests) bytes += guest.copy.size();
+  if (bytes > kMaxCopiedBytes) reply = error_reply_of(kCopyTooLargeError);
+  return bytes <= kMaxCopiedBytes;
+}
+
+}  // namespace capstan

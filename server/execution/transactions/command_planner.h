@@ -1,0 +1,86 @@
+// Turns a command with keys in any shards into calls to those shards, and their results into its reply. The commands'
+// own code runs at the shards, so replies and errors are those of one shard.
+#pragma once
+
+#include <memory>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "server/execution/transactions/coordinator.h"
+#include "server/table/gather.h"
+#include "server/table/router.h"
+
+namespace capstan {
+
+// The transaction, as the code that plans it sees it. That code runs on a fiber.
+class CallRounds {
+ public:
+  virtual Coordinator::Ticket add(ShardId shard, BranchCall call) = 0;
+  // Sends the added calls, and pauses until all are answered. Returns false if the transaction has failed.
+  virtual bool run_round(bool last) = 0;
+  virtual CallResult& result(const Coordinator::Ticket& ticket) = 0;
+  // Aborts the transaction with an error for the client.
+  virtual void fail(std::string_view error) = 0;
+
+ protected:
+  ~CallRounds() = default;
+};
+
+struct PlannedCommand {
+  const CommandSpec* spec = nullptr;
+  Router::Words words;
+  Database database = 0;
+  resp::Protocol protocol = resp::Protocol::kResp2;
+  bool from_script = false;
+};
+
+class CommandPlanner {
+ public:
+  // The references outlive the object. `random` is for Join::kPick.
+  CommandPlanner(CallRounds& rounds, const Router& router, ShardId home, uint64_t random)
+      : rounds_(rounds), router_(router), home_(home), random_(random) {}
+
+  // Both return false if the transaction has failed.
+  // May run rounds. The command's last calls stay unsent, so that commands share a round, and `reply` is set by the
+  // next flush().
+  bool start(const PlannedCommand& command, std::string& reply);
+  bool flush(bool last = false);
+
+  // Adds calls that lock the command's keys as it will need them.
+  void lock_keys(const PlannedCommand& command);
+
+ private:
+  struct Pending {
+    std::vector<Coordinator::Ticket> tickets;
+    std::unique_ptr<Gather> gather;  // nullptr for one ticket
+    std::string* reply = nullptr;
+    bool writes = false;
+  };
+  struct Source {
+    std::string name;
+    Coordinator::Ticket ticket;
+  };
+
+  Coordinator::Ticket call(ShardId shard, const PlannedCommand& command, std::vector<GuestKey> guests = {});
+  Coordinator::Ticket call(const PlannedCommand& within, const CommandSpec& spec, Router::Words arguments);
+  bool finish(Pending& pending);
+  bool start_split(const PlannedCommand& command, std::string& reply);
+  bool start_set_if_all_new(const PlannedCommand& command, std::string& reply);
+  bool start_pop(const PlannedCommand& command, std::string& reply);
+  bool start_move(const PlannedCommand& command, std::string& reply);
+  bool read_streams(const PlannedCommand& command, std::string& reply);
+  bool check_groups(const PlannedCommand& command, std::string& reply);
+  bool start_at_destination(const PlannedCommand& command, std::string& reply);
+  bool fetch_guests(const PlannedCommand& command, const std::set<std::string>& names, std::vector<GuestKey>& guests,
+                    std::string& reply);
+  bool take_copies(std::span<const Source> sources, std::vector<GuestKey>& guests, std::string& reply);
+
+  CallRounds& rounds_;
+  const Router& router_;
+  const ShardId home_;
+  uint64_t random_;
+  std::vector<Pending> pending_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,202 @@
+#include "server/execution/transactions/coordinator.h"
+
+#include <algorithm>
+
+#include "base/check.h"
+#include "server/shard/transactions/transaction_mutant.h"
+
+namespace capstan {
+namespace {
+
+constexpr std::string_view kNotAppliedError =
+    "UNCERTAIN the transaction has committed, but a shard has not confirmed in time that it applied its writes";
+constexpr std::string_view kMalformedReplyError = "UNCERTAIN a shard has sent a malformed reply";
+
+bool has_write_call(const std::vector<BranchCall>& calls) {
+  return std::ranges::any_of(calls, [](const BranchCall& call) { return (call.spec->flags & kWrite) != 0; });
+}
+
+}  // namespace
+
+Coordinator::Coordinator(TransactionHeader header, bool has_write_quorum)
+    : header_(std::move(header)), has_write_quorum_(has_write_quorum) {
+  shards_[header_.id.home].state = ShardPart::State::kOpen;
+}
+
+BranchRequest& Coordinator::send(ShardId shard, BranchRequest::Kind kind) {
+  if (kind != BranchRequest::Kind::kAbort) {
+    shards_[shard].awaited = true;
+    ++awaited_;
+  }
+  return messages_.emplace_back(Message{shard, {.kind = kind, .header = header_}}).request;
+}
+
+// ---- calls
+
+Coordinator::Ticket Coordinator::add_call(ShardId shard, BranchCall call) {
+  std::vector<BranchCall>& unsent = shards_[shard].unsent;
+  unsent.push_back(std::move(call));
+  return {shard, unsent.size() - 1};
+}
+
+// A shard that is the only writer commits without preparing.
+bool Coordinator::needs_two_phases() const {
+  return std::ranges::count_if(
+             shards_, [](const auto& each) { return each.second.writes || has_write_call(each.second.unsent); }) > 1;
+}
+
+void Coordinator::send_calls(bool last, bool denies_oom) {
+  CHECK(phase_ == Phase::kExecuting && awaited_ == 0);
+  const bool prepares = last && needs_two_phases();
+  for (auto& [shard, part] : shards_) {
+    if (part.unsent.empty()) continue;
+    BranchRequest& request = send(shard, BranchRequest::Kind::kCalls);
+    request.number = ++part.requests;
+    request.denies_oom = denies_oom;
+    request.then_prepare = prepares && shard != header_.id.home;
+    part.state = ShardPart::State::kOpen;
+    part.expected_results = part.unsent.size();
+    request.calls = std::exchange(part.unsent, {});
+  }
+}
+
+// ---- commit
+
+// All locks are taken now. So a reader that still has its locks has read at one point in time with all the others.
+void Coordinator::commit(bool home_writes) {
+  CHECK(phase_ == Phase::kExecuting && awaited_ == 0);
+  phase_ = Phase::kPreparing;
+  shards_[header_.id.home].writes = home_writes;
+  for (const auto& [shard, part] : shards_) {
+    if (part.writes) decider_ = decider_ || part.state == ShardPart::State::kPrepared ? header_.id.home : shard;
+  }
+  for (auto& [shard, part] : shards_) {
+    if (part.state != ShardPart::State::kOpen || shard == decider_) continue;
+    const bool skips = !part.writes && is_mutant(TransactionMutant::kReadersDoNotConfirm);
+    send(shard, skips ? BranchRequest::Kind::kAbort : BranchRequest::Kind::kPrepare);
+  }
+  advance();
+}
+
+void Coordinator::advance() {
+  if (awaited_ == 0 && phase_ == Phase::kPreparing) {
+    decider_ ? decide() : end(Ending::kCommitted, {});
+  } else if (awaited_ == 0 && phase_ == Phase::kDeciding) {
+    send_commits();
+  }
+  if (awaited_ == 0 && phase_ == Phase::kCommitting) phase_ = Phase::kDone;
+}
+
+void Coordinator::decide() {
+  phase_ = Phase::kDeciding;
+  for (const auto& [shard, part] : shards_) {
+    if (part.state == ShardPart::State::kPrepared) prepared_.push_back(shard);
+  }
+  BranchRequest& request = send(*decider_, BranchRequest::Kind::kDecide);
+  request.participants = prepared_;
+  request.commit_time = Hlc{time_.value + 1};
+}
+
+void Coordinator::send_commits() {
+  phase_ = Phase::kCommitting;
+  for (const auto& [shard, part] : shards_) {
+    if (part.state == ShardPart::State::kPrepared || (part.writes && has_write_quorum_))
+      send(shard, BranchRequest::Kind::kCommit).commit_time = time_;
+  }
+}
+
+// ---- endings
+
+void Coordinator::end(Ending ending, std::string_view error) {
+  phase_ = Phase::kDone;
+  ending_ = ending;
+  error_ = error;
+  awaited_ = 0;
+}
+
+// Nobody waits for the aborts. A branch that misses one asks the home shard.
+void Coordinator::abort(Ending ending, std::string_view error) {
+  if (phase_ > Phase::kPreparing) return;
+  for (const auto& [shard, part] : shards_) {
+    if (part.state == ShardPart::State::kOpen || part.state == ShardPart::State::kPrepared)
+      send(shard, BranchRequest::Kind::kAbort);
+  }
+  end(ending, error);
+}
+
+// ---- replies
+
+void Coordinator::on_reply(ShardId shard, std::string_view bytes) {
+  if (phase_ == Phase::kDone) return;
+  ShardPart& part = shards_.at(shard);
+  CHECK(std::exchange(part.awaited, false));
+  --awaited_;
+  const size_t expected_results = std::exchange(part.expected_results, 0);
+  std::optional<BranchReply> reply = BranchReply::decode(bytes);
+  if (bytes.starts_with('-')) {
+    on_error(part, bytes.substr(1, bytes.size() - 3));
+  } else if (!reply ||
+             (reply->status <= BranchReply::Status::kCommitted && reply->results.size() != expected_results)) {
+    on_error(part, kMalformedReplyError);
+  } else if (reply->status == BranchReply::Status::kFailed) {
+    on_error(part, reply->error);
+  } else if (reply->status == BranchReply::Status::kAborted) {
+    part.state = ShardPart::State::kEnded;
+    on_error(part, "TRYAGAIN");
+  } else {
+    on_answer(part, std::move(*reply));
+  }
+  advance();
+}
+
+void Coordinator::on_answer(ShardPart& part, BranchReply reply) {
+  part.results = std::move(reply.results);
+  if (phase_ == Phase::kExecuting) part.writes = reply.writes;
+  if (reply.status == BranchReply::Status::kOpen) return;
+  part.state = reply.status == BranchReply::Status::kPrepared ? ShardPart::State::kPrepared : ShardPart::State::kEnded;
+  part.position = reply.position;
+  if (phase_ == Phase::kDeciding) time_ = reply.time;
+  if (part.state == ShardPart::State::kPrepared) time_ = std::max(time_, reply.time);
+}
+
+void Coordinator::on_error(ShardPart& part, std::string_view error) {
+  const bool uncertain = error.starts_with("UNCERTAIN");
+  if (phase_ == Phase::kCommitting && error.starts_with("NOREPLICAS")) {
+    part.state = ShardPart::State::kEnded;
+    if (error_.empty()) error_ = error;
+  } else if (phase_ == Phase::kCommitting) {
+    ending_ = Ending::kUncertain;
+    error_ = kNotAppliedError;
+  } else if (phase_ == Phase::kDeciding && uncertain) {
+    end(Ending::kUncertain, error);  // the participants ask the home shard
+  } else {
+    phase_ = std::min(phase_, Phase::kPreparing);
+    uncertain || error.starts_with("TRYAGAIN") ? abort(Ending::kRetry) : abort(Ending::kFailed, error);
+  }
+}
+
+// ---- questions
+
+std::vector<ShardId> Coordinator::awaited() const {
+  std::vector<ShardId> shards;
+  for (const auto& [shard, part] : shards_) {
+    if (part.awaited) shards.push_back(shard);
+  }
+  return shards;
+}
+
+bool Coordinator::may_forget_decision() const {
+  if (prepared_.empty()) return false;
+  if (is_mutant(TransactionMutant::kForgetsDecisionEarly)) return phase_ >= Phase::kCommitting;
+  return phase_ == Phase::kDone && ending_ == Ending::kCommitted;
+}
+
+std::vector<std::pair<ShardId, Dot>> Coordinator::positions() const {
+  std::vector<std::pair<ShardId, Dot>> all;
+  for (const auto& [shard, part] : shards_) {
+    if (part.position.number != 0) all.emplace_back(shard, part.position);
+  }
+  return all;
+}
+
+}  // namespace capstan

@@ -1,0 +1,100 @@
+// The coordinator's side of one attempt of a transaction: rounds of calls, then two-phase commit with presumed abort
+// (docs/model.md, "Transactions"). A state machine without I/O: it takes replies, and hands out requests.
+#pragma once
+
+#include <map>
+#include <string>
+#include <vector>
+
+#include "server/shard/transactions/branch_messages.h"
+
+namespace capstan {
+
+class Coordinator {
+ public:
+  enum class Phase : uint8_t { kExecuting, kPreparing, kDeciding, kCommitting, kDone };
+  enum class Ending : uint8_t {
+    kCommitted,
+    kRetry,      // it had no effect, and a new attempt may succeed
+    kFailed,     // it had no effect; see error()
+    kUncertain,  // it may have committed, or is not applied everywhere; see error()
+  };
+  struct Message {
+    ShardId shard;
+    BranchRequest request;
+  };
+  // The shard and the position of a call in its round.
+  struct Ticket {
+    ShardId shard;
+    size_t index;
+  };
+
+  // Precondition: the home branch is open. `has_write_quorum`: every writer gets a kCommit, which waits for W.
+  Coordinator(TransactionHeader header, bool has_write_quorum);
+
+  const TransactionHeader& header() const { return header_; }
+  Phase phase() const { return phase_; }
+  // The shards whose replies it waits for.
+  std::vector<ShardId> awaited() const;
+  bool awaits_replies() const { return awaited_ != 0; }
+
+  // --- in the phase kExecuting, while no reply is awaited
+  Ticket add_call(ShardId shard, BranchCall call);
+  // `last`: no further call follows, so writers may prepare at once.
+  void send_calls(bool last, bool denies_oom);
+  // Valid from the round's last reply until the next round is sent.
+  CallResult& result(const Ticket& ticket) { return shards_.at(ticket.shard).results.at(ticket.index); }
+  // `home_writes`: see has_writes(). The home branch may have been changed without calls.
+  void commit(bool home_writes);
+
+  // --- events
+  // Does nothing once a decision may have been made.
+  void abort(Ending ending, std::string_view error = {});
+  // An encoded BranchReply, or an error reply of the executor.
+  void on_reply(ShardId shard, std::string_view bytes);
+  std::vector<Message> take_messages() { return std::exchange(messages_, {}); }
+
+  // --- in the phase kDone
+  Ending ending() const { return ending_; }
+  // Without RESP's framing. After kCommitted it is empty, unless a write quorum was missed.
+  const std::string& error() const { return error_; }
+  // A decision was stored, and no participant needs it any more.
+  bool may_forget_decision() const;
+  // What a client must find applied to see the transaction's reads and writes.
+  std::vector<std::pair<ShardId, Dot>> positions() const;
+
+ private:
+  struct ShardPart {
+    enum class State : uint8_t { kUnused, kOpen, kPrepared, kEnded } state = State::kUnused;
+    bool awaited = false;
+    bool writes = false;
+    uint32_t requests = 0;
+    size_t expected_results = 0;
+    std::vector<BranchCall> unsent;
+    std::vector<CallResult> results;
+    Dot position;
+  };
+
+  BranchRequest& send(ShardId shard, BranchRequest::Kind kind);
+  bool needs_two_phases() const;
+  void on_error(ShardPart& part, std::string_view error);
+  void on_answer(ShardPart& part, BranchReply reply);
+  void advance();
+  void decide();
+  void send_commits();
+  void end(Ending ending, std::string_view error);
+
+  const TransactionHeader header_;
+  const bool has_write_quorum_;
+  Phase phase_ = Phase::kExecuting;
+  std::map<ShardId, ShardPart> shards_;
+  size_t awaited_ = 0;
+  std::vector<Message> messages_;
+  std::optional<ShardId> decider_;
+  std::vector<ShardId> prepared_;  // at the decision
+  Hlc time_;                       // of the latest prepare, and then of the commit
+  Ending ending_ = Ending::kCommitted;
+  std::string error_;
+};
+
+}  // namespace capstan

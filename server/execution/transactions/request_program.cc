@@ -1,0 +1,166 @@
+#include "server/execution/transactions/request_program.h"
+
+#include "server/execution/transaction_runner.h"
+#include "server/scripting/pausing_script.h"
+#include "server/shard/transactions/branch_commands.h"
+#include "server/table/reply_limit.h"
+
+namespace capstan {
+namespace {
+
+void set_error(Remembered& result, std::string_view message) {
+  resp::OutputBuffer out;
+  resp::Writer(out, resp::Protocol::kResp2).error(message);
+  result = {.reply = std::string(out.view())};
+}
+
+}  // namespace
+
+bool is_nothing_found(std::string_view reply) { return reply == "*-1\r\n" || reply == "$-1\r\n" || reply == "_\r\n"; }
+
+bool RequestProgram::run(std::span<const std::unique_ptr<SpanningRequest>> requests) {
+  uint32_t flags = 0;
+  for (const auto& request : requests) {
+    request->result = {};
+    flags |= request->task->flags();
+  }
+  host_.deny_oom((flags & kDenyOom) != 0);
+  if (requests.size() == 1) return run_alone(*requests[0]);
+  for (const auto& request : requests) {
+    if (!start_commands(*request->task)) return false;
+  }
+  if (!planner_.flush(true)) return false;
+  for (const auto& request : requests) take_replies(*request);
+  return true;
+}
+
+bool RequestProgram::run_alone(SpanningRequest& request) {
+  const Task& task = *request.task;
+  const RequestIdentity identity = request_identity(task);
+  if (identity.id != nullptr) {
+    const std::optional<bool> fresh = is_new(request, identity);
+    if (!fresh || !*fresh) return fresh.has_value();
+  }
+  if (!request.error_to_remember.empty()) {
+    set_error(request.result, request.error_to_remember);
+  } else if (const std::optional<bool> unchanged = watched_keys_unchanged(task); !unchanged) {
+    return false;
+  } else if (!*unchanged) {
+    request.result.aborted = true;
+  } else {
+    if (!start_commands(task) || !planner_.flush(true)) return false;
+    take_replies(request);
+  }
+  if (identity.id == nullptr || (task.tentative && is_nothing_found(request.result.reply))) return true;
+  OpenBranch* const home = host_.enter_home();
+  if (home != nullptr) RememberedReplies(home->evaluation()).remember(identity, request.result);
+  return home != nullptr;
+}
+
+// The lock on the ID keeps a second copy of the request waiting until this one has ended.
+std::optional<bool> RequestProgram::is_new(SpanningRequest& request, const RequestIdentity& identity) {
+  using Kind = RememberedReplies::Recall::Kind;
+  const std::string_view words[] = {kLockKeys.name, identity.id->client};
+  host_.add(home_.id(), {.spec = &kLockKeys, .database = kSessionDatabase, .arguments = OwnedArguments(words)});
+  host_.deny_oom(false);
+  OpenBranch* const home = planner_.flush() ? host_.enter_home() : nullptr;
+  if (home == nullptr) return std::nullopt;
+  host_.deny_oom((request.task->flags() & kDenyOom) != 0);
+  RememberedReplies::Recall recall = RememberedReplies(home->evaluation()).recall(identity);
+  if (recall.kind == Kind::kRepeated) request.result = std::move(recall.first);
+  if (recall.kind == Kind::kRefused) set_error(request.result, recall.error);
+  return recall.kind == Kind::kNew;
+}
+
+// The commands' locks are taken in the same round, so that two such transactions do not both hold a shared lock that
+// they need exclusively.
+std::optional<bool> RequestProgram::watched_keys_unchanged(const Task& task) {
+  const Transaction* const transaction = task.as<Transaction>();
+  if (transaction == nullptr || transaction->watched.empty()) return true;
+  task.for_each_command([this](const CommandSpec& spec, Database database, Router::Words words) {
+    planner_.lock_keys({&spec, words, database});
+  });
+  std::vector<std::string> digests(transaction->watched.size());
+  for (size_t i = 0; i < digests.size(); ++i) {
+    const WatchedKey& key = transaction->watched[i];
+    const std::string_view words[] = {kReadDigest.name, key.name};
+    planner_.start({&kReadDigest, words, key.database}, digests[i]);
+  }
+  if (!planner_.flush()) return std::nullopt;
+  return std::ranges::equal(digests, transaction->watched, [](const std::string& reply, const WatchedKey& key) {
+    return digest_in(reply) == key.digest;
+  });
+}
+
+bool RequestProgram::start_commands(const Task& task) {
+  bool running = true;
+  task.for_each_command([&](const CommandSpec& spec, Database database, Router::Words words) {
+    const PlannedCommand command{&spec, words, database, task.protocol};
+    std::string& reply = replies_.emplace_back();
+    running = running && (spec.is(kInvokesScript) ? run_script(task, command, reply) : planner_.start(command, reply));
+  });
+  return running;
+}
+
+void RequestProgram::take_replies(SpanningRequest& request) {
+  const Task& task = *request.task;
+  Remembered& result = request.result;
+  task.for_each_command([&](const CommandSpec&, Database, auto) {
+    const bool fits = result.reply.size() + replies_.front().size() <= task.max_reply_bytes;
+    result.reply += fits ? std::string_view(replies_.front()) : kReplyOverLimit;
+    replies_.pop_front();
+    if (task.as<Transaction>() != nullptr) result.reply_ends.push_back(result.reply.size());
+  });
+}
+
+// ---- scripts
+
+bool RequestProgram::run_script(const Task& task, const PlannedCommand& command, std::string& reply) {
+  planner_.lock_keys(command);
+  OpenBranch* const home = planner_.flush() ? host_.enter_home() : nullptr;
+  if (home == nullptr) return false;
+  std::vector<std::string_view> words;
+  words.reserve(command.words.size());
+  for (const std::string_view word : command.words) words.push_back(home->evaluation().keep(word));
+  resp::OutputBuffer out;
+  resp::Writer writer = task.reply_writer(out);
+  Call call = turn_.make_call(*command.spec, words, command.database, writer, nullptr);
+  call.router = &router_;
+  call.now_ms = header_.timestamp.ms();
+  call.caller = task.caller.get();
+  call.importer = task.consistency.importer;
+  call.confined = task.confined;
+  const auto yield = [this] { return host_.yield() && host_.enter_home() != nullptr; };
+  const auto on_long = [this] { host_.extend_deadline(); };
+  PausingScript script(turn_.scripts(), yield, on_long);
+  const auto run_command = [&](Call& inner) { return call_from_script(script, inner); };
+  const Result<> ran =
+      script.run(call, {home_.id(), run_command, {.in_transaction = true}}, [&] { home_.commands().run_nested(call); });
+  if (!ran) host_.fail(ran.error().message);
+  reply = out.view();
+  return host_.enter_home() != nullptr;
+}
+
+// Any outcome but kDone stops the script.
+Outcome RequestProgram::call_from_script(PausingScript& script, Call& call) {
+  OpenBranch* const home = host_.enter_home();
+  if (home == nullptr) return Outcome::kWait;
+  call.resolve_rules = &turn_.settings().resolutions;  // the settings may have been replaced during a pause
+  const bool at_home = call.confined || router_.only_shard(*call.spec, call.args, home_.id()) == home_.id();
+  if (at_home && !home->branch().locks.disturbed() && home->try_lock(call)) {
+    if (home->run(call) == Outcome::kDone) return Outcome::kDone;
+    host_.retry();
+    return Outcome::kWait;
+  }
+  std::string reply;
+  host_.deny_oom(call.denies_oom);
+  const bool answered = script.while_paused([&] {
+    return planner_.start({call.spec, call.args, call.database, call.writer->protocol(), true}, reply) &&
+           planner_.flush() && host_.enter_home() != nullptr;
+  });
+  host_.deny_oom(false);
+  if (answered) call.reply().raw(reply);
+  return answered ? Outcome::kDone : Outcome::kWait;
+}
+
+}  // namespace capstan

@@ -1,0 +1,69 @@
+// What a transaction does for its requests, as straight-line code on a fiber: STRONG ID, WATCH, commands and scripts.
+// It leaves each request's reply in SpanningRequest::result. Belongs to the worker of the home shard.
+#pragma once
+
+#include <deque>
+#include <memory>
+#include <span>
+
+#include "server/execution/executor_host.h"
+#include "server/execution/transactions/command_planner.h"
+#include "server/execution/transactions/spanning_request.h"
+#include "server/shard/commands/remembered_replies.h"
+#include "server/shard/shard.h"
+#include "server/shard/transactions/open_branch.h"
+
+namespace capstan {
+
+class PausingScript;
+
+// What the program needs besides rounds of calls. Functions that return false or nullptr have aborted the transaction.
+class ProgramHost : public CallRounds {
+ public:
+  // The home branch, for evaluating without a round. It is open until the fiber pauses.
+  virtual OpenBranch* enter_home() = 0;
+  // Pauses until the next loop iteration.
+  virtual bool yield() = 0;
+  // A long script runs, whose time does not count towards the request's timeout.
+  virtual void extend_deadline() = 0;
+  // Aborts the transaction for another attempt.
+  virtual void retry() = 0;
+  // Whether further rounds fail on a shard that is out of memory.
+  virtual void deny_oom(bool denies) = 0;
+
+ protected:
+  ~ProgramHost() = default;
+};
+
+class RequestProgram {
+ public:
+  // The references outlive the object.
+  RequestProgram(ProgramHost& host, TurnContext& turn, Shard& home, const TransactionHeader& header)
+      : host_(host), turn_(turn), home_(home), header_(header), planner_(host, router_, home.id(), header.id.number) {}
+
+  // Returns false if the transaction has failed. Precondition: several requests may all be batched.
+  bool run(std::span<const std::unique_ptr<SpanningRequest>> requests);
+
+ private:
+  bool run_alone(SpanningRequest& request);
+  // nullopt: the transaction has failed.
+  std::optional<bool> is_new(SpanningRequest& request, const RequestIdentity& identity);
+  std::optional<bool> watched_keys_unchanged(const Task& task);
+  bool start_commands(const Task& task);
+  bool run_script(const Task& task, const PlannedCommand& command, std::string& reply);
+  Outcome call_from_script(PausingScript& script, Call& call);
+  void take_replies(SpanningRequest& request);
+
+  ProgramHost& host_;
+  TurnContext& turn_;
+  Shard& home_;
+  const TransactionHeader& header_;
+  const Router router_ = turn_.router();
+  CommandPlanner planner_;
+  std::deque<std::string> replies_;  // of the commands that were started, in order
+};
+
+// Whether a blocking command that ran without waiting has found nothing.
+bool is_nothing_found(std::string_view reply);
+
+}  // namespace capstan

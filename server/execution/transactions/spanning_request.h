@@ -1,0 +1,41 @@
+// A client's request that runs as a transaction with locks, from its arrival at the home shard's leader to its reply.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "server/execution/task.h"
+
+namespace capstan {
+
+struct SpanningRequest {
+  // A key that the request names.
+  struct KeyUse {
+    uint64_t hash;
+    bool writes;
+  };
+
+  std::unique_ptr<Task> task;
+  LockAge age;
+  int64_t arrived_ms = 0;  // these three are monotonic
+  int64_t deadline_ms = 0;
+  int64_t not_before_ms = 0;
+  unsigned attempts = 0;
+  bool has_long_script = false;  // the deadline includes script-time-limit
+
+  // --- for scheduling
+  std::vector<KeyUse> keys;
+  std::vector<ShardId> shards;  // of these keys, ascending
+  bool writes = false;
+  bool has_scripts = false;
+  bool may_batch = false;
+
+  // An earlier attempt has failed with this error, and the next one only stores it for the request's ID.
+  std::string error_to_remember;
+  // Of the last attempt.
+  Remembered result;
+};
+
+}  // namespace capstan

@@ -1,0 +1,156 @@
+#include "server/execution/transactions/transaction_attempt.h"
+
+#include <algorithm>
+
+#include "server/execution/forwarding.h"
+#include "server/shard/commands/record_committer.h"
+#include "server/shard/transactions/participant.h"
+
+namespace capstan {
+namespace {
+
+// A batch gives up early, so that one request that waits for a lock does not hold up the others.
+constexpr int64_t kBatchPatienceMs = 20;
+// Wait-die knows nothing of long reads and bulk writes, so no wait is unbounded.
+constexpr int64_t kLockPatienceMs = 500;
+constexpr int64_t kShortestTimeoutMs = 50;
+constexpr int64_t kAbortTimeoutMs = 1000;
+
+}  // namespace
+
+TransactionAttempt::TransactionAttempt(const Services& services, TransactionHeader header, Requests requests)
+    : services_(services),
+      home_(services.shards[header.id.home]),
+      requests_(std::move(requests)),
+      coordinator_(std::move(header), requests_[0]->task->consistency.write.is_set()),
+      started_ms_(services.host.turn.monotonic_now_ms()) {}
+
+TransactionAttempt::~TransactionAttempt() {
+  coordinator_.abort(Coordinator::Ending::kRetry);
+  if (!fiber_.ended()) fiber_.resume();  // to unwind
+}
+
+// ---- on the fiber
+
+void TransactionAttempt::run_program() {
+  if (!is_executing()) return;
+  RequestProgram program(*this, services_.host.turn, home_, coordinator_.header());
+  const bool succeeded = program.run(requests_);
+  open_home_.reset();
+  if (!succeeded) return retry();  // unless it has been aborted
+  const Branch* const branch = home_.participant().table().find(coordinator_.header().id);
+  const bool home_writes = branch != nullptr && branch->writes && has_writes(*branch->writes);
+  branch != nullptr ? coordinator_.commit(home_writes) : retry();
+}
+
+Coordinator::Ticket TransactionAttempt::add(ShardId shard, BranchCall call) {
+  return coordinator_.add_call(shard, std::move(call));
+}
+
+bool TransactionAttempt::run_round(bool last) {
+  if (!is_executing()) return false;
+  coordinator_.send_calls(last, denies_oom_);
+  return !coordinator_.awaits_replies() || pause();
+}
+
+bool TransactionAttempt::yield() {
+  has_yielded_ = true;
+  return is_executing() && pause();
+}
+
+// A script that is stopped unwinds through code that expects an evaluation, so it gets an empty one.
+bool TransactionAttempt::pause() {
+  open_home_.reset();
+  fiber_.pause();
+  home_.records().evaluation().begin(true, 0, {{}, {}, Clock()});
+  return is_executing();
+}
+
+OpenBranch* TransactionAttempt::enter_home() {
+  if (open_home_ || !is_executing()) return open_home_.get();
+  open_home_ = home_.participant().enter(coordinator_.header().id);
+  home_.notices().set_caller(requests_[0]->task->reply_to.client, Level::kStrong);
+  if (!open_home_) retry();
+  return open_home_.get();
+}
+
+void TransactionAttempt::abort(Coordinator::Ending ending, std::string_view error) {
+  open_home_.reset();
+  coordinator_.abort(ending, error);
+}
+
+void TransactionAttempt::extend_deadline() {
+  SpanningRequest& request = *requests_[0];
+  if (std::exchange(request.has_long_script, true)) return;
+  const ExecutorHost& host = services_.host;
+  const int64_t more_ms = host.turn.settings().script_time_limit_ms;
+  request.deadline_ms += more_ms;
+  if (request.task->remote) encode_running(*request.task, more_ms, host.peers.to_peer(request.task->reply_to.worker));
+}
+
+// ---- outside the fiber
+
+void TransactionAttempt::on_reply(ShardId shard, std::string_view reply) {
+  coordinator_.on_reply(shard, reply);
+  advance();
+}
+
+void TransactionAttempt::advance() {
+  has_yielded_ = false;
+  if (!fiber_.ended() && !coordinator_.awaits_replies()) fiber_.resume();
+  if (requests_[0]->task->trace) trace_phase();
+  for (Coordinator::Message& message : coordinator_.take_messages()) send(std::move(message));
+}
+
+void TransactionAttempt::trace_phase() {
+  constexpr std::string_view kNames[] = {"transaction.execute", "transaction.prepare", "transaction.decide",
+                                         "transaction.commit"};
+  if (coordinator_.phase() != Coordinator::Phase::kDone)
+    requests_[0]->task->trace->enter(kNames[static_cast<size_t>(coordinator_.phase())]);
+}
+
+// On a single node, shards of one worker share a journal, whose order a crash preserves. Others need a sync.
+void TransactionAttempt::send(Coordinator::Message message) {
+  BranchRequest& request = message.request;
+  const int64_t now_ms = services_.host.turn.monotonic_now_ms();
+  int64_t time_left_ms = INT64_MAX;
+  for (const auto& each : requests_) time_left_ms = std::min(time_left_ms, each->deadline_ms - now_ms);
+  time_left_ms = std::max(time_left_ms, kShortestTimeoutMs);
+  request.age_ms = now_ms - started_ms_;
+  request.patience_ms = std::min(time_left_ms, request.header.is_batch ? kBatchPatienceMs : kLockPatienceMs);
+  const auto has_other_journal = [this](ShardId shard) { return services_.shards.find(shard) == nullptr; };
+  request.durable = request.kind == BranchRequest::Kind::kDecide
+                        ? std::ranges::any_of(request.participants, has_other_journal)
+                        : request.kind != BranchRequest::Kind::kAbort && has_other_journal(message.shard);
+  const bool aborts = request.kind == BranchRequest::Kind::kAbort;
+  Consistency consistency = consistency_for(request, aborts ? kAbortTimeoutMs : time_left_ms);
+  std::optional<Clock> seen = request.number == 1 ? earlier_writes(message.shard) : std::nullopt;
+  BranchClient::OnReply callback = aborts ? nullptr : services_.callback_for(request.header.id, message.shard);
+  services_.client.send(message.shard, std::move(request), std::move(consistency), std::move(callback),
+                        std::move(seen));
+}
+
+Consistency TransactionAttempt::consistency_for(const BranchRequest& request, int64_t time_left_ms) const {
+  const Consistency& asked = requests_[0]->task->consistency;
+  Consistency consistency = strong_within(time_left_ms);
+  consistency.importer = asked.importer;
+  if (request.kind == BranchRequest::Kind::kCommit) consistency.write = asked.write;
+  if (request.number == 1) {
+    consistency.read = asked.read;
+    consistency.after = asked.after;
+  }
+  return consistency;
+}
+
+std::optional<Clock> TransactionAttempt::earlier_writes(ShardId shard) const {
+  std::optional<Clock> all;
+  for (const auto& request : requests_) {
+    const ShardClocks* const clocks = request->task->earlier_writes.get();
+    if (clocks == nullptr || !clocks->contains(shard)) continue;
+    if (!all) all.emplace();
+    all->merge(clocks->at(shard));
+  }
+  return all;
+}
+
+}  // namespace capstan

@@ -1,0 +1,73 @@
+// One attempt of a transaction at its home shard's leader. It runs the requests' program on a fiber, and carries the
+// coordinator's requests to the participants. Belongs to the worker.
+#pragma once
+
+#include <memory>
+#include <vector>
+
+#include "server/execution/shard_set.h"
+#include "server/execution/transactions/branch_client.h"
+#include "server/execution/transactions/request_program.h"
+#include "server/process/fiber.h"
+
+namespace capstan {
+
+class TransactionAttempt final : private ProgramHost {
+ public:
+  using Requests = std::vector<std::unique_ptr<SpanningRequest>>;
+  struct Services {
+    const ExecutorHost& host;
+    const ShardSet& shards;
+    BranchClient& client;
+    // Makes the callback for a request's reply. It calls on_reply() if the attempt still exists.
+    absl::FunctionRef<BranchClient::OnReply(const TransactionId&, ShardId)> callback_for;
+  };
+
+  // Precondition: the home branch is open.
+  TransactionAttempt(const Services& services, TransactionHeader header, Requests requests);
+  // Aborts it, unless it may have committed.
+  ~TransactionAttempt();
+
+  // Runs the program until it has to wait, and sends the coordinator's requests.
+  void advance();
+  // Calls advance().
+  void on_reply(ShardId shard, std::string_view reply);
+  // The program has paused only to let others run.
+  bool has_yielded() const { return has_yielded_; }
+
+  const Coordinator& coordinator() const { return coordinator_; }
+  Requests& requests() { return requests_; }
+  const Requests& requests() const { return requests_; }
+
+ private:
+  Coordinator::Ticket add(ShardId shard, BranchCall call) override;
+  bool run_round(bool last) override;
+  CallResult& result(const Coordinator::Ticket& ticket) override { return coordinator_.result(ticket); }
+  void fail(std::string_view error) override { abort(Coordinator::Ending::kFailed, error); }
+  OpenBranch* enter_home() override;
+  bool yield() override;
+  void extend_deadline() override;
+  void retry() override { abort(Coordinator::Ending::kRetry, {}); }
+  void deny_oom(bool denies) override { denies_oom_ = denies; }
+
+  void run_program();
+  bool is_executing() const { return coordinator_.phase() == Coordinator::Phase::kExecuting; }
+  bool pause();
+  void abort(Coordinator::Ending ending, std::string_view error);
+  void send(Coordinator::Message message);
+  Consistency consistency_for(const BranchRequest& request, int64_t time_left_ms) const;
+  std::optional<Clock> earlier_writes(ShardId shard) const;
+  void trace_phase();
+
+  const Services services_;
+  Shard& home_;
+  Requests requests_;
+  Coordinator coordinator_;
+  std::unique_ptr<OpenBranch> open_home_;
+  const int64_t started_ms_;
+  bool denies_oom_ = false;
+  bool has_yielded_ = false;
+  Fiber fiber_{[this] { run_program(); }};
+};
+
+}  // namespace capstan

@@ -1,0 +1,82 @@
+// Runs the requests that need a transaction with locks, for the home shards that one worker leads: it starts attempts,
+// repeats those that meet a conflict, and sends the replies. Belongs to the worker.
+#pragma once
+
+#include <map>
+#include <memory>
+
+#include "server/execution/client_queues.h"
+#include "server/execution/task_replies.h"
+#include "server/execution/transactions/transaction_attempt.h"
+#include "server/execution/transactions/transaction_queue.h"
+#include "server/execution/transactions/transaction_recovery.h"
+
+namespace capstan {
+
+class TransactionManager {
+ public:
+  // Counted in requests, not batches.
+  struct Statistics {
+    uint64_t commits = 0;
+    uint64_t retries = 0;
+    uint64_t failures = 0;       // answered with an error
+    uint64_t weak_requests = 0;  // that asked for a weak level, and ran at STRONG
+  };
+
+  // The references outlive the object. `seed` differs at every start.
+  TransactionManager(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues, TaskReplies& replies,
+                     uint64_t seed);
+
+  // Precondition: the task was admitted at STRONG. The client's later commands for its shard wait until it has ended.
+  void submit(std::unique_ptr<Task> task);
+  BranchClient& client() { return client_; }
+  // Call it once per loop iteration, before the journal is written.
+  void run();
+  // When run() has work, on the monotonic clock; INT64_MAX: not before the next event.
+  int64_t next_run_ms() const { return client_.has_replies() || !yielded_.empty() ? 0 : queue_.next_start_ms(); }
+  // At shutdown, on the worker's thread. Requests get no reply.
+  void stop();
+
+  bool idle() const { return running_.empty() && queue_.waiting().empty(); }
+  bool has_requests(ShardId home) const;
+  Statistics& statistics() { return statistics_; }
+  // Calls visit(attempt) for the running ones.
+  void for_each_attempt(absl::FunctionRef<void(const TransactionAttempt&)> visit) const;
+  const TransactionQueue& queue() const { return queue_; }
+
+ private:
+  using Requests = TransactionQueue::Requests;
+  struct Running {
+    std::unique_ptr<TransactionAttempt> attempt;
+    bool uses_keys = true;  // in the queue
+  };
+
+  void start(TransactionQueue::Batch batch);
+  TransactionHeader header_for(const TransactionQueue::Batch& batch) const;
+  void on_reply(const TransactionId& id, ShardId shard, std::string_view reply);
+  void follow(uint64_t number);
+  void conclude(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);
+  void retry(std::unique_ptr<SpanningRequest> request);
+  void reply(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);
+  void fail(std::unique_ptr<SpanningRequest> request, std::string_view error);
+  void hand_back(std::unique_ptr<SpanningRequest> request);
+  void check_periodically(int64_t now_ms);
+
+  const ExecutorHost& host_;
+  const ShardSet& shards_;
+  ClientQueues& queues_;
+  TaskReplies& replies_;
+  const uint64_t process_;
+  BranchClient client_{host_};
+  TransactionQueue queue_;
+  TransactionRecovery recovery_{shards_, client_};
+  const std::function<BranchClient::OnReply(const TransactionId&, ShardId)> callback_for_;
+  std::map<uint64_t, Running> running_;  // by TransactionId::number
+  std::vector<uint64_t> yielded_;
+  size_t running_scripts_ = 0;
+  uint64_t arrivals_ = 0;
+  int64_t next_check_ms_ = 0;
+  Statistics statistics_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,126 @@
+#include "server/execution/transactions/transaction_queue.h"
+
+#include <algorithm>
+
+#include "server/table/key_positions.h"
+
+namespace capstan {
+namespace {
+
+constexpr size_t kMaxBatchRequests = 256;
+constexpr size_t kMaxBatchBytes = size_t{1} << 20;
+
+bool fits_batch(const SpanningRequest& request, const TransactionQueue::Batch& batch) {
+  const SpanningRequest& first = *batch.requests[0];
+  return first.may_batch && first.task->shard == request.task->shard && first.writes == request.writes &&
+         first.shards == request.shards && batch.requests.size() < kMaxBatchRequests &&
+         batch.bytes + request.task->argument_bytes <= kMaxBatchBytes;
+}
+
+}  // namespace
+
+// A request may join a batch if it needs one round, and if nothing but its commands decides its outcome.
+void describe_for_scheduling(SpanningRequest& request, const Router& router) {
+  const Task& task = *request.task;
+  const auto add_key = [&](Database database, std::string_view name, bool writes) {
+    request.keys.push_back({mix64(hash64(name), database), writes});
+    request.shards.push_back(router.shard_of(name));
+  };
+  const Consistency& consistency = task.consistency;
+  request.writes = task.writes();
+  request.may_batch = !consistency.needs_task() && !consistency.write.is_set() && !consistency.read.is_set();
+  task.for_each_command([&](const CommandSpec& spec, Database database, Router::Words words) {
+    request.has_scripts |= spec.is(kInvokesScript);
+    if (spec.scope == Scope::kConnection) return;
+    request.may_batch &=
+        (spec.flags & kScripting) == 0 && (spec.scope == Scope::kSplit || router.only_shard(spec, words));
+    for_each_key(spec, words, [&](size_t i) { add_key(database, words[i], (spec.flags & kWrite) != 0); });
+  });
+  if (const Transaction* const transaction = task.as<Transaction>()) {
+    request.may_batch &= transaction->watched.empty();
+    for (const WatchedKey& key : transaction->watched) add_key(key.database, key.name, false);
+  }
+  std::ranges::sort(request.shards);
+  request.shards.erase(std::unique(request.shards.begin(), request.shards.end()), request.shards.end());
+}
+
+void TransactionQueue::add(std::unique_ptr<SpanningRequest> request) {
+  next_start_ms_ = std::min(next_start_ms_, request->not_before_ms);
+  const auto is_older = [&request](const auto& other) { return other->age < request->age; };
+  waiting_.insert(std::find_if(waiting_.rbegin(), waiting_.rend(), is_older).base(), std::move(request));
+}
+
+std::vector<TransactionQueue::Batch> TransactionQueue::take_startable(int64_t now_ms, Capacity capacity) {
+  std::vector<Batch> batches;
+  std::vector<const SpanningRequest*> passed_over;
+  next_start_ms_ = INT64_MAX;
+  for (auto at = waiting_.begin(); at != waiting_.end();) {
+    const SpanningRequest& request = **at++;
+    if (request.not_before_ms > now_ms) {
+      next_start_ms_ = std::min(next_start_ms_, request.not_before_ms);
+      continue;
+    }
+    auto batch = std::ranges::find_if(
+        batches, [&](const Batch& each) { return request.may_batch && fits_batch(request, each); });
+    const bool joins = batch != batches.end();
+    if (!joins && (batches.size() >= capacity.transactions || (request.has_scripts && capacity.scripts == 0))) continue;
+    if (conflicts(request, joins ? std::optional(batch->number) : std::nullopt)) {
+      use_keys(*passed_over.emplace_back(&request), kPassedOver);
+      continue;
+    }
+    if (!joins) batch = batches.insert(batches.end(), Batch{++last_batch_});
+    capacity.scripts -= request.has_scripts ? 1 : 0;
+    use_keys(request, batch->number);
+    batch->bytes += request.task->argument_bytes;
+    batch->requests.push_back(std::move(*std::prev(at)));
+    waiting_.erase(std::prev(at));
+  }
+  for (const SpanningRequest* const request : passed_over) release_keys(*request, kPassedOver);
+  return batches;
+}
+
+void TransactionQueue::release(uint64_t batch, const Requests& requests) {
+  for (const auto& request : requests) release_keys(*request, batch);
+  look_again();
+}
+
+TransactionQueue::Requests TransactionQueue::take_if(absl::FunctionRef<bool(const SpanningRequest&)> matches) {
+  Requests taken;
+  for (std::unique_ptr<SpanningRequest>& request : waiting_) {
+    if (matches(*request)) taken.push_back(std::move(request));
+  }
+  waiting_.remove(nullptr);
+  if (!taken.empty()) look_again();
+  return taken;
+}
+
+// ---- keys in use
+
+bool TransactionQueue::conflicts(const SpanningRequest& request, std::optional<uint64_t> own_batch) const {
+  return std::ranges::any_of(request.keys, [&](const SpanningRequest::KeyUse& key) {
+    const auto found = users_.find(key.hash);
+    return found != users_.end() && std::ranges::any_of(found->second, [&](const User& user) {
+             return user.batch != own_batch && (user.writes || key.writes);
+           });
+  });
+}
+
+void TransactionQueue::use_keys(const SpanningRequest& request, uint64_t batch) {
+  for (const SpanningRequest::KeyUse& key : request.keys) {
+    auto& users = users_[key.hash];
+    const auto own = std::ranges::find(users, batch, &User::batch);
+    (own != users.end() ? *own : users.emplace_back(User{batch, false})).writes |= key.writes;
+  }
+}
+
+void TransactionQueue::release_keys(const SpanningRequest& request, uint64_t batch) {
+  for (const SpanningRequest::KeyUse& key : request.keys) {
+    const auto found = users_.find(key.hash);
+    if (found == users_.end()) continue;
+    auto& users = found->second;
+    if (const auto own = std::ranges::find(users, batch, &User::batch); own != users.end()) users.erase(own);
+    if (users.empty()) users_.erase(found);
+  }
+}
+
+}  // namespace capstan

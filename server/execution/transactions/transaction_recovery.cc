@@ -1,0 +1,106 @@
+#include "server/execution/transactions/transaction_recovery.h"
+
+#include "base/clock.h"
+#include "server/shard/transactions/participant.h"
+
+namespace capstan {
+namespace {
+
+constexpr int64_t kSilenceMs = 200;
+// An open branch is given up if the home shard does not answer within this time.
+constexpr int64_t kOpenStatusTimeoutMs = 700;
+constexpr int64_t kRecoveryTimeoutMs = 2000;
+
+BranchRequest recovery_request(BranchRequest::Kind kind, const TransactionId& id, Hlc commit_time = {}) {
+  return {.kind = kind, .header = {.id = id}, .commit_time = commit_time, .durable = true};
+}
+
+}  // namespace
+
+BranchTable* TransactionRecovery::table_of(ShardId shard) const {
+  Shard* const found = shards_.find(shard);
+  return found != nullptr && found->serves(Level::kStrong) ? &found->participant().table() : nullptr;
+}
+
+// Sending may change the tables, so the work is collected first.
+void TransactionRecovery::check(int64_t now_ms) {
+  for (const auto& shard : shards_) {
+    BranchTable* const table = table_of(shard->id());
+    if (table == nullptr) continue;
+    std::vector<std::pair<TransactionId, bool>> silent;
+    for (auto& [id, branch] : table->branches()) {
+      const bool waits = id.home != shard->id() && branch.state != Branch::State::kCommitted;
+      if (waits && now_ms - branch.heard_ms >= kSilenceMs && !std::exchange(branch.asks_home, true))
+        silent.emplace_back(id, branch.state == Branch::State::kPrepared);
+    }
+    std::vector<std::pair<TransactionId, DecisionRow>> decided;
+    const uint64_t applied = shard->keyspace().meta().applied()[shard->log()];
+    for (auto& [id, decision] : table->decisions()) {
+      const bool is_old = decision.index <= applied && now_ms - decision.since_ms >= kSilenceMs;
+      if (is_old && !std::exchange(decision.being_sent, true)) decided.emplace_back(id, decision.row);
+    }
+    for (const auto& [id, prepared] : silent) ask_home(shard->id(), id, prepared);
+    for (const auto& [id, row] : decided) repeat_commit(id, row);
+  }
+}
+
+// ---- a participant
+
+void TransactionRecovery::ask_home(ShardId shard, const TransactionId& id, bool prepared) {
+  client_.send(id.home, recovery_request(BranchRequest::Kind::kStatus, id),
+               strong_within(prepared ? kRecoveryTimeoutMs : kOpenStatusTimeoutMs),
+               [this, shard, id](std::string_view reply) { on_status(shard, id, reply); });
+}
+
+void TransactionRecovery::on_status(ShardId shard, const TransactionId& id, std::string_view bytes) {
+  using Status = BranchReply::Status;
+  Shard* const participant = shards_.find(shard);
+  Branch* const branch = participant == nullptr ? nullptr : participant->participant().table().find(id);
+  if (branch == nullptr) return;
+  branch->asks_home = false;
+  const std::optional<BranchReply> reply = BranchReply::decode(bytes);
+  const Status status = reply ? reply->status : Status::kFailed;
+  if (status == Status::kOpen) {
+    branch->heard_ms = monotonic_ms();
+  } else if (branch->state == Branch::State::kOpen) {
+    participant->participant().table().erase(*branch);
+  } else if (status == Status::kCommitted || status == Status::kAborted) {
+    const auto kind = status == Status::kCommitted ? BranchRequest::Kind::kCommit : BranchRequest::Kind::kAbort;
+    client_.send(shard, recovery_request(kind, id, reply->time), strong_within(kRecoveryTimeoutMs), nullptr);
+  }
+}
+
+// ---- the home shard
+
+// On a single node, the status request makes the decision durable before any participant acts on it.
+void TransactionRecovery::repeat_commit(const TransactionId& id, const DecisionRow& row) {
+  struct Progress {
+    size_t awaited = 0;
+    bool all_applied = true;
+  };
+  const auto progress = std::make_shared<Progress>(Progress{row.participants.size()});
+  const auto on_reply = [this, id, progress](std::string_view bytes) {
+    const std::optional<BranchReply> reply = BranchReply::decode(bytes);
+    progress->all_applied &= reply && reply->status == BranchReply::Status::kCommitted;
+    Shard* const home = shards_.find(id.home);
+    if (--progress->awaited != 0 || home == nullptr) return;
+    BranchTable& table = home->participant().table();
+    if (progress->all_applied) table.forget(id);
+    if (const auto left = table.decisions().find(id); left != table.decisions().end()) left->second.being_sent = false;
+  };
+  const auto send_commits = [this, id, row, on_reply](std::string_view bytes) {
+    const std::optional<BranchReply> status = BranchReply::decode(bytes);
+    for (const ShardId shard : row.participants) {
+      if (!status || status->status != BranchReply::Status::kCommitted) {
+        on_reply({});
+        continue;
+      }
+      client_.send(shard, recovery_request(BranchRequest::Kind::kCommit, id, row.committed_at),
+                   strong_within(kRecoveryTimeoutMs), on_reply);
+    }
+  };
+  client_.send(id.home, recovery_request(BranchRequest::Kind::kStatus, id), strong_within(kRecoveryTimeoutMs),
+               send_commits);
+}
+
+}  // namespace capstan

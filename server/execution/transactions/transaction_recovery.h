@@ -1,0 +1,30 @@
+// Ends the transactions that their coordinator has left behind. A participant that has heard nothing for a while asks
+// the home shard, and a home shard repeats the commit of a decision that is still stored. Belongs to the worker.
+#pragma once
+
+#include "server/execution/shard_set.h"
+#include "server/execution/transactions/branch_client.h"
+#include "server/shard/transactions/branch_table.h"
+
+namespace capstan {
+
+class TransactionRecovery {
+ public:
+  // The references outlive the object.
+  TransactionRecovery(const ShardSet& shards, BranchClient& client) : shards_(shards), client_(client) {}
+
+  // Call it several times a second. `now_ms` is monotonic.
+  void check(int64_t now_ms);
+
+ private:
+  // Returns nullptr unless this node serves the shard at STRONG.
+  BranchTable* table_of(ShardId shard) const;
+  void ask_home(ShardId shard, const TransactionId& id, bool prepared);
+  void on_status(ShardId shard, const TransactionId& id, std::string_view bytes);
+  void repeat_commit(const TransactionId& id, const DecisionRow& row);
+
+  const ShardSet& shards_;
+  BranchClient& client_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,34 @@
+// A function with its own stack, which can pause at any depth and continue later. It belongs to one thread. It must not
+// pause while it handles an exception, and must have ended before it is destroyed.
+#pragma once
+
+#include <absl/functional/any_invocable.h>
+
+#include <memory>
+
+namespace capstan {
+
+class Fiber {
+ public:
+  // `body` must not throw.
+  explicit Fiber(absl::AnyInvocable<void()> body);
+  Fiber(const Fiber&) = delete;
+  ~Fiber();
+
+  // Runs the body until it pauses or ends. Precondition: !ended().
+  void resume();
+  // Called by the body.
+  void pause();
+  bool ended() const { return ended_; }
+
+ private:
+  struct Context;
+
+  static void enter();
+
+  absl::AnyInvocable<void()> body_;
+  std::unique_ptr<Context> context_;  // from the first resume() on
+  bool ended_ = false;
+};
+
+}  // namespace capstan

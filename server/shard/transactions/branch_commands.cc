@@ -1,0 +1,69 @@
+#include "server/shard/transactions/branch_commands.h"
+
+#include "server/shard/transactions/key_copy.h"
+
+namespace capstan {
+namespace {
+
+Outcome reply_result(Call& call, std::string_view result) {
+  call.reply().raw("+");
+  call.reply().raw(result);
+  return Outcome::kDone;
+}
+
+Outcome only_lock(Call& call) { return reply_result(call, {}); }
+
+Outcome read_digest(Call& call) {
+  call.eval().lookups().without_use();
+  std::string digest;
+  Encoder(digest).u64(call.eval().keys().digest(call.key(1)));
+  return reply_result(call, digest);
+}
+
+Outcome copy_for_guest(Call& call) {
+  const std::optional<std::string> copy = copy_whole_key(call.eval(), call.key(1));
+  return copy ? reply_result(call, *copy) : reply_error(call, kCopyTooLargeError);
+}
+
+Outcome sample_for_guest(Call& call) {
+  return reply_result(call, copy_key_sample(call.eval(), call.key(1), call.args[2]));
+}
+
+constexpr CommandSpec branch_row(std::string_view name, int arity, uint32_t flags, CommandFunction run) {
+  return {.name = name,
+          .arity = arity,
+          .flags = flags,
+          .traits = run == only_lock ? uint32_t{kIgnoresElements} : 0,
+          .keys = {1, arity < 0 ? -1 : 1, 1},
+          .scope = Scope::kShard,
+          .run = run};
+}
+
+}  // namespace
+
+// No command of the table has a space in its name.
+constexpr CommandSpec kLockKeys = branch_row(" lock", -2, kWrite, only_lock);
+constexpr CommandSpec kShareKeys = branch_row(" share", -2, 0, only_lock);
+constexpr CommandSpec kReadDigest = branch_row(" digest", 2, 0, read_digest);
+constexpr CommandSpec kCopyKey = branch_row(" copy", 2, kReadonly, copy_for_guest);
+constexpr CommandSpec kTakeKey = branch_row(" take", 2, kWrite, copy_for_guest);
+constexpr CommandSpec kSampleKey = branch_row(" sample", 3, kWrite, sample_for_guest);
+
+uint64_t digest_in(std::string_view reply) {
+  return reply.starts_with('+') ? Decoder(reply.substr(1)).u64() : UINT64_MAX;
+}
+
+const CommandSpec* find_branch_command(std::string_view name) {
+  if (!name.starts_with(' ')) return nullptr;
+  for (const CommandSpec* const spec : {&kLockKeys, &kShareKeys, &kReadDigest, &kCopyKey, &kTakeKey, &kSampleKey}) {
+    if (spec->name == name) return spec;
+  }
+  return nullptr;
+}
+
+bool runs_in_branch(const CommandSpec& spec) {
+  if (spec.run == nullptr || spec.is(kInvokesScript) || (spec.flags & kChangeFeed) != 0) return false;
+  return spec.scope != Scope::kConnection || is_publication(spec);
+}
+
+}  // namespace capstan

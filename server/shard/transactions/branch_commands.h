@@ -1,0 +1,26 @@
+// Commands that only a transaction's coordinator sends. Like any call, one with the flag kWrite takes exclusive locks
+// on its keys, and any other takes shared locks. Their reply is '+' and a binary result, or an error.
+#pragma once
+
+#include <string_view>
+
+#include "server/table/command.h"
+
+namespace capstan {
+
+extern const CommandSpec kLockKeys;    // key…: exclusively, and does nothing else
+extern const CommandSpec kShareKeys;   // key…: the same with shared locks
+extern const CommandSpec kReadDigest;  // key: 8 bytes, as WATCH compares them
+extern const CommandSpec kCopyKey;     // key: copy_whole_key()
+extern const CommandSpec kTakeKey;     // key: the same, for a key that is about to change
+extern const CommandSpec kSampleKey;   // key id: copy_key_sample(), for a key that is about to change
+
+// Of a reply of kReadDigest. 0 means that the key is missing; an error gives another number than any key has had.
+uint64_t digest_in(std::string_view reply);
+// Returns nullptr if it is none of these.
+const CommandSpec* find_branch_command(std::string_view name);
+inline bool is_branch_command(const CommandSpec& spec) { return find_branch_command(spec.name) == &spec; }
+// Whether a coordinator may send the command. It runs scripts itself.
+bool runs_in_branch(const CommandSpec& spec);
+
+}  // namespace capstan

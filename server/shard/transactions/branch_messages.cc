@@ -1,0 +1,150 @@
+#include "server/shard/transactions/branch_messages.h"
+
+#include "server/shard/transactions/branch_commands.h"
+#include "server/table/arity.h"
+
+namespace capstan {
+namespace {
+
+void encode_branch_call(const BranchCall& call, Encoder& out) {
+  out.bytes(is_branch_command(*call.spec) ? std::string(call.spec->name) : command_full_name(*call.spec));
+  out.u8(call.database);
+  out.u8(static_cast<uint8_t>(call.protocol));
+  out.u8(call.from_script ? 1 : 0);
+  out.varint(call.arguments.words().size());
+  for (const std::string_view word : call.arguments.words()) out.bytes(word);
+  out.varint(call.guests.size());
+  for (const GuestKey& guest : call.guests) {
+    out.bytes(guest.name);
+    out.bytes(guest.copy);
+  }
+}
+
+bool is_valid_call(const BranchCall& call) {
+  if (call.spec == nullptr || !arity_fits(*call.spec, call.arguments.words().size())) return false;
+  const bool locks_id = call.database == kSessionDatabase && call.spec == &kLockKeys;
+  return (call.database < kUserDatabases || locks_id) && runs_in_branch(*call.spec) &&
+         (call.protocol == resp::Protocol::kResp2 || call.protocol == resp::Protocol::kResp3);
+}
+
+BranchCall decode_branch_call(Decoder& in) {
+  BranchCall call;
+  const std::string_view name = in.bytes();
+  call.spec = find_branch_command(name);
+  if (call.spec == nullptr) call.spec = find_by_full_name(name);
+  call.database = in.u8();
+  call.protocol = static_cast<resp::Protocol>(in.u8());
+  call.from_script = in.u8() != 0;
+  std::vector<std::string_view> words;
+  for (uint64_t left = in.varint(); left != 0 && in.ok(); --left) words.push_back(in.bytes());
+  call.arguments = OwnedArguments(words);
+  for (uint64_t left = in.varint(); left != 0 && in.ok(); --left)
+    call.guests.push_back({std::string(in.bytes()), std::string(in.bytes())});
+  if (!is_valid_call(call)) in.fail();
+  return call;
+}
+
+void encode_header(const TransactionHeader& header, Encoder& out) {
+  header.id.encode(out);
+  out.signed_varint(header.age.since_us);
+  out.u64(header.age.tie_breaker);
+  out.u64(header.timestamp.value);
+  out.varint(header.max_reply_bytes);
+  out.u8(header.is_batch ? 1 : 0);
+  out.bytes(header.client_node);
+  out.varint(header.client);
+}
+
+TransactionHeader decode_header(Decoder& in) {
+  return {.id = TransactionId::decode(in),
+          .age = {in.signed_varint(), in.u64()},
+          .timestamp = Hlc{in.u64()},
+          .max_reply_bytes = std::min<uint64_t>(in.varint(), resp::Writer::kNoLimit),
+          .is_batch = in.u8() != 0,
+          .client_node = std::string(in.bytes()),
+          .client = in.varint()};
+}
+
+}  // namespace
+
+uint32_t BranchRequest::flags() const {
+  uint32_t all = 0;
+  for (const BranchCall& call : calls) all |= call.spec->flags;
+  return all & ~kBlocking;
+}
+
+size_t BranchRequest::bytes() const {
+  constexpr size_t kPerCall = 64;
+  size_t total = 0;
+  for (const BranchCall& call : calls) {
+    total += kPerCall + call.arguments.bytes() + kMaxVarintBytes * call.arguments.words().size();
+    for (const GuestKey& guest : call.guests) total += guest.name.size() + guest.copy.size() + 2 * kMaxVarintBytes;
+  }
+  return total;
+}
+
+void BranchRequest::encode(Encoder& out) const {
+  out.u8(static_cast<uint8_t>(kind));
+  encode_header(header, out);
+  out.varint(number);
+  out.varint(calls.size());
+  for (const BranchCall& call : calls) encode_branch_call(call, out);
+  for (const bool flag : {denies_oom, then_prepare, durable}) out.u8(flag ? 1 : 0);
+  out.u32(static_cast<uint32_t>(age_ms));
+  out.u32(static_cast<uint32_t>(patience_ms));
+  out.u64(commit_time.value);
+  out.varint(participants.size());
+  for (const ShardId shard : participants) out.varint(shard);
+}
+
+BranchRequest BranchRequest::decode(Decoder& in) {
+  BranchRequest request;
+  request.kind = static_cast<Kind>(in.u8());
+  if (request.kind > Kind::kStatus) in.fail();
+  request.header = decode_header(in);
+  request.number = static_cast<uint32_t>(in.varint());
+  for (uint64_t left = in.varint(); left != 0 && in.ok(); --left) request.calls.push_back(decode_branch_call(in));
+  for (bool* const flag : {&request.denies_oom, &request.then_prepare, &request.durable}) *flag = in.u8() != 0;
+  request.age_ms = in.u32();
+  request.patience_ms = in.u32();
+  request.commit_time.value = in.u64();
+  for (uint64_t left = in.varint(); left != 0 && in.ok(); --left)
+    request.participants.push_back(static_cast<ShardId>(in.varint()));
+  return request;
+}
+
+std::string BranchReply::encode() const {
+  std::string bytes = "+";
+  Encoder out(bytes);
+  out.u8(static_cast<uint8_t>(status));
+  out.u8(writes ? 1 : 0);
+  out.u64(time.value);
+  out.u64(position.log.value);
+  out.varint(position.number);
+  out.bytes(error);
+  for (const CallResult& result : results) {
+    out.bytes(result.reply);
+    out.varint(result.weight);
+    out.varint(result.missing_keys.size());
+    for (const std::string& key : result.missing_keys) out.bytes(key);
+  }
+  return bytes;
+}
+
+std::optional<BranchReply> BranchReply::decode(std::string_view bytes) {
+  Decoder in(bytes);
+  if (in.u8() != '+') return std::nullopt;
+  BranchReply reply{.status = static_cast<Status>(in.u8()),
+                    .writes = in.u8() != 0,
+                    .time = Hlc{in.u64()},
+                    .position = {LogId{in.u64()}, in.varint()},
+                    .error = std::string(in.bytes())};
+  while (in.remaining() > 0) {
+    CallResult& result = reply.results.emplace_back(CallResult{std::string(in.bytes()), in.varint()});
+    for (uint64_t left = in.varint(); left != 0 && in.ok(); --left) result.missing_keys.emplace_back(in.bytes());
+    if (result.reply.empty() == result.missing_keys.empty()) in.fail();
+  }
+  return in.ok() && reply.status <= Status::kFailed ? std::optional(std::move(reply)) : std::nullopt;
+}
+
+}  // namespace capstan

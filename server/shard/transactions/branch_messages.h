@@ -1,0 +1,108 @@
+// The requests of a transaction's coordinator to a participant, and the replies. Pure values.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "server/eval/transaction_rows.h"
+#include "server/table/command.h"
+#include "server/table/owned_arguments.h"
+
+namespace capstan {
+
+// A copy of a key of another shard (key_copy.h). It exists for the duration of one call.
+struct GuestKey {
+  std::string name;
+  std::string copy;
+};
+
+// One command for a branch: a row of the command table, or one of branch_commands.h.
+struct BranchCall {
+  const CommandSpec* spec = nullptr;
+  Database database = 0;
+  resp::Protocol protocol = resp::Protocol::kResp2;
+  bool from_script = false;
+  OwnedArguments arguments;
+  std::vector<GuestKey> guests;
+};
+
+struct CallResult {
+  std::string reply;                      // empty if keys are missing
+  uint64_t weight = 0;                    // for Join::kPick
+  std::vector<std::string> missing_keys;  // of other shards; the call had no effect, and needs them as guests
+};
+
+// What is the same in all requests of a transaction.
+struct TransactionHeader {
+  TransactionId id;
+  LockAge age;
+  Hlc timestamp;  // with which all branches evaluate
+  uint64_t max_reply_bytes = resp::Writer::kNoLimit;
+  bool is_batch = false;  // it has the requests of several clients
+  // For client tracking, unless it is a batch.
+  std::string client_node;
+  uint64_t client = 0;
+};
+
+struct BranchRequest {
+  enum class Kind : uint8_t {
+    kCalls,    // locks the calls' keys and evaluates them
+    kPrepare,  // a writer stores its write set and its locks; a reader confirms them and ends
+    kDecide,   // commits the branch in one record, with the decision if there are participants
+    kCommit,   // applies a prepared write set
+    kAbort,
+    kStatus,  // asks the home shard what has become of the transaction
+  };
+
+  Kind kind = Kind::kCalls;
+  TransactionHeader header;
+  // --- kCalls
+  uint32_t number = 0;  // counts the branch's requests from 1
+  std::vector<BranchCall> calls;
+  bool denies_oom = false;
+  bool then_prepare = false;  // if the branch has writes
+  int64_t age_ms = 0;         // since the timestamp
+  int64_t patience_ms = 0;    // how long it may wait for locks
+  // --- kDecide and kCommit
+  Hlc commit_time;  // for kDecide the earliest possible one
+  std::vector<ShardId> participants;
+  // On a single node the reply waits for the journal's sync.
+  bool durable = false;
+
+  // --- not sent: the participant's notes between attempts
+  int64_t arrived_ms = 0;  // 0: there was no attempt yet
+  bool has_yielded = false;
+
+  // The flags of the calls' commands.
+  uint32_t flags() const;
+  // Whether a second copy is harmless.
+  bool is_idempotent() const { return kind >= Kind::kCommit; }
+  size_t bytes() const;
+  void encode(Encoder& out) const;
+  static BranchRequest decode(Decoder& in);
+};
+
+struct BranchReply {
+  enum class Status : uint8_t {
+    kOpen,  // the branch holds its locks; to kStatus: the transaction is running
+    kPrepared,
+    kCommitted,  // also of a reader that has ended
+    kAborted,    // the branch is gone or has met an older transaction; a new attempt may succeed
+    kFailed,     // the branch is gone, and `error` is for the client
+  };
+
+  Status status = Status::kAborted;
+  bool writes = false;
+  Hlc time;      // of the prepare or the commit
+  Dot position;  // the record of log R that a later read must have applied
+  std::string error;
+  std::vector<CallResult> results;
+
+  // It begins with '+', so that it differs from an error of the executor.
+  std::string encode() const;
+  // nullopt: malformed, or such an error.
+  static std::optional<BranchReply> decode(std::string_view bytes);
+};
+
+}  // namespace capstan

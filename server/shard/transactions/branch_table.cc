@@ -1,0 +1,145 @@
+#include "server/shard/transactions/branch_table.h"
+
+#include "base/clock.h"
+#include "server/shard/transactions/transaction_mutant.h"
+
+namespace capstan {
+namespace {
+
+// Older than any running transaction, so that none waits for a branch in doubt while it holds other locks.
+constexpr LockAge kRestoredAge{INT64_MIN, 0};
+
+LockTarget target_of(const PreparedRow::LockedRange& range) {
+  if (!range.database) return LockTarget::everything();
+  return range.name ? LockTarget(KeyRef(*range.database, *range.name)) : LockTarget::whole_database(*range.database);
+}
+
+}  // namespace
+
+BranchTable::BranchTable(ShardState& shard, LockTable& locks, BulkGuard& guard, RecordObservers& observers)
+    : shard_(shard), locks_(locks), guard_(guard), observers_(observers), reader_(*shard.keyspace) {
+  guard_.set_loader(*this);
+}
+
+// ---- terms
+
+void BranchTable::load_locks() {
+  const GroupMember* const member = shard_.member.get();
+  const bool leads = member != nullptr && member->group().leads();
+  const consensus::Term term = !shard_.clustered ? 1 : leads ? member->group().term() : 0;
+  if (std::exchange(term_, term) != term) clear();
+  if (term == 0 || loaded_ == Loaded::kYes) return;
+  const Loaded possible = member == nullptr || member->serves() ? Loaded::kYes
+                          : member->serves_reads()              ? Loaded::kForReads
+                                                                : Loaded::kNo;
+  if (possible <= loaded_) return;
+  clear();
+  read_rows();
+  loaded_ = possible;
+}
+
+void BranchTable::clear() {
+  if (!branches_.empty()) guard_.note_released();
+  loaded_ = Loaded::kNo;
+  branches_.clear();
+  committed_.clear();
+  decisions_.clear();
+  forgotten_.clear();
+}
+
+void BranchTable::read_rows() {
+  for (const TransactionRowName& name : transaction_rows(*shard_.keyspace)) {
+    if (name.kind == TransactionRowName::Kind::kPrepared) {
+      restore(name.id);
+    } else if (std::optional<DecisionRow> row = DecisionRow::decode(read_row(name))) {
+      decisions_.emplace(name.id, Decision{std::move(*row)});
+    } else {
+      throw lmdb_store::DamagedData("a transaction's decision is malformed");
+    }
+  }
+}
+
+std::string BranchTable::read_row(const TransactionRowName& name) {
+  const std::string key = name.encode();
+  reader_.begin(false, 0, {{}, {}, shard_.keyspace->meta().applied()});
+  reader_.rows().read_at_once(true);
+  return std::string(reader_.strings().get(KeyRef(kSystemDatabase, key)).value);
+}
+
+WriteSet BranchTable::decode_writes(const PreparedRow& row) const {
+  WriteSet writes;
+  Record& record = writes.effects.record();
+  Decoder in(row.record);
+  if (!decode_record_into(row.log, in, record)) throw lmdb_store::DamagedData("a prepared write set is malformed");
+  if (shard_.member) shard_.member->retired_writers().complete(record.context);
+  writes.effects.own_bytes();
+  writes.now_ms = record.hlc.ms();
+  return writes;
+}
+
+// Weak writes may have changed any of its keys since, so the branch counts as disturbed.
+void BranchTable::restore(TransactionId id) {
+  branches_.erase(id);
+  const std::optional<PreparedRow> row = PreparedRow::decode(read_row({TransactionRowName::Kind::kPrepared, id}));
+  if (!row) throw lmdb_store::DamagedData("a prepared transaction is malformed");
+  WriteSet writes = decode_writes(*row);
+  Branch& branch = open(id, kRestoredAge, writes.head().hlc);
+  branch.state = Branch::State::kPrepared;
+  branch.opened_ms = branch.heard_ms = 0;
+  branch.seen = writes.head().context;
+  branch.writes = std::move(writes);
+  branch.locks.set_disturbed(true);
+  if (is_mutant(TransactionMutant::kForgetsPreparedLocks)) return;
+  for (const PreparedRow::LockedRange& range : row->locks) locks_.restore(target_of(range), branch.locks);
+}
+
+void BranchTable::turn() try {
+  if (branches_.empty() && decisions_.empty() && !has_transaction_rows(*shard_.keyspace)) return;
+  load_locks();
+  std::erase_if(committed_, [this](const TransactionId& id) {
+    const Branch& branch = branches_.at(id);
+    const bool applied = shard_.keyspace->meta().applied()[shard_.log] >= branch.commit_index;
+    if (applied) erase(branch);
+    return applied;
+  });
+} catch (const lmdb_store::DamagedData&) {
+  loaded_ = Loaded::kNo;  // commands report it
+}
+
+// ---- branches
+
+Branch* BranchTable::find(const TransactionId& id) {
+  const auto found = branches_.find(id);
+  return found == branches_.end() ? nullptr : &found->second;
+}
+
+Branch& BranchTable::open(const TransactionId& id, LockAge age, Hlc timestamp) {
+  Branch& branch = branches_.try_emplace(id, id, age).first->second;
+  branch.timestamp = timestamp;
+  branch.opened_ms = branch.heard_ms = monotonic_ms();
+  observers_.add(*this);
+  return branch;
+}
+
+void BranchTable::erase(const Branch& branch) {
+  branches_.erase(TransactionId(branch.id));
+  guard_.note_released();
+}
+
+void BranchTable::erase_when_applied(Branch& branch, uint64_t index) {
+  branch.state = Branch::State::kCommitted;
+  branch.commit_index = index;
+  committed_.push_back(branch.id);
+}
+
+void BranchTable::on_applied(const Record& record) {
+  if (record.dot.log.agreed() || branches_.empty()) return;
+  for (const Database database : record.clears) locks_.disturb(LockTarget::whole_database(database));
+  for (const KeyEffect& effect : record.keys) locks_.disturb(KeyRef(effect.database, effect.key));
+}
+
+void BranchTable::forget(const TransactionId& id) {
+  if (decisions_.erase(id) != 0) forgotten_.push_back(id);
+}
+
+}  // namespace capstan

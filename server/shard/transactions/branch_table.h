@@ -1,0 +1,102 @@
+// The transactions in which a shard's leader takes part: their branches, and its own decisions. Everything here ends
+// with the leader's term. The next leader restores the prepared branches and the decisions from the transaction rows,
+// before it evaluates a command. Belongs to the shard's worker.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <vector>
+
+#include "server/shard/bulk/bulk_guard.h"
+#include "server/shard/commands/record_observers.h"
+#include "server/shard/transactions/branch_messages.h"
+
+namespace capstan {
+
+// A transaction's locks and uncommitted writes in one shard.
+struct Branch {
+  enum class State : uint8_t {
+    kOpen,  // it may vanish at any time
+    kPrepared,
+    kCommitted,  // its keys stay locked until record `commit_index` is applied
+  };
+
+  Branch(const TransactionId& its_id, LockAge age) : id(its_id), locks(age) {}
+
+  const TransactionId id;
+  LockOwner locks;
+  State state = State::kOpen;
+  uint32_t requests = 0;  // of BranchRequest::Kind::kCalls, that it has answered
+  Hlc timestamp;
+  int64_t opened_ms = 0;  // monotonic; 0: it was restored from its row
+  int64_t heard_ms = 0;   // of the coordinator or the home shard
+  bool waits_for_lock = false;
+  bool asks_home = false;
+  uint64_t commit_index = 0;
+
+  // --- between evaluations (OpenBranch)
+  std::optional<WriteSet> writes;  // nullopt before the first
+  ChangedKeys::Cache collections;
+  Clock seen;                 // covers the versions of its keys that it has seen
+  uint64_t seen_index = 0;    // the last record of log R that was applied when it saw them
+  size_t locked_effects = 0;  // so many of the write set's keys are known to have an exclusive lock
+};
+
+struct Decision {
+  DecisionRow row;
+  uint64_t index = 0;    // of its record; 0: it was restored from its row
+  int64_t since_ms = 0;  // monotonic
+  bool being_sent = false;
+};
+
+class BranchTable final : private LockLoader, private RecordObserver {
+ public:
+  // The references outlive the object, which becomes the guard's LockLoader.
+  BranchTable(ShardState& shard, LockTable& locks, BulkGuard& guard, RecordObservers& observers);
+
+  // Follows a change of term. Call it before any other method. Throws lmdb_store::DamagedData if a row is unreadable.
+  void load_locks() override;
+  // Call it once per loop iteration.
+  void turn();
+
+  // --- branches
+  // Returns nullptr if there is none.
+  Branch* find(const TransactionId& id);
+  Branch& open(const TransactionId& id, LockAge age, Hlc timestamp);
+  // Releases the locks, and drops the writes.
+  void erase(const Branch& branch);
+  // The same when the record with that index has been applied.
+  void erase_when_applied(Branch& branch, uint64_t index);
+  // Replaces a prepared branch by what its applied row says. May throw lmdb_store::DamagedData.
+  void restore(TransactionId id);
+  std::map<TransactionId, Branch>& branches() { return branches_; }
+
+  // --- decisions
+  std::map<TransactionId, Decision>& decisions() { return decisions_; }
+  // All participants have applied it, so its row may be removed.
+  void forget(const TransactionId& id);
+  std::vector<TransactionId>& forgotten() { return forgotten_; }
+
+ private:
+  bool wants_records() const override { return !branches_.empty(); }
+  void on_applied(const Record& record) override;
+  void clear();
+  void read_rows();
+  std::string read_row(const TransactionRowName& name);
+  WriteSet decode_writes(const PreparedRow& row) const;
+
+  ShardState& shard_;
+  LockTable& locks_;
+  BulkGuard& guard_;
+  RecordObservers& observers_;
+  Evaluation reader_;
+  consensus::Term term_ = 0;  // 0: this replica does not lead
+  // A new leader on a full disk serves reads before it has applied what it inherited, and must load again afterwards.
+  enum class Loaded : uint8_t { kNo, kForReads, kYes } loaded_ = Loaded::kNo;
+  std::map<TransactionId, Branch> branches_;
+  std::vector<TransactionId> committed_;  // branches in that state
+  std::map<TransactionId, Decision> decisions_;
+  std::vector<TransactionId> forgotten_;
+};
+
+}  // namespace capstan

@@ -1,0 +1,97 @@
+// A copy is empty for a missing key. Otherwise it is: u8 kind, u64 expiry time, (bytes id, bytes value)*.
+#include "server/shard/transactions/key_copy.h"
+
+#include <absl/cleanup/cleanup.h>
+
+#include <set>
+#include <vector>
+
+#include "quorum/model/element_value.h"
+
+namespace capstan {
+namespace {
+
+std::string begin_copy(Evaluation& evaluation, const KeyRef& key, ElementKind kind) {
+  std::string copy;
+  Encoder out(copy);
+  out.u8(static_cast<uint8_t>(kind));
+  out.u64(static_cast<uint64_t>(evaluation.keys().expire_at_ms(key)));
+  return copy;
+}
+
+void add_to_copy(const Element& element, std::string& copy) {
+  Encoder out(copy);
+  out.bytes(element.id);
+  out.bytes(element.value);
+}
+
+}  // namespace
+
+std::optional<std::string> copy_whole_key(Evaluation& evaluation, const KeyRef& key) {
+  const std::optional<ElementKind> kind = evaluation.keys().kind(key);
+  if (!kind) return std::string();
+  std::string copy = begin_copy(evaluation, key, *kind);
+  if (*kind == ElementKind::kString) {
+    uint64_t length = 0;
+    evaluation.strings().size(key, length);
+    if (length > kMaxCopiedBytes) return std::nullopt;
+    const StringRead read = evaluation.strings().get(key);
+    add_to_copy({{}, read.value}, copy);
+    evaluation.strings().release(read);
+    return copy;
+  }
+  const uint64_t overhead = evaluation.collections().find(key, *kind).size * kCopiedElementBytes;
+  const auto fits = [&] { return overhead + copy.size() <= kMaxCopiedBytes; };
+  evaluation.collections().walk(key, 0, false, [&](const Element& element) {
+    add_to_copy(element, copy);
+    return fits();
+  });
+  return fits() ? std::optional(std::move(copy)) : std::nullopt;
+}
+
+std::string copy_key_sample(Evaluation& evaluation, const KeyRef& key, std::string_view id) {
+  const std::optional<ElementKind> kind = evaluation.keys().kind(key);
+  if (!kind) return {};
+  std::string copy = begin_copy(evaluation, key, *kind);
+  if (*kind == ElementKind::kString) {
+    add_to_copy({}, copy);
+    return copy;
+  }
+  CollectionOperations& collections = evaluation.collections();
+  std::set<std::string> added;
+  const auto add = [&](const Element& element) {
+    if (added.emplace(element.id).second) add_to_copy(element, copy);
+  };
+  const uint64_t size = collections.find(key, *kind).size;
+  add(collections.at(key, 0));
+  add(collections.at(key, size - 1));
+  if (*kind == ElementKind::kMember && collections.element(key, id)) add({id, {}});
+  return copy;
+}
+
+bool install_key_copy(Evaluation& evaluation, const KeyRef& key, std::string_view copy) {
+  if (copy.empty()) return true;
+  Decoder in(copy);
+  const auto kind = static_cast<ElementKind>(in.u8());
+  const auto expire_at_ms = static_cast<int64_t>(in.u64());
+  if (kind >= ElementKind::kTtl) return false;
+  std::vector<Element> elements;
+  while (in.remaining() > 0) {
+    const Element& element = elements.emplace_back(Element{in.bytes(), in.bytes()});
+    if (!is_value_of(kind, element.value) || (ordered_by_id(kind) && element.id.empty())) return false;
+  }
+  if (!in.ok() || elements.empty()) return false;
+  const absl::Cleanup restore = [&evaluation, classes = evaluation.notifier().classes()] {
+    evaluation.notifier().set_classes(classes);
+  };
+  evaluation.notifier().set_classes(0);
+  if (kind == ElementKind::kString) {
+    evaluation.strings().set(key, elements[0].value);
+  } else {
+    evaluation.collections().assign(key, kind, elements);
+  }
+  if (expire_at_ms != kNeverExpires) evaluation.keys().set_expiry(key, expire_at_ms);
+  return true;
+}
+
+}  // namespace capstan

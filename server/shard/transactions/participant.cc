@@ -1,0 +1,251 @@
+#include "server/shard/transactions/participant.h"
+
+#include <cstdlib>
+
+#include "server/scripting/script_engine.h"
+#include "server/shard/commands/command_parts.h"
+#include "server/shard/transactions/branch_commands.h"
+#include "server/shard/transactions/key_copy.h"
+#include "server/shard/transactions/transaction_mutant.h"
+#include "server/table/run_command.h"
+
+namespace capstan {
+namespace {
+
+using RequestKind = BranchRequest::Kind;
+using BranchStatus = BranchReply::Status;
+
+// Beyond this, the requests of a batch run one by one, so that each client's own limit applies.
+constexpr size_t kMaxBatchReplyBytes = size_t{4} << 20;
+constexpr std::string_view kBatchTooLarge = "ERR the replies of a batch are too large";
+
+Call call_of(const BranchCall& sent, const Participant::Environment& environment) {
+  Call call = environment.call;
+  call.spec = sent.spec;
+  call.args = sent.arguments.words();
+  call.database = sent.database;
+  call.from_script = sent.from_script;
+  return call;
+}
+
+// A coordinator whose clock is wrong must not expire this shard's keys early, or set TTLs that have passed.
+Hlc plausible_timestamp(const BranchRequest& request, const Participant::Environment& environment) {
+  const int64_t expected_ms = environment.call.now_ms - request.age_ms;
+  const bool plausible = std::abs(request.header.timestamp.ms() - expected_ms) <= environment.max_clock_skew_ms;
+  return plausible ? request.header.timestamp : Hlc::at_ms(expected_ms);
+}
+
+// Returns Hlc() instead of a time that is too far ahead.
+Hlc plausible_commit_time(const BranchRequest& request, const Participant::Environment& environment) {
+  const bool ahead = request.commit_time.ms() > environment.call.now_ms + environment.max_clock_skew_ms;
+  return ahead ? Hlc() : request.commit_time;
+}
+
+// SCRIPT LOAD and the like need the interpreter, but call no commands.
+Outcome run_in_branch(OpenBranch& open, Call& call, std::span<const GuestKey> guests, ShardId shard) {
+  if ((call.spec->flags & kScripting) == 0) return open.run(call, guests);
+  Outcome outcome = Outcome::kWait;
+  std::unique_ptr<CommandState> state;
+  const auto no_commands = [](Call&) { return Outcome::kWait; };
+  const Result<Outcome> attempted =
+      call.scripts->attempt(state, {shard, no_commands}, [&] { outcome = open.run(call); });
+  return attempted && *attempted == Outcome::kDone ? outcome : Outcome::kWait;
+}
+
+}  // namespace
+
+Participant::Participant(CommandParts& parts)
+    : parts_(parts),
+      table_(parts.shard, parts.evaluation.locks(), parts.bulk_guard, parts.observers),
+      records_(parts.shard, parts.records, table_) {}
+
+void Participant::turn(int64_t now_ms) {
+  // Under load the next decision removes the rows.
+  constexpr int64_t kIntervalMs = 50;
+  table_.turn();
+  if (table_.forgotten().empty() || std::abs(now_ms - removed_rows_ms_) < kIntervalMs) return;
+  removed_rows_ms_ = now_ms;
+  if (!parts_.shard.clustered || parts_.shard.member->serves()) records_.remove_forgotten(now_ms);
+}
+
+// ---- the home branch
+
+Result<> Participant::begin(TransactionHeader& header, int64_t now_ms) try {
+  table_.load_locks();
+  header.timestamp = parts_.shard.clock.next(parts_.shard.clock.time(now_ms));
+  table_.open(header.id, header.age, header.timestamp);
+  return {};
+} catch (const lmdb_store::DamagedData&) {
+  return Error{ErrorCode::kCorrupt, std::string(kCorruptError)};
+}
+
+std::unique_ptr<OpenBranch> Participant::enter(const TransactionId& id) try {
+  const ShardState& shard = parts_.shard;
+  if (shard.clustered && (!shard.member || !shard.member->serves_reads())) return nullptr;
+  table_.load_locks();
+  Branch* const branch = table_.find(id);
+  if (branch == nullptr || branch->state != Branch::State::kOpen) return nullptr;
+  return std::make_unique<OpenBranch>(parts_, *branch);
+} catch (const lmdb_store::DamagedData&) {
+  return nullptr;
+}
+
+// ---- requests
+
+CommandResult Participant::handle(BranchRequest& request, const Environment& environment, resp::OutputBuffer& out) {
+  Step step = dispatch(request, environment);
+  if (!step.result.replied()) return std::move(step.result);
+  const lmdb_store::Journal& journal = *parts_.shard.journal;
+  const bool promises = step.reply.status != BranchStatus::kOpen && (step.reply.writes || request.is_idempotent());
+  if (request.durable && promises && !parts_.shard.clustered && journal.synced() < journal.end()) {
+    step.result.outcome = Outcome::kHeld;
+    step.result.completion = {Completion::Kind::kSync, journal.end()};
+  }
+  out.append(step.reply.encode());
+  return std::move(step.result);
+}
+
+Participant::Step Participant::dispatch(BranchRequest& request, const Environment& environment) try {
+  table_.load_locks();
+  if (request.kind == RequestKind::kCalls) return take_calls(request, environment);
+  if (request.kind == RequestKind::kStatus) return report_status(request.header.id);
+  if (request.is_idempotent()) return end_prepared(request, environment);
+  Branch* const branch = table_.find(request.header.id);
+  if (branch == nullptr || branch->state != Branch::State::kOpen) return {};
+  const int64_t now_ms = environment.call.now_ms;
+  branch->heard_ms = environment.monotonic_ms;
+  if (request.kind == RequestKind::kPrepare) return records_.prepare(*branch, now_ms);
+  return records_.decide(*branch, plausible_commit_time(request, environment), request.participants, now_ms);
+} catch (const lmdb_store::DamagedData&) {
+  return {{.status = BranchStatus::kFailed, .error = std::string(kCorruptError)}};
+}
+
+Participant::Step Participant::give_up(const Branch& branch, std::string_view error) {
+  table_.erase(branch);
+  return {{.status = error.empty() ? BranchStatus::kAborted : BranchStatus::kFailed, .error = std::string(error)}};
+}
+
+// ---- calls
+
+// Only the first attempt of the first request opens a branch. One that has vanished since has lost its locks.
+Branch* Participant::branch_for_calls(BranchRequest& request, const Environment& environment) {
+  const TransactionHeader& header = request.header;
+  const bool first_attempt = request.arrived_ms == 0;
+  if (first_attempt) request.arrived_ms = environment.monotonic_ms;
+  if (Branch* const branch = table_.find(header.id))
+    return branch->state == Branch::State::kOpen && branch->requests + 1 == request.number ? branch : nullptr;
+  const bool opens = (request.number == 1 && first_attempt) || is_mutant(TransactionMutant::kReopensLostBranch);
+  if (!opens || header.id.home == parts_.shard.id) return nullptr;
+  Branch& opened = table_.open(header.id, header.age, plausible_timestamp(request, environment));
+  opened.requests = request.number - 1;
+  return &opened;
+}
+
+Participant::Step Participant::take_calls(BranchRequest& request, const Environment& environment) {
+  Branch* const branch = branch_for_calls(request, environment);
+  if (branch == nullptr) return {};
+  branch->heard_ms = environment.monotonic_ms;
+  if (!branch->writes) branch->locks.set_disturbed(false);  // it has not seen anything yet
+  if (branch->locks.disturbed()) return give_up(*branch);
+  if ((request.flags() & kWrite) != 0 && !parts_.records.has_room()) return give_up(*branch, kDiskFullError);
+  if (request.denies_oom && parts_.evaluation.out_of_memory()) return give_up(*branch, kOutOfMemoryError);
+  if (std::optional<Step> waiting = obstacle(*branch, request, environment)) return std::move(*waiting);
+  Step step = evaluate(*branch, request, environment);
+  if (step.reply.status != BranchStatus::kOpen) return give_up(*branch, step.reply.error);
+  ++branch->requests;
+  step.reply.writes = has_writes(*branch->writes) && !parts_.records.read_only();
+  if (!request.then_prepare || !step.reply.writes) return step;
+  Step prepared = records_.prepare(*branch, environment.call.now_ms);
+  if (prepared.reply.status == BranchStatus::kPrepared) prepared.reply.results = std::move(step.reply.results);
+  return prepared;
+}
+
+// Takes the locks, and looks for bulk writes and missing rows.
+std::optional<Participant::Step> Participant::obstacle(Branch& branch, const BranchRequest& request,
+                                                       const Environment& environment) {
+  bool waits = false;
+  parts_.missing_rows.clear();
+  for (const BranchCall& sent : request.calls) {
+    const Call call = call_of(sent, environment);
+    const LockGrant grant = lock_keys_of(call, parts_.shard.id, parts_.evaluation.locks(), branch.locks);
+    if (grant == LockGrant::kDie) return give_up(branch);
+    waits |= grant == LockGrant::kWait || parts_.bulk_guard.awaits_bulk_write(call);
+    if (sent.guests.empty()) parts_.missing_rows.add_keys_of(call, Level::kStrong);
+  }
+  if (!std::exchange(branch.waits_for_lock, waits) && waits) ++statistics_.lock_waits;
+  if (!waits) return parts_.missing_rows.empty() ? std::nullopt : std::optional(Step{{}, Outcome::kFetch});
+  if (environment.monotonic_ms - request.arrived_ms > request.patience_ms) return give_up(branch);
+  parts_.bulk_guard.expect_retry();
+  return Step{{}, Outcome::kWait};
+}
+
+// Any status but kOpen means that the branch has to be given up.
+Participant::Step Participant::evaluate(Branch& branch, const BranchRequest& request, const Environment& environment) {
+  const uint64_t max_bytes = std::min<uint64_t>(request.header.max_reply_bytes, kMaxPreparedBytes);
+  Step step{{.status = BranchStatus::kOpen}};
+  OpenBranch open(parts_, branch);
+  resp::OutputBuffer out;
+  std::vector<std::string_view> words;
+  uint64_t reply_bytes = 0;
+  uint64_t copied_bytes = 0;
+  for (const BranchCall& sent : request.calls) {
+    words.clear();
+    for (const std::string_view word : sent.arguments.words()) words.push_back(open.evaluation().keep(word));
+    out.clear();
+    const bool copies = is_branch_command(*sent.spec);
+    const uint64_t limit = copies ? 2 * kMaxCopiedBytes : max_bytes;
+    uint64_t& bytes = copies ? copied_bytes : reply_bytes;
+    resp::Writer writer(out, sent.protocol, limit - std::min(limit, bytes));
+    Call call = call_of(sent, environment);
+    call.args = words;
+    call.writer = &writer;
+    call.now_ms = branch.timestamp.ms();
+    const Outcome outcome = run_in_branch(open, call, sent.guests, parts_.shard.id);
+    if (open.evaluation().damage() == Damage::kInWrite) return {{.error = std::string(kCorruptError)}};
+    if (outcome == Outcome::kWait) return {};
+    bytes += out.size();
+    if (request.header.is_batch && (bytes > kMaxBatchReplyBytes || out.view() == kReplyOverLimit))
+      return {{.error = std::string(kBatchTooLarge)}};
+    step.reply.results.push_back({std::string(outcome == Outcome::kDone ? out.view() : ""),
+                                  parts_.shard.keyspace->slots().keys(sent.database), open.take_missing_keys()});
+  }
+  return step;
+}
+
+// ---- the second phase
+
+bool Participant::has_lost_row(const TransactionRowName& name) const {
+  return parts_.shard.keyspace->lost().contains_key(kSystemDatabase, name.encode());
+}
+
+// Without a prepared branch, an earlier copy of the request has done the work.
+Participant::Step Participant::end_prepared(const BranchRequest& request, const Environment& environment) {
+  const TransactionId& id = request.header.id;
+  const bool commits = request.kind == RequestKind::kCommit;
+  Branch* const branch = table_.find(id);
+  if (branch != nullptr && branch->state == Branch::State::kPrepared) {
+    const int64_t now_ms = environment.call.now_ms;
+    return commits ? records_.commit(*branch, plausible_commit_time(request, environment), now_ms)
+                   : records_.abort(*branch, now_ms);
+  }
+  if (branch != nullptr && branch->state == Branch::State::kOpen) table_.erase(*branch);
+  if (!commits) return {};
+  if (has_lost_row({TransactionRowName::Kind::kPrepared, id})) throw lmdb_store::DamagedData("a prepared row is lost");
+  return records_.confirmed(BranchStatus::kCommitted);
+}
+
+// The home branch ends in the same step in which a decision is made. So without either, there will be none.
+Participant::Step Participant::report_status(const TransactionId& id) {
+  const auto decision = table_.decisions().find(id);
+  const bool decided = decision != table_.decisions().end();
+  if (!decided && table_.find(id) != nullptr && !is_mutant(TransactionMutant::kPresumesRunningAborted))
+    return {{.status = BranchStatus::kOpen}};
+  if (!decided && has_lost_row({TransactionRowName::Kind::kDecision, id}))
+    throw lmdb_store::DamagedData("a decision may be lost");
+  Step step = records_.confirmed(decided ? BranchStatus::kCommitted : BranchStatus::kAborted);
+  if (decided) step.reply.time = decision->second.row.committed_at;
+  if (is_mutant(TransactionMutant::kUnconfirmedStatus)) step.result = Outcome::kDone;
+  return step;
+}
+
+}  // namespace capstan
