@@ -64,8 +64,12 @@ shared = {}
 
 
 def setup(context):
+    start_servers(context, {})
+
+
+def start_servers(context, own_directives):
     collation = {"LC_ALL": "C"}  # the order of SORT … ALPHA
-    server = context.server(DIRECTIVES, environment=collation)
+    server = context.server({**DIRECTIVES, **own_directives}, environment=collation)
     reference = context.reference_server(DIRECTIVES, environment=collation)
     shared["differences"] = read_differences()
     shared["comparison"] = Comparison(server, reference, shared["differences"])

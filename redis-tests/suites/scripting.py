@@ -4,7 +4,7 @@ import contextlib
 import re
 import shlex
 
-from testbed.harness import info, wait_for
+from testbed.harness import info, wait_for, wait_for_no_subscribers
 
 from suites.manual import code_blocks
 
@@ -148,17 +148,20 @@ def test_memory_limit(context):
 
 
 def test_a_restarted_script_takes_effect_once(context):
-    until = "redis.call('incr', 'runs') while not redis.call('get', 'go') do for i = 1, 1e5 do end end return 1"
-    with limited(time_ms=8000) as client, shared["server"].connect() as other:
+    """The function runs until it has a subscriber, which needs no key that it has locked."""
+    until = "redis.call('incr', 'runs') while redis.call('publish', 'go', '') == 0 do for i = 1, 1e5 do end end return 1"
+    with limited(time_ms=30000) as client, shared["server"].connect() as other:
         client.call("FUNCTION", "LOAD", library("slow", until))
         for commands in ([["FCALL", "slow", 0]], [["MULTI"], ["INCR", "runs"], ["FCALL", "slow", 0], ["EXEC"]]):
-            for command in [*commands, ["DEL", "go"]]:
+            for command in [*commands, ["EXISTS", "runs"]]:
                 client.send(*command)
             running = wait_for(lambda: other.call("FUNCTION", "STATS").plain()[1], "it is interrupted", DEADLINE_S)
             assert running[:4] == [b"name", b"slow", b"command", [b"FCALL", b"slow", b"0"]]
-            other.call("SET", "go", 1)
-            assert [client.read() for _ in commands][-1].plain() in (1, [2, 1])
+            with shared["server"].connect() as subscriber:
+                subscriber.call("SUBSCRIBE", "go")
+                assert [client.read() for _ in commands][-1].plain() in (1, [2, 1])
             assert client.read().value == 1
+            wait_for_no_subscribers(shared["server"])
         assert client.call("GET", "runs").value == b"3"
         assert "NOTBUSY" in error_of(other.call("FUNCTION", "KILL"))
 
@@ -238,11 +241,11 @@ def test_several_shards(context):
         for key in "abcd":  # one in each shard
             assert client.call("EVALSHA", sha, 1, key, "{%s}n" % key).value == 1
             assert client.call("FCALL", "read", 1, "{%s}n" % key).value == b"1"
-        for command in (["EVALSHA", sha, 1, "a", "b"], ["EVAL", "", 2, "a", "b"], ["EVAL", "redis.call('dbsize')", 0]):
-            assert error_of(client.call(*command)).startswith("CROSSSLOT")
+        assert client.call("EVALSHA", sha, 1, "a", "b").value == 1
+        assert client.call("EVAL", "return redis.call('dbsize')", 2, "a", "b").value == 5
         own_sha = "return redis.sha1hex(ARGV[1])"
-        on_one_shard = client.call("EVAL", own_sha, 0, own_sha).value
-        assert client.call("SCRIPT", "EXISTS", sha, on_one_shard).plain() == [1, 0]
+        evaluated = client.call("EVAL", own_sha, 0, own_sha).value
+        wait_for(lambda: client.call("SCRIPT", "EXISTS", sha, evaluated).plain() == [1, 1], "every shard has both")
         assert len(client.call("FUNCTION", "LIST").value) == 1
         client.send("EVAL", "while true do end", 1, "a")
         wait_for(lambda: server.call("SCRIPT", "KILL").value == b"OK", "one shard has a script to kill", DEADLINE_S)

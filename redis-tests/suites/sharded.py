@@ -1,6 +1,7 @@
 """Several shards on several workers: commands are routed, scattered, gathered and recovered as with one."""
 
-from testbed.harness import durable, wait_for
+from testbed.client_ports import REDIRECT, connect
+from testbed.harness import durable, free_port, wait_for
 from testbed.load import Load
 from testbed.resp import show
 
@@ -32,11 +33,11 @@ test_scan_while_others_write = on_shards(concurrency.test_scan_while_others_writ
 
 
 def test_keys_of_several_shards(context):
-    """What Redis answers without shards, where a command's parts join; CROSSSLOT where it must be atomic."""
+    """The redirect port joins the parts of a command where it can, and answers CROSSSLOT where it must be atomic."""
     context.require_capstan()
-    server = context.server(SHARDED)
+    server = context.server({**SHARDED, REDIRECT: free_port()})
     keys = ["key:%d" % number for number in range(100)]
-    with server.connect() as client:
+    with connect(server, REDIRECT) as client:
         assert client.call("MSET", *[word for key in keys for word in (key, key)]).raw == b"+OK\r\n"
         refusal = client.call("MSET", *[word for key in keys for word in (key, "odd")], "one more")
         assert refusal.raw == b"-ERR wrong number of arguments for 'mset' command\r\n", show(refusal)
@@ -67,10 +68,10 @@ def test_keys_of_several_shards(context):
 
 
 def test_sort_reads_keys_of_its_shard(context):
-    """The keys of SORT's patterns are not known before: only a hash tag keeps them in the shard of what is sorted."""
+    """On the redirect port, a hash tag must keep the keys of SORT's patterns in the shard of what is sorted."""
     context.require_capstan()
-    server = context.server(SHARDED)
-    with server.connect() as client:
+    server = context.server({**SHARDED, REDIRECT: free_port()})
+    with connect(server, REDIRECT) as client:
         client.call("RPUSH", "{x}l", "1", "2")
         client.call("MSET", "{x}w1", "5", "{x}w2", "4")
         reply = client.call("SORT", "{x}l", "BY", "{x}w*", "GET", "#", "GET", "{x}w*", "STORE", "{x}d")

@@ -108,7 +108,7 @@ def test_keys_choose_the_shard(context):
             client.call("XADD", key, 1, "f", "v")
             expect(reader, [[key, [[b"1-0", [b"f", b"v"]]]]])
             assert client.call("XREAD", "STREAMS", key, 0).plain() == [[key, [[b"1-0", [b"f", b"v"]]]]]
-    assert server.call("XREAD", "STREAMS", "a", "b", 0, 0).value.startswith(b"CROSSSLOT")
+    assert [name for name, _ in server.call("XREAD", "STREAMS", "a", "b", 0, 0).plain()] == [b"a", b"b"]
 
 
 # -- three nodes

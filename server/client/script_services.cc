@@ -27,6 +27,19 @@ void ScriptServices::script_denied(const acl::ScriptCaller& caller, const acl::D
   host_.access().log(denial, acl::Context::kScript, caller.user->name(), caller.client_info);
 }
 
+// Nobody waits for these commands, so EVAL still needs only its own shard. Client 0 does not exist.
+void ScriptServices::spread_script(std::string_view source) {
+  if (host_.slot_table().size() == 1) return;
+  host_.post(host_.index(), [text = std::string(source)](ClientHost& host) {
+    const std::string_view words[] = {"script", "load", text};
+    const Consistency strong{{.timeout_ms = host.settings().strong_timeout_ms}};
+    for (const ShardId shard : host.slot_table().ids()) {
+      host.submit_to_owner(
+          make_task({{host.index()}}, shard, strong, command_by_full_name("script|load"), OwnedArguments(words)));
+    }
+  });
+}
+
 size_t ScriptServices::count_receivers(std::string_view channel, bool sharded) const {
   size_t count = 0;
   host_.pubsub().subscriptions().for_each_receiver(channel, sharded, [&count](Subscriber&, const Topic*) { ++count; });

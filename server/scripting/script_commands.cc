@@ -19,7 +19,10 @@ Result<const Callable*> compile_and_store(Call& call, std::string_view source) {
   ScriptStore store(call.eval());
   // A read may add to the Raft log, but not to a writer's log.
   const bool may_write = (call.spec->flags & kWrite) != 0 || call.eval().log().agreed();
-  if (script && may_write && store.writable()) store.add_script(sha, source);
+  if (!script || !may_write || !store.writable() || store.has_script(sha)) return script;
+  store.add_script(sha, source);
+  if (script_reach(call.eval(), call.spec->is(kInvokesScript), call.confined).other_shards)
+    call.scripts->host().spread_script(source);
   return script;
 }
 

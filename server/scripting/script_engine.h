@@ -46,6 +46,7 @@ class ScriptEngine {
   ~ScriptEngine();
 
   void set_limits(const Limits& limits) { limits_ = limits; }
+  ScriptHost& host() const { return host_; }
   const Limits& limits() const { return limits_; }
   // Call it once per loop iteration.
   void end_turn() { used_ms_ = {}; }

@@ -18,6 +18,8 @@ class ScriptHost {
   virtual void script_called(const Call& call, int64_t elapsed_ns, std::string_view reply) = 0;
   // For ACL LOG.
   virtual void script_denied(const acl::ScriptCaller& caller, const acl::Denial& denial) = 0;
+  // EVAL has stored a script in one shard. EVALSHA should soon find it whichever keys it names.
+  virtual void spread_script(std::string_view source) = 0;
   virtual size_t count_receivers(std::string_view channel, bool sharded) const = 0;
 
  protected:

@@ -16,13 +16,16 @@ size_t counted_keys(const CommandSpec& spec, std::span<const std::string_view> w
 
 StreamKeys stream_keys(std::span<const std::string_view> words) {
   bool blocks = false;
+  size_t group = 0;
   for (size_t i = 1; i < words.size(); ++i) {
     if (same_word(words[i], "streams")) {
       const size_t rest = words.size() - i - 1;
-      return {i + 1, rest % 2 == 0 ? rest / 2 : 0, blocks};
+      return {i + 1, rest % 2 == 0 ? rest / 2 : 0, blocks, group};
     }
     blocks |= same_word(words[i], "block");
-    if (same_word(words[i], "group")) i += 2;  // a group or consumer may be named like an option
+    if (!same_word(words[i], "group")) continue;
+    group = i + 1;
+    i += 2;  // a group or consumer may be named like an option
   }
   return {};
 }

@@ -22,6 +22,7 @@ struct StreamKeys {
   size_t first = 0;
   size_t count = 0;
   bool blocks = false;  // the option BLOCK is given
+  size_t group = 0;     // where the name of the group is; 0: there is none
 };
 StreamKeys stream_keys(std::span<const std::string_view> words);
 

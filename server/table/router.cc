@@ -24,17 +24,17 @@ Result<Router::Route> Router::route(const CommandSpec& spec, Words words, Reach 
   return transaction.route(reach);
 }
 
-bool Router::patterns_stay(const CommandSpec& spec, Words words) const {
-  for (auto i = static_cast<size_t>(std::abs(spec.arity)); i + 1 < words.size(); ++i) {
-    const auto option =
-        std::ranges::find_if(spec.key_options, [&](const KeyOption& each) { return same_word(each.word, words[i]); });
-    if (option == spec.key_options.end()) continue;
-    const std::string_view pattern = words[i + 1];
+bool Router::patterns_stay(Words words) const {
+  for (size_t i = 2; i + 1 < words.size(); ++i) {
+    const bool gets = same_word(words[i], "get");
+    if (!gets && !same_word(words[i], "by")) {
+      i += same_word(words[i], "store") ? 1 : 0;
+      continue;
+    }
+    const std::string_view pattern = words[++i];
     const size_t place = pattern.find('*');
-    const bool names_keys = place != std::string_view::npos || (same_word(words[i], "get") && pattern != "#");
-    if (option->other_arguments == 1 && names_keys && !prefix_stays_with(words[1], pattern.substr(0, place)))
-      return false;
-    i += std::max<size_t>(option->other_arguments, 1);
+    const bool names_keys = place != std::string_view::npos || (gets && pattern != "#");
+    if (names_keys && !prefix_stays_with(words[1], pattern.substr(0, place))) return false;
   }
   return true;
 }
@@ -98,7 +98,7 @@ void Router::TransactionRoute::add(const CommandSpec& spec, Words words) {
   });
   if (!has_keys) add_shard(0, use);
   several_ |= spec.scope == Scope::kEveryShard;
-  patterns_leave_ |= spec.is(kReadsPatterns) && !router_.patterns_stay(spec, words);
+  patterns_leave_ |= spec.is(kReadsPatterns) && !router_.patterns_stay(words);
 }
 
 void Router::TransactionRoute::add_shard(ShardId shard, Use use) {

@@ -56,8 +56,8 @@ class Router {
   // Returns nullopt if the command needs several shards.
   std::optional<ShardId> only_shard(const CommandSpec& spec, Words words, ShardId without_keys = 0) const {
     if (table_.size() == 1) return 0;
-    return spec.is(kReadsPatterns) && !patterns_stay(spec, words) ? std::nullopt
-                                                                  : only_shard_of_many(spec, words, without_keys);
+    return spec.is(kReadsPatterns) && !patterns_stay(words) ? std::nullopt
+                                                            : only_shard_of_many(spec, words, without_keys);
   }
 
   // Routes the commands and the watched keys of a transaction.
@@ -99,7 +99,7 @@ class Router {
 
  private:
   std::optional<ShardId> only_shard_of_many(const CommandSpec& spec, Words words, ShardId without_keys) const;
-  bool patterns_stay(const CommandSpec& spec, Words words) const;
+  bool patterns_stay(Words words) const;
   std::vector<Part> split(const CommandSpec& spec, Words words) const;
   std::vector<Part> to_every_shard(const CommandSpec& spec, Words words) const;
 

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <map>
+#include <numeric>
 
 #include "server/commands/data/streams/stream_arguments.h"
 #include "server/shard/transactions/branch_commands.h"
@@ -187,14 +188,19 @@ bool CommandPlanner::start_move(const PlannedCommand& command, std::string& repl
 
 // ---- streams
 
+// An error about one stream means that none delivers, so then only that stream is asked.
 bool CommandPlanner::read_streams(const PlannedCommand& command, std::string& reply) {
-  reply.clear();
-  if ((command.spec->flags & kWrite) != 0 && !check_groups(command, reply)) return false;
-  if (!reply.empty()) return true;
   const StreamKeys keys = stream_keys(command.words);
-  std::vector<std::string> replies(keys.count);
-  for (size_t i = 0; i < keys.count; ++i) {
-    const WordList words = with_keys(*command.spec, command.words, std::vector{keys.first + i});
+  std::vector<size_t> positions(keys.count);
+  std::iota(positions.begin(), positions.end(), keys.first);
+  if (keys.group != 0) {
+    const std::optional<size_t> failing = first_failing_stream(command, keys);
+    if (!failing) return false;
+    if (*failing != keys.count) positions = {keys.first + *failing};
+  }
+  std::vector<std::string> replies(positions.size());
+  for (size_t i = 0; i < positions.size(); ++i) {
+    const WordList words = with_keys(*command.spec, command.words, std::span(positions).subspan(i, 1));
     start(with_words(command, *command.spec, words), replies[i]);
   }
   if (!flush()) return false;
@@ -202,21 +208,19 @@ bool CommandPlanner::read_streams(const PlannedCommand& command, std::string& re
   return true;
 }
 
-// An error about one stream means that none delivers. So each is first asked for the history after the last possible
-// ID, which is empty. Sets `reply` to the first error.
-bool CommandPlanner::check_groups(const PlannedCommand& command, std::string& reply) {
-  const StreamKeys keys = stream_keys(command.words);
-  std::vector<std::string> replies(keys.count);
+// Returns keys.count if XREADGROUP can read all its streams, and nullopt if the transaction has failed.
+std::optional<size_t> CommandPlanner::first_failing_stream(const PlannedCommand& command, const StreamKeys& keys) {
+  const CommandSpec& list_pending = command_by_full_name("xpending");
+  std::vector<Coordinator::Ticket> tickets;
+  lock_keys(command);
+  for (const std::string_view key : command.words.subspan(keys.first, keys.count))
+    tickets.push_back(call(command, list_pending, WordList{key, command.words[keys.group], "-", "+", "0"}));
+  if (!flush()) return std::nullopt;
   for (size_t i = 0; i < keys.count; ++i) {
-    WordList words = with_keys(*command.spec, command.words, std::vector{keys.first + i});
-    if (words.back() == ">" || parse_stream_id(words.back()))
-      words.back() = "18446744073709551615-18446744073709551614";
-    start(with_words(command, *command.spec, words), replies[i]);
+    const std::string_view id = command.words[keys.first + keys.count + i];
+    if (is_error_reply(rounds_.result(tickets[i]).reply) || (id != ">" && !parse_stream_id(id))) return i;
   }
-  if (!flush()) return false;
-  const auto failed = std::ranges::find_if(replies, is_error_reply);
-  if (failed != replies.end()) reply = *failed;
-  return true;
+  return keys.count;
 }
 
 // ---- commands that compute from copies

@@ -9,6 +9,7 @@
 
 #include "server/execution/transactions/coordinator.h"
 #include "server/table/gather.h"
+#include "server/table/key_positions.h"
 #include "server/table/router.h"
 
 namespace capstan {
@@ -70,7 +71,7 @@ class CommandPlanner {
   bool start_pop(const PlannedCommand& command, std::string& reply);
   bool start_move(const PlannedCommand& command, std::string& reply);
   bool read_streams(const PlannedCommand& command, std::string& reply);
-  bool check_groups(const PlannedCommand& command, std::string& reply);
+  std::optional<size_t> first_failing_stream(const PlannedCommand& command, const StreamKeys& keys);
   bool start_at_destination(const PlannedCommand& command, std::string& reply);
   bool fetch_guests(const PlannedCommand& command, const std::set<std::string>& names, std::vector<GuestKey>& guests,
                     std::string& reply);

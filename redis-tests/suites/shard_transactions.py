@@ -1,0 +1,356 @@
+"""Transactions across shards, together with the other features. The keys b, c, d and a are in shards 0 to 3."""
+
+import itertools
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+from testbed.bank import Bank, open_accounts
+from testbed.client_ports import REDIRECT, call, cluster_with_ports
+from testbed.cluster import DEADLINE_S, local, strong
+from testbed.harness import info, wait_for
+
+shared = {}
+serials = itertools.count(1)
+SHARDED = {"shards": "4", "io-threads": "2"}
+# It holds its locks until it is killed.
+HOLD = "for _, key in ipairs(KEYS) do redis.call('set', key, 'held') end while true do end"
+
+
+def setup(context):
+    if not context.is_redis:
+        shared["cluster"] = cluster_with_ports(context, {**SHARDED, "script-time-limit": "60000"})
+
+
+def nodes(context):
+    context.require_capstan()
+    assert shared["cluster"].nodes[0].call("FLUSHALL").value == b"OK"
+    return shared["cluster"].nodes
+
+
+def transact(client, *commands, level=()):
+    return client.pipeline([["MULTI"], *commands, [*level, "EXEC"]])[-1]
+
+
+def wait_until_locked(node, key):
+    wait_for(lambda: node.call(*strong(20, "GET", key)).is_error, "%s is locked" % key, DEADLINE_S)
+
+
+def kill_script(node, client):
+    wait_for(lambda: node.call("SCRIPT", "KILL").value == b"OK", "the script is killed", DEADLINE_S)
+    assert b"killed" in client.read().value
+
+
+def test_no_reader_sees_half_a_transfer(context):
+    open_accounts(nodes(context)[0])
+    with Bank(shared["cluster"].nodes, context.random.random()) as bank:
+        bank.wait_for_progress(1000 if context.deep else 60)
+
+
+def test_clients_of_one_hot_key_all_get_their_turn(context):
+    """Job queues do this. The consumer uses one key, and must not starve behind the transactions."""
+    servers = nodes(context)
+
+    def produce(number):
+        with servers[number % 3].connect() as client:
+            for job in range(40):
+                assert not transact(client, ["SADD", "b", "queue"], ["LPUSH", "a", "%d.%d" % (number, job)]).is_error
+
+    with ThreadPoolExecutor(8) as pool, servers[0].connect() as consumer:
+        producers = pool.map(produce, range(8))
+        jobs = [consumer.call("BRPOP", "a", 30).plain()[1].decode() for _ in range(8 * 40)]
+        list(producers)
+    for number in range(8):
+        assert [job for job in jobs if job.startswith("%d." % number)] == ["%d.%d" % (number, n) for n in range(40)]
+
+
+def test_watch_notices_a_change_in_any_shard(context):
+    first, second, _ = nodes(context)
+    with first.connect() as client:
+        for changed in ("a", "b", "c", None):
+            assert client.call("WATCH", "a", "b", "c").value == b"OK"
+            if changed:
+                second.call("INCR", changed)
+            assert transact(client, ["INCR", "d"]).plain() == (None if changed else [1])
+
+
+def test_a_pipeline_keeps_its_order(context):
+    undeclared = ["EVAL", "return redis.call('incr', 'a')", 1, "b"]
+    commands = [["SET", "a", 1], ["MGET", "a", "b"], ["MSET", "a", 2, "b", 2], ["GET", "a"], undeclared, ["GET", "a"]]
+    commands += [undeclared, ["INCR", "b"], undeclared, ["EVAL_RO", "return redis.call('get', 'a')", 1, "c"]]
+    for node in nodes(context):
+        with node.connect() as client:
+            client.call("DEL", "a", "b")
+            replies = [reply.plain() for reply in client.pipeline(commands)]
+        assert replies == [b"OK", [b"1", None], b"OK", b"2", 3, b"3", 4, 3, 5, b"5"]
+
+
+def test_a_connection_sees_its_own_writes_at_every_level(context):
+    for node in nodes(context):
+        with node.connect() as client:
+            for value in (b"%d" % next(serials) for _ in range(10)):
+                client.call(*local("SET", "a", value))
+                assert client.call("MGET", "b", "a").plain()[1] == value
+                client.call(*local("SET", "d", value))
+                assert client.call("EVAL", "return redis.call('get', 'd')", 1, "b").value == value
+                client.call("MSET", "b", value, "c", value)
+                assert client.call("CONSISTENCY", "EVENTUAL", "R", 1, "GET", "c").value == value
+
+
+def test_tokens_and_quorums_cover_every_shard(context):
+    first, *others = nodes(context)
+    with first.connect() as client:
+        client.call("MSET", "a", 1, "b", 1)
+        token = client.call("CONSISTENCY", "TOKEN").value
+        for node in others:
+            assert node.call("CONSISTENCY", "LOCAL", "AFTER", token, "MGET", "a", "b").plain() == [b"1", b"1"]
+        assert client.call("CONSISTENCY", "STRONG", "W", "ALL", "MSET", "a", 2, "b", 2).value == b"OK"
+        assert [node.call(*local("MGET", "a", "b")).plain() for node in others] == [[b"2", b"2"]] * 2
+        assert client.call("WAIT", 2, 30000).value == 2
+
+
+def test_weak_requests_that_need_a_transaction_run_at_strong(context):
+    for number, node in enumerate(nodes(context), 1):
+        with node.connect() as client:
+            assert transact(client, ["INCR", "a"], ["INCR", "b"], level=local()).plain() == [number] * 2
+            assert client.call(*local("EVAL", "return redis.call('incr', 'c')", 1, "d")).value == number
+            assert client.call(*local("COPY", "a", "d", "REPLACE")).value == 1
+
+
+def test_a_repeated_id_takes_effect_once(context):
+    servers = nodes(context)
+    requests = [
+        lambda client, level: transact(client, ["INCR", "a"], ["INCR", "b"], level=level),
+        lambda client, level: client.call(*level, "EVAL", "redis.call('incr', 'b') return redis.call('incr', 'a')", 0),
+    ]
+    for number, request in enumerate(requests, 1):
+        level = ("CONSISTENCY", "STRONG", "ID", "worker", next(serials))
+
+        def send(node):
+            with node.connect() as client:
+                return request(client, level).plain()
+
+        with ThreadPoolExecutor(6) as pool:
+            assert list(pool.map(send, servers * 2)) in ([[number] * 2] * 6, [number] * 6)
+        assert servers[0].call("MGET", "a", "b").plain() == [b"%d" % number] * 2
+
+
+def test_a_locked_key_waits_and_a_weak_write_is_kept(context):
+    first, second, _ = nodes(context)
+    first.call("SET", "a", "old")
+    with first.connect() as holder:
+        holder.send("EVAL", HOLD, 2, "a", "b")
+        wait_until_locked(second, "a")
+        for command in (["EXISTS", "a"], ["DEL", "b"], ["MGET", "a", "c"], ["FLUSHALL"]):
+            assert second.call(*strong(30, *command)).value.split()[0] in (b"TRYAGAIN", b"UNCERTAIN"), command
+        assert second.call("MSET", "c", 1, "d", 1).value == b"OK"
+        assert second.call(*local("SET", "b", "weak")).value == b"OK"
+        with second.connect() as waiter:
+            waiter.send("GET", "a")
+            kill_script(second, holder)
+            assert waiter.read().value == b"old"
+    wait_for(lambda: first.call("GET", "b").value == b"weak", "the weak write has spread", DEADLINE_S)
+
+
+def test_no_weak_write_is_lost_to_a_transaction_that_missed_it(context):
+    first, second, _ = nodes(context)
+    taken, members = set(), {b"%d" % number for number in range(2000 if context.deep else 300)}
+
+    def add():
+        with second.connect() as client:
+            for member in members:
+                client.call(*local("SADD", "a", member))
+
+    with ThreadPoolExecutor(1) as pool, first.connect() as client:
+        adding = pool.submit(add)
+
+        def took_all():
+            taken.update(transact(client, ["SMEMBERS", "a"], ["DEL", "a"], ["INCR", "b"]).plain()[0])
+            return taken == members
+
+        wait_for(took_all, "every member was taken", DEADLINE_S, 0)
+        adding.result()
+
+
+def test_ttls_are_set_and_moved(context):
+    with nodes(context)[0].connect() as client:
+        transact(client, ["SET", "a", 1, "EX", 1000], ["SET", "b", 1, "EX", 1000], ["SET", "c", 1, "PX", 1])
+        assert client.call("PEXPIRETIME", "a").value == client.call("PEXPIRETIME", "b").value
+        assert client.call("RENAME", "a", "d").value == b"OK"
+        assert client.call("PEXPIRETIME", "d").value == client.call("PEXPIRETIME", "b").value
+        wait_for(lambda: client.call("DBSIZE").value == 2, "a TTL that passed before the commit counts", DEADLINE_S)
+
+
+def test_notifications_and_messages_follow_the_commit_once(context):
+    first, second, _ = nodes(context)
+    second.call("CONFIG", "SET", "notify-keyspace-events", "EA")
+    with second.connect() as subscriber, first.connect() as client:
+        subscriber.call("PSUBSCRIBE", "*")
+        wait_for(lambda: client.call("SET", "c", 1) and readable(subscriber), "the events are wanted", DEADLINE_S)
+        transact(client, ["RPUSH", "a", "x"], ["LMOVE", "a", "b", "LEFT", "LEFT"], ["PUBLISH", "done", "m"])
+        client.call("RENAME", "b", "d")
+        client.call("PUBLISH", "end", "m")
+        events = []
+        while (event := tuple(subscriber.read().plain()[2:]))[0] != b"end":
+            events += [b"%s %s" % (event[0].split(b":")[-1], event[1])] * (event[1] != b"c")
+    second.call("CONFIG", "SET", "notify-keyspace-events", "")
+    assert sorted(events) == sorted(b"rpush a,lpop a,del a,lpush b,done m,rename_from b,rename_to d".split(b","))
+
+
+def readable(client):
+    try:
+        return client.read(timeout=0.05)
+    except TimeoutError:
+        return None
+
+
+def test_keys_that_a_script_reads_are_tracked(context):
+    servers = nodes(context)
+    for node in servers:
+        with node.connect(protocol=3) as client:
+            client.call("CLIENT", "TRACKING", "ON")
+            client.call("EVAL", "return redis.call('get', 'a')", 1, "b")
+            servers[0].call("INCR", "a")
+            assert client.read().plain() == [b"invalidate", [b"a"]]
+
+
+def test_a_script_needs_permissions_in_every_shard(context):
+    servers = nodes(context)
+    servers[0].call("ACL", "SETUSER", "narrow", "on", "nopass", "+@all", "~a", "~b")
+    for node in servers:
+        with node.connect() as client:
+            wait_for(lambda: not client.call("AUTH", "narrow", "x").is_error, "the user is known", DEADLINE_S)
+            assert client.call("EVAL", "return redis.call('set', 'a', 1)", 1, "b").value == b"OK"
+            assert client.call("EVAL", "redis.call('get', 'a') redis.call('set', 'c', 1)", 1, "b").is_error
+    assert servers[0].call("EXISTS", "c").value == 0
+
+
+def test_the_redirect_port_keeps_the_rules_of_redis_cluster(context):
+    assert nodes(context)[0].call("RPUSH", "b", 1).value == 1
+    for command in (["RENAME", "b", "a"], ["WATCH", "b", "a"], ["EVAL", "return redis.call('get', 'a')", 1, "b"]):
+        reply = wait_for(lambda: unless_moved(command), "the leader answers", DEADLINE_S)
+        assert reply.value.startswith(b"CROSSSLOT"), reply
+    assert b"option of SORT denied" in wait_for(lambda: unless_moved(["SORT", "b", "BY", "w*"]), "an answer").value
+
+
+def unless_moved(command):
+    reply = call(shared["cluster"].leader_of("b"), REDIRECT, *command)
+    return None if reply.is_error and reply.value.startswith(b"MOVED") else reply
+
+
+def test_a_copy_beyond_the_limit_is_refused(context):
+    with nodes(context)[0].connect() as client:
+        client.call("SETRANGE", "a", 32 << 20, "x")
+        for command in (["RENAME", "a", "b"], ["BITOP", "NOT", "b", "a"]):
+            assert b"more than 32 MiB" in client.call(*command).value
+        assert client.call("EXISTS", "a", "b").value == 1
+        client.call("SET", "b", 1)
+        assert client.call("RENAME", "b", "a").value == b"OK", "the key that is replaced is not copied"
+
+
+# -- long scripts ----------------------------------------------------------------------------------------------------
+
+
+def test_long_scripts_let_others_work(context):
+    first, second, _ = nodes(context)
+    count = 1000000 if context.deep else 100000
+    fill = "for i = 1, ARGV[1] do redis.call('sadd', KEYS[1], i) end return redis.call('scard', KEYS[1])"
+    done = threading.Event()
+
+    def count_up():
+        with second.connect() as client:
+            return next(number for number in itertools.count(1) if client.call("INCR", "{a}n") and done.is_set())
+
+    with ThreadPoolExecutor(1) as pool:
+        counting = pool.submit(count_up)
+        try:
+            assert first.call("EVAL", fill, 1, "a", count).value == count
+        finally:
+            done.set()
+        assert counting.result() > 1
+    assert second.call("SCARD", "a").value == count
+
+
+def test_a_script_cleans_up_keys_in_every_shard(context):
+    clean = """local ids = redis.call('lrange', KEYS[1], 0, -1)
+               for _, id in ipairs(ids) do redis.call('del', 'job:' .. id) end
+               redis.call('del', KEYS[1]) return #ids"""
+    with nodes(context)[0].connect() as client:
+        client.call("MSET", *[word for number in range(500) for word in ("job:%d" % number, "x")])
+        client.call("RPUSH", "jobs", *range(500))
+        assert client.call("EVAL", clean, 1, "jobs").value == 500
+        assert client.call("DBSIZE").value == 0
+
+
+# -- blocking commands -----------------------------------------------------------------------------------------------
+
+
+def block(node, *command):
+    with node.connect() as observer:
+        before = int(info(observer, "clients")["blocked_clients"])
+        client = node.connect()
+        client.send(*command)
+        wait_for(lambda: int(info(observer, "clients")["blocked_clients"]) > before, "it waits", DEADLINE_S)
+    return client
+
+
+def test_blocking_commands_wait_in_every_shard(context):
+    first, second, _ = nodes(context)
+    for key in ("a", "b"):
+        second.call("XGROUP", "CREATE", "{%s}s" % key, "g", "$", "MKSTREAM")
+    entry = [[b"{b}s", [[b"1-0", [b"f", b"v"]]]]]
+    for waits, wakes, expected in (
+        ("BRPOP a b 0", "RPUSH b x", [b"b", b"x"]),
+        ("BLMPOP 0 3 a b c LEFT COUNT 2", "RPUSH c x y", [b"c", [b"x", b"y"]]),
+        ("BZPOPMIN a b 0", "ZADD a 1 x", [b"a", b"x", b"1"]),
+        ("BLMOVE a d LEFT RIGHT 0", "RPUSH a x", b"x"),
+        ("XREADGROUP GROUP g c BLOCK 0 STREAMS {a}s {b}s > >", "XADD {b}s 1 f v", entry),
+        ("XREAD BLOCK 0 STREAMS {b}s {c}s $ $", "XADD {c}s 1 f v", [[b"{c}s", entry[0][1]]]),
+    ):
+        with block(first, *waits.split()) as client:
+            second.call(*wakes.split())
+            assert client.read().plain() == expected, waits
+    assert second.call("EXISTS", "a", "b", "c").value == 0 and second.call("LRANGE", "d", 0, -1).plain() == [b"x"]
+
+
+def test_the_first_key_with_elements_is_served(context):
+    first, second, _ = nodes(context)
+    with block(first, "BLPOP", "a", "b", 0) as client, second.connect() as producer:
+        transact(producer, ["RPUSH", "b", "low"], ["RPUSH", "a", "high"])
+        assert client.read().plain() == [b"a", b"high"]
+        assert client.call("BLPOP", "a", "b", 0).plain() == [b"b", b"low"]
+        assert client.call("BLPOP", "a", "b", 0.01).raw == b"*-1\r\n"
+
+
+def test_a_waiter_that_ends_takes_nothing(context):
+    first = nodes(context)[0]
+    with block(first, "BLPOP", "a", "b", 0) as client:
+        (line,) = [line for line in first.call("CLIENT", "LIST").value.splitlines() if b"cmd=blpop" in line]
+        assert first.call("CLIENT", "UNBLOCK", line.split()[0][3:], "ERROR").value == 1
+        assert client.read().value.startswith(b"UNBLOCKED")
+    block(first, "BLPOP", "a", "b", 0).close()
+    with first.connect() as client:
+        wait_for(lambda: info(client, "clients")["blocked_clients"] == "0", "the waiter is gone", DEADLINE_S)
+        client.call("RPUSH", "a", "x")
+        assert client.call("LMPOP", 2, "b", "a", "LEFT").plain() == [b"a", [b"x"]]
+        level = ("CONSISTENCY", "STRONG", "ID", "waiter", next(serials))
+        assert client.call(*level, "BLPOP", "a", "b", 0.01).is_null
+        client.call("RPUSH", "a", "x")
+        assert client.call(*level, "BLPOP", "a", "b", 0.01).is_null, "the timeout is remembered"
+
+
+def test_every_element_is_taken_once(context):
+    servers = nodes(context)
+    jobs = [b"%d" % number for number in range(2000 if context.deep else 150)]
+
+    def consume(number):
+        with servers[number % 3].connect() as client:
+            keys = ["a", "b", "c"][:: 1 if number % 2 else -1]
+            return list(iter(lambda: client.call("BLPOP", *keys, 30).plain()[1], b"stop"))
+
+    with ThreadPoolExecutor(6) as pool, servers[0].connect() as producer:
+        consumers = pool.map(consume, range(6))
+        for job in jobs:
+            producer.call("RPUSH", context.random.choice("abc"), job)
+        wait_for(lambda: producer.call("EXISTS", "a", "b", "c").value == 0, "the queues are empty", DEADLINE_S)
+        producer.call("RPUSH", "b", *["stop"] * 6)
+        assert sorted(sum(consumers, [])) == sorted(jobs)
