@@ -3,24 +3,24 @@
 import time
 
 from testbed.bank import Bank, audit, open_accounts
-from testbed.client_ports import cluster_with_ports, hand_over
+from testbed.client_ports import agreed_leaders, hand_over
 from testbed.cluster import DEADLINE_S, strong
 from testbed.harness import durable, wait_for
 
-from suites.shard_transactions import HOLD, SHARDED, block, transact, wait_until_locked
+from suites.shard_transactions import HOLD, SHARDED, block, settled_cluster, transact, wait_until_locked
 
-QUICK = {**SHARDED, "election-timeout": "300", "strong-timeout": "3000", "script-time-limit": "60000"}
+QUICK = {"election-timeout": "300", "strong-timeout": "3000"}
 
 
 def test_the_total_survives_kills_and_transfers(context):
-    cluster = cluster_with_ports(context, QUICK)
+    cluster = settled_cluster(context, QUICK)
     open_accounts(cluster.nodes[0])
     with Bank(cluster.nodes, context.random.random()) as bank:
         for _ in range(10 if context.deep else 1):
             bank.wait_for_progress()
             hand_over(cluster, context.random.choice(cluster.nodes), context.random.randrange(4))
             bank.wait_for_progress()
-            cluster.leader_of("b").kill()
+            wait_for(lambda: agreed_leaders(cluster), "every shard has a leader", DEADLINE_S)[0].kill()
             bank.wait_for_progress()
             cluster.kill_all()
             cluster.start()
@@ -42,10 +42,8 @@ def test_a_single_node_recovers_whole_transactions(context):
 
 
 def test_locks_and_waiters_outlast_their_coordinator(context):
-    cluster = cluster_with_ports(context, QUICK)
-    home, participant, other = cluster["n2"], cluster["n1"], cluster["n3"]
-    hand_over(cluster, home, 0)
-    hand_over(cluster, participant, 1)
+    cluster = settled_cluster(context, QUICK)
+    home, participant, other = cluster["n2"], cluster["n3"], cluster["n1"]
     with block(other, "BLPOP", "{b}jobs", "{c}jobs", 0) as waiter, home.connect() as holder:
         holder.send("EVAL", HOLD, 2, "b", "c")
         wait_until_locked(participant, "c")

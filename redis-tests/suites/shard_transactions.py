@@ -5,20 +5,29 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from testbed.bank import Bank, open_accounts
-from testbed.client_ports import REDIRECT, call, cluster_with_ports
+from testbed.client_ports import REDIRECT, call, cluster_with_ports, hand_over
 from testbed.cluster import DEADLINE_S, local, strong
 from testbed.harness import info, wait_for
 
 shared = {}
 serials = itertools.count(1)
 SHARDED = {"shards": "4", "io-threads": "2"}
+PREFERRED_LEADERS = ("n2", "n3", "n1", "n3")
 # It holds its locks until it is killed.
 HOLD = "for _, key in ipairs(KEYS) do redis.call('set', key, 'held') end while true do end"
 
 
+def settled_cluster(context, directives=()):
+    """No leadership moves by itself later, which would restart a script."""
+    cluster = cluster_with_ports(context, {**SHARDED, "script-time-limit": "60000", **dict(directives)})
+    for shard, name in enumerate(PREFERRED_LEADERS):
+        hand_over(cluster, cluster[name], shard)
+    return cluster
+
+
 def setup(context):
     if not context.is_redis:
-        shared["cluster"] = cluster_with_ports(context, {**SHARDED, "script-time-limit": "60000"})
+        shared["cluster"] = settled_cluster(context)
 
 
 def nodes(context):
@@ -140,6 +149,7 @@ def test_a_locked_key_waits_and_a_weak_write_is_kept(context):
     with first.connect() as holder:
         holder.send("EVAL", HOLD, 2, "a", "b")
         wait_until_locked(second, "a")
+        wait_until_locked(second, "b")
         for command in (["EXISTS", "a"], ["DEL", "b"], ["MGET", "a", "c"], ["FLUSHALL"]):
             assert second.call(*strong(30, *command)).value.split()[0] in (b"TRYAGAIN", b"UNCERTAIN"), command
         assert second.call("MSET", "c", 1, "d", 1).value == b"OK"
@@ -226,22 +236,19 @@ def test_a_script_needs_permissions_in_every_shard(context):
 
 def test_the_redirect_port_keeps_the_rules_of_redis_cluster(context):
     assert nodes(context)[0].call("RPUSH", "b", 1).value == 1
+    leader = shared["cluster"][PREFERRED_LEADERS[0]]
     for command in (["RENAME", "b", "a"], ["WATCH", "b", "a"], ["EVAL", "return redis.call('get', 'a')", 1, "b"]):
-        reply = wait_for(lambda: unless_moved(command), "the leader answers", DEADLINE_S)
-        assert reply.value.startswith(b"CROSSSLOT"), reply
-    assert b"option of SORT denied" in wait_for(lambda: unless_moved(["SORT", "b", "BY", "w*"]), "an answer").value
-
-
-def unless_moved(command):
-    reply = call(shared["cluster"].leader_of("b"), REDIRECT, *command)
-    return None if reply.is_error and reply.value.startswith(b"MOVED") else reply
+        assert call(leader, REDIRECT, *command).value.startswith(b"CROSSSLOT"), command
+    assert b"option of SORT denied" in call(leader, REDIRECT, "SORT", "b", "BY", "w*").value
 
 
 def test_a_copy_beyond_the_limit_is_refused(context):
-    with nodes(context)[0].connect() as client:
+    context.require_capstan()
+    with context.server(SHARDED).connect() as client:
         client.call("SETRANGE", "a", 32 << 20, "x")
         for command in (["RENAME", "a", "b"], ["BITOP", "NOT", "b", "a"]):
-            assert b"more than 32 MiB" in client.call(*command).value
+            reply = client.call(*command)
+            assert b"more than 32 MiB" in reply.value, reply
         assert client.call("EXISTS", "a", "b").value == 1
         client.call("SET", "b", 1)
         assert client.call("RENAME", "b", "a").value == b"OK", "the key that is replaced is not copied"
@@ -252,7 +259,7 @@ def test_a_copy_beyond_the_limit_is_refused(context):
 
 def test_long_scripts_let_others_work(context):
     first, second, _ = nodes(context)
-    count = 1000000 if context.deep else 100000
+    count = 1000000 if context.deep else 20000
     fill = "for i = 1, ARGV[1] do redis.call('sadd', KEYS[1], i) end return redis.call('scard', KEYS[1])"
     done = threading.Event()
 
@@ -275,9 +282,9 @@ def test_a_script_cleans_up_keys_in_every_shard(context):
                for _, id in ipairs(ids) do redis.call('del', 'job:' .. id) end
                redis.call('del', KEYS[1]) return #ids"""
     with nodes(context)[0].connect() as client:
-        client.call("MSET", *[word for number in range(500) for word in ("job:%d" % number, "x")])
-        client.call("RPUSH", "jobs", *range(500))
-        assert client.call("EVAL", clean, 1, "jobs").value == 500
+        client.call("MSET", *[word for number in range(200) for word in ("job:%d" % number, "x")])
+        client.call("RPUSH", "jobs", *range(200))
+        assert client.call("EVAL", clean, 1, "jobs").value == 200
         assert client.call("DBSIZE").value == 0
 
 

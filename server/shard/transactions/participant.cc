@@ -65,7 +65,8 @@ void Participant::turn(int64_t now_ms) {
   table_.turn();
   if (table_.forgotten().empty() || std::abs(now_ms - removed_rows_ms_) < kIntervalMs) return;
   removed_rows_ms_ = now_ms;
-  if (!parts_.shard.clustered || parts_.shard.member->serves()) records_.remove_forgotten(now_ms);
+  const ShardState& shard = parts_.shard;
+  if (!shard.clustered || (shard.member && shard.member->serves())) records_.remove_forgotten(now_ms);
 }
 
 // ---- the home branch
