@@ -33,6 +33,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses writes because its disk is full."
 
+      - alert: CapstanTransactionInDoubt
+        expr: kvstore_oldest_in_doubt_seconds > 10
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "A transaction in doubt keeps keys locked at {{ $labels.instance }}. See CAPSTAN TRANSACTIONS."
+
       - alert: CapstanPeerUnreachable
         expr: kvstore_peer_up == 0
         for: 1m

@@ -28,6 +28,7 @@ COVERED_ELSEWHERE = {
     "restore-asking": "migration_follow",
     "capstan|key": "http_cluster",
     "capstan|metrics": "monitoring",
+    "capstan|transactions": "transaction_monitoring",
     **dict.fromkeys("capstan|promote capstan|demote changefeed|stage changefeed|standby".split(), "standby"),
     "changefeed": "backup",
     **{"changefeed|" + name: "backup" for name in "apply attach erase help history read status subscribe".split()},

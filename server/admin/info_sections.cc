@@ -114,6 +114,21 @@ void write_stats(InfoText& text, const InfoContext& context) {
   text.field("eventloop_turns", total(report, &WorkerReport::turns));
 }
 
+void write_transactions(InfoText& text, const InfoContext& context) {
+  const NodeReport& report = context.report;
+  text.field("transaction_commits", total(report, &TransactionReport::commits));
+  text.field("transaction_retries", total(report, &TransactionReport::retries));
+  text.field("transaction_failures", total(report, &TransactionReport::failures));
+  text.field("transaction_lock_waits", total(report, &TransactionReport::lock_waits));
+  text.field("transaction_weak_requests", total(report, &TransactionReport::weak_requests));
+  text.field("transactions_queued", total(report, &TransactionReport::queued));
+  text.field("transactions_running", total(report, &TransactionReport::running));
+  text.field("transactions_in_doubt", total(report, &TransactionReport::in_doubt));
+  int64_t oldest_ms = 0;
+  for (const WorkerReport& worker : report) oldest_ms = std::max(oldest_ms, worker.transactions.oldest_in_doubt_ms);
+  text.real("oldest_in_doubt_seconds", static_cast<double>(oldest_ms) / 1000, 3);
+}
+
 void write_modules(InfoText&, const InfoContext&) {}
 
 void write_commandstats(InfoText& text, const InfoContext& context) {
@@ -177,6 +192,7 @@ constexpr InfoSection kSections[] = {
     {"cluster", "Cluster", true, write_cluster},
     {"sentinel", "Sentinel", false, write_sentinel},
     {"quorum", "Quorum", true, write_quorum},
+    {"transactions", "Transactions", true, write_transactions},
     {"raft", "Raft", true, write_raft},
     {"gossip", "Gossip", true, write_gossip},
     {"journal", "Journal", true, write_journal},

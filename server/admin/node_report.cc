@@ -86,6 +86,7 @@ WorkerReport report_worker(Worker& worker) {
     report.shards.back().on_redirect_port = worker.host().redirector().covers(shard->id());
   }
   report.journal = report_journal(worker.journal());
+  report.transactions = report_transactions(worker);
   for (size_t kind = 0; kind < kTopicKinds; ++kind) {
     report.topics[kind] = report_topics(worker, static_cast<TopicKind>(kind));
   }

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "base/ids.h"
+#include "server/admin/transaction_report.h"
 #include "server/node/worker/worker.h"
 
 namespace capstan {
@@ -77,6 +78,7 @@ struct WorkerReport {
   std::vector<CommandReport> by_command;
   std::vector<ShardReport> shards;
   JournalReport journal;
+  TransactionReport transactions;
   std::array<TopicReport, kTopicKinds> topics;
 };
 
@@ -96,6 +98,12 @@ template <typename T>
 uint64_t total(const NodeReport& report, T WorkerReport::*figure) {
   uint64_t sum = 0;
   for (const WorkerReport& worker : report) sum += static_cast<uint64_t>(worker.*figure);
+  return sum;
+}
+
+inline uint64_t total(const NodeReport& report, uint64_t TransactionReport::*figure) {
+  uint64_t sum = 0;
+  for (const WorkerReport& worker : report) sum += worker.transactions.*figure;
   return sum;
 }
 

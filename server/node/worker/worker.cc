@@ -7,6 +7,7 @@
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/node/node.h"
 #include "server/shard/store_maintenance.h"
+#include "server/shard/transactions/participant.h"
 
 namespace capstan {
 namespace {
@@ -322,7 +323,11 @@ void Worker::adopt_settings(SettingsSnapshot snapshot) {
 
 void Worker::reset_statistics() {
   stats().reset();
-  for (const auto& shard : executor().shards()) shard->reset_stats();
+  executor().transactions().statistics() = {};
+  for (const auto& shard : executor().shards()) {
+    shard->reset_stats();
+    shard->participant().statistics() = {};
+  }
 }
 
 // What was taken has been finished as far as one turn goes; the journal gets everything before the process ends.

@@ -37,7 +37,7 @@ class Participant {
   std::unique_ptr<OpenBranch> enter(const TransactionId& id);
 
   BranchTable& table() { return table_; }
-  const Statistics& statistics() const { return statistics_; }
+  Statistics& statistics() { return statistics_; }
 
  private:
   using Step = BranchRecords::Step;

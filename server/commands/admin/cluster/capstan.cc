@@ -7,6 +7,7 @@
 #include "server/commands/admin/cluster/repair.h"
 #include "server/commands/admin/cluster/replica_view.h"
 #include "server/commands/admin/cluster/topology_reply.h"
+#include "server/commands/admin/cluster/transaction_list.h"
 #include "server/commands/admin/info.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/help.h"
@@ -115,6 +116,8 @@ Outcome help(Call& call) {
           "    All that this node knows of a shard that it holds; its leader knows most.",
           "SHARDS",
           "    The shards that this node holds: slots, leader, term, replicas.",
+          "TRANSACTIONS",
+          "    This node's open and in-doubt transactions, their age, and what they wait for.",
           "TRANSFER <id> <node>",
           "    Asks the shard's leader to hand it over to that node; it does once that node has all.",
       });
@@ -292,6 +295,15 @@ constexpr CommandSpec kSubcommands[] = {
      .since = "capstan",
      .complexity = "O(N) for N shards",
      .summary = "Lists the shards that this node holds: slots, leader, term, replicas",
+     .tips = kTips},
+    {.name = "transactions",
+     .arity = 2,
+     .flags = kStale,
+     .run = capstan_transactions,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N shards, clients and transactions",
+     .summary = "Lists this node's open and in-doubt transactions",
      .tips = kTips},
     {.name = "transfer",
      .arity = 4,

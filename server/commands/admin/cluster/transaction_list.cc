@@ -1,0 +1,46 @@
+#include "server/commands/admin/cluster/transaction_list.h"
+
+#include <algorithm>
+
+#include "server/admin/node_report.h"
+#include "server/client/session.h"
+
+namespace capstan {
+namespace {
+
+void write_transaction_entry(const TransactionEntry& entry, resp::Writer& writer) {
+  writer.map(6);
+  writer.bulk("id");
+  entry.id.empty() ? writer.null() : writer.bulk(entry.id);
+  writer.bulk("role");
+  writer.bulk(entry.role);
+  writer.bulk("shard");
+  writer.integer(entry.shard);
+  writer.bulk("state");
+  writer.bulk(entry.state);
+  writer.bulk("age-ms");
+  writer.integer(entry.age_ms);
+  writer.bulk("waiting-for");
+  writer.array(entry.waiting_for.size());
+  for (const std::string& awaited : entry.waiting_for) writer.bulk(awaited);
+}
+
+}  // namespace
+
+Outcome capstan_transactions(Call& call) {
+  gather_report(worker_of(*call.session), [later = LaterReply(*call.session)](Worker&, const NodeReport& report) {
+    std::vector<const TransactionEntry*> entries;
+    for (const WorkerReport& worker : report) {
+      for (const TransactionEntry& entry : worker.transactions.entries) entries.push_back(&entry);
+    }
+    std::ranges::sort(entries, std::greater(), &TransactionEntry::age_ms);
+    resp::OutputBuffer out;
+    resp::Writer writer(out, later.protocol());
+    writer.array(entries.size());
+    for (const TransactionEntry* const entry : entries) write_transaction_entry(*entry, writer);
+    later.send(out.view());
+  });
+  return Outcome::kLater;
+}
+
+}  // namespace capstan
