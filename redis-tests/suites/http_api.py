@@ -139,13 +139,38 @@ def test_batch(context):
     api.expect(413, "POST /batch", {"operations": puts + rest + rest})
     assert server.call("DBSIZE").value == 0
     done = api.expect(200, "POST /batch", {"operations": puts + rest, "consistency": "eventual"})
-    assert not done["atomic"] and [result["key"] for result in done["results"]] == [one["key"] for one in puts + rest]
+    assert done["atomic"] and [result["key"] for result in done["results"]] == [one["key"] for one in puts + rest]
     assert [(one["status"], one.get("value")) for one in done["results"][-3:]] == [(200, "7"), (200, None), (404, None)]
     assert done["results"][5]["version"] == api.expect(200, "GET /kv/k5")["version"]
-    assert server.call("INFO", "shards").value.count(b"records=1,") == 3
+    assert api.metric("operations_total", operation="exec") == api.metric("transaction_weak_requests_total") == 1
     assert api.expect(200, "POST /batch", {"operations": []}) == {"atomic": True, "results": []}
     assert api.expect(504, "POST /batch?w=2", {"operations": puts[:9]})["applied"] is True
     assert api.expect(503, "POST /batch?r=2", {"operations": rest})["applied"] is False
+
+
+def test_a_batch_that_fails_in_one_shard_changes_no_other(context):
+    server, api = http_server(context, {**SHARDED, "script-time-limit": 60000})
+    batch = {"operations": [{"type": "PUT", "key": key, "value": "new"} for key in "abc"]}
+    with server.connect() as client:
+        client.send("EVAL", "while true do end", 1, "c")
+        wait_for(lambda: api.metric("transactions_running") == 1, "the script has locked its key")
+        failed = api.expect(503, "POST /batch?timeout=100ms", batch)
+        server.call("SCRIPT", "KILL")
+        assert client.read().is_error
+    assert failed["atomic"] and failed["applied"] is False
+    assert [one["status"] for one in failed["results"]] == [503] * 3
+    assert server.call("DBSIZE").value == 0
+    assert api.expect(200, "POST /batch", batch)["atomic"] and server.call("MGET", *"abc").plain() == [b"new"] * 3
+
+
+def test_a_batch_across_shards_returns_usable_versions(context):
+    _, api = http_server(context, SHARDED)
+    puts = [{"type": "PUT", "key": key, "value": value} for key, value in ("a1", "b1", "a2")]
+    done = api.expect(200, "POST /batch?timeout=30s", {"operations": [*puts, {"type": "GET", "key": "b"}]})
+    replaced, put_b, put_a, get_b = (result["version"] for result in done["results"])
+    assert put_b == get_b
+    for status, key, version in ((412, "a", replaced), (200, "a", put_a), (200, "b", put_b)):
+        api.expect(status, "PUT /kv/%s?if-version=%s" % (key, version), "next")
 
 
 def test_password(context):

@@ -1,5 +1,9 @@
 #include "server/http/batch_api.h"
 
+#include <algorithm>
+#include <numeric>
+
+#include "server/acl/user.h"
 #include "server/client/client_host.h"
 #include "server/http/data_api.h"
 #include "server/process/text.h"
@@ -11,7 +15,8 @@ constexpr size_t kMaxOperations = 1000;
 
 struct BatchPlan {
   std::vector<KeyOperation> operations;
-  std::map<ShardId, std::vector<size_t>> by_shard;  // indexes of operations
+  std::vector<std::vector<size_t>> transactions;  // indexes of operations
+  std::map<std::string, size_t> read_backs;       // by key: the index of the reply
 };
 
 KeyOperation::Type operation_type(std::string_view name) {
@@ -42,12 +47,42 @@ void require_permission(Session& session, const Words& command) {
   if (!error.empty()) throw Refusal(403, "NOPERM", error.substr(error.find(' ') + 1));
 }
 
+// A version names the record that wrote it, and a transaction across shards learns its records only when it commits. So
+// the keys that it puts are read once more.
+void add_read_backs(BatchPlan& plan, const Session& session, const Words& level, Exchange& exchange) {
+  Words strong{"CONSISTENCY", "STRONG"};
+  const auto timeout = std::ranges::find_if(level, [](const std::string& word) { return same_word(word, "timeout"); });
+  if (timeout != level.end()) strong.insert(strong.end(), timeout, timeout + 2);
+  const CommandSpec& read = command_by_full_name("kv.get");
+  for (const KeyOperation& operation : plan.operations) {
+    const std::string_view words[] = {read.name, operation.key};
+    if (operation.type != KeyOperation::Type::kPut || (session.restricted && session.user->check(read, words)))
+      continue;
+    if (plan.read_backs.emplace(operation.key, exchange.command_count).second)
+      exchange.add({"KV.GET", operation.key}, strong);
+  }
+}
+
+// A result whose value has been replaced keeps its provisional version, which matches nothing.
+void correct_version(const BatchPlan& plan, const KeyOperation& operation, const Json& replies, Json& reply) {
+  const auto found = plan.read_backs.find(operation.key);
+  if (found == plan.read_backs.end() || operation.type == KeyOperation::Type::kDelete || operation.failure(reply))
+    return;
+  const Json& current = replies.at(found->second);
+  if (!current.is_array()) return;
+  if (operation.type == KeyOperation::Type::kGet) {
+    if (current.at(0) == reply.at(0)) reply = current;
+  } else if (current.at(0) == operation.value) {
+    reply = current.at(1);
+  }
+}
+
 Response batch_response(BatchPlan& plan, Json& replies) {
   Json results(plan.operations.size(), Json());
   ApiResult whole;
   std::optional<Json> applied;  // null once the shards' outcomes differ
   size_t end = 0;
-  for (const auto& [shard, indexes] : plan.by_shard) {
+  for (const std::vector<size_t>& indexes : plan.transactions) {
     end += indexes.size() + 2;  // with MULTI and EXEC
     Json& transaction = replies.at(end - 1);
     const bool failed = is_error(transaction);
@@ -55,14 +90,16 @@ Response batch_response(BatchPlan& plan, Json& replies) {
     applied.emplace(!applied || *applied == shard_applied ? shard_applied : Json());
     if (failed && whole.status == 200) whole = api_error(transaction);
     for (size_t i = 0; i < indexes.size(); ++i) {
-      ApiResult result = plan.operations[indexes[i]].take_result(failed ? transaction : transaction.at(i));
+      KeyOperation& operation = plan.operations[indexes[i]];
+      if (!failed) correct_version(plan, operation, replies, transaction.at(i));
+      ApiResult result = operation.take_result(failed ? transaction : transaction.at(i));
       result.body["status"] = result.status;
       results[indexes[i]] = std::move(result.body);
     }
   }
   if (whole.status != 200) whole.body["applied"] = *applied;
   if (whole.status != 200 && applied->is_null()) whole.status = 504;
-  whole.body["atomic"] = plan.by_shard.size() <= 1;
+  whole.body["atomic"] = plan.transactions.size() <= 1;
   whole.body["results"] = std::move(results);
   return whole.response();
 }
@@ -79,18 +116,26 @@ Exchange post_batch(ApiCall& call) {
   Words keys;
   for (size_t i = 0; i < list.size(); ++i)
     keys.push_back(plan.operations.emplace_back(parse_operation(std::move(list[i]), i)).key);
-  plan.by_shard = call.session.host.router().group_by_shard(keys);
+  ClientHost& host = call.session.host;
+  for (auto& [shard, indexes] : host.router().group_by_shard(keys)) plan.transactions.push_back(std::move(indexes));
+  const bool spans = plan.transactions.size() > 1 &&
+                     host.turn().reach(Level::kStrong, call.session.is_confined()) != Router::Reach::kOneShard;
+  if (spans) {
+    plan.transactions.assign(1, std::vector<size_t>(keys.size()));
+    std::iota(plan.transactions[0].begin(), plan.transactions[0].end(), size_t{0});
+  }
   if (call.session.restricted) {
     for (const char* const name : {"MULTI", "EXEC"}) require_permission(call.session, {name});
     for (const KeyOperation& operation : plan.operations) require_permission(call.session, operation.command());
   }
   const Words level = take_level(call, keys);
   Exchange exchange;
-  for (const auto& [shard, indexes] : plan.by_shard) {
+  for (const std::vector<size_t>& indexes : plan.transactions) {
     exchange.add({"MULTI"}, level);
     for (const size_t index : indexes) exchange.add(plan.operations[index].command());
     exchange.add({"EXEC"});
   }
+  if (spans) add_read_backs(plan, call.session, level, exchange);
   exchange.respond = [done = std::move(plan)](Json& replies) mutable { return batch_response(done, replies); };
   return exchange;
 }

@@ -57,7 +57,7 @@ paths:
   /batch:
     post:
       operationId: batch
-      summary: Run several operations, atomically within each shard
+      summary: Run several operations as one transaction
       parameters:
         - $ref: "#/components/parameters/consistency"
         - $ref: "#/components/parameters/w"
@@ -75,14 +75,14 @@ paths:
                 operations: {type: array, maxItems: 1000, items: {$ref: "#/components/schemas/Operation"}}
       responses:
         "200":
-          description: Every shard ran its operations.
+          description: All operations ran.
           content:
             application/json:
               schema:
                 type: object
                 required: [atomic, results]
                 properties:
-                  atomic: {type: boolean, description: All keys are in one shard.}
+                  atomic: {type: boolean, description: False only for keys in several shards during a rolling upgrade.}
                   results: {type: array, items: {$ref: "#/components/schemas/OperationResult"}}
         default: {$ref: "#/components/responses/Error"}
 
