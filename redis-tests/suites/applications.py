@@ -1,10 +1,11 @@
-"""Unmodified job queues and a lock library on three nodes, before and after the leader is killed."""
+"""Unmodified job queues and a lock library on three nodes, before and after a leader is killed."""
 
 import os
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
 from testbed.cluster import CALM
+from testbed.harness import info
 
 from suites.clients import NODE, install_node_packages
 from suites.cluster_conflicts import wait_until_upgraded
@@ -28,9 +29,9 @@ def run_jobs(node, number):
     assert printed == dict.fromkeys(JOBS, "%d\n" % (2 * number))
 
 
-def test_jobs_run_before_and_after_a_failover(context):
+def run_across_a_failover(context, shards):
     install_node_packages()
-    cluster = context.cluster(directives={**CALM, "stall-timeout": "9000"})
+    cluster = context.cluster(directives={**CALM, "stall-timeout": "9000", "shards": shards})
     leader = cluster.settle()
     wait_until_upgraded(cluster)
     cluster.wait_until_serves()
@@ -39,3 +40,14 @@ def test_jobs_run_before_and_after_a_failover(context):
     successor = cluster.wait_for_leader()
     cluster.wait_until_serves()
     run_jobs(cluster.others(leader, successor)[0], 11)
+    return cluster
+
+
+def test_jobs_run_on_four_shards_across_a_failover(context):
+    cluster = run_across_a_failover(context, 4)
+    assert sum(int(info(node, "transactions")["transaction_commits"]) for node in cluster.up()) > 0
+
+
+def test_jobs_run_on_one_shard_across_a_failover(context):
+    context.require_deep()
+    run_across_a_failover(context, 1)
