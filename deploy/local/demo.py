@@ -96,7 +96,7 @@ def run(server: str) -> None:
         narrate("Starting " + ", ".join(f"{node} on {node.host}:{node.port}" for node in cluster.nodes) + ".")
         for scene in (healthy, partitioned, healed):
             scene(cluster)
-    narrate("The cluster and its data are gone. `./capstan up --shards 1` starts one that stays.")
+    narrate("The cluster and its data are gone. `./capstan up` starts one that stays.")
 
 
 def main() -> None:
