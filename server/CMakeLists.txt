@@ -118,6 +118,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/g
     testing/sharded_simulation_test.cc
     BATCH shard/shard_parts_test.cc shard/commands/command_parts_test.cc shard/replica/replica_parts_test.cc
     BATCH tools/backup/catalog_test.cc tools/backup/flush_tracker_test.cc tools/backup/restored_size_test.cc
+          tools/backup/feed_cut_test.cc
     BATCH admin/info_cluster_test.cc admin/topology_test.cc client/pubsub/subscriptions_test.cc
           commands/data/common/arguments_test.cc commands/data/bitmaps/bits_test.cc
           commands/data/keys/expire_options_test.cc commands/data/geo/geohash_test.cc commands/data/strings/lcs_test.cc

@@ -54,19 +54,26 @@ def test_one_line_per_command(context):
             assert_same(dump(target), expected)
 
 
-def test_a_flush_that_waits_for_a_leader(context):
+def test_a_flush_node_by_node_and_one_that_waits_for_a_leader(context):
+    """Only the second is a transaction, and so has one time on all shards."""
     context.require_capstan()
-    entry, killed, _ = settle(cluster_with_ports(context, {"shards": 3}))
+    entry, killed, _ = nodes = settle(cluster_with_ports(context, {"shards": 3}))
     target = context.server()
     fill(entry, "key", 300)
     total = entry.call("DBSIZE").value
     with tempfile.TemporaryDirectory() as place, archive(context, entry, place) as archiver:
         wait_archived(context, archiver, place)
+        for node in nodes:
+            assert call(node, REDIRECT, "FLUSHALL").value == b"OK"
+            moment()
+        fill(entry, "key", 200)
         killed.kill()
         run_all(entry, [("FLUSHALL",)])
         wait_archived(context, archiver, place)
         archiver.stop()
-        first, = succeed(context, "verify", place)["flushes"]
+        first, second = succeed(context, "verify", place)["flushes"]
+        assert keys_until(context, place, target, second) == 200
+        assert keys_until(context, place, target, (milliseconds(second) + 1) / 1000) == 0
         assert keys_until(context, place, target, first) == total
         refusal = keys_until(context, place, target, (milliseconds(first) + 1) / 1000)
         before, after = re.search(r"--until (\S+) for the state before it, or (\S+) for", refusal).groups()

@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "server/backup/load_marks.h"
+#include "server/backup/part_capture.h"
 #include "server/backup/read_changes.h"
 #include "server/backup/standby_store.h"
 
@@ -51,6 +52,7 @@ bool ChangeFeed::capture(const Record& record) try {
   if (!exact() || log_.end()[record.dot.log] + 1 != record.dot.number) return false;
   changes_.clear();
   if (changes_.capacity() > kFrameTransactionBytes) changes_.shrink_to_fit();
+  add_part_mark(record, changes_);
   if (!capture_.add_record(record, max_bytes_, changes_)) return false;
   const auto is_control = [](const KeyEffect& key) { return key.database == kFeedDatabase; };
   if (std::any_of(record.keys.begin(), record.keys.end(), is_control) && applied_load(keyspace_) != loading_) {
@@ -128,7 +130,10 @@ Result<Frame> ChangeFeed::read(const FeedCursor& cursor, SlotRange slots, int64_
   Frame frame = std::move(*changes);
   if (!frame.caught_up) return frame;
   frame.time_ms = std::max(frame.time_ms, now_ms);
-  if (!cursor.snapshot) return frame;
+  if (!cursor.snapshot) {
+    add_open_prepares(keyspace_, frame.snapshot);
+    return frame;
+  }
   if (keyspace_.damage().damaged()) throw lmdb_store::DamagedData("a snapshot would lack the damaged keys");
   const int64_t start_ns = monotonic_ns();
   frame.snapshot_keys =

@@ -4,6 +4,7 @@
 #include "quorum/model/element_value.h"
 #include "quorum/model/resolve.h"
 #include "quorum/model/splice_list.h"
+#include "server/backup/format/part_marks.h"
 #include "server/replication/transfer/rebuild_buckets.h"
 
 namespace capstan::backup {
@@ -111,7 +112,7 @@ void import_changes(std::string_view changes, lmdb_store::Keyspace& keyspace, Ef
   for (Change change; change.decode(in);) {
     if (change.type == Change::Type::kClear) {
       effects.clear(change.database);
-    } else {
+    } else if (!is_part_mark(change)) {  // earlier tools pass marks on, which would mislead this feed's readers
       KeyImport(change, keyspace, effects).run();
     }
   }

@@ -13,4 +13,17 @@ constexpr bool is_mark(const Change& change, const Change& mark) {
   return change.database == mark.database && change.key == mark.key;
 }
 
+// A standby holds all shards before it changes any. So if one caught-up frame of each shard starts no load, all shards'
+// feeds begin and end on the same side of every copy.
+inline bool starts_a_load(std::string_view transactions) {
+  Decoder in(transactions);
+  for (Transaction transaction; transaction.decode(in);) {
+    Decoder changes(transaction.changes);
+    for (Change change; change.decode(changes);) {
+      if (is_mark(change, kStartOfLoad)) return true;
+    }
+  }
+  return false;
+}
+
 }  // namespace capstan::backup

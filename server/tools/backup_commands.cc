@@ -132,7 +132,7 @@ Report run_restore(const GlobalOptions& options, const BackupArguments& argument
   const backup::Catalog catalog(*store);
   FeedEndpoint target(options.server, arguments.target);
   const backup::PreparedRestore prepared = prepare_with_room(catalog, arguments, target, backup_progress(options));
-  const auto& [plan, warning, staged, size, held_ttls] = prepared;
+  const auto& [plan, warning, staged, size, held_ttls, time_ms] = prepared;
   try {
     loading = true;
     backup::restore(*store, prepared, target.client, arguments.request.replace, backup_progress(options));
@@ -142,7 +142,7 @@ Report run_restore(const GlobalOptions& options, const BackupArguments& argument
         error.what() + std::string(". The restore is incomplete; run it again") +
         (staged ? ". CAPSTAN PROMOTE FORCE instead gives the target's previous data, or else all of the new" : ""));
   }
-  const std::string time = backup::time_text(std::max(plan.until_ms, plan.backup.manifest.finished_ms));
+  const std::string time = backup::time_text(time_ms);
   Report report{true, {{"id", plan.backup.id}, {"time", time}}, ""};
   report.text = "Restored the state of " + time + " from backup " + plan.backup.id + ".\n";
   if (!warning.empty()) {

@@ -2,6 +2,7 @@
 #include <iostream>
 
 #include "base/clock.h"
+#include "server/backup/format/part_marks.h"
 #include "server/tools/backup/catalog.h"
 #include "server/tools/backup/change_json.h"
 #include "server/tools/backup/change_watcher.h"
@@ -23,6 +24,15 @@ struct ChangesArguments {
   bool follow = false;
   bool stop = false;
 };
+
+// The fields that relate the lines of a transaction across shards, each with a comma after it.
+std::string part_fields(const backup::PartMark& mark) {
+  std::string fields = R"("transaction":")" + mark.id + "\",";
+  if (mark.step != backup::PartMark::Step::kDecision) return fields;
+  fields += R"("shards":[)" + std::to_string(mark.home);
+  for (const ShardId shard : mark.participants) fields += ',' + std::to_string(shard);
+  return fields + "],";
+}
 
 class ChangePrinter {
  public:
@@ -47,13 +57,15 @@ class ChangePrinter {
  private:
   void print(ShardId shard, const backup::Transaction& transaction) {
     const std::string changes = backup::changes_as_json(transaction.changes, watcher_.cursor().slots(shard), pattern_);
-    skipped_ = changes.empty();
+    const std::optional<backup::PartMark> mark = backup::PartMark::of(transaction.changes);
+    const bool is_part = mark && mark->has_writes();
+    skipped_ = changes.empty() && (!is_part || pattern_);  // a reader may be waiting for all parts
     if (skipped_) return;
     if (transaction.time_ms != time_ms_) time_ = backup::time_text(transaction.time_ms);
     time_ms_ = transaction.time_ms;
     std::cout << R"({"cursor":")" << watcher_.cursor().text() << R"(","id":")" << std::hex << transaction.dot.log.value
               << std::dec << '-' << transaction.dot.number << R"(","shard":)" << shard << R"(,"time":")" << time_
-              << R"(","changes":[)" << changes << "]}\n";
+              << "\"," << (is_part ? part_fields(*mark) : "") << R"("changes":[)" << changes << "]}\n";
     mark_printed();
   }
   void mark_printed() {

@@ -41,7 +41,9 @@ struct Frame {
   int64_t time_ms = 0;  // the feed is complete up to this time
   bool caught_up = false;
   std::string transactions;
-  std::string snapshot;  // changes that give further keys, as of next.clock
+  // Changes that give further keys, as of next.clock. A caught-up frame for a cursor without a snapshot has a mark
+  // for each transaction that is prepared there instead (part_marks.h).
+  std::string snapshot;
   uint64_t snapshot_keys = 0;
   uint64_t snapshot_us = 0;  // the time that the server spent on them
 

@@ -4,6 +4,7 @@
 #include <bit>
 
 #include "base/hash.h"
+#include "server/backup/format/part_marks.h"
 
 namespace capstan::backup {
 namespace {
@@ -80,6 +81,7 @@ void FlushTracker::add_transaction(ShardId id, ShardState& shard, const Transact
   if (transaction.changes.empty()) return;
   shard.changed_ms = shard.newest_ms;
   const bool samples = !shard.sampled.covers(transaction.dot);
+  shard.changed_in_backup = !samples;
   Databases cleared = 0;
   int64_t keys_since_ms = samples && in_archive_ ? INT64_MAX : 0;
   bool ends_restore = false;
@@ -102,15 +104,16 @@ void FlushTracker::add_transaction(ShardId id, ShardState& shard, const Transact
   cleared &= kAllUserDatabases;
   if (cleared != 0 && !shard.restoring_since_ms) {
     // FLUSHALL leaves out the empty databases before a shard's first with keys.
-    remember(
-        {id, std::has_single_bit(cleared) ? cleared : kAllUserDatabases, keys_since_ms, {time_ms, shard.newest_ms}});
+    const Databases databases = std::has_single_bit(cleared) ? cleared : kAllUserDatabases;
+    // A recovery takes the commit of a transaction across shards even from behind later writes.
+    remember({id, databases, keys_since_ms, {time_ms, PartMark::of(transaction.changes) ? time_ms : shard.newest_ms}});
   }
   if (ends_restore) end_restore(id, shard);
 }
 
 void FlushTracker::end_restore(ShardId id, ShardState& shard) {
   if (const std::optional<int64_t> since_ms = std::exchange(shard.restoring_since_ms, std::nullopt))
-    remember({id, kAllUserDatabases, 0, {*since_ms, shard.changed_ms, true}});
+    remember({id, kAllUserDatabases, 0, {*since_ms, shard.changed_ms, true}, shard.changed_in_backup});
 }
 
 void FlushTracker::remember(const Clearing& clearing) {
@@ -134,11 +137,12 @@ std::vector<FlushTracker::Command> FlushTracker::commands() const {
     const auto recent = std::partition_point(found.begin(), found.end(),
                                              [&](const Command& each) { return each.span.first_ms < earliest_ms; });
     auto command = std::find_if(recent, found.end(), [&](const Command& each) {
-      return each.span.is_restore == clearing.span.is_restore &&
+      return each.span.is_restore == clearing.span.is_restore && each.in_backup == clearing.in_backup &&
              may_be_one_command(each.databases, clearing.databases) &&
              std::find(each.shards.begin(), each.shards.end(), clearing.shard) == each.shards.end();
     });
-    if (command == found.end()) command = found.insert(command, {clearing.span});
+    if (command == found.end())
+      command = found.insert(command, {.span = clearing.span, .in_backup = clearing.in_backup});
     command->span.last_ms = std::max(command->span.last_ms, clearing.span.last_ms);
     command->databases |= clearing.databases;
     command->shards.push_back(clearing.shard);
@@ -148,6 +152,7 @@ std::vector<FlushTracker::Command> FlushTracker::commands() const {
 
 // Whether the frames end before the command has reached a shard that it must clear.
 bool FlushTracker::is_unfinished(const Command& command) const {
+  if (command.in_backup) return false;
   for (const auto& [id, shard] : shards_) {
     if (shard.reached_ms > command.span.first_ms + kLongestFlushMs) continue;
     if (std::find(command.shards.begin(), command.shards.end(), id) != command.shards.end()) continue;

@@ -63,7 +63,8 @@ class FlushTracker {
     Clock seen;     // in the backup, or in the archive once that has begun
     Clock sampled;  // in either
     int64_t newest_ms = 0;
-    int64_t changed_ms = 0;  // newest_ms at the last transaction that had changes
+    int64_t changed_ms = 0;          // newest_ms at the last transaction that had changes
+    bool changed_in_backup = false;  // the archive has repeated that transaction
     int64_t reached_ms = 0;
     std::optional<int64_t> restoring_since_ms;
   };
@@ -74,12 +75,15 @@ class FlushTracker {
     Databases databases = 0;
     int64_t keys_since_ms = 0;  // none of the deleted keys was older
     FlushSpan span;
+    // A load that the backup includes. The archive may begin between its parts, which must not shift later loads.
+    bool in_backup = false;
   };
 
   struct Command {
     FlushSpan span;
     Databases databases = 0;
     std::vector<ShardId> shards;
+    bool in_backup = false;
   };
 
   void add_frame(const Frame& frame);

@@ -2,6 +2,8 @@
 
 #include <boost/test/unit_test.hpp>
 
+#include "server/backup/format/part_marks.h"
+
 namespace capstan::backup {
 namespace {
 
@@ -130,6 +132,24 @@ BOOST_AUTO_TEST_CASE(a_later_time_before_a_clearing_delays_it) {
   add(1, 101, flush_all());
   add(0, 100, flush_all());
   BOOST_TEST(times().back() == 130);
+}
+
+BOOST_AUTO_TEST_CASE(a_later_time_does_not_delay_the_commit_of_a_transaction) {
+  std::string commit;
+  PartMark{PartMark::Step::kCommit, "id", 0}.encode(commit);
+  add(0, 10, setting("key"));
+  add(1, 130, setting("key"));
+  add(1, 100, commit + flush_all());
+  add(0, 100, flush_all());
+  BOOST_TEST(times().back() == 100);
+}
+
+BOOST_AUTO_TEST_CASE(an_archive_may_begin_between_the_parts_of_a_load_that_the_backup_has) {
+  const std::string load = encoded(kStartOfLoad) + encoded(kEndOfLoad);
+  tracker.add_backup_frame({.shard = 0, .next = {{{LogId{1}, 1}}}, .time_ms = 60});
+  add(0, 50, load);
+  for (ShardId shard = 0; shard < 3; ++shard) add(shard, 100 + shard, load);
+  BOOST_TEST(times() == (Times{50, 50, 100, 102}));
 }
 
 BOOST_AUTO_TEST_CASE(a_backup_may_read_a_shard_first_while_a_flush_is_on_its_way) {

@@ -2,87 +2,129 @@
 
 #include <algorithm>
 
+#include "server/tools/backup/feed_cut.h"
+
 namespace capstan::backup {
 namespace {
 
-// Takes a prefix of one shard's feed. A replica applies causes before their effects, so any prefix is causally
-// consistent.
-class ShardReplay {
+using FrameObserver = std::function<void(const Frame& frame, bool archived)>;
+
+void pass_transactions(const Frame& frame, const ChangeSink& sink) {
+  Decoder in(frame.transactions);
+  for (Transaction transaction; transaction.decode(in);) sink(frame.shard, transaction.time_ms, transaction.changes);
+}
+
+// Returns the cut that the backup ends at.
+std::vector<FeedCut::Start> replay_backup(ObjectStore& store, const Backup& backup, const ChangeSink& sink,
+                                          const FrameObserver& observe, const Progress& progress) {
+  if (!backup.error.empty()) throw std::runtime_error(backup.error);
+  std::vector<FeedCut::Start> ends;
+  for (ShardId shard = 0; shard < backup.manifest.shards; ++shard) ends.push_back({shard, {}});
+  uint64_t keys = 0;
+  const uint64_t checksum = read_frames(store, backup.data(), [&](const Frame& frame) {
+    if (frame.shard >= ends.size()) throw DamagedFile(backup.data().name, "it does not match its manifest");
+    pass_transactions(frame, sink);
+    sink(frame.shard, 0, frame.snapshot);
+    FeedCut::Start& end = ends[frame.shard];
+    end.cursor.clock = frame.next.clock;
+    end.time_ms = std::max(end.time_ms, frame.time_ms);
+    if (const auto mark = PartMark::of(frame.snapshot); mark && mark->has_writes())
+      end.early[mark->id] = frame.snapshot;
+    observe(frame, false);
+    keys += frame.snapshot_keys;
+    progress(static_cast<double>(keys + 1) / static_cast<double>(backup.manifest.keys + 1), "the backup");
+  });
+  if (checksum != backup.manifest.data_checksum)
+    throw DamagedFile(backup.data().name, "it does not match its manifest");
+  return ends;
+}
+
+// Continues a backup up to a time. A replica applies causes before their effects, so any prefix of a shard's feed is
+// causally consistent.
+class ArchiveReplay {
  public:
-  explicit ShardReplay(const ChangeSink& sink) : sink_(sink) {}
+  ArchiveReplay(const std::vector<FeedCut::Start>& starts, int64_t until_ms, const ChangeSink& sink)
+      : cut_(starts, FeedCut::From::kCut, until_ms), after_gap_(starts.size()), until_ms_(until_ms), sink_(sink) {}
 
-  int64_t reached_ms() const { return reached_ms_; }
+  int64_t reached_ms() const {
+    int64_t time_ms = INT64_MAX;
+    for (ShardId shard = 0; shard < shards(); ++shard) time_ms = std::min(time_ms, cut_.received_ms(shard));
+    return time_ms;
+  }
 
-  // Ignores a frame that follows a gap, so that reached_ms() stops there.
-  void take(const Frame& frame, int64_t until_ms) {
-    if (reached_ms_ >= until_ms || (!have_.empty() && !have_.covers(frame.from))) return;
-    Clock at = frame.from;
-    Decoder in(frame.transactions);
-    for (Transaction transaction; transaction.decode(in); at.set(transaction.dot.log, transaction.dot.number)) {
-      if (!repeating_ && have_.covers(transaction.dot)) continue;
-      if (transaction.time_ms >= until_ms && !have_.covers(transaction.dot)) return stop(at, until_ms);
-      repeating_ = true;
-      sink_(frame.shard, transaction.time_ms, transaction.changes);
+  // A commit may be in a later segment than its time says. Nothing after a gap helps.
+  bool needs_segment() const {
+    for (ShardId shard = 0; shard < shards(); ++shard) {
+      if (after_gap_[shard] && cut_.received_ms(shard) < until_ms_) return false;
     }
-    sink_(frame.shard, 0, frame.snapshot);
-    if (at.covers(have_)) {
-      repeating_ = false;
-      reached_ms_ = std::max(reached_ms_, frame.time_ms);
+    return complete_ms() < until_ms_ && (reached_ms() < until_ms_ || std::ranges::count(after_gap_, true) == 0);
+  }
+
+  void add(const Frame& frame) {
+    if (frame.shard < shards()) after_gap_[frame.shard] = !cut_.add(frame.shard, frame);
+  }
+
+  // If the archive lacks a commit, all shards stop at the time of its decision. So none may run ahead of the others
+  // near the end. Before that, a wrong clock must not make the changes pile up in memory.
+  void pass_changes() {
+    constexpr int64_t kAlignedMs = 60'000;
+    cut_.advance(std::max(complete_ms(), until_ms_ - kAlignedMs));
+    for (ShardId shard = 0; shard < shards(); ++shard) pass_transactions(cut_.take(shard), sink_);
+  }
+
+  // Returns the time before which every change was passed on.
+  int64_t finish() {
+    pass_changes();
+    if (cut_.is_inside_reordering()) {
+      throw std::runtime_error("a failover reordered concurrent writes around " + time_text(until_ms_) +
+                               ": choose a slightly earlier or later time");
     }
-    have_.merge(at);
+    for (ShardId shard = 0; shard < shards(); ++shard) {
+      for (const auto& [id, changes] : cut_.early_commits(shard)) sink_(shard, 0, changes);
+    }
+    return std::min(until_ms_, cut_.stopped_at_ms());
   }
 
  private:
-  void stop(const Clock& at, int64_t until_ms) {
-    if (repeating_ && !at.covers(have_)) {
-      throw std::runtime_error("a failover reordered concurrent writes around " + time_text(until_ms) +
-                               ": choose a slightly earlier or later time");
-    }
-    reached_ms_ = until_ms;
-  }
+  size_t shards() const { return after_gap_.size(); }
+  int64_t complete_ms() const { return std::min(reached_ms(), cut_.oldest_incomplete_ms()); }
 
+  FeedCut cut_;
+  std::vector<bool> after_gap_;  // by shard: its last frame was ignored
+  const int64_t until_ms_;
   const ChangeSink& sink_;
-  Clock have_;
-  // A new transaction may have overwritten known ones, which are then applied again (ChangeBuffer::read).
-  bool repeating_ = false;
-  int64_t reached_ms_ = 0;
 };
 
-int64_t reached_by_all(const std::vector<ShardReplay>& shards) {
-  int64_t reached_ms = INT64_MAX;
-  for (const ShardReplay& shard : shards) reached_ms = std::min(reached_ms, shard.reached_ms());
-  return reached_ms;
-}
+struct Replayed {
+  size_t segments = 0;  // that were read
+  int64_t until_ms = 0;
+};
 
-using FrameObserver = std::function<void(const Frame& frame, bool archived)>;
-
-// Returns the number of segments that it has read.
-size_t replay_files(ObjectStore& store, const RecoveryPlan& plan, const ChangeSink& sink, const FrameObserver& observe,
-                    const Progress& progress) {
-  const Manifest& manifest = plan.backup.manifest;
-  if (!plan.backup.error.empty()) throw std::runtime_error(plan.backup.error);
-  std::vector<ShardReplay> shards(manifest.shards, ShardReplay(sink));
-  uint64_t keys = 0;
-  const uint64_t checksum = read_frames(store, plan.backup.data(), [&](const Frame& frame) {
-    if (frame.shard < shards.size()) shards[frame.shard].take(frame, INT64_MAX);
-    observe(frame, false);
-    keys += frame.snapshot_keys;
-    progress(static_cast<double>(keys + 1) / static_cast<double>(manifest.keys + 1), "the backup");
-  });
-  if (checksum != manifest.data_checksum) throw DamagedFile(plan.backup.data().name, "it does not match its manifest");
+Replayed replay_files(ObjectStore& store, const RecoveryPlan& plan, const ChangeSink& sink,
+                      const FrameObserver& observe, const Progress& progress) {
+  const std::vector<FeedCut::Start> starts = replay_backup(store, plan.backup, sink, observe, progress);
+  if (plan.until_ms == 0) return {};
+  ArchiveReplay archive(starts, plan.until_ms, sink);
   size_t segments = 0;
-  while (segments < plan.segments.size() && reached_by_all(shards) < plan.until_ms) {
-    read_frames(store, plan.segments[segments].object(), [&](const Frame& frame) {
-      if (frame.shard < shards.size()) shards[frame.shard].take(frame, plan.until_ms);
-      observe(frame, true);
-    });
-    progress(static_cast<double>(++segments) / static_cast<double>(plan.segments.size()), "the archive");
+  bool reached = false;
+  try {
+    while (segments < plan.segments.size() && archive.needs_segment()) {
+      reached = archive.reached_ms() >= plan.until_ms;
+      read_frames(store, plan.segments[segments].object(), [&](const Frame& frame) {
+        archive.add(frame);
+        observe(frame, true);
+      });
+      archive.pass_changes();
+      progress(static_cast<double>(++segments) / static_cast<double>(plan.segments.size()), "the archive");
+    }
+  } catch (const DamagedFile&) {
+    if (!reached) throw;  // otherwise the segment was read only for a missing commit
   }
-  if (const int64_t reached_ms = reached_by_all(shards); reached_ms < plan.until_ms) {
-    throw std::runtime_error("the archive has a gap after " + time_text(reached_ms) + ", so backup " + plan.backup.id +
-                             " cannot reach " + time_text(plan.until_ms));
+  if (archive.reached_ms() < plan.until_ms) {
+    throw std::runtime_error("the archive has a gap after " + time_text(archive.reached_ms()) + ", so backup " +
+                             plan.backup.id + " cannot reach " + time_text(plan.until_ms));
   }
-  return segments;
+  return {segments, archive.finish()};
 }
 
 // A flush that began shortly before the plan's end may reach further shards in later segments.
@@ -133,14 +175,15 @@ Rehearsal rehearse(ObjectStore& store, const RecoveryPlan& plan, const Progress&
     if (!with_archive) with_archive = result.after_backup;
     with_archive->add_archive_frame(frame);
   };
-  const size_t segments = replay_files(store, plan, sink, observe, progress);
+  const Replayed replayed = replay_files(store, plan, sink, observe, progress);
+  result.until_ms = replayed.until_ms;
   if (!with_archive) {
     result.inside = result.after_backup.unfinished();
     return result;
   }
-  look_ahead(store, plan, segments, *with_archive);
+  look_ahead(store, plan, replayed.segments, *with_archive);
   for (const FlushSpan& span : with_archive->spans()) {
-    if (span.contains(plan.until_ms)) result.inside = span;
+    if (span.contains(result.until_ms)) result.inside = span;
   }
   return result;
 }

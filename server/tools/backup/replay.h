@@ -1,4 +1,5 @@
-// Reads a backup, and then the archive up to a point in time. Throws at damage and at gaps.
+// Reads a backup, and then the archive up to a point in time. The result has no part of a transaction without the
+// others. Throws at damage and at gaps.
 #pragma once
 
 #include "server/tools/backup/catalog.h"
@@ -16,7 +17,7 @@ struct RecoveryPlan {
 // `id` and `until` are the command line's, and may be empty.
 RecoveryPlan plan_recovery(const Catalog& catalog, const std::string& id, const std::string& until);
 
-// Gets a source shard's changes in order. The time of a snapshot's changes is 0.
+// Gets a source shard's changes in order. The time is 0 for a snapshot and for an early commit.
 using ChangeSink = std::function<void(ShardId shard, int64_t time_ms, std::string_view changes)>;
 
 void replay(ObjectStore& store, const RecoveryPlan& plan, const ChangeSink& sink, const Progress& progress);
@@ -24,6 +25,7 @@ void replay(ObjectStore& store, const RecoveryPlan& plan, const ChangeSink& sink
 struct Rehearsal {
   FlushTracker after_backup;        // has seen the backup's frames, and no segment
   std::optional<FlushSpan> inside;  // the flush or restore that the plan ends in
+  int64_t until_ms = 0;             // the plan's, or an earlier time that keeps a transaction whole
 };
 
 // Reads all that replay() would, and changes nothing.

@@ -77,6 +77,10 @@ std::string describe_span(const FlushSpan& span) {
                            (ends ? ", or " + time_text(span.last_ms + 1) + " for the state after it" : ""));
 }
 
+void add_warning(PreparedRestore& prepared, const std::string& sentence) {
+  prepared.warning += (prepared.warning.empty() ? "" : " ") + sentence;
+}
+
 // Returns the flush or restore that the plan ends in.
 std::optional<FlushSpan> verify_and_measure(ObjectStore& store, bool needs_size, PreparedRestore& prepared,
                                             const Progress& progress) {
@@ -89,6 +93,7 @@ std::optional<FlushSpan> verify_and_measure(ObjectStore& store, bool needs_size,
   const Rehearsal rehearsal = rehearse(store, prepared.plan, restore_phase(progress, "verifying "), measure);
   prepared.size = size.finish();
   prepared.held_ttls = held.count();
+  prepared.time_ms = std::max(rehearsal.until_ms, prepared.plan.backup.manifest.finished_ms);
   return rehearsal.inside;
 }
 
@@ -125,10 +130,14 @@ PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& re
     prepared = {plan_recovery(catalog, request.id, time_text(span->first_ms)),
                 "The archive ends inside " + describe_span(*span) + ", so this is the state before it."};
   }
+  if (prepared.time_ms < prepared.plan.until_ms && request.until != "latest") {
+    add_warning(prepared, "The state is " + std::to_string(prepared.plan.until_ms - prepared.time_ms) +
+                              " ms older than requested, so that it has no half of a transaction across shards.");
+  }
   if (prepared.held_ttls > 0) {
-    prepared.warning += (prepared.warning.empty() ? "" : " ") + std::to_string(prepared.held_ttls) +
-                        " keys have TTLs that an unfinished import was holding, so they do not expire. Run "
-                        "`capstan-admin import --finish --force` to restore the TTLs.";
+    add_warning(prepared, std::to_string(prepared.held_ttls) +
+                              " keys have TTLs that an unfinished import was holding, so they do not expire. Run "
+                              "`capstan-admin import --finish --force` to restore the TTLs.");
   }
   if (!request.replace) require_empty(target);  // clients may have written meanwhile
   prepared.staged = prepare_staging(target) && holds_data(target);

@@ -3,6 +3,7 @@
 #include <map>
 #include <random>
 
+#include "server/backup/format/part_marks.h"
 #include "server/backup/load_marks.h"
 #include "server/tools/backup/interrupt.h"
 
@@ -87,7 +88,8 @@ void ShardLoader::add(std::string_view changes, SlotRange slots) {
   Erasure erasure{0, slots};  // of consecutive clears
   Decoder in(changes);
   for (Change change; change.decode(in);) {
-    if (is_mark(change, kStartOfLoad) || is_mark(change, kEndOfLoad)) continue;  // the target makes its own
+    // Marks describe the source's feed. The target makes its own.
+    if (is_mark(change, kStartOfLoad) || is_mark(change, kEndOfLoad) || is_part_mark(change)) continue;
     if (holds_code(change.database)) {
       // All source shards have the same code, so one of them is followed.
       if (slots.first == slots_.first) change.encode(queued_);

@@ -16,6 +16,9 @@ constexpr int64_t kIdleCommitMs = 1000;  // keeps the reported lag current
 constexpr int64_t kIdleStageMs = 10'000;
 constexpr size_t kStagedBatchBytes = 256 << 10;
 constexpr std::chrono::milliseconds kStandbyPollInterval(20);
+// A shard's stored cursors end with its early commits: this byte, a feed's index and a transaction's ID for each.
+// The further cursors of a source with more shards would begin with the size of a clock instead.
+constexpr uint8_t kEarlyCommitTag = 0;
 
 // The standby's keys cannot be read, so the copy has to begin again.
 struct DamagedStandby : std::exception {};
@@ -37,18 +40,43 @@ StandbyStatus settled_status(FeedClient& target, ShardId shard) try {
       "the target runs an older release, which cannot follow this link safely; upgrade all its nodes first");
 }
 
-// The transactions that empty a database, or start a load such as an import.
+// Whether the changes empty a database, or start a load such as an import.
+bool is_flush(std::string_view changes) {
+  Decoder in(changes);
+  for (Change change; change.decode(in);) {
+    if ((change.type == Change::Type::kClear && !holds_code(change.database)) || is_mark(change, kStartOfLoad))
+      return true;
+  }
+  return false;
+}
+
 uint64_t count_flushes(const Frame& frame) {
   uint64_t flushes = 0;
-  Decoder transactions(frame.transactions);
-  for (Transaction transaction; transaction.decode(transactions);) {
-    Decoder in(transaction.changes);
-    bool found = false;
-    for (Change change; !found && change.decode(in);)
-      found = (change.type == Change::Type::kClear && !holds_code(change.database)) || is_mark(change, kStartOfLoad);
-    flushes += found;
-  }
+  Decoder in(frame.transactions);
+  for (Transaction transaction; transaction.decode(in);) flushes += is_flush(transaction.changes);
   return flushes;
+}
+
+// Whether the changes write keys both inside and outside the slots.
+bool straddles(std::string_view changes, SlotRange slots) {
+  bool inside = false;
+  bool outside = false;
+  Decoder in(changes);
+  for (Change change; !(inside && outside) && change.decode(in);) {
+    if (!holds_code(change.database)) (change.affects(slots) ? inside : outside) = true;
+  }
+  return inside && outside;
+}
+
+// Whether a transaction of the frame has a part in another feed: at another source shard, or for other slots.
+bool spans_feeds(const Frame& frame, SlotRange slots, SlotRange source_slots) {
+  Decoder in(frame.transactions);
+  for (Transaction transaction; transaction.decode(in);) {
+    const std::optional<PartMark> mark = PartMark::of(transaction.changes);
+    if (mark && mark->step == PartMark::Step::kDecision) return true;
+    if (slots != source_slots && straddles(transaction.changes, slots)) return true;
+  }
+  return false;
 }
 
 }  // namespace
@@ -88,6 +116,9 @@ StandbyLink::StandbyLink(FeedClient& source, FeedClient& target, const ReadOptio
   }
   for (const Overlap& overlap : overlaps(source.slot_table(), target.slot_table()))
     shards_[overlap.target].feeds.push_back({overlap});
+  for (TargetShard& shard : shards_) {
+    for (Feed& feed : shard.feeds) feeds_.push_back(&feed);
+  }
 }
 
 // --- the standby's state
@@ -109,6 +140,7 @@ void StandbyLink::load_state() {
   for (ShardId id = 0; id < shards_.size(); ++id) {
     const StandbyStatus status = status_of(id);
     shards_[id].loader.adopt(status.target);
+    shards_[id].weak_records = status.state.weak_records;
     load_cursors(shards_[id], status.target.cursors, status.target.source_time_ms);
     for (Feed& feed : shards_[id].feeds) {
       feed.origin = feed.cursor.clock;
@@ -120,12 +152,13 @@ void StandbyLink::load_state() {
   }
   copy_ = resumed.value_or(0);
   caught_up_ms_ = 0;
-  if (copy_ == 0) return;
+  joint_since_ms_.reset();
+  if (copy_ == 0) return start_cut(FeedCut::From::kCut);
   log_("resuming the new copy");
+  cut_.reset();
   needs_copy_ = false;
   for (ShardId id = 0; id < shards_.size(); ++id) {
     TargetShard& shard = shards_[id];
-    shard.weak_records = status_of(id).state.weak_records;
     if (shard.loader.state().loading) continue;
     shard.loader.reset(copy_);
     shard.weak_records = staged[id].weak_records;
@@ -141,17 +174,36 @@ void StandbyLink::load_cursors(TargetShard& shard, const std::string& cursors, i
     feed.behind = true;
     feed.flushes = 0;
     feed.diff.reset();
+    feed.early.clear();
+  }
+  while (in.remaining() > 0) {
+    const bool is_early_commit = in.u8() == kEarlyCommitTag;
+    const uint64_t feed = in.varint();
+    const std::string_view id = in.bytes();
+    if (!is_early_commit || feed >= shard.feeds.size()) in.fail();
+    if (in.ok()) shard.feeds[feed].early.emplace(id, "");
   }
   if (!in.done()) throw std::runtime_error("the source is a different cluster than before");
 }
 
-void StandbyLink::store(TargetShard& shard, CopyPhase phase) {
+std::string StandbyLink::cursors_of(const TargetShard& shard) {
   std::string cursors;
-  int64_t time_ms = INT64_MAX;
-  for (const Feed& feed : shard.feeds) {
-    cursors += to_bytes(feed.cursor);
-    time_ms = std::min(time_ms, feed.time_ms);
+  Encoder out(cursors);
+  for (const Feed& feed : shard.feeds) feed.cursor.encode(out);
+  for (size_t feed = 0; feed < shard.feeds.size(); ++feed) {
+    for (const auto& [id, changes] : shard.feeds[feed].early) {
+      out.u8(kEarlyCommitTag);
+      out.varint(feed);
+      out.bytes(id);
+    }
   }
+  return cursors;
+}
+
+void StandbyLink::store(TargetShard& shard, CopyPhase phase) {
+  const std::string cursors = cursors_of(shard);
+  int64_t time_ms = INT64_MAX;
+  for (const Feed& feed : shard.feeds) time_ms = std::min(time_ms, feed.time_ms);
   if (shard.loader.is_staging()) {
     const bool resumable = !shard.damaged && !shard.loader.state().loading;
     shard.loader.stage({.phase = phase, .resumable = resumable, .weak_records = shard.weak_records}, time_ms, cursors);
@@ -180,12 +232,12 @@ int64_t StandbyLink::reached_ms() const {
 
 // --- frames
 
-std::optional<Frame> StandbyLink::read(Feed& feed) try {
-  Frame frame = source_.read(feed.overlap.source, feed.cursor, feed.overlap.slots);
+std::optional<Frame> StandbyLink::read(Feed& feed, const FeedCursor& cursor) try {
+  Frame frame = source_.read(feed.overlap.source, cursor, feed.overlap.slots);
+  feed.behind = !frame.caught_up || frame.next.snapshot.has_value();
   // The source checks this only for a cursor that has a clock.
   const auto is_known = [&](const Dot& dot) { return frame.next.clock[dot.log] != 0; };
-  if (feed.cursor.clock.empty() && !feed.origin.empty() &&
-      std::none_of(feed.origin.begin(), feed.origin.end(), is_known))
+  if (cursor.clock.empty() && !feed.origin.empty() && std::none_of(feed.origin.begin(), feed.origin.end(), is_known))
     throw std::runtime_error("the source is a different cluster than before");
   return frame;
 } catch (const FeedGap& gap) {
@@ -215,14 +267,16 @@ void StandbyLink::load(TargetShard& shard, Feed& feed, const Frame& frame) {
   if (feed.cursor.snapshot) add_snapshot(shard, feed, frame);
   feed.cursor = frame.next;
   feed.time_ms = std::max(feed.time_ms, frame.time_ms);
-  feed.behind = !frame.caught_up || frame.next.snapshot.has_value();
-  // Few large staged batches are quicker to install. A loading shard stores its cursors with the keys that it erases.
+}
+
+// Few large staged batches are quicker to install. A loading shard stores its cursors with the keys that it erases.
+void StandbyLink::store_if_due(TargetShard& shard) {
+  const ShardLoader& loader = shard.loader;
   const int64_t idle_ms = monotonic_ms() - shard.committed_ms;
   const bool due = loader.is_staging()
                        ? loader.queued_bytes() >= kStagedBatchBytes || idle_ms >= kIdleStageMs
                        : loader.queued_bytes() > 0 || loader.state().loading || idle_ms >= kIdleCommitMs;
   if (due) store(shard);
-  options_.pause_after(frame);
 }
 
 // Keys that the standby already has are left out. The staged transactions may touch such a key, but they end with the
@@ -248,37 +302,78 @@ void StandbyLink::add_snapshot(TargetShard& shard, Feed& feed, const Frame& fram
 
 // --- following
 
-std::optional<Frame> StandbyLink::read_while_following(Feed& feed) {
-  std::optional<Frame> frame = read(feed);
-  const bool is_one_record = shards_.size() == 1 && shards_[0].feeds.size() == 1 && frame && frame->caught_up;
-  needs_copy_ |= frame && !is_one_record && count_flushes(*frame) > 0;
-  return frame;
+void StandbyLink::start_cut(FeedCut::From from) {
+  std::vector<FeedCut::Start> starts;
+  for (Feed* const feed : feeds_) {
+    if (from == FeedCut::From::kAnywhere) feed->early.clear();  // the copy has gone past them
+    starts.push_back({feed->overlap.source, feed->cursor, feed->time_ms, feed->early});
+  }
+  cut_.emplace(starts, from);
 }
 
 // All feeds are read before any is applied, so that a gap in one does not leave it behind the others.
-bool StandbyLink::follow() {
-  constexpr size_t kMaxHeldBytes = 64 << 20;
-  std::deque<std::optional<Frame>> frames;
-  size_t bytes = 0;
-  for (TargetShard& shard : shards_) {
-    for (Feed& feed : shard.feeds) {
-      std::optional<Frame>& frame = frames.emplace_back(read_while_following(feed));
-      if (bytes > kMaxHeldBytes) frame.reset();
-      if (frame) bytes += frame->transactions.size();
-    }
+std::vector<Frame> StandbyLink::advance_cut() {
+  read_a_load_ = false;
+  for (size_t i = 0; i < feeds_.size(); ++i) {
+    const std::optional<Frame> frame = cut_->wants_frame(i) ? read(*feeds_[i], cut_->next_read(i)) : std::nullopt;
+    if (!frame) continue;
+    cut_->add(i, *frame);
+    read_a_load_ |= is_copying() && starts_a_load(frame->transactions);
   }
-  bool more = false;
-  for (TargetShard& shard : shards_) {
-    for (Feed& feed : shard.feeds) {
-      if (!frames.front() && !needs_copy_) frames.front() = read_while_following(feed);
-      if (needs_copy_) return true;
-      load(shard, feed, *frames.front());
-      frames.pop_front();
-      more |= feed.behind;
-    }
+  cut_->advance();
+  std::vector<Frame> frames;
+  for (size_t i = 0; i < feeds_.size(); ++i) {
+    const Frame& frame = frames.emplace_back(cut_->take(i));
+    const uint64_t flushes = count_flushes(frame);
+    feeds_[i]->flushes += flushes;
+    const bool flushes_early =
+        std::ranges::any_of(cut_->early_commits(i), [](const auto& early) { return is_flush(early.second); });
+    const bool is_one_record = feeds_.size() == 1 && frame.caught_up;
+    needs_copy_ |= !is_copying() && !is_one_record && (flushes > 0 || flushes_early);
   }
-  return more;
+  return frames;
 }
+
+// Returns whether the frames must be applied in one step, and begins a joint copy unless one record can do that.
+bool StandbyLink::join_if_needed(const std::vector<Frame>& frames) {
+  constexpr size_t kMaxRecordBytes = 8 << 20;
+  if (copy_ != 0) return false;
+  bool spans = false;
+  size_t bytes = 0;
+  for (size_t i = 0; i < feeds_.size(); ++i) {
+    const Overlap& overlap = feeds_[i]->overlap;
+    spans = spans || spans_feeds(frames[i], overlap.slots, source_.slot_table().slots_of(overlap.source));
+    bytes += frames[i].transactions.size();
+  }
+  if (cut_->is_whole() && (!spans || (shards_.size() == 1 && bytes <= kMaxRecordBytes))) return spans;
+  copy_ = random_identity();
+  joint_since_ms_ = monotonic_ms();
+  for (TargetShard& shard : shards_) shard.loader.reset(copy_);
+  return false;
+}
+
+bool StandbyLink::follow() {
+  const std::vector<Frame> frames = advance_cut();
+  if (needs_copy_) return true;
+  const bool in_one_record = join_if_needed(frames);
+  for (size_t i = 0; i < feeds_.size(); ++i) {
+    Feed& feed = *feeds_[i];
+    TargetShard& shard = shards_[feed.overlap.target];
+    load(shard, feed, frames[i]);
+    // A weak write before an early commit may have overwritten it.
+    if (!frames[i].transactions.empty() || feed.early != cut_->early_commits(i)) {
+      feed.early = cut_->early_commits(i);
+      for (const auto& [id, changes] : feed.early) shard.loader.add(changes, feed.overlap.slots);
+    }
+    if (!in_one_record) store_if_due(shard);
+  }
+  if (in_one_record) store(shards_[0]);
+  if (copy_ == 0 || !copy_is_consistent()) return is_behind();
+  install_copy();
+  return true;
+}
+
+bool StandbyLink::is_behind() const { return std::ranges::any_of(feeds_, &Feed::behind); }
 
 // --- copying
 
@@ -288,6 +383,8 @@ void StandbyLink::begin_copy() {
   copy_ = random_identity();
   needs_copy_ = false;
   caught_up_ms_ = 0;
+  cut_.reset();
+  joint_since_ms_.reset();
   for (ShardId id = 0; id < shards_.size(); ++id) {
     TargetShard& shard = shards_[id];
     const TargetState& visible = shard.loader.state();
@@ -307,35 +404,31 @@ void StandbyLink::begin_copy() {
 }
 
 bool StandbyLink::copy() try {
-  bool more = false;
-  for (TargetShard& shard : shards_) {
-    for (Feed& feed : shard.feeds) {
-      const std::optional<Frame> frame = read(feed);
-      if (!frame) continue;
-      feed.flushes += count_flushes(*frame);
-      load(shard, feed, *frame);
-      more |= feed.behind;
-    }
+  for (Feed* const feed : feeds_) {
+    const std::optional<Frame> frame = read(*feed, feed->cursor);
+    if (!frame) continue;
+    feed->flushes += count_flushes(*frame);
+    TargetShard& shard = shards_[feed->overlap.target];
+    load(shard, *feed, *frame);
+    store_if_due(shard);
+    options_.pause_after(*frame);
   }
-  if (needs_copy_ || !copy_is_consistent()) return more || needs_copy_;
-  install_copy();
+  if (!needs_copy_ && !is_behind()) start_cut(FeedCut::From::kAnywhere);
   return true;
 } catch (const DamagedStandby&) {
   return true;
 }
 
-// A FLUSHALL reaches the source's shards at slightly different times. It may also have been meant for only some.
+// A FLUSHALL may reach the source's shards at slightly different times. It may also have been meant for only some.
 bool StandbyLink::copy_is_consistent() {
   constexpr int64_t kFlushSkewMs = 1000;
-  bool flushed_alike = true;
-  for (const TargetShard& shard : shards_) {
-    for (const Feed& feed : shard.feeds) {
-      if (feed.behind) return false;
-      flushed_alike &= feed.flushes == shards_[0].feeds[0].flushes;
-    }
-  }
+  constexpr int64_t kLongestJointCopyMs = 500;
+  if (!cut_->is_whole()) return false;
+  if (joint_since_ms_) return !is_behind() || monotonic_ms() - *joint_since_ms_ >= kLongestJointCopyMs;
+  if (is_behind() || read_a_load_) return false;
+  const auto is_flushed_alike = [this](const Feed* feed) { return feed->flushes == feeds_[0]->flushes; };
   if (caught_up_ms_ == 0) caught_up_ms_ = monotonic_ms();
-  return flushed_alike || monotonic_ms() - caught_up_ms_ >= kFlushSkewMs;
+  return std::ranges::all_of(feeds_, is_flushed_alike) || monotonic_ms() - caught_up_ms_ >= kFlushSkewMs;
 }
 
 // Shard 0 comes last, because its record decides for all.
@@ -346,12 +439,12 @@ void StandbyLink::install_copy() {
     shards_[id].damaged = false;
   }
   while (status_of(0).state.copy.is_handed_over()) interruptible_sleep(kStandbyPollInterval);
-  const std::string old_cursors = shards_[0].loader.state().cursors;
-  const bool was_loading = shards_[0].loader.state().loading;
+  const std::string new_cursors = cursors_of(shards_[0]);
+  const bool was_joint = joint_since_ms_.has_value();
   load_state();
-  if (needs_copy_ || (!was_loading && shards_[0].loader.state().cursors == old_cursors))
+  if (needs_copy_ || shards_[0].loader.state().cursors != new_cursors)
     return log_("the standby has lost a part of the new copy; starting again");
-  for (size_t id = 0; id < shards_.size(); ++id) log_("shard " + std::to_string(id) + " is following");
+  for (size_t id = 0; id < shards_.size() && !was_joint; ++id) log_("shard " + std::to_string(id) + " is following");
 }
 
 void StandbyLink::run() try {
@@ -362,7 +455,7 @@ void StandbyLink::run() try {
     subscription_.renew_if_due(reached_ms());
     inspect_target();
     if (needs_copy_) begin_copy();
-    const bool more = copy_ != 0 ? copy() : follow();
+    const bool more = cut_ ? follow() : copy();
     if (!more) interruptible_sleep(kStandbyPollInterval);
   }
 } catch (const std::runtime_error& error) {

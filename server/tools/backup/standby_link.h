@@ -3,8 +3,11 @@
 // While it follows, the link applies every frame at once. Whatever takes several records or shards to become consistent
 // (a gap, a FLUSHALL, a restore of the source) is a copy instead: the link stages it on all shards, and the servers
 // install it (docs/standby.md, "How it works"). Only a shard that is still loading takes a copy directly.
+// A transaction with keys in several of the standby's shards needs a copy too. Such a *joint copy* holds only the next
+// changes, and does not wait for the link to catch up. The standby's visible data is always a whole cut (feed_cut.h).
 #pragma once
 
+#include "server/tools/backup/feed_cut.h"
 #include "server/tools/backup/shard_loader.h"
 #include "server/tools/backup/snapshot_diff.h"
 
@@ -23,18 +26,19 @@ class StandbyLink {
   // Throws if the target has been promoted, or has another loader.
   void check_target() { status_of(0); }
   // The source's next changes lead through incomplete states.
-  void note_loading_source() { needs_copy_ |= copy_ == 0; }
+  void note_loading_source() { needs_copy_ |= !is_copying(); }
   void unsubscribe() { subscription_.try_cancel(); }
 
  private:
   struct Feed {
     Overlap overlap;
-    FeedCursor cursor;
+    FeedCursor cursor;   // of the changes that the loader has
+    EarlyCommits early;  // likewise
     int64_t time_ms = 0;
     Clock origin;                 // of the shard's visible data
     bool needs_snapshot = false;  // the changes from `origin` on do not suffice
-    // During a copy.
     bool behind = true;
+    // During a copy.
     uint64_t flushes = 0;
     std::unique_ptr<SnapshotDiff> diff;
   };
@@ -49,18 +53,25 @@ class StandbyLink {
   StandbyStatus status_of(ShardId shard);
   void load_state();
   static void load_cursors(TargetShard& shard, const std::string& cursors, int64_t time_ms);
+  static std::string cursors_of(const TargetShard& shard);
   void store(TargetShard& shard, StagedCopy::Phase phase = StagedCopy::Phase::kStaging);
+  void store_if_due(TargetShard& shard);
   // Returns nullopt after a gap.
-  std::optional<Frame> read(Feed& feed);
+  std::optional<Frame> read(Feed& feed, const FeedCursor& cursor);
   [[noreturn]] void refuse_source(const std::string& reason);
   void load(TargetShard& shard, Feed& feed, const Frame& frame);
   void add_snapshot(TargetShard& shard, Feed& feed, const Frame& frame);
   void inspect_target();
 
-  // These two read every feed once, and return whether more is waiting.
+  // These two read every feed once, and return whether more is waiting. A copy needs the second until it has caught up.
   bool follow();
   bool copy();
-  std::optional<Frame> read_while_following(Feed& feed);
+  void start_cut(FeedCut::From from);
+  // Returns a frame for each feed.
+  std::vector<Frame> advance_cut();
+  bool join_if_needed(const std::vector<Frame>& frames);
+  bool is_behind() const;
+  bool is_copying() const { return copy_ != 0 && !joint_since_ms_; }
   void begin_copy();
   bool copy_is_consistent();
   void install_copy();
@@ -73,9 +84,13 @@ class StandbyLink {
   const std::string target_name_;
   Subscription subscription_;
   std::vector<TargetShard> shards_;
-  uint64_t copy_ = 0;         // 0: following
-  bool needs_copy_ = false;   // a new one, also if one is under way
-  int64_t caught_up_ms_ = 0;  // when all feeds of the copy first were
+  std::vector<Feed*> feeds_;  // of all shards, in the order that cut_ has
+  std::optional<FeedCut> cut_;
+  std::optional<int64_t> joint_since_ms_;  // only during a joint copy
+  uint64_t copy_ = 0;                      // 0: following
+  bool needs_copy_ = false;                // a new one, also if one is under way
+  int64_t caught_up_ms_ = 0;               // when all feeds of the copy first were
+  bool read_a_load_ = false;               // in the last round; other feeds may have been read before that load
   int64_t inspected_ms_ = 0;
 };
 

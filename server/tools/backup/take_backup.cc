@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/clock.h"
+#include "server/tools/backup/feed_cut.h"
 #include "server/tools/backup/flush_tracker.h"
 #include "server/tools/backup/interrupt.h"
 #include "server/tools/backup/ownership.h"
@@ -21,6 +22,23 @@ std::string choose_backup_id(const Catalog& catalog) {
   return id;
 }
 
+// A standby may install copies all the time. The FlushTracker must see each on all shards or on none.
+std::vector<FeedCursor> first_cursors(FeedClient& source) {
+  std::vector<FeedCursor> cursors(source.shards());
+  const auto read_round = [&] {
+    bool quiet = true;
+    for (ShardId shard = 0; shard < source.shards(); ++shard) {
+      const Frame frame = source.read(shard, cursors[shard]);
+      quiet &= !cursors[shard].clock.empty() && frame.caught_up && !starts_a_load(frame.transactions);
+      cursors[shard] = frame.next;
+    }
+    return quiet;
+  };
+  for (bool aligned = source.status(0).target.role != TargetState::Role::kStandby; !aligned;) aligned = read_round();
+  for (FeedCursor& cursor : cursors) cursor.snapshot.emplace();
+  return cursors;
+}
+
 class BackupWriter {
  public:
   BackupWriter(FeedClient& source, const Catalog& catalog)
@@ -28,13 +46,15 @@ class BackupWriter {
         store_(catalog.store()),
         backup_{.id = choose_backup_id(catalog), .manifest = {source.shards()}, .generation = catalog.generation()},
         file_(store_.create(backup_.data().name)),
-        cursors_(source.shards(), FeedCursor{{}, SnapshotPosition()}) {}
+        cursors_(first_cursors(source)) {}
 
   bool has_all_keys() const {
     return std::none_of(cursors_.begin(), cursors_.end(), [](const auto& each) { return each.snapshot.has_value(); });
   }
   // Whether a flush has cleared some of the shards, and not yet the others.
   bool is_inside_flush() const { return flushes_.unfinished().has_value(); }
+  // Whether the backup has all keys, and no part of a transaction without the others.
+  bool is_whole() const { return cut_ && cut_->is_whole(); }
   uint64_t keys() const { return backup_.manifest.keys; }
 
   // Reads one frame of each shard. Finished shards keep following their changes, so that all end at about the same
@@ -44,20 +64,33 @@ class BackupWriter {
     int64_t reached_ms = INT64_MAX;
     for (ShardId shard = 0; shard < source_.shards(); ++shard) {
       const Frame frame = source_.read(shard, cursors_[shard]);
-      cursors_[shard] = frame.next;
-      flushes_.add_backup_frame(frame);
-      encoder_.add(frame);
-      write_blocks();
-      manifest.keys += frame.snapshot_keys;
-      manifest.finished_ms = std::max(manifest.finished_ms, frame.time_ms);
+      write_frame(frame);
       reached_ms = std::min(reached_ms, frame.time_ms);
       options.pause_after(frame);
     }
     if (manifest.started_ms == 0) manifest.started_ms = reached_ms;
+    if (has_all_keys()) start_cut();
     return reached_ms;
   }
 
+  // As copy_round(), but writes only the changes that enter the cut. Precondition: has_all_keys().
+  int64_t cut_round() {
+    for (ShardId shard = 0; shard < source_.shards(); ++shard) {
+      if (cut_->wants_frame(shard)) cut_->add(shard, source_.read(shard, cut_->next_read(shard)));
+    }
+    cut_->advance();
+    int64_t reached_ms = INT64_MAX;
+    for (ShardId shard = 0; shard < source_.shards(); ++shard) {
+      const Frame frame = cut_->take(shard);
+      write_frame(frame);
+      reached_ms = std::min(reached_ms, frame.time_ms);
+    }
+    return reached_ms;
+  }
+
+  // Precondition: is_whole().
   Backup commit() {
+    write_early_commits();
     if (!flushes_.may_have_keys()) backup_.manifest.keys = 0;  // a flush has deleted the keys that were copied
     backup_.manifest.data_checksum = encoder_.finish();
     write_blocks();
@@ -78,6 +111,29 @@ class BackupWriter {
   }
 
  private:
+  void write_frame(const Frame& frame) {
+    cursors_[frame.shard] = frame.next;
+    flushes_.add_backup_frame(frame);
+    encoder_.add(frame);
+    write_blocks();
+    backup_.manifest.keys += frame.snapshot_keys;
+    backup_.manifest.finished_ms = std::max(backup_.manifest.finished_ms, frame.time_ms);
+  }
+
+  void start_cut() {
+    std::vector<FeedCut::Start> starts;
+    for (ShardId shard = 0; shard < source_.shards(); ++shard) starts.push_back({shard, cursors_[shard]});
+    cut_.emplace(starts, FeedCut::From::kAnywhere);
+  }
+
+  // Each is the snapshot of a frame of its own, so that it does not move the shard's clock.
+  void write_early_commits() {
+    for (ShardId shard = 0; shard < source_.shards(); ++shard) {
+      for (const auto& [id, changes] : cut_->early_commits(shard))
+        write_frame({.shard = shard, .from = cursors_[shard].clock, .next = cursors_[shard], .snapshot = changes});
+    }
+  }
+
   void write_manifest() {
     BlockEncoder manifest;
     manifest.add(backup_.manifest);
@@ -95,17 +151,22 @@ class BackupWriter {
   Backup backup_;
   std::unique_ptr<ObjectWriter> file_;
   BlockEncoder encoder_;
-  std::vector<FeedCursor> cursors_;
+  std::vector<FeedCursor> cursors_;  // of the frames written
+  std::optional<FeedCut> cut_;       // once it has all keys
   FlushTracker flushes_;
 };
 
-// The time limit is for clients that keep flushing single nodes. Readers of such a backup see that it is partial.
-void outlast_flush(BackupWriter& writer, Subscription& subscription, const ReadOptions& options) {
+// The time limit is also for clients that keep flushing single nodes. Readers of such a backup see that it is partial.
+void reach_cut(BackupWriter& writer, Subscription& subscription) {
   constexpr std::chrono::milliseconds kPollInterval(20);
   const int64_t deadline_ms = monotonic_ms() + 2 * FlushTracker::kLongestFlushMs;
-  while (writer.is_inside_flush() && monotonic_ms() < deadline_ms) {
-    interruptible_sleep(kPollInterval);
-    subscription.renew_if_due(writer.copy_round(options));
+  for (bool first = true; !writer.is_whole() || writer.is_inside_flush(); first = false) {
+    if (monotonic_ms() >= deadline_ms) {
+      if (writer.is_whole()) return;
+      throw TemporaryError("a transaction across shards stays in doubt; see CAPSTAN TRANSACTIONS");
+    }
+    if (!first) interruptible_sleep(kPollInterval);
+    subscription.renew_if_due(writer.cut_round());
   }
 }
 
@@ -129,7 +190,7 @@ Backup take_backup(FeedClient& source, ObjectStore& store, const ReadOptions& op
         const double fraction = static_cast<double>(writer.keys()) / static_cast<double>(total);
         progress(writer.has_all_keys() ? 1 : fraction, attempt == 1 ? "copying" : "copying again after a gap");
       }
-      outlast_flush(writer, subscription, options);
+      reach_cut(writer, subscription);
       return writer.commit();
     } catch (const FeedGap& gap) {
       if (attempt == kAttempts) throw TemporaryError(gap.what() + std::string("; try a larger --buffer-mb"));
