@@ -140,7 +140,10 @@ def test_a_write_that_reaches_some_of_its_shards(context):
     with GoRedis(node.connect()) as client:
         assert client.run(strong(100, "MGET", *keys)) == "CLUSTERDOWN"
         assert client.run(strong(100, "DEL", *unreachable)) == "CLUSTERDOWN"
-        assert client.run(strong(100, "DEL", *keys)) == "UNCERTAIN"
+        assert client.run(strong(100, "DEL", *keys)) == "CLUSTERDOWN", "a transaction has no effect"
+        reachable = [key for key in keys if key not in unreachable]
+        assert node.call("EXISTS", *reachable).value == len(reachable)
+        assert client.run(("CONSISTENCY", "EVENTUAL", "TIMEOUT", 100, "DEL", *keys)) == "UNCERTAIN"
 
 
 def test_hung_replicas_are_reported_before_the_read_timeout(context):

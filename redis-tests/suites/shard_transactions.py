@@ -5,7 +5,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from testbed.bank import Bank, open_accounts
-from testbed.client_ports import REDIRECT, call, cluster_with_ports, hand_over
+from testbed.client_ports import REDIRECT, call, cluster_with_ports, connect, hand_over
 from testbed.cluster import DEADLINE_S, local, strong
 from testbed.harness import info, wait_for
 
@@ -143,6 +143,17 @@ def test_a_repeated_id_takes_effect_once(context):
         assert servers[0].call("MGET", "a", "b").plain() == [b"%d" % number] * 2
 
 
+def test_an_abandoned_id_is_refused_in_all_its_shards(context):
+    node = nodes(context)[0]
+    first, second, third, fourth = (("CONSISTENCY", "STRONG", "ID", "worker", next(serials)) for _ in range(4))
+    assert node.call(*second, "SET", "a", 2).value == b"OK"
+    assert node.call(*first, "MSET", "b", 1, "a", 1).is_error
+    assert node.call("MGET", "b", "a").plain() == [None, b"2"]
+    assert node.call(*fourth, "MSET", "b", 4, "a", 4).value == b"OK"
+    assert node.call(*third, "SET", "a", 3).is_error
+    assert node.call("MGET", "b", "a").plain() == [b"4", b"4"]
+
+
 def test_a_locked_key_waits_and_a_weak_write_is_kept(context):
     first, second, _ = nodes(context)
     first.call("SET", "a", "old")
@@ -239,7 +250,16 @@ def test_the_redirect_port_keeps_the_rules_of_redis_cluster(context):
     leader = shared["cluster"][PREFERRED_LEADERS[0]]
     for command in (["RENAME", "b", "a"], ["WATCH", "b", "a"], ["EVAL", "return redis.call('get', 'a')", 1, "b"]):
         assert call(leader, REDIRECT, *command).value.startswith(b"CROSSSLOT"), command
-    assert b"option of SORT denied" in call(leader, REDIRECT, "SORT", "b", "BY", "w*").value
+    for command in (["COPY", "b", "a"], ["MSETNX", "b", 1, "a", 2], ["BITOP", "OR", "b", "a"], ["LCS", "b", "a"]):
+        assert call(leader, REDIRECT, *command).value.startswith(b"CROSSSLOT"), command
+    with connect(leader, REDIRECT) as client:
+        assert transact(client, ["SET", "{b}x", 1], ["SET", "a", 1]).is_error
+        assert leader.call("EXISTS", "{b}x", "a").value == 0
+        for option in ("BY", "GET"):
+            refused = [client.call("SORT_RO", "b", option, "{%d}w*" % number).is_error for number in range(30)]
+            assert any(refused) and not all(refused), "a hash tag may keep a pattern in the list's shard"
+            for pattern in ("w*", "w*{b}", "{*}w", "{}w*"):
+                assert b"%s option of SORT denied" % option.encode() in client.call("SORT", "b", option, pattern).value
 
 
 def test_a_copy_beyond_the_limit_is_refused(context):
@@ -275,6 +295,20 @@ def test_long_scripts_let_others_work(context):
             done.set()
         assert counting.result() > 1
     assert second.call("SCARD", "a").value == count
+
+
+def test_a_long_script_gets_the_version_that_it_writes(context):
+    """A script pauses after 50 ms at the latest. With locks, it would see only a provisional version."""
+    context.require_capstan()
+    with context.server({**SHARDED, "script-time-limit": "60000"}).connect() as client:
+        busy = "for i = 1, 30000000 do end "
+        put = "return redis.call('kv.put', KEYS[1], 'x')"
+        assert client.call("EVAL", busy + put, 1, "a").value == client.call("VERSION", "a").value
+        replies = transact(client, ["EVAL", busy + "return 1", 1, "a"], ["SET", "a", "y"], ["VERSION", "a"])
+        assert replies.plain()[2] == client.call("VERSION", "a").value
+        elsewhere = busy + "redis.call('kv.put', KEYS[1], 'z') return redis.call('incr', 'b')"
+        assert client.call("EVAL", elsewhere, 1, "a").value == 1
+        assert client.call("MGET", "a", "b").plain() == [b"z", b"1"]
 
 
 def test_a_script_cleans_up_keys_in_every_shard(context):

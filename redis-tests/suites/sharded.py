@@ -1,7 +1,6 @@
 """Several shards on several workers: commands are routed, scattered, gathered and recovered as with one."""
 
-from testbed.client_ports import REDIRECT, connect
-from testbed.harness import durable, free_port, wait_for
+from testbed.harness import durable, wait_for
 from testbed.load import Load
 from testbed.resp import show
 
@@ -33,11 +32,11 @@ test_scan_while_others_write = on_shards(concurrency.test_scan_while_others_writ
 
 
 def test_keys_of_several_shards(context):
-    """The redirect port joins the parts of a command where it can, and answers CROSSSLOT where it must be atomic."""
+    """Commands with keys in several shards answer as Redis does."""
     context.require_capstan()
-    server = context.server({**SHARDED, REDIRECT: free_port()})
+    server = context.server(SHARDED)
     keys = ["key:%d" % number for number in range(100)]
-    with connect(server, REDIRECT) as client:
+    with server.connect() as client:
         assert client.call("MSET", *[word for key in keys for word in (key, key)]).raw == b"+OK\r\n"
         refusal = client.call("MSET", *[word for key in keys for word in (key, "odd")], "one more")
         assert refusal.raw == b"-ERR wrong number of arguments for 'mset' command\r\n", show(refusal)
@@ -48,42 +47,32 @@ def test_keys_of_several_shards(context):
         assert client.call("RANDOMKEY").value.startswith(b"key:")
         assert client.call("DEL", *keys[:30]).value == client.call("UNLINK", *keys[30:60]).value == 30
         assert client.call("DBSIZE").value == 40
-        for command in (
-            ["RENAME", "key:60", "key:61"],
-            ["COPY", "key:60", "key:61"],
-            ["MSETNX", "a", "1", "b", "2", "c", "3"],
-            ["BITOP", "OR", "a", "b", "c"],
-            ["LCS", "key:60", "key:61"],
-            ["WATCH", "a", "b", "c"],
-        ):
-            reply = client.call(*command)
-            assert reply.is_error and reply.value.startswith(b"CROSSSLOT "), show(reply)
+        assert client.call("COPY", "key:60", "key:61", "REPLACE").value == 1
+        assert client.call("LCS", "key:60", "key:61").value == b"key:60"
+        assert client.call("MSETNX", "a", "1", "b", "2", "c", "3").value == 1
+        assert client.call("BITOP", "OR", "a", "b", "c").value == 1
+        assert client.call("WATCH", "a", "b", "c").raw == b"+OK\r\n"
         client.call("MULTI")
         for key in ("a", "b", "c"):
-            assert client.call("SET", key, "1").raw == b"+QUEUED\r\n"
-        assert client.call("EXEC").value.startswith(b"CROSSSLOT "), "a transaction is of one shard"
-        assert client.call("EXISTS", "a", "b", "c").value == 0
+            assert client.call("INCR", key).raw == b"+QUEUED\r\n"
+        assert client.call("EXEC").plain() == [4, 3, 4]
         assert client.call("RENAME", "key:60", "{key:60}2").raw == b"+OK\r\n", "a hash tag keeps keys together"
         assert client.call("FLUSHALL").raw == b"+OK\r\n" and client.call("DBSIZE").value == 0
 
 
-def test_sort_reads_keys_of_its_shard(context):
-    """On the redirect port, a hash tag must keep the keys of SORT's patterns in the shard of what is sorted."""
+def test_sort_reads_keys_of_any_shard(context):
+    """SORT's patterns may name keys of any shard."""
     context.require_capstan()
-    server = context.server({**SHARDED, REDIRECT: free_port()})
-    with connect(server, REDIRECT) as client:
+    server = context.server(SHARDED)
+    with server.connect() as client:
         client.call("RPUSH", "{x}l", "1", "2")
         client.call("MSET", "{x}w1", "5", "{x}w2", "4")
         reply = client.call("SORT", "{x}l", "BY", "{x}w*", "GET", "#", "GET", "{x}w*", "STORE", "{x}d")
         assert reply.value == 4 and client.call("LRANGE", "{x}d", "0", "-1").plain() == [b"2", b"4", b"1", b"5"]
         assert client.call("SORT", "{x}l", "BY", "nosort", "GET", "#").plain() == [b"1", b"2"]
-        tags = ["{%d}w*" % number for number in range(30)]
-        for option in ("BY", "GET"):
-            refused = [client.call("SORT_RO", "{x}l", option, pattern).is_error for pattern in tags]
-            assert any(refused) and not all(refused), "one shard of four is the list's"
-            for pattern in ("w*", "w*{x}", "{*}w", "{}w*"):
-                reply = client.call("SORT", "{x}l", option, pattern)
-                assert reply.is_error and b"%s option of SORT denied" % option.encode() in reply.value, show(reply)
+        for prefix in ["w"] + ["{%d}w" % number for number in range(30)]:
+            client.call("MSET", prefix + "1", "5", prefix + "2", "4")
+            assert client.call("SORT_RO", "{x}l", "BY", prefix + "*", "GET", prefix + "*").plain() == [b"4", b"5"]
 
 
 def test_replies_keep_their_order(context):

@@ -230,6 +230,7 @@ void Executor::span(std::unique_ptr<Task> task) {
     return encode_spans(*task, host_.peers.to_peer(task->reply_to.worker));
   const ClientShard key(*task);
   make_spanning(*task, host_.sink);
+  ++task->conversions;
   if (task->parked_since_ms == 0) task->parked_since_ms = host_.turn.monotonic_now_ms();
   task->elapsed_ns = 0;
   queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());

@@ -106,8 +106,9 @@ struct Task : RequestOrigin {
   std::unique_ptr<TaskTrace> trace;  // if it is sampled
 
   // --- across shards
-  bool spans = false;      // it runs as a transaction with locks, and `shard` is its home
-  bool tentative = false;  // of a blocking command that spans: STRONG ID does not remember that it found nothing
+  bool spans = false;       // it runs as a transaction with locks, and `shard` is its home
+  bool tentative = false;   // of a blocking command that spans: STRONG ID does not remember that it found nothing
+  uint8_t conversions = 0;  // how often its script has started in one shard, and turned out to need a transaction
   // Set for a probe (client/spanning_waits.h): how long its command had waited before.
   std::optional<int64_t> probe_waited_ms;
   // The client's unsettled weak writes, which the transaction has to see. nullptr: not collected.

@@ -44,6 +44,12 @@ Result<Outcome> ScriptEngine::attempt(std::unique_ptr<CommandState>& state, cons
   return outcome;
 }
 
+std::unique_ptr<CommandState> ScriptEngine::restarting_state() {
+  std::unique_ptr<CommandState> state;
+  progress_of(state)->may_pause = false;
+  return state;
+}
+
 Result<Outcome> ScriptEngine::run_if_due(std::unique_ptr<CommandState>& state, const ScriptShard& shard,
                                          absl::FunctionRef<void()> evaluate) {
   const int64_t started_ms = coarse_ms();
@@ -54,12 +60,13 @@ Result<Outcome> ScriptEngine::run_if_due(std::unique_ptr<CommandState>& state, c
   int64_t& used_ms = used_ms_[state != nullptr];
   if (used_ms > slice_ms(0)) return Outcome::kAgain;
 
-  const int64_t time_ms = shard.reach.long_runs ? std::min(slice_ms(0), kFirstSliceMs) : slice_ms(attempts);
+  const bool may_pause = shard.reach.long_runs && (!state || progress_of(state)->may_pause);
+  const int64_t time_ms = may_pause ? std::min(slice_ms(0), kFirstSliceMs) : slice_ms(attempts);
   const Exceeded exceeded = run(shard, {started_ms + time_ms, limits_.memory_bytes}, evaluate);
   used_ms += coarse_ms() - started_ms;
   if (exceeded == Exceeded::kNothing) return Outcome::kDone;
   if (exceeded == Exceeded::kMemory) return script_memory_error();
-  if (exceeded == Exceeded::kInterrupted || shard.reach.long_runs) return Outcome::kSpan;
+  if (exceeded == Exceeded::kInterrupted || may_pause) return Outcome::kSpan;
   note_interruption(progress_of(state), started_ms);
   return Outcome::kAgain;
 }

@@ -38,6 +38,7 @@ class ScriptEngine {
   struct Progress {
     unsigned attempts = 0;
     bool killed = false;
+    bool may_pause = true;  // else it restarts, whatever ScriptReach::long_runs says
     int64_t started_ms = 0;
     std::vector<std::string> function_call;  // the FCALL that was interrupted, if it was one
   };
@@ -56,6 +57,9 @@ class ScriptEngine {
   // with the same `state`, after kSpan it runs a transaction, and an error is ready to be replied.
   Result<Outcome> attempt(std::unique_ptr<CommandState>& state, const ScriptShard& shard,
                           absl::FunctionRef<void()> evaluate);
+
+  // A `state` for attempt() with which a long script restarts instead of pausing.
+  static std::unique_ptr<CommandState> restarting_state();
 
   // --- within attempt()
   scripting::Interpreter& interpreter() { return *interpreter_; }

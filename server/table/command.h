@@ -123,6 +123,7 @@ enum CommandTrait : uint32_t {
   kSetsIfAllNew = 1u << 25,   // it is an MSET if none of its keys exists
   kReadsPatterns = 1u << 28,  // its options BY and GET name keys by a pattern
   kInvokesScript = 1u << 26,  // it may call any command
+  kShowsVersion = 1u << 29,   // in its reply. A transaction with locks knows a new version only at its commit.
 
   // --- transactions
   kBeginsTransaction = 1u << 6,

@@ -37,6 +37,7 @@ bool RequestProgram::run(std::span<const std::unique_ptr<SpanningRequest>> reque
 bool RequestProgram::run_alone(SpanningRequest& request) {
   const Task& task = *request.task;
   const RequestIdentity identity = request_identity(task);
+  if (task.conversions == 1) converted_ = &request;
   if (identity.id != nullptr) {
     const std::optional<bool> fresh = is_new(request, identity);
     if (!fresh || !*fresh) return fresh.has_value();
@@ -62,14 +63,35 @@ std::optional<bool> RequestProgram::is_new(SpanningRequest& request, const Reque
   using Kind = RememberedReplies::Recall::Kind;
   const std::string_view words[] = {kLockKeys.name, identity.id->client};
   host_.add(home_.id(), {.spec = &kLockKeys, .database = kSessionDatabase, .arguments = OwnedArguments(words)});
+  const std::vector<Coordinator::Ticket> claims = claim_id(request, identity);
   host_.deny_oom(false);
   OpenBranch* const home = planner_.flush() ? host_.enter_home() : nullptr;
   if (home == nullptr) return std::nullopt;
   host_.deny_oom((request.task->flags() & kDenyOom) != 0);
   RememberedReplies::Recall recall = RememberedReplies(home->evaluation()).recall(identity);
+  for (const Coordinator::Ticket& claim : claims) {
+    const std::string& reply = host_.result(claim).reply;
+    if (recall.kind == Kind::kNew && reply.size() > 1 && reply[0] == '+') recall = {Kind::kRefused, reply.substr(1)};
+  }
   if (recall.kind == Kind::kRepeated) request.result = std::move(recall.first);
   if (recall.kind == Kind::kRefused) set_error(request.result, recall.error);
   return recall.kind == Kind::kNew;
+}
+
+// Every shard of the request's keys learns the serial. So none of them takes a request that the client has abandoned
+// after a later one, whichever shards are their homes.
+std::vector<Coordinator::Ticket> RequestProgram::claim_id(const SpanningRequest& request,
+                                                          const RequestIdentity& identity) {
+  std::string numbers;
+  Encoder(numbers).u64(identity.id->serial);
+  Encoder(numbers).u64(identity.hash);
+  const std::string_view words[] = {kClaimId.name, identity.id->client, numbers};
+  std::vector<Coordinator::Ticket> claims;
+  for (const ShardId shard : request.shards) {
+    if (shard == home_.id()) continue;
+    claims.push_back(host_.add(shard, {&kClaimId, kSessionDatabase, identity.protocol, false, OwnedArguments(words)}));
+  }
+  return claims;
 }
 
 // The commands' locks are taken in the same round, so that two such transactions do not both hold a shared lock that
@@ -97,9 +119,20 @@ bool RequestProgram::start_commands(const Task& task) {
   task.for_each_command([&](const CommandSpec& spec, Database database, Router::Words words) {
     const PlannedCommand command{&spec, words, database, task.protocol};
     std::string& reply = replies_.emplace_back();
-    running = running && (spec.is(kInvokesScript) ? run_script(task, command, reply) : planner_.start(command, reply));
+    running = running && (spec.is(kInvokesScript) ? run_script(task, command, reply)
+                                                  : may_run(spec) && planner_.start(command, reply));
   });
   return running;
+}
+
+// After a write, a branch can only show a provisional version. A request that is here because its script is long gets
+// the real one from a single evaluation, so it goes back to that. It returns if it needs another shard.
+bool RequestProgram::may_run(const CommandSpec& spec) {
+  has_written_ |= (spec.flags & kWrite) != 0;
+  if (converted_ == nullptr || !has_written_ || !spec.is(kShowsVersion)) return true;
+  converted_->leaves_transaction = true;
+  host_.retry();
+  return false;
 }
 
 void RequestProgram::take_replies(SpanningRequest& request) {
@@ -143,7 +176,7 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
 
 // Any outcome but kDone stops the script.
 Outcome RequestProgram::call_from_script(PausingScript& script, Call& call) {
-  OpenBranch* const home = host_.enter_home();
+  OpenBranch* const home = may_run(*call.spec) ? host_.enter_home() : nullptr;
   if (home == nullptr) return Outcome::kWait;
   call.resolve_rules = &turn_.settings().resolutions;  // the settings may have been replaced during a pause
   const bool at_home = call.confined || router_.only_shard(*call.spec, call.args, home_.id()) == home_.id();

@@ -48,8 +48,10 @@ class RequestProgram {
   bool run_alone(SpanningRequest& request);
   // nullopt: the transaction has failed.
   std::optional<bool> is_new(SpanningRequest& request, const RequestIdentity& identity);
+  std::vector<Coordinator::Ticket> claim_id(const SpanningRequest& request, const RequestIdentity& identity);
   std::optional<bool> watched_keys_unchanged(const Task& task);
   bool start_commands(const Task& task);
+  bool may_run(const CommandSpec& spec);
   bool run_script(const Task& task, const PlannedCommand& command, std::string& reply);
   Outcome call_from_script(PausingScript& script, Call& call);
   void take_replies(SpanningRequest& request);
@@ -60,7 +62,9 @@ class RequestProgram {
   const TransactionHeader& header_;
   const Router router_ = turn_.router();
   CommandPlanner planner_;
-  std::deque<std::string> replies_;  // of the commands that were started, in order
+  std::deque<std::string> replies_;       // of the commands that were started, in order
+  SpanningRequest* converted_ = nullptr;  // the request, if this is its first conversion to a transaction
+  bool has_written_ = false;
 };
 
 // Whether a blocking command that ran without waiting has found nothing.

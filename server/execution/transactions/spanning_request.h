@@ -34,6 +34,8 @@ struct SpanningRequest {
 
   // An earlier attempt has failed with this error, and the next one only stores it for the request's ID.
   std::string error_to_remember;
+  // The attempt has ended so that the request can run without locks (RequestProgram::may_run).
+  bool leaves_transaction = false;
   // Of the last attempt.
   Remembered result;
 };

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "server/execution/forwarding.h"
+#include "server/scripting/script_engine.h"
 #include "server/shard/commands/shard_checks.h"
 #include "server/shard/transactions/participant.h"
 #include "server/table/reply_limit.h"
@@ -156,6 +157,12 @@ void TransactionManager::conclude(std::unique_ptr<SpanningRequest> request, cons
   const Task& task = *request->task;
   const Ending ending = coordinator.ending();
   if (ending == Ending::kCommitted) return reply(std::move(request), coordinator);
+  if (request->leaves_transaction) {
+    request->task->spans = false;
+    request->task->state = ScriptEngine::restarting_state();
+    request->task->parked_since_ms = host_.turn.monotonic_now_ms();
+    return hand_back(std::move(request));
+  }
   // A read writes at most the removal of an expired key.
   if (ending == Ending::kRetry || (ending == Ending::kUncertain && !request->writes && !task.consistency.id))
     return retry(std::move(request));
@@ -209,7 +216,7 @@ void TransactionManager::fail(std::unique_ptr<SpanningRequest> request, std::str
   queues_.answer_came(key);
 }
 
-// The executor takes it to the home shard's next leader.
+// The executor takes it from there, to the home shard's next leader if need be.
 void TransactionManager::hand_back(std::unique_ptr<SpanningRequest> request) {
   const ClientShard key(*request->task);
   queues_.put_back(std::move(request->task), host_.turn.monotonic_now_ms());

@@ -26,7 +26,8 @@ void RememberedReplies::remember(const RequestIdentity& request, Remembered repl
   reply.serial = request.id->serial;
   reply.command = request.hash;
   reply.protocol = request.protocol;
-  evaluation_.strings().set(KeyRef(kSessionDatabase, request.id->client), evaluation_.keep(reply.encode()));
+  const KeyRef key(kSessionDatabase, evaluation_.keep(request.id->client));
+  evaluation_.strings().set(key, evaluation_.keep(reply.encode()));
 }
 
 }  // namespace capstan

@@ -1,5 +1,6 @@
 #include "server/shard/transactions/branch_commands.h"
 
+#include "server/shard/commands/remembered_replies.h"
 #include "server/shard/transactions/key_copy.h"
 
 namespace capstan {
@@ -29,6 +30,17 @@ Outcome sample_for_guest(Call& call) {
   return reply_result(call, copy_key_sample(call.eval(), call.key(1), call.args[2]));
 }
 
+Outcome claim_id(Call& call) {
+  Decoder numbers(call.args[2]);
+  const RequestId id{std::string(call.args[1]), numbers.u64()};
+  const RequestIdentity identity{&id, numbers.u64(), call.writer->protocol()};
+  RememberedReplies replies(call.eval());
+  const RememberedReplies::Recall recall = replies.recall(identity);
+  if (recall.kind == RememberedReplies::Recall::Kind::kNew)
+    replies.remember(identity, {.reply = "-ERR another shard has the reply to the request with this ID\r\n"});
+  return reply_result(call, recall.error);
+}
+
 constexpr CommandSpec branch_row(std::string_view name, int arity, uint32_t flags, CommandFunction run) {
   return {.name = name,
           .arity = arity,
@@ -48,6 +60,7 @@ constexpr CommandSpec kReadDigest = branch_row(" digest", 2, 0, read_digest);
 constexpr CommandSpec kCopyKey = branch_row(" copy", 2, kReadonly, copy_for_guest);
 constexpr CommandSpec kTakeKey = branch_row(" take", 2, kWrite, copy_for_guest);
 constexpr CommandSpec kSampleKey = branch_row(" sample", 3, kWrite, sample_for_guest);
+constexpr CommandSpec kClaimId = branch_row(" claim", 3, kWrite, claim_id);
 
 uint64_t digest_in(std::string_view reply) {
   return reply.starts_with('+') ? Decoder(reply.substr(1)).u64() : UINT64_MAX;
@@ -55,7 +68,8 @@ uint64_t digest_in(std::string_view reply) {
 
 const CommandSpec* find_branch_command(std::string_view name) {
   if (!name.starts_with(' ')) return nullptr;
-  for (const CommandSpec* const spec : {&kLockKeys, &kShareKeys, &kReadDigest, &kCopyKey, &kTakeKey, &kSampleKey}) {
+  for (const CommandSpec* const spec :
+       {&kLockKeys, &kShareKeys, &kReadDigest, &kCopyKey, &kTakeKey, &kSampleKey, &kClaimId}) {
     if (spec->name == name) return spec;
   }
   return nullptr;

@@ -23,7 +23,9 @@ void encode_branch_call(const BranchCall& call, Encoder& out) {
 bool is_valid_call(const BranchCall& call) {
   if (call.spec == nullptr || !arity_fits(*call.spec, call.arguments.words().size())) return false;
   const bool locks_id = call.database == kSessionDatabase && call.spec == &kLockKeys;
-  return (call.database < kUserDatabases || locks_id) && runs_in_branch(*call.spec) &&
+  const bool has_its_database =
+      call.spec == &kClaimId ? call.database == kSessionDatabase : call.database < kUserDatabases || locks_id;
+  return has_its_database && runs_in_branch(*call.spec) &&
          (call.protocol == resp::Protocol::kResp2 || call.protocol == resp::Protocol::kResp3);
 }
 

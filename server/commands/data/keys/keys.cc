@@ -289,6 +289,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "version",
      .arity = 2,
      .flags = kReadonly | kFast | kTrailingLevel,
+     .traits = kShowsVersion,
      .keys = kOneKey,
      .scope = Scope::kShard,
      .run = version,
