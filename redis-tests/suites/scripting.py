@@ -149,7 +149,8 @@ def test_memory_limit(context):
 
 def test_a_restarted_script_takes_effect_once(context):
     """The function runs until it has a subscriber, which needs no key that it has locked."""
-    until = "redis.call('incr', 'runs') while redis.call('publish', 'go', '') == 0 do for i = 1, 1e5 do end end return 1"
+    until = """redis.call('incr', 'runs')
+               while redis.call('publish', 'go', '') == 0 do for i = 1, 1e5 do end end return 1"""
     with limited(time_ms=30000) as client, shared["server"].connect() as other:
         client.call("FUNCTION", "LOAD", library("slow", until))
         for commands in ([["FCALL", "slow", 0]], [["MULTI"], ["INCR", "runs"], ["FCALL", "slow", 0], ["EXEC"]]):

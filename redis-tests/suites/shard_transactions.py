@@ -162,7 +162,8 @@ def test_a_locked_key_waits_and_a_weak_write_is_kept(context):
         wait_until_locked(second, "a")
         wait_until_locked(second, "b")
         for command in (["EXISTS", "a"], ["DEL", "b"], ["MGET", "a", "c"], ["FLUSHALL"]):
-            assert second.call(*strong(30, *command)).value.split()[0] in (b"TRYAGAIN", b"UNCERTAIN"), command
+            reply = second.call(*strong(30, *command))
+            assert reply.is_error and reply.value.split()[0] in (b"TRYAGAIN", b"UNCERTAIN", b"CLUSTERDOWN"), reply
         assert second.call("MSET", "c", 1, "d", 1).value == b"OK"
         assert second.call(*local("SET", "b", "weak")).value == b"OK"
         with second.connect() as waiter:

@@ -14,7 +14,9 @@ using Command = std::vector<std::string_view>;
 
 // The keys "b", "c" and "a" have the slots 3300, 7365 and 15495.
 struct ThreeShards {
-  Result<Router::Route> route(const Command& words) const { return router.route(*find_command(words[0]), words, Router::Reach::kOneShard); }
+  Result<Router::Route> route(const Command& words) const {
+    return router.route(*find_command(words[0]), words, Router::Reach::kOneShard);
+  }
   static std::vector<ShardId> shards_of_parts(const std::vector<Part>& parts) {
     std::vector<ShardId> shards(parts.size());
     std::transform(parts.begin(), parts.end(), shards.begin(), [](const Part& part) { return part.shard; });
