@@ -19,7 +19,7 @@ capstan_tests(lmdb-store rows/row_key_test.cc collections/sequence_test.cc
           keyspace/metadata_test.cc keyspace/rebuilder_test.cc keyspace/record_applier_test.cc
           keyspace/row_cache_test.cc keyspace/row_fetcher_test.cc keyspace/slot_count_test.cc
           keyspace/string_chunks_test.cc
-    BATCH collections/page_test.cc keyspace/keyspace_test.cc)
+    BATCH collections/page_test.cc keyspace/earlier_evaluation_test.cc keyspace/keyspace_test.cc)
 if(CAPSTAN_TESTS)
   add_executable(capstan-journal-bench tools/journal_bench.cc)
   target_link_libraries(capstan-journal-bench PRIVATE capstan-lmdb-store)

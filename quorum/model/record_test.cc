@@ -26,6 +26,7 @@ bool same(const KeyEffect& a, const KeyEffect& b) {
 
 bool same(const Record& a, const Record& b) {
   return a.dot == b.dot && a.hlc == b.hlc && a.context == b.context && a.clears == b.clears && a.retires == b.retires &&
+         a.evaluated == b.evaluated &&
          std::equal(a.keys.begin(), a.keys.end(), b.keys.begin(), b.keys.end(),
                     [](const auto& x, const auto& y) { return same(x, y); });
 }
@@ -78,7 +79,7 @@ BOOST_AUTO_TEST_CASE(records_of_every_kind_come_back_as_they_were) {
     BOOST_REQUIRE(in.done());
     BOOST_REQUIRE_MESSAGE(same(record, reused), "record " << i);
     BOOST_REQUIRE(encoded(reused) == bytes);
-    const bool plain = !record.keys.empty() && record.clears.empty() && !record.retires;
+    const bool plain = !record.keys.empty() && record.clears.empty() && !record.retires && !record.evaluated;
     BOOST_REQUIRE(peek_first_key(bytes) == (plain ? record.keys[0].key : ""));
   }
 }
@@ -163,7 +164,7 @@ BOOST_AUTO_TEST_CASE(random_bytes_never_crash) {
 BOOST_AUTO_TEST_CASE(what_no_writer_writes_is_refused) {
   constexpr uint8_t kOwn = 1, kClears = 2, kRetires = 4, kOneElement = 0x40;
   BOOST_TEST(!decodes(kR, std::string_view("\0\0\0\0\0\0\0\0\0\1\0", 11)));            // number zero
-  refuses(kR, {8, 0});                                                                 // unknown flag
+  refuses(kR, {17, 0});                                                                // unknown flag
   refuses(kR, {kOwn | kClears, 0, 0});                                                 // no database to clear, flag set
   refuses(kR, {kOwn | kClears, 2, 3, 3, 0});                                           // a database twice
   refuses(kR, {kOwn | kClears, 1, kDatabases, 0});                                     // unknown database
@@ -188,6 +189,21 @@ BOOST_AUTO_TEST_CASE(what_no_writer_writes_is_refused) {
   refuses(kR, {kOwn, 1, kOneElement, 1, 'k', 3 | 0x20, 1, 0xff, 0xff, 0xff, 0xff, 0x0f, 1, 'x'});
   // The own context spelled out.
   refuses(kW, {0, 1, 5, 0, 0, 0, 0, 0, 0, 0, 1, 0});
+}
+
+BOOST_AUTO_TEST_CASE(an_earlier_evaluation_is_of_log_r_and_names_writers_in_order) {
+  Record record = one_set("k", "v");
+  const size_t plain_size = encoded(record).size();
+  record.evaluated = {Hlc{9}, {{kW, 0}, {LogId{6}, 2}}};
+  BOOST_TEST(encoded(record).size() == plain_size + 8 + 1 + 9 + 9);
+  BOOST_TEST(decodes(kR, encoded(record)));
+  BOOST_TEST(!decodes(kW, encoded(record)));
+  for (const LogId second : {kW, LogId{4}, kR}) {
+    record.evaluated->seen[1].log = second;
+    BOOST_TEST(!decodes(kR, encoded(record)));
+  }
+  record.evaluated->seen = {{LogId(), 1}};
+  BOOST_TEST(!decodes(kR, encoded(record)));
 }
 
 BOOST_AUTO_TEST_SUITE_END()

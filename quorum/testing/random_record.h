@@ -33,6 +33,7 @@ class RandomRecords {
       if (random_.chance(0.02)) record.clears.push_back(database);
     }
     if (log.agreed() && random_.chance(0.05)) record.retires = Dot{LogId{random_.below(6) + 1}, random_.below(1000)};
+    if (log.agreed() && random_.chance(0.2)) record.evaluated = random_evaluation();
     std::set<std::string_view> names;
     for (uint64_t left = random_.chance(0.1) ? random_.below(40) : random_.below(3); left > 0; --left) {
       const std::string_view name = text(20);
@@ -51,6 +52,14 @@ class RandomRecords {
     const uint64_t most = random_.chance(0.05) ? 400 : longest;
     for (uint64_t left = random_.below(most + 1); left > 0; --left) out += static_cast<char>(random_.next());
     return out;
+  }
+
+  EarlierEvaluation random_evaluation() {
+    EarlierEvaluation evaluated{Hlc{random_.next()}};
+    for (uint64_t writer = 1; writer <= 6; ++writer) {
+      if (random_.chance(0.3)) evaluated.seen.push_back({LogId{writer}, random_.below(random_.chance(0.5) ? 3 : 1000)});
+    }
+    return evaluated;
   }
 
   KeyEffect random_key(std::string_view name, LogId log) {

@@ -58,6 +58,15 @@ Record record_of(uint64_t number, std::string_view key, std::string_view value, 
   return record;
 }
 
+// So that random records meet.
+void keep_one_common_key(Record& record) {
+  if (record.keys.size() > 1) record.keys.resize(1);
+  for (KeyEffect& effect : record.keys) {
+    effect.database = static_cast<Database>(effect.database % 2);
+    effect.key = effect.key.substr(0, 1);
+  }
+}
+
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(what_is_pending_shows_until_it_is_applied) {
@@ -138,11 +147,10 @@ BOOST_AUTO_TEST_CASE(pending_and_applied_records_give_what_applied_ones_do) {
         record.context = keyspace->meta().applied();
         record.dot = written ? Dot{writer, keyspace->meta().applied()[writer] + 1} : Dot{kAgreed, ++number};
         if (!written) record.context.set(kAgreed, number - 1);
-        for (KeyEffect& effect : record.keys) {
-          effect.database = static_cast<Database>(effect.database % 2);
-          effect.key = effect.key.substr(0, 1);  // so that they meet
-        }
-        if (record.keys.size() > 1) record.keys.resize(1);
+        if (written) record.evaluated.reset();
+        if (record.evaluated)
+          std::erase_if(record.evaluated->seen, [&](const Dot& last) { return !record.context.covers(last); });
+        keep_one_common_key(record);
         if (written) {
           for (KeyEffect& effect : record.keys) {
             for (ElementEffect& element : effect.elements) {

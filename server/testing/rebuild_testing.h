@@ -132,12 +132,15 @@ struct Source : Replica {
     const LogId writer{3 + records.random().below(2)};
     const Dot dot{writer, writers.last()[writer] + 1};
     record.retires.reset();
+    record.evaluated.reset();
     writers.add(dot, apply(dot, record));
   }
   std::string apply(const Dot& dot, Record& record) {
     record.dot = dot;
     record.hlc = Hlc{++stamps << 16};
     record.context = keyspace->meta().applied();
+    if (record.evaluated)
+      std::erase_if(record.evaluated->seen, [&](const Dot& last) { return !record.context.covers(last); });
     std::string bytes;
     Encoder out(bytes);
     encode_record(record, out);

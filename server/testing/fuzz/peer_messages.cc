@@ -9,6 +9,7 @@
 #include "quorum/repair/repair_message.h"
 #include "server/execution/forwarding.h"
 #include "server/replication/writers/writer_messages.h"
+#include "server/shard/transactions/branch_commands.h"
 #include "server/testing/fuzz/targets.h"
 
 namespace capstan::fuzz {
@@ -33,6 +34,10 @@ bool run_value(std::string_view name, std::string_view bytes) {
   if (name == "retired") return survives_encoding<RetiredWriters>(bytes);
   if (name == "history") return survives_encoding<cluster::RunHistory>(bytes);
   if (name == "progress") return survives_encoding<cluster::NodeProgress>(bytes);
+  if (name == "branch") return survives_encoding<BranchRequest>(bytes);
+  if (name == "branch reply") return BranchReply::decode(bytes).has_value();
+  if (name == "prepared") return PreparedRow::decode(bytes).has_value();
+  if (name == "decision") return DecisionRow::decode(bytes).has_value();
   if (name == "gossip") return cluster::SwimMessage::decode(bytes).has_value();
   return name == "members" && consensus::Configuration::decode(bytes).ok();
 }
@@ -67,6 +72,15 @@ bool run_peer_message(std::string_view input) {
   return run_value(words[0], words[1]);
 }
 
+std::string branch_request_sample() {
+  const std::string_view move[] = {"LMOVE", "a", "b", "LEFT", "RIGHT"};
+  const std::string_view lock[] = {kLockKeys.name, "client"};
+  BranchRequest request{.header = {.id = {1, 2, 3}, .client_node = "n1"}, .number = 1, .participants = {1, 2}};
+  request.calls.push_back({.spec = find_command("lmove"), .arguments = OwnedArguments(move), .guests = {{"b", ""}}});
+  request.calls.push_back({.spec = &kLockKeys, .database = kSessionDatabase, .arguments = OwnedArguments(lock)});
+  return encoded(request);
+}
+
 Inputs peer_message_samples() {
   const Clock applied{{LogId{1}, 2}, {LogId{LogId::kAgreedBit | 1}, 3}};
   const std::string clock = encoded(applied);
@@ -80,6 +94,16 @@ Inputs peer_message_samples() {
       join_fields({call, "once", "me", "1", "seen", clock, "blocked", "5", "command", "0", "get", "GET", "k"}),
       join_fields({call, "maxage", "5", "w", "2", "exec", "1", "0", "k", "9", "0", "incr", "2", "INCR", "k"}),
       join_fields({call, "watch", "0", "k"}),
+      join_fields({call, "reach", "7", "earlier", "1", clock, "command", "0", "rename", "RENAME", "a", "b"}),
+      join_fields({call, "probe", "5", "command", "0", "blpop", "BLPOP", "k", "0"}),
+      join_fields({call, "branch", branch_request_sample()}),
+      join_fields({"branch", branch_request_sample()}),
+      join_fields({"branch reply", BranchReply{.results = {{"+OK\r\n"}, {"", 1, {"k"}}}}.encode()}),
+      join_fields({"prepared", PreparedRow{.locks = {{}, {1, {}}, {1, "k"}}, .record = record}.encode()}),
+      join_fields({"decision", DecisionRow{Hlc{1}, {1, 2}}.encode()}),
+      join_fields({"answer", "1", "7", "spanned", std::string(10, '\1'), "0", clock, "+OK\r\n"}),
+      join_fields({"answer", "1", "7", "running", "5000"}),
+      join_fields({"answer", "1", "7", "spans"}),
       join_fields({"answer", "1", "7", "done", "0", clock, "+OK\r\n", "5", "2"}),
       join_fields({"unblock", "1", "7", "timeout"}),
       join_fields({"writers", "1", "0", "records", "0", "1", "1", record}),
