@@ -112,6 +112,7 @@ class Comparison {
     std::string replies;
     for (Words words : commands) {
       replies += run_words(interrupted_.evaluation(), words);
+      interrupted_.evaluation().effects().own_bytes();
       WriteSet suspended = interrupted_.evaluation().suspend();
       for (std::string& word : words) std::fill(word.begin(), word.end(), '#');
       words.clear();
@@ -150,16 +151,18 @@ BOOST_AUTO_TEST_CASE(sorted_sets_resume) { compare_with_uninterrupted(kSortedSet
 BOOST_AUTO_TEST_CASE(lists_resume) { compare_with_uninterrupted(kLists); }
 BOOST_AUTO_TEST_CASE(streams_resume) { compare_with_uninterrupted(kStreams); }
 
-BOOST_AUTO_TEST_CASE(arguments_are_borrowed_until_the_first_suspension) {
+BOOST_AUTO_TEST_CASE(arguments_are_borrowed_until_they_are_copied_once) {
   const std::string value = "value";
   const auto address = [this] { return static_cast<const void*>(record().keys[0].elements[0].value.data()); };
   begin();
   evaluation().strings().set(kKey, value);
-  BOOST_TEST(address() == static_cast<const void*>(value.data()));
   resume(evaluation().suspend());
+  BOOST_TEST(address() == static_cast<const void*>(value.data()));
+  evaluation().effects().own_bytes();
   const void* const copy = address();
   BOOST_TEST(copy != static_cast<const void*>(value.data()));
   resume(evaluation().suspend());
+  evaluation().effects().own_bytes();
   BOOST_TEST(address() == copy);
 }
 

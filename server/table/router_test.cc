@@ -3,6 +3,7 @@
 #include <boost/test/unit_test.hpp>
 
 #include "server/table/gather.h"
+#include "server/table/key_positions.h"
 
 namespace capstan {
 
@@ -30,6 +31,11 @@ struct ThreeShards {
     return routed ? std::optional(routed->shard) : std::nullopt;
   }
 
+  static std::string describe(const Result<Router::Route>& found) {
+    if (!found) return "refused";
+    return found->parts.empty() ? (found->spans ? "home " : "shard ") + std::to_string(found->shard) : "split";
+  }
+
   const Router router{SlotTable::from_ranges(2, {{5, {0, 4000}}, {0, {4000, 9000}}, {3, {9000, kSlots}}}).value()};
 };
 
@@ -52,7 +58,7 @@ BOOST_FIXTURE_TEST_CASE(only_commands_that_allow_it_are_split, ThreeShards) {
   BOOST_TEST(route({"get", "a"})->shard != route({"get", "b"})->shard);
   BOOST_TEST(route({"mget", "a", "b"})->parts.size() == 2U);
   BOOST_TEST(route({"rename", "a", "b"}).error().message.starts_with("CROSSSLOT"));
-  BOOST_TEST(route({"watch", "a", "b"}).error().message.starts_with("CROSSSLOT"));
+  BOOST_TEST(!router.only_shard(*find_command("watch"), Command{"watch", "a", "b"}).has_value());
   BOOST_TEST(!route({"mset", "a", "1", "b"}).ok());
 }
 
@@ -101,6 +107,57 @@ BOOST_FIXTURE_TEST_CASE(a_transaction_needs_one_shard, ThreeShards) {
   BOOST_TEST(!transaction({{"mget", "a", "b"}, {"get", "a"}}).has_value());
   BOOST_TEST(!transaction({{"get", "a"}}, {"b"}).has_value());
   BOOST_TEST(!transaction({{"dbsize"}}).has_value());
+}
+
+BOOST_FIXTURE_TEST_CASE(the_reach_decides_what_becomes_of_keys_in_several_shards, ThreeShards) {
+  // For kOneShard, kWeak and kStrong.
+  const std::pair<Command, std::array<const char*, 3>> cases[] = {
+      {{"rename", "a", "{a}1"}, {"shard 3", "shard 3", "shard 3"}},
+      {{"rename", "b", "a"}, {"refused", "home 3", "home 3"}},
+      {{"mget", "b", "a"}, {"split", "split", "home 3"}},
+      {{"mset", "b", "1", "a"}, {"refused", "refused", "refused"}},
+      {{"dbsize"}, {"split", "split", "split"}},
+      {{"flushall"}, {"split", "split", "home 0"}},
+      {{"sort", "a", "by", "{a}*", "get", "#"}, {"shard 3", "shard 3", "shard 3"}},
+      {{"sort", "a", "by", "nosort"}, {"shard 3", "shard 3", "shard 3"}},
+      {{"sort", "a", "limit", "0", "1", "get", "w*"}, {"shard 3", "home 3", "home 3"}}};
+  for (const auto& [words, routes] : cases) {
+    for (const Router::Reach reach : {Router::Reach::kOneShard, Router::Reach::kWeak, Router::Reach::kStrong}) {
+      BOOST_TEST_CONTEXT(words[0])
+      BOOST_TEST(describe(router.route(*find_command(words[0]), words, reach)) == routes[static_cast<size_t>(reach)]);
+    }
+  }
+}
+
+BOOST_FIXTURE_TEST_CASE(the_home_is_the_lowest_shard_that_is_written_or_else_read, ThreeShards) {
+  const std::tuple<std::vector<Command>, Command, const char*> cases[] = {
+      {{{"get", "c"}, {"incr", "b"}, {"incr", "a"}}, {}, "home 3"},
+      {{{"get", "c"}, {"incr", "b"}}, {}, "home 5"},
+      {{{"get", "b"}, {"get", "a"}}, {"c"}, "home 3"},
+      {{{"ping"}}, {"b", "a"}, "home 3"},
+      {{{"dbsize"}}, {}, "home 0"},
+      {{{"ping"}, {"incr", "b"}}, {"{b}1"}, "shard 5"}};
+  for (const auto& [commands, watched, wanted] : cases) {
+    Router::TransactionRoute found(router);
+    for (const std::string_view key : watched) found.add_key(key);
+    for (const Command& words : commands) found.add(*find_command(words[0]), words);
+    BOOST_TEST(describe(found.route(Router::Reach::kStrong)) == wanted);
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_command_is_narrowed_to_some_of_its_keys) {
+  const std::tuple<Command, std::vector<size_t>, Command> cases[] = {
+      {{"blpop", "a", "b", "c", "5"}, {1, 3}, {"blpop", "a", "c", "5"}},
+      {{"blmpop", "5", "3", "a", "b", "c", "left", "count", "2"}, {4}, {"blmpop", "5", "1", "b", "left", "count", "2"}},
+      {{"xread", "count", "1", "streams", "a", "b", "c", "1", "2", "3"},
+       {5, 6},
+       {"xread", "count", "1", "streams", "b", "c", "2", "3"}},
+      {{"xreadgroup", "group", "g", "streams", "streams", "a", "b", "1", "2"},
+       {5},
+       {"xreadgroup", "group", "g", "streams", "streams", "a", "1"}}};
+  for (const auto& [words, positions, wanted] : cases) {
+    BOOST_TEST(with_keys(*find_command(words[0]), words, positions) == wanted);
+  }
 }
 
 BOOST_FIXTURE_TEST_CASE(scripts_and_patterns_stay_in_their_shard, ThreeShards) {

@@ -1,0 +1,112 @@
+#include "server/execution/transactions/transaction_queue.h"
+
+#include <boost/test/unit_test.hpp>
+#include <iterator>
+#include <sstream>
+
+namespace capstan {
+
+BOOST_AUTO_TEST_SUITE(transaction_queue_test)
+
+namespace {
+
+// The keys "b", "c" and "a" lie in the shards 0, 1 and 2. Requests are numbered from 1 by their age.
+struct QueueFixture {
+  SpanningRequest& add(const std::string& command, int64_t not_before_ms = 0) {
+    std::istringstream in(command);
+    const std::vector<std::string> owned{std::istream_iterator<std::string>(in), {}};
+    const std::vector<std::string_view> words(owned.begin(), owned.end());
+    const CommandSpec& spec = *find_command(words[0]);
+    auto request = std::make_unique<SpanningRequest>();
+    request->task =
+        make_task({}, router.route(spec, words, Router::Reach::kStrong)->shard, {}, spec, OwnedArguments(words));
+    request->age = {++added};
+    request->not_before_ms = not_before_ms;
+    describe_for_scheduling(*request, router);
+    SpanningRequest& result = *request;
+    queue.add(std::move(request));
+    return result;
+  }
+
+  // The batches that start, such as "12 3".
+  std::string start(int64_t now_ms = 0, TransactionQueue::Capacity capacity = {9, 9}) {
+    std::string text;
+    for (TransactionQueue::Batch& batch : queue.take_startable(now_ms, capacity)) {
+      if (!text.empty()) text += ' ';
+      for (const auto& request : batch.requests) text += std::to_string(request->age.since_us);
+      running.push_back(std::move(batch));
+    }
+    return text;
+  }
+
+  // Starts and ends batches until none is left. Returns the waves, such as "12 3; 4".
+  std::string drain() {
+    std::string waves = start();
+    while (!queue.waiting().empty()) {
+      for (const TransactionQueue::Batch& batch : std::exchange(running, {}))
+        queue.release(batch.number, batch.requests);
+      BOOST_REQUIRE(queue.next_start_ms() == 0);
+      waves += "; " + start();
+      BOOST_REQUIRE(!running.empty());
+    }
+    return waves;
+  }
+
+  const Router router{SlotTable::even(3)};
+  TransactionQueue queue;
+  std::vector<TransactionQueue::Batch> running;
+  int64_t added = 0;
+};
+
+}  // namespace
+
+BOOST_AUTO_TEST_CASE(simple_requests_for_the_same_shards_share_a_batch_and_conflicts_wait) {
+  const std::pair<std::vector<const char*>, const char*> cases[] = {
+      {{"del a b", "del b a", "mset {a}1 x {b}1 x"}, "123"},
+      {{"del a b", "del {a}1 c"}, "1 2"},
+      {{"del a b", "del a c"}, "1; 2"},
+      {{"mget a b", "mget a c", "mget b a"}, "13 2"},
+      {{"mget a b", "del a b"}, "1; 2"},
+      {{"rename a b", "rename {a}1 {b}1", "rename a b"}, "1 2; 3"},
+      {{"del a b", "rename a c", "del a b"}, "1; 2; 3"},  // the third does not overtake the second
+      {{"mget a b", "del a c", "mget a b"}, "1; 2; 3"}};
+  for (const auto& [commands, waves] : cases) {
+    QueueFixture fixture;
+    for (const char* const command : commands) fixture.add(command);
+    BOOST_TEST(fixture.drain() == waves);
+  }
+}
+
+BOOST_FIXTURE_TEST_CASE(a_batch_has_limited_bytes, QueueFixture) {
+  for (int i = 0; i < 3; ++i) add("del a b").task->argument_bytes = 400'000;
+  BOOST_TEST(drain() == "12; 3");
+}
+
+BOOST_FIXTURE_TEST_CASE(a_request_with_an_id_runs_alone, QueueFixture) {
+  SpanningRequest& request = add("del a b");
+  BOOST_TEST(request.may_batch);
+  request.task->consistency.id = RequestId{"client", 1};
+  describe_for_scheduling(request, router);
+  BOOST_TEST(!request.may_batch);
+}
+
+BOOST_FIXTURE_TEST_CASE(a_retry_waits_for_its_time_and_keeps_its_place, QueueFixture) {
+  add("rename a b", 5);
+  BOOST_TEST((start(4).empty() && queue.next_start_ms() == 5));
+  auto taken = queue.take_if([](const SpanningRequest&) { return true; });
+  add("rename a b");
+  queue.add(std::move(taken.at(0)));
+  BOOST_TEST(start(5) == "1");
+  BOOST_TEST(queue.next_start_ms() == INT64_MAX);
+}
+
+BOOST_FIXTURE_TEST_CASE(capacity_limits_transactions_and_scripts, QueueFixture) {
+  for (const char* const command : {"eval s 2 {a}1 {b}1", "eval s 2 {a}2 {b}2", "del a b", "del c {a}3", "del a b"})
+    add(command);
+  BOOST_TEST(start(0, {.transactions = 2, .scripts = 1}) == "1 35");
+  BOOST_TEST(start() == "2 4");
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan
