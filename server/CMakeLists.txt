@@ -115,7 +115,7 @@ set_source_files_properties(admin/compatibility_test.cc config/config_test.cc PR
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/group_simulation_test.cc
     testing/feed_simulation_test.cc execution/executor_test.cc commands/data/streams/stream_test.cc
-    testing/sharded_simulation_test.cc
+    testing/sharded_simulation_test.cc testing/transaction_simulation_test.cc
     BATCH shard/shard_parts_test.cc shard/commands/command_parts_test.cc shard/replica/replica_parts_test.cc
     BATCH tools/backup/catalog_test.cc tools/backup/flush_tracker_test.cc tools/backup/restored_size_test.cc
           tools/backup/feed_cut_test.cc

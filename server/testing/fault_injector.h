@@ -29,10 +29,11 @@ class FaultInjector {
   // Heals the network and the disks, and starts all members.
   void end();
   void crash(SimulatedNode& node, bool power_fails);
+  void start(SimulatedNode& node);
+  // For CAPSTAN_STORY.
+  void log(const std::string& event) const;
 
  private:
-  void log(const std::string& event) const;
-  void start(SimulatedNode& node);
   void restart(SimulatedNode& node);
   void disturb_running(SimulatedNode& node);
   void disturb_nodes();

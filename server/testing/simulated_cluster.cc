@@ -104,6 +104,10 @@ Shard::Options SimulatedCluster::random_limits() {
   if (random_.chance(0.5)) group.pinned_bytes = 16384;
   Shard::Options limits{.keyspace = {.batch_pages = 1}, .group = group, .recovery_window_bytes = 2048};
   limits.tail_may_be_lost = options_.settings.append_fsync != Fsync::kAlways;
+  if (!options_.small_limits) {
+    limits.group = {.consensus = group.consensus};
+    return limits;
+  }
   if (random_.chance(0.5))
     limits.keyspace.cache_bytes = 8192;
   else if (random_.chance(0.5))
@@ -205,6 +209,15 @@ void SimulatedCluster::heal() {
   for (Path& each : paths_) each.cut = false;
 }
 
+void SimulatedCluster::stall(const SimulatedNode& a, const SimulatedNode& b, Time duration) {
+  path(a.index, b.index).stalled_until = path(b.index, a.index).stalled_until = now_ + duration;
+}
+
+bool SimulatedCluster::is_muted(unsigned node, ShardId shard) const {
+  const auto found = muted_until_.find({node, shard});
+  return found != muted_until_.end() && now_ < found->second;
+}
+
 consensus::Time SimulatedCluster::arrival(double chance_of_delay) {
   return now_ + (random_.chance(chance_of_delay) ? random_.between(1, 60) : 1) * kMillisecond / 2;
 }
@@ -212,7 +225,8 @@ consensus::Time SimulatedCluster::arrival(double chance_of_delay) {
 void SimulatedCluster::deliver_raft(bool faults) {
   while (!raft_flights_.empty() && raft_flights_.begin()->first <= now_) {
     const RaftFlight flight = std::move(raft_flights_.extract(raft_flights_.begin()).mapped());
-    const bool lost = path(flight.from, flight.to).cut || (faults && random_.chance(0.01));
+    const bool lost = path(flight.from, flight.to).cut || is_muted(flight.from, flight.shard) ||
+                      is_muted(flight.to, flight.shard) || (faults && random_.chance(0.01));
     if (!lost && nodes_[flight.to].process)
       enter(nodes_[flight.to]).receive_raft(flight.from, flight.shard, flight.message.view());
   }
@@ -241,6 +255,7 @@ void SimulatedCluster::maintain_link(const SimulatedNode& a, const SimulatedNode
 }
 
 void SimulatedCluster::deliver_stream(const SimulatedNode& from, const SimulatedNode& to) {
+  if (now_ < path(from.index, to.index).stalled_until) return;
   for (auto& stream = path(from.index, to.index).stream; !stream.empty() && stream.front().first <= now_;
        stream.pop_front()) {
     if (to.process && to.process->connected(from.index)) enter(to).receive(from.index, stream.front().second);
@@ -267,6 +282,7 @@ void SimulatedCluster::turn(SimulatedNode& node, bool faults) {
   node.process->begin_turn();
   if (crash_point_) crash_point_(node);
   if (!node.process) return;
+  set_clocks(node);  // the crash point may have entered another node
   node.process->end_turn(!faults || random_.chance(0.7));
   observer_.turned(node);
 }

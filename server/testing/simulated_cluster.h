@@ -51,6 +51,7 @@ class SimulatedCluster {
     uint32_t replicas = 3;
     Settings settings;             // without `cluster`; `shards` is the number of shards
     uint64_t log_bytes = 0;        // Shard::GroupOptions; 0: random at each start, like the other limits
+    bool small_limits = true;      // false: the default limits for memory, flushes and logs, which run faster
     double failure_detection = 1;  // the chance per step that a dead link is noticed
     double link_delays = 0.02;     // the chance that a link delays a batch of messages by up to 30 ms
     bool elastic = false;          // only the first node founds the cluster, and the map can change
@@ -100,6 +101,12 @@ class SimulatedCluster {
   void cut(unsigned from, unsigned to) { path(from, to).cut = true; }
   void isolate(const SimulatedNode& node);
   void heal();
+  // These two end by themselves. The first holds back the messages on a link, and the second loses the node's Raft
+  // messages of one shard.
+  void stall(const SimulatedNode& a, const SimulatedNode& b, Time duration);
+  void mute(const SimulatedNode& node, ShardId shard, Time duration) {
+    muted_until_[{node.index, shard}] = now_ + duration;
+  }
   // Is asked in each loop iteration, after messages have left and before the journal is written. It may crash the node.
   void set_crash_point(std::function<void(SimulatedNode&)> crash_point) { crash_point_ = std::move(crash_point); }
 
@@ -111,6 +118,7 @@ class SimulatedCluster {
   };
   struct Path {
     bool cut = false;
+    Time stalled_until = 0;
     std::deque<std::pair<Time, std::string>> stream;  // with the times of arrival
   };
 
@@ -121,6 +129,7 @@ class SimulatedCluster {
   SimulatedProcess::Hooks hooks_of(const SimulatedNode& node);
   void add_to_trace(const SimulatedNode& node, std::initializer_list<uint64_t> event);
   Time arrival(double chance_of_delay);
+  bool is_muted(unsigned node, ShardId shard) const;
   void deliver_raft(bool faults);
   void maintain_link(const SimulatedNode& a, const SimulatedNode& b);
   void deliver_stream(const SimulatedNode& from, const SimulatedNode& to);
@@ -138,6 +147,7 @@ class SimulatedCluster {
   std::vector<ShardKeys> keys_;                     // by shard
   std::vector<Path> paths_;
   std::multimap<Time, RaftFlight> raft_flights_;
+  std::map<std::pair<unsigned, ShardId>, Time> muted_until_;  // by node and shard
   std::function<void(SimulatedNode&)> crash_point_;
   uint64_t trace_ = 0;
 };

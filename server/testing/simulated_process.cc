@@ -19,6 +19,7 @@ const CommandSpec& spec_of(const SimulatedRequest& request) {
 
 Task::Payload payload_of(const SimulatedRequest& request) {
   const auto own = [](const CommandWords& words) { return OwnedArguments(views_of(words)); };
+  if (request.commands[0][0] == "watch") return DigestRequest{{WatchedKey{0, request.commands[0][1]}}};
   if (request.commands.size() == 1) return own(request.commands[0]);
   Transaction transaction{.watched = request.watched};
   for (const CommandWords& words : request.commands)
@@ -114,31 +115,34 @@ void SimulatedProcess::follow_map() {
 
 void SimulatedProcess::submit(SimulatedRequest request, OnReply on_reply) {
   wake();
-  const RequestOrigin origin{{.client = request.client, .place = requests_.open(std::move(on_reply))}};
+  const RequestOrigin origin{.reply_to = {.client = request.client, .place = requests_.open(std::move(on_reply))},
+                             .confined = request.confined,
+                             .wrote_weakly = request.wrote_weakly};
   Result<Router::Route> found = route(request);
   if (hooks_.mutation) hooks_.mutation(request, found);
   if (!found) return deliver(origin.reply_to, '-' + found.error().message + "\r\n", 0);
-  found->parts.empty() ? run_on_shard(origin, found->shard, request) : scatter(origin, found->parts, request);
+  found->parts.empty() ? run_on_shard(origin, *found, request) : scatter(origin, found->parts, request);
 }
 
 Result<Router::Route> SimulatedProcess::route(const SimulatedRequest& request) const {
-  if (request.commands.size() == 1)
-    return turn_.router().route(spec_of(request), views_of(request.commands[0]), Router::Reach::kOneShard);
+  const Router::Reach reach = turn_.reach(request.consistency.level, request.confined);
+  if (request.commands.size() == 1) return turn_.router().route(spec_of(request), views_of(request.commands[0]), reach);
   Router::TransactionRoute transaction(turn_.router());
   for (const CommandWords& words : request.commands) transaction.add(*find_command(words[0]), views_of(words));
   for (const WatchedKey& key : request.watched) transaction.add_key(key.name);
-  return transaction.route(Router::Reach::kOneShard);
+  return transaction.route(reach);
 }
 
-void SimulatedProcess::run_on_shard(const RequestOrigin& origin, ShardId id, const SimulatedRequest& request) {
+void SimulatedProcess::run_on_shard(const RequestOrigin& origin, const Router::Route& route,
+                                    const SimulatedRequest& request) {
   const CommandSpec& spec = spec_of(request);
-  std::unique_ptr<Task> task = make_task(origin, id, request.consistency, spec, payload_of(request));
+  std::unique_ptr<Task> task = make_task(origin, route.shard, request.consistency, spec, payload_of(request));
   rules_.complete(task->consistency, task->flags());
-  const bool transaction = request.commands.size() > 1;
-  if (transaction) task->on_done = [](auto&&...) {};
-  if (transaction || (spec.flags & kBlocking) != 0 || !task->consistency.is_basic())
+  if (route.spans) make_spanning(*task, *this);
+  if (task->as<OwnedArguments>() == nullptr) task->on_done = [](auto&&...) {};
+  if (task->on_done || task->spans || (spec.flags & kBlocking) != 0 || !task->consistency.is_basic())
     return executor_.submit(std::move(task));
-  executor_.run_forwarded({origin, &spec, id, 0, task->consistency}, task->words());
+  executor_.run_forwarded({origin, &spec, route.shard, 0, task->consistency}, task->words());
 }
 
 void SimulatedProcess::scatter(RequestOrigin origin, const std::vector<Part>& parts, const SimulatedRequest& request) {
@@ -146,7 +150,7 @@ void SimulatedProcess::scatter(RequestOrigin origin, const std::vector<Part>& pa
                          turn_.router().gather_for(spec_of(request), parts, random_.next()));
   for (const Part& part : parts) {
     const CommandWords words(part.arguments.begin(), part.arguments.end());
-    run_on_shard(origin, part.shard, {request.client, request.consistency, {words}});
+    run_on_shard(origin, {part.shard}, {request.client, request.consistency, {words}});
     ++origin.reply_to.part;
   }
 }
@@ -156,9 +160,14 @@ void SimulatedProcess::deliver(const ReplyAddress& to, std::string_view reply, u
 }
 
 void SimulatedProcess::finish_task(std::unique_ptr<Task> task, std::string_view reply) {
-  const Transaction& transaction = *task->as<Transaction>();
-  if (transaction.aborted) reply = "*-1\r\n";
-  if (!transaction.instead.empty()) reply = transaction.instead;
+  for (const auto& [id, position] : task->positions)
+    executor_.sessions().transaction_ended({task->reply_to.client, id}, position);
+  if (const DigestRequest* const digests = task->as<DigestRequest>(); digests != nullptr && reply.empty())
+    return deliver(task->reply_to, '+' + std::to_string(digests->keys[0].digest) + "\r\n", 0);
+  if (const Transaction* const transaction = task->as<Transaction>()) {
+    if (transaction->aborted) reply = "*-1\r\n";
+    if (!transaction->instead.empty()) reply = transaction->instead;
+  }
   deliver(task->reply_to, reply, 0);
 }
 

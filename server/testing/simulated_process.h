@@ -23,7 +23,9 @@ struct SimulatedRequest {
   uint64_t client = 1;
   Consistency consistency;
   std::vector<CommandWords> commands;  // several are a transaction; a subcommand is named "command|subcommand"
-  std::vector<WatchedKey> watched;     // of a transaction
+  std::vector<WatchedKey> watched;     // of a transaction; WATCH takes one key, and replies its digest as a status
+  bool confined = true;                // as on the redirect port; false: as on the plain port
+  bool wrote_weakly = false;           // the client has made weak writes
 };
 
 class SimulatedProcess final : private ReplySink, private PeerTransport {
@@ -93,7 +95,7 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
 
   void open_shard(ShardId id, const Shard::Options& options);
   Result<Router::Route> route(const SimulatedRequest& request) const;
-  void run_on_shard(const RequestOrigin& origin, ShardId id, const SimulatedRequest& request);
+  void run_on_shard(const RequestOrigin& origin, const Router::Route& route, const SimulatedRequest& request);
   void scatter(RequestOrigin origin, const std::vector<Part>& parts, const SimulatedRequest& request);
   void report_raft_logs();
   void dispatch(unsigned node, std::span<const std::string_view> words);
