@@ -7,13 +7,13 @@ Prints one line per breach, and at the end "N passed, N failed", counting rules.
 to its breaches; tidy_test.py holds a bad and a good sample for each and runs first.
 """
 import ast
-import json
 import pathlib
 import posixpath
 import re
 import subprocess
 import sys
 
+import clang_tidy
 import cpp
 import linters
 
@@ -327,24 +327,10 @@ def linters_pass(tree):
     yield from linters.findings(ROOT, linters.checked_files(tree.files))
 
 
-def translation_units(build, sources):
-    """The files and unity batches that cover the sources, each source once."""
-    left = set(sources)
-    for command in json.loads((build / "compile_commands.json").read_text()):
-        unit = command["file"]
-        covered = left & {unit, *re.findall(r'#include "(/.*\.cc)"', pathlib.Path(unit).read_text())}
-        if covered:
-            left -= covered
-            yield unit
-    yield from sorted(left)
-
-
-WITH_JEMALLOC = ["env", "LD_PRELOAD=libjemalloc.so.2", "MALLOC_CONF=thp:always"]  # clang-tidy runs faster with it
-
-
 def clang_tidy_is_content(tree):
     checked = linters.checked_files(tree.files)
-    sources = {f"{ROOT}/{path}" for path in tree.cpp() if path.endswith(".cc") and (path in checked or not is_test(path))}
+    exempt = {path for path in tree.cpp() if is_test(path) and path not in checked}
+    sources = [path for path in tree.cpp() if path.endswith(".cc") and path not in exempt]
     # A configuration of its own, with clang's options.
     build = ROOT / "build/tidy"
     configured = subprocess.run(["cmake", "-S", ROOT, "-B", build, "-G", "Ninja", "-DCMAKE_CXX_COMPILER=clang++",
@@ -353,16 +339,7 @@ def clang_tidy_is_content(tree):
     if configured.returncode != 0:
         yield f"clang-tidy: cmake failed: {configured.stderr[-2000:]}"
         return
-    result = subprocess.run(["xargs", "-P2", "-n1", *WITH_JEMALLOC, "clang-tidy", "-p", build, "--quiet"], cwd=ROOT,
-                            input="\n".join(translation_units(build, sources)), capture_output=True, text=True)
-    exempt = tuple(f"{ROOT}/{path}:" for path in tree.cpp() if is_test(path) and path not in checked)
-    # What cannot be compiled counts wherever it stands: a template of a library, say, that our code fills in.
-    found = [(place.removeprefix(f"{ROOT}/"), message) for place, kind, message in
-             re.findall(r"^(\S+): (warning|error): (.*)$", result.stdout, re.MULTILINE)
-             if kind == "error" or (place.startswith(f"{ROOT}/") and not place.startswith(exempt))]
-    yield from (f"{place}: {message}" for place, message in sorted(set(found)))
-    if result.returncode != 0 and not found:
-        yield f"clang-tidy: exit status {result.returncode}: {result.stdout[-500:]} {result.stderr[-500:]}"
+    yield from clang_tidy.findings(ROOT, build, sources, exempt)
 
 
 # ---- running them --------------------------------------------------------------------------------------------------
@@ -396,7 +373,8 @@ def main():
     tree = project()
     rules = [tidy_test.every_rule_bites] + RULES + [formatted, linters_pass]
     if "--deep" in sys.argv[1:]:
-        rules += [linters_test.exemptions_follow_moves, linters_test.every_linter_bites, clang_tidy_is_content]
+        rules += [linters_test.exemptions_follow_moves, linters_test.every_linter_bites,
+                  linters_test.merging_units_changes_no_finding, clang_tidy_is_content]
     results = [check(rule, tree) for rule in rules]
     print(f"{results.count(True)} passed, {results.count(False)} failed")
     return 0 if all(results) else 1
