@@ -1,4 +1,4 @@
-// Random tests: besides the seeds that every run repeats, some that were never used before, and in longer runs more.
+// The sizes and seeds of long or random tests.
 #pragma once
 
 #include <cstdint>
@@ -9,19 +9,40 @@
 
 namespace capstan {
 
-// Calls run(seed) for `usual` new seeds in a row, times the environment's CAPSTAN_RUNS, and prints the first. A fifth
-// of them under sanitizers, where each takes ten times as long or more. CAPSTAN_FIRST_SEED repeats a run.
-template <typename Run>
-void with_new_seeds(uint64_t usual, Run&& run) {
 #ifdef CAPSTAN_SANITIZED
-  usual = usual / 5 + 1;
+inline constexpr bool kSanitized = true;  // ten to thirty times slower
+#else
+inline constexpr bool kSanitized = false;
 #endif
+
+struct TestSizes {
+  uint64_t sanitized = 0;
+  uint64_t usual = 0;
+  uint64_t deep = usual;  // if CAPSTAN_RUNS is set, as by `./capstan test --deep` and `./capstan sim`
+};
+
+// Chooses a number of fixed seeds, keys or steps for this build and run.
+inline uint64_t test_size(const TestSizes& sizes) {
+  if (kSanitized) return sizes.sanitized;
+  return std::getenv("CAPSTAN_RUNS") == nullptr ? sizes.usual : sizes.deep;
+}
+
+// Calls run(seed) for new seeds in a row, and prints the first. The environment's CAPSTAN_RUNS multiplies their number,
+// and CAPSTAN_FIRST_SEED repeats a run.
+template <typename Run>
+void with_new_seeds(const TestSizes& sizes, Run&& run) {
   const char* const wanted = std::getenv("CAPSTAN_RUNS");
-  const uint64_t runs = usual * (wanted == nullptr ? 1 : std::stoull(wanted));
+  const uint64_t runs = test_size(sizes) * (wanted == nullptr ? 1 : std::stoull(wanted));
   const char* const given = std::getenv("CAPSTAN_FIRST_SEED");
   const uint64_t first = given == nullptr ? std::random_device()() : std::stoull(given);
   std::printf("%lu new seeds from %lu on\n", runs, first);
   for (uint64_t seed = first; seed < first + runs; ++seed) run(seed);
+}
+
+// The same with a fifth of the seeds under sanitizers.
+template <typename Run>
+void with_new_seeds(uint64_t usual, Run&& run) {
+  with_new_seeds(TestSizes{.sanitized = usual / 5 + 1, .usual = usual}, run);
 }
 
 }  // namespace capstan

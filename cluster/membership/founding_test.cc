@@ -643,7 +643,7 @@ BOOST_AUTO_TEST_CASE(one_other_node_that_has_the_document_is_enough) {
 }
 
 BOOST_AUTO_TEST_CASE(whatever_happens_disks_never_hold_two_documents) {
-  for (uint64_t seed = 0; seed < 10000; ++seed) run_random(seed);
+  for (uint64_t seed = 0; seed < test_size({.sanitized = 1000, .usual = 10000}); ++seed) run_random(seed);
   with_new_seeds(1000, run_random);
 }
 

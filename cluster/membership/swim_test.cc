@@ -5,14 +5,12 @@
 #include <memory>
 #include <set>
 
+#include "base/random_testing.h"
+
 namespace capstan::cluster {
 namespace {
 
-#ifdef CAPSTAN_SANITIZED
-constexpr size_t kManyNodes = 60;
-#else
-constexpr size_t kManyNodes = 500;
-#endif
+const size_t kManyNodes = test_size({.sanitized = 60, .usual = 500});
 
 class GossipNetwork {
  public:

@@ -4,6 +4,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <iostream>
+#include <span>
 
 #include "base/random_testing.h"
 #include "consensus/mutant.h"
@@ -13,15 +14,8 @@ namespace capstan::consensus {
 
 namespace {
 
-#ifdef CAPSTAN_SANITIZED  // some ten times slower
-constexpr uint64_t kRunsOfThree = 40;
-constexpr uint64_t kRunsOfFive = 15;
-constexpr bool kMutantsToo = false;  // they say something about the checks, not about memory
-#else
-constexpr uint64_t kRunsOfThree = 1500;
-constexpr uint64_t kRunsOfFive = 500;
-constexpr bool kMutantsToo = true;
-#endif
+const uint64_t kRunsOfThree = test_size({.sanitized = 40, .usual = 450, .deep = 1500});
+const uint64_t kRunsOfFive = test_size({.sanitized = 15, .usual = 150, .deep = 500});
 
 struct Met {
   const char* what;
@@ -117,9 +111,9 @@ BOOST_AUTO_TEST_CASE(every_run_keeps_what_raft_promises_and_finishes) {
   }
 }
 
+// Mutants test the checks rather than the use of memory, so sanitizers get only the first.
 BOOST_AUTO_TEST_CASE(every_mutant_is_caught) {
-  for (const MutantCase& broken : kMutants) {
-    if (!kMutantsToo) break;
+  for (const MutantCase& broken : std::span(kMutants).first(kSanitized ? 1 : std::size(kMutants))) {
     set_mutant(broken.mutant);
     std::string caught;
     uint64_t seed = 1;
@@ -132,7 +126,7 @@ BOOST_AUTO_TEST_CASE(every_mutant_is_caught) {
 }
 
 BOOST_AUTO_TEST_CASE(the_same_seed_gives_the_same_run) {
-  for (uint64_t seed = 1; seed <= 20; ++seed) {
+  for (uint64_t seed = 1; seed <= test_size({.sanitized = 3, .usual = 20}); ++seed) {
     BOOST_TEST(run(seed, 3).trace == run(seed, 3).trace, "seed " << seed);
     BOOST_TEST(run(seed, 5).trace == run(seed, 5).trace, "seed " << seed);
   }

@@ -4,6 +4,7 @@
 #include <map>
 #include <set>
 
+#include "base/random_testing.h"
 #include "lmdb-store/testing/journal_testing.h"
 
 namespace capstan::lmdb_store {
@@ -183,7 +184,7 @@ class JournalLife {
 BOOST_AUTO_TEST_SUITE(journal_property_test)
 
 BOOST_AUTO_TEST_CASE(random_lives_lose_nothing_that_was_synced_and_invent_nothing) {
-  for (uint64_t seed = 1; seed <= 400; ++seed) {
+  for (uint64_t seed = 1; seed <= test_size({.sanitized = 80, .usual = 400}); ++seed) {
     BOOST_TEST_CONTEXT("seed " << seed) JournalLife(seed, false).run(6);
   }
 }

@@ -445,10 +445,9 @@ BOOST_AUTO_TEST_CASE(a_large_collection_of_one_element_counts_as_memory_until_it
 
 // Were each collection looked for among all the others, this would take half a minute.
 BOOST_AUTO_TEST_CASE(many_large_collections_are_flushed_replaced_and_cleared_at_once) {
-  constexpr int kSets = 100'000;
   World world(1, {});
-  std::vector<std::string> names(kSets);
-  for (int i = 0; i < kSets; ++i) names[i] = "{tag}" + std::to_string(i);
+  std::vector<std::string> names(test_size({.sanitized = 10'000, .usual = 100'000}));
+  for (size_t i = 0; i < names.size(); ++i) names[i] = "{tag}" + std::to_string(i);
   const std::string member(100, 'm');
   for (int pass = 0; pass < 3; ++pass) {
     for (const std::string& name : names) {

@@ -3,6 +3,7 @@
 #include <boost/test/unit_test.hpp>
 #include <string>
 
+#include "base/random_testing.h"
 #include "quorum/testing/random_record.h"
 
 namespace capstan {
@@ -129,7 +130,7 @@ BOOST_AUTO_TEST_CASE(damaged_records_are_refused_or_are_records) {
   Random& random = records.random();
   Record read;
   int refused = 0;
-  for (int i = 0; i < 60000; ++i) {
+  for (uint64_t i = 0; i < test_size({.sanitized = 15000, .usual = 60000}); ++i) {
     const Record record = records.next();
     std::string bytes = encoded(record);
     for (uint64_t left = random.below(4) + 1; left > 0; --left) {

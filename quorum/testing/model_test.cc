@@ -17,11 +17,7 @@ namespace capstan {
 namespace {
 
 constexpr int kSteps = 250;
-#ifdef CAPSTAN_SANITIZED  // some twenty times slower
-constexpr uint64_t kRuns = 600;
-#else
-constexpr uint64_t kRuns = 3000;
-#endif
+const uint64_t kRuns = test_size({.sanitized = 200, .usual = 3000});
 
 struct Met {
   const char* what;
@@ -116,6 +112,7 @@ BOOST_AUTO_TEST_CASE(new_seeds_do_too) {
 
 BOOST_AUTO_TEST_CASE(every_mutant_is_caught) {
   for (const MutantCase& broken : kMutants) {
+    if (kSanitized && broken.limit > 100) continue;  // mutants test the checks rather than the use of memory
     set_mutant(broken.mutant);
     std::string caught;
     uint64_t seed = broken.first;

@@ -344,20 +344,20 @@ BOOST_AUTO_TEST_CASE(transactions_merge_like_their_commands) {
   const auto run = [](uint64_t seed) {
     BOOST_TEST_CONTEXT("seed " << seed) BOOST_TEST(compare_with_single_commands(seed, kNewestProtocol) == "");
   };
-  for (uint64_t seed = 1; seed <= 1000; ++seed) run(seed);
+  for (uint64_t seed = 1; seed <= test_size({.sanitized = 100, .usual = 1000}); ++seed) run(seed);
   with_new_seeds(200, run);
 }
 
 BOOST_AUTO_TEST_CASE(without_assignments_a_transaction_drops_concurrent_increments) {
   int differences = 0;
-  for (uint64_t seed = 1; seed <= 300; ++seed)
+  for (uint64_t seed = 1; seed <= 300 && differences == 0; ++seed)
     differences += compare_with_single_commands(seed, kQuorumProtocol).empty() ? 0 : 1;
   BOOST_TEST(differences > 0);
 }
 
 BOOST_AUTO_TEST_CASE(commands_act_on_resolved_values) {
   const auto run = [](uint64_t seed) { BOOST_TEST_CONTEXT("seed " << seed) History(seed).run(); };
-  for (uint64_t seed = 1; seed <= 150; ++seed) run(seed);
+  for (uint64_t seed = 1; seed <= test_size({.sanitized = 30, .usual = 150}); ++seed) run(seed);
   with_new_seeds(50, run);
 }
 

@@ -398,7 +398,8 @@ BOOST_AUTO_TEST_CASE(many_elements_are_popped_from_either_end) {
     const KeyRef key(0, "key");
     std::vector<Element> elements;
     records.begin();
-    for (int i = 0; i < 300000; ++i) elements.push_back({evaluation.keep(std::to_string(1000000 + i)), "value"});
+    const uint64_t count = test_size({.sanitized = 30000, .usual = 300000});
+    for (uint64_t i = 0; i < count; ++i) elements.push_back({evaluation.keep(std::to_string(1000000 + i)), "value"});
     evaluation.collections().put(key, ElementKind::kPosition, elements);
     records.propose();
     records.apply_all();

@@ -2,6 +2,7 @@
 #include <boost/test/unit_test.hpp>
 #include <map>
 
+#include "base/random_testing.h"
 #include "quorum/model/splice_list.h"
 #include "resp/reply_items.h"
 #include "server/backup/format/feed_messages.h"
@@ -142,14 +143,10 @@ uint64_t simulate_feed(uint64_t seed) {
 BOOST_AUTO_TEST_SUITE(feed_simulation_test)
 
 BOOST_AUTO_TEST_CASE(a_replica_that_keeps_its_disk_keeps_its_feed) {
-#ifdef CAPSTAN_SANITIZED
-  constexpr uint64_t kRuns = 6;
-#else
-  constexpr uint64_t kRuns = 40;
-#endif
+  const uint64_t runs = test_size({.sanitized = 6, .usual = 20, .deep = 40});
   uint64_t compared = 0;
-  for (uint64_t seed = 1; seed <= kRuns; ++seed) compared += simulate_feed(seed);
-  BOOST_TEST(compared > 2 * kRuns);
+  for (uint64_t seed = 1; seed <= runs; ++seed) compared += simulate_feed(seed);
+  BOOST_TEST(compared > 2 * runs);
 }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -1,4 +1,6 @@
 // Histories of clients of simulated clusters (group_simulator.h) are linearizable, and nothing acknowledged is lost.
+#include <absl/functional/function_ref.h>
+
 #include <boost/test/unit_test.hpp>
 #include <cstdio>
 #include <cstdlib>
@@ -15,15 +17,12 @@ BOOST_AUTO_TEST_SUITE(group_simulation_test)
 namespace {
 
 constexpr int kMilliseconds = 5000;
-#ifdef CAPSTAN_SANITIZED  // some thirty times slower
-constexpr uint64_t kFixedRuns = 20;
-constexpr size_t kRestarts = 200;
-constexpr uint64_t kRepeatedRuns = 2;
-#else
-constexpr uint64_t kFixedRuns = 70;
-constexpr size_t kRestarts = 1000;
-constexpr uint64_t kRepeatedRuns = 6;
-#endif
+constexpr uint64_t kMostRuns = 70;
+constexpr TestSizes kNewRuns = {.sanitized = 3, .usual = 15, .deep = 50};
+const uint64_t kFixedRuns = test_size({.sanitized = 4, .usual = 25, .deep = kMostRuns});
+const uint64_t kRepeatedRuns = test_size({.sanitized = 1, .usual = 3, .deep = 6});
+const uint64_t kMovingRuns = test_size({.sanitized = 2, .usual = 3, .deep = 6});
+const size_t kRestarts = test_size({.sanitized = 200, .usual = 1000});
 
 void simulate(uint64_t seed, GroupSimulator::Statistics& sum, bool writers = false) {
   BOOST_TEST_CHECKPOINT("seed " << seed);  // for a CHECK that fails
@@ -45,39 +44,37 @@ void simulate_moves(uint64_t seed, GroupSimulator::Statistics& sum) {
 
 void tell(const GroupSimulator::Statistics& sum) { std::fputs(sum.describe().c_str(), stdout); }
 
+// Runs the fixed seeds, and further ones until they have reached all that the test is meant for.
+void simulate_until(bool writers, absl::FunctionRef<bool(const SimulationStatistics&, const ShardCoverage&)> covered) {
+  GroupSimulator::Statistics sum;
+  for (uint64_t seed = 1; seed <= kMostRuns && (seed <= kFixedRuns || !covered(sum, sum.shards[0])); ++seed) {
+    simulate(seed, sum, writers);
+  }
+  tell(sum);
+  BOOST_TEST(covered(sum, sum.shards[0]), "the runs miss a case:\n" << sum.describe());
+}
+
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(histories_are_linearizable) {
-  GroupSimulator::Statistics sum;
-  for (uint64_t seed = 1; seed <= kFixedRuns; ++seed) simulate(seed, sum);
-  tell(sum);
-  BOOST_TEST(sum.shards[0].applied > 1000u);
-  BOOST_TEST((sum.shards[0].late > 0u || kFixedRuns < 70));  // rare
-  BOOST_TEST(sum.shards[0].unknown > 0u);
-  BOOST_TEST(sum.lost_disks > 0u);
-  BOOST_TEST(sum.shards[0].rebuilds > 0u);
-  BOOST_TEST(sum.shards[0].served > 0u);
-  BOOST_TEST(sum.shards[0].forwarded > 0u);
-  BOOST_TEST(sum.power_losses > 0u);
+  simulate_until(false, [](const SimulationStatistics& sum, const ShardCoverage& shard) {
+    const bool late = shard.late > 0 || kSanitized;  // rare
+    return shard.applied > 1000 && late && shard.unknown > 0 && shard.rebuilds > 0 && shard.served > 0 &&
+           shard.forwarded > 0 && sum.lost_disks > 0 && sum.power_losses > 0;
+  });
 }
 
 // Power failures take the ends of writers' logs: new identities, and causes that nobody has any more.
 BOOST_AUTO_TEST_CASE(weak_levels_keep_their_promises) {
-  GroupSimulator::Statistics sum;
-  for (uint64_t seed = 1; seed <= kFixedRuns; ++seed) simulate(seed, sum, true);
-  tell(sum);
-  BOOST_TEST(sum.shards[0].rebuilds > 0u);
-  BOOST_TEST(sum.shards[0].retired > 0u);
-  BOOST_TEST(sum.shards[0].quorum_writes > 0u);
-  BOOST_TEST(sum.shards[0].hinted_writes > 0u);
-  BOOST_TEST(sum.shards[0].blind_writes > 0u);
-  BOOST_TEST(sum.shards[0].quorum_reads > 0u);
-  BOOST_TEST(sum.shards[0].required > 0u);
+  simulate_until(true, [](const SimulationStatistics&, const ShardCoverage& shard) {
+    return shard.rebuilds > 0 && shard.retired > 0 && shard.quorum_writes > 0 && shard.hinted_writes > 0 &&
+           shard.blind_writes > 0 && shard.quorum_reads > 0 && shard.required > 0;
+  });
 }
 
 BOOST_AUTO_TEST_CASE(all_levels_keep_their_promises_while_nodes_join_and_leave) {
   GroupSimulator::Statistics sum;
-  for (uint64_t seed = 1; seed <= kRepeatedRuns; ++seed) simulate_moves(seed, sum);
+  for (uint64_t seed = 1; seed <= kMovingRuns; ++seed) simulate_moves(seed, sum);
   tell(sum);
   BOOST_TEST(sum.shards[0].crashes_in_moves > 0u);
   BOOST_TEST(sum.shards[0].required > 0u);
@@ -103,7 +100,7 @@ BOOST_AUTO_TEST_CASE(a_thousand_restarts_leave_little_behind) {
 }
 
 BOOST_AUTO_TEST_CASE(a_backlog_stays_on_disk_and_spreads_in_slices) {
-  for (uint64_t seed = 1; seed <= kRepeatedRuns; ++seed) {
+  for (uint64_t seed = 1; seed <= test_size({.sanitized = 2, .usual = 6}); ++seed) {
     const Healing healing = run_backlog(seed, seed % 2 == 0 ? 5 : 3, 3000);
     BOOST_TEST(healing.rebuilds == 0u);
     BOOST_TEST(healing.backlog_bytes > 1'500'000u);
@@ -126,13 +123,13 @@ BOOST_AUTO_TEST_CASE(a_seed_repeats_its_run) {
 
 BOOST_AUTO_TEST_CASE(new_seeds_are_too) {
   GroupSimulator::Statistics sum;
-  with_new_seeds(50, [&sum](uint64_t seed) { simulate(seed, sum); });
+  with_new_seeds(kNewRuns, [&sum](uint64_t seed) { simulate(seed, sum); });
   tell(sum);
 }
 
 BOOST_AUTO_TEST_CASE(new_seeds_with_writers_are_too) {
   GroupSimulator::Statistics sum;
-  with_new_seeds(50, [&sum](uint64_t seed) { simulate(seed, sum, true); });
+  with_new_seeds(kNewRuns, [&sum](uint64_t seed) { simulate(seed, sum, true); });
   tell(sum);
 }
 

@@ -17,11 +17,7 @@ namespace {
 
 constexpr int kMilliseconds = 3000;
 constexpr uint64_t kMostRuns = 40;
-#ifdef CAPSTAN_SANITIZED
-constexpr uint64_t kFixedRuns = 2;
-#else
-constexpr uint64_t kFixedRuns = 5;  // one for each shape of the cluster
-#endif
+const uint64_t kFixedRuns = test_size({.sanitized = 2, .usual = 5});  // the cluster has five shapes
 
 enum class Traffic : uint8_t { kStrong, kAllLevels, kAllLevelsWithMoves };
 

@@ -67,7 +67,7 @@ BOOST_AUTO_TEST_CASE(a_large_collection_goes_in_parts) {
     });
   };
   BOOST_TEST(pieces(1, 100) > 30);
-  with_new_seeds(60, [&pieces](uint64_t seed) {
+  with_new_seeds({.sanitized = 4, .usual = 20, .deep = 60}, [&pieces](uint64_t seed) {
     BOOST_TEST_CONTEXT("seed " << seed) { pieces(seed, 1 + Random(seed).below(3000)); }
   });
 }
