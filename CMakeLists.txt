@@ -82,7 +82,7 @@ if(CAPSTAN_TESTS)
   find_package(Boost REQUIRED COMPONENTS unit_test_framework)
 endif()
 
-# Only third-party headers are precompiled, so editing a project header rebuilds just the files that include it.
+# This precompiled header has no project header, so editing one rebuilds just the files that include it.
 set(THIRD_PARTY_HEADERS <algorithm> <array> <atomic> <charconv> <cmath> <condition_variable> <deque> <functional> <map>
     <memory> <mutex> <optional> <set> <span> <string> <string_view> <thread> <variant> <vector>
     <absl/container/btree_set.h> <absl/container/flat_hash_map.h> <absl/container/flat_hash_set.h>
@@ -120,6 +120,9 @@ if(CAPSTAN_TESTS)
   add_library(precompiled-for-tests OBJECT ${CMAKE_BINARY_DIR}/empty.cc)
   target_precompile_headers(precompiled-for-tests PRIVATE ${THIRD_PARTY_HEADERS} <boost/test/unit_test.hpp>)
   target_link_libraries(precompiled-for-tests PRIVATE test-options)
+  file(CONFIGURE OUTPUT test_main.cc CONTENT "#define BOOST_TEST_MODULE capstan\n#include <boost/test/unit_test.hpp>\n")
+  add_library(test-main OBJECT ${CMAKE_BINARY_DIR}/test_main.cc)
+  target_link_libraries(test-main PRIVATE test-options)
 endif()
 
 # capstan_tests(library x_test.cc …): one Boost.Test executable per library, one CTest entry folder/x_test per test file.
@@ -131,11 +134,8 @@ function(capstan_tests library)
   endif()
   set(target ${library}-tests)
   get_filename_component(folder ${CMAKE_CURRENT_SOURCE_DIR} NAME)
-  file(CONFIGURE OUTPUT test_main.cc CONTENT  # not written again if it is the same
-       "#define BOOST_TEST_MODULE ${folder}\n#include <boost/test/unit_test.hpp>\n")
-  add_executable(${target} ${CMAKE_CURRENT_BINARY_DIR}/test_main.cc)
+  add_executable(${target} $<TARGET_OBJECTS:test-main>)
   target_precompile_headers(${target} REUSE_FROM precompiled-for-tests)
-  set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/test_main.cc PROPERTIES SKIP_PRECOMPILE_HEADERS ON)
   target_link_libraries(${target} PRIVATE capstan-${library} test-options)
   # There are no threads in these, and ThreadSanitizer is slow. It watches the server's threads in whole servers.
   set(left_out FALSE)
@@ -170,7 +170,7 @@ foreach(folder base resp consensus quorum lmdb-store cluster server bench redis-
   endif()
 endforeach()
 include(deploy/install.cmake)
-foreach(library consensus consensus-testing quorum quorum-testing lmdb-store lmdb-store-testing cluster server)
+foreach(library consensus consensus-testing quorum quorum-testing lmdb-store lmdb-store-testing cluster)
   if(TARGET capstan-${library})
     target_precompile_headers(capstan-${library} REUSE_FROM precompiled)
   endif()

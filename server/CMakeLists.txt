@@ -20,11 +20,29 @@ capstan_batch(capstan-rdb rdb)
 target_link_libraries(capstan-rdb PUBLIC capstan-resp capstan-base PRIVATE PkgConfig::LZF)
 
 # ---- the server
+# Every batch of the server includes command.h, which takes two seconds to parse.
+set(server_headers ${THIRD_PARTY_HEADERS} [["server/table/command.h"]])
+add_library(precompiled-for-server OBJECT ${CMAKE_BINARY_DIR}/empty.cc)
+target_precompile_headers(precompiled-for-server PRIVATE ${server_headers})
+
+# With sanitizers, optimising takes more than half of the compile time. It pays only for the code that the simulations
+# run, and with TSan for the code that serves clients. The other batches then join the unoptimised capstan-server-admin.
+set(commands_target capstan-server)
+set(clients_target capstan-server)
+if(CAPSTAN_SANITIZE)
+  set(commands_target capstan-server-admin)
+endif()
+if(CAPSTAN_SANITIZE MATCHES address)
+  set(clients_target capstan-server-admin)
+endif()
+
 add_library(capstan-server)
+add_library(capstan-server-admin OBJECT)
+target_precompile_headers(capstan-server REUSE_FROM precompiled-for-server)
 capstan_batch(capstan-server eval)
 capstan_batch(capstan-server table acl stats)
-capstan_batch(capstan-server scripting)
-capstan_batch(capstan-server scripting/lua)
+capstan_batch(${commands_target} scripting)
+capstan_batch(${commands_target} scripting/lua)
 capstan_batch(capstan-server replication replication/raft)
 capstan_batch(capstan-server replication/writers)
 capstan_batch(capstan-server replication/transfer)
@@ -33,31 +51,31 @@ capstan_batch(capstan-server shard shard/bulk shard/commands shard/replica)
 capstan_batch(capstan-server shard/eviction shard/quorums)
 capstan_batch(capstan-server execution)
 capstan_batch(capstan-server shard/transactions execution/transactions)
-capstan_batch(capstan-server client)
-capstan_batch(capstan-server client/pubsub client/tracking)
-capstan_batch(capstan-server node/worker)
-capstan_batch(capstan-server commands/session)
+capstan_batch(${clients_target} client)
+capstan_batch(${clients_target} client/pubsub client/tracking)
+capstan_batch(${clients_target} node/worker)
+capstan_batch(${commands_target} commands/session)
 capstan_batch(capstan-server commands/data/common)
 capstan_batch(capstan-server commands/data/strings)
-capstan_batch(capstan-server commands/data/bitmaps commands/data/geo)
-capstan_batch(capstan-server commands/data/hashes commands/data/lists commands/data/sets)
-capstan_batch(capstan-server commands/data/sorted_sets)
-capstan_batch(capstan-server commands/data/streams)
-capstan_batch(capstan-server commands/data/keys)
+capstan_batch(${commands_target} commands/data/bitmaps commands/data/geo)
+capstan_batch(${commands_target} commands/data/hashes commands/data/lists commands/data/sets)
+capstan_batch(${commands_target} commands/data/sorted_sets)
+capstan_batch(${commands_target} commands/data/streams)
+capstan_batch(${commands_target} commands/data/keys)
 target_link_libraries(capstan-server PUBLIC capstan-feed-format capstan-rdb
     PRIVATE ${LUA_CJSON} ${LUA_BITOP} PkgConfig::SCRIPTING)
+target_link_libraries(${commands_target} PRIVATE PkgConfig::SCRIPTING)
 
 # Configuration, reports and administration are on no hot path, and compile faster with less optimisation.
-add_library(capstan-server-admin OBJECT)
 target_compile_options(capstan-server-admin PRIVATE $<$<CONFIG:Release>:-O1>)
 if(CAPSTAN_SANITIZE)
   target_compile_options(capstan-server-admin PRIVATE -O0)
-  target_precompile_headers(capstan-server-admin PRIVATE ${THIRD_PARTY_HEADERS})
+  target_precompile_headers(capstan-server-admin PRIVATE ${server_headers})
   # Moves these objects to the end of the archive, so that the linker prefers optimised copies of inline functions.
   add_custom_command(TARGET capstan-server POST_BUILD COMMAND_EXPAND_LISTS VERBATIM
       COMMAND ${CMAKE_AR} m $<TARGET_FILE:capstan-server> "$<FILTER:$<TARGET_OBJECTS:capstan-server-admin>,INCLUDE,[.]o$>")
 else()
-  target_precompile_headers(capstan-server-admin REUSE_FROM precompiled)
+  target_precompile_headers(capstan-server-admin REUSE_FROM precompiled-for-server)
 endif()
 capstan_batch(capstan-server-admin config process)
 capstan_batch(capstan-server-admin admin commands/admin/cluster)
@@ -82,7 +100,7 @@ endforeach()
 
 add_executable(capstan-server-bin main.cc)
 target_compile_options(capstan-server-bin PRIVATE $<$<CONFIG:Release>:-O1>)
-target_precompile_headers(capstan-server-bin REUSE_FROM precompiled)
+target_precompile_headers(capstan-server-bin REUSE_FROM precompiled-for-server)
 set_target_properties(capstan-server-bin PROPERTIES OUTPUT_NAME capstan-server)
 target_link_libraries(capstan-server-bin PRIVATE capstan-server)
 if(NOT CAPSTAN_SANITIZE)  # sanitizers bring their own allocator
@@ -100,6 +118,9 @@ add_library(capstan-tools)
 capstan_batch(capstan-tools tools/backup)
 capstan_batch(capstan-tools tools/import tools/connection)
 target_compile_options(capstan-tools PRIVATE $<$<CONFIG:Release>:-O1>)
+if(CAPSTAN_SANITIZE)
+  target_compile_options(capstan-tools PRIVATE -O0)
+endif()
 target_link_libraries(capstan-tools PUBLIC capstan-feed-format capstan-rdb capstan-cluster absl::flat_hash_set
     nlohmann_json::nlohmann_json Threads::Threads PRIVATE PkgConfig::BACKUP_LIBRARIES absl::strings absl::time)
 
@@ -113,9 +134,9 @@ target_link_libraries(capstan-admin PRIVATE capstan-tools CLI11::CLI11)
 # What they compare with lies in the source tree.
 set_source_files_properties(admin/compatibility_test.cc config/config_test.cc PROPERTIES
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
-capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/group_simulation_test.cc
-    testing/feed_simulation_test.cc execution/executor_test.cc commands/data/streams/stream_test.cc
-    testing/sharded_simulation_test.cc testing/transaction_simulation_test.cc
+capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/transaction_simulation_test.cc
+    BATCH testing/group_simulation_test.cc testing/feed_simulation_test.cc testing/sharded_simulation_test.cc
+          execution/executor_test.cc commands/data/streams/stream_test.cc
     BATCH shard/shard_parts_test.cc shard/commands/command_parts_test.cc shard/replica/replica_parts_test.cc
     BATCH tools/backup/catalog_test.cc tools/backup/flush_tracker_test.cc tools/backup/restored_size_test.cc
           tools/backup/feed_cut_test.cc
@@ -146,14 +167,14 @@ if(CAPSTAN_TESTS)
   add_library(capstan-server-testing)
   capstan_batch(capstan-server-testing testing)
   target_compile_options(capstan-server-testing PRIVATE $<$<CONFIG:Release>:-O1>)
-  target_precompile_headers(capstan-server-testing REUSE_FROM precompiled)
+  target_precompile_headers(capstan-server-testing REUSE_FROM precompiled-for-server)
   target_link_libraries(capstan-server-testing PUBLIC capstan-server capstan-lmdb-store-testing capstan-quorum-oracle)
   target_link_libraries(server-tests PRIVATE capstan-server-testing)
 
   add_library(capstan-fuzz)
   capstan_batch(capstan-fuzz testing/fuzz)
   target_compile_options(capstan-fuzz PRIVATE $<$<CONFIG:Release>:-O1>)
-  target_precompile_headers(capstan-fuzz REUSE_FROM precompiled)
+  target_precompile_headers(capstan-fuzz REUSE_FROM precompiled-for-server)
   target_link_libraries(capstan-fuzz PUBLIC capstan-server capstan-lmdb-store-testing capstan-quorum-oracle)
   capstan_tests(fuzz testing/fuzz/fuzz_test.cc)
 endif()
