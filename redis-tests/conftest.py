@@ -4,6 +4,8 @@
     tests(context)            a generator of further (name, test) pairs; these run first, and it starts no server
     setup(context)            starts the servers that the suite's tests share
     SMALL_SEGMENTS = False    keeps the server's default size of journal segments
+
+A test that needs a compiler declares that with testbed.builds.needs_build.
 """
 
 import contextlib
@@ -17,6 +19,7 @@ import threading
 
 import pytest
 
+from testbed.builds import run_build
 from testbed.context import Context
 from testbed.entry_tree import ROOT
 from testbed.harness import Skip
@@ -65,9 +68,11 @@ def matches(name, patterns):
     return any(fnmatch.fnmatchcase(name, pattern + "*") for pattern in patterns)
 
 
-def as_pytest_function(function):
+def as_pytest_function(function, build_failure=None):
     def run(context):
         try:
+            if build_failure:
+                raise build_failure
             function(context)
         except Skip as reason:
             pytest.skip(str(reason))
@@ -93,7 +98,10 @@ class Suite(pytest.Module):
         for name, function in self.functions():
             full_name = "%s/%s" % (self.path.stem, name)
             if matches(full_name, options.only or [""]) and not matches(full_name, options.skip):
-                yield pytest.Function.from_parent(self, name=name, callobj=as_pytest_function(function))
+                # No worker starts a test before all workers have finished collecting.
+                build = None if options.collectonly else getattr(function, "build", None)
+                failure = build and run_build(build, self.new_context(name))
+                yield pytest.Function.from_parent(self, name=name, callobj=as_pytest_function(function, failure))
 
 
 def pytest_pycollect_makemodule(module_path, parent):

@@ -7,6 +7,7 @@ import platform
 import re
 import shutil
 
+from testbed.builds import needs_build
 from testbed.container_specs import image_instruction
 from testbed.entry_tree import ROOT
 from testbed.harness import Skip, free_port
@@ -107,33 +108,52 @@ def test_package_in_a_minimal_debian(context):
         assert "the service works" in console, console
 
 
-def install_from_clone(name, *options):
-    """Builds the committed HEAD. The clone has a fixed path for the sake of ccache, and is gone when the nodes run."""
+def build_clone(name, *options):
+    """Builds the committed HEAD. The clone has a fixed path for the sake of ccache."""
     clone = pathlib.Path(ROOT, "build", name)
     if not os.path.exists(os.path.join(ROOT, ".git")):
         raise Skip("this is not a git repository")
+    head, built = output("git", "rev-parse", "HEAD", cwd=ROOT), clone / "build/built-commit"
+    if built.exists() and built.read_text() == head:
+        return
     shutil.rmtree(clone, ignore_errors=True)
     output("git", "clone", pathlib.Path(ROOT).as_uri(), clone)
     output("cmake", "-B", "build", "-G", "Ninja", "-DCAPSTAN_TESTS=OFF", *options, cwd=clone)
     output("cmake", "--build", "build", "-j", os.environ.get("JOBS", os.cpu_count()), "--", "-k0", cwd=clone)
+    built.write_text(head)
+
+
+def install_from_clone(name):
+    """The clone is gone when the nodes run."""
+    clone = pathlib.Path(ROOT, "build", name)
     with scratch_folder() as prefix:
         output("cmake", "--install", "build", "--prefix", prefix, cwd=clone)
         shutil.rmtree(clone)
         check_installation(prefix)
 
 
-def test_install_from_a_clone(context):
+def build_with_defaults(context):
     context.require_deep()
+    build_clone("clone")
+
+
+@needs_build(build_with_defaults)
+def test_install_from_a_clone(context):
     install_from_clone("clone")
 
 
-def test_current_gcc(context):
+def build_with_current_gcc(context):
     """conda-forge's compiler and libstdc++, with the system's C library and other libraries."""
     context.require_deep()
     require(CONDA_GCC)
     multiarch = output("cc", "-print-multiarch").strip()
     runtime = pathlib.Path(output(CONDA_GCC, "-print-file-name=libstdc++.so").strip()).resolve().parent
-    install_from_clone(
+    build_clone(
         "clone-gcc", "-DCMAKE_CXX_COMPILER=" + CONDA_GCC, "-DCAPSTAN_WERROR=ON", "-DCMAKE_BUILD_TYPE=None",
         f"-DCMAKE_CXX_FLAGS=--sysroot=/ -idirafter /usr/include/{multiarch} -B/usr/lib/{multiarch}",
         f"-DCMAKE_EXE_LINKER_FLAGS=-Wl,-rpath,{runtime},-rpath-link,/usr/lib/{multiarch}")
+
+
+@needs_build(build_with_current_gcc)
+def test_current_gcc(context):
+    install_from_clone("clone-gcc")

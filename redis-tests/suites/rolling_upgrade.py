@@ -11,7 +11,7 @@ from testbed.cluster_load import Book, Readers
 from testbed.elastic_cluster import ElasticCluster, MixedLoad
 from testbed.harness import info, wait_for
 from testbed.released_data import changes, creations, describe, differences, wait_until_equal, write, write_conflicts
-from testbed.released_server import FIRST, LAST, PROTOCOL_VERSIONS, released_server
+from testbed.released_server import FIRST, LAST, PROTOCOL_VERSIONS, needs_release, released_server
 from testbed.resp import Closed
 
 from suites.cluster_rebuild import lose_disk, votes
@@ -70,11 +70,11 @@ def tests(context):
     for release in PROTOCOL_VERSIONS:
         for test in (with_clean_stops, with_kills_and_three_shards, mixed_versions_exchange_every_type,
                      a_node_is_rolled_back_and_upgraded_again, the_switch_waits_for_every_node_and_is_final):
-            yield "%s_%s" % (release[:7], test.__name__), functools.partial(test, release)
+            yield "%s_%s" % (release[:7], test.__name__), needs_release(release)(functools.partial(test, release))
 
 
 def released_cluster(context, release, shards):
-    program = released_server(context, release)
+    program = released_server(release)
     cluster = context.cluster(directives={"shards": shards}, start=False)
     for node in cluster.nodes:
         node.program = program
@@ -173,9 +173,10 @@ def mixed_versions_exchange_every_type(release, context):
         wait_for(lambda: votes(rebuilt), "%s votes" % rebuilt, DEADLINE_S)
 
 
+@needs_release(LAST)
 def test_after_nodes_have_joined_and_left(context):
     """The configuration files then name too few nodes, or too many. The members of the map decide the version."""
-    today, context.program = context.program, released_server(context, LAST)
+    today, context.program = context.program, released_server(LAST)
     cluster = ElasticCluster(context, {"strong-timeout": "60000"}).found([""] * 3, shards=2)
     cluster.join("n4", "n1")
     cluster.insist("n1", "CAPSTAN", "LEAVE", "n2")
@@ -197,6 +198,7 @@ def test_after_nodes_have_joined_and_left(context):
         wait_for(lambda: protocol_version(node) == NEWEST_VERSION, "the version rises", DEADLINE_S)
 
 
+@needs_release(FIRST)
 def test_new_commands_are_not_forwarded_to_a_released_leader(context):
     cluster = released_cluster(context, FIRST, 1)
     upgrade(context, cluster, cluster["n1"])
@@ -216,7 +218,7 @@ def a_node_is_rolled_back_and_upgraded_again(release, context):
             write(second, level, creations("%s:%s:" % (stop, level)))
         assert not second.call("CAPSTAN", "COMPACT").is_error
         getattr(second, stop)()
-        second.program = released_server(context, release)
+        second.program = released_server(release)
         cluster.wait_until_serves(second.start())
         wait_until_equal(cluster.nodes)
     for node in (second, third):
@@ -242,7 +244,7 @@ def the_switch_waits_for_every_node_and_is_final(release, context):
         assert protocol_version(node.start()) == NEWEST_VERSION
     cluster.insist(first, "SET", "after", "the upgrade")
     lose_disk(third)
-    third.program = released_server(context, release)
+    third.program = released_server(release)
     third.start()
     assert third.call(*strong(3000, "GET", "after")).is_error, "the released server was accepted as a peer"
     assert [protocol_version(node) for node in (first, second)] == [NEWEST_VERSION] * 2

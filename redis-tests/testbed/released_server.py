@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 
+from testbed.builds import needs_build
 from testbed.entry_tree import ROOT
 from testbed.harness import Skip
 
@@ -24,33 +25,48 @@ def has_commit(commit):
     return shutil.which("git") and subprocess.run(command, cwd=ROOT, capture_output=True).returncode == 0
 
 
-def released_server(context, commit):
-    """Returns the binary that the environment names. Without one, builds it for --deep and skips the test otherwise."""
-    variable = "CAPSTAN_SERVER_" + commit[:7].upper()
-    if named := os.environ.get(variable):
-        assert os.access(named, os.X_OK), "%s=%s is not an executable" % (variable, named)
-        return os.path.abspath(named)
-    context.require_deep()
-    folder = os.path.join(ROOT, "build", "released-" + commit[:7])
-    program = os.path.join(folder, "build/bin/capstan-server")
-    if not os.access(program, os.X_OK):
-        if not has_commit(commit):
-            raise Skip("commit %s is not in this clone; fetch the full history or set %s" % (commit[:7], variable))
-        os.makedirs(folder, exist_ok=True)
-        run("tar", "-x", cwd=folder, input=run("git", "archive", commit, cwd=ROOT))
-        run("cmake", "-B", "build", "-G", "Ninja", "-DCAPSTAN_TESTS=OFF", cwd=folder)
-        jobs = os.environ.get("JOBS", str(os.cpu_count()))
-        run("cmake", "--build", "build", "-j", jobs, "--target", "bin/capstan-server", cwd=folder)
-    return program
+def variable_of(commit):
+    return "CAPSTAN_SERVER_" + commit[:7].upper()
 
 
-def released_admin(context, commit):
+def folder_of(commit):
+    return os.path.join(ROOT, "build", "released-" + commit[:7])
+
+
+def compile_release(commit, program):
+    folder = folder_of(commit)
+    if os.access(os.path.join(folder, "build/bin", program), os.X_OK):
+        return
+    if not has_commit(commit):
+        raise Skip("this clone lacks commit %s; fetch the full history or set %s" % (commit[:7], variable_of(commit)))
+    os.makedirs(folder, exist_ok=True)
+    run("tar", "-x", cwd=folder, input=run("git", "archive", commit, cwd=ROOT))
+    run("cmake", "-B", "build", "-G", "Ninja", "-DCAPSTAN_TESTS=OFF", cwd=folder)
+    jobs = os.environ.get("JOBS", str(os.cpu_count()))
+    run("cmake", "--build", "build", "-j", jobs, "--target", "bin/" + program, cwd=folder)
+
+
+def needs_release(commit, *tools):
+    """Decorates a test. Unless the environment names a server, builds it and the tools for --deep, or skips."""
+    def build(context):
+        if not os.environ.get(variable_of(commit)):
+            context.require_deep()
+            for program in ("capstan-server", *tools):
+                compile_release(commit, program)
+
+    return needs_build(build)
+
+
+def released_server(commit):
+    """For a test that has needs_release(commit)."""
+    program = os.environ.get(variable_of(commit)) or os.path.join(folder_of(commit), "build/bin/capstan-server")
+    assert os.access(program, os.X_OK), "%s is not an executable" % program
+    return os.path.abspath(program)
+
+
+def released_admin(commit):
     """Returns the capstan-admin beside released_server()."""
-    folder = os.path.dirname(released_server(context, commit))
-    program = os.path.join(folder, "capstan-admin")
-    if not os.access(program, os.X_OK):
-        if not os.path.exists(os.path.join(folder, "..", "build.ninja")):
-            raise Skip("there is no %s" % program)
-        jobs = os.environ.get("JOBS", str(os.cpu_count()))
-        run("cmake", "--build", "..", "-j", jobs, "--target", "bin/capstan-admin", cwd=folder)
+    program = os.path.join(os.path.dirname(released_server(commit)), "capstan-admin")
+    if os.environ.get(variable_of(commit)) and not os.access(program, os.X_OK):
+        raise Skip("there is no %s" % program)
     return program
