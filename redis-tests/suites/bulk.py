@@ -38,6 +38,13 @@ def events_until_now(server, subscriber):
     return list(iter(lambda: subscriber.read().plain()[2:], [b"__keyevent@end", b"end"]))
 
 
+def unsigned_zeros(value):
+    """A negative weight can make a score of -0, which Redis keeps in large sorted sets and Capstan stores as 0."""
+    if isinstance(value, (list, tuple)):
+        return type(value)(map(unsigned_zeros, value))
+    return b"0" if value == b"-0" else value
+
+
 def test_same_replies_data_and_events_as_redis(context):
     events = {"notify-keyspace-events": "EAn"}
     servers = [sliced_server(context, cache_memory="1mb", dirty_memory="256kb", **events),
@@ -49,12 +56,12 @@ def test_same_replies_data_and_events_as_redis(context):
                 subscriber.call("PSUBSCRIBE", "__keyevent@*")
                 replies = [reply.plain() for reply in client.pipeline(commands)]
                 results.append((replies, events_until_now(server, subscriber)))
-        for command, ours, theirs in zip(commands, results[0][0], results[1][0]):
+        for command, ours, theirs in zip(commands, results[0][0], unsigned_zeros(results[1][0])):
             unordered = command[0] in ("SUNION", "SINTER", "SDIFF")
             assert sorted(ours) == sorted(theirs) if unordered else ours == theirs, command[:8]
         assert results[0][1] == results[1][1]
         servers[0].crash()
-        assert_same(dump(servers[0]), dump(servers[1]))
+        assert_same(dump(servers[0]), {key: unsigned_zeros(value) for key, value in dump(servers[1]).items()})
     wait_for_in_progress(0, servers[0])
 
 
