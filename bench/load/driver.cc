@@ -123,7 +123,8 @@ void Driver::next_batch(Client& client) {
   client.out.clear();
   client.written = 0;
   for (uint32_t i = 0; i < share.count; ++i) writer_.append(share.first + i, client.out);
-  client.commands = client.waiting = share.count;
+  client.commands = share.count;
+  client.waiting = share.count * writer_.replies();
   if (options_.wait_replicas > 0) {
     client.out += wait_;
     ++client.waiting;
@@ -188,7 +189,8 @@ void Driver::count(Client& client, const resp::Reply& reply, int64_t now_ns) {
   auto second = static_cast<size_t>((now_ns - start_ns_) / 1'000'000'000);
   if (second >= seconds_.size()) seconds_.resize(second + 1);
   const bool waits = options_.wait_replicas > 0;
-  const uint32_t done = !waits ? 1 : client.waiting == 0 ? client.commands : 0;
+  const bool ends_request = client.waiting % writer_.replies() == 0;
+  const uint32_t done = !waits ? uint32_t{ends_request} : client.waiting == 0 ? client.commands : 0;
   for (uint32_t i = 0; i < done; ++i) seconds_[second].latency.record(now_ns - client.sent_ns);
   const bool too_few = waits && client.waiting == 0 && number(reply.text) < options_.wait_replicas;
   if (!reply.is_error() && !too_few) return;

@@ -27,6 +27,7 @@ constexpr const char* kUsage = R"(usage: capstan-bench [options]
                          --key FILE, --sni NAME, --insecure, --tls-ciphers LIST and --tls-ciphersuites LIST
   --workload W           set | get | incr | mixed | hset | lpush (set); hset uses the keys as fields of one hash,
                          and lpush extends one list
+  --request TEXT         instead of a workload, commands that count as one: "MULTI; SET <key> <value>; GET a<key>; EXEC"
   --load                 SET every key once, in order, and stop
   --keys K               how many keys (100000), named <prefix><12 digits>
   --zipfian              draw keys from YCSB's Zipfian distribution instead of uniformly
@@ -49,7 +50,7 @@ Exit status 1 if a command got an error reply or none.
 struct Options {
   std::string port = "6379", csv;
   DriverOptions driver;
-  std::string workload = "set", key_prefix;
+  std::string workload, key_prefix;
   bool load = false, json = false;
   uint64_t requests = 0;
   uint64_t seconds = 10;
@@ -95,6 +96,7 @@ void set_option(Options& options, const std::string& name, const char* value) {
   for (const auto& [flag, field] : kTlsFlags)
     if (name == flag) options.tls.*field = value, options.tls_flag = name;
   if (name == "workload") options.workload = value;
+  if (name == "request") workload.request = *value != 0 ? value : ";";
   if (name == "load") options.load = true;
   if (name == "keys") workload.keys = get(1, 999'999'999'999);
   if (name == "zipfian") workload.zipfian = true;
@@ -112,11 +114,19 @@ void set_option(Options& options, const std::string& name, const char* value) {
   if (name == "json") options.json = true;
 }
 
+void check_request(const Options& options) {
+  constexpr uint64_t kMaxRepliesPerBatch = 100'000'000;
+  if (options.load || !options.workload.empty()) fail("--request takes the place of --workload and --load");
+  const uint64_t replies = CommandWriter(options.driver.workload, 0).replies();
+  if (replies == 0) fail("--request needs a command");
+  if (replies * options.driver.pipeline > kMaxRepliesPerBatch) fail("--request and --pipeline make too large a batch");
+}
+
 Options parse(int argc, char** argv) {
   std::vector<option> known;
   for (const char* name :
-       {"host", "port", "user", "pass", "workload", "keys", "key-prefix", "value-size", "get-percent", "clients",
-        "pipeline", "wait-replicas", "threads", "seconds", "requests", "seed", "csv"})
+       {"host", "port", "user", "pass", "workload", "request", "keys", "key-prefix", "value-size", "get-percent",
+        "clients", "pipeline", "wait-replicas", "threads", "seconds", "requests", "seed", "csv"})
     known.push_back({name, required_argument, nullptr, 'o'});
   for (const auto& flag : kTlsFlags) known.push_back({flag.first, required_argument, nullptr, 'o'});
   for (const char* name : {"tls", "insecure", "load", "zipfian", "json", "help"})
@@ -136,12 +146,15 @@ Options parse(int argc, char** argv) {
   }
   if (optind < argc) fail(std::string("unexpected argument: ") + argv[optind]);
   WorkloadOptions& workload = options.driver.workload;
+  if (!workload.request.empty()) check_request(options);
+  if (options.workload.empty()) options.workload = "set";
   const std::vector<std::string> names = {"set", "get", "incr", "mixed", "hset", "lpush"};
   auto named = std::find(names.begin(), names.end(), options.workload);
   if (named == names.end()) fail("--workload " + options.workload + ": not one of set, get, incr, mixed, hset, lpush");
   workload.operation = options.load ? Operation::kSet : static_cast<Operation>(named - names.begin());
   workload.sequential = options.load;
   if (options.load) options.workload = "load", options.requests = workload.keys;
+  if (!workload.request.empty()) options.workload = "request";
   workload.key_prefix = workload.operation == Operation::kIncr ? "counter:" : "key:";
   if (!options.key_prefix.empty()) workload.key_prefix = options.key_prefix;
   return options;

@@ -6,6 +6,8 @@
 #include <cstdint>
 #include <limits>
 #include <string>
+#include <string_view>
+#include <vector>
 
 #include "base/random.h"
 
@@ -21,6 +23,9 @@ struct WorkloadOptions {
   size_t value_bytes = 64;
   uint32_t get_percent = 50;  // of a mixed workload; the rest are SETs
   std::string key_prefix = "key:";
+  // Replaces `operation` unless it is empty: commands that are separated by semicolons, and count as one. A word that
+  // ends with <key> gets a key of its own in that place, and the word <value> is a value.
+  std::string request;
 };
 
 // Draws rank k of 0 … count - 1 with a probability proportional to (k + 1)^-0.99, by rejection-inversion sampling.
@@ -40,18 +45,22 @@ class CommandWriter {
 
   // Appends command number `index` of the run; the number is its key where keys are taken in order.
   void append(uint64_t index, std::string& out);
+  // How many replies each append() asks for.
+  uint32_t replies() const { return command_.commands; }
 
  private:
-  // A command whose key digits and value, if it has them, are overwritten after copying.
+  // Commands whose key digits and values are overwritten after copying.
   struct Template {
     std::string text;
-    size_t digits_at = 0;
-    size_t value_at = 0;
+    std::vector<size_t> digits_at;
+    std::vector<size_t> values_at;
+    uint32_t commands = 0;
   };
   static constexpr size_t kDigits = 12;
   static constexpr size_t kNoise = size_t{1} << 20;
 
-  Template make_template(Operation operation) const;
+  Template make_template(std::string_view request) const;
+  void append_word(std::string_view word, Template& made) const;
   uint64_t next_key(uint64_t index);
   void fill_value(char* at);
 

@@ -16,6 +16,16 @@ BOOST_AUTO_TEST_CASE(a_command_is_resp_with_a_key_of_twelve_digits) {
   BOOST_TEST(out == "before*2\r\n$4\r\nINCR\r\n$16\r\nkey:000000000042\r\n");
 }
 
+BOOST_AUTO_TEST_CASE(a_request_may_have_several_commands_and_keys) {
+  CommandWriter writer({.sequential = true, .key_prefix = "", .request = "MULTI; DEL <key>  {a}<key> ; ;EXEC"}, 1);
+  std::string out;
+  writer.append(7, out);
+  BOOST_TEST(writer.replies() == 3U);
+  BOOST_TEST(out ==
+             "*1\r\n$5\r\nMULTI\r\n*3\r\n$3\r\nDEL\r\n$12\r\n000000000007\r\n$15\r\n{a}000000000007\r\n"
+             "*1\r\n$4\r\nEXEC\r\n");
+}
+
 BOOST_AUTO_TEST_CASE(values_have_their_size_and_differ) {
   WorkloadOptions options{.operation = Operation::kSet, .sequential = true, .keys = 3, .value_bytes = 5};
   CommandWriter writer(options, 1);
