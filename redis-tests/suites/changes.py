@@ -104,6 +104,23 @@ def test_lists_streams_and_large_collections(context):
     assert values == server.call("LRANGE", "renamed", 0, -1).plain()
 
 
+def test_the_present_includes_the_rest_of_a_bulk_write(context):
+    server, size = context.server({"bulk-threshold": 8, "shards": 1}), 1500
+    run_all(server, [("SADD", "set", *range(size))])
+    cursor = present(context, [server])
+    run_all(server, [("RENAME", "set", "renamed"), ("CAPSTAN", "DEMOTE")])  # a standby does not continue the write
+    command = command_line(context, [server], "--cursor", cursor)
+    impatient = subprocess.run([*command[:3], "1", *command[4:]], capture_output=True, text=True, timeout=PATIENCE_S)
+    assert impatient.returncode == 1 and "incomplete" in impatient.stderr
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as reader:
+        printed = [reader.stdout.readline()]
+        run_all(server, [("CAPSTAN", "PROMOTE")])
+        printed += reader.stdout.readlines()
+    members = {element["member"] for line in printed for each in json.loads(line)["changes"]
+               for element in each.get("elements", [])}
+    assert reader.returncode == 0 and members == set(map(str, range(size)))
+
+
 def test_matching_and_resuming_from_every_line(context):
     server = context.server({"shards": "3"})
     cursor = present(context, [server])

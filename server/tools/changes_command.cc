@@ -1,5 +1,6 @@
 // The arguments and the output of changes (docs/changes.md).
 #include <iostream>
+#include <utility>
 
 #include "base/clock.h"
 #include "server/backup/format/part_marks.h"
@@ -84,7 +85,8 @@ class ChangePrinter {
   std::string time_;
 };
 
-void print_changes(backup::FeedClient& source, backup::Subscription& subscription, const ChangesArguments& arguments) {
+void print_changes(backup::FeedClient& source, backup::Subscription& subscription, const ChangesArguments& arguments,
+                   int timeout_s) {
   constexpr std::chrono::milliseconds kPollInterval(20);
   constexpr int64_t kCursorIntervalMs = 10'000;
   backup::ChangeWatcher watcher(source, arguments.cursor ? backup::WatchCursor(source.slot_table(), *arguments.cursor)
@@ -93,16 +95,20 @@ void print_changes(backup::FeedClient& source, backup::Subscription& subscriptio
   // Earlier cursors stay valid for as long as the lease.
   const auto oldest_kept_ms = [&] { return std::max<int64_t>(watcher.time_ms() - subscription.lease_ms(), 0); };
   subscription.renew(0);
-  std::vector<bool> caught_up(source.shards());
   if (!arguments.cursor) {
-    for (ShardId shard = 0; shard < source.shards(); ++shard) caught_up[shard] = printer.poll(shard);
+    for (ShardId shard = 0; shard < source.shards(); ++shard) printer.poll(shard);
     printer.print_cursor();
   }
-  const auto all_caught_up = [&] { return std::find(caught_up.begin(), caught_up.end(), false) == caught_up.end(); };
-  while (arguments.follow || !all_caught_up()) {
-    if (all_caught_up()) backup::interruptible_sleep(kPollInterval);
-    for (ShardId shard = 0; shard < source.shards(); ++shard) {
-      if (arguments.follow || !caught_up[shard]) caught_up[shard] = printer.poll(shard);
+  std::vector<ShardId> open = source.slot_table().ids();
+  for (bool caught_up = false;;) {
+    if (!arguments.follow) std::erase_if(open, [&](ShardId shard) { return watcher.has_reached_present(shard); });
+    if (open.empty()) break;
+    if (std::exchange(caught_up, true)) backup::interruptible_sleep(kPollInterval);
+    for (const ShardId shard : open) {
+      caught_up &= printer.poll(shard);
+      if (!arguments.follow && watcher.stalled_ms(shard) > int64_t{timeout_s} * 1000)
+        throw std::runtime_error("a bulk write in shard " + std::to_string(shard) +
+                                 " makes no progress, so its key is incomplete; resume from the last cursor later");
     }
     subscription.renew_if_due(oldest_kept_ms());
     if (printer.has_skipped() && printer.silent_ms() >= kCursorIntervalMs) printer.print_cursor();
@@ -119,7 +125,7 @@ Report run_changes(const GlobalOptions& options, const ChangesArguments& argumen
     log_feed_event("the cluster no longer keeps changes for " + arguments.name);
     return {};
   }
-  print_changes(source.client, subscription, arguments);
+  print_changes(source.client, subscription, arguments, options.server.timeout_s);
   return {};
 } catch (const backup::FeedGap& gap) {
   if (std::string_view(gap.what()).ends_with("older state"))
