@@ -1,6 +1,9 @@
-"""Promoting a standby that would evict keys, or whose source has an unfinished import."""
+"""Promotions that are refused or interrupted, that would evict keys, or that meet an unfinished import."""
 
+import os
 import re
+import shutil
+import signal
 import tempfile
 
 from testbed.backup_tools import PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, run_all
@@ -13,6 +16,8 @@ from suites.backup_eviction import CACHE, KEYS, field, large_source
 from suites.standby import MARKERS, catch_up, link, promote
 
 SETTINGS = [word for pair in CACHE.items() for word in pair]
+HELD_TIME_MS = 5_432_100_000_000_000 + 4_102_444_800_000  # the year 2100, as an import holds it
+PERSIST_ADVICE = "a restart undoes CONFIG SET"
 
 
 def setup(context):
@@ -60,7 +65,7 @@ def test_a_source_that_has_outgrown_its_standby(context):
 
 def test_eviction_needs_consent(context):
     _, target = overfull_standby(context)
-    assert "ALLOW-EVICTION" in refusal(target)
+    assert "ALLOW-EVICTION" in refusal(target) and PERSIST_ADVICE in refusal(target)
     assert run_all(target, [("CAPSTAN", "PROMOTE", "ALLOW-EVICTION")]) == [b"OK"]
     wait_for_eviction(target)
     assert not problems(context, target)
@@ -72,7 +77,8 @@ def test_force_keeps_all_keys_until_the_operator_decides(context):
     target.restart()
     target.call("CONFIG", "SET", *SETTINGS)
     assert "exceed its maxmemory" in problems(context, target)
-    assert "--allow-eviction" in run_import(context, target, "--finish")["error"]
+    error = run_import(context, target, "--finish")["error"]
+    assert "--allow-eviction" in error and PERSIST_ADVICE in error
     for node in (source, target):
         assert run_all(node, [("SET", "later", 1)]) == [b"OK"]
     assert_same(dump(target), dump(source))
@@ -150,3 +156,85 @@ def test_a_promotion_after_the_cut_over(context):
         catch_up(tool, source, target)
         promote(target)
     assert 0 < target.call("TTL", "brief").value <= 5000 and not problems(context, target)
+
+
+def test_status_after_a_finish_that_fails_for_memory(context):
+    source, target = large_source(context), context.server({"shards": "2"})
+    run_all(source, [("SET", "held", 1, "PXAT", HELD_TIME_MS)])
+    with link(context, [source], [target]) as tool:
+        catch_up(tool, source, target)
+    run_all(target, [("CAPSTAN", "PROMOTE", "FORCE"), ("CONFIG", "SET", *SETTINGS)])
+    assert "do not expire" in problems(context, target)
+    assert "maxmemory" in run_import(context, target, "--finish")["error"]
+    assert target.call("PEXPIRETIME", "held").value == 4_102_444_800_000
+    [problem] = attempt(context, "-h", target.host, "-p", target.port, "status")["problems"]
+    assert "exceed its maxmemory" in problem
+    assert target.call("DBSIZE").value == source.call("DBSIZE").value
+
+
+def run_step(node, step, keys=MARKERS):
+    """One step of a promotion in the shards of these keys, as if its node had then died."""
+    run_all(node, [("CHANGEFEED", "STANDBY", key, step, 0) for key in keys])
+
+
+def wait_for_log(tool, text, times=1):
+    tool.wait_for(lambda: tool.log().count(text) >= times, "the link logs: " + text)
+
+
+def test_the_link_outlasts_refused_promotions(context):
+    source, target = context.server({"shards": "2"}), context.server({"shards": "3"})
+    run_all(source, [("SET", "held", 1, "PXAT", HELD_TIME_MS)])
+    with link(context, [source], [target]) as tool:
+        for times, fenced in enumerate((MARKERS[:1], MARKERS), 1):
+            catch_up(tool, source, target)
+            run_step(target, "fence", fenced)
+            wait_for_log(tool, "a promotion is undecided", times)
+            assert "held TTLs" in refusal(target)
+        run_step(target, "fence")
+        target.restart()
+        assert "held TTLs" in refusal(target)
+        run_all(source, [("PERSIST", "held")])
+        catch_up(tool, source, target)
+        promote(target)
+        assert tool.report()["promoted"]
+    assert_same(dump(target), dump(source))
+
+
+def test_the_link_succeeds_only_once_all_shards_are_writable(context):
+    source, target = context.server(), context.server({"shards": "2"})
+    run_all(source, [("SET", "a", 1, "PXAT", HELD_TIME_MS)])  # in shard 1; b is in shard 0
+    with link(context, [source], [target]) as tool:
+        catch_up(tool, source, target)
+        run_step(target, "fence", "b")
+        run_step(target, "promote", "b")
+        wait_for_log(tool, "only some shards have been promoted")
+        run_step(target, "fence", "a")
+        assert b"held TTLs" in target.call("CAPSTAN", "PROMOTE").value
+        assert tool.process.poll() is None
+        run_step(target, "promote", "a")  # fails unless the shard is still fenced
+        assert tool.report()["promoted"]
+
+
+def test_a_second_link_takes_over_after_a_refused_promotion(context):
+    source, target = context.server(), context.server({"shards": "2"})
+    with link(context, [source], [target]) as first:
+        catch_up(first, source, target)
+        run_step(target, "fence")
+        with link(context, [source], [target]) as second:
+            wait_for_log(second, "a promotion is undecided")
+            first.process.send_signal(signal.SIGSTOP)  # its writes could make the other's takeover fail
+            run_step(target, "unfence")
+            catch_up(second, source, target)
+            first.process.send_signal(signal.SIGCONT)
+            assert "taken over" in first.report()["error"]
+
+
+def test_a_standby_that_lost_its_disk_is_not_reported_as_promoted(context):
+    source, target = context.server(), context.server()
+    with link(context, [source], [target]) as tool:
+        catch_up(tool, source, target)
+        target.kill()
+        shutil.rmtree(target.directory)
+        os.mkdir(target.directory)
+        target.start()
+        assert "was not promoted" in tool.report()["error"]

@@ -1,6 +1,7 @@
 #include "server/backup/standby_steps.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "server/backup/feed_call.h"
 #include "server/backup/standby_store.h"
@@ -58,17 +59,22 @@ class StandbySteps {
   // The end of a restore is no promotion: the shard refuses links only if it was a standby or did so before.
   std::string_view fence() {
     state_.promoted |= target_.role != TargetState::Role::kRestore;
+    if (target_.role == TargetState::Role::kStandby && target_.loader != 0) state_.fenced_loader = target_.loader;
     target_.loader = 0;
     return {};
   }
 
   std::string_view unfence() {
-    if (target_.role == TargetState::Role::kStandby) state_.promoted = false;
+    if (!state_.is_fenced(target_)) return {};
+    state_.promoted = false;
+    target_.loader = std::exchange(state_.fenced_loader, 0);
     return {};
   }
 
-  std::string_view promote() { return promote_with_marks(false); }
-  std::string_view overfill() { return promote_with_marks(true); }
+  std::string_view promote() { return promote_with_marks(false, false); }
+  std::string_view overfill() { return promote_with_marks(true, false); }
+  std::string_view promote_held() { return promote_with_marks(false, true); }
+  std::string_view overfill_held() { return promote_with_marks(true, true); }
 
   std::string_view make_writable() {
     if (target_.loader != 0 || (target_.role == TargetState::Role::kStandby && !state_.promoted))
@@ -76,6 +82,7 @@ class StandbySteps {
     if (copy_.is_handed_over()) return kInstallingError;
     store_.discard();
     state_.weak_records = 0;
+    state_.fenced_loader = 0;
     target_ = {};
     return {};
   }
@@ -98,10 +105,12 @@ class StandbySteps {
  private:
   using Phase = StagedCopy::Phase;
 
-  std::string_view promote_with_marks(bool over_limit) {
+  std::string_view promote_with_marks(bool over_limit, bool held_anywhere) {
+    const bool is_standby = target_.role == TargetState::Role::kStandby;
     std::vector<std::string_view> marks;
-    if (standby_has_held_ttls(evaluation_, target_)) marks.push_back(rdb::kPromotedWithHeldTtls);
-    if (over_limit && target_.role == TargetState::Role::kStandby) marks.push_back(rdb::kPromotedOverLimit);
+    if ((held_anywhere && is_standby) || standby_has_held_ttls(evaluation_, target_))
+      marks.push_back(rdb::kPromotedWithHeldTtls);
+    if (over_limit && is_standby) marks.push_back(rdb::kPromotedOverLimit);
     const std::string_view error = make_writable();
     if (error.empty()) add_stopped_imports(evaluation_, marks);
     return error;
@@ -129,10 +138,19 @@ struct NamedStep {
 };
 
 constexpr NamedStep kSteps[] = {
-    {"status", &StandbySteps::status},   {"abort", &StandbySteps::abort},       {"hold", &StandbySteps::hold},
-    {"install", &StandbySteps::install}, {"open", &StandbySteps::open},         {"fence", &StandbySteps::fence},
-    {"unfence", &StandbySteps::unfence}, {"promote", &StandbySteps::promote},   {"demote", &StandbySteps::demote},
-    {"inspect", &StandbySteps::status},  {"overfill", &StandbySteps::overfill},
+    {"status", &StandbySteps::status},
+    {"abort", &StandbySteps::abort},
+    {"hold", &StandbySteps::hold},
+    {"install", &StandbySteps::install},
+    {"open", &StandbySteps::open},
+    {"fence", &StandbySteps::fence},
+    {"unfence", &StandbySteps::unfence},
+    {"promote", &StandbySteps::promote},
+    {"demote", &StandbySteps::demote},
+    {"inspect", &StandbySteps::status},
+    {"overfill", &StandbySteps::overfill},
+    {"promote-held", &StandbySteps::promote_held},
+    {"overfill-held", &StandbySteps::overfill_held},
 };
 
 }  // namespace
@@ -145,7 +163,7 @@ Outcome feed_standby(Call& call, FeedControl& control) {
   const auto copy_id = trailing_numbers<1>(call);
   if (step == std::end(kSteps) || !copy_id) return reply_error(call, kMalformedArgument);
   StandbyStore store(evaluation);
-  const bool may_mark = step->name == "promote" || step->name == "overfill";
+  const bool may_mark = step->name.starts_with("promote") || step->name.starts_with("overfill");
   if (!store.load() || (may_mark && !import_marks_are_resident(evaluation))) return Outcome::kFetch;
   if (step->name == "install" && evaluation.locks().any_held() &&
       evaluation.locks().delays_write(LockTarget::everything()))

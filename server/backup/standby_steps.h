@@ -8,12 +8,13 @@
 //   hold      makes commands wait; from now on the copy must be installed
 //   install   applies the next staged batch
 //   open      ends the wait after the last batch
-//   fence     refuses the loader, and all later links
-//   unfence   accepts links again
-//   promote   makes a fenced shard writable, and discards its staged copy; leaves an import mark for held TTLs
+//   fence     makes links wait, and ends a restore
+//   unfence   gives the shard back to its link
+//   promote   makes a fenced shard writable and refuse links; discards its staged copy; leaves a mark for held TTLs
 //   overfill  the same, and leaves an import mark that suspends eviction
 //   demote    makes the shard a standby that has its data but no source
 //
+// promote-held and overfill-held leave the mark for held TTLs also if only other shards have some.
 // abort, hold and open change nothing unless the shard has that copy.
 #pragma once
 

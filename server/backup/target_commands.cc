@@ -15,7 +15,8 @@ std::optional<Outcome> refuse_loader(Call& call, const FeedControl& control, Sta
                                      const TargetState& sender) {
   if (!store.load()) return Outcome::kFetch;
   const TargetState& target = control.target;
-  if (!control.read_only() || (target.loader == 0 && (store.state().promoted || target.role == Role::kRestore)))
+  if (store.state().is_fenced(target)) return reply_error(call, kFencedError);
+  if (!control.read_only() || (target.loader == 0 && target.role == Role::kRestore))
     return reply_error(call, "PROMOTED the target has been promoted");
   if (sender.loader != target.loader || sender.loader == 0 || sender.serial < target.serial)
     return reply_error(call, "ERR another process has taken over the target");
@@ -72,6 +73,7 @@ Outcome feed_attach(Call& call, FeedControl& control) {
   StandbyStore store(call.eval());
   if (!store.load()) return Outcome::kFetch;
   StandbyState& state = store.state();
+  if (next->role == Role::kStandby && state.is_fenced(control.target)) return reply_error(call, kFencedError);
   if (state.copy.is_handed_over()) return reply_error(call, kInstallingError);
   if (to_bytes(control.target) != to_bytes(*expected))
     return reply_error(call, "ERR another process has just changed the target");
@@ -84,6 +86,7 @@ Outcome feed_attach(Call& call, FeedControl& control) {
     state.promoted = false;
     if (!control.read_only()) state.weak_records = applied_weak_records(call.eval().keyspace());
   }
+  state.fenced_loader = 0;
   store.save();
   const FeedStatus before = status_of(call, control);
   control.target = *next;

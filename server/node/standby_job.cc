@@ -24,11 +24,11 @@ constexpr int kStepAttempts = 5;
 
 constexpr std::string_view kHeldTtlsError =
     "ERR an import into the source is unfinished, so keys have held TTLs and do not expire. Wait for its cut-over, or "
-    "run "
-    "CAPSTAN PROMOTE FORCE and then capstan-admin import --finish";
+    "run CAPSTAN PROMOTE FORCE and then capstan-admin import --finish";
 constexpr std::string_view kEvictionAdvice =
-    ". To keep all keys, raise maxmemory or set maxmemory-policy noeviction on every node, and repeat the command. To "
-    "accept the loss, run CAPSTAN PROMOTE ALLOW-EVICTION";
+    ". To keep all keys, raise maxmemory or set maxmemory-policy noeviction on every node, and repeat the command. "
+    "Change the nodes' configuration too, because a restart undoes CONFIG SET. To accept the loss, run CAPSTAN PROMOTE "
+    "ALLOW-EVICTION";
 constexpr std::string_view kUnmeasuredError =
     "TRYAGAIN the standby has not finished comparing its keys with maxmemory; CAPSTAN PROMOTE FORCE does not need that";
 
@@ -43,7 +43,7 @@ bool has_batches_left(const StandbyStatus& status) {
 Consistency consistency_of_step(std::string_view name, Consistency consistency) {
   const bool is_whole_change = name == "demote" || name == kOldPromoteStep;
   if (!is_whole_change && name != "fence") consistency.id.reset();
-  if (!is_whole_change && name != "promote" && name != "overfill") consistency.write = {};
+  if (!is_whole_change && !name.starts_with("promote") && !name.starts_with("overfill")) consistency.write = {};
   return consistency;
 }
 
@@ -89,7 +89,7 @@ void StandbyJob::install_held_copy() {
 
 // ---- changing the role
 
-// The data is checked twice: before the fence, so that a refusal leaves the link running, and once it cannot change.
+// The data is checked twice: before the fence, so that a refusal seldom delays the link, and once it cannot change.
 void StandbyJob::promote(PromoteOptions options) {
   options_ = options;
   skips_failures_ = options.force;
@@ -103,7 +103,7 @@ void StandbyJob::promote(PromoteOptions options) {
 
 void StandbyJob::check_before_fence() {
   const auto begin = [this] {
-    if (!refusal_.empty()) return fail(refusal_);
+    if (!refusal_.empty()) return refuse();
     has_effect_ = true;
     next();
   };
@@ -162,7 +162,17 @@ void StandbyJob::finish_copies() {
 
 // The second check can fail if a copy was installed or aborted, or if the link has written since the first.
 void StandbyJob::make_writable() {
-  if (refusal_.empty()) return run({step(suspends_eviction_ ? "overfill" : "promote", all_), sync()});
+  if (!refusal_.empty()) return refuse();
+  const bool held = std::ranges::any_of(statuses_, &StandbyStatus::has_held_ttls);
+  if (suspends_eviction_) return run({step(held ? "overfill-held" : "overfill", all_), sync()});
+  run({step(held ? "promote-held" : "promote", all_), sync()});
+}
+
+// Also lifts the fence of an earlier, interrupted promotion, unless that has made a shard writable.
+void StandbyJob::refuse() {
+  if (std::ranges::none_of(statuses_, &StandbyStatus::is_fenced) ||
+      std::ranges::any_of(statuses_, &StandbyStatus::is_promoted))
+    return done_(refusal_);
   run({step("unfence", all_), [this] { done_(refusal_); }});
 }
 

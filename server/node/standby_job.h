@@ -60,6 +60,7 @@ class StandbyJob : public std::enable_shared_from_this<StandbyJob> {
   void check_before_fence();
   void finish_copies();
   void make_writable();
+  void refuse();
   // Sets refusal_ if the data is incomplete, has held TTLs or would be evicted.
   void check_data();
   void check_memory();

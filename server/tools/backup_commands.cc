@@ -68,8 +68,10 @@ std::string import_warning(FeedEndpoint& source) {
   for (const ConnectionOptions& node : source.connection.nodes()) {
     try {
       ServerConnection server(node);
-      const std::vector<UnfinishedImport> imports = unfinished_imports(server, "LOCAL");
-      return imports.empty() ? "" : "The backup holds an unfinished import: " + imports[0].describe() + ".";
+      std::string warning;
+      for (const UnfinishedImport& found : unfinished_imports(server, "LOCAL"))
+        warning += (warning.empty() ? "The backup holds an unfinished import: " : "; ") + found.describe();
+      return warning.empty() ? "" : warning + ".";
     } catch (const std::runtime_error&) {
       continue;
     }

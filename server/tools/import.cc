@@ -425,6 +425,14 @@ void require_whole_data(const ImportTarget& target) {
   }
 }
 
+// The TTLs are restored by now, so a mark that stays must not report them as held. Returns whether keys get evicted.
+bool check_finished_size(ImportTarget& target, bool allow_eviction) try {
+  return TargetMemory(target, allow_eviction).check_result();
+} catch (const OverLimit&) {
+  target.note_overfull();
+  throw;
+}
+
 // Accepts what unfinished imports have left. It needs no source, and can be repeated.
 Report finish_imports(const GlobalOptions& options, const ImportArguments& arguments) {
   ImportTarget target(options.server);
@@ -440,7 +448,7 @@ Report finish_imports(const GlobalOptions& options, const ImportArguments& argum
   const uint64_t restored =
       imports > 0 || arguments.force ? ExpiryHold::release_all(target.pipeline()) : unmarked.release(target.pipeline());
   target.reconnect();  // the server may have closed a connection that was idle during the scan
-  const bool evicts = imports > 0 && TargetMemory(target, arguments.allow_eviction).check_result();
+  const bool evicts = imports > 0 && check_finished_size(target, arguments.allow_eviction);
   target.finish();
   return {true,
           {{"imports", imports}, {"restored", restored}},

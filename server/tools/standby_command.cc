@@ -25,10 +25,10 @@ Report run_standby(const GlobalOptions& options, const StandbyArguments& argumen
   if (arguments.target_tls.given()) target_options.tls = arguments.target_tls.load();
   FeedEndpoint target(target_options, arguments.target, wait_forever("standby"));
   // A promoted target ends the link also while the source is down.
-  backup::check_standby_target(target.client);
+  backup::check_standby_target(target.client, log_feed_event);
   FeedEndpoint source(options.server, arguments.source, [&](const std::string& error, bool first) {
     wait_forever("source")(error, first);
-    backup::check_standby_target(target.client);
+    backup::check_standby_target(target.client, log_feed_event);
   });
   if (const std::optional<EvictingCluster> evicting = find_eviction(target))
     check_room_for_link(*evicting, find_eviction(source), arguments.allow_eviction);
@@ -41,6 +41,7 @@ Report run_standby(const GlobalOptions& options, const StandbyArguments& argumen
   try {
     link.run();
   } catch (const backup::Promoted&) {
+    link.await_promotion();
     link.unsubscribe();
     return {true, {{"promoted", true}}, "The standby has been promoted.\n"};
   }

@@ -58,7 +58,8 @@ void check_room_for_link(const EvictingCluster& target, const std::optional<Evic
   if (!allow_eviction) {
     const std::string advice = bounded
                                    ? room_advice(needed_bytes)
-                                   : "To hold all keys, set maxmemory-policy noeviction on every node of the target";
+                                   : "To hold all keys, set maxmemory-policy noeviction on every node of the target. " +
+                                         std::string(kPersistAdvice);
     throw OverLimit(problem + ". " + advice + ". To accept the loss, add " + kAllowEvictionFlag);
   }
   std::cerr << "Warning: " << problem << ".\n";

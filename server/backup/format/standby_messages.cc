@@ -26,12 +26,16 @@ StagedCopy StagedCopy::decode(Decoder& in) {
 }
 
 void StandbyState::encode(Encoder& out) const {
-  out.u8(promoted);
+  out.u8(fenced_loader != 0 ? 2 : static_cast<uint8_t>(promoted));
   out.varint(weak_records);
   copy.encode(out);
+  if (fenced_loader != 0) out.u64(fenced_loader);
 }
 
-StandbyState StandbyState::decode(Decoder& in) { return {in.u8() != 0, in.varint(), StagedCopy::decode(in)}; }
+StandbyState StandbyState::decode(Decoder& in) {
+  const uint8_t promotion = in.u8();
+  return {promotion != 0, in.varint(), StagedCopy::decode(in), promotion == 2 ? in.u64() : 0};
+}
 
 void StandbyStatus::encode(Encoder& out) const {
   target.encode(out);

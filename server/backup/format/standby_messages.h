@@ -12,6 +12,10 @@ namespace capstan::backup {
 // The name of a subscriber that is the standby link of the previous release begins with this.
 inline constexpr std::string_view kReleasedLinkPrefix = "standby ";
 
+// What a link gets from a fenced shard.
+inline constexpr std::string_view kFencedError =
+    "TRYAGAIN a promotion is undecided; if CAPSTAN PROMOTE has not answered OK or ERR, repeat it";
+
 // Batches of changes that lead from a shard's visible data to a newer state of the source.
 struct StagedCopy {
   enum class Phase : uint8_t {
@@ -45,7 +49,12 @@ struct StandbyState {
   bool promoted = false;      // counts only while the shard has no loader
   uint64_t weak_records = 0;  // the writers' records that the shard had applied when it last equalled its source
   StagedCopy copy;
+  uint64_t fenced_loader = 0;  // gets the shard back if the promotion is refused
 
+  // CAPSTAN PROMOTE has stopped the link, but may still be refused.
+  bool is_fenced(const TargetState& target) const {
+    return promoted && target.loader == 0 && target.role == TargetState::Role::kStandby;
+  }
   void encode(Encoder& out) const;
   static StandbyState decode(Decoder& in);
 };
@@ -58,7 +67,8 @@ struct StandbyStatus {
   uint64_t stored_pieces = 0;
   bool has_held_ttls = false;  // only the step `inspect` sets it
 
-  bool refuses_link() const { return state.promoted && target.loader == 0; }
+  bool is_fenced() const { return state.is_fenced(target); }
+  bool is_promoted() const { return state.promoted && target.role == TargetState::Role::kPrimary; }
   bool is_incomplete() const { return target.loading && !state.copy.is_installing(); }
   void encode(Encoder& out) const;
   static StandbyStatus decode(Decoder& in);

@@ -1,6 +1,7 @@
 #include "server/tools/backup/standby_link.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "base/clock.h"
 #include "server/backup/load_marks.h"
@@ -27,11 +28,21 @@ bool mentions(const std::exception& error, std::string_view text) {
   return std::string_view(error.what()).find(text) != std::string_view::npos;
 }
 
-// Waits until the shard has installed any copy that it was given.
-StandbyStatus settled_status(FeedClient& target, ShardId shard) try {
-  while (true) {
+// Waits while a promotion of the shard is undecided.
+StandbyStatus unfenced_status(FeedClient& target, ShardId shard, const Log& log) {
+  for (bool first = true;; first = false) {
     StandbyStatus status = standby_step(target, shard, "status");
-    if (!status.state.copy.is_handed_over() || status.refuses_link()) return status;
+    if (!status.is_fenced()) return status;
+    if (first) log("waiting for the standby: " + std::string(kFencedError));
+    interruptible_sleep(kStandbyPollInterval);
+  }
+}
+
+// Also waits until the shard has installed any copy that it was given.
+StandbyStatus settled_status(FeedClient& target, ShardId shard, const Log& log) try {
+  while (true) {
+    StandbyStatus status = unfenced_status(target, shard, log);
+    if (!status.state.copy.is_handed_over()) return status;
     interruptible_sleep(kStandbyPollInterval);
   }
 } catch (const std::runtime_error& error) {
@@ -81,9 +92,9 @@ bool spans_feeds(const Frame& frame, SlotRange slots, SlotRange source_slots) {
 
 }  // namespace
 
-void check_standby_target(FeedClient& target) {
+void check_standby_target(FeedClient& target, const Log& log) {
   for (ShardId shard = 0; shard < target.shards(); ++shard) {
-    if (settled_status(target, shard).refuses_link()) {
+    if (settled_status(target, shard, log).is_promoted()) {
       throw std::runtime_error(
           "the target has been promoted and holds data of its own now, so this link must stay stopped; "
           "only CAPSTAN DEMOTE makes the target a standby again");
@@ -108,9 +119,9 @@ StandbyLink::StandbyLink(FeedClient& source, FeedClient& target, const ReadOptio
       target_name_(std::to_string(target.status(0).log.value)),
       subscription_(source, "link " + target_name_, kStandbyLeaseMs, options) {
   if (source.status(0).log == target.status(0).log) throw std::runtime_error("source and target are the same cluster");
-  check_standby_target(target);
+  check_standby_target(target, log_);
   for (ShardId shard = 0; shard < target.shards(); ++shard) {
-    const TargetState state = settled_status(target, shard).target;
+    const TargetState state = settled_status(target, shard, log_).target;
     const bool is_standby = state.role == TargetState::Role::kStandby;
     shards_.push_back({ShardLoader(target, shard, state, TargetState::Role::kStandby, is_standby), {}});
   }
@@ -124,12 +135,29 @@ StandbyLink::StandbyLink(FeedClient& source, FeedClient& target, const ReadOptio
 // --- the standby's state
 
 StandbyStatus StandbyLink::status_of(ShardId shard) {
-  StandbyStatus status = standby_step(target_, shard, "status");
-  if (status.refuses_link() || status.target.role == TargetState::Role::kPrimary)
-    throw Promoted("the target has been promoted");
+  StandbyStatus status = unfenced_status(target_, shard, log_);
+  if (status.is_promoted()) throw Promoted("the target has been promoted");
+  if (status.target.role == TargetState::Role::kPrimary)
+    throw std::runtime_error("the target is no longer a standby, but was not promoted: it may have lost its data");
   if (status.target.loader != shards_[shard].loader.state().loader)
     throw std::runtime_error("another process has taken over the target");
   return status;
+}
+
+void StandbyLink::await_promotion() try {
+  bool announced = false;
+  for (ShardId shard = 0; shard < shards_.size();) {
+    try {
+      status_of(shard);
+    } catch (const Promoted&) {
+      ++shard;
+      continue;
+    }
+    if (!std::exchange(announced, true)) log_("only some shards have been promoted; repeat CAPSTAN PROMOTE");
+    interruptible_sleep(kStandbyPollInterval);
+  }
+} catch (const Interrupted&) {
+  throw std::runtime_error("stopped while only some shards were known to be promoted; repeat CAPSTAN PROMOTE");
 }
 
 // Goes on from what the standby has stored: with its staged copy if that can be resumed, or else with its visible data.

@@ -13,8 +13,9 @@
 
 namespace capstan::backup {
 
-// Throws, with advice for the operator, unless the cluster is empty or a standby and was not promoted.
-void check_standby_target(FeedClient& target);
+// Throws, with advice for the operator, unless the cluster is empty or a standby and was not promoted. Waits while a
+// promotion is undecided.
+void check_standby_target(FeedClient& target, const Log& log);
 
 class StandbyLink {
  public:
@@ -25,6 +26,8 @@ class StandbyLink {
   [[noreturn]] void run();
   // Throws if the target has been promoted, or has another loader.
   void check_target() { status_of(0); }
+  // Call it after Promoted, which one shard can cause. Returns once all shards are writable, or throws.
+  void await_promotion();
   // The source's next changes lead through incomplete states.
   void note_loading_source() { needs_copy_ |= !is_copying(); }
   void unsubscribe() { subscription_.try_cancel(); }

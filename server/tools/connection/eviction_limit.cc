@@ -84,7 +84,8 @@ std::optional<EvictionLimit> NodeLimits::read_lowest() {
 
 std::string room_advice(uint64_t needed_bytes) {
   return "To hold all keys, raise maxmemory to " + std::to_string(needed_bytes) +
-         " on every node, or run CONFIG SET maxmemory-policy noeviction on every node, which keeps all keys on disk";
+         " on every node, or run CONFIG SET maxmemory-policy noeviction on every node, which keeps all keys on disk. " +
+         kPersistAdvice;
 }
 
 void require_room(const EvictionLimit& limit, uint64_t needed_bytes, bool allow_eviction) {

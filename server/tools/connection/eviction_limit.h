@@ -11,6 +11,8 @@ namespace capstan::tools {
 inline constexpr const char* kAllowEvictionFlag = "--allow-eviction";
 inline constexpr const char* kAllowEvictionHelp =
     "Load more than the target's maxmemory; it evicts the excess afterwards";
+inline constexpr const char* kPersistAdvice =
+    "Change the nodes' configuration too, because a restart undoes CONFIG SET";
 
 struct EvictionLimit {
   uint64_t bytes = 0;

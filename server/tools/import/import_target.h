@@ -51,6 +51,8 @@ class ImportTarget {
   void start(const UnfinishedImport& mark, bool alone);
   // Takes over the marks of all imports, and stops those that still run. Clients gain no access until finish().
   void adopt();
+  // Makes a promotion's marks report the memory limit instead of held TTLs. Precondition: adopt().
+  void note_overfull() { change_mark("OVERFULL", {}); }
   void set_state(rdb::ImportState state);
   // Keeps idle connections open, and makes the pipeline fail if the import has been superseded.
   void keep_alive();

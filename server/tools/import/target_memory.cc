@@ -25,8 +25,9 @@ TargetMemory::Usage TargetMemory::read_usage() {
   Usage usage{.limit = limit_};
   if (!target_.mark_problem().empty()) {
     if (!usage.limit) return usage;
-    throw std::runtime_error("the target evicts keys, and the import cannot suspend that (" + target_.mark_problem() +
-                             "). Run CONFIG SET maxmemory-policy noeviction on every node until the import has ended");
+    throw std::runtime_error(
+        "the target evicts keys, and the import cannot suspend that (" + target_.mark_problem() +
+        "). Run CONFIG SET maxmemory-policy noeviction on every node until the import has ended. " + kPersistAdvice);
   }
   for (const Json& row : target_.control().call({"RDB.USAGE"})) {
     const EvictionLimit limit{row.at(0), row.at(1)};  // the leader may be a node that this tool cannot reach

@@ -127,6 +127,14 @@ Outcome adopt_imports(Call& call, ImportMarks& marks, uint64_t importer) {
   return store_marks(call, marks);
 }
 
+// `import --finish` has restored the TTLs, and has then found that the keys exceed maxmemory.
+Outcome note_overfull(Call& call, ImportMarks& marks, uint64_t importer) {
+  for (ImportMark& mark : marks) {
+    if (mark.importer == importer && mark.source == rdb::kPromotedWithHeldTtls) mark.source = rdb::kPromotedOverLimit;
+  }
+  return store_marks(call, marks);
+}
+
 std::optional<int64_t> lease_end(const Call& call, size_t index) {
   const int64_t lease_ms = resp::parse_integer(call.args[index]).value_or(-1);
   if (lease_ms < 0 || lease_ms > kMaxImportLeaseMs) return std::nullopt;
@@ -190,6 +198,7 @@ Outcome change_import_mark(Call& call) {
     return same_word(call.args[1], action) && call.args.size() == words;
   };
   if (is("adopt", 3)) return adopt_imports(call, *marks, static_cast<uint64_t>(importer));
+  if (is("overfull", 3)) return note_overfull(call, *marks, static_cast<uint64_t>(importer));
   const auto state = is("start", 9) || is("state", 4) ? rdb::parse_import_state(call.args[3]) : std::nullopt;
   const auto end_ms = is("start", 9) || is("renew", 4) ? lease_end(call, is("renew", 4) ? 3 : 4) : std::nullopt;
   if (state && end_ms) return start_import(call, *marks, {static_cast<uint64_t>(importer), *state, false, *end_ms});
