@@ -9,7 +9,7 @@ from testbed.harness import durable, wait_for
 
 from suites.shard_transactions import HOLD, SHARDED, block, settled_cluster, transact, wait_until_locked
 
-QUICK = {"election-timeout": "300", "strong-timeout": "3000"}
+QUICK = {"script-time-limit": "60000", "election-timeout": "300", "strong-timeout": "3000"}
 
 
 def test_the_total_survives_kills_and_transfers(context):

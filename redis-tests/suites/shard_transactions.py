@@ -1,6 +1,7 @@
 """Transactions across shards, together with the other features. The keys b, c, d and a are in shards 0 to 3."""
 
 import itertools
+import re
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -17,9 +18,9 @@ PREFERRED_LEADERS = ("n2", "n3", "n1", "n3")
 HOLD = "for _, key in ipairs(KEYS) do redis.call('set', key, 'held') end while true do end"
 
 
-def settled_cluster(context, directives=()):
+def settled_cluster(context, directives):
     """No leadership moves by itself later, which would restart a script."""
-    cluster = cluster_with_ports(context, {**SHARDED, "script-time-limit": "60000", **dict(directives)})
+    cluster = cluster_with_ports(context, {**SHARDED, **directives})
     for shard, name in enumerate(PREFERRED_LEADERS):
         hand_over(cluster, cluster[name], shard)
     return cluster
@@ -27,7 +28,7 @@ def settled_cluster(context, directives=()):
 
 def setup(context):
     if not context.is_redis:
-        shared["cluster"] = settled_cluster(context)
+        shared["cluster"] = settled_cluster(context, {"script-time-limit": "60000"})
 
 
 def nodes(context):
@@ -280,7 +281,7 @@ def test_a_copy_beyond_the_limit_is_refused(context):
 
 def test_long_scripts_let_others_work(context):
     first, second, _ = nodes(context)
-    count = 1000000 if context.deep else 20000
+    count = 20000
     fill = "for i = 1, ARGV[1] do redis.call('sadd', KEYS[1], i) end return redis.call('scard', KEYS[1])"
     done = threading.Event()
 
@@ -312,15 +313,38 @@ def test_a_long_script_gets_the_version_that_it_writes(context):
         assert client.call("MGET", "a", "b").plain() == [b"z", b"1"]
 
 
-def test_a_script_cleans_up_keys_in_every_shard(context):
-    clean = """local ids = redis.call('lrange', KEYS[1], 0, -1)
-               for _, id in ipairs(ids) do redis.call('del', 'job:' .. id) end
-               redis.call('del', KEYS[1]) return #ids"""
-    with nodes(context)[0].connect() as client:
-        client.call("MSET", *[word for number in range(200) for word in ("job:%d" % number, "x")])
-        client.call("RPUSH", "jobs", *range(200))
-        assert client.call("EVAL", clean, 1, "jobs").value == 200
+def test_pauses_do_not_use_up_a_scripts_memory(context):
+    """Each pause drops the script's copies of the keys that it has changed."""
+    context.require_capstan()
+    churn = """for round = 1, 30 do
+                 for key = 1, 100 do
+                   for member = 1, round == 1 and 50 or 1 do redis.call('sadd', 'set' .. key, member) end
+                 end
+                 for i = 1, 3000000 do end
+               end return 1"""
+    with context.server({"script-memory-limit": "8mb", "script-time-limit": "60000"}).connect() as client:
+        assert client.call("EVAL", churn, 0).value == 1
+
+
+def test_the_long_scripts_of_applications_succeed_with_default_settings(context):
+    """Most calls of the second script wait for another node, which takes longer than the script may run."""
+    context.require_capstan()
+    cluster = settled_cluster(context, {} if context.deep else {"script-time-limit": "1000"})
+    members, jobs = (1000000, 200000) if context.deep else (50000, 12000)
+    clean = """local ids = redis.call('zrange', KEYS[1], 0, -1)
+               for _, id in ipairs(ids) do redis.call('del', 'job:' .. id) redis.call('zrem', KEYS[1], id) end
+               return #ids"""
+    with cluster.nodes[0].connect(timeout=120) as client:
+        for first in range(0, jobs, 1000):
+            ids = range(first, first + 1000)
+            client.call("MSET", *[word for number in ids for word in ("job:%d" % number, "x")])
+            client.call("ZADD", "jobs", *[word for number in ids for word in (number, number)])
+        terms = re.findall(rb"term=\d+", client.call("INFO", "raft").value)
+        assert client.call("EVAL", clean, 1, "jobs").value == jobs
         assert client.call("DBSIZE").value == 0
+        assert client.call("EVAL", "for i = 1, ARGV[1] do redis.call('sadd', KEYS[1], i) end", 1, "a", members).is_null
+        assert client.call("SCARD", "a").value == members
+        assert terms and re.findall(rb"term=\d+", client.call("INFO", "raft").value) == terms
 
 
 # -- blocking commands -----------------------------------------------------------------------------------------------

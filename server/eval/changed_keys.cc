@@ -96,10 +96,11 @@ bool ChangedKeys::lay_over_base(ChangedCollection& changed, const PendingKey* pe
 }
 
 ChangedKeys::Cache ChangedKeys::take_large_collections() {
-  constexpr uint64_t kLargeElements = 1000;
+  constexpr size_t kManyChanges = 100;
   Cache large;
   for (auto& [key, changed] : cache_) {
-    if (!changed.collection || changed.collection->form().count < kLargeElements) continue;
+    const KeyEffect* const effect = changed.collection ? writes_.effects.find(key.first, key.second) : nullptr;
+    if (effect == nullptr || effect->elements.size() < kManyChanges) continue;
     changed.needs_base = true;
     large.emplace(key, std::move(changed));
   }

@@ -49,8 +49,8 @@ class ChangedKeys {
   void watch(Database database);
   std::vector<std::string_view> take_changed_names() { return std::exchange(changed_names_, {}); }
 
-  // For a write set that is suspended: takes out the large collections, which would be slow to join again. Their keys
-  // must not change until restore().
+  // For a write set that is suspended: takes out the collections with many changes, which would be slow to join again.
+  // Their keys must not change until restore().
   Cache take_large_collections();
   void restore(Cache collections) { cache_ = std::move(collections); }
 

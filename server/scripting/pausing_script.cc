@@ -1,5 +1,7 @@
 #include "server/scripting/pausing_script.h"
 
+#include <algorithm>
+
 #include "server/process/memory_use.h"
 #include "server/scripting/interpreter.h"
 
@@ -10,8 +12,12 @@ constexpr int64_t kPausingSliceMs = 4;
 
 }  // namespace
 
-PausingScript::PausingScript(ScriptEngine& engine, absl::FunctionRef<bool()> yield, absl::FunctionRef<void()> on_long)
-    : engine_(engine), yield_(yield), on_long_(on_long), own_(engine.lend()), started_ms_(scripting::coarse_ms()) {}
+PausingScript::PausingScript(ScriptEngine& engine, PausingHost& host)
+    : engine_(engine),
+      host_(host),
+      own_(engine.lend()),
+      started_ms_(scripting::coarse_ms()),
+      limit_ms_(engine.limits().total_time_ms) {}
 
 PausingScript::~PausingScript() { engine_.take_back(std::move(own_)); }
 
@@ -20,28 +26,38 @@ Result<> PausingScript::run(Call& call, const ScriptShard& shard, absl::Function
   const ScriptEngine::Limits& limits = engine_.limits();
   call.scripts = own_.get();
   const Exceeded exceeded = own_->run(shard,
-                                      {.deadline_ms = started_ms_ + limits.total_time_ms,
+                                      {.deadline_ms = started_ms_ + limit_ms_,
                                        .memory_bytes = limits.memory_bytes,
                                        .pauser = this,
                                        .pause_at_ms = started_ms_ + kPausingSliceMs},
                                       evaluate);
   if (progress_ && progress_->killed) return script_killed_error();
-  if (exceeded == Exceeded::kTime) return script_time_error(limits.total_time_ms);
+  if (exceeded == Exceeded::kTime) return script_time_error(limit_ms_);
   if (exceeded == Exceeded::kMemory) return script_memory_error();
   return {};
 }
 
+bool PausingScript::pause() {
+  return while_paused([this] { return host_.yield(); });
+}
+
+// What leave_home() frees is the script's own memory, so it must not be counted as that of others.
 bool PausingScript::while_paused(absl::FunctionRef<bool()> wait) {
-  if (!progress_ && scripting::coarse_ms() - started_ms_ >= ScriptEngine::kFirstSliceMs) {
+  host_.leave_home();
+  const int64_t paused_at_ms = scripting::coarse_ms();
+  if (!progress_ && paused_at_ms - started_ms_ >= ScriptEngine::kFirstSliceMs) {
     progress_ = std::make_shared<ScriptEngine::Progress>();
     progress_->started_ms = started_ms_;
     progress_->function_call.assign(own_->running_function().begin(), own_->running_function().end());
     engine_.add_busy(progress_);
-    on_long_();
   }
+  if (progress_) host_.extend_deadline();
   const int64_t allocated_before = thread_allocated_bytes();
   const bool goes_on = wait();
-  own_->interpreter().sandbox().continue_until(scripting::coarse_ms() + kPausingSliceMs,
+  const int64_t now_ms = scripting::coarse_ms();
+  paused_ms_ += now_ms - paused_at_ms;
+  const int64_t deadline_ms = started_ms_ + std::min(limit_ms_ + paused_ms_, kWallTimeFactor * limit_ms_);
+  own_->interpreter().sandbox().continue_until(now_ms + kPausingSliceMs, deadline_ms,
                                                thread_allocated_bytes() - allocated_before);
   return goes_on && !(progress_ && progress_->killed);
 }

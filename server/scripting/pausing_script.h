@@ -8,11 +8,27 @@
 
 namespace capstan {
 
+// The transaction of a PausingScript.
+class PausingHost {
+ public:
+  // Puts the script's writes aside. It precedes every pause.
+  virtual void leave_home() = 0;
+  // Pauses the fiber until the next loop iteration. Returns false if the transaction has failed meanwhile.
+  virtual bool yield() = 0;
+  // Called at every pause of a script that has outlasted a first time slice.
+  virtual void extend_deadline() = 0;
+
+ protected:
+  ~PausingHost() = default;
+};
+
 class PausingScript final : private scripting::Pauser {
  public:
-  // `engine` is the worker's. `yield` pauses the fiber, and returns false if the transaction has failed meanwhile.
-  // `on_long` is called when the script has outlasted a first time slice. All three outlive the object.
-  PausingScript(ScriptEngine& engine, absl::FunctionRef<bool()> yield, absl::FunctionRef<void()> on_long);
+  // Pauses do not count towards the time limit, but together with them a script may take only this multiple of it.
+  static constexpr int64_t kWallTimeFactor = 12;
+
+  // `engine` is the worker's. Both outlive the object.
+  PausingScript(ScriptEngine& engine, PausingHost& host);
   PausingScript(const PausingScript&) = delete;
   ~PausingScript();
 
@@ -23,13 +39,14 @@ class PausingScript final : private scripting::Pauser {
   bool while_paused(absl::FunctionRef<bool()> wait);
 
  private:
-  bool pause() override { return while_paused(yield_); }
+  bool pause() override;
 
   ScriptEngine& engine_;
-  const absl::FunctionRef<bool()> yield_;
-  const absl::FunctionRef<void()> on_long_;
+  PausingHost& host_;
   std::unique_ptr<ScriptEngine> own_;
   const int64_t started_ms_;
+  const int64_t limit_ms_;
+  int64_t paused_ms_ = 0;
   std::shared_ptr<ScriptEngine::Progress> progress_;  // once it is long
 };
 

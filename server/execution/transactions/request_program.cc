@@ -1,7 +1,6 @@
 #include "server/execution/transactions/request_program.h"
 
 #include "server/execution/transaction_runner.h"
-#include "server/scripting/pausing_script.h"
 #include "server/shard/transactions/branch_commands.h"
 #include "server/table/reply_limit.h"
 
@@ -163,9 +162,7 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
   call.caller = task.caller.get();
   call.importer = task.consistency.importer;
   call.confined = task.confined;
-  const auto yield = [this] { return host_.yield() && host_.enter_home() != nullptr; };
-  const auto on_long = [this] { host_.extend_deadline(); };
-  PausingScript script(turn_.scripts(), yield, on_long);
+  PausingScript script(turn_.scripts(), host_);
   const auto run_command = [&](Call& inner) { return call_from_script(script, inner); };
   const Result<> ran =
       script.run(call, {home_.id(), run_command, {.in_transaction = true}}, [&] { home_.commands().run_nested(call); });

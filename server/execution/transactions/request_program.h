@@ -9,23 +9,18 @@
 #include "server/execution/executor_host.h"
 #include "server/execution/transactions/command_planner.h"
 #include "server/execution/transactions/spanning_request.h"
+#include "server/scripting/pausing_script.h"
 #include "server/shard/commands/remembered_replies.h"
 #include "server/shard/shard.h"
 #include "server/shard/transactions/open_branch.h"
 
 namespace capstan {
 
-class PausingScript;
-
 // What the program needs besides rounds of calls. Functions that return false or nullptr have aborted the transaction.
-class ProgramHost : public CallRounds {
+class ProgramHost : public CallRounds, public PausingHost {
  public:
   // The home branch, for evaluating without a round. It is open until the fiber pauses.
   virtual OpenBranch* enter_home() = 0;
-  // Pauses until the next loop iteration.
-  virtual bool yield() = 0;
-  // A long script runs, whose time does not count towards the request's timeout.
-  virtual void extend_deadline() = 0;
   // Aborts the transaction for another attempt.
   virtual void retry() = 0;
   // Whether further rounds fail on a shard that is out of memory.

@@ -23,7 +23,8 @@ struct SpanningRequest {
   int64_t deadline_ms = 0;
   int64_t not_before_ms = 0;
   unsigned attempts = 0;
-  bool has_long_script = false;  // the deadline includes script-time-limit
+  int64_t extension_ms = 0;    // what the deadline includes for a long script
+  int64_t extended_at_ms = 0;  // monotonic
 
   // --- for scheduling
   std::vector<KeyUse> keys;

@@ -55,7 +55,7 @@ bool TransactionAttempt::run_round(bool last) {
 
 bool TransactionAttempt::yield() {
   has_yielded_ = true;
-  return is_executing() && pause();
+  return is_executing() && pause() && enter_home() != nullptr;
 }
 
 // A script that is stopped unwinds through code that expects an evaluation, so it gets an empty one.
@@ -79,11 +79,19 @@ void TransactionAttempt::abort(Coordinator::Ending ending, std::string_view erro
   coordinator_.abort(ending, error);
 }
 
+// A long script's time does not count towards the request's timeout. The deadline moves in steps, so that a node that
+// has forwarded the request soon notices a leader that is gone. The bound covers all attempts together.
 void TransactionAttempt::extend_deadline() {
+  constexpr int64_t kLongestStepMs = 500;
   SpanningRequest& request = *requests_[0];
-  if (std::exchange(request.has_long_script, true)) return;
   const ExecutorHost& host = services_.host;
-  const int64_t more_ms = host.turn.settings().script_time_limit_ms;
+  const int64_t limit_ms = host.turn.settings().script_time_limit_ms;
+  const int64_t now_ms = host.turn.monotonic_now_ms();
+  const int64_t step_ms = request.extension_ms == 0 ? limit_ms : now_ms - request.extended_at_ms;
+  const int64_t more_ms = std::min(step_ms, PausingScript::kWallTimeFactor * limit_ms - request.extension_ms);
+  if (more_ms <= 0 || step_ms < std::min(kLongestStepMs, limit_ms / 2)) return;
+  request.extended_at_ms = now_ms;
+  request.extension_ms += more_ms;
   request.deadline_ms += more_ms;
   if (request.task->remote) encode_running(*request.task, more_ms, host.peers.to_peer(request.task->reply_to.worker));
 }

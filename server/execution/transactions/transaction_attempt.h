@@ -45,6 +45,7 @@ class TransactionAttempt final : private ProgramHost {
   CallResult& result(const Coordinator::Ticket& ticket) override { return coordinator_.result(ticket); }
   void fail(std::string_view error) override { abort(Coordinator::Ending::kFailed, error); }
   OpenBranch* enter_home() override;
+  void leave_home() override { open_home_.reset(); }
   bool yield() override;
   void extend_deadline() override;
   void retry() override { abort(Coordinator::Ending::kRetry, {}); }

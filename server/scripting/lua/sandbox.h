@@ -39,8 +39,9 @@ class Sandbox {
 
   void set_limits(const Limits& limits);
   // After a pause. `others_bytes` is what other work has allocated on this thread meanwhile.
-  void continue_until(int64_t pause_at_ms, int64_t others_bytes) {
+  void continue_until(int64_t pause_at_ms, int64_t deadline_ms, int64_t others_bytes) {
     limits_.pause_at_ms = pause_at_ms;
+    limits_.deadline_ms = deadline_ms;
     thread_baseline_ += others_bytes;
   }
   // Stops the script at the next poll, as an exceeded limit does. The sandbox can be reused afterwards.
