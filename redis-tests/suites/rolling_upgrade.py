@@ -6,6 +6,7 @@ import functools
 import itertools
 import threading
 
+from testbed.bank import Bank, open_accounts
 from testbed.cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, local, outcome, strong, wait_until_right
 from testbed.cluster_load import Book, Readers
 from testbed.elastic_cluster import ElasticCluster, MixedLoad
@@ -206,6 +207,23 @@ def test_new_commands_are_not_forwarded_to_a_released_leader(context):
         cluster.settle()
         reply = cluster["n1"].call(*command.split())
         assert reply.is_error and reply.value.startswith(b"ERR") and b"upgrade" in reply.value, (command, reply)
+
+
+@needs_release(LAST)
+def test_transactions_across_shards_wait_for_the_last_node(context):
+    cluster = released_cluster(context, LAST, 3)
+    spanning = (["RENAME", "b", "a"], ["EVAL", "return redis.call('incr', 'c')", 1, "b"], ["BLPOP", "b", "c", 0.01])
+    for done, node in enumerate(cluster.nodes):
+        for each in cluster.nodes:
+            assert cluster.insist(each, "MSET", "b", done, "a", done).value == b"OK"
+            for command in spanning:
+                wait_for(lambda: b"CROSSSLOT" in each.call(*command).raw, "%s refuses %s" % (each, command), DEADLINE_S)
+            assert cluster.insist(each, "MGET", "b", "c", "a").plain() == [b"%d" % done, None, b"%d" % done]
+        upgrade(context, cluster, node)
+    wait_for_version(cluster)
+    open_accounts(cluster.settle())
+    with Bank(cluster.nodes, context.random.random()) as bank:
+        bank.wait_for_progress()
 
 
 def a_node_is_rolled_back_and_upgraded_again(release, context):
