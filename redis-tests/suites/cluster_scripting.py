@@ -80,7 +80,9 @@ def test_a_looping_script_causes_no_election(context):
         return max(int(term) for node in cluster.nodes for term in re.findall(r", term (\d+)", node.log()))
 
     before = newest_term()
-    assert "time limit of 2000 ms" in error_of(cluster.others(leader)[0].call("EVAL", WRITE_AND_LOOP, 0))
+    assert "time limit of 2000 ms" in error_of(leader.call(*local("EVAL", WRITE_AND_LOOP, 0)))
+    assert leader.call("CONFIG", "SET", "script-time-limit", 4500).value == b"OK"  # longer than both timeouts
+    assert "time limit of 4500 ms" in error_of(cluster.others(leader)[0].call("EVAL", WRITE_AND_LOOP, 0))
     assert leader.call("EXISTS", "written").value == 0
     assert newest_term() == before
 

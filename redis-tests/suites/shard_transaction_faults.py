@@ -56,6 +56,14 @@ def test_locks_and_waiters_outlast_their_coordinator(context):
         assert waiter.read().plain() == [b"{b}jobs", b"x"]
 
 
+def test_a_waiter_leaves_a_frozen_leader(context):
+    cluster = settled_cluster(context, {**QUICK, "strong-timeout": "600000", "stall-timeout": "0"})
+    with block(cluster["n1"], "BLPOP", "b", "d", 0) as waiter:
+        cluster["n2"].pause()
+        cluster.insist(cluster["n1"], "RPUSH", "d", "x")
+        assert waiter.read().plain() == [b"d", b"x"]
+
+
 def test_a_full_node_refuses_the_whole_transaction(context):
     context.require_capstan()
     server = context.server({**SHARDED, "maxmemory": "1mb", "maxmemory-policy": "volatile-lru"})

@@ -181,14 +181,15 @@ def test_no_weak_write_is_lost_to_a_transaction_that_missed_it(context):
     def add():
         with second.connect() as client:
             for member in members:
-                client.call(*local("SADD", "a", member))
+                assert client.call(*local("SADD", "a", member)).value == 1
 
+    wait_for(lambda: second.call(*local("EXISTS", "a")).value == 0, "the replica has applied the flush", DEADLINE_S)
     with ThreadPoolExecutor(1) as pool, first.connect() as client:
         adding = pool.submit(add)
 
         def took_all():
             taken.update(transact(client, ["SMEMBERS", "a"], ["DEL", "a"], ["INCR", "b"]).plain()[0])
-            return taken == members
+            return taken == members or (adding.done() and adding.exception())
 
         wait_for(took_all, "every member was taken", DEADLINE_S, 0)
         adding.result()
@@ -385,6 +386,19 @@ def test_the_first_key_with_elements_is_served(context):
         assert client.read().plain() == [b"a", b"high"]
         assert client.call("BLPOP", "a", "b", 0).plain() == [b"b", b"low"]
         assert client.call("BLPOP", "a", "b", 0.01).raw == b"*-1\r\n"
+
+
+def test_a_waiter_on_one_key_does_not_starve_one_on_several(context):
+    """The element is kept for the first waiter only for a moment, so a slow machine may let the second one pass."""
+    node = nodes(context)[0]
+    wins = 0
+    for _ in range(10):
+        with block(node, "BRPOP", "a", "b", 0) as several, block(node, "BRPOP", "b", 0) as one:
+            node.call("LPUSH", "b", "first", "second")
+            served = [several.read().plain()[1], one.read().plain()[1]]
+            assert sorted(served) == [b"first", b"second"]
+            wins += served[0] == b"first"
+    assert wins > 0
 
 
 def test_a_waiter_that_ends_takes_nothing(context):

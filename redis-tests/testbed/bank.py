@@ -84,7 +84,9 @@ class Bank:
                     for _ in range(10):
                         reply = kind(client, *draw.sample(ACCOUNTS, 2))
                         self._done[kind] += outcome(reply) == APPLIED and not reply.is_null
-            except (ConnectionError, Closed):
+            except TimeoutError as failure:
+                self._failures.append(failure)
+            except (OSError, Closed):
                 pass
             except BaseException as failure:
                 self._failures.append(failure)

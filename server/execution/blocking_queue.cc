@@ -47,7 +47,8 @@ void BlockingQueue::rerun_copies(const Task& ended) {
   queues_.wake();
 }
 
-// A probe takes nothing, so one element would wake them all. Only the first is woken, and the next when a lock ends.
+// A probe takes nothing, and its command comes for the element a little later. Until then, which is when a lock ends,
+// the waiters behind it must not take the element.
 void BlockingQueue::serve(const BlockedTasks::Key& key) {
   BlockedTasks::Turn turn;
   bool woke_probe = false;
@@ -59,10 +60,10 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
         key.kind != ElementKind::kEntry &&
         shard.digests().visible(KeyRef(key.database, key.name), Level::kStrong, host_.turn.now_ms()) == 0;
     if (emptied) return;
-    const bool competes = task->probe_waited_ms && (task->spec->flags & kWrite) != 0;
+    const bool competes = (task->spec->flags & kWrite) != 0;
     if (competes && woke_probe) {
       blocked_.defer(key);
-      shard.bulk_guard().expect_retry();
+      shard.bulk_guard().expect_later_retry(host_.turn.now_ms());
       continue;
     }
     Awaited& state = static_cast<Awaited&>(*task->state);
@@ -73,7 +74,7 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
     if (result.outcome == Outcome::kWait) blocked_.defer(key);
     if (result.outcome == Outcome::kBlock || result.outcome == Outcome::kWait) continue;
     std::unique_ptr<Task> served = blocked_.take(turn);
-    woke_probe |= competes && !reply_.view().starts_with('-');
+    woke_probe |= competes && served->probe_waited_ms && !reply_.view().starts_with('-');
     rerun_copies(*served);
     reply(std::move(served), std::move(result));
   }

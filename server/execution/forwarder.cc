@@ -186,7 +186,10 @@ void Forwarder::on_new_leader(ShardId shard, bool after_silence) {
       queues_.expect_answer(ClientShard(*sent.task));
     }
   }
-  if (after_silence) fail_calls([&](const SentTask& sent) { return !sent.blocked && at_old_leader(sent); });
+  if (!after_silence) return;
+  // A blocked pop may have taken an element, so it waits for the old leader's word. A blocked read can move on.
+  fail_calls(
+      [&](const SentTask& sent) { return at_old_leader(sent) && (!sent.blocked || sent.task->is_repeatable()); });
 }
 
 void Forwarder::check_deadlines(int64_t now_ms) {

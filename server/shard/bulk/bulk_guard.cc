@@ -136,6 +136,13 @@ bool BulkGuard::wait_if(bool blocked) {
   return true;
 }
 
+void BulkGuard::expect_later_retry(int64_t now_ms) {
+  if (has_waiters_) return;
+  expect_retry();
+  released_ = false;
+  retried_ms_ = now_ms;
+}
+
 bool BulkGuard::take_retry(int64_t now_ms) {
   const bool changed = std::exchange(released_, false) || keyspace_.slots().keys(kBulkDatabase) != staging_keys_seen_ ||
                        backup::installs_copy(keyspace_) != copy_seen_;

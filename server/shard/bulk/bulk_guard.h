@@ -71,6 +71,8 @@ class BulkGuard final : private KeyGuard {
   // Whether blocked commands should run again: a lock may have ended, or they have to check their timeouts.
   bool should_retry(int64_t now_ms) { return has_waiters_ && take_retry(now_ms); }
   void expect_retry() { wait_if(true); }
+  // The same, but only a lock that ends from now on counts, unless other commands wait already.
+  void expect_later_retry(int64_t now_ms);
   // A lock has ended, or a proposed record ends one.
   void note_released() { released_ = true; }
   // Commands have lately had to wait, so they should run before a branch takes new locks.
