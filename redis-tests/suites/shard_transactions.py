@@ -336,6 +336,7 @@ def test_the_long_scripts_of_applications_succeed_with_default_settings(context)
                for _, id in ipairs(ids) do redis.call('del', 'job:' .. id) redis.call('zrem', KEYS[1], id) end
                return #ids"""
     with cluster.nodes[0].connect(timeout=120) as client:
+        client.call("FLUSHALL")
         for first in range(0, jobs, 1000):
             ids = range(first, first + 1000)
             client.call("MSET", *[word for number in ids for word in ("job:%d" % number, "x")])
