@@ -92,7 +92,7 @@ void Effects::remove(Database database, std::string_view name) {
   if (target.elements.size() == kScanned + 1) {
     index_elements(index);
   } else if (target.elements.size() > kScanned) {
-    elements_.emplace(std::tuple(index, added.kind, added.id), target.elements.size() - 1);
+    elements_.add(record_, index, target.elements.size() - 1);
   }
 }
 
@@ -253,7 +253,7 @@ std::string& Effects::own_value(ElementEffect& effect) {
   record_.keys.clear();
   if (record_.keys.capacity() > kKeptKeys) record_.keys.shrink_to_fit();
   if (!keys_.empty()) keys_.clear();
-  if (!elements_.empty()) elements_.clear();
+  elements_.clear();
   kept_.reset();
   if (!amended_.empty()) amended_.clear();
 }
@@ -321,10 +321,7 @@ ptrdiff_t Effects::key_index(Database database, std::string_view name) const {
 
 ptrdiff_t Effects::element_index(size_t index, ElementKind kind, std::string_view id) const {
   const auto& elements = record_.keys[index].elements;
-  if (elements.size() > kScanned) {
-    const auto found = elements_.find(std::tuple(index, kind, id));
-    return found == elements_.end() ? -1 : static_cast<ptrdiff_t>(found->second);
-  }
+  if (elements.size() > kScanned) return elements_.find(record_, index, kind, id);
   for (size_t i = 0; i < elements.size(); ++i) {
     if (elements[i].kind == kind && elements[i].id == id) return static_cast<ptrdiff_t>(i);
   }
@@ -348,14 +345,13 @@ void Effects::index_key(size_t index) {
 void Effects::index_elements(size_t index) {
   const auto& elements = record_.keys[index].elements;
   if (elements.size() <= kScanned) return;
-  for (size_t i = 0; i < elements.size(); ++i)
-    elements_.emplace(std::tuple(index, elements[i].kind, elements[i].id), i);
+  for (size_t i = 0; i < elements.size(); ++i) elements_.add(record_, index, i);
 }
 
 void Effects::drop_elements(size_t index) {
   auto& elements = record_.keys[index].elements;
   if (elements.size() > kScanned) {
-    for (const ElementEffect& effect : elements) elements_.erase(std::tuple(index, effect.kind, effect.id));
+    for (size_t i = 0; i < elements.size(); ++i) elements_.remove(record_, index, i);
   }
   elements.clear();
 }

@@ -12,10 +12,10 @@
 #include <deque>
 #include <memory>
 #include <string>
-#include <tuple>
 #include <utility>
 #include <vector>
 
+#include "quorum/model/element_index.h"
 #include "quorum/model/record.h"
 
 namespace capstan {
@@ -103,7 +103,7 @@ class Effects {
   Record record_;
   bool splice_lists_ = false;
   absl::flat_hash_map<std::pair<Database, std::string_view>, size_t> keys_;
-  absl::flat_hash_map<std::tuple<size_t, ElementKind, std::string_view>, size_t> elements_;
+  ElementIndex elements_;
   Arena kept_;
   std::deque<std::string> amended_;  // values that only this record's effects view, and that may change in place
 };

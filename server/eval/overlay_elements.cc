@@ -29,7 +29,7 @@ OverlayElements::Change& OverlayElements::change(std::string_view id) {
   if (found != changes_.end()) return found->second;
   const auto added = changes_.try_emplace(std::string(id)).first;
   Change& change = added->second;
-  change.id = added->first;
+  change.element.place.id = added->first;
   change.arrival = arrivals_++;
   if (placed_) hide_below(change);
   return change;
@@ -38,20 +38,21 @@ OverlayElements::Change& OverlayElements::change(std::string_view id) {
 void OverlayElements::put(const ElementView& element, const ElementView* /*old*/) {
   Change& changed = change(element.place.id);
   if (placed_ && changed.exists) unshow(changed);
+  const std::string_view id = changed.id();
   changed.value = element.value;
   changed.element = element;
-  changed.element.place = {0, changed.id};
+  changed.element.place = {0, id};
   changed.element.value = changed.value;
   changed.exists = true;
   changed.record = record_;
   if (placed_) show(changed);
-  if (scan_order_) scan_order_->insert(scan_place(changed.id));
+  if (scan_order_) scan_order_->insert(scan_place(changed.id()));
 }
 
 void OverlayElements::erase(const ElementView& old) {
   Change& changed = change(old.place.id);
   if (placed_ && changed.exists) unshow(changed);
-  if (scan_order_) scan_order_->erase(scan_place(changed.id));
+  if (scan_order_) scan_order_->erase(scan_place(changed.id()));
   changed.exists = false;
   changed.record = record_;
 }
@@ -74,15 +75,15 @@ void OverlayElements::contested_members(std::vector<std::string>& out) {
 // --- the order
 
 Place OverlayElements::place(const Change& change, uint64_t word) const {
-  if (kind_ == ElementKind::kScore) return {word, change.id};
-  return {word, ordered_by_id(kind_) ? place_by_id(kind_, change.id).id : std::string_view()};
+  if (kind_ == ElementKind::kScore) return {word, change.id()};
+  return {word, ordered_by_id(kind_) ? place_by_id(kind_, change.id()).id : std::string_view()};
 }
 
 void OverlayElements::hide_below(Change& change) {
   ElementView found;
-  change.below = base_ != nullptr && base_->find(change.id, found);
+  change.below = base_ != nullptr && base_->find(change.id(), found);
   if (!change.below) return;
-  const Place by_id = place_by_id(kind_, change.id);
+  const Place by_id = place_by_id(kind_, change.id());
   if (kind_ == ElementKind::kScore) {
     change.word_below = lmdb_store::ordered_score(lmdb_store::score_in(found));
   } else {
@@ -96,7 +97,7 @@ void OverlayElements::hide_below(Change& change) {
 // Precondition: it exists, and hide_below() was there.
 uint64_t OverlayElements::word_of(const Change& change) const {
   if (kind_ == ElementKind::kScore) return lmdb_store::ordered_score(lmdb_store::score_in(change.element));
-  if (ordered_by_id(kind_)) return place_by_id(kind_, change.id).word;
+  if (ordered_by_id(kind_)) return place_by_id(kind_, change.id()).word;
   return change.below ? change.word_below : kNew + change.arrival;
 }
 

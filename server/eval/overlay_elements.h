@@ -52,13 +52,15 @@ class OverlayElements final : public lmdb_store::Elements {
     size_t operator()(std::string_view id) const { return hash64(id); }
   };
   struct Change {
-    bool exists = false;
-    lmdb_store::ElementView element;  // if it exists; views id and value
-    std::string_view id;              // the map's
+    std::string_view id() const { return element.place.id; }
+
+    // Its id always views the map's key. The rest is valid if the element exists, and views `value`.
+    lmdb_store::ElementView element;
     std::string value;
     uint64_t record = 0;
     uint64_t arrival = 0;
-    // While placed_: the words of the places where it stands, and where it stands below.
+    bool exists = false;
+    // Valid while placed_: whether the base has the element, its sort word there, and its sort word in the overlay.
     bool below = false;
     uint64_t word_below = 0;
     uint64_t word = 0;
