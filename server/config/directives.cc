@@ -382,7 +382,7 @@ constexpr Directive kDirectives[] = {
     yes_no("retry-safe-errors", "no", [](S& s, V v) { s.retry_safe_errors = v == "yes"; }),
     memory("script-memory-limit", "536870912", 4 << 20, 1 << 30,
            [](S& s, V v) { s.script_memory_limit = number_of<uint64_t>(v); }),
-    integer("script-time-limit", "5000", 100, kMaxInt,
+    integer("script-time-limit", "15000", 100, kMaxInt,
             [](S& s, V v) { s.script_time_limit_ms = number_of<int64_t>(v); }),
     with(own("sentinel", "", parse_sentinel, store_sentinel), kFixed | kHidden | kListed | kRepeated),
     with(integer("sentinel-port", "0", 0, 65535, [](S& s, V v) { s.sentinel_port = number_of<uint16_t>(v); }), kFixed),

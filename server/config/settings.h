@@ -129,7 +129,7 @@ struct Settings {
   bool retry_safe_errors = false;  // every client is assumed to retry as go-redis does
   OutputLimit output_limit_normal;
   OutputLimit output_limit_pubsub = {32 << 20, 8 << 20, 60};
-  int64_t script_time_limit_ms = 5000;
+  int64_t script_time_limit_ms = 15000;
   uint64_t script_memory_limit = 512ull << 20;
   int64_t slowlog_slower_than_us = 10000;  // negative: no slow log
   uint64_t slowlog_max_len = 128;
