@@ -142,7 +142,7 @@ void TransactionWorkload::write_weakly(Client& client, const CommandWords& comma
 }
 
 // The check of a pool needs the reply of every request that empties it, so those always have an ID.
-void TransactionWorkload::transact(Client& client, SimulatedRequest request, OnCommit on_commit) {
+void TransactionWorkload::transact(Client& client, SimulatedRequest request, const OnCommit& on_commit) {
   const bool empties_pool = std::ranges::any_of(request.commands, [](const auto& words) { return words[0] == "del"; });
   if (!client.wrote_weakly && (empties_pool || random_.chance(0.2))) {
     ++client.last_id.serial;
@@ -208,7 +208,7 @@ bool TransactionWorkload::connect(Client& client) {
 }
 
 // `on_reply` runs in the next step, because it may send to another process. The node cannot have restarted by then.
-void TransactionWorkload::send(Client& client, SimulatedRequest request, OnReply on_reply) {
+void TransactionWorkload::send(Client& client, SimulatedRequest request, const OnReply& on_reply) {
   if (!client.node->process) return on_reply({"-CLUSTERDOWN the node is down\r\n"});
   request.client = client.connection;
   request.confined = false;

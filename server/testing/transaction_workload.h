@@ -66,13 +66,13 @@ class TransactionWorkload {
   void transfer_with_watch(Client& client, const std::vector<std::string>& accounts, std::vector<WatchedKey> watched);
   void read_own_append(Client& client, const ObservedTransaction& transaction);
   void write_weakly(Client& client, const CommandWords& command, const std::function<void()>& then);
-  void transact(Client& client, SimulatedRequest request, OnCommit on_commit = {});
+  void transact(Client& client, SimulatedRequest request, const OnCommit& on_commit = {});
   void send_copy(Client& client, const SimulatedRequest& request, size_t index, const OnCommit& on_commit);
   bool note_reply(const SimulatedRequest& request, ObservedTransaction& transaction, const SimulatedReply& reply);
 
   // --- connections
   bool connect(Client& client);
-  void send(Client& client, SimulatedRequest request, OnReply on_reply);
+  void send(Client& client, SimulatedRequest request, const OnReply& on_reply);
   std::string call(const CommandWords& command);
   void fail(const Commands& commands, const std::string& violation);
 
