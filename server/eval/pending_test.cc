@@ -26,6 +26,14 @@ bool is_only_for_raft(const ElementEffect& effect) {
   return effect.splices() || effect.action == ElementEffect::Action::kAssign;
 }
 
+void make_valid_for_writer(Record& record) {
+  for (KeyEffect& effect : record.keys) {
+    for (ElementEffect& element : effect.elements) {
+      if (is_only_for_raft(element)) element = {.value = element.value};
+    }
+  }
+}
+
 std::unique_ptr<Keyspace> open(MemoryStore& store) {
   Result<std::unique_ptr<Keyspace>> opened = Keyspace::open(store, {});
   BOOST_REQUIRE(opened.ok());
@@ -152,11 +160,7 @@ BOOST_AUTO_TEST_CASE(pending_and_applied_records_give_what_applied_ones_do) {
           std::erase_if(record.evaluated->seen, [&](const Dot& last) { return !record.context.covers(last); });
         keep_one_common_key(record);
         if (written) {
-          for (KeyEffect& effect : record.keys) {
-            for (ElementEffect& element : effect.elements) {
-              if (is_only_for_raft(element)) element = {.value = element.value};
-            }
-          }
+          make_valid_for_writer(record);
           keyspace->applier().apply(record, Replay::kNo);
           pending.note_joined(record);
           if (pending.stale()) pending.rejoin(each_pending);
@@ -167,6 +171,8 @@ BOOST_AUTO_TEST_CASE(pending_and_applied_records_give_what_applied_ones_do) {
           pending.add(record);
         }
         at_once->applier().apply(record, Replay::kNo);
+        // A transaction that missed weak writes keeps its keys locked until it is applied, so nothing reads them.
+        while (record.evaluated && !record.evaluated->seen.empty() && !under_way.empty()) apply_one();
         for (const KeyEffect& effect : record.keys) {
           const PendingKey* const its = pending.find(effect.database, effect.key);
           BOOST_REQUIRE((its != nullptr ? its->state() : state_in(*keyspace, effect.database, effect.key)) ==
@@ -180,6 +186,7 @@ BOOST_AUTO_TEST_CASE(pending_and_applied_records_give_what_applied_ones_do) {
     }
   };
   run(3957979552);  // a TTL of several versions on a collection
+  run(3063760267);  // a weak write survives a transaction
   with_new_seeds(200, run);
 }
 
