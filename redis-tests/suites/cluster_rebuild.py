@@ -147,9 +147,17 @@ def test_a_moment_away(context):
 
 
 def test_a_rebuild_is_interrupted(context):
-    """By a crash of either side: it starts over."""
+    interrupt_rebuild(context, shards=1)
+
+
+def test_the_rebuilds_of_many_shards_are_interrupted(context):
+    interrupt_rebuild(context, shards=64)
+
+
+def interrupt_rebuild(context, shards):
+    """After a crash of either side, it starts over."""
     context.require_deep()
-    cluster = context.cluster(directives={"shards": 64})
+    cluster = context.cluster(directives={"shards": shards})
     leader = cluster.wait_for_leader()
     follower = cluster.others(leader)[0]
     fill(leader, 20_000, 4_500, keys=20_000)
@@ -157,7 +165,8 @@ def test_a_rebuild_is_interrupted(context):
     follower.start()
     begun = "rebuilding this replica"
     wait_for(lambda: begun in follower.log(), "the rebuild has begun", 30.0)
-    wait_for(lambda: info(follower, "master_sync_in_progress") == 1, "it says so", 30.0, 0.001)
+    if shards == 1:  # with more, the node may already lead a rebuilt shard, and a master's INFO lacks the field
+        wait_for(lambda: info(follower, "master_sync_in_progress") == 1, "it says so", 30.0, 0.001)
     follower.crash()
     wait_for(lambda: follower.log().count(begun) >= 2, "it has begun again", 30.0)
     source = cluster.wait_for_leader()

@@ -53,7 +53,8 @@ def kill_script(node, client):
 def test_no_reader_sees_half_a_transfer(context):
     open_accounts(nodes(context)[0])
     with Bank(shared["cluster"].nodes, context.random.random()) as bank:
-        bank.wait_for_progress(1000 if context.deep else 60)
+        for _ in range(16 if context.deep else 1):
+            bank.wait_for_progress(60)
 
 
 def test_clients_of_one_hot_key_all_get_their_turn(context):
@@ -330,7 +331,8 @@ def test_pauses_do_not_use_up_a_scripts_memory(context):
 def test_the_long_scripts_of_applications_succeed_with_default_settings(context):
     """Most calls of the second script wait for another node, which takes longer than the script may run."""
     context.require_capstan()
-    cluster = settled_cluster(context, {} if context.deep else {"script-time-limit": "1000"})
+    defaults = {"stall-timeout": "3000"}  # the testbed turns it off
+    cluster = settled_cluster(context, defaults if context.deep else {**defaults, "script-time-limit": "1000"})
     members, jobs = (1000000, 200000) if context.deep else (50000, 12000)
     clean = """local ids = redis.call('zrange', KEYS[1], 0, -1)
                for _, id in ipairs(ids) do redis.call('del', 'job:' .. id) redis.call('zrem', KEYS[1], id) end
@@ -344,7 +346,8 @@ def test_the_long_scripts_of_applications_succeed_with_default_settings(context)
         terms = re.findall(rb"term=\d+", client.call("INFO", "raft").value)
         assert client.call("EVAL", clean, 1, "jobs").value == jobs
         assert client.call("DBSIZE").value == 0
-        assert client.call("EVAL", "for i = 1, ARGV[1] do redis.call('sadd', KEYS[1], i) end", 1, "a", members).is_null
+        filled = client.call("EVAL", "for i = 1, ARGV[1] do redis.call('sadd', KEYS[1], i) end", 1, "a", members)
+        assert filled.is_null, filled.value
         assert client.call("SCARD", "a").value == members
         assert terms and re.findall(rb"term=\d+", client.call("INFO", "raft").value) == terms
 
