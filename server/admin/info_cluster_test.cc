@@ -80,8 +80,7 @@ BOOST_AUTO_TEST_CASE(a_learner_whose_leader_is_lost) {
 BOOST_AUTO_TEST_CASE(a_replica_that_is_rebuilt_from_an_empty_disk) {
   const cluster::Nodes nodes = three_nodes("n3");
   ShardStatus shard = shard_of_three(0, "n1", 5);
-  shard.replicas.clear();
-  shard.rebuilt_keys = 0;
+  shard.rebuilt_keys = 0;  // no member is marked as rebuilding
   const Topology topology(&nodes, SlotTable::even(1), {shard});
   BOOST_CHECK(replication(topology).find("master_sync_in_progress:1\r\n") != std::string::npos);
 }

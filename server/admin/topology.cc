@@ -209,7 +209,7 @@ bool reports_primary(const Topology& topology, ReportedRole role) {
 
 void follow(const Topology& topology, const ShardStatus& shard, Replication& replication) {
   if (topology.leader(shard) != replication.master) return;
-  // A replica that starts empty learns the shard's members only when its rebuild ends, so it is no holder yet.
+  // A replica with a new disk is missing from the members that it knows, so none of them is marked as rebuilding.
   replication.rebuilding |= shard.rebuilt_keys.has_value();
   for (const Topology::Holder& holder : topology.holders(shard)) {
     if (holder.member != &topology.self()) continue;
