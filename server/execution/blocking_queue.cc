@@ -47,8 +47,8 @@ void BlockingQueue::rerun_copies(const Task& ended) {
   queues_.wake();
 }
 
-// A probe takes nothing, and its command comes for the element a little later. Until then, which is when a lock ends,
-// the waiters behind it must not take the element.
+// A probe only wakes its cross-shard command, which pops the element later. The waiters behind the probe are deferred
+// until a lock is released, so that they do not take that element first.
 void BlockingQueue::serve(const BlockedTasks::Key& key) {
   BlockedTasks::Turn turn;
   bool woke_probe = false;

@@ -187,7 +187,7 @@ void Forwarder::on_new_leader(ShardId shard, bool after_silence) {
     }
   }
   if (!after_silence) return;
-  // A blocked pop may have taken an element, so it waits for the old leader's word. A blocked read can move on.
+  // A blocked pop may have taken an element, so it waits for the old leader's reply. A blocked read is safe to retry.
   fail_calls(
       [&](const SentTask& sent) { return at_old_leader(sent) && (!sent.blocked || sent.task->is_repeatable()); });
 }

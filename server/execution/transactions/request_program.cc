@@ -124,8 +124,8 @@ bool RequestProgram::start_commands(const Task& task) {
   return running;
 }
 
-// After a write, a branch can only show a provisional version. A request that is here because its script is long gets
-// the real one from a single evaluation, so it goes back to that. It returns if it needs another shard.
+// After a write, a transaction can only show a provisional version. So a script that was converted to a transaction
+// is aborted here and runs without locks, which gives the real version. It is converted again if it needs two shards.
 bool RequestProgram::may_run(const CommandSpec& spec) {
   has_written_ |= (spec.flags & kWrite) != 0;
   if (converted_ == nullptr || !has_written_ || !spec.is(kShowsVersion)) return true;

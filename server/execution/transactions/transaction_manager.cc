@@ -216,7 +216,7 @@ void TransactionManager::fail(std::unique_ptr<SpanningRequest> request, std::str
   queues_.answer_came(key);
 }
 
-// The executor takes it from there, to the home shard's next leader if need be.
+// Returns the task to the executor, which runs it again or forwards it to the home shard's new leader.
 void TransactionManager::hand_back(std::unique_ptr<SpanningRequest> request) {
   const ClientShard key(*request->task);
   queues_.put_back(std::move(request->task), host_.turn.monotonic_now_ms());
