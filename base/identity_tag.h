@@ -1,16 +1,30 @@
-// Releases that can evict keys put a fixed tag into the random identities of new disks and STRONG logs. A shard's clock
-// names every log that ever wrote to it, and travels with its data. So each replica can tell whether a release that
-// ignored maxmemory created the shard, without any extra state. An older identity has the tag by a chance of 2^-23.
+// The random identities of new disks and STRONG logs carry a tag that tells which directives their release honours. A
+// shard's clock names every log that ever wrote to it, and travels with its data. So each replica can tell whether a
+// release that ignored a directive created the shard, without any extra state. An identity from before the tags has
+// one by a chance of 2^-22.
 #pragma once
 
 #include <cstdint>
 
 namespace capstan {
 
-inline constexpr uint64_t kIdentityTagMask = 0x7fff'ff00'0000'0000;
-inline constexpr uint64_t kIdentityTag = 0x4ca9'5700'0000'0000;
+// Each generation honours the directives of the earlier ones too.
+enum class Generation : uint8_t { kUntagged, kEviction, kMinReplicas, kNewest = kMinReplicas };
 
-constexpr uint64_t with_identity_tag(uint64_t identity) { return (identity & ~kIdentityTagMask) | kIdentityTag; }
-constexpr bool has_identity_tag(uint64_t identity) { return (identity & kIdentityTagMask) == kIdentityTag; }
+inline constexpr uint64_t kIdentityTagMask = 0x7fff'ff00'0000'0000;
+inline constexpr uint64_t kEvictionTag = 0x4ca9'5700'0000'0000;
+inline constexpr uint64_t kMinReplicasTag = 0x4ca9'5800'0000'0000;
+
+// With kUntagged the identity stays as it is.
+constexpr uint64_t with_identity_tag(uint64_t identity, Generation generation = Generation::kNewest) {
+  if (generation == Generation::kUntagged) return identity;
+  return (identity & ~kIdentityTagMask) | (generation == Generation::kEviction ? kEvictionTag : kMinReplicasTag);
+}
+
+constexpr Generation generation_of(uint64_t identity) {
+  const uint64_t tag = identity & kIdentityTagMask;
+  if (tag == kMinReplicasTag) return Generation::kMinReplicas;
+  return tag == kEvictionTag ? Generation::kEviction : Generation::kUntagged;
+}
 
 }  // namespace capstan

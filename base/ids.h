@@ -17,7 +17,7 @@ struct LogId {
   auto operator<=>(const LogId&) const = default;
 };
 
-// A shard: a contiguous range of slots. Dense, from 0.
+// A shard: a contiguous range of slots.
 using ShardId = uint32_t;
 
 // A database, as SELECT numbers them; those from kUserDatabases on are reserved for the server itself.
@@ -28,7 +28,8 @@ inline constexpr Database kSessionDatabase = 16;
 // Stored Lua code (server/scripting/script_store.h). Written only from kQuorumProtocol on.
 inline constexpr Database kScriptDatabase = 17;
 inline constexpr Database kFunctionDatabase = 18;
-// The cluster map in shard 0, and in every shard its open transactions (server/eval/transaction_rows.h).
+// The cluster map in shard 0. In every shard, its open transactions (server/eval/transaction_rows.h) and its part in
+// a split or merge (server/backup/transfer_state.h).
 inline constexpr Database kSystemDatabase = 19;
 // A shard's change feed subscribers and standby role (server/backup/feed_control.h). From kQuorumProtocol on.
 inline constexpr Database kFeedDatabase = 20;

@@ -9,10 +9,13 @@ namespace capstan {
 
 using ProtocolVersion = uint32_t;
 
-inline constexpr ProtocolVersion kReleasedProtocol = 1;     // Raft, forwarding, LOCAL writes, full state transfer
-inline constexpr ProtocolVersion kQuorumProtocol = 2;       // quorums, hints, sibling resolution, Merkle repair
-inline constexpr ProtocolVersion kRelayProtocol = 3;        // relayed calls, subscriptions known to other nodes
-inline constexpr ProtocolVersion kTransactionProtocol = 3;  // transactions across shards
+inline constexpr ProtocolVersion kReleasedProtocol = 1;      // Raft, forwarding, LOCAL writes, full state transfer
+inline constexpr ProtocolVersion kQuorumProtocol = 2;        // quorums, hints, sibling resolution, Merkle repair
+inline constexpr ProtocolVersion kRelayProtocol = 3;         // relayed calls, subscriptions known to other nodes
+inline constexpr ProtocolVersion kTransactionProtocol = 3;   // transactions across shards
+inline constexpr ProtocolVersion kTransferProtocol = 3;      // splits and merges
+inline constexpr ProtocolVersion kNewCommandsProtocol = 3;   // the commands since Redis 7.2, and the data they store
+inline constexpr ProtocolVersion kFollowerReadProtocol = 3;  // read indexes for followers
 inline constexpr ProtocolVersion kNewestProtocol = kRelayProtocol;
 
 }  // namespace capstan

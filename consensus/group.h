@@ -146,6 +146,8 @@ class Group {
   void set_round_trip(Time round_trip);
   // A context that Host::holds_context_of missed has come.
   void gate_opened(Time now);
+  // The leader of that term has said, outside an append, that this index is committed.
+  void hear_commit(Term leader_term, Index index);
   // Whether it wants to lead (it does at first). A node whose disk is full does not: it hands over if it leads.
   void set_willing(bool willing, Time now);
   // Disaster recovery: appends a configuration with this replica as the only member, without anybody's consent. Entries

@@ -41,6 +41,11 @@ void Group::on_append(const Message& append) {
   if (commit_ >= told_commit_) current_at_ = std::max(current_at_, sent_after_);
 }
 
+void Group::hear_commit(Term leader_term, Index index) {
+  if (leader_term != term() || role_ != Role::kFollower || rebuilding_) return;
+  commit_to(std::max(commit_, std::min(index, verified_)));
+}
+
 void Group::reject(const Message& append) {
   Message reply = message(MessageKind::kAppendReply, append.from);
   reply.rejected = true;

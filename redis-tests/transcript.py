@@ -6,10 +6,9 @@
 
 import argparse
 
-from compare.cases import all_cases, time_values
+from compare.cases import DIRECTIVES, all_cases, time_values
 from compare.engine import Side, display
 from testbed.harness import Server
-from suites.compare import DIRECTIVES
 
 
 def main():

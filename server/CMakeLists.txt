@@ -24,6 +24,8 @@ target_link_libraries(capstan-rdb PUBLIC capstan-resp capstan-base PRIVATE PkgCo
 set(server_headers ${THIRD_PARTY_HEADERS} [["server/table/command.h"]])
 add_library(precompiled-for-server OBJECT ${CMAKE_BINARY_DIR}/empty.cc)
 target_precompile_headers(precompiled-for-server PRIVATE ${server_headers})
+# ccache takes the previous precompiled header for the input of the next one, and may then return a stale result.
+set_target_properties(precompiled-for-server PROPERTIES CXX_COMPILER_LAUNCHER "")
 
 # With sanitizers, optimising takes more than half of the compile time. It pays only for the code that the simulations
 # run, and with TSan for the code that serves clients. The other batches then join the unoptimised capstan-server-admin.
@@ -51,6 +53,7 @@ capstan_batch(capstan-server shard shard/bulk shard/commands shard/replica)
 capstan_batch(capstan-server shard/eviction shard/quorums)
 capstan_batch(capstan-server execution)
 capstan_batch(capstan-server shard/transactions execution/transactions)
+capstan_batch(capstan-server shard/transfer execution/transfer)
 capstan_batch(${clients_target} client)
 capstan_batch(${clients_target} client/pubsub client/tracking)
 capstan_batch(${clients_target} node/worker)
@@ -71,6 +74,7 @@ target_compile_options(capstan-server-admin PRIVATE $<$<CONFIG:Release>:-O1>)
 if(CAPSTAN_SANITIZE)
   target_compile_options(capstan-server-admin PRIVATE -O0)
   target_precompile_headers(capstan-server-admin PRIVATE ${server_headers})
+  set_target_properties(capstan-server-admin PROPERTIES CXX_COMPILER_LAUNCHER "")
   # Moves these objects to the end of the archive, so that the linker prefers optimised copies of inline functions.
   add_custom_command(TARGET capstan-server POST_BUILD COMMAND_EXPAND_LISTS VERBATIM
       COMMAND ${CMAKE_AR} m $<TARGET_FILE:capstan-server> "$<FILTER:$<TARGET_OBJECTS:capstan-server-admin>,INCLUDE,[.]o$>")
@@ -137,6 +141,7 @@ set_source_files_properties(admin/compatibility_test.cc config/config_test.cc PR
 capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/transaction_simulation_test.cc
     BATCH testing/group_simulation_test.cc testing/feed_simulation_test.cc testing/sharded_simulation_test.cc
           execution/executor_test.cc commands/data/streams/stream_test.cc
+          testing/follower_read_simulation_test.cc
     BATCH shard/shard_parts_test.cc shard/commands/command_parts_test.cc shard/replica/replica_parts_test.cc
     BATCH tools/backup/catalog_test.cc tools/backup/flush_tracker_test.cc tools/backup/restored_size_test.cc
           tools/backup/feed_cut_test.cc
@@ -145,10 +150,11 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/t
           commands/data/keys/expire_options_test.cc commands/data/geo/geohash_test.cc commands/data/strings/lcs_test.cc
           commands/data/strings/set_options_test.cc commands/data/keys/slot_walk_test.cc
           commands/data/common/slicing_test.cc commands/data/common/version_text_test.cc eval/event_test.cc
-          execution/batch_test.cc process/machine_memory_test.cc
+          eval/field_deadlines_test.cc execution/batch_test.cc process/machine_memory_test.cc
     BATCH commands/data/bitmaps/bitfield_test.cc commands/data/common/scan_options_test.cc
           eval/conflict_resolver_test.cc eval/changed_string_test.cc eval/evaluation_test.cc
           eval/changed_keys_test.cc eval/collection_operations_test.cc eval/database_operations_test.cc
+          eval/database_numbers_test.cc
           eval/dependencies_test.cc eval/key_operations_test.cc eval/key_view_test.cc eval/key_writer_test.cc
           eval/lock_table_test.cc eval/row_reader_test.cc eval/string_operations_test.cc eval/write_set_test.cc
           shard/bulk/bulk_intents_test.cc
@@ -161,7 +167,10 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/t
           table/router_test.cc table/syntax_test.cc table/command_traits_test.cc
           eval/transaction_rows_test.cc execution/transactions/coordinator_test.cc process/fiber_test.cc
           execution/transactions/transaction_queue_test.cc shard/transactions/branch_messages_test.cc
-    BATCH backup/change_log_test.cc replication/writers/writer_logs_test.cc shard/shard_test.cc)
+    BATCH backup/change_log_test.cc replication/writers/writer_logs_test.cc shard/shard_test.cc
+    BATCH testing/resharding_simulation_test.cc execution/transfer/slot_use_test.cc
+          execution/transfer/transfer_driver_test.cc shard/transfer/transfer_messages_test.cc
+          backup/change_import_test.cc)
 if(CAPSTAN_TESTS)
   target_link_libraries(server-tests PRIVATE capstan-tools)
   add_library(capstan-server-testing)

@@ -9,7 +9,10 @@
 namespace capstan::cluster {
 namespace {
 
+// Format 1 gives each shard's slots, which are equal ranges. Format 2 has the layout instead, and is written only
+// once that has changed.
 constexpr uint8_t kMapFormat = 1;
+constexpr uint8_t kLayoutMapFormat = 2;
 
 uint32_t voter_count(const ReplicaSet& replicas) {
   return static_cast<uint32_t>(
@@ -42,8 +45,6 @@ MapNode decode_node(Decoder& in, const ClusterMap& map) {
 }
 
 void encode_shard(const ShardPlacement& shard, Encoder& out) {
-  out.u16(shard.first_slot);
-  out.u16(shard.last_slot);
   out.u64(shard.log.value);
   out.bytes(shard.first_voters.encode());
   for (const ReplicaSet* const set : {&shard.replicas, &shard.next, &shard.target}) {
@@ -60,7 +61,7 @@ void encode_shard(const ShardPlacement& shard, Encoder& out) {
 }
 
 ShardPlacement decode_shard(Decoder& in, const ClusterMap& map) {
-  ShardPlacement shard{.first_slot = in.u16(), .last_slot = in.u16(), .log = LogId{in.u64()}};
+  ShardPlacement shard{.log = LogId{in.u64()}};
   const Result<consensus::Configuration> first_voters = consensus::Configuration::decode(in.bytes());
   if (first_voters) shard.first_voters = *first_voters;
   for (ReplicaSet* const set : {&shard.replicas, &shard.next, &shard.target}) {
@@ -79,10 +80,29 @@ ShardPlacement decode_shard(Decoder& in, const ClusterMap& map) {
   return shard;
 }
 
-// The data directory, the peers' handshake and the change feed record only the number of shards.
-bool has_equal_ranges(const ClusterMap& map) {
-  const Result<SlotTable> table = map.slot_table();
-  return table && table->ranges() == SlotTable::even(table->size()).ranges();
+void encode_shards(const ClusterMap& map, Encoder& out) {
+  map.layout.is_initial() ? out.varint(map.shards.size()) : map.layout.encode(out);
+  for (const auto& [id, shard] : map.shards) {
+    if (map.layout.is_initial()) {
+      out.u16(map.layout.shards.at(id).slots.first);
+      out.u16(map.layout.shards.at(id).slots.last());
+    }
+    encode_shard(shard, out);
+  }
+}
+
+void decode_shards(Decoder& in, uint8_t format, ClusterMap& map) {
+  if (format == kLayoutMapFormat) {
+    map.layout = ShardLayout::decode(in);
+  } else if (const uint64_t count = in.varint(); count >= 1 && count <= kSlots) {
+    map.layout = ShardLayout::even(static_cast<uint32_t>(count));
+  } else {
+    in.fail();
+  }
+  for (const auto& [id, entry] : map.layout.shards) {
+    if (format == kMapFormat && (in.u16() != entry.slots.first || in.u16() != entry.slots.last())) in.fail();
+    if (in.ok()) map.shards[id] = decode_shard(in, map);
+  }
 }
 
 }  // namespace
@@ -151,28 +171,20 @@ MapNode* ClusterMap::find(std::string_view name) { return const_cast<MapNode*>(s
 
 bool ClusterMap::has_work() const {
   return std::any_of(nodes.begin(), nodes.end(), [](const MapNode& node) { return node.leaving; }) ||
-         !std::all_of(shards.begin(), shards.end(), [](const ShardPlacement& shard) { return shard.at_target(); });
-}
-
-Result<SlotTable> ClusterMap::slot_table() const {
-  std::vector<SlotTable::Range> ranges(shards.size());
-  for (ShardId id = 0; id < shards.size(); ++id)
-    ranges[id] = {id, {shards[id].first_slot, static_cast<Slot>(shards[id].last_slot + 1)}};
-  return SlotTable::from_ranges(epoch, std::move(ranges));
+         !std::all_of(shards.begin(), shards.end(), [](const auto& each) { return each.second.at_target(); });
 }
 
 std::string ClusterMap::encode() const {
   std::string bytes;
   Encoder out(bytes);
-  out.u8(kMapFormat);
+  out.u8(layout.is_initial() ? kMapFormat : kLayoutMapFormat);
   out.u64(cluster_id);
   out.bytes(cluster_name);
   out.varint(epoch);
   out.varint(next_node_id);
   out.varint(nodes.size());
   for (const MapNode& node : nodes) encode_node(node, out);
-  out.varint(shards.size());
-  for (const ShardPlacement& shard : shards) encode_shard(shard, out);
+  encode_shards(*this, out);
   out.varint(settings.size());
   for (const auto& [name, setting] : settings) {
     out.bytes(name);
@@ -190,22 +202,24 @@ Result<ClusterMap> ClusterMap::decode(std::string_view bytes) {
   if (Decoder(bytes.substr(body.size())).u64() != hash64(body))
     return Error{ErrorCode::kCorrupt, "the cluster map fails its checksum"};
   Decoder in(body);
-  if (in.u8() != kMapFormat) return Error{ErrorCode::kCorrupt, "the cluster map needs a newer capstan-server"};
+  const uint8_t format = in.u8();
+  if (format != kMapFormat && format != kLayoutMapFormat)
+    return Error{ErrorCode::kCorrupt, "the cluster map needs a newer capstan-server"};
   ClusterMap map{in.u64(), std::string(in.bytes()), in.varint(), in.varint()};
   for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) map.nodes.push_back(decode_node(in, map));
-  for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) map.shards.push_back(decode_shard(in, map));
+  decode_shards(in, format, map);
   for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) {
     const std::string name(in.bytes());
     map.settings[name] = {std::string(in.bytes()), in.varint()};
   }
   for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) map.recent_requests.push_back(in.u64());
-  if (!in.done() || !has_equal_ranges(map)) return Error{ErrorCode::kCorrupt, "the cluster map is malformed"};
+  if (!in.done()) return Error{ErrorCode::kCorrupt, "the cluster map is malformed"};
   return map;
 }
 
 void update_node_list(Nodes& list, const ClusterMap& map, const Nodes& configured) {
   list.map_epoch = map.epoch;
-  list.replicas = static_cast<uint32_t>(map.shards[0].target.size());
+  list.replicas = static_cast<uint32_t>(map.shards.at(0).target.size());
   for (Node& node : list.all) node.removed = node.name != list.me;
   for (const MapNode& member : map.nodes) {
     const Node* const listed = member.joined == kFirstEpoch ? configured.find(member.name) : nullptr;

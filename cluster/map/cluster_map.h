@@ -13,7 +13,7 @@
 #include "base/ids.h"
 #include "base/slot.h"
 #include "cluster/map/nodes.h"
-#include "cluster/map/slot_table.h"
+#include "cluster/map/shard_layout.h"
 #include "consensus/configuration.h"
 
 namespace capstan::cluster {
@@ -53,8 +53,6 @@ enum class MovePhase : uint8_t {
 };
 
 struct ShardPlacement {
-  Slot first_slot = 0;
-  Slot last_slot = 0;
   LogId log;
   consensus::Configuration first_voters;  // at the beginning of the Raft log
   ReplicaSet replicas;
@@ -90,8 +88,9 @@ struct ClusterMap {
   std::string cluster_name;
   Epoch epoch = kFirstEpoch;
   uint64_t next_node_id = 0;
-  std::vector<MapNode> nodes;          // in order of their ids
-  std::vector<ShardPlacement> shards;  // by id
+  std::vector<MapNode> nodes;  // in order of their ids
+  ShardLayout layout;
+  std::map<ShardId, ShardPlacement> shards;  // those of the layout
   std::map<std::string, MapSetting, std::less<>> settings;
   std::vector<uint64_t> recent_requests;  // tells a node whether its change has committed
 
@@ -99,8 +98,6 @@ struct ClusterMap {
   MapNode* find(std::string_view name);
   // A replica has to move, or a node is leaving.
   bool has_work() const;
-  // Never fails for a map that first_map() or decode() has made.
-  Result<SlotTable> slot_table() const;
 
   std::string encode() const;
   // kCorrupt: damaged, inconsistent or of a newer format.

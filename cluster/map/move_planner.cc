@@ -4,6 +4,8 @@
 #include <set>
 #include <utility>
 
+#include "cluster/map/transfer_mutant.h"
+
 namespace capstan::cluster {
 namespace {
 
@@ -37,7 +39,7 @@ bool copies_in_vain(const ShardPlacement& shard) {
 }
 
 bool end_phase(ClusterMap& map, ShardId id, const ProgressOf& progress_of) {
-  ShardPlacement& shard = map.shards[id];
+  ShardPlacement& shard = map.shards.at(id);
   if (copies_in_vain(shard)) {
     shard.next.clear();
     shard.phase = MovePhase::kNone;
@@ -57,13 +59,13 @@ bool end_phase(ClusterMap& map, ShardId id, const ProgressOf& progress_of) {
 bool start_moves(ClusterMap& map, const ProgressOf& progress_of) {
   std::set<std::string> busy;
   const auto is_up = [&](const std::string& node) { return progress_of(node) != nullptr; };
-  for (const ShardPlacement& shard : map.shards) {
+  for (const auto& [id, shard] : map.shards) {
     if (shard.phase != MovePhase::kCopying) continue;
     const std::vector<std::string> nodes = shard.participants();
     if (std::all_of(nodes.begin(), nodes.end(), is_up)) busy.insert(nodes.begin(), nodes.end());
   }
   bool started = false;
-  for (ShardPlacement& shard : map.shards) {
+  for (auto& [id, shard] : map.shards) {
     if (shard.phase != MovePhase::kNone || shard.at_target()) continue;
     shard.next = next_replicas(shard, map.epoch);
     const std::vector<std::string> nodes = shard.participants();
@@ -84,11 +86,21 @@ bool remove_drained_nodes(ClusterMap& map, const ProgressOf& progress_of) {
   const auto is_drained = [&](const MapNode& node) {
     const NodeProgress* const progress = progress_of(node.name);
     return node.leaving && progress != nullptr && progress->drained &&
-           std::none_of(map.shards.begin(), map.shards.end(), [&](const auto& shard) {
-             return shard.find(node.name) || replica_on(shard.target, node.name);
+           std::none_of(map.shards.begin(), map.shards.end(), [&](const auto& each) {
+             return each.second.find(node.name) || replica_on(each.second.target, node.name);
            });
   };
   return std::erase_if(map.nodes, is_drained) > 0;
+}
+
+// `completed` is the revision that the node's report names. An attempt has three: copying, draining and settling.
+bool mutant_excuses(const ClusterMap& map, const MapNode& node, uint64_t completed) {
+  const SlotTransfer& transfer = *map.layout.transfer;
+  if (is_mutant(TransferMutant::kIgnoresNodesWithoutReplica))
+    return transfer.closes_slots() && map.shards.at(transfer.source).find(node.name) == nullptr;
+  if (!is_mutant(TransferMutant::kAcceptsEarlierReports) || transfer.phase > TransferPhase::kSettling) return false;
+  const uint64_t earlier_phases = transfer.phase == TransferPhase::kSettling ? 2 : transfer.closes_slots() ? 1 : 0;
+  return transfer.attempt > 0 && completed >= transfer.id && completed + earlier_phases < transfer.phase_revision;
 }
 
 }  // namespace
@@ -110,6 +122,7 @@ void NodeProgress::encode(Encoder& out) const {
       out.varint(number);
     }
   }
+  if (transfer != TransferReport()) transfer.encode(out);  // earlier releases would reject it
 }
 
 NodeProgress NodeProgress::decode(Decoder& in) {
@@ -120,11 +133,12 @@ NodeProgress NodeProgress::decode(Decoder& in) {
       (*by_shard)[shard] = in.varint();
     }
   }
+  if (in.remaining() > 0) progress.transfer = TransferReport::decode(in);
   return progress;
 }
 
 std::vector<std::string> awaited_nodes(const ClusterMap& map, ShardId id, const ProgressOf& progress_of) {
-  ShardPlacement shard = map.shards[id];
+  ShardPlacement shard = map.shards.at(id);
   const bool queued = shard.phase == MovePhase::kNone;
   if (queued) shard.next = next_replicas(shard, map.epoch);
   std::vector<std::string> nodes = shard.participants();
@@ -136,9 +150,22 @@ std::vector<std::string> awaited_nodes(const ClusterMap& map, ShardId id, const 
   return nodes;
 }
 
+// Nodes without a replica report too, because they take blind writes. A report counts only for its own phase, and so
+// for its own attempt.
+std::vector<std::string> nodes_behind_transfer(const ClusterMap& map, const ProgressOf& progress_of) {
+  const SlotTransfer& transfer = *map.layout.transfer;
+  std::vector<std::string> behind;
+  for (const MapNode& node : map.nodes) {
+    const NodeProgress* const progress = progress_of(node.name);
+    const uint64_t completed = progress != nullptr ? progress->transfer.completed() : 0;
+    if (completed != transfer.phase_revision && !mutant_excuses(map, node, completed)) behind.push_back(node.name);
+  }
+  return behind;
+}
+
 bool advance_moves(ClusterMap& map, const ProgressOf& progress_of) {
   bool changed = remove_drained_nodes(map, progress_of);
-  for (ShardId id = 0; id < map.shards.size(); ++id) changed |= end_phase(map, id, progress_of);
+  for (const auto& [id, shard] : map.shards) changed |= end_phase(map, id, progress_of);
   return start_moves(map, progress_of) || changed;
 }
 

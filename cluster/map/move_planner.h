@@ -15,6 +15,7 @@ struct NodeProgress {
   bool drained = false;                // it is leaving, and has neither replicas nor hints
   std::map<ShardId, Epoch> completed;  // the phase_epoch of each moving shard whose phase it has completed
   std::map<ShardId, uint64_t> keys;    // in its replicas of moving shards
+  TransferReport transfer = {};
 
   // Combines the progress of a node's workers.
   void merge(const NodeProgress& other);
@@ -28,6 +29,9 @@ using ProgressOf = std::function<const NodeProgress*(std::string_view node)>;
 
 // The nodes that keep a shard from its next phase or move. Precondition: it is not at its target.
 std::vector<std::string> awaited_nodes(const ClusterMap& map, ShardId id, const ProgressOf& progress_of);
+
+// The nodes that have not completed the phase of the split or merge. Precondition: one is running.
+std::vector<std::string> nodes_behind_transfer(const ClusterMap& map, const ProgressOf& progress_of);
 
 // Edits a copy of the map that already has its new epoch. Returns false if there is nothing to do now.
 bool advance_moves(ClusterMap& map, const ProgressOf& progress_of);

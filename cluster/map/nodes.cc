@@ -78,7 +78,7 @@ class Reader {
     if (policy_.replicas_per_data_centre.empty()) nodes_.placement.erase(std::string(kReplicasSetting));
     if (!nodes_.placement.empty() && nodes_.seeds.empty()) {
       if (Result<> known = check_zones(nodes_.all, policy_); !known) return known.error();
-      if (const auto placed = place_replicas(nodes_.all, policy_, 1); !placed) return placed.error();
+      if (const auto placed = place_replicas(nodes_.all, policy_, ShardLayout()); !placed) return placed.error();
     }
     return std::move(nodes_);
   }

@@ -29,8 +29,8 @@ std::vector<std::pair<Ring, uint32_t>> rings_of(const std::vector<Node>& nodes, 
 
 }  // namespace
 
-Result<std::vector<ReplicaSet>> place_replicas(const std::vector<Node>& nodes, const PlacementPolicy& policy,
-                                               uint32_t shards) {
+Result<std::map<ShardId, ReplicaSet>> place_replicas(const std::vector<Node>& nodes, const PlacementPolicy& policy,
+                                                     const ShardLayout& layout) {
   if (nodes.empty()) return Error{ErrorCode::kInvalid, "the last node cannot leave: no majority would remain"};
   std::map<std::string, const Node*> by_name;
   for (const Node& node : nodes) by_name[node.name] = &node;
@@ -42,11 +42,11 @@ Result<std::vector<ReplicaSet>> place_replicas(const std::vector<Node>& nodes, c
     return std::tuple(!replica.voter, -closeness, leads[replica.node]);
   };
   const auto rings = rings_of(nodes, policy);
-  std::vector<ReplicaSet> placed(shards);
-  for (ShardId shard = 0; shard < shards; ++shard) {
+  std::map<ShardId, ReplicaSet> placed;
+  for (const auto& [shard, entry] : layout.shards) {
     ReplicaSet& replicas = placed[shard];
     for (const auto& [ring, count] : rings) {
-      for (const std::string& name : ring.preference_list(shard, shards, count))
+      for (const std::string& name : ring.preference_list(layout.ring_place(shard), count))
         replicas.push_back({name, may_vote(*by_name[name], policy)});
     }
     const auto leader = std::min_element(replicas.begin(), replicas.end(),

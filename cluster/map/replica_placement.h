@@ -18,8 +18,8 @@ namespace capstan::cluster {
 
 // Returns each shard's replicas: fewer than the policy asks for if there are too few nodes. Fails if a shard would have
 // no voter.
-Result<std::vector<ReplicaSet>> place_replicas(const std::vector<Node>& nodes, const PlacementPolicy& policy,
-                                               uint32_t shards);
+Result<std::map<ShardId, ReplicaSet>> place_replicas(const std::vector<Node>& nodes, const PlacementPolicy& policy,
+                                                     const ShardLayout& layout);
 // Fails if the policy names a zone without nodes, or wants leaders where there are no voters.
 Result<> check_zones(const std::vector<Node>& nodes, const PlacementPolicy& policy);
 

@@ -18,7 +18,9 @@ Document document_of(size_t nodes, uint32_t replicas, size_t zones = 0) {
   return document;
 }
 
-ClusterMap map_of(const Document& document, uint32_t shards) { return first_map(document, {}, shards); }
+ClusterMap map_of(const Document& document, uint32_t shards) {
+  return first_map(document, {}, ShardLayout::even(shards));
+}
 
 }  // namespace
 
@@ -28,11 +30,11 @@ BOOST_AUTO_TEST_CASE(every_shard_has_its_replicas_on_different_nodes) {
   for (const auto& [nodes, replicas, wanted] : {std::tuple{3, 3, 3}, {5, 3, 3}, {2, 3, 2}, {1, 3, 1}, {7, 5, 5}}) {
     const ClusterMap map = map_of(document_of(static_cast<size_t>(nodes), static_cast<uint32_t>(replicas)), 64);
     for (ShardId shard = 0; shard < 64; ++shard) {
-      const auto& list = map.shards[shard].homes();
+      const auto& list = map.shards.at(shard).homes();
       BOOST_TEST(list.size() == static_cast<size_t>(wanted));
       BOOST_TEST(std::set<std::string>(list.begin(), list.end()).size() == list.size());
-      for (const std::string& node : list) BOOST_TEST(map.shards[shard].expects_data_on(node));
-      BOOST_TEST(!map.shards[shard].expects_data_on("n99"));
+      for (const std::string& node : list) BOOST_TEST(map.shards.at(shard).expects_data_on(node));
+      BOOST_TEST(!map.shards.at(shard).expects_data_on("n99"));
     }
   }
 }
@@ -41,7 +43,7 @@ BOOST_AUTO_TEST_CASE(leaders_are_spread_evenly_also_for_a_few_shards) {
   for (const uint32_t shards : {3u, 4u, 16u, 64u}) {
     const ClusterMap map = map_of(document_of(3, 3), shards);
     std::map<std::string, size_t> leads{{"n1", 0}, {"n2", 0}, {"n3", 0}};
-    for (ShardId shard = 0; shard < shards; ++shard) ++leads[map.shards[shard].homes().front()];
+    for (ShardId shard = 0; shard < shards; ++shard) ++leads[map.shards.at(shard).homes().front()];
     for (const auto& [node, count] : leads) {
       BOOST_TEST(count >= shards / 3);
       BOOST_TEST(count <= (shards + 2) / 3);
@@ -54,7 +56,7 @@ BOOST_AUTO_TEST_CASE(nodes_hold_about_their_share_of_the_shards) {
   const ClusterMap map = map_of(document_of(5, 3), kShards);
   for (const char* const node : {"n1", "n2", "n3", "n4", "n5"}) {
     size_t held = 0;
-    for (ShardId shard = 0; shard < kShards; ++shard) held += map.shards[shard].expects_data_on(node) ? 1 : 0;
+    for (ShardId shard = 0; shard < kShards; ++shard) held += map.shards.at(shard).expects_data_on(node) ? 1 : 0;
     BOOST_TEST(held > kShards * 3 / 5 / 2, node);
     BOOST_TEST(held < kShards * 3 / 5 * 3 / 2, node);
   }
@@ -65,7 +67,7 @@ BOOST_AUTO_TEST_CASE(replicas_are_spread_over_the_zones_of_the_document) {
   const ClusterMap map = map_of(document, 32);
   for (ShardId shard = 0; shard < 32; ++shard) {
     std::set<std::string> zones;
-    for (const std::string& node : map.shards[shard].homes()) {
+    for (const std::string& node : map.shards.at(shard).homes()) {
       for (const Founder& founder : document.founders) {
         if (founder.node == node) zones.insert(founder.zone);
       }

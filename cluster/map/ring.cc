@@ -11,11 +11,6 @@
 namespace capstan::cluster {
 namespace {
 
-// Shards lie at equal distances: evenly spread, and when each is split, its first half keeps the place.
-uint64_t place_of(ShardId shard, uint32_t shards) {
-  return static_cast<uint64_t>((static_cast<unsigned __int128>(shard) << 64) / shards);
-}
-
 // The number is hashed with the name and is not the hash's seed: with that, names of three letters that differ in the
 // last one share nearly all their points.
 uint64_t point_of(const std::string& name, uint32_t number) {
@@ -35,6 +30,11 @@ size_t number_of(const std::string& value, std::vector<std::string>& values) {
 }
 
 }  // namespace
+
+uint64_t place_on_ring(uint32_t index, uint32_t count) {
+  CHECK(index < count);
+  return static_cast<uint64_t>((static_cast<unsigned __int128>(index) << 64) / count);
+}
 
 Ring::Ring(const std::vector<Node>& nodes, uint32_t points) {
   CHECK(!nodes.empty() && points > 0);
@@ -71,9 +71,8 @@ std::vector<size_t> Ring::walk(uint64_t place) const {
   return met;
 }
 
-std::vector<std::string> Ring::preference_list(ShardId shard, uint32_t shards, size_t replicas) const {
-  CHECK(shard < shards);
-  std::vector<size_t> left = walk(place_of(shard, shards));
+std::vector<std::string> Ring::preference_list(uint64_t place, size_t replicas) const {
+  std::vector<size_t> left = walk(place);
   // Replicas in the list, by data centre and by rack.
   std::vector<size_t> in_data_centre(owners_.size());
   std::vector<size_t> in_rack(owners_.size());

@@ -17,6 +17,9 @@ namespace capstan::cluster {
 
 inline constexpr uint32_t kVirtualNodes = 128;
 
+// The place of one of several things that lie at equal distances. Precondition: index < count.
+uint64_t place_on_ring(uint32_t index, uint32_t count);
+
 class Ring {
  public:
   // The order of `nodes` does not matter. `points`: of each node (`virtual-nodes`).
@@ -24,8 +27,8 @@ class Ring {
 
   // The names of `replicas` nodes, each once (of all nodes, if there are fewer), the preferred leader first. The walk
   // prefers data centres (a zone's part before '/') that have the fewest replicas in the list, then racks that have;
-  // what says no zone counts as one. Precondition: shard < shards.
-  std::vector<std::string> preference_list(ShardId shard, uint32_t shards, size_t replicas) const;
+  // what says no zone counts as one.
+  std::vector<std::string> preference_list(uint64_t place, size_t replicas) const;
 
  private:
   struct Owner {

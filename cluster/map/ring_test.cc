@@ -38,7 +38,8 @@ std::pair<size_t, size_t> spread(const std::vector<Node>& nodes, size_t replicas
   for (ShardId shard = 0; shard < 256; ++shard) {
     std::map<std::string, size_t> counts;
     for (const Node& node : nodes) counts[zone(nodes, node.name)] = 0;
-    for (const std::string& name : ring.preference_list(shard, 256, replicas)) ++counts[zone(nodes, name)];
+    for (const std::string& name : ring.preference_list(place_on_ring(shard, 256), replicas))
+      ++counts[zone(nodes, name)];
     for (const auto& [_, count] : counts) {
       least = std::min(least, count);
       most = std::max(most, count);
@@ -51,9 +52,10 @@ std::pair<size_t, size_t> spread(const std::vector<Node>& nodes, size_t replicas
 double moved(const Ring& before, const Ring& after, size_t replicas) {
   size_t count = 0;
   for (ShardId shard = 0; shard < kShards; ++shard) {
-    const std::vector<std::string> old_list = before.preference_list(shard, kShards, replicas);
+    const std::vector<std::string> old_list = before.preference_list(place_on_ring(shard, kShards), replicas);
     const std::set<std::string> old_nodes(old_list.begin(), old_list.end());
-    for (const std::string& name : after.preference_list(shard, kShards, replicas)) count += 1 - old_nodes.count(name);
+    for (const std::string& name : after.preference_list(place_on_ring(shard, kShards), replicas))
+      count += 1 - old_nodes.count(name);
   }
   return static_cast<double>(count) / static_cast<double>(kShards * replicas);
 }
@@ -66,7 +68,7 @@ BOOST_AUTO_TEST_CASE(a_list_has_distinct_nodes_and_not_more_than_there_are) {
   const Ring ring(plain_nodes(5));
   for (ShardId shard = 0; shard < 64; ++shard) {
     for (const size_t replicas : {0, 1, 3, 5, 7}) {
-      const std::vector<std::string> list = ring.preference_list(shard, 64, replicas);
+      const std::vector<std::string> list = ring.preference_list(place_on_ring(shard, 64), replicas);
       BOOST_TEST(list.size() == std::min<size_t>(replicas, 5));
       BOOST_TEST((std::set<std::string>(list.begin(), list.end()).size() == list.size()));
     }
@@ -76,8 +78,8 @@ BOOST_AUTO_TEST_CASE(a_list_has_distinct_nodes_and_not_more_than_there_are) {
 BOOST_AUTO_TEST_CASE(a_shorter_list_is_the_beginning_of_a_longer_one) {
   const Ring ring(nodes_in({"a/1", "a/2", "b/1", "b/2", "c"}));
   for (ShardId shard = 0; shard < 64; ++shard) {
-    const std::vector<std::string> whole = ring.preference_list(shard, 64, 5);
-    const std::vector<std::string> part = ring.preference_list(shard, 64, 3);
+    const std::vector<std::string> whole = ring.preference_list(place_on_ring(shard, 64), 5);
+    const std::vector<std::string> part = ring.preference_list(place_on_ring(shard, 64), 3);
     BOOST_TEST((std::equal(part.begin(), part.end(), whole.begin())));
   }
 }
@@ -88,7 +90,8 @@ BOOST_AUTO_TEST_CASE(every_node_finds_the_same_lists_whatever_the_order_of_its_c
   std::reverse(nodes.begin(), nodes.end());
   const Ring other(nodes);
   for (ShardId shard = 0; shard < 64; ++shard) {
-    BOOST_TEST((ring.preference_list(shard, 64, 3) == other.preference_list(shard, 64, 3)));
+    BOOST_TEST(
+        (ring.preference_list(place_on_ring(shard, 64), 3) == other.preference_list(place_on_ring(shard, 64), 3)));
   }
 }
 
@@ -97,7 +100,7 @@ BOOST_AUTO_TEST_CASE(the_lists_never_change) {
   const Ring ring(plain_nodes(5));
   std::string lists;
   for (ShardId shard = 0; shard < 4; ++shard) {
-    for (const std::string& name : ring.preference_list(shard, 4, 3)) lists += name + " ";
+    for (const std::string& name : ring.preference_list(place_on_ring(shard, 4), 3)) lists += name + " ";
   }
   BOOST_TEST(lists == "n2 n1 n5 n3 n4 n2 n4 n1 n3 n3 n1 n4 ");
 }
@@ -128,7 +131,7 @@ BOOST_AUTO_TEST_CASE(leaders_and_replicas_are_balanced) {
     const Ring ring(plain_nodes(count));
     std::map<std::string, size_t> leaders, replicas;
     for (ShardId shard = 0; shard < kShards; ++shard) {
-      const std::vector<std::string> list = ring.preference_list(shard, kShards, 2);
+      const std::vector<std::string> list = ring.preference_list(place_on_ring(shard, kShards), 2);
       ++leaders[list[0]];
       for (const std::string& name : list) ++replicas[name];
     }
@@ -147,7 +150,8 @@ BOOST_AUTO_TEST_CASE(names_that_are_nearly_alike_have_points_of_their_own) {
     for (size_t i = 0; i < nodes.size(); ++i) nodes[i].name = prefix + std::to_string(i);
     std::map<std::string, size_t> leaders;
     const Ring ring(nodes);
-    for (ShardId shard = 0; shard < kShards; ++shard) ++leaders[ring.preference_list(shard, kShards, 1)[0]];
+    for (ShardId shard = 0; shard < kShards; ++shard)
+      ++leaders[ring.preference_list(place_on_ring(shard, kShards), 1)[0]];
     for (const Node& node : nodes) BOOST_TEST(leaders[node.name] > kShards / 20, node.name << leaders[node.name]);
   }
 }
@@ -169,7 +173,8 @@ BOOST_AUTO_TEST_CASE(a_node_that_comes_or_goes_moves_about_its_share) {
 BOOST_AUTO_TEST_CASE(a_shard_that_is_split_leaves_its_first_half_where_it_is) {
   const Ring ring(plain_nodes(7));
   for (ShardId shard = 0; shard < 32; ++shard) {
-    BOOST_TEST((ring.preference_list(shard, 32, 3) == ring.preference_list(2 * shard, 64, 3)));
+    BOOST_TEST(
+        (ring.preference_list(place_on_ring(shard, 32), 3) == ring.preference_list(place_on_ring(2 * shard, 64), 3)));
   }
 }
 

@@ -16,7 +16,7 @@ SlotTable SlotTable::even(uint32_t shards) {
   return from_ranges(kFirstEpoch, std::move(ranges)).value();
 }
 
-Result<SlotTable> SlotTable::from_ranges(Epoch epoch, std::vector<Range> ranges) {
+Result<SlotTable> SlotTable::from_ranges(Epoch epoch, std::vector<Range> ranges, std::vector<ShardId> spare) {
   const auto invalid = [](const std::string& why) { return Error{ErrorCode::kInvalid, "invalid slot table: " + why}; };
   std::sort(ranges.begin(), ranges.end(), [](const Range& a, const Range& b) { return a.slots.first < b.slots.first; });
   auto data = std::make_shared<Data>();
@@ -36,9 +36,16 @@ Result<SlotTable> SlotTable::from_ranges(Epoch epoch, std::vector<Range> ranges)
   if (covered < kSlots) return invalid("slot " + std::to_string(covered) + " has no shard");
   if (data->by_id[0].size() == 0) return invalid("shard 0 is missing");
   std::sort(data->ids.begin(), data->ids.end());
+  data->open_ids = std::move(spare);
+  data->open_ids.insert(data->open_ids.end(), data->ids.begin(), data->ids.end());
+  std::sort(data->open_ids.begin(), data->open_ids.end());
   data->ranges = std::move(ranges);
   data->epoch = epoch;
   return SlotTable(std::move(data));
+}
+
+bool SlotTable::is_open(int64_t shard) const {
+  return contains(shard) || std::binary_search(data_->open_ids.begin(), data_->open_ids.end(), shard, std::less<>());
 }
 
 std::optional<ShardId> SlotTable::shard_after(ShardId shard) const {

@@ -2,8 +2,6 @@
 
 #include <boost/test/unit_test.hpp>
 
-#include "cluster/membership/map_changes.h"
-
 namespace capstan {
 
 BOOST_AUTO_TEST_SUITE(slot_table_test)
@@ -52,20 +50,12 @@ BOOST_AUTO_TEST_CASE(ranges_must_cover_each_slot_once) {
   BOOST_TEST(error({{0, {0, 10}}, {SlotTable::kIdLimit, {10, kSlots}}}).ends_with("out of bounds"));
 }
 
-BOOST_AUTO_TEST_CASE(the_cluster_map_gives_its_table_but_stores_only_even_ones) {
-  cluster::Document document;
-  document.founders.push_back({.node = "n1", .life = 1});
-  document.replicas = 1;
-  cluster::ClusterMap map = cluster::first_map(document, {}, 2);
-  BOOST_TEST((map.slot_table()->ranges() == SlotTable::even(2).ranges()));
-  BOOST_TEST(cluster::ClusterMap::decode(map.encode()).ok());
-
-  map.epoch = 5;
-  std::swap(map.shards[0].first_slot, map.shards[1].first_slot);
-  std::swap(map.shards[0].last_slot, map.shards[1].last_slot);
-  BOOST_TEST(map.slot_table()->epoch() == 5U);
-  BOOST_TEST(map.slot_table()->shard_of(0) == 1U);
-  BOOST_TEST(!cluster::ClusterMap::decode(map.encode()).ok());
+BOOST_AUTO_TEST_CASE(a_spare_shard_is_open_and_owns_nothing) {
+  const SlotTable table = SlotTable::from_ranges(2, {{0, {0, 10}}, {5, {10, kSlots}}}, {3, 9}).value();
+  BOOST_TEST(table.size() == 2U);
+  BOOST_TEST(table.open_ids() == (std::vector<ShardId>{0, 3, 5, 9}));
+  BOOST_TEST((table.is_open(9) && !table.contains(9) && !table.is_open(4) && !table.is_open(-1)));
+  BOOST_TEST(table.slots_of(9).size() == 0U);
 }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -5,6 +5,7 @@
 
 #include "base/hash.h"
 #include "base/identity_tag.h"
+#include "cluster/map/even_placement.h"
 #include "cluster/map/replica_placement.h"
 #include "cluster/net/address.h"
 
@@ -34,21 +35,21 @@ std::vector<Node> staying_nodes(const ClusterMap& map) {
   return nodes;
 }
 
-// A pinned target stays as long as its nodes do.
-Result<> update_targets(ClusterMap& map) {
+// A pinned target stays as long as its nodes do. Earlier releases derive the initial layout's placement from the ring.
+Result<> update_targets(ClusterMap& map, Spreading spreading = Spreading::kEven) {
   const Result<PlacementPolicy> policy = policy_of(map);
   if (!policy) return policy.error();
-  const auto placed = place_replicas(staying_nodes(map), *policy, static_cast<uint32_t>(map.shards.size()));
+  if (!map.layout.is_initial()) return spread_replicas(map, *policy, spreading);
+  const auto placed = place_replicas(staying_nodes(map), *policy, map.layout);
   if (!placed) return placed.error();
   const auto stays = [&map](const PlacedReplica& replica) {
     const MapNode* const node = map.find(replica.node);
     return node != nullptr && !node->leaving;
   };
-  for (ShardId id = 0; id < map.shards.size(); ++id) {
-    ShardPlacement& shard = map.shards[id];
-    shard.pinned = shard.pinned && shard.target.size() == (*placed)[id].size() &&
+  for (auto& [id, shard] : map.shards) {
+    shard.pinned = shard.pinned && shard.target.size() == placed->at(id).size() &&
                    std::all_of(shard.target.begin(), shard.target.end(), stays);
-    if (!shard.pinned) shard.target = (*placed)[id];
+    if (!shard.pinned) shard.target = placed->at(id);
   }
   return {};
 }
@@ -78,9 +79,9 @@ Result<> check_current_majority(ShardId id, const ShardPlacement& shard, const I
 
 Result<> update_targets_safely(ClusterMap& map, const IsUp& is_up) {
   if (Result<> updated = update_targets(map); !updated) return updated;
-  for (ShardId id = 0; id < map.shards.size(); ++id) {
-    if (map.shards[id].at_target()) continue;
-    if (Result<> safe = check_majority(id, map.shards[id].target, is_up); !safe) return safe;
+  for (const auto& [id, shard] : map.shards) {
+    if (shard.at_target()) continue;
+    if (Result<> safe = check_majority(id, shard.target, is_up); !safe) return safe;
   }
   return {};
 }
@@ -96,6 +97,30 @@ void keep_replicas(ShardPlacement& shard, Epoch epoch, const IsUp& keeps) {
   shard.next.clear();
 }
 
+// A split copies its keys again. The source of a merge is needed until every replica of the target has the keys.
+bool has_needed_keys(const ShardLayout& layout, ShardId id) {
+  const std::optional<SlotTransfer>& transfer = layout.transfer;
+  return layout.shards.at(id).slots.size() != 0 ||
+         (transfer && transfer->source == id && transfer->phase == TransferPhase::kAcquired);
+}
+
+Result<> place_new_shard(ClusterMap& map, const SlotTransfer& transfer, const DiskOfNode& disk_of) {
+  ShardPlacement& shard = map.shards[transfer.target];
+  if (Result<> updated = update_targets(map, Spreading::kFill); !updated) return updated;
+  shard.log = LogId{LogId::kAgreedBit | with_identity_tag(mix64(map.cluster_id + map.epoch, transfer.target))};
+  shard.replicas = shard.target;
+  shard.phase_epoch = map.epoch;
+  std::vector<consensus::Member> voters;
+  for (PlacedReplica& replica : shard.replicas) {
+    replica.created = map.epoch;
+    if (!replica.voter) continue;
+    if (disk_of(replica.node) == consensus::kNoPeer) return refused_change(replica.node + " is down");
+    voters.push_back({replica.peer_id(disk_of(replica.node)), replica.node});
+  }
+  shard.first_voters = consensus::Configuration(std::move(voters));
+  return {};
+}
+
 Result<> check_address_is_free(const ClusterMap& map, const Node& node) {
   for (const MapNode& other : map.nodes) {
     if (other.name == node.name || other.host != node.host) continue;
@@ -107,8 +132,8 @@ Result<> check_address_is_free(const ClusterMap& map, const Node& node) {
 
 }  // namespace
 
-ClusterMap first_map(const Document& document, const Nodes& configured, uint32_t shards) {
-  ClusterMap map{.cluster_name = configured.cluster_name};
+ClusterMap first_map(const Document& document, const Nodes& configured, const ShardLayout& layout) {
+  ClusterMap map{.cluster_name = configured.cluster_name, .layout = layout};
   std::string founders = configured.cluster_name;
   for (const Founder& founder : document.founders) {
     founders += ' ' + founder.node + ' ' + std::to_string(founder.life);
@@ -118,18 +143,16 @@ ClusterMap first_map(const Document& document, const Nodes& configured, uint32_t
   }
   map.cluster_id = hash64(founders);
   map.settings[std::string(kReplicasSetting)] = {std::to_string(document.replicas)};
-  // A founder of an older release derives the logs without the tag.
-  const bool tagged = std::all_of(document.founders.begin(), document.founders.end(),
-                                  [](const Founder& founder) { return has_identity_tag(founder.life); });
-  map.shards.resize(shards);
+  // A founder of an older release tags the logs only if all founders have its own tag.
+  Generation generation = document.founders.empty() ? Generation::kUntagged : generation_of(document.founders[0].life);
+  for (const Founder& founder : document.founders) {
+    if (generation_of(founder.life) != generation) generation = Generation::kUntagged;
+  }
+  for (const auto& [id, entry] : layout.shards) map.shards[id] = {};
   CHECK(update_targets(map).ok());
-  const SlotTable table = SlotTable::even(shards);
-  for (const auto& [id, slots] : table.ranges()) {
-    ShardPlacement& shard = map.shards[id];
-    shard.first_slot = slots.first;
-    shard.last_slot = slots.last();
+  for (auto& [id, shard] : map.shards) {
     shard.log = LogId{LogId::kAgreedBit | hash64(founders, id)};
-    if (tagged) shard.log.value = with_identity_tag(shard.log.value);
+    shard.log.value = with_identity_tag(shard.log.value, generation);
     shard.replicas = shard.target;
     std::vector<consensus::Member> voters;
     for (const Founder& founder : document.founders) {
@@ -177,21 +200,21 @@ Result<> remove_node(ClusterMap& map, std::string_view name, const IsUp& is_up) 
   if (map.find(name) == nullptr) return unknown_node(name);
   const IsUp stays = [name](std::string_view node) { return node != name; };
   const IsUp votes = [&](std::string_view node) { return stays(node) && is_up(node); };
-  for (ShardId id = 0; id < map.shards.size(); ++id) {
-    if (map.shards[id].find(name) == nullptr) continue;
-    if (Result<> safe = check_current_majority(id, map.shards[id], votes); !safe) return safe;
-    keep_replicas(map.shards[id], map.epoch, stays);
+  for (auto& [id, shard] : map.shards) {
+    if (shard.find(name) == nullptr) continue;
+    if (Result<> safe = check_current_majority(id, shard, votes); !safe) return safe;
+    keep_replicas(shard, map.epoch, stays);
   }
   std::erase_if(map.nodes, [name](const MapNode& node) { return node.name == name; });
   return update_targets(map);
 }
 
 Result<> move_replica(ClusterMap& map, ShardId id, std::string_view from, std::string_view to, const IsUp& is_up) {
-  if (id >= map.shards.size()) return refused_change("there is no such shard");
+  if (!map.shards.contains(id)) return refused_change("there is no such shard");
   const MapNode* const source = map.find(from);
   const MapNode* const destination = map.find(to);
   if (source == nullptr || destination == nullptr) return unknown_node(source == nullptr ? from : to);
-  ShardPlacement& shard = map.shards[id];
+  ShardPlacement& shard = map.shards.at(id);
   if (!shard.at_target()) return refused_change("the shard is already moving; see CAPSTAN MOVES");
   if (shard.find(from) == nullptr) return refused_change(source->name + " has no replica of the shard");
   if (shard.find(to) != nullptr) return refused_change(destination->name + " already has a replica of the shard");
@@ -210,7 +233,7 @@ Result<> move_replica(ClusterMap& map, ShardId id, std::string_view from, std::s
 }
 
 Result<> rebalance(ClusterMap& map, const IsUp& is_up) {
-  for (ShardPlacement& shard : map.shards) shard.pinned = false;
+  for (auto& [id, shard] : map.shards) shard.pinned = false;
   return update_targets_safely(map, is_up);
 }
 
@@ -227,6 +250,20 @@ Result<> set_settings(ClusterMap& map, const std::map<std::string, std::string>&
   return rebalance(map, is_up);
 }
 
+Result<> set_layout(ClusterMap& map, const ShardLayout& layout, const DiskOfNode& disk_of) {
+  const bool ends_transfer = std::exchange(map.layout, layout).transfer && !layout.transfer;
+  const size_t removed =
+      std::erase_if(map.shards, [&](const auto& each) { return !layout.shards.contains(each.first); });
+  if (removed != 0 || ends_transfer) return update_targets(map);
+  if (!layout.transfer || !layout.shards.contains(layout.transfer->target)) return {};
+  const SlotTransfer& transfer = *layout.transfer;
+  if (!map.shards.contains(transfer.target)) return place_new_shard(map, transfer, disk_of);
+  // Every node has created its replica by now, so one that is missing from now on was lost.
+  ShardPlacement& target = map.shards.at(transfer.target);
+  if (transfer.phase == TransferPhase::kDraining && target.phase == MovePhase::kNone) target.phase_epoch = map.epoch;
+  return {};
+}
+
 Result<ForcedShards> force_new_cluster(ClusterMap& map, std::span<const std::string> survivors) {
   constexpr Epoch kEpochJump = 1'000'000;
   for (const std::string& name : survivors) {
@@ -234,21 +271,25 @@ Result<ForcedShards> force_new_cluster(ClusterMap& map, std::span<const std::str
     map.find(name)->leaving = false;
   }
   map.epoch += kEpochJump;
+  if (!map.layout.is_initial()) map.layout.revision += kEpochJump;
   const IsUp survives = [&](std::string_view node) { return std::count(survivors.begin(), survivors.end(), node) > 0; };
   ForcedShards forced;
-  for (ShardId id = 0; id < map.shards.size(); ++id) {
-    ShardPlacement& shard = map.shards[id];
+  for (auto& [id, shard] : map.shards) {
     if (check_current_majority(id, shard, survives)) {
       keep_replicas(shard, map.epoch, survives);
       continue;
     }
-    const auto holder =
-        std::find_if(survivors.begin(), survivors.end(), [&](const auto& node) { return shard.expects_data_on(node); });
+    const auto has_data = [&placed = shard](const auto& node) { return placed.expects_data_on(node); };
+    const auto holder = std::find_if(survivors.begin(), survivors.end(), has_data);
     const bool lost = holder == survivors.end();
-    (lost ? forced.without_replica : forced.without_majority).push_back(id);
+    if (!lost) forced.without_majority.push_back(id);
+    if (lost && has_needed_keys(map.layout, id)) forced.without_replica.push_back(id);
     shard.next = {{lost ? survivors.front() : *holder, true, lost ? map.epoch : shard.find(*holder)->created}};
     shard.replicas = shard.next;
     shard.phase = MovePhase::kForced;
+    // The survivor may lack the acquisition. Only a transfer that has not begun to erase can repeat it.
+    const std::optional<SlotTransfer>& transfer = map.layout.transfer;
+    if (!transfer || transfer->phase != TransferPhase::kAcquired) map.layout.shards.at(id).acquired = 0;
     shard.phase_epoch = map.epoch;
   }
   std::erase_if(map.nodes, [&](const MapNode& node) { return !survives(node.name); });

@@ -13,7 +13,7 @@ namespace capstan::cluster {
 
 using IsUp = std::function<bool(std::string_view node)>;
 
-ClusterMap first_map(const Document& document, const Nodes& configured, uint32_t shards);
+ClusterMap first_map(const Document& document, const Nodes& configured, const ShardLayout& layout);
 
 // A member may join again from its own address, after it has lost its directory.
 Result<> add_node(ClusterMap& map, const Node& node);
@@ -23,10 +23,16 @@ Result<> update_node(ClusterMap& map, const Node& node);
 Result<> drain_node(ClusterMap& map, std::string_view name, const IsUp& is_up);
 Result<> remove_node(ClusterMap& map, std::string_view name, const IsUp& is_up);
 Result<> move_replica(ClusterMap& map, ShardId id, std::string_view from, std::string_view to, const IsUp& is_up);
-// Returns all shards to their places on the ring.
+// Removes all pins, and places the shards anew.
 Result<> rebalance(ClusterMap& map, const IsUp& is_up);
 // Checks and applies the values of PlacementPolicy. Other names mean nothing to the map.
 Result<> set_settings(ClusterMap& map, const std::map<std::string, std::string>& values, const IsUp& is_up);
+
+// Returns a connected node's disk, and kNoPeer for any other.
+using DiskOfNode = std::function<consensus::PeerId(std::string_view node)>;
+// Places the layout's new shards and drops those that it has removed. When a transfer ends, the replicas
+// are spread evenly. Fails if a new shard's voter is down.
+Result<> set_layout(ClusterMap& map, const ShardLayout& layout, const DiskOfNode& disk_of);
 
 struct ForcedShards {
   std::vector<ShardId> without_majority;  // these continue from one replica

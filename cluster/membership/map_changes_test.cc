@@ -20,13 +20,13 @@ ClusterMap founded_map(uint64_t nodes, uint32_t shards) {
   Document document{{}, 3};
   for (uint64_t number = 1; number <= nodes; ++number)
     document.founders.push_back({numbered_node(number).name, number});
-  return first_map(document, {}, shards);
+  return first_map(document, {}, ShardLayout::even(shards));
 }
 
 // Every node completes its phases at once.
 bool advance_all(ClusterMap& map) {
   NodeProgress progress{map.epoch++, true};
-  for (ShardId id = 0; id < map.shards.size(); ++id) progress.completed[id] = map.shards[id].phase_epoch;
+  for (ShardId id = 0; id < map.shards.size(); ++id) progress.completed[id] = map.shards.at(id).phase_epoch;
   return advance_moves(map, [&progress](std::string_view) { return &progress; });
 }
 
@@ -50,7 +50,7 @@ BOOST_AUTO_TEST_CASE(the_nth_node_takes_about_one_nth_of_the_replicas_and_nothin
     ClusterMap map = founded_map(nodes - 1, 256);
     BOOST_REQUIRE(add_node(map, numbered_node(nodes)).ok());
     uint64_t moved = 0;
-    for (const ShardPlacement& shard : map.shards) {
+    for (const auto& [id, shard] : map.shards) {
       for (const PlacedReplica& replica : shard.target) {
         if (shard.find(replica.node) != nullptr) continue;
         BOOST_TEST(replica.node == numbered_node(nodes).name);
@@ -81,7 +81,7 @@ BOOST_AUTO_TEST_CASE(overlapping_changes_keep_the_map_valid_and_come_to_an_end) 
       BOOST_REQUIRE_MESSAGE(decoded && *decoded == map, "seed " << seed << ", step " << step);
       advance_all(map);
       std::set<std::string> copying;
-      for (const ShardPlacement& shard : map.shards) {
+      for (const auto& [id, shard] : map.shards) {
         for (const std::string& node : shard.participants())
           BOOST_TEST((shard.expects_data_on(node) || copying.insert(node).second));
       }

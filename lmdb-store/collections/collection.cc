@@ -8,6 +8,16 @@
 
 namespace capstan::lmdb_store {
 
+namespace {
+
+// A field with a deadline also has an entry in the index.
+uint64_t stored_size(ElementKind kind, std::string_view id, const ElementView& element) {
+  const uint64_t indexed = element.deadline.at_ms != kNeverExpires ? element_size(kind, id, {}) : 0;
+  return element_size(kind, id, element.value) + indexed;
+}
+
+}  // namespace
+
 std::string page_row_key(uint64_t generation, uint64_t number) {
   std::string key(16, '\0');
   store_be64(key.data(), generation);
@@ -33,7 +43,7 @@ Collection::Collection(Store& store, ElementKind kind, uint64_t generation, size
       by_id_(pages_, LeafForm::kElements),
       named_(false) {
   size_.complete = true;
-  if (kind == ElementKind::kScore) by_score_ = std::make_unique<Sequence>(pages_, LeafForm::kPlaces);
+  if (kind == ElementKind::kScore) index_ = std::make_unique<Sequence>(pages_, LeafForm::kPlaces);
 }
 
 Collection::Collection(Store& store, const CollectionForm& form, size_t bucket)
@@ -47,8 +57,11 @@ Collection::Collection(Store& store, const CollectionForm& form, size_t bucket)
       contested_complete_(!form.may_have_contested_scores()) {
   pages_.set_next_page(form.next_page);
   if (form.ordered_by_score()) {
-    by_score_ = std::make_unique<Sequence>(pages_, LeafForm::kPlaces,
-                                           Sequence::Root{form.by_score.level, form.by_score.page, form.count});
+    index_ = std::make_unique<Sequence>(pages_, LeafForm::kPlaces,
+                                        Sequence::Root{form.by_score.level, form.by_score.page, form.count});
+  } else if (form.deadlines.count != 0) {
+    const Sequence::Root root{form.by_deadline.level, form.by_deadline.page, form.deadlines.count};
+    index_ = std::make_unique<Sequence>(pages_, LeafForm::kPlaces, root);
   }
 }
 
@@ -62,8 +75,9 @@ void Collection::describe(CollectionForm& form) const {
   form.generation = generation_;
   form.next_page = pages_.next_page();
   form.by_id = tree(by_id_);
-  if (!by_score_) return;
-  form.by_score = tree(*by_score_);
+  if (!index_) return;
+  (is_sorted_set() ? form.by_score : form.by_deadline) = tree(*index_);
+  if (!is_sorted_set()) return;
   if (!contested_complete_) return;
   form.met =
       static_cast<uint8_t>((form.met & ~kMetSiblings) | kMetSiblingsTracked | (contested_.empty() ? 0 : kMetSiblings));
@@ -88,7 +102,7 @@ void Collection::complete(ElementView& element) {
 
 bool Collection::find(std::string_view id, ElementView& out) {
   if (by_id_.find(place_of(id), out, {}) != Sequence::Answer::kYes) return false;
-  if (by_score_) score_ = score_in(out);
+  if (is_sorted_set()) score_ = score_in(out);
   out.place.id = id;
   return true;
 }
@@ -98,9 +112,10 @@ void Collection::put(const ElementView& element, const ElementView* old) {
   ElementView placed = element;
   placed.place = place_of(id);
   if (is_measured(placed.place))
-    size_.bytes += element_size(kind_, id, element.value) - (old != nullptr ? element_size(kind_, id, old->value) : 0);
+    size_.bytes += stored_size(kind_, id, element) - (old != nullptr ? stored_size(kind_, id, *old) : 0);
+  index_deadline(id, old != nullptr ? old->deadline.at_ms : kNeverExpires, element.deadline.at_ms);
   by_id_.put(placed);
-  if (!by_score_) return;
+  if (!is_sorted_set()) return;
   if (element.general && has_contested_score(element)) {
     contested_.emplace(id);
   } else if (!contested_.empty()) {
@@ -108,10 +123,10 @@ void Collection::put(const ElementView& element, const ElementView* old) {
   }
   const double score = score_in(element);
   if (old != nullptr && ordered_score(score_) == ordered_score(score)) return;
-  if (old != nullptr) by_score_->erase(place_by_score(score_, id));
+  if (old != nullptr) index_->erase(place_by_score(score_, id));
   ElementView by_score;
   by_score.place = place_by_score(score, id);
-  by_score_->put(by_score);
+  index_->put(by_score);
 }
 
 void Collection::erase(const ElementView& old) {
@@ -119,9 +134,45 @@ void Collection::erase(const ElementView& old) {
   const std::string_view id = old.place.id;
   if (!contested_.empty()) contested_.erase(std::string(id));
   const Place place = place_of(id);
-  if (is_measured(place)) size_.bytes -= element_size(kind_, id, old.value);
+  if (is_measured(place)) size_.bytes -= stored_size(kind_, id, old);
+  index_deadline(id, old.deadline.at_ms, kNeverExpires);
   by_id_.erase(place);
-  if (by_score_) by_score_->erase(place_by_score(score_, id));
+  if (is_sorted_set()) index_->erase(place_by_score(score_, id));
+}
+
+inline void Collection::index_deadline(std::string_view id, int64_t before_ms, int64_t after_ms) {
+  if (before_ms == after_ms) return;
+  if (!index_) index_ = std::make_unique<Sequence>(pages_, LeafForm::kPlaces);
+  if (before_ms != kNeverExpires) index_->erase({static_cast<uint64_t>(before_ms), id});
+  if (after_ms == kNeverExpires) return;
+  ElementView by_deadline;
+  by_deadline.place = {static_cast<uint64_t>(after_ms), id};
+  index_->put(by_deadline);
+}
+
+FieldDeadlines Collection::deadlines() {
+  if (!index_ || index_->count() == 0) return {};
+  const auto time_at = [this](uint64_t rank) {
+    Sequence::Cursor cursor;
+    index_->at(rank, cursor, {});
+    return static_cast<int64_t>(cursor.element().place.word);
+  };
+  return {index_->count(), time_at(0), time_at(index_->count() - 1)};
+}
+
+uint64_t Collection::count_expired(int64_t now_ms) {
+  uint64_t count = 0;
+  if (index_) index_->rank({static_cast<uint64_t>(now_ms), {}}, count, {});
+  return count;
+}
+
+void Collection::visit_expired(int64_t now_ms, IdVisitor f) {
+  if (!index_) return;
+  Sequence::Cursor cursor;
+  for (auto answer = index_->at(0, cursor, {}); answer == Sequence::Answer::kYes; answer = index_->next(cursor, {})) {
+    const Place place = cursor.element().place;
+    if (place.word >= static_cast<uint64_t>(now_ms) || !f(place.id)) return;
+  }
 }
 
 void Collection::visit(absl::FunctionRef<void(const ElementView&)> f) {
@@ -138,7 +189,7 @@ void Collection::walk(uint64_t rank, bool backwards, Visitor f) {
   for (auto answer = sequence.at(rank, cursor, {}); answer == Sequence::Answer::kYes;) {
     ElementView element = cursor.element();
     complete(element);
-    if (by_score_) {
+    if (is_sorted_set()) {
       store_le(score_bytes_, std::bit_cast<uint64_t>(score_of(element.place.word)));
       element.value = {score_bytes_, sizeof score_bytes_};
     }
@@ -172,7 +223,7 @@ void Collection::measure(uint64_t& budget) {
       measured.complete = false;
       return false;
     }
-    const uint64_t bytes = element_size(kind_, element.place.id, element.value);
+    const uint64_t bytes = stored_size(kind_, element.place.id, element);
     measured.bytes += bytes;
     budget -= std::min(budget, bytes);
     return true;
@@ -182,14 +233,14 @@ void Collection::measure(uint64_t& budget) {
 
 void Collection::evict(size_t pages) {
   by_id_.evict(pages);
-  if (by_score_) by_score_->evict(pages);
+  if (index_) index_->evict(pages);
 }
 
 bool Collection::idle() const {
-  return !flushing_ && !dirty() && !by_id_.in_memory() && (!by_score_ || !by_score_->in_memory());
+  return !flushing_ && !dirty() && !by_id_.in_memory() && (!index_ || !index_->in_memory());
 }
 
-bool Collection::drop(size_t pages) { return by_id_.drop(pages) || (by_score_ && by_score_->drop(pages)); }
+bool Collection::drop(size_t pages) { return by_id_.drop(pages) || (index_ && index_->drop(pages)); }
 
 CollectionJob Collection::begin_flush() {
   CHECK(!flushing_);

@@ -1,5 +1,6 @@
-// A large collection: its elements in pages, of which any part may be in memory (sequence.h), by id and, of a sorted
-// set, by score too. Its key row (collection_form.h) names the roots.
+// A large collection: its elements in pages, of which any part may be in memory (sequence.h), by id. A sorted set
+// also has them by score, and a hash lists the fields that expire by their deadline. Its key row (collection_form.h)
+// names the roots.
 //
 // The shard's worker's; while a flush job has its pages, page_store.h says who may do what.
 #pragma once
@@ -59,7 +60,7 @@ class Collection final : public Elements {
   size_t bucket() const { return bucket_; }
   Sequence& by_id() { return by_id_; }
   // Of a sorted set.
-  Sequence& by_score() { return *by_score_; }
+  Sequence& by_score() { return *index_; }
   // Puts into the form where the pages lie now.
   void describe(CollectionForm& form) const;
 
@@ -72,6 +73,9 @@ class Collection final : public Elements {
   void scan(uint64_t word, Visitor f) override { visit_from({word, {}}, f); }
   // Reads all members once if the collection was loaded with contested scores.
   void contested_members(std::vector<std::string>& out) override;
+  FieldDeadlines deadlines() override;
+  uint64_t count_expired(int64_t now_ms) override;
+  void visit_expired(int64_t now_ms, IdVisitor f) override;
   // In the order of place_by_id(), from the first at or behind that place on.
   void visit_from(const Place& place, Visitor f);
 
@@ -81,7 +85,7 @@ class Collection final : public Elements {
 
   // With what it takes itself: many have but one small page.
   uint64_t memory_bytes() const {
-    return sizeof(Collection) + (by_score_ ? sizeof(Sequence) : 0) + pages_.memory_bytes() +
+    return sizeof(Collection) + (index_ ? sizeof(Sequence) : 0) + pages_.memory_bytes() +
            contested_.capacity() * sizeof(std::string);
   }
   void set_most_bytes(uint64_t bytes) { pages_.set_most_bytes(bytes); }
@@ -116,7 +120,9 @@ class Collection final : public Elements {
     return size_.complete || (size_.in_progress() && place < place_of(*size_.next_id));
   }
   // In the order of lists and sorted sets.
-  Sequence& ordered() { return by_score_ ? *by_score_ : by_id_; }
+  Sequence& ordered() { return is_sorted_set() ? *index_ : by_id_; }
+  bool is_sorted_set() const { return kind_ == ElementKind::kScore; }
+  void index_deadline(std::string_view id, int64_t before_ms, int64_t after_ms);
   // Gives an element of a page its whole id. In place: a copy of views just written stalls the processor.
   void complete(ElementView& element);
 
@@ -125,7 +131,7 @@ class Collection final : public Elements {
   const size_t bucket_;
   Pages pages_;
   Sequence by_id_;
-  std::unique_ptr<Sequence> by_score_;
+  std::unique_ptr<Sequence> index_;  // by score, or by deadline; a hash gets it with its first deadline
   CollectionSize size_;
   bool named_;
   uint64_t orphans_from_ = 0;

@@ -15,6 +15,9 @@ bool is_kind(uint8_t kind) {
   return kind >= static_cast<uint8_t>(ElementKind::kField) && kind <= static_cast<uint8_t>(ElementKind::kEntry);
 }
 
+// A shape bit that strings use for something else.
+constexpr uint8_t kShapeDeadlines = kShapeAdditive;
+constexpr size_t kMaxDeadlinesBytes = kMaxVarintBytes + 2 * sizeof(int64_t);
 constexpr size_t kLogNumberBytes = 2 + 8;
 constexpr size_t kTreeBytes = 1 + 8;
 // Of what has no variable part: shape, kind, met, count, digest, latest and the number of logs before `touched`;
@@ -54,15 +57,23 @@ void read_touched(Decoder& in, CollectionForm& form) {
   }
 }
 
+void read_deadlines(Decoder& in, CollectionForm& form) {
+  form.deadlines = {in.varint(), static_cast<int64_t>(in.u64()), static_cast<int64_t>(in.u64())};
+  const auto& [count, first_ms, last_ms] = form.deadlines;
+  if (form.kind != ElementKind::kField || count == 0 || count > form.count || first_ms < 0 || last_ms < first_ms)
+    in.fail();
+}
+
 // The rest of a large one's payload.
 bool read_trees(std::string_view bytes, CollectionForm& form) {
-  const size_t trees = form.ordered_by_score() ? 2 : 1;
+  const size_t trees = form.ordered_by_score() || form.deadlines.count != 0 ? 2 : 1;
   if (bytes.size() != 2 * sizeof(uint64_t) + trees * kTreeBytes) return false;
   const char* const at = bytes.data();
   form.generation = load_le<uint64_t>(at);
   form.next_page = load_le<uint64_t>(at + 8);
   form.by_id = load_tree(at + 16);
-  form.by_score = trees == 2 ? load_tree(at + 16 + kTreeBytes) : CollectionForm::Tree();
+  form.by_score = form.by_deadline = {};
+  if (trees == 2) (form.ordered_by_score() ? form.by_score : form.by_deadline) = load_tree(at + 16 + kTreeBytes);
   form.elements = {};
   return form.count > 0;
 }
@@ -115,7 +126,7 @@ bool is_collection(std::string_view payload) {
   const auto shape = static_cast<uint8_t>(payload[0]);
   form.large = (shape & kShapeLarge) != 0;
   form.has_ttl = (shape & kShapeTtl) != 0;
-  if ((shape & ~kShapeTtl) != (form.large ? kShapeLarge : kShapeInline)) return false;
+  if ((shape & ~(kShapeTtl | kShapeDeadlines)) != (form.large ? kShapeLarge : kShapeInline)) return false;
   const auto kind = static_cast<uint8_t>(payload[1]);
   if (!is_kind(kind)) return false;
   form.kind = static_cast<ElementKind>(kind);
@@ -132,6 +143,9 @@ bool is_collection(std::string_view payload) {
     form.ttl = read_element(payload.data() + at, 0, kFromZero);
     in.raw(size);
   }
+  form.deadlines = {};
+  form.deadlines_exact = true;
+  if ((shape & kShapeDeadlines) != 0) read_deadlines(in, form);
   if (form.large) return in.ok() && read_trees(in.rest(), form);
   form.base.dot.log = in.u16();
   form.base.dot.number = in.u64();
@@ -144,9 +158,12 @@ void append_collection_form(const CollectionForm& form, std::string& payload) {
   CHECK(!form.touched.empty(), "a collection of no log");
   const size_t begin = payload.size();
   const size_t ttl_bytes = form.has_ttl ? element_bytes(form.ttl, kFromZero) : 0;
-  payload.resize(begin + kMaxFixedBytes + form.touched.size() * kLogNumberBytes + ttl_bytes);
+  const bool has_deadlines = form.deadlines.count != 0;
+  payload.resize(begin + kMaxFixedBytes + form.touched.size() * kLogNumberBytes + ttl_bytes +
+                 (has_deadlines ? kMaxDeadlinesBytes : 0));
   char* to = payload.data() + begin;
-  *to++ = static_cast<char>((form.large ? kShapeLarge : kShapeInline) | (form.has_ttl ? kShapeTtl : 0));
+  *to++ = static_cast<char>((form.large ? kShapeLarge : kShapeInline) | (form.has_ttl ? kShapeTtl : 0) |
+                            (has_deadlines ? kShapeDeadlines : 0));
   *to++ = static_cast<char>(form.kind);
   *to++ = static_cast<char>(form.met);
   to = store_varint(to, form.count);
@@ -155,11 +172,17 @@ void append_collection_form(const CollectionForm& form, std::string& payload) {
   to = store_varint(to, form.touched.size());
   for (const LogNumber& record : form.touched) to = store_log_number(to, record);
   if (form.has_ttl) to = write_element(to, form.ttl, kFromZero);
+  if (has_deadlines) {
+    to = store_varint(to, form.deadlines.count);
+    to = store_u64(to, static_cast<uint64_t>(form.deadlines.first_ms));
+    to = store_u64(to, static_cast<uint64_t>(form.deadlines.last_ms));
+  }
   if (form.large) {
     to = store_u64(to, form.generation);
     to = store_u64(to, form.next_page);
     to = store_tree(to, form.by_id);
     if (form.ordered_by_score()) to = store_tree(to, form.by_score);
+    if (has_deadlines) to = store_tree(to, form.by_deadline);
   } else {
     to = store_log_number(to, form.base.dot);
     to = store_u64(to, form.base.hlc.value);

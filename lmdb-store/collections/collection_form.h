@@ -11,6 +11,7 @@
 #include "lmdb-store/collections/element_codec.h"
 #include "lmdb-store/rows/log_dictionary.h"
 #include "quorum/model/clock.h"
+#include "quorum/model/key_state.h"
 
 namespace capstan::lmdb_store {
 
@@ -43,13 +44,17 @@ struct CollectionForm {
   absl::InlinedVector<LogNumber, 2> touched;
   bool has_ttl = false;
   ElementView ttl;
+  // Of a hash. After a join, first_ms and last_ms may be only bounds, until the form is stored.
+  FieldDeadlines deadlines;
+  bool deadlines_exact = true;
 
   bool large = false;
   // large: where the pages lie
   uint64_t generation = 0;
   uint64_t next_page = 1;
   Tree by_id;
-  Tree by_score;  // sorted sets
+  Tree by_score;     // sorted sets
+  Tree by_deadline;  // the fields that have one
   // inline: from which the elements are counted, and these, one behind the other
   ElementBase base;
   std::string_view elements;

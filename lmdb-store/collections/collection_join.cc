@@ -38,6 +38,25 @@ void ElementsReader::contested_members(std::vector<std::string>& out) {
   });
 }
 
+FieldDeadlines ElementsReader::deadlines() {
+  FieldDeadlines found;
+  visit([&](const ElementView& element) { found.add(element.deadline.at_ms); });
+  return found;
+}
+
+uint64_t ElementsReader::count_expired(int64_t now_ms) {
+  uint64_t count = 0;
+  visit([&](const ElementView& element) { count += has_passed(element.deadline.at_ms, now_ms); });
+  return count;
+}
+
+void ElementsReader::visit_expired(int64_t now_ms, IdVisitor f) {
+  bool more = true;
+  visit([&](const ElementView& element) {
+    if (more && has_passed(element.deadline.at_ms, now_ms)) more = f(element.place.id);
+  });
+}
+
 Versions versions_of(const ElementView& element, const LogDictionary& logs) {
   if (element.general) return decoded(element.value);
   Versions versions(1);
@@ -47,6 +66,7 @@ Versions versions_of(const ElementView& element, const LogDictionary& logs) {
   version.additive = element.additive;
   if (element.counter) version.origin = Origin::kCounter;
   version.value = element.value;
+  version.deadline = element.deadline;
   if (element.amended_last != 0) version.amendments.push_back({version.dot.log, element.amended_last, {}});
   return versions;
 }
@@ -65,10 +85,12 @@ ElementView view_of(std::string_view id, const Versions& versions, LogDictionary
     Encoder out(bytes);
     encode_versions(versions, out);
     element.general = true;
+    element.deadline.at_ms = deadline_of(versions);
   } else {
     bytes = version.value;
     element.dot = {*log, version.dot.number};
     element.hlc = version.hlc;
+    element.deadline = version.deadline;
     element.additive = version.additive;
     element.counter = version.origin == Origin::kCounter;
     if (!unamended) element.amended_last = version.amendments[0].last;
@@ -80,7 +102,9 @@ ElementView view_of(std::string_view id, const Versions& versions, LogDictionary
 uint64_t element_digest(uint64_t key_hash, ElementKind kind, std::string_view id, const ElementView& element,
                         const LogDictionary& logs) {
   if (!element.general) {
-    return plain_digest(key_hash, kind, id, {logs.at(element.dot.log), element.dot.number}, element.amended_last);
+    const Dot dot{logs.at(element.dot.log), element.dot.number};
+    const uint64_t digest = plain_digest(key_hash, kind, id, dot, element.amended_last);
+    return element.deadline.changed == Hlc() ? digest : with_deadline(digest, element.deadline);
   }
   uint64_t sum = 0;
   for (const Version& version : decoded(element.value)) sum += version_digest(key_hash, kind, id, version);
@@ -178,6 +202,7 @@ void CollectionJoin::begin_life() {
   form_.met = form_.ordered_by_score() ? kMetSiblingsTracked : 0;
   form_.latest = {};
   form_.has_ttl = false;
+  form_.deadlines = {};
   form_.touched.clear();
   for (const Dot& dot : applied_.without_retired(logs_.replay_floor())) touch(dot);
 }
@@ -268,34 +293,41 @@ CollectionJoin::Joined CollectionJoin::join(const ElementView* old, const Elemen
       joined.element.value = effect.value;
       joined.element.dot = {*log, head.dot.number};
       joined.element.hlc = effect.stamp.value_or(head.hlc);
+      joined.element.deadline = effect.deadline;
       joined.element.additive = effect.additive;
       joined.element.counter = effect.origin == Origin::kCounter;
       return joined;
     }
   }
-  if (old == nullptr || !add(*old, effect, head, replay, joined)) joined = join_versions(old, effect, head, replay);
+  if (old == nullptr || !amend_in_place(*old, effect, head, replay, joined))
+    joined = join_versions(old, effect, head, replay);
   return joined;  // the same object on every path, so that it is not copied
 }
 
-// The fast path for log R's addition or assignment to a version that no other log amended. False: it does not apply.
-bool CollectionJoin::add(const ElementView& old, const ElementEffect& effect, const RecordHead& head, Replay replay,
-                         Joined& joined) {
+// The fast path for a version that no other log amended: a new deadline, or log R's addition or assignment. Returns
+// false if it does not apply.
+bool CollectionJoin::amend_in_place(const ElementView& old, const ElementEffect& effect, const RecordHead& head,
+                                    Replay replay, Joined& joined) {
   const LogId log = head.dot.log;
   const bool adds = effect.action == Action::kAdd;
-  if ((!adds && effect.action != Action::kAssign) || effect.has_over || old.general || !log.agreed() ||
-      logs_.at(old.dot.log) != log || effect.anchor != Dot{log, old.dot.number}) {
+  const bool keeps_value = effect.action == Action::kExpire;
+  const bool changes_own = (adds || effect.action == Action::kAssign) && log.agreed() && effect.anchor.log == log;
+  if ((!keeps_value && !changes_own) || effect.has_over || old.general ||
+      effect.anchor != Dot{logs_.at(old.dot.log), old.dot.number}) {
     return false;
   }
   joined.exists = true;
-  if (head.dot.number <= old.amended_last) {
+  if (keeps_value && effect.deadline <= old.deadline) return true;
+  if (!keeps_value && head.dot.number <= old.amended_last) {
     CHECK(replay == Replay::kYes, "an amendment came twice");
     return true;
   }
   joined.changed = true;
   joined.element = old;
   joined.element.place.id = effect.id;
-  joined.element.amended_last = head.dot.number;
-  value_ = adds ? old.value : effect.value;
+  joined.element.deadline = std::max(old.deadline, effect.deadline);
+  if (!keeps_value) joined.element.amended_last = head.dot.number;
+  value_ = adds || keeps_value ? old.value : effect.value;
   if (adds) add_in_place(effect.kind, value_, effect.addend);
   joined.element.value = value_;
   return true;
@@ -317,6 +349,19 @@ CollectionJoin::Joined CollectionJoin::join_versions(const ElementView* old, con
 void CollectionJoin::account(ElementKind kind, std::string_view id, const ElementView* old, const Joined& joined) {
   if (old != nullptr) form_.digest -= element_digest(key_hash_, kind, id, *old, logs_);
   if (joined.exists) form_.digest += element_digest(key_hash_, kind, id, joined.element, logs_);
+  const int64_t before_ms = old != nullptr ? old->deadline.at_ms : kNeverExpires;
+  const int64_t after_ms = joined.exists ? joined.element.deadline.at_ms : kNeverExpires;
+  if (before_ms != after_ms) account_deadline(before_ms, after_ms);
+}
+
+void CollectionJoin::account_deadline(int64_t before_ms, int64_t after_ms) {
+  FieldDeadlines& deadlines = form_.deadlines;
+  if (before_ms != kNeverExpires) {
+    if (before_ms == deadlines.first_ms || (before_ms == deadlines.last_ms && after_ms < before_ms))
+      form_.deadlines_exact = false;
+    if (--deadlines.count == 0) deadlines = {};
+  }
+  deadlines.add(after_ms);
 }
 
 uint8_t met_by(ElementKind kind, const ElementView& element, uint64_t count) {

@@ -41,6 +41,13 @@ class ElementsReader {
   virtual void scan(uint64_t word, Visitor f) = 0;
   // Of sorted sets: appends the members with a contested score (quorum/model/resolve.h). It may append other ids too.
   virtual void contested_members(std::vector<std::string>& out);
+
+  // --- of hashes; the defaults visit every field
+  using IdVisitor = absl::FunctionRef<bool(std::string_view)>;
+  virtual FieldDeadlines deadlines();
+  virtual uint64_t count_expired(int64_t now_ms);
+  // Visits the fields that have expired, in any order, until `f` returns false.
+  virtual void visit_expired(int64_t now_ms, IdVisitor f);
 };
 
 class Elements : public ElementsReader {
@@ -90,7 +97,8 @@ class CollectionJoin {
 
   Joined join(const ElementView* old, const ElementEffect& effect, const RecordHead& head, Replay replay);
   Joined join_versions(const ElementView* old, const ElementEffect& effect, const RecordHead& head, Replay replay);
-  bool add(const ElementView& old, const ElementEffect& effect, const RecordHead& head, Replay replay, Joined& joined);
+  bool amend_in_place(const ElementView& old, const ElementEffect& effect, const RecordHead& head, Replay replay,
+                      Joined& joined);
   bool join_element(const ElementEffect& effect, const RecordHead& head, Replay replay);
   bool join_ttl(const ElementEffect& effect, const RecordHead& head, Replay replay);
   bool covers(const ElementView& element, const Clock& context) const;
@@ -99,6 +107,7 @@ class CollectionJoin {
   void store_element(const ElementView& element, const ElementView* old);
   void store_ttl(const ElementView& ttl);
   void account(ElementKind kind, std::string_view id, const ElementView* old, const Joined& joined);
+  void account_deadline(int64_t before_ms, int64_t after_ms);
   void meet(const ElementView& element);
 
   CollectionForm& form_;

@@ -12,26 +12,44 @@ namespace capstan::lmdb_store {
 
 namespace {
 
-enum ElementBit : uint8_t { kAdditive = 1, kAmended = 2, kGeneral = 4, kOtherLog = 8, kCounterBit = 16, kAllBits = 31 };
+enum ElementBit : uint8_t {
+  kAdditive = 1,
+  kAmended = 2,
+  kGeneral = 4,
+  kOtherLog = 8,
+  kCounterBit = 16,
+  kExpiresBit = 32,
+  kDeadlineChangedBit = 64,
+  kAllBits = 127
+};
 
 constexpr size_t kWordBytes = sizeof(uint64_t);
 constexpr uint64_t kSignBit = uint64_t{1} << 63;
 
 uint8_t bits_of(const ElementView& element, const ElementBase& base) {
-  if (element.general) return kGeneral;
+  const int expires = element.deadline.at_ms != kNeverExpires ? kExpiresBit : 0;
+  if (element.general) return static_cast<uint8_t>(kGeneral | expires);
   return static_cast<uint8_t>(
-      (element.additive ? kAdditive : 0) | (element.additive && element.counter ? kCounterBit : 0) |
-      (element.amended_last != 0 ? kAmended : 0) | (element.dot.log != base.dot.log ? kOtherLog : 0));
+      expires | (element.deadline.changed != Hlc() ? kDeadlineChangedBit : 0) | (element.additive ? kAdditive : 0) |
+      (element.additive && element.counter ? kCounterBit : 0) | (element.amended_last != 0 ? kAmended : 0) |
+      (element.dot.log != base.dot.log ? kOtherLog : 0));
 }
 
 // Differences of unsigned numbers wrap, so that any two have one.
 uint64_t difference(uint64_t value, uint64_t base) { return zigzag(static_cast<int64_t>(value - base)); }
 
+uint64_t deadline_difference(const ElementView& element, const ElementBase& base) {
+  return difference(static_cast<uint64_t>(element.deadline.at_ms), static_cast<uint64_t>(base.hlc.ms()));
+}
+
 // Everything behind the size.
 size_t body_bytes(const ElementView& element, const ElementBase& base) {
   const size_t id = element.place.id.size();
-  const size_t bytes = varint_bytes(id) + id + element.value.size();
+  size_t bytes = varint_bytes(id) + id + element.value.size();
+  if (element.deadline.at_ms != kNeverExpires) bytes += varint_bytes(deadline_difference(element, base));
   if (element.general) return bytes;
+  if (element.deadline.changed != Hlc())
+    bytes += varint_bytes(difference(element.deadline.changed.value, element.hlc.value));
   return bytes + varint_bytes(difference(element.dot.number, base.dot.number)) +
          varint_bytes(difference(element.hlc.value, base.hlc.value)) +
          (element.dot.log != base.dot.log ? sizeof(uint16_t) : 0) +
@@ -90,6 +108,7 @@ char* write_element(char* to, const ElementView& element, const ElementBase& bas
   to = store_varint(to, body_bytes(element, base));
   to = store_varint(to, element.place.id.size());
   to = write_raw(to, element.place.id);
+  if ((bits & kExpiresBit) != 0) to = store_varint(to, deadline_difference(element, base));
   if (!element.general) {
     to = store_varint(to, difference(element.dot.number, base.dot.number));
     to = store_varint(to, difference(element.hlc.value, base.hlc.value));
@@ -98,6 +117,8 @@ char* write_element(char* to, const ElementView& element, const ElementBase& bas
       to += sizeof element.dot.log;
     }
     if ((bits & kAmended) != 0) to = store_varint(to, element.amended_last - element.dot.number);
+    if ((bits & kDeadlineChangedBit) != 0)
+      to = store_varint(to, difference(element.deadline.changed.value, element.hlc.value));
   }
   return write_raw(to, element.value);
 }
@@ -123,6 +144,10 @@ std::string_view element_id(const char* at) {
   ElementView element;
   element.place = {word, {at, id_size}};
   at += id_size;
+  if ((bits & kExpiresBit) != 0) [[unlikely]] {
+    const auto after_base_ms = static_cast<uint64_t>(unzigzag(load_varint(at)));
+    element.deadline.at_ms = static_cast<int64_t>(static_cast<uint64_t>(base.hlc.ms()) + after_base_ms);
+  }
   element.general = (bits & kGeneral) != 0;
   if (!element.general) {
     element.additive = (bits & kAdditive) != 0;
@@ -134,6 +159,8 @@ std::string_view element_id(const char* at) {
       at += sizeof element.dot.log;
     }
     if ((bits & kAmended) != 0) element.amended_last = element.dot.number + load_varint(at);
+    if ((bits & kDeadlineChangedBit) != 0) [[unlikely]]
+      element.deadline.changed = Hlc{element.hlc.value + static_cast<uint64_t>(unzigzag(load_varint(at)))};
   }
   element.value = {at, static_cast<size_t>(end - at)};
   return element;
@@ -142,14 +169,16 @@ std::string_view element_id(const char* at) {
 size_t checked_element(std::string_view bytes, const ElementBase& base) {
   Decoder in(bytes);
   const uint8_t bits = in.u8();
-  if ((bits & ~kAllBits) != 0 || ((bits & kGeneral) != 0 && bits != kGeneral)) return 0;
+  if ((bits & ~kAllBits) != 0 || ((bits & kGeneral) != 0 && (bits & ~kExpiresBit) != kGeneral)) return 0;
   Decoder body(in.bytes());
   body.bytes();
+  if ((bits & kExpiresBit) != 0) body.varint();
   if ((bits & kGeneral) == 0) {
     body.varint();
     body.varint();
     if ((bits & kOtherLog) != 0) body.u16();
     if ((bits & kAmended) != 0) body.varint();
+    if ((bits & kDeadlineChangedBit) != 0) body.varint();
   }
   if (!in.ok() || !body.ok()) return 0;
   // What it says can be read now; it was not written here if it could be said in fewer bytes.

@@ -49,6 +49,7 @@ struct ElementView {
   LogNumber dot;
   Hlc hlc;
   uint64_t amended_last = 0;  // number in the dot's log; 0: unamended
+  Deadline deadline;          // of a hash field; general: deadline_of() its versions, without a timestamp
   bool additive = false;
   bool counter = false;  // additive, with Origin::kCounter
 

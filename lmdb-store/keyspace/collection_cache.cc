@@ -97,15 +97,18 @@ std::unique_ptr<Collection> CollectionCache::remove(Entries::iterator at) {
   return collection;
 }
 
-// A few pages are freed at once, and the others by free_dropped().
 void CollectionCache::drop(uint64_t generation) {
-  constexpr size_t kPagesAtOnce = 4;
   const auto found = entries_.find(generation);
   if (found == entries_.end()) {
     kept_sizes_.erase(generation);
     return;
   }
-  std::unique_ptr<Collection> collection = remove(found);
+  release(remove(found));
+}
+
+// A few pages are freed at once, and the others by free_dropped().
+void CollectionCache::release(std::unique_ptr<Collection> collection) {
+  constexpr size_t kPagesAtOnce = 4;
   if (collection->flushing()) {
     dropped_in_flush_.push_back(std::move(collection));
   } else if (collection->drop(kPagesAtOnce)) {
@@ -113,7 +116,16 @@ void CollectionCache::drop(uint64_t generation) {
   }
 }
 
+void CollectionCache::drop_all() {
+  discarded_.take(entries_);
+  discarded_sizes_.take(kept_sizes_);
+  dirty_.clear();
+  recent_ = nullptr;
+  memory_bytes_ = dirty_bytes_ = 0;
+}
+
 void CollectionCache::drop_databases(DatabaseSet databases) {
+  if (databases.all()) return drop_all();
   std::vector<uint64_t> generations;
   for (const auto& [generation, entry] : entries_) {
     if (databases[entry.database]) generations.push_back(generation);
@@ -123,7 +135,7 @@ void CollectionCache::drop_databases(DatabaseSet databases) {
 }
 
 void CollectionCache::keep_sizes(bool keep) {
-  if (std::exchange(keeps_sizes_, keep) && !keep) kept_sizes_.clear();
+  if (std::exchange(keeps_sizes_, keep) && !keep) discarded_sizes_.take(kept_sizes_);
 }
 
 void CollectionCache::begin_flush(FlushJob& job) {
@@ -183,13 +195,15 @@ bool CollectionCache::evict(size_t pages, uint64_t max_bytes) {
 }
 
 bool CollectionCache::free_dropped(size_t pages) {
+  bool more = discarded_.free(pages, [this](auto& entry) { release(std::move(entry.second.collection)); });
+  more |= discarded_sizes_.free(pages);
   for (; !dropped_.empty() && pages > 0; dropped_.pop_back()) {
     Collection& collection = *dropped_.back();
     const uint64_t bytes = collection.memory_bytes();
     if (collection.drop(pages)) return true;
     pages -= std::min<uint64_t>(pages, pages_in(bytes));
   }
-  return !dropped_.empty();
+  return more || !dropped_.empty();
 }
 
 }  // namespace capstan::lmdb_store

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "lmdb-store/collections/collection.h"
+#include "lmdb-store/keyspace/discarded.h"
 #include "lmdb-store/keyspace/flush.h"
 #include "lmdb-store/keyspace/row_cache.h"
 
@@ -38,6 +39,7 @@ class CollectionCache {
 
   // Forgets a collection that no key row refers to any more. The flush of that row erases its pages from LMDB.
   void drop(uint64_t generation);
+  // Dropping all databases visits no collection.
   void drop_databases(DatabaseSet databases);
   // Whether a collection's measured size is remembered when its pages are evicted.
   void keep_sizes(bool keep);
@@ -74,6 +76,7 @@ class CollectionCache {
     Database database = 0;
     CollectionSize size;
   };
+  using KeptSizes = absl::btree_map<uint64_t, KeptSize>;
 
   Entry* find(uint64_t generation);
   Entry& entry_for(const CollectionForm& form, uint64_t sort_key);
@@ -81,6 +84,8 @@ class CollectionCache {
   void account(Entry& entry);
   void account_last_read();
   std::unique_ptr<Collection> remove(Entries::iterator at);
+  void release(std::unique_ptr<Collection> collection);
+  void drop_all();
 
   Store& store_;
   uint64_t cache_bytes_;
@@ -91,7 +96,9 @@ class CollectionCache {
   size_t finished_ = 0;                          // where finish_flush() continues in flushing_
   std::vector<std::unique_ptr<Collection>> dropped_;
   std::vector<std::unique_ptr<Collection>> dropped_in_flush_;  // they join dropped_ when the job has finished
-  absl::btree_map<uint64_t, KeptSize> kept_sizes_;             // of evicted collections, by generation
+  KeptSizes kept_sizes_;                                       // of evicted collections, by generation
+  Discarded<Entries> discarded_;
+  Discarded<KeptSizes> discarded_sizes_;
   bool keeps_sizes_ = false;
   uint64_t next_to_evict_ = 0;  // a generation
   uint64_t last_read_ = 0;      // the generation that pages() returned last; 0: none

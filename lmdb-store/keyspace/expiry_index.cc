@@ -7,28 +7,44 @@
 #include "base/hash.h"
 
 namespace capstan::lmdb_store {
+namespace {
 
-void ExpiryIndex::update(uint64_t sort_key, int64_t before_ms, int64_t after_ms) {
-  const bool changed = before_ms != after_ms;
-  if (changed && before_ms != kNeverExpires) unflushed_.erase({before_ms, sort_key});
-  if (after_ms == kNeverExpires) return;
-  unflushed_.emplace(after_ms, sort_key);  // also if it is unchanged, because the row may have been clean
-  ttl_writes_ += changed;
+// Whether the key's entry at that time asks for a removal. Only one of its two entries does, unless they are equal.
+bool is_due(const KeyInfo& key, int64_t entry_ms) {
+  return entry_ms == (key.expired && !key.fields_expired ? key.expire_at_ms : key.first_deadline_ms);
+}
+
+}  // namespace
+
+void ExpiryIndex::update(uint64_t sort_key, const RowStanding& before, const RowStanding& after) {
+  const auto times = after.index_times();
+  for (const int64_t at_ms : before.index_times()) {
+    if (at_ms != kNeverExpires && std::ranges::count(times, at_ms) == 0) unflushed_.erase({at_ms, sort_key});
+  }
+  for (const int64_t at_ms : times) {
+    // Also if it is unchanged, because the row may have been clean.
+    if (at_ms != kNeverExpires) unflushed_.emplace(at_ms, sort_key);
+  }
+  ttl_writes_ += after.expire_at_ms != kNeverExpires && after.expire_at_ms != before.expire_at_ms;
+  ttl_writes_ += after.deadlines.count - std::min(after.deadlines.count, before.deadlines.count);
 }
 
 void ExpiryIndex::note_flushed(const TableRow& row) {
   if (unflushed_.empty()) return;
   StringForm form;
-  const int64_t expire_at_ms =
-      parse_string_form(row.payload(), form) ? form.expire_at_ms : standing_of(row.payload(), 0, logs_).expire_at_ms;
-  if (expire_at_ms == kNeverExpires) return;
-  unflushed_.erase({expire_at_ms, row.sort_key});
-  std::string from(8, '\0');
-  store_be64(from.data(), static_cast<uint64_t>(expire_at_ms));
-  if (from < position_) position_ = std::move(from);
+  const RowStanding standing = parse_string_form(row.payload(), form) ? RowStanding{.expire_at_ms = form.expire_at_ms}
+                                                                      : standing_of(row.payload(), 0, logs_);
+  for (const int64_t at_ms : standing.index_times()) {
+    if (at_ms == kNeverExpires) continue;
+    unflushed_.erase({at_ms, row.sort_key});
+    std::string from(8, '\0');
+    store_be64(from.data(), static_cast<uint64_t>(at_ms));
+    if (from < position_) position_ = std::move(from);
+  }
 }
 
 void ExpiryIndex::drop_databases(DatabaseSet databases) {
+  if (databases.all()) return discarded_.take(unflushed_);
   absl::erase_if(unflushed_, [&](const auto& entry) { return databases.test(sort_key_database(entry.second)); });
 }
 
@@ -68,7 +84,7 @@ bool ExpiryIndex::any_between(int64_t from_ms, int64_t end_ms) const {
     const Result<StoredRow> entry = decode_row(cursor->key(), cursor->value());
     CHECK(entry.ok(), entry.error().message);
     if (static_cast<int64_t>(entry->word) >= end_ms) return false;
-    if (read_if_expired(*view, entry->id, end_ms)) return true;
+    if (read_if_due(*view, *entry, end_ms)) return true;
   }
   return false;
 }
@@ -80,8 +96,7 @@ int64_t ExpiryIndex::take_unflushed(int64_t now_ms, KeyFilter take) {
     bool refused = false;
     rows_.key_rows().for_each_at(it->second, [&](const TableRow* row) {
       if (row->absent() || lost_.contains(row->sort_key)) return;
-      const KeyInfo key = reader_.info(*row, now_ms);
-      if (key.expire_at_ms != it->first || !key.expired) return;
+      if (!is_due(reader_.info(*row, now_ms), it->first)) return;
       due = true;
       refused |= !take(sort_key_database(row->sort_key), row->key());
     });
@@ -92,8 +107,9 @@ int64_t ExpiryIndex::take_unflushed(int64_t now_ms, KeyFilter take) {
   return INT64_MAX;
 }
 
-// Returns LMDB's row if it is current and has expired.
-std::optional<StoredRow> ExpiryIndex::read_if_expired(ReadView& view, std::string_view row_key, int64_t now_ms) const {
+// Returns LMDB's row if it is current, and the entry is due. Precondition: the entry is before now_ms.
+std::optional<StoredRow> ExpiryIndex::read_if_due(ReadView& view, const StoredRow& entry, int64_t now_ms) const {
+  const std::string_view row_key = entry.id;
   const auto value = view.get(Table::kKeys, row_key);
   if (!value) return std::nullopt;
   const Result<StoredRow> row = decode_row(row_key, *value);
@@ -102,7 +118,8 @@ std::optional<StoredRow> ExpiryIndex::read_if_expired(ReadView& view, std::strin
   if (rows_.ignores_store(database) || lost_.contains(row->word)) return std::nullopt;
   const TableRow* const cached = rows_.key_rows().find(database, row->id, hash64(row->id));
   if (cached && cached->has(TableRow::kDirty)) return std::nullopt;  // unflushed_ has its TTL
-  return reader_.info(row->payload, now_ms).expired ? std::optional(*row) : std::nullopt;
+  return is_due(reader_.info(row->payload, now_ms), static_cast<int64_t>(entry.word)) ? std::optional(*row)
+                                                                                      : std::nullopt;
 }
 
 int64_t ExpiryIndex::take_stored(int64_t now_ms, size_t max_entries, KeyFilter take) {
@@ -115,7 +132,7 @@ int64_t ExpiryIndex::take_stored(int64_t now_ms, size_t max_entries, KeyFilter t
     if (expire_at_ms >= now_ms || max_entries == 0) return expire_at_ms;
     // Advances first, so that a damaged row is not read again.
     std::string previous = std::exchange(position_, std::string(cursor->key()) + '\0');
-    const std::optional<StoredRow> row = read_if_expired(*view, entry->id, now_ms);
+    const std::optional<StoredRow> row = read_if_due(*view, *entry, now_ms);
     if (!row || take(sort_key_database(row->word), row->id)) continue;
     position_ = std::move(previous);
     return expire_at_ms;

@@ -398,13 +398,19 @@ Result<> FlushJob::erase_marked(std::string_view mark) {
 
 // The entry names the key row by its LMDB key: what the row says decides, the index only says when to look.
 Result<> FlushJob::update_expiry(std::string_view row_key, const RowStanding& before, const RowStanding& after) {
-  if (before.expire_at_ms == after.expire_at_ms) return {};
   const auto entry = [&](int64_t at_ms) { return row_keys_.row_key(static_cast<uint64_t>(at_ms), row_key); };
-  if (before.expire_at_ms != kNeverExpires) {
-    if (Result<> done = batch_->erase(Table::kExpiry, entry(before.expire_at_ms)); !done) return done;
+  const auto lacks = [](const RowStanding& standing, int64_t at_ms) {
+    return at_ms != kNeverExpires && std::ranges::count(standing.index_times(), at_ms) == 0;
+  };
+  for (const int64_t at_ms : before.index_times()) {
+    if (!lacks(after, at_ms)) continue;
+    if (Result<> done = batch_->erase(Table::kExpiry, entry(at_ms)); !done) return done;
   }
-  if (after.expire_at_ms == kNeverExpires) return {};
-  return put_row(*batch_, Table::kExpiry, entry(after.expire_at_ms), row_key, {});
+  for (const int64_t at_ms : after.index_times()) {
+    if (!lacks(before, at_ms)) continue;
+    if (Result<> done = put_row(*batch_, Table::kExpiry, entry(at_ms), row_key, {}); !done) return done;
+  }
+  return {};
 }
 
 }  // namespace capstan::lmdb_store

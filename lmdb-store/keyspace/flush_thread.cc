@@ -16,10 +16,15 @@ FlushThread::~FlushThread() {
 }
 
 void FlushThread::submit(std::shared_ptr<FlushJob> job, Completions& completions, std::function<void()> done) {
+  // The job keeps its error; the shard looks at it when done is called.
+  submit([job = std::move(job)] { (void)job->run(); }, completions, std::move(done));
+}
+
+void FlushThread::submit(absl::AnyInvocable<void()> work, Completions& completions, std::function<void()> done) {
   completions.jobs_.fetch_add(1, std::memory_order_relaxed);
   {
     std::lock_guard lock(mutex_);
-    waiting_.push_back({std::move(job), &completions, std::move(done)});
+    waiting_.push_back({std::move(work), &completions, std::move(done)});
   }
   changed_.notify_one();
 }
@@ -30,8 +35,8 @@ bool FlushThread::run_next() {
   Task task = std::move(waiting_.front());
   waiting_.pop_front();
   lock.unlock();
-  // The job keeps its error; the shard looks at it when done is called.
-  (void)task.job->run();
+  task.work();
+  task.work = nullptr;
   task.completions->push(std::move(task.done));
   return true;
 }

@@ -1,4 +1,5 @@
-// The one thread of a node that writes to LMDB: flushes of all its shards, one after the other.
+// The one thread of a node that writes to LMDB: flushes of all its shards, one after the other. It also
+// closes the shards that are destroyed while the node runs.
 #pragma once
 
 #include <condition_variable>
@@ -24,6 +25,8 @@ class FlushThread {
 
   // done is called by completions.drain(), after the job has ended. Any thread.
   void submit(std::shared_ptr<FlushJob> job, Completions& completions, std::function<void()> done);
+  // The same for other work, which is destroyed before `done` is called.
+  void submit(absl::AnyInvocable<void()> work, Completions& completions, std::function<void()> done);
   // Runs the oldest waiting job on this thread. Returns false if there is none.
   bool run_next();
   // For a caller that spins until its job has ended: gives way to the thread, or runs a job if there is no thread.
@@ -31,7 +34,7 @@ class FlushThread {
 
  private:
   struct Task {
-    std::shared_ptr<FlushJob> job;
+    absl::AnyInvocable<void()> work;
     Completions* completions;
     std::function<void()> done;
   };

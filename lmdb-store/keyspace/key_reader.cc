@@ -7,6 +7,15 @@
 #include "lmdb-store/rows/outline_form.h"
 
 namespace capstan::lmdb_store {
+namespace {
+
+void add_field_deadlines(const FieldDeadlines& deadlines, uint64_t fields, int64_t now_ms, KeyInfo& info) {
+  info.first_deadline_ms = deadlines.first_ms;
+  info.fields_expired = !info.expired && deadlines.all_passed(fields, now_ms);
+  info.expired |= info.fields_expired;
+}
+
+}  // namespace
 
 KeyInfo KeyReader::info(std::string_view payload, int64_t now_ms) const {
   StringForm form;
@@ -16,18 +25,24 @@ KeyInfo KeyReader::info(std::string_view payload, int64_t now_ms) const {
   KeyState state;
   Decoder in = key_state_decoder(payload);
   CHECK(KeyState::decode(in, state) && in.done(), "a key row is malformed");
+  return info(state, now_ms);
+}
+
+KeyInfo KeyReader::info(const KeyState& state, int64_t now_ms) {
   if (!state.exists()) return {};
-  return {.exists = true,
-          .kind = state.visible_kind(),
-          .expire_at_ms = state.expire_at_ms(),
-          .expired = state.expired(now_ms)};
+  KeyInfo info{true, state.visible_kind(), state.expire_at_ms(), state.expired(now_ms)};
+  if (info.kind == ElementKind::kField)
+    add_field_deadlines(state.field_deadlines(), state.count(info.kind), now_ms, info);
+  return info;
 }
 
 // A collection has expired if its TTL has passed and no version is younger than that (model, "Expiry").
 KeyInfo KeyReader::info(CollectionForm& form, int64_t now_ms) const {
   const int64_t at_ms = expiry_time_of(form);
   const bool expired = at_ms != kNeverExpires && at_ms < now_ms && !has_version_after(form, at_ms);
-  return {.exists = true, .kind = form.kind, .expire_at_ms = at_ms, .expired = expired};
+  KeyInfo info{.exists = true, .kind = form.kind, .expire_at_ms = at_ms, .expired = expired};
+  if (form.deadlines.count != 0) add_field_deadlines(form.deadlines, form.count, now_ms, info);
+  return info;
 }
 
 bool KeyReader::has_version_after(CollectionForm& form, int64_t time_ms) const {

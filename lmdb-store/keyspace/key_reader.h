@@ -19,7 +19,9 @@ struct KeyInfo {
   bool exists = false;  // also true for an expired key
   ElementKind kind = ElementKind::kString;
   int64_t expire_at_ms = kNeverExpires;
-  bool expired = false;
+  bool expired = false;                       // by its TTL, or because all fields of a hash have
+  bool fields_expired = false;                // only for the second reason
+  int64_t first_deadline_ms = kNeverExpires;  // of a hash's fields
 };
 
 struct KeySize {
@@ -36,6 +38,7 @@ class KeyReader {
   KeyInfo info(const TableRow& row, int64_t now_ms) const { return info(row.payload(), now_ms); }
   KeyInfo info(std::string_view payload, int64_t now_ms) const;
   KeyInfo info(CollectionForm& form, int64_t now_ms) const;
+  static KeyInfo info(const KeyState& state, int64_t now_ms);
   static KeyInfo info(const StringForm& form, int64_t now_ms) {
     // A TTL that had passed before the value was written does not apply to that value.
     const int64_t at_ms = form.expire_at_ms;

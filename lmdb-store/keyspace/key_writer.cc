@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <utility>
 
 #include "lmdb-store/collections/inline_elements.h"
 #include "lmdb-store/keyspace/stored_string.h"
@@ -68,7 +69,7 @@ bool to_string_form(const KeyState& state, LogDictionary& logs, StringForm& form
 
 void KeyWriter::account(const KeyTarget& target, uint64_t sort, const RowStanding& before, const RowStanding& after) {
   slots_.add(target.database, sort_key_slot(sort), slot_change(before, after));
-  expiry_.note_written(sort, before.expire_at_ms, after.expire_at_ms);
+  expiry_.note_written(sort, before, after);
 }
 
 void KeyWriter::store_state(KeyTarget& target, const KeyState& state, const Clock& as_of) {
@@ -194,6 +195,7 @@ void KeyWriter::store_collection(KeyTarget& target, CollectionForm& form, Elemen
     if (form.large) collections_.drop(form.generation);
     return;
   }
+  if (!std::exchange(form.deadlines_exact, true)) form.deadlines = elements.deadlines();
   if (!form.large && !fits_inline(form)) move_to_pages(target, form, elements);
   if (form.large) {
     collections_.cached(form.generation)->describe(form);

@@ -76,6 +76,15 @@ void random_amend(World& world, LogId log, Database database, std::string_view k
   world.effects.element(database, key, amend);
 }
 
+void add_deadline(Random& random, ElementEffect& effect) {
+  if (effect.action == ElementEffect::Action::kRemove) return;
+  effect.deadline.at_ms = random.between(1, 9000);
+  if (!effect.amends()) return;
+  effect.deadline.changed = Hlc{1 + random.below(50)};
+  if (random.chance(0.1)) effect.deadline.at_ms = kNeverExpires;
+  if (random.chance(0.5)) effect.action = ElementEffect::Action::kExpire;
+}
+
 // Collections, each usually of its own kind: some elements are put, removed and added to, or so many at once that no
 // key row holds them.
 void random_elements(World& world, LogId log, Database database, const Clock& context) {
@@ -110,6 +119,7 @@ void random_elements(World& world, LogId log, Database database, const Clock& co
     } else if (kind != ElementKind::kMember) {
       effect.value = world.effects.keep(std::to_string(random.below(1000)));
     }
+    if (kind == ElementKind::kField && random.chance(number == 0 ? 0.98 : 0.3)) add_deadline(random, effect);
     world.effects.element(database, key, effect);
   }
 }

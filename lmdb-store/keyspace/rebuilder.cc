@@ -48,7 +48,6 @@ void Rebuilder::erase_all() {
   // With the rows discarded first, begin() need not visit them.
   flusher_.forget_job_rows();
   rows_.discard_all();
-  expiry_.clear();
   begin({});
   end({});
   logs_.set_replay_floor(0);

@@ -8,7 +8,6 @@
 #include <string_view>
 
 #include "lmdb-store/keyspace/database_clearer.h"
-#include "lmdb-store/keyspace/expiry_index.h"
 #include "lmdb-store/keyspace/flusher.h"
 #include "lmdb-store/keyspace/key_reader.h"
 #include "lmdb-store/keyspace/key_writer.h"
@@ -20,12 +19,11 @@ namespace capstan::lmdb_store {
 
 class Rebuilder {
  public:
-  Rebuilder(Metadata& meta, RowCache& rows, KeyReader& reader, ExpiryIndex& expiry, Flusher& flusher, KeyWriter& writer,
+  Rebuilder(Metadata& meta, RowCache& rows, KeyReader& reader, Flusher& flusher, KeyWriter& writer,
             DatabaseClearer& clearer, RecordApplier& applier, LogDictionary& logs)
       : meta_(meta),
         rows_(rows),
         reader_(reader),
-        expiry_(expiry),
         flusher_(flusher),
         writer_(writer),
         clearer_(clearer),
@@ -42,6 +40,7 @@ class Rebuilder {
   // All keys are installed, and none has a timestamp above `newest_stamp`.
   void end(Hlc newest_stamp);
   // Drops all keys and clocks, like a rebuild from an empty source. A crash leaves an unfinished rebuild.
+  // CacheBudget::evict() and ExpiryIndex::free_discarded() then free the memory in slices.
   void erase_all();
   // The number of rebuilds begun since the start.
   uint64_t rebuilds() const { return rebuilds_; }
@@ -50,7 +49,6 @@ class Rebuilder {
   Metadata& meta_;
   RowCache& rows_;
   KeyReader& reader_;
-  ExpiryIndex& expiry_;
   Flusher& flusher_;
   KeyWriter& writer_;
   DatabaseClearer& clearer_;

@@ -41,6 +41,36 @@ BOOST_FIXTURE_TEST_CASE(erasing_all_during_a_flush_frees_every_row_and_empties_t
   BOOST_TEST((scan_all(0, 10).empty() && !keyspace->meta().rebuilding()));
 }
 
+BOOST_FIXTURE_TEST_CASE(erasing_all_leaves_collections_and_ttls_to_be_freed_in_slices, Fixture) {
+  constexpr size_t kKeys = 200;
+  for (size_t i = 0; i < kKeys; ++i) {
+    if (i == kKeys / 2) begin_flush();
+    const std::string key = "hash" + std::to_string(i);
+    put(0, key, std::string(2 * kMaxInlineBytes, 'v'), false, ElementKind::kField, "field");
+    expire(0, key, 5000);
+    commit();
+  }
+  keyspace->rebuilder().erase_all();
+  BOOST_TEST((keyspace->collections().memory_bytes() == 0 && keyspace->memory().dirty_bytes() == 0));
+  BOOST_TEST(!keyspace->expiry().any_between(0, INT64_MAX));
+
+  // The flush still reads half of the collections.
+  size_t collection_slices = 1;
+  while (keyspace->collections().free_dropped(10)) ++collection_slices;
+  size_t ttl_slices = 1;
+  while (keyspace->expiry().free_discarded(10)) ++ttl_slices;
+  BOOST_TEST((collection_slices == kKeys / 10 && ttl_slices == kKeys / 10));
+  finish();
+  BOOST_TEST(keyspace->collections().free_dropped(10));
+
+  state = {};
+  journal.clear();
+  add_members("hash0", 300);
+  flush();
+  crash();
+  check();
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::lmdb_store

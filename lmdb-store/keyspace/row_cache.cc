@@ -243,13 +243,20 @@ bool RowCache::evict(size_t rows, uint64_t max_bytes) {
   return evicted;
 }
 
+// The index is freed in smaller slices: its parts lie between the freed rows, so freeing them makes the allocator
+// return all that memory to the system.
 bool RowCache::free_discarded(size_t rows) {
+  constexpr size_t kRowsPerPart = 64;
   if (discarded_.empty()) return false;
-  discarded_.back()->sweep(rows, [this](TableRow* row) {
-    free_row(row);
-    return true;
-  });
-  if (discarded_.back()->size() == 0) discarded_.pop_back();
+  RowTable& table = *discarded_.back();
+  if (table.size() > 0) {
+    table.sweep(rows, [this](TableRow* row) {
+      free_row(row);
+      return true;
+    });
+  } else if (!table.free_parts(rows / kRowsPerPart + 1)) {
+    discarded_.pop_back();
+  }
   return !discarded_.empty();
 }
 

@@ -29,6 +29,7 @@ RowStanding standing_of(const CollectionForm& form) {
   standing.expire_at_ms = expiry_time_of(form);
   if (form.large) standing.generation = form.generation;
   standing.pages = form.large;
+  standing.deadlines = form.deadlines;
   return standing;
 }
 
@@ -46,6 +47,7 @@ RowStanding standing_of(std::string_view payload, uint64_t hash, const LogDictio
   standing.generation = string_rows(payload).value_or(StringRows{}).generation;
   standing.digest = state.digest(hash);
   standing.expire_at_ms = state.expire_at_ms();
+  standing.deadlines = state.field_deadlines();
   return standing;
 }
 

@@ -1,6 +1,7 @@
 // What a key row contributes to its slot's statistics and to the expiry index.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <string_view>
 
@@ -18,7 +19,11 @@ struct RowStanding {
   int64_t expire_at_ms = kNeverExpires;
   uint64_t generation = 0;  // of its chunks or pages; 0: none
   bool pages = false;
+  FieldDeadlines deadlines;
 
+  // The times at which the expiry index lists the key. Either may be kNeverExpires, and both may be the same.
+  std::array<int64_t, 2> index_times() const { return {expire_at_ms, deadlines.first_ms}; }
+  bool is_indexed() const { return expire_at_ms != kNeverExpires || deadlines.count != 0; }
   bool expiring() const { return exists && expire_at_ms != kNeverExpires; }
 };
 

@@ -78,8 +78,9 @@ bool Salvage::copy_key(std::string_view key, std::string_view value) {
   }
   SlotStatistic& slot = copied_[sort_key_bucket(stored->row.word)];
   slot = {slot.digest + standing.digest, slot.keys + standing.exists, slot.expiring + standing.expiring()};
-  if (standing.expire_at_ms != kNeverExpires) {
-    const RowKey expiry = row_keys_.row_key(static_cast<uint64_t>(standing.expire_at_ms), key);
+  for (const int64_t at_ms : standing.index_times()) {
+    if (at_ms == kNeverExpires) continue;
+    const RowKey expiry = row_keys_.row_key(static_cast<uint64_t>(at_ms), key);
     std::string expiry_value(row_value_size(expiry, key, 0), '\0');
     start_row_value(expiry, key, expiry_value.data());
     rewrite_->set(Table::kExpiry, expiry, expiry_value);

@@ -2,10 +2,13 @@
 
 #include <utility>
 
+#include "lmdb-store/backend/chunk_checksum.h"
 #include "lmdb-store/keyspace/stored_key.h"
 
 namespace capstan::lmdb_store {
 namespace {
+
+constexpr uint64_t kChunkLookupBytes = 4096;
 
 SlotKey key_of_bucket(MerkleBucket bucket) { return slot_key(bucket_database(bucket), bucket_slot(bucket)); }
 
@@ -25,6 +28,9 @@ Result<uint64_t> Scrubber::step(uint64_t bytes) {
     in_damage_ = false;
     next_key_.assign(key).push_back('\0');
     verified += key.size() + value.size();
+    // The walk also looks up the chunk of a chunk checksum, which reads a page.
+    if (static_cast<Table>(table_) == Table::kMeta && key.starts_with(kChunkChecksumPrefix))
+      verified += kChunkLookupBytes;
     return verified < bytes;
   };
   const auto damage = [this](std::string_view key) { report_entry(key); };

@@ -47,11 +47,12 @@ std::optional<StoredKey> StoredKey::parse(std::string_view key, std::string_view
 bool StoredKey::is_complete(ReadView& view) const try {
   if (standing.generation == 0) return true;
   if (CollectionForm form; parse_collection_form(row.payload, form)) {
-    const auto complete = [&](const CollectionForm::Tree& tree, LeafForm leaves) {
-      return tree_is_complete(view, form.generation, {tree.page, tree.level, leaves, form.count});
+    const auto complete = [&](const CollectionForm::Tree& tree, LeafForm leaves, uint64_t count) {
+      return count == 0 || tree_is_complete(view, form.generation, {tree.page, tree.level, leaves, count});
     };
-    return complete(form.by_id, LeafForm::kElements) &&
-           (!form.ordered_by_score() || complete(form.by_score, LeafForm::kPlaces));
+    return complete(form.by_id, LeafForm::kElements, form.count) &&
+           complete(form.by_score, LeafForm::kPlaces, form.ordered_by_score() ? form.count : 0) &&
+           complete(form.by_deadline, LeafForm::kPlaces, form.deadlines.count);
   }
   const StringRows rows = string_rows(row.payload).value();
   for (uint32_t index = 0; index * kChunkBytes < rows.base_size; ++index) {

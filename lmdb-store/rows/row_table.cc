@@ -81,6 +81,12 @@ std::unique_ptr<RowTable> RowTable::take_all() {
   return taken;
 }
 
+bool RowTable::free_parts(size_t count) {
+  CHECK(size_ == 0);
+  for (; count > 0 && !parts_.empty(); parts_.pop_back()) count -= parts_.back().capacity != 0 ? 1 : 0;
+  return !parts_.empty();
+}
+
 // By a quarter, rounded up to an allocator's size class: on average 7 % of the index is slack, and what is erased goes.
 void RowTable::grow(Part& part) {
   uint32_t live_entries = 0;

@@ -46,6 +46,9 @@ class RowTable {
 
   // Moves all rows to a new table without visiting them.
   std::unique_ptr<RowTable> take_all();
+  // Frees some of the index. Returns true if more is left. Afterwards only this, size() and for_each() may be called.
+  // Precondition: the table is empty.
+  bool free_parts(size_t count);
 
   size_t size() const { return size_; }
   // Bytes of the index itself.

@@ -47,6 +47,24 @@ class SlotStatistics {
   }
   uint64_t keys(Database database) const { return databases_[database] ? databases_[database]->keys : 0; }
   uint64_t expiring(Database database) const { return databases_[database] ? databases_[database]->expiring : 0; }
+  // The same for the slots from `first` on and before `end`.
+  uint64_t keys(Database database, Slot first, Slot end) const {
+    if (!databases_[database]) return 0;
+    const PerDatabase& all = *databases_[database];
+    uint64_t sum = 0;
+    for (size_t slot = first; slot < end;) {
+      const bool whole_block = slot % kBlock == 0 && slot + kBlock <= end;
+      sum += whole_block ? all.blocks[slot / kBlock] : all.slots[slot].keys;
+      slot += whole_block ? kBlock : 1;
+    }
+    return sum;
+  }
+  uint64_t expiring(Database database, Slot first, Slot end) const {
+    if (keys(database, first, end) == keys(database)) return expiring(database);
+    uint64_t sum = 0;
+    for (Slot slot = first; slot < end; ++slot) sum += at(database, slot).expiring;
+    return sum;
+  }
   void clear(Database database) { databases_[database].reset(); }
 
   // The non-empty leaves, in ascending order.

@@ -181,7 +181,8 @@ struct World {
       BOOST_TEST(info.exists == expected.exists());
       if (expected.exists()) {
         BOOST_TEST((info.kind == expected.visible_kind()));
-        BOOST_TEST(info.expired == expected.expired(now_ms));
+        BOOST_TEST(info.expired == KeyReader::info(expected, now_ms).expired);
+        BOOST_TEST(info.first_deadline_ms == expected.field_deadlines().first_ms);
       }
       keys[name.first] += expected.exists() ? 1 : 0;
       expiring[name.first] += expected.exists() && expected.expire_at_ms() != kNeverExpires ? 1 : 0;

@@ -119,8 +119,15 @@ void Effects::extend(ElementEffect& earlier, const ElementEffect& effect) {
   }
   CHECK(extends(earlier, effect), "an amend that may_amend() refuses");
   if (only_removes_by_dot(earlier)) return replace_action(earlier, effect);
+  if (effect.action == Action::kExpire) {
+    earlier.deadline = {earlier.action == Action::kPut ? Hlc() : effect.deadline.changed, effect.deadline.at_ms};
+    return;
+  }
   if (effect.action == Action::kAdd) {
-    if (earlier.action == Action::kAdd) {
+    if (earlier.action == Action::kExpire) {
+      earlier.action = Action::kAdd;
+      earlier.addend = effect.addend;
+    } else if (earlier.action == Action::kAdd) {
       earlier.addend = earlier.addend + effect.addend;
     } else {
       std::string& value = own_value(earlier);
@@ -172,7 +179,8 @@ void Effects::assign(Database database, std::string_view name, const ElementEffe
                            .kind = earlier.kind,
                            .id = earlier.id,
                            .value = keep(value),
-                           .anchor = earlier.anchor});
+                           .anchor = earlier.anchor,
+                           .deadline = earlier.deadline});
 }
 
 bool Effects::extends(const ElementEffect& earlier, const ElementEffect& amend) const {
@@ -181,6 +189,7 @@ bool Effects::extends(const ElementEffect& earlier, const ElementEffect& amend) 
     return amend.anchor == record_.dot && (amend.action == Action::kBits) == (earlier.origin == Origin::kBitmap);
   }
   if (earlier.action == Action::kAssign) return amend.action != Action::kBits && earlier.anchor == amend.anchor;
+  if (earlier.action == Action::kExpire || amend.action == Action::kExpire) return earlier.anchor == amend.anchor;
   if (splice_lists_ && earlier.splices() && amend.action == Action::kSplice) return earlier.anchor == amend.anchor;
   if (earlier.action != amend.action || earlier.anchor != amend.anchor) return false;
   if (amend.action == Action::kSplice) return overlap_or_touch(earlier, amend);

@@ -26,10 +26,10 @@ class Effects {
   void remove(Database database, std::string_view key);
   // Later effects on the same element replace or extend earlier ones: put after anything is that put; an amend of what
   // this record put itself changes the put's value; add after add sums; splice after splice stays one splice where both
-  // touch or overlap. Remove of an element that this record put: a remove. Precondition: an amend passes may_amend();
-  // the effect is not one that find() returned, which may move meanwhile.
-  // A put or remove with `over` adds to what the record has removed so far. Such a put also replaces the record's own
-  // put or amend of the element.
+  // touch or overlap; an expire joins any put or amend. Remove of an element that this record put: a remove.
+  // Precondition: an amend passes may_amend(); the effect is not one that find() returned, which may move meanwhile. A
+  // put or remove with `over` adds to what the record has removed so far. Such a put also replaces the record's own put
+  // or amend of the element.
   void element(Database database, std::string_view key, const ElementEffect& effect);
   // Whether element() can combine this amendment with the record's earlier effect on the element. It cannot combine
   // different kinds of amendment, different anchors, or additions whose sum would give another result: floats in log R,

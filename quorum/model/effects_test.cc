@@ -49,6 +49,8 @@ std::string show(const Effects& effects) {
   switch (effect->action) {
     case Action::kAssign:
       return "assign " + std::string(effect->value);
+    case Action::kExpire:
+      return "expire";
     case Action::kSplices:
       return "splices";
     case Action::kBits:

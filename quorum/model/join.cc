@@ -72,6 +72,7 @@ void become_put(Version& version, const ElementEffect& put, const RecordHead& he
   version.amendments.clear();
   version.origin = put.origin;
   version.bound.clear();
+  version.deadline = put.deadline;
 }
 
 bool join_put(Versions& versions, const ElementEffect& put, const RecordHead& head) {
@@ -92,10 +93,14 @@ bool join_put(Versions& versions, const ElementEffect& put, const RecordHead& he
   return changed;
 }
 
-// Rule 4.
-bool join_amend(Versions& versions, const ElementEffect& amend, const RecordHead& head, Replay replay) {
-  Version* const version = find_version(versions, amend.anchor);
-  if (version == nullptr) return false;  // the SET or DEL that replaced it counts as having come after
+// Taking the greater deadline is idempotent, so it needs no entry among the amendments.
+bool join_deadline(Version& version, const Deadline& deadline) {
+  const bool wins = mutant(Mutant::kLastArrivedDeadline) ? !deadline.is_default() : deadline > version.deadline;
+  if (wins) version.deadline = deadline;
+  return wins;
+}
+
+bool amend_value(Version* version, const ElementEffect& amend, const RecordHead& head, Replay replay) {
   const bool folded = !head.dot.log.agreed() && fold_retired_contributions(*version, head.context);
   auto& amendments = version->amendments;
   auto at = std::lower_bound(amendments.begin(), amendments.end(), head.dot.log, kAmendmentByLog);
@@ -126,10 +131,19 @@ bool join_amend(Versions& versions, const ElementEffect& amend, const RecordHead
   return true;
 }
 
+// Rule 4.
+bool join_amend(Versions& versions, const ElementEffect& amend, const RecordHead& head, Replay replay) {
+  Version* const version = find_version(versions, amend.anchor);
+  if (version == nullptr) return false;  // the SET or DEL that replaced it counts as having come after
+  const bool changed = amend.action != ElementEffect::Action::kExpire && amend_value(version, amend, head, replay);
+  return join_deadline(*version, amend.deadline) || changed;
+}
+
 // Both have a version of this dot: of each log's amendments the later, and the value that R amended last.
 Version join_amendments(const Version& a, const Version& b) {
   Version out = a;
   add_dots(out.bound, b.bound);
+  out.deadline = std::max(a.deadline, b.deadline);
   bool newer_value = false;
   for (const Amendment& theirs : b.amendments) {
     auto at = std::lower_bound(out.amendments.begin(), out.amendments.end(), theirs.log, kAmendmentByLog);

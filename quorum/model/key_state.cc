@@ -30,6 +30,7 @@ bool is_element(const ElementState& element) {
     if (element.kind != ElementKind::kString &&
         std::any_of(version.amendments.begin(), version.amendments.end(), patched))
       return false;
+    if (element.kind != ElementKind::kField && !version.deadline.is_default()) return false;
     return is_value_of(element.kind, version.value) && (!is_number || holds_numbers(element.kind)) &&
            fits_origin(version.origin, element.kind, version.additive, version.value);
   });
@@ -181,6 +182,18 @@ bool KeyState::expired(int64_t now_ms) const {
                        [&](const Version& version) { return version.hlc.ms() > expire_at; });
   };
   return mutant(Mutant::kLateTtl) || std::none_of(elements_.begin(), elements_.end(), lives_on);
+}
+
+uint64_t KeyState::count(ElementKind kind) const {
+  return static_cast<uint64_t>(std::ranges::count(elements_, kind, &ElementState::kind));
+}
+
+FieldDeadlines KeyState::field_deadlines() const {
+  FieldDeadlines deadlines;
+  for (const ElementState& element : elements_) {
+    if (element.kind == ElementKind::kField) deadlines.add(deadline_of(element.versions));
+  }
+  return deadlines.count != 0 && visible_kind() == ElementKind::kField ? deadlines : FieldDeadlines();
 }
 
 uint64_t KeyState::digest(uint64_t key_hash) const {

@@ -3,6 +3,7 @@
 // replicas, and for the tests' reference state. Pure; owned by whoever holds it.
 #pragma once
 
+#include <algorithm>
 #include <optional>
 #include <string>
 #include <vector>
@@ -22,6 +23,21 @@ struct ElementState {
 struct TtlWrite {
   int64_t expire_at_ms = kNeverExpires;
   Hlc hlc;
+};
+
+// A summary of the deadlines of a hash's fields.
+struct FieldDeadlines {
+  uint64_t count = 0;  // fields that have one
+  int64_t first_ms = kNeverExpires;
+  int64_t last_ms = kNeverExpires;
+
+  void add(int64_t at_ms) {
+    if (at_ms == kNeverExpires) return;
+    first_ms = count++ == 0 ? at_ms : std::min(first_ms, at_ms);
+    last_ms = std::max(last_ms, at_ms);
+  }
+  // `fields` is the size of the hash.
+  bool all_passed(uint64_t fields, int64_t now_ms) const { return count == fields && has_passed(last_ms, now_ms); }
 };
 
 class KeyState {
@@ -53,6 +69,10 @@ class KeyState {
   int64_t expire_at_ms() const;
   // A TTL that had passed before some version of the key was stamped does not count: the key has a new life.
   bool expired(int64_t now_ms) const;
+  // The number of elements of that kind.
+  uint64_t count(ElementKind kind) const;
+  // The default unless the key is a hash.
+  FieldDeadlines field_deadlines() const;
   uint64_t digest(uint64_t key_hash) const;
 
   friend KeyState join_answers(const KeyState& a, const Clock& a_clock, const KeyState& b, const Clock& b_clock);

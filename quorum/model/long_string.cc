@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "quorum/model/bit_patch.h"
+#include "quorum/model/outlived.h"
 #include "quorum/model/splice_list.h"
 
 namespace capstan {
@@ -51,6 +52,7 @@ bool is_incremented(const Version& version) {
 // Whether the key reads as one base plus all patches, under every policy.
 bool is_one_patched_value(const KeyState& state) {
   if (state.elements().size() > 2 || !state.find(ElementKind::kString) || state.has_type_conflict()) return false;
+  if (!outlived_strings(state).empty()) return false;
   const Versions& versions = string_versions(state);
   const auto* const base = std::find_if_not(versions.begin(), versions.end(), is_delta);
   return std::all_of(versions.begin(), versions.end(), [&](const Version& version) {

@@ -26,6 +26,13 @@ enum class Mutant {
   kWeakPfaddReplacesAll,        // a weak PFADD replaces the version that STRONG changes in place
   kBitmapsCompete,              // concurrently created bitmaps do not merge
   kLastBitPatchWins,            // only one log's SETBITs count
+  kLastArrivedDeadline,         // an amendment sets the deadline whatever its timestamp
+  kLatestDeadlineWins,          // a field expires with its last sibling, whichever value it shows
+  kLateDeadline,                // a deadline also expires a counter that was created after it
+  kExpiredVersionCompetes,      // a version that had expired is merged with one that was written after that
+  kBoundVersionIsOutlived,      // a part of a sum that a STRONG read has returned may expire alone
+  kAmendedStringIsOutlived,     // an expired SET takes the weak increments that were added to it along
+  kFixDropsDeadline,            // a STRONG read that fixes the winner may change the deadline
   // Rules that belong to those who use the library; the tests' world stands in for them.
   kSingleKeyRepair,      // the joined answer of an R-read is stored
   kReuseWriterIdentity,  // a writer that lost its tail goes on under its identity

@@ -55,9 +55,30 @@ enum class Origin : uint8_t {
   kBitmap = 3,   // a weak SETBIT on a missing key; the value is a bit patch (bit_patch.h)
 };
 
-// A mutation of one element: put, remove or amend (which is add, splice, bits or assign).
+// When a version of a hash field expires. Of two deadlines of one version, the greater by operator<=> counts.
+struct Deadline {
+  Hlc changed;                    // the timestamp of the amendment that set it; 0 if it came with the put
+  int64_t at_ms = kNeverExpires;  // Unix time
+
+  auto operator<=>(const Deadline&) const = default;
+  bool is_default() const { return *this == Deadline(); }
+};
+constexpr bool has_passed(int64_t expire_at_ms, int64_t now_ms) {
+  return expire_at_ms != kNeverExpires && expire_at_ms < now_ms;
+}
+
+// A mutation of one element: put, remove or amend (which is add, splice, bits, assign or expire).
 struct ElementEffect {
-  enum class Action : uint8_t { kPut = 0, kRemove = 1, kAdd = 2, kSplice = 3, kBits = 4, kSplices = 5, kAssign = 6 };
+  enum class Action : uint8_t {
+    kPut = 0,
+    kRemove = 1,
+    kAdd = 2,
+    kSplice = 3,
+    kBits = 4,
+    kSplices = 5,
+    kAssign = 6,
+    kExpire = 7,  // changes only the deadline
+  };
 
   Action action = Action::kPut;
   ElementKind kind = ElementKind::kString;
@@ -87,6 +108,9 @@ struct ElementEffect {
   Number addend;
   // splice: byte offset. Only strings, only in R; offset + size ≤ kMaxValueBytes.
   uint64_t offset = 0;
+  // Only hash fields, from kNewCommandsProtocol on. put: the version's deadline. expire, add, assign: the anchor's new
+  // deadline, unless it is the default.
+  Deadline deadline = {};
 
   bool splices() const { return action == Action::kSplice || action == Action::kSplices; }
   bool amends() const { return action != Action::kPut && action != Action::kRemove; }
@@ -142,6 +166,9 @@ inline void encode_record(const Record& record, Encoder& out) { encode_record(re
 // A list of dots, ascending and each once. Any other list fails the decoder.
 void encode_dots(const std::vector<Dot>& dots, Encoder& out);
 void decode_dots(Decoder& in, std::vector<Dot>& out);
+// The default deadline has no encoding.
+void encode_deadline(const Deadline& deadline, Encoder& out);
+Deadline decode_deadline(Decoder& in);
 // Views in the result point into the decoder's input. Malformed input: kCorrupt.
 Result<Record> decode_record(LogId log, Decoder& in);
 // The same into a record that is reused, so that replaying millions of them allocates nothing. False if malformed.

@@ -38,6 +38,7 @@ enum ExtensionFlag : uint8_t {
   kExtensionBinds = 8,
   kExtensionBits = 16,
   kExtensionAssign = 32,
+  kExtensionDeadline = 64,
   kExtensionSplices = 128
 };
 
@@ -47,6 +48,12 @@ bool names_a_record(const Dot& dot) { return dot.log != LogId() && dot.number !=
 bool may_retire(LogId by, LogId writer) { return by.agreed() && !writer.agreed() && writer != LogId(); }
 
 // What the joins rely on, whoever made the effect: checked before it is written and after it was read.
+bool has_valid_deadline(const ElementEffect& effect) {
+  if (effect.deadline.is_default()) return effect.action != Action::kExpire;
+  return effect.kind == ElementKind::kField && effect.action != Action::kRemove &&
+         effect.amends() == (effect.deadline.changed != Hlc());
+}
+
 bool is_put(const ElementEffect& effect) {
   return is_value_of(effect.kind, effect.value) && (!effect.additive || holds_numbers(effect.kind)) &&
          fits_origin(effect.origin, effect.kind, effect.additive, effect.value);
@@ -55,6 +62,7 @@ bool is_put(const ElementEffect& effect) {
 bool is_amend(const ElementEffect& effect, LogId log) {
   if (!names_a_record(effect.anchor)) return false;
   if (effect.action == Action::kAdd) return holds_numbers(effect.kind);
+  if (effect.action == Action::kExpire) return effect.value.empty();
   if (effect.action == Action::kAssign)
     return log.agreed() && holds_numbers(effect.kind) && is_value_of(effect.kind, effect.value);
   if (effect.action == Action::kBits) return effect.kind == ElementKind::kString && is_bit_patch(effect.value);
@@ -151,9 +159,10 @@ bool is_plain_set(const ElementEffect& effect) {
 }
 
 uint8_t extension_flags(const ElementEffect& effect) {
-  const int binds = effect.has_over && !effect.binds.empty() ? kExtensionBinds : 0;
-  if (effect.action == Action::kPut) return static_cast<uint8_t>(binds | static_cast<int>(effect.origin));
-  return static_cast<uint8_t>(binds | (effect.has_over ? kExtensionOver : 0) |
+  const int common = (effect.has_over && !effect.binds.empty() ? kExtensionBinds : 0) |
+                     (effect.deadline.is_default() ? 0 : kExtensionDeadline);
+  if (effect.action == Action::kPut) return static_cast<uint8_t>(common | static_cast<int>(effect.origin));
+  return static_cast<uint8_t>(common | (effect.has_over ? kExtensionOver : 0) |
                               (effect.action == Action::kBits ? kExtensionBits : 0) |
                               (effect.action == Action::kAssign ? kExtensionAssign : 0) |
                               (effect.action == Action::kSplices ? kExtensionSplices : 0));
@@ -165,6 +174,8 @@ void encode_extension(const ElementEffect& effect, uint8_t flags, Writer& out) {
   Encoder dots = out.encoder();
   if ((flags & kExtensionOver) != 0) encode_dots(effect.over, dots);
   if ((flags & kExtensionBinds) != 0) encode_dots(effect.binds, dots);
+  CHECK(has_valid_deadline(effect));
+  if ((flags & kExtensionDeadline) != 0) encode_deadline(effect.deadline, dots);
 }
 
 void encode_element(const ElementEffect& effect, LogId log, Writer& out) {
@@ -248,6 +259,7 @@ void decode_mutation(Decoder& in, uint8_t head, uint8_t extension, LogId log, El
   if ((extension & kExtensionBits) != 0 && effect.action == Action::kSplice) effect.action = Action::kBits;
   if ((extension & kExtensionSplices) != 0 && effect.action == Action::kSplice) effect.action = Action::kSplices;
   if ((extension & kExtensionAssign) != 0 && effect.action == Action::kSplice) effect.action = Action::kAssign;
+  if ((extension & kExtensionDeadline) != 0 && effect.action == Action::kSplice) effect.action = Action::kExpire;
   if (kind >= kElementKinds) in.fail();
   effect.kind = static_cast<ElementKind>(kind);
   if (has_id(effect.kind)) effect.id = in.bytes();
@@ -274,8 +286,9 @@ void decode_element(Decoder& in, LogId log, ElementEffect& effect) {
   effect.has_over = (flags & kExtensionOver) != 0;
   if (effect.has_over) decode_dots(in, effect.over);
   if ((flags & kExtensionBinds) != 0) decode_dots(in, effect.binds);
+  if ((flags & kExtensionDeadline) != 0) effect.deadline = decode_deadline(in);
   decode_mutation(in, in.u8(), flags, log, effect);
-  if (flags == 0 || flags != extension_flags(effect) || is_plain_set(effect)) in.fail();
+  if (flags == 0 || flags != extension_flags(effect) || is_plain_set(effect) || !has_valid_deadline(effect)) in.fail();
 }
 
 void decode_key(Decoder& in, LogId log, KeyEffect& key) {
@@ -353,6 +366,17 @@ void decode_evaluation(Decoder& in, Record& out) {
     encode_dot(dot, writer);
     before = dot;
   }
+}
+
+void encode_deadline(const Deadline& deadline, Encoder& out) {
+  out.varint(deadline.changed.value);
+  out.signed_varint(deadline.at_ms);
+}
+
+Deadline decode_deadline(Decoder& in) {
+  const Deadline deadline{Hlc{in.varint()}, in.signed_varint()};
+  if (deadline.is_default() || deadline.at_ms < kNeverExpires) in.fail();
+  return deadline;
 }
 
 void decode_dots(Decoder& in, std::vector<Dot>& out) {

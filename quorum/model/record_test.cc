@@ -16,7 +16,8 @@ constexpr LogId kW{5};
 bool same(const ElementEffect& a, const ElementEffect& b) {
   return a.action == b.action && a.kind == b.kind && a.id == b.id && a.value == b.value && a.additive == b.additive &&
          a.stamp == b.stamp && a.has_over == b.has_over && a.over == b.over && a.anchor == b.anchor &&
-         a.addend == b.addend && a.offset == b.offset && a.origin == b.origin && a.binds == b.binds;
+         a.addend == b.addend && a.offset == b.offset && a.deadline == b.deadline && a.origin == b.origin &&
+         a.binds == b.binds;
 }
 
 bool same(const KeyEffect& a, const KeyEffect& b) {

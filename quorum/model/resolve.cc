@@ -12,6 +12,7 @@
 #include "quorum/model/element_value.h"
 #include "quorum/model/hyperloglog.h"
 #include "quorum/model/mutant.h"
+#include "quorum/model/outlived.h"
 
 namespace capstan {
 
@@ -129,6 +130,7 @@ std::optional<Policy> parse_policy(std::string_view name) {
 }
 
 std::vector<Sibling> siblings_of(const Versions& versions, ElementKind kind) {
+  if (const std::optional<Versions> live = without_outlived(versions)) return siblings_of(*live, kind);
   std::vector<Sibling> siblings;
   for (size_t i = 0; i < versions.size(); ++i) {
     if (!is_delta(versions[i])) siblings.push_back(sibling_around(versions, i, kind));
@@ -157,9 +159,10 @@ Resolution resolve(Policy policy, const Versions& versions, ElementKind kind, co
   if (agree || !holds_numbers(kind)) policy = Policy::kLww;
   if (kind == ElementKind::kEntry) policy = Policy::kMax;
   Resolution resolution;
-  resolution.all_equal =
-      agree && siblings.size() == versions.size() &&
-      std::none_of(versions.begin(), versions.end(), [](const Version& v) { return is_blind_increment(v); });
+  const auto differs = [&](const Version& version) {
+    return is_blind_increment(version) || version.deadline.at_ms != versions[0].deadline.at_ms;
+  };
+  resolution.all_equal = agree && siblings.size() == versions.size() && std::ranges::none_of(versions, differs);
   resolution.refused = policy == Policy::kManual;
   drop_losing_deltas(siblings, versions);
   if (siblings.size() == 1) policy = Policy::kLww;
@@ -178,12 +181,20 @@ Resolution resolve(Policy policy, const Versions& versions, ElementKind kind, co
   return resolution;
 }
 
+bool can_stand_alone(const Versions& versions, const Sibling& chosen) {
+  if (chosen.computed()) return false;
+  const auto has_deadline = [](const Version& version) { return version.deadline.at_ms != kNeverExpires; };
+  return std::ranges::none_of(versions, has_deadline) || mutant(Mutant::kFixDropsDeadline) ||
+         deadline_of(parts_of(versions, chosen)) == deadline_of(versions);
+}
+
 std::optional<ElementEffect> fix_winner(const Versions& versions, const Sibling& chosen, bool by_dot) {
   if (mutant(Mutant::kStrongReadKeepsLosers)) return std::nullopt;
   ElementEffect fix;
-  if (chosen.computed() || (!by_dot && chosen.parts.size() < versions.size())) {
+  if (!can_stand_alone(versions, chosen) || (!by_dot && chosen.parts.size() < versions.size())) {
     fix.value = chosen.value;
     fix.stamp = chosen.hlc;  // a read must not outrank a later concurrent write
+    fix.deadline.at_ms = deadline_of(versions);
     return fix;
   }
   fix.action = ElementEffect::Action::kRemove;

@@ -51,9 +51,12 @@ using MergeFunction = std::function<std::optional<std::string>(const std::vector
 // value in byte order. Precondition: there is a version.
 Resolution resolve(Policy policy, const Versions& versions, ElementKind kind, const MergeFunction& merge = {});
 
+// Whether the chosen versions alone have the element's value and deadline, so that the others can be removed by dot.
+bool can_stand_alone(const Versions& versions, const Sibling& chosen);
+
 // Returns the mutation after which no other sibling can surface, or nullopt if none is needed. It removes the losers by
-// dot and binds the winner's parts. It overwrites all versions instead, with a view of `chosen.value`, if that value is
-// computed or if peers do not support removal by dot. The caller sets the kind and the id.
+// dot and binds the winner's parts. It overwrites all versions instead, with a view of `chosen.value`, if they cannot
+// stand alone or if peers do not support removal by dot. The caller sets the kind and the id.
 std::optional<ElementEffect> fix_winner(const Versions& versions, const Sibling& chosen, bool by_dot = true);
 
 // Whether a score depends on the policy, or a STRONG read of it needs fix_winner().

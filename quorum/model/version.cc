@@ -10,6 +10,7 @@
 #include "quorum/model/contribution_folding.h"
 #include "quorum/model/element_value.h"
 #include "quorum/model/mutant.h"
+#include "quorum/model/outlived.h"
 
 namespace capstan {
 
@@ -90,6 +91,8 @@ size_t winner(const Versions& versions) {
 
 std::optional<std::string_view> value_of(const Versions& versions, std::string& scratch, ElementKind kind) {
   if (versions.empty()) return std::nullopt;
+  if (const std::optional<Versions> live = without_outlived(versions))
+    return scratch = std::string(value_with(*live, winner(*live), scratch, kind));
   return value_with(versions, winner(versions), scratch, kind);
 }
 
@@ -112,6 +115,33 @@ std::string_view value_with(const Versions& versions, size_t chosen, std::string
   scratch = std::string(value);
   apply_bit_patch(sum_of_bit_patches(versions, versions[chosen]), scratch);
   return scratch;
+}
+
+int64_t deadline_of(const Versions& versions) {
+  if (versions.size() == 1) return versions[0].deadline.at_ms;
+  const std::optional<Versions> live = without_outlived(versions);
+  return shared_deadline(live ? *live : versions);
+}
+
+// The parts of a sum share the deadline that was changed last. Bound parts are not outlived, so a deadline may have
+// passed before another part was created. It does not count then, or that part's increments would be lost.
+int64_t shared_deadline(const Versions& versions) {
+  if (mutant(Mutant::kLatestDeadlineWins))
+    return std::ranges::max(versions, {}, [](const Version& version) { return version.deadline.at_ms; }).deadline.at_ms;
+  const Version& base = versions[winner(versions)];
+  const auto is_part = [&](const Version& other) {
+    return &other == &base || merges_into(other, base, ElementKind::kField);
+  };
+  const auto is_void = [&](const Version& part) {
+    return !mutant(Mutant::kLateDeadline) && std::ranges::any_of(versions, [&](const Version& other) {
+      return &other != &part && other.additive && is_part(other) && has_passed(part.deadline.at_ms, other.hlc.ms());
+    });
+  };
+  Deadline newest;
+  for (const Version& version : versions) {
+    if (version.deadline > newest && is_part(version) && !is_void(version)) newest = version.deadline;
+  }
+  return newest.at_ms;
 }
 
 ElementEffect set_bit_effect(const Versions& versions, Dot anchor, uint64_t offset, bool on, std::string& patch) {
@@ -159,7 +189,13 @@ uint64_t version_digest(uint64_t key_hash, ElementKind kind, std::string_view id
   if (mutant(Mutant::kDigestWithoutAmendments)) return digest;
   for (const Amendment& amendment : version.amendments) digest = with_dot(digest, amendment.log, amendment.last);
   for (const Dot& dot : version.bound) digest = with_dot(~digest, dot.log, dot.number);
-  return digest;
+  return with_deadline(digest, version.deadline);
+}
+
+// The dot stands for the deadline of the put.
+uint64_t with_deadline(uint64_t digest, const Deadline& deadline) {
+  if (deadline.changed == Hlc()) return digest;
+  return mix64(digest, mix64(deadline.changed.value, static_cast<uint64_t>(deadline.at_ms)));
 }
 
 uint64_t plain_digest(uint64_t key_hash, ElementKind kind, std::string_view id, Dot dot, uint64_t own_last) {

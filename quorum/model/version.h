@@ -34,6 +34,7 @@ struct Version {
   // The versions, this one included, whose sum a STRONG read has returned. Removing one removes all: the rest would
   // be a value that no order of the writes explains. Ascending; usually empty.
   std::vector<Dot> bound = {};
+  Deadline deadline = {};
   bool operator==(const Version&) const = default;
 };
 
@@ -54,6 +55,11 @@ std::optional<std::string_view> value_of(const Versions& versions, std::string& 
                                          ElementKind kind = ElementKind::kString);
 // The same with the version at `chosen` in the winner's place, as another policy would have it (resolve.h).
 std::string_view value_with(const Versions& versions, size_t chosen, std::string& scratch, ElementKind kind);
+// Returns when a hash field expires, or kNeverExpires: the deadline of the versions that `lww` shows. It does not
+// depend on the key's policy, so that the keyspace can index it.
+int64_t deadline_of(const Versions& versions);
+// The same, with outlived versions (outlived.h) taking part.
+int64_t shared_deadline(const Versions& versions);
 // Returns the amendment of the version `anchor` that sets one bit of the string. It views `patch`.
 ElementEffect set_bit_effect(const Versions& versions, Dot anchor, uint64_t offset, bool on, std::string& patch);
 // One version, plain and without contributions (R's amendments are none): what a splice at STRONG needs.
@@ -73,6 +79,8 @@ uint64_t version_digest(uint64_t key_hash, ElementKind kind, std::string_view id
 // construction (a test compares them). One that any other log amended, be it an earlier or a later identity of R, does
 // not fit this form.
 uint64_t plain_digest(uint64_t key_hash, ElementKind kind, std::string_view id, Dot dot, uint64_t own_last);
+// Adds a changed deadline to the result of plain_digest().
+uint64_t with_deadline(uint64_t digest, const Deadline& deadline);
 
 void encode_versions(const Versions& versions, Encoder& out);
 bool decode_versions(Decoder& in, Versions& out);

@@ -9,7 +9,14 @@ namespace capstan {
 
 namespace {
 
-enum Flag : uint8_t { kAdditive = 1, kAmended = 2, kVersionOrigin = 4 | 8, kVersionBound = 16, kVersionPatched = 32 };
+enum Flag : uint8_t {
+  kAdditive = 1,
+  kAmended = 2,
+  kVersionOrigin = 4 | 8,
+  kVersionBound = 16,
+  kVersionPatched = 32,
+  kVersionDeadline = 64
+};
 constexpr unsigned kVersionOriginShift = 2;
 
 bool has_patched_amendment(const Version& version) {
@@ -21,11 +28,13 @@ void encode_version(const Version& version, Encoder& out) {
   const bool patched = has_patched_amendment(version);
   out.u8(static_cast<uint8_t>((version.additive ? kAdditive : 0) | (version.amendments.empty() ? 0 : kAmended) |
                               static_cast<uint8_t>(version.origin) << kVersionOriginShift |
-                              (version.bound.empty() ? 0 : kVersionBound) | (patched ? kVersionPatched : 0)));
+                              (version.bound.empty() ? 0 : kVersionBound) | (patched ? kVersionPatched : 0) |
+                              (version.deadline.is_default() ? 0 : kVersionDeadline)));
   out.u64(version.dot.log.value);
   out.varint(version.dot.number);
   out.u64(version.hlc.value);
   out.bytes(version.value);
+  if (!version.deadline.is_default()) encode_deadline(version.deadline, out);
   if (!version.bound.empty()) encode_dots(version.bound, out);
   if (version.amendments.empty()) return;
   out.varint(version.amendments.size());
@@ -55,7 +64,8 @@ void decode_amendments(Decoder& in, bool patched, Version& version) {
 
 void decode_version(Decoder& in, Version& version) {
   const uint8_t flags = in.u8();
-  if ((flags & ~(kAdditive | kAmended | kVersionOrigin | kVersionBound | kVersionPatched)) != 0) in.fail();
+  if ((flags & ~(kAdditive | kAmended | kVersionOrigin | kVersionBound | kVersionPatched | kVersionDeadline)) != 0)
+    in.fail();
   version.origin = static_cast<Origin>((flags & kVersionOrigin) >> kVersionOriginShift);
   version.additive = (flags & kAdditive) != 0;
   version.dot.log.value = in.u64();
@@ -63,6 +73,7 @@ void decode_version(Decoder& in, Version& version) {
   version.hlc.value = in.u64();
   version.value = in.bytes();
   if (!fits_origin(version.origin, ElementKind::kString, version.additive, version.value)) in.fail();
+  if ((flags & kVersionDeadline) != 0) version.deadline = decode_deadline(in);
   if ((flags & kVersionBound) != 0) {
     decode_dots(in, version.bound);
     if (!std::binary_search(version.bound.begin(), version.bound.end(), version.dot)) in.fail();

@@ -84,27 +84,41 @@ void RepairCoordinator::check_comparison(int64_t now_ms) {
   if (comparison_->state() == ReplicaComparison::State::kFailed) {
     return fail("the replicas found no common point to compare at", now_ms);
   }
-  const size_t voters = host_.voters().size();
   run_->nodes = comparison_->nodes();
-  if (run_->nodes.size() > voters) return end_run(Kind::kRetry, now_ms);  // the membership has changed
-  if (run_->nodes.size() == 1 && voters > 1) return fail("no other replica is available", now_ms);
+  const std::optional<ReplicaCounts> counts = count_replicas();
+  if (!counts) return end_run(Kind::kRetry, now_ms);
+  if (run_->nodes.size() == 1 && counts->voters > 1) return fail("no other replica is available", now_ms);
   RepairReport& report = run_->report;
   report.compared_replicas = run_->nodes.size();
-  report.unavailable_replicas = voters - run_->nodes.size();
+  report.unavailable_replicas = counts->replicas - run_->nodes.size();
   report.skipped_keys = comparison_->skipped_keys();
-  adopt_plan(plan_repair(comparison_->differences(), voters, requests_.front().force));
+  adopt_plan(plan_repair(comparison_->differences(), *counts, requests_.front().force), counts->compared_voters);
   comparison_.reset();
   compared_(report);
   next_order(now_ms);
 }
 
-// A leader that differs steps down at once if some replica is right in every bucket. Else it repairs the followers
-// first.
-void RepairCoordinator::adopt_plan(RepairPlan plan) {
+// Returns nullopt if the membership has changed, so that the compared nodes are not voters followed by non-voters.
+std::optional<ReplicaCounts> RepairCoordinator::count_replicas() const {
+  const std::vector<std::string> voters = host_.voters();
+  const std::vector<std::string> non_voters = host_.non_voters();
+  const auto is_in = [](const std::vector<std::string>& list) {
+    return [&list](const std::string& node) { return std::find(list.begin(), list.end(), node) != list.end(); };
+  };
+  const std::vector<std::string>& nodes = run_->nodes;
+  const auto end_of_voters = std::find_if_not(nodes.begin(), nodes.end(), is_in(voters));
+  if (!std::all_of(end_of_voters, nodes.end(), is_in(non_voters))) return std::nullopt;
+  return ReplicaCounts{voters.size() + non_voters.size(), voters.size(),
+                       static_cast<size_t>(end_of_voters - nodes.begin())};
+}
+
+// A leader that differs steps down at once if some voter is right in every bucket. Else it repairs the followers first.
+void RepairCoordinator::adopt_plan(RepairPlan plan, size_t compared_voters) {
   run_->report.differing_buckets = plan.differing_buckets;
   run_->report.unresolved_buckets = plan.unresolved_buckets;
   if (plan.repairs(0)) {
-    for (size_t replica = 1; replica < run_->nodes.size(); ++replica) {
+    if (compared_voters == 1) run_->report.error = "the leader differs, and no other voter can take over";
+    for (size_t replica = 1; replica < compared_voters; ++replica) {
       run_->successor = replica;
       if (!plan.repairs(replica)) return;
     }

@@ -63,7 +63,8 @@ class RepairCoordinator {
   void start_run(int64_t now_ms);
   bool still_leads() const { return host_.may_coordinate() && host_.term() == run_->term; }
   void check_comparison(int64_t now_ms);
-  void adopt_plan(RepairPlan plan);
+  std::optional<ReplicaCounts> count_replicas() const;
+  void adopt_plan(RepairPlan plan, size_t compared_voters);
   void next_order(int64_t now_ms);
   void take_progress(const RepairMessage& message, int64_t now_ms);
   void fail(std::string error, int64_t now_ms);

@@ -33,6 +33,7 @@ struct Group {
 
   Random random;
   std::vector<std::unique_ptr<Member>> members;
+  size_t non_voters = 0;  // the last members
   std::string leader = "a";
   uint64_t term = 1;
   int64_t now_ms = 0;
@@ -65,12 +66,18 @@ struct Member final : RepairHost {
   std::string_view leader() const override { return group.leader; }
   uint64_t term() const override { return group.term; }
   bool may_coordinate() const override { return name == group.leader; }
-  std::vector<std::string> voters() const override {
+  bool votes() const { return static_cast<size_t>(name[0] - 'a') + group.non_voters < group.members.size(); }
+  std::vector<std::string> names_of(bool voting) const {
     std::vector<std::string> names;
-    for (const auto& member : group.members) names.push_back(member->name);
+    for (const auto& member : group.members) {
+      if (member->votes() == voting) names.push_back(member->name);
+    }
     return names;
   }
+  std::vector<std::string> voters() const override { return names_of(true); }
+  std::vector<std::string> non_voters() const override { return names_of(false); }
   void transfer_leadership(std::string_view node) override {
+    BOOST_REQUIRE(group.at(node).votes());
     group.leader = node;
     ++group.term;
   }
@@ -251,6 +258,51 @@ BOOST_AUTO_TEST_CASE(without_a_majority_only_force_repairs) {
   BOOST_TEST(group.damaged());
   BOOST_TEST(group.repair(true).repaired_keys == 1u);
   BOOST_TEST(!group.damaged());
+}
+
+BOOST_AUTO_TEST_CASE(non_voters_are_repaired_and_count_but_never_overrule_the_voters) {
+  // A digit is a replica's content, and '-' an absent replica. The leader comes first.
+  struct Case {
+    std::string voters;
+    std::string non_voters;
+    std::string repaired;
+  };
+  for (const Case& each : std::vector<Case>{{"000", "1", "0000"},
+                                            {"10", "0", "000"},
+                                            {"01", "00", "0000"},
+                                            {"100", "---", "000---"},
+                                            {"000", "11-", "00000-"},
+                                            {"01", "0-", "010-"},
+                                            {"0", "1", "01"},
+                                            {"0", "11", "011"},
+                                            {"100", "11", "10011"}}) {
+    BOOST_TEST_INFO_SCOPE(each.voters << " and " << each.non_voters);
+    const std::string before = each.voters + each.non_voters;
+    Group group(1, before.size());
+    group.non_voters = each.non_voters.size();
+    for (size_t i = 0; i < before.size(); ++i) {
+      group.members[i]->paused = before[i] == '-';
+      group.members[i]->damage[7] = before[i] == '1';
+    }
+    const RepairReport report = group.repair();
+    std::string after;
+    for (const auto& member : group.members) after += member->paused ? "-" : std::to_string(member->damage[7]);
+    BOOST_TEST(report.error == "");
+    BOOST_TEST(after == each.repaired);
+    BOOST_TEST(report.unresolved_buckets == (after == before ? 1u : 0u));
+    BOOST_TEST(report.unavailable_replicas == static_cast<uint64_t>(std::count(before.begin(), before.end(), '-')));
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_leader_that_differs_hands_over_only_to_a_voter) {
+  Group group(1, 3);
+  group.non_voters = 2;
+  group.at("a").damage[7] = 1;
+  BOOST_TEST(group.repair(true).error == "the leader differs, and no other voter can take over");
+  group.non_voters = 1;
+  group.at("b").damage[8] = 1;
+  BOOST_TEST(group.repair().repaired_keys == 2u);
+  BOOST_TEST((group.leader == "b" && !group.damaged()));
 }
 
 BOOST_AUTO_TEST_CASE(the_timer_keeps_its_interval) {

@@ -27,6 +27,8 @@ class RepairHost {
   // This replica leads and serves, and the membership is not changing.
   virtual bool may_coordinate() const = 0;
   virtual std::vector<std::string> voters() const = 0;
+  // The nodes of the other replicas. No node is in both lists.
+  virtual std::vector<std::string> non_voters() const = 0;
   virtual void transfer_leadership(std::string_view node) = 0;
 
   // --- the replica

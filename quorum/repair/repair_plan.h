@@ -23,8 +23,21 @@ struct RepairPlan {
   bool repairs(size_t replica) const;
 };
 
-// differences[i]: the leaves in which replica i differs from the leader. A content wins if more than half of all
-// `voters` have it, absent ones counted. With `force` the most common content wins, and the lowest index breaks ties.
-RepairPlan plan_repair(std::span<const std::vector<MerkleLeaf>> differences, size_t voters, bool force);
+struct ReplicaCounts {
+  // Of the shard, absent ones included.
+  size_t replicas = 0;
+  size_t voters = 0;
+  // In a comparison, the voters have the indexes below this.
+  size_t compared_voters = 0;
+};
+
+// differences[i]: the leaves in which replica i differs from the leader.
+//
+// If more than half of the voters have one content, it wins unless another is as common. Otherwise a content wins if
+// more than half of all replicas have it. So replicas that do not vote can decide between the voters or prevent a
+// repair, but never overrule the voters: they may all be copies of one faulty replica.
+//
+// With `force` the most common content wins, and the lowest index breaks ties.
+RepairPlan plan_repair(std::span<const std::vector<MerkleLeaf>> differences, ReplicaCounts counts, bool force);
 
 }  // namespace capstan

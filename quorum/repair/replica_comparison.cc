@@ -7,8 +7,10 @@ namespace capstan {
 ReplicaComparison::ReplicaComparison(RepairHost& host, const RepairParticipant& local, uint64_t seed, int64_t now_ms)
     : host_(host), local_(local), random_(seed), deadline_ms_(now_ms + kStepTimeoutMs) {
   peers_.push_back({std::string(host_.self())});
-  for (const std::string& node : host_.voters()) {
-    if (node != host_.self() && host_.connected(node)) peers_.push_back({node});
+  for (const std::vector<std::string>& nodes : {host_.voters(), host_.non_voters()}) {
+    for (const std::string& node : nodes) {
+      if (node != host_.self() && host_.connected(node)) peers_.push_back({node});
+    }
   }
   start_attempt();
 }

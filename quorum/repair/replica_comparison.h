@@ -25,7 +25,8 @@ class ReplicaComparison {
   void cancel() { finish(State::kFailed); }
   State state() const { return state_; }
 
-  // Once done: the replicas that took part, the leader first, and the leaves in which each differs from the leader.
+  // Once done: the replicas that took part, and the leaves in which each differs from the leader. The leader comes
+  // first, then the other voters.
   std::vector<std::string> nodes() const;
   std::vector<std::vector<MerkleLeaf>> differences() const;
   size_t skipped_keys() const { return contended_.size(); }

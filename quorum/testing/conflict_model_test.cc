@@ -11,6 +11,7 @@
 #include "quorum/model/element_value.h"
 #include "quorum/model/hyperloglog.h"
 #include "quorum/model/mutant.h"
+#include "quorum/model/outlived.h"
 #include "quorum/model/resolve.h"
 #include "quorum/testing/oracle/state.h"
 
@@ -48,12 +49,12 @@ class Replicas {
     return chosen;
   }
 
-  void write(size_t replica, const KeyEffect& effect) {
+  void write(size_t replica, const KeyEffect& effect, std::optional<Hlc> timestamp = std::nullopt) {
     State& state = states_[replica];
     const LogId log{replica == kLeader ? LogId::kAgreedBit | 1 : replica};
     Record record;
     record.dot = {log, state.applied()[log] + 1};
-    record.hlc = Hlc{1 + random_.below(20)};
+    record.hlc = timestamp ? *timestamp : Hlc{1 + random_.below(20)};
     record.context = state.applied();
     record.keys = {effect};
     Encoder out(encoded_.emplace_back());
@@ -262,6 +263,186 @@ bool concurrent_setbits_all_survive(Random& random) {
          with_bit(replicas.read(kLeader).value().value, 0, false) == with_bit(expected, 0, false);
 }
 
+// --- deadlines of hash fields
+
+constexpr ElementKind kField = ElementKind::kField;
+
+Versions field_versions(const Replicas& replicas, size_t replica) {
+  const KeyState key = replicas.key(replica);
+  return key.exists() ? key.find(kField, "f")->versions : Versions();
+}
+
+void write_field(Replicas& replicas, size_t replica, ElementEffect effect, std::optional<Hlc> timestamp = {}) {
+  effect.kind = kField;
+  effect.id = "f";
+  replicas.write(replica, {.elements = {effect}}, timestamp);
+}
+
+// Each value spells out the deadline that it was written with.
+bool value_keeps_its_deadline(Random& random) {
+  Replicas replicas(random);
+  for (int step = 0; step < 30; ++step) {
+    const size_t replica = replicas.step();
+    const int64_t at_ms = random.chance(0.3) ? kNeverExpires : random.between(1, 99);
+    write_field(replicas, replica, {.value = std::to_string(at_ms), .deadline = {.at_ms = at_ms}});
+    if (random.chance(0.1)) write_field(replicas, replica, {.action = Action::kRemove});
+    const Versions seen = field_versions(replicas, replicas.step());
+    if (!seen.empty() && resolve(Policy::kLww, seen, kField).chosen.value != std::to_string(deadline_of(seen)))
+      return false;
+  }
+  return replicas.converge();
+}
+
+bool strong_read_keeps_the_deadline(Random& random) {
+  Replicas replicas(random);
+  const Policy policy = std::array{Policy::kLww, Policy::kMax, Policy::kMin, Policy::kUnion}[random.below(4)];
+  for (int step = 0; step < 30; ++step) {
+    const int64_t at_ms = random.chance(0.3) ? kNeverExpires : random.between(1, 99);
+    write_field(replicas, replicas.step(), {.value = std::to_string(random.below(5)), .deadline = {.at_ms = at_ms}});
+    replicas.step();
+    const Versions before = field_versions(replicas, kLeader);
+    if (before.empty()) continue;
+    const Sibling chosen = resolve(policy, before, kField).chosen;
+    if (const auto fix = fix_winner(before, chosen)) write_field(replicas, kLeader, *fix);
+    if (deadline_of(field_versions(replicas, kLeader)) != deadline_of(before)) return false;
+  }
+  return replicas.converge();
+}
+
+// A rate limiter on several nodes: HINCRBY, HEXPIRE and HPERSIST, alone and in one record.
+bool new_deadlines_keep_increments(Random& random) {
+  Replicas replicas(random);
+  write_field(replicas, replicas.step(), {.value = "0"});
+  if (!replicas.converge()) return false;
+  int64_t sum = 0;
+  Deadline newest;
+  for (int step = 0; step < 30; ++step) {
+    const size_t replica = replicas.step();
+    ElementEffect effect{.action = Action::kExpire, .anchor = field_versions(replicas, replica)[0].dot};
+    if (random.chance(0.6)) {
+      effect.action = Action::kAdd;
+      effect.addend = Number::integer(step);
+      sum += step;
+    }
+    if (effect.action == Action::kExpire || random.chance(0.5))
+      effect.deadline = {Hlc{1 + random.below(20)}, random.chance(0.2) ? kNeverExpires : random.between(1, 99)};
+    newest = std::max(newest, effect.deadline);
+    write_field(replicas, replica, effect);
+  }
+  if (!replicas.converge()) return false;
+  const Versions versions = field_versions(replicas, kLeader);
+  return resolve(Policy::kLww, versions, kField).chosen.value == std::to_string(sum) &&
+         deadline_of(versions) == newest.at_ms;
+}
+
+// --- writes after the expiry of a concurrent one
+
+struct TimedWrite {
+  int64_t now_ms;
+  int64_t number;
+  bool increments;  // else it assigns
+  int64_t at_ms;
+};
+
+// One write per replica, each after the one before has expired or while it is alive. Only a first write or one after an
+// expiry may be an assignment, and only such a write has a TTL. `expected` is what a single server would be left with.
+std::vector<TimedWrite> timed_writes(Random& random, TimedWrite& expected) {
+  std::vector<TimedWrite> writes;
+  int64_t now_ms = 0;
+  for (size_t i = 0; i < kReplicas; ++i) {
+    now_ms += random.between(1, 30);
+    TimedWrite write{now_ms, int64_t{1} << i, true, kNeverExpires};
+    if (i == 0 || has_passed(expected.at_ms, now_ms)) {
+      write.increments = random.chance(0.5);
+      if (random.chance(0.8)) write.at_ms = now_ms + random.between(1, 30);
+      expected = write;
+    } else {
+      expected.number += write.number;
+    }
+    writes.push_back(write);
+  }
+  return writes;
+}
+
+bool a_field_begins_anew_after_its_deadline(Random& random) {
+  Replicas replicas(random);
+  TimedWrite expected{};
+  size_t replica = random.below(kReplicas);
+  for (const TimedWrite& write : timed_writes(random, expected)) {
+    const std::string value = std::to_string(write.number);
+    write_field(replicas, ++replica % kReplicas,
+                {.value = value, .additive = write.increments, .deadline = {.at_ms = write.at_ms}},
+                Hlc::at_ms(write.now_ms));
+  }
+  if (!replicas.converge()) return false;
+  const Versions versions = field_versions(replicas, kLeader);
+  const Resolution resolution = resolve(Policy::kManual, versions, kField);
+  std::string scratch;
+  return !resolution.refused && resolution.chosen.value == std::to_string(expected.number) &&
+         value_of(versions, scratch, kField) == resolution.chosen.value && deadline_of(versions) == expected.at_ms;
+}
+
+bool a_string_begins_anew_after_its_ttl(Random& random) {
+  Replicas replicas(random);
+  TimedWrite expected{};
+  size_t replica = random.below(kReplicas);
+  for (const TimedWrite& write : timed_writes(random, expected)) {
+    const std::string value = std::to_string(write.number);
+    std::string time;
+    append_time(write.at_ms, time);
+    KeyEffect effect =
+        write.increments ? KeyEffect{.elements = {{.value = value, .additive = true}}} : set_effect(value);
+    if (write.at_ms != kNeverExpires) effect.elements.push_back({.kind = ElementKind::kTtl, .value = time});
+    replicas.write(++replica % kReplicas, effect, Hlc::at_ms(write.now_ms));
+  }
+  if (!replicas.converge()) return false;
+  const KeyState key = replicas.key(kLeader);
+  const KeyState live = without_strings(key, outlived_strings(key));
+  const Resolution resolution = resolve(Policy::kManual, live.find(kString)->versions, kString);
+  return !resolution.refused && resolution.chosen.value == std::to_string(expected.number) &&
+         live.expired(1000) == (expected.at_ms != kNeverExpires);
+}
+
+// Earlier releases showed an expired SET again after a blind increment, and added later increments to that SET.
+bool amended_assignment_is_not_outlived(Random& random) {
+  Replicas replicas(random);
+  std::string time;
+  append_time(10, time);
+  KeyEffect set = set_effect("100");
+  set.elements.push_back({.kind = ElementKind::kTtl, .value = time});
+  replicas.write(kLeader, set, Hlc::at_ms(1));
+  replicas.write(1, {.elements = {{.value = "1", .additive = true}}}, Hlc::at_ms(random.between(11, 99)));
+  if (!replicas.converge()) return false;
+  const int64_t added = random.between(1, 99);
+  increment(replicas, random.between(1, 2), added, Policy::kLww);
+  if (!replicas.converge()) return false;
+  const KeyState key = replicas.key(kLeader);
+  const KeyState live = without_strings(key, outlived_strings(key));
+  return resolve(Policy::kLww, live.find(kString)->versions, kString).chosen.value == std::to_string(101 + added);
+}
+
+// A STRONG read returns the sum of two counters. Then the older one gets a deadline from before the other's creation.
+bool a_sum_that_was_read_outlives_earlier_deadlines(Random& random) {
+  Replicas replicas(random);
+  const ElementEffect counter{.origin = Origin::kCounter, .value = "1", .additive = true};
+  const int64_t created_ms = random.between(10, 99);
+  write_field(replicas, 1, counter, Hlc::at_ms(1));
+  write_field(replicas, kLeader, counter, Hlc::at_ms(created_ms));
+  while (field_versions(replicas, kLeader).size() < 2) replicas.step();
+  const auto strong_read = [&] {
+    const Versions versions = field_versions(replicas, kLeader);
+    const Sibling chosen = resolve(Policy::kLww, versions, kField).chosen;
+    if (const auto fix = fix_winner(versions, chosen)) write_field(replicas, kLeader, *fix);
+  };
+  strong_read();
+  const Deadline deadline{Hlc::at_ms(2), random.between(3, created_ms - 1)};
+  write_field(replicas, 1, {.action = Action::kExpire, .anchor = {LogId{1}, 1}, .deadline = deadline});
+  if (!replicas.converge()) return false;
+  strong_read();
+  const Versions versions = field_versions(replicas, kLeader);
+  return versions.size() == 2 && deadline_of(versions) == kNeverExpires;
+}
+
 // Returns 0 if the property holds for all seeds.
 uint64_t first_failing_seed(bool (*property)(Random&), uint64_t seeds) {
   for (uint64_t seed = 1; seed <= seeds; ++seed) {
@@ -291,6 +472,26 @@ BOOST_AUTO_TEST_CASE(counters_survive_strong_reads) { expect_property(strong_rea
 
 BOOST_AUTO_TEST_CASE(a_set_replaces_the_ttl) {
   expect_property(winner_has_its_own_ttl, kSeeds, {Mutant::kSetKeepsConcurrentTtl});
+}
+
+BOOST_AUTO_TEST_CASE(the_value_and_the_deadline_of_a_field_merge_together) {
+  expect_property(value_keeps_its_deadline, kSeeds, {Mutant::kLatestDeadlineWins});
+  expect_property(strong_read_keeps_the_deadline, kSeeds, {Mutant::kFixDropsDeadline});
+}
+
+BOOST_AUTO_TEST_CASE(deadlines_of_fields_lose_no_increment) {
+  expect_property(new_deadlines_keep_increments, kSeeds, {Mutant::kLastArrivedDeadline});
+  expect_property(a_sum_that_was_read_outlives_earlier_deadlines, kSeeds,
+                  {Mutant::kLateDeadline, Mutant::kBoundVersionIsOutlived});
+}
+
+BOOST_AUTO_TEST_CASE(an_expired_version_does_not_meet_later_writes) {
+  expect_property(a_field_begins_anew_after_its_deadline, kSeeds, {Mutant::kExpiredVersionCompetes});
+  expect_property(a_string_begins_anew_after_its_ttl, kSeeds, {Mutant::kExpiredVersionCompetes});
+}
+
+BOOST_AUTO_TEST_CASE(increments_that_a_release_added_to_an_expired_string_stay) {
+  expect_property(amended_assignment_is_not_outlived, kSeeds, {Mutant::kAmendedStringIsOutlived});
 }
 
 BOOST_AUTO_TEST_CASE(hyperloglogs_merge) {

@@ -106,10 +106,22 @@ class RandomRecords {
       effect = {.action = Action::kAssign, .kind = effect.kind, .id = effect.id, .anchor = effect.anchor};
       effect.value = effect.kind == ElementKind::kScore ? std::string_view("\0\0\0\0\0\0\x08\x40", 8) : text(40);
     }
+    if (effect.kind == ElementKind::kField && effect.action != Action::kRemove && random_.chance(0.5))
+      add_deadline(effect);
     effect.has_over = random_.chance(0.2);
     if (effect.has_over) effect.over = random_dots();
     if (effect.has_over && random_.chance(0.3)) effect.binds = random_dots();
     return effect;
+  }
+
+  void add_deadline(ElementEffect& effect) {
+    effect.deadline.at_ms = random_.chance(0.2) ? kNeverExpires : random_.between(0, int64_t{1} << 46);
+    if (!effect.amends()) return;
+    effect.deadline.changed = Hlc{random_.next() | 1};
+    if (random_.chance(0.5)) return;
+    effect.action = ElementEffect::Action::kExpire;
+    effect.addend = {};
+    effect.value = {};
   }
 
   void fill_put(ElementEffect& effect) {

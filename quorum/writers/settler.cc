@@ -1,5 +1,7 @@
 #include "quorum/writers/settler.h"
 
+#include <utility>
+
 namespace capstan {
 
 void Settler::proposed(const Clock& context, uint64_t index) {
@@ -10,6 +12,18 @@ void Settler::proposed(const Clock& context, uint64_t index) {
   } else if (context.covers(old_applied_)) {
     unsettled_.proposed(index, true);
   }
+}
+
+void Settler::settled(const Clock& clock, uint64_t index) {
+  if (unsettled_.empty()) return;
+  Clock applied_writes = applied_;
+  applied_writes.set(log_, 0);
+  if (clock.covers(applied_writes)) return unsettled_.clear();
+  if (unsettled_.any_old() && !clock.covers(old_applied_)) return;
+  unsettled_.proposed(index, true);
+  unsettled_.committed(index);
+  unsettled_.age();
+  old_applied_ = std::move(applied_writes);
 }
 
 void Settler::tick(int64_t now_ms, absl::FunctionRef<bool(const Clock&)> try_settle) {

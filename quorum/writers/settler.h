@@ -33,6 +33,12 @@ class Settler {
   void retired(const RetiredWriters& writers, uint64_t index) { writers.complete(context_, index); }
   void leadership_lost() { unsettled_.clear(); }
 
+  // --- on a follower, which reports the records that it joins between these two calls
+  void begin_following() { unsettled_.add_all_keys(); }
+  void end_following() { unsettled_.clear(); }
+  // The entries up to `index`, which is applied, have settled all that the clock covers.
+  void settled(const Clock& clock, uint64_t index);
+
   // Settles what no STRONG command has asked for. Every 100 ms it offers `try_settle` the writers' part of the clock
   // that was applied one interval earlier, until that returns true: it has proposed a record that covers the clock.
   void tick(int64_t now_ms, absl::FunctionRef<bool(const Clock&)> try_settle);

@@ -1,6 +1,6 @@
 // The keys that writers' records touch which have not settled (model, "Settling"): no committed record of log R has
-// them in its context. Who looks at one at STRONG waits until one has. The leader's; bounded: past the bound, all keys
-// count. Belongs to the shard's worker.
+// them in its context. Who looks at one at STRONG waits until one has. A follower tracks them only
+// while it serves STRONG reads. Past a bound, all keys count. Belongs to the shard's worker.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -30,11 +30,16 @@ class UnsettledKeys {
   bool unproposed() const { return !groups_.empty() && groups_.back().index == 0; }
 
   void add(const Record& record) {
-    if (groups_.empty() || groups_.back().old || groups_.back().index != 0) groups_.push_back({});
+    open_group();
     for (const KeyEffect& key : record.keys) groups_.back().unindexed.push_back(hash64(key.key));
     unindexed_ += record.keys.size();
     if (unindexed_ > kMostKeys) build_index();
     if (!record.clears.empty()) include_all_keys(first_ + groups_.size() - 1);
+  }
+  // For records whose keys are not known.
+  void add_all_keys() {
+    open_group();
+    include_all_keys(first_ + groups_.size() - 1);
   }
   // The log's entry at the index has all of them in its context, or those that were there at the last call of age().
   void proposed(uint64_t index, bool only_old) {
@@ -70,6 +75,9 @@ class UnsettledKeys {
   };
   static constexpr size_t kMostKeys = 100'000;
 
+  void open_group() {
+    if (groups_.empty() || groups_.back().old || groups_.back().index != 0) groups_.push_back({});
+  }
   // Keys that settle before any STRONG command asks are never indexed.
   [[gnu::noinline]] void build_index() const {
     for (size_t i = groups_.size(); unindexed_ != 0;) {

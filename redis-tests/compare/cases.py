@@ -5,6 +5,7 @@
     needs: lpush hset                only run where the server under test knows these commands; before the first case,
                                      it is said of them all
     protocols: 2                     default: 2 and 3
+    places: single shards            for recorded cases; default: single, follower and shards
     SET k "a b\\x00"                  a command; quoting as redis-cli's
     [2] GET k                        the same on a second connection
     @near2 TTL k                     how the reply is compared (see normalise.py); several may stand together
@@ -22,6 +23,13 @@ import time
 from dataclasses import dataclass, field
 
 HERE = os.path.dirname(os.path.abspath(__file__))
+# The folders whose cases are compared with recorded replies, and the servers that gave those.
+SOURCES = {"newer": "Redis 8.8", "valkey": "Valkey 9.1"}
+PLACES = ("single", "follower", "shards")
+
+# The limit of a value is ours by default; redis-server gets the same, so that errors at the limit agree.
+DIRECTIVES = {"enable-debug-command": "yes", "slowlog-log-slower-than": "-1", "proto-max-bulk-len": "64mb"}
+ENVIRONMENT = {"LC_ALL": "C"}  # the order of SORT … ALPHA
 
 
 @dataclass
@@ -40,12 +48,18 @@ class Case:
     title: str
     needs: list = field(default_factory=list)
     protocols: tuple = (2, 3)
+    places: tuple = PLACES
     steps: list = field(default_factory=list)
     values: dict = field(default_factory=dict)  # the times that $now and $nowms stand for in this run
 
     @property
     def name(self):
         return self.file + ": " + self.title
+
+    @property
+    def source(self):
+        """The key in SOURCES, or "" for a case that is compared with a running Redis 7.0."""
+        return os.path.dirname(self.file)
 
 
 ESCAPES = {"n": b"\n", "r": b"\r", "t": b"\t", "a": b"\a", "b": b"\b"}
@@ -102,23 +116,30 @@ def parse_file(path):
             if not line or line.startswith("#"):
                 continue
             if line.startswith("== "):
-                cases.append(Case(os.path.basename(path)[: -len(".cases")], line[3:], list(needs_of_all)))
+                cases.append(Case(os.path.relpath(path, HERE).removesuffix(".cases"), line[3:], list(needs_of_all)))
             elif line.startswith("needs:"):
                 (cases[-1].needs if cases else needs_of_all).extend(line.split()[1:])
             elif line.startswith("protocols:"):
                 cases[-1].protocols = tuple(int(word) for word in line.split()[1:])
+            elif line.startswith("places:"):
+                cases[-1].places = tuple(line.split()[1:])
+                assert set(cases[-1].places) <= set(PLACES), "%s:%d: unknown place" % (path, number)
             else:
                 cases[-1].steps.append(parse_step(number, line))
     return cases
 
 
-def all_cases():
+def all_cases(folder=""):
     cases = []
-    for path in sorted(glob.glob(os.path.join(HERE, "*.cases"))):
+    for path in sorted(glob.glob(os.path.join(HERE, folder, "*.cases"))):
         cases += parse_file(path)
     names = [case.name for case in cases]
     assert len(set(names)) == len(names), "two cases have one name: %s" % [n for n in names if names.count(n) > 1]
     return cases
+
+
+def recorded_cases():
+    return [case for source in SOURCES for case in all_cases(source)]
 
 
 def substitute(word, values):
@@ -161,10 +182,10 @@ class Difference:
     used: int = 0
 
 
-def read_differences():
+def read_differences(folder=""):
     """differences.txt: `command | reply of ours | reason`, one per line."""
     differences = []
-    with open(os.path.join(HERE, "differences.txt"), encoding="utf-8") as lines:
+    with open(os.path.join(HERE, folder, "differences.txt"), encoding="utf-8") as lines:
         for line in lines:
             line = line.strip()
             if line and not line.startswith("#"):

@@ -1,4 +1,4 @@
-"""Runs cases on two servers at once and compares each reply.
+"""Runs cases on two servers at once, or on one server and a recording, and compares each reply.
 
 Steps of the driver's own (`!name …`):
     !noreply COMMAND …   sends a command that must not be answered: an answer would be taken for the next one's
@@ -16,21 +16,26 @@ Steps of the driver's own (`!name …`):
 """
 
 import fnmatch
+import time
 
 from compare.cases import expand, substitute, time_values
 from compare.normalise import equal
+from compare.recording import outdated, parse_reply, recorded_replies
 from testbed.harness import ServerFailed, info, wait_for, wait_for_no_subscribers
 from testbed.resp import Closed, Malformed, Reply, show
 
 REPLY_DEADLINE_S = 8.0
-CLOSED = Reply("closed", None, b"(closed)")
+CLOSED = Reply("?", b"closed", b"closed")
+# Commands that change only the node that receives them.
+FOR_EVERY_NODE = ([b"config", b"set"], [b"debug", b"set-active-expire"])
 
 
 class Side:
     """One of the two servers during a case."""
 
-    def __init__(self, server, protocol, case):
+    def __init__(self, server, protocol, case, other_nodes=()):
         self.server = server
+        self.other_nodes = other_nodes
         self.protocol = protocol
         self.wanted = {word for step in case.steps for word in step.words}
         self.values = dict(case.values, port=str(server.port).encode())
@@ -40,6 +45,7 @@ class Side:
         if number not in self.connections:
             connection = self.server.connect(self.protocol, timeout=REPLY_DEADLINE_S)
             self.connections[number] = connection
+            self.values["addr%d" % number] = connection.address.encode()
             # Who is named to others by its address has to be known to the server, too.
             if self.wanted & {b"$id%d" % number, b"$addr%d" % number}:
                 self.values["id%d" % number] = str(connection.call("CLIENT", "ID").value).encode()
@@ -56,7 +62,7 @@ class Side:
         if word.startswith(b"$id") and word[3:].isdigit():
             self.connection(int(word[3:]))
         if word.startswith(b"$addr") and word[5:].isdigit():
-            return self.connection(int(word[5:])).address.encode()
+            self.connection(int(word[5:]))
         return substitute(word, self.values)
 
     def reply(self, step):
@@ -64,7 +70,11 @@ class Side:
         try:
             if step.is_action:
                 return self.act(step)
-            return self.connection(step.connection).call(*self.words(step))
+            words = self.words(step)
+            if [word.lower() for word in words[:2]] in FOR_EVERY_NODE:
+                for node in self.other_nodes:
+                    node.call(*words)
+            return self.connection(step.connection).call(*words)
         except (Closed, ConnectionError):
             if not self.server.is_running():
                 raise ServerFailed("the server ended:\n" + self.server.log()[-3000:]) from None
@@ -89,7 +99,7 @@ class Side:
         return connection.read()
 
     def do_closed(self, connection):
-        return CLOSED if connection.is_closed() else Reply("open", None, b"(open)")
+        return CLOSED if connection.is_closed() else Reply("?", b"open", b"open")
 
     def do_until(self, connection, number, *words):
         wait_for(lambda: connection.call(*words).value == int(number), "%r answers %r" % (words, number))
@@ -108,7 +118,7 @@ class Side:
         try:
             return connection.read(timeout=0.05)
         except TimeoutError:
-            return Reply("silent", None, b"(silent)")
+            return Reply("?", b"silent", b"silent")
 
     def do_gone(self, connection, key):
         wait_for(lambda: connection.call("EXISTS", key).value == 0, "%r expires" % key)
@@ -118,7 +128,22 @@ class Side:
         return scan_all(connection, [b"SCAN"], words)
 
     def do_elements(self, connection, command, key, *words):
-        return scan_all(connection, [command, key], words, in_pairs=command.upper() != b"SSCAN")
+        names_only = {word.upper() for word in (command, *words)} & {b"SSCAN", b"NOVALUES", b"NOSCORES"}
+        return scan_all(connection, [command, key], words, in_pairs=not names_only)
+
+
+class Replay:
+    """Stands in for the reference's Side. Times and clients in its replies are those of `ours`."""
+
+    def __init__(self, replies, ours):
+        self.replies = iter(replies)
+        self.ours = ours
+
+    def reply(self, _step):
+        return parse_reply(next(self.replies), self.ours.values)
+
+    def close(self):
+        pass
 
 
 def scan_all(connection, command, options, in_pairs=False):
@@ -129,20 +154,24 @@ def scan_all(connection, command, options, in_pairs=False):
         if reply.is_error:
             return reply
         cursor, items = reply.plain()
-        found.update(zip(items[::2], items[1::2]) if in_pairs else items)
+        found.update(zip(items[::2], items[1::2]) if in_pairs else zip(items))
         if cursor == b"0":
-            return Reply("keys", sorted(found), repr(sorted(found)).encode())
+            return Reply("~", [Reply("$", word) for element in sorted(found) for word in element])
     raise AssertionError("%s does not come to its end" % command[0].decode())
 
 
 def display(reply):
-    return str(reply.value)[:400] if reply.kind == "keys" else show(reply, 400)
+    return show(reply, 400)
 
 
 class Comparison:
-    """The two servers, the declared differences, and the counts for the summary."""
+    """The two servers, the declared differences, and the counts for the summary.
 
-    def __init__(self, server, reference, differences):
+    Without a `reference`, the recorded replies are expected. `other_nodes` get the settings that a case gives `server`.
+    """
+
+    def __init__(self, server, reference, differences, other_nodes=()):
+        self.other_nodes = other_nodes
         self.server = server
         self.reference = reference
         self.differences = differences
@@ -158,7 +187,8 @@ class Comparison:
                 return True
         return False
 
-    def make_clean(self, server):
+    @staticmethod
+    def make_clean(server):
         """Empties the server; starts it anew where a case before has left it stopped, locked or paused."""
         try:
             if server.is_running() and not server.call("FLUSHALL").is_error:
@@ -179,16 +209,21 @@ class Comparison:
 
     def run(self, case, protocol):
         """A list of mismatches, as text."""
-        for server in (self.server, self.reference):
+        recorded = None if self.reference else recorded_replies(case, protocol)
+        if not self.reference and not recorded:
+            return [outdated(case.file)]
+        for server in filter(None, (self.server, self.reference)):
             self.make_clean(server)
-        case.values = time_values()
-        sides = [Side(self.server, protocol, case), Side(self.reference, protocol, case)]
+        case.values, start = time_values(), time.monotonic()
+        own = Side(self.server, protocol, case, self.other_nodes)
+        sides = [own, Replay(recorded, own) if recorded else Side(self.reference, protocol, case)]
         mismatches = []
         try:
             for step in case.steps:
                 ours, reference = (side.reply(step) for side in sides)
                 self.compared += 1
-                if equal(ours, reference, step.normalisers) or self.declared(step.text, ours, reference):
+                elapsed_s = time.monotonic() - start if recorded else 0
+                if equal(ours, reference, step.normalisers, elapsed_s) or self.declared(step.text, ours, reference):
                     continue
                 mismatches.append(
                     "RESP%d %s.cases:%d %s\n    got      %s\n    expected %s"

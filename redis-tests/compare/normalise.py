@@ -1,19 +1,27 @@
 """What `@name` before a command means: how two replies are compared where Redis itself is not deterministic.
 
-@nearN       integers (anywhere in the reply, also in bulk strings) may differ by N
+@nearN       integers (anywhere in the reply, also in bulk strings) may differ by N. Against a recording, the time
+             that the case has taken is added: in seconds if N is below 10, and otherwise in milliseconds
 @unordered   the order of an array's elements does not count
 @deep        neither does the order in any array, set or map within it
 @pairs       a map, or a flat array of pairs: the order of the pairs does not count
+@older       a list of command names: those that came after Redis 7.0 do not count, nor does the order
 @type        only the type of the reply is compared
 @shape       the types, recursively, and the number of elements
 @digits      every run of digits in a string counts as one
-@client      lines of CLIENT LIST: what is measured or numbered does not count, fields and states do
+@version     a version such as 7.0.15 in a string does not count
+@client      lines of CLIENT LIST: what is measured or numbered does not count, the fields of Redis 7.0 do
+@names       lines of CLIENT LIST: only the clients' names count
 @slowlog     entries of SLOWLOG GET: numbers, times and addresses do not count
+@stream7     XINFO: without the fields that Redis 7.0 lacks, and without `lag` and `entries-read`, which it miscounts
 @latency     LATENCY HISTOGRAM: the buckets do not count
+
+A recording holds normalised replies, so a normaliser must leave its own result unchanged.
 """
 
 import re
 
+from compare.recording import newer_commands
 from testbed.resp import Reply, show
 
 
@@ -25,6 +33,13 @@ def unordered(reply):
     if not isinstance(reply.value, list) or reply.kind == "%":
         return reply
     return Reply(reply.kind, ordered_by_text(reply.value))
+
+
+def older(reply):
+    if not isinstance(reply.value, list):
+        return reply
+    new = {row.name.encode() for row in newer_commands().values() if row.is_new}
+    return unordered(Reply(reply.kind, [item for item in reply.value if item.value not in new]))
 
 
 def deep(reply):
@@ -53,12 +68,20 @@ def shape(reply):
     return Reply(reply.kind, [shape(item) for item in reply.value])
 
 
-def digits(reply):
+def substitute(reply, pattern, replacement):
     if isinstance(reply.value, list):
-        return Reply(reply.kind, [digits(item) for item in reply.value])
+        return Reply(reply.kind, [substitute(item, pattern, replacement) for item in reply.value])
     if isinstance(reply.value, bytes):
-        return Reply(reply.kind, re.sub(rb"\d+", b"N", reply.value))
+        return Reply(reply.kind, re.sub(pattern, replacement, reply.value))
     return reply
+
+
+def digits(reply):
+    return substitute(reply, rb"\d+", b"N")
+
+
+def version(reply):
+    return substitute(reply, rb"\d+\.\d+\.\d+", b"VERSION")
 
 
 MEASURED = (
@@ -71,10 +94,16 @@ def client(reply):
         return Reply(reply.kind, [client(item) for item in reply.value])
     if not isinstance(reply.value, bytes):
         return reply
-    text = reply.value.decode()
+    text = re.sub(r" lib-name=.*", "", reply.value.decode())
     for field in MEASURED:
         text = re.sub(r"\b(?<!-)%s=\S*" % field, field + "=…", text)
     return Reply(reply.kind, text.encode())
+
+
+def names(reply):
+    if reply.is_error or not isinstance(reply.value, bytes):
+        return reply
+    return Reply(reply.kind, b" ".join(re.findall(rb"(?<!-)name=\S*", reply.value)))
 
 
 def slowlog(reply):
@@ -97,14 +126,29 @@ def latency(reply):
     return Reply(reply.kind, commands)
 
 
+NOT_IN_REDIS_7_0 = set(b"""inactive active-time nacked-count idmp-duration idmp-maxsize pids-tracked iids-tracked
+    iids-added iids-duplicates lag entries-read""".split())
+
+
+def stream_7_0(reply):
+    if not isinstance(reply.value, list):
+        return reply
+    names = {i for i, item in enumerate(reply.value) if item.kind == "$" and item.value in NOT_IN_REDIS_7_0}
+    return Reply(reply.kind, [stream_7_0(item) for i, item in enumerate(reply.value) if i - i % 2 not in names])
+
+
 FUNCTIONS = {
+    "stream7": stream_7_0,
     "unordered": unordered,
+    "older": older,
     "deep": deep,
     "pairs": pairs,
     "type": type_only,
     "shape": shape,
     "digits": digits,
+    "version": version,
     "client": client,
+    "names": names,
     "slowlog": slowlog,
     "latency": latency,
 }
@@ -128,18 +172,24 @@ def near(left, right, tolerance):
     numbers = as_number(left), as_number(right)
     if None in numbers:
         return left == right
-    # A sign is never a matter of tolerance: −1 and −2 mean something of their own.
-    return (numbers[0] < 0) == (numbers[1] < 0) and abs(numbers[0] - numbers[1]) <= tolerance
+    # −1 and −2 mean something of their own.
+    return abs(numbers[0] - numbers[1]) <= (tolerance if min(numbers) >= 0 else 0)
 
 
-def equal(left, right, names):
+def normalised(reply, names):
+    for name in names:
+        if not name.startswith("near"):
+            reply = FUNCTIONS[name](reply)
+    return reply
+
+
+def equal(left, right, names, elapsed_s=0.0):
     """True when two replies are the same under these normalisers; byte for byte when there are none."""
-    if not names:
+    if not names and left.raw and right.raw:
         return left.raw == right.raw
-    tolerance = None
+    left, right = normalised(left, names), normalised(right, names)
     for name in names:
         if name.startswith("near"):
-            tolerance = int(name[len("near") :])
-        else:
-            left, right = FUNCTIONS[name](left), FUNCTIONS[name](right)
-    return left == right if tolerance is None else near(left, right, tolerance)
+            tolerance = int(name.removeprefix("near"))
+            return near(left, right, tolerance + int(elapsed_s * (1 if tolerance < 10 else 1000)))
+    return left == right

@@ -60,7 +60,7 @@ async function session(RESP) {
 
   await step(named('replies with structure'), async () => {
     assert.equal((await client.configGet('maxclients')).maxclients, '10000');
-    assert.match(await client.info('server'), /redis_version:7\.0\.15/);
+    assert.match(await client.info('server'), /redis_version:7\.4\.0/);
     assert.equal((await client.commandInfo(['get']))[0].arity, 2);
     assert.ok((await client.clientList()).length >= 1);
   });

@@ -1,11 +1,14 @@
-"""Unmodified job queues and a lock library on three nodes, before and after a leader is killed."""
+"""Unmodified job queues and a lock library on three nodes, across a failover and across splits."""
 
+import itertools
 import os
+import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
 from testbed.cluster import CALM
 from testbed.harness import info
+from testbed.resharding import begin, slots_by_shard, transfer
 
 from suites.clients import NODE, install_node_packages
 from suites.cluster_conflicts import wait_until_upgraded
@@ -51,3 +54,24 @@ def test_jobs_run_on_four_shards_across_a_failover(context):
 def test_jobs_run_on_one_shard_across_a_failover(context):
     context.require_deep()
     run_across_a_failover(context, 1)
+
+
+def test_a_celery_worker_processes_every_job_through_a_split_and_a_merge(context):
+    cluster = context.cluster(directives=CALM)
+    node = cluster.others(cluster.settle())[0]
+    command = [sys.executable, os.path.join(PROGRAMS, "celery_queue.py"), "redis://%s:%d" % (node.host, node.port)]
+    numbers = itertools.count()
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as worker:
+
+        def run_some_jobs():
+            jobs = list(itertools.islice(numbers, 5))
+            print(*jobs, file=worker.stdin, flush=True)
+            assert worker.stdout.readline().split() == [str(2 * job) for job in jobs]
+
+        run_some_jobs()
+        for change in (("SPLIT", 0, "AT", 1), ("MERGE", 0, 1)):
+            begin(node, *change)
+            while transfer(node):
+                run_some_jobs()
+        run_some_jobs()
+    assert worker.returncode == 0 and list(slots_by_shard(node)) == [0]

@@ -1,6 +1,7 @@
 """Large pops, LREM, SORT, geo searches, random draws, DUMP and RESTORE work in slices, and reply as Redis does."""
 
 import collections
+import math
 
 from testbed.backup_tools import PATIENCE_S, assert_same, dump, run_all
 from testbed.bulk_writes import KINDS, add, in_progress, set_applying, wait_for_in_progress
@@ -72,6 +73,17 @@ def test_they_are_bulk_writes(context):
     server.crash()
     sizes = [("LLEN", "a"), ("LLEN", "b"), ("ZCARD", "c"), ("SCARD", "d"), ("LLEN", "e"), ("ZCARD", "f")]
     assert run_all(server, sizes) == [50, 100, 50, 50, 200, 200]
+
+
+def test_a_polygon_with_many_edges_is_searched_in_slices(context):
+    server = sliced_server(context)
+    angles = [n * math.tau / 1000 for n in range(1000)]
+    area = ("BYPOLYGON", 1000, *(x for angle in angles for x in (10 + math.cos(angle), 50 + math.sin(angle))))
+    search = ("GEOSEARCH", "geo", *area, "WITHDIST")
+    run_all(server, [places(context.random, 400)])
+    [at_once] = run_all(server, [("MULTI",), search, ("EXEC",)])[-1]
+    assert 250 < len(at_once) < 380
+    assert run_all(server, [search, ("GEOSEARCHSTORE", "found", "geo", *area)]) == [at_once, len(at_once)]
 
 
 def test_random_draws(context):

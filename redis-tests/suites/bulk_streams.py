@@ -24,6 +24,8 @@ LARGE_CHANGES = [
     ("XREADGROUP", "GROUP", "g", "new", "STREAMS", KEY, ">"),
     ("XREADGROUP", "GROUP", "g", "a", "COUNT", 35, "STREAMS", KEY, 0),
     ("XAUTOCLAIM", KEY, "g", "b", 0, 3, "COUNT", 37),
+    ("XTRIM", KEY, "MAXLEN", 30, "DELREF"),
+    ("XREADGROUP", "GROUP", "g", "new", "CLAIM", 0, "COUNT", 70, "STREAMS", KEY, ">"),
 ]
 
 
@@ -47,6 +49,14 @@ def without_times(value):
     if isinstance(value, list):
         return [without_times(item) for item in value]
     return "time" if isinstance(value, int) and 1 << 40 < value < 1 << 41 else value
+
+
+def without_idle_times(value):
+    """Of the entries that CLAIM returns."""
+    if not isinstance(value, list):
+        return value
+    is_claimed = len(value) == 4 and isinstance(value[2], int)
+    return value[:2] + value[3:] if is_claimed else [without_idle_times(item) for item in value]
 
 
 def state(client, key):
@@ -74,7 +84,7 @@ def test_changes_are_whole_after_a_crash_and_in_a_backup(context):
     set_applying(False, server)
     for n, change in enumerate(LARGE_CHANGES):
         bulk, *_, [record] = run_all(server, [on("b%d" % n, change), *in_one_record(on("r%d" % n, change))])
-        assert str(bulk) == str(record).replace("r%d" % n, "b%d" % n)
+        assert str(without_idle_times(bulk)) == str(without_idle_times(record)).replace("r%d" % n, "b%d" % n)
         assert in_progress(server) == n + 1, change
         assert error_word(server.call(*strong(1, "XLEN", "b%d" % n))) == "TRYAGAIN"
     with tempfile.TemporaryDirectory() as store:

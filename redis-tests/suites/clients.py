@@ -75,7 +75,7 @@ def test_redis_cli_session_on_standard_input(context):
     server = empty_server()
     lines = b'SET k "two words"\nGET k\nMULTI\nINCR n\nINCR n\nEXEC\nSELECT 2\nDBSIZE\nHELLO 3\nGET missing\n'
     out = cli(server, stdin=lines)
-    wanted = "OK\ntwo words\nOK\nQUEUED\nQUEUED\n1\n2\nOK\n0\nserver redis\nversion 7.0.15\nproto 3\n"
+    wanted = "OK\ntwo words\nOK\nQUEUED\nQUEUED\n1\n2\nOK\n0\nserver redis\nversion 7.4.0\nproto 3\n"
     assert out.startswith(wanted), repr(out)
 
 
@@ -304,7 +304,7 @@ def test_redis_py(context):
     assert client.expire("b", 5) and client.persist("b") and client.rename("b", "d")
     assert client.type("d") == b"string" and client.exists("d", "missing") == 1
     assert client.object("encoding", "d") == b"int" and client.touch("d") == 1
-    assert client.info()["redis_version"] == "7.0.15" and client.info("keyspace")["db0"]["keys"] == client.dbsize()
+    assert client.info()["redis_version"] == "7.4.0" and client.info("keyspace")["db0"]["keys"] == client.dbsize()
     assert client.config_get("max*s")["maxclients"] == "10000" and client.config_set("timeout", 0)
     assert client.client_list()[0]["name"] in ("", "redis-py-test") and client.client_id() > 0
     assert client.time()[0] > 1600000000 and client.slowlog_len() >= 0 and client.lastsave()

@@ -10,12 +10,11 @@ import time
 
 from testbed.cluster import APPLIED, CALM, REFUSED, UNKNOWN, error_word, local, outcome, strong, wait_until_right
 from testbed.cluster_load import Book, Readers, fill
-from compare.cases import all_cases, read_differences
+from compare.cases import DIRECTIVES, all_cases, read_differences
 from compare.engine import Comparison
 from testbed.harness import command_names, info, wait_for
 from testbed.resp import encode, show
 
-from suites.compare import DIRECTIVES
 
 # What is about keys, not about one process.
 KEYSPACE_CASES = """

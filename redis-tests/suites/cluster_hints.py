@@ -89,8 +89,13 @@ def test_blind_writes_need_no_home_replica(context):
     expect(writer, "CONSISTENCY EVENTUAL TIMEOUT %d GET text" % NEVER, "-CLUSTERDOWN")
     with writer.connect() as client:
         expect(client, "CONSISTENCY EVENTUAL", b"OK")
-        for line in ("SET text x NX", "SET text x GET", "DEL text", "LPOP list", "ZADD z CH GT 1 a", "APPEND text x"):
+        for line in ("SET text x NX", "SET text x GET", "DEL text", "LPOP list", "ZADD z CH GT 1 a", "APPEND text x",
+                     "SET text x IFNE a", "DELEX text", "MSETEX 1 text x NX", "INCREX counter UBOUND 9",
+                     "SET text x PXAT 1", "MSETEX 1 text x EXAT 1", "INCREX counter PXAT 1",
+                     "HSETEX hash PXAT 1 FIELDS 1 f x"):
             expect(client, line, "-CLUSTERDOWN")
+        expect(client, "MSETEX 1 text earlier EX 1000", 1)
+        assert not client.call("INCREX", "counter", "BYINT", 0).is_error
         for line in ("SET text new", "INCR counter", "INCRBY counter 2", "SADD set a", "RPUSH list a", "RPUSH list b"):
             assert not client.call(*line.split()).is_error, line
         assert transaction(client, ["HSET hash f v", "ZADD z 1 a"]).plain() == [1, 1]

@@ -8,6 +8,7 @@ import threading
 
 from testbed.cluster import APPLIED, CALM, DEADLINE_S, error_word, local, outcome
 from testbed.cluster_load import Book, fill
+from testbed.elastic_cluster import ElasticCluster, fields
 from testbed.harness import wait_for
 from testbed.resp import show
 from suites.cluster_rebuild import info
@@ -23,8 +24,7 @@ def repair(node, *arguments):
 
 def report_of(reply):
     assert not reply.is_error, show(reply)
-    fields = reply.plain()
-    return {name.decode(): value for name, value in zip(fields[::2], fields[1::2])}
+    return fields(reply.plain())
 
 
 def wait_until_equal(cluster, node):
@@ -140,6 +140,21 @@ def test_the_majority_wins_in_each_bucket(context):
     report = repair(followers[0])
     assert (report["differing-buckets"], report["repaired-keys"]) == (3, 3), report
     expect_everywhere(cluster, "k0", "k1", "k2")
+
+
+def test_a_replica_that_does_not_vote_is_repaired_and_decides_between_two_voters(context):
+    policy = ("replicas east 2 west 1", "voter-dcs east")
+    cluster = ElasticCluster(context, DIRECTIVES).found(["east/a", "east/b", "west/a"], *policy, shards=1)
+    assert sorted(cluster.settle()[0]["voters"]) == ["n1", "n2"]
+    cluster.insist("n1", "CONSISTENCY", "STRONG", "W", "ALL", "SET", "k", "v")
+    for name in ("n3", "n1", "n2"):
+        wait_for(lambda: fields(cluster.insist("n1", "CAPSTAN", "REPAIR"))["compared-replicas"] == 3,
+                 "all replicas are compared", DEADLINE_S)
+        diverge(cluster[name], "k")
+        report = fields(cluster.insist("n3", "CAPSTAN", "REPAIR"))
+        assert (report["compared-replicas"], report["unresolved-buckets"]) == (3, 0), report
+        assert info(cluster[name], "anti_entropy_repaired_keys") == 1
+        assert [cluster.insist(each, *local("GET", "k")) for each in cluster.members] == ["v"] * 3
 
 
 def check_background_repair_under_load(context, nodes):

@@ -72,7 +72,7 @@ def compare(node, reference):
                 assert got[0] == got[1], got
             assert equal(*[each.call("COMMAND", "INFO", "sentinel|failover") for each in (ours, theirs)], ["deep"])
             assert equal(ours.call("SENTINEL", "HELP"), theirs.call("SENTINEL", "HELP"), ["type"])
-            hellos = [{**fields(each.call("HELLO").plain()), "id": 0} for each in (ours, theirs)]
+            hellos = [{**fields(each.call("HELLO").plain()), "id": 0, "version": 0} for each in (ours, theirs)]
             assert hellos[0] == hellos[1]
             lines_of_note = re.compile(rb"(?m)^(?:# |redis_mode|sentinel_).*")
             titles = [lines_of_note.findall(each.call("INFO").value) for each in (ours, theirs)]
@@ -115,7 +115,7 @@ def test_server_commands_through_a_follower(context):
     for protocol, follower in zip((2, 3), cluster.others(leader)):
         with follower.connect(protocol) as ours, context.reference_server().connect(protocol) as theirs:
             for line in lines:
-                assert ours.call(*line.split()).raw == theirs.call(*line.split()).raw, line
+                assert equal(ours.call(*line.split()), theirs.call(*line.split()), ["version"]), line
             wait_for(lambda: info(ours, "persistence")["aof_rewrites"] == "1", "the rewrite ends", DEADLINE_S)
 
 

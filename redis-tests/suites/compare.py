@@ -1,15 +1,14 @@
 """Replies compared with a real redis-server, side by side, byte for byte, in RESP2 and RESP3."""
 
 import re
+import subprocess
 
-from compare.cases import all_cases, read_differences
+from compare.cases import DIRECTIVES, ENVIRONMENT, SOURCES, all_cases, read_differences, recorded_cases
 from compare.engine import Comparison, Side, display
 from compare.normalise import deep, equal
-from testbed.harness import Skip, command_names, info, wait_for
+from compare.recording import newer_commands, recorded_commands
+from testbed.harness import Skip, command_names, info, is_redis, wait_for
 from testbed.resp import encode, show
-
-# The limit of a value is ours by default; redis-server gets the same, so that errors at the limit agree.
-DIRECTIVES = {"enable-debug-command": "yes", "slowlog-log-slower-than": "-1", "proto-max-bulk-len": "64mb"}
 
 # Commands whose tests are not in the *.cases files, with the suite that has them.
 COVERED_ELSEWHERE = {
@@ -23,6 +22,7 @@ COVERED_ELSEWHERE = {
     "rdb.read": "migration",
     "rdb.scan": "migration",
     "rdb.consumer": "migration",
+    "rdb.stream": "streams_newer",
     **dict.fromkeys(("rdb.check", "rdb.import", "rdb.imports"), "migration_failures"),
     "rdb.usage": "migration_memory",
     "restore-asking": "migration_follow",
@@ -42,6 +42,9 @@ COVERED_ELSEWHERE = {
     "capstan|move": "cluster_membership",
     "capstan|moves": "cluster_membership",
     "capstan|rebalance": "cluster_membership",
+    "capstan|split": "resharding",
+    "capstan|merge": "resharding",
+    "capstan|cancel": "resharding",
     "capstan|hints": "cluster_hints",
     "capstan|repair": "cluster_repair",
     "capstan|scrub": "damage",
@@ -69,9 +72,8 @@ def setup(context):
 
 
 def start_servers(context, own_directives):
-    collation = {"LC_ALL": "C"}  # the order of SORT … ALPHA
-    server = context.server({**DIRECTIVES, **own_directives}, environment=collation)
-    reference = context.reference_server(DIRECTIVES, environment=collation)
+    server = context.server({**DIRECTIVES, **own_directives}, environment=ENVIRONMENT)
+    reference = context.reference_server(DIRECTIVES, environment=ENVIRONMENT)
     shared["differences"] = read_differences()
     shared["comparison"] = Comparison(server, reference, shared["differences"])
     with server.connect() as client, reference.connect() as reference_client:
@@ -111,7 +113,7 @@ def both():
 
 def covered_by_cases():
     names = set()
-    for case in all_cases():
+    for case in all_cases() + recorded_cases():
         if missing_for(case):
             continue
         for step in case.steps:
@@ -146,6 +148,11 @@ def common_names():
     return sorted(shared["commands"] & shared["reference_commands"])
 
 
+def newer_names():
+    """Our commands that came after Redis 7.0."""
+    return sorted(shared["commands"] & newer_commands().keys() - shared["reference_commands"])
+
+
 def command_info(server, names):
     with server.connect() as client:
         return [reply.plain() for reply in client.call("COMMAND", "INFO", *names).value]
@@ -153,7 +160,7 @@ def command_info(server, names):
 
 def test_wrong_arity_of_every_command(context):
     server, reference = both()
-    lines = [line for entry in command_info(reference, common_names()) for line in arity_mistakes(entry)]
+    lines = [line for entry in command_info(server, common_names()) for line in arity_mistakes(entry)]
     lines += [[word.upper() for word in line] for line in lines] + [[word.title() for word in line] for line in lines]
     differing = []
     for line in lines:
@@ -167,6 +174,8 @@ def test_wrong_arity_of_every_command(context):
 ASPECTS = ("name", "arity", "flags", "first key", "last key", "step", "ACL categories", "tips", "key specifications")
 # What we add to Redis' commands, and so must say of them.
 ADDED_FLAGS = {b"movablekeys"}
+# Replies that Capstan has released, and that differ from those of the newer servers.
+RELEASED_ASPECTS = {"waitaof": ("flags", "ACL categories"), "client|setinfo": ("tips",)}
 
 
 def aspects(entry):
@@ -186,18 +195,20 @@ def aspects(entry):
 
 def test_command_info_of_every_command(context):
     server, reference = both()
-    names = common_names()
-    with server.connect() as ours, reference.connect() as theirs:
-        replies = zip(names, ours.call("COMMAND", "INFO", *names).value, theirs.call("COMMAND", "INFO", *names).value)
+    names = common_names() + newer_names()
+    entries = reference.call("COMMAND", "INFO", *common_names()).value
+    entries += [newer_commands()[name].info for name in newer_names()]
     differing = []
-    for name, got, expected in replies:
+    for name, got, expected in zip(names, server.call("COMMAND", "INFO", *names).value, entries):
         if got.value is None:
             differing.append(name + ": in COMMAND LIST, not in COMMAND INFO")
             continue
+        if name in newer_commands() and got.value[1] == newer_commands()[name].info.value[1]:
+            expected.value[1] = got.value[1]  # a newer option has changed the arity
         for aspect, left, right in zip(ASPECTS, aspects(got), aspects(expected)):
-            if left != right:
+            if left != right and aspect not in RELEASED_ASPECTS.get(name, ()):
                 differing.append("%s: %s\n    got      %s\n    expected %s" % (name, aspect, left, right))
-        assert len(got.value) == len(expected.value) == 10, name
+        assert len(got.value) == 10, name
     assert not differing, "%d differences\n%s" % (len(differing), "\n".join(differing[:60]))
 
 
@@ -215,21 +226,44 @@ def test_command_answers_agree(context):
     )
 
 
+def command_docs(client, name):
+    fields = client.call("COMMAND", "DOCS", name).plain()[1]
+    return {key.decode(): value.decode() for key, value in zip(fields[::2], fields[1::2]) if isinstance(value, bytes)}
+
+
 def test_command_docs(context):
     server, reference = both()
     differing = []
     with server.connect() as ours, reference.connect() as theirs:
-        for name in common_names():
-            got, expected = (
-                dict(zip([k.value for k in entry.value[::2]], entry.value[1::2]))
-                for entry in (c.call("COMMAND", "DOCS", name).value[1] for c in (ours, theirs))
-            )
-            if not got.get(b"summary") or not got[b"summary"].value:
+        expectations = {name: command_docs(theirs, name) for name in common_names()}
+        expectations.update({name: vars(newer_commands()[name]) for name in newer_names()})
+        for name, expected in expectations.items():
+            got = command_docs(ours, name)
+            if not got.get("summary"):
                 differing.append(name + ": no summary")
-            for field in (b"since", b"group"):
-                if field not in got or got[field].value != expected[field].value:
+            for field in ("since", "group"):
+                if got.get(field) != expected[field]:
                     differing.append("%s: %s is %s, not %s" % (name, field, got.get(field), expected[field]))
     assert not differing, "\n".join(differing[:60])
+
+
+def table_under(page, heading):
+    """The cells of the first table below a heading, without its head."""
+    rows = re.search(r"# %s\n.*?---\|\n(.*?)\n\n" % heading, page, re.DOTALL)[1]
+    return [[cell.strip() for cell in row.split("|")[1:-1]] for row in rows.splitlines()]
+
+
+def test_the_manual_lists_all_missing_commands(context):
+    context.require_capstan()
+    page = subprocess.run([context.program, "--print-compatibility"], capture_output=True, text=True, check=True).stdout
+    rows = [row for row in table_under(page, "Missing commands") if row[0] != "sentinel"]
+    for column, (source, release) in enumerate(SOURCES.items(), 2):
+        theirs = shared["reference_commands"] | recorded_commands(source).keys()
+        cells = filter(None, [row[each] for row in rows for each in (1, column)])
+        listed = {name.lower().replace(" ", "|") for cell in cells for name in cell.split(", ")}
+        assert listed == theirs - shared["commands"], (release, listed ^ (theirs - shared["commands"]))
+        whole = {name for name in theirs if "|" not in name}
+        assert "%d of the %d commands of %s" % (len(whole & shared["commands"]), len(whole), release) in page
 
 
 # -- replies whose content is not deterministic ----------------------------------------------------------------------
@@ -260,7 +294,7 @@ def test_info_has_the_fields_that_tools_read(context):
                 title = client.call("INFO", section).value.decode().split("\r\n")[0]
                 assert title.lower() == "# " + section, title
             assert not absent, "INFO lacks " + ", ".join(absent)
-            assert info(client, "server")["redis_version"] == "7.0.15"
+            assert info(client, "server")["redis_version"] == ("7.0.15" if is_redis(server.program) else "7.4.0")
             assert info(client, "replication")["role"] == "master"
             everything = info(client, "all")
             assert all(f in everything for fields in INFO_FIELDS.values() for f in fields.split())

@@ -5,7 +5,7 @@ from compare.cases import all_cases
 from suites import compare
 
 # The files with commands on several keys. The others run with --deep.
-SPANNING = ("blocking", "functions", "scripts", "sort", "transactions")
+SPANNING = ("blocking", "functions", "scripts", "sort", "swapdb", "transactions")
 KEYS_IN_ONE_COMMAND = {
     *b"bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin copy georadius georadiusbymember".split(),
     *b"geosearchstore lcs lmove lmpop msetnx pfcount pfmerge rename renamenx rpoplpush sdiff sdiffstore sinter".split(),

@@ -220,6 +220,12 @@ def test_trailing_words_on_commands_of_fixed_arity(context):
             expect(client, ":-1", "TTL", "k", *tail)
             expect(client, "$50", "GETSET", "k", "x", *tail)
             expect(client, "$x", "GETDEL", "k", *tail)
+            client.call("ZADD", "z", 1, "m")
+            expect(client, ":0", "ZRANK", "z", "m", *tail)
+            assert client.call("ZREVRANK", "z", "m", "WITHSCORE", *tail).plain() == [0, b"1"]
+            assert client.call("INCREX", "k", "UBOUND", 1, *tail).plain() == [1, 1]
+            expect(client, ":0", "DELEX", "k", "IFNE", "1", *tail)
+            expect(client, ":1", "DELEX", "k", *tail)
     expect(client, "+OK", "SET", "k", "v", "EX", "100", "consistency", "local")
     expect_ttl(client)
 

@@ -39,6 +39,8 @@ class SetGenerator(Generator):
                 break
         if self.random.randrange(20) == 0 and words[0] not in RANDOM and LEX not in words:
             self.spoil(words)
+        if words[0] in ("ZRANK", "ZREVRANK"):
+            del words[3:]  # Redis 7.0 has no options here; compare_newer covers them
         return words
 
     def key(self):

@@ -5,6 +5,7 @@ import functools
 from testbed.cluster import CALM, error_word, local
 from testbed.harness import info, wait_for
 from testbed.released_data import directives
+from testbed.resharding import merge, split
 from suites.cluster_rebuild import lose_disk, votes
 from suites.released_data import unpack, wait_until_holds
 
@@ -155,6 +156,20 @@ def test_old_data_needs_confirmation(context):
     server.start()
     server.restart()
     assert field(server, "maxmemory_unconfirmed_shards") == 2 and "maxmemory-evict-old-data" in server.log()
+    wait_until_holds([server], "STRONG", expected)
+    server.call("CONFIG", "SET", "maxmemory-evict-old-data", "yes")
+    wait_for(lambda: server.call("DBSIZE").value == 0, "all keys are evicted", 60)
+
+
+def test_old_data_needs_confirmation_in_new_shards(context):
+    context.require_capstan()
+    server = context.server({**directives(2), "maxmemory": 1, "maxmemory-policy": "allkeys-lru"}, start=False)
+    expected = unpack("b7cfa69", "one_node_killed", [server])
+    server.start()
+    merge(server, split(server, 1), 1)
+    split(server, 2)
+    server.crash()
+    wait_for(lambda: field(server, "maxmemory_unconfirmed_shards") == 3, "every shard waits for the confirmation", 60)
     wait_until_holds([server], "STRONG", expected)
     server.call("CONFIG", "SET", "maxmemory-evict-old-data", "yes")
     wait_for(lambda: server.call("DBSIZE").value == 0, "all keys are evicted", 60)

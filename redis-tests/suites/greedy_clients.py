@@ -58,7 +58,8 @@ def test_the_output_limit_holds_at_the_leader_and_through_a_follower(context):
 
 def test_values_beyond_the_limit_are_not_read_from_disk(context):
     context.require_capstan()
-    server = context.server({**LIMIT, "cache-memory": "8mb"})
+    # The scrub after a start maps the whole file, which would count towards the peak.
+    server = context.server({**LIMIT, "cache-memory": "8mb", "scrub-rate": "0"})
     keys = range(120)
     for key in keys:
         server.call("SET", key, VALUE)

@@ -264,9 +264,9 @@ def test_opcodes_and_types_of_newer_versions(context):
     expiry, server = b"\xfc" + FAR_MS.to_bytes(8, "little"), shared["server"]
     assert imported(context, rdb_file(expiry + optional + rdb_key("a", 1), header=b"REDIS0013"))["ok"]
     assert contents(server) == {(0, b"a"): (FAR_MS, b"1")}
-    data = rdb_file(required + rdb_key("a", 1), rdb_key("b", 2), b"\x16\1h\1\x09\1f\1v", header=b"REDIS0013")
+    data = rdb_file(required + rdb_key("a", 1), rdb_key("b", 2), header=b"REDIS0013")
     fields = imported(context, data, "--skip-unsupported")
-    assert kinds(fields) == {"key metadata of modules": ["a"], "TTLs of hash fields": ["h"]} and fields["imported"] == 3
+    assert kinds(fields) == {"key metadata of modules": ["a"]} and fields["imported"] == 2
     migration = b"\xf3" + rdb_string("j" * 40) + b"\2\0\5\x7c\x87\x7c\x87"  # slot 15495 has the key a
     assert imported(context, rdb_file(migration, rdb_key("b", 2), header=b"VALKEY080"))["imported"] == 1
     data = rdb_file(migration, rdb_key("a", 1), rdb_key("b", 2), header=b"VALKEY080")
@@ -337,9 +337,14 @@ def check_newer_content(context, server, other):
         VADD vectors VALUES 1 1 e; ARSET array 3 a 12 1.5 a-longer-string; ARINSERT inserted a;
         XADD once IDMP p i * f v; XNACK events g FAIL IDS 1 2-1""" % ("v" * 100)
     accepted = [words for words in map(str.split, lines.split(";")) if not other.call(*words).is_error]
+    lost = {words[1] for words in accepted} & {"vectors", "array", "inserted"}
     rows = succeeds(context, server, "import", save(other), "--replace", "--skip-unsupported")["unsupported"]
-    assert {key for row in rows for key in row["first-keys"]} == {words[1] for words in accepted[2:]}, rows
-    assert server.call("HGET", "h", "f").value == b"v"
+    assert {key for row in rows for key in row["first-keys"]} == lost, rows
+    for key in {words[1] for words in accepted} - lost:
+        assert value_of(server, key) == value_of(other, key), key
+    if other.call("EXISTS", "once").value:
+        retry = "XADD once IDMP p i * f v".split()
+        assert server.call(*retry).raw == other.call(*retry).raw
     live = succeeds(context, server, "import", "--from", address(other), "--replace", "--skip-unsupported")
     assert [row["count"] for row in live["unsupported"]] == [row["count"] for row in rows]
 

@@ -148,7 +148,7 @@ def test_valkey_functions(context):
     assert run_import(context, server, path, "--replace")["libraries"] == 1
     assert server.call("FCALL", "put", 1, "k").value == b"OK" and server.call("GET", "k").value == b"capstan"
     script = "return {tostring(server == redis), server.VALKEY_VERSION, server.VALKEY_VERSION_NUM}"
-    assert server.call("EVAL", script, 0).plain() == [b"true", b"7.0.15", 0x07000F]
+    assert server.call("EVAL", script, 0).plain() == [b"true", b"7.4.0", 0x070400]
     assert server.call("EVAL", "server.call = nil", 0).is_error
     assert server.call("EVAL", "local server = 1 return server", 0).value == 1
 

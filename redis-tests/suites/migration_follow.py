@@ -2,8 +2,8 @@
 
 from testbed.cluster import CALM
 from testbed.harness import free_port, info, wait_for
-from testbed.import_tools import (DEADLINE_S, SOURCE, FakeSource, following, other_servers, rdb_file, rdb_key,
-                                  with_trailer)
+from testbed.import_tools import (DEADLINE_S, SOURCE, FakeSource, TargetRelay, following, other_servers, rdb_file,
+                                  rdb_key, with_trailer)
 from testbed.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 from testbed.write_commands import (CLUSTER_ONLY, NEWER, REDIS_7, WHOLE_DATABASES, parsed, run_accepted,
                                     write_commands_of)
@@ -51,12 +51,11 @@ def follow_every_command(context, target, program):
     is_newer = "hexpire" in write_commands_of(source)
     with following(context, target, source, *["--skip-unsupported"] * is_newer) as importer:
         ran = run_accepted(source, parsed(WHOLE_DATABASES))
-        importer.wait_following(snapshots=2)
         ran |= run_accepted(source, parsed(REDIS_7 + ";" + NEWER, HOST=other.host, PORT=other.port, **values))
         report = importer.cut_over()
-        assert importer.log().count("Following") == 2, "another snapshot would hide mistakes"
-    lossy = source.call("KEYS", "lossy*").plain() if "xnack" in ran else []
-    assert set(lossy) <= {key.encode() for row in report["unsupported"] for key in row["first-keys"]}
+        assert importer.log().count("Following") == 1, "another snapshot would hide mistakes"
+    lossy = source.call("KEYS", "lossy*").plain() if "arset" in ran else []
+    assert set(lossy) == {key.encode() for row in report["unsupported"] for key in row["first-keys"]}
     for server in (source, target):
         server.call("DEL", "none", *lossy)
     expected, found = (replicated_contents(server, is_newer) for server in (source, target))
@@ -89,7 +88,8 @@ def test_every_write_command_of_other_versions(context):
     for program in other_servers(context):
         follow_every_command(context, shared["four"], program)
         report, ran, writes = follow_every_command(context, shared["one"], program)
-        context.note(f"{program}: {len(writes)} write commands; copies for {sorted(copied_for(report))}")
+        copies = {"p4", "c11"}  # for PFDEBUG and AGGREGATE COUNT
+        assert {key for row in report["copied"] for key in row["first-keys"] if "lossy" not in key} <= copies, report
         node = cluster_node(context, program)
         with following(context, shared["one"], node) as importer:
             ran |= run_accepted(node, parsed(CLUSTER_ONLY))
@@ -194,6 +194,23 @@ def test_a_refused_command_is_repaired(context):
     assert_holds(target, contents(source))
 
 
+class WithoutSwaps(TargetRelay):
+    def answer(self, server, command):
+        return b"-ERR not now\r\n" if command[0] == b"SWAPDB" else super().answer(server, command)
+
+
+def test_a_swap_that_cannot_be_followed_loads_a_snapshot(context):
+    source, target = context.reference_server({**SOURCE, "databases": 32}), shared["one"]
+    with WithoutSwaps(target) as relay:
+        for entry, lines in [(target, "MULTI; PFADD p 1; PFDEBUG TODENSE p; SWAPDB 0 1; EXEC"),
+                             (relay, "SWAPDB 1 2"), (target, "SWAPDB 2 20; SWAPDB 20 3")]:
+            with following(context, entry, source, "--skip-unsupported") as importer:
+                run_all(source, parsed(lines + "; INCR after"))
+                importer.wait_following(snapshots=2)
+                importer.cut_over()
+            assert_holds(target, contents(source))
+
+
 def test_commands_beyond_the_limits(context):
     source = context.reference_server({**SOURCE, "databases": 32})
     target = context.server({"proto-max-bulk-len": "1mb"})
@@ -224,6 +241,20 @@ def test_forms_of_redis_8_and_valkey_9(context):
                      (0, b"b"): (FAR_MS, b"4"), (0, b"c"): (-1, b"2")}
 
 
+def test_queue_commands_of_redis_8(context):
+    """As Redis 8.8 sends them: a duplicate of an idempotent XADD has `*` for its ID."""
+    target, entry = shared["four"], f"{FAR_MS}-0"
+    with FakeSource() as source, following(context, target, source) as importer:
+        source.send(f"""XADD s 1-1 f v; XADD s 2-1 f v; XADD s IDMP p expired 3-1 f v; XADD s IDMP p expired * f v;
+            XADD s IDMP p i {entry} f v; XADD s IDMP p i MAXLEN ~ 0 * f v; XGROUP CREATE s g 0;
+            XCLAIM s g a 0 1-1 2-1 3-1 TIME 5 RETRYCOUNT 1 FORCE JUSTID LASTID 3-1; XTRIM s MAXLEN = 3 DELREF;
+            XACKDEL s g IDS 1 2-1; XNACK s g FAIL IDS 1 3-1; SET k v; DELEX k""")
+        assert importer.cut_over()["copied"] == []
+    assert target.call("XADD", "s", "IDMP", "p", "i", "*", "f", "v").value == entry.encode()
+    assert target.call("XLEN", "s").value == 2 and target.call("EXISTS", "k").value == 0
+    assert [row[:2] for row in target.call("XPENDING", "s", "g", "-", "+", 9).plain()] == [[b"3-1", b""]]
+
+
 def test_a_copy_waits_for_its_position(context):
     target, later = shared["one"], "INCR n; COPY n m"
     with FakeSource() as source, following(context, target, source) as importer:
@@ -240,9 +271,6 @@ def test_a_copy_waits_for_its_position(context):
 def test_unsupported_writes_are_never_silent(context):
     target, module_value = shared["one"], with_trailer(b"\7\1\0")
     for line, kind, key, remains in [
-        (f"HPEXPIREAT h {FAR_MS} FIELDS 1 f", "TTLs of hash fields", "h", 1),
-        (f"HSETEX g PXAT {FAR_MS} FIELDS 1 f v", "TTLs of hash fields", "g", 1),
-        ("XADD s IDMP p i 1-1 f v", "idempotency records of XADD IDMP", "s", 1),
         ("JSON.SET j $ 1; JSON.SET j $ 2", "the module type AAAAAAAAA", "j", 0),
         ("FT.CREATE index", "the command FT.CREATE", None, 0),
     ]:

@@ -9,6 +9,7 @@ import time
 from testbed.data_files import inspect
 from testbed.directories import refused_start
 from testbed.harness import Skip, wait_for
+from testbed.resharding import split
 from suites.faults import give_fault, touch
 
 
@@ -79,6 +80,21 @@ def test_an_older_or_misplaced_data_file_stops_the_start(context):
     shutil.copy(current, first)
     shutil.copy(older, second)
     assert server.start().call("MGET", "a", "b").plain() == [b"2", b"2"]
+
+
+def test_a_misplaced_data_file_stops_the_start_after_a_split(context):
+    server = context.server()
+    assert server.call("MSET", "a", 1, "b", 2).value == b"OK"
+    split(server, 0, 8192)
+    assert server.terminate() == 0
+    files = [os.path.join(server.directory, "shards/%d/data.mdb" % shard) for shard in range(2)]
+    kept = os.path.join(server.root, "kept")
+    for shard in range(2):
+        shutil.copy(files[shard], kept)
+        shutil.copy(files[1 - shard], files[shard])
+        assert files[shard] + " holds the keys of shard %d" % (1 - shard) in refused_start(server)
+        shutil.copy(kept, files[shard])
+    assert server.start().call("MGET", "a", "b").plain() == [b"1", b"2"]
 
 
 def test_an_older_data_file_can_be_accepted(context):

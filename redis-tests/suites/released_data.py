@@ -14,6 +14,7 @@ from testbed.released_data import (
     write,
 )
 from testbed.released_server import FIRST
+from testbed.resharding import merge, split
 
 PREFIXES = ("strong:", "local:")
 
@@ -24,6 +25,9 @@ def tests(context):
             yield "%s_%s" % (release, scenario), functools.partial(opens_and_takes_writes, release, scenario)
         if not FIRST.startswith(release):
             yield release + "_backup", functools.partial(backup_is_restored, release)
+        for scenario in SCENARIOS:
+            if context.deep or (scenario == "one_node_killed" and not FIRST.startswith(release)):
+                yield "%s_%s_splits" % (release, scenario), functools.partial(splits_and_merges, release, scenario)
 
 
 def extract(release, name, staging):
@@ -109,3 +113,24 @@ def opens_and_takes_writes(release, scenario, context):
         node.kill()
     system.start()
     wait_until_holds(nodes, "LOCAL", expected)
+
+
+def splits_and_merges(release, scenario, context):
+    context.require_capstan()
+    count, shards, _ = SCENARIOS[scenario]
+    system = (context.cluster if count > 1 else context.server)(directives=directives(shards), start=False)
+    nodes = system.nodes if count > 1 else [system]
+    expected = unpack(release, scenario, nodes)
+    system.start()
+    new = split(nodes[0], shards - 1, others=nodes)
+    wait_until_holds(nodes, "LOCAL", expected)
+    for node in nodes:
+        node.kill()
+    system.start()
+    merge(nodes[0], new, shards - 1, nodes)
+    wait_until_holds(nodes, "LOCAL", expected)
+    if count > 1:
+        expect_siblings(nodes[0])
+    if not FIRST.startswith(release):
+        expect_stored_code(nodes[-1])
+    assert nodes[-1].call(*IDEMPOTENT_INCREMENT).value == 5, "a repeated request ID was executed again"

@@ -13,6 +13,7 @@ from testbed.elastic_cluster import ElasticCluster, MixedLoad
 from testbed.harness import info, wait_for
 from testbed.released_data import changes, creations, describe, differences, wait_until_equal, write, write_conflicts
 from testbed.released_server import FIRST, LAST, PROTOCOL_VERSIONS, needs_release, released_server
+from testbed.resharding import split
 from testbed.resp import Closed
 
 from suites.cluster_rebuild import lose_disk, votes
@@ -210,6 +211,21 @@ def test_new_commands_are_not_forwarded_to_a_released_leader(context):
 
 
 @needs_release(LAST)
+def test_ttls_of_fields_wait_for_the_last_node(context):
+    cluster = released_cluster(context, LAST, 1)
+    command = ("HSETEX", "h", "EX", 1000, "FIELDS", 1, "f", 1)
+    for node in cluster.nodes[:-1]:
+        upgrade(context, cluster, node)
+        cluster.settle()
+        for level in "STRONG", "LOCAL":
+            wait_for(lambda: b"upgraded to protocol version 3" in node.call("CONSISTENCY", level, *command).raw,
+                     "%s refuses at %s" % (node, level), DEADLINE_S)
+    upgrade(context, cluster, cluster.nodes[-1])
+    wait_for_version(cluster)
+    assert cluster.insist(cluster.nodes[0], *command).value == 1
+
+
+@needs_release(LAST)
 def test_transactions_across_shards_wait_for_the_last_node(context):
     cluster = released_cluster(context, LAST, 3)
     spanning = (["RENAME", "b", "a"], ["EVAL", "return redis.call('incr', 'c')", 1, "b"], ["BLPOP", "b", "c", 0.01])
@@ -224,6 +240,22 @@ def test_transactions_across_shards_wait_for_the_last_node(context):
     open_accounts(cluster.settle())
     with Bank(cluster.nodes, context.random.random()) as bank:
         bank.wait_for_progress()
+
+
+@needs_release(LAST)
+def test_a_split_waits_for_the_last_node(context):
+    cluster = released_cluster(context, LAST, 2)
+    write(cluster.nodes[0], "STRONG", creations("old:"))
+    expected = describe(cluster.nodes[0], "STRONG")
+    for done, node in enumerate(cluster.nodes):
+        for upgraded, command in itertools.product(cluster.nodes[:done], (("SPLIT", 0), ("MERGE", 0, 1))):
+            reply = upgraded.call("CAPSTAN", *command)
+            assert reply.is_error and b"finish the upgrade" in reply.value, reply
+        upgrade(context, cluster, node)
+    wait_for_version(cluster)
+    split(cluster.nodes[0], 0, others=cluster.nodes)
+    for node in cluster.nodes:
+        wait_until_right(lambda: differences(describe(node, "LOCAL"), expected), "%s has all keys" % node)
 
 
 def a_node_is_rolled_back_and_upgraded_again(release, context):

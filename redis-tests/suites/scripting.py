@@ -51,7 +51,7 @@ def test_manual(context):
 
 def test_globals_are_exactly_the_documented_ones(context):
     expected = """ARGV KEYS _G _VERSION assert bit cjson cmsgpack collectgarbage coroutine error gcinfo getmetatable
-        ipairs load loadstring math next pairs pcall rawequal rawget rawset redis select server setmetatable string
+        ipairs load loadstring math next os pairs pcall rawequal rawget rawset redis select server setmetatable string
         struct table tonumber tostring type unpack xpcall"""
     with limited() as client:
         names = client.call("EVAL", "local t = {} for name in pairs(_G) do t[#t + 1] = name end return t", 0).plain()
@@ -120,6 +120,14 @@ def test_time_limit(context):
         replies = client.pipeline([["MULTI"], ["SET", "a", 1], ["EVAL", WRITE_AND_LOOP, 0], ["SET", "b", 1], ["EXEC"]])
         assert re.match("EXECABORT .*time limit", error_of(replies[-1]))
         assert client.call("DBSIZE").value == 0
+
+
+def test_the_default_limit_of_a_script_that_cannot_pause(context):
+    with limited(time_ms="auto") as client:
+        assert client.call("CONFIG", "GET", "script-time-limit").plain()[1] == b"15000"
+        if context.deep:
+            assert "limit of 5000 ms" in error_of(client.call("FUNCTION", "LOAD", "#!lua name=a\nwhile true do end"))
+            assert "limit of 15000 ms" in error_of(client.call("EVAL", "while true do end", 0))
 
 
 GREEDY = [

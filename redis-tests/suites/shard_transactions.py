@@ -50,6 +50,13 @@ def kill_script(node, client):
     assert b"killed" in client.read().value
 
 
+def test_a_string_that_is_created_in_place_keeps_its_bytes(context):
+    with nodes(context)[0].connect() as client:
+        writes = [["SETRANGE", "a", 20, "x"], ["SETBIT", "b", 167, 1], ["BITFIELD", "c", "SET", "u8", "#20", 2]]
+        assert not transact(client, *writes, ["SET", "d", "y" * 21]).is_error
+        assert client.call("MGET", "a", "b", "c").plain() == [bytes(20) + last for last in (b"x", b"\1", b"\2")]
+
+
 def test_no_reader_sees_half_a_transfer(context):
     open_accounts(nodes(context)[0])
     with Bank(shared["cluster"].nodes, context.random.random()) as bank:
@@ -344,7 +351,7 @@ def test_the_long_scripts_of_applications_succeed_with_default_settings(context)
             client.call("MSET", *[word for number in ids for word in ("job:%d" % number, "x")])
             client.call("ZADD", "jobs", *[word for number in ids for word in (number, number)])
         terms = re.findall(rb"term=\d+", client.call("INFO", "raft").value)
-        assert client.call("EVAL", clean, 1, "jobs").value == jobs
+        assert (reply := client.call("EVAL", clean, 1, "jobs")).value == jobs, reply
         assert client.call("DBSIZE").value == 0
         filled = client.call("EVAL", "for i = 1, ARGV[1] do redis.call('sadd', KEYS[1], i) end", 1, "a", members)
         assert filled.is_null, filled.value

@@ -302,6 +302,7 @@ def test_malformed_steps_and_batches(context):
         (*stage, "x"), (*stage, batch(copy=0)), (*stage, batch(copy=1 << 63)), (*stage, batch(phase=4)),
         (*stage, batch(phase=3)), (*stage, batch(databases=1 << 20)), (*stage, batch(), b"\0\x15\0\1\0"),
         ("STANDBY", "a", "unknown", 0), ("STANDBY", "a", "hold", -1), ("STANDBY", "a", "promote", 0),
+        ("STANDBY", "a", "status", 0, "held-ttls"),
     ):
         assert error_word(server.call("CHANGEFEED", *command)) == "ERR", command
     assert error_word(server.call("CAPSTAN", "PROMOTE", "NOW")) == "ERR" and figure(server, "standby_copying") == 0

@@ -181,6 +181,18 @@ def wait_for_log(tool, text, times=1):
     tool.wait_for(lambda: tool.log().count(text) >= times, "the link logs: " + text)
 
 
+def test_the_promote_step_takes_two_flags(context):
+    node = context.server()
+    assert node.call("CAPSTAN", "DEMOTE").value == b"OK"
+    run_step(node, "fence", "a")
+    step = ("CHANGEFEED", "STANDBY", "a", "promote", 0)
+    assert error_word(node.call(*step, "unknown")) == "ERR" and figure(node, "standby") == 1
+    run_all(node, [(*step, "over-limit", "held-ttls")])
+    assert figure(node, "standby") == 0
+    found = problems(context, node)
+    assert "TTL" in found and "evict" in found, found
+
+
 def test_the_link_outlasts_refused_promotions(context):
     source, target = context.server({"shards": "2"}), context.server({"shards": "3"})
     run_all(source, [("SET", "held", 1, "PXAT", HELD_TIME_MS)])

@@ -1,12 +1,17 @@
 """Streams on one node and in a cluster. The comparison of single replies is in compare/streams.cases."""
 
+import concurrent.futures
+import threading
+
 import redis
 
+from testbed.backup_tools import run_all
 from testbed.cluster import CALM, DEADLINE_S, local
 from compare.cases import all_cases, read_differences
 from compare.engine import Comparison
 from testbed.harness import durable, info, wait_for
-from testbed.stream_generator import StreamGenerator, StreamPair
+from testbed.sample_data import as_map
+from testbed.stream_generator import HOUR_MS, OlderStreamPair, StreamGenerator
 
 from suites.cluster_blocking import block, expect
 from suites.cluster_rebuild import lose_disk
@@ -37,14 +42,25 @@ def leader_and_followers(context):
     return cluster, leader, *cluster.others(leader)
 
 
+def hand_over(leader, follower):
+    def handed_over():
+        leader.ask("CAPSTAN", "TRANSFER", 0, follower.name)
+        return follower.role() == "master"
+
+    wait_for(handed_over, "the leadership moves", DEADLINE_S, 0.05)
+
+
 def ids_of(entries):
     return [entry_id for entry_id, _ in entries]
 
 
 def compare_rounds(context, server, length, faults):
+    pair = OlderStreamPair(server, context.reference_server(), 2, {})
+    run_rounds(context, pair, StreamGenerator(context.random), length, faults)
+
+
+def run_rounds(context, pair, generator, length, faults):
     """redis-server is never restarted: its append-only file does not keep all details of a group."""
-    pair = StreamPair(server, context.reference_server(), 2, {})
-    generator = StreamGenerator(context.random)
     for fault in faults * (10 if context.deep else 1):
         for pair.protocol in (2, 3):
             pair.reconnect()
@@ -65,7 +81,7 @@ def test_random_sequences(context):
 
 
 def test_approximate_trimming_and_long_replies(context):
-    pair = StreamPair(context.server(), context.reference_server(), 2, {})
+    pair = OlderStreamPair(context.server(), context.reference_server(), 2, {})
     pair.call([["XADD", "s", "MAXLEN", "~", 2500, "1-*", "f", number] for number in range(2750)])
     pair.call([["XRANGE", "s", "-", "+"], ["XREVRANGE", "s", "+", "1-300"]])
     for options in ("MAXLEN ~ 2451", "MAXLEN ~ 2450", "MAXLEN 2420", "MAXLEN ~ 0 LIMIT 69", "MAXLEN ~ 0 LIMIT 200",
@@ -138,12 +154,16 @@ def test_what_needs_strong(context):
     before = leader.call("VERSION", "s")
     for line in ("XADD s 5-1 f v", "XSETID s 9", "XGROUP DESTROY s g", "XREADGROUP GROUP g c STREAMS s >", "XACK s g 1",
                  "XCLAIM s g c 0 1 FORCE", "XAUTOCLAIM s g c 0 0", "XREAD BLOCK 1 STREAMS s 0", "RENAME s t",
+                 "XACKDEL s g IDS 1 1", "XDELEX s DELREF IDS 1 1", "XDELEX s ACKED IDS 1 1", "XTRIM s MAXLEN 0 ACKED",
+                 "XADD s DELREF MAXLEN 0 * f v", "XADD s IDMP p m * f v", "XADD s IDMPAUTO p * f v",
+                 "XCFGSET s IDMP-MAXSIZE 5", "XIDMPRECORD s p m 1", "XNACK s g FAIL IDS 1 1 FORCE",
                  "RENAMENX s t", "COPY s t", "MOVE s 1"):
         reply = leader.call(*local(*line.split()))
         assert reply.is_error and b"level STRONG" in reply.value, (line, reply)
     assert leader.call("VERSION", "s") == before
-    for line in ("XREAD STREAMS s 0", "XRANGE s - +", "XPENDING s g", "XINFO GROUPS s"):
+    for line in ("XREAD STREAMS s 0", "XRANGE s - +", "XPENDING s g", "XINFO GROUPS s", "XREAD STREAMS s +"):
         assert leader.call(*local(*line.split())) == leader.call(*line.split())
+    assert leader.call(*local("XDELEX", "s", "KEEPREF", "IDS", 2, 1, 2)).plain() == [1, -1]
 
 
 def test_weak_appends_during_a_partition(context):
@@ -182,12 +202,7 @@ def test_waiting_consumers_follow_a_handover(context):
     cluster, leader, follower, _ = leader_and_followers(context)
     leader.call("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
     consumers = block(cluster.nodes, "XREADGROUP", "GROUP", "g", "c", "COUNT", 1, "BLOCK", 0, "STREAMS", "s", ">")
-
-    def handed_over():
-        leader.ask("CAPSTAN", "TRANSFER", 0, follower.name)
-        return follower.role() == "master"
-
-    wait_for(handed_over, "the leadership moves", DEADLINE_S, 0.05)
+    hand_over(leader, follower)
     cluster.settle()
     added = [leader.call("XADD", "s", number, "f", "v").value for number in (1, 2, 3)]
     assert sorted(ids_of(consumer.read().plain()[0][1])[0] for consumer in consumers) == added
@@ -217,6 +232,62 @@ def test_random_sequences_through_a_follower(context):
         cluster.wait_until_serves()
 
     compare_rounds(context, follower, 400, [fail_over, fail_over])
+
+
+def test_a_waiting_claim_follows_a_handover(context):
+    cluster, leader, follower, other = leader_and_followers(context)
+    run_all(leader, [("XADD", "s", 1, "f", "v"), ("XGROUP", "CREATE", "s", "g", 0),
+                     ("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", ">")])
+    (claimer,) = block([other], "XREADGROUP", "GROUP", "g", "b", "CLAIM", HOUR_MS, "BLOCK", 0, "STREAMS", "s", ">")
+    hand_over(leader, follower)
+    cluster.settle()
+    cluster.insist(other, "XCLAIM", "s", "g", "a", 0, 1, "IDLE", HOUR_MS - 100, "JUSTID")
+    [[_, [[entry_id, _, idle_ms, deliveries]]]] = claimer.read().plain()
+    assert (entry_id, deliveries) == (b"1-0", 1) and idle_ms >= HOUR_MS
+
+
+def test_exactly_once_queue_of_the_manual(context):
+    """Replies get lost, a worker dies with its orders, and the leader is killed under both producer and workers."""
+    cluster, leader, *followers = leader_and_followers(context)
+    recipe = {}
+    exec(code_blocks("docs/streams.md", "python")[1], recipe)
+    recipe["CLAIM_AFTER_MS"] = 1  # so workers also take orders from each other
+    orders = 150
+
+    class LosingReplies(redis.Redis):
+        def execute_command(self, *args, **options):
+            reply = super().execute_command(*args, **options)
+            if context.random.random() < 0.05:
+                raise redis.ConnectionError("the reply is lost")
+            return reply
+
+    def produce(client):
+        for number in range(orders):
+            if number == orders // 2:
+                wait_for(lambda: followers[0].call("GET", "revenue").value, "the workers have begun", DEADLINE_S)
+                threading.Thread(target=leader.kill).start()
+            recipe["submit"](client, "shop-1", "order-%d" % number, 1000 + number)
+
+    def work(client, name):
+        while not stop.is_set():
+            recipe["work"](client, name, block_ms=50)
+
+    stop = threading.Event()
+    clients = [LosingReplies(node.host, node.port) for node in followers]
+    recipe["create_queue"](clients[0])
+    recipe["submit"](clients[0], "shop-2", "order-0", 7)
+    assert leader.call("XREADGROUP", "GROUP", "billing", "dead", "STREAMS", "orders", ">").value
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        workers = [pool.submit(work, client, "worker-%d" % n) for n, client in enumerate(clients)]
+        try:
+            produce(clients[1])
+            wait_for(lambda: followers[0].call("XLEN", "orders").value == 0, "the queue is empty", DEADLINE_S)
+        finally:
+            stop.set()
+    assert [worker.result() for worker in workers] == [None, None] and not leader.is_up()
+    assert int(cluster.insist(followers[0], "GET", "revenue").value) == 7 + sum(range(1000, 1000 + orders))
+    stream = as_map(cluster.insist(followers[0], "XINFO", "STREAM", "orders").plain())
+    assert stream[b"entries-added"] == orders + 1 and stream[b"iids-duplicates"] > 0
 
 
 def test_a_lost_disk_is_refilled(context):

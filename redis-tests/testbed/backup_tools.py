@@ -129,6 +129,16 @@ def run_all(node, commands, database=0):
     return results
 
 
+def add_deadlines(node, database, key, fields):
+    """Pairs the value of each field that expires with its deadline. Older servers have none."""
+    with node.connect() as client:
+        _, reply = client.pipeline([("SELECT", database), ("HPEXPIRETIME", key, "FIELDS", len(fields), *fields)])
+    assert not reply.is_error or reply.value.startswith(b"ERR"), reply
+    for field, at_ms in zip(list(fields), () if reply.is_error else reply.plain()):
+        if at_ms >= 0:
+            fields[field] = fields[field], at_ms
+
+
 def dump(node):
     """(database, key) -> type, expiry time and content."""
     found = {}
@@ -140,6 +150,8 @@ def dump(node):
         for key, kind, expiry, value in zip(keys, types, times, values):
             if kind in (b"hash", b"stream"):
                 value = dict(zip(value[::2], value[1::2]))
+            if kind == b"hash":
+                add_deadlines(node, database, key, value)
             found[database, key] = kind, expiry, sorted(value) if kind == b"set" else value
     return found
 

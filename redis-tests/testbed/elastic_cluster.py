@@ -40,7 +40,7 @@ class ElasticCluster:
         return self.members[name]
 
     def address(self, server: Server) -> str:
-        return f"127.0.0.1:{server.port} cluster-port {self.peer_ports[server]}"
+        return f"{server.host}:{server.port} cluster-port {self.peer_ports[server]}"
 
     def configure(self, server: Server, *lines: str) -> Server:
         server.directives["cluster"] = [word for line in lines for word in ("--cluster", line)][1:]

@@ -22,13 +22,26 @@ def address(server):
     return f"{server.host}:{server.port}"
 
 
-def other_servers(context):
+def other_programs():
     """CAPSTAN_OTHER_SERVERS lists server programs of Redis 7 or later, or Valkey, separated by colons."""
-    context.require_deep()
     programs = os.environ.get("CAPSTAN_OTHER_SERVERS") or shutil.which("valkey-server")
     if not programs:
         raise Skip("neither CAPSTAN_OTHER_SERVERS nor valkey-server")
     return programs.split(":")
+
+
+def other_servers(context):
+    context.require_deep()
+    return other_programs()
+
+
+def other_server(release):
+    """The program of a release such as "Redis 8.8"."""
+    for program in other_programs():
+        version = subprocess.run([program, "--version"], capture_output=True, text=True, check=True).stdout
+        if version.startswith("%s server v=%s." % tuple(release.split())):
+            return program
+    raise Skip("CAPSTAN_OTHER_SERVERS names no " + release)
 
 
 class Importer:
@@ -196,7 +209,12 @@ class FakeSource(Listener):
         return b"".join(encode(*line.split()) for line in lines.split(";"))
 
     def send(self, lines):
-        data = self.encoded(lines)
+        self._send(self.encoded(lines))
+
+    def send_command(self, *words):
+        self._send(encode(*words))
+
+    def _send(self, data):
         self.offset, self.unsent_bytes = self.offset + len(data), max(self.unsent_bytes - len(data), 0)
         self._link.sendall(data)
 

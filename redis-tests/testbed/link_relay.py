@@ -3,6 +3,7 @@
 import contextlib
 import socket
 import threading
+import time
 from typing import Any, Callable, Optional
 
 from testbed.resp import Closed, Connection
@@ -14,6 +15,7 @@ class Relay:
     """Passes commands to a node, and withholds the first for which `stops_at` is true, and all later ones."""
 
     host = "127.0.0.1"
+    bytes_per_second: Optional[int] = None  # of the emulated network, for replies
 
     def __init__(self, node: Any, stops_at: Callable[[Command], bool]) -> None:
         self.stopped = threading.Event()
@@ -42,7 +44,13 @@ class Relay:
                     if self.stopped.is_set() or self._stops_at(command):
                         self.stopped.set()
                     else:
-                        client.sendall(self.answer(server, command))
+                        reply = self.answer(server, command)
+                        self._wait_until_carried(reply)
+                        client.sendall(reply)
+
+    def _wait_until_carried(self, reply: bytes) -> None:
+        if self.bytes_per_second is not None:
+            time.sleep(len(reply) / self.bytes_per_second)
 
     def answer(self, server: Connection, command: Command) -> bytes:
         return bytes(server.call(*command).raw)

@@ -58,12 +58,20 @@ def stream_view(reply):
     ]
 
 
+def hash_view(client, key, pairs):
+    """A field with a TTL has the pair of its value and its deadline."""
+    fields = as_map(pairs)
+    reply = client.call("HPEXPIRETIME", key, "FIELDS", len(fields), *fields)
+    deadlines = [-1] * len(fields) if reply.is_error else reply.plain()  # Redis 7.0 lacks the command
+    return {name: value if ms == -1 else (value, ms) for (name, value), ms in zip(fields.items(), deadlines)}
+
+
 def value_of(client, key):
     command, view = {
         b"string": (["GET", key], bytes),
         b"list": (["LRANGE", key, 0, -1], list),
         b"set": (["SMEMBERS", key], sorted),
-        b"hash": (["HGETALL", key], as_map),
+        b"hash": (["HGETALL", key], lambda pairs: hash_view(client, key, pairs)),
         b"zset": (["ZRANGE", key, 0, -1, "WITHSCORES"], lambda pairs: (pairs[::2], [float(s) for s in pairs[1::2]])),
         b"stream": (["XINFO", "STREAM", key, "FULL", "COUNT", 0], stream_view),
     }[client.call("TYPE", key).value]

@@ -1,8 +1,9 @@
-"""Random stream commands, and their comparison with redis-server."""
+"""Random stream commands, and their comparison with Redis 7.0 or 8.8."""
 
 from random import Random
 from typing import Any
 
+from compare.normalise import stream_7_0
 from testbed.resp import Reply
 from suites.differential import Pair
 
@@ -13,14 +14,15 @@ SEQUENCES = [0, 0, 0, 1, 239, 240, 256, 65536, 2**64 - 1]
 # No small positive number, which as an idle time would make the reply depend on the clock.
 JUNK = ["", "x", "-1", "0", "1.5", "-", "+", "(", "$", ">", "1-x", "COUNT", "99999999999999999999"]
 HOUR_MS = 3_600_000
-CLOCK_FIELDS = (b"idle", b"seen-time")
+CLOCK_FIELDS = (b"idle", b"inactive", b"seen-time", b"active-time")
 INTERNAL_FIELDS = (b"radix-tree-keys", b"radix-tree-nodes")
 
 Words = list[Any]
 
 
 class StreamGenerator:
-    """Commands for differential.round_of(). IDs are explicit, and cluster around a time that slowly advances."""
+    """Commands of Redis 7.0 for differential.round_of(). IDs are explicit, and cluster around a time that slowly
+    advances."""
 
     watches = False  # a change to a consumer group aborts a transaction here, and not in Redis
 
@@ -34,10 +36,19 @@ class StreamGenerator:
     def command(self) -> Words:
         words = self.pick(self.makers)(self.pick(KEYS))
         if words[0].startswith("X") and self.random.random() < 0.08:
-            place = self.random.randrange(2, len(words) + 1)
+            spoiled, place = list(words), self.random.randrange(2, len(words) + 1)
             shifts = words[0] not in ("XCLAIM", "XAUTOCLAIM", "XPENDING")  # an ID must not become an idle time
-            words[place:place + 1] = self.pick([[self.pick(JUNK)], []] if shifts else [[self.pick(JUNK)]])
+            spoiled[place:place + 1] = self.pick([[self.pick(JUNK)], []] if shifts else [[self.pick(JUNK)]])
+            return spoiled if self.may_spoil(spoiled, place) else words
         return words
+
+    def may_spoil(self, spoiled: Words, place: int) -> bool:
+        """Redis 7.0 refuses the ID `+` in a read, and lets XSETID go below a deleted entry."""
+        return place > 2 if spoiled[0] == "XSETID" else not spoiled[0].startswith("XREAD") or "+" not in spoiled
+
+    def last_id(self) -> str:
+        self.time += 1
+        return str(self.time)
 
     def maybe(self, *words: Any) -> Words:
         return list(words) if self.random.random() < 0.3 else []
@@ -71,7 +82,7 @@ class StreamGenerator:
     def delete(self, key: str) -> Words:
         counters = self.maybe("ENTRIESADDED", self.pick([3, 1000])) + self.maybe("MAXDELETEDID", self.id())
         return self.pick(
-            [["XDEL", key, *self.ids()], ["XTRIM", key, *self.threshold()], ["XSETID", key, self.id(), *counters]]
+            [["XDEL", key, *self.ids()], ["XTRIM", key, *self.threshold()], ["XSETID", key, self.last_id(), *counters]]
         )
 
     def read(self, key: str) -> Words:
@@ -134,6 +145,61 @@ class StreamGenerator:
         )
 
 
+class NewerStreamGenerator(StreamGenerator):
+    """Adds what Redis 8.8 has."""
+
+    def __init__(self, random: Random) -> None:
+        super().__init__(random)
+        self.makers += [self.delete_by_references, self.release, self.read_and_claim, self.idempotent] * 2
+        self.makers += [self.read_last, lambda key: ["XINFO", "GROUPS", key]]
+
+    def may_spoil(self, spoiled: Words, place: int) -> bool:
+        return spoiled[1] != "once" and "CLAIM" not in spoiled  # the reply would depend on the clock
+
+    def last_id(self) -> str:
+        return self.id()
+
+    def references(self) -> Words:
+        return self.pick([[], ["KEEPREF"], ["DELREF"], ["ACKED"], ["ACKED"]])
+
+    def threshold(self) -> Words:
+        return super().threshold() + self.references()
+
+    def counted_ids(self) -> Words:
+        ids = self.ids()
+        return ["IDS", len(ids), *ids]
+
+    def delete_by_references(self, key: str) -> Words:
+        head = self.pick([["XDELEX", key], ["XACKDEL", key, self.pick(GROUPS)]])
+        return [*head, *self.references(), *self.counted_ids()]
+
+    def release(self, key: str) -> Words:
+        options = self.maybe("RETRYCOUNT", self.count()) + self.maybe("FORCE")
+        return ["XNACK", key, self.pick(GROUPS), self.pick(["SILENT", "FAIL", "FATAL"]), *self.counted_ids(), *options]
+
+    def read_and_claim(self, key: str) -> Words:
+        """Redis ignores CLAIM for the streams that follow one whose history is read."""
+        words = self.read_group(key)
+        if words[-1] == ">" and words[-3] != "STREAMS":
+            words[-2] = ">"
+        return [*words[:4], "CLAIM", self.pick([0, HOUR_MS]), *words[4:]]
+
+    def read_last(self, key: str) -> Words:
+        return ["XREAD", *self.maybe("COUNT", self.count()), "STREAMS", key, self.pick(KEYS), "+", self.id()]
+
+    def idempotent(self, _key: str) -> Words:
+        """This stream's IDs lie far ahead, so `*` does not depend on the clock, and no record expires."""
+        producer = self.pick(CONSUMERS)
+        option = self.pick([["IDMP", producer, self.pick(CONSUMERS + SEQUENCES)], ["IDMPAUTO", producer]])
+        fields = self.random.sample([["f", 1], ["f", 2], ["g", ""], ["", "g"]], self.random.randint(1, 2))
+        add = ["XADD", "once", "NOMKSTREAM", *option, *self.maybe("MAXLEN", 3), "*", *sum(fields, [])]
+        return self.pick([add] * 12 + [
+            ["XADD", "once", "4000000000000-*", "f", "v"],
+            ["XCFGSET", "once", "IDMP-MAXSIZE", self.pick([1, 3, 3, 3, 3, 0])],
+            ["XINFO", "STREAM", "once"],
+        ])
+
+
 def same_reply(got: Reply, expected: Reply) -> bool:
     """Exact, but for times, which may differ by half an hour, and the size of Redis' radix tree."""
     if expected.value == b"ERR Elements are too large to be stored":  # a stale errno, when `ms-*` has no sequence left
@@ -145,9 +211,9 @@ def same_reply(got: Reply, expected: Reply) -> bool:
         return False
     for index, (left, right) in enumerate(zip(got.value, expected.value)):
         name = expected.value[index - 1].value
-        is_pending_time = kinds in ("$::", "$$::") and index == len(kinds) - 2
+        is_pending_time = kinds in ("$::", "$$::", "$*::") and index == len(kinds) - 2
         if name in CLOCK_FIELDS or is_pending_time:
-            if abs(left.value - right.value) > HOUR_MS // 2:
+            if abs(left.value - right.value) > HOUR_MS // 2 or (left.value < 0) != (right.value < 0):
                 return False
         elif name not in INTERNAL_FIELDS and not same_reply(left, right):
             return False
@@ -155,10 +221,48 @@ def same_reply(got: Reply, expected: Reply) -> bool:
 
 
 class StreamPair(Pair):
+    """For two servers that should agree in everything."""
+
+    def comparable(self, command: Words, reply: Reply) -> Reply:
+        return reply
+
     def alike(self, command: Words, commands: list[Words], got: Reply, expected: Reply) -> bool:
         if command[0] != "EXEC" or expected.kind != "*" or got.kind != "*":
-            return same_reply(got, expected)
-        return len(got.value) == len(expected.value) and all(map(same_reply, got.value, expected.value))
+            return same_reply(self.comparable(command, got), self.comparable(command, expected))
+        return len(got.value) == len(expected.value) and all(
+            self.alike(queued, [], left, right) for queued, left, right in zip(commands[1:], got.value, expected.value)
+        )
 
     def compare_state(self) -> None:
-        self.call([["XINFO", "STREAM", key, "FULL", "COUNT", 0] for key in sorted(set(KEYS))])
+        self.call([["XINFO", "STREAM", key, "FULL", "COUNT", 0] for key in sorted({*KEYS, "once"})])
+
+
+class OlderStreamPair(StreamPair):
+    """For Redis 7.0."""
+
+    def comparable(self, command: Words, reply: Reply) -> Reply:
+        return stream_7_0(reply) if command[0] == "XINFO" else reply
+
+
+def without_inactive_consumers(reply: Reply) -> Reply:
+    if not isinstance(reply.value, list):
+        return reply
+    items = []
+    for before, item in zip([None, *reply.value], reply.value):
+        fields = [each.value for each in item.value] if isinstance(item.value, list) else []
+        if (b"inactive", -1) in zip(fields, fields[1:]) or (b"active-time", -1) in zip(fields, fields[1:]):
+            continue
+        is_count = item.kind == ":" and before is not None and before.value == b"consumers"
+        items.append(Reply(":", 0) if is_count else without_inactive_consumers(item))
+    return Reply(reply.kind, items)
+
+
+class NewerStreamPair(StreamPair):
+    """For Redis 8.8, which also creates a consumer that gets nothing, and has reworded one error."""
+
+    def comparable(self, command: Words, reply: Reply) -> Reply:
+        if reply.is_error and reply.value.startswith(b"ERR Unbalanced"):
+            return Reply(reply.kind, b"ERR Unbalanced")
+        if command[:2] == ["XGROUP", "CREATECONSUMER"] and reply.kind == ":":
+            return Reply(":", 0)
+        return without_inactive_consumers(reply) if command[0] == "XINFO" else reply

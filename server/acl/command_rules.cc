@@ -11,12 +11,14 @@ namespace {
 
 Error unknown_target() { return {ErrorCode::kInvalid, "Unknown command or category name in ACL"}; }
 
-// Rules written for Redis may name commands that Capstan lacks.
+// Rules written for Redis or Valkey may name commands that Capstan lacks.
 bool redis_has_command(std::string_view name) {
-  return std::any_of(std::begin(kRedisGroups), std::end(kRedisGroups), [name](const RedisGroup& group) {
-    const std::vector<std::string_view> names = split_at(group.commands, " ");
-    return std::find(names.begin(), names.end(), name) != names.end();
-  });
+  for (const RedisGroup& group : kRedisGroups) {
+    for (const std::string_view names : {group.of_both, group.only_redis, group.only_valkey}) {
+      if (!names.empty() && std::ranges::count(split_at(names, " "), name) > 0) return true;
+    }
+  }
+  return false;
 }
 
 }  // namespace

@@ -17,6 +17,9 @@ void DenialLog::add(Entry entry, size_t max_entries) {
     return other.reason == entry.reason && other.context == entry.context && other.object == entry.object &&
            other.username == entry.username && entry.time_ms - other.time_ms <= kGroupingMs;
   });
+  ++totals_[entry.reason];
+  entry.id = earlier != end ? earlier->id : next_id_++;
+  entry.created_ms = earlier != end ? earlier->created_ms : entry.updated_ms;
   if (earlier != end) {
     entry.count += earlier->count;
     entries_.erase(earlier);
@@ -28,6 +31,17 @@ void DenialLog::add(Entry entry, size_t max_entries) {
 std::vector<DenialLog::Entry> DenialLog::newest(size_t count) const {
   const std::lock_guard lock(mutex_);
   return {entries_.begin(), std::next(entries_.begin(), static_cast<ptrdiff_t>(std::min(count, entries_.size())))};
+}
+
+uint64_t DenialLog::total(std::string_view reason) const {
+  const std::lock_guard lock(mutex_);
+  const auto found = totals_.find(reason);
+  return found == totals_.end() ? 0 : found->second;
+}
+
+void DenialLog::reset_totals() {
+  const std::lock_guard lock(mutex_);
+  totals_.clear();
 }
 
 void DenialLog::clear() {

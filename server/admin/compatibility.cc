@@ -4,7 +4,6 @@
 #include <vector>
 
 #include "server/config/directives.h"
-#include "server/process/version.h"
 #include "server/table/command_info.h"
 #include "server/table/redis_commands.h"
 
@@ -25,6 +24,10 @@ constexpr Difference kDifferences[] = {
     {"`RENAME`, `COPY`, `SUNIONSTORE` and their like, where more than 512 MiB are written", "possible",
      "an error in a cluster, unless it [works in slices](large-collections.md)",
      "what a command changes is agreed by the nodes as a whole"},
+    {"`XSETID` below a deleted entry; `lag` and `entries-read` in `XINFO`",
+     "7.0 allows the one and miscounts the others",
+     "as in Redis 8.8; [streams.md](streams.md#differences-from-redis) has all differences of streams",
+     "an ID must not be used twice, and a group that has read everything has no lag"},
     {"the number of arguments", "2,147,483,647", "1,048,576", "every limit that a client can reach is bounded"},
     {"inline commands with a NUL byte", "the line ends there", "the byte is part of the word",
      "words are bytes everywhere else"},
@@ -33,10 +36,13 @@ constexpr Difference kDifferences[] = {
     {"keys in several shards", "`CROSSSLOT` in a cluster",
      "one transaction on the plain port; a command may copy at most 32 MiB between shards",
      "see [transactions.md](transactions.md)"},
-    {"`SWAPDB`", "exchanges two databases", "an error", "the database is part of the key order on disk"},
+    {"`SWAPDB`", "leaves client-side caches as they are", "invalidates them",
+     "they would hold the other database's values"},
     {"`SELECT`", "`databases` of them", "always 16", "`databases` may name fewer, but not more"},
     {"`GEOSEARCH` and its like over a pole", "may leave members out", "find them all",
      "an area with a pole in it spans all longitudes"},
+    {"`BYPOLYGON`, centered near a pole or the 180th meridian", "Valkey may leave members out", "finds them all",
+     "the search covers the polygon's whole bounding box"},
     {"`SAVE`, `BGSAVE`, `LASTSAVE`", "write an RDB file", "flush all changes to LMDB",
      "data are durable by the journal already; a flush only shortens the next start"},
     {"`MIGRATE`", "blocks the server", "blocks its client; not in transactions or scripts",
@@ -77,10 +83,33 @@ constexpr Difference kDifferences[] = {
      "waits for nodes that have them on their disks; those of a majority have when a reply comes; one node has no "
      "others",
      "a STRONG write is agreed by a majority"},
-    {"`WAITAOF`", "of Redis 7.2", "there already; the local count is 1 when the journals are synced",
+    {"`WAITAOF`", "counts syncs of the append-only file", "the local count is 1 when the journals are synced",
      "it is what a client needs to know with `appendfsync everysec`"},
-    {"`CLIENT SETINFO`", "of Redis 7.2", "there already", "today's client libraries send it when they connect"},
-    {"`SET … IFEQ`", "of Redis 8.4", "there already", "a conditional write"},
+    {"`CLIENT LIST`, `CLIENT INFO`", "later versions put `watch` and `capa` between older fields",
+     "they come last, after `lib-name` and `lib-ver`", "the fields of Redis 7.0 keep their positions"},
+    {"a repeated `ID` filter, and a wrong `ID`", "Valkey adds the ids up, and has other errors",
+     "the last filter counts; the errors of Redis", "they are released"},
+    {"`INFO keyspace`", "7.4 adds `subexpiry`", "the fields of 7.0", "the line is released"},
+    {"`SET` with a time in the past", "8.8 reports at most `del`",
+     "the events `set`, `expire` and `expired`, as in 7.0", "they are released"},
+    {"a blocked `XREADGROUP` whose stream or group goes away", "`NOGROUP` since 7.2", "the errors of Redis 7.0",
+     "they are released"},
+    {"a blocked `XREADGROUP … CLAIM`", "does not notice `XCLAIM … IDLE`", "claims the entry", "it is idle long enough"},
+    {"`PFCOUNT` in a read-only script during `CLIENT PAUSE WRITE`", "an error", "runs", "it writes nothing here"},
+    {"`MIGRATE` of a missing key, with too few replicas", "`NOREPLICAS`", "`NOKEY`", "there is nothing to delete"},
+    {"`COMMANDLOG` of large requests and replies", "Valkey leaves out queued commands, and logs a script's calls",
+     "the other way round", "it logs what passes through a client's connection"},
+    {"`NOPERM`", "names the user since 7.2", "the text of Redis 7.0", "it is released"},
+    {"`WAIT` and blocking pops in scripts", "do not block, since 7.2", "an error, as in Redis 7.0", "it is released"},
+    {"`REPLICAOF`, `SLAVEOF`", "follow or leave a master",
+     "only `NO ONE`, which changes nothing and fails on a standby",
+     "see [standby.md](standby.md) and [migration.md](migration.md)"},
+    {"`min-replicas-to-write` in `MULTI`", "refuses the queued command", "refuses `EXEC`",
+     "the shard's leader decides; see [consistency.md](consistency.md#a-minimum-of-replicas)"},
+    {"`CLUSTER MYSHARDID`", "stays with a master and its replicas",
+     "follows the first shard that the node's master leads", "a node may lead several shards"},
+    {"`SET … IFEQ x NX`, and other comparisons before `NX` or `XX`", "accepted in this order only", "a syntax error",
+     "a SET has one condition"},
     {"`READONLY`, `READWRITE`", "an error without a cluster", "OK; reads are LOCAL, except on the redirect port",
      "they choose a level here"},
     {"`CLUSTER MEET`, `ADDSLOTS`, `SETSLOT`, `FAILOVER`, `RESET`, …", "change the topology", "unknown subcommands",
@@ -117,6 +146,15 @@ constexpr Difference kDifferences[] = {
      "they are for people"},
 };
 
+// The subcommands of a Sentinel that Capstan lacks.
+constexpr RedisGroup kSentinelGroup = {
+    "sentinel",
+    "sentinel|config sentinel|debug sentinel|flushconfig sentinel|info-cache "
+    "sentinel|is-master-down-by-addr sentinel|monitor sentinel|pending-scripts sentinel|remove sentinel|reset "
+    "sentinel|set "
+    "sentinel|simulate-failure",
+    "", "sentinel|get-primary-addr-by-name sentinel|is-primary-down-by-addr sentinel|primaries sentinel|primary"};
+
 void line(std::string& page, std::string_view text) { page.append(text).append("\n"); }
 
 // A '|' would end the cell.
@@ -148,61 +186,79 @@ std::vector<const CommandSpec*> runnable(std::string_view group) {
   return specs;
 }
 
-std::string missing_names(const RedisGroup& group) {
-  std::string names;
-  for (const std::string_view name : split_at(group.commands, " ")) {
-    if (find_full_name(name) != nullptr) continue;
-    // A whole command that is missing is named without its subcommands.
-    const size_t bar = name.find('|');
-    if (bar != name.npos && find_full_name(name.substr(0, bar)) == nullptr) continue;
-    names.append(names.empty() ? "" : ", ").append(upper(name));
+std::string missing_names(std::string_view names) {
+  std::string missing;
+  for (const std::string_view name : split_at(names, " ")) {
+    if (!name.empty() && find_full_name(name) == nullptr)
+      missing.append(missing.empty() ? "" : ", ").append(upper(name));
   }
-  return names;
+  return missing;
 }
 
-size_t count_redis_commands(bool only_present) {
-  size_t count = 0;
+// "N of the M commands", without subcommands. `own` selects the server.
+std::string share_of(std::string_view RedisGroup::*own) {
+  size_t all = 0;
+  size_t present = 0;
   for (const RedisGroup& group : kRedisGroups) {
-    for (const std::string_view name : split_at(group.commands, " ")) {
-      if (name.find('|') != name.npos) continue;
-      count += !only_present || find_full_name(name) != nullptr;
+    for (const std::string_view names : {group.of_both, group.*own}) {
+      for (const std::string_view name : split_at(names, " ")) {
+        if (name.empty() || name.find('|') != name.npos) continue;
+        ++all;
+        present += find_full_name(name) != nullptr;
+      }
     }
   }
-  return count;
+  return std::to_string(present) + " of the " + std::to_string(all) + " commands";
 }
 
-void write_group(std::string& page, const RedisGroup& group) {
-  line(page, "\n### " + std::string(group.name) + "\n");
-  const std::vector<const CommandSpec*> specs = runnable(group.name);
-  if (!specs.empty()) {
-    line(page, "| command | arguments | what it does | since |");
-    line(page, "|---|---|---|---|");
-  }
+void write_missing_row(std::string& page, const RedisGroup& group) {
+  const std::string both = missing_names(group.of_both);
+  const std::string redis = missing_names(group.only_redis);
+  const std::string valkey = missing_names(group.only_valkey);
+  if (both.empty() && redis.empty() && valkey.empty()) return;
+  line(page, "| " + std::string(group.name) + " | " + both + " | " + redis + " | " + valkey + " |");
+}
+
+void write_missing(std::string& page) {
+  line(page, "## Missing commands\n");
+  line(page, "Capstan has " + share_of(&RedisGroup::only_redis) + " of Redis 8.8, and " +
+                 share_of(&RedisGroup::only_valkey) +
+                 " of Valkey 9.1. These commands and subcommands answer "
+                 "`ERR unknown command` or `ERR unknown subcommand`:\n");
+  line(page, "| group | of both | only of Redis 8.8 | only of Valkey 9.1 |");
+  line(page, "|---|---|---|---|");
+  for (const RedisGroup& group : kRedisGroups) write_missing_row(page, group);
+  write_missing_row(page, kSentinelGroup);
+  line(page,
+       "\nAlso missing are the modules that Redis 8 distributions bundle and conda-forge's build lacks: `JSON.*`, "
+       "`FT.*`, `TS.*`, `BF.*`, `CF.*`, `CMS.*`, `TOPK.*` and `TDIGEST.*`.");
+  line(page,
+       "\nThese newer options are missing: `AGGREGATE COUNT` of Redis 8.8, and Valkey 9.1's `HSETEX … NX` and `XX`, "
+       "`BGSAVE CANCEL`, `SHUTDOWN SAFE` and `SHUTDOWN FAILOVER`.");
+}
+
+void write_group(std::string& page, std::string_view group) {
+  const std::vector<const CommandSpec*> specs = runnable(group);
+  if (specs.empty()) return;
+  line(page, "\n### " + std::string(group) + "\n");
+  line(page, "| command | arguments | what it does | since |");
+  line(page, "|---|---|---|---|");
   for (const CommandSpec* const spec : specs) {
     const std::string arguments = spec->syntax.empty() ? "" : "`` " + cell(spec->syntax) + " ``";
     line(page, "| " + upper(command_full_name(*spec)) + " | " + arguments + " | " + cell(spec->summary) + " | " +
                    std::string(spec->since) + " |");
   }
-  const std::string missing = missing_names(group);
-  if (missing.empty()) return;
-  if (!specs.empty()) line(page, "");
-  line(page, "Not there yet: " + missing + ".");
 }
 
 void write_commands(std::string& page) {
-  line(page, "## Commands\n");
+  line(page, "\n## Commands\n");
   line(page,
-       "Of the " + std::to_string(count_redis_commands(false)) + " commands of Redis " + std::string(kRedisVersion) +
-           ", " + std::to_string(count_redis_commands(true)) +
-           " are there, with all options. [consistency.md](consistency.md) and [streams.md](streams.md) name those "
-           "that need STRONG in a cluster. The others answer `ERR unknown command`. `since` is the version of Redis "
-           "that "
-           "brought the command, or `capstan` for ours. The arguments are written in the grammar of "
-           "`server/table/syntax.h`.");
-  for (const RedisGroup& group : kRedisGroups) write_group(page, group);
-  write_group(page, {"sentinel",
-                     "sentinel|config sentinel|flushconfig sentinel|info-cache sentinel|monitor sentinel|remove "
-                     "sentinel|reset sentinel|set"});
+       "Each command has all the options that it has in Redis 7.0. [consistency.md](consistency.md) and "
+       "[streams.md](streams.md) name those that need STRONG in a cluster. `since` is the version of Redis that "
+       "brought the command, or of Valkey if Redis lacks it, or `capstan` for ours. The arguments are written in the "
+       "grammar of `server/table/syntax.h`.");
+  for (const RedisGroup& group : kRedisGroups) write_group(page, group.name);
+  write_group(page, kSentinelGroup.name);
 }
 
 void write_differences(std::string& page) {
@@ -239,6 +295,7 @@ std::string compatibility_page() {
   std::string page;
   line(page, "# Compatibility with Redis\n");
   line(page, "<!-- Written by `capstan-server --print-compatibility`; a test compares. -->\n");
+  write_missing(page);
   write_commands(page);
   write_differences(page);
   write_directives(page);

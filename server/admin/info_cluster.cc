@@ -1,5 +1,8 @@
 // INFO about replication. Redis' figures about a backlog stay empty, there is none: what followers lack is in the
 // groups' logs (# Raft).
+#include <algorithm>
+#include <optional>
+
 #include "server/admin/info_sections.h"
 #include "server/node/node.h"
 
@@ -33,6 +36,22 @@ void write_followers(InfoText& text, const Replication& replication) {
   }
 }
 
+// Of the shards that this node holds, the one with the fewest good replicas counts.
+void write_min_replicas(InfoText& text, const InfoContext& context) {
+  if (!context.settings.min_replicas.enabled()) return;
+  std::optional<uint64_t> fewest;
+  uint64_t unconfirmed = 0;
+  for (const WorkerReport& worker : context.report) {
+    for (const ShardReport& shard : worker.shards) {
+      if (!context.topology.slot_table().contains(shard.id)) continue;
+      unconfirmed += shard.stats.min_replicas_unconfirmed;
+      if (shard.has_replica) fewest = std::min(fewest.value_or(UINT64_MAX), shard.stats.good_replicas);
+    }
+  }
+  text.field("min_slaves_good_slaves", fewest.value_or(0));
+  text.field("min_replicas_unconfirmed_shards", unconfirmed);
+}
+
 std::string_view raft_role(const Topology& topology, const ShardStatus& shard) {
   if (shard.leads) return "leader";
   for (const ReplicaStatus& replica : shard.replicas) {
@@ -61,10 +80,13 @@ void write_replication(InfoText& text, const Topology& topology, std::string_vie
 
 void write_replication(InfoText& text, const InfoContext& context) {
   write_replication(text, context.topology, context.node.run_id(), context.role);
+  write_min_replicas(text, context);
   if (!context.topology.clustered()) return;
   for (const auto& [name, counter] : kRepairInfoFields) {
     uint64_t sum = 0;
-    for (const ShardStatus& shard : context.topology.shards()) sum += shard.repair.*counter;
+    for (const WorkerReport& worker : context.report) {
+      for (const ShardReport& shard : worker.shards) sum += shard.status.repair.*counter;
+    }
     text.field(name, sum);
   }
 }
@@ -89,7 +111,9 @@ void write_quorum(InfoText& text, const InfoContext& context) {
   if (!context.topology.clustered()) return;
   const auto total = [&](std::string_view name, auto QuorumReport::*field) {
     uint64_t sum = 0;
-    for (const ShardStatus& shard : context.topology.shards()) sum += shard.quorums.*field;
+    for (const WorkerReport& worker : context.report) {
+      for (const ShardReport& shard : worker.shards) sum += shard.status.quorums.*field;
+    }
     text.field(name, sum);
   };
   total("quorum_reads", &QuorumReport::reads);

@@ -51,6 +51,8 @@ void write_clients(InfoText& text, const InfoContext& context) {
   text.field("client_recent_max_output_buffer", largest(context.report, &WorkerReport::largest_output_bytes));
   text.field("blocked_clients", total(context.report, &WorkerReport::blocked_clients));
   text.field("tracking_clients", context.node.client_state().tracking_clients());
+  text.field("pubsub_clients", total(context.report, &WorkerReport::pubsub_clients));
+  text.field("watching_clients", total(context.report, &WorkerReport::watching_clients));
   text.field("clients_in_timeout_table", 0);
   text.field("parked_commands", total(context.report, &WorkerReport::waiting_tasks));
   text.field("writes_parked", largest(context.report, &WorkerReport::writes_parked));
@@ -90,6 +92,7 @@ void write_stats(InfoText& text, const InfoContext& context) {
   text.real("instantaneous_output_kbps", traffic.rates.output_bytes_per_s / 1024);
   text.field("rejected_connections", total(report, &WorkerReport::connections_rejected));
   text.zeros({"sync_full", "sync_partial_ok", "sync_partial_err"});
+  text.field("expired_subkeys", total(report, &ShardStats::expired_fields));
   text.field("expired_keys", traffic.expired);
   text.field("evicted_keys", total(report, &ShardStats::evicted_keys));
   text.field("evicted_clients", 0);
@@ -110,6 +113,11 @@ void write_stats(InfoText& text, const InfoContext& context) {
   text.field("total_error_replies", total(report, &WorkerReport::error_replies));
   text.field("client_query_buffer_limit_disconnections", total(report, &WorkerReport::query_buffer_disconnections));
   text.field("client_output_buffer_limit_disconnections", total(report, &WorkerReport::output_buffer_disconnections));
+  for (const std::string_view reason : {"auth", "command", "key", "channel"}) {
+    text.field("acl_access_denied_" + std::string(reason == "command" ? "cmd" : reason),
+               context.node.client_state().denials().total(reason));
+  }
+  text.field("follower_reads", total(report, &ShardStats::follower_reads));
   text.field("forwarded_commands", total(report, &WorkerReport::forwarded_commands));
   text.field("eventloop_turns", total(report, &WorkerReport::turns));
 }

@@ -122,11 +122,17 @@ void write_backup(InfoText& text, const InfoContext& context) {
   text.field("standby", highest(&FeedStats::standby));
   text.field("standby_copying", highest(&FeedStats::copying));
   text.field("standby_lag_seconds", seconds(highest(&FeedStats::standby_lag_ms)));
+  DatabaseMap databases;
+  for_each_shard(context, [&](const ShardReport& shard) {
+    if (databases.is_identity() && context.topology.slot_table().contains(shard.id)) databases = shard.databases;
+  });
+  if (!databases.is_identity()) text.field("stored_dbs", databases.list());
 }
 
 void write_shards(InfoText& text, const InfoContext& context) {
   text.field("shards", context.topology.slot_table().size());
   for_each_shard(context, [&](const ShardReport& shard) {
+    if (!context.topology.slot_table().contains(shard.id)) return;
     uint64_t keys = 0;
     for (const uint64_t in_database : shard.keys) keys += in_database;
     text.field("shard" + std::to_string(shard.id),

@@ -101,8 +101,10 @@ constexpr InfoMetric kInfoMetrics[] = {
     {"rejected_connections", "connections_rejected_total", "Client connections refused because of maxclients."},
     {"total_net_input_bytes", "network_received_bytes_total", "Bytes from clients."},
     {"total_net_output_bytes", "network_sent_bytes_total", "Bytes to clients."},
+    {"follower_reads", "follower_reads_total", "STRONG reads that this node has answered as a follower."},
     {"forwarded_commands", "forwarded_commands_total", "Commands sent on to another node or worker."},
     {"expired_keys", "expired_keys_total", "Keys removed at the end of their TTL."},
+    {"expired_subkeys", "expired_subkeys_total", "Hash fields removed at the end of their TTL."},
     {"evicted_keys", "evicted_keys_total", "Keys deleted because of maxmemory."},
     {"uptime_in_seconds", "uptime_seconds", "Time since the process started."},
 };
@@ -199,13 +201,39 @@ constexpr ShardMetric kShardMetrics[] = {
      [](const ShardReport& s) { return std::accumulate(s.keys.begin(), s.keys.end(), uint64_t{0}); }},
 };
 
-void write_shard_metrics(MetricsWriter& out, const NodeReport& report) {
+void write_shard_metrics(MetricsWriter& out, const NodeReport& report, const SlotTable& table) {
   for (const ShardMetric& metric : kShardMetrics) {
     out.family(metric.name, metric.description);
     for (const WorkerReport& worker : report) {
-      for (const ShardReport& shard : worker.shards)
-        out.sample({{"shard", std::to_string(shard.id)}}, metric.value(shard));
+      for (const ShardReport& shard : worker.shards) {
+        if (table.contains(shard.id)) out.sample({{"shard", std::to_string(shard.id)}}, metric.value(shard));
+      }
     }
+  }
+}
+
+struct LoadMetric {
+  std::string_view name;
+  std::string_view description;
+  uint64_t ShardLoad::*figure;
+};
+
+constexpr LoadMetric kLoadMetrics[] = {
+    {"shard_keys", "Keys in the shard, wherever its replicas are.", &ShardLoad::keys},
+    {"shard_bytes", "Estimated size of the shard's keys in one replica.", &ShardLoad::bytes},
+    {"shard_commands_per_second", "Commands that the shard's replicas run together.", &ShardLoad::commands},
+};
+
+void write_load_metrics(MetricsWriter& out, const Topology& topology) {
+  for (const LoadMetric& metric : kLoadMetrics) {
+    out.family(metric.name, metric.description);
+    for (const ShardStatus& shard : topology.shards()) {
+      if (shard.load) out.sample({{"shard", std::to_string(shard.id)}}, (*shard.load).*metric.figure);
+    }
+  }
+  out.family("shard_spanning_ratio", "The share of those commands that belong to transactions across shards.");
+  for (const ShardStatus& shard : topology.shards()) {
+    if (shard.load) out.sample({{"shard", std::to_string(shard.id)}}, std::to_string(spanning_share(*shard.load)));
   }
 }
 
@@ -247,7 +275,8 @@ std::string metrics_text(const InfoContext& context) {
   write_operation_durations(out, context.node);
   write_unavailable_operations(out, context.node);
   write_info_metrics(out, context);
-  write_shard_metrics(out, context.report);
+  write_shard_metrics(out, context.report, context.topology.slot_table());
+  write_load_metrics(out, context.topology);
   write_peer_metrics(out, context.topology);
   write_journal_metrics(out, context.report);
   out.family("trace_spans_exported_total", "Spans that the collector accepted.");

@@ -15,9 +15,13 @@ ShardReport report_shard(const Executor& executor, Shard& shard) {
   ShardReport report;
   report.id = shard.id();
   report.status = executor.shards().status(shard);
-  for (Database database = 0; database < kUserDatabases; ++database) {
-    report.keys[database] = keyspace.slots().keys(database) - keyspace.damage().unverified_keys(database);
-    report.expiring_keys[database] = std::min(keyspace.slots().expiring(database), report.keys[database]);
+  report.databases = shard.database_map(Level::kLocal);
+  for (Database number = 0; number < kUserDatabases; ++number) {
+    const Database database = report.databases.stored(number);
+    const auto [first, end] = shard.slots();
+    const uint64_t keys = keyspace.slots().keys(database, first, end);
+    report.keys[number] = keys - std::min(keys, keyspace.damage().unverified_keys(database));
+    report.expiring_keys[number] = std::min(keyspace.slots().expiring(database, first, end), report.keys[number]);
   }
   for (Database database = 0; database < kDatabases; ++database)
     report.unverified_keys += keyspace.damage().unverified_keys(database);
@@ -31,6 +35,7 @@ ShardReport report_shard(const Executor& executor, Shard& shard) {
   report.stats = shard.stats();
   report.feed = shard.feed_stats();
   report.flushing = keyspace.flusher().flushing();
+  report.has_replica = shard.replica().exists();
   return report;
 }
 
@@ -76,6 +81,8 @@ WorkerReport report_worker(Worker& worker) {
   worker.clients().for_each([&report](Connection& connection) {
     report.largest_input_bytes = std::max<uint64_t>(report.largest_input_bytes, connection.input_bytes());
     report.blocked_clients += connection.session.blocked != nullptr || connection.session.has(kPostponed);
+    report.pubsub_clients += connection.session.has(kSubscribed);
+    report.watching_clients += !connection.session.watched.empty();
     report.largest_output_bytes = std::max<uint64_t>(report.largest_output_bytes, connection.output_bytes());
     report.client_memory_bytes += sizeof(Connection) + connection.input_bytes() + connection.output().capacity();
   });
@@ -84,6 +91,11 @@ WorkerReport report_worker(Worker& worker) {
   for (const auto& shard : worker.executor().shards()) {
     report.shards.push_back(report_shard(worker.executor(), *shard));
     report.shards.back().on_redirect_port = worker.host().redirector().covers(shard->id());
+  }
+  for (const DeletedShard& shard : worker.lifecycle().deleted()) {
+    report.shards.push_back({.id = shard.id,
+                             .status = {.id = shard.id, .quorums = shard.quorums, .repair = shard.repair},
+                             .stats = shard.stats});
   }
   report.journal = report_journal(worker.journal());
   report.transactions = report_transactions(worker);

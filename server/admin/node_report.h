@@ -17,7 +17,8 @@ namespace capstan {
 struct ShardReport {
   ShardId id = 0;
   ShardStatus status;
-  std::array<uint64_t, kUserDatabases> keys{};
+  DatabaseMap databases;
+  std::array<uint64_t, kUserDatabases> keys{};           // by the clients' numbers
   std::array<uint64_t, kUserDatabases> expiring_keys{};  // of them, those with a TTL
   uint64_t unverified_keys = 0;
   uint64_t scripts = 0;
@@ -30,6 +31,7 @@ struct ShardReport {
   Shard::Stats stats;
   backup::FeedStats feed;
   bool flushing = false;
+  bool has_replica = false;
 };
 
 struct JournalReport {
@@ -68,6 +70,8 @@ struct WorkerReport {
   uint64_t turns = 0;
   uint64_t waiting_tasks = 0;
   uint64_t blocked_clients = 0;  // in a blocking command, or postponed
+  uint64_t pubsub_clients = 0;
+  uint64_t watching_clients = 0;
   bool writes_parked = false;
   uint64_t largest_input_bytes = 0;
   uint64_t lua_bytes = 0;
@@ -76,7 +80,7 @@ struct WorkerReport {
   Rates rates;
   ErrorCounts errors;
   std::vector<CommandReport> by_command;
-  std::vector<ShardReport> shards;
+  std::vector<ShardReport> shards;  // also the spare ones, and the counters of deleted ones
   JournalReport journal;
   TransactionReport transactions;
   std::array<TopicReport, kTopicKinds> topics;

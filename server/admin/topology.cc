@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
+#include <cmath>
 
 #include "base/check.h"
 #include "cluster/net/address.h"
@@ -49,11 +50,33 @@ void write_name_or_null(resp::Writer& writer, std::string_view name, std::string
   }
 }
 
+// Four fields, which are null until a replica has reported.
+void write_load(resp::Writer& writer, const std::optional<ShardLoad>& known) {
+  const ShardLoad load = known.value_or(ShardLoad());
+  const std::pair<std::string_view, uint64_t> fields[] = {
+      {"keys", load.keys},
+      {"bytes", load.bytes},
+      {"commands-per-second", load.commands},
+      {"spanning-percent", static_cast<uint64_t>(std::lround(100 * spanning_share(load)))}};
+  for (const auto& [name, value] : fields)
+    known ? write_number(writer, name, value) : write_name_or_null(writer, name, "");
+}
+
+// Shard ids need not follow the slots.
+std::vector<const ShardStatus*> in_slot_order(const Topology& topology) {
+  std::vector<const ShardStatus*> shards;
+  for (const SlotTable::Range& range : topology.slot_table().ranges()) {
+    if (const ShardStatus* const shard = topology.shard(range.shard)) shards.push_back(shard);
+  }
+  return shards;
+}
+
 }  // namespace
 
 Topology::Topology(const cluster::Nodes* nodes, SlotTable table, std::vector<ShardStatus> shards,
                    const std::vector<bool>& connected)
     : nodes_(nodes), table_(std::move(table)), shards_(std::move(shards)) {
+  std::erase_if(shards_, [this](const ShardStatus& shard) { return !table_.contains(shard.id); });
   std::sort(shards_.begin(), shards_.end(), [](const auto& a, const auto& b) { return a.id < b.id; });
   if (nodes == nullptr) return;
   for (const cluster::Node& node : nodes->all) {
@@ -359,10 +382,10 @@ void write_shard_node(const Topology::Holder& holder, resp::Writer& writer) {
 void write_slot_ranges(const Topology& topology, bool as_seeds, resp::Writer& writer) {
   const size_t start = writer.position();
   size_t ranges = 0;
-  for (const ShardStatus& shard : topology.shards()) {
-    const std::vector<Topology::Holder> holders = advertised(useful_holders(topology, shard), as_seeds);
+  for (const ShardStatus* const shard : in_slot_order(topology)) {
+    const std::vector<Topology::Holder> holders = advertised(useful_holders(topology, *shard), as_seeds);
     if (holders.empty()) continue;
-    const SlotRange range = topology.slot_table().slots_of(shard.id);
+    const SlotRange range = topology.slot_table().slots_of(shard->id);
     ++ranges;
     writer.array(2 + holders.size());
     writer.integer(range.first);
@@ -390,9 +413,9 @@ void write_cluster_slots_without_seeds(const Topology& topology, resp::Writer& w
 
 void write_cluster_shards(const Topology& topology, resp::Writer& writer) {
   writer.array(topology.shards().size());
-  for (const ShardStatus& shard : topology.shards()) {
-    const SlotRange range = topology.slot_table().slots_of(shard.id);
-    const std::vector<Topology::Holder> holders = advertised(topology.holders(shard), count_masters(topology) < 2);
+  for (const ShardStatus* const shard : in_slot_order(topology)) {
+    const SlotRange range = topology.slot_table().slots_of(shard->id);
+    const std::vector<Topology::Holder> holders = advertised(topology.holders(*shard), count_masters(topology) < 2);
     writer.map(2);
     writer.bulk("slots");
     writer.array(2);
@@ -405,6 +428,11 @@ void write_cluster_shards(const Topology& topology, resp::Writer& writer) {
 }
 
 // ---- CAPSTAN
+
+double spanning_share(const ShardLoad& load) {
+  if (load.commands == 0) return 0;
+  return std::min(1.0, static_cast<double>(load.spanning_commands) / static_cast<double>(load.commands));
+}
 
 void write_capstan_nodes(const Topology& topology, resp::Writer& writer) {
   writer.array(topology.members().size());
@@ -426,7 +454,7 @@ void write_capstan_nodes(const Topology& topology, resp::Writer& writer) {
 void write_capstan_shards(const Topology& topology, resp::Writer& writer) {
   writer.array(topology.shards().size());
   for (const ShardStatus& shard : topology.shards()) {
-    writer.map(7);
+    writer.map(11);
     write_number(writer, "id", shard.id);
     write_field(writer, "slots", range_text(topology.slot_table().slots_of(shard.id)));
     write_name_or_null(writer, "leader", shard.leader);
@@ -436,6 +464,7 @@ void write_capstan_shards(const Topology& topology, resp::Writer& writer) {
     writer.array(shard.replicas.size());
     for (const ReplicaStatus& replica : shard.replicas) writer.bulk(replica.node);
     write_truth(writer, "catching-up", shard.catching_up);
+    write_load(writer, shard.load);
   }
 }
 

@@ -129,6 +129,9 @@ void write_cluster_slots(const Topology& topology, resp::Writer& writer);
 void write_cluster_slots_without_seeds(const Topology& topology, resp::Writer& writer);
 void write_cluster_shards(const Topology& topology, resp::Writer& writer);
 
+// From 0 to 1.
+double spanning_share(const ShardLoad& load);
+
 // CAPSTAN NODES, SHARDS, SHARD.
 void write_capstan_nodes(const Topology& topology, resp::Writer& writer);
 void write_capstan_shards(const Topology& topology, resp::Writer& writer);

@@ -265,11 +265,14 @@ BOOST_AUTO_TEST_CASE(capstan_shards) {
   shards.erase(shards.begin() + 1);
   shards[1].leader.clear();
   shards[1].leads = false;
+  shards[0].load = {7, 4096, 300, 200};
   BOOST_CHECK_EQUAL(View("n1", shards).write(write_capstan_shards),
-                    "*2 %7 $2 id :0 $5 slots $6 0-5461 $6 leader $2 n1 $5 leads #t $4 term :5 "
+                    "*2 %11 $2 id :0 $5 slots $6 0-5461 $6 leader $2 n1 $5 leads #t $4 term :5 "
                     "$8 replicas *3 $2 n1 $2 n2 $2 n3 $11 catching-up #f "
-                    "%7 $2 id :2 $5 slots $11 10923-16383 $6 leader _ $5 leads #f $4 term :6 "
-                    "$8 replicas *3 $2 n1 $2 n2 $2 n3 $11 catching-up #f ");
+                    "$4 keys :7 $5 bytes :4096 $19 commands-per-second :300 $16 spanning-percent :67 "
+                    "%11 $2 id :2 $5 slots $11 10923-16383 $6 leader _ $5 leads #f $4 term :6 "
+                    "$8 replicas *3 $2 n1 $2 n2 $2 n3 $11 catching-up #f "
+                    "$4 keys _ $5 bytes _ $19 commands-per-second _ $16 spanning-percent _ ");
 }
 
 BOOST_AUTO_TEST_CASE(capstan_shard) {

@@ -94,6 +94,7 @@ TransactionReport report_transactions(Worker& worker) {
   report.running = running.size();
   for (const auto& request : manager.queue().waiting())
     report.entries.push_back(describe_queued(*request, worker.monotonic_now_ms()));
+  for (const DeletedShard& shard : worker.lifecycle().deleted()) report.lock_waits += shard.lock_waits;
   for (const auto& shard : worker.executor().shards()) {
     report.lock_waits += shard->participant().statistics().lock_waits;
     add_branches(report, *shard, worker.now_ms());

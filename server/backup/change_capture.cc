@@ -7,8 +7,11 @@
 #include "lmdb-store/collections/inline_elements.h"
 #include "lmdb-store/keyspace/stored_string.h"
 #include "quorum/model/bit_patch.h"
+#include "quorum/model/element_value.h"
+#include "quorum/model/outlived.h"
 #include "quorum/model/resolve.h"
 #include "quorum/model/splice_list.h"
+#include "server/backup/transfer_state.h"
 #include "server/commands/data/streams/stream_layout.h"
 #include "server/replication/transfer/rebuild_buckets.h"
 
@@ -25,7 +28,7 @@ const TableRow* ChangeCapture::row_of(Database database, std::string_view key) {
 // A TTL that a later write has voided does not expire the key even at the end of time.
 int64_t ChangeCapture::expiry_of(const TableRow& row) {
   const lmdb_store::KeyInfo info = keyspace_.reader().info(row, INT64_MAX);
-  return info.expired || info.expire_at_ms == INT64_MAX ? info.expire_at_ms : kNeverExpires;
+  return (info.expired && !info.fields_expired) || info.expire_at_ms == INT64_MAX ? info.expire_at_ms : kNeverExpires;
 }
 
 void ChangeCapture::finish(Change change, const TableRow* row, std::string& out) {
@@ -37,19 +40,26 @@ void ChangeCapture::finish(Change change, const TableRow* row, std::string& out)
   if (body_.capacity() > kReusedBytes) body_.shrink_to_fit();
 }
 
-// The target has other dots, so the timestamps alone must give the siblings' order.
+// The target has other dots, so the timestamps alone must give the siblings' order. A counter stays one: as an
+// assignment it would void the blind increments of a node whose clock is behind.
 void ChangeCapture::add_versions(ElementKind kind, std::string_view id, const Versions& versions) {
   if (kind == ElementKind::kTtl) return;
+  if (const std::optional<Versions> live = without_outlived(versions)) return add_versions(kind, id, *live);
+  const auto is_counter = [&](std::string_view value) {
+    return std::ranges::all_of(versions, &Version::additive) && number_in(kind, value).has_value();
+  };
   if (versions.size() == 1) {
     std::string scratch;
-    return ElementImage{kind, id, {{versions[0].hlc, *value_of(versions, scratch, kind)}}}.encode(body_);
+    const std::string_view value = *value_of(versions, scratch, kind);
+    return ElementImage{kind, id, {{versions[0].hlc, value, is_counter(value)}}, versions[0].deadline.at_ms}.encode(
+        body_);
   }
   // The other kinds resolve alike under every policy.
   const std::vector<Sibling> siblings =
       holds_numbers(kind) ? siblings_of(versions, kind) : std::vector{resolve(Policy::kLww, versions, kind).chosen};
-  ElementImage image{kind, id, {}};
+  ElementImage image{kind, id, {}, deadline_of(versions)};
   for (auto sibling = siblings.rbegin(); sibling != siblings.rend(); ++sibling) {
-    ElementImage::Value value{sibling->hlc, sibling->value};
+    ElementImage::Value value{sibling->hlc, sibling->value, is_counter(sibling->value)};
     if (!image.siblings.empty()) {
       value.timestamp = std::min(value.timestamp, Hlc{image.siblings.back().timestamp.value - 1});
       value.always_loses = std::any_of(versions.begin(), versions.end(), [&](const Version& version) {
@@ -64,10 +74,16 @@ void ChangeCapture::add_versions(ElementKind kind, std::string_view id, const Ve
 void ChangeCapture::add_key(Database database, std::string_view key, const TableRow* row, std::string& out) {
   StringForm text;
   if (row != nullptr && parse_string_form(row->payload(), text) && !text.has(lmdb_store::kShapeChunked)) {
+    if (text.has(lmdb_store::kShapeAdditive)) {
+      ElementImage{ElementKind::kString, {}, {{text.hlc, text.value, true}}}.encode(body_);
+      return finish({Change::Type::kReplace, database, key}, row, out);
+    }
     const int64_t expire_at_ms = text.has(lmdb_store::kShapeTtl) ? expiry_of(*row) : kNeverExpires;
     return encode_string_change({Change::Type::kReplace, database, key, expire_at_ms}, text.hlc, text.value, out);
   }
   if (KeyState state; row != nullptr && keyspace_.reader().state_of(database, key, state)) {
+    if (std::vector<Dot> outlived = outlived_strings(state); !outlived.empty())
+      state = without_strings(std::move(state), std::move(outlived));
     for (const ElementState& element : state.elements()) add_versions(element.kind, element.id, element.versions);
   }
   finish({Change::Type::kReplace, database, key}, row, out);
@@ -81,7 +97,8 @@ bool ChangeCapture::add_record(const Record& record, size_t max_bytes, std::stri
     if (!is_backed_up(database)) continue;
     Change{Change::Type::kClear, database}.encode(out);
     SnapshotPosition survivors{database};
-    add_snapshot(survivors, static_cast<Database>(database + 1), {}, max_bytes, out);
+    add_snapshot(survivors, static_cast<Database>(database + 1), applied_transfer_state(keyspace_).owned, max_bytes,
+                 out);
     if (survivors.database == database) return false;
   }
   for (const KeyEffect& effect : record.keys) {
@@ -164,7 +181,7 @@ void ChangeCapture::add_touched_elements(const KeyEffect& effect, ElementKind ki
 
 void ChangeCapture::add_element(ElementKind kind, std::string_view id, const lmdb_store::ElementView& element) {
   if (element.general) return add_versions(kind, id, versions_of(element, keyspace_.logs()));
-  ElementImage{kind, id, {{element.hlc, element.value}}}.encode(body_);
+  ElementImage{kind, id, {{element.hlc, element.value, element.additive}}, element.deadline.at_ms}.encode(body_);
 }
 
 // --- snapshots
@@ -175,7 +192,7 @@ uint64_t ChangeCapture::add_snapshot(SnapshotPosition& at, Database end, SlotRan
   uint64_t keys = 0;
   while (at.database < end && out.size() < bytes) {
     const SlotRange wanted = holds_code(at.database) ? SlotRange() : slots;
-    if (!is_backed_up(at.database) || keyspace_.slots().keys(at.database) == 0 ||
+    if (!is_backed_up(at.database) || wanted.first >= wanted.end || keyspace_.slots().keys(at.database) == 0 ||
         at.scan >= slot_position(wanted.end)) {
       at = {static_cast<Database>(at.database + 1)};
       continue;

@@ -3,10 +3,13 @@
 #include <algorithm>
 
 #include "base/clock.h"
+#include "server/backup/format/database_marks.h"
+#include "server/backup/format/transfer_marks.h"
 #include "server/backup/load_marks.h"
 #include "server/backup/part_capture.h"
 #include "server/backup/read_changes.h"
 #include "server/backup/standby_store.h"
+#include "server/backup/transfer_state.h"
 
 namespace capstan::backup {
 namespace {
@@ -21,6 +24,12 @@ Clock flushed_rows_clock(const lmdb_store::Keyspace& keyspace) {
   Clock clock = keyspace.meta().applied();
   clock.merge(keyspace.meta().newest());
   return clock;
+}
+
+bool changes_user_databases(const Record& record) {
+  const auto is_users = [](Database database) { return database < kUserDatabases; };
+  return std::ranges::any_of(record.clears, is_users) ||
+         std::ranges::any_of(record.keys, is_users, &KeyEffect::database);
 }
 
 }  // namespace
@@ -52,8 +61,7 @@ bool ChangeFeed::capture(const Record& record) try {
   if (!exact() || log_.end()[record.dot.log] + 1 != record.dot.number) return false;
   changes_.clear();
   if (changes_.capacity() > kFrameTransactionBytes) changes_.shrink_to_fit();
-  add_part_mark(record, changes_);
-  if (!capture_.add_record(record, max_bytes_, changes_)) return false;
+  if (!capture_changes(record)) return false;
   const auto is_control = [](const KeyEffect& key) { return key.database == kFeedDatabase; };
   if (std::any_of(record.keys.begin(), record.keys.end(), is_control) && applied_load(keyspace_) != loading_) {
     loading_ = !loading_;
@@ -67,6 +75,28 @@ bool ChangeFeed::capture(const Record& record) try {
   return false;
 }
 
+// The steps of a split or merge only copy and erase keys, which is no change for a reader.
+bool ChangeFeed::capture_changes(const Record& record) {
+  if (const std::optional<TransferState> state = transfer_state_written_by(record)) {
+    if (!state->is_handover) return true;
+    const bool releases = state->stage == TransferState::Stage::kReleased;
+    const auto step = releases ? TransferMark::Step::kRelease : TransferMark::Step::kAcquisition;
+    TransferMark mark{step, state->id, state->source, state->target, state->slots, state->target_start};
+    mark.merges = releases ? state->owned.size() == 0 : state->owned != state->slots;
+    mark.encode(changes_);
+    return true;
+  }
+  add_part_mark(record, changes_);
+  if (databases_.is_stored() && changes_user_databases(record)) add_database_mark(databases_.get(), changes_);
+  if (!capture_.add_record(record, max_bytes_, changes_)) return false;
+  for (const KeyEffect& effect : record.keys) {
+    if (feeds_transfer_ && effect.database == kSessionDatabase)
+      Change{Change::Type::kReplace, kScriptDatabase, std::string(kSessionMarkPrefix).append(effect.key)}.encode(
+          changes_);
+  }
+  return true;
+}
+
 uint64_t ChangeFeed::stored_control_digest() const {
   static const Slot slot = slot_of(kControlKey);
   return keyspace_.slots().at(kFeedDatabase, slot).digest;
@@ -78,6 +108,8 @@ void ChangeFeed::load_control() {
   if (!control) return;  // the last known role stays until the key is repaired
   control_ = std::move(*control);
   target_.set_state(control_.target);
+  feeds_transfer_ = std::ranges::any_of(control_.subscribers,
+                                        [](const Subscriber& each) { return each.name == kTransferSubscriber; });
 }
 
 void ChangeFeed::maintain(int64_t now_ms) {
@@ -124,7 +156,19 @@ Result<Frame> ChangeFeed::read_history(const FeedCursor& cursor, int64_t now_ms)
   return frame;
 }
 
+bool ChangeFeed::serves_snapshot(int64_t now_ms) const {
+  constexpr int64_t kLongestPauseMs = 3000;
+  return std::abs(now_ms - snapshot_read_ms_) < kLongestPauseMs;
+}
+
 Result<Frame> ChangeFeed::read(const FeedCursor& cursor, SlotRange slots, int64_t now_ms) {
+  if (!cursor.snapshot) return read_for_transfer(cursor, slots, now_ms);
+  snapshot_read_ms_ = now_ms;
+  const SlotRange owned = applied_transfer_state(keyspace_).owned;
+  return read_for_transfer(cursor, {std::max(slots.first, owned.first), std::min(slots.end, owned.end)}, now_ms);
+}
+
+Result<Frame> ChangeFeed::read_for_transfer(const FeedCursor& cursor, SlotRange slots, int64_t now_ms) {
   Result<Frame> changes = read_log(cursor, now_ms);
   if (!changes) return changes;
   Frame frame = std::move(*changes);

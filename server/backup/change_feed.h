@@ -9,6 +9,7 @@
 #include "server/backup/feed_control.h"
 #include "server/backup/feed_stats.h"
 #include "server/backup/target_guard.h"
+#include "server/eval/database_numbers.h"
 
 namespace capstan::backup {
 
@@ -36,6 +37,10 @@ class ChangeFeed {
 
   // Errors are replies for the client.
   Result<Frame> read(const FeedCursor& cursor, SlotRange slots, int64_t now_ms);
+  // The same for the target of a split or merge, which also reads slots that the shard has released.
+  Result<Frame> read_for_transfer(const FeedCursor& cursor, SlotRange slots, int64_t now_ms);
+  // A tool has lately read a part of a snapshot here.
+  bool serves_snapshot(int64_t now_ms) const;
   // For any replica. The frame may contain weak writes that have not settled, and has no snapshot.
   Result<Frame> read_history(const FeedCursor& cursor, int64_t now_ms);
   FeedStats stats(int64_t now_ms) const;
@@ -46,6 +51,7 @@ class ChangeFeed {
   bool exact() const { return !keyspace_.meta().rebuilding() && !keyspace_.meta().has_newer_rows(); }
   void note(const Record& record);
   bool capture(const Record& record);
+  bool capture_changes(const Record& record);
   uint64_t stored_control_digest() const;
   void load_control();
   void maintain(int64_t now_ms);
@@ -54,6 +60,7 @@ class ChangeFeed {
 
   lmdb_store::Keyspace& keyspace_;
   ChangeCapture capture_;
+  AppliedDatabaseMap databases_{keyspace_};
   ChangeLog log_;
   FeedControl control_;
   TargetGuard target_;
@@ -61,7 +68,9 @@ class ChangeFeed {
   uint64_t max_bytes_ = 0;  // of the log
   bool replaying_;          // the journal is being replayed up to the end of the log
   bool loading_ = false;    // as the log's marks have it (load_marks.h)
+  bool feeds_transfer_ = false;
   int64_t now_ms_ = 0;
+  int64_t snapshot_read_ms_ = 0;
   std::string changes_;
 };
 

@@ -4,7 +4,9 @@
 #include "quorum/model/element_value.h"
 #include "quorum/model/resolve.h"
 #include "quorum/model/splice_list.h"
+#include "server/backup/format/database_marks.h"
 #include "server/backup/format/part_marks.h"
+#include "server/backup/format/transfer_marks.h"
 #include "server/replication/transfer/rebuild_buckets.h"
 
 namespace capstan::backup {
@@ -42,12 +44,15 @@ class KeyImport {
   void write(const ElementImage& element) {
     if (element.siblings.empty()) return add({.action = Action::kRemove, .kind = element.kind, .id = element.id});
     const ElementImage::Value& value = element.siblings[0];
+    const bool adds_sibling = change_.type == Change::Type::kAddSibling;
     add({.kind = element.kind,
+         .origin = value.always_loses && !adds_sibling ? Origin::kCounter : Origin::kUnmarked,
          .id = element.id,
          .value = value.bytes,
          .additive = value.always_loses,
          .stamp = value.timestamp,
-         .has_over = change_.type == Change::Type::kAddSibling});
+         .has_over = adds_sibling,
+         .deadline = {.at_ms = element.expire_at_ms}});
   }
 
   bool has_ttl() const {
@@ -112,7 +117,11 @@ void import_changes(std::string_view changes, lmdb_store::Keyspace& keyspace, Ef
   for (Change change; change.decode(in);) {
     if (change.type == Change::Type::kClear) {
       effects.clear(change.database);
-    } else if (!is_part_mark(change)) {  // earlier tools pass marks on, which would mislead this feed's readers
+      // Observers know a swap by the change of this key.
+      if (change.database == kFunctionDatabase && !keyspace.slots().at(kFunctionDatabase, kDatabaseMapSlot).empty())
+        effects.remove(kFunctionDatabase, kDatabaseMapKey);
+    } else if (!is_part_mark(change) && !is_transfer_mark(change) && !is_database_mark(change)) {
+      // Earlier tools pass marks on, which would mislead this feed's readers.
       KeyImport(change, keyspace, effects).run();
     }
   }
@@ -120,7 +129,7 @@ void import_changes(std::string_view changes, lmdb_store::Keyspace& keyspace, Ef
 
 uint64_t erase_some_keys(Database database, SlotRange slots, uint64_t position, lmdb_store::Keyspace& keyspace,
                          Effects& effects) {
-  constexpr size_t kKeysPerRecord = 4096;
+  constexpr size_t kKeysPerRecord = 1024;
   position = std::max(position, slot_position(slots.first));
   if (position >= slot_position(slots.end)) return 0;
   std::vector<lmdb_store::ScannedKey> keys;

@@ -5,6 +5,7 @@
 
 #include "base/random.h"
 #include "lmdb-store/testing/fault_file.h"
+#include "server/backup/format/transfer_marks.h"
 #include "server/backup/read_changes.h"
 
 namespace capstan::backup {
@@ -207,6 +208,23 @@ BOOST_AUTO_TEST_CASE(the_quick_encoding_of_a_string_is_the_general_one) {
       BOOST_REQUIRE(quick == general);
     }
   }
+}
+
+BOOST_AUTO_TEST_CASE(a_flush_is_not_repeated_for_a_reader_that_has_crossed_a_later_merge) {
+  std::string flush;
+  std::string acquisition;
+  Change{Change::Type::kClear, 0}.encode(flush);
+  TransferMark{.step = TransferMark::Step::kAcquisition, .source = 1, .slots = {100, 200}, .merges = true}.encode(
+      acquisition);
+  LoggingReplica replica(1);
+  const LogId agreed{1};
+  const LogId writer{2};
+  replica.log->append({{writer, 1}, 0, "a late write"}, 2);
+  replica.log->append({{agreed, 2}, 0, flush}, 3);
+  replica.log->append({{agreed, 3}, 0, acquisition}, 4);
+  BOOST_TEST(!replica.read(Clock{{agreed, 3}}).has_value());
+  BOOST_TEST(replica.read(Clock{{agreed, 2}}).has_value());
+  BOOST_TEST(replica.read(Clock{{agreed, 3}, {writer, 1}}).has_value());
 }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -23,13 +23,27 @@ std::optional<SlotRange> trailing_slots(const Call& call) {
   return SlotRange{static_cast<Slot>((*numbers)[0]), static_cast<Slot>((*numbers)[1])};
 }
 
-ShardId addressed_shard(const Call& call) { return call.router->shard_of(call.args[2]); }
+// Earlier tools select a shard by a key, and take all ranges for equal. They would miss the slots that have moved. The
+// server's own calls have an empty key.
+std::string_view address_error(const Call& call) {
+  if (call.args.size() < 3 || (call.spec->flags & kChangeFeed) == 0 || call.spec->keys.first == 0) return {};
+  const SlotTable& table = call.router->table();
+  if (const std::optional<ShardId> id = Router::shard_named_by(call.args[2]))
+    return table.is_open(*id) ? "" : "ERR there is no such shard";
+  const bool is_outdated = !call.args[2].empty() && table.epoch() != SlotTable::kFirstEpoch;
+  return is_outdated ? "ERR shards have been split or merged: use the capstan-admin of this release" : "";
+}
+
+ShardId addressed_shard(const Call& call) {
+  return Router::shard_named_by(call.args[2]).value_or(call.router->shard_of(call.args[2]));
+}
 
 FeedStatus status_of(Call& call, const FeedControl& control) {
   FeedStatus status{.shards = call.router->table().size(), .log = call.eval().log(), .target = control.target};
   for (Database database = 0; database < kUserDatabases; ++database)
     status.keys += call.eval().databases().count(database);
-  status.has_functions = call.eval().databases().count(kFunctionDatabase) > 0;
+  const uint64_t map_rows = call.eval().numbers().current().is_identity() ? 0 : 1;
+  status.has_functions = call.eval().databases().count(kFunctionDatabase) > map_rows;
   return status;
 }
 

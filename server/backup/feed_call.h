@@ -13,6 +13,9 @@ namespace capstan::backup {
 inline constexpr std::string_view kMalformedArgument = "ERR malformed change feed argument";
 inline constexpr std::string_view kNeedsStrongError = "ERR this command needs the level STRONG";
 
+// Returns the error for a call that names its shard in a way that does not fit the slot table; else nothing.
+std::string_view address_error(const Call& call);
+
 // Runs `Handler` with the shard's control state, which includes pending changes.
 template <Outcome (*Handler)(Call&, FeedControl&)>
 Outcome with_control(Call& call) {
@@ -20,6 +23,7 @@ Outcome with_control(Call& call) {
   if (call.feed == nullptr || !eval.log().agreed()) return reply_error(call, kNeedsStrongError);
   if (eval.protocol_version() < kQuorumProtocol)
     return reply_error(call, "TRYAGAIN backups are unavailable until all nodes are upgraded to protocol version 2");
+  if (const std::string_view error = address_error(call); !error.empty()) return reply_error(call, error);
   // The reply waits until the applied weak writes have settled, so no reader has a write that a failover can lose.
   eval.dependencies().add_all_keys();
   const StringRead stored = eval.strings().get(KeyRef(kFeedDatabase, kControlKey));

@@ -1,14 +1,17 @@
 // CHANGEFEED, through which capstan-admin reads and loads a shard. The key argument only selects
-// the shard. Every subcommand may be repeated after an uncertain outcome.
+// the shard: "#3" by its id, and any other by its slot. Every subcommand may be repeated after an uncertain outcome.
 #include "server/backup/feed_commands.h"
 
 #include <algorithm>
 
 #include "server/backup/change_feed.h"
 #include "server/backup/feed_call.h"
+#include "server/backup/format/standby_messages.h"
+#include "server/backup/format/status_reply.h"
 #include "server/backup/released_link.h"
 #include "server/backup/standby_steps.h"
 #include "server/backup/target_commands.h"
+#include "server/backup/transfer_state.h"
 #include "server/commands/data/common/help.h"
 
 namespace capstan::backup {
@@ -18,7 +21,14 @@ constexpr size_t kMaxSubscribers = 32;
 constexpr size_t kMaxSubscriberName = 300;
 
 Outcome feed_status(Call& call, FeedControl& control) {
-  call.reply().bulk(to_bytes(status_of(call, control)));
+  StatusReply reply{status_of(call, control)};
+  const SlotTable& table = call.router->table();
+  if (is_resharded(table)) reply.changed_table = table;
+  if (const ShardId shard = addressed_shard(call); !table.contains(shard)) {
+    const TransferState state = applied_transfer_state(call.eval().keyspace());
+    reply.is_retired = state.source == shard && state.owned.size() == 0;
+  }
+  call.reply().bulk(to_bytes(reply));
   return Outcome::kDone;
 }
 
@@ -35,6 +45,8 @@ Outcome feed_subscribe(Call& call, FeedControl& control) {
     admit_subscriber(call.eval(), control, name);
     return store_control(call, control);
   }
+  if (name.starts_with(kReleasedLinkPrefix) && !call.eval().numbers().current().is_identity())
+    return reply_error(call, "ERR databases have been swapped: use the capstan-admin of this release");
   if (control.subscribers.size() >= kMaxSubscribers) return reply_error(call, "ERR too many change feed subscribers");
   control.subscribers.push_back({std::string(name), call.now_ms + std::min(lease_ms, INT64_MAX - call.now_ms),
                                  static_cast<uint64_t>(buffer_bytes), acknowledged_ms});
@@ -61,6 +73,7 @@ Outcome feed_read(Call& call, FeedControl&) {
 Outcome feed_history(Call& call) {
   const auto cursor = from_bytes<FeedCursor>(call.args[3]);
   if (!cursor || call.feed == nullptr) return reply_error(call, kMalformedArgument);
+  if (const std::string_view error = address_error(call); !error.empty()) return reply_error(call, error);
   return reply_frame(call, call.feed->read_history(*cursor, call.now_ms));
 }
 
@@ -111,8 +124,9 @@ constexpr CommandSpec kSubcommands[] = {
     feed_row("stage", -5, kWrite, AllKeys::kWrites, with_control<feed_stage>,
              "Adds a batch of changes to a standby's hidden copy",
              "<shard:key> <state:string> <batch:string> [<changes:string>…]"),
-    feed_row("standby", 5, kWrite, AllKeys::kWrites, with_control<feed_standby>,
-             "Runs one step of an installation, a promotion or a demotion", "<shard:key> <step:string> <copy:integer>"),
+    feed_row("standby", -5, kWrite, AllKeys::kWrites, with_control<feed_standby>,
+             "Runs one step of an installation, a promotion or a demotion",
+             "<shard:key> <step:string> <copy:integer> [<flag:string>…]"),
     with_traits(kRunsDuringImport, feed_row("status", 3, 0, AllKeys::kReads, with_control<feed_status>,
                                             "Returns a shard's size and role", "<shard:key>")),
     feed_row("subscribe", 7, kWrite, AllKeys::kReads, with_control<feed_subscribe>,
@@ -134,4 +148,8 @@ constexpr CommandSpec kCommands[] = {
 
 }  // namespace capstan::backup
 
-std::span<const capstan::CommandSpec> capstan::change_feed_commands() { return backup::kCommands; }
+namespace capstan {
+
+std::span<const CommandSpec> change_feed_commands() { return backup::kCommands; }
+
+}  // namespace capstan

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "server/backup/format/transfer_marks.h"
+
 namespace capstan::backup {
 namespace {
 
@@ -30,7 +32,7 @@ class FrameBuilder {
         transactions = transactions.substr(transactions.size() - in.remaining());
         newest_skipped_ms_ = std::max(newest_skipped_ms_, each.time_ms);
       } else {
-        repeated_bytes_ += each.changes.size();
+        note_repeated(each.changes);
       }
     }
     frame_.transactions += transactions;
@@ -38,16 +40,30 @@ class FrameBuilder {
   }
 
   bool complete() const { return frame_.next.clock.covers(reader_); }
+  // The reader has crossed a merge, so it would apply the repeated flush to the acquired slots too.
+  bool repeats_flush_before_merge() const { return repeats_flush_before_merge_; }
   int64_t newest_skipped_ms() const { return newest_skipped_ms_; }
   Frame take() { return std::move(frame_); }
 
  private:
+  void note_repeated(std::string_view changes) {
+    repeated_bytes_ += changes.size();
+    Decoder in(changes);
+    for (Change change; change.decode(in);) {
+      repeats_flush_ |= change.type == Change::Type::kClear && change.database < kUserDatabases;
+      const std::optional<TransferMark> mark = TransferMark::decode(change);
+      repeats_flush_before_merge_ |= repeats_flush_ && mark && mark->step == TransferMark::Step::kAcquisition;
+    }
+  }
+
   const Clock& reader_;
   const size_t bytes_;
   Frame frame_;
   bool first_block_ = true;
   int64_t newest_skipped_ms_ = 0;
   size_t repeated_bytes_ = 0;
+  bool repeats_flush_ = false;
+  bool repeats_flush_before_merge_ = false;
 };
 
 }  // namespace
@@ -60,6 +76,8 @@ Result<Frame> read_changes(ChangeLog& log, const FeedCursor& cursor, size_t byte
       reader, [&](const LogPoint& start, std::string_view transactions) { return builder.add(start, transactions); });
   if (visited == ChangeLog::Visited::kMissing || !builder.complete())
     return Error{ErrorCode::kNotFound, "GAP the source no longer has the changes that come next"};
+  if (builder.repeats_flush_before_merge())
+    return Error{ErrorCode::kNotFound, "GAP a failover has reordered a flush just before a merge"};
   if (!cursor.clock.empty() && builder.newest_skipped_ms() > cursor.newest_ms) return older_state();
   Frame frame = builder.take();
   frame.caught_up = visited == ChangeLog::Visited::kAll;

@@ -11,8 +11,7 @@ namespace capstan::backup {
 // The reader's previous replica may have applied concurrent records in another order. Later transactions are therefore
 // sent even if the reader has them, and the frame grows until it includes all of those.
 //
-// kNotFound: transactions are missing, or too many would be repeated. kInvalid: the reader has records that this log
-// never had.
+// kNotFound: transactions are missing, or cannot be repeated. kInvalid: the reader has records that this log never had.
 Result<Frame> read_changes(ChangeLog& log, const FeedCursor& cursor, size_t bytes);
 
 }  // namespace capstan::backup

@@ -1,5 +1,5 @@
 // The standby link of release 35fb935 may feed a standby of that release, which would drop a bulk write with the action
-// kChange. So a source makes no such writes while that link subscribes.
+// kChange, and stops at a hash field with a deadline. So a source makes neither while that link subscribes.
 #pragma once
 
 #include "server/backup/feed_control.h"

@@ -21,11 +21,28 @@ bool standby_has_held_ttls(Evaluation& evaluation, const TargetState& target) tr
   return false;
 }
 
+struct StepArguments {
+  uint64_t copy_id = 0;
+  bool held_ttls = false;
+  bool over_limit = false;
+};
+
+std::optional<StepArguments> parse_step_arguments(const Call& call, bool takes_flags) {
+  const int64_t copy_id = resp::parse_integer(call.args[4]).value_or(-1);
+  if (copy_id < 0) return std::nullopt;
+  StepArguments arguments{static_cast<uint64_t>(copy_id)};
+  for (const std::string_view flag : call.args.subspan(5)) {
+    if (!takes_flags || (flag != kHeldTtlsFlag && flag != kOverLimitFlag)) return std::nullopt;
+    (flag == kHeldTtlsFlag ? arguments.held_ttls : arguments.over_limit) = true;
+  }
+  return arguments;
+}
+
 // Each step returns an error for the client, or nothing.
 class StandbySteps {
  public:
-  StandbySteps(Evaluation& evaluation, TargetState& target, StandbyStore& store, uint64_t copy_id)
-      : evaluation_(evaluation), target_(target), store_(store), named_(store.state().copy.id == copy_id) {}
+  StandbySteps(Evaluation& evaluation, TargetState& target, StandbyStore& store, StepArguments arguments)
+      : evaluation_(evaluation), target_(target), store_(store), arguments_(arguments) {}
 
   std::string_view status() { return {}; }
 
@@ -71,10 +88,16 @@ class StandbySteps {
     return {};
   }
 
-  std::string_view promote() { return promote_with_marks(false, false); }
-  std::string_view overfill() { return promote_with_marks(true, false); }
-  std::string_view promote_held() { return promote_with_marks(false, true); }
-  std::string_view overfill_held() { return promote_with_marks(true, true); }
+  std::string_view promote() {
+    const bool is_standby = target_.role == TargetState::Role::kStandby;
+    std::vector<std::string_view> marks;
+    if ((arguments_.held_ttls && is_standby) || standby_has_held_ttls(evaluation_, target_))
+      marks.push_back(rdb::kPromotedWithHeldTtls);
+    if (arguments_.over_limit && is_standby) marks.push_back(rdb::kPromotedOverLimit);
+    const std::string_view error = make_writable();
+    if (error.empty()) add_stopped_imports(evaluation_, marks);
+    return error;
+  }
 
   std::string_view make_writable() {
     if (target_.loader != 0 || (target_.role == TargetState::Role::kStandby && !state_.promoted))
@@ -105,17 +128,6 @@ class StandbySteps {
  private:
   using Phase = StagedCopy::Phase;
 
-  std::string_view promote_with_marks(bool over_limit, bool held_anywhere) {
-    const bool is_standby = target_.role == TargetState::Role::kStandby;
-    std::vector<std::string_view> marks;
-    if ((held_anywhere && is_standby) || standby_has_held_ttls(evaluation_, target_))
-      marks.push_back(rdb::kPromotedWithHeldTtls);
-    if (over_limit && is_standby) marks.push_back(rdb::kPromotedOverLimit);
-    const std::string_view error = make_writable();
-    if (error.empty()) add_stopped_imports(evaluation_, marks);
-    return error;
-  }
-
   void adopt_copy() {
     target_.loading = copy_.cursors.empty();
     target_.source_time_ms = copy_.source_time_ms;
@@ -129,7 +141,8 @@ class StandbySteps {
   StandbyStore& store_;
   StandbyState& state_ = store_.state();
   StagedCopy& copy_ = state_.copy;
-  const bool named_;
+  const StepArguments arguments_;
+  const bool named_ = copy_.id == arguments_.copy_id;
 };
 
 struct NamedStep {
@@ -138,19 +151,10 @@ struct NamedStep {
 };
 
 constexpr NamedStep kSteps[] = {
-    {"status", &StandbySteps::status},
-    {"abort", &StandbySteps::abort},
-    {"hold", &StandbySteps::hold},
-    {"install", &StandbySteps::install},
-    {"open", &StandbySteps::open},
-    {"fence", &StandbySteps::fence},
-    {"unfence", &StandbySteps::unfence},
-    {"promote", &StandbySteps::promote},
-    {"demote", &StandbySteps::demote},
+    {"status", &StandbySteps::status},   {"abort", &StandbySteps::abort},     {"hold", &StandbySteps::hold},
+    {"install", &StandbySteps::install}, {"open", &StandbySteps::open},       {"fence", &StandbySteps::fence},
+    {"unfence", &StandbySteps::unfence}, {"promote", &StandbySteps::promote}, {"demote", &StandbySteps::demote},
     {"inspect", &StandbySteps::status},
-    {"overfill", &StandbySteps::overfill},
-    {"promote-held", &StandbySteps::promote_held},
-    {"overfill-held", &StandbySteps::overfill_held},
 };
 
 }  // namespace
@@ -160,16 +164,16 @@ Outcome feed_standby(Call& call, FeedControl& control) {
   if (evaluation.protocol_version() < kRelayProtocol) return reply_error(call, kOldProtocolError);
   const auto named = [&](const NamedStep& step) { return step.name == call.args[3]; };
   const NamedStep* const step = std::find_if(std::begin(kSteps), std::end(kSteps), named);
-  const auto copy_id = trailing_numbers<1>(call);
-  if (step == std::end(kSteps) || !copy_id) return reply_error(call, kMalformedArgument);
+  const bool promotes = call.args[3] == "promote";
+  const std::optional<StepArguments> arguments = parse_step_arguments(call, promotes);
+  if (step == std::end(kSteps) || !arguments) return reply_error(call, kMalformedArgument);
   StandbyStore store(evaluation);
-  const bool may_mark = step->name.starts_with("promote") || step->name.starts_with("overfill");
-  if (!store.load() || (may_mark && !import_marks_are_resident(evaluation))) return Outcome::kFetch;
+  if (!store.load() || (promotes && !import_marks_are_resident(evaluation))) return Outcome::kFetch;
   if (step->name == "install" && evaluation.locks().any_held() &&
       evaluation.locks().delays_write(LockTarget::everything()))
     return Outcome::kAgain;
   const std::string before = to_bytes(control.target);
-  StandbySteps steps(evaluation, control.target, store, static_cast<uint64_t>((*copy_id)[0]));
+  StandbySteps steps(evaluation, control.target, store, *arguments);
   if (const std::string_view error = (steps.*step->run)(); !error.empty()) return reply_error(call, error);
   store.save();
   if (to_bytes(control.target) != before) write_control(call, control);
@@ -186,7 +190,7 @@ Outcome promote_shard(Call& call, FeedControl& control) {
   if (!store.load()) return Outcome::kFetch;
   if (store.state().copy.phase != StagedCopy::Phase::kNone) return reply_error(call, kInstallingError);
   if (control.target.loading && !force) return reply_error(call, kIncompleteError);
-  StandbySteps steps(call.eval(), control.target, store, 0);
+  StandbySteps steps(call.eval(), control.target, store, {});
   steps.fence();
   steps.make_writable();
   store.save();

@@ -4,6 +4,7 @@
 #include "server/backup/feed_call.h"
 #include "server/backup/standby_store.h"
 #include "server/commands/data/dump/import_marks.h"
+#include "server/commands/data/hashes/field_expiry.h"
 
 namespace capstan::backup {
 namespace {
@@ -27,6 +28,12 @@ std::optional<Outcome> refuse_loader(Call& call, const FeedControl& control, Sta
   if (call.eval().locks().any_held() && call.eval().locks().delays_write(LockTarget::everything()))
     return Outcome::kAgain;
   return std::nullopt;
+}
+
+// Replies the reason if not.
+bool can_store(Call& call, std::string_view changes) {
+  const bool is_upgraded = call.eval().protocol_version() >= kNewCommandsProtocol;
+  return is_upgraded || !has_field_deadlines(changes) || require_deadline_support(call);
 }
 
 // Returns nullopt unless the pieces are valid changes of the addressed shard.
@@ -106,6 +113,7 @@ Outcome feed_apply(Call& call, FeedControl& control) {
   if (next->serial == control.target.serial) return store_control(call, control);
   const std::optional<std::string> changes = join_changes(call, call.args.subspan(4));
   if (next->role != control.target.role || !changes) return reply_error(call, kMalformedArgument);
+  if (!can_store(call, *changes)) return Outcome::kDone;
   store.discard();  // a staged copy applies only to the data that it was made for
   store.save();
   import_changes(call.eval().keep(*changes), call.eval().keyspace(), call.eval().effects());

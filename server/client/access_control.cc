@@ -164,7 +164,7 @@ void AccessControl::log(const acl::Denial& denial, acl::Context context, std::st
                         std::string client_info) {
   constexpr std::string_view kContexts[] = {"toplevel", "multi", "lua"};
   host_.shared().denials().add({denial.kind(), kContexts[static_cast<size_t>(context)], denial.object(),
-                                std::string(user), std::move(client_info), monotonic_ms()},
+                                std::string(user), std::move(client_info), monotonic_ms(), 1, wall_ms()},
                                host_.settings().acl_log_max_len);
 }
 

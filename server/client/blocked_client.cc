@@ -19,9 +19,14 @@ class WaitingAtShard : public BlockedCommand {
   // It may have been served already: only the reply says.
   void unblock(bool with_error, Unblocked done) override {
     asked_.push_back(std::move(done));
-    const Unblock how = with_error ? Unblock::kWithError : Unblock::kAsTimeout;
-    if (!session_.host.spanning_waits().unblock(session_.id, how))
-      end_at_shard(session_.host, session_.id, shard_, how);
+    how_ = with_error ? Unblock::kWithError : Unblock::kAsTimeout;
+    if (!session_.host.spanning_waits().unblock(session_.id, how_))
+      end_at_shard(session_.host, session_.id, shard_, how_);
+  }
+  // A request to end it may have missed the task on its way.
+  void follow(Task& task) {
+    shard_ = task.shard;
+    task.unblock = std::max(task.unblock, how_);
   }
 
   void answered(std::string_view reply) { tell(is_timeout_reply(reply) || reply.starts_with(kUnblockedReply)); }
@@ -32,7 +37,8 @@ class WaitingAtShard : public BlockedCommand {
   }
 
   Session& session_;
-  const ShardId shard_;
+  ShardId shard_;
+  Unblock how_ = Unblock::kNo;
   std::vector<Unblocked> asked_;
 };
 
@@ -49,6 +55,14 @@ void client_blocks(ClientHost& host, uint64_t client, ShardId shard) {
   if (connection == nullptr) return end_at_shard(host, client, shard, Unblock::kAbandoned);
   if ((host.flags() & kShuttingDown) != 0) return end_at_shard(host, client, shard, Unblock::kAsTimeout);
   if (!connection->session.blocked) connection->block(std::make_unique<WaitingAtShard>(connection->session, shard));
+}
+
+bool blocked_command_moves(ClientHost& host, Task& task) {
+  Connection* const connection = host.clients().find(task.reply_to.client);
+  if (connection == nullptr) return false;
+  if (connection->session.blocked) static_cast<WaitingAtShard&>(*connection->session.blocked).follow(task);
+  task.client_departed |= connection->session.has(kClosing);
+  return true;
 }
 
 void answer_blocking(ClientHost& host, Task& task, std::string_view reply) {

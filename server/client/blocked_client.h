@@ -15,6 +15,9 @@ namespace capstan {
 // The client's command begins to wait, or does again. A client that is gone by now takes nothing.
 void client_blocks(ClientHost& host, uint64_t client, ShardId shard);
 
+// The client's command goes on at the shard that `task` names now. Returns false if the client is gone.
+bool blocked_command_moves(ClientHost& host, Task& task);
+
 // Ends the client's command at that shard, unless it has been served.
 void end_at_shard(ClientHost& host, uint64_t client, ShardId shard, Unblock how);
 

@@ -5,6 +5,7 @@
 
 #include "server/client/blocked_client.h"
 #include "server/client/monitor.h"
+#include "server/client/rerouting.h"
 #include "server/client/tracking/client_tracking.h"
 #include "server/execution/transactions/transaction_manager.h"
 
@@ -58,14 +59,29 @@ void ClientHost::adopt_settings(SettingsSnapshot settings) {
   set_flag(kLevelRules, settings_->levels.has_patterns() || !settings_->levels.fallback().is_basic());
   executor_.want_events(pubsub_.wanted_event_classes());
   dispatcher_.meter().schedule_sample();
-  stats_.slow_log().trim(settings_->slowlog_max_len);
-  stats_.set_thresholds(settings_->slowlog_slower_than_us, settings_->latency_threshold_ms);
+  for (const CommandLogKind kind : {CommandLogKind::kSlow, CommandLogKind::kLargeRequest, CommandLogKind::kLargeReply})
+    stats_.command_log(kind).trim(settings_->command_log(kind).max_entries);
+  stats_.set_thresholds(settings_->slow_log.threshold, settings_->latency_threshold_ms);
+  stats_.set_size_thresholds(settings_->large_request_log.threshold, settings_->large_reply_log.threshold);
 }
 
-void ClientHost::adopt_slot_table(const SlotTable& table) {
-  turn_.set_slot_table(table);
+// The source stops reporting changes of the keys that have moved. Until it erases them, it may still serve a LOCAL read
+// of one, so caches are invalidated twice.
+void ClientHost::adopt_layout(cluster::LayoutSnapshot layout) {
+  const uint64_t revision = layout->revision;
+  const std::optional<cluster::SlotTransfer>& before = executor_.gate().layout().transfer;
+  const bool begins_erasing =
+      before && before->phase == cluster::TransferPhase::kAcquired && layout->transfer != before;
+  const bool invalidates = begins_erasing || layout->table_epoch != slot_table().epoch();
+  executor_.adopt_layout(std::move(layout));
+  if (invalidates) tracking_->relay().invalidate_all_caches();
+  set_flag(kSlotsClosed, executor_.gate().is_closed());
+  if (!executor_.gate().is_closed()) clients_.resume_postponed();
+  for (unsigned i = 0; revision != 0 && i < workers(); ++i)
+    mailbox_.post(i, [this, i, revision] { shared_.host(i).executor_.worker_adopted(revision, workers()); });
+  const SlotTable& table = slot_table();
   std::set<unsigned> owners;
-  for (const ShardId shard : table.ids()) owners.insert(owner(shard));
+  for (const ShardId shard : table.open_ids()) owners.insert(owner(shard));
   owners_.assign(owners.begin(), owners.end());
   redirector_.adopt_slot_table(table);
 }
@@ -90,7 +106,8 @@ void ClientHost::submit(unsigned worker, std::unique_ptr<Task> task) {
 void ClientHost::deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) {
   if (to.worker != index()) return send_to_worker(to, reply, weight);
   Connection* const connection = clients_.find(to.client);
-  if (connection != nullptr) connection->deliver(to.place, to.part, reply, weight);
+  if (connection != nullptr) return connection->deliver(to.place, to.part, reply, weight);
+  if (to.client == ScriptServices::kClient) scripts_.deliver(to.place, reply);
 }
 
 void ClientHost::send_to_worker(const ReplyAddress& to, std::string_view reply, uint64_t weight) {
@@ -117,9 +134,14 @@ void ClientHost::finish_task(std::unique_ptr<Task> task, std::string_view reply)
 // These messages reach the shards' workers before the client's next command.
 void ClientHost::note_positions(const Task& task) {
   if (task.positions.empty() || clients_.find(task.reply_to.client) == nullptr) return;
+  bool may_swap = false;
+  if (task.positions.size() >= slot_table().size()) {
+    task.for_each_command(
+        [&](const CommandSpec& spec, Database, auto) { may_swap |= spec.is(kSwapsDatabases | kInvokesScript); });
+  }
   for (const auto& [shard, position] : task.positions) {
-    auto note = [key = ClientShard(task.reply_to.client, shard), at = position](ClientHost& worker) {
-      worker.executor_.sessions().transaction_ended(key, at);
+    auto note = [key = ClientShard(task.reply_to.client, shard), at = position, may_swap](ClientHost& worker) {
+      worker.executor_.sessions().transaction_ended(key, at, may_swap);
     };
     owner(shard) == index() ? note(*this) : post(owner(shard), note);
   }
@@ -128,6 +150,11 @@ void ClientHost::note_positions(const Task& task) {
 void ClientHost::submit_to_owner(std::unique_ptr<Task> task) {
   const unsigned worker = owner(task->shard);
   submit(worker, std::move(task));
+}
+
+void ClientHost::reroute(std::unique_ptr<Task> task) {
+  const uint32_t to = task->reply_to.worker;
+  post(to, [task = std::move(task)](ClientHost& origin) mutable { route_again(origin, std::move(task)); });
 }
 
 void ClientHost::finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) {
@@ -161,6 +188,12 @@ void ClientHost::collect_unsettled_writes(uint64_t client, absl::AnyInvocable<vo
 void ClientHost::count_weak_transaction() { ++executor_.transactions().statistics().weak_requests; }
 
 void ClientHost::task_blocked(const Task& task) {
+  if (task.probe_waited_ms && task.spec->keys.streams != 0) {
+    post(task.reply_to.worker, [client = task.reply_to.client, words = OwnedArguments(task.words()),
+                                point = static_cast<const Awaited&>(*task.state).resume_point](ClientHost& origin) {
+      origin.spanning_waits().fix_stream_starts(client, words.words(), point);
+    });
+  }
   post(task.reply_to.worker,
        [key = ClientShard(task)](ClientHost& origin) { client_blocks(origin, key.client, key.shard); });
 }
@@ -170,9 +203,9 @@ std::shared_ptr<const bool> ClientHost::publish_events(std::span<const Event> ev
   return delivery ? std::shared_ptr<const bool>(delivery, &delivery->done) : nullptr;
 }
 
-SlowLogWords ClientHost::loggable_words(const CommandSpec& spec, std::span<const std::string_view> words) const {
+LoggedWords ClientHost::loggable_words(const CommandSpec& spec, std::span<const std::string_view> words) const {
   if ((spec.flags & kSkipSlowlog) != 0) return {};
-  return (spec.flags & (kAllSecret | kSomeSecret)) == 0 ? SlowLogWords(words) : SlowLogWords(redacted(spec, words));
+  return (spec.flags & (kAllSecret | kSomeSecret)) == 0 ? LoggedWords(words) : LoggedWords(redacted(spec, words));
 }
 
 void ClientHost::account_waited(WaitingCommand& command, std::string_view reply, uint64_t client) {
@@ -180,28 +213,39 @@ void ClientHost::account_waited(WaitingCommand& command, std::string_view reply,
   if (spec == nullptr) return;
   const int64_t waited_ns = command.waited_ns();
   stats_.count_command(command_number(*spec), waited_ns, reply);
-  if (stats_.reaches_any_threshold(waited_ns)) [[unlikely]]
-    account_slow(*spec, command.words, waited_ns, client, index());
+  const CommandCost cost{waited_ns, command.large_request_bytes, reply.size()};
+  if (is_notable(cost)) [[unlikely]]
+    account_notable(*spec, command.words, cost, client, index());
 }
 
-void ClientHost::account_slow(const CommandSpec& spec, const SlowLogWords& words, int64_t elapsed_ns, uint64_t client,
-                              unsigned client_worker) {
-  if (stats_.reaches_latency_monitor(elapsed_ns)) {
+void ClientHost::account_notable(const CommandSpec& spec, const LoggedWords& words, const CommandCost& cost,
+                                 uint64_t client, unsigned client_worker) {
+  if (stats_.reaches_latency_monitor(cost.elapsed_ns)) {
     stats_.latency_monitor().add((spec.flags & kFast) != 0 ? "fast-command" : "command", turn_.now_ms() / 1000,
-                                 elapsed_ns / 1'000'000);
+                                 cost.elapsed_ns / 1'000'000);
   }
-  if (!stats_.reaches_slow_log(elapsed_ns) || words.empty() || settings_->slowlog_max_len == 0) return;
-  SlowLogEntry entry;
-  entry.id = shared_.next_slow_log_id();
+  const auto log = [&](CommandLogKind kind, auto value) {
+    log_command(kind, static_cast<int64_t>(value), words, client, client_worker);
+  };
+  if (stats_.reaches_slow_log(cost.elapsed_ns)) log(CommandLogKind::kSlow, cost.elapsed_ns / 1000);
+  if (cost.large_request_bytes != 0) log(CommandLogKind::kLargeRequest, cost.large_request_bytes);
+  if (stats_.is_large_reply(cost.reply_bytes)) log(CommandLogKind::kLargeReply, cost.reply_bytes);
+}
+
+void ClientHost::log_command(CommandLogKind kind, int64_t value, const LoggedWords& words, uint64_t client,
+                             unsigned client_worker) {
+  if (words.empty() || settings_->command_log(kind).max_entries == 0) return;
+  CommandLogEntry entry;
+  entry.id = shared_.next_log_id(kind);
   entry.time_s = turn_.now_ms() / 1000;
-  entry.elapsed_us = elapsed_ns / 1000;
+  entry.value = value;
   entry.words = words.unpack();
-  const auto add = [client](ClientHost& worker, SlowLogEntry complete) {
+  const auto add = [client, kind](ClientHost& worker, CommandLogEntry complete) {
     if (const Connection* const connection = worker.clients_.find(client)) {
       complete.peer_address = connection->session.peer_address;
       complete.client_name = connection->session.name;
     }
-    worker.stats_.slow_log().add(std::move(complete), worker.settings_->slowlog_max_len);
+    worker.stats_.command_log(kind).add(std::move(complete), worker.settings_->command_log(kind).max_entries);
   };
   // Only the client's worker knows its name and address.
   if (client_worker == index()) return add(*this, std::move(entry));

@@ -21,6 +21,7 @@
 #include "server/client/script_services.h"
 #include "server/client/shared_client_state.h"
 #include "server/client/spanning_waits.h"
+#include "server/client/write_pause.h"
 #include "server/execution/executor.h"
 
 namespace capstan {
@@ -34,7 +35,8 @@ enum WorkerFlag : uint32_t {
   kPausedAll = 1u << 2,     // CLIENT PAUSE
   kLevelRules = 1u << 3,    // levels by key pattern, or a default with options
   kShuttingDown = 1u << 4,
-  kTraceNext = 1u << 8,  // the next operation may be sampled
+  kSlotsClosed = 1u << 5,  // a split or merge holds back commands
+  kTraceNext = 1u << 8,    // the next operation may be sampled
 };
 
 class ClientHost final : public ReplySink {
@@ -65,12 +67,14 @@ class ClientHost final : public ReplySink {
   ClientTracking& tracking() { return *tracking_; }
   MonitorFeed& monitors() { return monitors_; }
   SpanningWaits& spanning_waits() { return spanning_waits_; }
+  WritePause& write_pause() { return write_pause_; }
   ClientSet& clients() { return clients_; }
   uint64_t random() { return random_.next(); }
 
   // --- settings and state
   void adopt_settings(SettingsSnapshot settings);
-  void adopt_slot_table(const SlotTable& table);
+  // See Executor::adopt_layout(). ShardLifecycle opens and closes the shards.
+  void adopt_layout(cluster::LayoutSnapshot layout);
   const Settings& settings() const { return *settings_; }
   const resp::Limits& limits() const { return limits_; }
   // client-output-buffer-limit of ordinary clients, or of those that are subscribed; resp::Writer::kNoLimit: none.
@@ -93,6 +97,7 @@ class ClientHost final : public ReplySink {
   void deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) override;
   void finish_task(std::unique_ptr<Task> task, std::string_view reply) override;
   void submit_to_owner(std::unique_ptr<Task> task) override;
+  void reroute(std::unique_ptr<Task> task) override;
   void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) override;
   void collect_unsettled_writes(uint64_t client, absl::AnyInvocable<void(ShardClocks)> done) override;
   void count_weak_transaction() override;
@@ -107,21 +112,34 @@ class ClientHost final : public ReplySink {
   void account_queued(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
                       std::string_view reply, uint64_t client, unsigned client_worker) override {
     stats_.count_command(command_number(spec), elapsed_ns, reply);
-    if (stats_.reaches_any_threshold(elapsed_ns)) [[unlikely]]
-      account_slow(spec, loggable_words(spec, words), elapsed_ns, client, client_worker);
+    const CommandCost cost{elapsed_ns, stats_.large_request_bytes(words), reply.size()};
+    if (is_notable(cost)) [[unlikely]]
+      account_notable(spec, loggable_words(spec, words), cost, client, client_worker);
   }
 
   // --- statistics of commands whose reply comes later
-  // Without passwords; empty if the slow log never takes the command.
-  SlowLogWords loggable_words(const CommandSpec& spec, std::span<const std::string_view> words) const;
+  // Without passwords; empty if no log ever takes the command.
+  LoggedWords loggable_words(const CommandSpec& spec, std::span<const std::string_view> words) const;
   // Does nothing if the command has been counted.
   void account_waited(WaitingCommand& command, std::string_view reply, uint64_t client);
 
  private:
+  struct CommandCost {
+    int64_t elapsed_ns;
+    size_t large_request_bytes;  // 0: it is not large
+    size_t reply_bytes;
+  };
+
+  bool is_notable(const CommandCost& cost) const {
+    return stats_.reaches_any_threshold(cost.elapsed_ns) || cost.large_request_bytes != 0 ||
+           stats_.is_large_reply(cost.reply_bytes);
+  }
   void note_positions(const Task& task);
   void send_to_worker(const ReplyAddress& to, std::string_view reply, uint64_t weight);
-  void account_slow(const CommandSpec& spec, const SlowLogWords& words, int64_t elapsed_ns, uint64_t client,
-                    unsigned client_worker);
+  void account_notable(const CommandSpec& spec, const LoggedWords& words, const CommandCost& cost, uint64_t client,
+                       unsigned client_worker);
+  void log_command(CommandLogKind kind, int64_t value, const LoggedWords& words, uint64_t client,
+                   unsigned client_worker);
 
   SharedClientState& shared_;
   event_base* const base_;
@@ -143,6 +161,7 @@ class ClientHost final : public ReplySink {
   const std::unique_ptr<ClientTracking> tracking_;
   MonitorFeed monitors_;
   SpanningWaits spanning_waits_{*this};
+  WritePause write_pause_{*this};
   ClientSet clients_;  // last: a connection may use the other parts while it is destroyed
 };
 

@@ -102,7 +102,12 @@ void ClientSet::process_received() {
 
 void ClientSet::resume_later(Connection& connection) { resumable_.push_back(connection.session.id); }
 
+bool ClientSet::has_work() const {
+  return !resumable_.empty() || !with_output_.empty() || host_.dispatcher().stalled_reads().has_resumable();
+}
+
 void ClientSet::resume_connections() {
+  host_.dispatcher().stalled_reads().resume();
   std::vector<uint64_t> resumable;
   resumable.swap(resumable_);
   for (const uint64_t id : resumable) {
@@ -158,7 +163,9 @@ void ClientSet::pause(int64_t until_ms, bool all) {
   host_.set_flag(kPausedAll, until_ms != 0 && all);
   host_.set_flag(kPausedWrites, until_ms != 0 && !all);
   for (const auto& shard : host_.executor().shards()) shard->pause_expiry(until_ms != 0);
-  if (until_ms == 0) resume_postponed();
+  if (until_ms != 0) return;
+  host_.write_pause().reset();
+  resume_postponed();
 }
 
 void ClientSet::resume_postponed() {
@@ -184,6 +191,7 @@ void ClientSet::release(lmdb_store::Position synced) {
 
 void ClientSet::tick(int64_t now_ms) {
   if (paused_until_ms_ != 0 && now_ms >= paused_until_ms_) pause(0, false);
+  if ((host_.flags() & kSlotsClosed) != 0) resume_postponed();  // so that they can time out
   if (now_ms - last_check_ms_ < 1000) return;
   last_check_ms_ = now_ms;
   for_each([](Connection& connection) { connection.check_limits(); });

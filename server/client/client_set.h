@@ -64,7 +64,7 @@ class ClientSet {
   void release(lmdb_store::Position synced);
   // Sends the new output; with `needs_sync`, holds it until release(written).
   void send(lmdb_store::Position written, bool needs_sync);
-  bool has_work() const { return !resumable_.empty() || !with_output_.empty(); }
+  bool has_work() const;
   void free_retired();
   // Several times a second: ends an expired pause, and enforces idle timeouts and output limits.
   void tick(int64_t now_ms);

@@ -143,11 +143,16 @@ CommandChecks::Next CommandChecks::check(Connection& connection, Request& reques
   return Next::kAnswered;
 }
 
-bool CommandChecks::postponed(const Connection& connection, const CommandSpec& spec) const {
+bool CommandChecks::postponed(const Connection& connection, const Request& request) const {
   const uint32_t flags = host_.flags();
   if ((flags & (kPausedAll | kPausedWrites)) == 0 || connection.session.listener == ListenerKind::kSentinel)
     return false;
-  return (flags & kPausedAll) != 0 || involves(connection.session, spec, kWrite | kMayReplicate);
+  if ((flags & kPausedAll) != 0) return true;
+  WritePause& pause = host_.write_pause();
+  if (!request.spec->is(kRunsTransaction)) return pause.holds(*request.spec, request.words);
+  return std::ranges::any_of(connection.session.queue, [&pause](const TransactionCommand& queued) {
+    return pause.holds(*queued.spec, queued.arguments.words());
+  });
 }
 
 std::optional<CommandChecks::Next> CommandChecks::redirect(Connection& connection, const Request& request) {
@@ -218,7 +223,7 @@ void CommandChecks::reject(Connection& connection, std::string_view message, con
   if (spec != nullptr && spec->is(kRunsTransaction)) {
     aborted = message.starts_with("ERR ") ? message.substr(4) : message;
     aborted.insert(0, "EXECABORT Transaction discarded because of: ");
-    message = aborted;
+    if (!message.starts_with("TRYAGAIN")) message = aborted;  // clients decide on a retry by the first word
     session.leave_multi();
     session.watched.clear();
   } else if (session.has(kInMulti)) {

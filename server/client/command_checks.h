@@ -29,7 +29,7 @@ class CommandChecks {
   // Completes a request of which only the words are set, or rejects it.
   Next validate(Connection& connection, Request& request);
   // True if CLIENT PAUSE holds the command back.
-  bool postponed(const Connection& connection, const CommandSpec& spec) const;
+  bool postponed(const Connection& connection, const Request& request) const;
   // Applies the rules of the redirect port. Returns nullopt if the command has to wait for a leader.
   std::optional<Next> redirect(Connection& connection, const Request& request);
   // Queues the command if the connection is inside MULTI.

@@ -19,6 +19,11 @@ void CommandStats::set_thresholds(int64_t slow_us, int64_t latency_ms) {
   lowest_threshold_ns_ = std::min(slow_log_ns_, latency_ns_);
 }
 
+void CommandStats::set_size_thresholds(int64_t request, int64_t reply) {
+  large_request_ = request < 0 ? SIZE_MAX : static_cast<size_t>(request);
+  large_reply_ = reply < 0 ? SIZE_MAX : static_cast<size_t>(reply);
+}
+
 void CommandStats::count_error(std::string_view reply) {
   counters_.error_replies.add();
   const std::string_view code = reply.substr(1, std::min(reply.find_first_of(" \r"), reply.size()) - 1);

@@ -1,17 +1,18 @@
-// The statistics of one worker: counters, error codes, rates, the slow log and the latency monitor. Belongs to the
+// The statistics of one worker: counters, error codes, rates, the command logs and the latency monitor. Belongs to the
 // worker; any thread may read the counters.
 #pragma once
 
 #include <algorithm>
+#include <array>
 #include <map>
 #include <string>
 #include <string_view>
 
+#include "server/stats/command_log.h"
 #include "server/stats/counters.h"
 #include "server/stats/latency_monitor.h"
 #include "server/stats/operation_stats.h"
 #include "server/stats/rate_meter.h"
-#include "server/stats/slow_log.h"
 
 namespace capstan {
 
@@ -29,6 +30,17 @@ class CommandStats {
   bool reaches_slow_log(int64_t elapsed_ns) const { return elapsed_ns >= slow_log_ns_; }
   bool reaches_latency_monitor(int64_t elapsed_ns) const { return elapsed_ns >= latency_ns_; }
 
+  // In bytes. A negative one turns its log off.
+  void set_size_thresholds(int64_t request, int64_t reply);
+  // Returns the size of the request if it is large, and 0 otherwise.
+  size_t large_request_bytes(std::span<const std::string_view> words) const {
+    if (request_bytes_bound(words) < large_request_) [[likely]]
+      return 0;
+    const size_t bytes = request_bytes(words);
+    return bytes >= large_request_ ? bytes : 0;
+  }
+  bool is_large_reply(size_t bytes) const { return bytes >= large_reply_; }
+
   // `command`: its command_number().
   void count_command(size_t command, int64_t elapsed_ns, std::string_view reply) {
     CommandCounters& counters = counters_.by_command[command];
@@ -44,13 +56,13 @@ class CommandStats {
   // An error reply, for errorstats.
   void count_error(std::string_view reply);
   void sample_rates(int64_t now_ms);
-  // CONFIG RESETSTAT. Keeps the operations, the slow log and the latency monitor.
+  // CONFIG RESETSTAT. Keeps the operations, the command logs and the latency monitor.
   void reset();
 
   WorkerCounters& counters() { return counters_; }
   OperationStats& operations() { return operations_; }
   const ErrorCounts& errors() const { return errors_; }
-  SlowLog& slow_log() { return slow_log_; }
+  CommandLog& command_log(CommandLogKind kind) { return command_logs_[static_cast<size_t>(kind)]; }
   LatencyMonitor& latency_monitor() { return latency_monitor_; }
   Rates rates() const { return rates_.rates(); }
 
@@ -58,12 +70,14 @@ class CommandStats {
   WorkerCounters counters_;
   OperationStats operations_;
   ErrorCounts errors_;
-  SlowLog slow_log_;
+  std::array<CommandLog, kCommandLogKinds> command_logs_;
   LatencyMonitor latency_monitor_;
   RateMeter rates_;
   int64_t slow_log_ns_ = INT64_MAX;
   int64_t latency_ns_ = INT64_MAX;
   int64_t lowest_threshold_ns_ = INT64_MAX;
+  size_t large_request_ = SIZE_MAX;
+  size_t large_reply_ = SIZE_MAX;
 };
 
 }  // namespace capstan

@@ -25,7 +25,7 @@ Connection::Connection(ClientHost& host, int descriptor, uint64_t id, ClientPort
   session.tls = port.tls;
   read_event_ = event_new(host.base(), descriptor, EV_READ | EV_PERSIST, &Connection::on_readable, this);
   CHECK(read_event_ != nullptr);
-  want_reads(true);
+  want_reads(descriptor >= 0);
 }
 
 Connection::~Connection() {

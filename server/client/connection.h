@@ -33,7 +33,7 @@ struct FinishingTransaction;
 
 class Connection {
  public:
-  // Takes the descriptor over.
+  // Takes the descriptor over. With -1, the connection only lends its session to commands.
   Connection(ClientHost& host, int descriptor, uint64_t id, ClientPort port);
   ~Connection();
   Connection(const Connection&) = delete;
@@ -95,7 +95,7 @@ class Connection {
   // Takes commands up again after something kept it from that.
   void resume();
   bool takes_commands() const {
-    return (session.flags & (kStalled | kPostponed | kClosing)) == 0 && !too_much_outstanding();
+    return (session.flags & (kStalled | kPostponed | kAwaitsReadIndex | kClosing)) == 0 && !too_much_outstanding();
   }
   size_t input_bytes() const { return input_.size(); }
   // The command that it takes no others behind begins to wait.
@@ -126,8 +126,10 @@ class Connection {
   // Called about once per second: idle time, clients that have gone, output limits.
   void check_limits();
 
-  // One line of CLIENT LIST, Redis 7.0's fields, without the newline.
+  // One line of CLIENT LIST, without the newline.
   std::string describe() const;
+  // Its field `flags`.
+  std::string flag_letters() const;
   int descriptor() const { return descriptor_; }
 
   // Is on the worker's list of connections to send at the end of the turn.

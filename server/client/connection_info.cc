@@ -50,6 +50,8 @@ void keep_alive(int descriptor, int seconds) {
   set_option(descriptor, IPPROTO_TCP, TCP_KEEPCNT, 3);
 }
 
+bool is_in_transaction(const Session& session) { return session.has(kInMulti) || session.exec_commands > 0; }
+
 }  // namespace
 
 void Connection::open() {
@@ -82,21 +84,26 @@ void Connection::require_authentication(bool required) {
   parser.set_authenticated(!required);
 }
 
-std::string Connection::describe() const {
-  const int64_t now_ms = host_.turn().monotonic_now_ms();
+std::string Connection::flag_letters() const {
   std::string flags;
   if (session.has(kMonitoring)) flags += 'O';
   if (session.has(kSubscribed)) flags += 'P';
   if (session.blocked || session.has(kPostponed)) flags += 'b';
-  const bool transaction = session.has(kInMulti) || session.exec_commands > 0;
-  if (transaction) flags += 'x';
+  if (is_in_transaction(session)) flags += 'x';
   const TrackedClient* const tracked = host_.tracking().find(session.id);
   if (tracked != nullptr) flags += tracked->flag_letters();
   if (session.unix_socket) flags += 'U';
   if (session.has(kLocalReads)) flags += 'r';
   if (session.no_evict) flags += 'e';
+  if (session.no_touch) flags += 'T';
   if (session.has(kClosing)) flags += 'c';
-  if (flags.empty()) flags = "N";
+  return flags.empty() ? "N" : flags;
+}
+
+// The fields that Redis 7.0 lacks come last, so that the others keep their positions.
+std::string Connection::describe() const {
+  const int64_t now_ms = host_.turn().monotonic_now_ms();
+  const bool transaction = is_in_transaction(session);
   std::string events = "r";
   if (writing_) events += 'w';
   const size_t input = input_.capacity();
@@ -118,7 +125,7 @@ std::string Connection::describe() const {
   field("name", session.name);
   field("age", (now_ms - session.created_ms) / 1000);
   field("idle", (now_ms - session.last_interaction_ms) / 1000);
-  field("flags", flags);
+  field("flags", flag_letters());
   field("db", static_cast<int>(session.database));
   field("sub", session.subscriptions(TopicKind::kChannel));
   field("psub", session.subscriptions(TopicKind::kPattern));
@@ -137,8 +144,12 @@ std::string Connection::describe() const {
   field("events", events);
   field("cmd", session.last_command == nullptr ? std::string("NULL") : command_full_name(*session.last_command));
   field("user", AccessControl::user_name(session));
-  field("redir", redirect_id(tracked));
+  field("redir", redirect_id(host_.tracking().find(session.id)));
   field("resp", static_cast<int>(session.protocol));
+  field("lib-name", session.library_name);
+  field("lib-ver", session.library_version);
+  field("watch", session.watched.size());
+  field("capa", session.follows_redirects ? "r" : "");
   return line;
 }
 

@@ -1,6 +1,7 @@
 #include "server/client/dispatcher.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "server/client/blocked_client.h"
 #include "server/client/client_host.h"
@@ -89,8 +90,10 @@ size_t Dispatcher::process(Connection& connection, std::string_view input) {
   size_t done = 0;
   watch_.lap_ns();
   meter_.set_start(watch_.lap_start_ns());
+  input_bytes_ = input.size();
   while (connection.takes_commands() && take_batch(connection, input, done)) {
   }
+  StalledReads::input_consumed(connection.session, done);
   if (connection.has_output()) host_.clients().list_output(connection);
   return done;
 }
@@ -108,6 +111,7 @@ bool Dispatcher::take_batch(Connection& connection, std::string_view input, size
     ahead_[count++].end = at;
     if (parsed.in_parser) break;
   }
+  batch_size_ = count;
   look_ahead(count);
   if (connection.session.listener != ListenerKind::kPlain) limit_fast_path(connection.session.listener, count);
   for (size_t i = 0; i < count; ++i) {
@@ -220,20 +224,65 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   rules_.complete(consistency, spec.flags);
   const ShardId shard = parsed.shard->id();
   if (!admit_to_shard(connection, spec, shard, consistency)) return false;
+  if (!host_.executor().runs_at_once(*parsed.shard, spec, consistency, connection.session.id) ||
+      consistency.read.is_set()) [[unlikely]] {
+    return run_not_at_once(connection, parsed, consistency);
+  }
   note_write(connection.session, spec, consistency.level);
   const OperationMeter::Dispatch measured = meter_.measure(connection, spec, consistency.level);
-  if (refuse_as_unavailable(connection, spec, parsed.command)) return true;
-  if (host_.executor().runs_at_once(*parsed.shard, spec, consistency, connection.session.id) &&
-      !consistency.read.is_set()) [[likely]] {
+  if (!refuse_as_unavailable(connection, spec, parsed.command))
     run_here(connection, spec, parsed.command, *parsed.shard, consistency);
+  return true;
+}
+
+// A read that a write follows goes to the leader with it, because the write would have to wait for the read index.
+bool Dispatcher::run_not_at_once(Connection& connection, const Parsed& parsed, const BasicConsistency& consistency) {
+  using Kind = FollowerReads::Verdict::Kind;
+  Session& session = connection.session;
+  const CommandSpec& spec = *parsed.spec;
+  Shard& shard = *parsed.shard;
+  const bool is_offered = host_.executor().offers_follower_read(shard, spec, consistency, session.id);
+  const bool needs_leader = is_offered && parsed.end > session.read_index.bytes && batch_has_effect_after(parsed);
+  FollowerReads::Verdict verdict;
+  if (is_offered && !needs_leader) verdict = stalled_reads_.admit(connection, shard, parsed.end, input_bytes_);
+  if (verdict.kind == Kind::kWait) {
+    request_read_indexes_after(parsed, session, consistency);
+    return false;
+  }
+  note_write(session, spec, consistency.level);
+  const OperationMeter::Dispatch measured = meter_.measure(connection, spec, consistency.level);
+  if (refuse_as_unavailable(connection, spec, parsed.command)) return true;
+  if (verdict.kind == Kind::kRun) {
+    connection.operation.started_ns = session.read_index.since_ns;
+    run_here(connection, spec, parsed.command, shard, consistency, [&](Call& call) {
+      call.now_ms = verdict.now_ms;
+      return CommandResult(shard.commands().read_at_follower(call));
+    });
   } else if (const Result<> possible = rules_.check_read_quorum(consistency); !possible) {
     checks_.reject(connection, possible.error().message, &spec);
   } else {
     const Request request{parsed.command, &spec, false, {consistency}};
-    send_part(connection, request, shard, parsed.command,
-              connection.session.origin(open_place(connection, spec, parsed.command)));
+    RequestOrigin origin = session.origin(open_place(connection, spec, parsed.command));
+    origin.needs_leader = is_offered;
+    send_part(connection, request, shard.id(), parsed.command, origin);
   }
   return true;
+}
+
+bool Dispatcher::batch_has_effect_after(const Parsed& parsed) const {
+  return std::any_of(&parsed, ahead_.data() + batch_size_, [](const Parsed& later) {
+    return later.spec != nullptr && (later.spec->flags & kEffectFlags) != 0;
+  });
+}
+
+// The reads of a pipeline then wait for the leaders of all their shards at the same time.
+void Dispatcher::request_read_indexes_after(const Parsed& parsed, const Session& session,
+                                            const BasicConsistency& consistency) {
+  FollowerReads& reads = host_.executor().follower_reads();
+  for (const Parsed& later : std::span(&parsed, std::as_const(ahead_).data() + batch_size_)) {
+    if (later.shard != nullptr && later.shard != parsed.shard && reads.offers(*later.shard, *later.spec, consistency))
+      reads.check(*later.shard, session.read_index.ticket, session.id);
+  }
 }
 
 [[gnu::always_inline]] inline bool Dispatcher::admit_to_shard(Connection& connection, const CommandSpec& spec,
@@ -279,7 +328,8 @@ uint64_t Dispatcher::open_place(Connection& connection, const CommandSpec& spec,
   connection.order.add(step_, may_publish, spec.is(kInvokesScript));
   const int64_t started_ns = watch_.lap_start_ns();
   watch_.lap_ns();
-  return connection.open_place({&spec, step_, started_ns, 0, host_.loggable_words(spec, words)});
+  return connection.open_place(
+      {&spec, step_, started_ns, 0, host_.loggable_words(spec, words), host_.stats().large_request_bytes(words)});
 }
 
 inline Shard* Dispatcher::local_shard(const CommandSpec& spec, std::span<const std::string_view> words) {
@@ -290,19 +340,31 @@ inline Shard* Dispatcher::local_shard(const CommandSpec& spec, std::span<const s
 // Precondition: Executor::runs_at_once().
 void Dispatcher::run_here(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words,
                           Shard& shard, const BasicConsistency& consistency) {
+  run_here(connection, spec, words, shard, consistency,
+           [&](Call& call) { return host_.executor().run(shard, call, consistency, connection.session.id); });
+}
+
+// `run` evaluates the call, and returns its CommandResult.
+template <typename Run>
+[[gnu::always_inline]] inline void Dispatcher::run_here(Connection& connection, const CommandSpec& spec,
+                                                        std::span<const std::string_view> words, Shard& shard,
+                                                        const BasicConsistency& consistency, Run run) {
   Session& session = connection.session;
   std::unique_ptr<CommandState> state;
   resp::OutputBuffer& out = connection.begin_reply();
   resp::Writer writer(out, session.protocol, host_.hard_output_bytes(session.has(kSubscribed)));
   Call call = host_.turn().make_call(spec, words, session.database, writer, &state);
   call.confined = session.is_confined();
+  call.no_touch = session.no_touch;
   const size_t before = out.size();
-  CommandResult result = host_.executor().run(shard, call, consistency, session.id);
+  CommandResult result = run(call);
   if (!result.replied()) [[unlikely]] {
     const Request request{words, &spec, false, {consistency}};
     std::unique_ptr<Task> task =
         begin_task(connection, request, shard.id(), words, session.origin(open_place(connection, spec, words)));
     task->state = std::move(state);
+    if (result.outcome == Outcome::kFetch && !shard.serves(consistency.level))
+      task->read_index_ticket = session.read_index.ticket;
     return host_.executor().proceed(std::move(task), std::move(result), {});
   }
   const std::string_view reply = out.view().substr(before);
@@ -336,6 +398,7 @@ bool Dispatcher::run_slowly(Connection& connection) {
     session.set(kPostponed);
     return false;
   }
+  StalledReads::drop_ticket(session);
   Request request;
   request.words = arguments_;
   if (session.has(kReplySkipNext)) {
@@ -344,7 +407,7 @@ bool Dispatcher::run_slowly(Connection& connection) {
   }
   if (checks_.validate(connection, request) == Next::kGoOn) {
     const std::optional<Next> next =
-        checks_.postponed(connection, *request.spec) ? std::nullopt : checks_.redirect(connection, request);
+        checks_.postponed(connection, request) ? std::nullopt : checks_.redirect(connection, request);
     if (!next) {
       session.set(kPostponed);
       return false;
@@ -374,6 +437,13 @@ bool Dispatcher::route(Connection& connection, Request& request) {
                   CommandChecks::flags_of(session, spec) | (reads_digests ? uint32_t{kReadonly} : 0));
   const bool on_connection = spec.scope == Scope::kConnection;
   Result<Router::Route> found = find_route(session, request);
+  if ((host_.flags() & kSlotsClosed) != 0 && found && waits_for_slots(session, request, *found)) {
+    // The timeout counts from when the slots were closed, so a long outage fails commands at once.
+    const int64_t waited_ms = host_.turn().monotonic_now_ms() - host_.executor().gate().closed_since_ms();
+    const bool gives_up = waited_ms > request.consistency.timeout_ms;
+    gives_up ? checks_.reject(connection, kSlotsMovingError, &spec) : session.set(kPostponed);
+    return gives_up;
+  }
   if (found && found->spans) {
     // Its parts do not pass through the queues that keep a client's commands in order.
     if (connection.outstanding() > 0) {
@@ -403,6 +473,18 @@ bool Dispatcher::route(Connection& connection, Request& request) {
   return true;
 }
 
+bool Dispatcher::waits_for_slots(const Session& session, const Request& request, const Router::Route& route) const {
+  const SlotGate& gate = host_.executor().gate();
+  SlotUse use = gate.new_use();
+  use.add(*request.spec, request.words);
+  if (route.spans) use.set_spans();
+  if (request.spec->is(kRunsTransaction)) {
+    for (const TransactionCommand& command : session.queue) use.add(*command.spec, command.arguments.words());
+    use.add_watched(session.watched);
+  }
+  return gate.holds(use, route.shard, request.consistency);
+}
+
 Result<Router::Route> route_transaction(const Session& session, Level level) {
   Router::TransactionRoute route(session.host.router());
   for (const TransactionCommand& command : session.queue) route.add(*command.spec, command.arguments.words());
@@ -415,9 +497,9 @@ Result<Router::Route> Dispatcher::find_route(const Session& session, const Reque
   const Router& router = host_.router();
   if (request.spec->scope != Scope::kConnection)
     return router.route(*request.spec, request.words, host_.turn().reach(level, session.is_confined()));
-  const bool runs_queue = request.spec->is(kRunsTransaction) && router.table().size() > 1;
-  return runs_queue && session.has(kInMulti) && !session.queue_failed ? route_transaction(session, level)
-                                                                      : Router::Route();
+  return request.spec->is(kRunsTransaction) && session.has(kInMulti) && !session.queue_failed
+             ? route_transaction(session, level)
+             : Router::Route();
 }
 
 void Dispatcher::dispatch(Connection& connection, const Request& request, Result<Router::Route>& found) {
@@ -463,6 +545,7 @@ Outcome Dispatcher::run_on_connection(Connection& connection, const CommandSpec&
 }
 
 void Dispatcher::note_write(Session& session, const CommandSpec& spec, Level level) {
+  if ((spec.flags & (kReadonly | kBlocking | kScripting)) != kReadonly) StalledReads::drop_ticket(session);
   if (session.connection.outstanding() > 0)
     session.connection.next_command_writes(CommandChecks::involves(session, spec, kWrite | kMayReplicate));
   if (level != Level::kStrong && CommandChecks::involves(session, spec, kWrite)) [[unlikely]]

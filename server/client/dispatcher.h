@@ -14,6 +14,7 @@
 #include "server/client/command_checks.h"
 #include "server/client/connection.h"
 #include "server/client/operation_meter.h"
+#include "server/client/stalled_reads.h"
 #include "server/execution/consistency_rules.h"
 #include "server/process/stopwatch.h"
 #include "server/shard/shard.h"
@@ -46,6 +47,7 @@ class Dispatcher {
   void prefetch(std::span<const Received> received);
 
   OperationMeter& meter() { return meter_; }
+  StalledReads& stalled_reads() { return stalled_reads_; }
   const ConsistencyRules& consistency_rules() const { return rules_; }
 
   // Shows a command that has run, or is on its way to its shard, to those who MONITOR.
@@ -80,11 +82,15 @@ class Dispatcher {
   void take_level_prefix(Parsed& parsed);
   bool runs_fast(const Session& session, const Parsed& parsed) const;
   void limit_fast_path(ListenerKind listener, size_t commands);
-  // The next three return false if the command has to wait; nothing has happened then.
+  // The next four return false if the command has to wait; nothing has happened then.
   bool run_fast(Connection& connection, const Parsed& parsed);
+  bool run_not_at_once(Connection& connection, const Parsed& parsed, const BasicConsistency& consistency);
   bool run_slowly(Connection& connection);
   bool route(Connection& connection, Request& request);
 
+  bool batch_has_effect_after(const Parsed& parsed) const;
+  void request_read_indexes_after(const Parsed& parsed, const Session& session, const BasicConsistency& consistency);
+  bool waits_for_slots(const Session& session, const Request& request, const Router::Route& route) const;
   Result<Router::Route> find_route(const Session& session, const Request& request) const;
   void dispatch(Connection& connection, const Request& request, Result<Router::Route>& found);
 
@@ -103,6 +109,9 @@ class Dispatcher {
   void send_to_shard(Connection& connection, const Request& request, ShardId shard);
   void send_spanning(Connection& connection, const Request& request, ShardId home);
   void scatter(Connection& connection, const Request& request, std::vector<Part>& parts);
+  template <typename Run>
+  void run_here(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words, Shard& shard,
+                const BasicConsistency& consistency, Run run);
   void run_here(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words, Shard& shard,
                 const BasicConsistency& consistency);
   void send_part(Connection& connection, const Request& request, ShardId shard, std::span<const std::string_view> words,
@@ -115,6 +124,9 @@ class Dispatcher {
   ClientHost& host_;
   const ConsistencyRules rules_;
   std::array<Parsed, kAhead> ahead_;
+  size_t batch_size_ = 0;   // the commands in ahead_
+  size_t input_bytes_ = 0;  // that are being processed
+  StalledReads stalled_reads_{host_};
   lmdb_store::Prefetcher prefetcher_;
   std::span<const std::string_view> arguments_;  // of the command that is being run
   EffectOrder::Step step_;                       // of that command

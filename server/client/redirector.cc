@@ -20,7 +20,7 @@ bool spans_keyspace(const CommandSpec& spec) {
 Redirector::Redirector(ClientHost& host) : host_(host) { adopt_slot_table(host.slot_table()); }
 
 void Redirector::adopt_slot_table(const SlotTable& table) {
-  shards_.resize(std::max<size_t>(shards_.size(), table.ids().back() + 1), {{}, monotonic_ms()});
+  shards_.resize(std::max<size_t>(shards_.size(), table.open_ids().back() + 1), {{}, monotonic_ms()});
 }
 
 void Redirector::set_route(ShardId shard, Route route) {

@@ -5,8 +5,14 @@
 namespace capstan {
 
 RequestOrigin Session::origin(uint64_t place, uint32_t part) const {
-  return {{host.index(), part, id, place},          database,      protocol,
-          host.hard_output_bytes(has(kSubscribed)), is_confined(), wrote_alone};
+  return {{host.index(), part, id, place},
+          database,
+          protocol,
+          host.hard_output_bytes(has(kSubscribed)),
+          is_confined(),
+          wrote_alone,
+          no_touch,
+          has(kTracking)};  // the leader invalidates what STRONG reads have returned
 }
 
 void LaterReply::send(std::string_view bytes) const { host_->deliver(address_, bytes, 0); }

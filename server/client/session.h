@@ -36,10 +36,11 @@ enum SessionFlag : uint32_t {
   kPostponed = 1u << 7,      // no command is taken before CLIENT PAUSE ends, or a redirect has a leader to name
   kMonitoring = 1u << 8,
   kTracking = 1u << 16,
-  kOwnLevel = 1u << 9,     // Session::consistency is set
-  kLocalReads = 1u << 10,  // READONLY
-  kClosing = 1u << 11,     // no command is taken; closed when the output is sent (or at once, if it is dead)
-  kSubscribed = 1u << 12,  // Session::subscriber is set
+  kOwnLevel = 1u << 9,          // Session::consistency is set
+  kLocalReads = 1u << 10,       // READONLY
+  kClosing = 1u << 11,          // no command is taken; closed when the output is sent (or at once, if it is dead)
+  kAwaitsReadIndex = 1u << 13,  // no command is taken before StalledReads resumes it
+  kSubscribed = 1u << 12,       // Session::subscriber is set
 };
 
 // Told whether a command still waited when it was to be ended.
@@ -71,6 +72,14 @@ class Session {
   bool wrote_alone = false;
   bool wants_rdb_only = false;  // REPLCONF rdb-only
 
+  // For STRONG reads at a follower: the ticket, how many bytes of the unprocessed input it covers, and when it was
+  // taken.
+  struct {
+    uint64_t ticket = 0;
+    size_t bytes = 0;
+    int64_t since_ns = 0;
+  } read_index;
+
   ListenerKind listener = ListenerKind::kPlain;  // the port that the client came through
   bool tls = false;                              // a RESP client on a TLS port
   Database database = 0;
@@ -91,13 +100,15 @@ class Session {
   std::shared_ptr<const acl::User> user;
   std::shared_ptr<const acl::ScriptCaller> script_caller;
 
-  // CLIENT SETNAME, SETINFO, NO-EVICT.
+  // CLIENT SETNAME, SETINFO, NO-EVICT, NO-TOUCH, CAPA.
   std::string name;
   std::string library_name;
   std::string library_version;
   ClientLibrary library;
   bool asked_for_role = false;  // with INFO REPLICATION
   bool no_evict = false;
+  bool no_touch = false;
+  bool follows_redirects = false;
 
   // "127.0.0.1:40384", "[::1]:40384", "/path:0".
   std::string peer_address;

@@ -2,6 +2,7 @@
 // Any thread may use it once the workers are constructed.
 #pragma once
 
+#include <array>
 #include <atomic>
 #include <cstdint>
 #include <span>
@@ -9,6 +10,7 @@
 
 #include "base/ids.h"
 #include "server/acl/denial_log.h"
+#include "server/stats/command_log.h"
 
 namespace capstan {
 
@@ -35,7 +37,9 @@ class SharedClientState {
   acl::DenialLog& denials() { return denials_; }
 
   uint64_t next_client_id() { return next_client_id_.fetch_add(1, std::memory_order_relaxed); }
-  uint64_t next_slow_log_id() { return next_slow_log_id_.fetch_add(1, std::memory_order_relaxed); }
+  uint64_t next_log_id(CommandLogKind kind) {
+    return next_log_ids_[static_cast<size_t>(kind)].fetch_add(1, std::memory_order_relaxed);
+  }
   // Takes a place among maxclients; false if there is none.
   bool admit_client(uint32_t max_clients) {
     if (clients_.fetch_add(1, std::memory_order_relaxed) < max_clients) return true;
@@ -62,7 +66,7 @@ class SharedClientState {
   RemoteSubscribers* remote_subscribers_ = nullptr;
   acl::DenialLog denials_;
   alignas(64) std::atomic<uint64_t> next_client_id_{1};
-  std::atomic<uint64_t> next_slow_log_id_{0};
+  std::array<std::atomic<uint64_t>, kCommandLogKinds> next_log_ids_{};
   std::atomic<uint32_t> clients_{0};
   // Every PUBLISH looks at it: not beside what changes all the time.
   alignas(64) std::atomic<uint32_t> subscribed_workers_{0};

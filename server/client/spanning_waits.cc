@@ -6,6 +6,7 @@
 #include "server/client/client_host.h"
 #include "server/execution/transactions/branch_client.h"
 #include "server/execution/transactions/request_program.h"
+#include "server/execution/transfer/slot_use.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {
@@ -13,21 +14,53 @@ namespace capstan {
 void SpanningWaits::begin(std::unique_ptr<Task> task) {
   Wait& wait = waits_[task->reply_to.client];
   wait.command = std::move(task);
-  wait.since_ms = host_.turn().monotonic_now_ms();
-  attempt(wait, true);
+  const Task& command = *wait.command;
+  wait.since_ms = command.blocked_since_ms != 0 ? command.blocked_since_ms : host_.turn().monotonic_now_ms();
+  wait.ending = command.client_departed ? Unblock::kAbandoned : command.unblock;
+  if (command.state && command.spec->keys.streams != 0)
+    fix_stream_starts(command.reply_to.client, command.words(), static_cast<Awaited&>(*command.state).resume_point);
+  if (wait.ending != Unblock::kNo) return end_without_element(wait);
+  command.blocked_since_ms != 0 ? look_again(wait) : attempt(wait, true);
+}
+
+// A read needs no transaction once it has waited, and that would report its missing keys again.
+void SpanningWaits::look_again(Wait& wait) {
+  (wait.command->spec->flags & kWrite) == 0 ? send_probes(wait) : attempt(wait, true);
+}
+
+// The resume point has an ID for each of the probe's streams.
+void SpanningWaits::fix_stream_starts(uint64_t client, std::span<const std::string_view> probe,
+                                      std::string_view resume_point) {
+  const auto found = waits_.find(client);
+  if (found == waits_.end()) return;
+  Task& command = *found->second.command;
+  std::vector<std::string> words(command.words().begin(), command.words().end());
+  const StreamKeys streams = stream_keys(command.words());
+  const StreamKeys probed = stream_keys(probe);
+  Decoder ids(resume_point);
+  for (const std::string_view key : probe.subspan(probed.first, probed.count)) {
+    const uint64_t milliseconds = ids.varint();
+    const std::string id = std::to_string(milliseconds) + '-' + std::to_string(ids.varint());
+    for (size_t i = streams.first; ids.ok() && i < streams.first + streams.count; ++i) {
+      if (words[i] == key && words[i + streams.count] == "$") words[i + streams.count] = id;
+    }
+  }
+  const std::vector<std::string_view> views(words.begin(), words.end());
+  command.payload = OwnedArguments(views);
 }
 
 // ---- attempts
 
 void SpanningWaits::attempt(Wait& wait, bool tentative) {
   const Task& command = *wait.command;
-  auto task = make_task(command, command.shard, command.consistency, *command.spec, OwnedArguments(command.words()));
+  const ShardId home = route_of(command, host_.router()).value().shard;  // slots may have moved while it waited
+  auto task = make_task(command, home, command.consistency, *command.spec, OwnedArguments(command.words()));
   task->spans = true;
   task->tentative = tentative;
   task->on_done = [](ClientHost& origin, Task& done, std::string_view reply) {
     origin.spanning_waits().on_attempted(done, reply);
   };
-  host_.submit(host_.owner(command.shard), std::move(task));
+  host_.submit_to_owner(std::move(task));
 }
 
 void SpanningWaits::on_attempted(const Task& attempt, std::string_view reply) {
@@ -100,9 +133,20 @@ void SpanningWaits::on_probe_answered(const Task& probe, std::string_view reply)
     }
     end_probes(wait);
   }
+  go_on_after_probes(wait);
+}
+
+void SpanningWaits::on_probe_misrouted(const Task& probe) {
+  Wait& wait = waits_.at(probe.reply_to.client);
+  wait.probes.erase(probe.shard);
+  end_probes(wait);
+  go_on_after_probes(wait);
+}
+
+void SpanningWaits::go_on_after_probes(Wait& wait) {
   if (!wait.probes.empty()) return;
   if (wait.reply) return finish(wait, *wait.reply);
-  wait.ending == Unblock::kNo ? attempt(wait, true) : end_without_element(wait);
+  wait.ending == Unblock::kNo ? look_again(wait) : end_without_element(wait);
 }
 
 // A probe that does not wait yet is ended when it does.

@@ -4,7 +4,7 @@
 
 #include "base/clock.h"
 #include "server/client/effect_order.h"
-#include "server/stats/slow_log.h"
+#include "server/stats/command_log.h"
 #include "server/table/command.h"
 
 namespace capstan {
@@ -14,7 +14,8 @@ struct WaitingCommand {
   EffectOrder::Step step;
   int64_t started_ns = 0;
   int64_t blocked_ns = 0;  // when it began to wait for an element or the like; 0: it has not
-  SlowLogWords words;
+  LoggedWords words;
+  size_t large_request_bytes = 0;  // 0: it is not large
 
   // As in Redis, the time that a command is blocked does not count.
   int64_t waited_ns() const { return (blocked_ns != 0 ? blocked_ns : monotonic_ns()) - started_ns; }

@@ -122,7 +122,7 @@ BOOST_AUTO_TEST_CASE(lines_comments_quotes_and_units) {
   BOOST_TEST(settings->timeout_s == 12);
   BOOST_TEST(settings->require_pass == "sin gle");
   BOOST_TEST(settings->query_buffer_limit == 2u << 20);
-  BOOST_TEST(settings->slowlog_max_len == 55u);
+  BOOST_TEST(settings->slow_log.max_entries == 55u);
   BOOST_TEST(settings->unix_socket_mode == 0770u);
   BOOST_TEST(settings->log_file == settings->directory + "/a b");
 }
@@ -177,7 +177,7 @@ BOOST_AUTO_TEST_CASE(the_command_line_comes_after_the_file) {
   BOOST_REQUIRE(settings.ok());
   BOOST_TEST(settings->timeout_s == 15);
   BOOST_TEST(settings->port == 7000);
-  BOOST_TEST(settings->slowlog_slower_than_us == -1);
+  BOOST_TEST(settings->slow_log.threshold == -1);
   BOOST_TEST((settings->bind == std::vector<std::string>{"127.0.0.1", "::1"}));
   BOOST_TEST(settings->config_file == path);
   BOOST_TEST((settings->levels.fallback().level == Level::kLocal));
@@ -229,7 +229,7 @@ BOOST_AUTO_TEST_CASE(set_changes_all_or_nothing) {
   const Result<Settings> changed = change(settings, {"timeout", "100", "slowlog-max-len", "64"});
   BOOST_REQUIRE(changed.ok());
   BOOST_TEST(changed->timeout_s == 100);
-  BOOST_TEST(changed->slowlog_max_len == 64u);
+  BOOST_TEST(changed->slow_log.max_entries == 64u);
   BOOST_TEST(value(*changed, "timeout") == "100");
   BOOST_TEST(!change(settings, {"timeout", "5", "maxclients", "abc"}));
   BOOST_TEST(change_error({"nosuch", "1"}) == "ERR Unknown option or number of arguments for CONFIG SET - 'nosuch'");
@@ -335,6 +335,21 @@ BOOST_AUTO_TEST_CASE(any_settings_survive_a_rewrite) {
       BOOST_TEST(before.values == after->values, boost::test_tools::per_element());
     }
   }
+}
+
+BOOST_AUTO_TEST_CASE(only_an_explicit_script_time_limit_lets_a_script_block_for_longer) {
+  const auto limits = [](const Result<Settings>& settings) {
+    BOOST_REQUIRE_MESSAGE(settings.ok(), why(settings));
+    const std::string_view name[] = {"script-time-limit"};
+    return matching_values(*settings, name).at(0).second + ' ' + std::to_string(settings->script_time_limit_ms) + ' ' +
+           std::to_string(settings->script_blocking_limit_ms);
+  };
+  BOOST_TEST(limits(settings_of_words({})) == "15000 15000 5000");
+  BOOST_TEST(limits(settings_of_words({"--script-time-limit", "100"})) == "100 100 100");
+  const Result<Settings> explicit_limit = settings_of_words({"--script-time-limit", "15000"});
+  BOOST_TEST(limits(explicit_limit) == "15000 15000 15000");
+  const std::string_view reset[] = {"script-time-limit", "auto"};
+  BOOST_TEST(limits(change_settings(*explicit_limit, reset)) == "15000 15000 5000");
 }
 
 // ---- the files of conf/

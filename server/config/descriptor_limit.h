@@ -10,6 +10,8 @@ namespace capstan {
 
 // Raises the process's limit of descriptors as far as settings.max_clients needs and the system lets it; returns the
 // number of clients that fit, at most max_clients. Any thread.
-uint32_t clients_possible(const Settings& settings);
+uint32_t clients_possible(const Settings& settings, size_t open_shards);
+// Lowers maxclients to that number with a warning, as Redis does. Returns nullptr if it fits already.
+SettingsSnapshot limit_clients(const Settings& settings, size_t open_shards);
 
 }  // namespace capstan

@@ -77,6 +77,9 @@ Result<std::string> parse_word(const Directive& directive, std::string_view word
     case ValueKind::kYesNo:
       if (same_word(word, "yes") || same_word(word, "no")) return lower(word);
       return wrong("argument must be 'yes' or 'no'");
+    case ValueKind::kAutoInteger:
+      if (same_word(word, kAuto)) return std::string(kAuto);
+      return parse_number(directive, word);
     case ValueKind::kInteger:
       return parse_number(directive, word);
     case ValueKind::kOctal:

@@ -229,6 +229,16 @@ void store_events(Settings& settings, std::string_view value) {
   settings.notify_events = parse_event_flags(value).value();
 }
 
+// With "auto", the two limits keep their different defaults.
+void store_script_time_limit(Settings& settings, std::string_view value) {
+  if (value != "auto") settings.script_time_limit_ms = settings.script_blocking_limit_ms = number_of<int64_t>(value);
+}
+
+// Clients expect a number from CONFIG GET.
+std::string show_script_time_limit(const std::string& value) {
+  return value == "auto" ? std::to_string(Settings().script_time_limit_ms) : value;
+}
+
 // Redis leaves out n beside A, although it counts.
 std::string show_events(const std::string& value) {
   std::string shown = value;
@@ -246,6 +256,21 @@ Fsync fsync_of(std::string_view value) {
 Result<std::string> parse_log_level(Words words, const std::string& old) {
   if (words.size() == 1 && same_word(words[0], "nothing")) return lower(words[0]);
   return parse_value(choice("loglevel", "", "debug verbose notice warning"), words, old, false);
+}
+
+// A forgotten unit must not make thousands of shards.
+Result<std::string> parse_split_size(Words words, const std::string& old) {
+  constexpr uint64_t kLeastBytes = 1 << 20;
+  Result<std::string> value = parse_value(memory("shard-split-size", "", 0, kMaxLong), words, old, false);
+  if (value && *value != "0" && number_of<uint64_t>(*value) < kLeastBytes)
+    return wrong("argument must be 0, or at least 1mb");
+  return value;
+}
+
+// A number of bytes, or -1. Unlike Valkey, it takes a unit too.
+Result<std::string> parse_size_threshold(Words words, const std::string& old) {
+  Result<std::string> bytes = parse_value(memory("threshold", "", 0, kMaxLong), words, old, false);
+  return bytes ? bytes : parse_value(integer("threshold", "", -1, kMaxLong), words, old, false);
 }
 
 ReportedPrimary primary_of(std::string_view value) {
@@ -298,6 +323,14 @@ constexpr Directive kDirectives[] = {
     with(integer("cluster-announce-redirect-port", "0", 0, 65535,
                  [](S& s, V v) { s.announce_redirect_port = number_of<uint16_t>(v); }),
          kFixed),
+    integer("commandlog-large-reply-max-len", "128", 0, kMaxLong,
+            [](S& s, V v) { s.large_reply_log.max_entries = number_of<uint64_t>(v); }),
+    integer("commandlog-large-request-max-len", "128", 0, kMaxLong,
+            [](S& s, V v) { s.large_request_log.max_entries = number_of<uint64_t>(v); }),
+    own("commandlog-reply-larger-than", "1048576", parse_size_threshold,
+        [](S& s, V v) { s.large_reply_log.threshold = number_of<int64_t>(v); }),
+    own("commandlog-request-larger-than", "1048576", parse_size_threshold,
+        [](S& s, V v) { s.large_request_log.threshold = number_of<int64_t>(v); }),
     with(own("consistency", "strong", parse_consistency_rules, store_consistency_rules),
          kListed | kRepeated | kByPattern),
     with(yes_no("daemonize", "no", [](S& s, V v) { s.daemonize = v == "yes"; }), kFixed),
@@ -344,6 +377,7 @@ constexpr Directive kDirectives[] = {
     integer("latency-monitor-threshold", "0", 0, kMaxLong,
             [](S& s, V v) { s.latency_threshold_ms = number_of<int64_t>(v); }),
     with(integer("lease-duration", "75", 1, 200, [](S& s, V v) { s.lease_ms = number_of<int64_t>(v); }), kFixed),
+    yes_no("follower-reads", "no", [](S& s, V v) { s.follower_reads = v == "yes"; }),
     with(yes_no("lease-reads", "yes", [](S& s, V v) { s.lease_reads = v == "yes"; }), kFixed),
     integer("lfu-decay-time", "1", 0, kMaxInt,
             [](S& s, V v) { s.eviction.lfu_decay_minutes = number_of<uint32_t>(v); }),
@@ -362,6 +396,13 @@ constexpr Directive kDirectives[] = {
            "volatile-lru volatile-lfu volatile-random volatile-ttl allkeys-lru allkeys-lfu allkeys-random noeviction",
            [](S& s, V v) { s.eviction.set_policy(v); }),
     integer("maxmemory-samples", "5", 1, kMaxInt, [](S& s, V v) { s.eviction.samples = number_of<uint32_t>(v); }),
+    yes_no("min-replicas-enforce-old-data", "no", [](S& s, V v) { s.min_replicas.enforces_on_old_data = v == "yes"; }),
+    also_named(integer("min-replicas-max-lag", "10", 0, kMaxInt,
+                       [](S& s, V v) { s.min_replicas.max_lag_s = number_of<int64_t>(v); }),
+               "min-slaves-max-lag"),
+    also_named(integer("min-replicas-to-write", "0", 0, kMaxInt,
+                       [](S& s, V v) { s.min_replicas.replicas = number_of<uint32_t>(v); }),
+               "min-slaves-to-write"),
     shown_as(own("notify-keyspace-events", "", parse_events, store_events), show_events),
     integer("overload-timeout", "10000", 0, kMaxInt, [](S& s, V v) { s.overload_timeout_ms = number_of<int64_t>(v); }),
     with(text("pidfile", "", [](S& s, V v) { s.pid_file = v; }), kFixed),
@@ -382,18 +423,27 @@ constexpr Directive kDirectives[] = {
     yes_no("retry-safe-errors", "no", [](S& s, V v) { s.retry_safe_errors = v == "yes"; }),
     memory("script-memory-limit", "536870912", 4 << 20, 1 << 30,
            [](S& s, V v) { s.script_memory_limit = number_of<uint64_t>(v); }),
-    integer("script-time-limit", "15000", 100, kMaxInt,
-            [](S& s, V v) { s.script_time_limit_ms = number_of<int64_t>(v); }),
+    {.name = "script-time-limit",
+     .kind = ValueKind::kAutoInteger,
+     .initial = "auto",
+     .low = 100,
+     .high = kMaxInt,
+     .store = store_script_time_limit,
+     .show = show_script_time_limit},
     with(own("sentinel", "", parse_sentinel, store_sentinel), kFixed | kHidden | kListed | kRepeated),
     with(integer("sentinel-port", "0", 0, 65535, [](S& s, V v) { s.sentinel_port = number_of<uint16_t>(v); }), kFixed),
     integer("scrub-interval", "86400000", 1, kMaxLong, [](S& s, V v) { s.scrub_interval_ms = number_of<int64_t>(v); }),
     memory("scrub-rate", "8388608", 0, kMaxLong, [](S& s, V v) { s.scrub_rate = number_of<uint64_t>(v); }),
+    own("shard-split-size", "0", parse_split_size, [](S& s, V v) { s.shard_split_size = number_of<uint64_t>(v); }),
     with(integer("shards", "1", 1, kSlots, [](S& s, V v) { s.shards = number_of<uint32_t>(v); }), kFixed),
     yes_no("cluster-relay", "yes", [](S& s, V v) { s.cluster_relay = v == "yes"; }),
     yes_no("sloppy", "yes", [](S& s, V v) { s.sloppy = v == "yes"; }),
-    integer("slowlog-log-slower-than", "10000", -1, kMaxLong,
-            [](S& s, V v) { s.slowlog_slower_than_us = number_of<int64_t>(v); }),
-    integer("slowlog-max-len", "128", 0, kMaxLong, [](S& s, V v) { s.slowlog_max_len = number_of<uint64_t>(v); }),
+    also_named(integer("slowlog-log-slower-than", "10000", -1, kMaxLong,
+                       [](S& s, V v) { s.slow_log.threshold = number_of<int64_t>(v); }),
+               "commandlog-execution-slower-than"),
+    also_named(integer("slowlog-max-len", "128", 0, kMaxLong,
+                       [](S& s, V v) { s.slow_log.max_entries = number_of<uint64_t>(v); }),
+               "commandlog-slow-execution-max-len"),
     with(integer("stall-timeout", "3000", 0, 600'000, [](S& s, V v) { s.stall_timeout_ms = number_of<int64_t>(v); }),
          kFixed),
     integer("strong-timeout", "5000", 0, kMaxInt, [](S& s, V v) { s.strong_timeout_ms = number_of<int64_t>(v); }),

@@ -20,6 +20,7 @@ namespace capstan {
 enum class ValueKind : uint8_t {
   kYesNo,
   kInteger,
+  kAutoInteger,  // the same, or "auto"
   kOctal,
   kMemory,      // bytes, with an optional unit: 1k = 1000, 1kb = 1024, …
   kAutoMemory,  // the same, or "auto": chosen from the machine's memory

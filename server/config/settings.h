@@ -17,9 +17,11 @@
 #include "lmdb-store/journal/journal_recovery.h"
 #include "server/config/eviction_options.h"
 #include "server/config/listener.h"
+#include "server/config/min_replicas_options.h"
 #include "server/config/sentinel_options.h"
 #include "server/eval/resolve_rule.h"
 #include "server/process/log.h"
+#include "server/stats/command_log.h"
 #include "server/table/level.h"
 
 namespace capstan {
@@ -38,6 +40,12 @@ struct OutputLimit {
   uint64_t hard_bytes = 0;
   uint64_t soft_bytes = 0;
   int64_t soft_seconds = 0;
+};
+
+// Of one of the logs of COMMANDLOG.
+struct CommandLogLimits {
+  int64_t threshold = -1;  // negative: nothing is logged
+  uint64_t max_entries = 128;
 };
 
 struct Settings {
@@ -86,6 +94,7 @@ struct Settings {
   int64_t stall_timeout_ms = 3000;
   int64_t lease_ms = 75;
   bool lease_reads = true;
+  bool follower_reads = false;
 
   // --- ACL
   std::vector<std::vector<std::string>> user_lines;  // each a name and its rules
@@ -100,6 +109,7 @@ struct Settings {
   uint64_t dirty_memory = 0;    // of these, bytes of changed rows from which a flush starts; 0: the same
   uint64_t machine_memory = 0;  // bytes that the process may use; 0: not known
   EvictionOptions eviction;
+  MinReplicasOptions min_replicas;
   uint64_t tracking_table_max_keys = 1'000'000;  // 0: no limit
   LogLevel log_level = LogLevel::kNotice;
   uint32_t max_clients = 10000;
@@ -130,9 +140,11 @@ struct Settings {
   OutputLimit output_limit_normal;
   OutputLimit output_limit_pubsub = {32 << 20, 8 << 20, 60};
   int64_t script_time_limit_ms = 15000;
+  int64_t script_blocking_limit_ms = 5000;  // of a script that cannot pause
   uint64_t script_memory_limit = 512ull << 20;
-  int64_t slowlog_slower_than_us = 10000;  // negative: no slow log
-  uint64_t slowlog_max_len = 128;
+  CommandLogLimits slow_log = {10000};             // microseconds
+  CommandLogLimits large_request_log = {1 << 20};  // bytes
+  CommandLogLimits large_reply_log = {1 << 20};
   int64_t latency_threshold_ms = 0;  // 0: no latency monitor
   uint32_t notify_events = 0;        // notify-keyspace-events (event.h)
   int64_t anti_entropy_interval_ms = 60'000;
@@ -148,12 +160,17 @@ struct Settings {
   bool cluster_relay = true;         // links between two nodes may go through a third
   bool sloppy = true;                // fallback nodes store hints, which count towards W
   uint64_t hint_limit = 1ull << 30;  // bytes, of all shards together
+  uint64_t shard_split_size = 0;     // bytes; 0: shards are not split automatically
   LevelPolicy levels;                // `consistency …` directives
 
   // What CONFIG GET shows, by directive_number(); empty in settings that no configuration made.
   std::vector<std::string> values;
 
   bool has_tls_port() const { return (tls_port | tls_redirect_port | tls_sentinel_port | tls_http_port) != 0; }
+  const CommandLogLimits& command_log(CommandLogKind kind) const {
+    if (kind == CommandLogKind::kSlow) return slow_log;
+    return kind == CommandLogKind::kLargeRequest ? large_request_log : large_reply_log;
+  }
   // The port that identifies the node.
   uint16_t main_port() const { return port != 0 ? port : tls_port; }
   // The name under which SENTINEL reports the master.

@@ -4,6 +4,11 @@
 
 namespace capstan {
 
+bool feeds_released_link(const lmdb_store::Keyspace& keyspace) {
+  return keyspace.slots().keys(kFeedDatabase) != 0 &&
+         keyspace.slots().at(kFeedDatabase, slot_of(kReleasedLinkKey)).keys != 0;
+}
+
 std::string BulkIntent::encode() const {
   std::string bytes;
   Encoder out(bytes);
@@ -41,6 +46,11 @@ void append_to_bulk_chunk(const Element& element, std::string& chunk) {
   Encoder out(chunk);
   out.bytes(element.id);
   out.bytes(element.value);
+  if (element.expire_at_ms == kNeverExpires) return;
+  // No id occurs twice otherwise.
+  out.bytes(element.id);
+  out.varint(sizeof element.expire_at_ms);
+  out.u64(static_cast<uint64_t>(element.expire_at_ms));
 }
 
 bool decode_bulk_chunk(std::string_view chunk, BulkAction action, ElementKind kind, std::vector<Element>& out) {
@@ -48,6 +58,11 @@ bool decode_bulk_chunk(std::string_view chunk, BulkAction action, ElementKind ki
   while (in.remaining() > 0) {
     const Element element{in.bytes(), in.bytes()};
     const std::string_view id = element.id;
+    if (kind == ElementKind::kField && !out.empty() && out.back().id == id) {
+      if (!is_value_of(ElementKind::kTtl, element.value) || time_in(element.value) < 0) return false;
+      out.back().expire_at_ms = time_in(element.value);
+      continue;
+    }
     if (ordered_by_id(kind) && (id.empty() || (id.size() <= 8 && id.back() == '\0'))) return false;
     if (action == BulkAction::kReplace && !is_value_of(kind, element.value)) return false;
     out.push_back(element);

@@ -17,8 +17,10 @@ inline constexpr std::string_view kBulkOwnerField = "owner";
 inline constexpr std::string_view kBulkIntentField = "intent";
 inline std::string bulk_chunk_field(uint64_t number) { return std::to_string(number); }
 
-// Exists in kFeedDatabase while a standby may not know kChange (server/backup/released_link.h).
+// Exists in kFeedDatabase while a standby may know neither kChange nor the deadlines of fields
+// (server/backup/released_link.h).
 inline constexpr std::string_view kReleasedLinkKey = "released-link";
+bool feeds_released_link(const lmdb_store::Keyspace& keyspace);
 
 enum class BulkAction : uint8_t {
   kReplace = 0,

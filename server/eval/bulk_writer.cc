@@ -17,9 +17,7 @@ constexpr size_t kUnstagedChunks = 4;
 
 bool BulkWriter::is_available(Evaluation& evaluation, BulkAction action) {
   const lmdb_store::Keyspace& keyspace = evaluation.keyspace();
-  if (action == BulkAction::kChange && keyspace.slots().keys(kFeedDatabase) != 0 &&
-      keyspace.slots().at(kFeedDatabase, slot_of(kReleasedLinkKey)).keys != 0)
-    return false;
+  if (action == BulkAction::kChange && feeds_released_link(keyspace)) return false;
   const ProtocolVersion needed = action == BulkAction::kChange ? kRelayProtocol : kQuorumProtocol;
   return evaluation.log().agreed() && evaluation.protocol_version() >= needed && !keyspace.damage().damaged();
 }
@@ -52,6 +50,20 @@ void BulkWriter::add(Element element) {
     position_ = position_.empty() ? first_position() : position_after(position_);
     element.id = position_;
   }
+  kind_ == ElementKind::kField&& action_ == BulkAction::kReplace ? hold_if_longest_lived(element) : append(element);
+  ++elements_;
+}
+
+void BulkWriter::hold_if_longest_lived(const Element& field) {
+  const auto lifetime = [](int64_t expire_at_ms) { return expire_at_ms == kNeverExpires ? INT64_MAX : expire_at_ms; };
+  if (longest_lived_) {
+    if (lifetime(field.expire_at_ms) <= lifetime(longest_lived_->expire_at_ms)) return append(field);
+    append({longest_lived_->id, longest_lived_->value, longest_lived_->expire_at_ms});
+  }
+  longest_lived_ = {std::string(field.id), std::string(field.value), field.expire_at_ms};
+}
+
+void BulkWriter::append(const Element& element) {
   if (room_in_chunk_ == 0) {
     buffer_.emplace_back();
     room_in_chunk_ = chunk_elements_;
@@ -61,7 +73,6 @@ void BulkWriter::add(Element element) {
   append_to_bulk_chunk(element, chunk);
   if (!buffer_.empty()) buffered_bytes_ += chunk.size() - before;
   room_in_chunk_ = chunk.size() < kBulkChunkBytes ? room_in_chunk_ - 1 : 0;
-  ++elements_;
 }
 
 bool BulkWriter::is_full() const { return buffer_.size() >= kBulkBufferChunks || buffered_bytes_ >= kBulkBufferBytes; }
@@ -101,6 +112,8 @@ bool BulkWriter::prepare_commit(Evaluation& evaluation) {
 void BulkWriter::commit(Evaluation& evaluation) {
   const KeyRef key(key_.database, evaluation.keep(name_));
   std::vector<Element> first;
+  if (const auto& held = longest_lived_)
+    first.push_back({evaluation.keep(held->id), evaluation.keep(held->value), held->expire_at_ms});
   buffer_.push_front(std::move(first_chunk_));
   for (const std::string& chunk : buffer_) CHECK(decode_bulk_chunk(evaluation.keep(chunk), action_, kind_, first));
   if (action_ == BulkAction::kReplace) {
@@ -108,7 +121,8 @@ void BulkWriter::commit(Evaluation& evaluation) {
   } else if (action_ == BulkAction::kChange) {
     std::vector<ElementChange> changes;
     changes.reserve(first.size());
-    for (const auto& [id, value] : first) changes.push_back({id, value.empty() ? std::nullopt : std::optional(value)});
+    for (const Element& element : first)
+      changes.push_back({element.id, element.value.empty() ? std::nullopt : std::optional(element.value)});
     evaluation.collections().change(key, kind_, changes);
   } else {
     std::vector<std::string_view> ids;

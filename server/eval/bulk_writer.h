@@ -4,6 +4,7 @@
 
 #include <deque>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "server/eval/bulk_format.h"
@@ -43,6 +44,9 @@ class BulkWriter {
   void stage(Evaluation& evaluation);
 
  private:
+  void append(const Element& element);
+  void hold_if_longest_lived(const Element& field);
+
   const std::string name_;
   const KeyRef key_;
   const KeyRef staging_;
@@ -58,6 +62,14 @@ class BulkWriter {
   uint64_t staged_ = 0;     // chunks
   uint64_t elements_ = 0;
   std::string position_;  // of a list's last element
+  // A hash expires with its last field. So that field goes into the commit record, or the key could expire while it has
+  // only the first chunks.
+  struct HeldField {
+    std::string id;
+    std::string value;
+    int64_t expire_at_ms = kNeverExpires;
+  };
+  std::optional<HeldField> longest_lived_;
   bool wants_staging_ = false;
 };
 

@@ -95,17 +95,17 @@ bool ChangedKeys::lay_over_base(ChangedCollection& changed, const PendingKey* pe
   return true;
 }
 
-ChangedKeys::Cache ChangedKeys::take_large_collections() {
+ChangedKeys::Cache ChangedKeys::take_collections_with_many_changes() {
   constexpr size_t kManyChanges = 100;
-  Cache large;
+  Cache taken;
   for (auto& [key, changed] : cache_) {
     const KeyEffect* const effect = changed.collection ? writes_.effects.find(key.first, key.second) : nullptr;
     if (effect == nullptr || effect->elements.size() < kManyChanges) continue;
     changed.needs_base = true;
-    large.emplace(key, std::move(changed));
+    taken.emplace(key, std::move(changed));
   }
   cache_.clear();
-  return large;
+  return taken;
 }
 
 // Returns nullptr unless the effect amends a long string.

@@ -51,7 +51,7 @@ class ChangedKeys {
 
   // For a write set that is suspended: takes out the collections with many changes, which would be slow to join again.
   // Their keys must not change until restore().
-  Cache take_large_collections();
+  Cache take_collections_with_many_changes();
   void restore(Cache collections) { cache_ = std::move(collections); }
 
   // Drops the cached copies, and ends watch().

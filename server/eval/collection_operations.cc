@@ -1,6 +1,7 @@
 #include "server/eval/collection_operations.h"
 
 #include <utility>
+#include <vector>
 
 #include "base/check.h"
 #include "lmdb-store/keyspace/read_ahead.h"
@@ -26,17 +27,40 @@ std::string_view CollectionOperations::resolve(const KeyRef& key, const ElementV
   return buffers_.emplace_back(state_.conflicts.read_value(key, kind, element.place.id, versions, resolved_));
 }
 
+// The siblings of an expired field are no conflict.
+inline Element CollectionOperations::show(const KeyRef& key, const ElementView& element, ElementKind kind) {
+  const int64_t at_ms = element.deadline.at_ms;
+  if (element.general && has_passed(at_ms, field_time_ms())) [[unlikely]]
+    return {element.place.id, lmdb_store::value_in(element, kind, buffers_.emplace_back()), at_ms};
+  return {element.place.id, resolve(key, element, kind), at_ms};
+}
+
+// Precondition: the key is loaded, and exists.
+inline bool CollectionOperations::find_live(const KeyRef& key, std::string_view id, ElementView& out) {
+  if (!state_.view.elements().find(id, out)) return false;
+  if (!has_passed(out.deadline.at_ms, field_time_ms())) [[likely]]
+    return true;
+  depend_on_expired(key, id);
+  return false;
+}
+
 std::optional<std::string_view> CollectionOperations::element(const KeyRef& key, std::string_view id) {
   const LoadedKey& loaded = state_.view.load(key);
   ElementView found;
-  if (!loaded.exists || !state_.view.elements().find(id, found)) return std::nullopt;
+  if (!loaded.exists || !find_live(key, id, found)) return std::nullopt;
   return resolve(key, found, loaded.kind);
+}
+
+std::optional<Element> CollectionOperations::field(const KeyRef& key, std::string_view id) {
+  ElementView found;
+  if (!state_.view.load(key).exists || !find_live(key, id, found)) return std::nullopt;
+  return Element{id, resolve(key, found, ElementKind::kField), found.deadline.at_ms};
 }
 
 ElementPeek CollectionOperations::peek(const KeyRef& key, std::string_view id) {
   const LoadedKey& loaded = state_.view.load(key);
   ElementView found;
-  if (!loaded.exists || !state_.view.elements().find(id, found)) return {};
+  if (!loaded.exists || !find_live(key, id, found)) return {};
   if (found.has_several_versions()) return {true, std::nullopt};
   return {true, resolve(key, found, loaded.kind)};
 }
@@ -53,7 +77,7 @@ Element CollectionOperations::at(const KeyRef& key, uint64_t rank) {
 
 void CollectionOperations::for_each(const KeyRef& key, Visitor visit) {
   walk(key, 0, false, [&](const Element& element) {
-    visit(element);
+    if (!is_expired(element)) visit(element);
     return true;
   });
 }
@@ -63,9 +87,8 @@ void CollectionOperations::walk(const KeyRef& key, uint64_t rank, bool backwards
   const LoadedKey& loaded = state_.view.load(key);
   if (!loaded.exists) return;
   const ElementKind kind = loaded.kind;
-  state_.view.ordered_elements(key).walk(rank, backwards, [&](const ElementView& element) {
-    return visit({element.place.id, resolve(key, element, kind)});
-  });
+  state_.view.ordered_elements(key).walk(rank, backwards,
+                                         [&](const ElementView& element) { return visit(show(key, element, kind)); });
 }
 
 uint64_t CollectionOperations::rank(const KeyRef& key, const lmdb_store::Place& place) {
@@ -73,13 +96,26 @@ uint64_t CollectionOperations::rank(const KeyRef& key, const lmdb_store::Place& 
 }
 
 uint64_t CollectionOperations::scan(const KeyRef& key, uint64_t cursor, uint64_t count, Visitor visit) {
+  bool met_expired = false;
+  const uint64_t next = scan_stored(key, cursor, count, [&](const Element& element) {
+    if (!is_expired(element)) return visit(element);
+    met_expired = true;
+  });
+  if (met_expired) depend_on_all_expired(key);
+  return next;
+}
+
+uint64_t CollectionOperations::scan_stored(const KeyRef& key, uint64_t cursor, uint64_t count, Visitor visit) {
   constexpr unsigned kBelowCursor = 64 - lmdb_store::kScanPositionBits;
   const LoadedKey& loaded = state_.view.load_resolved(key);
   if (!loaded.exists) return 0;
   const ElementKind kind = loaded.kind;
   // As in Redis, a small collection is returned whole: its order changes when it grows.
   if (find(key, kind).size <= lmdb_store::kMaxInline) {
-    for_each(key, visit);
+    walk(key, 0, false, [&](const Element& element) {
+      visit(element);
+      return true;
+    });
     return 0;
   }
   uint64_t visited = 0, last = cursor, next = 0;
@@ -92,7 +128,7 @@ uint64_t CollectionOperations::scan(const KeyRef& key, uint64_t cursor, uint64_t
     }
     last = position;
     ++visited;
-    visit({element.place.id, resolve(key, element, kind)});
+    visit(show(key, element, kind));
     return true;
   });
   return next;
@@ -104,7 +140,7 @@ void CollectionOperations::for_each_hashed(const KeyRef& key, uint64_t first, ui
   const ElementKind kind = loaded.kind;
   state_.view.elements().scan(first, [&](const ElementView& element) {
     if (element.place.word > last) return false;
-    visit({element.place.id, resolve(key, element, kind)});
+    if (!has_passed(element.deadline.at_ms, field_time_ms())) visit(show(key, element, kind));
     return true;
   });
 }
@@ -131,10 +167,71 @@ bool CollectionOperations::read_ahead(const KeyRef& key, uint64_t rank, uint64_t
   return true;
 }
 
+// --- expired hash fields
+
+void CollectionOperations::depend_on_expired(const KeyRef& key, std::string_view id) {
+  if (state_.view.removes_expired() && state_.conflicts.read_expired_field(key, id))
+    state_.notifier.notify(EventClass::kHash, "hexpired", key);
+}
+
+// Removing a few is enough. The record's timestamp keeps later leaders from seeing the others as live.
+void CollectionOperations::depend_on_all_expired(const KeyRef& key) {
+  constexpr unsigned kMaxRemovedFields = 128;
+  if (!state_.view.removes_expired()) return;
+  unsigned removed = 0;
+  state_.view.elements().visit_expired(field_time_ms(), [&](std::string_view id) {
+    depend_on_expired(key, id);
+    return ++removed < kMaxRemovedFields;
+  });
+}
+
+uint64_t CollectionOperations::live_size(const KeyRef& key) {
+  const LoadedKey& loaded = state_.view.load(key);
+  if (!loaded.exists) return 0;
+  if (!has_passed(loaded.first_deadline_ms, field_time_ms())) return state_.view.element_count();
+  const uint64_t expired = state_.view.elements().count_expired(field_time_ms());
+  if (expired != 0) depend_on_all_expired(key);
+  return state_.view.element_count() - expired;
+}
+
+uint64_t CollectionOperations::remove_expired_fields(const KeyRef& key, uint64_t limit) {
+  const LoadedKey& loaded = state_.view.load(key);
+  if (loaded.fields_expired) return state_.view.element_count();  // load() has removed the key
+  if (!loaded.exists || !has_passed(loaded.first_deadline_ms, field_time_ms())) return 0;
+  std::vector<std::string_view> ids;
+  state_.view.elements().visit_expired(field_time_ms(), [&](std::string_view id) {
+    ids.push_back(state_.writes.effects.keep(id));
+    return ids.size() < limit;
+  });
+  for (const std::string_view id : ids)
+    state_.changes.add(key, {.action = ElementEffect::Action::kRemove, .kind = ElementKind::kField, .id = id});
+  state_.writes.expired.fields += ids.size();
+  if (!ids.empty()) state_.notifier.notify(EventClass::kHash, "hexpired", key);
+  state_.view.invalidate();
+  return ids.size();
+}
+
+// A weak command removes an expired field only by writing it again.
+void CollectionOperations::report_replaced_expired(const KeyRef& key, std::span<const Element> fields) {
+  const auto count = static_cast<uint64_t>(std::ranges::count_if(fields, [&](const Element& field) {
+    ElementView found;
+    return state_.view.elements().find(field.id, found) && has_passed(found.deadline.at_ms, field_time_ms());
+  }));
+  state_.writes.expired.fields += count;
+  if (count != 0) state_.notifier.notify(EventClass::kHash, "hexpired", key);
+}
+
 // --- writes
 
+inline void CollectionOperations::prepare_put(const KeyRef& key, const LoadedKey& loaded,
+                                              std::span<const Element> elements) {
+  if (!state_.writes.strong && loaded.exists && has_passed(loaded.first_deadline_ms, field_time_ms())) [[unlikely]]
+    report_replaced_expired(key, elements);
+  state_.writer.prepare_put(key, loaded);
+}
+
 uint64_t CollectionOperations::put(const KeyRef& key, ElementKind kind, std::span<const Element> elements) {
-  state_.writer.prepare_put(key, state_.view.load(key));
+  prepare_put(key, state_.view.load(key), elements);
   uint64_t first_puts = 0;
   ElementEffect effect;
   effect.kind = kind;
@@ -143,6 +240,7 @@ uint64_t CollectionOperations::put(const KeyRef& key, ElementKind kind, std::spa
     first_puts += earlier == nullptr || earlier->action == ElementEffect::Action::kRemove;
     effect.id = element.id;
     effect.value = element.value;
+    effect.deadline.at_ms = element.expire_at_ms;
     state_.changes.add(key, effect);
   }
   state_.view.invalidate();
@@ -159,7 +257,7 @@ void CollectionOperations::assign(const KeyRef& key, ElementKind kind, std::span
 bool CollectionOperations::remove(const KeyRef& key, ElementKind kind, std::span<const std::string_view> ids) {
   const CollectionRead read = find(key, kind);
   CHECK(read.lookup == Lookup::kFound && ids.size() <= read.size);
-  const bool removes_key = ids.size() == read.size;
+  const bool removes_key = ids.size() == (kind == ElementKind::kField ? live_size(key) : read.size);
   if (removes_key) {
     state_.changes.remove(key);
   } else {
@@ -211,7 +309,7 @@ void CollectionOperations::add(const KeyRef& key, ElementKind kind, std::string_
                                std::string_view sum) {
   const LoadedKey& loaded = state_.view.load(key);
   ElementView found;
-  const bool exists = loaded.exists && state_.view.elements().find(id, found);
+  const bool exists = loaded.exists && find_live(key, id, found);
   ElementEffect increment;
   increment.action = ElementEffect::Action::kAdd;
   increment.kind = kind;
@@ -221,15 +319,45 @@ void CollectionOperations::add(const KeyRef& key, ElementKind kind, std::string_
     state_.changes.add(key, increment);
     return state_.view.invalidate();
   }
-  state_.writer.prepare_put(key, loaded);
+  prepare_put(key, loaded, {{{id, sum}}});
   ElementEffect result;
   result.kind = kind;
   result.id = id;
   result.value = state_.writes.effects.keep(sum);
   result.additive = !exists;
+  if (exists) result.deadline.at_ms = found.deadline.at_ms;
   if (!exists) result.origin = state_.writer.origin(Origin::kCounter);
   state_.changes.add(key, result);
   state_.view.invalidate();
+}
+
+// Chooses the amendment's anchor, and a timestamp above all that it has seen. Returns false if reads would not show the
+// new deadline.
+bool CollectionOperations::amend_deadline(const KeyRef& key, const ElementView& element, ElementEffect& amendment) {
+  const LoadedKey& loaded = state_.view.load(key);
+  const RecordHead head = state_.writes.head();
+  Hlc& changed = amendment.deadline.changed;
+  changed = std::max(head.hlc, Hlc{element.deadline.changed.value + 1});
+  if (!set_anchor(key, loaded, element, amendment)) return false;
+  if (!loaded.is_decoded && !element.general) return true;
+  Versions versions = state_.view.versions(key, ElementKind::kField, amendment.id);
+  for (const Version& version : versions) changed = std::max(changed, Hlc{version.deadline.changed.value + 1});
+  join_element(versions, amendment, head, Replay::kNo);
+  return deadline_of(versions) == amendment.deadline.at_ms;
+}
+
+// An amendment keeps concurrent increments, and does not undo a concurrent HSET or HDEL as a put would.
+void CollectionOperations::set_deadline(const KeyRef& key, std::string_view id, int64_t expire_at_ms) {
+  ElementView found;
+  CHECK(state_.view.load(key).exists && state_.view.elements().find(id, found));
+  ElementEffect amendment{.action = ElementEffect::Action::kExpire, .kind = ElementKind::kField, .id = id};
+  amendment.deadline.at_ms = expire_at_ms;
+  if (amend_deadline(key, found, amendment) && state_.writes.effects.may_amend(key.database, key.name, amendment)) {
+    state_.changes.add(key, amendment);
+    return state_.view.invalidate();
+  }
+  const Element rewritten{id, state_.writes.effects.keep(element(key, id).value()), expire_at_ms};
+  put(key, ElementKind::kField, {&rewritten, 1});
 }
 
 }  // namespace capstan

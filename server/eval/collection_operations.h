@@ -2,10 +2,14 @@
 //
 // Ranks count from 0. Lists and streams are ordered by id, and sorted sets by score and then member. The order of a
 // hash or set lasts until its next change.
+//
+// A hash field that has expired is hidden, but it keeps its rank and counts towards the size until it is removed. So
+// only at() and walk() show such fields. At STRONG, a command that depends on one removes it (docs/model.md, "Expiry").
 #pragma once
 
 #include <absl/functional/function_ref.h>
 
+#include <algorithm>
 #include <cstdint>
 #include <deque>
 #include <optional>
@@ -20,7 +24,7 @@ namespace capstan {
 
 struct CollectionRead {
   Lookup lookup = Lookup::kMissing;
-  uint64_t size = 0;  // the number of elements, if found
+  uint64_t size = 0;  // the number of elements, including expired fields
 };
 
 // An element, without a choice among its siblings.
@@ -45,6 +49,8 @@ class CollectionOperations {
 
   // --- reads; their results are valid until the next call, so use Evaluation::keep() to hold them longer
   std::optional<std::string_view> element(const KeyRef& key, std::string_view id);
+  // The same with a hash field's deadline.
+  std::optional<Element> field(const KeyRef& key, std::string_view id);
   // For commands that test for an element, overwrite it or remove it.
   ElementPeek peek(const KeyRef& key, std::string_view id);
   // Precondition: the rank exists.
@@ -57,6 +63,8 @@ class CollectionOperations {
   // HSCAN, SSCAN and ZSCAN: visits at least `count` elements from the cursor (53 bits) on, and returns the next cursor.
   // 0 is the start and the end. An element that exists from the first call to the last is visited.
   uint64_t scan(const KeyRef& key, uint64_t cursor, uint64_t count, Visitor visit);
+  // As scan(), but it also visits expired fields.
+  uint64_t scan_stored(const KeyRef& key, uint64_t cursor, uint64_t count, Visitor visit);
   // Visits the elements of a hash, set or sorted set whose ids have a hash in [first, last].
   void for_each_hashed(const KeyRef& key, uint64_t first, uint64_t last, Visitor visit);
   // Returns the kMet bits (collection_form.h), from which OBJECT ENCODING derives its answer. The key must exist.
@@ -64,6 +72,18 @@ class CollectionOperations {
   // True: these ranks may be only on disk, and the read pool was asked for them. The command then returns
   // Outcome::kFetch, and must not ask for the same range again.
   bool read_ahead(const KeyRef& key, uint64_t rank, uint64_t count);
+
+  // --- expired hash fields
+  bool is_expired(const Element& element) const { return has_passed(element.expire_at_ms, field_time_ms()); }
+  // The number of elements without them. The command then depends on all of them.
+  uint64_t live_size(const KeyRef& key);
+  // Until the next record, fields expire as of this earlier time. The slices of a long read then agree.
+  void read_as_of(int64_t time_ms) { as_of_ms_ = time_ms; }
+  // Whether any field may have a deadline.
+  bool has_deadlines(const KeyRef& key) { return state_.view.load(key).first_deadline_ms != kNeverExpires; }
+  // For active expiry, on a key of any type: removes up to `limit` expired fields, or the key if all have expired.
+  // Returns how many fields that were.
+  uint64_t remove_expired_fields(const KeyRef& key, uint64_t limit);
 
   // --- writes; ids and values are borrowed, so they must be arguments of the command or come from Evaluation::keep()
   // Creates a missing key, and keeps the TTL. Returns the number of distinct ids that the write set had not put before.
@@ -78,18 +98,30 @@ class CollectionOperations {
   void replace(const KeyRef& key, ElementKind kind, std::string_view id, const Element& by);
   // Increments a field or a score, or creates it. `sum` is the result as the caller computed it, and is not borrowed.
   void add(const KeyRef& key, ElementKind kind, std::string_view id, const Number& addend, std::string_view sum);
+  // Changes the deadline of an existing hash field, and keeps its value.
+  void set_deadline(const KeyRef& key, std::string_view id, int64_t expire_at_ms);
 
   // Frees all values that were read.
   void reset() {
+    as_of_ms_ = INT64_MAX;
     if (!buffers_.empty()) buffers_.clear();
   }
 
  private:
+  void prepare_put(const KeyRef& key, const LoadedKey& loaded, std::span<const Element> elements);
+  void report_replaced_expired(const KeyRef& key, std::span<const Element> fields);
   std::string_view resolve(const KeyRef& key, const lmdb_store::ElementView& element, ElementKind kind);
+  Element show(const KeyRef& key, const lmdb_store::ElementView& element, ElementKind kind);
+  int64_t field_time_ms() const { return std::min(as_of_ms_, state_.writes.now_ms); }
+  bool find_live(const KeyRef& key, std::string_view id, lmdb_store::ElementView& out);
+  void depend_on_expired(const KeyRef& key, std::string_view id);
+  void depend_on_all_expired(const KeyRef& key);
+  bool amend_deadline(const KeyRef& key, const lmdb_store::ElementView& element, ElementEffect& amendment);
   bool set_anchor(const KeyRef& key, const LoadedKey& loaded, const lmdb_store::ElementView& element,
                   ElementEffect& increment);
 
   EvaluationState& state_;
+  int64_t as_of_ms_ = INT64_MAX;
   std::string resolved_;             // the last value that the resolver had to compute
   std::deque<std::string> buffers_;  // copies of resolved values
 };

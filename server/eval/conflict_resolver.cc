@@ -2,6 +2,7 @@
 
 #include "quorum/model/blind_increment.h"
 #include "quorum/model/element_value.h"
+#include "quorum/model/outlived.h"
 
 namespace capstan {
 
@@ -24,7 +25,9 @@ void ConflictResolver::add_fix(const KeyRef& key, ElementKind kind, std::string_
                                std::optional<ElementEffect> effect) {
   if (!effect) return;
   std::string value(std::exchange(effect->value, {}));
-  fixes_[{key.database, std::string(key.name)}][{kind, std::string(id)}] = {std::move(*effect), std::move(value)};
+  Fix& fix = fixes_[{key.database, std::string(key.name)}][{kind, std::string(id)}];
+  if (effect->has_over) add_dots(effect->over, fix.effect.over);  // those of read_outlived()
+  fix = {std::move(*effect), std::move(value)};
 }
 
 std::string ConflictResolver::choose(const KeyRef& key, ElementKind kind, std::string_view id, const Versions& versions,
@@ -82,6 +85,17 @@ void ConflictResolver::read_ttl(const KeyRef& key, const Versions& versions, int
   add_fix(key, ElementKind::kTtl, {}, std::move(fix));
 }
 
+bool ConflictResolver::read_expired_field(const KeyRef& key, std::string_view id) {
+  fixes_[{key.database, std::string(key.name)}][{ElementKind::kField, std::string(id)}] = {
+      .effect = {.action = ElementEffect::Action::kRemove}, .expires = true};
+  return std::exchange(expiring_key_, key.hash) != key.hash;
+}
+
+void ConflictResolver::read_outlived(const KeyRef& key, std::vector<Dot> versions) {
+  fixes_[{key.database, std::string(key.name)}].try_emplace({ElementKind::kString, {}},
+                                                            Fix{.effect = removal_of_strings(std::move(versions))});
+}
+
 void ConflictResolver::read_order(const KeyRef& key, lmdb_store::ElementsReader& stored,
                                   const lmdb_store::LogDictionary& logs, OverlayElements& reordered) {
   if (!strong_ && rule_of(key).policy == Policy::kLww) return;
@@ -117,7 +131,8 @@ bool ConflictResolver::anchor(const KeyRef& key, const Versions& versions, LogId
   }
   const Sibling before = chosen(key, amend.kind, versions);
   amend.anchor = before.dot;
-  if (before.computed() || !is_exact(parts_of(versions, before))) return false;
+  if ((strong_ ? !can_stand_alone(versions, before) : before.computed()) || !is_exact(parts_of(versions, before)))
+    return false;
   const bool has_losers = before.parts.size() < versions.size();
   if (strong_) {
     // Equal siblings go too: they are about to differ.

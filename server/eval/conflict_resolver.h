@@ -24,6 +24,7 @@ class ConflictResolver {
   struct Fix {
     ElementEffect effect;
     std::string value;
+    bool expires = false;  // it removes an expired field
   };
   using KeyFixes = std::map<std::pair<ElementKind, std::string>, Fix>;
   using Fixes = std::map<std::pair<Database, std::string>, KeyFixes>;
@@ -35,10 +36,12 @@ class ConflictResolver {
     if (has_outcome()) [[unlikely]]
       reset();
   }
+  bool removes_by_dot() const { return by_dot_; }
   // `rules` may be nullptr, and outlives the command.
   void begin_command(const ResolveRules* rules) {
     rules_ = rules;
     ignores_values_ = false;
+    expiring_key_ = 0;
   }
   // The command walks over a hash but uses only the names of its fields.
   void ignore_values() { ignores_values_ = true; }
@@ -53,6 +56,10 @@ class ConflictResolver {
   void read_type(const KeyRef& key, const KeyState& state);
   // The command depends on the key's TTL being `expire_at_ms`, out of these versions of the ttl element.
   void read_ttl(const KeyRef& key, const Versions& versions, int64_t expire_at_ms);
+  // The command depends on this field having expired, so the record removes it. Returns true for the first of a key.
+  bool read_expired_field(const KeyRef& key, std::string_view id);
+  // The command depends on these versions of a string being outlived, so the record removes them.
+  void read_outlived(const KeyRef& key, std::vector<Dot> versions);
   // The command depends on the order of a sorted set, and so on every score in it. The stored order follows lww;
   // `reordered` receives the scores that the policy resolves differently.
   void read_order(const KeyRef& key, lmdb_store::ElementsReader& stored, const lmdb_store::LogDictionary& logs,
@@ -89,6 +96,7 @@ class ConflictResolver {
   bool by_dot_ = false;
   bool ignores_values_ = false;
   bool refused_ = false;
+  uint64_t expiring_key_ = 0;  // the hash of the key that read_expired_field() got last
   Fixes fixes_;
   uint64_t conflicts_read_ = 0;
 };

@@ -21,6 +21,33 @@ uint64_t scan_position_of(Database database, std::string_view name) {
 
 }  // namespace
 
+bool DatabaseOperations::is_hidden(Database database, std::string_view name) const {
+  return hides_keys(database) && (slot_of(name) < first_slot_ || slot_of(name) >= end_slot_);
+}
+
+uint64_t DatabaseOperations::applied_keys(Database database) const {
+  const lmdb_store::SlotStatistics& slots = state_.keyspace.slots();
+  return hides_keys(database) ? slots.keys(database, first_slot_, end_slot_) : slots.keys(database);
+}
+
+uint64_t DatabaseOperations::first_position(Database database) const {
+  return hides_keys(database) ? first_slot_ * kPositionsPerSlot : 0;
+}
+
+uint64_t DatabaseOperations::end_position(Database database) const {
+  return (hides_keys(database) ? end_slot_ : kSlots) * kPositionsPerSlot;
+}
+
+// Fills scanned_, and returns the next position, or 0 at the end.
+uint64_t DatabaseOperations::scan_applied(Database database, uint64_t from, size_t positions) {
+  uint64_t next = 0;
+  state_.keyspace.scanner().scan(database, std::max(from, first_position(database)), positions, state_.writes.now_ms,
+                                 scanned_, next);
+  if (next != 0 && next < end_position(database)) return next;
+  std::erase_if(scanned_, [&](const auto& key) { return is_hidden(database, key.name); });
+  return 0;
+}
+
 bool DatabaseOperations::is_cleared(Database database) const {
   return state_.writes.effects.clears(database) || state_.dependencies.pending_clears(database);
 }
@@ -51,9 +78,10 @@ bool DatabaseOperations::existed(const KeyRef& key) const {
 
 uint64_t DatabaseOperations::count_without_write_set(Database database) {
   const bool cleared = state_.dependencies.pending_clears(database);
-  uint64_t keys =
-      cleared ? 0 : state_.keyspace.slots().keys(database) - state_.keyspace.damage().unverified_keys(database);
+  uint64_t keys = cleared ? 0 : applied_keys(database);
+  keys -= std::min(keys, state_.keyspace.damage().unverified_keys(database));
   state_.dependencies.read_all_pending(database, [&](std::string_view name, const PendingKey& pending) {
+    if (is_hidden(database, name)) return;
     keys += uint64_t{pending.exists()} - uint64_t{!cleared && is_in_keyspace(KeyRef(database, name))};
   });
   return keys;
@@ -94,7 +122,7 @@ std::vector<DatabaseOperations::PositionedKey> DatabaseOperations::changed_keys(
   std::vector<PositionedKey> changed;
   if (!effects.clears(database)) {
     state_.dependencies.read_all_pending(database, [&](std::string_view name, const PendingKey&) {
-      if (effects.find(database, name) != nullptr) return;
+      if (effects.find(database, name) != nullptr || is_hidden(database, name)) return;
       const uint64_t position = scan_position_of(database, name);
       if (position >= from && (end == 0 || position < end)) changed.push_back({position, std::string(name)});
     });
@@ -134,9 +162,7 @@ void DatabaseOperations::merge_changed_keys(Database database, uint64_t from, si
 Lookup DatabaseOperations::scan(Database database, uint64_t& cursor, size_t positions, std::vector<Scanned>& out) {
   state_.dependencies.add_all_keys();
   scanned_.clear();
-  uint64_t next = 0;
-  if (!is_cleared(database))
-    state_.keyspace.scanner().scan(database, cursor, positions, state_.writes.now_ms, scanned_, next);
+  uint64_t next = is_cleared(database) ? 0 : scan_applied(database, cursor, positions);
   if (state_.dependencies.has_pending() || !state_.writes.effects.empty())
     merge_changed_keys(database, cursor, positions, next);
   for (const auto& key : scanned_) out.push_back(Scanned{key.name, key.kind});
@@ -146,7 +172,8 @@ Lookup DatabaseOperations::scan(Database database, uint64_t& cursor, size_t posi
 
 bool DatabaseOperations::read_ahead(Database database, uint64_t cursor, uint64_t positions) {
   if (!state_.rows.reads_ahead()) return false;
-  state_.rows.request_read_ahead(lmdb_store::read_ahead_keys(database, cursor, positions));
+  state_.rows.request_read_ahead(
+      lmdb_store::read_ahead_keys(database, std::max(cursor, first_position(database)), positions));
   return true;
 }
 
@@ -154,9 +181,10 @@ bool DatabaseOperations::read_ahead(Database database, uint64_t cursor, uint64_t
 
 // Draws a slot in proportion to its number of keys, and a position in it.
 uint64_t DatabaseOperations::random_cursor(Database database) {
-  const uint64_t keys = state_.keyspace.slots().keys(database);
+  const uint64_t keys = applied_keys(database);
   if (keys == 0) return 0;
-  const uint64_t slot = state_.keyspace.slots().slot_of_key(database, state_.random.below(keys));
+  const uint64_t hidden_before = hides_keys(database) ? state_.keyspace.slots().keys(database, 0, first_slot_) : 0;
+  const uint64_t slot = state_.keyspace.slots().slot_of_key(database, hidden_before + state_.random.below(keys));
   return slot * kPositionsPerSlot + state_.random.below(kPositionsPerSlot);
 }
 
@@ -164,8 +192,7 @@ uint64_t DatabaseOperations::random_cursor(Database database) {
 bool DatabaseOperations::draw_applied_key(Database database, uint64_t from, std::string_view& key) {
   for (size_t positions = 1;; positions *= 2) {
     scanned_.clear();
-    uint64_t next = 0;
-    state_.keyspace.scanner().scan(database, from, positions, state_.writes.now_ms, scanned_, next);
+    const uint64_t next = scan_applied(database, from, positions);
     std::erase_if(scanned_, [&](const auto& found) {
       state_.view.invalidate();  // the name may reuse the address of another
       return is_changed(database, found.name) && !exists(database, found.name);
@@ -182,7 +209,7 @@ bool DatabaseOperations::draw_applied_key(Database database, uint64_t from, std:
 bool DatabaseOperations::find_pending_key(Database database, std::string_view& key) {
   std::vector<std::string_view> names;
   state_.dependencies.read_all_pending(database, [&](std::string_view name, const PendingKey& pending) {
-    if (pending.exists()) names.push_back(name);
+    if (pending.exists() && !is_hidden(database, name)) names.push_back(name);
   });
   for (const std::string_view name : names) {
     state_.view.invalidate();
@@ -195,7 +222,7 @@ bool DatabaseOperations::find_pending_key(Database database, std::string_view& k
 
 Lookup DatabaseOperations::random_key(Database database, uint64_t cursor, std::string_view& key) {
   state_.dependencies.add_all_keys();
-  if (state_.keyspace.slots().keys(database) > 0 && !is_cleared(database)) {
+  if (applied_keys(database) > 0 && !is_cleared(database)) {
     for (const uint64_t from : {cursor, cursor - cursor % kPositionsPerSlot, uint64_t{0}}) {
       if (draw_applied_key(database, from, key)) return Lookup::kFound;
     }

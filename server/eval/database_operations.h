@@ -12,6 +12,7 @@
 #include <tuple>
 #include <vector>
 
+#include "base/slot.h"
 #include "server/eval/evaluation_state.h"
 
 namespace capstan {
@@ -25,6 +26,12 @@ struct Scanned {
 class DatabaseOperations {
  public:
   explicit DatabaseOperations(EvaluationState& state) : state_(state) {}
+
+  // Users' keys in other slots are hidden: they are being copied to this shard, or have moved away.
+  void set_slots(Slot first, Slot end) {
+    first_slot_ = first;
+    end_slot_ = end;
+  }
 
   // Expired keys count until they are removed.
   uint64_t count(Database database);
@@ -63,6 +70,12 @@ class DatabaseOperations {
   // The write set's keys by database and position.
   using ScanIndex = std::set<std::tuple<Database, uint64_t, std::string_view>>;
 
+  bool hides_keys(Database database) const { return database < kUserDatabases && end_slot_ - first_slot_ != kSlots; }
+  bool is_hidden(Database database, std::string_view name) const;
+  uint64_t applied_keys(Database database) const;
+  uint64_t first_position(Database database) const;
+  uint64_t end_position(Database database) const;
+  uint64_t scan_applied(Database database, uint64_t from, size_t positions);
   bool is_cleared(Database database) const;
   bool is_changed(Database database, std::string_view name) const;
   bool exists(Database database, std::string_view name);
@@ -75,6 +88,8 @@ class DatabaseOperations {
   bool find_pending_key(Database database, std::string_view& key);
 
   EvaluationState& state_;
+  Slot first_slot_ = 0;
+  Slot end_slot_ = kSlots;
   std::optional<Count> last_count_;
   std::optional<ScanIndex> scan_index_;  // as of the last scan
   std::vector<lmdb_store::ScannedKey> scanned_;

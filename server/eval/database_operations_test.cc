@@ -66,6 +66,34 @@ BOOST_AUTO_TEST_CASE(a_pending_clear_hides_the_applied_keys) {
   BOOST_TEST(!record().has_effect(), "an empty database needs no clear");
 }
 
+// The keys "b", "c" and "a" lie in the slots 3300, 7365 and 15495.
+BOOST_AUTO_TEST_CASE(keys_in_other_slots_are_hidden) {
+  DatabaseOperations& databases = evaluation().databases();
+  begin();
+  for (const char* const name : {"a", "b", "c"}) evaluation().strings().set(KeyRef(0, name), "value");
+  evaluation().strings().set(KeyRef(kScriptDatabase, "a"), "value");
+  commit();
+  for (const char* const name : {"{a}2", "{b}2", "{c}2"}) evaluation().strings().set(KeyRef(0, name), "value");
+  evaluation().keys().remove(KeyRef(0, "a"));
+  propose();
+  const auto expect_shown = [&](Slot first, Slot end, const Names& shown) {
+    databases.set_slots(first, end);
+    begin();
+    BOOST_TEST(databases.count(0) == shown.size());
+    BOOST_TEST((scan_all(databases) == shown));
+    for (int i = 0; i < 20; ++i) BOOST_TEST((shown.empty() ? Names{"none"} : shown).contains(draw_key(databases)));
+    BOOST_TEST(databases.count(kScriptDatabase) == 1, "only users' keys are hidden");
+  };
+  for (int pass = 0; pass < 2; ++pass, apply_all()) {
+    expect_shown(7365, 7366, {"c", "{c}2"});
+    expect_shown(0, 7365, {"b", "{b}2"});
+    expect_shown(7366, kSlots, {"{a}2"});
+    expect_shown(3301, 7365, {});
+    expect_shown(0, 0, {});
+    expect_shown(0, kSlots, {"b", "c", "{a}2", "{b}2", "{c}2"});
+  }
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan

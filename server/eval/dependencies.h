@@ -28,6 +28,11 @@ class Dependencies {
     pending_ = strong && attached_pending_ != nullptr && !attached_pending_->empty() ? attached_pending_ : nullptr;
     unsettled_ =
         strong && attached_unsettled_ != nullptr && !attached_unsettled_->empty() ? attached_unsettled_ : nullptr;
+    if (pending_ != nullptr && pending_->swaps_databases()) writes_.saw_pending = true;
+  }
+  // Returns nullptr unless a pending entry changes the DatabaseMap. It needs no write set.
+  PendingKeys* pending_swap() const {
+    return attached_pending_ != nullptr && attached_pending_->swaps_databases() ? attached_pending_ : nullptr;
   }
 
   // --- pending entries; weak records see none

@@ -35,9 +35,11 @@ void Evaluation::begin(bool strong, int64_t now_ms, const RecordHead& head) {
   record.context = head.context;
   writes.events.clear();
   writes.now_ms = now_ms;
+  writes.expired = {};
   writes.strong = strong;
   writes.saw_pending = writes.saw_unsettled = false;
   writes.damage = Damage::kNone;
+  writes.databases.reset();
   start();
 }
 

@@ -44,6 +44,7 @@ class Evaluation {
   StringOperations& strings() { return strings_; }
   CollectionOperations& collections() { return collections_; }
   DatabaseOperations& databases() { return databases_; }
+  DatabaseNumbers& numbers() { return state_.numbers; }
   VersionEditor& version_editor() { return version_editor_; }
   ConflictResolver& conflicts() { return state_.conflicts; }
   Notifier& notifier() { return state_.notifier; }
@@ -59,6 +60,8 @@ class Evaluation {
   LogId log() const { return state_.writes.dot().log; }
   // The protocol version that all nodes support. Newer messages and record kinds are accepted, but not produced.
   ProtocolVersion protocol_version() const { return state_.writer.protocol_version(); }
+  // Whether the command runs on a node that cannot see the stored data (docs/consistency.md, "Blind writes").
+  bool is_blind() const { return blind_; }
   // nullptr if the keyspace does not belong to a shard.
   KeyUsage* usage() const { return usage_; }
   bool out_of_memory() const { return usage_ != nullptr && usage_->out_of_memory(); }
@@ -69,6 +72,7 @@ class Evaluation {
   Dependencies& dependencies() { return state_.dependencies; }
   KeyView& view() { return state_.view; }
   void set_protocol_version(ProtocolVersion version);
+  void set_blind() { blind_ = true; }
   void set_usage(KeyUsage& of_shard) { usage_ = &of_shard; }
 
   // --- the write set (write_set.h)
@@ -77,6 +81,7 @@ class Evaluation {
   void begin(bool strong, int64_t now_ms, const RecordHead& head);
   Effects& effects() { return state_.writes.effects; }
   std::vector<Event>& events() { return state_.writes.events; }
+  ExpiredCounts& expired() { return state_.writes.expired; }
   bool saw_pending() const { return state_.writes.saw_pending; }
   bool saw_unsettled() const { return state_.writes.saw_unsettled; }
   Damage damage() const { return state_.writes.damage; }
@@ -122,6 +127,7 @@ class Evaluation {
   LockTable locks_;
   KeyUsage* usage_ = nullptr;
   ForeignKeys* foreign_keys_ = nullptr;
+  bool blind_ = false;
 };
 
 }  // namespace capstan

@@ -17,7 +17,8 @@ struct EvaluationState {
   RowReader rows{keyspace};
   RandomDraws random{writes};
   Dependencies dependencies{keyspace, writes};
-  Notifier notifier{writes, conflicts};
+  DatabaseNumbers numbers{keyspace, writes, dependencies};
+  Notifier notifier{writes, conflicts, numbers};
   ChangedKeys changes{keyspace, writes, rows, dependencies, conflicts};
   KeyView view{keyspace, writes, rows, dependencies, conflicts, notifier, changes};
   KeyWriter writer{keyspace, writes, dependencies, notifier, changes, view};

@@ -65,7 +65,7 @@ constexpr EventClass event_class(ElementKind kind) {
 
 struct Event {
   EventClass event_class = EventClass::kGeneric;
-  Database database = 0;
+  Database database = 0;  // as clients number it
   std::string_view name;  // "lpush"; a literal
   std::string key;
   std::string message;

@@ -53,8 +53,10 @@ int64_t KeyOperations::expire_at_ms(const KeyRef& key) {
 uint64_t KeyOperations::digest(const KeyRef& key) {
   const LoadedKey& loaded = state_.view.load(key);
   if (!loaded.exists) return 0;
-  if (loaded.changed != nullptr) return loaded.collection_form.digest;
-  return loaded.is_decoded ? loaded.state->digest(key.hash) : state_.keyspace.reader().digest(*loaded.row, key.hash);
+  const uint64_t stored = loaded.changed != nullptr ? loaded.collection_form.digest
+                          : loaded.is_decoded       ? loaded.state->digest(key.hash)
+                                                    : state_.keyspace.reader().digest(*loaded.row, key.hash);
+  return state_.numbers.current().visible_digest(key.database, stored);
 }
 
 uint32_t KeyOperations::idle_s(const KeyRef& key) {
@@ -81,6 +83,7 @@ void KeyOperations::set_expiry(const KeyRef& key, int64_t expire_at_ms) {
   // A node whose clock is ahead may have written the value. A TTL that ends before that write, or has an older
   // timestamp, would not count.
   Hlc written = written_now ? Hlc() : newest_timestamp(state_.view.load(key));
+  if (!written_now) state_.view.remove_outlived(key);
   if (expire_at_ms != kNeverExpires && written.ms() - kLongestDelayMs > expire_at_ms && rewrite(key)) written = {};
   if (expire_at_ms != kNeverExpires) expire_at_ms = std::max(expire_at_ms, written.ms());
   state_.writer.put_ttl(key, expire_at_ms, written > state_.writes.head().hlc ? std::optional(written) : std::nullopt);
@@ -122,9 +125,11 @@ Lookup KeyOperations::copy(const KeyRef& from, const KeyRef& to) {
   for (const ElementState& element : decoded.elements()) {
     // Elements that a type conflict hides are not copied: with equal timestamps, they could become visible.
     if (element.kind != source_kind) continue;
+    const int64_t deadline_ms = deadline_of(element.versions);
+    if (has_passed(deadline_ms, state_.writes.now_ms)) continue;
     const std::string_view value =
         state_.conflicts.read_value(from, source_kind, element.id, element.versions, resolved_);
-    copies.push_back({effects.keep(element.id), effects.keep(value)});
+    copies.push_back({effects.keep(element.id), effects.keep(value), deadline_ms});
   }
   // Redis reports a new key even if the copy replaces one.
   if (state_.notifier.classes() != 0) state_.writer.create(to, state_.view.load(to));

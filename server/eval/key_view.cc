@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "quorum/model/element_value.h"
+#include "quorum/model/outlived.h"
 
 namespace capstan {
 
@@ -28,9 +29,9 @@ const LoadedKey& KeyView::load(const KeyRef& key) {
   dependencies_.add_key(key);
   unresolved_ = has_state_elements_ = has_reordered_ = false;
   key_.resident = true;
-  key_.exists = key_.hidden = key_.has_only_ttl = key_.is_decoded = key_.is_collection = false;
+  key_.exists = key_.hidden = key_.has_only_ttl = key_.fields_expired = key_.is_decoded = key_.is_collection = false;
   key_.kind = ElementKind::kString;
-  key_.expire_at_ms = kNeverExpires;
+  key_.expire_at_ms = key_.first_deadline_ms = kNeverExpires;
   key_.changed = nullptr;
   key_.long_string = nullptr;
   const lmdb_store::FoundRow found = find_row(key);
@@ -61,6 +62,14 @@ const LoadedKey& KeyView::load(const KeyRef& key) {
   return key_;
 }
 
+inline void KeyView::set_info(const lmdb_store::KeyInfo& info) {
+  key_.exists = info.exists;
+  key_.kind = info.kind;
+  key_.expire_at_ms = info.expire_at_ms;
+  key_.first_deadline_ms = info.first_deadline_ms;
+  key_.fields_expired = info.fields_expired;
+}
+
 void KeyView::load_row(const KeyRef& key) {
   const std::string_view payload = key_.row->payload();
   const bool is_string = lmdb_store::parse_string_form(payload, key_.string_form);
@@ -71,9 +80,7 @@ void KeyView::load_row(const KeyRef& key) {
   const lmdb_store::KeyInfo info = is_string            ? lmdb_store::KeyReader::info(key_.string_form, writes_.now_ms)
                                    : key_.is_collection ? keyspace_.reader().info(key_.collection_form, writes_.now_ms)
                                                         : keyspace_.reader().info(payload, writes_.now_ms);
-  key_.exists = info.exists;
-  key_.kind = info.kind;
-  key_.expire_at_ms = info.expire_at_ms;
+  set_info(info);
   if (must_decode) {
     key_.is_decoded = true;
     key_.state = &key_.row_state;
@@ -108,10 +115,12 @@ void KeyView::load_collection(const KeyRef& key, ChangedCollection& changed) {
   key_.is_collection = true;
   key_.changed = &changed;
   key_.collection_form = changed.form();
-  const lmdb_store::KeyInfo info = keyspace_.reader().info(key_.collection_form, writes_.now_ms);
-  key_.exists = true;
-  key_.kind = info.kind;
-  key_.expire_at_ms = info.expire_at_ms;
+  lmdb_store::CollectionForm& form = key_.collection_form;
+  lmdb_store::KeyInfo info = keyspace_.reader().info(form, writes_.now_ms);
+  // The form's last deadline may belong to a field that has changed since.
+  if (!info.expired && form.deadlines.count == form.count && has_passed(form.deadlines.first_ms, writes_.now_ms))
+    info.expired = info.fields_expired = changed.elements().count_expired(writes_.now_ms) == form.count;
+  set_info(info);
   hide_if_expired(key, info.expired);
 }
 
@@ -123,12 +132,10 @@ void KeyView::load_long_string(const KeyRef& key, ChangedString& string) {
 void KeyView::load_state(const KeyRef& key, const KeyState& state) {
   key_.is_decoded = true;
   key_.state = &state;
-  key_.exists = state.exists();
+  const lmdb_store::KeyInfo info = lmdb_store::KeyReader::info(state, writes_.now_ms);
+  set_info(info);
   key_.has_only_ttl = !key_.exists && !state.empty();
-  if (!key_.exists) return;
-  key_.kind = state.visible_kind();
-  key_.expire_at_ms = state.expire_at_ms();
-  hide_if_expired(key, state.expired(writes_.now_ms));
+  if (key_.exists) hide_if_expired(key, info.expired);
 }
 
 void KeyView::hide_if_expired(const KeyRef& key, bool expired) {
@@ -136,17 +143,40 @@ void KeyView::hide_if_expired(const KeyRef& key, bool expired) {
     unresolved_ = key_.is_decoded ? key_.exists : key_.is_collection && key_.collection_form.has_ttl;
     // A TTL that had passed before the key's last write does not count.
     if (key_.expire_at_ms < writes_.now_ms) key_.expire_at_ms = kNeverExpires;
+    if (key_.is_decoded) hide_outlived(key);
     return;
   }
   key_.exists = false;
-  key_.hidden = !writes_.strong || keeps_expired_;
+  key_.hidden = !removes_expired();
   if (!key_.hidden) remove_expired(key);
+}
+
+void KeyView::hide_outlived(const KeyRef& key) {
+  outlived_.clear();
+  if (key_.long_string == nullptr && conflicts_.removes_by_dot()) outlived_ = outlived_strings(*key_.state);
+  if (outlived_.empty()) return;
+  KeyState& live = key_.state == &key_.row_state ? key_.row_state : live_state_;
+  live = without_strings(*key_.state, outlived_);
+  key_.state = &live;
+  if (removes_expired()) conflicts_.read_outlived(key, outlived_);
+}
+
+void KeyView::remove_outlived(const KeyRef& key) {
+  if (!key_.is_decoded || !key_.exists || outlived_.empty()) return;
+  changes_.add(KeyRef(key.database, writes_.effects.keep(key.name)), removal_of_strings(std::exchange(outlived_, {})));
 }
 
 // The name is copied because it may belong to a scan, which ends before the record does.
 void KeyView::remove_expired(const KeyRef& key) {
+  if (key_.fields_expired) {
+    writes_.expired.fields += element_count();
+  } else {
+    ++writes_.expired.keys;
+  }
   changes_.remove(KeyRef(key.database, writes_.effects.keep(key.name)));
-  notifier_.notify(EventClass::kExpired, "expired", key);
+  if (!key_.fields_expired) return notifier_.notify(EventClass::kExpired, "expired", key);
+  notifier_.notify(EventClass::kHash, "hexpired", key);
+  notifier_.notify(EventClass::kGeneric, "del", key);
 }
 
 void KeyView::resolve_type_and_ttl(const KeyRef& key) {
@@ -170,9 +200,7 @@ bool KeyView::decode_row(KeyState& out) {
 }
 
 uint64_t KeyView::element_count() const {
-  if (!key_.is_decoded) return key_.collection_form.count;
-  const auto is_visible = [this](const ElementState& element) { return element.kind == key_.kind; };
-  return static_cast<uint64_t>(std::ranges::count_if(key_.state->elements(), is_visible));
+  return key_.is_decoded ? key_.state->count(key_.kind) : key_.collection_form.count;
 }
 
 ElementsReader& KeyView::elements() {

@@ -22,16 +22,18 @@ namespace capstan {
 struct LoadedKey {
   bool resident = true;  // false: rows must be fetched, and the other fields mean nothing
   bool exists = false;
-  bool hidden = false;        // the key has expired, and the write set does not remove it
-  bool has_only_ttl = false;  // the key does not exist, but a TTL is left of it
+  bool hidden = false;          // the key has expired, and the write set does not remove it
+  bool has_only_ttl = false;    // the key does not exist, but a TTL is left of it
+  bool fields_expired = false;  // the key is a hash that has expired with its last field
   bool is_decoded = false;
   bool is_collection = false;
   ElementKind kind = ElementKind::kString;
   int64_t expire_at_ms = kNeverExpires;
-  ChangedCollection* changed = nullptr;  // set if pending records or the write set have changed the collection
-  ChangedString* long_string = nullptr;  // if set, it has the bytes, and `state` is only an outline
-  lmdb_store::TableRow* row = nullptr;   // the applied row, without the upper layers; nullptr if there is none
-  const KeyState* state = nullptr;
+  int64_t first_deadline_ms = kNeverExpires;  // of a hash: no field expires earlier
+  ChangedCollection* changed = nullptr;       // set if pending records or the write set have changed the collection
+  ChangedString* long_string = nullptr;       // if set, it has the bytes, and `state` is only an outline
+  lmdb_store::TableRow* row = nullptr;        // the applied row, without the upper layers; nullptr if there is none
+  const KeyState* state = nullptr;            // without outlived strings (quorum/model/outlived.h)
   lmdb_store::StringForm string_form;
   lmdb_store::CollectionForm collection_form;
   // The targets of `state` and `long_string` if no upper layer has changed the key.
@@ -80,8 +82,12 @@ class KeyView {
 
   // Returns an element's versions without choosing among them, also for a type that is hidden.
   Versions versions(const KeyRef& key, ElementKind kind, std::string_view id);
-  // Adds the removal of an expired key to the write set.
+  // Adds the removal of the loaded key, which has expired, to the write set.
   void remove_expired(const KeyRef& key);
+  // Adds the removal of the loaded key's outlived strings. Call it before the TTL is replaced, which would revive them.
+  void remove_outlived(const KeyRef& key);
+  // Whether a command that meets something expired has to remove it.
+  bool removes_expired() const { return writes_.strong && !keeps_expired_; }
 
   // --- for the shard
   LookupCounter& lookups() { return lookups_; }
@@ -101,7 +107,9 @@ class KeyView {
   void load_collection(const KeyRef& key, ChangedCollection& changed);
   void load_long_string(const KeyRef& key, ChangedString& string);
   void load_state(const KeyRef& key, const KeyState& state);
+  void set_info(const lmdb_store::KeyInfo& info);
   void hide_if_expired(const KeyRef& key, bool expired);
+  void hide_outlived(const KeyRef& key);
   void resolve_type_and_ttl(const KeyRef& key);
 
   lmdb_store::Keyspace& keyspace_;
@@ -123,6 +131,8 @@ class KeyView {
   bool has_state_elements_ = false;  // state_elements_ shows this key
   bool has_reordered_ = false;       // reordered_ belongs to this key
   LoadedKey key_;
+  std::vector<Dot> outlived_;  // of a decoded key that exists: the hidden versions of its string
+  KeyState live_state_;        // the target of key_.state, if that hides versions of an upper layer
   std::optional<lmdb_store::InlineElements> inline_elements_;
   StateElements state_elements_;
   std::optional<OverlayElements> reordered_;  // a sorted set with the scores that its policy chooses

@@ -20,6 +20,7 @@ void KeyWriter::create_if_missing(const KeyRef& key) try {
 void KeyWriter::repeat_ttl(const KeyRef& key, const LoadedKey& loaded) {
   const std::optional<TtlWrite> ttl = ttl_to_repeat(loaded);
   if (!ttl) return;
+  view_.remove_outlived(key);
   const ElementEffect* const earlier = writes_.effects.find(key.database, key.name, ElementKind::kTtl, {});
   if (earlier == nullptr || earlier->action != ElementEffect::Action::kPut) put_ttl(key, ttl->expire_at_ms, ttl->hlc);
 }
@@ -57,6 +58,7 @@ void KeyWriter::put_collection(const KeyRef& key, ElementKind kind, std::span<co
   for (const Element& element : elements) {
     effect.id = element.id;
     effect.value = element.value;
+    effect.deadline.at_ms = element.expire_at_ms;
     changes_.add(key, effect);
   }
   if (dependencies_.replicated()) put_ttl(key, kNeverExpires);

@@ -5,6 +5,8 @@
 #include <string_view>
 #include <utility>
 
+#include "quorum/model/record.h"
+
 namespace capstan {
 
 enum class Lookup {
@@ -18,6 +20,7 @@ enum class Lookup {
 struct Element {
   std::string_view id;
   std::string_view value;
+  int64_t expire_at_ms = kNeverExpires;  // only of a hash field
 };
 
 struct LookupCounts {

@@ -6,6 +6,7 @@
 #include <string_view>
 
 #include "server/eval/conflict_resolver.h"
+#include "server/eval/database_numbers.h"
 #include "server/eval/key_ref.h"
 #include "server/eval/write_set.h"
 
@@ -13,12 +14,13 @@ namespace capstan {
 
 class Notifier {
  public:
-  Notifier(WriteSet& writes, const ConflictResolver& conflicts) : writes_(writes), conflicts_(conflicts) {}
+  Notifier(WriteSet& writes, const ConflictResolver& conflicts, DatabaseNumbers& numbers)
+      : writes_(writes), conflicts_(conflicts), numbers_(numbers) {}
 
   // `event` must be a literal. Commands need not report "expired" and "new", which the write operations add.
   void notify(EventClass event_class, std::string_view event, const KeyRef& key) {
     if (!wants(event_class) || key.database >= kUserDatabases || conflicts_.refused()) return;
-    writes_.events.push_back({event_class, key.database, event, std::string(key.name)});
+    writes_.events.push_back({event_class, numbers_.current().selected(key.database), event, std::string(key.name)});
   }
   bool wants(EventClass event_class) const { return (static_cast<uint32_t>(event_class) & classes_) != 0; }
 
@@ -29,6 +31,7 @@ class Notifier {
  private:
   WriteSet& writes_;
   const ConflictResolver& conflicts_;
+  DatabaseNumbers& numbers_;
   uint32_t classes_ = 0;
 };
 

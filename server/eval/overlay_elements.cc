@@ -35,7 +35,8 @@ OverlayElements::Change& OverlayElements::change(std::string_view id) {
   return change;
 }
 
-void OverlayElements::put(const ElementView& element, const ElementView* /*old*/) {
+void OverlayElements::put(const ElementView& element, const ElementView* old) {
+  if (expired_) expired_->add(old, &element);
   Change& changed = change(element.place.id);
   if (placed_ && changed.exists) unshow(changed);
   const std::string_view id = changed.id();
@@ -50,6 +51,7 @@ void OverlayElements::put(const ElementView& element, const ElementView* /*old*/
 }
 
 void OverlayElements::erase(const ElementView& old) {
+  if (expired_) expired_->add(&old, nullptr);
   Change& changed = change(old.place.id);
   if (placed_ && changed.exists) unshow(changed);
   if (scan_order_) scan_order_->erase(scan_place(changed.id()));
@@ -58,7 +60,7 @@ void OverlayElements::erase(const ElementView& old) {
 }
 
 void OverlayElements::settle(std::string_view id, uint64_t number) {
-  placed_ = false;
+  base_changed();
   const auto found = changes_.find(id);
   if (found == changes_.end() || found->second.record > number) return;
   if (scan_order_) scan_order_->erase(scan_place(id));
@@ -69,6 +71,36 @@ void OverlayElements::contested_members(std::vector<std::string>& out) {
   if (base_ != nullptr) base_->contested_members(out);
   for (const auto& [id, changed] : changes_) {
     if (changed.exists && changed.element.general) out.push_back(id);
+  }
+}
+
+// --- expired fields
+
+void OverlayElements::ExpiredDifference::add(const ElementView* before, const ElementView* after) {
+  fields -= before != nullptr && has_passed(before->deadline.at_ms, now_ms);
+  fields += after != nullptr && has_passed(after->deadline.at_ms, now_ms);
+}
+
+uint64_t OverlayElements::count_expired(int64_t now_ms) {
+  const uint64_t below = base_ != nullptr ? base_->count_expired(now_ms) : 0;
+  if (!expired_ || expired_->now_ms != now_ms) {
+    ExpiredDifference difference{now_ms};
+    for (const auto& [id, changed] : changes_) {
+      ElementView found;
+      difference.add(below != 0 && base_->find(id, found) ? &found : nullptr,
+                     changed.exists ? &changed.element : nullptr);
+    }
+    expired_ = difference;
+  }
+  return below + static_cast<uint64_t>(expired_->fields);
+}
+
+void OverlayElements::visit_expired(int64_t now_ms, IdVisitor f) {
+  bool more = true;
+  if (base_ != nullptr)
+    base_->visit_expired(now_ms, [&](std::string_view id) { return more = changes_.contains(id) || f(id); });
+  for (auto at = changes_.begin(); more && at != changes_.end(); ++at) {
+    if (at->second.exists && has_passed(at->second.element.deadline.at_ms, now_ms)) more = f(at->first);
   }
 }
 

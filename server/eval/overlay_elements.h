@@ -28,7 +28,10 @@ class OverlayElements final : public lmdb_store::Elements {
     base_size_ = size;
   }
   // What lies below has other elements than before.
-  void base_changed() { placed_ = false; }
+  void base_changed() {
+    placed_ = false;
+    expired_.reset();
+  }
   // Who makes the changes that follow.
   void set_record(uint64_t number) { record_ = number; }
   // The element is below as that record left it: nothing is above it, if no later record changed it.
@@ -43,6 +46,8 @@ class OverlayElements final : public lmdb_store::Elements {
   uint64_t rank(const lmdb_store::Place& place) override;
   void scan(uint64_t word, Visitor f) override;
   void contested_members(std::vector<std::string>& out) override;
+  uint64_t count_expired(int64_t now_ms) override;
+  void visit_expired(int64_t now_ms, IdVisitor f) override;
   void put(const lmdb_store::ElementView& element, const lmdb_store::ElementView* old) override;
   void erase(const lmdb_store::ElementView& old) override;
 
@@ -66,6 +71,14 @@ class OverlayElements final : public lmdb_store::Elements {
     uint64_t word = 0;
   };
 
+  // How many more fields have expired at that time here than below.
+  struct ExpiredDifference {
+    int64_t now_ms = 0;
+    int64_t fields = 0;
+
+    void add(const lmdb_store::ElementView* before, const lmdb_store::ElementView* after);
+  };
+
   bool ordered() const { return is_ordered(kind_); }
   Change& change(std::string_view id);
   lmdb_store::Place place(const Change& change, uint64_t word) const;
@@ -84,6 +97,7 @@ class OverlayElements final : public lmdb_store::Elements {
   OverlayOrder order_;  // built on demand; valid while placed_
   bool placed_ = false;
   std::optional<std::set<lmdb_store::Place>> scan_order_;  // of the changes that exist; built on demand
+  std::optional<ExpiredDifference> expired_;               // built on demand
   uint64_t arrivals_ = 0;
 };
 

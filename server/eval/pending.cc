@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/database_map.h"
 #include "base/hash.h"
 
 namespace capstan {
@@ -32,7 +33,7 @@ TableRow* PendingKeys::row(Database database, std::string_view key) try {
 
 uint64_t PendingKey::digest(uint64_t key_hash, int64_t now_ms) const {
   if (!exists()) return 0;
-  if (!collection_) return decoded().expired(now_ms) ? 0 : decoded().digest(key_hash);
+  if (!collection_) return lmdb_store::KeyReader::info(decoded(), now_ms).expired ? 0 : decoded().digest(key_hash);
   CollectionForm form = collection_->form();
   return keyspace_->reader().info(form, now_ms).expired ? 0 : form.digest;
 }
@@ -108,6 +109,7 @@ void PendingKeys::add(const Record& record) {
 }
 
 void PendingKeys::add(const Record& record, const KeyEffect& effect) try {
+  if (is_database_map(effect.database, effect.key)) last_swap_ = record.dot.number;
   if (replaces_by_string(effect)) {
     PendingKey fresh(keyspace_);
     fresh.state_.apply(effect, head_of(record), Replay::kNo);
@@ -232,6 +234,7 @@ void PendingKeys::clear_applied(Database database, uint64_t number) {
 }
 
 void PendingKeys::applied(const Record& record) {
+  if (last_swap_ <= record.dot.number) last_swap_ = 0;
   for (const Database database : record.clears) clear_applied(database, record.dot.number);
   for (const KeyEffect& effect : record.keys) {
     const auto pending = keys_.find(NameView{effect.database, effect.key});
@@ -250,6 +253,7 @@ void PendingKeys::drop() {
   keys_.clear();
   stale_.clear();
   cleared_ = {};
+  last_swap_ = 0;
   clears_ = 0;
 }
 

@@ -71,6 +71,7 @@ class PendingKeys {
   const PendingKey* find(Database database, std::string_view key);
   // A pending record clears it: keys that find() was not asked for yet are those that it leaves, none.
   bool clears(Database database) const { return clears_ != 0 && cleared_[database].has_value(); }
+  bool swaps_databases() const { return last_swap_ != 0; }
   // f(name, key) for the keys of the database that pending records touch, but for those that a clear alone does.
   template <typename F>
   void for_each(Database database, F f) const {
@@ -135,7 +136,8 @@ class PendingKeys {
   lmdb_store::Keyspace& keyspace_;
   // The latest clear of each database.
   std::array<std::optional<Clear>, kDatabases> cleared_;
-  size_t clears_ = 0;  // that there are
+  size_t clears_ = 0;       // that there are
+  uint64_t last_swap_ = 0;  // the number of the last pending record that changes the DatabaseMap
   absl::flat_hash_map<Name, PendingKey, Hash, Equal> keys_;
   absl::flat_hash_set<Name, Hash, Equal> stale_;  // to be joined anew
 };

@@ -32,6 +32,7 @@ lmdb_store::Place StateElements::place_of(const ElementState& element) {
 ElementView StateElements::view(const ElementState& element) {
   ElementView out;
   out.place.id = element.id;
+  out.deadline.at_ms = deadline_of(element.versions);
   if (!needs_no_resolution(element.versions)) {
     Encoder encoded(scratch_.emplace_back());
     encode_versions(element.versions, encoded);

@@ -84,10 +84,10 @@ Lookup StringOperations::splice(const KeyRef& key, uint64_t offset, std::string_
   } else {
     const StringRead before = get(key);
     if (before.lookup == Lookup::kNotResident) return before.lookup;
-    std::string& value = buffers_.emplace_back(before.value);
+    std::string value(before.value);
     capstan::splice(value, offset, bytes);
     state_.writer.prepare_put(key, loaded);
-    state_.writer.put_string(key, value);
+    state_.writer.put_string(key, state_.writes.effects.keep(value));
   }
   state_.view.invalidate();
   return Lookup::kFound;

@@ -32,8 +32,12 @@ bool VersionEditor::has_seen(const Clock& clock) const {
 void VersionEditor::replace(const KeyRef& key, ElementKind kind, const Element& element, std::vector<Dot> versions) {
   const LoadedKey& loaded = state_.view.load(key);
   state_.writer.prepare_put(key, loaded);
-  state_.changes.add(
-      key, {.kind = kind, .id = element.id, .value = element.value, .has_over = true, .over = std::move(versions)});
+  state_.changes.add(key, {.kind = kind,
+                           .id = element.id,
+                           .value = element.value,
+                           .has_over = true,
+                           .over = std::move(versions),
+                           .deadline = {.at_ms = element.expire_at_ms}});
   state_.view.invalidate();
 }
 
@@ -122,6 +126,7 @@ void VersionEditor::finish_command() {
   const LookupCounts lookups = state_.view.lookups().take();
   for (auto& [name, of_key] : fixes) {
     const KeyRef key(name.first, state_.writes.effects.keep(name.second));
+    for (const auto& [element, fix] : of_key) state_.writes.expired.fields += fix.expires;
     const KeyEffect* const written = state_.writes.effects.find(key.database, key.name);
     if (written != nullptr && written->remove) continue;
     const auto puts_value = [](const auto& entry) {

@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <vector>
 
+#include "base/database_map.h"
 #include "quorum/model/effects.h"
 #include "quorum/model/join.h"
 #include "server/eval/event.h"
@@ -14,15 +15,23 @@ namespace capstan {
 // Whether commands have met damaged data. After kInWrite the effects are incomplete and must not be committed.
 enum class Damage : uint8_t { kNone, kInRead, kInWrite };
 
+// How many expired keys and hash fields a record removes.
+struct ExpiredCounts {
+  uint64_t keys = 0;
+  uint64_t fields = 0;
+};
+
 // Movable. It borrows the commands' arguments.
 struct WriteSet {
   Effects effects;            // its record() has the dot, the timestamp, the context and the changed keys
   std::vector<Event> events;  // to publish after the commit
   int64_t now_ms = 0;         // the time with which TTLs are compared
+  ExpiredCounts expired;
   bool strong = true;
   bool saw_pending = false;    // a read depends on an uncommitted Raft entry
   bool saw_unsettled = false;  // the context was extended to cover unsettled weak writes
   Damage damage = Damage::kNone;
+  std::optional<DatabaseMap> databases;  // after its SWAPDBs, if it has any
 
   const Dot& dot() const { return effects.record().dot; }
   RecordHead head() const {

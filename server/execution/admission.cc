@@ -3,8 +3,10 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/identity_tag.h"
 #include "quorum/quorums/token.h"
 #include "server/commands/data/keys/siblings.h"
+#include "server/shard/commands/min_replicas.h"
 #include "server/shard/quorums/shard_quorums.h"
 #include "server/table/key_positions.h"
 
@@ -45,6 +47,14 @@ bool is_blind(const Task& task) {
   return blind;
 }
 
+// min-replicas-to-write. The target of a split has a new log, so only shard 0 tells a node without a replica whether
+// the cluster's data is old.
+bool refuses_blind_writes(const Shard& shard, const ShardSet& shards, const Settings& settings) {
+  const cluster::ShardPlacement* const first = shards.placement_of(0);
+  const bool is_new = first != nullptr && generation_of(first->log.value) >= Generation::kMinReplicas;
+  return shard.lacks_min_replicas() && (is_new || settings.min_replicas.enforces_on_old_data);
+}
+
 bool has_applied_token(const Task& task, const Shard& shard) {
   if (task.consistency.after.empty()) return true;
   const std::optional<Clock> clock = token_clock(task.consistency.after, shard.id());
@@ -59,10 +69,10 @@ bool settles_lost_writes(const Task& task, Shard& shard) {
 }
 
 // The context of a RESOLVE may come from a replica that is ahead of this one.
-bool has_applied_contexts(const Task& task, const Shard& shard) {
+bool has_applied_contexts(const Task& task, const Shard& shard, const Router& router) {
   bool applied = true;
   task.for_each_command([&](const CommandSpec& spec, Database, std::span<const std::string_view> words) {
-    const std::optional<Clock> context = required_clock(spec, words);
+    const std::optional<Clock> context = required_clock(spec, words, router.table().epoch());
     applied &= !context || shard.clocks().has_applied(*context);
   });
   return applied;
@@ -132,8 +142,10 @@ Admission::Verdict Admission::check_without_replica(Task& task, Shard& shard) co
     return eventual ? Verdict{VerdictKind::kWait} : refused("STALE this replica has not caught up since its start");
   }
   if (shard.quorums()->blind_writes() != nullptr && is_blind(task)) {
-    return shard.quorums()->read_only() ? refused("READONLY You can't write against a standby, or during a restore.")
-                                        : Verdict{VerdictKind::kWriteBlindly};
+    if (refuses_blind_writes(shard, shards_, host_.turn.settings())) return refused(kNoReplicasError);
+    return shard.quorums()->notice().read_only()
+               ? refused("READONLY You can't write against a standby, or during a restore.")
+               : Verdict{VerdictKind::kWriteBlindly};
   }
   return eventual && shard.quorums()->all_homes_down() ? refused(no_replica_error(task.shard))
                                                        : Verdict{VerdictKind::kWait};
@@ -141,21 +153,23 @@ Admission::Verdict Admission::check_without_replica(Task& task, Shard& shard) co
 
 bool Admission::recent_enough(Task& task, Shard& shard) const {
   if (!task.remote && !sessions_.may_run_here(shard, task.reply_to.client, task.level(), task.flags())) return false;
-  if (!has_applied_token(task, shard) || !has_applied_contexts(task, shard)) return false;
+  if (!has_applied_token(task, shard) || !has_applied_contexts(task, shard, host_.turn.router())) return false;
   if (task.level() != Level::kStrong && !(is_young_enough(task, shard) && sessions_.fix_session(task))) return false;
   return !task.seen || SessionTracker::has_caught_up(shard, *task.seen);
 }
 
 void Admission::begin_read(Task& task) {
   Shard& shard = shards_[task.shard];
-  if (!task.consistency.read.is_set() || task.read_ticket || !has_quorums(shard) || !shard.serves(task.level())) return;
+  if (!task.consistency.read.is_set() || !has_quorums(shard) || !shard.serves(task.level())) return;
+  const DatabaseMap map = shard.database_map(task.level());
+  if (std::exchange(task.probed_databases, map) == map && task.read_ticket) return;
   keys_.clear();
   bool names_all_keys = true;
   task.for_each_command([&](const CommandSpec& spec, Database database, std::span<const std::string_view> words) {
     // Scans name no keys, SORT has patterns, and COPY and MOVE reach into other databases.
     names_all_keys &= spec.scope != Scope::kEveryShard && (spec.flags & (kWrite | kScripting)) == 0 &&
                       spec.key_use.find('?') == std::string_view::npos;
-    for_each_key(spec, words, [&](size_t i) { keys_.push_back({database, words[i]}); });
+    for_each_key(spec, words, [&](size_t i) { keys_.push_back({map.stored(database), words[i]}); });
   });
   if (task.as<Transaction>() && !task.as<Transaction>()->watched.empty()) names_all_keys = false;
   if (!names_all_keys) keys_.clear();
@@ -189,7 +203,7 @@ std::string Admission::timeout_error(Task& task) const {
                                 : read_quorum_error(status.tally);
     }
   }
-  if (shard.serves(task.level()) && !has_applied_contexts(task, shard))
+  if (shard.serves(task.level()) && !has_applied_contexts(task, shard, host_.turn.router()))
     return "STALE this replica has not seen the siblings that the context names";
   if (task.level() == Level::kStrong) {
     const bool led = shards_.leads(task.shard) || shards_.leader_elsewhere(task.shard);

@@ -19,8 +19,9 @@ class Admission {
     std::string error;  // of kRefuse
   };
 
-  Admission(const ShardSet& shards, const SessionTracker& sessions, const Forwarder& forwarder)
-      : shards_(shards), sessions_(sessions), forwarder_(forwarder) {}
+  Admission(const ExecutorHost& host, const ShardSet& shards, const SessionTracker& sessions,
+            const Forwarder& forwarder)
+      : host_(host), shards_(shards), sessions_(sessions), forwarder_(forwarder) {}
 
   // Whether a local client's command needs no task. Precondition: the shard is part of a cluster.
   bool admits_at_once(Shard& shard, const BasicConsistency& consistency, const CommandSpec& spec,
@@ -38,6 +39,7 @@ class Admission {
   Verdict check_read_quorum(Task& task, Shard& shard);
   bool recent_enough(Task& task, Shard& shard) const;
 
+  const ExecutorHost& host_;
   const ShardSet& shards_;
   const SessionTracker& sessions_;
   const Forwarder& forwarder_;

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "server/commands/data/streams/awaited_claim.h"
 #include "server/commands/data/streams/stream_layout.h"
 
 namespace capstan {
@@ -17,6 +18,15 @@ bool wakes_waiters(const KeyEffect& effect, ElementKind kind) {
     const bool removes = element.action == ElementEffect::Action::kRemove;
     if (kind != ElementKind::kEntry) return !removes;
     return stream_section(element.id) == (removes ? StreamSection::kGroups : StreamSection::kEntries);
+  });
+}
+
+const AwaitedClaim* awaited_claim(const Task& task) { return dynamic_cast<const AwaitedClaim*>(task.state.get()); }
+
+bool puts_pending_entry(const KeyEffect& effect) {
+  return std::any_of(effect.elements.begin(), effect.elements.end(), [](const ElementEffect& element) {
+    return element.kind == ElementKind::kEntry && element.action == ElementEffect::Action::kPut &&
+           stream_section(element.id) == StreamSection::kPending;
   });
 }
 
@@ -41,9 +51,17 @@ int64_t BlockedTasks::deadline_ms(const Task& task) {
                                                                            : task.blocked_since_ms + timeout_ms;
 }
 
-void BlockedTasks::add(std::unique_ptr<Task> task) {
+void BlockedTasks::add(std::unique_ptr<Task> task, DatabaseMap databases, int64_t now_ms) {
+  if (empty()) awaited_databases_.reset();
+  awaited_databases_.set(task->database);
+  swapped_ = (swapped_ && !empty()) || !databases.is_identity();
   const Turn turn{task->blocked_since_ms, ++last_number_};
-  for (Key& key : keys(*task)) queues_[std::move(key)].turns.insert(turn);
+  for (const Key& key : keys(*task)) {
+    Queue& queue = queues_[key];
+    if (!queue.turns.insert(turn).second || awaited_claim(*task) == nullptr) continue;
+    ++queue.claimers;
+    schedule_claim(*task, key, now_ms);
+  }
   if (const int64_t deadline = deadline_ms(*task); deadline != INT64_MAX) deadlines_.insert({deadline, turn});
   CHECK(callers_.emplace(caller(*task), turn).second);
   if (const auto& id = task->consistency.id) requests_.emplace(task->shard, id->client, id->serial, turn);
@@ -56,23 +74,55 @@ void BlockedTasks::make_ready(const Key& key, Queue& queue) {
 
 void BlockedTasks::wake_waiters(const Record& record) {
   if (empty()) return;
+  if (changes_database_map(record)) {
+    swapped_ = true;
+    for (auto& [key, queue] : queues_) make_ready(key, queue);
+    return;
+  }
   for (const Database database : record.clears) {
     for (auto& [key, queue] : queues_) {
-      if (key.database == database && key.kind == ElementKind::kEntry) make_ready(key, queue);
+      if ((swapped_ || key.database == database) && key.kind == ElementKind::kEntry) make_ready(key, queue);
     }
   }
   for (const KeyEffect& effect : record.keys) {
-    for (const ElementKind kind : {ElementKind::kPosition, ElementKind::kScore, ElementKind::kEntry}) {
-      if (!wakes_waiters(effect, kind)) continue;
-      const auto queue = queues_.find(Key{effect.database, std::string(effect.key), kind});
-      if (queue != queues_.end()) make_ready(queue->first, queue->second);
+    if (!swapped_) wake_waiters_of(effect, effect.database);
+    for (Database database = 0; swapped_ && database < kUserDatabases; ++database) {
+      if (awaited_databases_[database]) wake_waiters_of(effect, database);
     }
+  }
+}
+
+void BlockedTasks::wake_waiters_of(const KeyEffect& effect, Database database) {
+  for (const ElementKind kind : {ElementKind::kPosition, ElementKind::kScore, ElementKind::kEntry}) {
+    const bool wakes_all = wakes_waiters(effect, kind);
+    if (!wakes_all && !(kind == ElementKind::kEntry && puts_pending_entry(effect))) continue;
+    const auto queue = queues_.find(Key{database, std::string(effect.key), kind});
+    if (queue != queues_.end() && (wakes_all || queue->second.claimers > 0)) make_ready(queue->first, queue->second);
   }
 }
 
 void BlockedTasks::retry_deferred() {
   for (const Key& key : std::exchange(deferred_, {})) {
     if (const auto queue = queues_.find(key); queue != queues_.end()) make_ready(key, queue->second);
+  }
+}
+
+void BlockedTasks::schedule_claim(const Task& task, const Key& key, int64_t now_ms) {
+  const AwaitedClaim* const claim = awaited_claim(task);
+  if (claim == nullptr || !claim->claimable_in_ms) return;
+  const int64_t due_ms = now_ms + std::max<int64_t>(*claim->claimable_in_ms, 1);
+  Queue& queue = queues_.at(key);
+  if (due_ms >= queue.claim_ms) return;
+  claim_times_.erase({std::exchange(queue.claim_ms, due_ms), key});
+  claim_times_.insert({due_ms, key});
+}
+
+void BlockedTasks::wake_claimers(int64_t now_ms) {
+  for (; next_claim_ms() <= now_ms; claim_times_.erase(claim_times_.begin())) {
+    const Key& key = claim_times_.begin()->second;
+    Queue& queue = queues_.at(key);
+    queue.claim_ms = INT64_MAX;
+    make_ready(key, queue);
   }
 }
 
@@ -103,8 +153,9 @@ std::unique_ptr<Task> BlockedTasks::take(Turn turn) {
   if (const auto& id = task->consistency.id) requests_.erase({task->shard, id->client, id->serial, turn});
   for (const Key& key : keys(*task)) {
     const auto queue = queues_.find(key);
-    if (queue == queues_.end()) continue;  // a key that it names twice
-    queue->second.turns.erase(turn);
+    if (queue == queues_.end() || queue->second.turns.erase(turn) == 0) continue;  // a key that it names twice
+    if (awaited_claim(*task) != nullptr && --queue->second.claimers == 0)
+      claim_times_.erase({std::exchange(queue->second.claim_ms, INT64_MAX), key});
     if (queue->second.turns.empty()) queues_.erase(queue);
   }
   return task;

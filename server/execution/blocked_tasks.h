@@ -8,6 +8,7 @@
 #include <absl/container/flat_hash_map.h>
 #include <absl/container/flat_hash_set.h>
 
+#include <bitset>
 #include <compare>
 #include <cstdint>
 #include <deque>
@@ -26,12 +27,12 @@ namespace capstan {
 
 class BlockedTasks final : public RecordObserver {
  public:
-  // What a task waits for: elements of that kind.
+  // What a task waits for: elements of that kind, in the database that has the client's number.
   struct Key {
     Database database = 0;
     std::string name;
     ElementKind kind = ElementKind::kPosition;
-    bool operator==(const Key&) const = default;
+    auto operator<=>(const Key&) const = default;
     template <typename H>
     friend H AbslHashValue(H h, const Key& key) {
       return H::combine(std::move(h), key.database, key.name, key.kind);
@@ -47,10 +48,12 @@ class BlockedTasks final : public RecordObserver {
   bool empty() const { return tasks_.empty(); }
 
   // Preconditions: its state is an Awaited, blocked_since_ms is set, and its caller has no other task here.
-  void add(std::unique_ptr<Task> task);
+  // `databases` is its shard's map.
+  void add(std::unique_ptr<Task> task, DatabaseMap databases = {}, int64_t now_ms = 0);
 
   // A key becomes ready when STRONG commands can see new elements in it: at the proposal of this node's own records,
-  // and when another node's weak write is applied. So does a stream that is removed or loses a consumer group.
+  // and when another node's weak write is applied. So does a stream that is removed or loses a consumer group, and
+  // after SWAPDB every key. A new pending entry counts while a task waits to claim one.
   bool wants_records() const override { return !empty(); }
   void on_proposal(const Record& record, bool) override { wake_waiters(record); }
   void on_applied(const Record& record) override {
@@ -59,6 +62,9 @@ class BlockedTasks final : public RecordObserver {
   // A waiter for the key has met a lock, or was passed over. The key becomes ready again with retry_deferred().
   void defer(const Key& key) { deferred_.insert(key); }
   void retry_deferred();
+  // The task has found nothing at the key. If it may claim a pending entry later, the key becomes ready at that time.
+  void schedule_claim(const Task& task, const Key& key, int64_t now_ms);
+  void wake_claimers(int64_t now_ms);
   bool any_ready() const { return !ready_.empty(); }
   // Takes the key out that became ready first.
   std::optional<Key> next_ready();
@@ -81,6 +87,8 @@ class BlockedTasks final : public RecordObserver {
 
   // When the first one's time is up; INT64_MAX: never.
   int64_t next_deadline_ms() const { return deadlines_.empty() ? INT64_MAX : deadlines_.begin()->first; }
+  // When wake_claimers() has work; INT64_MAX: never.
+  int64_t next_claim_ms() const { return claim_times_.empty() ? INT64_MAX : claim_times_.begin()->first; }
 
  private:
   // {0, client, shard}, or {node + 1, call, 0}.
@@ -90,6 +98,8 @@ class BlockedTasks final : public RecordObserver {
   struct Queue {
     absl::btree_set<Turn> turns;
     bool ready = false;
+    size_t claimers = 0;  // of `turns`
+    int64_t claim_ms = INT64_MAX;
   };
 
   static Caller caller(const Task& task);
@@ -98,16 +108,22 @@ class BlockedTasks final : public RecordObserver {
   static int64_t deadline_ms(const Task& task);
   std::unique_ptr<Task> take_of(const Caller& caller);
   void wake_waiters(const Record& record);
+  void wake_waiters_of(const KeyEffect& effect, Database database);
   void make_ready(const Key& key, Queue& queue);
 
   absl::btree_map<Turn, std::unique_ptr<Task>> tasks_;
   absl::flat_hash_map<Key, Queue> queues_;
   absl::flat_hash_map<Caller, Turn> callers_;
   absl::btree_set<std::pair<int64_t, Turn>> deadlines_;
+  absl::btree_set<std::pair<int64_t, Key>> claim_times_;
   absl::btree_set<Request> requests_;
   std::deque<Key> ready_;
   absl::flat_hash_set<Key> deferred_;
   uint64_t last_number_ = 0;
+  // Both since there were last no tasks. A record does not name its shard, so with swapped databases it wakes the
+  // waiters for its keys in all databases. Those whose key is still empty go on waiting.
+  std::bitset<kUserDatabases> awaited_databases_;
+  bool swapped_ = false;
 };
 
 template <typename Predicate>

@@ -25,7 +25,7 @@ void BlockingQueue::block(std::unique_ptr<Task> task, const CommandResult& resul
   } else {
     host_.sink.task_blocked(*task);
   }
-  blocked_.add(std::move(task));
+  blocked_.add(std::move(task), shard.database_map(Level::kStrong), host_.turn.monotonic_now_ms());
   shard.add_observer(blocked_);
 }
 
@@ -72,6 +72,7 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
     CommandResult result = runner_.run(*task, shard, reply_);
     state.woken_by.reset();  // the task may outlive `key`
     if (result.outcome == Outcome::kWait) blocked_.defer(key);
+    if (result.outcome == Outcome::kBlock) blocked_.schedule_claim(*task, key, host_.turn.monotonic_now_ms());
     if (result.outcome == Outcome::kBlock || result.outcome == Outcome::kWait) continue;
     std::unique_ptr<Task> served = blocked_.take(turn);
     woke_probe |= competes && served->probe_waited_ms && !reply_.view().starts_with('-');
@@ -81,6 +82,8 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
 }
 
 void BlockingQueue::time_out() {
+  blocked_.wake_claimers(host_.turn.monotonic_now_ms());
+  serve();
   while (std::unique_ptr<Task> task = blocked_.take_overdue(host_.turn.monotonic_now_ms()))
     end(std::move(task), Unblock::kNo);
 }

@@ -27,12 +27,15 @@ class BlockingQueue {
   void serve() {
     while (blocked_.any_ready()) serve(*blocked_.next_ready());
   }
+  // Runs the tasks that can claim an entry by now, and ends those whose time is up.
   void time_out();
   // These end a task of a local client, or another node's call, unless it has been served.
   void unblock(const ClientShard& key, Unblock how);
   void unblock_call(unsigned node, uint64_t call, Unblock how);
   // The shard's tasks go on at its next leader.
   void leave(ShardId shard);
+  // These tasks are admitted again.
+  void leave_if(absl::FunctionRef<bool(const Task&)> matches) { put_back(blocked_.take_if(matches)); }
   void on_peer_lost(unsigned node);
 
  private:

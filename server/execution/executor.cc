@@ -5,6 +5,8 @@
 
 #include "server/execution/task_tracing.h"
 #include "server/execution/transactions/transaction_manager.h"
+#include "server/execution/transfer/transfer_driver.h"
+#include "server/execution/transfer/transfer_reporter.h"
 #include "server/process/stopwatch.h"
 #include "server/shard/bulk/bulk_applier.h"
 #include "server/shard/commands/record_committer.h"
@@ -31,19 +33,25 @@ bool is_overdue(const Task& task, int64_t waited_ms) {
 Executor::Executor(const ExecutorHost& host, uint64_t seed)
     : host_(host),
       shards_(host_),
+      gate_(host_, shards_),
       replies_(host_, shards_),
       pending_(host_, shards_, queues_, replies_),
       sessions_(host_, shards_, pending_),
       forwarder_(host_, shards_, queues_, replies_, sessions_, seed),
-      admission_(shards_, sessions_, forwarder_),
-      runner_(host_, sessions_, pending_),
+      admission_(host_, shards_, sessions_, forwarder_),
+      follower_reads_(host_, shards_, sessions_, gate_, seed),
+      read_grants_(host_, shards_, gate_),
+      runner_(host_, sessions_, pending_, gate_),
       blocking_(host_, shards_, blocked_, queues_, replies_, pending_, runner_),
-      transactions_(std::make_unique<TransactionManager>(host_, shards_, queues_, replies_, seed)) {}
+      transactions_(std::make_unique<TransactionManager>(host_, shards_, queues_, replies_, gate_, seed)),
+      transfer_reporter_(std::make_unique<TransferReporter>(host_, shards_, gate_)),
+      transfer_driver_(std::make_unique<TransferDriver>(transactions_->client())) {}
 
 Executor::~Executor() = default;
 
 void Executor::add_shard(std::unique_ptr<Shard> shard) {
   shard->want_events(runner_.wanted_events());
+  gate_.configure(*shard);
   shards_.add(std::move(shard));
 }
 
@@ -51,18 +59,26 @@ bool Executor::drain(ShardId id) {
   const auto uses_shard = [id](const Task& task) { return task.shard == id; };
   for (std::unique_ptr<Task>& task : blocked_.take_if(uses_shard)) refuse_for_closed_shard(std::move(task));
   return queues_.find_if(uses_shard) == nullptr && !pending_.holds_any(id) && !forwarder_.has_calls(id) &&
-         !transactions_->has_requests(id);
+         !transactions_->has_request(uses_shard);
 }
 
-void Executor::remove_shard(ShardId id) {
+std::unique_ptr<Shard> Executor::remove_shard(ShardId id) {
   pending_.forget_shard(id);
   sessions_.forget_shard(id);
-  shards_.remove(id);
+  return shards_.remove(id);
 }
 
+// A shard that was merged away had ended all its transactions, as their home and as a participant.
 void Executor::refuse_for_closed_shard(std::unique_ptr<Task> task) {
+  const bool was_deleted = gate_.layout().was_deleted(task->shard);
+  if (was_deleted && gate_.is_misrouted(*task)) return reroute(std::move(task));
   resp::OutputBuffer error;
-  refuse_task(*task, error, closed_shard_error(task->shard));
+  if (const BranchRequest* const request = task->branch_request(); request != nullptr && was_deleted) {
+    const bool commits = request->kind == BranchRequest::Kind::kCommit;
+    error.append(BranchReply{commits ? BranchReply::Status::kCommitted : BranchReply::Status::kAborted}.encode());
+  } else {
+    refuse_task(*task, error, closed_shard_error(task->shard));
+  }
   task->shown.emplace();
   replies_.complete(std::move(task), error.view(), 0);
 }
@@ -95,6 +111,7 @@ void Executor::run_forwarded(const ForwardedCommand& command, std::span<const st
   resp::Writer writer = command.reply_writer(scratch_);
   Call call = host_.turn.make_call(*command.spec, arguments, command.database, writer, &state);
   call.confined = command.confined;
+  call.no_touch = command.no_touch;
   Stopwatch watch;
   CommandResult result = run(shard, call, command.consistency, command.reply_to.client);
   if (!result.replied()) return proceed(as_task(), std::move(result), {});
@@ -103,7 +120,7 @@ void Executor::run_forwarded(const ForwardedCommand& command, std::span<const st
                      command.reply_to.worker);
   if (result.outcome == Outcome::kHeld)
     return hold(shard, command, command.consistency, scratch_.view(), std::move(result));
-  host_.sink.deliver(command.reply_to, scratch_.view(), shard.keyspace().slots().keys(command.database));
+  host_.sink.deliver(command.reply_to, scratch_.view(), shard.keys_in(command.database));
 }
 
 void Executor::submit(std::unique_ptr<Task> task) {
@@ -127,6 +144,10 @@ void Executor::submit_to(std::string_view node, std::unique_ptr<Task> task) {
 CommandResult Executor::try_now(Task& task, resp::OutputBuffer& out) {
   if (task.consistency.trace.sampled) [[unlikely]]
     task.trace = std::make_unique<TaskTrace>(task.consistency.trace, task.shard, task.remote);
+  const bool is_plain_command = task.as<OwnedArguments>() && !task.remote && !task.spans && !task.needs_leader;
+  const bool is_offered = is_plain_command && !task.consistency.needs_task() &&
+                          follower_reads_.offers(shards_[task.shard], *task.spec, task.consistency);
+  task.read_index_ticket = is_offered ? follower_reads_.ticket() : 0;
   return queues_.contains(ClientShard(task)) ? Outcome::kAgain : attempt(task, out);
 }
 
@@ -142,6 +163,10 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   if (task.client_departed && waited_ms(task) >= kDepartedGraceMs && admission_.lacks_replica(task)) [[unlikely]]
     return refuse_task(task, out, "CLUSTERDOWN the client closed its connection while the shard was unavailable");
   if (task.pinned) return refuse_task(task, out, "CLUSTERDOWN the replica is unreachable or still catching up");
+  if (const std::optional<Outcome> held = pass_gate(task, out)) return *held;
+  if (task.read_index_ticket != 0) {
+    if (const std::optional<Outcome> outcome = read_at_follower(task, shard, out)) return *outcome;
+  }
   const Admission::Verdict verdict = admission_.check(task);
   if (task.trace) trace_admission(task, verdict.kind == Admission::Verdict::Kind::kWait);
   if (verdict.kind == Admission::Verdict::Kind::kRefuse) return refuse_task(task, out, verdict.error);
@@ -158,6 +183,45 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
     task.parked_since_ms = host_.turn.monotonic_now_ms();
   if (result.outcome == Outcome::kWait) result.outcome = await_lock(task, std::move(reservations), out);
   return result;
+}
+
+// Returns nullopt unless a split or merge is in the task's way.
+[[gnu::always_inline]] inline std::optional<Outcome> Executor::pass_gate(Task& task, resp::OutputBuffer& out) {
+  const SlotGate::Verdict verdict = gate_.check(task);
+  if (verdict == SlotGate::Verdict::kRun) [[likely]]
+    return std::nullopt;
+  if (task.blocked_since_ms == 0) task.state.reset();  // a long read gives its lock up
+  task.read_index_ticket = 0;
+  if (verdict == SlotGate::Verdict::kReroute) return Outcome::kMoved;
+  return is_overdue(task, waited_ms(task)) ? refuse_task(task, out, kSlotsMovingError) : Outcome::kWait;
+}
+
+// Returns nullopt if the task has to go to the leader after all.
+std::optional<Outcome> Executor::read_at_follower(Task& task, Shard& shard, resp::OutputBuffer& out) {
+  using Kind = FollowerReads::Verdict::Kind;
+  const FollowerReads::Verdict verdict = follower_reads_.check(shard, task.read_index_ticket, task.reply_to.client);
+  if (verdict.kind == Kind::kWait) return Outcome::kWait;
+  if (verdict.kind == Kind::kRun) {
+    if (!reply_window().admits(task)) return throttle(task, out);
+    const Outcome outcome = runner_.read_at_follower(task, shard, verdict.now_ms, out);
+    if (outcome != Outcome::kWait) return outcome;
+  }
+  task.read_index_ticket = 0;
+  return std::nullopt;
+}
+
+void Executor::wake_follower_reads() {
+  if (std::exchange(seen_follower_changes_, follower_reads_.changes()) != follower_reads_.changes()) queues_.wake();
+}
+
+// What the task has learnt of its old shard means nothing in the new one, which has all earlier writes to the slots.
+void Executor::reroute(std::unique_ptr<Task> task) {
+  if (task->remote) return encode_refusal(*task, host_.peers.to_peer(task->reply_to.worker));
+  task->seen.reset();
+  task->read_ticket = {};
+  task->reservations.reset();
+  task->forwarded = false;
+  host_.sink.reroute(std::move(task));
 }
 
 // The shard serves the task's level. Returns nullopt if the task may be evaluated now.
@@ -263,6 +327,7 @@ void Executor::proceed(std::unique_ptr<Task> task, CommandResult&& result, std::
   if (outcome == Outcome::kHeld) return pending_.hold(std::move(task), reply, std::move(result));
   if (outcome == Outcome::kBlock) return blocking_.block(std::move(task), result);
   if (outcome == Outcome::kSpan) return span(std::move(task));
+  if (outcome == Outcome::kMoved) return reroute(std::move(task));
   const std::optional<unsigned> node = outcome == Outcome::kWait ? forwarder_.destination(*task) : std::nullopt;
   if (node) return forwarder_.send(std::move(task), *node);
   enqueue(std::move(task), outcome);
@@ -281,7 +346,7 @@ void Executor::wait(const ClientShard& key, Outcome why) {
   if (why == Outcome::kWait) {
     // A single node has no timer that wakes queues, and the reply window resumes its own.
     BulkGuard& guard = shards_[key.shard].bulk_guard();
-    if (shards_[key.shard].clustered() || guard.active() || guard.blocks_all()) queues_.sleep(key);
+    if (shards_[key.shard].clustered() || guard.active() || guard.blocks_all() || follows_transfer_) queues_.sleep(key);
     return;
   }
   if (why == Outcome::kAgain) return queues_.retry_soon(key);
@@ -322,7 +387,9 @@ void Executor::run_queue(const ClientShard& key) {
 // ---- blocking commands
 
 int64_t Executor::next_timeout_ms() const {
-  return blocked_.any_ready() ? 0 : std::min(blocked_.next_deadline_ms(), transactions_->next_run_ms());
+  if (blocked_.any_ready()) return 0;
+  return std::min({blocked_.next_deadline_ms(), blocked_.next_claim_ms(), transactions_->next_run_ms(),
+                   follower_reads_.next_request_ms(), follows_transfer_ ? next_report_ms_ : INT64_MAX});
 }
 
 void Executor::unblock(uint64_t client, ShardId shard, Unblock how) {
@@ -353,9 +420,22 @@ Result<> Executor::on_quorum_message(unsigned node, ShardId shard, std::span<con
   return quorums->receive(host_.nodes().all[node].name, words);
 }
 
+Result<> Executor::on_read_index_message(unsigned node, Shard& shard, std::span<const std::string_view> words) {
+  Result<ReadIndexMessage> message = ReadIndexMessage::decode(words);
+  if (!message) return message.error();
+  if (message->kind == ReadIndexMessage::Kind::kAsk) {
+    read_grants_.on_request(node, shard, message->round);
+  } else {
+    follower_reads_.on_answer(node, shard, std::move(*message));
+    wake_follower_reads();
+  }
+  return {};
+}
+
 Result<> Executor::on_replica_message(unsigned node, ShardId shard, std::span<const std::string_view> words) {
   if (words[0] == kWindowMessage) return replies_.on_window_message(node, shard, words);
   if (words[0] == kQuorumMessage) return on_quorum_message(node, shard, words);
+  if (words[0] == kReadIndexMessage) return on_read_index_message(node, shards_[shard], words);
   if (words[0] == kReadsMessage) {
     shards_[shard].add_shared_reads(words[3]);
     return {};
@@ -378,6 +458,37 @@ void Executor::on_peer_lost(unsigned node) {
   queues_.wake();
 }
 
+// ---- splits and merges
+
+// Blocked commands on the slots must not be woken after the release. They wait at the gate instead.
+void Executor::adopt_layout(cluster::LayoutSnapshot layout) {
+  host_.turn.set_slot_table(layout->slot_table().value());
+  follows_transfer_ = !layout->is_initial();
+  gate_.adopt(std::move(layout));
+  blocking_.leave_if([this](const Task& task) { return gate_.check(task) != SlotGate::Verdict::kRun; });
+  queues_.wake();
+  next_report_ms_ = 0;
+}
+
+void Executor::worker_adopted(uint64_t revision, unsigned workers) {
+  transfer_reporter_->worker_adopted(revision, workers);
+  next_report_ms_ = 0;
+}
+
+std::optional<cluster::TransferReport> Executor::report_on_transfer() {
+  constexpr int64_t kClosedIntervalMs = 1;
+  constexpr int64_t kOpenIntervalMs = 10;
+  const int64_t now_ms = host_.turn.monotonic_now_ms();
+  if (now_ms < next_report_ms_) return std::nullopt;
+  next_report_ms_ = now_ms + (gate_.is_closed() ? kClosedIntervalMs : kOpenIntervalMs);
+  const bool guarded = gate_.refresh();
+  if (guarded) queues_.wake();  // also for their timeouts
+  follows_transfer_ = guarded || gate_.layout().transfer;
+  return transfer_reporter_->report([this](absl::FunctionRef<bool(const Task&)> matches) {
+    return queues_.find_if(matches) != nullptr || forwarder_.has_call(matches) || transactions_->has_request(matches);
+  });
+}
+
 // ---- the loop
 
 bool Executor::run_ready() {
@@ -387,6 +498,7 @@ bool Executor::run_ready() {
   transactions_->run();
   blocking_.serve();
   blocking_.time_out();
+  follower_reads_.send_requests();
   return can_go_on();
 }
 
@@ -401,6 +513,9 @@ void Executor::journal_advanced() {
   const bool changed =
       host_.turn.settings().cluster && shards_.journal_advanced(boot_ns(), {stopped_serving, new_leader});
   pending_.release();
+  read_grants_.release();
+  follower_reads_.advance();
+  wake_follower_reads();
   if (changed) queues_.wake();
 }
 

@@ -1,5 +1,6 @@
 // Runs commands on the shards of one worker, whether they come from its own connections, another worker or another
-// node. A command that can finish at once does so without a Task. Any other takes this path:
+// node. A command that can finish at once does so without a Task. A follower may evaluate a STRONG read itself
+// (FollowerReads). Any other command takes this path:
 //
 //   Admission ─┬─ run ───→ TaskRunner ─┬─ done ────→ TaskReplies
 //       ↑      ├─ forward → Forwarder  ├─ held ────→ PendingReplies
@@ -13,10 +14,14 @@
 #include "server/execution/admission.h"
 #include "server/execution/batch.h"
 #include "server/execution/blocking_queue.h"
+#include "server/execution/follower_reads.h"
+#include "server/execution/read_grants.h"
 
 namespace capstan {
 
 class TransactionManager;
+class TransferDriver;
+class TransferReporter;
 
 class Executor {
  public:
@@ -29,12 +34,13 @@ class Executor {
   // After ShardSet::stop_accepting(): fails the shard's blocked tasks. Returns true once no task or reply needs it.
   bool drain(ShardId id);
   // Precondition: drain().
-  void remove_shard(ShardId id);
+  std::unique_ptr<Shard> remove_shard(ShardId id);
   ShardSet& shards() { return shards_; }
   const ShardSet& shards() const { return shards_; }
   // Returns nullptr if this worker has no such shard.
   Shard* shard(ShardId id) { return shards_.find(id); }
   SessionTracker& sessions() { return sessions_; }
+  FollowerReads& follower_reads() { return follower_reads_; }
   TransactionManager& transactions() { return *transactions_; }
   ReplyWindow& reply_window() { return replies_.window(); }
   // Keyspace notifications of these classes (event.h) are published; 0: none.
@@ -45,7 +51,7 @@ class Executor {
   // --- commands without a task
   bool runs_at_once(Shard& shard, const CommandSpec& spec, const BasicConsistency& consistency, uint64_t client) const {
     if (queues_.contains({client, shard.id()}) || (writes_parked_ && (spec.flags & kWrite) != 0)) return false;
-    if (!replies_.window().is_open()) return false;
+    if (!replies_.window().is_open() || gate_.guards(shard.id())) return false;
     return !shard.clustered() || admission_.admits_at_once(shard, consistency, spec, client);
   }
   // Precondition: runs_at_once(). After kHeld, take the reply back and hold() it. After any other outcome but kDone,
@@ -58,6 +64,12 @@ class Executor {
   void hold(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view reply,
             CommandResult&& result) {
     pending_.hold(shard, origin, consistency, reply, std::move(result));
+  }
+  // Whether a STRONG read may wait for a read index, and then run on this follower, without a task.
+  bool offers_follower_read(Shard& shard, const CommandSpec& spec, const BasicConsistency& consistency,
+                            uint64_t client) {
+    return follower_reads_.offers(shard, spec, consistency) && !queues_.contains({client, shard.id()}) &&
+           replies_.window().is_open();
   }
   // A command from another worker.
   void run_forwarded(const ForwardedCommand& command, std::span<const std::string_view> arguments);
@@ -78,7 +90,7 @@ class Executor {
   // These end the command of a local client, or another node's call, unless it has been served.
   void unblock(uint64_t client, ShardId shard, Unblock how);
   void unblock_call(unsigned node, uint64_t call, Unblock how) { blocking_.unblock_call(node, call, how); }
-  // When the next one times out, or a transaction starts again, on the monotonic clock; INT64_MAX: never.
+  // When the next one times out, or a transaction or a transfer goes on, on the monotonic clock; INT64_MAX: never.
   int64_t next_timeout_ms() const;
 
   // --- other nodes
@@ -98,6 +110,21 @@ class Executor {
   std::optional<cluster::NodeProgress> follow_map() {
     return shards_.follow_map([this](ShardId id) { return pending_.holds_any(id); });
   }
+
+  // --- splits and merges
+  // Routes by the layout from now on. Opening and closing its shards is up to the caller, who then tells every worker
+  // of the node, behind this one's commands, by worker_adopted().
+  void adopt_layout(cluster::LayoutSnapshot layout);
+  void worker_adopted(uint64_t revision, unsigned workers);
+  const SlotGate& gate() const { return gate_; }
+  // Call it after journal_advanced(). Returns this worker's report if it has changed.
+  std::optional<cluster::TransferReport> follow_transfer() {
+    if (!follows_transfer_) [[likely]]
+      return std::nullopt;
+    return report_on_transfer();
+  }
+  // Only that of shard 0's worker is used.
+  TransferDriver& transfer_driver() { return *transfer_driver_; }
 
   // --- the loop
   // Before the journal is written: runs the tasks that are ready. Returns can_go_on().
@@ -124,6 +151,12 @@ class Executor {
  private:
   CommandResult attempt(Task& task, resp::OutputBuffer& out);
   Result<> on_quorum_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
+  std::optional<Outcome> pass_gate(Task& task, resp::OutputBuffer& out);
+  std::optional<Outcome> read_at_follower(Task& task, Shard& shard, resp::OutputBuffer& out);
+  Result<> on_read_index_message(unsigned node, Shard& shard, std::span<const std::string_view> words);
+  void wake_follower_reads();
+  void reroute(std::unique_ptr<Task> task);
+  std::optional<cluster::TransferReport> report_on_transfer();
   std::optional<Outcome> admit(Task& task, Shard& shard, resp::OutputBuffer& out);
   Outcome await_lock(Task& task, std::unique_ptr<LockOwner> reservations, resp::OutputBuffer& out);
   bool lets_waiters_pass(Task& task, Shard& shard);
@@ -140,6 +173,7 @@ class Executor {
 
   const ExecutorHost host_;
   ShardSet shards_;
+  SlotGate gate_;
   ClientQueues queues_;
   BlockedTasks blocked_;
   TaskReplies replies_;
@@ -147,9 +181,16 @@ class Executor {
   SessionTracker sessions_;
   Forwarder forwarder_;
   Admission admission_;
+  FollowerReads follower_reads_;
+  ReadGrants read_grants_;
   TaskRunner runner_;
   BlockingQueue blocking_;
   const std::unique_ptr<TransactionManager> transactions_;
+  const std::unique_ptr<TransferReporter> transfer_reporter_;
+  const std::unique_ptr<TransferDriver> transfer_driver_;
+  bool follows_transfer_ = false;
+  int64_t next_report_ms_ = 0;
+  uint64_t seen_follower_changes_ = 0;
   bool writes_parked_ = false;
   resp::OutputBuffer scratch_;
 };

@@ -95,7 +95,9 @@ class ReplySink {
   virtual void finish_task(std::unique_ptr<Task> task, std::string_view reply) = 0;
   // Passes the task to Executor::submit() on the worker of its shard.
   virtual void submit_to_owner(std::unique_ptr<Task> task) = 0;
-  // Passes a branch request to BranchClient::receive() on the worker that sent it.
+  // On the client's worker: sends the task to the shard that has its slots now.
+  virtual void reroute(std::unique_ptr<Task> task) = 0;
+  // Passes an internal task's reply to BranchClient::receive() on the worker that sent the task.
   virtual void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) = 0;
   // Calls `done` on this worker with SessionTracker::unsettled_writes() of all workers.
   virtual void collect_unsettled_writes(uint64_t client, absl::AnyInvocable<void(ShardClocks)> done) = 0;

@@ -26,17 +26,17 @@ int64_t call_patience_ms(const Task& task) {
   return may_retry ? std::min(patience_ms, kFirstReadMs) : patience_ms;
 }
 
-// A node of the previous release does not answer calls of commands that it lacks.
-bool needs_upgraded_peer(const Task& task) {
-  bool needs = false;
-  task.for_each_command([&needs](const CommandSpec& spec, Database, auto) { needs |= spec.needs_upgraded_peer; });
-  return needs;
+// Returns the lowest protocol version that has all the task's commands. An older node would not answer the call.
+ProtocolVersion needed_protocol(const Task& task) {
+  ProtocolVersion needed = kReleasedProtocol;
+  task.for_each_command([&](const CommandSpec& spec, Database, auto) { needed = std::max(needed, spec.protocol); });
+  return needed;
 }
 
 }  // namespace
 
 std::optional<unsigned> Forwarder::destination(Task& task) const {
-  if (!shards_[task.shard].clustered()) return std::nullopt;
+  if (!shards_[task.shard].clustered() || task.read_index_ticket != 0) return std::nullopt;
   const bool strong = task.level() == Level::kStrong;
   // A leader that does not serve yet keeps its tasks, so that later ones cannot overtake them.
   if (strong ? shards_.leads(task.shard) : shards_[task.shard].serves(task.level())) return std::nullopt;
@@ -61,14 +61,15 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
   if (task->argument_bytes > kMaxForwardedBytes) {
     return replies_.fail(std::move(task), "ERR the command is too large to be forwarded to the shard's leader");
   }
-  if (shards_[task->shard].protocol_version() < kQuorumProtocol) {
-    if (needs_upgraded_peer(*task)) {
-      return replies_.fail(std::move(task),
-                           "ERR this command cannot be forwarded until all nodes are upgraded to protocol version 2");
-    }
-    task->max_reply_bytes = resp::Writer::kNoLimit;
+  const ProtocolVersion version = shards_[task->shard].protocol_version();
+  if (const ProtocolVersion needed = version < kNewestProtocol ? needed_protocol(*task) : version; needed > version) {
+    const std::string_view error =
+        "ERR this command cannot be forwarded until all nodes are upgraded to protocol version ";
+    return replies_.fail(std::move(task), std::string(error) + std::to_string(needed));
   }
-  task->confined |= shards_[task->shard].protocol_version() < kTransactionProtocol;
+  if (version < kQuorumProtocol) task->max_reply_bytes = resp::Writer::kNoLimit;
+  task->no_touch &= version >= kNewCommandsProtocol;
+  task->confined |= version < kTransactionProtocol;
   last_call_ = (last_call_ + 1) & ((uint64_t{1} << kCallNumberBits) - 1);
   const uint64_t id = uint64_t{host_.turn.worker()} << kCallNumberBits | last_call_;
   const int64_t now_ms = host_.turn.monotonic_now_ms();
@@ -221,6 +222,11 @@ void Forwarder::fail_calls(absl::FunctionRef<bool(const SentTask&)> lost) {
 bool Forwarder::has_calls(ShardId shard) const {
   return std::any_of(calls_.begin(), calls_.end(),
                      [shard](const auto& call) { return call.second.task->shard == shard; });
+}
+
+bool Forwarder::has_call(absl::FunctionRef<bool(const Task&)> matches) const {
+  return std::any_of(calls_.begin(), calls_.end(),
+                     [matches](const auto& call) { return !call.second.blocked && matches(*call.second.task); });
 }
 
 bool Forwarder::idle() const {

@@ -47,6 +47,8 @@ class Forwarder {
   // No call is unanswered, other than those that wait for elements.
   bool idle() const;
   bool has_calls(ShardId shard) const;
+  // Whether there is such a call that does not wait for elements.
+  bool has_call(absl::FunctionRef<bool(const Task&)> matches) const;
 
  private:
   struct SentTask {

@@ -21,6 +21,7 @@ constexpr std::string_view kCallerOption = "caller";
 constexpr std::string_view kImporterOption = "import";
 constexpr std::string_view kMaxAge = "maxage";
 constexpr std::string_view kMaxReply = "maxreply";
+constexpr std::string_view kNoTouch = "notouch";
 constexpr std::string_view kSeen = "seen";
 constexpr std::string_view kTraceOption = "trace";
 constexpr std::string_view kWriteQuorum = "w";
@@ -35,6 +36,7 @@ constexpr std::string_view kWithError = "error";
 constexpr std::string_view kAbandoned = "abandoned";
 constexpr std::string_view kAborted = "aborted";
 constexpr std::string_view kBranch = "branch";
+constexpr std::string_view kTransferStep = "step";
 constexpr std::string_view kReach = "reach";
 constexpr std::string_view kProbe = "probe";
 constexpr std::string_view kEarlier = "earlier";
@@ -132,6 +134,7 @@ void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
     message.word(kMaxReply);
     message.number(task.max_reply_bytes);
   }
+  if (task.no_touch) message.word(kNoTouch);
   if (task.consistency.trace.sampled) {
     message.word(kTraceOption);
     message.word(task.consistency.trace.traceparent());
@@ -191,6 +194,13 @@ bool read_branch(WordReader& words, Task& task) {
   task.spec = find_by_full_name(kExec);
   task.confined = false;
   return true;
+}
+
+bool read_transfer_step(WordReader& words, Task& task) {
+  const bool imports = words.number<unsigned>() != 0;
+  task.payload = TransferStep{std::string(words.next()), imports};
+  task.spec = find_by_full_name(kExec);
+  return task.level() == Level::kStrong;
 }
 
 // Only commands and transactions span shards, at STRONG, and only a blocking command is a probe.
@@ -278,6 +288,8 @@ bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task&
     if (!read_caller(words, task)) return false;
   } else if (kind == kMaxReply) {
     task.max_reply_bytes = std::min(words.number<size_t>(), resp::Writer::kNoLimit);
+  } else if (kind == kNoTouch) {
+    task.no_touch = true;
   } else if (kind == kTraceOption) {
     task.consistency.trace = TraceContext::parse(words.next()).value_or(TraceContext());
   } else if (kind == kSeen) {
@@ -311,6 +323,7 @@ uint64_t forwarded_bytes(const Task& task) {
   if (task.caller) bytes += task.caller->user->describe().size() + task.caller->client_info.size();
   if (task.consistency.id) bytes += task.consistency.id->client.size();
   if (task.branch_request() != nullptr) bytes += task.branch_request()->bytes();
+  if (task.as<TransferStep>()) bytes += task.as<TransferStep>()->request.size();
   if (task.as<DigestRequest>()) bytes += bytes_of_keys(task.as<DigestRequest>()->keys);
   if (!task.as<Transaction>()) return bytes;
   for (const TransactionCommand& command : task.as<Transaction>()->commands)
@@ -334,6 +347,11 @@ void encode_call(uint64_t id, const Task& task, int64_t now_ms, resp::OutputBuff
   if (const BranchRequest* const request = task.branch_request()) {
     message.word(kBranch);
     return message.value(*request);
+  }
+  if (const TransferStep* const step = task.as<TransferStep>()) {
+    message.word(kTransferStep);
+    message.number(step->imports ? 1 : 0);
+    return message.word(step->request);
   }
   if (task.as<Transaction>()) return write_transaction(message, *task.as<Transaction>());
   if (task.as<DigestRequest>()) {
@@ -371,12 +389,13 @@ Result<std::unique_ptr<Task>> decode_call(std::span<const std::string_view> give
   task->protocol = static_cast<resp::Protocol>(protocol);
   std::string_view kind = words.next();
   while (read_option(words, kind, now_ms, *task)) kind = words.next();
-  const bool known = kind == kCommand   ? read_command(words, *task)
-                     : kind == kExec    ? read_transaction(words, *task)
-                     : kind == kWatch   ? read_watch(words, *task)
-                     : kind == kHolders ? read_holders(words, *task)
-                     : kind == kBranch  ? read_branch(words, *task)
-                                        : false;
+  const bool known = kind == kCommand        ? read_command(words, *task)
+                     : kind == kExec         ? read_transaction(words, *task)
+                     : kind == kWatch        ? read_watch(words, *task)
+                     : kind == kHolders      ? read_holders(words, *task)
+                     : kind == kBranch       ? read_branch(words, *task)
+                     : kind == kTransferStep ? read_transfer_step(words, *task)
+                                             : false;
   if (!words.ok()) return malformed("call");
   if (!known) return Error{ErrorCode::kNotFound, "a call of a command that this node does not know"};
   if (!has_fitting_options(*task)) return malformed("call: its options");

@@ -3,7 +3,7 @@
 //
 //   call 1 <id> <client> <shard> <level> <protocol> <timeout ms> [once <client's own id> <serial>]
 //                                                [after <token>] [maxage <ms>] [w <quorum>] [r <quorum>] [seen <clock>]
-//                                                [maxreply <bytes>] [trace <traceparent>]
+//                                                [maxreply <bytes>] [notouch] [trace <traceparent>]
 //                                                [caller <user> <permissions> <client info>]
 //                                                [blocked <ms that it has waited for elements> [resume <point>]]
 //                                                [reach <flags>] [probe <ms that its command has waited>]
@@ -14,6 +14,7 @@
 //                                                watch (<database> <key>)…
 //                                                holders <index>
 //                                                branch <BranchRequest>
+//                                                step <whether it imports> <TransferRequest>
 //   answer 1 <id> done <weight> <seen> <reply>                     of a command
 //   answer 1 <id> done <weight> <seen> <replies> aborted|refused   of EXEC; or [instead <error>] <end of a reply>…
 //   answer 1 <id> done <weight> <seen> <reply> <digest>…           of WATCH
@@ -22,13 +23,13 @@
 //   answer 1 <id> spanned <positions> <weight> <seen> <reply> …    as done, of a transaction with locks
 //   answer 1 <id> running <ms>                                     a long script; the answer may take so much longer
 //   answer 1 <id> spans                                            a weak script has to be sent again as a transaction
-//   answer 1 <id> refused                                          does not lead; the task was not accepted
+//   answer 1 <id> refused                                          does not lead or lacks the slots; not accepted
 //   answer 1 <id> blocked [<resume point>]                         waits for elements; another answer will follow
 //   unblock 1 <id> timeout|error|abandoned                         ends that, unless it has been served
 //                                                                  (abandoned: from kRelayProtocol on)
 //
 // The flags of `reach` are 1: it may use other shards; 2: Task::spans; 4: Task::tentative. All that is about
-// transactions needs kTransactionProtocol.
+// transactions needs kTransactionProtocol, and `notouch` kNewCommandsProtocol.
 //
 // The name is the command's own, whatever a node's rename-command makes of it; the words are the client's. `client`
 // tells the calling node's clients apart: what one of them sends takes effect in its order.

@@ -185,7 +185,7 @@ void PendingReplies::send(Shard& shard, Reply& reply) {
     return by_shard_[shard.id()]->for_delivery.push_back(std::move(reply));
   }
   if (reply.task) return replies_.complete(std::move(reply.task), reply.bytes);
-  host_.sink.deliver(reply.origin.reply_to, reply.bytes, shard.keyspace().slots().keys(reply.origin.database));
+  host_.sink.deliver(reply.origin.reply_to, reply.bytes, shard.keys_in(reply.origin.database));
 }
 
 void PendingReplies::give_up(Shard& shard, Reply& reply, std::string_view message) {

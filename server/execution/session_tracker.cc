@@ -28,6 +28,16 @@ bool SessionTracker::has_applied_earlier_commands(Shard& shard, uint64_t client,
          has_caught_up(shard, predecessors(earlier, shard.log()));
 }
 
+bool SessionTracker::has_unanswered_commands(const ClientShard& key) const {
+  return find(key).calls > 0 || pending_.has_strong_command(key);
+}
+
+bool SessionTracker::has_applied_answered_commands(Shard& shard, uint64_t client) const {
+  const Client& earlier = find({client, shard.id()});
+  return earlier.raft_index <= shard.replica().applied_index() &&
+         (earlier.unsettled.empty() || shard.clocks().has_applied(earlier.unsettled));
+}
+
 // A weak command does not wait for a write whose coordinator is unreachable: that node may have the only copy.
 Clock SessionTracker::predecessors(const Client& client, LogId raft_log) const {
   Clock clock;
@@ -47,7 +57,7 @@ bool SessionTracker::fix_session(Task& task) const {
 
 // The request of a coordinator belongs to no session.
 bool SessionTracker::prepare_forwarding(Task& task) const {
-  if (task.branch_request() != nullptr) return true;
+  if (task.is_internal()) return true;
   const ClientShard key(task);
   const Client& client = find(key);
   if (task.level() == Level::kStrong) {
@@ -98,7 +108,7 @@ Clock SessionTracker::seen_by_clients(Shard& shard) const {
 }
 
 void SessionTracker::count_call(const Task& task, int change) {
-  if (task.branch_request() != nullptr) return;
+  if (task.is_internal()) return;
   Client& client = clients_[ClientShard(task)];
   client.calls += change;
   if (task.level() == Level::kStrong) {
@@ -110,7 +120,7 @@ void SessionTracker::count_call(const Task& task, int change) {
 }
 
 void SessionTracker::call_answered(const Task& task, unsigned node, const Clock& shown) {
-  if (task.branch_request() != nullptr) return;
+  if (task.is_internal()) return;
   seen_elsewhere_[task.shard].merge(shown);
   Client& client = clients_[ClientShard(task)];
   const LogId raft_log = shards_[task.shard].log();
@@ -125,8 +135,10 @@ void SessionTracker::call_answered(const Task& task, unsigned node, const Clock&
   }
 }
 
-void SessionTracker::transaction_ended(const ClientShard& key, const Dot& position) {
+void SessionTracker::transaction_ended(const ClientShard& key, const Dot& position, bool may_have_swapped) {
   if (shards_.find(key.shard) == nullptr) return;
+  if (ShardQuorums* const quorums = shards_[key.shard].quorums(); quorums != nullptr && may_have_swapped)
+    quorums->notice().expect_swap(position.number);
   seen_elsewhere_[key.shard].merge({position});
   Client& client = clients_[key];
   client.raft_index = std::max(client.raft_index, position.number);

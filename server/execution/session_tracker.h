@@ -24,6 +24,9 @@ class SessionTracker {
     if (level == Level::kStrong ? !replica_has_forwarded_ : !follows_strong(level, flags)) return true;
     return has_applied_earlier_commands(shard, client, level);
   }
+  // These two decide whether a follower may evaluate a STRONG read of the client.
+  bool has_unanswered_commands(const ClientShard& key) const;
+  bool has_applied_answered_commands(Shard& shard, uint64_t client) const;
   // Whether the replica has applied the records that a session has seen. If not, it finds out whether they are lost.
   static bool has_caught_up(Shard& shard, const Clock& seen);
   // Sets task.seen for SESSION. Returns false while earlier commands of the client are unanswered.
@@ -42,7 +45,7 @@ class SessionTracker {
   // `shown`: the records that the reply of that node may show.
   void call_answered(const Task& task, unsigned node, const Clock& shown);
   // A transaction of the client has read or written the shard at that record of log R.
-  void transaction_ended(const ClientShard& key, const Dot& position);
+  void transaction_ended(const ClientShard& key, const Dot& position, bool may_have_swapped = false);
   void wrote_blindly(const Task& task, const Dot& dot);
 
   void forget_shard(ShardId shard);

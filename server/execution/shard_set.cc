@@ -20,12 +20,19 @@ void ShardSet::add(std::unique_ptr<Shard> shard) {
   shards_.push_back(std::move(shard));
 }
 
-void ShardSet::remove(ShardId id) {
+std::unique_ptr<Shard> ShardSet::remove(ShardId id) {
   by_id_[id] = {};
-  std::erase_if(shards_, [id](const auto& shard) { return shard->id() == id; });
+  const auto found = std::ranges::find(shards_, id, &Shard::id);
+  std::unique_ptr<Shard> removed = std::move(*found);
+  shards_.erase(found);
+  return removed;
 }
 
 // ---- placement and leaders
+
+const cluster::ShardPlacement* ShardSet::placement_of(ShardId id) const {
+  return placement_ && placement_->shards.contains(id) ? &placement_->shards.at(id) : nullptr;
+}
 
 Result<> ShardSet::adopt_map(cluster::MapSnapshot map, consensus::PeerId disk) {
   if (!placement_ || placement_->nodes != map->nodes)
@@ -35,14 +42,20 @@ Result<> ShardSet::adopt_map(cluster::MapSnapshot map, consensus::PeerId disk) {
   next_follow_ms_ = 0;
   replicas_ = 0;
   commit_quorum_ = UINT32_MAX;
-  for (const cluster::ShardPlacement& placed : placement_->shards) {
+  for (const auto& [id, placed] : placement_->shards) {
     replicas_ = std::max(
         replicas_, static_cast<uint32_t>(std::max({placed.replicas.size(), placed.next.size(), placed.target.size()})));
     commit_quorum_ = std::min(commit_quorum_, placed.commit_quorum());
   }
   for (const auto& shard : shards_) {
     const ShardId id = shard->id();
-    if (before && before->shards[id] == placement_->shards[id] && before->nodes == placement_->nodes) continue;
+    if (placement_of(id) == nullptr) continue;
+    // A node may have missed the announcement of a new shard's leader, because it had not opened the shard yet.
+    const std::optional<cluster::SlotTransfer>& transfer = placement_->layout.transfer;
+    const bool is_new = transfer && !transfer->merges && transfer->target == id;
+    if (before && before->shards.contains(id) && before->shards.at(id) == *placement_of(id) &&
+        before->nodes == placement_->nodes && !is_new)
+      continue;
     if (Result<> applied = apply_map(*shard); !applied) return applied;
   }
   configure_quorums();
@@ -51,7 +64,7 @@ Result<> ShardSet::adopt_map(cluster::MapSnapshot map, consensus::PeerId disk) {
 
 Result<> ShardSet::place_added(Shard& shard) {
   if (!placement_) return {};
-  if (shard.id() >= placement_->shards.size()) return Error{ErrorCode::kNotFound, "the cluster map does not name it"};
+  if (placement_of(shard.id()) == nullptr) return Error{ErrorCode::kNotFound, "the cluster map does not name it"};
   if (Result<> applied = apply_map(shard); !applied) return applied;
   configure_quorums();
   return {};
@@ -59,7 +72,7 @@ Result<> ShardSet::place_added(Shard& shard) {
 
 Result<> ShardSet::apply_map(Shard& shard) {
   Entry& entry = by_id_[shard.id()];
-  const cluster::ShardPlacement& placed = placement_->shards[shard.id()];
+  const cluster::ShardPlacement& placed = placement_->shards.at(shard.id());
   if (!entry.replica) entry.replica = std::make_unique<LocalReplica>(shard, host_.nodes().me, disk_);
   // A move waits for a full disk; follow_map() tries again.
   const Result<bool> created = entry.replica->create_if_missing(placed);
@@ -73,7 +86,7 @@ Result<> ShardSet::apply_map(Shard& shard) {
 
 Result<> ShardSet::place(Shard& shard) {
   Entry& entry = by_id_[shard.id()];
-  const cluster::ShardPlacement& placed = placement_->shards[shard.id()];
+  const cluster::ShardPlacement& placed = placement_->shards.at(shard.id());
   PreferenceList nodes = preference_list(shard.id());
   entry.home = nodes.is_home(nodes.self());
   entry.coordinators = placed.coordinators();
@@ -82,7 +95,7 @@ Result<> ShardSet::place(Shard& shard) {
 }
 
 PreferenceList ShardSet::preference_list(ShardId id) const {
-  const cluster::ShardPlacement& placed = placement_->shards[id];
+  const cluster::ShardPlacement& placed = placement_->shards.at(id);
   std::vector<PreferenceList::Member> members;
   for (const std::string& name : placed.homes()) {
     const cluster::Node* const node = host_.nodes().find(name);
@@ -94,8 +107,7 @@ PreferenceList ShardSet::preference_list(ShardId id) const {
     if (placed.has_joint_quorums() && replica_on(placed.next, name) == nullptr) home.part = PreferenceList::Part::kOld;
   }
   const auto homes = static_cast<uint32_t>(members.size());
-  const auto shards = static_cast<uint32_t>(placement_->shards.size());
-  for (const std::string& name : ring_->preference_list(id, shards, placement_->nodes.size())) {
+  for (const std::string& name : ring_->preference_list(placement_->layout.ring_place(id), placement_->nodes.size())) {
     if (std::none_of(members.begin(), members.begin() + homes, [&](const auto& home) { return home.name == name; }))
       members.push_back({name, std::string(placement_->find(name)->data_centre())});
   }
@@ -107,7 +119,9 @@ std::optional<cluster::NodeProgress> ShardSet::follow_map(absl::FunctionRef<bool
   constexpr int64_t kIdleIntervalMs = 100;
   if (!placement_ || host_.turn.monotonic_now_ms() < next_follow_ms_) return std::nullopt;
   cluster::NodeProgress progress{placement_->epoch, placement_->find(host_.nodes().me)->leaving};
-  for (const auto& shard : shards_) follow_placement(*shard, !has_pending_replies(shard->id()), progress);
+  for (const auto& shard : shards_) {
+    if (placement_of(shard->id()) != nullptr) follow_placement(*shard, !has_pending_replies(shard->id()), progress);
+  }
   next_follow_ms_ = host_.turn.monotonic_now_ms() + (progress.keys.empty() ? kIdleIntervalMs : kMovingIntervalMs);
   if (progress == progress_) return std::nullopt;
   return progress_ = std::move(progress);
@@ -115,7 +129,7 @@ std::optional<cluster::NodeProgress> ShardSet::follow_map(absl::FunctionRef<bool
 
 void ShardSet::follow_placement(Shard& shard, bool idle, cluster::NodeProgress& progress) {
   Entry& entry = by_id_[shard.id()];
-  const cluster::ShardPlacement& placed = placement_->shards[shard.id()];
+  const cluster::ShardPlacement& placed = placement_->shards.at(shard.id());
   if (idle && entry.replica->delete_if_obsolete(placed)) entry.group = {};
   if (const Result<bool> created = entry.replica->create_if_missing(placed); created && *created)
     CHECK(place(shard).ok());
@@ -133,7 +147,8 @@ void ShardSet::configure_quorums() {
   const Settings& settings = host_.turn.settings();
   const std::string& me = host_.nodes().me;
   for (const auto& shard : shards_) {
-    const cluster::ShardPlacement& placed = placement_->shards[shard->id()];
+    if (placement_of(shard->id()) == nullptr) continue;
+    const cluster::ShardPlacement& placed = *placement_of(shard->id());
     const bool takes_hints = !placement_->find(me)->leaving && placed.find(me) == nullptr;
     shard->quorums()->configure({settings.eventual_write_quorum, settings.sloppy,
                                  takes_hints ? settings.hint_limit / placement_->shards.size() : 0,
@@ -185,8 +200,8 @@ bool ShardSet::hear_leader(unsigned node, ShardId id, consensus::Term term) {
 
 // A node without a replica has no other way to learn the leader. One whose replica moves away will need it.
 void ShardSet::announce(ShardId id, unsigned node) {
-  if (!placement_ || !host_.peers.connected(node)) return;
-  const cluster::ShardPlacement& placed = placement_->shards[id];
+  if (placement_of(id) == nullptr || !host_.peers.connected(node)) return;
+  const cluster::ShardPlacement& placed = placement_->shards.at(id);
   if (placed.phase == cluster::MovePhase::kNone && placed.find(host_.nodes().all[node].name) != nullptr) return;
   MessageWriter message(host_.peers.to_peer(node));
   message.word(kLeadsMessage);
@@ -197,14 +212,15 @@ void ShardSet::announce(ShardId id, unsigned node) {
 
 ShardStatus ShardSet::status(const Shard& shard) const {
   ShardStatus status = shard.status();
+  if (placement_of(shard.id()) == nullptr) return status;
   if (const LocalReplica* const local = by_id_[shard.id()].replica.get())
-    status.catching_up = local->is_catching_up(placement_->shards[shard.id()], boot_ns());
+    status.catching_up = local->is_catching_up(placement_->shards.at(shard.id()), boot_ns());
   if (!held_elsewhere(shard.id())) return status;
   status.leader = current_leader(shard.id());
   status.last_leader = leader_of(shard.id());
   status.term = by_id_[shard.id()].announced_term;
   status.replicas.clear();
-  for (const cluster::PlacedReplica& replica : placement_->shards[shard.id()].replicas)
+  for (const cluster::PlacedReplica& replica : placement_->shards.at(shard.id()).replicas)
     status.replicas.push_back({.node = replica.node, .voter = replica.voter});
   return status;
 }
@@ -215,7 +231,7 @@ void ShardSet::peer_connected(unsigned node) {
   const std::string& name = host_.nodes().all[node].name;
   for (const auto& shard : shards_) {
     shard->driver().set_connected(name, true, boot_ns());
-    if (placement_) shard->quorums()->set_connected(name, true);
+    if (shard->quorums() != nullptr) shard->quorums()->set_connected(name, true);
     if (by_id_[shard->id()].group.serves) announce(shard->id(), node);
   }
 }
@@ -224,7 +240,7 @@ void ShardSet::peer_lost(unsigned node) {
   const std::string& name = host_.nodes().all[node].name;
   for (const auto& shard : shards_) {
     shard->driver().set_connected(name, false, boot_ns());
-    if (placement_) shard->quorums()->set_connected(name, false);
+    if (shard->quorums() != nullptr) shard->quorums()->set_connected(name, false);
     hear_leader(node, shard->id(), 0);
   }
 }
@@ -259,7 +275,7 @@ void ShardSet::mend_membership(Shard& shard) {
     const std::optional<unsigned> node = host_.find_node(name);
     return node && *node < incarnations_.size() ? incarnations_[*node] : consensus::kNoPeer;
   };
-  shard.control().mend_membership(placement_->shards[shard.id()], disk_of, boot_ns());
+  shard.control().mend_membership(placement_->shards.at(shard.id()), disk_of, boot_ns());
 }
 
 bool ShardSet::mend_groups() {
@@ -267,7 +283,8 @@ bool ShardSet::mend_groups() {
   incarnations_.resize(host_.nodes().all.size(), consensus::kNoPeer);
   bool votes = true;
   for (const auto& shard : shards_) {
-    const cluster::ShardPlacement& placed = placement_->shards[shard->id()];
+    if (placement_of(shard->id()) == nullptr) continue;
+    const cluster::ShardPlacement& placed = *placement_of(shard->id());
     const cluster::PlacedReplica* const own = replica_on(placed.target, host_.nodes().me);
     if (own != nullptr && own->voter) votes = votes && shard->replica().votes();
     if (!shard->replica().exists()) continue;
@@ -290,7 +307,7 @@ bool ShardSet::journal_advanced(consensus::Time now, const Listener& listener) {
   bool changed = false;
   for (const auto& shard : shards_) {
     if (shard->replica().exists()) changed |= advance_group(*shard, now, listener);
-    if (placement_) shard->quorums()->flush(now / consensus::kMillisecond);
+    if (shard->quorums() != nullptr) shard->quorums()->flush(now / consensus::kMillisecond);
   }
   return changed;
 }
@@ -324,7 +341,7 @@ consensus::Time ShardSet::next_deadline() const {
   consensus::Time next = INT64_MAX;
   for (const auto& shard : shards_) {
     next = std::min(next, shard->driver().next_deadline());
-    const int64_t quorum_ms = placement_ ? shard->quorums()->deadline_ms() : INT64_MAX;
+    const int64_t quorum_ms = shard->quorums() != nullptr ? shard->quorums()->deadline_ms() : INT64_MAX;
     if (quorum_ms != INT64_MAX) next = std::min(next, quorum_ms * consensus::kMillisecond);
   }
   return next;

@@ -33,7 +33,7 @@ class ShardSet {
   void stop_accepting(ShardId id) { by_id_[id].accepts = false; }
   // The shard is open here, and takes new commands.
   bool accepts(ShardId id) const { return id < by_id_.size() && by_id_[id].accepts; }
-  void remove(ShardId id);
+  std::unique_ptr<Shard> remove(ShardId id);
   void clear() { shards_.clear(); }
   // Returns nullptr if the shard belongs to another worker, or is not open.
   Shard* find(ShardId id) const { return id < by_id_.size() ? by_id_[id].shard : nullptr; }
@@ -45,6 +45,8 @@ class ShardSet {
   // --- placement and leaders
   // Returns nullptr on a single node, and until the cluster is bootstrapped.
   const cluster::ClusterMap* placement() const { return placement_.get(); }
+  // Returns nullptr also for a shard that the map has dropped, and that is about to close.
+  const cluster::ShardPlacement* placement_of(ShardId id) const;
   // Puts a newer map into effect. `disk` is the identity of this node's data directory.
   Result<> adopt_map(cluster::MapSnapshot map, consensus::PeerId disk);
   // Does this worker's part of the moves. Call it after journal_advanced(). Returns the progress if it has changed.
@@ -59,7 +61,7 @@ class ShardSet {
   // The nodes that evaluate the shard's weak commands.
   const std::vector<std::string>& coordinators(ShardId id) const { return by_id_[id].coordinators; }
   // See LocalReplica.
-  Clock last_served(ShardId id) const { return placement_ ? by_id_[id].replica->last_served() : Clock(); }
+  Clock last_served(ShardId id) const { return by_id_[id].replica ? by_id_[id].replica->last_served() : Clock(); }
   bool leads(ShardId id) const;
   // The leader's node name; empty if none is known.
   std::string_view leader_of(ShardId id) const;

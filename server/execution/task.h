@@ -41,6 +41,8 @@ struct RequestOrigin {
   size_t max_reply_bytes = resp::Writer::kNoLimit;
   bool confined = false;      // to one shard, as on the redirect port
   bool wrote_weakly = false;  // the connection has made weak writes
+  bool no_touch = false;      // CLIENT NO-TOUCH: the request does not count as a use of its keys
+  bool needs_leader = false;  // a follower forwards its STRONG reads
 
   resp::Writer reply_writer(resp::OutputBuffer& out) const { return {out, protocol, max_reply_bytes}; }
 };
@@ -80,6 +82,12 @@ struct HoldersRequest {
   uint32_t holders = 0;
 };
 
+// A step of a split or merge (server/shard/transfer/transfer_messages.h).
+struct TransferStep {
+  std::string request;   // encoded
+  bool imports = false;  // it waits for memory, like a client's write
+};
+
 // How a blocking command ends without an element. kAbandoned: no client will see the reply, so STRONG ID does not
 // remember it, and a repetition goes on waiting.
 enum class Unblock : uint8_t { kNo, kAsTimeout, kWithError, kAbandoned };
@@ -87,8 +95,8 @@ enum class Unblock : uint8_t { kNo, kAsTimeout, kWithError, kAbandoned };
 using ShardClocks = std::map<ShardId, Clock>;
 
 struct Task : RequestOrigin {
-  using Payload =
-      std::variant<OwnedArguments, Transaction, DigestRequest, HoldersRequest, std::unique_ptr<BranchRequest>>;
+  using Payload = std::variant<OwnedArguments, Transaction, DigestRequest, HoldersRequest,
+                               std::unique_ptr<BranchRequest>, TransferStep>;
 
   ShardId shard = 0;
   Consistency consistency;            // with the defaults filled in (ConsistencyRules)
@@ -128,10 +136,12 @@ struct Task : RequestOrigin {
   bool client_departed = false;  // the connection has closed, at least for sending
   size_t argument_bytes = 0;
   int64_t elapsed_ns = 0;
-  int64_t current_since_ns = -1;  // MAXAGE as a time, fixed at the first attempt; -1: not yet
+  int64_t current_since_ns = -1;   // MAXAGE as a time, fixed at the first attempt; -1: not yet
+  uint64_t read_index_ticket = 0;  // of a STRONG read that this follower hopes to evaluate; 0: none
   ReadTicket read_ticket;
-  bool forwarded = false;      // it was sent to another node before
-  std::optional<Clock> shown;  // of another node's weak write: the applied clock right after its evaluation
+  DatabaseMap probed_databases;  // by which read_ticket names its keys
+  bool forwarded = false;        // it was sent to another node before
+  std::optional<Clock> shown;    // of another node's weak write: the applied clock right after its evaluation
 
   Level level() const { return consistency.level; }
   // Returns nullptr if the payload is of another kind.
@@ -147,6 +157,8 @@ struct Task : RequestOrigin {
     const auto* const request = as<std::unique_ptr<BranchRequest>>();
     return request == nullptr ? nullptr : request->get();
   }
+  // It comes from a BranchClient, and belongs to no client's session.
+  bool is_internal() const { return branch_request() != nullptr || as<TransferStep>() != nullptr; }
   // Precondition: the payload is a single command.
   std::span<const std::string_view> words() const { return as<OwnedArguments>()->words(); }
 
@@ -161,6 +173,7 @@ struct Task : RequestOrigin {
   // The flags of all its commands together. No command blocks inside a transaction.
   uint32_t flags() const {
     if (const BranchRequest* const request = branch_request()) return request->flags();
+    if (const TransferStep* const step = as<TransferStep>()) return step->imports ? uint32_t{kWrite} : 0;
     if (probe_waited_ms) return (spec->flags & ~kWrite) | kReadonly;
     uint32_t all = as<DigestRequest>() ? uint32_t{kReadonly} : 0;
     for_each_command([&all](const CommandSpec& command, Database, auto) { all |= command.flags; });
@@ -170,7 +183,9 @@ struct Task : RequestOrigin {
   bool remembers_unblock() const { return consistency.id && unblock != Unblock::kNo && unblock != Unblock::kAbandoned; }
   bool writes() const { return (flags() & kWrite) != 0; }
   // Whether it may be sent again when its outcome is unknown.
-  bool is_repeatable() const { return branch_request() != nullptr ? branch_request()->is_idempotent() : !writes(); }
+  bool is_repeatable() const {
+    return branch_request() != nullptr ? branch_request()->is_idempotent() : is_internal() || !writes();
+  }
   bool invokes_script() const {
     bool any = false;
     for_each_command([&any](const CommandSpec& command, Database, auto) { any |= command.is(kInvokesScript); });

@@ -27,14 +27,14 @@ void write_unblocked(Unblock how, resp::Protocol protocol, resp::OutputBuffer& o
 }
 
 void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply) {
-  const uint64_t weight = shards_[task->shard].keyspace().slots().keys(task->database);
+  const uint64_t weight = shards_[task->shard].keys_in(task->database);
   complete(std::move(task), reply, weight);
 }
 
 void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, uint64_t weight) {
   if (!task->remote) {
     if (task->on_done || !task->positions.empty()) return host_.sink.finish_task(std::move(task), reply);
-    if (task->branch_request() != nullptr) return host_.sink.finish_branch_request(std::move(task), reply);
+    if (task->is_internal()) return host_.sink.finish_branch_request(std::move(task), reply);
     return host_.sink.deliver(task->reply_to, reply, weight);
   }
   resp::OutputBuffer error;

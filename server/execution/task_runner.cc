@@ -65,6 +65,8 @@ CommandResult TaskRunner::run_payload(Task& task, Shard& shard, resp::OutputBuff
   if (task.branch_request() != nullptr) return run_branch_request(task, shard, out);
   if (task.as<Transaction>()) return run_transaction(task, shard, out);
   if (task.as<DigestRequest>()) return read_digests(task, shard);
+  if (const TransferStep* const step = task.as<TransferStep>())
+    return shard.transfer_step(step->request, host_.turn.now_ms(), out);
   count_holders(*task.as<HoldersRequest>(), shard);
   return Outcome::kDone;
 }
@@ -74,6 +76,7 @@ CommandResult TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuff
   Call call = host_.turn.make_call(*task.spec, task.words(), task.database, writer, &task.state);
   if (task.consistency.id) call.once = &*task.consistency.id;
   call.confined = task.confined;
+  call.no_touch = task.no_touch;
   call.caller = task.caller.get();
   call.importer = task.consistency.importer;
   Stopwatch watch;
@@ -87,11 +90,25 @@ CommandResult TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuff
   return result;
 }
 
+Outcome TaskRunner::read_at_follower(Task& task, Shard& shard, int64_t now_ms, resp::OutputBuffer& out) {
+  resp::Writer writer = task.reply_writer(out);
+  Call call = host_.turn.make_call(*task.spec, task.words(), task.database, writer, &task.state);
+  call.now_ms = now_ms;
+  call.no_touch = task.no_touch;
+  Stopwatch watch;
+  const size_t before = out.size();
+  const Outcome outcome = shard.commands().read_at_follower(call);
+  if (outcome == Outcome::kDone) host_.account(task, call, watch.lap_ns(), out.view().substr(before));
+  return outcome;
+}
+
 // Runs a blocking command, and takes its effect back. Of a write, only an error is worth replying.
 CommandResult TaskRunner::run_probe(Task& task, Shard& shard, resp::OutputBuffer& out) {
   resp::Writer writer = task.reply_writer(out);
   Call call = host_.turn.make_call(*task.spec, task.words(), task.database, writer, &task.state);
   call.bulk_threshold = 0;
+  call.no_touch = task.no_touch;
+  call.translate(shard.database_map(Level::kStrong));
   ShardTransaction trial = shard.transaction(Level::kStrong);
   if (shard.bulk_guard().blocks(*task.spec, call, true)) return Outcome::kWait;
   CHECK(trial.begin(host_.turn.now_ms(), false).ok());
@@ -109,6 +126,7 @@ CommandResult TaskRunner::run_branch_request(Task& task, Shard& shard, resp::Out
   resp::Writer unused = task.reply_writer(out);
   Participant::Environment environment{host_.turn.make_call(*task.spec, {}, 0, unused, nullptr),
                                        host_.turn.monotonic_now_ms(), host_.turn.settings().max_clock_skew_ms};
+  environment.hands_over_slots = gate_.hands_over(shard.id());
   environment.call.importer = task.consistency.importer;
   if (shard.notices().active()) set_tracking_client(request.header, shard);
   CommandResult result = shard.participant().handle(request, environment, out);
@@ -155,8 +173,8 @@ CommandResult TaskRunner::run_transaction(Task& task, Shard& shard, resp::Output
 
 CommandResult TaskRunner::read_digests(Task& task, Shard& shard) {
   for (WatchedKey& key : task.as<DigestRequest>()->keys) {
-    if (shard.bulk_guard().blocks(KeyRef(key.database, key.name), task.level() == Level::kStrong))
-      return Outcome::kWait;
+    const Database stored = shard.database_map(task.level()).stored(key.database);
+    if (shard.bulk_guard().blocks(KeyRef(stored, key.name), task.level() == Level::kStrong)) return Outcome::kWait;
     const std::optional<uint64_t> digest =
         shard.digests().visible(KeyRef(key.database, key.name), task.level(), host_.turn.now_ms());
     if (!digest) return Outcome::kFetch;
@@ -179,11 +197,14 @@ void TaskRunner::count_holders(HoldersRequest& request, Shard& shard) {
 CommandResult TaskRunner::write_blindly(Task& task, Shard& shard, resp::OutputBuffer& out) {
   resp::Writer writer(out, task.protocol);
   CommandResult result(Outcome::kHeld);
+  const DatabaseMap map = *shard.quorums()->notice().databases();
   const Result<Dot> written = shard.quorums()->blind_writes()->write(host_.turn.now_ms(), [&](Evaluation& evaluation) {
+    evaluation.set_protocol_version(shard.protocol_version());
     evaluation.notifier().set_classes(wanted_events_ & ~static_cast<uint32_t>(EventClass::kNewKey));
     task.for_each_command([&](const CommandSpec& spec, Database database, std::span<const std::string_view> words) {
       Call call = host_.turn.make_call(spec, words, database, writer, nullptr);
       call.evaluation = &evaluation;
+      call.translate(map);
       const size_t before = out.size();
       Stopwatch watch;
       CHECK(run_data_command(spec, call) == Outcome::kDone);
@@ -191,6 +212,7 @@ CommandResult TaskRunner::write_blindly(Task& task, Shard& shard, resp::OutputBu
       if (task.as<Transaction>()) task.as<Transaction>()->reply_ends.push_back(out.size());
     });
     result.events.swap(evaluation.events());
+    for (Event& event : result.events) event.database = map.selected(event.database);
   });
   if (!written) {
     out.clear();

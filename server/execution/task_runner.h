@@ -3,13 +3,14 @@
 #pragma once
 
 #include "server/execution/session_tracker.h"
+#include "server/execution/transfer/slot_gate.h"
 
 namespace capstan {
 
 class TaskRunner {
  public:
-  TaskRunner(const ExecutorHost& host, SessionTracker& sessions, PendingReplies& pending)
-      : host_(host), sessions_(sessions), pending_(pending) {}
+  TaskRunner(const ExecutorHost& host, SessionTracker& sessions, PendingReplies& pending, const SlotGate& gate)
+      : host_(host), sessions_(sessions), pending_(pending), gate_(gate) {}
 
   // The classes of notifications to publish (event.h); 0: none.
   uint32_t wanted_events() const { return wanted_events_; }
@@ -25,6 +26,8 @@ class TaskRunner {
   // Replies to a blocking command as task.unblock says, and has STRONG ID remember the reply if it must.
   // Precondition: the shard serves STRONG. Returns kDone or kHeld.
   CommandResult end_unblocked(Task& task, Shard& shard, resp::OutputBuffer& out);
+  // See CommandRunner::read_at_follower().
+  Outcome read_at_follower(Task& task, Shard& shard, int64_t now_ms, resp::OutputBuffer& out);
   // Precondition: the shard takes blind writes, and the task has no other commands.
   CommandResult write_blindly(Task& task, Shard& shard, resp::OutputBuffer& out);
 
@@ -42,6 +45,7 @@ class TaskRunner {
   const ExecutorHost& host_;
   SessionTracker& sessions_;
   PendingReplies& pending_;
+  const SlotGate& gate_;
   uint32_t wanted_events_ = 0;
 };
 

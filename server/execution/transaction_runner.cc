@@ -6,9 +6,22 @@
 #include "server/scripting/script_engine.h"
 #include "server/shard/bulk/bulk_guard.h"
 #include "server/shard/commands/key_digests.h"
+#include "server/shard/commands/min_replicas.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan {
+namespace {
+
+// A script need not write, so it does not count as a write here (checks::TooFewReplicas).
+uint32_t flags_to_check(const Task& task) {
+  uint32_t flags = 0;
+  task.for_each_command([&flags](const CommandSpec& spec, Database, auto) {
+    flags |= needs_min_replicas(spec) ? spec.flags : spec.flags & ~kWrite;
+  });
+  return flags;
+}
+
+}  // namespace
 
 RequestIdentity request_identity(const Task& task) {
   if (!task.consistency.id) return {};
@@ -47,7 +60,7 @@ CommandResult TransactionRunner::run() {
     transaction_.aborted = !*unchanged;
     if (*unchanged) run_commands();
   };
-  const auto evaluate = [&] { run_checked(*unchanged ? flags : 0, run_or_abort); };
+  const auto evaluate = [&] { run_checked(*unchanged ? flags_to_check(task_) : 0, run_or_abort); };
   if ((flags & kScripting) == 0) {
     evaluate();
   } else if (std::optional<CommandResult> stopped = attempt_with_scripts(evaluate)) {
@@ -107,8 +120,8 @@ std::optional<bool> TransactionRunner::watched_keys_unchanged() {
 // A transaction cannot pause, so it waits for rows, long reads and bulk writes before it begins.
 std::optional<Outcome> TransactionRunner::obstacle() {
   for (const WatchedKey& key : transaction_.watched) {
-    if (shard_.bulk_guard().blocks(KeyRef(key.database, key.name), task_.level() == Level::kStrong))
-      return Outcome::kWait;
+    const Database stored = shard_.database_map(task_.level()).stored(key.database);
+    if (shard_.bulk_guard().blocks(KeyRef(stored, key.name), task_.level() == Level::kStrong)) return Outcome::kWait;
   }
   for (const TransactionCommand& command : transaction_.commands) {
     Call call = make_call(command);
@@ -157,6 +170,7 @@ void TransactionRunner::run_commands() {
 Call TransactionRunner::make_call(const TransactionCommand& command) {
   Call call = host_.turn.make_call(*command.spec, command.arguments.words(), command.database, writer_, nullptr);
   call.confined = task_.confined;
+  call.no_touch = task_.no_touch;
   call.caller = task_.caller.get();
   call.importer = task_.consistency.importer;
   return call;

@@ -42,6 +42,9 @@ Json describe_cluster(Json& nodes, Json& shards, const std::string& own_address)
     Json& entry = status["shards"].emplace_back();
     for (const char* const name : {"id", "slots", "leader", "term", "replicas"}) entry[name] = shard.at(name);
     entry["catching_up"] = shard.at("catching-up");
+    for (const char* const name : {"keys", "bytes"}) entry[name] = shard.at(name);
+    entry["commands_per_second"] = shard.at("commands-per-second");
+    entry["spanning_percent"] = shard.at("spanning-percent");
   }
   return status;
 }
@@ -88,13 +91,13 @@ Exchange get_cluster_leader(ApiCall& call) {
   const std::optional<std::string> key = call.parameters.take("key");
   const int64_t shard =
       key ? router.shard_of(*key) : resp::parse_integer(call.parameters.take("shard").value_or("0")).value_or(-1);
-  if (!router.table().contains(shard))
-    throw Refusal("'shard' must be below " + std::to_string(router.table().ids().back() + 1));
+  if (!router.table().contains(shard)) throw Refusal("there is no such shard");
   return from_cluster_status(call, [shard](const Json& status) {
     const Json& shards = status.at("shards");
     const auto found =
         std::find_if(shards.begin(), shards.end(), [shard](const Json& each) { return each.at("id") == shard; });
-    return describe_leader(status, shards.at(static_cast<size_t>(found - shards.begin())));
+    if (found == shards.end()) return api_error(503, "TRYAGAIN", "the shard has just been split or merged");
+    return describe_leader(status, *found);
   });
 }
 

@@ -373,3 +373,7 @@ components:
         term: {type: integer}
         replicas: {type: array, items: {type: string}}
         catching_up: {type: boolean, description: The replica on this node lags or cannot vote yet.}
+        keys: {type: integer, nullable: true}
+        bytes: {type: integer, nullable: true, description: An estimate for one replica.}
+        commands_per_second: {type: integer, nullable: true}
+        spanning_percent: {type: integer, nullable: true, description: Commands of transactions across shards.}

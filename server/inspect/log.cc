@@ -4,6 +4,7 @@
 #include <ctime>
 #include <map>
 
+#include "base/database_map.h"
 #include "lmdb-store/keyspace/stored_key.h"
 #include "quorum/model/element_value.h"
 #include "quorum/model/splice_list.h"
@@ -24,12 +25,14 @@ std::string time_text(int64_t unix_ms) {
   return fmt::format("{}.{:03}Z", text, unix_ms % 1000);
 }
 
+std::string expiry_text(int64_t at_ms) { return at_ms == kNeverExpires ? "never" : time_text(at_ms); }
+
 std::string value_text(const ElementEffect& effect) {
   std::string text;
   if (effect.action == ElementEffect::Action::kAdd) {
     effect.addend.append_to(text);
   } else if (effect.kind == ElementKind::kTtl) {
-    text = time_in(effect.value) == kNeverExpires ? "never" : time_text(time_in(effect.value));
+    text = expiry_text(time_in(effect.value));
   } else if (effect.kind == ElementKind::kScore) {
     number_in(effect.kind, effect.value).value_or(Number()).append_to(text);
   } else {
@@ -39,8 +42,8 @@ std::string value_text(const ElementEffect& effect) {
 }
 
 std::string effect_text(const ElementEffect& effect) {
-  constexpr std::string_view kActions[] = {"set",       "remove", "increment", "overwrite", "change bits of",
-                                           "overwrite", "update"};
+  constexpr std::string_view kActions[] = {"set",       "remove", "increment",        "overwrite", "change bits of",
+                                           "overwrite", "update", "change the TTL of"};
   constexpr std::string_view kKinds[kElementKinds] = {"string",    "field",        "member", "score",
                                                       "list item", "stream entry", "expiry"};
   std::string text =
@@ -52,14 +55,21 @@ std::string effect_text(const ElementEffect& effect) {
     });
     return text;
   }
-  const bool has_value = effect.action != ElementEffect::Action::kRemove && effect.kind != ElementKind::kMember;
-  return has_value ? text + ' ' + value_text(effect) : text;
+  const bool has_value = effect.action != ElementEffect::Action::kRemove &&
+                         effect.action != ElementEffect::Action::kExpire && effect.kind != ElementKind::kMember;
+  if (has_value) text += ' ' + value_text(effect);
+  return effect.deadline.is_default() ? text : text + " expires " + expiry_text(effect.deadline.at_ms);
 }
 
 void print_effects(const Record& record) {
   if (record.retires) fmt::print("  retire writer {:016x} at {}\n", record.retires->log.value, record.retires->number);
   for (const Database database : record.clears) fmt::print("  db {} flush\n", database);
   for (const KeyEffect& key : record.keys) {
+    if (is_database_map(key.database, key.key)) {
+      const auto map = key.elements.empty() ? std::nullopt : DatabaseMap::parse(key.elements[0].value);
+      fmt::print("  swap: databases 0 to 15 are stored as {}\n", map.value_or(DatabaseMap()).list());
+      continue;
+    }
     const std::string prefix = fmt::format("  db {} {}", key.database, quote_bytes(key.key));
     if (key.elements.empty()) fmt::print("{} delete\n", prefix);
     for (const ElementEffect& effect : key.elements) {

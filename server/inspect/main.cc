@@ -6,6 +6,7 @@
 
 #include "base/number_text.h"
 #include "server/inspect/inspect.h"
+#include "server/process/data_directory.h"
 
 namespace capstan::inspect {
 namespace {
@@ -59,7 +60,7 @@ Command parse(const std::vector<std::string_view>& words, Arguments& arguments) 
   return arguments.directory.empty() ? nullptr : command;
 }
 
-// All up to the highest, so that a missing directory is noticed.
+// A merge leaves a gap in the ids. The manifest tells that from a missing directory. Without one, every gap is damage.
 bool find_shards(Arguments& arguments) {
   const auto names = lmdb_store::posix_file_system().list(arguments.directory + "/shards");
   if (!names) return report(arguments.directory, names.error());
@@ -67,7 +68,14 @@ bool find_shards(Arguments& arguments) {
   for (const std::string& name : *names) {
     if (const int64_t id = parse_integer(name).value_or(0); id <= UINT16_MAX) highest = std::max(highest, id);
   }
-  for (int64_t id = 0; id <= highest; ++id) arguments.shards.push_back(static_cast<ShardId>(id));
+  const Result<Manifest> manifest = Manifest::read(arguments.directory);
+  const bool has_manifest = manifest && lmdb_store::posix_file_system().list(arguments.directory + "/manifest");
+  for (int64_t id = 0; id <= highest; ++id) {
+    const std::string name = std::to_string(id);
+    if (id == 0 || !has_manifest || std::ranges::count(*names, name) != 0 ||
+        std::ranges::count(manifest->missing, "shards/" + name + "/data.mdb") != 0)
+      arguments.shards.push_back(static_cast<ShardId>(id));
+  }
   return true;
 }
 

@@ -18,6 +18,7 @@
 #include "server/config/tls_contexts.h"
 #include "server/http/listener.h"
 #include "server/http/trace_exporter.h"
+#include "server/node/layout_keeper.h"
 #include "server/node/membership/map_startup.h"
 #include "server/node/user_store.h"
 #include "server/process/log.h"
@@ -116,25 +117,25 @@ Result<std::unique_ptr<Node>> Node::open(SettingsSnapshot settings) {
   return node;
 }
 
-// As Redis does: fewer clients rather than no start.
-void Node::limit_clients() {
-  const uint32_t possible = clients_possible(*settings_);
-  if (possible >= settings_->max_clients) return;
-  log_warning("maxclients " + std::to_string(settings_->max_clients) +
-              " takes more descriptors than the system allows; " + std::to_string(possible) +
-              " are possible (ulimit -n)");
-  const std::string number = std::to_string(possible);
-  const std::string_view pair[] = {"maxclients", number};
-  settings_ = std::make_shared<const Settings>(change_settings(*settings_, pair).value());
+// After a split or merge, the directive `shards` no longer counts.
+Result<cluster::ShardLayout> Node::open_directory() {
+  const bool clustered = settings_->cluster.has_value();
+  const bool truncates = settings_->journal_damage == lmdb_store::JournalDamage::kTruncate;
+  auto directory = DataDirectory::open(settings_->directory, {clustered, truncates && !clustered});
+  if (!directory) return directory.error();
+  directory_ = std::move(*directory);
+  Result<cluster::ShardLayout> layout = load_layout(*settings_);
+  if (!layout) return layout;
+  const Result<> checked = layout->is_initial() ? directory_->expect_initial_shards(settings_->shards)
+                                                : directory_->keep_shards(layout->slot_table()->open_ids());
+  if (!checked) return checked.error();
+  return layout;
 }
 
 Result<> Node::start() {
-  limit_clients();
-  const bool clustered = settings_->cluster.has_value();
-  const bool truncates = settings_->journal_damage == lmdb_store::JournalDamage::kTruncate;
-  auto directory = DataDirectory::open(settings_->directory, {settings_->shards, clustered, truncates && !clustered});
-  if (!directory) return directory.error();
-  directory_ = std::move(*directory);
+  const Result<cluster::ShardLayout> layout = open_directory();
+  if (!layout) return layout.error();
+  if (SettingsSnapshot limited = limit_clients(*settings_, layout->shards.size())) settings_ = std::move(limited);
   users_ = std::make_unique<UserStore>(*this);
   if (Result<> read = users_->open(); !read) return read;
   Result<std::unique_ptr<TraceExporter>> exporter = TraceExporter::start(*settings_);
@@ -143,11 +144,12 @@ Result<> Node::start() {
   read_pool_ = std::make_unique<lmdb_store::ReadPool>(settings_->read_threads);
   flush_thread_ = std::make_unique<lmdb_store::FlushThread>();
   const ShardResources resources{*directory_, *read_pool_, *flush_thread_, std::make_shared<MemoryBudget>()};
-  const SlotTable table = SlotTable::even(settings_->shards);
   for (unsigned i = 0; i < settings_->io_threads; ++i) {
     workers_.push_back(std::make_unique<Worker>(*this, i, settings_, resources));
-    workers_.back()->lifecycle().adopt_slot_table(table);
   }
+  layouts_ = std::make_unique<LayoutKeeper>(*this, *layout);
+  const auto first_layout = std::make_shared<const cluster::ShardLayout>(*layout);
+  for (const auto& worker : workers_) worker->lifecycle().adopt_layout(first_layout);
   // The sockets first: a port that is taken should not cost a recovery.
   const Result<> listening = open_listeners();
   if (!listening) return listening.error();
@@ -162,7 +164,7 @@ Result<> Node::start() {
 
 Result<> Node::open_shards() {
   // Shard 0 is created last, so a directory that has it has all shards.
-  const std::vector<ShardId>& ids = slot_table().ids();
+  const std::vector<ShardId>& ids = slot_table().open_ids();
   for (auto id = ids.rbegin(); id != ids.rend(); ++id) {
     if (Result<> opened = owner(*id).lifecycle().open(*id); !opened) return opened;
   }
@@ -188,6 +190,7 @@ Result<> Node::open_journals() {
   const Result<lmdb_store::JournalRecovery> recovery = lmdb_store::recover_journals(
       files, settings_->directory, recovery_options, [this](const lmdb_store::JournalEntry& entry) -> Result<> {
         Shard* const shard = owner(entry.shard).executor().shard(entry.shard);
+        if (shard == nullptr && layouts_->layout().was_deleted(entry.shard)) return {};
         if (shard == nullptr) {
           return Error{ErrorCode::kInvalid, "the journal has entries of shard " + std::to_string(entry.shard) +
                                                 ": start with as many shards as the data were written with"};

@@ -22,6 +22,7 @@
 
 namespace capstan {
 
+class LayoutKeeper;
 class TraceExporter;
 class UserStore;
 namespace http {
@@ -44,6 +45,8 @@ class Node {
 
   // Before the workers run, or on worker 0. Other workers have their own copies.
   const SlotTable& slot_table() const { return workers_[0]->slot_table(); }
+  // Likewise.
+  LayoutKeeper& layouts() { return *layouts_; }
   // The other nodes; nullptr: this is a single one.
   Peers* peers() { return peers_.get(); }
 
@@ -92,7 +95,7 @@ class Node {
   explicit Node(SettingsSnapshot settings);
   Result<> start();
   static void retire_groups(Worker& caller, const std::function<void(Worker&)>& done);
-  void limit_clients();
+  Result<cluster::ShardLayout> open_directory();
   Result<> open_shards();
   Result<> open_journals();
   Result<> open_listeners();
@@ -116,6 +119,7 @@ class Node {
   MemberDirectory members_;
   std::vector<std::unique_ptr<Worker>> workers_;
   std::unique_ptr<UserStore> users_;
+  std::unique_ptr<LayoutKeeper> layouts_;
   std::unique_ptr<Peers> peers_;
   std::atomic<bool> saving_{false};
   std::atomic<bool> rewriting_{false};

@@ -43,7 +43,7 @@ bool has_batches_left(const StandbyStatus& status) {
 Consistency consistency_of_step(std::string_view name, Consistency consistency) {
   const bool is_whole_change = name == "demote" || name == kOldPromoteStep;
   if (!is_whole_change && name != "fence") consistency.id.reset();
-  if (!is_whole_change && !name.starts_with("promote") && !name.starts_with("overfill")) consistency.write = {};
+  if (!is_whole_change && name != "promote") consistency.write = {};
   return consistency;
 }
 
@@ -163,9 +163,8 @@ void StandbyJob::finish_copies() {
 // The second check can fail if a copy was installed or aborted, or if the link has written since the first.
 void StandbyJob::make_writable() {
   if (!refusal_.empty()) return refuse();
-  const bool held = std::ranges::any_of(statuses_, &StandbyStatus::has_held_ttls);
-  if (suspends_eviction_) return run({step(held ? "overfill-held" : "overfill", all_), sync()});
-  run({step(held ? "promote-held" : "promote", all_), sync()});
+  has_held_ttls_ = std::ranges::any_of(statuses_, &StandbyStatus::has_held_ttls);
+  run({step("promote", all_), sync()});
 }
 
 // Also lifts the fence of an earlier, interrupted promotion, unless that has made a shard writable.
@@ -183,8 +182,13 @@ void StandbyJob::demote() {
     has_effect_ = true;
     next();
   };
+  // A split that was handing over has made a shard that is still writable.
+  const auto check_shards = [this] {
+    const bool changes = worker_.executor().gate().is_closed() || worker_.slot_table().ids() != all_;
+    changes ? fail("a split or merge has come in between") : next();
+  };
   run({step("status", all_), stage(&StandbyJob::verify_copy), step("install", all_), step("demote", first_), begin,
-       step("demote", others_), sync()});
+       step("demote", others_), check_shards, sync()});
 }
 
 // ---- stages
@@ -239,6 +243,8 @@ StandbyJob::Stage StandbyJob::step(std::string_view name, const Shards& shards) 
 void StandbyJob::submit(std::string_view name, ShardId shard, int attempts) {
   const std::string copy = std::to_string(copy_);
   std::vector<std::string_view> words{"changefeed", "standby", "", name, copy};
+  if (name == "promote" && has_held_ttls_) words.push_back(backup::kHeldTtlsFlag);
+  if (name == "promote" && suspends_eviction_) words.push_back(backup::kOverLimitFlag);
   if (name == kOldStatusStep) words = {"changefeed", "status", ""};
   if (name == kOldPromoteStep) words = {"capstan", "promote"};
   if (name == kOldPromoteStep && options_.force) words.emplace_back("force");

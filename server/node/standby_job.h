@@ -80,6 +80,7 @@ class StandbyJob : public std::enable_shared_from_this<StandbyJob> {
   PromoteOptions options_;
   bool checks_memory_ = false;
   bool suspends_eviction_ = false;
+  bool has_held_ttls_ = false;
   bool skips_failures_ = false;  // a shard that fails takes no part in later steps
   bool has_effect_ = false;
   std::string refusal_;        // of the promotion

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <filesystem>
 #include <utility>
 
 #include "base/number_text.h"
@@ -143,7 +144,6 @@ Result<std::unique_ptr<DataDirectory>> DataDirectory::open(const std::string& pa
   Result<> done = set_outdated_data_aside(path);
   if (done) done = directory->check_manifest();
   if (done) done = create_durable_directory(path + "/shards");
-  if (done) done = directory->check_shards();
   if (!done) return done.error();
   done = create_durable_directory(path + "/manifest");
   if (!done && done.error().code != ErrorCode::kFull) return done.error();
@@ -162,7 +162,7 @@ std::string DataDirectory::flush_marker_path(ShardId shard, lmdb_store::Position
 
 // Only the shard's worker uses the entry, and entries never move.
 lmdb_store::Position& DataDirectory::flushed(ShardId shard) {
-  const std::lock_guard lock(flushed_mutex_);
+  const std::lock_guard lock(mutex_);
   return flushed_[shard];
 }
 
@@ -202,9 +202,10 @@ void DataDirectory::record_stores() const {
   const auto record_if_present = [this](const std::string& name) {
     if (!path_exists(marker_path(name)) && has_content(path_ + "/" + name)) record(name);
   };
-  for (const char* const name : {"shards/identity", "shards/history", "shards/map", "shards/protocol"})
+  for (const char* const name : {"shards/identity", "shards/history", "shards/map", "shards/layout", "shards/protocol"})
     record_if_present(name);
-  for (ShardId id = 0; id < options_.shards; ++id) {
+  const std::lock_guard lock(mutex_);
+  for (const ShardId id : shards_) {
     for (const char* const store : {"/data.mdb", "/hints/data.mdb"})
       record_if_present("shards/" + std::to_string(id) + store);
   }
@@ -224,24 +225,61 @@ Result<> DataDirectory::check_manifest() {
 }
 
 // A first start creates the shards from the last to shard 0, and then the journal.
-Result<> DataDirectory::check_shards() {
+Result<> DataDirectory::expect_initial_shards(ShardId count) {
+  for (ShardId id = 0; id < count; ++id) shards_.insert(id);
   const Result<std::vector<std::string>> names = posix_file_system().list(path_ + "/shards");
   if (!names) return names.error();
   int64_t found = 0;
   for (const std::string& name : *names) {
     if (const int64_t id = parse_integer(name).value_or(-1); id < UINT32_MAX) found = std::max(found, id + 1);
   }
-  if (found > options_.shards || (found < options_.shards && path_exists(path_ + "/shards/0"))) {
+  if (found > count || (found < count && path_exists(path_ + "/shards/0"))) {
     return Error{ErrorCode::kInvalid, path_ + " holds " + std::to_string(found) + " shards, but `shards` is " +
-                                          std::to_string(options_.shards) + ": start with `shards " +
-                                          std::to_string(found) + '`'};
+                                          std::to_string(count) + ": start with `shards " + std::to_string(found) +
+                                          '`'};
   }
   if (!path_exists(path_ + "/journal/0")) return {};
-  for (ShardId id = 0; id < options_.shards; ++id) {
+  for (ShardId id = 0; id < count; ++id) {
     const std::string name = "shards/" + std::to_string(id) + "/data.mdb";
     if (!has_content(path_ + "/" + name)) return report_missing(name);
   }
   return {};
+}
+
+// A crash may have interrupted a deletion. A shard that has no files yet gets them when it opens.
+Result<> DataDirectory::keep_shards(const std::vector<ShardId>& ids) {
+  shards_.insert(ids.begin(), ids.end());
+  const Result<std::vector<std::string>> names = posix_file_system().list(path_ + "/shards");
+  if (!names) return names.error();
+  for (const std::string& name : *names) {
+    const int64_t id = parse_integer(name).value_or(-1);
+    if (id >= 0 && id < UINT32_MAX && !shards_.contains(static_cast<ShardId>(id)))
+      delete_shard(static_cast<ShardId>(id));
+  }
+  return {};
+}
+
+void DataDirectory::add_shard(ShardId id) {
+  {
+    const std::lock_guard lock(mutex_);
+    shards_.insert(id);
+  }
+  record_stores();
+}
+
+// After a failure the files stay until the next start.
+void DataDirectory::delete_shard(ShardId id) {
+  const std::string name = "shards/" + std::to_string(id);
+  const lmdb_store::Position position = std::exchange(flushed(id), 0);
+  const std::lock_guard lock(mutex_);
+  shards_.erase(id);
+  deletions_.emplace_back([this, name, marker = flush_marker_path(id, position)] {
+    static_cast<void>(posix_file_system().unlink(marker));
+    std::error_code error;
+    if (forget(name + "/data.mdb") && forget(name + "/hints/data.mdb"))
+      std::filesystem::remove_all(path_ + "/" + name, error);
+    if (path_exists(path_ + "/" + name)) log_warning("cannot delete " + path_ + "/" + name);
+  });
 }
 
 Result<> DataDirectory::require_journal() {

@@ -9,7 +9,9 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <set>
 #include <string>
+#include <thread>
 #include <vector>
 
 #include "base/ids.h"
@@ -35,12 +37,20 @@ struct Manifest {
 class DataDirectory {
  public:
   struct Options {
-    ShardId shards = 1;
     bool clustered = false;
     bool accept_missing_journal = false;
   };
-  // Also sets outdated data aside (rejoin.h). Fails if a file is missing or the number of shards differs.
+  // Also sets outdated data aside (rejoin.h). Fails if a file is missing.
   static Result<std::unique_ptr<DataDirectory>> open(const std::string& path, const Options& options);
+
+  // Call one of these next. The first is for the shards with which the directory was created, and fails if it has
+  // others. The second is for those after a split or merge, and deletes any others.
+  Result<> expect_initial_shards(ShardId count);
+  Result<> keep_shards(const std::vector<ShardId>& ids);
+  // The shard has just created its files.
+  void add_shard(ShardId id);
+  // Call it once the shard is closed. A thread deletes the files.
+  void delete_shard(ShardId id);
 
   // The file system for the journals. It keeps the markers of their segments.
   lmdb_store::FileSystem& journal_files() { return *journal_files_; }
@@ -67,7 +77,6 @@ class DataDirectory {
   std::string flush_marker_path(ShardId shard, lmdb_store::Position position) const;
   lmdb_store::Position& flushed(ShardId shard);
   Result<> check_manifest();
-  Result<> check_shards();
   Result<> report_missing(const std::string& name);
 
   const std::string path_;
@@ -75,7 +84,9 @@ class DataDirectory {
   const lmdb_store::DirectoryLock lock_;
   const std::unique_ptr<lmdb_store::FileSystem> journal_files_;
   bool lost_journal_ = false;
-  std::mutex flushed_mutex_;
+  mutable std::mutex mutex_;  // guards the following
+  std::set<ShardId> shards_;
+  std::vector<std::jthread> deletions_;
   std::map<ShardId, lmdb_store::Position> flushed_;  // in the markers; 0: there is no marker
 };
 

@@ -34,14 +34,14 @@ uint64_t crc64(std::string_view bytes, uint64_t crc) {
   return crc;
 }
 
-std::string trailer_after(uint64_t checksum) {
+std::string trailer_after(uint64_t checksum, Type type) {
   std::string trailer;
-  Encoder(trailer).u16(kWrittenVersion);
+  Encoder(trailer).u16(written_version(type));
   Encoder(trailer).u64(crc64(trailer, checksum));
   return trailer;
 }
 
-void append_trailer(std::string& payload) { payload += trailer_after(crc64(payload)); }
+void append_trailer(std::string& payload) { payload += trailer_after(crc64(payload), Type{Decoder(payload).u8()}); }
 
 std::optional<Payload> split_trailer(std::string_view payload) {
   constexpr size_t kTrailerBytes = 10;

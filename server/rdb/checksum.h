@@ -6,13 +6,15 @@
 #include <string>
 #include <string_view>
 
+#include "server/rdb/format.h"
+
 namespace capstan::rdb {
 
 // CRC-64 with the Jones polynomial, reflected. `crc` is that of the preceding bytes.
 uint64_t crc64(std::string_view bytes, uint64_t crc = 0);
 
 // The trailer of a payload whose other bytes have that checksum.
-std::string trailer_after(uint64_t checksum);
+std::string trailer_after(uint64_t checksum, Type type);
 void append_trailer(std::string& payload);
 
 struct Payload {

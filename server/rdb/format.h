@@ -56,6 +56,13 @@ enum class Type : uint8_t {
   kArray = 28,
 };
 
+// The version for the trailer of a payload that Capstan has written.
+constexpr unsigned written_version(Type type) {
+  if (type == Type::kHashWithTtls) return 12;
+  if (type == Type::kStream5) return 14;
+  return type == Type::kStream4 ? 13 : kWrittenVersion;
+}
+
 enum class Opcode : uint8_t {
   kKeyMetadata = 243,  // Redis 8.6
   kSlotImport = 243,   // Valkey 9
@@ -71,6 +78,9 @@ enum class Opcode : uint8_t {
   kSelectDatabase = 254,
   kEnd = 255,
 };
+
+// The latest deadline that Redis lets a client give a hash field. It lies in the year 4199.
+inline constexpr int64_t kMaxFieldDeadlineMs = (int64_t{1} << 46) - 1;
 
 // The first byte of a length, or of a string with a special encoding.
 inline constexpr uint8_t kLength14Bits = 0x40;

@@ -7,6 +7,7 @@
 
 #include "server/rdb/input.h"
 #include "server/rdb/steps.h"
+#include "server/rdb/stream_state.h"
 
 namespace capstan::rdb {
 
@@ -31,6 +32,7 @@ struct Consumer {
   std::string name;
   int64_t seen_ms = 0;
   std::vector<Delivery> pending;
+  int64_t active_ms = seen_ms;  // -1: never
 };
 
 struct Group {
@@ -38,6 +40,7 @@ struct Group {
   EntryId last_delivered;
   int64_t entries_read = -1;  // negative: unknown
   std::vector<Consumer> consumers;
+  std::vector<Delivery> released;  // by XNACK, in that order
 };
 
 // Views are valid during the call. A group is valid until the next step, and a pause follows it.
@@ -47,12 +50,19 @@ class ValueVisitor {
   virtual void on_string(std::string_view /*value*/) {}
   virtual void on_list_item(std::string_view /*item*/) {}
   virtual void on_set_member(std::string_view /*member*/) {}
-  virtual void on_hash_field(std::string_view /*field*/, std::string_view /*value*/) {}
+  // The deadline is in Unix milliseconds, and may have passed. Later ones than kMaxFieldDeadlineMs are cut to that.
+  // A stored deadline needs all 64 bits nevertheless: an import holds it like a key's TTL (import_state.h).
+  virtual void on_hash_field(std::string_view /*field*/, std::string_view /*value*/,
+                             std::optional<int64_t> /*expire_at_ms*/) {}
   virtual void on_scored_member(std::string_view /*member*/, double /*score*/) {}
   // A stream has its entries in ascending order, then its counters, then its groups.
   virtual void on_stream_entry(EntryId /*id*/, std::span<const std::string_view> /*names_and_values*/) {}
   virtual void on_stream_counters(const StreamCounters& /*counters*/) {}
   virtual void on_stream_group(const Group& /*group*/) {}
+  // Then, from Redis 8.6 on: the limits of IDMP without its counters, each producer, and both limits and counters.
+  virtual void on_idempotency_limits(const IdempotencyState& /*limits*/) {}
+  virtual void on_stream_producer(const Producer& /*producer*/) {}
+  virtual void on_idempotency_state(const IdempotencyState& /*state*/) {}
   // Content that Capstan cannot hold. The reader skips it, and goes on with the rest.
   virtual void on_unsupported(std::string_view what) = 0;
 };

@@ -10,6 +10,7 @@ namespace {
 
 constexpr const char* kBadNode = "invalid stream node";
 constexpr const char* kBadGroup = "invalid consumer group";
+constexpr const char* kBadProducer = "invalid idempotency records";
 constexpr size_t kRawIdBytes = 16;
 constexpr int64_t kMaxFields = 1 << 19;  // what one XADD can have
 
@@ -42,7 +43,8 @@ class StreamReader {
       visitor_.on_stream_group(group);
       co_yield {};
     }
-    if (type_ >= Type::kStream4) skip_producers();
+    if (type_ < Type::kStream4) co_return;
+    for (Steps steps = read_producers(); steps.next();) co_yield {};
   }
 
  private:
@@ -113,7 +115,10 @@ class StreamReader {
       }
       co_yield {};
     }
-    if (type_ >= Type::kStream5) skip_released_entries();
+    for (uint64_t left = type_ >= Type::kStream5 ? in_.length() : 0; left > 0; --left) {
+      group.released.push_back(read_owned_entry());
+      co_yield {};
+    }
     require(std::find(owned_.begin(), owned_.end(), false) == owned_.end(), kBadGroup);
   }
 
@@ -125,7 +130,7 @@ class StreamReader {
 
   Consumer read_consumer() {
     Consumer consumer{std::string(in_.string()), read_time(), {}};
-    if (type_ >= Type::kStream3) read_time();  // of its last successful read
+    if (type_ >= Type::kStream3) consumer.active_ms = std::max<int64_t>(in_.int64(), -1);
     return consumer;
   }
 
@@ -138,24 +143,34 @@ class StreamReader {
     return *found;
   }
 
-  void skip_released_entries() {
-    const uint64_t count = in_.length();
-    for (uint64_t left = count; left > 0; --left) read_owned_entry();
-    if (count > 0) visitor_.on_unsupported("pending entries released by XNACK");
+  Steps read_producers() {
+    IdempotencyState state{in_.length(), in_.length()};
+    require(state.duration_s >= 1 && state.duration_s <= IdempotencyState::kLongestDurationS, kBadProducer);
+    require(state.max_size >= 1 && state.max_size <= IdempotencyState::kLargestSize, kBadProducer);
+    visitor_.on_idempotency_limits(state);
+    std::set<std::string> names;
+    for (uint64_t left = in_.length(); left > 0; --left) {
+      const Producer producer = read_producer(state.max_size);
+      require(!producer.name.empty() && names.insert(producer.name).second, kBadProducer);
+      if (!producer.records.empty()) visitor_.on_stream_producer(producer);
+      co_yield {};
+    }
+    state.added = std::min<uint64_t>(in_.length(), INT64_MAX);
+    state.duplicates = std::min<uint64_t>(in_.length(), INT64_MAX);
+    visitor_.on_idempotency_state(state);
   }
 
-  void skip_producers() {
-    in_.skip_lengths(2);  // limits
-    uint64_t producers = in_.length();
-    if (producers > 0) visitor_.on_unsupported(kIdempotencyRecords);
-    for (; producers > 0; --producers) {
-      in_.string();
-      for (uint64_t left = in_.length(); left > 0; --left) {
-        in_.string();
-        read_id();
-      }
+  Producer read_producer(uint64_t max_size) {
+    Producer producer{std::string(in_.string()), {}};
+    const uint64_t count = in_.length();
+    require(count <= max_size, kBadProducer);
+    std::set<std::string> messages;
+    while (producer.records.size() < count) {
+      producer.records.push_back({std::string(in_.string()), read_id()});
+      const std::string& message = producer.records.back().message;
+      require(!message.empty() && messages.insert(message).second, kBadProducer);
     }
-    in_.skip_lengths(2);  // statistics
+    return producer;
   }
 
   Input& in_;

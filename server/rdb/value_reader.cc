@@ -1,3 +1,4 @@
+#include <algorithm>
 #include <bit>
 #include <cmath>
 
@@ -80,35 +81,69 @@ Steps read_packed_sorted_set(Input& in, Type type, ValueVisitor& visitor) {
   }
 }
 
-// Redis stores a field's TTL before the field, and Valkey after its value.
-enum class FieldTtl : uint8_t { kNone, kBefore, kAfter };
+// `none` is the number that the encoding has for a field without a TTL.
+std::optional<int64_t> field_deadline(int64_t stored, int64_t none) {
+  if (stored == none) return std::nullopt;
+  require(stored >= 0, "invalid TTL of a hash field");
+  return std::min(stored, kMaxFieldDeadlineMs);
+}
 
-template <FieldTtl kTtl>
-Steps read_hash(Input& in, Type type, ValueVisitor& visitor) {
-  if (type == Type::kHashWithTtls) in.int64();  // the earliest expiry
-  bool has_ttls = false;
+Steps read_hash(Input& in, Type, ValueVisitor& visitor) {
   std::string field;
   for (uint64_t left = in.length(); left > 0; --left) {
-    if (kTtl == FieldTtl::kBefore) has_ttls |= in.length() != 0;
     field = in.string();
-    visitor.on_hash_field(field, in.string());
-    if (kTtl == FieldTtl::kAfter) has_ttls |= in.int64() != -1;
+    visitor.on_hash_field(field, in.string(), std::nullopt);
     co_yield {};
   }
-  if (has_ttls) visitor.on_unsupported(kFieldTtls);
+}
+
+// Each field follows a number that is 0 without a TTL, and else counts from 1 at the hash's earliest deadline. In the
+// early type, the number is the deadline itself.
+Steps read_redis_hash_with_ttls(Input& in, Type type, ValueVisitor& visitor) {
+  constexpr uint64_t kMaxTime = uint64_t{1} << 62;  // so that a sum cannot overflow
+  const auto earliest_ms = static_cast<uint64_t>(type == Type::kHashWithTtls ? in.int64() : 1);
+  std::string field;
+  for (uint64_t left = in.length(); left > 0; --left) {
+    const uint64_t number = in.length();
+    require(number <= kMaxTime && earliest_ms <= kMaxTime, "invalid TTL of a hash field");
+    const int64_t stored = number == 0 ? -1 : static_cast<int64_t>(earliest_ms + number - 1);
+    field = in.string();
+    visitor.on_hash_field(field, in.string(), field_deadline(stored, -1));
+    co_yield {};
+  }
+}
+
+// GCC 12 crashes if it inlines this.
+[[gnu::noinline]] Steps read_valkey_hash_with_ttls(Input& in, ValueVisitor& visitor) {
+  std::string field;
+  std::string value;
+  for (uint64_t left = in.length(); left > 0; --left) {
+    field = in.string();
+    value = in.string();
+    visitor.on_hash_field(field, value, field_deadline(in.int64(), -1));
+    co_yield {};
+  }
 }
 
 Steps read_packed_hash(Input& in, Type type, ValueVisitor& visitor) {
-  if (type == Type::kHashListpackWithTtls) in.int64();  // the earliest expiry
-  bool has_ttls = false;
   std::string field;
   for (PackedReader items(packing_of(type), in.string()); !items.at_end();) {
     field = items.next();
-    visitor.on_hash_field(field, items.next());
-    if (type >= Type::kEarlyHashListpackWithTtls) has_ttls |= items.next_integer() != 0;
+    visitor.on_hash_field(field, items.next(), std::nullopt);
     co_yield {};
   }
-  if (has_ttls) visitor.on_unsupported(kFieldTtls);
+}
+
+Steps read_packed_hash_with_ttls(Input& in, Type type, ValueVisitor& visitor) {
+  if (type == Type::kHashListpackWithTtls) in.int64();  // the earliest deadline
+  std::string field;
+  std::string value;
+  for (PackedReader items(Packing::kListpack, in.string()); !items.at_end();) {
+    field = items.next();
+    value = items.next();
+    visitor.on_hash_field(field, value, field_deadline(items.next_integer(), 0));
+    co_yield {};
+  }
 }
 
 Steps skip_array(Input& in, Type, ValueVisitor& visitor) {
@@ -155,14 +190,14 @@ constexpr TypeReader kTypeReaders[] = {
     {Type::kSortedSetText, Shape::kSortedSet, read_sorted_set},
     {Type::kSortedSetZiplist, Shape::kSortedSet, read_packed_sorted_set},
     {Type::kSortedSetListpack, Shape::kSortedSet, read_packed_sorted_set},
-    {Type::kHash, Shape::kHash, read_hash<FieldTtl::kNone>},
-    {Type::kHashWithTtls, Shape::kHash, read_hash<FieldTtl::kBefore>},
-    {Type::kEarlyHashWithTtls, Shape::kHash, read_hash<FieldTtl::kBefore>},
-    {Type::kEarlyHashListpackWithTtls, Shape::kHash, read_packed_hash},
+    {Type::kHash, Shape::kHash, read_hash},
+    {Type::kHashWithTtls, Shape::kHash, read_redis_hash_with_ttls},
+    {Type::kEarlyHashWithTtls, Shape::kHash, read_redis_hash_with_ttls},
+    {Type::kEarlyHashListpackWithTtls, Shape::kHash, read_packed_hash_with_ttls},
     {Type::kHashZipmap, Shape::kHash, read_packed_hash},
     {Type::kHashZiplist, Shape::kHash, read_packed_hash},
     {Type::kHashListpack, Shape::kHash, read_packed_hash},
-    {Type::kHashListpackWithTtls, Shape::kHash, read_packed_hash},
+    {Type::kHashListpackWithTtls, Shape::kHash, read_packed_hash_with_ttls},
     {Type::kStream1, Shape::kStream, read_stream},
     {Type::kStream2, Shape::kStream, read_stream},
     {Type::kStream3, Shape::kStream, read_stream},
@@ -201,8 +236,7 @@ Shape shape_of(Type type) {
 
 Steps read_value(Input& in, Type type, unsigned version, ValueVisitor& visitor) {
   // Since their fork, Redis and Valkey give different meanings to the same numbers.
-  if (version == kValkeyVersion && type == Type::kValkeyHashWithTtls)
-    return read_hash<FieldTtl::kAfter>(in, type, visitor);
+  if (version == kValkeyVersion && type == Type::kValkeyHashWithTtls) return read_valkey_hash_with_ttls(in, visitor);
   const bool defined = type <= Type::kStream3 || version != kValkeyVersion;
   for (const TypeReader& reader : kTypeReaders) {
     if (defined && reader.type == type) return reader.read(in, type, visitor);

@@ -1,5 +1,6 @@
 #include "server/replication/anti_entropy.h"
 
+#include <set>
 #include <utility>
 
 #include "server/process/log.h"
@@ -75,6 +76,14 @@ std::vector<std::string> AntiEntropy::voters() const {
   std::vector<std::string> nodes;
   for (const consensus::Member& voter : member_.group().configuration().voters()) nodes.push_back(voter.node);
   return nodes;
+}
+
+// A node that has replaced its disk is a learner, and may still be a voter under its old id.
+std::vector<std::string> AntiEntropy::non_voters() const {
+  std::set<std::string> nodes;
+  for (const consensus::Member& learner : member_.group().configuration().learners()) nodes.insert(learner.node);
+  for (const std::string& node : voters()) nodes.erase(node);
+  return {nodes.begin(), nodes.end()};
 }
 
 void AntiEntropy::transfer_leadership(std::string_view node) {

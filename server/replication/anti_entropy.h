@@ -46,6 +46,7 @@ class AntiEntropy final : private RepairHost {
   uint64_t term() const override { return member_.group().term(); }
   bool may_coordinate() const override;
   std::vector<std::string> voters() const override;
+  std::vector<std::string> non_voters() const override;
   void transfer_leadership(std::string_view node) override;
   bool whole() const override { return member_.whole() && !services_.keyspace.damage().damaged(); }
   const Clock& applied() const override { return services_.keyspace.meta().applied(); }

@@ -106,8 +106,15 @@ void GroupMember::receive(std::string_view node, const Message& message, Time no
     constexpr size_t kMaxStrangers = 64;
     if (strangers_.size() >= kMaxStrangers) strangers_.clear();
     strangers_[message.from] = node;
+  } else {
+    heard_at_[message.from] = now;
   }
   replica_.receive(message, now);
+}
+
+bool GroupMember::has_heard(PeerId peer, Time since) const {
+  const auto heard = heard_at_.find(peer);
+  return heard != heard_at_.end() && heard->second >= since;
 }
 
 std::vector<PeerId> GroupMember::peers_on(std::string_view node) const {
@@ -160,6 +167,7 @@ Result<> GroupMember::propose(const Record& record, Time now) {
   services_.clock.advance_to(record.hlc);
   settler_.proposed(record.context, *index);
   pending_.add(record);
+  if (record.evaluated) last_transaction_ = *index;
   return {};
 }
 
@@ -259,6 +267,8 @@ void GroupMember::notice_leadership(Time now) {
   }
   if (!leads || led_term_ != 0) return;
   led_term_ = group().term();
+  last_transaction_ = 0;
+  tracks_unsettled_ = false;
   planner_.became_leader(now);
   leads_since_ = now;
   inherited_ = group().log().last() + (group().log().last_term() == led_term_ ? 0 : 1);
@@ -272,6 +282,21 @@ void GroupMember::consider_read_only(Time now) {
   log_warning("shard " + std::to_string(shard_) + ": the disk is full and nothing commits; serving only reads");
 }
 
+// ---- reads at followers
+
+// A leader's own unsettled keys stay, until notice_leadership() drops them.
+void GroupMember::track_unsettled_keys(bool on) {
+  if (group().leads() || led_term_ != 0 || std::exchange(tracks_unsettled_, on) == on) return;
+  on ? settler_.begin_following() : settler_.end_following();
+  newest_applied_ = services_.clock.last();
+}
+
+void GroupMember::note_settled(Clock clock) {
+  if (!tracks_unsettled_ || unsettled().empty()) return;
+  retired_writers_.complete(clock);
+  settler_.settled(clock, replica_.applied());
+}
+
 // ---- the turn
 
 void GroupMember::end_turn(Time now) {
@@ -282,6 +307,7 @@ void GroupMember::end_turn(Time now) {
   }
   notice_leadership(now);  // before what others have proposed is applied
   rebuilds_.drive(now);
+  if (tracks_unsettled_ && rebuilding()) track_unsettled_keys(false);
   replica_.end_turn(now);
   notice_leadership(now);
   if (!services_.keyspace.meta().rebuilding()) join_writers();
@@ -318,6 +344,10 @@ void GroupMember::apply(Index index, const Entry& entry) {
   observe(record_.hlc);
   writers_.settle(record_.context);
   settler_.committed(index);
+  if (tracks_unsettled_) {
+    settler_.settled(record_.context, index);
+    newest_applied_ = std::max(newest_applied_, record_.hlc);
+  }
   if (record_.retires) {
     if (keyspace.meta().applied()[record_.retires->log] > record_.retires->number)
       rejoin_as_new_member("it has weak writes that the cluster has given up as lost");
@@ -386,6 +416,8 @@ void GroupMember::note_joined(const Record& record) {
   if (group().leads()) {
     settler_.joined(record);
     pending_.note_joined(record);
+  } else if (tracks_unsettled_) {
+    settler_.joined(record);
   }
   if (services_.applied) services_.applied(record);
 }

@@ -100,6 +100,8 @@ class GroupMember {
   consensus::Index applied() const { return replica_.applied(); }
   // The name of the node that a replica lives on; empty: no such replica.
   std::string_view node_of(consensus::PeerId peer) const;
+  // Whether a Raft message of the peer has arrived at or after that time.
+  bool has_heard(consensus::PeerId peer, consensus::Time since) const;
   // The name of the node that leads; empty: none is known. It may be this one.
   std::string_view leader() const;
 
@@ -148,6 +150,17 @@ class GroupMember {
   }
   // Whether the applied state has all that was committed so long ago (consensus::Group::current_since).
   bool current_since(consensus::Time since) const;
+
+  // --- reads at followers (docs/model.md)
+  // On the leader: when a follower's read index may leave. Precondition: serves().
+  consensus::ReadPoint read_point(consensus::Time now) { return group().read(last_transaction_, now); }
+  // On a follower: whether unsettled() is kept up to date. Leadership and a state transfer end that.
+  bool tracks_unsettled_keys() const { return tracks_unsettled_; }
+  void track_unsettled_keys(bool on);
+  // Applied entries have settled all that this clock of another node covers.
+  void note_settled(Clock clock);
+  // While it tracks them: no applied Raft entry is newer.
+  Hlc newest_applied_timestamp() const { return newest_applied_; }
 
   // --- writers' logs
   // The dot of the record that write() takes next; its context is all that is applied.
@@ -213,6 +226,7 @@ class GroupMember {
   }
   // More is in the log than it may keep, and cannot be cut.
   bool overloaded() const { return group().log().bytes() > kMostLogs * options_.log_bytes; }
+  void set_log_bytes(uint64_t bytes) { writers_.set_log_bytes(options_.log_bytes = bytes); }
   // What belongs to the keyspace's state as it is now.
   std::string stored_state() const;
 
@@ -243,7 +257,7 @@ class GroupMember {
 
   const ShardId shard_;
   const LogId log_;
-  const Options options_;
+  Options options_;
   const Services services_;
   ProtocolVersion protocol_version_ = kNewestProtocol;
   RetiredWriters retired_writers_;
@@ -259,8 +273,12 @@ class GroupMember {
   std::string last_leader_;                                        // its node's name
   consensus::Index inherited_ = 0;                                 // the first entry of its term, perhaps still to come
   absl::flat_hash_map<consensus::PeerId, std::string> strangers_;  // peers that the configuration does not name yet
+  absl::flat_hash_map<consensus::PeerId, consensus::Time> heard_at_;
   consensus::Time leads_since_ = 0;
   consensus::Term read_only_term_ = 0;
+  consensus::Index last_transaction_ = 0;  // the last entry of this term that has the writes of a branch
+  bool tracks_unsettled_ = false;
+  Hlc newest_applied_;
   cluster::MembershipPlanner planner_;
   Replica replica_;
   RebuildDriver rebuilds_;

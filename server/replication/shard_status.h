@@ -43,6 +43,14 @@ struct QuorumReport {
   std::vector<std::string> hints_wait_for;  // home replicas that are not known to have them all
 };
 
+// A shard's size, and the commands that it runs per second.
+struct ShardLoad {
+  uint64_t keys = 0;
+  uint64_t bytes = 0;
+  uint64_t commands = 0;
+  uint64_t spanning_commands = 0;  // of them, in requests that span shards
+};
+
 struct ShardStatus {
   ShardId id = 0;
   std::string leader;       // the node's name; empty: none is known. Of a single node empty, too
@@ -61,7 +69,8 @@ struct ShardStatus {
   std::vector<WriterStatus> writers;     // in order of their logs
   QuorumReport quorums;
   RepairCounters repair;
-  bool catching_up = false;  // see LocalReplica::is_catching_up
+  bool catching_up = false;            // see LocalReplica::is_catching_up
+  std::optional<ShardLoad> load = {};  // in the whole cluster; only a Topology has it, if a replica has reported
 };
 
 }  // namespace capstan

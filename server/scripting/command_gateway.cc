@@ -14,10 +14,19 @@ namespace {
 
 constexpr const char* kNotFromScript = "ERR This Redis command is not allowed from script";
 
+// Of the commands without a shard, scripts have those that Redis gives them, except MIGRATE.
+bool is_for_scripts(const CommandSpec& spec) {
+  if ((spec.flags & kNoscript) != 0) return false;
+  if (spec.scope != Scope::kConnection) return (spec.flags & kAdmin) == 0;
+  return (spec.flags & kWrite) == 0 && spec.since != "capstan" && spec.group != "sentinel";
+}
+
 }  // namespace
 
 void CommandGateway::begin(const Call& script, const ScriptShard& shard, bool may_write, bool allow_oom) {
   script_ = script;
+  script_.database = script.selected_database();  // each command is translated when it runs
+  script_.translated_from.reset();
   script_.from_script = true;
   script_.state = nullptr;
   script_.once = nullptr;
@@ -44,11 +53,12 @@ bool CommandGateway::may_leave_shard() const {
 std::string CommandGateway::refusal(const CommandSpec* spec, Words words) const {
   if (spec == nullptr) return "ERR Unknown Redis command called from script";
   if (!arity_fits(*spec, words.size())) return "ERR Wrong number of args calling Redis command from script";
-  if ((spec->flags & (kNoscript | kAdmin)) != 0) return kNotFromScript;
+  if ((spec->flags & (kNoscript | kAdmin)) != 0 && !is_for_scripts(*spec)) return kNotFromScript;
   if (const std::optional<acl::Denial> denial = check_permissions(*spec, words)) {
     host_.script_denied(*script_.caller, *denial);
     return denial->script_error();
   }
+  if (!is_for_scripts(*spec)) return kNotFromScript;
   if ((spec->flags & (kWrite | kMayReplicate)) != 0 && !may_write_)
     return "ERR Write commands are not allowed from read-only scripts.";
   if ((spec->flags & kDenyOom) != 0 && !allow_oom_ && script_.evaluation->out_of_memory())
@@ -84,7 +94,7 @@ std::string_view CommandGateway::call(std::span<std::string_view> words, size_t 
   command.writer = &writer;
   Stopwatch watch;
   if (spec->scope == Scope::kConnection) {
-    run_without_connection(command);
+    if (!run_without_connection(command)) return {};
   } else if (shard_->run(command) != Outcome::kDone) {
     return {};
   }
@@ -92,20 +102,30 @@ std::string_view CommandGateway::call(std::span<std::string_view> words, size_t 
   return reply_.view();
 }
 
-// The client's connection may be on another worker or node, so only these commands are available.
-void CommandGateway::run_without_connection(Call& call) {
-  if (call.spec->is(kNeedsNoSession)) {
-    call.spec->run(call);
-  } else if (is_publication(*call.spec)) {
+bool CommandGateway::run_without_connection(Call& call) {
+  if (is_publication(*call.spec)) {
     publish(call, call.spec->key_use == kNotKey);
-  } else if (call.spec->is(kSelectsDatabase)) {
-    const std::optional<Database> database = database_argument(call, 1);
-    if (!database) return;
+  } else if (!call.spec->is(kSelectsDatabase)) {
+    if (const ScriptHost::FutureReply reply = host_.run_without_client(call)) return await_reply(call, reply);
+  } else if (const std::optional<Database> database = database_argument(call, 1)) {
     script_.database = *database;
     call.reply().ok();
-  } else {
-    call.reply().error(kNotFromScript);
   }
+  return true;
+}
+
+// Only a transaction can wait for other workers or nodes. Any other script stops here, and starts again as one.
+bool CommandGateway::await_reply(Call& call, const ScriptHost::FutureReply& reply) {
+  if (!shard_->pause) {
+    if (shard_->reach.later_replies) return false;
+    call.reply().error("ERR scripts cannot call this command until all nodes are upgraded to protocol version 3");
+    return true;
+  }
+  while (!*reply) {
+    if (!(*shard_->pause)()) return false;
+  }
+  call.reply().raw(**reply);
+  return true;
 }
 
 // The message leaves with the keyspace notifications, once the record has committed.

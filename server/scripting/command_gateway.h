@@ -25,6 +25,8 @@ class CommandGateway {
   resp::Protocol protocol() const { return protocol_; }
   void set_protocol(resp::Protocol protocol) { protocol_ = protocol; }
 
+  bool lacks_min_replicas(ShardId shard) const { return host_.lacks_min_replicas(shard); }
+
   // Returns nullptr if there is no such command or subcommand.
   const CommandSpec* find(Words words);
   // Checks the permissions of the script's caller. Precondition: the arity fits.
@@ -36,7 +38,9 @@ class CommandGateway {
  private:
   std::string refusal(const CommandSpec* spec, Words words) const;
   bool may_leave_shard() const;
-  void run_without_connection(Call& call);
+  // These two return false if the script has to stop.
+  bool run_without_connection(Call& call);
+  bool await_reply(Call& call, const ScriptHost::FutureReply& reply);
   void publish(Call& call, bool sharded);
 
   ScriptHost& host_;

@@ -2,6 +2,7 @@
 
 #include "server/scripting/lua/lua_values.h"
 #include "server/scripting/reply_conversion.h"
+#include "server/table/no_replicas.h"
 
 namespace capstan::scripting {
 namespace {
@@ -76,6 +77,8 @@ void Interpreter::run(const Callable& callable, Call& call, size_t keys, const S
   const bool allow_oom = (callable.flags.value_or(0) & kAllowOom) != 0;
   if (callable.flags && script_writes && !allow_oom && call.eval().out_of_memory())
     return call.reply().error(kOutOfMemoryError);
+  if (callable.flags && script_writes && gateway_.lacks_min_replicas(shard.id))
+    return call.reply().error(kNoReplicasError);
   gateway_.begin(call, shard, command_writes && script_writes, allow_oom);
   binding_ = {.gateway = &gateway_};
   const size_t reply_start = call.reply().position();

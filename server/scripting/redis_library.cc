@@ -2,6 +2,8 @@
 
 #include <absl/container/inlined_vector.h>
 
+#include <ctime>
+
 #include "resp/number.h"
 #include "server/process/log.h"
 #include "server/process/version.h"
@@ -165,7 +167,7 @@ constexpr luaL_Reg kRedisFunctions[] = {
     {"debug", [](lua_State*) { return 0; }},
 };
 
-static_assert(kRedisVersion == "7.0.15", "update REDIS_VERSION_NUM");
+static_assert(kRedisVersion == "7.4.0", "update REDIS_VERSION_NUM");
 constexpr std::pair<const char*, int> kRedisConstants[] = {
     {"LOG_DEBUG", 0},
     {"LOG_VERBOSE", 1},
@@ -176,15 +178,32 @@ constexpr std::pair<const char*, int> kRedisConstants[] = {
     {"REPL_SLAVE", 2},
     {"REPL_REPLICA", 2},
     {"REPL_ALL", 3},
-    {"REDIS_VERSION_NUM", 0x07000f},
-    {"VALKEY_VERSION_NUM", 0x07000f},
+    {"REDIS_VERSION_NUM", 0x070400},
+    {"VALKEY_VERSION_NUM", 0x070400},
 };
 constexpr std::pair<const char*, std::string_view> kRedisTexts[] = {
     {"REDIS_VERSION", kRedisVersion}, {"VALKEY_VERSION", kRedisVersion}, {"SERVER_NAME", "capstan"}};
 
+// The processor time of the worker's thread, in seconds.
+int os_clock(lua_State* lua) {
+  timespec used{};
+  clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
+  lua_pushnumber(lua, static_cast<double>(used.tv_sec) + static_cast<double>(used.tv_nsec) / 1e9);
+  return 1;
+}
+
+// The sandbox itself has no clock, because a resolver must give the same result on every replica.
+void open_os(lua_State* lua) {
+  lua_pushcfunction(lua, os_clock);
+  wrap_in_table(lua, "clock");
+  make_readonly(lua);
+  Sandbox::of(lua).set_global(lua, "os");
+}
+
 }  // namespace
 
 void open_redis(lua_State* lua, RedisBinding& binding) {
+  open_os(lua);
   lua_newtable(lua);
   for (const auto& [name, function] : kRedisFunctions) {
     lua_pushlightuserdata(lua, &binding);

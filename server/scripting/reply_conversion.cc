@@ -32,6 +32,7 @@ class ReplyToLua {
     if (type == ':') return lua_pushnumber(lua_, static_cast<double>(number));
     if (number < 0) return lua_pushboolean(lua_, 0);
     if (type == '$') return push_text(lua_, take_line(number));
+    if (type == '=') return push_verbatim(take_line(number));
     CHECK(type == '*' || type == '%' || type == '~', "the commands of scripts have no other types of reply");
     luaL_checkstack(lua_, 8, "reply");
     type == '*' ? push_array(static_cast<int>(number)) : push_keyed(number, type == '%');
@@ -42,6 +43,15 @@ class ReplyToLua {
     const std::string_view line = rest_.substr(0, size);
     rest_.remove_prefix(size + 2);
     return line;
+  }
+
+  // `text` begins with a format of three letters and a colon.
+  void push_verbatim(std::string_view text) {
+    push_text(lua_, text.substr(4));
+    wrap_in_table(lua_, "string");
+    push_text(lua_, text.substr(0, 3));
+    lua_setfield(lua_, -2, "format");
+    wrap_in_table(lua_, "verbatim_string");
   }
 
   void push_array(int count) {

@@ -66,6 +66,14 @@ Outcome script_exists(Call& call) {
   return Outcome::kDone;
 }
 
+Outcome script_show(Call& call) {
+  ScriptStore store(call.eval());
+  const std::string sha = lower(call.args[2].substr(0, kSha1Digits + 1));
+  if (sha.size() != kSha1Digits || !store.has_script(sha)) return reply_error(call, "NOSCRIPT No matching script.");
+  call.reply().bulk(store.script_source(sha));
+  return Outcome::kDone;
+}
+
 Outcome script_flush(Call& call) {
   if (!has_flush_mode_or_none(call)) return reply_error(call, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
   ScriptStore store(call.eval());
@@ -84,8 +92,9 @@ Outcome script_help(Call& call) {
   return reply_help(
       call, "SCRIPT",
       {"LOAD <script>", "    Stores a script on every shard and returns its SHA-1.", "EXISTS <sha1> [<sha1> ...]",
-       "    Tells for each script whether every shard has it.", "FLUSH [ASYNC|SYNC]", "    Removes all stored scripts.",
-       "KILL", "    Stops long-running scripts and discards their writes.", "DEBUG NO",
+       "    Tells for each script whether every shard has it.", "SHOW <sha1>", "    Returns the source of a script.",
+       "FLUSH [ASYNC|SYNC]", "    Removes all stored scripts.", "KILL",
+       "    Stops long-running scripts and discards their writes.", "DEBUG NO",
        "    Does nothing: there is no debugger."});
 }
 
@@ -112,6 +121,14 @@ constexpr CommandSpec kSubcommands[] = {
                     .syntax = "<sha1:string> …",
                     .join = Join::kAnd,
                     .tips = "request_policy:all_shards response_policy:agg_logical_and"}),
+    subcommand_row({.name = "show",
+                    .arity = 3,
+                    .flags = kScripting | kStale,
+                    .run = script_show,
+                    .since = "8.0.0",
+                    .summary = "Replies the source of a stored script",
+                    .syntax = "<sha1:string>",
+                    .join = Join::kAnySuccess}),
     subcommand_row({.name = "flush",
                     .arity = -2,
                     .flags = kScripting | kWrite | kMayReplicate,
@@ -150,12 +167,14 @@ constexpr CommandSpec kCommands[] = {
                     .syntax = kEvalSyntax}),
     invocation_row({.name = "evalsha",
                     .flags = kWrite,
+                    .traits = kNamesScript,
                     .run = evalsha,
                     .since = "2.6.0",
                     .summary = "Runs a stored script atomically",
                     .syntax = kEvalshaSyntax}),
     invocation_row({.name = "evalsha_ro",
                     .flags = kReadonly,
+                    .traits = kNamesScript,
                     .run = evalsha,
                     .since = "7.0.0",
                     .summary = "Runs a stored script that only reads",

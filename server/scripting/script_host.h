@@ -3,6 +3,10 @@
 
 #include <absl/functional/function_ref.h>
 
+#include <memory>
+#include <optional>
+#include <string>
+
 #include "server/table/command.h"
 
 namespace capstan {
@@ -21,6 +25,13 @@ class ScriptHost {
   // EVAL has stored a script in one shard. EVALSHA should soon find it whichever keys it names.
   virtual void spread_script(std::string_view source) = 0;
   virtual size_t count_receivers(std::string_view channel, bool sharded) const = 0;
+  virtual bool lacks_min_replicas(ShardId shard) const = 0;
+
+  // Set in a later loop iteration.
+  using FutureReply = std::shared_ptr<const std::optional<std::string>>;
+  // Runs a command of Scope::kConnection on this node, apart from the script's client, which may be on another one.
+  // Returns nullptr if the command has replied already.
+  virtual FutureReply run_without_client(Call& call) = 0;
 
  protected:
   ~ScriptHost() = default;
@@ -32,12 +43,13 @@ struct ScriptReach {
   bool other_shards = false;    // else a key of another shard is an error
   bool long_runs = false;       // else it starts again with a longer time slice
   bool in_transaction = false;  // it is such a transaction
+  bool later_replies = false;   // it may become one in order to wait for a FutureReply
 };
 
 // Precondition: the call's record has begun. A long weak script must not depend on a majority.
 inline ScriptReach script_reach(const Evaluation& evaluation, bool invokes_script, bool confined) {
   const bool has_transactions = invokes_script && evaluation.protocol_version() >= kTransactionProtocol;
-  return {has_transactions && !confined, has_transactions && evaluation.log().agreed()};
+  return {has_transactions && !confined, has_transactions && evaluation.log().agreed(), false, has_transactions};
 }
 
 // The shard whose record is being built.
@@ -46,6 +58,8 @@ struct ScriptShard {
   // Adds a data command to the record. Any outcome but kDone stops the script.
   absl::FunctionRef<Outcome(Call&)> run;
   ScriptReach reach = {};
+  // Only in a transaction: lets the worker serve others for a loop iteration. Returns false if the script has to stop.
+  std::optional<absl::FunctionRef<bool()>> pause = {};
 };
 
 }  // namespace capstan

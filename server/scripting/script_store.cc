@@ -62,6 +62,12 @@ std::optional<std::string> ScriptStore::library_of(std::string_view function) {
   return std::optional<std::string>(StoredHash(evaluation_, kLibraryByFunction).get(function));
 }
 
+// The database also holds the DatabaseMap.
+void ScriptStore::remove_libraries() {
+  for (const std::string_view name : {kShaByLibrary, kSourceByLibrary, kLibraryByFunction})
+    evaluation_.keys().remove(KeyRef(kFunctionDatabase, name));
+}
+
 size_t ScriptStore::library_count() { return StoredHash(evaluation_, kShaByLibrary).size(); }
 
 size_t ScriptStore::function_count() { return StoredHash(evaluation_, kLibraryByFunction).size(); }

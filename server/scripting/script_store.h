@@ -39,7 +39,7 @@ class ScriptStore {
   void add_library(const Library& library, std::string_view source);
   // False: there is none.
   bool remove_library(std::string_view library);
-  void remove_libraries() { evaluation_.databases().clear(kFunctionDatabase); }
+  void remove_libraries();
 
  private:
   KeyRef script_key(std::string_view sha) { return {kScriptDatabase, evaluation_.keep(sha)}; }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "server/eval/database_numbers.h"
 #include "server/shard/commands/record_observers.h"
 
 namespace capstan {
@@ -70,11 +71,12 @@ void ChangeNotices::on_applied(const Record& record) {
   const auto author = authors_.extract({record.hlc.value, record.dot.number});
   const Readers readers = !shard_.member || shard_.member->group().leads() ? kAllReaders : kWeakReaders;
   for (const Database database : record.clears) {
-    if (database < kUserDatabases) broadcast({ChangeNotice::Kind::kFlushed, readers});
+    if (database < kUserDatabases && shard_.slots.size() != 0) broadcast({ChangeNotice::Kind::kFlushed, readers});
   }
+  if (changes_database_map(record) && shard_.slots.size() != 0) broadcast({ChangeNotice::Kind::kFlushed, readers});
   if (continues_bulk_write(record)) return;
   for (const KeyEffect& effect : record.keys) {
-    if (effect.database < kUserDatabases)
+    if (effect.database < kUserDatabases && shard_.shows(effect.key))
       broadcast({ChangeNotice::Kind::kChanged, readers, author ? author.mapped() : 0, effect.key});
   }
 }

@@ -32,7 +32,7 @@ struct ChangeNotice {
   enum class Kind : uint8_t {
     kChanged,
     kReadByScript,
-    kFlushed,  // FLUSHDB or FLUSHALL
+    kFlushed,  // FLUSHDB, FLUSHALL or SWAPDB
     kReset,    // notices may be missing
   };
 

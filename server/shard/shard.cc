@@ -1,5 +1,6 @@
 #include "server/shard/shard.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "base/check.h"
@@ -15,6 +16,7 @@
 #include "server/shard/shard_recovery.h"
 #include "server/shard/store_maintenance.h"
 #include "server/shard/transactions/participant.h"
+#include "server/shard/transfer/transfer_steps.h"
 
 namespace capstan {
 
@@ -29,6 +31,11 @@ struct Shard::Impl : ShardState {
         options(std::move(its_options)) {}
   void join_group(RecoveredGroup group);
   bool remove_keys(int64_t now_ms);
+  void count_replicas() {
+    parts.min_replicas.refresh([this](std::string_view node) {
+      return services.to_node(node) != nullptr && !(quorums && quorums->has_failed(node));
+    });
+  }
 
   const std::string directory;
   const Services services;
@@ -89,7 +96,10 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
   shard.journal = &journal;
   const std::unique_ptr<ShardRecovery> recovery = std::move(shard.recovery);
   if (!clustered_) {
-    const LogId fresh_log{LogId::kAgreedBit | with_identity_tag(shard.services.platform.random_word())};
+    // An old shard without records has nothing else that tells its generation.
+    const Generation generation = shard.log == LogId{} ? Generation::kNewest : generation_of(shard.log.value);
+    const LogId fresh_log{LogId::kAgreedBit | with_identity_tag(shard.services.platform.random_word(),
+                                                                std::max(generation, Generation::kEviction))};
     if (Result<> done = recovery->finish_single_node(tail_cut, shard.options.boot, fresh_log); !done) return done;
     const auto only_log = std::make_shared<SingleNodeLog>(shard.id, shard.log, journal, *shard.keyspace, shard.clock,
                                                           shard.options.boot, shard.options.tail_may_be_lost);
@@ -103,6 +113,7 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
   }
   parts_.feed.turn(wall_ms());
   shard.evictor.turn(shard.age_ms, wall_ms());
+  shard.count_replicas();
   if (shard.keyspace->flusher().needs_flush()) shard.flushes.flush_soon();
   journal.release(shard.id, shard.keyspace->meta().flushed_position());
   return {};
@@ -129,12 +140,24 @@ Result<> Shard::close(bool flush) {
   return {};
 }
 
+void Shard::destroy(std::unique_ptr<Shard> shard, std::function<void()> done) {
+  lmdb_store::FlushThread& thread = shard->impl_->services.flush_thread;
+  lmdb_store::Completions& completions = shard->impl_->services.completions;
+  auto free_data = [keyspace = std::move(shard->state_.keyspace), store = std::move(shard->state_.store)]() mutable {
+    keyspace.reset();
+    store.reset();
+  };
+  shard.reset();  // first, because its parts refer to the keyspace
+  thread.submit(std::move(free_data), completions, std::move(done));
+}
+
 // ---- commands
 
 ShardTransaction Shard::transaction(Level level) { return {parts_, level}; }
 KeyDigests& Shard::digests() { return parts_.digests; }
 BulkGuard& Shard::bulk_guard() { return parts_.bulk_guard; }
 Participant& Shard::participant() { return impl_->participant; }
+bool Shard::lacks_min_replicas() const { return parts_.min_replicas.refuses_writes(); }
 void Shard::add_observer(RecordObserver& observer) { parts_.observers.add(observer); }
 void Shard::want_events(uint32_t classes) { records_.evaluation().notifier().set_classes(classes); }
 
@@ -145,6 +168,17 @@ bool Shard::serves(Level level) const {
          (level == Level::kStrong ? member->serves_reads() : impl_->coordinates && member->whole());
 }
 
+void Shard::set_slots(SlotRange shown, SlotRange active) {
+  if (std::exchange(state_.active_slots, active) != active) state_.keyspace->expiry().rewind();
+  if (std::exchange(state_.slots, shown) == shown) return;
+  records_.evaluation().databases().set_slots(shown.first, shown.end);
+  parts_.catalog.restart_scan();
+}
+
+CommandResult Shard::transfer_step(std::string_view request, int64_t now_ms, resp::OutputBuffer& out) {
+  return run_transfer_step(parts_, impl_->participant.table(), request, now_ms, out);
+}
+
 void Shard::fetch(std::function<void()> ready) {
   std::vector<lmdb_store::WantedRow> wanted = parts_.missing_rows.take();
   if (wanted.empty()) return ready();
@@ -152,7 +186,10 @@ void Shard::fetch(std::function<void()> ready) {
                                    std::move(ready));
 }
 
-void Shard::prefetch(const Call& call, Level level) {
+DatabaseMap Shard::database_map(Level level) { return parts_.evaluation.numbers().at(level == Level::kStrong); }
+
+void Shard::prefetch(Call call, Level level) {
+  call.translate(database_map(level));
   parts_.missing_rows.clear();
   parts_.missing_rows.add_keys_of(call, level);
   if (!parts_.missing_rows.empty()) fetch([] {});
@@ -176,6 +213,11 @@ void Shard::configure_eviction(const EvictionOptions& options) {
   if (impl_->journal != nullptr) impl_->evictor.turn(impl_->age_ms, wall_ms());
 }
 
+void Shard::configure_min_replicas(const MinReplicasOptions& options) {
+  parts_.min_replicas.configure(options);
+  if (impl_->journal != nullptr) impl_->count_replicas();
+}
+
 void Shard::add_shared_reads(std::string_view reads) { impl_->evictor.receive(reads); }
 
 bool Shard::turn(int64_t now_ms) {
@@ -186,12 +228,14 @@ bool Shard::turn(int64_t now_ms) {
   parts_.feed.turn(now_ms);
   notices_.clear_caller();
   parts_.observers.drop_idle();
+  shard.count_replicas();
   shard.participant.turn(now_ms);
   shard.stats.bulk_writes = shard.keyspace->slots().keys(kBulkDatabase);
   const bool applied_bulk = shard.stats.bulk_writes != 0 && !overloaded() && shard.bulk_applier.turn(now_ms);
   bool more = shard.evictor.turn(shard.age_ms, now_ms);
   more |= shard.remove_keys(now_ms);
   more |= shard.keyspace->memory().evict(kEvictionSlice);
+  more |= shard.keyspace->expiry().free_discarded(kEvictionSlice);
   shard.maintenance.turn(now_ms, protocol_version() >= kQuorumProtocol);
   return shard.flushes.turn(shard.clock.time(now_ms)) || more || applied_bulk;
 }
@@ -226,6 +270,7 @@ backup::FeedStats Shard::feed_stats() const {
 uint64_t Shard::conflicts_read() const { return records_.evaluation().conflicts().conflicts_read(); }
 
 void Shard::reset_stats() {
+  impl_->stats.expired_fields = impl_->stats.follower_reads = 0;
   impl_->stats.expired_keys = impl_->stats.evicted_keys = impl_->stats.keyspace_hits = impl_->stats.keyspace_misses = 0;
 }
 
@@ -342,9 +387,13 @@ ShardStatus Shard::status() const {
 
 void Shard::set_tail_may_be_lost(bool may_be_lost) { impl_->options.tail_may_be_lost = may_be_lost; }
 
-void Shard::set_backlog_limit(uint64_t bytes) {
-  if (impl_->options.group) impl_->options.group->backlog_limit = bytes;
-  if (impl_->member) impl_->member->writers().set_backlog_limit(bytes);
+void Shard::set_group_limits(const GroupOptions& group) {
+  if (!impl_->options.group) return;
+  impl_->options.group->backlog_limit = group.backlog_limit;
+  impl_->options.group->log_bytes = group.log_bytes;
+  if (!impl_->member) return;
+  impl_->member->writers().set_backlog_limit(group.backlog_limit);
+  impl_->member->set_log_bytes(group.log_bytes);
 }
 
 lmdb_store::Position Shard::flushed_position() const { return impl_->keyspace->meta().flushed_position(); }

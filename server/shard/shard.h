@@ -23,6 +23,7 @@
 #include <string>
 
 #include "base/result.h"
+#include "cluster/map/slot_table.h"
 #include "lmdb-store/backend/read_pool.h"
 #include "lmdb-store/keyspace/flush_thread.h"
 #include "server/backup/feed_stats.h"
@@ -48,6 +49,7 @@ class ShardQuorums;
 class ShardTransaction;
 class StoreMaintenance;
 struct EvictionOptions;
+struct MinReplicasOptions;
 
 class Shard {
  public:
@@ -55,10 +57,10 @@ class Shard {
   struct GroupOptions {
     consensus::Options consensus;  // without its self
     uint64_t log_bytes = uint64_t{64} << 20;
-    uint64_t pinned_bytes = UINT64_MAX;   // Replica::Services
-    int64_t max_clock_skew_ms = 500;      // GroupMember::Options
-    uint64_t backlog_limit = UINT64_MAX;  // until set_backlog_limit()
-    bool adopts_single_node = false;      // found() may continue the data of a single node
+    uint64_t pinned_bytes = UINT64_MAX;  // Replica::Services
+    int64_t max_clock_skew_ms = 500;     // GroupMember::Options
+    uint64_t backlog_limit = UINT64_MAX;
+    bool adopts_single_node = false;  // found() may continue the data of a single node
   };
   struct Options {
     lmdb_store::Keyspace::Options keyspace;
@@ -98,6 +100,9 @@ class Shard {
   Result<> start(lmdb_store::Journal& journal, bool tail_cut = false);
   // Waits for a running flush, and with `flush` writes the remaining rows on this thread.
   Result<> close(bool flush);
+  // Destroys a closed shard without blocking the worker: the flush thread frees its keys and closes its data file. Do
+  // not open the directory again before `done` is called on this thread. Precondition: the read pool has no job of it.
+  static void destroy(std::unique_ptr<Shard> shard, std::function<void()> done);
 
   ShardId id() const { return state_.id; }
   bool clustered() const { return clustered_; }
@@ -112,14 +117,28 @@ class Shard {
   CommandRunner commands() { return CommandRunner(parts_); }
   ShardTransaction transaction(Level level);
   RecordCommitter& records() { return records_; }
+  // As commands of that level see it.
+  DatabaseMap database_map(Level level);
+  // Of the applied state, for Join::kPick. `database` is the client's number.
+  uint64_t keys_in(Database database) { return keyspace().slots().keys(database_map(Level::kLocal).stored(database)); }
   KeyDigests& digests();
   BulkGuard& bulk_guard();
   Participant& participant();
+  // Whether min-replicas-to-write refuses the writes of clients.
+  bool lacks_min_replicas() const;
+  // --- splits and merges
+  // See ShardState. By default the shard takes all its keys for its own.
+  void set_slots(SlotRange shown, SlotRange active);
+  SlotRange slots() const { return state_.slots; }
+  // See run_transfer_step().
+  CommandResult transfer_step(std::string_view request, int64_t now_ms, resp::OutputBuffer& out);
+
+  // --- rows
   // After Outcome::kFetch: reads the missing rows, inline or by the pool. It then calls `ready` on this thread, perhaps
   // before it returns.
   void fetch(std::function<void()> ready);
   // Starts to read the missing rows of a command that will run later.
-  void prefetch(const Call& call, Level level);
+  void prefetch(Call call, Level level);
 
   // --- following changes
   // See RecordObservers::add().
@@ -142,9 +161,10 @@ class Shard {
   // --- settings
   // Call it when appendfsync changes.
   void set_tail_may_be_lost(bool may_be_lost);
-  // This shard's share of backlog-limit.
-  void set_backlog_limit(uint64_t bytes);
+  // Takes this shard's shares of the node's limits from it: backlog_limit and log_bytes.
+  void set_group_limits(const GroupOptions& group);
   void configure_eviction(const EvictionOptions& options);
+  void configure_min_replicas(const MinReplicasOptions& options);
   // DEBUG SET-ACTIVE-EXPIRE.
   void set_active_expiry(bool on);
   // CLIENT PAUSE: expired keys are hidden but not removed.

@@ -4,6 +4,7 @@
 #include <memory>
 
 #include "base/hlc.h"
+#include "cluster/map/slot_table.h"
 #include "lmdb-store/journal/journal.h"
 #include "lmdb-store/keyspace/keyspace.h"
 #include "server/replication/group_member.h"
@@ -15,11 +16,17 @@ inline constexpr size_t kEvictionSlice = 2'000;
 
 struct ShardStats {
   uint64_t expired_keys = 0;
+  uint64_t expired_fields = 0;
   uint64_t evicted_keys = 0;
-  uint64_t maxmemory_used = 0;        // bytes; 0 without an eviction policy
-  uint64_t eviction_unconfirmed = 0;  // 0 or 1
-  uint64_t keyspace_hits = 0;         // keys that commands which only read found, or did not find
+  uint64_t maxmemory_used = 0;            // bytes; 0 without an eviction policy
+  uint64_t eviction_unconfirmed = 0;      // 0 or 1
+  uint64_t good_replicas = 0;             // other ones; counted only with min-replicas-to-write
+  uint64_t min_replicas_unconfirmed = 0;  // 0 or 1
+  uint64_t keyspace_hits = 0;             // keys that commands which only read found, or did not find
   uint64_t keyspace_misses = 0;
+  uint64_t commands = 0;           // evaluated here, also those of transactions and scripts
+  uint64_t spanning_commands = 0;  // of them, in requests that span shards
+  uint64_t follower_reads = 0;     // of them, STRONG reads while this replica did not lead
   uint64_t records = 0;
   uint64_t bulk_writes = 0;  // being staged or applied now
   uint64_t flushes = 0;
@@ -47,6 +54,13 @@ struct ShardState {
   LogId log;                            // of STRONG records
   std::unique_ptr<GroupMember> member;  // nullptr on a single node, and while this node has no replica
   ShardStats stats;
+  SlotRange slots;         // that this node routes to the shard. Users' keys in other slots are hidden.
+  SlotRange active_slots;  // those of them that are not being handed over, where background work may change keys
+
+  bool shows(std::string_view key) const { return slots.size() == kSlots || slots.contains(slot_of(key)); }
+  bool may_change(std::string_view key) const {
+    return active_slots.size() == kSlots || active_slots.contains(slot_of(key));
+  }
 };
 
 }  // namespace capstan

@@ -11,6 +11,7 @@
 #include "lmdb-store/testing/store_testing.h"
 #include "resp/writer.h"
 #include "server/backup/format/feed_messages.h"
+#include "server/shard/transfer/transfer_messages.h"
 #include "server/table/router.h"
 #include "server/testing/shard_probe.h"
 
@@ -216,6 +217,23 @@ BOOST_AUTO_TEST_CASE(local_commands_see_nothing_of_what_is_pending_though_the_ke
   BOOST_TEST((world.run(0, {"EXISTS", "k"}, Level::kLocal, out).outcome == Outcome::kFetch));
 }
 
+BOOST_AUTO_TEST_CASE(the_flush_thread_frees_a_destroyed_shard) {
+  lmdb_store::FlushThread thread{lmdb_store::WithoutThreads{}};
+  World world(1);
+  BOOST_TEST(world.call(0, {"HSET", "hash", "field", std::string(1000, 'v')}) == ":1\r\n");
+  world.stop_cleanly();
+  lmdb_store::ReadPool pool{lmdb_store::WithoutThreads{}};
+  auto shard = Shard::open(0, world.directory.path + "/0", {pool, thread, world.completions}, world.options);
+  BOOST_REQUIRE(shard.ok() && (*shard)->close(true).ok());
+  const lmdb_store::Keyspace& keyspace = (*shard)->keyspace();
+  bool done = false;
+  Shard::destroy(std::move(*shard), [&done] { done = true; });
+  BOOST_TEST((world.completions.drain() == 0 && keyspace.slots().keys(0) == 1));
+  BOOST_TEST((thread.run_next() && world.completions.drain() == 1 && done));
+  world.start();
+  BOOST_TEST(world.call(0, {"HSTRLEN", "hash", "field"}) == ":1000\r\n");
+}
+
 // ---- the identity of log R (model, "Identities")
 
 BOOST_AUTO_TEST_CASE(a_crash_of_the_process_or_a_clean_stop_loses_nothing_and_log_r_keeps_its_identity) {
@@ -362,6 +380,21 @@ BOOST_AUTO_TEST_CASE(a_start_that_finds_the_disk_full_serves_reads_and_later_wri
   world.files.set_capacity(UINT64_MAX);
   world.restart();
   BOOST_TEST(world.call(0, {"SET", "a", "2"}) == kOk);
+}
+
+BOOST_AUTO_TEST_CASE(a_source_that_has_lost_its_release_still_erases_the_moved_slots) {
+  using Step = TransferRequest::Step;
+  World world(1);
+  world.call(0, {"set", "a", "moves"});
+  world.call(0, {"set", "b", "stays"});
+  for (const Step step : {Step::kBegin, Step::kEnd, Step::kErase}) {
+    const TransferRequest request{.step = step, .id = 1, .target = 1, .slots = {kSlots / 2, kSlots}};
+    resp::OutputBuffer out;
+    world.shards[0]->transfer_step(backup::to_bytes(request), wall_ms(), out);
+    BOOST_TEST((TransferReply::decode(out.view()).value().status == TransferReply::Status::kDone));
+  }
+  BOOST_TEST(world.call(0, {"exists", "a"}) == ":0\r\n");
+  BOOST_TEST(world.call(0, {"exists", "b"}) == ":1\r\n");
 }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -1,5 +1,6 @@
 #include "server/shard/store_maintenance.h"
 
+#include <algorithm>
 #include <chrono>
 
 #include "base/clock.h"
@@ -29,7 +30,9 @@ StoreMaintenance::StoreMaintenance(ShardState& shard, FlushScheduler& flushes,
       decisions_(shard),
       scrub_task_(completions, scrubs_in_process),
       rewrite_task_(completions, rewrites_in_process) {
-  if (environment_ != nullptr) update_stats();
+  if (environment_ == nullptr) return;
+  update_stats();
+  measure_file();
 }
 
 StoreMaintenance::~StoreMaintenance() = default;
@@ -53,10 +56,35 @@ void StoreMaintenance::scrub(Done done) {
 
 // A failed flush is no obstacle: the compaction may free the space that it lacks.
 void StoreMaintenance::compact(Done done) {
+  ++open_compactions_;
   flushes_.checkpoint([this, answer = std::move(done)](const Result<>&) {
-    compactions_.waiting.push_back(answer);
+    compactions_.waiting.emplace_back([this, answer](const Result<>& result) {
+      --open_compactions_;
+      answer(result);
+    });
     awaited_ = true;
   });
+}
+
+// An unflushed row may be a new key or replace a stored one. Only the numbers of keys tell how many are new or deleted.
+uint64_t StoreMaintenance::estimate_key_bytes() const {
+  lmdb_store::Keyspace& keyspace = *shard_.keyspace;
+  uint64_t keys = 0;
+  uint64_t hidden = 0;
+  for (Database database = 0; database < kDatabases; ++database) {
+    const uint64_t all = keyspace.slots().keys(database);
+    keys += all;
+    if (database < kUserDatabases)
+      hidden += all - keyspace.slots().keys(database, shard_.slots.first, shard_.slots.end);
+  }
+  if (keys == 0) return 0;
+  const auto share = [](uint64_t bytes, uint64_t part, uint64_t whole) {
+    return part >= whole ? bytes : static_cast<uint64_t>(static_cast<unsigned __int128>(bytes) * part / whole);
+  };
+  const uint64_t unflushed = keyspace.memory().dirty_bytes() + keyspace.flusher().flushing_bytes();
+  const uint64_t added =
+      keys > stored_keys_ ? share(unflushed, keys - stored_keys_, keyspace.rows().dirty().size()) : 0;
+  return share(share(std::max(stored_bytes_ + added, unflushed), keys, stored_keys_), keys - hidden, keys);
 }
 
 void StoreMaintenance::decide(LossDecisions::Kind kind, Done done) {
@@ -78,6 +106,7 @@ void StoreMaintenance::advance(int64_t now_ms, bool may_migrate) {
   if (std::optional<Result<>> result = rewrite_task_.take_result()) end_rewrite(std::move(*result), now_ms);
   decisions_.advance();
   update_stats();
+  measure_file();
   advance_scrub(now_ms);
   reclaim_after_clear(now_ms);
   environment_->damaged() ? start_salvage(now_ms) : start_compaction(now_ms, may_migrate);
@@ -92,6 +121,22 @@ void StoreMaintenance::update_stats() {
   stats.lost_ranges = shard_.keyspace->lost().size();
   stats.damaged = shard_.keyspace->damage().damaged();
   stats.unchecksummed = !environment_->has_checksums();
+}
+
+// Between flush jobs, because a job may reopen the file, and a read would wait for that.
+void StoreMaintenance::measure_file() {
+  using lmdb_store::Table;
+  const lmdb_store::Flusher& flusher = shard_.keyspace->flusher();
+  if (measured_version_ == flusher.store_version() || flusher.flushing()) return;
+  measured_version_ = flusher.store_version();
+  const Result<lmdb_store::LmdbEnvironment::Statistics> file = environment_->statistics();
+  if (!file) return;
+  stored_keys_ = file->tables[index_of(Table::kKeys)].entries;
+  stored_bytes_ = 0;
+  for (const Table table : {Table::kKeys, Table::kElements, Table::kExpiry}) {
+    const auto& pages = file->tables[index_of(table)];
+    stored_bytes_ += (pages.branch_pages + pages.leaf_pages + pages.overflow_pages) * file->page_bytes;
+  }
 }
 
 // ---- scrubs
@@ -207,6 +252,7 @@ void StoreMaintenance::end_rewrite(Result<> result, int64_t now_ms) {
   }
   if (!result) log_warning("cannot rewrite " + path + ": " + result.error().message);
   update_stats();
+  measured_version_.reset();
   compactions_.answer(result);
 }
 

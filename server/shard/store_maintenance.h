@@ -36,6 +36,11 @@ class StoreMaintenance {
   void scrub(Done done);
   // Flushes, and rewrites the file without its free pages.
   void compact(Done done);
+  // From compact() until its answer.
+  bool is_compacting() const { return open_compactions_ != 0; }
+  // What the keys take in the data file, without its free pages and with an estimate for unflushed changes. Hidden keys
+  // are left out, and taken to be of average size.
+  uint64_t estimate_key_bytes() const;
   // The operator's decisions on lost keys (loss_decisions.h). Each is durable when it is answered.
   void accept_losses(Done done) { decide(LossDecisions::Kind::kAcceptLoss, std::move(done)); }
   void keep_copies(Done done) { decide(LossDecisions::Kind::kKeepCopies, std::move(done)); }
@@ -60,6 +65,7 @@ class StoreMaintenance {
   void start_compaction(int64_t now_ms, bool may_migrate);
   void end_rewrite(Result<> result, int64_t now_ms);
   void update_stats();
+  void measure_file();
 
   ShardState& shard_;
   FlushScheduler& flushes_;
@@ -67,6 +73,11 @@ class StoreMaintenance {
   int64_t last_turn_ms_ = 0;
   bool awaited_ = false;  // a client waits
   LossDecisions decisions_;
+
+  // In the file's pages of keys, as of that Flusher::store_version().
+  std::optional<uint64_t> measured_version_;
+  uint64_t stored_keys_ = 0;
+  uint64_t stored_bytes_ = 0;
 
   std::atomic<uint64_t> scrub_rate_{0};
   std::atomic<uint64_t> scrubbed_bytes_{0};
@@ -80,6 +91,7 @@ class StoreMaintenance {
   int64_t next_salvage_ms_ = 0;
   int64_t next_compaction_ms_ = 0;
   Requests compactions_;
+  unsigned open_compactions_ = 0;
   std::unique_ptr<lmdb_store::Salvage> salvage_;  // set while rewrite_task_ runs it
 
   BackgroundTask scrub_task_;

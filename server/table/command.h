@@ -18,6 +18,7 @@
 #include <string_view>
 
 #include "base/ids.h"
+#include "base/protocol_version.h"
 #include "resp/writer.h"
 #include "server/eval/evaluation.h"
 
@@ -115,14 +116,17 @@ enum CommandTrait : uint32_t {
   kRunsDuringImport = 1u << 4,  // although the shard's data is incomplete
   kChangesImportMarks = 1u << 5,
   kSpansDatabases = 1u << 27,  // with kSpansKeyspace: of all databases
+  kSwapsDatabases = 1u << 31,  // it runs only as a transaction with locks, so at STRONG, even on one shard
 
   // --- with keys in several shards. By default a command runs at its destination, on copies of the other keys.
   kMovesKey = 1u << 22,       // from the first key to the second
   kMovesElement = 1u << 23,   // the same for an element at an end of a list, or the member in the last argument
   kPopsFirstKey = 1u << 24,   // it uses only the first of its keys that exists
-  kSetsIfAllNew = 1u << 25,   // it is an MSET if none of its keys exists
+  kSetsPairs = 1u << 25,      // of keys and values: all, or none if a condition fails for any key
   kReadsPatterns = 1u << 28,  // its options BY and GET name keys by a pattern
   kInvokesScript = 1u << 26,  // it may call any command
+  kNamesScript = 1u << 30,    // with kInvokesScript: by its SHA-1
+  kNamesFunction = 1u << 19,  // with kInvokesScript
   kShowsVersion = 1u << 29,   // in its reply. A transaction with locks knows a new version only at its commit.
 
   // --- transactions
@@ -141,7 +145,6 @@ enum CommandTrait : uint32_t {
   kChoosesCaching = 1u << 16,      // for the next command of a tracking client
   kKeepsCachingChoice = 1u << 17,  // for the command after it; subcommands inherit this
   kOnSentinelPort = 1u << 18,      // that port may have no password, so it must not touch data or other clients
-  kNeedsNoSession = 1u << 19,      // so a script may call it
   kServerState = 1u << 20,      // it waits for the connection's earlier commands; the table sets it for group "server"
   kPeersMayForward = 1u << 21,  // to a shard, although its scope is the connection
 };
@@ -151,7 +154,7 @@ struct KeyPositions {
   int first = 0;
   int last = 0;
   int step = 0;
-  int numkeys = 0;  // the argument that says how many keys follow it; 0: there is none
+  int numkeys = 0;  // the argument that says how many keys follow it, `step` apart if `first` is 0; 0: there is none
   int streams = 0;  // the first argument that may be the word STREAMS; 0: the command has no such word
   int listed = 0;   // the first argument that may be MIGRATE's word KEYS; 0: the command has no such word
 };
@@ -177,6 +180,7 @@ enum class Outcome : uint8_t {
   kBlock,  // nothing replied, no effect: it waits for its keys (Call::state is an Awaited) and is run again when one of
            // them gets elements
   kSpan,   // of a script: nothing replied, no effect; it has to run as a transaction with locks
+  kMoved,  // not of commands: nothing replied; the slots have moved, and the task has to be routed again
 };
 
 // What a command that goes on over several turns keeps between them.
@@ -186,6 +190,8 @@ struct CommandState {
   virtual bool holds_locks() const { return false; }
   // The bulk write that it is staging, if any.
   virtual BulkWriter* bulk_writer() { return nullptr; }
+
+  DatabaseMap databases;  // when it last paused
 };
 
 // … and what a blocking command waits for. A command that finds it there has waited before: a key of another type is
@@ -209,9 +215,12 @@ struct Call {
   const CommandSpec* spec = nullptr;
   // args[0] is the command's name as the client wrote it.
   std::span<const std::string_view> args;
+  // The client's number for it, until the shard calls translate(). From then on it is the stored number.
   Database database = 0;
+  std::optional<Database> translated_from = {};
   bool from_script = false;
   bool confined = false;    // RequestOrigin::confined
+  bool no_touch = false;    // RequestOrigin::no_touch
   bool denies_oom = false;  // of a script's command: the script has not written yet, and must not on a full shard
   int64_t now_ms = 0;       // the node's wall clock at the start of the turn
   // Scopes kShard, kSplit, kEveryShard; nullptr for kConnection.
@@ -241,6 +250,9 @@ struct Call {
   resp::Writer& reply() { return *writer; }
   Evaluation& eval() { return *evaluation; }
   KeyRef key(size_t index) const { return KeyRef(database, args[index]); }
+  Database selected_database() const { return translated_from.value_or(database); }
+  // It may be repeated.
+  void translate(DatabaseMap map) { database = map.stored(translated_from.emplace(selected_database())); }
 };
 
 using CommandFunction = Outcome (*)(Call&);
@@ -263,7 +275,7 @@ struct CommandSpec {
   // ACCESS" is of keys whose places cannot be told (SORT's patterns).
   std::string_view key_use;
   std::string_view group;       // string, generic, transactions, connection, server, …
-  std::string_view since;       // Redis version that brought it, or "capstan"
+  std::string_view since;       // Redis or Valkey version that brought it, or "capstan"
   std::string_view complexity;  // "O(1)"
   std::string_view summary;     // our own words, one line
   // Arguments in a small grammar, read by COMMAND DOCS: words are tokens, <name:type> arguments, [ ] optional,
@@ -276,8 +288,8 @@ struct CommandSpec {
   std::string_view tips = {};
   std::span<const KeyOption> key_options = {};
   AllKeys all_keys = AllKeys::kNo;
-  // Nodes with protocol version 1 lack the command. The table sets this for whole families.
-  bool needs_upgraded_peer = false;
+  // Nodes with an older protocol version lack the command. The table sets this from the family and from `since`.
+  ProtocolVersion protocol = kReleasedProtocol;
   // The kind of collection that the command is about; kString: none in particular.
   ElementKind elements = ElementKind::kString;
   // With kBlindWrite: whether these arguments make the command depend on the stored value after all.
@@ -326,68 +338,6 @@ const CommandSpec* find_command(std::string_view name);
 // False: there is no such command, or the name is taken.
 bool rename_command(std::string_view name, std::string_view new_name);
 const CommandSpec* find_subcommand(const CommandSpec& container, std::string_view name);
-
-// The families, each defined in server/commands/<family>.cc.
-std::span<const CommandSpec> string_commands();     // strings as a whole
-std::span<const CommandSpec> substring_commands();  // parts of strings
-std::span<const CommandSpec> increment_commands();  // strings that are numbers
-std::span<const CommandSpec> versioned_commands();  // strings with their versions
-std::span<const CommandSpec> bitmap_commands();
-std::span<const CommandSpec> bitfield_commands();
-std::span<const CommandSpec> hyperloglog_commands();
-std::span<const CommandSpec> set_commands();
-std::span<const CommandSpec> list_commands();              // lists as a whole
-std::span<const CommandSpec> list_end_commands();          // pushing, popping, moving
-std::span<const CommandSpec> sorted_set_commands();        // members and their scores
-std::span<const CommandSpec> sorted_set_range_commands();  // by rank, score or member
-std::span<const CommandSpec> sorted_set_move_commands();   // out of sorted sets
-std::span<const CommandSpec> sorted_set_combination_commands();
-std::span<const CommandSpec> hash_commands();
-std::span<const CommandSpec> list_commands();      // lists as a whole
-std::span<const CommandSpec> list_end_commands();  // pushing, popping, moving
-std::span<const CommandSpec> stream_commands();
-std::span<const CommandSpec> stream_read_commands();
-std::span<const CommandSpec> stream_group_commands();
-std::span<const CommandSpec> stream_claim_commands();
-std::span<const CommandSpec> stream_info_commands();
-std::span<const CommandSpec> sort_commands();
-std::span<const CommandSpec> dump_commands();
-std::span<const CommandSpec> migrate_commands();
-std::span<const CommandSpec> sync_commands();
-std::span<const CommandSpec> sibling_commands();
-std::span<const CommandSpec> blocking_commands();    // what waits for elements
-std::span<const CommandSpec> key_commands();         // keys by name
-std::span<const CommandSpec> expiry_commands();      // their TTLs
-std::span<const CommandSpec> object_commands();      // OBJECT
-std::span<const CommandSpec> keyspace_commands();    // databases as a whole: SCAN, DBSIZE, FLUSHALL, …
-std::span<const CommandSpec> geo_commands();         // places
-std::span<const CommandSpec> geo_search_commands();  // what is near them
-std::span<const CommandSpec> key_commands();         // keys by name
-std::span<const CommandSpec> expiry_commands();      // their TTLs
-std::span<const CommandSpec> object_commands();      // OBJECT
-std::span<const CommandSpec> keyspace_commands();    // databases as a whole: SCAN, DBSIZE, FLUSHALL, …
-std::span<const CommandSpec> transaction_commands();
-std::span<const CommandSpec> script_commands();
-std::span<const CommandSpec> function_commands();
-std::span<const CommandSpec> change_feed_commands();
-std::span<const CommandSpec> connection_commands();
-std::span<const CommandSpec> acl_commands();
-std::span<const CommandSpec> client_commands();   // CLIENT
-std::span<const CommandSpec> command_commands();  // COMMAND
-std::span<const CommandSpec> config_commands();   // CONFIG
-std::span<const CommandSpec> info_commands();     // INFO
-std::span<const CommandSpec> saving_commands();   // SAVE, …
-std::span<const CommandSpec> waiting_commands();  // WAIT, …
-std::span<const CommandSpec> slowlog_commands();
-std::span<const CommandSpec> latency_commands();
-std::span<const CommandSpec> memory_commands();
-std::span<const CommandSpec> debug_commands();
-std::span<const CommandSpec> server_commands();
-std::span<const CommandSpec> pubsub_commands();
-std::span<const CommandSpec> sentinel_commands();
-std::span<const CommandSpec> consistency_commands();
-std::span<const CommandSpec> cluster_commands();  // CLUSTER
-std::span<const CommandSpec> capstan_commands();  // CAPSTAN
 
 // ERR wrong number of arguments for '<full name>' command
 std::string wrong_arity(const CommandSpec& spec);

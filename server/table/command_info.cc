@@ -127,6 +127,7 @@ std::vector<KeySpecification> key_specifications(const CommandSpec& spec) {
     CHECK(left > 0, spec.name);
     specifications[--left].search = Search::kCounted;
     specifications[left].first = spec.keys.numkeys;
+    specifications[left].step = static_cast<int>(counted_step(spec.keys));
   }
   while (left > 0 && specifications[left - 1].search == Search::kUnknown) --left;
   for (size_t i = 0; i < left; ++i) specifications[i].first = spec.keys.first + static_cast<int>(i);

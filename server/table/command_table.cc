@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "server/process/text.h"
 #include "server/table/command.h"
+#include "server/table/command_families.h"
 
 namespace capstan {
 namespace {
@@ -22,6 +23,8 @@ constexpr Family kFamilies[] = {
     string_commands,
     substring_commands,
     increment_commands,
+    bounded_increment_commands,
+    comparison_commands,
     versioned_commands,
     bitmap_commands,
     bitfield_commands,
@@ -61,6 +64,7 @@ constexpr Family kFamilies[] = {
     sorted_set_move_commands,
     sorted_set_combination_commands,
     hash_commands,
+    field_expiry_commands,
     list_commands,
     list_end_commands,
     stream_commands,
@@ -68,6 +72,9 @@ constexpr Family kFamilies[] = {
     stream_group_commands,
     stream_claim_commands,
     stream_info_commands,
+    stream_delete_commands,
+    stream_idempotency_commands,
+    stream_import_commands,
     sort_commands,
     sibling_commands,
     blocking_commands,
@@ -82,14 +89,19 @@ constexpr Family kQuorumProtocolFamilies[] = {
     stream_group_commands, stream_info_commands, stream_read_commands,  versioned_commands,
 };
 
+ProtocolVersion protocol_of(Family family) {
+  return std::ranges::count(kQuorumProtocolFamilies, family) > 0 ? kQuorumProtocol : kReleasedProtocol;
+}
+
+bool is_newer_than_redis_7_0(const CommandSpec& row) { return row.since != "capstan" && row.since >= "7.2"; }
+
 class CommandTable {
  public:
   CommandTable() {
     std::vector<CommandSpec> top;
     for (const Family family : kFamilies) {
-      const bool is_new =
-          std::count(std::begin(kQuorumProtocolFamilies), std::end(kQuorumProtocolFamilies), family) > 0;
-      for (const CommandSpec& row : family()) top.emplace_back(row).needs_upgraded_peer |= is_new;
+      for (const CommandSpec& row : family())
+        top.emplace_back(row).protocol = std::max(row.protocol, protocol_of(family));
     }
     std::sort(top.begin(), top.end(), [](const auto& a, const auto& b) { return a.name < b.name; });
     size_t count = top.size();
@@ -101,6 +113,7 @@ class CommandTable {
     for (CommandSpec& row : rows_) {
       if (row.arity > 0) row.flags |= kTrailingLevel;
       if (row.group == "server") row.traits |= kServerState;
+      if (is_newer_than_redis_7_0(row)) row.protocol = kNewCommandsProtocol;
       const bool movable =
           row.keys.numkeys != 0 || row.keys.streams != 0 || row.keys.listed != 0 || !row.key_options.empty();
       CHECK(!movable || (row.flags & kMovableKeys) != 0, row.name);
@@ -144,7 +157,7 @@ class CommandTable {
     for (const CommandSpec& subcommand : spec.subcommands) {
       containers_[rows_.size()] = &spec;
       CommandSpec& row = rows_.emplace_back(subcommand);
-      row.needs_upgraded_peer |= spec.needs_upgraded_peer;
+      row.protocol = spec.protocol;
       row.traits |= spec.traits & kKeepsCachingChoice;
     }
     spec.subcommands = std::span(&rows_[first], rows_.size() - first);

@@ -27,13 +27,16 @@ bool is_blind(std::string_view line) {
 BOOST_AUTO_TEST_CASE(blind_writes_are_those_that_need_no_stored_value) {
   BOOST_TEST(
       commands_with(kBlindWrite) ==
-      "decr decrby geoadd hincrby hincrbyfloat hmset hset incr incrby incrbyfloat kv.put lpush mset pfadd psetex "
-      "rpush sadd set setex zadd zincrby");
-  for (const char* line : {"set k v", "set k v ex 1", "set k v nonsense", "kv.put k v", "kv.put k v px 1",
-                           "zadd k ch incr 1 m", "zadd k 1 nx", "geoadd k 1 1 m"})
+      "decr decrby geoadd hincrby hincrbyfloat hmset hset hsetex incr incrby incrbyfloat increx kv.put lpush mset "
+      "msetex pfadd psetex rpush sadd set setex zadd zincrby");
+  for (const char* line :
+       {"set k v", "set k v ex 1", "set k v nonsense", "kv.put k v", "kv.put k v px 1", "zadd k ch incr 1 m",
+        "zadd k 1 nx", "geoadd k 1 1 m", "msetex 1 k nx ex 1", "msetex -1 k v", "increx k byint 2 ex 1"})
     BOOST_TEST(is_blind(line), line);
-  for (const char* line : {"set k v NX", "set k v get", "set k v keepttl", "kv.put k v ifversion none",
-                           "zadd k ch gt 1 m", "geoadd k xx 1 1 m", "append k v"})
+  for (const char* line :
+       {"set k v NX", "set k v get", "set k v keepttl", "kv.put k v ifversion none", "zadd k ch gt 1 m",
+        "geoadd k xx 1 1 m", "append k v", "set k v ifne a", "set k v ifdne a", "msetex 1 k v xx",
+        "msetex 1 k v keepttl", "increx k ubound 1", "increx k ex 1 enx", "increx k persist", "delex k"})
     BOOST_TEST(!is_blind(line), line);
 }
 
@@ -41,7 +44,6 @@ BOOST_AUTO_TEST_CASE(blind_writes_are_those_that_need_no_stored_value) {
 BOOST_AUTO_TEST_CASE(only_known_commands_pass_guards) {
   BOOST_TEST(commands_with(kIgnoresElements) == "dbsize del exists flushall flushdb keys randomkey scan type unlink");
   BOOST_TEST(commands_with(kRunsDuringImport | kChangesImportMarks) == "flushall rdb.import changefeed|status");
-  BOOST_TEST(commands_with(kNeedsNoSession) == "echo ping time");
   BOOST_TEST(commands_with(kPeersMayForward) == "capstan|promote");
   BOOST_TEST(commands_with(kSubscribes) == "psubscribe ssubscribe subscribe");
   const std::string offered = commands_with(kOnSentinelPort);

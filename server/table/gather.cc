@@ -7,6 +7,7 @@
 #include "base/random.h"
 #include "resp/number.h"
 #include "resp/writer.h"
+#include "server/table/no_replicas.h"
 
 namespace capstan {
 namespace {
@@ -91,8 +92,9 @@ void Gather::write(resp::OutputBuffer& out) const {
   for (const PartReply& reply : replies_) {
     if (reply.bytes[0] != '-' && join_ == Join::kAnySuccess) return out.append(reply.bytes);
     if (reply.bytes[0] != '-') continue;
-    const bool kept =
-        reply.bytes.starts_with("-NOREPLICAS") && !(error != nullptr && error->bytes.starts_with("-UNCERTAIN"));
+    const bool kept = reply.bytes.starts_with("-NOREPLICAS") &&
+                      !std::string_view(reply.bytes).substr(1).starts_with(kNoReplicasError) &&
+                      !(error != nullptr && error->bytes.starts_with("-UNCERTAIN"));
     if (error == nullptr || kept || reply.bytes.starts_with("-UNCERTAIN")) error = &reply;
   }
   if (error != nullptr) return out.append(error->bytes);

@@ -11,7 +11,8 @@ namespace capstan {
 size_t counted_keys(const CommandSpec& spec, std::span<const std::string_view> words) {
   const std::span<const std::string_view> counted = words.subspan(static_cast<size_t>(spec.keys.numkeys));
   const int64_t count = resp::parse_integer(counted[0]).value_or(0);
-  return count > 0 && static_cast<uint64_t>(count) < counted.size() ? static_cast<size_t>(count) : 0;
+  const size_t most = (counted.size() - 1) / counted_step(spec.keys);
+  return count > 0 && static_cast<uint64_t>(count) <= most ? static_cast<size_t>(count) : 0;
 }
 
 StreamKeys stream_keys(std::span<const std::string_view> words) {

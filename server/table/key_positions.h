@@ -10,6 +10,11 @@
 
 namespace capstan {
 
+// The distance between the keys that keys.numkeys counts. It is keys.step if the row has no other keys (MSETEX).
+inline size_t counted_step(const KeyPositions& keys) {
+  return keys.first == 0 && keys.step != 0 ? static_cast<size_t>(keys.step) : 1;
+}
+
 // How many keys follow the argument that counts them. 0: it is no number of arguments that there are; the command will
 // say so. Precondition: the row has keys.numkeys.
 size_t counted_keys(const CommandSpec& spec, std::span<const std::string_view> words);
@@ -55,7 +60,7 @@ void for_each_key(const CommandSpec& spec, std::span<const std::string_view> wor
   if ((spec.flags & kMovableKeys) == 0) [[likely]]
     return;
   const size_t counted = keys.numkeys == 0 ? 0 : counted_keys(spec, words);
-  for (size_t i = 1; i <= counted; ++i) f(static_cast<size_t>(keys.numkeys) + i);
+  for (size_t i = 0; i < counted; ++i) f(static_cast<size_t>(keys.numkeys) + 1 + i * counted_step(keys));
   const StreamKeys streams = keys.streams == 0 ? StreamKeys() : stream_keys(words);
   for (size_t i = 0; i < streams.count; ++i) f(streams.first + i);
   for (const KeyOption& option : spec.key_options) {

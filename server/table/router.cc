@@ -1,6 +1,7 @@
 #include "server/table/router.h"
 
 #include <algorithm>
+#include <charconv>
 #include <string>
 
 #include "server/process/text.h"
@@ -16,12 +17,19 @@ Result<Router::Route> Router::route(const CommandSpec& spec, Words words, Reach 
       (words.size() - static_cast<size_t>(spec.keys.first)) % static_cast<size_t>(spec.keys.step) != 0)
     return Error{ErrorCode::kInvalid, wrong_arity(spec)};
   const bool clears = spec.is(kSpansKeyspace) && (spec.flags & kWrite) != 0;
-  if (spec.scope == Scope::kEveryShard && !(clears && reach == Reach::kStrong))
-    return Route{0, to_every_shard(spec, words)};
+  const bool is_atomic = reach == Reach::kStrong ? clears : reach == Reach::kWeak && spec.is(kSwapsDatabases);
+  if (spec.scope == Scope::kEveryShard && !is_atomic) return Route{0, to_every_shard(spec, words)};
   if (spec.scope == Scope::kSplit && reach != Reach::kStrong) return Route{0, split(spec, words)};
   TransactionRoute transaction(*this);
   transaction.add(spec, words);
   return transaction.route(reach);
+}
+
+std::optional<ShardId> Router::shard_named_by(std::string_view key) {
+  if (!key.starts_with('#')) return std::nullopt;
+  ShardId id = 0;
+  const auto [end, error] = std::from_chars(key.data() + 1, key.data() + key.size(), id);
+  return error == std::errc() && end == key.data() + key.size() ? std::optional(id) : std::nullopt;
 }
 
 bool Router::patterns_stay(Words words) const {
@@ -49,6 +57,10 @@ std::unique_ptr<Gather> Router::gather_for(const CommandSpec& spec, const std::v
 
 std::optional<ShardId> Router::only_shard_of_many(const CommandSpec& spec, Words words, ShardId without_keys) const {
   if (spec.scope == Scope::kEveryShard) return std::nullopt;
+  if ((spec.flags & kChangeFeed) != 0 && spec.keys.first != 0) {
+    const std::optional<ShardId> named = shard_named_by(words[static_cast<size_t>(spec.keys.first)]);
+    if (named) return table_.is_open(*named) ? *named : 0;  // shard 0 rejects an unknown id
+  }
   std::optional<ShardId> first;
   bool several = false;
   for_each_key(spec, words, [&](size_t key) {
@@ -90,6 +102,7 @@ std::vector<Part> Router::to_every_shard(const CommandSpec& spec, Words words) c
 void Router::TransactionRoute::add(const CommandSpec& spec, Words words) {
   if (spec.scope == Scope::kConnection) return;
   const Use use = (spec.flags & kWrite) != 0 ? Use::kWritten : Use::kRead;
+  needs_locks_ |= spec.is(kSwapsDatabases);
   if (router_.table_.size() == 1) return add_shard(0, use);
   bool has_keys = false;
   for_each_key(spec, words, [&](size_t key) {
@@ -98,7 +111,7 @@ void Router::TransactionRoute::add(const CommandSpec& spec, Words words) {
   });
   if (!has_keys) add_shard(0, use);
   several_ |= spec.scope == Scope::kEveryShard;
-  patterns_leave_ |= spec.is(kReadsPatterns) && !router_.patterns_stay(words);
+  needs_locks_ |= spec.is(kReadsPatterns) && !router_.patterns_stay(words);
 }
 
 void Router::TransactionRoute::add_shard(ShardId shard, Use use) {
@@ -109,7 +122,7 @@ void Router::TransactionRoute::add_shard(ShardId shard, Use use) {
 // SORT itself refuses a pattern that it may not follow.
 Result<Router::Route> Router::TransactionRoute::route(Reach reach) const {
   const ShardId home = home_ ? home_->second : 0;
-  if (reach != Reach::kOneShard) return Route{home, {}, several_ || patterns_leave_};
+  if (reach != Reach::kOneShard) return Route{home, {}, several_ || needs_locks_};
   if (several_) return Error{ErrorCode::kInvalid, std::string(kCrossSlotError)};
   return Route{home};
 }

@@ -38,6 +38,9 @@ class Router {
   const SlotTable& table() const { return table_; }
   ShardId shard_of(std::string_view key) const { return table_.size() == 1 ? 0 : table_.shard_of(slot_of(key)); }
 
+  // The key "#3" of a change feed's command stands for shard 3, which may be a spare one. nullopt: an ordinary key.
+  static std::optional<ShardId> shard_named_by(std::string_view key);
+
   // What becomes of a request with keys in several shards.
   enum class Reach : uint8_t {
     kOneShard,  // it is split if it can be, and else refused, as in Redis Cluster
@@ -55,7 +58,7 @@ class Router {
   std::unique_ptr<Gather> gather_for(const CommandSpec& spec, const std::vector<Part>& parts, uint64_t random) const;
   // Returns nullopt if the command needs several shards.
   std::optional<ShardId> only_shard(const CommandSpec& spec, Words words, ShardId without_keys = 0) const {
-    if (table_.size() == 1) return 0;
+    if (table_.size() == 1 && (spec.flags & kChangeFeed) == 0 && !spec.is(kSwapsDatabases)) return 0;
     return spec.is(kReadsPatterns) && !patterns_stay(words) ? std::nullopt
                                                             : only_shard_of_many(spec, words, without_keys);
   }
@@ -77,7 +80,7 @@ class Router {
     const Router& router_;
     std::optional<std::pair<Use, ShardId>> home_;
     bool several_ = false;
-    bool patterns_leave_ = false;
+    bool needs_locks_ = false;  // even if it names one shard
   };
 
   // Whether a script that is confined to `shard` may call the command.

@@ -15,6 +15,8 @@ inline constexpr std::string_view kCorruptError =
 inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
   ConflictResolver& conflicts = call.eval().conflicts();
   conflicts.begin_command(call.resolve_rules);
+  if (call.no_touch) [[unlikely]]
+    call.eval().lookups().without_use();
   const size_t reply_start = call.reply().position();
   try {
     const Outcome outcome = spec.run(call);

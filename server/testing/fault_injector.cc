@@ -50,31 +50,6 @@ void FaultInjector::crash(SimulatedNode& node, bool power_fails) {
   statistics_.power_losses += power_fails;
 }
 
-// No other replica is down or being rebuilt, and all vote with their latest disk.
-bool FaultInjector::survives_lost_disk(ShardId shard, const SimulatedNode& node) const {
-  const std::vector<SimulatedNode*>& homes = cluster_.homes(shard);
-  const cluster::ShardPlacement& placed = cluster_.map()->shards[shard];
-  if (placed.replicas.size() < 3 || placed.has_joint_quorums()) return false;
-  return std::all_of(homes.begin(), homes.end(), [&](const SimulatedNode* other) {
-    if (other == &node) return true;
-    if (other->member(shard) == nullptr) return false;
-    const consensus::Group& group = other->member(shard)->group();
-    const consensus::Configuration& configuration = group.configuration();
-    return !configuration.joint() && !group.rebuilding() && !group.needs_rebuild() &&
-           configuration.voters().size() == homes.size() &&
-           std::all_of(homes.begin(), homes.end(), [&](const auto* each) {
-             return configuration.is_voter(placed.find(each->name)->peer_id(each->peer));
-           });
-  });
-}
-
-bool FaultInjector::may_lose_disk(const SimulatedNode& node) const {
-  for (ShardId shard = 0; shard < cluster_.shards(); ++shard) {
-    if (!survives_lost_disk(shard, node)) return false;
-  }
-  return node.map->epoch == cluster_.map()->epoch;
-}
-
 void FaultInjector::lose_disk(SimulatedNode& node) {
   log(node.name + " loses its disk");
   cluster_.replace_disk(node);
@@ -103,7 +78,7 @@ void FaultInjector::disturb_running(SimulatedNode& node) {
   GroupMember* const member = node.member(shard);
   if (random_.chance(0.001)) {
     crash(node, random_.chance(0.5));
-    if (may_lose_disk(node) && random_.chance(0.5)) lose_disk(node);
+    if (cluster_.may_lose_disk(node) && random_.chance(0.5)) lose_disk(node);
   } else if (random_.chance(0.005 * cluster_.shards())) {
     cluster_.enter(node).shard(shard).checkpoint([](const Result<>&) {});
   } else if (random_.chance(witnesses_.monitors[shard].rebuilding(node) ? 0.05 : 0.0005)) {

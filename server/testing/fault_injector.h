@@ -38,8 +38,6 @@ class FaultInjector {
   void disturb_running(SimulatedNode& node);
   void disturb_nodes();
   void disturb_network();
-  bool survives_lost_disk(ShardId shard, const SimulatedNode& node) const;
-  bool may_lose_disk(const SimulatedNode& node) const;
   void lose_disk(SimulatedNode& node);
 
   Random& random_;

@@ -60,7 +60,7 @@ BOOST_AUTO_TEST_CASE(histories_are_linearizable) {
   simulate_until(false, [](const SimulationStatistics& sum, const ShardCoverage& shard) {
     const bool late = shard.late > 0 || kSanitized;  // rare
     return shard.applied > 1000 && late && shard.unknown > 0 && shard.rebuilds > 0 && shard.served > 0 &&
-           shard.forwarded > 0 && sum.lost_disks > 0 && sum.power_losses > 0;
+           shard.forwarded > 0 && shard.at_follower > 0 && sum.lost_disks > 0 && sum.power_losses > 0;
   });
 }
 

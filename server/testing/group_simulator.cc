@@ -23,6 +23,7 @@ SimulatedCluster::Options GroupSimulator::options_of(uint64_t seed) {
   SimulatedCluster::Options options{nodes, replicas};
   options.failure_detection = kFailureDetection[random.below(std::size(kFailureDetection))];
   options.settings.strong_timeout_ms = 2000;
+  options.settings.follower_reads = seed % 3 != 0;
   options.settings.sloppy = random.chance(0.85);
   if (random.chance(0.3)) options.settings.append_fsync = Fsync::kAlways;
   if (random.chance(0.2)) options.settings.hint_limit = 4096;
@@ -128,8 +129,8 @@ std::string GroupSimulator::violation() const {
 std::string GroupSimulator::run_with_faults(int milliseconds) {
   constexpr consensus::Time kLongestMoves = 300'000 * consensus::kMillisecond;
   const auto switches_quorums = [this] {
-    const std::vector<cluster::ShardPlacement>& shards = cluster_.map()->shards;
-    return std::any_of(shards.begin(), shards.end(), [](const auto& shard) { return shard.has_joint_quorums(); });
+    return std::ranges::any_of(cluster_.map()->shards,
+                               [](const auto& each) { return each.second.has_joint_quorums(); });
   };
   faults_.begin();
   const consensus::Time end = cluster_.now() + milliseconds * consensus::kMillisecond;

@@ -26,20 +26,11 @@ bool MembershipWorkload::done() const {
 
 void MembershipWorkload::step() {
   if (!cluster_.options().elastic) return;
-  follow_map();
+  cluster_.follow_membership();
   const SimulatedNode& node = cluster_.nodes()[random_.below(kNodes)];
   if (!node.process || !random_.chance(cluster_.map()->has_work() ? 0.0003 : 0.005)) return;
   cluster_.enter(node).map_agent().change(std::bind_front(&MembershipWorkload::make_change, this), 100,
                                           [](const Result<>&) {});
-}
-
-void MembershipWorkload::follow_map() {
-  for (SimulatedNode& node : cluster_.nodes()) {
-    const bool is_member = cluster_.map()->find(node.name) != nullptr;
-    if (is_member == (node.map != nullptr)) continue;
-    node.map = is_member ? cluster_.map() : nullptr;
-    is_member ? cluster_.start(node) : cluster_.crash(node);
-  }
 }
 
 Result<> MembershipWorkload::make_change(cluster::ClusterMap& map, const cluster::IsUp& is_up) {
@@ -51,7 +42,7 @@ Result<> MembershipWorkload::make_change(cluster::ClusterMap& map, const cluster
   if (kind == '+') return add_node(map, {name, name});
   if (kind == '-') return drain_node(map, name, is_up);
   const ShardId shard = cluster_.any_shard(random_);
-  const cluster::ReplicaSet& replicas = map.shards[shard].replicas;
+  const cluster::ReplicaSet& replicas = map.shards.at(shard).replicas;
   const std::string from = replicas[random_.below(replicas.size())].node;
   std::vector<cluster::MapNode> free = map.nodes;
   std::erase_if(free, [&](const auto& node) { return replica_on(replicas, node.name) != nullptr; });

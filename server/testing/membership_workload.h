@@ -18,7 +18,6 @@ class MembershipWorkload {
   bool done() const;
 
  private:
-  void follow_map();
   Result<> make_change(cluster::ClusterMap& map, const cluster::IsUp& is_up);
 
   Random random_;

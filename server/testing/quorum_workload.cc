@@ -57,7 +57,7 @@ void QuorumWorkload::send_write(Client& client, const Consistency& consistency) 
   for (const SimulatedNode& node : cluster_.nodes()) {
     if (!node.map) continue;
     writes_.back().replicas =
-        std::min(writes_.back().replicas, static_cast<uint32_t>(node.map->shards[history_.shard].replicas.size()));
+        std::min(writes_.back().replicas, static_cast<uint32_t>(node.map->shards.at(history_.shard).replicas.size()));
   }
   const auto on_reply = [this, &client, index](const SimulatedReply& reply) {
     client.busy = false;

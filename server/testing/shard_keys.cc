@@ -14,8 +14,7 @@ std::string hash_tag_of_slot(Slot slot) {
 
 }  // namespace
 
-ShardKeys::ShardKeys(const cluster::ShardPlacement& placement)
-    : first_slot_(placement.first_slot), last_slot_(placement.last_slot) {
+ShardKeys::ShardKeys(SlotRange slots) : first_slot_(slots.first), last_slot_(slots.last()) {
   if (first_slot_ != 0 || last_slot_ != kSlots - 1)
     boundary_tags_ = {hash_tag_of_slot(first_slot_), hash_tag_of_slot(last_slot_)};
 }

@@ -13,7 +13,7 @@ namespace capstan {
 
 class ShardKeys {
  public:
-  explicit ShardKeys(const cluster::ShardPlacement& placement);
+  explicit ShardKeys(SlotRange slots);
 
   bool owns(std::string_view key) const;
   // The shard's key for a name. A third of the names fall into its first slot, and a third into its last.

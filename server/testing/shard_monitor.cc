@@ -59,7 +59,7 @@ void ShardMonitor::raft_advanced(const SimulatedNode& node, Shard& shard) {
 void ShardMonitor::turned(const SimulatedNode& node) {
   raft_advanced(node, node.process->shard(id()));
   const GroupMember* const member = node.member(id());
-  if (member == nullptr || !node.map->shards[id()].expects_data_on(node.name)) {
+  if (member == nullptr || !node.map->shards.at(id()).expects_data_on(node.name)) {
     history_.served.erase(node.index);
     return;
   }
@@ -78,7 +78,7 @@ void ShardMonitor::turned(const SimulatedNode& node) {
 
 void ShardMonitor::will_crash(const SimulatedNode& node, bool power_fails) {
   const GroupMember* const member = node.member(id());
-  const cluster::ShardPlacement& placed = cluster_.map()->shards[id()];
+  const cluster::ShardPlacement& placed = cluster_.map()->shards.at(id());
   if (member != nullptr) {
     coverage_.crashes_in_moves += placed.phase != cluster::MovePhase::kNone;
     for (const Dot& end : member->writers().settled().without_retired()) history_.settled.merge(Clock{end});

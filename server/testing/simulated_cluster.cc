@@ -1,5 +1,7 @@
 #include "server/testing/simulated_cluster.h"
 
+#include <spdlog/fmt/fmt.h>
+
 #include <cstdlib>
 #include <utility>
 
@@ -41,6 +43,12 @@ std::string describe_replica(const GroupMember& member, const Clock& applied) {
 
 }  // namespace
 
+std::string describe_transfer(const cluster::SlotTransfer& transfer) {
+  return fmt::format("{} of slots {} to {} from shard {} to shard {} in phase {} of attempt {}",
+                     transfer.merges ? "merge" : "split", transfer.slots.first, transfer.slots.last(), transfer.source,
+                     transfer.target, static_cast<int>(transfer.phase), transfer.attempt);
+}
+
 SimulatedCluster::SimulatedCluster(uint64_t seed, Options options, SimulationObserver& observer)
     : random_(seed),
       options_(std::move(options)),
@@ -56,10 +64,11 @@ SimulatedCluster::SimulatedCluster(uint64_t seed, Options options, SimulationObs
     node.clock_rate = 1 + (random_.unit() - 0.5) * 0.04;
     node.clock_offset = random_.between(0, 1'000'000) * kMillisecond;
     replace_disk(node);
-    if (!options_.elastic || node.index == 0) document.founders.push_back({node.name, node.peer});
+    if (!options_.elastic || node.index < options_.founders) document.founders.push_back({node.name, node.peer});
   }
-  note_map(std::make_shared<const cluster::ClusterMap>(cluster::first_map(document, {}, shards())));
-  for (const cluster::ShardPlacement& placement : map_->shards) keys_.emplace_back(placement);
+  note_map(std::make_shared<const cluster::ClusterMap>(
+      cluster::first_map(document, {}, cluster::ShardLayout::even(shards()))));
+  for (const auto& [id, entry] : map_->layout.shards) keys_.emplace_back(entry.slots);
   for (SimulatedNode& node : std::span(nodes_).first(document.founders.size())) {
     node.map = map_;
     start(node);
@@ -70,10 +79,10 @@ void SimulatedCluster::note_map(const cluster::MapSnapshot& adopted) {
   CHECK(!map_ || adopted->epoch != map_->epoch || *adopted == *map_, "an epoch has one map");
   if (map_ && adopted->epoch <= map_->epoch) return;
   map_ = adopted;
-  homes_.resize(shards());
-  for (ShardId shard = 0; shard < shards(); ++shard) {
-    for (SimulatedNode* const node : std::exchange(homes_[shard], {})) node->placed.erase(shard);
-    for (const std::string& name : map_->shards[shard].homes())
+  for (SimulatedNode& node : nodes_) node.placed.clear();
+  for (auto& [shard, homes] : homes_) homes.clear();
+  for (const auto& [shard, placed] : map_->shards) {
+    for (const std::string& name : placed.homes())
       homes_[shard].emplace_back(&nodes_[std::stoul(name.substr(1)) - 1])->placed.insert(shard);
   }
 }
@@ -100,6 +109,7 @@ SimulatedProcess& SimulatedCluster::enter(const SimulatedNode& node) {
 Shard::Options SimulatedCluster::random_limits() {
   Shard::GroupOptions group;
   group.consensus.batch_delay = random_.chance(0.5) ? kMillisecond : 0;
+  if (!options_.settings.lease_reads) group.consensus.lease = 0;
   group.log_bytes = options_.log_bytes != 0 ? options_.log_bytes : random_.chance(0.5) ? 4096 : 1 << 20;
   if (random_.chance(0.5)) group.pinned_bytes = 16384;
   Shard::Options limits{.keyspace = {.batch_pages = 1}, .group = group, .recovery_window_bytes = 2048};
@@ -149,20 +159,56 @@ void SimulatedCluster::start(SimulatedNode& node) {
   Settings settings = options_.settings;
   settings.cluster = std::move(members);
   set_clocks(node);
-  node.process = std::make_unique<SimulatedProcess>(*node.disk, std::move(settings), random_limits(), hooks_of(node));
+  node.process = std::make_unique<SimulatedProcess>(*node.disk, std::move(settings),
+                                                    cluster::LayoutSnapshot(node.map, &node.map->layout),
+                                                    random_limits(), hooks_of(node));
   const auto adopt = [this, &node](const cluster::MapSnapshot& adopted) {
     note_map(adopted);
     node.map = adopted;
-    CHECK(adopted->find(node.name) == nullptr || node.process->executor().adopt_map(adopted, node.peer).ok());
+    if (adopted->find(node.name) != nullptr) node.process->adopt_map(adopted, node.peer);
     return true;
   };
   if (options_.elastic) node.process->start_map_agent(node.peer, adopt);
   CHECK(options_.elastic ? node.process->map_agent().offer(*node.map).ok() : adopt(node.map));
 }
 
+void SimulatedCluster::follow_membership() {
+  for (SimulatedNode& node : nodes_) {
+    const bool is_member = map_->find(node.name) != nullptr;
+    if (is_member == (node.map != nullptr)) continue;
+    node.map = is_member ? map_ : nullptr;
+    is_member ? start(node) : crash(node);
+  }
+}
+
 void SimulatedCluster::crash(SimulatedNode& node) {
   set_clocks(node);
   node.process.reset();
+}
+
+// No other replica is down or being rebuilt, and all vote with their latest disk.
+bool SimulatedCluster::survives_lost_disk(ShardId shard, const SimulatedNode& node) const {
+  const std::vector<SimulatedNode*>& homes = homes_.at(shard);
+  const cluster::ShardPlacement& placed = map_->shards.at(shard);
+  if (placed.replicas.size() < 3 || placed.has_joint_quorums()) return false;
+  return std::all_of(homes.begin(), homes.end(), [&](const SimulatedNode* other) {
+    if (other == &node) return true;
+    if (other->member(shard) == nullptr) return false;
+    const consensus::Group& group = other->member(shard)->group();
+    const consensus::Configuration& configuration = group.configuration();
+    return !configuration.joint() && !group.rebuilding() && !group.needs_rebuild() &&
+           configuration.voters().size() == homes.size() &&
+           std::all_of(homes.begin(), homes.end(), [&](const auto* each) {
+             return configuration.is_voter(placed.find(each->name)->peer_id(each->peer));
+           });
+  });
+}
+
+bool SimulatedCluster::may_lose_disk(const SimulatedNode& node) const {
+  for (const auto& [shard, placed] : map_->shards) {
+    if (!survives_lost_disk(shard, node)) return false;
+  }
+  return node.map->epoch == map_->epoch;
 }
 
 void SimulatedCluster::replace_disk(SimulatedNode& node) {
@@ -180,14 +226,16 @@ SimulatedNode* SimulatedCluster::any_leader(ShardId shard) {
 
 std::string SimulatedCluster::describe() const {
   std::string text = "at " + std::to_string(now_ / kMillisecond) + " ms";
+  if (map_->layout.transfer) text += ", " + describe_transfer(*map_->layout.transfer);
   for (const SimulatedNode& node : nodes_) {
     text += "\n" + node.name + " as " + std::to_string(node.peer) + (node.process ? "" : " is down");
     if (!node.process) continue;
     text += " unanswered " + std::to_string(node.process->unanswered()) + " epoch " + std::to_string(node.map->epoch);
-    for (ShardId shard = 0; shard < shards(); ++shard) {
+    for (const auto& [shard, placed] : node.map->shards) {
+      if (node.process->executor().shard(shard) == nullptr) continue;
       const QuorumReport quorums = node.process->shard(shard).status().quorums;
       text += "\n  shard " + std::to_string(shard) + (quorums.recovering ? " recovering" : "") + " phase " +
-              std::to_string(static_cast<int>(node.map->shards[shard].phase));
+              std::to_string(static_cast<int>(placed.phase));
       text += node.member(shard) != nullptr
                   ? describe_replica(*node.member(shard), node.keyspace(shard).meta().applied())
                   : " hints " + std::to_string(quorums.hints);

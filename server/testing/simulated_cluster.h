@@ -28,7 +28,10 @@ struct SimulatedNode {
 
   bool is_home(ShardId shard = 0) const { return placed.contains(shard); }
   // Returns nullptr if the node is down or holds no replica.
-  GroupMember* member(ShardId shard = 0) const { return process ? ShardProbe::member(process->shard(shard)) : nullptr; }
+  GroupMember* member(ShardId shard = 0) const {
+    const Shard* const open = process ? process->executor().shard(shard) : nullptr;
+    return open != nullptr ? ShardProbe::member(*open) : nullptr;
+  }
   lmdb_store::Keyspace& keyspace(ShardId shard = 0) const { return process->shard(shard).keyspace(); }
 };
 
@@ -43,19 +46,23 @@ class SimulationObserver {
   virtual void turned(const SimulatedNode&) {}
 };
 
+// For messages.
+std::string describe_transfer(const cluster::SlotTransfer& transfer);
+
 class SimulatedCluster {
  public:
   using Time = consensus::Time;
   struct Options {
     unsigned nodes = 3;
     uint32_t replicas = 3;
-    Settings settings;             // without `cluster`; `shards` is the number of shards
+    Settings settings;             // without `cluster`; `shards` is the initial number of shards
     uint64_t log_bytes = 0;        // Shard::GroupOptions; 0: random at each start, like the other limits
     bool small_limits = true;      // false: the default limits for memory, flushes and logs, which run faster
     double failure_detection = 1;  // the chance per step that a dead link is noticed
     double link_delays = 0.02;     // the chance that a link delays a batch of messages by up to 30 ms
-    bool elastic = false;          // only the first node founds the cluster, and the map can change
+    bool elastic = false;          // the map can change
     SimulatedProcess::Mutation mutation;
+    unsigned founders = 1;  // of an elastic cluster
   };
 
   // Starts the founders. The observer outlives the cluster.
@@ -71,9 +78,11 @@ class SimulatedCluster {
   // The newest map that a node has adopted.
   const cluster::MapSnapshot& map() const { return map_; }
   // By that map. The preferred leader is the first.
-  const std::vector<SimulatedNode*>& homes(ShardId shard = 0) const { return homes_[shard]; }
+  const std::vector<SimulatedNode*>& homes(ShardId shard = 0) const { return homes_.at(shard); }
+  // These four go by the initial shards.
   uint32_t shards() const { return options_.settings.shards; }
   const ShardKeys& keys(ShardId shard) const { return keys_[shard]; }
+  const std::vector<ShardKeys>& keys_by_shard() const { return keys_; }
   // Draws no number if there is one shard.
   ShardId any_shard(Random& random) const { return shards() == 1 ? 0 : static_cast<ShardId>(random.below(shards())); }
   SimulatedNode& any_node(Random& random) { return nodes_[random.below(nodes_.size())]; }
@@ -92,18 +101,26 @@ class SimulatedCluster {
   // Steps until the request is answered.
   std::string call(const SimulatedNode& node, SimulatedRequest request);
 
+  // Starts the nodes that have joined, and stops those that have left.
+  void follow_membership();
+
   // --- faults
   void start(SimulatedNode& node);
   void crash(SimulatedNode& node);
+  // Every shard would keep its STRONG writes and regain its majority.
+  bool may_lose_disk(const SimulatedNode& node) const;
   // Precondition: the node is down.
   void replace_disk(SimulatedNode& node);
   // Cuts one direction.
   void cut(unsigned from, unsigned to) { path(from, to).cut = true; }
   void isolate(const SimulatedNode& node);
   void heal();
-  // These two end by themselves. The first holds back the messages on a link, and the second loses the node's Raft
+  // These three end by themselves. The first two hold back the messages on a link, and the third loses the node's Raft
   // messages of one shard.
   void stall(const SimulatedNode& a, const SimulatedNode& b, Time duration);
+  void stall_one_way(const SimulatedNode& from, const SimulatedNode& to, Time duration) {
+    path(from.index, to.index).stalled_until = now_ + duration;
+  }
   void mute(const SimulatedNode& node, ShardId shard, Time duration) {
     muted_until_[{node.index, shard}] = now_ + duration;
   }
@@ -125,6 +142,7 @@ class SimulatedCluster {
   Path& path(unsigned from, unsigned to) { return paths_[from * nodes_.size() + to]; }
   void set_clocks(const SimulatedNode& node);
   void note_map(const cluster::MapSnapshot& adopted);
+  bool survives_lost_disk(ShardId shard, const SimulatedNode& node) const;
   Shard::Options random_limits();
   SimulatedProcess::Hooks hooks_of(const SimulatedNode& node);
   void add_to_trace(const SimulatedNode& node, std::initializer_list<uint64_t> event);
@@ -143,8 +161,8 @@ class SimulatedCluster {
   cluster::MapSnapshot map_;
   consensus::PeerId last_peer_ = 0;
   std::vector<SimulatedNode> nodes_;
-  std::vector<std::vector<SimulatedNode*>> homes_;  // by shard
-  std::vector<ShardKeys> keys_;                     // by shard
+  std::map<ShardId, std::vector<SimulatedNode*>> homes_;
+  std::vector<ShardKeys> keys_;  // by shard
   std::vector<Path> paths_;
   std::multimap<Time, RaftFlight> raft_flights_;
   std::map<std::pair<unsigned, ShardId>, Time> muted_until_;  // by node and shard

@@ -38,21 +38,26 @@ std::vector<std::string> array_elements(std::string_view reply) {
   return {elements.begin(), elements.end()};
 }
 
-SimulatedProcess::SimulatedProcess(SimulatedDisk& disk, Settings settings, const Shard::Options& options, Hooks hooks)
+SimulatedProcess::SimulatedProcess(SimulatedDisk& disk, Settings settings, const cluster::LayoutSnapshot& layout,
+                                   Shard::Options options, Hooks hooks)
     : disk_(disk),
       settings_(std::move(settings)),
+      shard_options_(std::move(options)),
       hooks_(std::move(hooks)),
       random_(disk.random_word()),
       executor_(host_, random_.next()),
       rules_(turn_, executor_.shards()) {
   turn_.set_settings(settings_);
-  turn_.set_slot_table(SlotTable::even(settings_.shards));
+  executor_.adopt_layout(layout);
+  executor_.worker_adopted(layout->revision, 1);
   connected_.resize(host_.nodes().all.size());
   outboxes_.resize(connected_.size());
   answering_node_ = static_cast<unsigned>(&host_.nodes().self() - host_.nodes().all.data());
-  for (ShardId id = settings_.shards; id-- > 0;) open_shard(id, options);
+  for (auto each = layout->shards.rbegin(); each != layout->shards.rend(); ++each)
+    executor_.add_shard(open_shard(each->first));
   CHECK(disk.journals().start().ok());
   for (const lmdb_store::TestEntry& entry : disk.journals().recovered) {
+    if (layout->was_deleted(entry.shard)) continue;
     const Result<> replayed = shard(entry.shard).replay(entry.type, entry.position, entry.payload);
     CHECK(replayed.ok(), replayed.error().message);
   }
@@ -60,19 +65,24 @@ SimulatedProcess::SimulatedProcess(SimulatedDisk& disk, Settings settings, const
     const Result<> started = each->start(disk.journals().journal(), disk.journals().recovery.cut);
     CHECK(started.ok(), started.error().message);
   }
+  for (ShardId id = 0; id < layout->next_id; ++id) {
+    if (layout->was_deleted(id)) disk.journals().journal().release(id, UINT64_MAX);
+  }
 }
 
-void SimulatedProcess::open_shard(ShardId id, const Shard::Options& options) {
+std::unique_ptr<Shard> SimulatedProcess::open_shard(ShardId id) {
   const auto send_raft = [this, id](const consensus::Message& message) {
     if (const auto node = host_.find_node(shard(id).replica().node_of(message.to)))
       hooks_.send_raft(*node, id, message);
   };
   const auto to_node = [this](std::string_view name) { return executor_.shards().to_node(name); };
   const Shard::Services services{read_pool_, flush_thread_, completions_, send_raft, to_node, disk_};
-  executor_.add_shard(std::move(Shard::open(id, "data/shard" + std::to_string(id), services, options).value()));
-  shard(id).add_observer(
+  std::unique_ptr<Shard> opened =
+      std::move(Shard::open(id, "data/shard" + std::to_string(id), services, shard_options_).value());
+  opened->add_observer(
       applied_hooks_.emplace_back([this, id](const Record& record) { hooks_.joined(shard(id), record); }));
-  shard(id).set_protocol_version(kNewestProtocol);
+  opened->set_protocol_version(kNewestProtocol);
+  return opened;
 }
 
 SimulatedProcess::~SimulatedProcess() {
@@ -94,17 +104,55 @@ void SimulatedProcess::report_raft_logs() {
   for (const auto& each : executor_.shards()) hooks_.raft_advanced(*each);
 }
 
+// ---- the map
+
 void SimulatedProcess::start_map_agent(consensus::PeerId disk, std::function<bool(const cluster::MapSnapshot&)> adopt) {
   const auto send = [this](const std::string& node, std::string_view messages) {
     to_peer(host_.find_node(node).value()).append(messages);
   };
-  map_agent_.emplace(executor_.shards(), host_.nodes().me, disk, MapAgent::Host{send, std::move(adopt)},
-                     random_.next());
+  map_agent_.emplace(executor_, host_.nodes().me, disk, MapAgent::Host{send, std::move(adopt)}, random_.next());
+}
+
+void SimulatedProcess::adopt_map(const cluster::MapSnapshot& map, consensus::PeerId disk) {
+  const Result<> placed = executor_.adopt_map(map, disk);
+  CHECK(placed.ok(), placed.error().message);
+  if (map->layout != executor_.gate().layout()) adopt_layout({map, &map->layout});
+}
+
+void SimulatedProcess::adopt_layout(const cluster::LayoutSnapshot& layout) {
+  executor_.adopt_layout(layout);
+  executor_.worker_adopted(layout->revision, 1);
+  for (const auto& each : executor_.shards()) {
+    if (layout->shards.contains(each->id()) || !executor_.shards().accepts(each->id())) continue;
+    executor_.shards().stop_accepting(each->id());
+    dropped_.push_back(each->id());
+  }
+  for (const auto& [id, entry] : layout->shards) {
+    if (executor_.shard(id) != nullptr) continue;
+    std::unique_ptr<Shard> added = open_shard(id);
+    CHECK(!added->founded_as() && added->start(disk_.journals().journal()).ok());
+    executor_.add_shard(std::move(added));
+    const Result<> placed = executor_.shards().place_added(shard(id));
+    CHECK(placed.ok(), placed.error().message);
+  }
+}
+
+void SimulatedProcess::delete_dropped_shards() {
+  std::erase_if(dropped_, [this](ShardId id) {
+    if (!executor_.drain(id) || completions_.outstanding() != 0) return false;
+    CHECK(shard(id).close(false).ok());
+    Shard::destroy(executor_.remove_shard(id), [] {});
+    disk_.journals().journal().release(id, UINT64_MAX);
+    return true;
+  });
 }
 
 void SimulatedProcess::follow_map() {
-  if (!map_agent_ || boot_ns() < next_map_tick_) return;
-  next_map_tick_ = boot_ns() + 5 * consensus::kMillisecond;
+  if (!map_agent_) return;
+  if (const std::optional<cluster::TransferReport> report = executor_.follow_transfer())
+    map_agent_->set_own_report(*report);
+  if (boot_ns() < next_map_tick_) return;
+  next_map_tick_ = boot_ns() + (executor_.gate().is_closed() ? 0 : 5 * consensus::kMillisecond);
   report_raft_logs();
   if (std::optional<cluster::NodeProgress> progress = executor_.follow_map())
     map_agent_->set_own_progress(std::move(*progress));
@@ -116,9 +164,22 @@ void SimulatedProcess::follow_map() {
 void SimulatedProcess::submit(SimulatedRequest request, OnReply on_reply) {
   wake();
   const RequestOrigin origin{.reply_to = {.client = request.client, .place = requests_.open(std::move(on_reply))},
+                             .database = request.database,
                              .confined = request.confined,
                              .wrote_weakly = request.wrote_weakly};
+  admit(origin, std::move(request));
+}
+
+void SimulatedProcess::admit(const RequestOrigin& origin, SimulatedRequest request) {
   Result<Router::Route> found = route(request);
+  if (const SlotGate& gate = executor_.gate(); found && gate.is_closed()) {
+    const std::unique_ptr<Task> task = task_for(origin, *found, request);
+    if (gate.holds(SlotUse::of(*task, gate.layout().transfer->slots), found->shard, task->consistency)) {
+      if (turn_.monotonic_now_ms() - gate.closed_since_ms() <= task->consistency.timeout_ms)
+        return postponed_.push_back({origin, std::move(request)});
+      found = Error{ErrorCode::kInvalid, std::string(kSlotsMovingError)};
+    }
+  }
   if (hooks_.mutation) hooks_.mutation(request, found);
   if (!found) return deliver(origin.reply_to, '-' + found.error().message + "\r\n", 0);
   found->parts.empty() ? run_on_shard(origin, *found, request) : scatter(origin, found->parts, request);
@@ -133,12 +194,19 @@ Result<Router::Route> SimulatedProcess::route(const SimulatedRequest& request) c
   return transaction.route(reach);
 }
 
+std::unique_ptr<Task> SimulatedProcess::task_for(const RequestOrigin& origin, const Router::Route& route,
+                                                 const SimulatedRequest& request) {
+  std::unique_ptr<Task> task =
+      make_task(origin, route.shard, request.consistency, spec_of(request), payload_of(request));
+  rules_.complete(task->consistency, task->flags());
+  if (route.spans) make_spanning(*task, *this);
+  return task;
+}
+
 void SimulatedProcess::run_on_shard(const RequestOrigin& origin, const Router::Route& route,
                                     const SimulatedRequest& request) {
   const CommandSpec& spec = spec_of(request);
-  std::unique_ptr<Task> task = make_task(origin, route.shard, request.consistency, spec, payload_of(request));
-  rules_.complete(task->consistency, task->flags());
-  if (route.spans) make_spanning(*task, *this);
+  std::unique_ptr<Task> task = task_for(origin, route, request);
   if (task->as<OwnedArguments>() == nullptr) task->on_done = [](auto&&...) {};
   if (task->on_done || task->spans || (spec.flags & kBlocking) != 0 || !task->consistency.is_basic())
     return executor_.submit(std::move(task));
@@ -169,6 +237,13 @@ void SimulatedProcess::finish_task(std::unique_ptr<Task> task, std::string_view 
     if (!transaction->instead.empty()) reply = transaction->instead;
   }
   deliver(task->reply_to, reply, 0);
+}
+
+void SimulatedProcess::reroute(std::unique_ptr<Task> task) {
+  const Router::Route route = route_of(*task, turn_.router()).value();
+  task->shard = route.shard;
+  if (route.spans) make_spanning(*task, *this);
+  executor_.submit(std::move(task));
 }
 
 void SimulatedProcess::finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) {
@@ -220,6 +295,7 @@ void SimulatedProcess::dispatch(unsigned node, std::span<const std::string_view>
     executor_.on_leads(node, id, in.number<consensus::Term>());
   } else {
     const auto id = WordReader(words.subspan(2)).number<ShardId>();
+    if (executor_.shard(id) == nullptr) return;
     const Result<> taken = executor_.on_replica_message(node, id, words);
     CHECK(taken.ok(), taken.error().message);
     hooks_.raft_advanced(shard(id));
@@ -263,7 +339,11 @@ void SimulatedProcess::tick() {
 }
 
 void SimulatedProcess::begin_turn() {
-  if (boot_ns() >= next_tick_) tick();
+  const bool ticks = boot_ns() >= next_tick_;
+  if (ticks) tick();
+  if (ticks || !executor_.gate().is_closed()) {
+    for (auto& [origin, request] : std::exchange(postponed_, {})) admit(origin, std::move(request));
+  }
   completions_.drain();
   executor_.run_ready();
   report_raft_logs();
@@ -287,7 +367,9 @@ void SimulatedProcess::end_turn(bool syncs) {
   executor_.journal_advanced();
   follow_map();
   flush_outboxes();
-  const bool more = executor_.turn(turn_.now_ms()) || executor_.can_go_on() || awaits_sync() ||
+  delete_dropped_shards();
+  const bool may_resume = !postponed_.empty() && !executor_.gate().is_closed();
+  const bool more = executor_.turn(turn_.now_ms()) || executor_.can_go_on() || awaits_sync() || may_resume ||
                     journal.end() != journal.written() || journal.synced() != synced;
   const int64_t sleep_ms = std::clamp<int64_t>(executor_.next_timeout_ms() - monotonic_ms(), 0, settings_.heartbeat_ms);
   wake_at_ =

@@ -1,6 +1,6 @@
 // One run of a server, from its start to its crash: one worker with all shards and one journal. It drives the
 // production Router, Executor and Shard in the order of Worker's loop, without threads or sockets. The caller sets the
-// simulated clocks before each call.
+// simulated clocks before each call. It follows the layout of its map as ShardLifecycle and Dispatcher do.
 #pragma once
 
 #include <deque>
@@ -26,6 +26,7 @@ struct SimulatedRequest {
   std::vector<WatchedKey> watched;     // of a transaction; WATCH takes one key, and replies its digest as a status
   bool confined = true;                // as on the redirect port; false: as on the plain port
   bool wrote_weakly = false;           // the client has made weak writes
+  Database database = 0;
 };
 
 class SimulatedProcess final : private ReplySink, private PeerTransport {
@@ -45,12 +46,15 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   };
 
   // Recovers from the disk, which outlives the process.
-  SimulatedProcess(SimulatedDisk& disk, Settings settings, const Shard::Options& options, Hooks hooks);
+  SimulatedProcess(SimulatedDisk& disk, Settings settings, const cluster::LayoutSnapshot& layout,
+                   Shard::Options options, Hooks hooks);
   // A crash. Unanswered requests get UNCERTAIN.
   ~SimulatedProcess();
 
   // Makes the process take part in changes of the map. `adopt` is MapAgent::Host's.
   void start_map_agent(consensus::PeerId disk, std::function<bool(const cluster::MapSnapshot&)> adopt);
+  // Puts a map that has this node into effect.
+  void adopt_map(const cluster::MapSnapshot& map, consensus::PeerId disk);
   MapAgent& map_agent() { return map_agent_.value(); }
   Executor& executor() { return executor_; }
   const ConsistencyRules& consistency_rules() const { return rules_; }
@@ -81,6 +85,7 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   void deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) override;
   void finish_task(std::unique_ptr<Task> task, std::string_view reply) override;
   void submit_to_owner(std::unique_ptr<Task> task) override { executor_.submit(std::move(task)); }
+  void reroute(std::unique_ptr<Task> task) override;
   void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) override;
   void collect_unsettled_writes(uint64_t client, absl::AnyInvocable<void(ShardClocks)> done) override {
     done(executor_.sessions().unsettled_writes(client));
@@ -93,7 +98,12 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   void count_forwarded() override {}
   resp::OutputBuffer& to_peer(unsigned node) override { return outboxes_[node]; }
 
-  void open_shard(ShardId id, const Shard::Options& options);
+  std::unique_ptr<Shard> open_shard(ShardId id);
+  void adopt_layout(const cluster::LayoutSnapshot& layout);
+  void delete_dropped_shards();
+  void admit(const RequestOrigin& origin, SimulatedRequest request);
+  std::unique_ptr<Task> task_for(const RequestOrigin& origin, const Router::Route& route,
+                                 const SimulatedRequest& request);
   Result<Router::Route> route(const SimulatedRequest& request) const;
   void run_on_shard(const RequestOrigin& origin, const Router::Route& route, const SimulatedRequest& request);
   void scatter(RequestOrigin origin, const std::vector<Part>& parts, const SimulatedRequest& request);
@@ -105,6 +115,7 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
 
   SimulatedDisk& disk_;
   const Settings settings_;
+  const Shard::Options shard_options_;
   const Hooks hooks_;
   Random random_;
   lmdb_store::Completions completions_{[this] { wake(); }};
@@ -119,7 +130,9 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   std::vector<bool> connected_;
   std::vector<resp::OutputBuffer> outboxes_;
   OpenRequests requests_;
-  unsigned answering_node_ = 0;  // this one, except while an answer is received
+  std::vector<std::pair<RequestOrigin, SimulatedRequest>> postponed_;  // until their slots open
+  std::vector<ShardId> dropped_;                                       // by the layout, but still open
+  unsigned answering_node_ = 0;                                        // this one, except while an answer is received
   consensus::Time wake_at_ = 0;
   consensus::Time next_tick_ = 0;
   consensus::Time next_map_tick_ = 0;

@@ -17,6 +17,7 @@ struct SimulationHistory {
   struct Attempt {
     std::vector<std::string> replies;
     bool wrote = false;
+    bool at_follower = false;
     consensus::Index position = 0;  // of its record, or of the last one it saw
     consensus::OwnedEntry entry;    // as it was proposed
   };

@@ -8,10 +8,12 @@ namespace {
 std::string describe_coverage(ShardId id, const ShardCoverage& shard) {
   std::string text = fmt::format(
       "shard {}: {} records, {} leaders, {} lost replicas, {} rebuilds, {} journal entries replayed\n"
-      "  STRONG: {} applied ({} forwarded, {} through a node without a replica, {} after their leader), {} unknown, "
+      "  STRONG: {} applied ({} forwarded, {} at a follower, {} through a node without a replica, {} after their "
+      "leader), {} unknown, "
       "{} refused; {} waited for elements, {} got some\n",
       id, shard.records, shard.leaders, shard.lost_replicas, shard.rebuilds, shard.replayed, shard.applied,
-      shard.forwarded, shard.without_replica, shard.late, shard.unknown, shard.refused, shard.blocked, shard.served);
+      shard.forwarded, shard.at_follower, shard.without_replica, shard.late, shard.unknown, shard.refused,
+      shard.blocked, shard.served);
   if (shard.written > 0) {
     text += fmt::format(
         "  weak: {} records, {} whose cause was lost, {} writers retired; {} quorum writes, {} hinted, {} blind; "

@@ -14,6 +14,7 @@ struct ShardCoverage {
   uint64_t applied = 0, late = 0, unknown = 0, refused = 0;
   // Applied ones that another node evaluated, and that entered at a node without a replica.
   uint64_t forwarded = 0, without_replica = 0;
+  uint64_t at_follower = 0;  // applied reads that a follower evaluated
   // Blocking commands that waited, and that then got an element.
   uint64_t blocked = 0, served = 0;
   uint64_t records = 0, leaders = 0, rebuilds = 0;

@@ -16,6 +16,8 @@ void locate_attempt(Shard& shard, const GroupMember& member, bool timed_out, Sim
   Evaluation& evaluation = shard.records().evaluation();
   const bool saw_uncommitted = timed_out || evaluation.saw_pending() || evaluation.saw_unsettled();
   attempt.position = saw_uncommitted ? member.group().log().last() : member.group().commit();
+  attempt.at_follower = !member.group().leads();
+  if (attempt.at_follower) attempt.position = member.applied();
   attempt.entry.term = member.group().term();
   attempt.wrote = !timed_out && !evaluation.effects().empty();
   if (!attempt.wrote) return;
@@ -138,7 +140,8 @@ void StrongWorkload::part_answered(const Request& request, ShardId shard, const 
   coverage.forwarded += reply.node != request.entry_node->index;
   coverage.without_replica += request.entry_node->member(shard) == nullptr;
   const GroupMember* const leader = cluster_.nodes()[reply.node].member(shard);
-  coverage.late += leader != nullptr && !leader->leads_in(operation->entry.term);
+  coverage.at_follower += attempt.at_follower;
+  coverage.late += leader != nullptr && !attempt.at_follower && !leader->leads_in(operation->entry.term);
 }
 
 }  // namespace capstan

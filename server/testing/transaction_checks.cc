@@ -77,6 +77,20 @@ int64_t count_weak_increments(const SimulationHistory& shard, const Clock& held)
   });
 }
 
+// How often each member was taken, or is still there.
+std::map<std::string, int> count_pool_members(std::span<const ObservedTransaction> history,
+                                              const FinalValues& final_values) {
+  std::map<std::string, int> found;
+  for (const std::string& member : all_of_kind(final_values, SimulationHistory::kPool)) ++found[member];
+  for (const ObservedTransaction& transaction : history) {
+    for (size_t i = 0; i < transaction.replies.size(); ++i) {
+      if (transaction.commands[i][0] != "smembers") continue;
+      for (const std::string& member : array_elements(transaction.replies[i])) ++found[member];
+    }
+  }
+  return found;
+}
+
 const char* remains_in(Shard& shard) {
   BranchTable& table = shard.participant().table();
   if (!table.branches().empty()) return "a branch";
@@ -102,14 +116,7 @@ std::string check_transactions(std::span<const ObservedTransaction> history, con
 
 std::string check_weak_writes(std::span<const ObservedTransaction> history, const FinalValues& final_values,
                               std::span<const SimulationHistory* const> shards, const SimulatedCluster& cluster) {
-  std::map<std::string, int> found;
-  for (const std::string& member : all_of_kind(final_values, SimulationHistory::kPool)) ++found[member];
-  for (const ObservedTransaction& transaction : history) {
-    for (size_t i = 0; i < transaction.replies.size(); ++i) {
-      if (transaction.commands[i][0] != "smembers") continue;
-      for (const std::string& member : array_elements(transaction.replies[i])) ++found[member];
-    }
-  }
+  std::map<std::string, int> found = count_pool_members(history, final_values);
   int64_t increments = 0;
   for (const SimulationHistory* const shard : shards) {
     const Clock& held = cluster.homes(shard->shard)[0]->member(shard->shard)->writers().held();
@@ -126,13 +133,38 @@ std::string check_weak_writes(std::span<const ObservedTransaction> history, cons
   return "the counters add up to " + std::to_string(counted) + " after " + std::to_string(increments) + " increments";
 }
 
+std::string check_acknowledged_weak_writes(std::span<const ObservedTransaction> history,
+                                           std::span<const ObservedTransaction> weak_writes,
+                                           const FinalValues& final_values) {
+  std::map<std::string, int> found = count_pool_members(history, final_values);
+  for (const std::string& member : all_of_kind(final_values, transaction_keys::kNotes)) ++found[member];
+  int64_t least_increments = 0;
+  int64_t most_increments = 0;
+  for (const ObservedTransaction& write : weak_writes) {
+    const CommandWords& words = write.commands[0];
+    const int least = write.fate == ObservedTransaction::Fate::kCommitted ? 1 : 0;
+    const int most = write.fate == ObservedTransaction::Fate::kNoEffect ? 0 : 1;
+    if (words[0] == "incr") {
+      least_increments += least;
+      most_increments += most;
+    } else if (const int times = found[words[2]]; times < least || times > most) {
+      return (times < least ? "a weak write is lost: " : "a weak write took effect too often: ") +
+             describe_commands(write.commands);
+    }
+  }
+  const int64_t counted = sum_of(all_of_kind(final_values, SimulationHistory::kCounter));
+  if (least_increments <= counted && counted <= most_increments) return {};
+  return "the counters add up to " + std::to_string(counted) + " after " + std::to_string(least_increments) + " to " +
+         std::to_string(most_increments) + " increments";
+}
+
 std::string find_transaction_remains(SimulatedCluster& cluster) {
   for (const SimulatedNode& node : cluster.nodes()) {
     if (!node.process) continue;
     if (!node.process->executor().transactions().idle()) return node.name + " still coordinates a transaction";
-    for (ShardId shard = 0; shard < cluster.shards(); ++shard) {
-      if (const char* const remains = remains_in(node.process->shard(shard)))
-        return node.name + " still has " + remains + " in shard " + std::to_string(shard);
+    for (const auto& shard : node.process->executor().shards()) {
+      if (const char* const remains = remains_in(*shard))
+        return node.name + " still has " + remains + " in shard " + std::to_string(shard->id());
     }
   }
   return {};

@@ -21,6 +21,11 @@ std::string check_transactions(std::span<const ObservedTransaction> history, con
 std::string check_weak_writes(std::span<const ObservedTransaction> history, const FinalValues& final_values,
                               std::span<const SimulationHistory* const> shards, const SimulatedCluster& cluster);
 
+// The same by the clients' replies alone. Precondition: no fault has destroyed an acknowledged write.
+std::string check_acknowledged_weak_writes(std::span<const ObservedTransaction> history,
+                                           std::span<const ObservedTransaction> weak_writes,
+                                           const FinalValues& final_values);
+
 // Names a lock, branch, decision, row or request of a transaction that some node still has.
 std::string find_transaction_remains(SimulatedCluster& cluster);
 

@@ -24,7 +24,7 @@ struct ObservedTransaction {
 // Every key's elements after the run, in order. A string is one element.
 using FinalValues = std::map<std::string, std::vector<std::string>>;
 
-// Each shard has keys of these kinds. The name is part of the key.
+// Each range of slots has keys of these kinds. The name is part of the key.
 namespace transaction_keys {
 // Only RPUSH of unique values changes these lists.
 inline constexpr const char* kLog = "log";

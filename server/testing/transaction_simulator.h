@@ -55,7 +55,7 @@ class TransactionSimulator final : private SimulationObserver {
   SimulatedCluster cluster_;
   std::deque<ShardMonitor> monitors_;            // by shard
   std::deque<QuorumWorkload> quorum_workloads_;  // by shard; idle, but the FaultInjector reports to them
-  TransactionWorkload workload_{random_.next(), cluster_, statistics_.clients};
+  TransactionWorkload workload_{random_.next(), cluster_, cluster_.keys_by_shard(), statistics_.clients};
   FaultInjector faults_{random_, cluster_, {monitors_, quorum_workloads_}, true, statistics_.cluster};
   PhaseFaults phase_faults_;
   MembershipWorkload membership_;

@@ -8,8 +8,9 @@
 
 namespace capstan {
 
-TransactionWorkload::TransactionWorkload(uint64_t seed, SimulatedCluster& cluster, Coverage& coverage)
-    : random_(seed), cluster_(cluster), coverage_(coverage), weak_clients_(2) {
+TransactionWorkload::TransactionWorkload(uint64_t seed, SimulatedCluster& cluster, std::span<const ShardKeys> ranges,
+                                         Coverage& coverage)
+    : random_(seed), cluster_(cluster), ranges_(ranges), coverage_(coverage), weak_clients_(2) {
   constexpr int kClients = 10;
   for (int i = 0; i < kClients; ++i) clients_.push_back({RequestId{"client-" + std::to_string(i)}});
 }
@@ -20,8 +21,8 @@ void TransactionWorkload::fail(const Commands& commands, const std::string& viol
 
 // ---- commands
 
-std::string TransactionWorkload::key(ShardId shard, const std::string& name) {
-  return *keys_.insert(cluster_.keys(shard).key(name)).first;
+std::string TransactionWorkload::key(size_t range, const std::string& name) {
+  return *keys_.insert(ranges_[range].key(name)).first;
 }
 
 // New keys replace old ones, so that lists stay short and MSETNX finds free keys.
@@ -29,10 +30,10 @@ std::string TransactionWorkload::recent_key(const char* kind, size_t requests_pe
   return kind + std::to_string(history_.size() / requests_per_key + random_.below(2));
 }
 
-// In different shards.
+// In different ranges.
 std::pair<std::string, std::string> TransactionWorkload::two_keys(const std::string& name) {
-  const ShardId first = cluster_.any_shard(random_);
-  const auto second = static_cast<ShardId>((first + 1 + random_.below(cluster_.shards() - 1)) % cluster_.shards());
+  const size_t first = random_.below(ranges_.size());
+  const size_t second = (first + 1 + random_.below(ranges_.size() - 1)) % ranges_.size();
   return {key(first, name), key(second, name)};
 }
 
@@ -49,13 +50,13 @@ void TransactionWorkload::add_commands(Commands& commands) {
     commands.insert(commands.end(), {{"decrby", from, amount}, {"incrby", to, amount}});
   } else if (choice == 2) {
     CommandWords& audit = commands.emplace_back(CommandWords{"mget"});
-    for (ShardId shard = 0; shard < cluster_.shards(); ++shard) audit.push_back(key(shard, transaction_keys::kAccount));
+    for (size_t range = 0; range < ranges_.size(); ++range) audit.push_back(key(range, transaction_keys::kAccount));
   } else if (choice <= 4) {
     const auto [from, to] = two_keys(transaction_keys::kPurse);
     commands.push_back({"lmove", from, to, "left", "right"});
   } else if (choice == 5) {
-    for (ShardId shard = 0; shard < cluster_.shards(); ++shard)
-      commands.push_back({"lrange", key(shard, transaction_keys::kPurse), "0", "-1"});
+    for (size_t range = 0; range < ranges_.size(); ++range)
+      commands.push_back({"lrange", key(range, transaction_keys::kPurse), "0", "-1"});
   } else if (choice == 6) {
     const auto [first, second] = two_keys(recent_key(transaction_keys::kClaim, 20));
     const std::string value = unique_value();
@@ -133,8 +134,11 @@ void TransactionWorkload::read_own_append(Client& client, const ObservedTransact
 void TransactionWorkload::write_weakly(Client& client, const CommandWords& command, const std::function<void()>& then) {
   const Level level = random_.chance(0.5) ? Level::kLocal : Level::kEventual;
   client.wrote_weakly = true;
+  weak_writes_.push_back({{command}});
   send(client, {.consistency = {{.level = level, .timeout_ms = 50}}, .commands = {command}},
-       [this, &client, then](const SimulatedReply& reply) {
+       [this, &client, then, index = weak_writes_.size() - 1](const SimulatedReply& reply) {
+         if (reply.refused()) weak_writes_[index].fate = ObservedTransaction::Fate::kNoEffect;
+         if (!reply.bytes.starts_with('-')) weak_writes_[index].fate = ObservedTransaction::Fate::kCommitted;
          if (reply.bytes.starts_with('-') || !client.node->process) return;
          ++coverage_.weak_writes;
          if (then) then();
@@ -265,9 +269,9 @@ std::string TransactionWorkload::call(const CommandWords& command) {
 }
 
 void TransactionWorkload::set_up() {
-  for (ShardId shard = 0; shard < cluster_.shards(); ++shard) {
-    call({"set", key(shard, transaction_keys::kAccount), std::to_string(transaction_keys::kFirstBalance)});
-    CommandWords fill{"rpush", key(shard, transaction_keys::kPurse)};
+  for (size_t range = 0; range < ranges_.size(); ++range) {
+    call({"set", key(range, transaction_keys::kAccount), std::to_string(transaction_keys::kFirstBalance)});
+    CommandWords fill{"rpush", key(range, transaction_keys::kPurse)};
     for (size_t i = 0; i < transaction_keys::kCoinsPerShard; ++i) fill.push_back(unique_value());
     call(fill);
   }

@@ -4,6 +4,7 @@
 
 #include <deque>
 #include <functional>
+#include <span>
 
 #include "server/testing/simulated_cluster.h"
 #include "server/testing/transaction_history.h"
@@ -22,8 +23,9 @@ class TransactionWorkload {
     bool operator==(const Coverage&) const = default;
   };
 
-  // The references outlive the workload, and the cluster's processes do not.
-  TransactionWorkload(uint64_t seed, SimulatedCluster& cluster, Coverage& coverage);
+  // Each of the `ranges` gets keys of every kind; there are at least two. The references outlive the workload, and the
+  // cluster's processes do not.
+  TransactionWorkload(uint64_t seed, SimulatedCluster& cluster, std::span<const ShardKeys> ranges, Coverage& coverage);
 
   // Opens the accounts and fills the purses. Precondition: no faults yet.
   void set_up();
@@ -33,6 +35,8 @@ class TransactionWorkload {
   bool finish();
 
   const std::vector<ObservedTransaction>& history() const { return history_; }
+  // Only their commands and fates.
+  const std::vector<ObservedTransaction>& weak_writes() const { return weak_writes_; }
   // Reads every key that was used. Precondition: the cluster has healed.
   FinalValues read_final_values();
   // The first wrong reply that was noticed during the run; empty if none.
@@ -52,8 +56,8 @@ class TransactionWorkload {
   };
 
   // --- commands
-  std::string key(ShardId shard, const std::string& name);
-  std::string any_key(const std::string& name) { return key(cluster_.any_shard(random_), name); }
+  std::string key(size_t range, const std::string& name);
+  std::string any_key(const std::string& name) { return key(random_.below(ranges_.size()), name); }
   std::string recent_key(const char* kind, size_t requests_per_key);
   std::pair<std::string, std::string> two_keys(const std::string& name);
   std::string unique_value() { return std::to_string(++values_); }
@@ -78,11 +82,13 @@ class TransactionWorkload {
 
   Random random_;
   SimulatedCluster& cluster_;
+  const std::span<const ShardKeys> ranges_;
   Coverage& coverage_;
   std::deque<Client> clients_;
   std::deque<Client> weak_clients_;
   std::set<std::string> keys_;  // that were used
   std::vector<ObservedTransaction> history_;
+  std::vector<ObservedTransaction> weak_writes_;
   uint64_t connections_ = 0;
   uint64_t values_ = 0;
   uint64_t events_ = 0;

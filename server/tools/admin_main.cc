@@ -21,7 +21,8 @@ struct Subcommand {
 constexpr Subcommand kSubcommands[] = {
     {"status", "Show the nodes, the shards and the moves in progress", define_status},
     {"leave", "Move a node's replicas away, then remove it from the cluster", define_leave},
-    {"rebalance", "Move replicas to the nodes that the ring assigns them to", define_rebalance},
+    {"rebalance", "Remove all pins, and spread the replicas over the nodes", define_rebalance},
+    {"reshard", "Split or merge shards until there are as many as wanted", define_reshard},
     {"repair", "Compare the replicas of each shard, and repair differences", define_repair},
     {"backup", "Write a backup of a running cluster", define_backup},
     {"restore", "Load a backup, or recover to a point in time", define_restore},

@@ -134,7 +134,7 @@ Report run_restore(const GlobalOptions& options, const BackupArguments& argument
   const backup::Catalog catalog(*store);
   FeedEndpoint target(options.server, arguments.target);
   const backup::PreparedRestore prepared = prepare_with_room(catalog, arguments, target, backup_progress(options));
-  const auto& [plan, warning, staged, size, held_ttls, time_ms] = prepared;
+  const auto& [plan, warning, staged, size, held_ttls, swaps_databases, time_ms] = prepared;
   try {
     loading = true;
     backup::restore(*store, prepared, target.client, arguments.request.replace, backup_progress(options));

@@ -57,7 +57,8 @@ class ChangePrinter {
 
  private:
   void print(ShardId shard, const backup::Transaction& transaction) {
-    const std::string changes = backup::changes_as_json(transaction.changes, watcher_.cursor().slots(shard), pattern_);
+    const SlotRange slots = watcher_.cursor().table().slots_of(shard);
+    const std::string changes = backup::changes_as_json(transaction.changes, slots, pattern_);
     const std::optional<backup::PartMark> mark = backup::PartMark::of(transaction.changes);
     const bool is_part = mark && mark->has_writes();
     skipped_ = changes.empty() && (!is_part || pattern_);  // a reader may be waiting for all parts
@@ -85,23 +86,33 @@ class ChangePrinter {
   std::string time_;
 };
 
+backup::WatchCursor starting_cursor(backup::FeedClient& source, backup::Subscription& subscription,
+                                    const std::optional<std::string>& text) {
+  if (text) {
+    backup::WatchCursor cursor(source.slot_table(), *text);
+    subscription.renew(0, cursor.table().ids());
+    return cursor;
+  }
+  std::vector<backup::Frame> present;
+  source.with_current_table([&] {
+    subscription.renew(0);
+    present = source.read_present();
+  });
+  return {source.slot_table(), present};
+}
+
+// Earlier cursors may need a retired shard, so the subscription there is left to its lease.
 void print_changes(backup::FeedClient& source, backup::Subscription& subscription, const ChangesArguments& arguments,
                    int timeout_s) {
   constexpr std::chrono::milliseconds kPollInterval(20);
   constexpr int64_t kCursorIntervalMs = 10'000;
-  backup::ChangeWatcher watcher(source, arguments.cursor ? backup::WatchCursor(source.slot_table(), *arguments.cursor)
-                                                         : backup::WatchCursor(source.slot_table()));
+  backup::ChangeWatcher watcher(source, starting_cursor(source, subscription, arguments.cursor));
   ChangePrinter printer(watcher, arguments.pattern);
   // Earlier cursors stay valid for as long as the lease.
   const auto oldest_kept_ms = [&] { return std::max<int64_t>(watcher.time_ms() - subscription.lease_ms(), 0); };
-  subscription.renew(0);
-  if (!arguments.cursor) {
-    for (ShardId shard = 0; shard < source.shards(); ++shard) printer.poll(shard);
-    printer.print_cursor();
-  }
-  std::vector<ShardId> open = source.slot_table().ids();
-  for (bool caught_up = false;;) {
-    if (!arguments.follow) std::erase_if(open, [&](ShardId shard) { return watcher.has_reached_present(shard); });
+  if (!arguments.cursor) printer.print_cursor();
+  for (bool caught_up = false; arguments.cursor || arguments.follow;) {
+    const std::vector<ShardId> open = arguments.follow ? watcher.cursor().table().ids() : watcher.shards_behind();
     if (open.empty()) break;
     if (std::exchange(caught_up, true)) backup::interruptible_sleep(kPollInterval);
     for (const ShardId shard : open) {
@@ -110,11 +121,11 @@ void print_changes(backup::FeedClient& source, backup::Subscription& subscriptio
         throw std::runtime_error("a bulk write in shard " + std::to_string(shard) +
                                  " makes no progress, so its key is incomplete; resume from the last cursor later");
     }
-    subscription.renew_if_due(oldest_kept_ms());
+    subscription.renew_if_due(oldest_kept_ms(), watcher.cursor().table().ids());
     if (printer.has_skipped() && printer.silent_ms() >= kCursorIntervalMs) printer.print_cursor();
   }
   if (printer.has_skipped()) printer.print_cursor();
-  subscription.renew(oldest_kept_ms());
+  subscription.renew(oldest_kept_ms(), watcher.cursor().table().ids());
 }
 
 Report run_changes(const GlobalOptions& options, const ChangesArguments& arguments) try {

@@ -165,6 +165,11 @@ class Import {
     if (arguments_.replace) commands.insert(commands.end(), {{"FLUSHALL"}, {"FUNCTION", "FLUSH"}});
     if (arguments_.merge && arguments_.follow) commands.push_back({"DEL", "k"});
     if (arguments_.follow) commands.insert(commands.end(), {{"SCAN", "0"}, {"PEXPIRETIME", "k"}});
+    if (arguments_.follow && survey_.has_field_ttls) {
+      commands.insert(commands.end(), {{"HSCAN", "k", "0"},
+                                       {"HPEXPIRETIME", "k", "FIELDS", "1", "f"},
+                                       {"HPEXPIREAT", "k", "1", "FIELDS", "1", "f"}});
+    }
     // The examples name the key `k`, which a user with key patterns may not write.
     const std::string denied = target_.check_permissions(commands, false);
     if (!denied.empty()) throw std::runtime_error("the target would refuse the import: " + denied);
@@ -175,7 +180,8 @@ class Import {
     require_memory();
     require_empty_target();  // clients may have written meanwhile
     if (arguments_.follow)
-      follower_.emplace(target_, hold_, FollowOptions{arguments_.merge, arguments_.skip_unsupported});
+      follower_.emplace(target_, hold_,
+                        FollowOptions{arguments_.merge, arguments_.skip_unsupported, survey_.is_from_valkey});
   }
 
   void require_memory() {
@@ -258,7 +264,7 @@ class Import {
       if (source_) source_->keep_alive();
     };
     rdb::Input in(file.reader(progress), target_.limits().string_bytes);
-    LoadOptions how{arguments_.merge, arguments_.follow ? &hold_ : nullptr, survey_.refused_code};
+    LoadOptions how{target_.limits(), arguments_.merge, arguments_.follow ? &hold_ : nullptr, survey_.refused_code};
     if (arguments_.merge && arguments_.follow) how.loaded_keys = &follower_->source_keys();
     counts_ = load_rdb(in, pipeline, how);
     if (arguments_.follow) {

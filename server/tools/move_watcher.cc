@@ -5,6 +5,10 @@
 
 namespace capstan::tools {
 
+double copied_share(const Json& move) {
+  return std::min(1.0, move.at("keys-copied").get<double>() / std::max(1.0, move.at("keys").get<double>()));
+}
+
 MoveWatcher::MoveWatcher(const GlobalOptions& options, ServerConnection& server)
     : nodes_{options.server}, bar_(!options.json) {
   for (const Json& node : server.call_for_rows({"CAPSTAN", "NODES"})) {
@@ -13,13 +17,21 @@ MoveWatcher::MoveWatcher(const GlobalOptions& options, ServerConnection& server)
 }
 
 void MoveWatcher::wait(const Finished& finished) {
+  poll([&](ServerConnection& server, Json moves) {
+    if (!moves.empty() && is_transfer(moves.back())) moves.erase(moves.size() - 1);
+    if (finished(server, moves)) return true;
+    show(moves);
+    return false;
+  });
+  bar_.show(1, "done");
+}
+
+void MoveWatcher::poll(const Finished& finished) {
   constexpr std::chrono::milliseconds kPollInterval(200);
   for (size_t failures = 0;;) {
     try {
       for (ServerConnection server(nodes_.front());; std::this_thread::sleep_for(kPollInterval)) {
-        const Json moves = server.call_for_rows({"CAPSTAN", "MOVES"});
-        if (finished(server, moves)) return bar_.show(1, "done");
-        show(moves);
+        if (finished(server, server.call_for_rows({"CAPSTAN", "MOVES"}))) return;
         failures = 0;
       }
     } catch (const std::runtime_error& error) {  // a lost connection or an error reply
@@ -38,8 +50,7 @@ void MoveWatcher::show(const Json& moves) {
   std::set<std::string> awaited;
   for (const Json& move : moves) {
     shards_.insert(move.at("shard").get<int64_t>());
-    remaining += 1 - kCopyShare * std::min(1.0, move.at("keys-copied").get<double>() /
-                                                    std::max(1.0, move.at("keys").get<double>()));
+    remaining += 1 - kCopyShare * copied_share(move);
     for (const Json& node : move.at("waiting-for")) awaited.insert(node.get<std::string>());
   }
   if (shards_.empty()) return bar_.show(0, "waiting for the cluster");

@@ -1,4 +1,4 @@
-// Follows the replica moves that a command has started, through whichever node answers.
+// Follows the moves that a command has started, through whichever node answers.
 #pragma once
 
 #include <deque>
@@ -9,6 +9,10 @@
 
 namespace capstan::tools {
 
+// These take an entry of CAPSTAN MOVES. A transfer is a split or merge, and comes last.
+inline bool is_transfer(const Json& move) { return move.contains("kind"); }
+double copied_share(const Json& move);
+
 class MoveWatcher {
  public:
   using Finished = std::function<bool(ServerConnection& server, const Json& moves)>;
@@ -16,7 +20,12 @@ class MoveWatcher {
   // Notes the addresses of all nodes, because `server` may leave or fail.
   MoveWatcher(const GlobalOptions& options, ServerConnection& server);
 
-  // Shows the progress until `finished` is true. Throws if no node answers.
+  bool is_cluster() const { return nodes_.size() > 1; }
+  ProgressBar& bar() { return bar_; }
+
+  // Passes the reply of CAPSTAN MOVES to `finished` until that is true. Throws if no node answers.
+  void poll(const Finished& finished);
+  // The same for the moves of replicas alone, and it shows their progress.
   void wait(const Finished& finished);
 
  private:

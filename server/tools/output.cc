@@ -26,6 +26,21 @@ std::string cell_text(const Json& value) {
   return text.substr(1);
 }
 
+std::string size_text(uint64_t bytes) {
+  constexpr const char* kUnits[] = {"kB", "MB", "GB", "TB", "PB", "EB"};
+  if (bytes < 1000) return std::to_string(bytes) + " B";
+  size_t unit = 0;
+  for (; bytes >= 1'000'000; bytes /= 1000) ++unit;
+  return std::to_string(bytes / 1000) + '.' + std::to_string(bytes % 1000 / 100) + ' ' + kUnits[unit];
+}
+
+Json with_readable_bytes(Json rows) {
+  for (Json& row : rows) {
+    if (row.value("bytes", Json()).is_number()) row["bytes"] = size_text(row["bytes"]);
+  }
+  return rows;
+}
+
 std::string table(const Json& rows, const std::vector<std::string>& columns) {
   if (rows.empty()) return "";
   std::vector<std::string> lines(rows.size() + 1);

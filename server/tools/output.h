@@ -12,6 +12,10 @@ namespace capstan::tools {
 
 // Null is "-", and the elements of an array are separated by commas.
 std::string cell_text(const Json& value);
+// Such as "1.5 MB".
+std::string size_text(uint64_t bytes);
+// Replaces the number in each row's field `bytes` with its size_text().
+Json with_readable_bytes(Json rows);
 // Formats these fields of an array of objects under a heading, followed by an empty line. Empty without rows.
 std::string table(const Json& rows, const std::vector<std::string>& columns);
 // A string that is not valid UTF-8 becomes {"hex": "…"}.

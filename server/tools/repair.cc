@@ -30,23 +30,32 @@ Json repair_shard(ServerConnection& server, int shard, bool force, int patience_
   }
 }
 
+std::vector<int> current_shards(ServerConnection& server) {
+  std::vector<int> shards;
+  for (const Json& shard : server.call_for_rows({"CAPSTAN", "SHARDS"})) shards.push_back(shard.at("id"));
+  return shards;
+}
+
 Report repair(const GlobalOptions& options, const RepairArguments& arguments) {
   ServerConnection server(options.server);
-  std::vector<int> shards = arguments.shards;
-  if (shards.empty()) {
-    for (const Json& shard : server.call_for_rows({"CAPSTAN", "SHARDS"})) shards.push_back(shard.at("id"));
-  }
+  std::vector<int> shards = arguments.shards.empty() ? current_shards(server) : arguments.shards;
   server.set_timeout(0);  // the duration depends on the data
   ProgressBar bar(!options.json);
   Json results = Json::array();
   bool complete = true;
-  for (const int shard : shards) {
-    bar.show(static_cast<double>(results.size()) / static_cast<double>(shards.size()),
+  while (!shards.empty()) {
+    const int shard = shards.front();
+    bar.show(static_cast<double>(results.size()) / static_cast<double>(results.size() + shards.size()),
              "shard " + std::to_string(shard));
     const Json result = repair_shard(server, shard, arguments.force, options.server.timeout_s);
     complete &=
         !result.contains("error") && result.at("unavailable-replicas") == 0 && result.at("unresolved-buckets") == 0;
     results.push_back(result);
+    shards.erase(shards.begin());
+    if (!arguments.shards.empty()) continue;
+    // Shards may have been split or merged meanwhile. A new one has the highest id.
+    shards = current_shards(server);
+    std::erase_if(shards, [shard](int id) { return id <= shard; });
   }
   bar.show(1, "done");
   return {complete,

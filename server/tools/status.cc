@@ -1,6 +1,6 @@
 // capstan-admin status: the cluster as one node sees it.
 #include "server/tools/import/import_target.h"
-#include "server/tools/subcommand.h"
+#include "server/tools/move_watcher.h"
 
 namespace capstan::tools {
 namespace {
@@ -15,7 +15,7 @@ void add_round_trips(ServerConnection& server, Json& nodes) {
   }
 }
 
-// A single node and a cluster in an upgrade have no map, and therefore no moves.
+// A cluster in an upgrade has no map, and a single node of an earlier release refuses the command.
 Json current_moves(ServerConnection& server) {
   try {
     return server.call_for_rows({"CAPSTAN", "MOVES"});
@@ -55,9 +55,12 @@ Report status(const GlobalOptions& options) {
   if (problems.empty()) add_unfinished_imports(server, problems);
   if (server.info("backup")["feed_loading"] == "1")
     problems.emplace_back("a restore or a standby's copy is incomplete");
+  std::vector<std::string> move_columns{"shard", "phase", "from", "to", "keys-copied", "keys", "waiting-for"};
+  if (!moves.empty() && is_transfer(moves.back())) move_columns.insert(move_columns.end(), {"kind", "into", "slots"});
   std::string text = table(nodes, {"name", "address", "zone", "health", "rtt-ms", "leads", "follows"}) +
-                     table(shards, {"id", "slots", "leader", "term", "replicas"}) +
-                     table(moves, {"shard", "phase", "from", "to", "keys-copied", "keys", "waiting-for"});
+                     table(with_readable_bytes(shards), {"id", "slots", "leader", "term", "replicas", "keys", "bytes",
+                                                         "commands-per-second", "spanning-percent"}) +
+                     table(moves, move_columns);
   for (const std::string& problem : problems) text += "Problem: " + problem + ".\n";
   if (problems.empty()) text += nodes.empty() ? "This is a single node.\n" : "The cluster is healthy.\n";
   return {problems.empty(), {{"nodes", nodes}, {"shards", shards}, {"moves", moves}, {"problems", problems}}, text};

@@ -30,6 +30,7 @@ using Action = std::function<Report(const GlobalOptions&)>;
 Action define_status(CLI::App& command);
 Action define_leave(CLI::App& command);
 Action define_rebalance(CLI::App& command);
+Action define_reshard(CLI::App& command);
 Action define_repair(CLI::App& command);
 Action define_backup(CLI::App& command);
 Action define_restore(CLI::App& command);

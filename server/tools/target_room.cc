@@ -10,9 +10,13 @@ namespace {
 
 // The part of all keys that the fullest node holds.
 double largest_share(const EvictingCluster& cluster) {
-  size_t most = 1;
-  for (const auto& [node, shards] : cluster.shards_by_node) most = std::max(most, shards.size());
-  return static_cast<double>(most) / cluster.table.size();
+  uint32_t most = 1;
+  for (const auto& [node, shards] : cluster.shards_by_node) {
+    uint32_t slots = 0;
+    for (const ShardId shard : shards) slots += cluster.table.slots_of(shard).size();
+    most = std::max(most, slots);
+  }
+  return static_cast<double>(most) / kSlots;
 }
 
 }  // namespace
@@ -27,7 +31,7 @@ std::optional<EvictingCluster> find_eviction(FeedEndpoint& cluster) {
       const std::optional<EvictionLimit> limit = limits.read_lowest();
       if (!limit) return std::nullopt;
       ServerConnection server = limits.connect();
-      return EvictingCluster{*limit, table, shards_by_node(server, table.size())};
+      return EvictingCluster{*limit, table, shards_by_node(server, table.ids())};
     } catch (const ConnectionError&) {
       if (attempt == kAttempts) throw;
     }

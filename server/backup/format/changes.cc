@@ -9,6 +9,9 @@
 namespace capstan::backup {
 namespace {
 
+// In place of the kind: a hash field with a deadline. Earlier releases refuse it.
+constexpr uint8_t kExpiringField = 0x80 | static_cast<uint8_t>(ElementKind::kField);
+
 bool is_valid_element_id(ElementKind kind, std::string_view id) {
   if (!has_id(kind)) return id.empty();
   return !ordered_by_id(kind) || id.size() > sizeof(uint64_t) || (!id.empty() && id.back() != '\0');
@@ -54,7 +57,8 @@ bool Change::decode(Decoder& in) {
 
 void ElementImage::encode(std::string& bytes) const {
   Encoder out(bytes);
-  out.u8(static_cast<uint8_t>(kind));
+  out.u8(expire_at_ms != kNeverExpires ? kExpiringField : static_cast<uint8_t>(kind));
+  if (expire_at_ms != kNeverExpires) out.signed_varint(expire_at_ms);
   out.bytes(id);
   out.varint(siblings.size());
   for (const Value& value : siblings) {
@@ -66,7 +70,10 @@ void ElementImage::encode(std::string& bytes) const {
 
 bool ElementImage::decode(Decoder& in) {
   if (in.remaining() == 0) return false;
-  kind = static_cast<ElementKind>(in.u8());
+  const uint8_t head = in.u8();
+  kind = head == kExpiringField ? ElementKind::kField : static_cast<ElementKind>(head);
+  expire_at_ms = head == kExpiringField ? in.signed_varint() : kNeverExpires;
+  if (head == kExpiringField && expire_at_ms < 0) in.fail();
   id = in.bytes();
   siblings.clear();
   for (uint64_t left = in.varint(); left > 0 && in.ok(); --left)
@@ -101,6 +108,17 @@ bool are_valid_changes(std::string_view changes) {
     if (!has_valid_body(change)) return false;
   }
   return in.ok();
+}
+
+bool has_field_deadlines(std::string_view changes) {
+  Decoder in(changes);
+  for (Change change; change.decode(in);) {
+    Decoder body(change.body);
+    for (ElementImage element; change.has_elements() && element.decode(body);) {
+      if (element.expire_at_ms != kNeverExpires) return true;
+    }
+  }
+  return false;
 }
 
 void Transaction::encode(std::string& bytes) const {

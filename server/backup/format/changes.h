@@ -56,6 +56,7 @@ struct ElementImage {
   ElementKind kind = ElementKind::kString;
   std::string_view id;
   absl::InlinedVector<Value, 1> siblings;  // newest first; none if the element was removed
+  int64_t expire_at_ms = kNeverExpires;    // only of a hash field
 
   void encode(std::string& bytes) const;
   bool decode(Decoder& in);
@@ -66,6 +67,8 @@ void encode_string_change(const Change& change, Hlc timestamp, std::string_view 
 
 // Whether the bytes are a sequence of changes with valid bodies.
 bool are_valid_changes(std::string_view changes);
+// Whether a hash field among them has a deadline.
+bool has_field_deadlines(std::string_view changes);
 
 // The changes of one record.
 struct Transaction {

@@ -190,7 +190,7 @@ Outcome acl_dryrun(Call& call) {
 }
 
 void write_log_entry(resp::Writer& writer, const acl::DenialLog::Entry& entry) {
-  writer.map(7);
+  writer.map(10);
   writer.bulk("count");
   writer.integer(entry.count);
   write_acl_field(writer, "reason", entry.reason);
@@ -200,6 +200,12 @@ void write_log_entry(resp::Writer& writer, const acl::DenialLog::Entry& entry) {
   writer.bulk("age-seconds");
   writer.real(static_cast<double>(monotonic_ms() - entry.time_ms) / 1000);
   write_acl_field(writer, "client-info", entry.client_info);
+  writer.bulk("entry-id");
+  writer.integer(static_cast<int64_t>(entry.id));
+  writer.bulk("timestamp-created");
+  writer.integer(entry.created_ms);
+  writer.bulk("timestamp-last-updated");
+  writer.integer(entry.updated_ms);
 }
 
 Outcome acl_log(Call& call) {

@@ -15,25 +15,6 @@
 #include "server/process/text.h"
 
 namespace capstan {
-
-bool ClientFilter::matches(const Session& session, uint64_t me) const {
-  if (skip_me && session.id == me) return false;
-  if (type && *type != (session.has(kSubscribed) ? ClientType::kPubsub : ClientType::kNormal)) return false;
-  if (address && *address != session.peer_address) return false;
-  if (local_address && *local_address != session.local_address) return false;
-  if (user && *user != AccessControl::user_name(session)) return false;
-  return ids.empty() || std::find(ids.begin(), ids.end(), session.id) != ids.end();
-}
-
-std::optional<ClientType> parse_client_type(std::string_view word) {
-  if (same_word(word, "normal")) return ClientType::kNormal;
-  if (same_word(word, "pubsub")) return ClientType::kPubsub;
-  if (same_word(word, "master") || same_word(word, "replica") || same_word(word, "slave")) {
-    return ClientType::kReplication;
-  }
-  return std::nullopt;
-}
-
 namespace {
 
 constexpr uint32_t kFlags = kNoscript | kLoading | kStale;
@@ -72,7 +53,6 @@ Outcome setname(Call& call) {
   return reply_ok(call);
 }
 
-// Of Redis 7.2; its clients send it at connect.
 Outcome setinfo(Call& call) {
   const bool library = same_word(call.args[2], "lib-name");
   if (!library && !same_word(call.args[2], "lib-ver")) {
@@ -89,6 +69,22 @@ Outcome setinfo(Call& call) {
 Outcome no_evict(Call& call) {
   if (!same_word(call.args[2], "on") && !same_word(call.args[2], "off")) return reply_syntax_error(call);
   call.session->no_evict = same_word(call.args[2], "on");
+  return reply_ok(call);
+}
+
+Outcome no_touch(Call& call) {
+  const bool on = same_word(call.args[2], "on");
+  if (!on && !same_word(call.args[2], "off")) return reply_syntax_error(call);
+  if (on && call.node->peers() != nullptr && call.node->peers()->compatibility().version() < kNewCommandsProtocol)
+    return reply_error(call, "ERR CLIENT NO-TOUCH is not available until all nodes are upgraded to protocol version 3");
+  call.session->no_touch = on;
+  return reply_ok(call);
+}
+
+// Valkey ignores the capabilities that it does not know. Every node takes every command, so none answers REDIRECT.
+Outcome capa(Call& call) {
+  for (const std::string_view word : call.args.subspan(2))
+    call.session->follows_redirects |= same_word(word, "redirect");
   return reply_ok(call);
 }
 
@@ -111,33 +107,10 @@ Outcome reply(Call& call) {
 
 // ---- LIST
 
-// False: the error is replied.
-bool parse_list(Call& call, ClientFilter& filter) {
-  filter.skip_me = false;
-  if (call.args.size() == 4 && same_word(call.args[2], "type")) {
-    filter.type = parse_client_type(call.args[3]);
-    if (!filter.type) reply_error(call, "ERR Unknown client type '" + std::string(call.args[3]) + "'");
-    return filter.type.has_value();
-  }
-  if (call.args.size() > 3 && same_word(call.args[2], "id")) {
-    for (const std::string_view word : call.args.subspan(3)) {
-      const std::optional<int64_t> number = resp::parse_integer(word);
-      if (!number) {
-        reply_error(call, "ERR Invalid client ID");
-        return false;
-      }
-      filter.ids.push_back(static_cast<uint64_t>(*number));
-    }
-    return true;
-  }
-  if (call.args.size() == 2) return true;
-  reply_syntax_error(call);
-  return false;
-}
-
 Outcome client_list(Call& call) {
-  ClientFilter filter;
-  if (!parse_list(call, filter)) return Outcome::kDone;
+  Result<ClientFilter> parsed = ClientFilter::parse(call.args.subspan(2), *call.session, ClientFilter::Purpose::kList);
+  if (!parsed) return reply_error(call, parsed.error().message);
+  const auto filter = std::make_shared<const ClientFilter>(std::move(*parsed));
   using Lines = std::vector<std::pair<uint64_t, std::string>>;
   auto lines = std::make_shared<std::vector<Lines>>(call.node->workers());
   const LaterReply later(*call.session);
@@ -145,17 +118,19 @@ Outcome client_list(Call& call) {
       .on_every_worker(
           [lines, filter](Worker& worker) {
             worker.clients().for_each([&](Connection& connection) {
-              if (!filter.matches(connection.session, 0)) return;
+              if (!filter->matches(connection.session)) return;
               (*lines)[worker.index()].emplace_back(connection.session.id, connection.describe());
             });
           },
-          [lines, later, ids = filter.ids](Worker&) {
+          [lines, later, filter](Worker&) {
+            const std::vector<int64_t>& ids = filter->listed_ids();
             std::map<uint64_t, std::string> all;
             for (Lines& part : *lines) all.insert(part.begin(), part.end());
             std::string text;
             // As asked for, also twice; else all.
-            for (const uint64_t number : ids) {
-              if (const auto found = all.find(number); found != all.end()) text.append(found->second).append("\n");
+            for (const int64_t number : ids) {
+              if (const auto found = all.find(static_cast<uint64_t>(number)); found != all.end())
+                text.append(found->second).append("\n");
             }
             if (ids.empty()) {
               for (const auto& [number, line] : all) text.append(line).append("\n");
@@ -194,37 +169,6 @@ void ask_every_worker(Worker& caller, const std::function<void(Worker&, const An
 
 // ---- KILL
 
-// One filter of the new form; false: the error is replied.
-bool parse_kill_filter(Call& call, std::string_view name, std::string_view value, ClientFilter& filter) {
-  const auto refuse_with = [&call](std::string_view message) {
-    reply_error(call, message);
-    return false;
-  };
-  if (same_word(name, "id")) {
-    const std::optional<int64_t> number = resp::parse_integer(value);
-    if (!number || *number < 1) return refuse_with("ERR client-id should be greater than 0");
-    filter.ids = {static_cast<uint64_t>(*number)};
-  } else if (same_word(name, "type")) {
-    filter.type = parse_client_type(value);
-    if (!filter.type) return refuse_with("ERR Unknown client type '" + std::string(value) + "'");
-  } else if (same_word(name, "addr")) {
-    filter.address = value;
-  } else if (same_word(name, "laddr")) {
-    filter.local_address = value;
-  } else if (same_word(name, "user")) {
-    if (!call.session->host.access().users().contains(value))
-      return refuse_with("ERR No such user '" + std::string(value) + "'");
-    filter.user = value;
-  } else if (same_word(name, "skipme") && same_word(value, "yes")) {
-    filter.skip_me = true;
-  } else if (same_word(name, "skipme") && same_word(value, "no")) {
-    filter.skip_me = false;
-  } else {
-    return refuse_with("ERR syntax error");
-  }
-  return true;
-}
-
 // Who waits for an element takes none any more when the answer comes.
 void kill_here(Worker& worker, const ClientFilter& filter, uint64_t me, const Answer& answer) {
   struct Killing {
@@ -237,7 +181,7 @@ void kill_here(Worker& worker, const ClientFilter& filter, uint64_t me, const An
   };
   worker.clients().for_each([&](Connection& connection) {
     Session& session = connection.session;
-    if (!filter.matches(session, me)) return;
+    if (!filter.matches(session)) return;
     ++killing->killed;
     if (session.id == me) return connection.close_after_output();  // its reply goes first
     if (!session.blocked) return connection.close_now();
@@ -251,21 +195,17 @@ void kill_here(Worker& worker, const ClientFilter& filter, uint64_t me, const An
 }
 
 Outcome kill(Call& call) {
-  ClientFilter filter;
   const bool old_form = call.args.size() == 3;
-  if (old_form) {
-    filter.address = call.args[2];
-    filter.skip_me = false;
-  } else {
-    if (call.args.size() % 2 != 0) return reply_syntax_error(call);
-    for (size_t i = 2; i < call.args.size(); i += 2) {
-      if (!parse_kill_filter(call, call.args[i], call.args[i + 1], filter)) return Outcome::kDone;
-    }
-  }
+  const std::string_view by_address[] = {"addr", call.args[2], "skipme", "no"};
+  const std::span<const std::string_view> words =
+      old_form ? std::span<const std::string_view>(by_address) : call.args.subspan(2);
+  Result<ClientFilter> parsed = ClientFilter::parse(words, *call.session, ClientFilter::Purpose::kKill);
+  if (!parsed) return reply_error(call, parsed.error().message);
+  const auto filter = std::make_shared<const ClientFilter>(std::move(*parsed));
   const LaterReply later(*call.session);
   ask_every_worker(
       worker_of(*call.session),
-      [filter, me = call.session->id](Worker& worker, const Answer& answer) { kill_here(worker, filter, me, answer); },
+      [filter, me = call.session->id](Worker& worker, const Answer& answer) { kill_here(worker, *filter, me, answer); },
       [later, old_form](int64_t killed) {
         resp::OutputBuffer out;
         resp::Writer writer(out, later.protocol());
@@ -335,8 +275,25 @@ Outcome help(Call& call);
 
 constexpr std::string_view kDangerous = "dangerous connection";
 
+// A macro, because two rows build their syntax from it.
+#define CLIENT_FILTERS                                                                                             \
+  "[(ID|NOT-ID) <client-id:integer> …|(TYPE|NOT-TYPE) <type:string>|(USER|NOT-USER) <username:string>"           \
+  "|(ADDR|NOT-ADDR|LADDR|NOT-LADDR) <ip-port:string>|(IP|NOT-IP) <ip:string>|(NAME|NOT-NAME) <name:string>"        \
+  "|(LIB-NAME|NOT-LIB-NAME|LIB-VER|NOT-LIB-VER) <library:string>|(FLAGS|NOT-FLAGS|CAPA|NOT-CAPA) <letters:string>" \
+  "|(DB|NOT-DB) <db:integer>|(MAXAGE|IDLE) <seconds:integer>|SKIPME <yes-no:string>] …"
+
 constexpr CommandSpec kSubcommands[] = {
     kClientCaching,
+    {.name = "capa",
+     .arity = -3,
+     .flags = kFlags | kAllowBusy,
+     .run = capa,
+     .categories = "connection",
+     .group = "connection",
+     .since = "8.0.0",
+     .complexity = "O(1)",
+     .summary = "Notes what the client can handle",
+     .syntax = "<capability:string> …"},
     {.name = "getname",
      .arity = 2,
      .flags = kFlags,
@@ -387,9 +344,7 @@ constexpr CommandSpec kSubcommands[] = {
      .since = "2.4.0",
      .complexity = "O(N) for N connections",
      .summary = "Closes connections",
-     .syntax =
-         "<ip-port:string>|[ID <client-id:integer>|TYPE <type:string>|USER <username:string>|ADDR <ip-port:string>"
-         "|LADDR <ip-port:string>|SKIPME <yes-no:string>] …"},
+     .syntax = "<ip-port:string>|" CLIENT_FILTERS},
     {.name = "list",
      .arity = -2,
      .flags = kFlags | kAdmin,
@@ -399,7 +354,7 @@ constexpr CommandSpec kSubcommands[] = {
      .since = "2.4.0",
      .complexity = "O(N) for N connections",
      .summary = "Describes connections, one a line",
-     .syntax = "[TYPE <type:string>] [ID <client-id:integer> …]",
+     .syntax = CLIENT_FILTERS,
      .tips = "nondeterministic_output"},
     {.name = "no-evict",
      .arity = 3,
@@ -410,6 +365,16 @@ constexpr CommandSpec kSubcommands[] = {
      .since = "7.0.0",
      .complexity = "O(1)",
      .summary = "Marks the connection as one that is not closed for want of memory",
+     .syntax = "ON|OFF"},
+    {.name = "no-touch",
+     .arity = 3,
+     .flags = kFlags,
+     .run = no_touch,
+     .categories = "connection",
+     .group = "connection",
+     .since = "7.2.0",
+     .complexity = "O(1)",
+     .summary = "Makes the connection's commands leave the idle time and frequency of keys alone",
      .syntax = "ON|OFF"},
     {.name = "pause",
      .arity = -3,
@@ -476,6 +441,8 @@ constexpr CommandSpec kSubcommands[] = {
      .complexity = "O(N) for N connections that wait",
      .summary = "Ends CLIENT PAUSE"},
 };
+
+#undef CLIENT_FILTERS
 
 Outcome help(Call& call) {
   resp::Writer& writer = call.reply();

@@ -1,31 +1,43 @@
-// Which connections CLIENT KILL and CLIENT LIST mean. Pure.
+// Which connections CLIENT KILL and CLIENT LIST mean. A value that any worker may read.
 #pragma once
 
 #include <cstdint>
-#include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
+
+#include "base/result.h"
 
 namespace capstan {
 
 class Session;
 
-// No connection here is a master's or a replica's.
-enum class ClientType : uint8_t { kNormal, kPubsub, kReplication };
+class ClientFilter {
+ public:
+  enum class Purpose : uint8_t { kList, kKill };
+  struct Kind;
+  // One filter with its argument.
+  struct Condition {
+    const Kind* kind = nullptr;
+    bool negated = false;
+    std::string text = {};
+    std::vector<int64_t> numbers = {};  // sorted
+  };
 
-struct ClientFilter {
-  std::optional<std::string> address;
-  std::optional<std::string> local_address;
-  std::optional<std::string> user;
-  std::vector<uint64_t> ids;  // empty: any
-  std::optional<ClientType> type;
-  bool skip_me = true;
+  // `words` are the filters with their arguments. A repeated filter replaces the earlier one. Errors are ready to be
+  // replied.
+  static Result<ClientFilter> parse(std::span<const std::string_view> words, const Session& caller, Purpose purpose);
 
-  bool matches(const Session& session, uint64_t me) const;
+  // Call it on the session's worker.
+  bool matches(const Session& session) const;
+  // The arguments of ID, in their order; empty without that filter.
+  const std::vector<int64_t>& listed_ids() const { return listed_ids_; }
+
+ private:
+  std::vector<Condition> conditions_;
+  std::vector<int64_t> listed_ids_;
+  uint64_t skipped_id_ = 0;  // 0: none
 };
-
-// normal, master, slave, replica, pubsub; nullopt if it is no client type.
-std::optional<ClientType> parse_client_type(std::string_view word);
 
 }  // namespace capstan

@@ -50,7 +50,8 @@ void write_key_specification(resp::Writer& writer, const KeySpecification& speci
     write_search(writer, "begin_search", "index", {{"index", specification.first}});
   }
   if (specification.search == Search::kCounted) {
-    return write_search(writer, "find_keys", "keynum", {{"keynumidx", 0}, {"firstkey", 1}, {"keystep", 1}});
+    return write_search(writer, "find_keys", "keynum",
+                        {{"keynumidx", 0}, {"firstkey", 1}, {"keystep", specification.step}});
   }
   write_search(writer, "find_keys", "range",
                {{"lastkey", specification.last}, {"keystep", specification.step}, {"limit", specification.limit}});
@@ -65,7 +66,7 @@ void write_command(resp::Writer& writer, const CommandSpec& spec) {
   for (const std::string_view flag : flags) writer.simple(flag);
   writer.integer(spec.keys.first);
   writer.integer(spec.keys.last);
-  writer.integer(spec.keys.step);
+  writer.integer(spec.keys.first == 0 ? 0 : spec.keys.step);
   const std::vector<std::string_view> categories = acl_categories(spec);
   writer.set(categories.size());
   for (const std::string_view category : categories) writer.simple("@" + std::string(category));

@@ -90,7 +90,7 @@ Outcome set(Call& call) {
     if (!settings) return send_from(zero, to, later, error_reply(settings.error()));
     if (const Result<> applied = apply_tls_changes(*settings, pairs.words()); !applied)
       return send_from(zero, to, later, error_reply(applied.error()));
-    const uint32_t possible = clients_possible(*settings);
+    const uint32_t possible = clients_possible(*settings, zero.slot_table().open_ids().size());
     if (possible < settings->max_clients && settings->max_clients != zero.settings().max_clients) {
       return send_from(zero, to, later, error_reply(too_many_clients(possible)));
     }

@@ -104,9 +104,10 @@ Outcome object(Call& call) {
 // ---- DIVERGE: changes a key on this node's replica alone, without a record
 
 // Returns the reply.
-std::string_view diverge_key(Shard& holder, Database database, const std::string& key,
+std::string_view diverge_key(Shard& holder, Database selected, const std::string& key,
                              const std::optional<std::string>& source) try {
   const ReplicaView replica = holder.replica();
+  const Database database = holder.database_map(Level::kLocal).stored(selected);
   if (!replica.exists()) return "-ERR this node holds no cluster replica of the key's shard\r\n";
   if (!replica.is_complete() || replica.has_pending_write(database, key)) {
     return "-TRYAGAIN the replica is incomplete, or the key has uncommitted writes\r\n";

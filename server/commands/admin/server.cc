@@ -1,4 +1,6 @@
 // Commands about the server as a whole.
+#include <atomic>
+#include <memory>
 #include <string>
 
 #include "base/clock.h"
@@ -11,6 +13,8 @@
 #include "server/node/worker/worker.h"
 #include "server/process/text.h"
 #include "server/process/version.h"
+#include "server/shard/commands/record_committer.h"
+#include "server/shard/quorums/shard_quorums.h"
 
 namespace capstan {
 namespace {
@@ -35,6 +39,47 @@ Outcome role(Call& call) {
   call.reply().array(1);
   call.reply().bulk(call.session->host.settings().master_name());
   return Outcome::kDone;
+}
+
+bool has_read_only_shard(Worker& worker) {
+  for (const auto& shard : worker.executor().shards()) {
+    const bool elsewhere = !shard->replica().exists() && shard->quorums() != nullptr;
+    if (elsewhere ? shard->quorums()->notice().read_only() : shard->records().read_only()) return true;
+  }
+  return false;
+}
+
+// The OK of NO ONE says that the server takes writes. A standby does not, and only CAPSTAN PROMOTE checks that it may.
+Outcome replicaof(Call& call) {
+  if (!same_word(call.args[1], "no") || !same_word(call.args[2], "one")) {
+    return reply_error(
+        call,
+        "ERR Capstan does not follow another server by this command. Use 'cluster join' to add a node, "
+        "'capstan-admin standby' to follow a cluster, or 'capstan-admin import --follow' to follow Redis");
+  }
+  const auto read_only = std::make_shared<std::atomic<bool>>(false);
+  const auto ask = [read_only](Worker& worker) {
+    if (has_read_only_shard(worker)) *read_only = true;
+  };
+  worker_of(*call.session).on_every_worker(ask, [read_only, later = LaterReply(*call.session)](Worker&) {
+    later.send(
+        *read_only
+            ? "-ERR this is a standby, or a restore is under way. Use CAPSTAN PROMOTE to make a standby take writes\r\n"
+            : resp::kOk);
+  });
+  return Outcome::kLater;
+}
+
+constexpr CommandSpec replicaof_row(std::string_view name, std::string_view since) {
+  return {.name = name,
+          .arity = 3,
+          .flags = kAdmin | kNoscript | kStale | kNoAsyncLoading,
+          .run = replicaof,
+          .group = "server",
+          .since = since,
+          .complexity = "O(1)",
+          .summary = "Confirms that the server takes writes; it cannot follow another one",
+          .syntax = "NO ONE"};
 }
 
 Outcome lolwut(Call& call) {
@@ -129,6 +174,8 @@ constexpr CommandSpec kCommands[] = {
      .since = "1.0.0",
      .complexity = "O(1)",
      .summary = "Shows every command that the server runs from now on"},
+    replicaof_row("replicaof", "5.0.0"),
+    replicaof_row("slaveof", "1.0.0"),
     {.name = "role",
      .arity = 1,
      .flags = kNoscript | kLoading | kStale | kFast,
@@ -152,7 +199,6 @@ constexpr CommandSpec kCommands[] = {
     {.name = "time",
      .arity = 1,
      .flags = kLoading | kStale | kFast,
-     .traits = kNeedsNoSession,
      .run = time,
      .group = "server",
      .since = "2.6.0",

@@ -2,6 +2,7 @@
 //
 // Each key is exported as of one moment. A large key is read in pieces into a temporary file, because bytes that were
 // sent cannot be taken back. If it changes meanwhile, it is read again in a single command.
+// The scan goes by slots, so it continues in whichever shard owns them after a split or merge.
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -13,6 +14,8 @@
 #include "server/process/log.h"
 #include "server/rdb/checksum.h"
 #include "server/rdb/output.h"
+#include "server/replication/transfer/rebuild_wire.h"
+#include "server/table/gather.h"
 
 namespace capstan {
 namespace {
@@ -28,6 +31,7 @@ class RdbExport final : public ShardJob {
   static constexpr size_t kWindowBytes = 256 << 10;
   static constexpr int kMaxAttempts = 10;
   static constexpr int64_t kRetryDelayMs = 300;
+  static constexpr int64_t kHandoverPollMs = 20;
   static constexpr std::string_view kWholeKey = "all";
 
   void advance() {
@@ -36,7 +40,7 @@ class RdbExport final : public ShardJob {
     if (!started_) return request({"function|dump"}, &RdbExport::on_functions);
     if (spool_ != nullptr && key_cursor_ == "0") return read_spool();
     if (!large_keys_.empty()) return request({"rdb.read", large_keys_.back(), key_cursor_}, &RdbExport::on_piece);
-    if (shard_done_) next_shard();
+    if (std::exchange(database_done_, false)) ++database_;
     if (database_ < kUserDatabases) return request({"rdb.scan", scan_cursor_}, &RdbExport::on_keys);
     std::string end;
     rdb::Output(end).opcode(rdb::Opcode::kEnd);
@@ -44,16 +48,16 @@ class RdbExport final : public ShardJob {
     finish(end + end_mark_);
   }
 
-  void next_shard() {
-    shard_done_ = false;
-    if (++range_ < table_.size()) return;
-    range_ = 0;
-    ++database_;
-  }
-
-  // Retries, so that the export survives a change of leader.
+  // Retries, so that the export survives a change of leader. While slots are handed over, the shard that answers may
+  // have other slots than this node's table says.
   void request(std::initializer_list<std::string_view> words, void (RdbExport::*handle)(const resp::Reply&)) {
-    run_on_shard(table_.ranges()[range_].shard, database_, words, [this, handle](const resp::Reply& reply) {
+    const SlotTable& table = session_.host.slot_table();
+    const ShardId shard =
+        table.shard_of(large_keys_.empty() ? *slot_of_cursor(scan_cursor_) : slot_of(large_keys_.back()));
+    scanned_ = table.slots_of(shard);
+    run_on_shard(shard, database_, words, [this, handle, epoch = table.epoch()](const resp::Reply& reply) {
+      if (session_.host.executor().gate().is_closed() || session_.host.slot_table().epoch() != epoch)
+        return schedule([this] { advance(); }, kHandoverPollMs);
       failures_ = reply.is_error() ? failures_ + 1 : 0;
       if (failures_ == kMaxAttempts) return fail(reply.text);
       schedule([this] { advance(); }, failures_ > 0 ? kRetryDelayMs : 0);
@@ -72,8 +76,12 @@ class RdbExport final : public ShardJob {
 
   void on_keys(const resp::Reply& reply) {
     const std::vector<resp::Reply> parts = resp::array_items(reply);
+    const std::string databases(parts.size() > 2 ? parts[2].text : "");
+    if (std::exchange(databases_, databases).value_or(databases) != databases)
+      return fail("ERR SWAPDB has run during the export, which could have one database twice and lack the other");
     scan_cursor_ = parts.at(0).text;
-    shard_done_ = scan_cursor_ == "0";
+    database_done_ = scan_cursor_ == "0" && scanned_.end == kSlots;
+    if (scan_cursor_ == "0" && !database_done_) scan_cursor_ = std::to_string(slot_position(scanned_.end));
     const std::vector<resp::Reply> items = resp::array_items(parts.at(1));
     for (size_t i = 1; i < items.size(); ++i) large_keys_.emplace_back(items[i].text);
     if (items.at(0).text.empty() && large_keys_.empty()) return;
@@ -168,10 +176,10 @@ class RdbExport final : public ShardJob {
   uint64_t crc_ = 0;
 
   Database database_ = 0;
-  const SlotTable table_ = session_.host.slot_table();
-  size_t range_ = 0;  // of the table
+  std::optional<std::string> databases_;  // the DatabaseMap in the last reply
+  SlotRange scanned_;                     // by the last request
   std::string scan_cursor_ = "0";
-  bool shard_done_ = false;
+  bool database_done_ = false;
 
   std::vector<std::string> large_keys_;  // the last one is being read
   std::string key_cursor_ = "0";

@@ -144,6 +144,7 @@ Outcome reset(Call& call) {
   session.database = 0;
   session.protocol = resp::Protocol::kResp2;
   session.name.clear();
+  session.no_evict = session.no_touch = false;
   session.consistency = Consistency();
   session.set(kOwnLevel, false);
   session.set(kLocalReads, false);
@@ -161,7 +162,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "ping",
      .arity = -1,
      .flags = kFast | kWhileSubscribed,
-     .traits = kNeedsNoSession | kOnSentinelPort,
+     .traits = kOnSentinelPort,
      .run = ping,
      .categories = "connection",
      .group = "connection",
@@ -173,7 +174,6 @@ constexpr CommandSpec kCommands[] = {
     {.name = "echo",
      .arity = 2,
      .flags = kLoading | kStale | kFast,
-     .traits = kNeedsNoSession,
      .run = echo,
      .categories = "connection",
      .group = "connection",

@@ -1,5 +1,6 @@
-// Sends requests to participants, and hands their replies to callbacks. A request travels as a Task, so it finds its
-// shard's worker and leader, waits and times out like a command. Belongs to the worker.
+// Sends requests to participants, or the steps of a split or merge, and hands their replies to callbacks. A request
+// travels as a Task, so it finds its shard's worker and leader, waits and times out like a command. Belongs to the
+// worker.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -23,6 +24,7 @@ class BranchClient {
   // deliver_next().
   void send(ShardId shard, BranchRequest request, Consistency consistency, OnReply on_reply,
             std::optional<Clock> seen = std::nullopt);
+  void send(ShardId shard, TransferStep step, Consistency consistency, OnReply on_reply);
   // Takes the reply of a task of send(), by its ReplyAddress::place.
   void receive(uint64_t place, std::string_view reply);
   bool has_replies() const { return !replies_.empty(); }
@@ -32,6 +34,9 @@ class BranchClient {
   void clear();
 
  private:
+  void submit(ShardId shard, Task::Payload payload, Consistency consistency, OnReply on_reply,
+              std::optional<Clock> seen);
+
   const ExecutorHost& host_;
   absl::flat_hash_map<uint64_t, OnReply> callbacks_;  // by the place of the reply
   std::deque<std::pair<OnReply, std::string>> replies_;

@@ -5,6 +5,7 @@
 #include <numeric>
 
 #include "server/commands/data/streams/stream_arguments.h"
+#include "server/commands/data/strings/set_options.h"
 #include "server/shard/transactions/branch_commands.h"
 #include "server/shard/transactions/key_copy.h"
 #include "server/table/key_positions.h"
@@ -115,7 +116,7 @@ bool CommandPlanner::start(const PlannedCommand& command, std::string& reply) {
     return true;
   }
   if (spec.scope != Scope::kShard) return start_split(command, reply);
-  if (spec.is(kSetsIfAllNew)) return start_set_if_all_new(command, reply);
+  if (spec.is(kSetsPairs)) return start_set_pairs(command, reply);
   if (spec.is(kPopsFirstKey)) return start_pop(command, reply);
   if (spec.is(kMovesKey | kMovesElement)) return start_move(command, reply);
   return spec.keys.streams != 0 ? read_streams(command, reply) : start_at_destination(command, reply);
@@ -135,21 +136,58 @@ bool CommandPlanner::start_split(const PlannedCommand& command, std::string& rep
   return true;
 }
 
-bool CommandPlanner::start_set_if_all_new(const PlannedCommand& command, std::string& reply) {
-  if (command.words.size() % 2 == 0) {
+// Each shard runs the command on its own pairs. If the condition fails at one, then only that shard does, for the
+// reply.
+bool CommandPlanner::start_set_pairs(const PlannedCommand& command, std::string& reply) {
+  const bool is_counted = command.spec->keys.numkeys != 0;
+  if (!is_counted && command.words.size() % 2 == 0) {
     pending_.push_back({{call(home_, command)}, nullptr, &reply});  // for its error
     return true;
   }
-  WordList keys{"exists"};
-  for_each_key(*command.spec, command.words, [&](size_t i) { keys.push_back(command.words[i]); });
-  lock_keys(command);
-  if (!start(with_words(command, command_by_full_name("exists"), keys), reply) || !flush()) return false;
-  if (reply != ":0\r\n") {
-    if (!is_error_reply(reply)) reply = ":0\r\n";
-    return true;
+  KeysByShard parts;
+  size_t end = 0;
+  for_each_key(*command.spec, command.words, [&](size_t i) {
+    parts[router_.shard_of(command.words[i])].push_back(i);
+    end = i + 2;
+  });
+  const Router::Words options = command.words.subspan(end);
+  const SetOptions::Condition condition =
+      is_counted ? parse_msetex_options(options).value_or(SetOptions()).condition : SetOptions::Condition::kMissing;
+  if (condition != SetOptions::Condition::kNone) {
+    if (!narrow_to_failing_part(command, condition == SetOptions::Condition::kExists, parts, reply)) return false;
+    if (parts.empty()) return true;
   }
-  if (!start(with_words(command, command_by_full_name("mset"), command.words), reply) || !flush()) return false;
-  if (!is_error_reply(reply)) reply = ":1\r\n";
+  Pending pending{{}, std::make_unique<Gather>(Join::kFirstShard, parts.size(), 0), &reply, true};
+  for (const auto& [shard, keys] : parts) {
+    const std::string count = std::to_string(keys.size());
+    WordList words{command.words[0]};
+    if (is_counted) words.push_back(count);
+    for (const size_t i : keys) words.insert(words.end(), {command.words[i], command.words[i + 1]});
+    words.insert(words.end(), options.begin(), options.end());
+    pending.tickets.push_back(call(shard, with_words(command, *command.spec, words)));
+  }
+  pending_.push_back(std::move(pending));
+  return true;
+}
+
+// Leaves all parts if all their keys exist, or none does, as required. After an error it leaves none, and sets `reply`.
+bool CommandPlanner::narrow_to_failing_part(const PlannedCommand& command, bool must_exist, KeysByShard& parts,
+                                            std::string& reply) {
+  std::vector<Coordinator::Ticket> counts;
+  lock_keys(command);
+  for (const auto& part : parts) {
+    WordList keys;
+    for (const size_t i : part.second) keys.push_back(command.words[i]);
+    counts.push_back(call(command, command_by_full_name("exists"), keys));
+  }
+  if (!flush()) return false;
+  for (const Coordinator::Ticket& ticket : counts) {
+    const std::string& count = rounds_.result(ticket).reply;
+    if (count == ":" + std::to_string(must_exist ? parts[ticket.shard].size() : 0) + "\r\n") continue;
+    if (is_error_reply(count)) reply = count;
+    std::erase_if(parts, [&](const auto& part) { return part.first != ticket.shard || is_error_reply(count); });
+    break;
+  }
   return true;
 }
 

@@ -2,6 +2,7 @@
 // own code runs at the shards, so replies and errors are those of one shard.
 #pragma once
 
+#include <map>
 #include <memory>
 #include <set>
 #include <string>
@@ -58,6 +59,7 @@ class CommandPlanner {
     std::string* reply = nullptr;
     bool writes = false;
   };
+  using KeysByShard = std::map<ShardId, std::vector<size_t>>;  // positions in the command
   struct Source {
     std::string name;
     Coordinator::Ticket ticket;
@@ -67,7 +69,8 @@ class CommandPlanner {
   Coordinator::Ticket call(const PlannedCommand& within, const CommandSpec& spec, Router::Words arguments);
   bool finish(Pending& pending);
   bool start_split(const PlannedCommand& command, std::string& reply);
-  bool start_set_if_all_new(const PlannedCommand& command, std::string& reply);
+  bool start_set_pairs(const PlannedCommand& command, std::string& reply);
+  bool narrow_to_failing_part(const PlannedCommand& command, bool must_exist, KeysByShard& parts, std::string& reply);
   bool start_pop(const PlannedCommand& command, std::string& reply);
   bool start_move(const PlannedCommand& command, std::string& reply);
   bool read_streams(const PlannedCommand& command, std::string& reply);

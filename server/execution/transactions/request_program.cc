@@ -1,6 +1,7 @@
 #include "server/execution/transactions/request_program.h"
 
 #include "server/execution/transaction_runner.h"
+#include "server/shard/commands/min_replicas.h"
 #include "server/shard/transactions/branch_commands.h"
 #include "server/table/reply_limit.h"
 
@@ -70,7 +71,12 @@ std::optional<bool> RequestProgram::is_new(SpanningRequest& request, const Reque
   RememberedReplies::Recall recall = RememberedReplies(home->evaluation()).recall(identity);
   for (const Coordinator::Ticket& claim : claims) {
     const std::string& reply = host_.result(claim).reply;
-    if (recall.kind == Kind::kNew && reply.size() > 1 && reply[0] == '+') recall = {Kind::kRefused, reply.substr(1)};
+    if (reply.size() <= 1 || reply[0] != '+') continue;
+    // After a split or merge, the request may have another home than the one that has its reply.
+    std::optional<Remembered> first =
+        reply[1] == kRememberedPrefix ? Remembered::decode(reply.substr(2)) : std::nullopt;
+    if (first) recall = {.kind = Kind::kRepeated, .first = std::move(*first)};
+    if (recall.kind == Kind::kNew) recall = {Kind::kRefused, reply.substr(1)};
   }
   if (recall.kind == Kind::kRepeated) request.result = std::move(recall.first);
   if (recall.kind == Kind::kRefused) set_error(request.result, recall.error);
@@ -162,10 +168,12 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
   call.caller = task.caller.get();
   call.importer = task.consistency.importer;
   call.confined = task.confined;
+  call.no_touch = task.no_touch;
   PausingScript script(turn_.scripts(), host_);
   const auto run_command = [&](Call& inner) { return call_from_script(script, inner); };
-  const Result<> ran =
-      script.run(call, {home_.id(), run_command, {.in_transaction = true}}, [&] { home_.commands().run_nested(call); });
+  const auto pause = [&] { return script.while_paused([this] { return host_.yield(); }); };
+  const Result<> ran = script.run(call, {home_.id(), run_command, {.in_transaction = true}, pause},
+                                  [&] { home_.commands().run_nested(call); });
   if (!ran) host_.fail(ran.error().message);
   reply = out.view();
   return host_.enter_home() != nullptr;
@@ -177,6 +185,10 @@ Outcome RequestProgram::call_from_script(PausingScript& script, Call& call) {
   if (home == nullptr) return Outcome::kWait;
   call.resolve_rules = &turn_.settings().resolutions;  // the settings may have been replaced during a pause
   const bool at_home = call.confined || router_.only_shard(*call.spec, call.args, home_.id()) == home_.id();
+  if (at_home && needs_min_replicas(*call.spec) && home_.lacks_min_replicas()) {
+    host_.fail(kNoReplicasError);  // as at any other shard, so that no part of the script takes effect
+    return Outcome::kWait;
+  }
   if (at_home && !home->branch().locks.disturbed() && home->try_lock(call)) {
     if (home->run(call) == Outcome::kDone) return Outcome::kDone;
     host_.retry();
@@ -185,7 +197,7 @@ Outcome RequestProgram::call_from_script(PausingScript& script, Call& call) {
   std::string reply;
   host_.deny_oom(call.denies_oom);
   const bool answered = script.while_paused([&] {
-    return planner_.start({call.spec, call.args, call.database, call.writer->protocol(), true}, reply) &&
+    return planner_.start({call.spec, call.args, call.selected_database(), call.writer->protocol(), true}, reply) &&
            planner_.flush() && host_.enter_home() != nullptr;
   });
   host_.deny_oom(false);

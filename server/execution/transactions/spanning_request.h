@@ -18,6 +18,7 @@ struct SpanningRequest {
   };
 
   std::unique_ptr<Task> task;
+  uint64_t table_epoch = 0;  // of the slot table by which it was admitted
   LockAge age;
   int64_t arrived_ms = 0;  // these three are monotonic
   int64_t deadline_ms = 0;

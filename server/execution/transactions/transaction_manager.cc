@@ -27,11 +27,12 @@ bool is_final_error(std::string_view error) { return error.starts_with("OOM ") |
 }  // namespace
 
 TransactionManager::TransactionManager(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues,
-                                       TaskReplies& replies, uint64_t seed)
+                                       TaskReplies& replies, SlotGate& gate, uint64_t seed)
     : host_(host),
       shards_(shards),
       queues_(queues),
       replies_(replies),
+      gate_(gate),
       process_(mix64(seed, host.turn.worker())),
       callback_for_([this](const TransactionId& id, ShardId shard) -> BranchClient::OnReply {
         return [this, id, shard](std::string_view reply) { on_reply(id, shard, reply); };
@@ -49,6 +50,7 @@ void TransactionManager::submit(std::unique_ptr<Task> task) {
   request->age = {host_.turn.now_ms() * 1000, ++arrivals_ << 16 | process_ % (1 << 16)};
   request->arrived_ms = now_ms;
   request->deadline_ms = task->parked_since_ms + (task->remote ? timeout_ms - timeout_ms / 5 : timeout_ms);
+  request->table_epoch = host_.turn.router().table().epoch();
   request->task = std::move(task);
   describe_for_scheduling(*request, host_.turn.router());
   queue_.add(std::move(request));
@@ -91,24 +93,35 @@ void TransactionManager::stop() {
 TransactionHeader TransactionManager::header_for(const TransactionQueue::Batch& batch) const {
   const Task& task = *batch.requests[0]->task;
   TransactionHeader header{.id = {task.shard, process_, batch.number}, .age = batch.requests[0]->age};
+  header.table_epoch = host_.turn.router().table().epoch();
   header.is_batch = batch.requests.size() > 1;
   if (header.is_batch) return header;
   header.max_reply_bytes = task.max_reply_bytes;
+  header.no_touch = task.no_touch;
   header.client = task.reply_to.client % (uint64_t{1} << ChangeNotices::kClientIdBits);
   if (host_.turn.settings().cluster)
     header.client_node = task.remote ? host_.nodes().all[task.reply_to.worker].name : host_.nodes().me;
   return header;
 }
 
+// False if slots are moving or have moved since a request was admitted.
+bool TransactionManager::is_still_routed(const TransactionQueue::Batch& batch) {
+  return std::ranges::all_of(batch.requests, [this](const auto& request) {
+    return request->table_epoch == host_.turn.router().table().epoch() && !gate_.hands_over(request->task->shard);
+  });
+}
+
 void TransactionManager::start(TransactionQueue::Batch batch) {
   TransactionHeader header = header_for(batch);
   Shard& home = shards_[header.id.home];
-  const bool serves = home.serves(Level::kStrong);
+  const bool is_routed = is_still_routed(batch);
+  const bool serves = is_routed && home.serves(Level::kStrong);
   const Result<> begun = serves ? home.participant().begin(header, host_.turn.now_ms()) : Result<>();
   if (!serves || !begun) {
     queue_.release(batch.number, batch.requests);
     for (auto& request : batch.requests)
       serves ? fail(std::move(request), begun.error().message) : hand_back(std::move(request));
+    if (!is_routed) queues_.wake();
     return;
   }
   running_scripts_ += batch.requests[0]->has_scripts ? 1 : 0;
@@ -167,7 +180,8 @@ void TransactionManager::conclude(std::unique_ptr<SpanningRequest> request, cons
   if (ending == Ending::kRetry || (ending == Ending::kUncertain && !request->writes && !task.consistency.id))
     return retry(std::move(request));
   const bool final = ending == Ending::kFailed && is_final_error(coordinator.error());
-  std::string error(final && task.as<Transaction>() != nullptr ? kExecAbortPrefix : "");
+  const bool discarded = final || coordinator.error() == kNoReplicasError;
+  std::string error(discarded && task.as<Transaction>() != nullptr ? kExecAbortPrefix : "");
   error += coordinator.error();
   // The cause may lie with another request of the batch.
   if (ending == Ending::kFailed && coordinator.header().is_batch) {
@@ -225,10 +239,10 @@ void TransactionManager::hand_back(std::unique_ptr<SpanningRequest> request) {
 
 // ---- questions
 
-bool TransactionManager::has_requests(ShardId home) const {
-  const auto waits = [home](const auto& request) { return request->task->shard == home; };
-  const auto runs = [home](const auto& each) { return each.second.attempt->coordinator().header().id.home == home; };
-  return std::ranges::any_of(queue_.waiting(), waits) || std::ranges::any_of(running_, runs);
+bool TransactionManager::has_request(absl::FunctionRef<bool(const Task&)> matches) const {
+  const auto is_match = [matches](const auto& request) { return matches(*request->task); };
+  const auto runs = [&](const auto& each) { return std::ranges::any_of(each.second.attempt->requests(), is_match); };
+  return std::ranges::any_of(queue_.waiting(), is_match) || std::ranges::any_of(running_, runs);
 }
 
 void TransactionManager::for_each_attempt(absl::FunctionRef<void(const TransactionAttempt&)> visit) const {

@@ -10,6 +10,7 @@
 #include "server/execution/transactions/transaction_attempt.h"
 #include "server/execution/transactions/transaction_queue.h"
 #include "server/execution/transactions/transaction_recovery.h"
+#include "server/execution/transfer/slot_gate.h"
 
 namespace capstan {
 
@@ -25,7 +26,7 @@ class TransactionManager {
 
   // The references outlive the object. `seed` differs at every start.
   TransactionManager(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues, TaskReplies& replies,
-                     uint64_t seed);
+                     SlotGate& gate, uint64_t seed);
 
   // Precondition: the task was admitted at STRONG. The client's later commands for its shard wait until it has ended.
   void submit(std::unique_ptr<Task> task);
@@ -38,7 +39,7 @@ class TransactionManager {
   void stop();
 
   bool idle() const { return running_.empty() && queue_.waiting().empty(); }
-  bool has_requests(ShardId home) const;
+  bool has_request(absl::FunctionRef<bool(const Task&)> matches) const;
   Statistics& statistics() { return statistics_; }
   // Calls visit(attempt) for the running ones.
   void for_each_attempt(absl::FunctionRef<void(const TransactionAttempt&)> visit) const;
@@ -52,6 +53,7 @@ class TransactionManager {
   };
 
   void start(TransactionQueue::Batch batch);
+  bool is_still_routed(const TransactionQueue::Batch& batch);
   TransactionHeader header_for(const TransactionQueue::Batch& batch) const;
   void on_reply(const TransactionId& id, ShardId shard, std::string_view reply);
   void follow(uint64_t number);
@@ -66,6 +68,7 @@ class TransactionManager {
   const ShardSet& shards_;
   ClientQueues& queues_;
   TaskReplies& replies_;
+  SlotGate& gate_;
   const uint64_t process_;
   BranchClient client_{host_};
   TransactionQueue queue_;

@@ -73,7 +73,8 @@ function render(status, scrape) {
   byId("nodes").replaceChildren(...status.nodes.map((node) =>
     row(node.id, node.address, badge(STATE_TONES[node.state], node.state), `${node.leads.length} of ${status.shards.length}`)));
   byId("shards").replaceChildren(...status.shards.map((shard) =>
-    row(shard.id, shard.leader ?? badge("bad", "none"), shard.term, shard.replicas.sort().join(" "), lag(shard, scrape))));
+    row(shard.id, shard.leader ?? badge("bad", "none"), shard.term, shard.replicas.sort().join(" "), lag(shard, scrape),
+      shard.keys === null ? "" : count(shard.keys), shard.bytes === null ? "" : (shard.bytes / 1e6).toFixed(1))));
   byId("replication").replaceChildren(...Object.entries(REPLICATION_FIGURES).flatMap(([title, name]) =>
     [element("dt", "", title), element("dd", "", count(scrape.sum(name)))]));
 }

@@ -4,7 +4,9 @@
 #include <utility>
 
 #include "cluster/net/words.h"
+#include "server/execution/executor.h"
 #include "server/execution/shard_set.h"
+#include "server/execution/transfer/transfer_driver.h"
 #include "server/shard/commands/shard_transaction.h"
 
 namespace capstan {
@@ -38,6 +40,24 @@ bool evaluate_on_leader(Shard& shard, bool writes, absl::FunctionRef<void(Evalua
 
 }  // namespace
 
+MapAgent::MapAgent(Executor& executor, std::string me, consensus::PeerId disk, Host host, uint64_t seed)
+    : shards_(executor.shards()),
+      transfers_(executor.transfer_driver()),
+      me_(std::move(me)),
+      disk_(disk),
+      host_(std::move(host)),
+      random_(seed) {}
+
+void MapAgent::set_own_progress(cluster::NodeProgress progress) {
+  progress.transfer = progress_.transfer;
+  progress_ = std::move(progress);
+}
+
+Result<> MapAgent::set_layout(ClusterMap& map, const cluster::ShardLayout& layout) const {
+  return cluster::set_layout(map, layout,
+                             [this](std::string_view node) { return node == me_ ? disk_ : disk_of(node); });
+}
+
 bool MapAgent::enabled() const { return map_ && shards_[0].protocol_version() >= kQuorumProtocol; }
 
 void MapAgent::tick() {
@@ -50,10 +70,8 @@ void MapAgent::tick() {
     requests_.pop_front();
   }
   if (!enabled()) return;
-  if (leads && written_index_ == 0 && monotonic_ms() >= moves_paused_until_ms_ && map_->has_work()) {
-    ClusterMap next = successor();
-    if (cluster::advance_moves(next, [this](std::string_view node) { return progress_of(node); })) write(next);
-  }
+  if (!shards_[0].replica().can_propose()) transfers_.stop();
+  if (leads && written_index_ == 0) advance_map();
   spread_map();
   spread_status();
 }
@@ -100,6 +118,30 @@ bool MapAgent::leads_with_latest_map() {
   read_term_ = term;
   written_index_ = 0;
   return newest_ == map_;
+}
+
+// Commands may be waiting for a transfer, so it does not pause as moves do.
+void MapAgent::advance_map() {
+  ClusterMap next;
+  if (!map_->layout.is_initial() && advance_transfer(next)) return write(next);
+  if (monotonic_ms() < moves_paused_until_ms_ || !map_->has_work()) return;
+  next = successor();
+  if (cluster::advance_moves(next, [this](std::string_view node) { return progress_of(node); })) write(next);
+}
+
+bool MapAgent::advance_transfer(ClusterMap& next) {
+  TransferDriver::Conditions conditions{.round_trip_ms =
+                                            shards_[0].replica().raft().round_trip() / consensus::kMillisecond};
+  if (const std::optional<cluster::SlotTransfer>& transfer = map_->layout.transfer) {
+    conditions.phase_completed =
+        nodes_behind_transfer(*map_, [this](std::string_view node) { return progress_of(node); }).empty();
+    for (const ShardId id : {transfer->source, transfer->target})
+      conditions.replicas_move |= map_->shards.contains(id) && !map_->shards.at(id).at_target();
+  }
+  const std::optional<cluster::ShardLayout> layout = transfers_.tick(map_->layout, conditions);
+  if (!layout) return false;
+  next = successor();
+  return set_layout(next, *layout).ok();
 }
 
 // Moves pause for a proposal that came too late, or a distant node might never get its turn.
@@ -246,7 +288,8 @@ void MapAgent::spread_map() {
 void MapAgent::spread_status() {
   const cluster::MapNode* const self = map_->find(me_);
   if (self == nullptr) return;
-  const bool urgent = progress_.epoch != reported_.epoch || progress_.completed != reported_.completed;
+  const bool urgent = progress_.epoch != reported_.epoch || progress_.completed != reported_.completed ||
+                      progress_.transfer.completed() != reported_.transfer.completed();
   const bool changed = progress_ != reported_ && (urgent || monotonic_ms() - reported_ms_ >= kMapRetryMs);
   if (changed) {
     reported_ = progress_;

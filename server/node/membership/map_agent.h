@@ -1,6 +1,7 @@
 // Agrees on the cluster map and spreads it. The map is one value in a reserved database of shard 0, so that shard's
 // Raft group orders its changes. Any node may propose the successor of its map; the leader accepts it if that was the
-// latest. The leader also advances moves (cluster/map/move_planner.h). Only committed maps are sent and stored.
+// latest. The leader also advances moves (cluster/map/move_planner.h), splits and merges. Only committed maps are sent
+// and stored.
 //
 //   map 1 is <map>
 //   map 1 propose <map>                                        to the leader of shard 0
@@ -19,7 +20,9 @@
 
 namespace capstan {
 
+class Executor;
 class ShardSet;
+class TransferDriver;
 
 inline constexpr std::string_view kMapMessage = "map";
 inline constexpr std::string_view kMapMessageVersion = "1";
@@ -36,9 +39,8 @@ class MapAgent {
   // The message of an error is ready to be replied.
   using Done = std::function<void(const Result<>&)>;
 
-  // `shards` outlives the agent. `seed` differs at every start.
-  MapAgent(ShardSet& shards, std::string me, consensus::PeerId disk, Host host, uint64_t seed)
-      : shards_(shards), me_(std::move(me)), disk_(disk), host_(std::move(host)), random_(seed) {}
+  // `executor` outlives the agent. `seed` differs at every start.
+  MapAgent(Executor& executor, std::string me, consensus::PeerId disk, Host host, uint64_t seed);
 
   // nullptr until the first one has been adopted.
   const cluster::MapSnapshot& map() const { return map_; }
@@ -47,7 +49,12 @@ class MapAgent {
   // Success means that the change has committed, and that the connected nodes have had time to adopt it.
   void change(Edit edit, int64_t timeout_ms, Done done);
 
-  void set_own_progress(cluster::NodeProgress progress) { progress_ = std::move(progress); }
+  // For an Edit: see cluster::set_layout().
+  Result<> set_layout(cluster::ClusterMap& map, const cluster::ShardLayout& layout) const;
+
+  // The first leaves NodeProgress::transfer as it is, which the second sets.
+  void set_own_progress(cluster::NodeProgress progress);
+  void set_own_report(const cluster::TransferReport& report) { progress_.transfer = report; }
   // These return nullptr and kNoPeer unless the node is a connected member that has reported.
   const cluster::NodeProgress* progress_of(std::string_view node) const;
   consensus::PeerId disk_of(std::string_view node) const;
@@ -81,6 +88,8 @@ class MapAgent {
   void adopt_newest();
   cluster::ClusterMap successor() const;
   bool leads_with_latest_map();
+  void advance_map();
+  bool advance_transfer(cluster::ClusterMap& next);
   void consider(const cluster::ClusterMap& proposal);
   void write(const cluster::ClusterMap& next);
   std::optional<Result<>> advance(Request& request);
@@ -90,6 +99,7 @@ class MapAgent {
   void spread_status();
 
   ShardSet& shards_;
+  TransferDriver& transfers_;
   const std::string me_;
   const consensus::PeerId disk_;
   const Host host_;

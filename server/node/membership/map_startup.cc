@@ -10,6 +10,7 @@
 #include "cluster/net/guest_call.h"
 #include "server/config/directives.h"
 #include "server/config/tls_contexts.h"
+#include "server/node/layout_keeper.h"
 #include "server/node/membership/map_agent.h"
 #include "server/node/node.h"
 #include "server/node/user_store.h"
@@ -34,21 +35,6 @@ Shard& shard_of(Node& node, ShardId id) { return node.owner(id).executor().shard
 Result<std::optional<std::string>> read_node_file(const Settings& settings, std::string_view name) {
   if (::access(shards_directory(settings).c_str(), F_OK) != 0) return std::optional<std::string>();
   return read_file(shards_directory(settings), name);
-}
-
-Result<std::optional<ClusterMap>> load_map(const Settings& settings) {
-  const Result<std::optional<std::string>> bytes = read_node_file(settings, kMapFile);
-  if (!bytes) return bytes.error();
-  if (!*bytes) return std::optional<ClusterMap>();
-  Result<ClusterMap> map = ClusterMap::decode(**bytes);
-  if (!map) {
-    return Error{ErrorCode::kCorrupt,
-                 shards_directory(settings) + "/map: " + map.error().message + "; copy the file from another node"};
-  }
-  if (map->find(settings.cluster->me) != nullptr) return std::optional(std::move(*map));
-  return cannot_start(settings.cluster->me +
-                      " was removed from the cluster. To add it again, start it with an empty "
-                      "directory and `cluster join`");
 }
 
 struct SeedAnswer {
@@ -83,14 +69,14 @@ Result<SeedAnswer> ask_seeds(const Settings& settings, const std::vector<std::st
 
 Result<> fill_in(Settings& settings, const ClusterMap& map, const std::string& own_host) {
   cluster::Nodes& nodes = *settings.cluster;
-  if (settings.shards != Settings().shards && settings.shards != map.shards.size()) {
+  if (map.layout.is_initial() && settings.shards != Settings().shards && settings.shards != map.shards.size()) {
     return cannot_start("this node has `shards " + std::to_string(settings.shards) + "` and the cluster has `shards " +
                         std::to_string(map.shards.size()) + '`');
   }
   if (nodes.cluster_name != cluster::Nodes().cluster_name && nodes.cluster_name != map.cluster_name)
     return cannot_start("this node has `cluster name " + nodes.cluster_name + "` and the cluster is " +
                         map.cluster_name);
-  settings.shards = static_cast<uint32_t>(map.shards.size());
+  settings.shards = map.layout.initial_shards;
   settings.values[directive_number(*find_directive("shards"))] = std::to_string(settings.shards);
   nodes.cluster_name = map.cluster_name;
   cluster::Node& self = nodes.all[static_cast<size_t>(&nodes.self() - nodes.all.data())];
@@ -114,9 +100,10 @@ Result<> check_replicas(Node& node, const std::optional<ClusterMap>& map, consen
   const std::string me = node.settings()->cluster->me;
   bool used = false;
   std::optional<ShardId> missing;
-  for (const ShardId id : node.slot_table().ids()) {
+  for (const ShardId id : node.slot_table().open_ids()) {
     Shard& shard = shard_of(node, id);
-    const bool expected = map && map->shards[id].expects_data_on(me);
+    if (map && !map->shards.contains(id)) continue;  // it is about to be deleted
+    const bool expected = map && map->shards.at(id).expects_data_on(me);
     if (!shard.founded_as()) {
       if (expected) missing = id;
       continue;
@@ -127,7 +114,7 @@ Result<> check_replicas(Node& node, const std::optional<ClusterMap>& map, consen
     const bool moved_away = !expected && map && map->epoch > cluster::kFirstEpoch;
     // A replaced disk has no map until it votes or meets a peer again.
     const bool own =
-        map ? expected && shard.founded_as() == map->shards[id].find(me)->peer_id(disk) : shard.founded_as() == disk;
+        map ? expected && shard.founded_as() == map->shards.at(id).find(me)->peer_id(disk) : shard.founded_as() == disk;
     if (!moved_away && !own) return cannot_start("the data of shard " + std::to_string(id) + " are another node's");
   }
   if (!used || !missing) return {};
@@ -139,14 +126,15 @@ Result<> check_replicas(Node& node, const std::optional<ClusterMap>& map, consen
 // A shard that a single node wrote continues the last log in its clock. Other nodes could not derive that, so it counts
 // as a change of the map.
 Result<> keep_single_node_logs(Node& node, ClusterMap& map) {
-  for (const ShardId id : node.slot_table().ids()) {
+  for (const ShardId id : node.slot_table().open_ids()) {
     if (shard_of(node, id).founded_as()) continue;
     for (const Dot& end : shard_of(node, id).keyspace().meta().applied()) {
-      map.shards[id].log = end.log;
+      map.shards.at(id).log = end.log;
       map.epoch = cluster::kFirstEpoch + 1;
     }
   }
-  if (map.nodes.size() == 1 && node.users().copy_into(map)) map.epoch = cluster::kFirstEpoch + 1;
+  if ((map.nodes.size() == 1 && node.users().copy_into(map)) || !map.layout.is_initial())
+    map.epoch = cluster::kFirstEpoch + 1;
   return map.epoch == cluster::kFirstEpoch ? Result<>() : store_map(*node.settings(), map);
 }
 
@@ -177,7 +165,7 @@ Result<> force_map(Node& node, ClusterMap& map) {
   }
   for (const ShardId id : forced->without_majority) {
     const ReplicaView replica = shard_of(node, id).replica();
-    const std::string& holder = map.shards[id].replicas[0].node;
+    const std::string& holder = map.shards.at(id).replicas[0].node;
     if (holder == survivors[0] && (!replica.exists() || replica.in_state_transfer()))
       return cannot_start("this node's replica of shard " + std::to_string(id) + " is incomplete");
     const std::string end =
@@ -196,6 +184,21 @@ Result<> force_map(Node& node, ClusterMap& map) {
 }
 
 }  // namespace
+
+Result<std::optional<ClusterMap>> load_map(const Settings& settings) {
+  const Result<std::optional<std::string>> bytes = read_node_file(settings, kMapFile);
+  if (!bytes) return bytes.error();
+  if (!*bytes) return std::optional<ClusterMap>();
+  Result<ClusterMap> map = ClusterMap::decode(**bytes);
+  if (!map) {
+    return Error{ErrorCode::kCorrupt,
+                 shards_directory(settings) + "/map: " + map.error().message + "; copy the file from another node"};
+  }
+  if (map->find(settings.cluster->me) != nullptr) return std::optional(std::move(*map));
+  return cannot_start(settings.cluster->me +
+                      " was removed from the cluster. To add it again, start it with an empty "
+                      "directory and `cluster join`");
+}
 
 Result<> store_map(const Settings& settings, const ClusterMap& map) {
   return replace_file(shards_directory(settings), kMapFile, map.encode());
@@ -255,7 +258,7 @@ Result<std::optional<ClusterMap>> starting_map(Node& node, const cluster::Docume
   Result<std::optional<ClusterMap>> map = load_map(*settings);
   if (!map) return map;
   if (!*map && !settings->cluster->seeds.empty()) {
-    for (const ShardId id : node.slot_table().ids()) {
+    for (const ShardId id : node.slot_table().open_ids()) {
       if (shard_of(node, id).founded_as())
         return cannot_start("`cluster join` needs an empty directory, or else this node's `cluster node` lines");
     }
@@ -264,7 +267,7 @@ Result<std::optional<ClusterMap>> starting_map(Node& node, const cluster::Docume
     *map = std::move(joined->map);
     if (Result<> stored = store_map(*settings, **map); !stored) return stored.error();
   } else if (!*map && !document.empty()) {
-    *map = cluster::first_map(document, *settings->cluster, node.slot_table().size());
+    *map = cluster::first_map(document, *settings->cluster, node.layouts().layout());
     if (Result<> kept = keep_single_node_logs(node, **map); !kept) return kept.error();
   }
   if (Result<> complete = check_replicas(node, *map, disk); !complete) return complete.error();

@@ -18,6 +18,8 @@ namespace capstan {
 
 class Node;
 
+// nullopt: the directory has none.
+Result<std::optional<cluster::ClusterMap>> load_map(const Settings& settings);
 Result<> store_map(const Settings& settings, const cluster::ClusterMap& map);
 // nullopt: the directory has none yet.
 Result<std::optional<cluster::Identity>> load_identity(const Settings& settings);

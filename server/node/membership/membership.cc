@@ -5,6 +5,7 @@
 
 #include "cluster/net/words.h"
 #include "server/config/config.h"
+#include "server/node/layout_keeper.h"
 #include "server/node/membership/map_startup.h"
 #include "server/node/node.h"
 #include "server/node/user_store.h"
@@ -49,6 +50,12 @@ void warn_of_overridden_lines(const cluster::Nodes& configured, const ClusterMap
   }
 }
 
+Result<> adopt_on_worker(Worker& worker, const cluster::MapSnapshot& map, consensus::PeerId disk) {
+  if (Result<> placed = worker.executor().adopt_map(map, disk); !placed) return placed;
+  if (map->layout != worker.executor().gate().layout()) worker.lifecycle().adopt_layout({map, &map->layout});
+  return {};
+}
+
 }  // namespace
 
 Membership::Membership(Node& node, cluster::Nodes& nodes, cluster::Links& links, consensus::PeerId disk)
@@ -57,7 +64,7 @@ Membership::Membership(Node& node, cluster::Nodes& nodes, cluster::Links& links,
       links_(links),
       disk_(disk),
       configured_(configured_nodes(*node.settings())),
-      agent_(node.worker(0).executor().shards(), nodes.me, disk,
+      agent_(node.worker(0).executor(), nodes.me, disk,
              {[this](const std::string& name, std::string_view messages) {
                 node_.peers()->send(node_.peer_states().find(name).value(), messages);
               },
@@ -73,7 +80,7 @@ Result<> Membership::start(std::optional<ClusterMap> map) {
   }
   for (unsigned i = 0; agent_.map() && i < node_.workers(); ++i) {
     node_.worker(i).adopt_settings(node_.settings());
-    if (Result<> placed = node_.worker(i).executor().adopt_map(agent_.map(), disk_); !placed) return placed;
+    if (Result<> placed = adopt_on_worker(node_.worker(i), agent_.map(), disk_); !placed) return placed;
   }
   started_ = true;
   next_check_ms_ = monotonic_ms() + kMembershipCheckMs;
@@ -88,8 +95,8 @@ bool Membership::adopt(const cluster::MapSnapshot& map) {
   if (self == nullptr && !agent_.map()) return false;
   const bool name_reused = self != nullptr && agent_.map() && agent_.map()->find(nodes_.me)->joined != self->joined;
   Result<> stored;
-  if (map->shards.size() != node_.slot_table().size()) {
-    stored = Error{ErrorCode::kInvalid, "it needs `shards " + std::to_string(map->shards.size()) + '`'};
+  if (map->layout.initial_shards != node_.layouts().layout().initial_shards) {
+    stored = Error{ErrorCode::kInvalid, "it needs `shards " + std::to_string(map->layout.initial_shards) + '`'};
   } else if (started_ && map->epoch > cluster::kFirstEpoch && !name_reused) {
     stored = store_map(*node_.settings(), *map);
   }
@@ -107,12 +114,10 @@ bool Membership::adopt(const cluster::MapSnapshot& map) {
   }
   cluster::update_node_list(nodes_, *map, configured_);
   node_.publish(node_.worker(0), settings_with(*map), [](Worker&) {});
-  const SlotTable table = map->slot_table().value();
   for (unsigned i = 0; started_ && i < node_.workers(); ++i) {
-    node_.worker(0).post(i, [map, table, disk = disk_](Worker& worker) {
-      const Result<> placed = worker.executor().adopt_map(map, disk);
+    node_.worker(0).post(i, [map, disk = disk_](Worker& worker) {
+      const Result<> placed = adopt_on_worker(worker, map, disk);
       CHECK(placed.ok(), placed.error().message);
-      if (table.epoch() > worker.slot_table().epoch()) worker.lifecycle().adopt_slot_table(table);
     });
   }
   update_links();
@@ -234,7 +239,8 @@ void Membership::ask_for_newer_map() {
     if (!reply || reply->size() < 2 || reply->front() != "is") return;
     Result<ClusterMap> map = ClusterMap::decode((*reply)[1]);
     if (!map || map->cluster_name != nodes_.cluster_name) return;
-    if (!agent_.map() && map->find(nodes_.me) == nullptr && map->shards.size() == node_.slot_table().size()) {
+    if (!agent_.map() && map->find(nodes_.me) == nullptr &&
+        map->layout.initial_shards == node_.layouts().layout().initial_shards) {
       links_.call(asked.host, asked.cluster_port, join_request(*node_.settings()),
                   [](const cluster::GuestReply& answer) {
                     if (answer && answer->front() == "refused") log_warning("cluster: cannot join: " + answer->back());

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "cluster/net/words.h"
+#include "server/node/layout_keeper.h"
 #include "server/node/membership/history_file.h"
 #include "server/node/membership/write_handover.h"
 #include "server/node/node.h"
@@ -69,7 +70,7 @@ void PeerGate::on_up(const std::string& name) {
   MessageWriter message(*out);
   message.word(kDirectoryMessage);
   message.word("hello");
-  message.number(node_.slot_table().size());
+  message.number(node_.layouts().layout().initial_shards);
   message.number(disk_);
   message.value(history);
 }
@@ -111,10 +112,10 @@ bool PeerGate::take_hello(const std::string& name, Peer& peer, WordReader& in) {
   peer.disk = in.number<uint64_t>();
   const auto history = in.value<cluster::RunHistory>();
   if (!in.ok()) return false;
-  if (shards != node_.slot_table().size()) {
+  if (shards != node_.layouts().layout().initial_shards) {
     peer.stage = Stage::kRefused;
     log_warning("cluster: " + name + " is refused: it has `shards " + std::to_string(shards) +
-                "` and this node has `shards " + std::to_string(node_.slot_table().size()) +
+                "` and this node has `shards " + std::to_string(node_.layouts().layout().initial_shards) +
                 "`. Correct the wrong one and start it with an empty directory");
     return true;
   }

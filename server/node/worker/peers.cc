@@ -10,6 +10,8 @@
 #include "cluster/net/message_codec.h"
 #include "cluster/net/words.h"
 #include "server/client/tracking/client_tracking.h"
+#include "server/node/layout_keeper.h"
+#include "server/node/load_monitor.h"
 #include "server/node/membership/map_startup.h"
 #include "server/node/membership/membership.h"
 #include "server/node/node.h"
@@ -134,7 +136,7 @@ Result<> Peers::start() {
   if (configured_.seeds.empty()) save_founding();  // a cluster of one node is founded at once
   Result<std::optional<cluster::ClusterMap>> map = starting_map(node_, founding_.document(), founding_.own());
   if (!map) return map.error();
-  const auto is_single = [](const cluster::ShardPlacement& shard) { return shard.replicas.size() == 1; };
+  const auto is_single = [](const auto& shard) { return shard.second.replicas.size() == 1; };
   const bool only_copy = node_.settings()->forced_survivors ||
                          (*map && std::any_of((*map)->shards.begin(), (*map)->shards.end(), is_single));
   if (Result<> started = membership_->start(std::move(*map)); !started) return started;
@@ -167,7 +169,7 @@ void Peers::follow_map(Worker& worker) {
     });
   }
   if (worker.index() != 0 || worker.monotonic_now_ms() < next_map_tick_ms_) return;
-  next_map_tick_ms_ = worker.monotonic_now_ms() + kIntervalMs;
+  next_map_tick_ms_ = worker.monotonic_now_ms() + (worker.executor().gate().is_closed() ? 0 : kIntervalMs);
   membership_->tick();
   tell_lives();
 }
@@ -190,7 +192,7 @@ void Peers::tell_lives() {
 }
 
 void Peers::admitted() {
-  if (++admitted_workers_ != node_.worker(0).host().owners().size()) return;
+  if (++admitted_workers_ < node_.worker(0).host().owners().size()) return;
   log_info("cluster: this node votes");
   if (founding_.state() != Founding::State::kStranger) return;
   founding_.admit();
@@ -214,7 +216,7 @@ void Peers::advance_founding() {
                                                  : "cluster: it was founded without this disk, which joins it");
     MapAgent& agent = membership_->agent();
     if (!agent.map())
-      static_cast<void>(agent.offer(cluster::first_map(founding_.document(), configured_, node_.slot_table().size())));
+      static_cast<void>(agent.offer(cluster::first_map(founding_.document(), configured_, node_.layouts().layout())));
   }
   tell_lives();
   const Founding::Messages messages = founding_.take_messages();
@@ -322,7 +324,8 @@ void Peers::reject_message(unsigned node, const Error& error) {
 
 // ---- messages
 
-// Every message but the version announcement has a row here.
+// Every message but the version announcement has a row here. During a split or merge, one may name a shard that is not
+// open here; its worker then ignores the message, or refuses the call.
 const Peers::MessageType* Peers::find_message_type(std::string_view name) {
   static constexpr MessageType kTypes[] = {
       {cluster::kRaftMessage, "1", kReleasedProtocol, &Peers::take_raft, OtherVersion::kResetLink},
@@ -339,6 +342,7 @@ const Peers::MessageType* Peers::find_message_type(std::string_view name) {
       {kSubscribersMessage, "1", kQuorumProtocol, &Peers::take_subscribers, OtherVersion::kIgnore},
       {kTrackingMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kReadsMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kReadIndexMessage, "1", kFollowerReadProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kFailoverMessage, "1", kQuorumProtocol, &Peers::take_failover, OtherVersion::kIgnore},
       {kRoleMessage, "1", kRelayProtocol, &Peers::take_role, OtherVersion::kIgnore},
       {kTransferMessage, "1", kReleasedProtocol, &Peers::take_transfer, OtherVersion::kIgnore},
@@ -347,6 +351,7 @@ const Peers::MessageType* Peers::find_message_type(std::string_view name) {
       {kGossipMessage, "1", kQuorumProtocol, &Peers::take_gossip, OtherVersion::kIgnore},
       {kRepairMessage, kRepairVersion, kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kLossesMessage, kLossesVersion, kRelayProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kLoadMessage, "1", kTransferProtocol, &Peers::take_load, OtherVersion::kIgnore},
       {kPoliciesMessage, "1", kQuorumProtocol, &Peers::take_policies, OtherVersion::kIgnore},
   };
   static_assert(std::all_of(std::begin(kTypes), std::end(kTypes),
@@ -376,6 +381,10 @@ Result<> Peers::take_message(unsigned node, std::span<const std::string_view> wo
 
 Result<> Peers::take_policies(unsigned node, std::span<const std::string_view> words) {
   return compatibility_.receive_policies(node, words);
+}
+
+Result<> Peers::take_load(unsigned node, std::span<const std::string_view> words) {
+  return node_.layouts().loads().receive(states_.names()[node], words);
 }
 
 Result<> Peers::take_map(unsigned node, std::span<const std::string_view> words) {
@@ -418,7 +427,7 @@ Result<> Peers::take_transfer(unsigned, std::span<const std::string_view> words)
   WordReader in(words.subspan(2));
   const auto shard = in.number<ShardId>();
   const std::string_view to = in.next();
-  if (!in.ok() || !node_.slot_table().contains(shard)) return Error{ErrorCode::kInvalid, "a malformed transfer"};
+  if (!in.ok()) return Error{ErrorCode::kInvalid, "a malformed transfer"};
   node_.worker(0).post(node_.owner(shard).index(), [shard, to = std::string(to)](Worker& worker) {
     // It was asked once; if it does not lead any more, whoever wants it asks again.
     if (!worker.executor().shards().leads(shard)) return;
@@ -432,8 +441,7 @@ Result<> Peers::take_leads(unsigned node, std::span<const std::string_view> word
   WordReader in(words.subspan(2));
   const auto shard = in.number<ShardId>();
   const auto term = in.number<consensus::Term>();
-  if (!in.ok() || !node_.slot_table().contains(shard))
-    return Error{ErrorCode::kInvalid, "a malformed message of a leader"};
+  if (!in.ok()) return Error{ErrorCode::kInvalid, "a malformed message of a leader"};
   node_.worker(0).post(node_.owner(shard).index(),
                        [node, shard, term](Worker& worker) { worker.executor().on_leads(node, shard, term); });
   return {};
@@ -443,8 +451,7 @@ Result<> Peers::take_leads(unsigned node, std::span<const std::string_view> word
 Result<> Peers::take_for_replica(unsigned node, std::span<const std::string_view> words) {
   WordReader in(words.subspan(2));
   const auto shard = in.number<ShardId>();
-  if (!in.ok() || words.size() < 4 || !node_.slot_table().contains(shard))
-    return Error{ErrorCode::kInvalid, "a malformed message between replicas"};
+  if (!in.ok() || words.size() < 4) return Error{ErrorCode::kInvalid, "a malformed message between replicas"};
   const unsigned owner = node_.owner(shard).index();
   if (owner == 0) return node_.worker(0).receive_for_replica(node, shard, words);
   node_.worker(0).post(owner, [node, shard, kept = OwnedArguments(words)](Worker& worker) {
@@ -457,8 +464,7 @@ Result<> Peers::take_for_replica(unsigned node, std::span<const std::string_view
 Result<> Peers::take_raft(unsigned node, std::span<const std::string_view> words) {
   WordReader in(words.subspan(2));
   const auto shard = in.number<ShardId>();
-  if (!in.ok() || !node_.slot_table().contains(shard))
-    return Error{ErrorCode::kInvalid, "a Raft message for an unknown shard"};
+  if (!in.ok()) return Error{ErrorCode::kInvalid, "a malformed Raft message"};
   const unsigned owner = node_.owner(shard).index();
   if (owner == 0) return receive_raft(node_.worker(0), node, words);
   node_.worker(0).post(owner, [this, node, kept = OwnedArguments(words)](Worker& worker) {
@@ -475,8 +481,6 @@ Result<> Peers::take_call(unsigned node, std::span<const std::string_view> words
     return {};
   }
   if (!task) return task.error();
-  if (!node_.slot_table().contains((*task)->shard))
-    return Error{ErrorCode::kInvalid, "a call for a shard that there is not"};
   const unsigned owner = node_.owner((*task)->shard).index();
   if (owner == 0) {
     node_.worker(0).executor().on_call(node, std::move(*task));

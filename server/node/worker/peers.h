@@ -106,6 +106,7 @@ class Peers {
   Result<> take_leads(unsigned node, std::span<const std::string_view> words);
   Result<> take_policies(unsigned node, std::span<const std::string_view> words);
   Result<> take_founding(unsigned node, std::span<const std::string_view> words);
+  Result<> take_load(unsigned node, std::span<const std::string_view> words);
   Result<> take_map(unsigned node, std::span<const std::string_view> words);
   std::vector<std::string> answer_guest(const cluster::Guest& guest, std::span<const std::string_view> request);
   bool founds_with(unsigned node) const { return founds_ && node < configured_.all.size(); }

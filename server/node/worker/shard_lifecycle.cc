@@ -2,27 +2,72 @@
 
 #include <utility>
 
+#include "server/backup/transfer_state.h"
 #include "server/client/tracking/client_tracking.h"
 #include "server/node/worker/shard_options.h"
 #include "server/process/log.h"
 #include "server/shard/eviction/memory_budget.h"
 #include "server/shard/quorums/shard_quorums.h"
+#include "server/shard/store_maintenance.h"
+#include "server/shard/transactions/participant.h"
 
 namespace capstan {
 namespace {
 
-// A data file that was copied to the wrong shard would make all its keys seem absent.
-Result<> check_slots(Shard& shard, const SlotTable& table, const std::string& directory) {
-  std::optional<ShardId> owner;
+// Returns the shard itself if it has no keys, or one in its own slots.
+ShardId owner_by_keys(Shard& shard, const SlotTable& table) {
+  ShardId owner = shard.id();
   for (const MerkleLeaf& leaf : shard.keyspace().slots().merkle_leaves()) {
     if (bucket_database(leaf.bucket) >= kUserDatabases) break;
     owner = table.shard_of(bucket_slot(leaf.bucket));
-    if (owner == shard.id()) return {};
+    if (owner == shard.id()) break;
   }
-  if (!owner) return {};
+  return owner;
+}
+
+// Returns the shard itself unless the file's part in its last split or merge was that of another shard.
+ShardId owner_by_transfer(Shard& shard, const cluster::ShardLayout& layout) try {
+  using Stage = backup::TransferState::Stage;
+  const backup::TransferState state = backup::applied_transfer_state(shard.keyspace());
+  if (state.id == 0) return shard.id();
+  if (state.stage >= Stage::kReceiving || state.acquired == state.id) return state.target;
+  const bool may_be_cancelled_target =
+      state.stage == Stage::kEnded && shard.id() == state.target && layout.shards.at(shard.id()).acquired != state.id;
+  return may_be_cancelled_target ? state.target : state.source;
+} catch (const lmdb_store::DamagedData&) {
+  return shard.id();
+}
+
+// A data file that was copied to the wrong shard would make all its keys seem absent. After a split or merge the keys
+// prove nothing, because all of them may be hidden ones.
+Result<> check_owner(Shard& shard, const cluster::ShardLayout& layout, const SlotTable& table,
+                     const std::string& directory) {
+  const ShardId owner = layout.is_initial() ? owner_by_keys(shard, table) : owner_by_transfer(shard, layout);
+  if (owner == shard.id()) return {};
   return Error{ErrorCode::kCorrupt, "the data directory is inconsistent: " + directory +
-                                        "/data.mdb holds the keys of shard " + std::to_string(*owner) +
+                                        "/data.mdb holds the keys of shard " + std::to_string(owner) +
                                         ". Put each file back in its place"};
+}
+
+// Erased keys leave free pages, and the first flush of a new shard fills its pages only half.
+bool is_worth_compacting(const cluster::SlotTransfer& ended, ShardId shard) {
+  if (ended.phase == cluster::TransferPhase::kCancelling) return shard == ended.target;
+  return ended.phase == cluster::TransferPhase::kErasing &&
+         (shard == ended.source || (shard == ended.target && !ended.merges));
+}
+
+DeletedShard counters_of(Shard& shard) {
+  const ShardStatus status = shard.status();
+  const QuorumReport& quorums = status.quorums;
+  ShardStats stats = shard.stats();
+  stats.maxmemory_used = stats.eviction_unconfirmed = stats.bulk_writes = stats.file_bytes = 0;
+  stats.lost_ranges = stats.damaged = stats.unchecksummed = 0;
+  stats.last_flush_failed = false;
+  return {shard.id(),
+          stats,
+          {quorums.reads, quorums.writes, quorums.failures, quorums.read_repairs},
+          status.repair,
+          shard.participant().statistics().lock_waits};
 }
 
 }  // namespace
@@ -47,21 +92,23 @@ Result<std::unique_ptr<Shard>> ShardLifecycle::open_store(ShardId id) {
   Shard::Services services{resources_.read_pool, resources_.flush_thread, completions_,
                            [this, id](const consensus::Message& message) { send_raft_(id, message); },
                            [&executor](std::string_view node) { return executor.shards().to_node(node); }};
-  Shard::Options options = shard_options(host_.settings(), host_.slot_table().size());
+  Shard::Options options = shard_options(host_.settings(), host_.slot_table(), id);
   options.memory = resources_.memory;
   const std::string directory = host_.settings().directory + "/shards/" + std::to_string(id);
   Result<std::unique_ptr<Shard>> opened = Shard::open(id, directory, std::move(services), options);
   if (!opened) return opened;
   Shard& shard = **opened;
-  if (Result<> own = check_slots(shard, host_.slot_table(), directory); !own) return own.error();
+  if (Result<> own = check_owner(shard, executor.gate().layout(), host_.slot_table(), directory); !own)
+    return own.error();
   if (Result<> current = resources_.directory.check_flushed(id, shard.flushed_position()); !current)
     return current.error();
   shard.configure_eviction(host_.settings().eviction);
+  shard.configure_min_replicas(host_.settings().min_replicas);
   if (protocol_version_) shard.set_protocol_version(*protocol_version_);
   return opened;
 }
 
-// The journal has nothing to replay: the shard is new, or it was flushed when it closed.
+// The shard is new, so the journal has nothing to replay.
 Result<> ShardLifecycle::add_running(std::unique_ptr<Shard> shard) {
   if (shard->founded_as()) return Error{ErrorCode::kInvalid, "it has a replica, which only a restart can recover"};
   if (Result<> started = shard->start(*journal_, false); !started) return started;
@@ -70,6 +117,7 @@ Result<> ShardLifecycle::add_running(std::unique_ptr<Shard> shard) {
   if (Result<> placed = host_.executor().shards().place_added(added); !placed) return placed;
   added.pause_expiry((host_.flags() & (kPausedWrites | kPausedAll)) != 0);
   host_.tracking().relay().shard_opened(added);
+  resources_.directory.add_shard(added.id());
   return {};
 }
 
@@ -78,37 +126,40 @@ Result<> ShardLifecycle::start(lmdb_store::Journal& journal, bool tail_cut) {
   for (const auto& shard : host_.executor().shards()) {
     if (Result<> started = shard->start(journal, tail_cut); !started) return started;
   }
+  const cluster::ShardLayout& layout = host_.executor().gate().layout();
+  for (ShardId id = 0; id < layout.next_id; ++id) {
+    if (layout.was_deleted(id) && host_.owner(id) == host_.index()) journal.release(id, UINT64_MAX);
+  }
   return {};
 }
 
-// ---- following the slot table
+// ---- following the layout
 
-void ShardLifecycle::adopt_slot_table(const SlotTable& table) {
-  const bool same_shards = table.ids() == host_.slot_table().ids();
-  host_.adopt_slot_table(table);
-  if (journal_ == nullptr || same_shards) return;
+void ShardLifecycle::adopt_layout(const cluster::LayoutSnapshot& layout) {
+  const std::optional<cluster::SlotTransfer> before = host_.executor().gate().layout().transfer;
+  host_.adopt_layout(layout);
+  if (journal_ == nullptr) return;
   for (const auto& shard : host_.executor().shards()) {
-    if (table.contains(shard->id())) continue;
-    closing_.emplace(shard->id(), ClosingStep::kDraining);
-    host_.executor().shards().stop_accepting(shard->id());
+    if (!layout->shards.contains(shard->id())) {
+      closing_.insert(shard->id());
+      host_.executor().shards().stop_accepting(shard->id());
+    } else if (before && !layout->transfer && is_worth_compacting(*before, shard->id())) {
+      shard->maintenance().compact([](const Result<>&) {});
+    }
   }
   adopt_settings();
   retry_at_ms_ = 0;
-  follow_slot_table();
+  follow_layout();
 }
 
-// A shard that returns to the table while it is closing first closes, and then opens again.
-void ShardLifecycle::follow_slot_table() {
+void ShardLifecycle::follow_layout() {
   if (host_.turn().monotonic_now_ms() < retry_at_ms_ || (host_.flags() & kShuttingDown) != 0) return;
   has_work_ = false;
   for (auto next = closing_.begin(); next != closing_.end();) {
-    const ShardId id = next++->first;
-    Shard& shard = host_.executor().shards()[id];
-    if (!is_ready_to_close(shard)) continue;
-    const Result<> closed = close(shard, true);
-    closed ? remove(id) : retry_later(id, "close", closed.error());
+    Shard& shard = host_.executor().shards()[*next++];
+    if (is_ready_to_close(shard)) delete_shard(shard);
   }
-  for (const ShardId id : host_.slot_table().ids()) {
+  for (const ShardId id : host_.slot_table().open_ids()) {
     if (host_.owner(id) != host_.index() || host_.executor().shard(id) != nullptr) continue;
     if (const Result<> opened = open(id); !opened) retry_later(id, "open", opened.error());
   }
@@ -124,17 +175,20 @@ void ShardLifecycle::retry_later(ShardId id, std::string_view action, const Erro
 
 // ---- closing
 
+// Jobs of the read pool and the flush thread use the store, and they are counted only per worker.
 bool ShardLifecycle::is_ready_to_close(Shard& shard) {
-  if (!host_.executor().drain(shard.id()) || shard.founded_as()) return false;
-  if (shard.quorums() != nullptr && shard.quorums()->report().hint_bytes > 0) return false;
-  ClosingStep& step = closing_.at(shard.id());
-  if (step == ClosingStep::kDraining) {
-    // close() blocks the loop while it flushes the rest. It also reports a failure.
-    step = ClosingStep::kFlushing;
-    shard.checkpoint([&step](const Result<>&) { step = ClosingStep::kFlushed; });
-  }
-  // Jobs of the read pool use the store, and they are counted only per worker.
-  return step == ClosingStep::kFlushed && completions_.outstanding() == 0;
+  return host_.executor().drain(shard.id()) && completions_.outstanding() == 0;
+}
+
+// Other shards have its keys, so nothing is flushed.
+void ShardLifecycle::delete_shard(Shard& shard) {
+  const ShardId id = shard.id();
+  DeletedShard counters = counters_of(shard);
+  if (const Result<> closed = shard.close(false); !closed) return retry_later(id, "close", closed.error());
+  deleted_.push_back(std::move(counters));
+  Shard::destroy(remove(id), [this, id] { resources_.directory.delete_shard(id); });
+  journal_->release(id, UINT64_MAX);
+  log_info("shard " + std::to_string(id) + " is deleted");
 }
 
 Result<> ShardLifecycle::close(Shard& shard, bool flush) {
@@ -143,10 +197,10 @@ Result<> ShardLifecycle::close(Shard& shard, bool flush) {
   return closed;
 }
 
-void ShardLifecycle::remove(ShardId id) {
-  if (host_.executor().shard(id) != nullptr) host_.executor().remove_shard(id);
+std::unique_ptr<Shard> ShardLifecycle::remove(ShardId id) {
   resources_.memory->remove(id);
   closing_.erase(id);
+  return host_.executor().shard(id) != nullptr ? host_.executor().remove_shard(id) : nullptr;
 }
 
 void ShardLifecycle::close_all(bool flush) {
@@ -159,8 +213,7 @@ void ShardLifecycle::close_all(bool flush) {
 // ---- settings
 
 void ShardLifecycle::adopt_settings() {
-  for (const auto& shard : host_.executor().shards())
-    reconfigure_shard(*shard, host_.settings(), host_.slot_table().size());
+  for (const auto& shard : host_.executor().shards()) reconfigure_shard(*shard, host_.settings(), host_.slot_table());
 }
 
 void ShardLifecycle::set_protocol_version(ProtocolVersion version) {

@@ -1,13 +1,14 @@
-// Opens and closes the shards of one worker: at start-up, at shutdown, and whenever the slot table gains or loses one.
+// Opens and closes the shards of one worker: at start-up, at shutdown, and whenever the layout gains or loses one.
 //
-// In a cluster every shard of the table is open on every node. Whether it has a replica here is up to the cluster map
+// In a cluster every shard of the layout is open on every node. Whether it has a replica here is up to the cluster map
 // (server/execution/local_replica.h). Belongs to the worker.
 #pragma once
 
 #include <functional>
-#include <map>
 #include <memory>
 #include <optional>
+#include <set>
+#include <vector>
 
 #include "server/client/client_host.h"
 #include "server/process/data_directory.h"
@@ -22,6 +23,15 @@ struct ShardResources {
   std::shared_ptr<MemoryBudget> memory;
 };
 
+// What a deleted shard had counted. The node's totals include it, so that they never fall.
+struct DeletedShard {
+  ShardId id = 0;
+  ShardStats stats;
+  QuorumReport quorums;
+  RepairCounters repair;
+  uint64_t lock_waits = 0;
+};
+
 class ShardLifecycle {
  public:
   using SendRaft = std::function<void(ShardId, const consensus::Message&)>;
@@ -29,37 +39,37 @@ class ShardLifecycle {
   ShardLifecycle(ClientHost& host, ShardResources resources, lmdb_store::Completions& completions, SendRaft send_raft)
       : host_(host), resources_(std::move(resources)), completions_(completions), send_raft_(std::move(send_raft)) {}
 
-  // Opens or creates a shard of the slot table, and hands it to the executor. Before start(), the shard waits for the
+  // Opens or creates a shard of the layout, and hands it to the executor. Before start(), the shard waits for the
   // replay of the journals. Afterwards it serves at once.
   Result<> open(ShardId id);
   // Call it after the replay. The journal outlives the shards; see Shard::start().
   Result<> start(lmdb_store::Journal& journal, bool tail_cut);
 
-  // Routes by the table from now on. After start(), it also opens this worker's new shards, and begins to close those
-  // that the table no longer names. Such a shard refuses new commands and finishes the others. In a cluster it stays
-  // open until its replica has moved away and its hints are delivered. Its files remain.
-  void adopt_slot_table(const SlotTable& table);
+  // Routes by the layout from now on. After start(), it also opens this worker's new shards, and begins to close those
+  // that the layout has dropped. Such a shard refuses new commands and finishes the others. Then its files are deleted.
+  void adopt_layout(const cluster::LayoutSnapshot& layout);
   // Once per loop iteration: goes on closing shards, and retries what has failed.
   void turn() {
     if (has_work_) [[unlikely]]
-      follow_slot_table();
+      follow_layout();
   }
   // At shutdown. The executor keeps the shards, because other threads may still use their stores.
   void close_all(bool flush);
+  std::vector<DeletedShard>& deleted() { return deleted_; }
 
   // These also hold for shards that open later.
   void adopt_settings();
   void set_protocol_version(ProtocolVersion version);
 
  private:
-  enum class ClosingStep : uint8_t { kDraining, kFlushing, kFlushed };
-
   Result<std::unique_ptr<Shard>> open_store(ShardId id);
   Result<> add_running(std::unique_ptr<Shard> shard);
-  void follow_slot_table();
+  void follow_layout();
   bool is_ready_to_close(Shard& shard);
   Result<> close(Shard& shard, bool flush);
-  void remove(ShardId id);
+  // Returns nullptr if the executor does not have the shard.
+  std::unique_ptr<Shard> remove(ShardId id);
+  void delete_shard(Shard& shard);
   void retry_later(ShardId id, std::string_view action, const Error& error);
 
   ClientHost& host_;
@@ -68,7 +78,8 @@ class ShardLifecycle {
   const SendRaft send_raft_;
   lmdb_store::Journal* journal_ = nullptr;  // set by start()
   std::optional<ProtocolVersion> protocol_version_;
-  std::map<ShardId, ClosingStep> closing_;
+  std::set<ShardId> closing_;
+  std::vector<DeletedShard> deleted_;
   bool has_work_ = false;
   int64_t retry_at_ms_ = 0;
 };

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include <boost/test/unit_test.hpp>
+#include <filesystem>
 #include <fstream>
 #include <utility>
 
@@ -20,16 +21,20 @@ BOOST_AUTO_TEST_SUITE(shard_lifecycle_test)
 namespace {
 
 // The keys "b" and "a" have the slots 3300 and 15495.
-SlotTable table_with(ShardId shard_of_b) {
-  return SlotTable::from_ranges(2, {{shard_of_b, {0, 4000}}, {0, {4000, kSlots}}}).value();
+cluster::ShardLayout layout_with(ShardId shard_of_b) {
+  cluster::ShardLayout layout{.revision = shard_of_b, .table_epoch = 1 + shard_of_b, .next_id = shard_of_b + 1};
+  layout.shards = {{0, {{4000, kSlots}}}, {shard_of_b, {{0, 4000}}}};
+  return layout;
 }
 
+cluster::ShardLayout merged_layout() { return {.revision = 100, .table_epoch = 100, .next_id = 100}; }
+
 struct OneWorker {
-  explicit OneWorker(const SlotTable& table = {}, std::optional<cluster::Nodes> nodes = std::nullopt)
+  explicit OneWorker(const cluster::ShardLayout& layout = {}, std::optional<cluster::Nodes> nodes = std::nullopt)
       : settings(std::make_shared<Settings>(Settings{.directory = temporary.path, .cluster = std::move(nodes)})),
-        directory(std::move(DataDirectory::open(temporary.path, {table.size()}).value())) {
-    lifecycle.adopt_slot_table(table);
-    for (const ShardId id : table.ids()) BOOST_REQUIRE(lifecycle.open(id).ok());
+        directory(std::move(DataDirectory::open(temporary.path, {}).value())) {
+    adopt(layout);
+    for (const auto& [id, entry] : layout.shards) BOOST_REQUIRE(lifecycle.open(id).ok());
     const auto replay = [](const lmdb_store::JournalEntry&) { return Result<>(); };
     const auto recovery = lmdb_store::recover_journals(directory->journal_files(), temporary.path, {}, replay);
     lmdb_store::JournalOptions options;
@@ -46,6 +51,10 @@ struct OneWorker {
     close(ends[0]);
   }
 
+  void adopt(const cluster::ShardLayout& layout) {
+    lifecycle.adopt_layout(std::make_shared<const cluster::ShardLayout>(layout));
+  }
+  bool has_files(ShardId id) const { return std::filesystem::exists(temporary.path + "/shards/" + std::to_string(id)); }
   void turn() {
     event_base_loop(base.get(), EVLOOP_ONCE | EVLOOP_NONBLOCK);
     host.clients().process_received();
@@ -113,12 +122,14 @@ struct OneWorker {
 // Node n1 of three. Each of three shards has two replicas.
 struct ClusterWorker : OneWorker {
   ClusterWorker()
-      : OneWorker(SlotTable::even(3), cluster::Nodes{"n1", {{.name = "n1"}, {.name = "n2"}, {.name = "n3"}}}),
-        map(cluster::first_map({{{"n1", 1}, {"n2", 2}, {"n3", 3}}, 2}, *settings->cluster, 3)) {}
+      : OneWorker(cluster::ShardLayout::even(3),
+                  cluster::Nodes{"n1", {{.name = "n1"}, {.name = "n2"}, {.name = "n3"}}}),
+        map(cluster::first_map({{{"n1", 1}, {"n2", 2}, {"n3", 3}}, 2}, *settings->cluster,
+                               cluster::ShardLayout::even(3))) {}
 
-  void place_last_shard(const cluster::ReplicaSet& replicas) {
-    map.shards[2].replicas = map.shards[2].target = replicas;
+  void adopt_map() {
     BOOST_REQUIRE(host.executor().adopt_map(std::make_shared<cluster::ClusterMap>(map), 1).ok());
+    adopt(map.layout);
   }
 
   cluster::ClusterMap map;
@@ -128,7 +139,7 @@ struct ClusterWorker : OneWorker {
 
 BOOST_FIXTURE_TEST_CASE(a_new_shard_opens_and_serves, OneWorker) {
   lifecycle.set_protocol_version(kQuorumProtocol);
-  lifecycle.adopt_slot_table(table_with(70));
+  adopt(layout_with(70));
   BOOST_TEST(ask("mset a 1 b 2") == "+OK\r\n");
   BOOST_TEST(host.executor().shard(0)->keyspace().slots().keys(0) == 1U);
   BOOST_TEST(host.executor().shard(70)->keyspace().slots().keys(0) == 1U);
@@ -138,34 +149,29 @@ BOOST_FIXTURE_TEST_CASE(a_new_shard_opens_and_serves, OneWorker) {
   BOOST_TEST(memory->shards() == 2U);
 }
 
-BOOST_FIXTURE_TEST_CASE(a_shard_closes_and_opens_again_with_its_keys, OneWorker) {
-  lifecycle.adopt_slot_table(table_with(1));
+BOOST_FIXTURE_TEST_CASE(a_dropped_shard_is_deleted_and_its_tasks_are_routed_again, OneWorker) {
+  adopt(layout_with(1));
   BOOST_TEST(ask("set b old") == "+OK\r\n");
-  lifecycle.adopt_slot_table(table_with(2));
-  BOOST_TEST(is_open(1), "until it is flushed");
-  BOOST_TEST(submit_get(1) == "-TRYAGAIN shard 1 is not open on this node\r\n");
-  wait([this] { return !is_open(1); });
-  BOOST_TEST(submit_get(1).starts_with("-TRYAGAIN"));
+  adopt(layout_with(2));
+  BOOST_TEST(ask("set b new") == "+OK\r\n");
+  wait([this] { return !is_open(1) && !has_files(1); });
+  BOOST_TEST(submit_get(1) == "$3\r\nnew\r\n");
   BOOST_TEST(!journal->kept_for(1));
   BOOST_TEST(memory->shards() == 2U);
-  BOOST_TEST(ask("get b") == "$-1\r\n");
-
-  lifecycle.adopt_slot_table(table_with(1));
-  BOOST_TEST(ask("append b er") == ":5\r\n");
-  BOOST_TEST(submit_get(1) == "$5\r\nolder\r\n");
 }
 
-BOOST_FIXTURE_TEST_CASE(closing_ends_blocked_commands, OneWorker) {
-  lifecycle.adopt_slot_table(table_with(1));
+BOOST_FIXTURE_TEST_CASE(a_blocked_command_follows_its_slots, OneWorker) {
+  adopt(layout_with(1));
   send("blpop b 0");
-  lifecycle.adopt_slot_table({});
-  BOOST_TEST(receive().starts_with("-TRYAGAIN"));
+  adopt(merged_layout());
   wait([this] { return !is_open(1); });
-  BOOST_TEST(ask("rpush b x") == ":1\r\n");
+  const std::string_view words[] = {"rpush", "b", "x"};
+  host.executor().submit(make_task({}, 0, {}, *find_command("rpush"), OwnedArguments(words)));
+  BOOST_TEST(receive() == "*2\r\n$1\r\nb\r\n$1\r\nx\r\n");
 }
 
 BOOST_FIXTURE_TEST_CASE(closing_waits_for_a_sliced_command, OneWorker) {
-  lifecycle.adopt_slot_table(table_with(1));
+  adopt(layout_with(1));
   std::string mset = "mset";
   for (int key = 1; key <= 9000; ++key) {
     mset += " {b}" + std::to_string(key) + " 1";
@@ -173,15 +179,16 @@ BOOST_FIXTURE_TEST_CASE(closing_waits_for_a_sliced_command, OneWorker) {
   }
   send("scan 0 match {b}9000 count 10000");
   BOOST_REQUIRE(host.executor().waiting_tasks() == 1U);
-  lifecycle.adopt_slot_table({});
-  BOOST_TEST(receive().ends_with("*1\r\n$7\r\n{b}9000\r\n"));
+  adopt(merged_layout());
+  BOOST_TEST(is_open(1));
+  BOOST_TEST(receive().starts_with("*2\r\n"));
   wait([this] { return !is_open(1); });
 }
 
 BOOST_FIXTURE_TEST_CASE(a_shard_that_cannot_open_refuses_commands_and_is_tried_again, OneWorker) {
   const std::string obstacle = temporary.path + "/shards/1";
   std::ofstream(obstacle) << "no directory";
-  lifecycle.adopt_slot_table(table_with(1));
+  adopt(layout_with(1));
   BOOST_TEST(submit_get(1).starts_with("-TRYAGAIN"));
   BOOST_TEST(ask("set b 1").starts_with("-TRYAGAIN"));
   BOOST_TEST(memory->shards() == 1U);
@@ -190,21 +197,26 @@ BOOST_FIXTURE_TEST_CASE(a_shard_that_cannot_open_refuses_commands_and_is_tried_a
   BOOST_TEST(ask("set b 1") == "+OK\r\n");
 }
 
-BOOST_FIXTURE_TEST_CASE(in_a_cluster_a_shard_closes_after_its_replica_has_moved_away, ClusterWorker) {
-  place_last_shard({{"n1"}, {"n2"}});
-  lifecycle.adopt_slot_table(SlotTable::even(2));
-  for (int i = 0; i < 20; ++i) turn();
-  BOOST_REQUIRE(is_open(2));
-  place_last_shard({{"n2"}, {"n3"}});
-  wait([this] { return !is_open(2); });
-  host.executor().on_leads(1, 2, 5);  // a late message
-  BOOST_TEST(!host.executor().shards().leads(2));
+BOOST_FIXTURE_TEST_CASE(in_a_cluster_a_new_shard_gets_its_replica_and_a_dropped_one_closes, ClusterWorker) {
+  adopt_map();
+  cluster::ShardLayout layout = map.layout;
+  const auto change_map = [&] {
+    ++map.epoch;
+    BOOST_REQUIRE(cluster::set_layout(map, layout, [](std::string_view node) { return node[1] - '0'; }).ok());
+    adopt_map();
+  };
+  BOOST_REQUIRE(layout.begin_split(0, std::nullopt).ok());
+  layout.begin_copying(100);
+  change_map();
+  BOOST_REQUIRE(is_open(3));
+  BOOST_TEST(host.executor().shard(3)->founded_as().has_value() == (map.shards.at(3).find("n1") != nullptr));
 
-  place_last_shard({{"n1", true, 9}, {"n2"}});
-  lifecycle.adopt_slot_table(SlotTable::even(3));
-  BOOST_REQUIRE(is_open(2));
-  BOOST_TEST(host.executor().shard(2)->founded_as().has_value());
-  BOOST_TEST(!host.executor().shards().held_elsewhere(2));
+  BOOST_REQUIRE(layout.cancel_transfer().ok());
+  layout.end_transfer();
+  change_map();
+  wait([this] { return !is_open(3) && !has_files(3); });
+  host.executor().on_leads(1, 3, 5);  // a late message
+  BOOST_TEST(!host.executor().shards().leads(3));
 }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -7,6 +7,11 @@
 namespace capstan {
 namespace {
 
+// A shard without slots serves no commands. These limits bound the memory that a split adds.
+constexpr uint64_t kSpareCacheBytes = 16 << 20;
+constexpr uint64_t kSpareDirtyBytes = 8 << 20;
+constexpr uint64_t kSpareLogBytes = 8 << 20;
+
 // How many replicas this node has. An estimate, because the placement is not known when the shards open.
 uint64_t held_shards(const Settings& settings, uint32_t shards) {
   if (!settings.cluster) return shards;
@@ -30,8 +35,9 @@ void set_memory_options(lmdb_store::Keyspace::Options& options, const Settings& 
 }
 
 // Returns nullopt on a single node.
-std::optional<Shard::GroupOptions> group_options(const Settings& settings, uint64_t shards) {
+std::optional<Shard::GroupOptions> group_options(const Settings& settings, const SlotTable& table, ShardId id) {
   if (!settings.cluster) return std::nullopt;
+  const uint64_t shards = table.size();
   constexpr uint64_t kLogBytes = uint64_t{64} << 20;  // of all shards together
   constexpr uint64_t kMinLogBytes = uint64_t{1} << 20;
   constexpr consensus::Time kBatchDelay = consensus::kMillisecond;
@@ -43,6 +49,7 @@ std::optional<Shard::GroupOptions> group_options(const Settings& settings, uint6
   options.consensus.batch_delay = kBatchDelay;
   options.consensus.lease = settings.lease_reads ? settings.lease_ms * consensus::kMillisecond : 0;
   options.log_bytes = std::max(kLogBytes / shards, kMinLogBytes);
+  if (!table.contains(id)) options.log_bytes = std::min(options.log_bytes, kSpareLogBytes);
   options.pinned_bytes = std::max(settings.journal_limit / 2, 2 * shards * JournalRepeats::kMostBytes);
   options.backlog_limit = settings.backlog_limit / shards;
   options.adopts_single_node = settings.cluster->all.size() == 1 && settings.cluster->seeds.empty();
@@ -50,24 +57,33 @@ std::optional<Shard::GroupOptions> group_options(const Settings& settings, uint6
   return options;
 }
 
-}  // namespace
-
-Shard::Options shard_options(const Settings& settings, uint32_t shards) {
-  Shard::Options options;
-  options.journal_limit = settings.journal_limit;
-  options.tail_may_be_lost = settings.append_fsync != Fsync::kAlways;
-  options.group = group_options(settings, shards);
-  set_memory_options(options.keyspace, settings, held_shards(settings, shards));
+lmdb_store::Keyspace::Options memory_options(const Settings& settings, const SlotTable& table, ShardId id) {
+  lmdb_store::Keyspace::Options options;
+  set_memory_options(options, settings, held_shards(settings, table.size()));
+  if (table.contains(id)) return options;
+  options.cache_bytes = std::min(options.cache_bytes, kSpareCacheBytes);
+  options.dirty_bytes = std::min(options.dirty_bytes, kSpareDirtyBytes);
   return options;
 }
 
-void reconfigure_shard(Shard& shard, const Settings& settings, uint32_t shards) {
+}  // namespace
+
+Shard::Options shard_options(const Settings& settings, const SlotTable& table, ShardId id) {
+  Shard::Options options;
+  options.journal_limit = settings.journal_limit;
+  options.tail_may_be_lost = settings.append_fsync != Fsync::kAlways;
+  options.group = group_options(settings, table, id);
+  options.keyspace = memory_options(settings, table, id);
+  return options;
+}
+
+void reconfigure_shard(Shard& shard, const Settings& settings, const SlotTable& table) {
   shard.set_tail_may_be_lost(settings.append_fsync != Fsync::kAlways);
-  shard.set_backlog_limit(settings.backlog_limit / shards);
+  if (const auto group = group_options(settings, table, shard.id())) shard.set_group_limits(*group);
   shard.configure_eviction(settings.eviction);
-  if (settings.cache_memory == 0) return;
-  const uint64_t held = held_shards(settings, shards);
-  shard.keyspace().memory().set_limits(settings.cache_memory / held, settings.dirty_memory / held);
+  shard.configure_min_replicas(settings.min_replicas);
+  const lmdb_store::Keyspace::Options memory = memory_options(settings, table, shard.id());
+  shard.keyspace().memory().set_limits(memory.cache_bytes, memory.dirty_bytes);
 }
 
 }  // namespace capstan

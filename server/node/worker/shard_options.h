@@ -7,9 +7,9 @@
 
 namespace capstan {
 
-// In both, `shards` is the size of the slot table.
-Shard::Options shard_options(const Settings& settings, uint32_t shards);
+// A spare shard gets little memory, because no client reads its keys.
+Shard::Options shard_options(const Settings& settings, const SlotTable& table, ShardId id);
 // Passes on the options that can change while the shard is open.
-void reconfigure_shard(Shard& shard, const Settings& settings, uint32_t shards);
+void reconfigure_shard(Shard& shard, const Settings& settings, const SlotTable& table);
 
 }  // namespace capstan

@@ -5,6 +5,7 @@
 #include "server/client/tracking/client_tracking.h"
 #include "server/config/tls_contexts.h"
 #include "server/execution/transactions/transaction_manager.h"
+#include "server/node/layout_keeper.h"
 #include "server/node/node.h"
 #include "server/shard/store_maintenance.h"
 #include "server/shard/transactions/participant.h"
@@ -140,6 +141,7 @@ void Worker::tick() {
     shard->maintenance().configure_scrubs(settings().scrub_rate, settings().scrub_interval_ms);
     node_.directory().record_flushed(shard->id(), shard->flushed_position());
   }
+  if (index() == 0) node_.layouts().watch_shards(now);
   copy_installer_.tick(*this);
   stats().sample_rates(now);
   clients().tick(now);
@@ -277,7 +279,13 @@ void Worker::end_group_turns() {
 void Worker::groups_written() {
   executor().journal_advanced();
   host_.tracking().end_turn();
-  if (node_.peers() == nullptr) return;
+  if (const std::optional<cluster::TransferReport> report = executor().follow_transfer())
+    post(0, [from = index(), made = *report](Worker& first) { first.node().layouts().set_report(from, made); });
+  if (node_.peers() == nullptr) {
+    if (index() == 0)
+      more_to_do_ |= node_.layouts().tick() && (journal_->end() != journal_->written() || executor().can_go_on());
+    return;
+  }
   node_.peers()->follow_map(*this);
   flush_to_peers();
   leader_watch_.poll();
@@ -323,10 +331,16 @@ void Worker::adopt_settings(SettingsSnapshot snapshot) {
 
 void Worker::reset_statistics() {
   stats().reset();
+  if (index() == 0) host_.shared().denials().reset_totals();
   executor().transactions().statistics() = {};
   for (const auto& shard : executor().shards()) {
     shard->reset_stats();
     shard->participant().statistics() = {};
+  }
+  for (DeletedShard& shard : lifecycle_.deleted()) {
+    shard.stats.expired_fields = shard.stats.follower_reads = 0;
+    shard.stats.expired_keys = shard.stats.evicted_keys = shard.stats.keyspace_hits = shard.stats.keyspace_misses = 0;
+    shard.lock_waits = 0;
   }
 }
 

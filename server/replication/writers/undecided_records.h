@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "base/database_map.h"
 #include "consensus/log.h"
 #include "quorum/writers/settler.h"
 #include "server/replication/writers/writer_logs.h"
@@ -24,8 +25,10 @@ inline void mark_undecided_keys(const consensus::Log& entries, const Dot& applie
   const auto mark = [&](LogId log, std::string_view bytes) {
     Decoder in(bytes);
     CHECK(decode_record_into(log, in, record), "a record can be read");
-    // A prepare record locks keys that it does not change.
-    const auto is_system_row = [](const KeyEffect& effect) { return effect.database == kSystemDatabase; };
+    // A prepare record locks keys that it does not change, and a swap changes the meaning of all.
+    const auto is_system_row = [](const KeyEffect& effect) {
+      return effect.database == kSystemDatabase || is_database_map(effect.database, effect.key);
+    };
     if (record.clears.empty() && std::ranges::any_of(record.keys, is_system_row)) record.clears.push_back(0);
     if (!record.keys.empty() || !record.clears.empty()) settler.joined(record);
   };

@@ -338,4 +338,9 @@ Result<bool> WriterLogs::take_records(std::string_view node, const ReceivedRecor
   return taken != 0;
 }
 
+void WriterLogs::set_log_bytes(uint64_t bytes) {
+  options_.log_bytes = bytes;
+  slice_bytes_ = slice_bytes_for(bytes);
+}
+
 }  // namespace capstan

@@ -73,6 +73,7 @@ class WriterLogs final : private HeldRecords {
   // --- what this node writes
   // write() refuses while the unsettled records of all writers take that many bytes of the journal.
   void set_backlog_limit(uint64_t bytes) { backlog_limit_ = bytes; }
+  void set_log_bytes(uint64_t bytes);
   uint64_t backlog_bytes() const { return backlog_bytes_; }
   // The dot of the record that write() takes next. The first one gives the node a log.
   Dot next();
@@ -165,8 +166,8 @@ class WriterLogs final : private HeldRecords {
 
   const ShardId shard_;
   const Services services_;
-  const Options options_;
-  const uint64_t slice_bytes_;  // of a log's backlog that is sent, or joined, at once
+  Options options_;
+  uint64_t slice_bytes_;  // of a log's backlog that is sent, or joined, at once
   Random random_;
   WriterIdentity identity_;
   LogId previous_log_;  // that the journal names as this node's, from an earlier start

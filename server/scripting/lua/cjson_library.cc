@@ -107,8 +107,12 @@ int new_cjson(lua_State* lua) {
   lua_getfield(lua, -1, "encode_keep_buffer");
   lua_pushboolean(lua, 0);
   lua_call(lua, 1, 0);
-  lua_pushnil(lua);
-  lua_setfield(lua, -2, "encode_keep_buffer");
+  // The setting changes no result, so scripts get that of an instance that never encodes.
+  lua_pushcfunction(lua, luaopen_cjson);
+  lua_call(lua, 0, 1);
+  lua_getfield(lua, -1, "encode_keep_buffer");
+  lua_setfield(lua, -3, "encode_keep_buffer");
+  lua_pop(lua, 1);
   guard_json_function(lua, "encode", guard_json_encode);
   guard_json_function(lua, "decode", guard_json_decode);
   lua_pushcfunction(lua, new_cjson);

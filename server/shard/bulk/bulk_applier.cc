@@ -108,6 +108,7 @@ ElementEffect BulkApplier::effect_of(const KeyRef& target, const Element& elemen
   if (intent.action == BulkAction::kReplace || (intent.action == BulkAction::kChange && !element.value.empty())) {
     effect.value = element.value;
     effect.stamp = intent.timestamp;
+    effect.deadline.at_ms = element.expire_at_ms;
   } else {
     effect.action = ElementEffect::Action::kRemove;
   }

@@ -28,10 +28,11 @@ struct CommandParts {
   BulkGuard bulk_guard{shard, evaluation.locks()};
   RecordCommitter records{shard, evaluation, feed, bulk_guard, observers};
   MissingRows missing_rows{shard};
-  KeyDigests digests{shard, bulk_guard, missing_rows};
+  KeyDigests digests{shard, bulk_guard, missing_rows, evaluation.numbers()};
   ReadAccounting reads{shard.stats, catalog};
   RememberedReplies replies{evaluation};
-  ShardChecks checks{{shard, records, feed, bulk_guard, catalog, replies}};
+  MinReplicas min_replicas{shard};
+  ShardChecks checks{{shard, records, feed, bulk_guard, catalog, replies, min_replicas}};
 };
 
 }  // namespace capstan

@@ -163,6 +163,24 @@ BOOST_FIXTURE_TEST_CASE(remembered_replies_answer_a_repetition_and_refuse_other_
   BOOST_TEST(shard.state.stats.records == 2u);
 }
 
+BOOST_FIXTURE_TEST_CASE(remembered_replies_merge_to_the_highest_serial_and_prefer_a_reply_to_a_claim, Started) {
+  Evaluation& evaluation = parts.records.evaluation();
+  parts.records.begin(Level::kStrong, kNow, true);
+  const auto reply_after = [&](const std::string& encoded) {
+    RememberedReplies(evaluation).merge("client", evaluation.keep(encoded));
+    return Remembered::decode(evaluation.strings().get(KeyRef(kSessionDatabase, "client")).value).value().reply;
+  };
+  const auto remembered = [](uint64_t serial, std::string_view reply) {
+    return Remembered{.serial = serial, .reply = std::string(reply)}.encode();
+  };
+  BOOST_TEST(reply_after(remembered(2, ":2\r\n")) == ":2\r\n");
+  BOOST_TEST(reply_after(remembered(1, ":1\r\n")) == ":2\r\n");
+  BOOST_TEST(reply_after(remembered(2, kClaimedReply)) == ":2\r\n");
+  BOOST_TEST(reply_after(remembered(3, kClaimedReply)) == kClaimedReply);
+  BOOST_TEST(reply_after(remembered(3, ":3\r\n")) == ":3\r\n");
+  BOOST_TEST(reply_after("") == ":3\r\n", "a malformed one is ignored");
+}
+
 BOOST_FIXTURE_TEST_CASE(checks_are_inactive_in_normal_operation, Started) {
   TestCall set({"set", "a", "1"});
   const RequestId id{"client", 1};

@@ -10,6 +10,9 @@
 namespace capstan {
 namespace {
 
+constexpr std::string_view kUnknownDatabases =
+    "CORRUPT the shard's record of SWAPDB is damaged on disk; unless another replica restores it, restore a backup";
+
 RequestIdentity identity_of(const Call& call) {
   if (call.once == nullptr) return {};
   return {call.once, hash_command(call.args), call.writer->protocol()};
@@ -27,6 +30,23 @@ void hold_until_synced(CommandResult& result, const lmdb_store::Journal& journal
 }
 
 }  // namespace
+
+// Translates the command's database. Returns false if the map is damaged.
+[[gnu::always_inline]] inline bool CommandRunner::enter_database(Call& call, Level level) {
+  const bool resumes = call.state != nullptr && *call.state;
+  return !(resumes || parts_.evaluation.numbers().in_use()) || translate(call, level);
+}
+
+[[gnu::noinline]] bool CommandRunner::translate(Call& call, Level level) {
+  if ((call.spec->flags & kChangeFeed) != 0) return true;
+  const std::optional<DatabaseMap> map = parts_.evaluation.numbers().find(level == Level::kStrong);
+  if (!map) return false;
+  call.translate(*map);
+  // After a swap, work in slices starts again. A blocked command goes on waiting.
+  CommandState* const state = call.state != nullptr ? call.state->get() : nullptr;
+  if (state != nullptr && state->databases != *map && dynamic_cast<Awaited*>(state) == nullptr) call.state->reset();
+  return true;
+}
 
 // The second half of a command that has replied.
 [[gnu::always_inline]] inline CommandResult CommandRunner::conclude(Call& call, OpenRecord& record, size_t reply_start,
@@ -46,6 +66,8 @@ void hold_until_synced(CommandResult& result, const lmdb_store::Journal& journal
 // This is run_checked() for the case that no check is active and the command is an ordinary one.
 CommandResult CommandRunner::run(Call& call, Level level) {
   const CommandSpec& spec = *call.spec;
+  if (!enter_database(call, level)) [[unlikely]]
+    return reply_error(call, kUnknownDatabases);
   parts_.missing_rows.clear();
   parts_.missing_rows.add_keys_of(call, level);
   if (!parts_.missing_rows.empty()) return Outcome::kFetch;
@@ -61,10 +83,48 @@ CommandResult CommandRunner::run(Call& call, Level level) {
 }
 
 CommandResult CommandRunner::run_at_once(Call& call, Level level) {
+  if (!enter_database(call, level)) return reply_error(call, kUnknownDatabases);
   parts_.evaluation.rows().read_at_once(true);
   CommandResult result = run_checked(call, level, false);
   parts_.evaluation.rows().read_at_once(false);
   return result;
+}
+
+// The leader has to settle weak writes, remove what has expired or lost, and publish events. It also runs subcommands,
+// because only it has the idle time that RESTORE has set, which OBJECT reports.
+Outcome CommandRunner::read_at_follower(Call& call) {
+  const CommandSpec& spec = *call.spec;
+  Evaluation& evaluation = parts_.evaluation;
+  if (evaluation.notifier().wants(EventClass::kKeyMiss) || container_of(spec) != nullptr ||
+      !enter_database(call, Level::kStrong) ||
+      parts_.checks.any_active<kBeforeCommand | kAtCommand>({spec.flags, Level::kStrong, true, &call})) {
+    return Outcome::kWait;
+  }
+  parts_.missing_rows.clear();
+  parts_.missing_rows.add_keys_of(call, Level::kStrong);
+  if (!parts_.missing_rows.empty()) return Outcome::kFetch;
+  const size_t reply_start = call.reply().position();
+  static const Clock kNoContext;
+  evaluation.begin(true, call.now_ms,
+                   {{parts_.shard.log, parts_.shard.member->next_number()}, Hlc::at_ms(call.now_ms), kNoContext});
+  call.evaluation = &evaluation;
+  const Outcome outcome = run_data_command(spec, call);
+  const bool needs_leader =
+      evaluation.saw_unsettled() || !evaluation.effects().empty() || evaluation.damage() != Damage::kNone;
+  if (outcome == Outcome::kDone && !needs_leader) [[likely]] {
+    parts_.reads.count(call);
+    ++parts_.shard.stats.follower_reads;
+    return outcome;
+  }
+  call.reply().out().truncate(reply_start);
+  parts_.records.discard();
+  evaluation.lookups().take();
+  // Work in slices relies on locks that only the leader can hold against writes.
+  const bool is_sliced = *call.state != nullptr;
+  call.state->reset();
+  if (outcome != Outcome::kFetch || is_sliced || needs_leader) return Outcome::kWait;
+  parts_.missing_rows.assign(std::move(evaluation.rows().missing()));
+  return Outcome::kFetch;
 }
 
 [[gnu::noinline]] CommandResult CommandRunner::run_checked(Call& call, Level level, bool can_wait) {
@@ -129,6 +189,12 @@ Outcome CommandRunner::evaluate_script(Call& call, OpenRecord& record) {
 Outcome CommandRunner::run_nested(Call& call) {
   const CommandSpec& spec = *call.spec;
   call.evaluation = &parts_.evaluation;
+  const std::optional<DatabaseMap> map = call.eval().numbers().find_current();
+  if (!map) [[unlikely]] {
+    call.eval().note_damage((spec.flags & kWrite) != 0 ? Damage::kInWrite : Damage::kInRead);
+    return reply_error(call, kUnknownDatabases);
+  }
+  call.translate(*map);
   const CheckedRequest request{.flags = spec.flags, .can_wait = false, .call = &call};
   if (parts_.checks.any_active<kNestedCommand>(request)) [[unlikely]] {
     if (const auto objection = parts_.checks.check(kNestedCommand, request)) return reply_error(call, objection->error);
@@ -172,6 +238,7 @@ Outcome CommandRunner::run_nested(Call& call) {
 // The command has not replied, and its record is dropped.
 [[gnu::noinline]] CommandResult CommandRunner::suspend(Call& call, Level level, Outcome outcome) {
   call.eval().lookups().take();
+  if (call.state != nullptr && *call.state) (*call.state)->databases = call.eval().numbers().current();
   if (outcome == Outcome::kAgain) return stage_bulk_write(call, level);
   if (outcome == Outcome::kFetch) parts_.missing_rows.assign(std::move(call.eval().rows().missing()));
   CommandResult result(outcome);

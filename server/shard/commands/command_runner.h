@@ -1,5 +1,6 @@
 // Runs one command on a shard as one record: checks, evaluation, STRONG ID, proposal. It keeps nothing between
-// commands, and is a short-lived value from Shard::commands(). Belongs to the shard's worker.
+// commands, and is a short-lived value from Shard::commands(). Each entry translates Call::database. Belongs to the
+// shard's worker.
 #pragma once
 
 #include "server/shard/commands/command_result.h"
@@ -25,10 +26,15 @@ class CommandRunner {
   CommandResult run(Call& call, Level level);
   // The same for a command that must not lose its turn. It reads missing rows on this thread, so kFetch does not occur.
   CommandResult run_at_once(Call& call, Level level);
+  // A STRONG read on a follower's applied state, at the time call.now_ms. Precondition: FollowerReads allows it.
+  // Returns kDone, kFetch, or kWait if only the leader can answer.
+  Outcome read_at_follower(Call& call);
   // Runs a command of a transaction or script within the record that has begun.
   Outcome run_nested(Call& call);
 
  private:
+  bool enter_database(Call& call, Level level);
+  bool translate(Call& call, Level level);
   CommandResult run_checked(Call& call, Level level, bool can_wait);
   Outcome evaluate(Call& call, OpenRecord& record);
   Outcome evaluate_script(Call& call, OpenRecord& record);

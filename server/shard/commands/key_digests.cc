@@ -4,7 +4,15 @@
 
 namespace capstan {
 
-std::optional<uint64_t> KeyDigests::visible(const KeyRef& key, Level level, int64_t now_ms) try {
+std::optional<uint64_t> KeyDigests::visible(const KeyRef& key, Level level, int64_t now_ms) {
+  const DatabaseMap map = numbers_.at(level == Level::kStrong);
+  KeyRef translated = key;
+  translated.database = map.stored(key.database);
+  const std::optional<uint64_t> digest = stored(translated, level, now_ms);
+  return digest ? std::optional(map.visible_digest(translated.database, *digest)) : std::nullopt;
+}
+
+std::optional<uint64_t> KeyDigests::stored(const KeyRef& key, Level level, int64_t now_ms) try {
   if (shard_.member && level == Level::kStrong && !shard_.member->pending().empty()) {
     if (const PendingKey* const proposed = shard_.member->pending().find(key.database, key.name))
       return proposed->digest(key.hash, now_ms);
@@ -25,7 +33,7 @@ std::optional<uint64_t> KeyDigests::applied(const KeyRef& key) try {
   if (bulk_guard_.blocks(key, false)) return std::nullopt;
   const lmdb_store::FoundRow found = shard_.keyspace->rows().find(key.database, key.name, key.hash);
   if (found.presence == lmdb_store::Presence::kUnknown) return std::nullopt;
-  return found.row ? shard_.keyspace->reader().digest(*found.row, key.hash) : 0;
+  return (found.row ? shard_.keyspace->reader().digest(*found.row, key.hash) : 0) ^ numbers_.at(false).fingerprint();
 } catch (const lmdb_store::DamagedData&) {
   return std::nullopt;
 }

@@ -12,20 +12,23 @@ namespace capstan {
 class KeyDigests {
  public:
   // The references outlive the object.
-  KeyDigests(ShardState& shard, BulkGuard& bulk_guard, MissingRows& missing_rows)
-      : shard_(shard), bulk_guard_(bulk_guard), missing_rows_(missing_rows) {}
+  KeyDigests(ShardState& shard, BulkGuard& bulk_guard, MissingRows& missing_rows, DatabaseNumbers& numbers)
+      : shard_(shard), bulk_guard_(bulk_guard), missing_rows_(missing_rows), numbers_(numbers) {}
 
   // For WATCH: of the key as a command at that level would see it; 0 if it is missing or has expired. Returns nullopt
-  // if the row has to be fetched first.
+  // if the row has to be fetched first. The key has the client's database number.
   std::optional<uint64_t> visible(const KeyRef& key, Level level, int64_t now_ms);
   // For quorum reads: of the applied state, even if the key has expired. Returns nullopt if the row is not in memory,
-  // locked or damaged.
+  // locked or damaged. It also differs between replicas whose DatabaseMaps differ.
   std::optional<uint64_t> applied(const KeyRef& key);
 
  private:
+  std::optional<uint64_t> stored(const KeyRef& key, Level level, int64_t now_ms);
+
   ShardState& shard_;
   BulkGuard& bulk_guard_;
   MissingRows& missing_rows_;
+  DatabaseNumbers& numbers_;
 };
 
 }  // namespace capstan

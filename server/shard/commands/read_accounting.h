@@ -1,5 +1,5 @@
-// Accounts for the keys that a command has read: hits and misses in INFO, `keymiss` notifications, and the ranks of the
-// eviction policy. Belongs to the shard's worker.
+// Counts a command, and accounts for the keys that it has read: hits and misses in INFO, `keymiss` notifications, and
+// the ranks of the eviction policy. Belongs to the shard's worker.
 #pragma once
 
 #include "server/shard/eviction/key_catalog.h"
@@ -14,8 +14,9 @@ class ReadAccounting {
 
   // Call it right after the command has run.
   void count(Call& call) {
+    ++stats_.commands;
     const LookupCounts lookups = call.eval().lookups().take();
-    if (catalog_.counts_reads()) [[unlikely]]
+    if (catalog_.counts_reads() || call.no_touch) [[unlikely]]
       update_ranks(call);
     // The commands of a script count for themselves.
     if ((call.spec->flags & (kReadonly | kScripting)) != kReadonly) return;

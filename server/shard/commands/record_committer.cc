@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "server/backup/transfer_state.h"
+#include "server/shard/replica/replica_view.h"
 #include "server/table/run_command.h"
 
 namespace capstan {
@@ -10,6 +12,14 @@ namespace {
 bool changes_user_keys(const Record& record) {
   return std::any_of(record.keys.begin(), record.keys.end(),
                      [](const KeyEffect& key) { return key.database < kUserDatabases; });
+}
+
+// A clear also removes the hidden keys that a merge has copied so far. Without this key, the copy starts again.
+[[gnu::noinline]] void spoil_hidden_copy(const ShardState& shard, Effects& effects) {
+  const std::string_view key = backup::kIntactCopyKey;
+  const bool exists = shard.keyspace->slots().at(kSystemDatabase, slot_of(key)).keys != 0 ||
+                      ReplicaView(shard).has_pending_write(kSystemDatabase, key);
+  if (exists && std::ranges::min(effects.record().clears) < kUserDatabases) effects.remove(kSystemDatabase, key);
 }
 
 }  // namespace
@@ -38,6 +48,8 @@ Result<> RecordCommitter::propose(OpenRecord& record) {
   }
   if (bulk_guard_.active() && !record.from_feed) [[unlikely]]
     bulk_guard_.cancel_overwritten(effects);
+  if (!effects.record().clears.empty()) [[unlikely]]
+    spoil_hidden_copy(shard_, effects);
   observers_.announce_proposal(effects.record(), record.by_write);
   if (Result<> committed = record.log->commit(effects.record()); !committed) [[unlikely]] {
     evaluation_.events().clear();
@@ -47,6 +59,8 @@ Result<> RecordCommitter::propose(OpenRecord& record) {
   if (!shard_.member) observers_.announce_applied(effects.record());
   record.proposed = true;
   ++shard_.stats.records;
+  shard_.stats.expired_keys += evaluation_.expired().keys;
+  shard_.stats.expired_fields += evaluation_.expired().fields;
   return {};
 }
 

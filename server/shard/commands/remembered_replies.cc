@@ -22,6 +22,14 @@ RememberedReplies::Recall RememberedReplies::recall(const RequestIdentity& reque
   return {Recall::Kind::kRefused, std::string(kCorruptError)};
 }
 
+void RememberedReplies::merge(std::string_view client, std::string_view encoded) {
+  const KeyRef key(kSessionDatabase, client);
+  const std::optional<Remembered> own = Remembered::decode(evaluation_.strings().get(key).value);
+  const std::optional<Remembered> other = Remembered::decode(encoded);
+  const auto rank = [](const Remembered& each) { return std::pair(each.serial, each.reply != kClaimedReply); };
+  if (other && (!own || rank(*own) < rank(*other))) evaluation_.strings().set(key, encoded);
+}
+
 void RememberedReplies::remember(const RequestIdentity& request, Remembered reply) {
   reply.serial = request.id->serial;
   reply.command = request.hash;

@@ -16,6 +16,9 @@ struct RequestIdentity {
   resp::Protocol protocol = resp::Protocol::kResp2;
 };
 
+// A transaction's reply is stored at its home shard. The other shards of its keys remember this instead.
+inline constexpr std::string_view kClaimedReply = "-ERR another shard has the reply to the request with this ID\r\n";
+
 class RememberedReplies {
  public:
   struct Recall {
@@ -37,6 +40,8 @@ class RememberedReplies {
   Recall recall(const RequestIdentity& request);
   // Fills in the serial, the hash and the protocol of `reply`.
   void remember(const RequestIdentity& request, Remembered reply);
+  // Takes over what another shard remembers of a client, unless this one knows more. Both views outlive the record.
+  void merge(std::string_view client, std::string_view encoded);
 
  private:
   Evaluation& evaluation_;

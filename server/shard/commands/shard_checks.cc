@@ -78,6 +78,11 @@ std::optional<Objection> OutOfMemory::object(const Context&, const CheckedReques
   return Objection{.error = error.append(kOutOfMemoryError), .is_result = true};
 }
 
+std::optional<Objection> TooFewReplicas::object(const Context&, const CheckedRequest& request) {
+  if (request.call == nullptr) return refuse_with(std::string(kExecAbortPrefix).append(kNoReplicasError));
+  return refuse_with(needs_min_replicas(*request.call->spec) ? kNoReplicasError : "");
+}
+
 std::optional<Objection> LockedKey::object(const Context& on, const CheckedRequest& request) {
   const Call& call = *request.call;
   const bool strong = request.level == Level::kStrong;

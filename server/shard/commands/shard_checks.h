@@ -7,6 +7,7 @@
 #include <string>
 
 #include "server/commands/data/dump/import_marks.h"
+#include "server/shard/commands/min_replicas.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/commands/remembered_replies.h"
 
@@ -59,6 +60,7 @@ struct Context {
   BulkGuard& bulk_guard;
   const KeyUsage& usage;
   RememberedReplies& replies;
+  const MinReplicas& min_replicas;
 };
 
 struct FullDisk {
@@ -106,6 +108,15 @@ struct OutOfMemory {
   static std::optional<Objection> object(const Context& on, const CheckedRequest& request);
 };
 
+// For a transaction as a whole, kWrite says that needs_min_replicas() holds for one of its commands.
+struct TooFewReplicas {
+  static constexpr unsigned kPoints = kAtCommand | kAtTransaction | kNestedCommand;
+  static bool active(const Context& on, const CheckedRequest& request) {
+    return request.has(kWrite) && on.min_replicas.refuses_writes();
+  }
+  static std::optional<Objection> object(const Context& on, const CheckedRequest& request);
+};
+
 // A bulk write or a transaction has locked a key in the command's arguments, or its ID.
 struct LockedKey {
   static constexpr unsigned kPoints = kAtCommand | kQueuedCommand;
@@ -126,7 +137,8 @@ template <typename... Checks>
 struct List {};
 
 // The first objection counts.
-using CheckList = List<FullDisk, LongRead, Standby, UnfinishedImport, Repetition, OutOfMemory, LockedKey, DamagedKey>;
+using CheckList =
+    List<FullDisk, LongRead, Standby, UnfinishedImport, Repetition, OutOfMemory, TooFewReplicas, LockedKey, DamagedKey>;
 
 }  // namespace checks
 

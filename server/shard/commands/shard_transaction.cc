@@ -11,6 +11,7 @@ ShardTransaction::ShardTransaction(CommandParts& parts, Level level) : parts_(pa
 }
 
 std::optional<Outcome> ShardTransaction::announce(Call& call) {
+  call.translate(evaluation().numbers().at(level_ == Level::kStrong));
   parts_.missing_rows.add_keys_of(call, level_);
   const CheckedRequest request{call.spec->flags, level_, true, &call};
   if (!parts_.checks.any_active<kQueuedCommand>(request)) return std::nullopt;

@@ -38,28 +38,37 @@ void ActiveExpiry::forget_finished_slices() {
   }
 }
 
-size_t ActiveExpiry::slice_keys() const {
+uint64_t ActiveExpiry::max_slice_keys() const {
   // Every replica may have to read each key from disk, on its worker.
   constexpr uint64_t kMaxColdKeys = 256;
+  return shard_.keyspace->rows().reads_at_once() ? kMaxSliceKeys : kMaxColdKeys;
+}
+
+size_t ActiveExpiry::slice_keys() const {
   constexpr uint64_t kMaxRoundTripFactor = 8;
   const auto round_trip_ms =
       static_cast<uint64_t>(shard_.member ? shard_.member->group().round_trip() / consensus::kMillisecond : 0);
   const uint64_t keys = kSliceKeys * std::min(1 + round_trip_ms, kMaxRoundTripFactor) + 2 * debt_;
-  return std::min(keys, shard_.keyspace->rows().reads_at_once() ? kMaxSliceKeys : kMaxColdKeys);
+  return std::min(keys, max_slice_keys());
+}
+
+// A pending record or a transaction may remove the key already, or give it a new TTL. Expired fields are removed in
+// spite of pending records, because a hash that is written all the time would otherwise keep them.
+bool ActiveExpiry::is_busy(Database database, std::string_view name) {
+  if (!shard_.may_change(name)) return true;
+  if (records_.guard().is_in_transaction(KeyRef(database, name))) return skipped_locked_key_ = true;
+  const PendingKey* const pending = ReplicaView(shard_).pending_key(database, name);
+  if (pending == nullptr) return false;
+  ChangedCollection* const hash = pending->collection();
+  return hash == nullptr || hash->form().deadlines.count == 0 || hash->elements().count_expired(searched_ms_) == 0;
 }
 
 void ActiveExpiry::remove_slice(int64_t now_ms) {
   searched_ms_ = shard_.clock.time(now_ms);
   const size_t count = slice_keys();
   std::vector<std::pair<Database, std::string>> keys;
-  // A pending record or a transaction may remove the key already, or give it a new TTL.
-  const auto is_busy = [this](Database database, std::string_view name) {
-    const bool locked = records_.guard().is_in_transaction(KeyRef(database, name));
-    skipped_locked_key_ |= locked;
-    return locked || ReplicaView(shard_).has_pending_write(database, name);
-  };
-  behind_ = shard_.keyspace->expiry().expired_keys(searched_ms_, count, keys, is_busy);
-  if (!behind_ && std::exchange(skipped_locked_key_, false)) shard_.keyspace->expiry().rewind();
+  behind_ = shard_.keyspace->expiry().expired_keys(
+      searched_ms_, count, keys, [this](Database database, std::string_view name) { return is_busy(database, name); });
   debt_ -= std::min<uint64_t>(debt_, keys.empty() ? count : keys.size());
   if (keys.empty() || propose(keys, now_ms)) {
     caught_up_ = !behind_;
@@ -67,21 +76,59 @@ void ActiveExpiry::remove_slice(int64_t now_ms) {
     behind_ = false;  // without room they expire later; readers do not see them
     shard_.keyspace->expiry().rewind();
   }
+  if (!behind_ && std::exchange(skipped_locked_key_, false)) shard_.keyspace->expiry().rewind();
+}
+
+// False: the index has listed the key for the deadline of a field.
+bool ActiveExpiry::expires_whole(const KeyRef& key) try {
+  if (ReplicaView(shard_).has_pending_write(key.database, key.name)) return false;
+  const lmdb_store::TableRow* const row = shard_.keyspace->rows().find(key.database, key.name, key.hash, true).row;
+  if (row == nullptr) return false;
+  const lmdb_store::KeyInfo info = shard_.keyspace->reader().info(*row, searched_ms_);
+  return info.expired && !info.fields_expired;
+} catch (const lmdb_store::DamagedData&) {
+  return false;
+}
+
+// Fields wait for a bulk write, and for a long read, which would otherwise have to start again.
+uint64_t ActiveExpiry::remove_fields(const KeyRef& key, uint64_t limit) try {
+  Evaluation& evaluation = records_.evaluation();
+  if (evaluation.locks().delays_write(key) || evaluation.locks().excludes(key, true)) {
+    skipped_locked_key_ = true;
+    return 0;
+  }
+  const uint64_t removed = evaluation.collections().remove_expired_fields(key, limit);
+  behind_ |= removed >= limit;
+  return removed;
+} catch (const lmdb_store::DamagedData&) {
+  records_.evaluation().view().invalidate();
+  return 0;
 }
 
 bool ActiveExpiry::propose(const std::vector<std::pair<Database, std::string>>& keys, int64_t now_ms) {
+  constexpr uint64_t kFieldsPerKey = 4;  // a field is cheaper to remove than a key
+  const uint64_t max_fields = std::min(kFieldsPerKey * slice_keys(), max_slice_keys());
   const OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
   Evaluation& evaluation = records_.evaluation();
   evaluation.dependencies().add_all_keys();
+  evaluation.lookups().without_use();
   Slice slice{evaluation.effects().record().dot};
+  uint64_t removed_fields = 0;
   for (const auto& [database, name] : keys) {
-    const KeyRef key(database, name);
-    evaluation.effects().remove(database, evaluation.keep(name));
+    const KeyRef key(database, evaluation.keep(name));
+    if (!expires_whole(key)) {
+      // Every hash loses a field at least, because the index lists a key again only after a change.
+      removed_fields += remove_fields(key, max_fields - std::min(removed_fields, max_fields - 1));
+      continue;
+    }
+    evaluation.effects().remove(database, key.name);
     evaluation.notifier().notify(EventClass::kExpired, "expired", key);
     if (shard_.member) slice.bytes += catalog_.bytes_of(key);
+    ++evaluation.expired().keys;
   }
+  evaluation.lookups().take();
   if (!records_.commit_in_background(record)) return false;
-  shard_.stats.expired_keys += keys.size();
+  debt_ -= std::min(debt_, removed_fields);
   if (shard_.member) {
     in_flight_.push_back(slice);
     catalog_.expiring_bytes() += slice.bytes;

@@ -1,6 +1,6 @@
-// Removes expired keys in the background, a slice at a time, with STRONG records. In a cluster only the leader does
-// so. While expired keys are left, each new TTL makes the next slices larger, so they outpace the writes. If the
-// largest slices do not suffice, writes wait. Belongs to the shard's worker.
+// Removes expired keys and hash fields in the background, a slice at a time, with STRONG records. In a cluster only the
+// leader does so. While expired keys are left, each new TTL makes the next slices larger, so they outpace the writes.
+// If the largest slices do not suffice, writes wait. Belongs to the shard's worker.
 #pragma once
 
 #include <deque>
@@ -41,9 +41,13 @@ class ActiveExpiry {
   bool leads() const { return !shard_.clustered || (shard_.member && shard_.member->serves()); }
   bool may_propose() const;
   void forget_finished_slices();
+  uint64_t max_slice_keys() const;
   size_t slice_keys() const;
   void remove_slice(int64_t now_ms);
   bool propose(const std::vector<std::pair<Database, std::string>>& keys, int64_t now_ms);
+  bool is_busy(Database database, std::string_view name);
+  bool expires_whole(const KeyRef& key);
+  uint64_t remove_fields(const KeyRef& key, uint64_t limit);
 
   ShardState& shard_;
   RecordCommitter& records_;

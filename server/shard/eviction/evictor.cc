@@ -3,10 +3,10 @@
 #include <algorithm>
 #include <cstdlib>
 
-#include "base/identity_tag.h"
 #include "cluster/net/words.h"
 #include "server/commands/data/dump/import_marks.h"
 #include "server/process/log.h"
+#include "server/shard/old_data.h"
 #include "server/shard/replica/replica_view.h"
 
 namespace capstan {
@@ -33,8 +33,10 @@ bool Evictor::turn(int64_t monotonic_ms, int64_t now_ms) {
   const bool enabled =
       !awaits_confirmation() && wanted && !shard_.keyspace->meta().rebuilding() && (!shard_.clustered || shard_.member);
   monotonic_ms_ = monotonic_ms;
+  if (!records_.guard().active()) catalog_.drop_unused_histories();
   const bool more = catalog_.turn(monotonic_ms, enabled);
   if (!std::exchange(was_enabled_, enabled) && !enabled) return false;
+  indexed_slots_ = std::max<size_t>(catalog_.complete() ? 0 : indexed_slots_, shard_.slots.size());
   refresh_next_expiry(shard_.clock.time(now_ms));
   publish_usage();
   update_limit(shard_.clock.time(now_ms));
@@ -47,7 +49,8 @@ bool Evictor::turn(int64_t monotonic_ms, int64_t now_ms) {
 // ---- the limit
 
 void Evictor::publish_usage() {
-  shard_.stats.maxmemory_used = catalog_.bytes();
+  shard_.stats.maxmemory_used = indexes_moved_keys() ? 0 : catalog_.bytes();
+  if (indexes_moved_keys()) return budget_->publish(shard_.id, {});
   budget_->publish(shard_.id, {catalog_.enabled(), catalog_.live_bytes(), catalog_.pinned_bytes(), next_expiry_ms_});
 }
 
@@ -66,7 +69,7 @@ void Evictor::refresh_next_expiry(int64_t time_ms) {
 // A standby follows its source's evictions. It measures its keys all the same, because CAPSTAN PROMOTE needs their
 // size.
 void Evictor::update_limit(int64_t time_ms) {
-  if (records_.read_only() || has_import_marks(*shard_.keyspace)) {
+  if (records_.read_only() || has_import_marks(*shard_.keyspace) || indexes_moved_keys()) {
     node_is_full_ = false;
     return catalog_.set_limits(UINT64_MAX, INT64_MAX);
   }
@@ -131,13 +134,11 @@ void Evictor::report_limit(uint64_t bytes) {
 // ---- eviction
 
 bool Evictor::awaits_confirmation() {
-  const auto is_old = [](const Dot& dot) { return dot.log.agreed() && !has_identity_tag(dot.log.value); };
-  const Clock& applied = shard_.keyspace->meta().applied();
   const bool awaits = catalog_.options().evicts() && !catalog_.options().evicts_old_data &&
-                      std::any_of(applied.begin(), applied.end(), is_old);
+                      data_generation(*shard_.keyspace) < Generation::kEviction;
   if (awaits && shard_.stats.eviction_unconfirmed == 0) {
     log_warning("shard " + std::to_string(shard_.id) +
-                " was created by a release that ignored maxmemory, so none of its keys are evicted. To let "
+                " has data of a release that ignored maxmemory, so none of its keys are evicted. To let "
                 "maxmemory-policy delete them, set maxmemory-evict-old-data yes");
   }
   shard_.stats.eviction_unconfirmed = awaits;
@@ -163,7 +164,8 @@ bool Evictor::due() const {
 bool Evictor::evict_slice(int64_t now_ms) {
   Evaluation& evaluation = records_.evaluation();
   const auto is_applied = [&](const KeyRef& key) {
-    return !ReplicaView(shard_).has_pending_write(key.database, key.name) && !records_.guard().is_in_transaction(key);
+    return shard_.may_change(key.name) && !ReplicaView(shard_).has_pending_write(key.database, key.name) &&
+           !records_.guard().is_in_transaction(key);
   };
   std::vector<KeyCatalog::Victim> victims = catalog_.choose_victims(
       [&](const KeyRef& key) { return is_applied(key) && !evaluation.locks().delays_write(key); });

@@ -44,6 +44,9 @@ class Evictor {
 
  private:
   bool leads() const { return !shard_.clustered || (shard_.member && shard_.member->serves()); }
+  // From the handover of slots until the next scan has ended, another shard may count the same keys. This shard then
+  // neither counts nor evicts, because too large a figure would evict keys that fit.
+  bool indexes_moved_keys() const { return shard_.active_slots.size() < indexed_slots_; }
   bool lags() const;
   bool slice_in_flight() const;
   void publish_usage();
@@ -62,6 +65,7 @@ class Evictor {
   const ToNode& to_node_;
   const std::shared_ptr<MemoryBudget> budget_;
   Dot last_slice_;
+  size_t indexed_slots_ = 0;  // the index may have keys in so many slots
   bool was_enabled_ = false;
   bool node_is_full_ = false;
   int64_t next_expiry_ms_ = 0;

@@ -24,7 +24,6 @@ void KeyCatalog::configure(const EvictionOptions& options) {
 
 bool KeyCatalog::turn(int64_t monotonic_ms, bool enabled) {
   ranking_.set_clock(monotonic_ms);
-  if (!restored_.empty() && (!shard_.member || shard_.member->pending().empty())) restored_.clear();
   shard_.keyspace->collections().keep_sizes(enabled);
   if (!enabled) {
     index_.reset();
@@ -91,7 +90,7 @@ void KeyCatalog::on_applied(const Record& record) {
     if (effect.database == kBulkDatabase && index_) follow_bulk_write(effect);
     if (effect.database >= kUserDatabases) continue;
     if (index_) follow_key(effect);
-    if (!restored_.empty()) apply_restored(KeyRef(effect.database, effect.key));
+    if (!restored_.empty()) apply_restored(KeyRef(effect.database, effect.key), record.dot);
   }
   if (bytes() < before) {
     backlog_bytes_ -= std::min(backlog_bytes_, before - bytes());
@@ -136,6 +135,7 @@ bool KeyCatalog::is_being_trimmed(const KeyRef& key) const {
 // Where the size is not known yet, the index gets a lower bound: too large a figure would evict keys that fit.
 void KeyCatalog::store(const KeyRef& key, uint32_t rank) try {
   Keyspace& keyspace = *shard_.keyspace;
+  if (!shard_.shows(key.name)) return index_->erase(catalog_id(key));
   const bool trimmed = is_being_trimmed(key);
   const TableRow* const row = keyspace.rows().find(key.database, key.name, key.hash, true).row;
   const lmdb_store::KeyInfo info = row != nullptr ? keyspace.reader().info(*row, 0) : lmdb_store::KeyInfo();
@@ -162,18 +162,39 @@ void KeyCatalog::measure_slice() {
 }
 
 void KeyCatalog::restore_history(const KeyRef& key, const History& history) {
-  restored_[catalog_id(key)] = history;
+  restored_[catalog_id(key)] = {history};
   observers_.add(*this);
 }
 
-void KeyCatalog::apply_restored(const KeyRef& key) {
-  const auto restored = restored_.extract(catalog_id(key));
-  if (!restored) return;
-  const int64_t idle_s = std::min(restored.mapped().idle_s.value_or(0), EvictionRanking::kMaxIdleSeconds);
-  if (TableRow* const row = shard_.keyspace->rows().cached_row(restored.key()))
+// A history that is waiting already, such as that of RESTORE, stays.
+void KeyCatalog::keep_history(const KeyRef& key) try {
+  lmdb_store::RowCache& rows = shard_.keyspace->rows();
+  const TableRow* const row = rows.cached_row(catalog_id(key));
+  if (row == nullptr || !shard_.keyspace->reader().info(*row, 0).exists) return;
+  History kept = history(key);
+  if (!kept.idle_s) kept.idle_s = rows.idle_s(*row);
+  Restored& restored = restored_.try_emplace(catalog_id(key), Restored{kept}).first->second;
+  restored.until = shard_.member ? shard_.member->next_number() : 0;
+  observers_.add(*this);
+} catch (const lmdb_store::DamagedData&) {
+  // The write replaces the damaged key, and so counts as its creation.
+}
+
+void KeyCatalog::drop_unused_histories() {
+  if (!restored_.empty() && (!shard_.member || shard_.member->pending().empty())) restored_.clear();
+}
+
+void KeyCatalog::apply_restored(const KeyRef& key, const Dot& record) {
+  const uint64_t id = catalog_id(key);
+  const auto restored = restored_.find(id);
+  if (restored == restored_.end()) return;
+  const History history = restored->second.history;
+  if (!record.log.agreed() || record.number >= restored->second.until) restored_.erase(restored);
+  const int64_t idle_s = std::min(history.idle_s.value_or(0), EvictionRanking::kMaxIdleSeconds);
+  if (TableRow* const row = shard_.keyspace->rows().cached_row(id))
     shard_.keyspace->rows().set_idle_s(*row, static_cast<uint32_t>(idle_s));
-  if (EvictionIndex::Entry* const entry = counts_reads() ? index_->find(restored.key()) : nullptr)
-    entry->rank = ranking_.rank_of(restored.mapped());
+  if (EvictionIndex::Entry* const entry = counts_reads() ? index_->find(id) : nullptr)
+    entry->rank = ranking_.rank_of(history);
 }
 
 // ---- existing keys
@@ -193,7 +214,7 @@ bool KeyCatalog::scan_slice() try {
   for (const lmdb_store::ScannedKey& scanned : found) {
     const KeyRef key(scan_database_, scanned.name);
     const uint64_t id = catalog_id(key);
-    if (index_->find(id) != nullptr) continue;
+    if (index_->find(id) != nullptr && shard_.shows(key.name)) continue;
     const TableRow* const row = keyspace.rows().cached_row(id);
     const int64_t idle_s = row != nullptr ? keyspace.rows().idle_s(*row) : ranking_.now_ms() / 1000 + 1;
     store(key, ranking_.rank_of({idle_s, std::nullopt}));

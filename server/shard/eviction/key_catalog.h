@@ -32,10 +32,15 @@ class KeyCatalog final : public KeyUsage, private RecordObserver {
   // Once per loop iteration. The index exists only while it is enabled. Returns true if there is more to do at once.
   bool turn(int64_t monotonic_ms, bool enabled);
 
+  // Looks at all keys again, also after the shard's slots have changed.
+  void restart_scan();
+
   // --- reads
   bool counts_reads() const { return index_ != nullptr && ranking_.counts_uses(); }
   // Precondition: counts_reads().
   void note_read(const KeyRef& key);
+  // The record that is being built does not count as a use of the key.
+  void keep_history(const KeyRef& key);
   // The reads that the other replicas have not been told of, 8 bytes each.
   std::string& unshared_reads() { return unshared_reads_; }
   void add_shared_reads(std::string_view reads);
@@ -65,12 +70,19 @@ class KeyCatalog final : public KeyUsage, private RecordObserver {
 
   History history(const KeyRef& key) const override;
   void restore_history(const KeyRef& key, const History& history) override;
+  // Forgets the histories of records that were never applied. Precondition: no transaction is under way.
+  void drop_unused_histories();
 
  private:
+  struct Restored {
+    History history;
+    uint64_t until = 0;  // it outlasts the Raft entries before this index, which were pending with it
+  };
+
   bool wants_records() const override { return index_ != nullptr || !restored_.empty(); }
   void on_applied(const Record& record) override;
   void follow_key(const KeyEffect& effect);
-  void apply_restored(const KeyRef& key);
+  void apply_restored(const KeyRef& key, const Dot& record);
   void follow_bulk_write(const KeyEffect& effect);
   bool is_being_trimmed(const KeyRef& key) const;
   void store(const KeyRef& key, uint32_t rank);
@@ -79,7 +91,6 @@ class KeyCatalog final : public KeyUsage, private RecordObserver {
   bool scan_slice();
   std::optional<std::string> evictable_name(uint64_t id);
   bool is_pinned(int64_t expire_at_ms) const { return options_.policy.volatile_only && expire_at_ms == kNeverExpires; }
-  void restart_scan();
   void check_memory();
   bool still_out_of_memory() const override;
 
@@ -94,7 +105,7 @@ class KeyCatalog final : public KeyUsage, private RecordObserver {
   uint64_t scan_position_ = 0;
   std::map<uint64_t, std::string> unmeasured_;  // large collections that are only partly measured
   uint64_t measure_budget_ = 0;                 // bytes; 0 outside measure_slice()
-  absl::flat_hash_map<uint64_t, History> restored_;
+  absl::flat_hash_map<uint64_t, Restored> restored_;
   std::string unshared_reads_;
   uint64_t limit_bytes_ = UINT64_MAX;
   int64_t pinned_limit_bytes_ = INT64_MAX;

@@ -7,6 +7,7 @@ BlindWriter::BlindWriter(LogId log, HybridClock& clock)
       clock_(clock),
       keyspace_(std::move(lmdb_store::Keyspace::open(store_, {}).value())),
       evaluation_(*keyspace_) {
+  evaluation_.set_blind();
   evaluation_.rows().read_at_once(true);
   evaluation_.dependencies().attach(&pending_, nullptr);
 }

@@ -20,6 +20,8 @@ class MarkerFile {
 
   // Another marker in the same directory.
   MarkerFile beside(std::string_view name) const { return {files_, directory_, name}; }
+  lmdb_store::FileSystem& files() const { return files_; }
+  const std::string& directory() const { return directory_; }
   bool is_set() const { return is_set_; }
   // Durable when it returns.
   Result<> set() {

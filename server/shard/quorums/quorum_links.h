@@ -43,6 +43,7 @@ struct QuorumLinks {
 
  private:
   static void write(MessageWriter& message, const std::integral auto& field) { message.number(field); }
+  static void write(MessageWriter& message, std::string_view field) { message.word(field); }
   static void write(MessageWriter& message, const auto& field) { message.value(field); }
 };
 

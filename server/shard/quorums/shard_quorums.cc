@@ -89,7 +89,7 @@ QuorumStatus ShardQuorums::check_write(QuorumRound round, const Quorum& quorum, 
 }
 
 FallbackNode* ShardQuorums::blind_writes() {
-  return fallback_ && settings_.sloppy && enabled() && all_homes_down() ? &*fallback_ : nullptr;
+  return fallback_ && settings_.sloppy && enabled() && all_homes_down() && notice_.databases() ? &*fallback_ : nullptr;
 }
 
 ReadTicket ShardQuorums::begin_read(std::span<const QuorumCoordinator::Key> keys) {
@@ -106,11 +106,11 @@ Result<> ShardQuorums::receive(std::string_view node, std::span<const std::strin
     const auto id = in.number<uint64_t>();
     const bool stored = in.number<unsigned>() != 0;
     if (in.ok()) hint_sender_.receive_result(*from, id, stored);
-  } else if (kind == ReadOnlyNotice::kMessageKind) {
-    if (fallback_) read_only_notice_.receive(in);
+  } else if (kind == FallbackNotice::kMessageKind) {
+    if (fallback_) notice_.receive(in);
   } else if (home_) {
     home_->receive(*from, kind, in);
-    if (kind == "ping") read_only_notice_.send(*from);
+    if (kind == "ping") notice_.send(*from);
   } else {
     fallback_->receive(*from, kind, in);
   }
@@ -132,7 +132,7 @@ void ShardQuorums::flush(int64_t now_ms) {
     links_.nodes.end_startup();
   }
   if (!enabled()) return;
-  if (home_) read_only_notice_.follow_replica();
+  home_ ? notice_.follow_replica() : notice_.ask_if_unknown(now_ms);
   home_ ? home_->flush(now_ms) : fallback_->flush(now_ms);
   if (const uint32_t copies = hint_copies(); copies > 0) {
     hint_sender_.flush(copies, home_ ? home_->backlog() : fallback_->backlog(), now_ms);

@@ -8,8 +8,8 @@
 #include <string>
 
 #include "server/shard/quorums/fallback_node.h"
+#include "server/shard/quorums/fallback_notice.h"
 #include "server/shard/quorums/home_replica.h"
-#include "server/shard/quorums/read_only_notice.h"
 
 namespace capstan {
 
@@ -43,8 +43,7 @@ class ShardQuorums {
   }
   // Returns nullptr unless this node takes blind writes now.
   FallbackNode* blind_writes();
-  // The shard was a standby or being restored when this node last heard of it.
-  bool read_only() const { return read_only_notice_.read_only(); }
+  FallbackNotice& notice() { return notice_; }
 
   // --- reads, on a home replica
   ReadTicket begin_read(std::span<const QuorumCoordinator::Key> keys);
@@ -60,6 +59,10 @@ class ShardQuorums {
   void mark_failed(absl::FunctionRef<bool(std::string_view node)> is_dead) {
     for (NodeIndex node = 0; node < links_.nodes.size(); ++node)
       links_.nodes.set_failed(node, is_dead(links_.nodes.name(node)));
+  }
+  bool has_failed(std::string_view node) const {
+    const std::optional<NodeIndex> index = links_.nodes.find(node);
+    return index && links_.nodes.failed(*index);
   }
   // Once per loop iteration, after the journal was written and new records were sent.
   void flush(int64_t now_ms);
@@ -79,7 +82,7 @@ class ShardQuorums {
   uint64_t role_seed_;
   Shard& shard_;
   QuorumLinks links_;
-  ReadOnlyNotice read_only_notice_{shard_, links_, services_.marker().beside("read-only")};
+  FallbackNotice notice_{shard_, links_, services_.marker().beside("read-only")};
   QuorumSettings settings_;
   std::optional<HomeReplica> home_;  // exactly one of these two
   std::optional<FallbackNode> fallback_;

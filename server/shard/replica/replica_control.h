@@ -33,6 +33,12 @@ class ReplicaControl {
   // Repeats the steps that this phase of a move waits for. `node` is this node's name.
   void drive_move(cluster::MovePhase phase, const std::string& node, Time now);
 
+  // --- reads at followers; see GroupMember
+  consensus::ReadPoint read_point(Time now) { return member_.read_point(now); }
+  void hear_commit(consensus::Term term, consensus::Index index) { member_.group().hear_commit(term, index); }
+  void track_unsettled_keys(bool on) { member_.track_unsettled_keys(on); }
+  void note_settled(const Clock& clock) { member_.note_settled(clock); }
+
   // --- weak writes and repair
   // On the leader: returns a Raft index whose commit implies that all applied records have committed or settled. It may
   // have to propose an entry for that, and returns nullopt if it cannot.

@@ -39,12 +39,20 @@ class ReplicaView {
   bool current_since(consensus::Time time) const { return exists() && member_->current_since(time); }
   // An uncommitted Raft entry changes the key.
   bool has_pending_write(Database database, std::string_view key) const {
-    return exists() && !member_->pending().empty() && member_->pending().find(database, key) != nullptr;
+    return pending_key(database, key) != nullptr;
+  }
+  // The key as those entries leave it, or nullptr.
+  const PendingKey* pending_key(Database database, std::string_view key) const {
+    return exists() && !member_->pending().empty() ? member_->pending().find(database, key) : nullptr;
   }
 
   // --- the Raft log. Precondition: exists().
   const consensus::Group& raft() const { return member_->group(); }
   consensus::Index applied_index() const { return member_->applied(); }
+  // For reads at followers; see GroupMember.
+  bool has_unsettled_writes() const { return !member_->unsettled().empty(); }
+  bool tracks_unsettled_keys() const { return member_->tracks_unsettled_keys(); }
+  Hlc newest_applied_timestamp() const { return member_->newest_applied_timestamp(); }
   // On the leader: the number of other replicas that have synced the log up to `index`.
   uint32_t followers_with(consensus::Index index) const { return member_->others_with(index); }
 

@@ -37,7 +37,9 @@ Outcome claim_id(Call& call) {
   RememberedReplies replies(call.eval());
   const RememberedReplies::Recall recall = replies.recall(identity);
   if (recall.kind == RememberedReplies::Recall::Kind::kNew)
-    replies.remember(identity, {.reply = "-ERR another shard has the reply to the request with this ID\r\n"});
+    replies.remember(identity, {.reply = std::string(kClaimedReply)});
+  if (recall.kind == RememberedReplies::Recall::Kind::kRepeated && recall.first.reply != kClaimedReply)
+    return reply_result(call, kRememberedPrefix + recall.first.encode());
   return reply_result(call, recall.error);
 }
 

@@ -16,8 +16,9 @@ extern const CommandSpec kTakeKey;     // key: the same, for a key that is about
 extern const CommandSpec kSampleKey;   // key id: copy_key_sample(), for a key that is about to change
 // client numbers, in kSessionDatabase: records a STRONG ID in a shard other than its request's home. The numbers are
 // the serial and the request's hash, 8 bytes each. The result is empty, or the error with which this shard refuses the
-// ID.
+// ID, or kRememberedPrefix and the encoded reply if this shard has it.
 extern const CommandSpec kClaimId;
+inline constexpr char kRememberedPrefix = '=';
 
 // Of a reply of kReadDigest. 0 means that the key is missing; an error gives another number than any key has had.
 uint64_t digest_in(std::string_view reply);

@@ -55,6 +55,8 @@ void encode_header(const TransactionHeader& header, Encoder& out) {
   out.u8(header.is_batch ? 1 : 0);
   out.bytes(header.client_node);
   out.varint(header.client);
+  out.varint(header.table_epoch);
+  out.u8(header.no_touch ? 1 : 0);
 }
 
 TransactionHeader decode_header(Decoder& in) {
@@ -64,7 +66,9 @@ TransactionHeader decode_header(Decoder& in) {
           .max_reply_bytes = std::min<uint64_t>(in.varint(), resp::Writer::kNoLimit),
           .is_batch = in.u8() != 0,
           .client_node = std::string(in.bytes()),
-          .client = in.varint()};
+          .client = in.varint(),
+          .table_epoch = in.varint(),
+          .no_touch = in.u8() != 0};
 }
 
 }  // namespace

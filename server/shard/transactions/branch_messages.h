@@ -43,6 +43,8 @@ struct TransactionHeader {
   // For client tracking, unless it is a batch.
   std::string client_node;
   uint64_t client = 0;
+  uint64_t table_epoch = 1;  // of the slot table by which the coordinator routes
+  bool no_touch = false;     // RequestOrigin::no_touch
 };
 
 struct BranchRequest {

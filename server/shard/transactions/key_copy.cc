@@ -1,4 +1,5 @@
-// A copy is empty for a missing key. Otherwise it is: u8 kind, u64 expiry time, (bytes id, bytes value)*.
+// A copy is empty for a missing key. Otherwise it is: u8 kind, u64 expiry time, and the elements as in a
+// bulk write's chunk.
 #include "server/shard/transactions/key_copy.h"
 
 #include <absl/cleanup/cleanup.h>
@@ -6,7 +7,7 @@
 #include <set>
 #include <vector>
 
-#include "quorum/model/element_value.h"
+#include "server/eval/bulk_format.h"
 
 namespace capstan {
 namespace {
@@ -17,12 +18,6 @@ std::string begin_copy(Evaluation& evaluation, const KeyRef& key, ElementKind ki
   out.u8(static_cast<uint8_t>(kind));
   out.u64(static_cast<uint64_t>(evaluation.keys().expire_at_ms(key)));
   return copy;
-}
-
-void add_to_copy(const Element& element, std::string& copy) {
-  Encoder out(copy);
-  out.bytes(element.id);
-  out.bytes(element.value);
 }
 
 }  // namespace
@@ -36,14 +31,14 @@ std::optional<std::string> copy_whole_key(Evaluation& evaluation, const KeyRef& 
     evaluation.strings().size(key, length);
     if (length > kMaxCopiedBytes) return std::nullopt;
     const StringRead read = evaluation.strings().get(key);
-    add_to_copy({{}, read.value}, copy);
+    append_to_bulk_chunk({{}, read.value}, copy);
     evaluation.strings().release(read);
     return copy;
   }
   const uint64_t overhead = evaluation.collections().find(key, *kind).size * kCopiedElementBytes;
   const auto fits = [&] { return overhead + copy.size() <= kMaxCopiedBytes; };
   evaluation.collections().walk(key, 0, false, [&](const Element& element) {
-    add_to_copy(element, copy);
+    if (!evaluation.collections().is_expired(element)) append_to_bulk_chunk(element, copy);
     return fits();
   });
   return fits() ? std::optional(std::move(copy)) : std::nullopt;
@@ -54,13 +49,14 @@ std::string copy_key_sample(Evaluation& evaluation, const KeyRef& key, std::stri
   if (!kind) return {};
   std::string copy = begin_copy(evaluation, key, *kind);
   if (*kind == ElementKind::kString) {
-    add_to_copy({}, copy);
+    append_to_bulk_chunk({}, copy);
     return copy;
   }
   CollectionOperations& collections = evaluation.collections();
   std::set<std::string> added;
   const auto add = [&](const Element& element) {
-    if (added.emplace(element.id).second) add_to_copy(element, copy);
+    // Without its deadline, so that a sampled field that has expired still shows the type.
+    if (added.emplace(element.id).second) append_to_bulk_chunk({element.id, element.value}, copy);
   };
   const uint64_t size = collections.find(key, *kind).size;
   add(collections.at(key, 0));
@@ -76,11 +72,7 @@ bool install_key_copy(Evaluation& evaluation, const KeyRef& key, std::string_vie
   const auto expire_at_ms = static_cast<int64_t>(in.u64());
   if (kind >= ElementKind::kTtl) return false;
   std::vector<Element> elements;
-  while (in.remaining() > 0) {
-    const Element& element = elements.emplace_back(Element{in.bytes(), in.bytes()});
-    if (!is_value_of(kind, element.value) || (ordered_by_id(kind) && element.id.empty())) return false;
-  }
-  if (!in.ok() || elements.empty()) return false;
+  if (!in.ok() || !decode_bulk_chunk(in.rest(), BulkAction::kReplace, kind, elements) || elements.empty()) return false;
   const absl::Cleanup restore = [&evaluation, classes = evaluation.notifier().classes()] {
     evaluation.notifier().set_classes(classes);
   };

@@ -4,6 +4,7 @@
 
 #include "server/shard/commands/command_parts.h"
 #include "server/shard/commands/command_runner.h"
+#include "server/shard/replica/replica_view.h"
 #include "server/shard/transactions/key_copy.h"
 #include "server/table/key_positions.h"
 #include "server/table/router.h"
@@ -14,6 +15,23 @@ namespace {
 // The number of a branch's record until it commits. It is above every real one, so it need not change while other
 // records are proposed.
 constexpr uint64_t kProvisionalNumber = uint64_t{1} << 47;
+
+// Another shard's key must count as missing unless a guest has brought it. During a split or merge this shard may still
+// store such a key, so the write set removes it for the time of the command.
+std::vector<std::string_view> outdated_copies(CommandParts& parts, const Call& call, std::span<const GuestKey> guests) {
+  std::vector<std::string_view> names;
+  if (call.router == nullptr || call.database >= kUserDatabases || call.spec->scope == Scope::kConnection) return names;
+  const auto add_if_stored = [&](std::string_view name) {
+    if (call.router->shard_of(name) == parts.shard.id) return;
+    if (parts.evaluation.effects().find(call.database, name) != nullptr) return;
+    if (!parts.shard.keyspace->slots().at(call.database, slot_of(name)).empty() ||
+        ReplicaView(parts.shard).has_pending_write(call.database, name))
+      names.push_back(name);
+  };
+  for (const GuestKey& guest : guests) add_if_stored(guest.name);
+  for_each_key(*call.spec, call.args, [&](size_t i) { add_if_stored(call.args[i]); });
+  return names;
+}
 
 }  // namespace
 
@@ -60,26 +78,33 @@ OpenBranch::~OpenBranch() {
     branch_.seen = evaluation_.effects().record().context;
     branch_.seen_index = parts_.shard.keyspace->meta().applied()[parts_.shard.log];
   }
-  branch_.collections = evaluation_.changes().take_large_collections();
+  branch_.collections = evaluation_.changes().take_collections_with_many_changes();
   branch_.writes = evaluation_.suspend();
 }
 
-bool OpenBranch::try_lock(const Call& call) {
+bool OpenBranch::try_lock(Call call) {
+  call.translate(evaluation_.numbers().current());
   return lock_keys_of(call, parts_.shard.id, evaluation_.locks(), branch_.locks) == LockGrant::kGranted &&
          !parts_.bulk_guard.awaits_bulk_write(call);
 }
 
 Outcome OpenBranch::run(Call& call, std::span<const GuestKey> guests) {
   router_ = call.router;
+  call.translate(evaluation_.numbers().current());
   const size_t first_event = evaluation_.events().size();
   Outcome outcome = Outcome::kWait;
   if (install_guests(call.database, guests)) {
+    for (const std::string_view name : outdated_copies(parts_, call, guests)) {
+      evaluation_.effects().remove(call.database, *guests_.insert(name).first);
+      evaluation_.drop_caches();
+    }
     evaluation_.set_foreign_keys(call.confined ? nullptr : this);
     outcome = CommandRunner(parts_).run_nested(call);
+    ++parts_.shard.stats.spanning_commands;
     evaluation_.set_foreign_keys(nullptr);
   }
   if (outcome == Outcome::kFetch) evaluation_.events().resize(first_event);
-  if (!guests.empty()) remove_guests(call.database, first_event);
+  if (!guests_.empty()) remove_guests(call.database, first_event);
   const bool interrupted = parts_.bulk_guard.take_interrupted();
   return interrupted || !lock_new_effects() ? Outcome::kWait : outcome;
 }
@@ -133,8 +158,9 @@ void OpenBranch::remove_guests(Database database, size_t first_event) {
   evaluation_.effects().forget([&](const KeyEffect& effect) { return is_guest(effect.database, effect.key); });
   evaluation_.drop_caches();
   std::vector<Event>& events = evaluation_.events();
+  const DatabaseMap map = evaluation_.numbers().current();
   const auto kept = std::remove_if(events.begin() + static_cast<ptrdiff_t>(first_event), events.end(),
-                                   [&](const Event& event) { return is_guest(event.database, event.key); });
+                                   [&](const Event& event) { return is_guest(map.stored(event.database), event.key); });
   events.erase(kept, events.end());
   guests_.clear();
 }

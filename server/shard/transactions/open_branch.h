@@ -29,7 +29,7 @@ class OpenBranch final : private KeyGuard, private ForeignKeys {
   Evaluation& evaluation() { return evaluation_; }
   Branch& branch() { return branch_; }
   // Takes the command's locks if that needs no waiting.
-  bool try_lock(const Call& call);
+  bool try_lock(Call call);
 
   // Runs a command whose locks the branch holds. Its arguments must come from Evaluation::keep(). The outcomes:
   //   kDone   The reply is written.

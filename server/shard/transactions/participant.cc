@@ -1,5 +1,6 @@
 #include "server/shard/transactions/participant.h"
 
+#include <algorithm>
 #include <cstdlib>
 
 #include "server/scripting/script_engine.h"
@@ -147,9 +148,13 @@ Participant::Step Participant::take_calls(BranchRequest& request, const Environm
   if (branch == nullptr) return {};
   branch->heard_ms = environment.monotonic_ms;
   if (!branch->writes) branch->locks.set_disturbed(false);  // it has not seen anything yet
-  if (branch->locks.disturbed()) return give_up(*branch);
+  const bool is_misrouted = request.header.table_epoch != environment.call.router->table().epoch();
+  if (branch->locks.disturbed() || is_misrouted || environment.hands_over_slots) return give_up(*branch);
   if ((request.flags() & kWrite) != 0 && !parts_.records.has_room()) return give_up(*branch, kDiskFullError);
   if (request.denies_oom && parts_.evaluation.out_of_memory()) return give_up(*branch, kOutOfMemoryError);
+  const auto needs_replicas = [](const BranchCall& call) { return needs_min_replicas(*call.spec); };
+  if (parts_.min_replicas.refuses_writes() && std::ranges::any_of(request.calls, needs_replicas))
+    return give_up(*branch, kNoReplicasError);
   if (std::optional<Step> waiting = obstacle(*branch, request, environment)) return std::move(*waiting);
   Step step = evaluate(*branch, request, environment);
   if (step.reply.status != BranchStatus::kOpen) return give_up(*branch, step.reply.error);
@@ -167,7 +172,8 @@ std::optional<Participant::Step> Participant::obstacle(Branch& branch, const Bra
   bool waits = false;
   parts_.missing_rows.clear();
   for (const BranchCall& sent : request.calls) {
-    const Call call = call_of(sent, environment);
+    Call call = call_of(sent, environment);
+    call.translate(parts_.evaluation.numbers().at(true));  // after its own swap, the branch has locked everything
     const LockGrant grant = lock_keys_of(call, parts_.shard.id, parts_.evaluation.locks(), branch.locks);
     if (grant == LockGrant::kDie) return give_up(branch);
     waits |= grant == LockGrant::kWait || parts_.bulk_guard.awaits_bulk_write(call);
@@ -201,6 +207,7 @@ Participant::Step Participant::evaluate(Branch& branch, const BranchRequest& req
     call.args = words;
     call.writer = &writer;
     call.now_ms = branch.timestamp.ms();
+    call.no_touch = request.header.no_touch;
     const Outcome outcome = run_in_branch(open, call, sent.guests, parts_.shard.id);
     if (open.evaluation().damage() == Damage::kInWrite) return {{.error = std::string(kCorruptError)}};
     if (outcome == Outcome::kWait) return {};
@@ -208,7 +215,7 @@ Participant::Step Participant::evaluate(Branch& branch, const BranchRequest& req
     if (request.header.is_batch && (bytes > kMaxBatchReplyBytes || out.view() == kReplyOverLimit))
       return {{.error = std::string(kBatchTooLarge)}};
     step.reply.results.push_back({std::string(outcome == Outcome::kDone ? out.view() : ""),
-                                  parts_.shard.keyspace->slots().keys(sent.database), open.take_missing_keys()});
+                                  parts_.shard.keyspace->slots().keys(call.database), open.take_missing_keys()});
   }
   return step;
 }

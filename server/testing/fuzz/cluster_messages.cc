@@ -57,7 +57,8 @@ bool run_bootstrap(const std::string& me, std::string_view sender, std::span<con
   }
   founding.take_messages();
   if (!founding.document().empty())
-    CHECK(cluster::ClusterMap::decode(first_map(founding.document(), nodes, 2).encode()).ok());
+    CHECK(cluster::ClusterMap::decode(first_map(founding.document(), nodes, cluster::ShardLayout::even(2)).encode())
+              .ok());
   return true;
 }
 
@@ -74,7 +75,7 @@ bool run_map(std::string bytes) {
   for (int phase = 0; phase < 5; ++phase) {
     CHECK(cluster::ClusterMap::decode(map->encode()).value() == *map);
     cluster::NodeProgress progress{map->epoch++, true, {}, {}};
-    for (ShardId id = 0; id < map->shards.size(); ++id) progress.completed[id] = map->shards[id].phase_epoch;
+    for (const auto& [id, shard] : map->shards) progress.completed[id] = shard.phase_epoch;
     advance_moves(*map, [&progress](std::string_view) { return &progress; });
   }
   return true;
@@ -95,7 +96,8 @@ Inputs cluster_message_samples() {
                     join_fields({"founding", "1", "founded", "11", "replicas", "2", "founders", "3", "n1@a/b", "11",
                                  "n2", "12", "n3", "13"})};
   shake_hands([&samples](const std::string& message) { samples.push_back(message); });
-  cluster::ClusterMap map = first_map({{{"n1", 11, "a"}, {"n2", 12, "b"}, {"n3", 13, "b"}}, 2}, three_nodes("n1"), 3);
+  cluster::ClusterMap map = first_map({{{"n1", 11, "a"}, {"n2", 12, "b"}, {"n3", 13, "b"}}, 2}, three_nodes("n1"),
+                                      cluster::ShardLayout::even(3));
   const auto add_map = [&] {
     const std::string bytes = map.encode();
     samples.push_back(join_fields({"map", bytes.substr(0, bytes.size() - sizeof(uint64_t))}));
@@ -107,6 +109,20 @@ Inputs cluster_message_samples() {
   const cluster::NodeProgress idle;
   advance_moves(map, [&idle](std::string_view) { return &idle; });
   add_map();
+  cluster::ShardLayout layout = map.layout;
+  const auto add_layout = [&] {
+    CHECK(set_layout(map, layout, [](std::string_view node) { return hash64(node); }).ok());
+    add_map();
+  };
+  CHECK(layout.begin_split(1, std::nullopt).ok());
+  add_layout();
+  layout.begin_copying(kSlots / 2);
+  add_layout();
+  layout.enter(cluster::TransferPhase::kAcquired);
+  layout.end_transfer();
+  CHECK(layout.begin_merge(3, 2).ok());
+  layout.enter(cluster::TransferPhase::kAcquired);
+  add_layout();
   return samples;
 }
 

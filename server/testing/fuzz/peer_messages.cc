@@ -7,9 +7,12 @@
 #include "quorum/quorums/hint_messages.h"
 #include "quorum/quorums/probe.h"
 #include "quorum/repair/repair_message.h"
+#include "server/backup/format/transfer_marks.h"
 #include "server/execution/forwarding.h"
+#include "server/execution/read_index_messages.h"
 #include "server/replication/writers/writer_messages.h"
 #include "server/shard/transactions/branch_commands.h"
+#include "server/shard/transfer/transfer_messages.h"
 #include "server/testing/fuzz/targets.h"
 
 namespace capstan::fuzz {
@@ -38,6 +41,11 @@ bool run_value(std::string_view name, std::string_view bytes) {
   if (name == "branch reply") return BranchReply::decode(bytes).has_value();
   if (name == "prepared") return PreparedRow::decode(bytes).has_value();
   if (name == "decision") return DecisionRow::decode(bytes).has_value();
+  if (name == "step") return survives_encoding<TransferRequest>(bytes);
+  if (name == "step reply") return TransferReply::decode(bytes).has_value();
+  if (name == "transfer state") return survives_encoding<backup::TransferState>(bytes);
+  if (name == "mark")
+    return backup::TransferMark::decode({backup::Change::Type::kReplace, kScriptDatabase, bytes}).has_value();
   if (name == "gossip") return cluster::SwimMessage::decode(bytes).has_value();
   return name == "members" && consensus::Configuration::decode(bytes).ok();
 }
@@ -68,6 +76,7 @@ bool run_peer_message(std::string_view input) {
   if (words[0] == kCallMessage) return run_call(words);
   if (words[0] == kAnswerMessage) return run_answer(words);
   if (words[0] == kUnblockMessage) return decode_unblock(words).ok();
+  if (words[0] == kReadIndexMessage) return ReadIndexMessage::decode(words).ok();
   if (words[0] == kWritersMessage) return words.size() >= 4 && decode_writer_message(words).ok();
   return run_value(words[0], words[1]);
 }
@@ -81,6 +90,25 @@ std::string branch_request_sample() {
   return encoded(request);
 }
 
+Inputs transfer_samples(const std::string& call, const Clock& clock) {
+  const backup::CopyCursor cursor{{clock, backup::SnapshotPosition{1, 2, true, "k", "e"}}};
+  const backup::FeedControl control{{}, {{"tool", 1, 2, 3}}};
+  const backup::TransferState state{.id = 1, .target_start = clock, .cursor = cursor};
+  CopyBatch batch{.sessions = {{"client", "reply"}}};
+  backup::TransferMark{.target_start = clock}.encode(batch.changes);
+  Decoder changes(batch.changes);
+  backup::Change mark;
+  CHECK(mark.decode(changes));
+  const std::string request = encoded(TransferRequest{.cursor = cursor, .batch = batch, .control = control});
+  const TransferReply reply{.state = state, .control = control, .position = 1, .sizes = {{1, 2}}, .batch = batch};
+  return {join_fields({call, "step", "1", request}),
+          join_fields({"step", request}),
+          join_fields({"step reply", reply.encode()}),
+          join_fields({"transfer state", encoded(state)}),
+          join_fields({"mark", std::string(mark.key)}),
+          join_fields({"progress", encoded(cluster::NodeProgress{.epoch = 2, .transfer = {1, 2, 3, 4}})})};
+}
+
 Inputs peer_message_samples() {
   const Clock applied{{LogId{1}, 2}, {LogId{LogId::kAgreedBit | 1}, 3}};
   const std::string clock = encoded(applied);
@@ -89,7 +117,7 @@ Inputs peer_message_samples() {
   const std::string call = join_fields({"call", "1", "7", "8", "0", "strong", "2", "100"});
   RetiredWriters retired;
   retired.add({LogId{1}, 2}, 3);
-  return {
+  Inputs samples = {
       join_fields({"raft", "1", "0", "append", "1", "2", "3", "commit", "4", "entries", "1", "3", record, members}),
       join_fields({call, "once", "me", "1", "seen", clock, "blocked", "5", "command", "0", "get", "GET", "k"}),
       join_fields({call, "maxage", "5", "w", "2", "exec", "1", "0", "k", "9", "0", "incr", "2", "INCR", "k"}),
@@ -106,6 +134,7 @@ Inputs peer_message_samples() {
       join_fields({"answer", "1", "7", "spans"}),
       join_fields({"answer", "1", "7", "done", "0", clock, "+OK\r\n", "5", "2"}),
       join_fields({"unblock", "1", "7", "timeout"}),
+      join_fields({"readindex", "1", "0", "grant", "7", "2", clock, "1", "3", "1000"}),
       join_fields({"writers", "1", "0", "records", "0", "1", "1", record}),
       join_fields({"writers", "1", "0", "holds", "1", "0", "1", encoded(Clock{{LogId{1}, 2}}), "3"}),
       join_fields({"writers", "1", "0", "ends", "1", "1", "2", "0"}),
@@ -120,6 +149,8 @@ Inputs peer_message_samples() {
       join_fields({"progress", encoded(cluster::NodeProgress{2, false, {{1, 2}}, {{1, 9}}})}),
       join_fields({"members", members}),
   };
+  std::ranges::move(transfer_samples(call, applied), std::back_inserter(samples));
+  return samples;
 }
 
 }  // namespace

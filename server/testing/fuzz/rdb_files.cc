@@ -20,7 +20,9 @@ struct RdbTranscript final : rdb::FileVisitor {
   void on_string(std::string_view value) override { text += value; }
   void on_list_item(std::string_view item) override { text += item; }
   void on_set_member(std::string_view member) override { text += member; }
-  void on_hash_field(std::string_view field, std::string_view value) override { text.append(field).append(value); }
+  void on_hash_field(std::string_view field, std::string_view value, std::optional<int64_t> expire_at_ms) override {
+    text.append(field).append(value).append(std::to_string(expire_at_ms.value_or(-1)));
+  }
   void on_scored_member(std::string_view member, double) override { text += member; }
   void on_stream_entry(rdb::EntryId, std::span<const std::string_view> fields) override {
     CHECK(!fields.empty() && fields.size() % 2 == 0);
@@ -83,7 +85,8 @@ Inputs rdb_samples() {
       {Type::kSortedSetZiplist, ziplist},
       {Type::kListQuicklist2, "\2\1\1x\2" + listpack},
       {Type::kSortedSetListpack, listpack},
-      {Type::kHashListpackWithTtls, "12345678" + listpack},
+      {Type::kHashListpackWithTtls, "12345678" + listpack_string({1, 2, 5'000'000'000, 7, -300, 0})},
+      {Type::kHashWithTtls, "123456\0\0\2\5\1x\1y\0\1z\1y"s},
       {Type::kModule, "\7\2\1\5\1x\0"s},
       {Type::kArray, "\1\0\3\3\1x"s},
       {Type::kStream1, stream_sample()},

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/clock.h"
+#include "server/tools/backup/handover.h"
 #include "server/tools/backup/interrupt.h"
 #include "server/tools/backup/ownership.h"
 
@@ -60,12 +61,13 @@ bool Archiver::load_positions() try {
   positions_.clear();
   Clock clock;
   read_frames(store_, segment_.object(), [&](const Frame& frame) {
-    positions_.resize(std::max<size_t>(positions_.size(), frame.shard + 1));
     advance_position(positions_[frame.shard], frame);
     clock.merge(frame.next.clock);
+    if (std::ranges::any_of(Handover::in(frame, {}), &Handover::ends_feed)) positions_.erase(frame.shard);
   });
   require_same_cluster(clock, source_);
-  if (positions_.size() == source_.shards()) return true;
+  resharded_ = is_resharded(source_.slot_table());
+  if (resharded_ || positions_.size() == source_.slot_table().size()) return true;
   log_("GAP: the number of shards has changed; recovery past " + time_text(segment_.complete_ms) +
        " needs a new backup");
   return false;
@@ -82,9 +84,16 @@ void Archiver::start_chain() {
   subscription_.renew(segment_.complete_ms);
   write_as_owner(store_, source_, [this](const Catalog&) {
     std::vector<Frame> starts;
-    for (ShardId shard = 0; shard < source_.shards(); ++shard) starts.push_back(source_.read(shard, {}));
-    positions_ = std::move(starts);
-    for (const Frame& position : positions_) segment_.chain_ms = std::max(segment_.chain_ms, position.time_ms);
+    source_.with_current_table([&] {
+      subscription_.renew(segment_.complete_ms);  // a split may have come before the first renewal
+      starts = source_.read_present();
+    });
+    resharded_ = is_resharded(source_.slot_table());
+    positions_.clear();
+    for (const Frame& start : starts) {
+      positions_[start.shard] = start;
+      segment_.chain_ms = std::max(segment_.chain_ms, start.time_ms);
+    }
     write_segment();
   });
   log_("archiving from " + time_text(segment_.chain_ms));
@@ -109,21 +118,40 @@ bool Archiver::watch_location() {
 
 bool Archiver::poll() try {
   bool caught_up = true;
-  for (Frame& position : positions_) {
-    const Frame frame = source_.read(position.shard, position.next);
+  const std::vector<ShardId> polled = shards();
+  for (const ShardId shard : polled) {
+    const FeedCursor cursor = positions_.at(shard).next;
+    const Frame frame = source_.read(shard, cursor);
     if (!frame.transactions.empty()) encoder_.add(frame);
-    advance_position(position, frame);
+    advance_position(positions_.at(shard), frame);
+    follow_handovers(frame, cursor.clock);
     unstored_ = true;
     caught_up &= frame.caught_up;
     if (encoder_.size() >= kSegmentBytes) write_segment();
   }
-  return caught_up;
+  return caught_up && shards() == polled;
 } catch (const FeedGap&) {
   store_received();
   require_owner(Catalog(store_), source_);
   log_("GAP: changes after " + time_text(segment_.complete_ms) + " are missing; recovery past it needs a new backup");
   start_chain();
   return false;
+}
+
+void Archiver::follow_handovers(const Frame& frame, const Clock& known) {
+  for (const Handover& handover : Handover::in(frame, known)) {
+    resharded_ = true;
+    if (handover.ends_feed()) positions_.erase(handover.source);
+    if (handover.starts_feed())
+      positions_[handover.target] = {handover.target, handover.target_start, handover.target_cursor(),
+                                     handover.time_ms};
+  }
+}
+
+std::vector<ShardId> Archiver::shards() const {
+  std::vector<ShardId> ids;
+  for (const auto& [shard, position] : positions_) ids.push_back(shard);
+  return ids;
 }
 
 void Archiver::store_received() {
@@ -134,7 +162,8 @@ void Archiver::write_segment() {
   unstored_ = false;
   ++segment_.number;
   segment_.complete_ms = INT64_MAX;
-  for (const Frame& position : positions_) {
+  if (resharded_) encoder_.mark_resharded();
+  for (const auto& [shard, position] : positions_) {
     encoder_.add(position);
     segment_.complete_ms = std::min(segment_.complete_ms, position.time_ms);
     segment_.newest_ms = std::max(segment_.newest_ms, position.time_ms);
@@ -174,11 +203,12 @@ void Archiver::archive(int64_t interval_ms) {
     if (monotonic_ms() >= due_ms) {
       if (!watch_location()) return;
       write_segment();
-      subscription_.renew(segment_.complete_ms);
+      if (caught_up) subscription_.release_retired();
+      subscription_.renew(segment_.complete_ms, shards());
       poll();  // a source of release 35fb935 would lose the unread renewal in a restart, which is a gap
       due_ms = monotonic_ms() + interval_ms;
     }
-    subscription_.renew_if_due(segment_.complete_ms);  // the lease may be shorter than the interval
+    subscription_.renew_if_due(segment_.complete_ms, shards());  // the lease may be shorter than the interval
     tend_backup();
     if (caught_up) interruptible_sleep(kPollInterval);
   }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <future>
+#include <map>
 
 #include "server/tools/backup/catalog.h"
 #include "server/tools/backup/feed_client.h"
@@ -32,6 +33,8 @@ class Archiver {
   bool watch_location();
   // Returns whether all shards are caught up.
   bool poll();
+  void follow_handovers(const Frame& frame, const Clock& known);
+  std::vector<ShardId> shards() const;
   void write_segment();
   void collect_backup();
   void tend_backup();
@@ -41,7 +44,10 @@ class Archiver {
   Subscription subscription_;
   const std::function<Backup()> back_up_;
   const Log log_;
-  std::vector<Frame> positions_;  // an empty frame at the end of each shard's feed
+  // An empty frame where the archive ends, for each feed that goes on. The segments need no slot table: a recovery
+  // starts with that of its backup, and orders the shards' frames by their handovers.
+  std::map<ShardId, Frame> positions_;
+  bool resharded_ = false;
   BlockEncoder encoder_;
   bool unstored_ = false;
   Segment segment_;

@@ -10,7 +10,8 @@ namespace {
 
 constexpr std::string_view kFileMagic = "CAPSTANB";
 constexpr uint32_t kFileVersion = 1;
-constexpr size_t kBlockHeaderBytes = 16;  // without its own checksum
+constexpr uint32_t kReshardedFileVersion = 3;  // 2 is an encrypted file
+constexpr size_t kBlockHeaderBytes = 16;       // without its own checksum
 constexpr size_t kMaxBlockBytes = size_t{1} << 30;
 constexpr int kCompressionLevel = 1;
 
@@ -18,7 +19,8 @@ class BlockReader {
  public:
   BlockReader(ObjectStore& store, const StoredObject& object) : name_(object.name), bytes_(store.open(object)) {
     if (take(kFileMagic.size()) != kFileMagic) fail("it is not a Capstan backup file");
-    if (const auto version = load_le<uint32_t>(take(sizeof kFileVersion).data()); version != kFileVersion)
+    const auto version = load_le<uint32_t>(take(sizeof kFileVersion).data());
+    if (version != kFileVersion && version != kReshardedFileVersion)
       fail("format version " + std::to_string(version) + " is unknown to this capstan-admin");
   }
 
@@ -60,12 +62,14 @@ bool is_valid_frame(const Frame& frame) {
   for (Transaction transaction; transaction.decode(in);) {
     if (!are_valid_changes(transaction.changes)) return false;
   }
-  return in.ok() && frame.shard < kSlots && are_valid_changes(frame.snapshot);
+  return in.ok() && frame.shard < SlotTable::kIdLimit && are_valid_changes(frame.snapshot);
 }
 
 }  // namespace
 
 BlockEncoder::BlockEncoder() : file_(kFileMagic) { Encoder(file_).u32(kFileVersion); }
+
+void BlockEncoder::mark_resharded() { file_[kFileMagic.size()] = kReshardedFileVersion; }
 
 void BlockEncoder::end_block() {
   if (block_.size() > kMaxBlockBytes) throw std::runtime_error("a transaction is too large for a backup");
@@ -107,19 +111,24 @@ uint64_t read_frames(ObjectStore& store, const StoredObject& object, const std::
   });
 }
 
-Clock read_clock(ObjectStore& store, const StoredObject& object, bool first_frames_only) {
+Clock merged(const ShardClocks& clocks) {
+  Clock all;
+  for (const auto& [shard, clock] : clocks) all.merge(clock);
+  return all;
+}
+
+ShardClocks read_clocks(ObjectStore& store, const StoredObject& object, bool first_frames_only) {
   BlockReader reader(store, object);
-  Clock clock;
-  ShardId frames = 0;
+  ShardClocks clocks;
   for (std::string block = reader.next(); !block.empty(); block = reader.next()) {
-    for (Decoder in(block); in.remaining() > 0; ++frames) {
+    for (Decoder in(block); in.remaining() > 0;) {
       const Frame frame = Frame::decode(in);
       if (!in.ok()) reader.fail("malformed content");
-      if (first_frames_only && frame.shard != frames) return clock;
-      clock.merge(frame.next.clock);
+      if (first_frames_only && clocks.contains(frame.shard)) return clocks;
+      clocks[frame.shard].merge(frame.next.clock);
     }
   }
-  return clock;
+  return clocks;
 }
 
 }  // namespace capstan::backup

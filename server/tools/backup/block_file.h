@@ -2,6 +2,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <string>
 
 #include "server/backup/format/feed_messages.h"
@@ -12,6 +13,9 @@ namespace capstan::backup {
 class BlockEncoder {
  public:
   BlockEncoder();
+  // For a file of a resharded cluster. Earlier tools would misread it, and refuse its version.
+  // Precondition: no take() yet.
+  void mark_resharded();
   // A message is never split over blocks.
   template <typename Message>
   void add(const Message& message) {
@@ -38,8 +42,10 @@ class BlockEncoder {
 uint64_t read_messages(ObjectStore& store, const StoredObject& object, const std::function<void(Decoder&)>& decode);
 // The same for frames, whose changes it validates.
 uint64_t read_frames(ObjectStore& store, const StoredObject& object, const std::function<void(const Frame&)>& visit);
-// The `next.clock` of the frames merged: of all, or in a backup of each shard's first, which needs only the file's
-// start.
-Clock read_clock(ObjectStore& store, const StoredObject& object, bool first_frames_only);
+
+using ShardClocks = std::map<ShardId, Clock>;
+Clock merged(const ShardClocks& clocks);
+// The `next.clock` of all frames, or in a backup of each shard's first, which needs only the file's start.
+ShardClocks read_clocks(ObjectStore& store, const StoredObject& object, bool first_frames_only);
 
 }  // namespace capstan::backup

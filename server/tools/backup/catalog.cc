@@ -71,10 +71,13 @@ void Manifest::encode(Encoder& out) const {
   out.signed_varint(finished_ms);
   out.varint(keys);
   out.u64(data_checksum);
+  if (changed_table) encode_table(*changed_table, out);
 }
 
 Manifest Manifest::decode(Decoder& in) {
-  return {in.u32(), in.signed_varint(), in.signed_varint(), in.varint(), in.u64()};
+  Manifest manifest{in.u32(), in.signed_varint(), in.signed_varint(), in.varint(), in.u64()};
+  if (in.remaining() > 0) manifest.changed_table = decode_table(in);
+  return manifest;
 }
 
 std::string Backup::new_id() {

@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "server/backup/format/status_reply.h"
 #include "server/tools/backup/block_file.h"
 
 namespace capstan::backup {
@@ -24,7 +25,9 @@ struct Manifest {
   int64_t finished_ms = 0;
   uint64_t keys = 0;
   uint64_t data_checksum = 0;
+  std::optional<SlotTable> changed_table = {};  // only of a resharded cluster
 
+  SlotTable table() const { return changed_table ? *changed_table : SlotTable::even(shards); }
   void encode(Encoder& out) const;
   static Manifest decode(Decoder& in);
 };

@@ -8,6 +8,7 @@
 
 #include "resp/glob.h"
 #include "resp/number.h"
+#include "server/backup/format/database_marks.h"
 #include "server/commands/data/streams/stream_layout.h"
 #include "server/tools/backup/json_string.h"
 
@@ -88,6 +89,7 @@ void add_elements(const std::vector<ElementImage>& elements, ElementKind kind, s
     } else if (kind != ElementKind::kMember) {
       add_values(element, out);
     }
+    if (element.expire_at_ms != kNeverExpires) add_name(out, "expires") += std::to_string(element.expire_at_ms);
     out += '}';
   }
   out += ']';
@@ -123,20 +125,43 @@ void add_body(const Change& change, std::string& out) {
   if (!visible.siblings.empty()) add_values(visible, out);
 }
 
+void add_slots(SlotRange slots, std::string& out) {
+  add_name(out, "slots") += "[" + std::to_string(slots.first) + "," + std::to_string(slots.end - 1) + "]";
+}
+
+// Returns the map that the transaction leaves. Its other changes have the new numbers, so a swap is listed first.
+DatabaseMap add_swap(std::string_view changes, SlotRange slots, std::string& out) {
+  DatabaseMap map;
+  bool swaps = false;
+  Decoder in(changes);
+  for (Change change; change.decode(in);) {
+    map = database_map_in(change).value_or(map);
+    swaps |= is_swap(change);
+  }
+  if (!swaps) return map;
+  add_text(out += '{', "op", "swap");
+  add_slots(slots, out);
+  add_name(out, "stored_dbs") += "[" + map.list() + "]}";
+  return map;
+}
+
 }  // namespace
 
 std::string changes_as_json(std::string_view changes, SlotRange slots, const std::optional<std::string>& pattern) {
   std::string out;
+  const DatabaseMap map = add_swap(changes, slots, out);
   Decoder in(changes);
   for (Change change; change.decode(in);) {
     const bool has_key = change.type != Change::Type::kClear;
-    if (change.database >= kUserDatabases || (has_key && pattern && !resp::glob_match(*pattern, change.key))) continue;
+    if (change.database >= kUserDatabases || !change.affects(slots)) continue;
+    if (has_key && pattern && !resp::glob_match(*pattern, change.key)) continue;
     next_item(out) += '{';
     add_text(out, "op", operation_name(change));
-    add_name(out, "db") += std::to_string(change.database);
+    const Database selected = map.selected(change.database);
+    add_name(out, "db") += std::to_string(selected);
+    if (selected != change.database) add_name(out, "stored_db") += std::to_string(change.database);
     if (has_key) add_text(out, "key", change.key);
-    if (!has_key)
-      add_name(out, "slots") += "[" + std::to_string(slots.first) + "," + std::to_string(slots.end - 1) + "]";
+    if (!has_key) add_slots(slots, out);
     add_body(change, out);
     if (change.expire_at_ms != kNeverExpires) add_name(out, "expires") += std::to_string(change.expire_at_ms);
     out += '}';

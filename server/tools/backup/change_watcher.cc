@@ -24,11 +24,11 @@ bool changes_user_key(std::string_view changes, std::string_view name) {
 
 }  // namespace
 
-WatchCursor::WatchCursor(const SlotTable& table) {
-  for (const auto& [shard, slots] : table.ranges()) shards_[shard].slots = slots;
+WatchCursor::WatchCursor(SlotTable table, const std::vector<Frame>& frames) : table_(std::move(table)) {
+  for (const Frame& frame : frames) set(frame.shard, frame.next.clock, frame.next.newest_ms);
 }
 
-WatchCursor::WatchCursor(const SlotTable& table, const std::string& text) : WatchCursor(table) {
+WatchCursor::WatchCursor(const SlotTable& current, const std::string& text) {
   std::string bytes;
   const bool decoded = absl::WebSafeBase64Unescape(text, &bytes);
   Decoder in(bytes);
@@ -37,14 +37,17 @@ WatchCursor::WatchCursor(const SlotTable& table, const std::string& text) : Watc
   const std::string_view entries = in.rest();
   if (!decoded || !in.ok() || version != kCursorVersion || checksum != cursor_checksum(entries))
     throw std::runtime_error("the cursor is malformed or incomplete");
-  in = Decoder(entries);
-  for (const ShardId shard : table.ids()) {
-    const SlotRange& slots = shards_[shard].slots;
-    if (in.varint() != shard || in.varint() != slots.first || in.varint() != slots.end) in.fail();
-    const FeedCursor cursor = FeedCursor::decode(in);
-    set(shard, cursor.clock, cursor.newest_ms);
+  std::vector<SlotTable::Range> ranges;
+  for (in = Decoder(entries); in.remaining() > 0;) {
+    const auto shard = static_cast<ShardId>(in.varint());
+    ranges.push_back({shard, {static_cast<Slot>(in.varint()), static_cast<Slot>(in.varint())}});
+    shards_[shard].cursor = FeedCursor::decode(in);
   }
-  if (!in.done()) throw std::runtime_error("the cursor belongs to a different cluster");
+  const Result<SlotTable> table = SlotTable::from_ranges(SlotTable::kFirstEpoch, std::move(ranges));
+  if (!in.done() || !table || (!is_resharded(current) && table->ranges() != current.ranges()))
+    throw std::runtime_error("the cursor belongs to a different cluster");
+  table_ = *table;
+  for (const auto& [shard, entry] : shards_) set(shard, entry.cursor.clock, entry.cursor.newest_ms);
 }
 
 void WatchCursor::set(ShardId shard, const Clock& clock, int64_t newest_ms) {
@@ -53,9 +56,16 @@ void WatchCursor::set(ShardId shard, const Clock& clock, int64_t newest_ms) {
   entry.bytes.clear();
   Encoder out(entry.bytes);
   out.varint(shard);
-  out.varint(entry.slots.first);
-  out.varint(entry.slots.end);
+  out.varint(table_.slots_of(shard).first);
+  out.varint(table_.slots_of(shard).end);
   entry.cursor.encode(out);
+}
+
+void WatchCursor::cross(const Handover& handover) {
+  table_ = handover.apply(table_);
+  if (handover.merges) shards_.erase(handover.source);
+  if (handover.starts_feed()) shards_[handover.target].cursor = handover.target_cursor();
+  for (const auto& [shard, entry] : shards_) set(shard, entry.cursor.clock, entry.cursor.newest_ms);
 }
 
 std::string WatchCursor::text() const {
@@ -88,18 +98,53 @@ bool ChangeWatcher::Progress::note_bulk_writes(std::string_view changes) {
 
 bool ChangeWatcher::has_reached_present(ShardId shard) const {
   const auto found = progress_.find(shard);
-  return found != progress_.end() && found->second.was_caught_up && found->second.bulk_writes.empty();
+  if (found == progress_.end()) return false;
+  const Progress& progress = found->second;
+  return progress.merge ? progress.merge->ends_feed() : progress.was_caught_up && progress.bulk_writes.empty();
+}
+
+// The source of a merge may not even have been split off yet, so its target depends on all shards.
+std::vector<ShardId> ChangeWatcher::shards_behind() const {
+  std::vector<ShardId> shards = cursor_.table().ids();
+  const auto waits_for_source = [](const auto& each) { return each.second.merge && !each.second.merge->ends_feed(); };
+  if (std::ranges::none_of(progress_, waits_for_source))
+    std::erase_if(shards, [this](ShardId shard) { return has_reached_present(shard); });
+  return shards;
+}
+
+bool ChangeWatcher::waits_for_merge(ShardId shard) const {
+  const auto own = progress_.find(shard);
+  if (own == progress_.end() || !own->second.merge) return false;
+  const auto source = progress_.find(own->second.merge->source);
+  return source == own || source == progress_.end() || !source->second.merge || !source->second.merge->ends_feed();
+}
+
+// A cursor among repeated transactions may already have the table after the handover.
+bool ChangeWatcher::try_crossing(ShardId shard, const Handover& handover) {
+  const SlotRange own = cursor_.table().slots_of(shard);
+  if (!handover.ends_feed() && own.contains(handover.slots.first) == handover.merges) return true;
+  if (handover.merges) {
+    progress_[shard].merge = handover;
+    if (waits_for_merge(shard)) return false;
+    progress_[shard].merge.reset();
+    progress_.erase(handover.source);
+  }
+  cursor_.cross(handover);
+  return true;
 }
 
 // After a failover a frame may repeat transactions, whose values supersede those of the new ones before them. The
 // cursor stays until the last repetition, so that a reader who resumes from it gets them all again.
 bool ChangeWatcher::poll(ShardId shard, const Sink& sink) {
+  if (!cursor_.table().contains(shard) || waits_for_merge(shard)) return true;
   const Frame frame = source_.read(shard, cursor_.of(shard));
   Progress& progress = progress_[shard];
   bool advanced = !progress.was_caught_up;
   Clock at = frame.from;
   Decoder in(frame.transactions);
   for (Transaction transaction; transaction.decode(in);) {
+    const std::optional<Handover> handover = Handover::of(transaction);
+    if (handover && !cursor_.of(shard).clock.covers(transaction.dot) && !try_crossing(shard, *handover)) return false;
     at.set(transaction.dot.log, transaction.dot.number);
     if (at.covers(cursor_.of(shard).clock)) cursor_.set(shard, at, frame.next.newest_ms);
     sink(shard, transaction);

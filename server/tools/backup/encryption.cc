@@ -18,6 +18,7 @@ namespace capstan::backup {
 namespace {
 
 constexpr std::string_view kPlainStart{"CAPSTANB\1\0\0\0", 12};
+constexpr std::string_view kReshardedPlainStart{"CAPSTANB\3\0\0\0", 12};
 constexpr std::string_view kEncryptedStart{"CAPSTANB\2\0\0\0", 12};
 constexpr size_t kKeyBytes = 32;
 constexpr size_t kKeyIdBytes = 8;
@@ -140,7 +141,7 @@ class DecryptingReader {
       : stored_(std::move(stored)), name_(std::move(name)), start_(stored_.take(kEncryptedStart.size())) {
     if (start_ == kEncryptedStart) {
       read_header(keys);
-    } else if (start_ == kPlainStart) {
+    } else if (start_ == kPlainStart || start_ == kReshardedPlainStart) {
       keys.accept_unencrypted(name_);
     }  // The reader of the blocks rejects any other start.
   }

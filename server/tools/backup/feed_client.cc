@@ -1,5 +1,6 @@
 #include "server/tools/backup/feed_client.h"
 
+#include <algorithm>
 #include <cmath>
 
 #include "base/clock.h"
@@ -15,24 +16,77 @@ Message parse_feed_reply(const std::string& reply) {
   return std::move(*message);
 }
 
+bool begins_with(const std::exception& error, std::string_view text) {
+  return std::string_view(error.what()).starts_with(text);
+}
+
 }  // namespace
 
 FeedClient::FeedClient(Transport transport, AskEachNode ask_each_node)
     : transport_(std::move(transport)), ask_each_node_(std::move(ask_each_node)) {
-  table_ = SlotTable::even(status(0).shards);
-  routing_keys_.assign(shards(), "");
-  for (uint32_t found = 0, candidate = 0; found < shards(); ++candidate) {
+  learn_table();
+}
+
+// --- the slot table
+
+void FeedClient::learn_table() {
+  table_ = current_table();
+  routing_keys_.assign(is_resharded(table_) ? 0 : table_.size(), "");
+  for (uint32_t found = 0, candidate = 0; found < routing_keys_.size(); ++candidate) {
     const std::string key = std::to_string(candidate);
     found += std::exchange(routing_keys_[table_.shard_of(slot_of(key))], key).empty();
   }
 }
 
-std::string FeedClient::call(const char* subcommand, ShardId shard, std::vector<std::string> arguments) {
-  arguments.insert(arguments.begin(), {"CHANGEFEED", subcommand, routing_keys_[shard]});
-  return transport_(arguments);
+// The nodes adopt a new table one after another.
+void FeedClient::with_current_table(const std::function<void()>& step) {
+  constexpr int kAttempts = 600;
+  for (int attempt = 1;; ++attempt) {
+    try {
+      learn_table();
+      return step();
+    } catch (const TableChanged&) {
+      if (attempt == kAttempts) throw;
+    }
+    interruptible_sleep(std::chrono::milliseconds(100));
+  }
 }
 
-FeedStatus FeedClient::status(ShardId shard) { return parse_feed_reply<FeedStatus>(call("STATUS", shard, {})); }
+// A leader answers no CHANGEFEED command from before a handover until it has the new table.
+void FeedClient::require_table(const SlotTable& table, ShardId shard) {
+  if (status_reply(address_of(shard)).table().epoch() != table.epoch()) throw TableChanged();
+}
+
+// --- commands
+
+std::string FeedClient::address_of(ShardId shard) const {
+  return shard < routing_keys_.size() ? routing_keys_[shard] : '#' + std::to_string(shard);
+}
+
+std::string FeedClient::call(const char* subcommand, ShardId shard, std::vector<std::string> arguments) {
+  return call_at(subcommand, address_of(shard), std::move(arguments));
+}
+
+std::string FeedClient::call_at(const char* subcommand, const std::string& address,
+                                std::vector<std::string> arguments) {
+  arguments.insert(arguments.begin(), {"CHANGEFEED", subcommand, address});
+  while (true) {
+    try {
+      return transport_(arguments);
+    } catch (const std::runtime_error& error) {
+      if (begins_with(error, "ERR there is no such shard")) throw TableChanged();
+      const auto key = std::ranges::find(routing_keys_, arguments[2]);
+      if (key == routing_keys_.end() || !begins_with(error, "ERR shards have been split or merged")) throw;
+      arguments[2] = '#' + std::to_string(key - routing_keys_.begin());
+      routing_keys_.clear();
+    }
+  }
+}
+
+// The empty key lies in shard 0, and every release accepts it.
+StatusReply FeedClient::status_reply(const std::string& address) {
+  return parse_feed_reply<StatusReply>(call_at("STATUS", address, {}));
+}
 
 // A leader that has joined or had a state transfer lacks the changes from before that.
 Frame FeedClient::read(ShardId shard, const FeedCursor& cursor, SlotRange slots) try {
@@ -40,11 +94,42 @@ Frame FeedClient::read(ShardId shard, const FeedCursor& cursor, SlotRange slots)
 } catch (const FeedGap&) {
   if (std::optional<Frame> frame = read_other_replica(shard, cursor)) return std::move(*frame);
   throw;
+} catch (const TableChanged&) {
+  if (cursor.clock.empty()) throw;
+  throw FeedGap("GAP shard " + std::to_string(shard) + " has been merged and deleted");
+}
+
+Frame FeedClient::read_first(const SlotTable& table, ShardId shard, const FeedCursor& cursor, SlotRange slots) {
+  Frame frame = read(shard, cursor, slots);
+  require_table(table, shard);
+  return frame;
+}
+
+std::vector<Frame> FeedClient::read_present() {
+  std::vector<Frame> frames;
+  for (const ShardId shard : table_.ids()) frames.push_back(read_first(table_, shard));
+  return frames;
+}
+
+// A shard does not hand over while it serves a snapshot, and this one is empty.
+void FeedClient::delay_handovers(const SlotTable& table) {
+  constexpr int64_t kIntervalMs = 1000;
+  if (monotonic_ms() - delayed_ms_ < kIntervalMs) return;
+  for (const ShardId shard : table.ids()) {
+    try {
+      read_leader(shard, {{}, SnapshotPosition{kDatabases}}, {});
+    } catch (const TableChanged&) {
+      continue;  // the caller finds the handover in the feeds
+    } catch (const std::runtime_error& error) {
+      if (!begins_with(error, "CORRUPT")) throw;
+    }
+  }
+  delayed_ms_ = monotonic_ms();
 }
 
 std::optional<Frame> FeedClient::read_other_replica(ShardId shard, const FeedCursor& cursor) {
   std::optional<Frame> found;
-  ask_each_node_({"CONSISTENCY", "LOCAL", "CHANGEFEED", "HISTORY", routing_keys_[shard], to_bytes(cursor)},
+  ask_each_node_({"CONSISTENCY", "LOCAL", "CHANGEFEED", "HISTORY", address_of(shard), to_bytes(cursor)},
                  [&](const std::string& reply) {
                    auto frame = parse_feed_reply<Frame>(reply);
                    if (!frame.transactions.empty() && has_settled(shard, frame.next.clock)) found = std::move(frame);
@@ -69,6 +154,8 @@ Frame FeedClient::read_leader(ShardId shard, const FeedCursor& cursor, SlotRange
       call("READ", shard, {to_bytes(cursor), std::to_string(slots.first), std::to_string(slots.end)}));
 }
 
+// --- subscriptions
+
 void ReadOptions::pause_after(const Frame& frame) const {
   constexpr int64_t kLongestPauseUs = 500'000;  // changes pile up meanwhile
   const int64_t pause_us = static_cast<int64_t>(frame.snapshot_us) * (100 - load_percent) / load_percent;
@@ -81,22 +168,52 @@ Subscription::Subscription(FeedClient& source, std::string name, int64_t default
       lease_ms_(options.buffer_hours > 0 ? std::llround(options.buffer_hours * 3'600'000) : default_lease_ms),
       options_(options) {}
 
-void Subscription::renew_if_due(int64_t acknowledged_ms) {
+void Subscription::renew(int64_t acknowledged_ms, const std::vector<ShardId>& reading) {
+  const SlotTable table = source_.current_table();
+  for (const ShardId shard : table.open_ids()) {
+    if (table.contains(shard) || std::ranges::count(reading, shard) != 0)
+      send(table, shard, lease_ms_, acknowledged_ms);
+  }
+  renewed_ms_ = monotonic_ms();
+}
+
+void Subscription::renew_if_due(int64_t acknowledged_ms, const std::vector<ShardId>& reading) {
   constexpr int64_t kRenewalIntervalMs = 10'000;
-  if (monotonic_ms() - renewed_ms_ >= std::min(kRenewalIntervalMs, lease_ms_ / 4)) renew(acknowledged_ms);
+  if (monotonic_ms() - renewed_ms_ >= std::min(kRenewalIntervalMs, lease_ms_ / 4)) renew(acknowledged_ms, reading);
+}
+
+// The other spare shard is the target of a running split.
+void Subscription::release_retired() try {
+  const SlotTable table = source_.current_table();
+  for (const ShardId shard : retired_) send(table, shard, 0, 0);
+  released_.merge(retired_);
+  for (const ShardId shard : table.open_ids()) {
+    if (!table.contains(shard) && !released_.contains(shard) && source_.is_retired(shard)) retired_.insert(shard);
+  }
+} catch (const TableChanged&) {
+  return;  // the next call finds the other shards
+}
+
+// A split may pass the subscription on meanwhile.
+void Subscription::cancel() {
+  for (SlotTable table = source_.current_table();;) {
+    for (const ShardId shard : table.open_ids()) send(table, shard, 0, 0);
+    const SlotTable::Epoch before = table.epoch();
+    table = source_.current_table();
+    if (table.epoch() == before) return;
+  }
 }
 
 void Subscription::try_cancel() noexcept try { cancel(); } catch (const std::exception&) {
   return;
 }
 
-void Subscription::send(int64_t lease_ms, int64_t acknowledged_ms) {
-  const int64_t bytes = (int64_t{options_.buffer_mb} << 20) / source_.shards();
-  for (ShardId shard = 0; shard < source_.shards(); ++shard) {
-    source_.call("SUBSCRIBE", shard,
-                 {name_, std::to_string(lease_ms), std::to_string(bytes), std::to_string(acknowledged_ms)});
-  }
-  renewed_ms_ = monotonic_ms();
+void Subscription::send(const SlotTable& table, ShardId shard, int64_t lease_ms, int64_t acknowledged_ms) try {
+  const int64_t bytes = (int64_t{options_.buffer_mb} << 20) / table.size();
+  source_.call("SUBSCRIBE", shard,
+               {name_, std::to_string(lease_ms), std::to_string(bytes), std::to_string(acknowledged_ms)});
+} catch (const TableChanged&) {
+  return;  // the shard is gone, and a reader that needs it finds a gap
 }
 
 }  // namespace capstan::backup

@@ -2,11 +2,12 @@
 #pragma once
 
 #include <functional>
+#include <set>
 #include <stdexcept>
 #include <string>
 #include <vector>
 
-#include "server/backup/format/feed_messages.h"
+#include "server/backup/format/status_reply.h"
 
 namespace capstan::backup {
 
@@ -16,6 +17,11 @@ struct FeedGap : std::runtime_error {
 };
 struct Promoted : std::runtime_error {
   using runtime_error::runtime_error;
+};
+
+// A split or merge has come between two steps that need the same slot table.
+struct TableChanged : std::runtime_error {
+  TableChanged() : runtime_error("shards have just been split or merged; run the command again") {}
 };
 
 // Runs a command, repeating it through failovers, and returns its string reply.
@@ -30,15 +36,35 @@ class FeedClient {
  public:
   explicit FeedClient(Transport transport, AskEachNode ask_each_node);
 
+  // As of the construction, or of the last attempt of with_current_table().
   const SlotTable& slot_table() const { return table_; }
-  uint32_t shards() const { return table_.size(); }
+  // Asks the cluster, and leaves slot_table() as it is.
+  SlotTable current_table() { return status_reply("").table(); }
+  // Updates slot_table() and calls `step`. Repeats both after TableChanged.
+  void with_current_table(const std::function<void()>& step);
+  // Throws TableChanged unless the shard's leader has this table. Then no split or merge has touched the shard between
+  // the time when the table was read and the shard's last reply.
+  void require_table(const SlotTable& table, ShardId shard);
+
+  // Throws TableChanged if the shard has been deleted.
   std::string call(const char* subcommand, ShardId shard, std::vector<std::string> arguments);
-  FeedStatus status(ShardId shard);
+  FeedStatus status(ShardId shard) { return status_reply(address_of(shard)).feed; }
+  bool is_retired(ShardId shard) { return status_reply(address_of(shard)).is_retired; }
   // Throws FeedGap if no replica that answers has the next changes.
   Frame read(ShardId shard, const FeedCursor& cursor, SlotRange slots = {});
+  // Reads with a cursor that has no clock. Throws TableChanged unless the table holds at the frame.
+  Frame read_first(const SlotTable& table, ShardId shard, const FeedCursor& cursor = {}, SlotRange slots = {});
+  // An empty frame at the present for each shard of slot_table(), by ascending id. Throws TableChanged.
+  std::vector<Frame> read_present();
+  // Splits and merges wait for as long as this is called often. A failover or a pause can still let one through.
+  void delay_handovers(const SlotTable& table);
   void promote() { transport_({"CAPSTAN", "PROMOTE"}); }
 
  private:
+  void learn_table();
+  std::string address_of(ShardId shard) const;
+  std::string call_at(const char* subcommand, const std::string& address, std::vector<std::string> arguments);
+  StatusReply status_reply(const std::string& address);
   Frame read_leader(ShardId shard, const FeedCursor& cursor, SlotRange slots);
   std::optional<Frame> read_other_replica(ShardId shard, const FeedCursor& cursor);
   bool has_settled(ShardId shard, const Clock& clock);
@@ -46,7 +72,9 @@ class FeedClient {
   Transport transport_;
   AskEachNode ask_each_node_;
   SlotTable table_;
-  std::vector<std::string> routing_keys_{"0"};  // by shard
+  // By shard. Earlier releases need them, and a resharded cluster takes only ids.
+  std::vector<std::string> routing_keys_;
+  int64_t delayed_ms_ = 0;
 };
 
 struct ReadOptions {
@@ -57,27 +85,34 @@ struct ReadOptions {
   void pause_after(const Frame& frame) const;
 };
 
-// Makes all replicas of all shards log their changes.
+// Makes all replicas of all shards log their changes. A new shard inherits the subscription, and a retired shard is
+// kept until the subscription ends there.
 class Subscription {
  public:
   Subscription(FeedClient& source, std::string name, int64_t default_lease_ms, const ReadOptions& options);
 
   int64_t lease_ms() const { return lease_ms_; }
-  // Starts or extends the lease. The source may drop changes from before `acknowledged_ms`.
-  void renew(int64_t acknowledged_ms) { send(lease_ms_, acknowledged_ms); }
-  void renew_if_due(int64_t acknowledged_ms);
-  void cancel() { send(0, 0); }
+  // Starts or extends the lease at the shards that own slots now, and at those that the reader is still `reading`.
+  // The source may drop changes from before `acknowledged_ms`.
+  void renew(int64_t acknowledged_ms, const std::vector<ShardId>& reading = {});
+  void renew_if_due(int64_t acknowledged_ms, const std::vector<ShardId>& reading = {});
+  // Ends the subscription at the shards that the previous call found retired.
+  // Precondition: since that call, the reader has caught up with all feeds and has stored their handovers.
+  void release_retired();
+  void cancel();
   // Leaves it to the lease if the source cannot be reached.
   void try_cancel() noexcept;
 
  private:
-  void send(int64_t lease_ms, int64_t acknowledged_ms);
+  void send(const SlotTable& table, ShardId shard, int64_t lease_ms, int64_t acknowledged_ms);
 
   FeedClient& source_;
   const std::string name_;
   const int64_t lease_ms_;
   const ReadOptions options_;
   int64_t renewed_ms_ = 0;
+  std::set<ShardId> retired_;  // found by the last release_retired()
+  std::set<ShardId> released_;
 };
 
 }  // namespace capstan::backup

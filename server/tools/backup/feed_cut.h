@@ -8,15 +8,20 @@
 // A decision enters the cut once the cut has its prepares and the commits have been received, and a commit enters after
 // its decision. Both rules follow the order of real time, so they cannot deadlock. A part that is still missing after a
 // later frame of its shard was caught up lies before the start. Frames must therefore be added in the order of reading.
+//
+// A prefix stops before a handover (handover.h) until the caller crosses it. No transaction is open in its two shards
+// there. A split adds a feed as soon as its release is received, and that feed's prefix stays empty until the crossing.
 #pragma once
 
 #include <deque>
 #include <map>
+#include <memory>
 #include <set>
 #include <vector>
 
 #include "server/backup/format/feed_messages.h"
 #include "server/backup/format/part_marks.h"
+#include "server/tools/backup/handover.h"
 
 namespace capstan::backup {
 
@@ -40,20 +45,27 @@ class FeedCut {
   // No feed's prefix will pass a record of `until_ms` or later.
   FeedCut(const std::vector<Start>& starts, From from, int64_t until_ms = INT64_MAX);
 
-  // --- input; a feed is named by its index among the starts
+  // --- input; a feed is named by its index among the starts, which those of new shards follow
+  size_t feeds() const { return feeds_.size(); }
+  std::optional<size_t> feed_of(ShardId shard) const;
   const FeedCursor& next_read(size_t feed) const { return feeds_[feed].received; }
   // False while the feed is far ahead of the cut, and another feed has more to read.
   bool wants_frame(size_t feed) const;
   // Skips the records that it has. Returns false, and ignores the frame, if it follows a gap.
   bool add(size_t feed, const Frame& frame);
-  // The time up to which the feed has been received.
-  int64_t received_ms(size_t feed) const { return feeds_[feed].received_ms; }
+  // The time up to which the feed has been received; INT64_MAX if it has ended.
+  int64_t received_ms(size_t feed) const { return feeds_[feed].has_ended ? INT64_MAX : feeds_[feed].received_ms; }
   // The time of the oldest decision that lacks a commit; INT64_MAX if none does.
   int64_t oldest_incomplete_ms() const;
 
   // --- output
   // Moves the cut as far as possible, but past no record of `limit_ms` or later.
   void advance(int64_t limit_ms = INT64_MAX);
+  // A handover that is next in all feeds of its shards, and earlier than the limit.
+  std::optional<Handover> next_handover(int64_t limit_ms = INT64_MAX) const;
+  // Lets it enter. Precondition: it is next_handover(). Call take() before, because the shards' slots change here.
+  void cross(const Handover& handover);
+  bool holds_handover() const;
   // The records that have entered the feed's prefix since the last call.
   Frame take(size_t feed);
   // Apply these after the last frame that was taken. Later frames repeat them.
@@ -72,14 +84,19 @@ class FeedCut {
     std::optional<PartMark> mark;  // never of a repeated record
     uint64_t frame = 0;            // the number of the frame that brought it
     bool repeated = false;
-    bool may_end_prefix = true;  // false if repeated records must follow (read_changes.h)
+    bool may_end_prefix = true;                     // false if repeated records must follow (read_changes.h)
+    std::shared_ptr<const Handover> handover = {};  // never of a repeated record
   };
 
   struct Feed {
     ShardId shard = 0;
     std::vector<size_t> siblings;  // the other feeds of the shard
 
+    bool has_begun = true;  // false until its split is crossed
+
     // What has been received.
+    bool has_ended = false;  // with the release of a merge
+    size_t handovers = 0;    // among the held records
     FeedCursor received;
     int64_t received_ms = 0;
     bool repeating = false;
@@ -110,7 +127,10 @@ class FeedCut {
     std::set<std::string> open_at_start;
   };
 
-  void hold(Feed& feed, Entry entry) const;
+  void add_feed(const Start& start);
+  void hold(Feed& feed, Entry entry);
+  bool are_all_known(const std::vector<ShardId>& shards, const Entry& entry) const;
+  bool stands_before(ShardId shard, const Handover& handover, int64_t limit_ms) const;
   void note_caught_up(Feed& feed, const Frame& frame) const;
   bool may_enter(const Feed& feed, const Entry& entry) const;
   bool has_outcomes(const Entry& decision) const;
@@ -120,7 +140,7 @@ class FeedCut {
   std::vector<size_t> feeds_of(const std::vector<ShardId>& shards) const;
 
   const int64_t until_ms_;
-  std::vector<Feed> feeds_;
+  std::deque<Feed> feeds_;  // adding one keeps references valid
   std::multimap<ShardId, size_t> by_shard_;
   uint64_t frames_ = 0;
 };

@@ -13,6 +13,7 @@ using PartStep = PartMark::Step;
 using Balances = std::map<std::string, int64_t>;
 
 constexpr ShardId kBankShards = 3;
+constexpr ShardId kSplitShard = 3;
 constexpr LogId kBankLog{7};
 
 std::string balance_change(const std::string& account, int64_t balance) {
@@ -25,6 +26,14 @@ std::string marked(const PartMark& mark, const std::string& writes = "") {
   std::string changes;
   mark.encode(changes);
   return changes + writes;
+}
+
+// Shard 2 is split into itself and kSplitShard, or merged into shard 1.
+std::string handover_mark(TransferMark::Step step, bool merges) {
+  const SlotRange slots = merges ? SlotTable::even(kBankShards).slots_of(2) : SlotRange{15000, kSlots};
+  std::string changes;
+  TransferMark{step, 1, 2, merges ? 1 : kSplitShard, slots, {}, merges}.encode(changes);
+  return changes;
 }
 
 void apply_balances(std::string_view changes, Balances& balances) {
@@ -77,8 +86,8 @@ class TestFeeds {
  private:
   static Clock clock_at(uint64_t records) { return records == 0 ? Clock() : Clock{{kBankLog, records}}; }
 
-  std::array<std::vector<std::pair<int64_t, std::string>>, kBankShards> logs_;
-  std::array<std::map<std::string, std::string>, kBankShards> open_;
+  std::array<std::vector<std::pair<int64_t, std::string>>, kSplitShard + 1> logs_;
+  std::array<std::map<std::string, std::string>, kSplitShard + 1> open_;
 };
 
 // Runs overlapping transfers by two-phase commit. The balances add up to 0 without the open ones.
@@ -253,7 +262,7 @@ class TestLocation {
   std::pair<Balances, int64_t> recover(int64_t until_ms) {
     plan_.until_ms = until_ms;
     Balances balances;
-    const auto sink = [&](ShardId, int64_t, std::string_view changes) { apply_balances(changes, balances); };
+    const auto sink = [&](SlotRange, int64_t, std::string_view changes) { apply_balances(changes, balances); };
     const int64_t time_ms = rehearse(
                                 *store_, plan_, [](double, const std::string&) {}, sink)
                                 .until_ms;
@@ -264,7 +273,7 @@ class TestLocation {
   const TestFeeds& feeds_;
   lmdb_store::TemporaryDirectory directory_;
   std::unique_ptr<ObjectStore> store_ = open_directory(directory_.path, true);
-  std::array<FeedCursor, kBankShards> cursors_;
+  std::array<FeedCursor, kSplitShard + 1> cursors_;
   BlockEncoder segment_;
   RecoveryPlan plan_;
 };
@@ -378,6 +387,35 @@ BOOST_AUTO_TEST_CASE(all_shards_stop_before_a_transaction_whose_commit_the_archi
   location.damage_last_segment();
   BOOST_TEST((location.recover(100) == before));
   BOOST_CHECK_THROW(location.recover(101), DamagedFile);
+}
+
+BOOST_AUTO_TEST_CASE(the_target_of_a_merge_waits_for_the_last_change_of_the_source) {
+  TestLocation location(feeds);
+  feeds.log(2, 30, balance_change("key", 1));  // its clock is ahead
+  feeds.log(2, 31, handover_mark(TransferMark::Step::kRelease, true));
+  feeds.log(1, 20, handover_mark(TransferMark::Step::kAcquisition, true));
+  feeds.log(1, 21, balance_change("key", 2));
+  location.archive_all(100);
+  location.archive(0, 200);
+  location.archive(1, 200);
+  location.end_segment();
+  BOOST_TEST((location.recover(25) == std::pair(Balances(), int64_t{20})));
+  BOOST_TEST((location.recover(31) == std::pair(Balances{{"key", 1}}, int64_t{20})));
+  BOOST_TEST((location.recover(200) == std::pair(Balances{{"key", 2}}, int64_t{200})));
+}
+
+BOOST_AUTO_TEST_CASE(a_decision_waits_for_a_shard_whose_split_has_not_been_received) {
+  feeds.log(2, 5, handover_mark(TransferMark::Step::kRelease, false));
+  feeds.log(kSplitShard, 6, handover_mark(TransferMark::Step::kAcquisition, false));
+  feeds.log(kSplitShard, 10, marked({PartStep::kPrepare, "t", 0}));
+  feeds.log(0, 20, marked({PartStep::kDecision, "t", 0, {kSplitShard}}, balance_change("from", -5)));
+  feeds.log(kSplitShard, 20, marked({PartStep::kCommit, "t", 0}, balance_change("to", 5)));
+  for (const ShardId shard : {0U, 1U, 0U, 2U, kSplitShard}) read(shard);
+  BOOST_TEST((copy.empty() && cut.holds_handover()));
+  cut.cross(cut.next_handover().value());
+  read(0);
+  apply_balances(cut.take(kSplitShard), copy);
+  BOOST_TEST((copy == whole && cut.is_whole() && !cut.holds_handover()));
 }
 
 BOOST_AUTO_TEST_CASE(every_time_of_an_archive_is_whole_despite_skewed_clocks) {

@@ -21,22 +21,29 @@ bool may_be_one_command(uint32_t a, uint32_t b) { return a == b || (a & b) == 1U
 void FlushTracker::KeySample::note(const Change& change, int64_t time_ms) {
   constexpr size_t kSampledKeys = 32;
   const bool deletes = change.type == Change::Type::kReplace && change.body.empty();
-  if (!deletes && keys_.size() == kSampledKeys) {
+  if (!deletes && keys_.size() >= kSampledKeys) {
     unsampled_since_ms_ = std::min(unsampled_since_ms_, time_ms);
     return;
   }
   const uint64_t hash = hash64(change.key);
-  const auto found = std::find_if(keys_.begin(), keys_.end(), [hash](const auto& key) { return key.first == hash; });
+  const auto found = std::find_if(keys_.begin(), keys_.end(), [hash](const auto& key) { return key.hash == hash; });
   if (found == keys_.end()) {
-    if (!deletes) keys_.emplace_back(hash, time_ms);
+    if (!deletes) keys_.push_back({hash, slot_of(change.key), time_ms});
   } else if (deletes) {
     keys_.erase(found);
   }
 }
 
+void FlushTracker::KeySample::move_to(KeySample& other, SlotRange slots) {
+  const auto moves = [slots](const Key& key) { return slots.contains(key.slot); };
+  std::ranges::copy_if(keys_, std::back_inserter(other.keys_), moves);
+  std::erase_if(keys_, moves);
+  other.unsampled_since_ms_ = std::min(other.unsampled_since_ms_, unsampled_since_ms_);
+}
+
 int64_t FlushTracker::KeySample::surely_has_keys_since() const {
   int64_t since_ms = INT64_MAX;
-  for (const auto& key : keys_) since_ms = std::min(since_ms, key.second);
+  for (const auto& key : keys_) since_ms = std::min(since_ms, key.since_ms);
   return since_ms;
 }
 
@@ -79,8 +86,9 @@ void FlushTracker::add_transaction(ShardId id, ShardState& shard, const Transact
   // A recovery stops at a shard's first late write, even if earlier times follow.
   shard.newest_ms = std::clamp(shard.newest_ms, time_ms, time_ms + kLongestFlushMs);
   if (transaction.changes.empty()) return;
-  shard.changed_ms = shard.newest_ms;
   const bool samples = !shard.sampled.covers(transaction.dot);
+  if (const std::optional<Handover> handover = Handover::of(transaction)) return add_handover(*handover, samples);
+  shard.changed_ms = shard.newest_ms;
   shard.changed_in_backup = !samples;
   Databases cleared = 0;
   int64_t keys_since_ms = samples && in_archive_ ? INT64_MAX : 0;
@@ -109,6 +117,24 @@ void FlushTracker::add_transaction(ShardId id, ShardState& shard, const Transact
     remember({id, databases, keys_since_ms, {time_ms, PartMark::of(transaction.changes) ? time_ms : shard.newest_ms}});
   }
   if (ends_restore) end_restore(id, shard);
+}
+
+// The frames of a merge's target may come before the source's last.
+void FlushTracker::add_handover(const Handover& handover, bool samples) {
+  ShardState& source = shards_[handover.source];
+  source.is_merged |= handover.ends_feed();
+  if (handover.ends_feed()) return;
+  ShardState& target = shards_[handover.target];
+  if (handover.starts_feed()) target.split_off_ms = handover.time_ms;
+  if (!samples) return;
+  if (handover.starts_feed()) target.databases.fill(KeySample(true));
+  for (Database database = 0; database < kUserDatabases; ++database) {
+    if (handover.merges && !source.is_merged) {
+      target.databases[database].add_unknown_keys();
+    } else {
+      source.databases[database].move_to(target.databases[database], handover.slots);
+    }
+  }
 }
 
 void FlushTracker::end_restore(ShardId id, ShardState& shard) {
@@ -154,9 +180,9 @@ std::vector<FlushTracker::Command> FlushTracker::commands() const {
 bool FlushTracker::is_unfinished(const Command& command) const {
   if (command.in_backup) return false;
   for (const auto& [id, shard] : shards_) {
-    if (shard.reached_ms > command.span.first_ms + kLongestFlushMs) continue;
+    if (shard.is_merged || shard.reached_ms > command.span.first_ms + kLongestFlushMs) continue;
     if (std::find(command.shards.begin(), command.shards.end(), id) != command.shards.end()) continue;
-    if (command.span.is_restore) return true;
+    if (command.span.is_restore && shard.split_off_ms <= command.span.first_ms) return true;
     for (Database database = 0; database < kUserDatabases; ++database) {
       const bool applies = (command.databases >> database & 1) != 0;
       if (applies && shard.databases[database].surely_has_keys_since() < command.span.first_ms) return true;

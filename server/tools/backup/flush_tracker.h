@@ -13,6 +13,7 @@
 
 #include "server/backup/format/feed_messages.h"
 #include "server/backup/load_marks.h"
+#include "server/tools/backup/handover.h"
 
 namespace capstan::backup {
 
@@ -50,11 +51,19 @@ class FlushTracker {
    public:
     explicit KeySample(bool known_empty = false) : unsampled_since_ms_(known_empty ? INT64_MAX : 0) {}
     void note(const Change& change, int64_t time_ms);
+    // Gives the keys in the slots to another shard's sample.
+    void move_to(KeySample& other, SlotRange slots);
+    void add_unknown_keys() { unsampled_since_ms_ = 0; }
     int64_t surely_has_keys_since() const;
     int64_t may_have_keys_since() const { return std::min(surely_has_keys_since(), unsampled_since_ms_); }
 
    private:
-    std::vector<std::pair<uint64_t, int64_t>> keys_;  // the hash of a key that exists, and since when
+    struct Key {
+      uint64_t hash = 0;
+      Slot slot = 0;
+      int64_t since_ms = 0;
+    };
+    std::vector<Key> keys_;  // that exist
     int64_t unsampled_since_ms_;
   };
 
@@ -67,6 +76,8 @@ class FlushTracker {
     bool changed_in_backup = false;  // the archive has repeated that transaction
     int64_t reached_ms = 0;
     std::optional<int64_t> restoring_since_ms;
+    int64_t split_off_ms = 0;
+    bool is_merged = false;
   };
 
   // One shard's part of a command.
@@ -88,6 +99,7 @@ class FlushTracker {
 
   void add_frame(const Frame& frame);
   void add_transaction(ShardId id, ShardState& shard, const Transaction& transaction);
+  void add_handover(const Handover& handover, bool samples);
   void end_restore(ShardId id, ShardState& shard);
   void remember(const Clearing& clearing);
   std::vector<Command> commands() const;

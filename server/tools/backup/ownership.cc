@@ -25,8 +25,27 @@ struct ForeignLocation : std::runtime_error {
       kAdoptCommand + " once. Otherwise give the source a location of its own");
 }
 
-std::optional<Clock> readable_clock(ObjectStore& store, const StoredObject& object, bool first_frames_only) try {
-  return read_clock(store, object, first_frames_only);
+// Of the shards that own slots.
+ShardClocks present_clocks(FeedClient& source) {
+  ShardClocks clocks;
+  source.with_current_table([&] {
+    clocks.clear();
+    for (const ShardId shard : source.slot_table().ids()) clocks[shard] = source.read(shard, {}).next.clock;
+  });
+  return clocks;
+}
+
+Clock present_clock(FeedClient& source) { return merged(present_clocks(source)); }
+
+// A shard that is missing has been merged. If the source has gone back to before its split, another lacks the release.
+bool covers_shards(const ShardClocks& present, const ShardClocks& earlier) {
+  return std::ranges::all_of(present, [&](const auto& shard) {
+    return !earlier.contains(shard.first) || shard.second.covers(earlier.at(shard.first));
+  });
+}
+
+std::optional<ShardClocks> readable_clocks(ObjectStore& store, const StoredObject& object, bool first_frames_only) try {
+  return read_clocks(store, object, first_frames_only);
 } catch (const DamagedFile&) {
   return std::nullopt;
 }
@@ -34,15 +53,15 @@ std::optional<Clock> readable_clock(ObjectStore& store, const StoredObject& obje
 // What a file shows of its cluster.
 struct Evidence {
   std::string file;
-  Clock clock;
+  ShardClocks clocks;
   int64_t time_ms = 0;
 };
 
 std::optional<Evidence> newest_backup(const Catalog& catalog, int64_t generation) {
   for (auto backup = catalog.backups().rbegin(); backup != catalog.backups().rend(); ++backup) {
     if (backup->generation != generation) continue;
-    if (const auto clock = starting_clock(catalog.store(), *backup))
-      return Evidence{backup->data().name, *clock, backup->manifest.started_ms};
+    if (const auto clocks = starting_clocks(catalog.store(), *backup))
+      return Evidence{backup->data().name, *clocks, backup->manifest.started_ms};
   }
   return std::nullopt;
 }
@@ -50,8 +69,8 @@ std::optional<Evidence> newest_backup(const Catalog& catalog, int64_t generation
 std::optional<Evidence> newest_segment(const Catalog& catalog, int64_t generation, int64_t since_ms) {
   for (auto segment = catalog.segments().rbegin(); segment != catalog.segments().rend(); ++segment) {
     if (segment->generation() != generation || segment->newest_ms < since_ms) continue;
-    if (const auto clock = readable_clock(catalog.store(), segment->object(), false))
-      return Evidence{segment->object().name, *clock, segment->newest_ms};
+    if (const auto clocks = readable_clocks(catalog.store(), segment->object(), false))
+      return Evidence{segment->object().name, *clocks, segment->newest_ms};
   }
   return std::nullopt;
 }
@@ -64,8 +83,8 @@ std::optional<Evidence> newest_file(const Catalog& catalog) {
     if (backup) return backup;
     for (auto adoption = catalog.adoptions().rbegin(); adoption != catalog.adoptions().rend(); ++adoption) {
       if (adoption->generation != generation) continue;
-      if (const auto clock = readable_clock(catalog.store(), adoption->object(), false))
-        return Evidence{adoption->object().name, *clock};
+      if (const auto clocks = readable_clocks(catalog.store(), adoption->object(), false))
+        return Evidence{adoption->object().name, *clocks};
     }
   }
   return std::nullopt;
@@ -74,24 +93,25 @@ std::optional<Evidence> newest_file(const Catalog& catalog) {
 // A single node may lose its last writes in a power failure, as `appendfsync` allows, after they were archived. It then
 // starts new logs. That is a gap in the archive, and no reason to stop archiving.
 bool lost_only_unsynced_writes(const Catalog& catalog, const Evidence& newest, FeedClient& source,
-                               const Clock& present) {
+                               const ShardClocks& present) {
   constexpr int64_t kLongestLossMs = 60'000;
-  for (ShardId shard = 0; shard < source.shards(); ++shard) {
+  const Clock stored = merged(newest.clocks);
+  for (const auto& [shard, clock] : present) {
     const LogId log = source.status(shard).log;
-    if (present[log] < newest.clock[log]) return false;
+    if (clock[log] < stored[log]) return false;
   }
   const Segment* earlier = nullptr;
   for (const Segment& segment : catalog.segments()) {
     if (segment.generation() != catalog.generation()) continue;
     if (earlier == nullptr || segment.newest_ms <= newest.time_ms - kLongestLossMs) earlier = &segment;
   }
-  const auto clock = earlier == nullptr ? std::nullopt : readable_clock(catalog.store(), earlier->object(), false);
-  return clock && present.covers(*clock);
+  const auto clocks = earlier == nullptr ? std::nullopt : readable_clocks(catalog.store(), earlier->object(), false);
+  return clocks && covers_shards(present, *clocks);
 }
 
-std::string new_claim_name(const Clock& clock) {
+std::string new_claim_name(const ShardClocks& clocks) {
   uint64_t log = 0;
-  for (const Dot& dot : clock) log = dot.log.value;  // the last is a Raft log
+  for (const Dot& dot : clocks.at(0)) log = dot.log.value;  // the last is a Raft log
   return kClaimPrefix + std::to_string(log) + "-" + std::to_string(std::random_device()());
 }
 
@@ -106,11 +126,11 @@ bool is_claimed_by_other(ObjectStore& store, const Clock& clock) {
 // Not every S3 service has conditional writes. So each candidate writes a claim and then lists the claims: of two
 // candidates, at least one sees the other's claim or first file.
 bool write_under_claim(ObjectStore& store, FeedClient& source, const std::function<void(const Catalog&)>& write) {
-  const Clock clock = present_clock(source);
-  const std::string claim = new_claim_name(clock);
+  const ShardClocks clocks = present_clocks(source);
+  const std::string claim = new_claim_name(clocks);
   store.put(claim, "");
   const absl::Cleanup withdraw = [&] { try_remove(store, claim); };
-  if (is_claimed_by_other(store, clock)) return false;
+  if (is_claimed_by_other(store, merged(clocks))) return false;
   const Catalog catalog(store);
   require_owner(catalog, source);
   write(catalog);
@@ -121,11 +141,11 @@ bool is_wholly_owned(const Catalog& catalog, FeedClient& source) {
   if (!is_owner(catalog, source)) return false;
   const Clock present = present_clock(source);
   const std::optional<Evidence> segment = newest_segment(catalog, catalog.generation(), 0);
-  if (segment && !of_same_cluster(segment->clock, present)) return false;
+  if (segment && !of_same_cluster(merged(segment->clocks), present)) return false;
   return std::all_of(catalog.backups().begin(), catalog.backups().end(), [&](const Backup& backup) {
     if (backup.generation != catalog.generation()) return true;
-    const std::optional<Clock> clock = starting_clock(catalog.store(), backup);
-    return !clock || of_same_cluster(*clock, present);
+    const std::optional<ShardClocks> clocks = starting_clocks(catalog.store(), backup);
+    return !clocks || of_same_cluster(merged(*clocks), present);
   });
 }
 
@@ -133,7 +153,7 @@ void require_restored(const Catalog& catalog, FeedClient& source) {
   const auto has_keys = [](const Backup& backup) { return backup.manifest.keys > 0; };
   const auto newest = std::find_if(catalog.backups().rbegin(), catalog.backups().rend(), has_keys);
   if (newest == catalog.backups().rend()) return;
-  for (ShardId shard = 0; shard < source.shards(); ++shard) {
+  for (const ShardId shard : source.slot_table().ids()) {
     if (source.status(shard).keys > 0) return;
   }
   throw std::runtime_error("the source has no keys, and backup " + newest->id + " has " +
@@ -147,16 +167,12 @@ bool of_same_cluster(const Clock& a, const Clock& b) {
   return std::any_of(a.begin(), a.end(), [&](const Dot& dot) { return b[dot.log] != 0; });
 }
 
-Clock present_clock(FeedClient& source) {
-  // Another cluster may have taken over the address since the client learned the shards.
-  if (source.status(0).shards != source.shards()) refuse_other_cluster();
-  Clock clock;
-  for (ShardId shard = 0; shard < source.shards(); ++shard) clock.merge(source.read(shard, {}).next.clock);
-  return clock;
+bool has_writes_of(FeedClient& source, const ShardClocks& clocks) {
+  return covers_shards(present_clocks(source), clocks);
 }
 
-std::optional<Clock> starting_clock(ObjectStore& store, const Backup& backup) {
-  return readable_clock(store, backup.data(), true);
+std::optional<ShardClocks> starting_clocks(ObjectStore& store, const Backup& backup) {
+  return readable_clocks(store, backup.data(), true);
 }
 
 void require_same_cluster(const Clock& clock, FeedClient& source) {
@@ -167,9 +183,10 @@ bool require_owner(const Catalog& catalog, FeedClient& source) {
   catalog.require_keys();
   const std::optional<Evidence> newest = newest_file(catalog);
   if (!newest) return false;
-  const Clock present = present_clock(source);
-  if (!of_same_cluster(newest->clock, present)) refuse_other_cluster();
-  if (present.covers(newest->clock) || lost_only_unsynced_writes(catalog, *newest, source, present)) return true;
+  const ShardClocks present = present_clocks(source);
+  if (!of_same_cluster(merged(newest->clocks), merged(present))) refuse_other_cluster();
+  if (covers_shards(present, newest->clocks) || lost_only_unsynced_writes(catalog, *newest, source, present))
+    return true;
   throw ForeignLocation("the source lacks writes that " + newest->file +
                         " holds, so it has lost data or runs on an older copy. Restore the data with --replace if you "
                         "want those writes back. In either case, run " +
@@ -209,8 +226,11 @@ bool adopt(ObjectStore& store, FeedClient& source) {
   Subscription subscription(source, "adopt", kLeaseMs, {});
   subscription.renew(0);
   subscription.cancel();
+  std::vector<Frame> frames;
+  source.with_current_table([&] { frames = source.read_present(); });
   BlockEncoder encoder;
-  for (ShardId shard = 0; shard < source.shards(); ++shard) encoder.add(source.read(shard, {}));
+  if (is_resharded(source.slot_table())) encoder.mark_resharded();
+  for (const Frame& frame : frames) encoder.add(frame);
   encoder.finish();
   store.put(Adoption{catalog.next_id(), catalog.generation() + 1}.object().name, encoder.take());
   require_owner(Catalog(store), source);  // another cluster may have been adopted at the same time

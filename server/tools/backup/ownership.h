@@ -2,7 +2,7 @@
 //
 // A cluster's identity is the set of logs in its shards' clocks. Logs have random names and stay in a clock for good,
 // and every file with frames holds clocks. So the location's newest file tells both who wrote it, and whether a source
-// has lost writes since. Neither depends on nodes or on the number of shards.
+// has lost writes since. Neither depends on nodes. A merge deletes a shard with its logs, but never shard 0.
 #pragma once
 
 #include "server/tools/backup/catalog.h"
@@ -19,10 +19,10 @@ bool is_owner(const Catalog& catalog, FeedClient& source);
 void require_same_cluster(const Clock& clock, FeedClient& source);
 // Whether the two have a log in common.
 bool of_same_cluster(const Clock& a, const Clock& b);
-// The merged clocks of all shards.
-Clock present_clock(FeedClient& source);
+// Whether the source has all writes of these clocks.
+bool has_writes_of(FeedClient& source, const ShardClocks& clocks);
 // The clocks with which the backup began; nullopt if they are damaged.
-std::optional<Clock> starting_clock(ObjectStore& store, const Backup& backup);
+std::optional<ShardClocks> starting_clocks(ObjectStore& store, const Backup& backup);
 
 // Calls `write` if the source owns the location. Of several clusters that find it unused, at most one gets here.
 // Precondition: the source has a subscription, so that its clock is not empty.

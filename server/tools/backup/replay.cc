@@ -9,23 +9,24 @@ namespace {
 
 using FrameObserver = std::function<void(const Frame& frame, bool archived)>;
 
-void pass_transactions(const Frame& frame, const ChangeSink& sink) {
+void pass_transactions(const Frame& frame, SlotRange slots, const ChangeSink& sink) {
   Decoder in(frame.transactions);
-  for (Transaction transaction; transaction.decode(in);) sink(frame.shard, transaction.time_ms, transaction.changes);
+  for (Transaction transaction; transaction.decode(in);) sink(slots, transaction.time_ms, transaction.changes);
 }
 
 // Returns the cut that the backup ends at.
 std::vector<FeedCut::Start> replay_backup(ObjectStore& store, const Backup& backup, const ChangeSink& sink,
                                           const FrameObserver& observe, const Progress& progress) {
   if (!backup.error.empty()) throw std::runtime_error(backup.error);
+  const SlotTable table = backup.manifest.table();
   std::vector<FeedCut::Start> ends;
-  for (ShardId shard = 0; shard < backup.manifest.shards; ++shard) ends.push_back({shard, {}});
+  for (const ShardId shard : table.ids()) ends.push_back({shard, {}});
   uint64_t keys = 0;
   const uint64_t checksum = read_frames(store, backup.data(), [&](const Frame& frame) {
-    if (frame.shard >= ends.size()) throw DamagedFile(backup.data().name, "it does not match its manifest");
-    pass_transactions(frame, sink);
-    sink(frame.shard, 0, frame.snapshot);
-    FeedCut::Start& end = ends[frame.shard];
+    if (!table.contains(frame.shard)) throw DamagedFile(backup.data().name, "it does not match its manifest");
+    pass_transactions(frame, table.slots_of(frame.shard), sink);
+    sink(table.slots_of(frame.shard), 0, frame.snapshot);
+    FeedCut::Start& end = *std::ranges::lower_bound(ends, frame.shard, {}, &FeedCut::Start::shard);
     end.cursor.clock = frame.next.clock;
     end.time_ms = std::max(end.time_ms, frame.time_ms);
     if (const auto mark = PartMark::of(frame.snapshot); mark && mark->has_writes())
@@ -43,33 +44,44 @@ std::vector<FeedCut::Start> replay_backup(ObjectStore& store, const Backup& back
 // causally consistent.
 class ArchiveReplay {
  public:
-  ArchiveReplay(const std::vector<FeedCut::Start>& starts, int64_t until_ms, const ChangeSink& sink)
-      : cut_(starts, FeedCut::From::kCut, until_ms), after_gap_(starts.size()), until_ms_(until_ms), sink_(sink) {}
+  ArchiveReplay(SlotTable table, const std::vector<FeedCut::Start>& starts, int64_t until_ms, const ChangeSink& sink)
+      : table_(std::move(table)), cut_(starts, FeedCut::From::kCut, until_ms), until_ms_(until_ms), sink_(sink) {}
 
   int64_t reached_ms() const {
     int64_t time_ms = INT64_MAX;
-    for (ShardId shard = 0; shard < shards(); ++shard) time_ms = std::min(time_ms, cut_.received_ms(shard));
+    for (size_t feed = 0; feed < cut_.feeds(); ++feed) time_ms = std::min(time_ms, cut_.received_ms(feed));
     return time_ms;
   }
 
   // A commit may be in a later segment than its time says. Nothing after a gap helps.
   bool needs_segment() const {
-    for (ShardId shard = 0; shard < shards(); ++shard) {
-      if (after_gap_[shard] && cut_.received_ms(shard) < until_ms_) return false;
-    }
-    return complete_ms() < until_ms_ && (reached_ms() < until_ms_ || std::ranges::count(after_gap_, true) == 0);
+    if (std::ranges::any_of(after_gap_, [this](size_t feed) { return cut_.received_ms(feed) < until_ms_; }))
+      return false;
+    return complete_ms() < until_ms_ && (reached_ms() < until_ms_ || after_gap_.empty());
   }
 
+  // A shard without a feed was merged before the backup, or split off behind a gap.
   void add(const Frame& frame) {
-    if (frame.shard < shards()) after_gap_[frame.shard] = !cut_.add(frame.shard, frame);
+    const std::optional<size_t> feed = cut_.feed_of(frame.shard);
+    if (!feed) return;
+    after_gap_.erase(*feed);
+    if (!cut_.add(*feed, frame)) after_gap_.insert(*feed);
   }
 
   // If the archive lacks a commit, all shards stop at the time of its decision. So none may run ahead of the others
   // near the end. Before that, a wrong clock must not make the changes pile up in memory.
   void pass_changes() {
     constexpr int64_t kAlignedMs = 60'000;
-    cut_.advance(std::max(complete_ms(), until_ms_ - kAlignedMs));
-    for (ShardId shard = 0; shard < shards(); ++shard) pass_transactions(cut_.take(shard), sink_);
+    const int64_t limit_ms = std::max(complete_ms(), until_ms_ - kAlignedMs);
+    while (true) {
+      cut_.advance(limit_ms);
+      for (const auto& [shard, slots] : table_.ranges())
+        pass_transactions(cut_.take(*cut_.feed_of(shard)), slots, sink_);
+      const std::optional<Handover> handover = cut_.next_handover(limit_ms);
+      if (!handover) return;
+      table_ = handover->apply(table_);
+      cut_.cross(*handover);
+    }
   }
 
   // Returns the time before which every change was passed on.
@@ -79,18 +91,18 @@ class ArchiveReplay {
       throw std::runtime_error("a failover reordered concurrent writes around " + time_text(until_ms_) +
                                ": choose a slightly earlier or later time");
     }
-    for (ShardId shard = 0; shard < shards(); ++shard) {
-      for (const auto& [id, changes] : cut_.early_commits(shard)) sink_(shard, 0, changes);
+    for (const auto& [shard, slots] : table_.ranges()) {
+      for (const auto& [id, changes] : cut_.early_commits(*cut_.feed_of(shard))) sink_(slots, 0, changes);
     }
     return std::min(until_ms_, cut_.stopped_at_ms());
   }
 
  private:
-  size_t shards() const { return after_gap_.size(); }
   int64_t complete_ms() const { return std::min(reached_ms(), cut_.oldest_incomplete_ms()); }
 
+  SlotTable table_;  // at the cut
   FeedCut cut_;
-  std::vector<bool> after_gap_;  // by shard: its last frame was ignored
+  std::set<size_t> after_gap_;  // the feeds whose last frame was ignored
   const int64_t until_ms_;
   const ChangeSink& sink_;
 };
@@ -104,7 +116,7 @@ Replayed replay_files(ObjectStore& store, const RecoveryPlan& plan, const Change
                       const FrameObserver& observe, const Progress& progress) {
   const std::vector<FeedCut::Start> starts = replay_backup(store, plan.backup, sink, observe, progress);
   if (plan.until_ms == 0) return {};
-  ArchiveReplay archive(starts, plan.until_ms, sink);
+  ArchiveReplay archive(plan.backup.manifest.table(), starts, plan.until_ms, sink);
   size_t segments = 0;
   bool reached = false;
   try {

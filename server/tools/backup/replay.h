@@ -17,8 +17,9 @@ struct RecoveryPlan {
 // `id` and `until` are the command line's, and may be empty.
 RecoveryPlan plan_recovery(const Catalog& catalog, const std::string& id, const std::string& until);
 
-// Gets a source shard's changes in order. The time is 0 for a snapshot and for an early commit.
-using ChangeSink = std::function<void(ShardId shard, int64_t time_ms, std::string_view changes)>;
+// Gets each key's changes in order, with the slots that their shard owned then. Changes to other slots do not count.
+// The time is 0 for a snapshot and for an early commit.
+using ChangeSink = std::function<void(SlotRange slots, int64_t time_ms, std::string_view changes)>;
 
 void replay(ObjectStore& store, const RecoveryPlan& plan, const ChangeSink& sink, const Progress& progress);
 
@@ -31,6 +32,6 @@ struct Rehearsal {
 // Reads all that replay() would, and changes nothing.
 Rehearsal rehearse(
     ObjectStore& store, const RecoveryPlan& plan, const Progress& progress,
-    const ChangeSink& sink = [](ShardId, int64_t, std::string_view) {});
+    const ChangeSink& sink = [](SlotRange, int64_t, std::string_view) {});
 
 }  // namespace capstan::backup

@@ -1,6 +1,9 @@
 #include "server/tools/backup/restore.h"
 
+#include <algorithm>
+
 #include "base/clock.h"
+#include "server/backup/format/database_marks.h"
 #include "server/tools/backup/held_ttls.h"
 #include "server/tools/backup/interrupt.h"
 #include "server/tools/backup/restored_size.h"
@@ -11,7 +14,7 @@ namespace {
 
 // What an interrupted restore has loaded does not count as data.
 void require_empty(FeedClient& target) {
-  for (ShardId shard = 0; shard < target.shards(); ++shard) {
+  for (const ShardId shard : target.slot_table().ids()) {
     const FeedStatus status = target.status(shard);
     if (status.target.role == TargetState::Role::kStandby)
       throw std::runtime_error("the target is a standby; --replace ends that and deletes its data");
@@ -23,7 +26,7 @@ void require_empty(FeedClient& target) {
 }
 
 bool holds_data(FeedClient& target) {
-  for (ShardId shard = 0; shard < target.shards(); ++shard) {
+  for (const ShardId shard : target.slot_table().ids()) {
     if (const FeedStatus status = target.status(shard); status.keys > 0 || status.has_functions) return true;
   }
   return false;
@@ -49,11 +52,10 @@ void store_queue(ShardLoader& loader) { loader.is_staging() ? loader.stage_queue
 
 // Shard 0 comes last, because its record decides for all. The cursors show afterwards that this copy was installed.
 void install_staged(FeedClient& target, std::vector<ShardLoader>& loaders, const std::string& cursors) {
-  for (size_t shard = loaders.size(); shard-- > 0;)
-    loaders[shard].stage({.phase = shard == 0 ? StagedCopy::Phase::kDecided : StagedCopy::Phase::kComplete}, 0,
-                         cursors);
+  for (size_t i = loaders.size(); i-- > 0;)
+    loaders[i].stage({.phase = i == 0 ? StagedCopy::Phase::kDecided : StagedCopy::Phase::kComplete}, 0, cursors);
   wait_for_installation(target);
-  for (ShardId shard = 0; shard < target.shards(); ++shard) {
+  for (const ShardId shard : target.slot_table().ids()) {
     if (target.status(shard).target.cursors != cursors)
       throw std::runtime_error(
           "the target has lost writes that it had acknowledged, or another process has changed it");
@@ -86,9 +88,11 @@ std::optional<FlushSpan> verify_and_measure(ObjectStore& store, bool needs_size,
                                             const Progress& progress) {
   RestoredSize size(wall_ms());
   HeldTtls held;
-  const auto measure = [&](ShardId shard, int64_t, std::string_view changes) {
-    if (needs_size) size.add(shard, changes);
-    held.add(shard, changes);
+  const auto measure = [&](SlotRange slots, int64_t, std::string_view changes) {
+    if (needs_size) size.add(slots, changes);
+    held.add(slots, changes);
+    Decoder in(changes);
+    for (Change change; change.decode(in);) prepared.swaps_databases |= is_swap(change);
   };
   const Rehearsal rehearsal = rehearse(store, prepared.plan, restore_phase(progress, "verifying "), measure);
   prepared.size = size.finish();
@@ -97,17 +101,16 @@ std::optional<FlushSpan> verify_and_measure(ObjectStore& store, bool needs_size,
   return rehearsal.inside;
 }
 
-void load_changes(ObjectStore& store, const RecoveryPlan& plan, FeedClient& target, std::vector<ShardLoader>& loaders,
+void load_changes(ObjectStore& store, const RecoveryPlan& plan, std::vector<ShardLoader>& loaders,
                   const Progress& progress) {
-  std::vector<std::vector<Overlap>> by_source(plan.backup.manifest.shards);
-  for (const Overlap& overlap : overlaps(SlotTable::even(plan.backup.manifest.shards), target.slot_table()))
-    by_source[overlap.source].push_back(overlap);
-  const size_t batch_bytes = std::min<size_t>(128 << 10, (32 << 20) / target.shards());
-  const auto load = [&](ShardId source, int64_t, std::string_view changes) {
-    for (const Overlap& overlap : by_source[source]) {
-      ShardLoader& loader = loaders[overlap.target];
-      loader.add(changes, overlap.slots);
-      if (loader.queued_bytes() >= batch_bytes) store_queue(loader);
+  const size_t batch_bytes = std::min<size_t>(128 << 10, (32 << 20) / loaders.size());
+  const auto load = [&](SlotRange slots, int64_t, std::string_view changes) {
+    const auto is_below = [&](const ShardLoader& each) { return each.slots().end <= slots.first; };
+    for (auto loader = std::ranges::partition_point(loaders, is_below); loader != loaders.end(); ++loader) {
+      const SlotRange own = loader->slots();
+      if (own.first >= slots.end) break;
+      loader->add(changes, {std::max(own.first, slots.first), std::min(own.end, slots.end)});
+      if (loader->queued_bytes() >= batch_bytes) store_queue(*loader);
     }
   };
   replay(store, plan, load, progress);
@@ -139,8 +142,14 @@ PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& re
                               " keys have TTLs that an unfinished import was holding, so they do not expire. Run "
                               "`capstan-admin import --finish --force` to restore the TTLs.");
   }
-  if (!request.replace) require_empty(target);  // clients may have written meanwhile
-  prepared.staged = prepare_staging(target) && holds_data(target);
+  target.with_current_table([&] {
+    if (!request.replace) require_empty(target);  // clients may have written meanwhile
+    const bool is_current_release = prepare_staging(target);
+    if (prepared.swaps_databases && !is_current_release)
+      throw std::runtime_error(
+          "the data has been through SWAPDB, which the target does not know; upgrade all its nodes");
+    prepared.staged = is_current_release && holds_data(target);
+  });
   return prepared;
 }
 
@@ -149,14 +158,15 @@ PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& re
 void restore(ObjectStore& store, const PreparedRestore& prepared, FeedClient& target, bool replace,
              const Progress& progress) {
   const uint64_t copy = prepared.staged ? random_identity() : 0;
-  std::vector<ShardLoader> loaders;
-  for (ShardId shard = 0; shard < target.shards(); ++shard)
-    loaders.emplace_back(target, shard, target.status(shard).target, TargetState::Role::kRestore, replace).reset(copy);
-  for (ShardId shard = 0; shard < target.shards(); ++shard) {
-    loaders[shard].clear(target.slot_table().slots_of(shard));
-    store_queue(loaders[shard]);
+  std::vector<ShardLoader> loaders = attach_loaders(target, [&](ShardId shard) {
+    return ShardLoader(target, shard, target.status(shard).target, TargetState::Role::kRestore, replace);
+  });
+  for (ShardLoader& loader : loaders) {
+    loader.reset(copy);
+    loader.clear(loader.slots());
+    store_queue(loader);
   }
-  load_changes(store, prepared.plan, target, loaders, restore_phase(progress, "loading "));
+  load_changes(store, prepared.plan, loaders, restore_phase(progress, "loading "));
   for (ShardLoader& loader : loaders) store_queue(loader);
   if (prepared.staged) {
     install_staged(target, loaders, std::to_string(copy));

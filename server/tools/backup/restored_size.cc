@@ -41,17 +41,20 @@ void RestoredSize::KeySize::apply(const Change& change) {
   }
 }
 
-void RestoredSize::add(ShardId shard, std::string_view changes) {
+void RestoredSize::add(SlotRange slots, std::string_view changes) {
   Decoder in(changes);
   for (Change change; change.decode(in);) {
-    if (holds_code(change.database)) continue;
-    Keys& keys = tracked_[{shard, change.database}];
+    if (holds_code(change.database) || !change.affects(slots)) continue;
+    Keys& keys = tracked_[change.database];
     if (change.type != Change::Type::kClear) {
       change_key(keys, change);
       continue;
     }
-    for (const auto& [name, key] : keys) room_ += key.entries();
-    keys.clear();
+    absl::erase_if(keys, [&](const auto& key) {
+      const bool cleared = slots.contains(slot_of(key.first));
+      if (cleared) room_ += key.second.entries();
+      return cleared;
+    });
   }
 }
 
@@ -83,7 +86,7 @@ void RestoredSize::count(std::string_view name, const KeySize& key) {
 }
 
 tools::MemoryEstimate RestoredSize::finish() {
-  for (const auto& [place, keys] : tracked_) {
+  for (const auto& [database, keys] : tracked_) {
     for (const auto& [name, key] : keys) count(name, key);
   }
   return std::move(estimate_);

@@ -18,8 +18,8 @@ class RestoredSize {
   // count even if a later change removes them, so the estimate errs on the high side.
   explicit RestoredSize(int64_t now_ms, size_t max_entries = 2'000'000) : now_ms_(now_ms), room_(max_entries) {}
 
-  // Takes a source shard's changes in order.
-  void add(ShardId shard, std::string_view changes);
+  // Takes the changes as a ChangeSink does.
+  void add(SlotRange slots, std::string_view changes);
   // Call it once, after the last change.
   tools::MemoryEstimate finish();
 
@@ -43,7 +43,7 @@ class RestoredSize {
 
   const int64_t now_ms_;
   size_t room_;
-  std::map<std::pair<ShardId, Database>, Keys> tracked_;
+  std::map<Database, Keys> tracked_;
   tools::MemoryEstimate estimate_;
 };
 

@@ -29,7 +29,7 @@ std::string bare_change(Change::Type type, std::string_view key = {}) {
 
 uint64_t bytes_after(const std::string& changes, size_t max_entries = 100) {
   RestoredSize size(kRestoreTimeMs, max_entries);
-  size.add(0, changes);
+  size.add({}, changes);
   return size.finish().need({0}, SlotTable()).all_bytes;
 }
 
@@ -48,8 +48,8 @@ BOOST_AUTO_TEST_CASE(only_the_final_state_counts) {
 
 BOOST_AUTO_TEST_CASE(a_clear_concerns_one_shard) {
   RestoredSize size(kRestoreTimeMs);
-  size.add(0, field_change("a", "f", "v"));
-  size.add(1, bare_change(Change::Type::kClear));
+  size.add({}, field_change("a", "f", "v"));
+  size.add({0, slot_of("a")}, bare_change(Change::Type::kClear));
   BOOST_TEST(size.finish().need({0}, SlotTable()).all_bytes > 0u);
 }
 

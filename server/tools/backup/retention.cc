@@ -57,10 +57,11 @@ size_t count_expired(ObjectStore& store, std::vector<Backup>& backups, const Ret
 void require_one_cluster(ObjectStore& store, std::span<const Backup> expired, std::span<const Backup> kept) {
   const auto newest = std::find_if(kept.rbegin(), kept.rend(), [](const Backup& each) { return each.error.empty(); });
   if (expired.empty() || expired.back().generation != newest->generation) return;
-  const Clock owner = read_clock(store, newest->data(), true);
+  const Clock owner = merged(read_clocks(store, newest->data(), true));
   for (const Backup& backup : expired) {
     if (backup.generation != newest->generation) continue;
-    if (const auto clock = starting_clock(store, backup); !clock || of_same_cluster(*clock, owner)) continue;
+    if (const auto clocks = starting_clocks(store, backup); !clocks || of_same_cluster(merged(*clocks), owner))
+      continue;
     throw std::runtime_error("nothing is pruned, because backups " + backup.id + " and " + newest->id +
                              " are of different clusters. Run `capstan-admin adopt --from HOST:PORT --to LOCATION` "
                              "for the cluster that is to keep the location, and take a backup");

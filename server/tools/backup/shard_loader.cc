@@ -1,56 +1,15 @@
 #include "server/tools/backup/shard_loader.h"
 
-#include <map>
 #include <random>
 
+#include "server/backup/format/database_marks.h"
 #include "server/backup/format/part_marks.h"
+#include "server/backup/format/sibling_batches.h"
+#include "server/backup/format/transfer_marks.h"
 #include "server/backup/load_marks.h"
 #include "server/tools/backup/interrupt.h"
 
 namespace capstan::backup {
-namespace {
-
-using ConflictingElements = std::map<std::pair<ElementKind, std::string_view>, ElementImage>;
-using ConflictingKeys = std::map<std::pair<Database, std::string_view>, ConflictingElements>;
-
-// The elements that have several siblings after all the changes.
-ConflictingKeys final_conflicts(std::string_view changes) {
-  ConflictingKeys keys;
-  Decoder in(changes);
-  for (Change change; change.decode(in);) {
-    const std::pair name(change.database, change.key);
-    if (change.type == Change::Type::kClear)
-      std::erase_if(keys, [&](const auto& key) { return key.first.first == change.database; });
-    if (change.type == Change::Type::kReplace) keys.erase(name);
-    Decoder body(change.body);
-    for (ElementImage element; change.has_elements() && element.decode(body);) {
-      if (element.siblings.size() > 1) {
-        keys[name][{element.kind, element.id}] = element;
-      } else if (const auto key = keys.find(name); key != keys.end()) {
-        key->second.erase({element.kind, element.id});
-      }
-    }
-  }
-  return keys;
-}
-
-// Siblings need a dot each, and so a record each: one batch adds all second siblings, the next all third ones.
-std::vector<std::string> sibling_batches(std::string_view changes) {
-  std::vector<std::string> batches;
-  for (const auto& [name, elements] : final_conflicts(changes)) {
-    for (const auto& [id, element] : elements) {
-      batches.resize(std::max(batches.size(), element.siblings.size() - 1));
-      for (size_t i = 1; i < element.siblings.size(); ++i) {
-        std::string body;
-        ElementImage{element.kind, element.id, {element.siblings[i]}}.encode(body);
-        Change{Change::Type::kAddSibling, name.first, name.second, kNeverExpires, body}.encode(batches[i - 1]);
-      }
-    }
-  }
-  return batches;
-}
-
-}  // namespace
 
 std::vector<Overlap> overlaps(const SlotTable& source, const SlotTable& target) {
   std::vector<Overlap> found;
@@ -84,12 +43,24 @@ ShardLoader::ShardLoader(FeedClient& target, ShardId shard, const TargetState& c
   target_.call("ATTACH", shard_, {to_bytes(current), to_bytes(state_), replace ? "1" : "0"});
 }
 
+std::vector<ShardLoader> attach_loaders(FeedClient& target, const std::function<ShardLoader(ShardId)>& attach) {
+  std::vector<ShardLoader> loaders;
+  target.with_current_table([&] {
+    loaders.clear();
+    for (const SlotTable::Range& range : target.slot_table().ranges()) loaders.push_back(attach(range.shard));
+    for (const ShardLoader& loader : loaders) target.require_table(target.slot_table(), loader.shard());
+  });
+  return loaders;
+}
+
 void ShardLoader::add(std::string_view changes, SlotRange slots) {
   Erasure erasure{0, slots};  // of consecutive clears
   Decoder in(changes);
   for (Change change; change.decode(in);) {
     // Marks describe the source's feed. The target makes its own.
-    if (is_mark(change, kStartOfLoad) || is_mark(change, kEndOfLoad) || is_part_mark(change)) continue;
+    if (is_mark(change, kStartOfLoad) || is_mark(change, kEndOfLoad) || is_part_mark(change) ||
+        is_transfer_mark(change) || is_database_mark(change))
+      continue;
     if (holds_code(change.database)) {
       // All source shards have the same code, so one of them is followed.
       if (slots.first == slots_.first) change.encode(queued_);

@@ -15,6 +15,7 @@ struct Overlap {
   ShardId target = 0;
   SlotRange slots;
 };
+// In slot order.
 std::vector<Overlap> overlaps(const SlotTable& source, const SlotTable& target);
 
 // For a loader or a staged copy: positive, also as a signed number.
@@ -35,6 +36,8 @@ class ShardLoader {
   // Applies the queue as one transaction, followed by any further siblings. Stores the arguments with the last step.
   // A standby that is not loading shows all steps at once. Precondition: !is_staging().
   void commit(bool loading, int64_t source_time_ms = 0, const std::string& cursors = "");
+  ShardId shard() const { return shard_; }
+  SlotRange slots() const { return slots_; }
   const TargetState& state() const { return state_; }
 
   // --- a standby's staged copies
@@ -62,5 +65,9 @@ class ShardLoader {
   std::string queued_;
   uint64_t copy_ = 0;
 };
+
+// Returns a loader for each shard of the target, in slot order, so shard 0 is first. `attach` makes them. From then on
+// the target's slot_table() holds, because a read-only shard does not hand slots over.
+std::vector<ShardLoader> attach_loaders(FeedClient& target, const std::function<ShardLoader(ShardId)>& attach);
 
 }  // namespace capstan::backup

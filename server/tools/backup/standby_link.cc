@@ -1,11 +1,14 @@
 #include "server/tools/backup/standby_link.h"
 
 #include <algorithm>
+#include <map>
 #include <utility>
 
 #include "base/clock.h"
+#include "server/backup/format/database_marks.h"
 #include "server/backup/load_marks.h"
 #include "server/tools/backup/interrupt.h"
+#include "server/tools/backup/link_table.h"
 
 namespace capstan::backup {
 namespace {
@@ -68,12 +71,13 @@ uint64_t count_flushes(const Frame& frame) {
   return flushes;
 }
 
-// Whether the changes write keys both inside and outside the slots.
+// Whether the changes affect keys both inside and outside the slots.
 bool straddles(std::string_view changes, SlotRange slots) {
   bool inside = false;
   bool outside = false;
   Decoder in(changes);
   for (Change change; !(inside && outside) && change.decode(in);) {
+    if (is_swap(change)) return true;
     if (!holds_code(change.database)) (change.affects(slots) ? inside : outside) = true;
   }
   return inside && outside;
@@ -93,14 +97,14 @@ bool spans_feeds(const Frame& frame, SlotRange slots, SlotRange source_slots) {
 }  // namespace
 
 void check_standby_target(FeedClient& target, const Log& log) {
-  for (ShardId shard = 0; shard < target.shards(); ++shard) {
+  for (const ShardId shard : target.slot_table().ids()) {
     if (settled_status(target, shard, log).is_promoted()) {
       throw std::runtime_error(
           "the target has been promoted and holds data of its own now, so this link must stay stopped; "
           "only CAPSTAN DEMOTE makes the target a standby again");
     }
   }
-  for (ShardId shard = 0; shard < target.shards(); ++shard) {
+  for (const ShardId shard : target.slot_table().ids()) {
     const FeedStatus status = target.status(shard);
     if (status.target.role == TargetState::Role::kRestore) throw std::runtime_error("the target is being restored");
     if (status.target.role == TargetState::Role::kPrimary && (status.keys > 0 || status.has_functions)) {
@@ -120,22 +124,34 @@ StandbyLink::StandbyLink(FeedClient& source, FeedClient& target, const ReadOptio
       subscription_(source, "link " + target_name_, kStandbyLeaseMs, options) {
   if (source.status(0).log == target.status(0).log) throw std::runtime_error("source and target are the same cluster");
   check_standby_target(target, log_);
-  for (ShardId shard = 0; shard < target.shards(); ++shard) {
+  const auto attach = [&](ShardId shard) {
     const TargetState state = settled_status(target, shard, log_).target;
-    const bool is_standby = state.role == TargetState::Role::kStandby;
-    shards_.push_back({ShardLoader(target, shard, state, TargetState::Role::kStandby, is_standby), {}});
+    return ShardLoader(target, shard, state, TargetState::Role::kStandby, state.role == TargetState::Role::kStandby);
+  };
+  for (ShardLoader& loader : attach_loaders(target, attach)) shards_.push_back({std::move(loader), {}});
+}
+
+void StandbyLink::set_table(const SlotTable& table) {
+  if (std::exchange(table_, table).ranges() == table.ranges() && !feeds_.empty()) return;
+  const Clock origin = feeds_.empty() ? Clock() : feeds_[0]->origin;  // shard 0 never ends
+  cut_.reset();
+  feeds_.clear();
+  for (TargetShard& shard : shards_) shard.feeds.clear();
+  size_t target = 0;
+  for (const Overlap& overlap : overlaps(table_, target_.slot_table())) {
+    target += shards_[target].loader.shard() != overlap.target;
+    shards_[target].feeds.push_back({overlap, target});
   }
-  for (const Overlap& overlap : overlaps(source.slot_table(), target.slot_table()))
-    shards_[overlap.target].feeds.push_back({overlap});
   for (TargetShard& shard : shards_) {
     for (Feed& feed : shard.feeds) feeds_.push_back(&feed);
   }
+  feeds_[0]->origin = origin;
 }
 
 // --- the standby's state
 
-StandbyStatus StandbyLink::status_of(ShardId shard) {
-  StandbyStatus status = unfenced_status(target_, shard, log_);
+StandbyStatus StandbyLink::status_of(size_t shard) {
+  StandbyStatus status = unfenced_status(target_, shards_[shard].loader.shard(), log_);
   if (status.is_promoted()) throw Promoted("the target has been promoted");
   if (status.target.role == TargetState::Role::kPrimary)
     throw std::runtime_error("the target is no longer a standby, but was not promoted: it may have lost its data");
@@ -146,7 +162,7 @@ StandbyStatus StandbyLink::status_of(ShardId shard) {
 
 void StandbyLink::await_promotion() try {
   bool announced = false;
-  for (ShardId shard = 0; shard < shards_.size();) {
+  for (size_t shard = 0; shard < shards_.size();) {
     try {
       status_of(shard);
     } catch (const Promoted&) {
@@ -162,40 +178,68 @@ void StandbyLink::await_promotion() try {
 
 // Goes on from what the standby has stored: with its staged copy if that can be resumed, or else with its visible data.
 void StandbyLink::load_state() {
+  std::vector<TargetState> visible;
   std::vector<StagedCopy> staged;
-  std::optional<uint64_t> resumed;
-  needs_copy_ = false;
-  for (ShardId id = 0; id < shards_.size(); ++id) {
+  for (size_t id = 0; id < shards_.size(); ++id) {
     const StandbyStatus status = status_of(id);
-    shards_[id].loader.adopt(status.target);
+    shards_[id].loader.adopt(visible.emplace_back(status.target));
     shards_[id].weak_records = status.state.weak_records;
-    load_cursors(shards_[id], status.target.cursors, status.target.source_time_ms);
-    for (Feed& feed : shards_[id].feeds) {
-      feed.origin = feed.cursor.clock;
-      feed.needs_snapshot = false;
-    }
-    needs_copy_ |= status.target.loading || status.target.cursors.empty();
-    const StagedCopy& copy = staged.emplace_back(status.state.copy);
-    if (!status.target.loading) resumed = copy.resumable && resumed.value_or(copy.id) == copy.id ? copy.id : 0;
+    staged.push_back(status.state.copy);
   }
-  copy_ = resumed.value_or(0);
+  const std::optional<SlotTable> table = table_of_cursors(visible, source_.slot_table());
+  set_table(table.value_or(source_.slot_table()));
+  needs_copy_ = outdated_ = !table;
+  for (size_t id = 0; id < shards_.size(); ++id) {
+    load_cursors(shards_[id], outdated_ ? "" : visible[id].cursors, visible[id].source_time_ms);
+    needs_copy_ |= visible[id].loading || visible[id].cursors.empty();
+  }
+  for (Feed* const feed : feeds_) {
+    feed->origin = feed->cursor.clock;
+    feed->needs_snapshot = false;
+  }
+  copy_ = 0;
   caught_up_ms_ = 0;
   joint_since_ms_.reset();
-  if (copy_ == 0) return start_cut(FeedCut::From::kCut);
+  if (outdated_ || !resume_copy(staged)) start_cut(FeedCut::From::kCut);
+}
+
+// A copy cannot cross a handover, so only one with the source's present table is of use.
+bool StandbyLink::resume_copy(const std::vector<StagedCopy>& staged) {
+  const SlotTable& present = source_.slot_table();
+  const bool changes_table = present.ranges() != table_.ranges();
+  std::optional<uint64_t> resumed;
+  for (size_t id = 0; id < shards_.size(); ++id) {
+    if (shards_[id].loader.state().loading) {
+      if (changes_table) return false;
+      continue;
+    }
+    const StagedCopy& copy = staged[id];
+    Decoder cursors(copy.cursors);
+    const std::optional<SlotTable> table = decode_link_table(cursors);
+    const bool fits = table ? table->ranges() == present.ranges() : !is_resharded(present);
+    if (!copy.resumable || !fits || resumed.value_or(copy.id) != copy.id) return false;
+    resumed = copy.id;
+  }
+  copy_ = resumed.value_or(0);
+  if (copy_ == 0) return false;
   log_("resuming the new copy");
+  outdated_ = changes_table;
+  set_table(present);
   cut_.reset();
   needs_copy_ = false;
-  for (ShardId id = 0; id < shards_.size(); ++id) {
+  for (size_t id = 0; id < shards_.size(); ++id) {
     TargetShard& shard = shards_[id];
     if (shard.loader.state().loading) continue;
     shard.loader.reset(copy_);
     shard.weak_records = staged[id].weak_records;
     load_cursors(shard, staged[id].cursors, staged[id].source_time_ms);
   }
+  return true;
 }
 
 void StandbyLink::load_cursors(TargetShard& shard, const std::string& cursors, int64_t time_ms) {
   Decoder in(cursors);
+  decode_link_table(in);
   for (Feed& feed : shard.feeds) {
     feed.cursor = cursors.empty() ? FeedCursor{{}, SnapshotPosition()} : FeedCursor::decode(in);
     feed.time_ms = time_ms;
@@ -214,9 +258,10 @@ void StandbyLink::load_cursors(TargetShard& shard, const std::string& cursors, i
   if (!in.done()) throw std::runtime_error("the source is a different cluster than before");
 }
 
-std::string StandbyLink::cursors_of(const TargetShard& shard) {
+std::string StandbyLink::cursors_of(const TargetShard& shard) const {
   std::string cursors;
   Encoder out(cursors);
+  encode_link_table(table_, out);
   for (const Feed& feed : shard.feeds) feed.cursor.encode(out);
   for (size_t feed = 0; feed < shard.feeds.size(); ++feed) {
     for (const auto& [id, changes] : shard.feeds[feed].early) {
@@ -245,7 +290,7 @@ void StandbyLink::store(TargetShard& shard, CopyPhase phase) {
 // a standby.
 void StandbyLink::inspect_target() {
   if (monotonic_ms() - inspected_ms_ < kIdleCommitMs) return;
-  for (ShardId shard = 0; shard < (copy_ == 0 ? shards_.size() : 1); ++shard) {
+  for (size_t shard = 0; shard < (copy_ == 0 ? shards_.size() : 1); ++shard) {
     const StandbyStatus status = status_of(shard);
     needs_copy_ |= copy_ == 0 && status.weak_records != status.state.weak_records;
   }
@@ -261,13 +306,20 @@ int64_t StandbyLink::reached_ms() const {
 // --- frames
 
 std::optional<Frame> StandbyLink::read(Feed& feed, const FeedCursor& cursor) try {
-  Frame frame = source_.read(feed.overlap.source, cursor, feed.overlap.slots);
+  const auto [shard, target, slots] = feed.overlap;
+  if (is_copying()) source_.delay_handovers(table_);
+  Frame frame =
+      cursor.clock.empty() ? source_.read_first(table_, shard, cursor, slots) : source_.read(shard, cursor, slots);
   feed.behind = !frame.caught_up || frame.next.snapshot.has_value();
   // The source checks this only for a cursor that has a clock.
   const auto is_known = [&](const Dot& dot) { return frame.next.clock[dot.log] != 0; };
   if (cursor.clock.empty() && !feed.origin.empty() && std::none_of(feed.origin.begin(), feed.origin.end(), is_known))
     throw std::runtime_error("the source is a different cluster than before");
+  if (is_copying() && !Handover::in(frame, cursor.clock).empty()) throw TableChanged();
   return frame;
+} catch (const TableChanged&) {
+  give_up_table();
+  return std::nullopt;
 } catch (const FeedGap& gap) {
   // The subscription stays: a restarted link needs the source's feed to notice this again.
   if (mentions(gap, "older state")) refuse_source("the source has gone back to an older state");
@@ -275,6 +327,12 @@ std::optional<Frame> StandbyLink::read(Feed& feed, const FeedCursor& cursor) try
        std::to_string(feed.overlap.target) + "; copying it again");
   feed.needs_snapshot = needs_copy_ = true;
   return std::nullopt;
+}
+
+// The feeds of a copy are no cut, so they cannot cross a handover. The next copy takes snapshots with the new table.
+void StandbyLink::give_up_table() {
+  if (!needs_copy_) log_("the source has split or merged shards during the copy; copying it again");
+  outdated_ = needs_copy_ = true;
 }
 
 void StandbyLink::refuse_source(const std::string& reason) {
@@ -363,17 +421,17 @@ std::vector<Frame> StandbyLink::advance_cut() {
 }
 
 // Returns whether the frames must be applied in one step, and begins a joint copy unless one record can do that.
-bool StandbyLink::join_if_needed(const std::vector<Frame>& frames) {
+bool StandbyLink::join_if_needed(const std::vector<Frame>& frames, bool crosses) {
   constexpr size_t kMaxRecordBytes = 8 << 20;
   if (copy_ != 0) return false;
   bool spans = false;
   size_t bytes = 0;
   for (size_t i = 0; i < feeds_.size(); ++i) {
     const Overlap& overlap = feeds_[i]->overlap;
-    spans = spans || spans_feeds(frames[i], overlap.slots, source_.slot_table().slots_of(overlap.source));
+    spans = spans || spans_feeds(frames[i], overlap.slots, table_.slots_of(overlap.source));
     bytes += frames[i].transactions.size();
   }
-  if (cut_->is_whole() && (!spans || (shards_.size() == 1 && bytes <= kMaxRecordBytes))) return spans;
+  if (!crosses && cut_->is_whole() && (!spans || (shards_.size() == 1 && bytes <= kMaxRecordBytes))) return spans;
   copy_ = random_identity();
   joint_since_ms_ = monotonic_ms();
   for (TargetShard& shard : shards_) shard.loader.reset(copy_);
@@ -382,11 +440,15 @@ bool StandbyLink::join_if_needed(const std::vector<Frame>& frames) {
 
 bool StandbyLink::follow() {
   const std::vector<Frame> frames = advance_cut();
+  const std::optional<Handover> handover = cut_->next_handover();
+  if (handover && cut_->is_inside_reordering()) give_up_table();
   if (needs_copy_) return true;
-  const bool in_one_record = join_if_needed(frames);
+  release_retired_if_due();
+  const bool crosses = handover && cut_->is_whole();
+  const bool in_one_record = join_if_needed(frames, crosses);
   for (size_t i = 0; i < feeds_.size(); ++i) {
     Feed& feed = *feeds_[i];
-    TargetShard& shard = shards_[feed.overlap.target];
+    TargetShard& shard = shards_[feed.target];
     load(shard, feed, frames[i]);
     // A weak write before an early commit may have overwritten it.
     if (!frames[i].transactions.empty() || feed.early != cut_->early_commits(i)) {
@@ -396,37 +458,66 @@ bool StandbyLink::follow() {
     if (!in_one_record) store_if_due(shard);
   }
   if (in_one_record) store(shards_[0]);
-  if (copy_ == 0 || !copy_is_consistent()) return is_behind();
+  if (!crosses && (copy_ == 0 || !copy_is_consistent())) return is_behind();
+  if (crosses) cross(*handover);
   install_copy();
   return true;
+}
+
+// All feeds of a source shard are at the same place, because the cut is whole.
+void StandbyLink::cross(const Handover& handover) {
+  std::map<ShardId, FeedCut::Start> places;
+  for (const Feed* const feed : feeds_) places[feed->overlap.source] = {0, feed->cursor, feed->time_ms, feed->early};
+  cut_->cross(handover);
+  for (const ShardId shard : {handover.source, handover.target}) {
+    const Frame frame = cut_->take(*cut_->feed_of(shard));
+    places[shard] = {0, frame.next, frame.time_ms};
+  }
+  set_table(handover.apply(table_));
+  for (Feed* const feed : feeds_) {
+    const FeedCut::Start& place = places.at(feed->overlap.source);
+    feed->cursor = place.cursor;
+    feed->time_ms = place.time_ms;
+    feed->early = place.early;
+  }
+}
+
+void StandbyLink::release_retired_if_due() {
+  if (is_copying() || is_behind() || cut_->holds_handover() || monotonic_ms() - released_ms_ < kIdleCommitMs) return;
+  subscription_.release_retired();
+  released_ms_ = monotonic_ms();
 }
 
 bool StandbyLink::is_behind() const { return std::ranges::any_of(feeds_, &Feed::behind); }
 
 // --- copying
 
-// Every feed starts again from the visible data.
+// Every feed starts again from the visible data, unless the source's table has changed since.
 void StandbyLink::begin_copy() {
+  const SlotTable present = source_.current_table();
+  outdated_ |= present.ranges() != table_.ranges();
+  set_table(present);
   subscription_.renew(reached_ms());
   copy_ = random_identity();
   needs_copy_ = false;
   caught_up_ms_ = 0;
   cut_.reset();
   joint_since_ms_.reset();
-  for (ShardId id = 0; id < shards_.size(); ++id) {
+  for (size_t id = 0; id < shards_.size(); ++id) {
     TargetShard& shard = shards_[id];
     const TargetState& visible = shard.loader.state();
     const StandbyStatus status = status_of(id);
     shard.weak_records = visible.loading ? status.state.weak_records : status.weak_records;
     const bool diverged = shard.weak_records != status.state.weak_records;
-    if (diverged) log_("shard " + std::to_string(id) + " of the standby has taken weak writes; copying it again");
+    if (diverged)
+      log_("shard " + std::to_string(shard.loader.shard()) + " of the standby has taken weak writes; copying it again");
     shard.loader.reset(visible.loading ? 0 : copy_);
-    load_cursors(shard, visible.cursors, visible.source_time_ms);
+    load_cursors(shard, outdated_ ? "" : visible.cursors, visible.source_time_ms);
     for (Feed& feed : shard.feeds) {
       if (!feed.cursor.clock.empty()) feed.origin = feed.cursor.clock;
       if (feed.needs_snapshot || diverged || shard.damaged) feed.cursor = {{}, SnapshotPosition()};
     }
-    if (shard.damaged) shard.loader.clear(target_.slot_table().slots_of(id));
+    if (shard.damaged) shard.loader.clear(shard.loader.slots());
     if (shard.loader.is_staging()) store(shard);
   }
 }
@@ -436,7 +527,7 @@ bool StandbyLink::copy() try {
     const std::optional<Frame> frame = read(*feed, feed->cursor);
     if (!frame) continue;
     feed->flushes += count_flushes(*frame);
-    TargetShard& shard = shards_[feed->overlap.target];
+    TargetShard& shard = shards_[feed->target];
     load(shard, *feed, *frame);
     store_if_due(shard);
     options_.pause_after(*frame);
@@ -472,15 +563,16 @@ void StandbyLink::install_copy() {
   load_state();
   if (needs_copy_ || shards_[0].loader.state().cursors != new_cursors)
     return log_("the standby has lost a part of the new copy; starting again");
-  for (size_t id = 0; id < shards_.size() && !was_joint; ++id) log_("shard " + std::to_string(id) + " is following");
+  if (was_joint) return;
+  for (const ShardId id : target_.slot_table().ids()) log_("shard " + std::to_string(id) + " is following");
 }
 
 void StandbyLink::run() try {
   load_state();
-  subscription_.renew(reached_ms());
+  subscription_.renew(reached_ms(), table_.ids());
   Subscription(source_, std::string(kReleasedLinkPrefix) + target_name_, 0, options_).cancel();
   while (true) {
-    subscription_.renew_if_due(reached_ms());
+    subscription_.renew_if_due(reached_ms(), table_.ids());
     inspect_target();
     if (needs_copy_) begin_copy();
     const bool more = cut_ ? follow() : copy();

@@ -5,6 +5,7 @@
 // install it (docs/standby.md, "How it works"). Only a shard that is still loading takes a copy directly.
 // A transaction with keys in several of the standby's shards needs a copy too. Such a *joint copy* holds only the next
 // changes, and does not wait for the link to catch up. The standby's visible data is always a whole cut (feed_cut.h).
+// The link also crosses each split or merge of the source in a joint copy, so all shards' cursors have one table.
 #pragma once
 
 #include "server/tools/backup/feed_cut.h"
@@ -35,6 +36,7 @@ class StandbyLink {
  private:
   struct Feed {
     Overlap overlap;
+    size_t target = 0;   // in shards_
     FeedCursor cursor;   // of the changes that the loader has
     EarlyCommits early;  // likewise
     int64_t time_ms = 0;
@@ -53,10 +55,14 @@ class StandbyLink {
     bool damaged = false;       // its keys cannot be compared, so the copy replaces all of them
   };
 
-  StandbyStatus status_of(ShardId shard);
+  // Takes an index of shards_.
+  StandbyStatus status_of(size_t shard);
+  // Replaces all feeds if the ranges differ.
+  void set_table(const SlotTable& table);
   void load_state();
+  bool resume_copy(const std::vector<StagedCopy>& staged);
   static void load_cursors(TargetShard& shard, const std::string& cursors, int64_t time_ms);
-  static std::string cursors_of(const TargetShard& shard);
+  std::string cursors_of(const TargetShard& shard) const;
   void store(TargetShard& shard, StagedCopy::Phase phase = StagedCopy::Phase::kStaging);
   void store_if_due(TargetShard& shard);
   // Returns nullopt after a gap.
@@ -72,7 +78,10 @@ class StandbyLink {
   void start_cut(FeedCut::From from);
   // Returns a frame for each feed.
   std::vector<Frame> advance_cut();
-  bool join_if_needed(const std::vector<Frame>& frames);
+  bool join_if_needed(const std::vector<Frame>& frames, bool crosses);
+  void cross(const Handover& handover);
+  void release_retired_if_due();
+  void give_up_table();
   bool is_behind() const;
   bool is_copying() const { return copy_ != 0 && !joint_since_ms_; }
   void begin_copy();
@@ -86,8 +95,10 @@ class StandbyLink {
   const Log log_;
   const std::string target_name_;
   Subscription subscription_;
-  std::vector<TargetShard> shards_;
-  std::vector<Feed*> feeds_;  // of all shards, in the order that cut_ has
+  SlotTable table_;                  // the source's, at the feeds' cursors
+  bool outdated_ = false;            // the cursors of the visible data belong to another table
+  std::vector<TargetShard> shards_;  // in slot order
+  std::vector<Feed*> feeds_;         // of all shards, in the order that cut_ has
   std::optional<FeedCut> cut_;
   std::optional<int64_t> joint_since_ms_;  // only during a joint copy
   uint64_t copy_ = 0;                      // 0: following
@@ -95,6 +106,7 @@ class StandbyLink {
   int64_t caught_up_ms_ = 0;               // when all feeds of the copy first were
   bool read_a_load_ = false;               // in the last round; other feeds may have been read before that load
   int64_t inspected_ms_ = 0;
+  int64_t released_ms_ = 0;
 };
 
 }  // namespace capstan::backup

@@ -22,15 +22,24 @@ std::string choose_backup_id(const Catalog& catalog) {
   return id;
 }
 
+Frame read_unmoved(FeedClient& source, const SlotTable& table, ShardId shard, const FeedCursor& cursor) {
+  source.delay_handovers(table);
+  if (cursor.clock.empty()) return source.read_first(table, shard, cursor);
+  Frame frame = source.read(shard, cursor);
+  if (!Handover::in(frame, cursor.clock).empty()) throw TableChanged();
+  return frame;
+}
+
 // A standby may install copies all the time. The FlushTracker must see each on all shards or on none.
-std::vector<FeedCursor> first_cursors(FeedClient& source) {
-  std::vector<FeedCursor> cursors(source.shards());
+// The cursors are in the order of the table's ids.
+std::vector<FeedCursor> first_cursors(FeedClient& source, const SlotTable& table) {
+  std::vector<FeedCursor> cursors(table.size());
   const auto read_round = [&] {
     bool quiet = true;
-    for (ShardId shard = 0; shard < source.shards(); ++shard) {
-      const Frame frame = source.read(shard, cursors[shard]);
-      quiet &= !cursors[shard].clock.empty() && frame.caught_up && !starts_a_load(frame.transactions);
-      cursors[shard] = frame.next;
+    for (size_t i = 0; i < cursors.size(); ++i) {
+      const Frame frame = read_unmoved(source, table, table.ids()[i], cursors[i]);
+      quiet &= !cursors[i].clock.empty() && frame.caught_up && !starts_a_load(frame.transactions);
+      cursors[i] = frame.next;
     }
     return quiet;
   };
@@ -39,14 +48,20 @@ std::vector<FeedCursor> first_cursors(FeedClient& source) {
   return cursors;
 }
 
+// A backup has one slot table. It delays splits and merges, and throws TableChanged if one comes all the same.
 class BackupWriter {
  public:
   BackupWriter(FeedClient& source, const Catalog& catalog)
       : source_(source),
+        table_(source.slot_table()),
         store_(catalog.store()),
-        backup_{.id = choose_backup_id(catalog), .manifest = {source.shards()}, .generation = catalog.generation()},
+        backup_{.id = choose_backup_id(catalog), .manifest = {table_.size()}, .generation = catalog.generation()},
         file_(store_.create(backup_.data().name)),
-        cursors_(first_cursors(source)) {}
+        cursors_(first_cursors(source, table_)) {
+    if (!is_resharded(table_)) return;
+    backup_.manifest.changed_table = table_;
+    encoder_.mark_resharded();
+  }
 
   bool has_all_keys() const {
     return std::none_of(cursors_.begin(), cursors_.end(), [](const auto& each) { return each.snapshot.has_value(); });
@@ -62,9 +77,9 @@ class BackupWriter {
   int64_t copy_round(const ReadOptions& options) {
     Manifest& manifest = backup_.manifest;
     int64_t reached_ms = INT64_MAX;
-    for (ShardId shard = 0; shard < source_.shards(); ++shard) {
-      const Frame frame = source_.read(shard, cursors_[shard]);
-      write_frame(frame);
+    for (size_t i = 0; i < cursors_.size(); ++i) {
+      const Frame frame = read(i, cursors_[i]);
+      write_frame(i, frame);
       reached_ms = std::min(reached_ms, frame.time_ms);
       options.pause_after(frame);
     }
@@ -75,14 +90,14 @@ class BackupWriter {
 
   // As copy_round(), but writes only the changes that enter the cut. Precondition: has_all_keys().
   int64_t cut_round() {
-    for (ShardId shard = 0; shard < source_.shards(); ++shard) {
-      if (cut_->wants_frame(shard)) cut_->add(shard, source_.read(shard, cut_->next_read(shard)));
+    for (size_t i = 0; i < cursors_.size(); ++i) {
+      if (cut_->wants_frame(i)) cut_->add(i, read(i, cut_->next_read(i)));
     }
     cut_->advance();
     int64_t reached_ms = INT64_MAX;
-    for (ShardId shard = 0; shard < source_.shards(); ++shard) {
-      const Frame frame = cut_->take(shard);
-      write_frame(frame);
+    for (size_t i = 0; i < cursors_.size(); ++i) {
+      const Frame frame = cut_->take(i);
+      write_frame(i, frame);
       reached_ms = std::min(reached_ms, frame.time_ms);
     }
     return reached_ms;
@@ -97,10 +112,10 @@ class BackupWriter {
     file_->commit();
     absl::Cleanup discard = [this] { try_remove(store_, backup_.data().name); };
     // A backup takes long enough for the location to change hands, and for the source to be replaced.
-    Clock end;
-    for (const FeedCursor& cursor : cursors_) end.merge(cursor.clock);
+    ShardClocks end;
+    for (size_t i = 0; i < cursors_.size(); ++i) end[table_.ids()[i]] = cursors_[i].clock;
     write_as_owner(store_, source_, [&](const Catalog& catalog) {
-      if (catalog.generation() != backup_.generation || !present_clock(source_).covers(end))
+      if (catalog.generation() != backup_.generation || !has_writes_of(source_, end))
         throw TemporaryError("the location was adopted or the source lost data during the backup; run it again");
       if (store_.list(backup_.data().name).empty())
         throw TemporaryError("the backup was pruned before it was complete");
@@ -111,8 +126,13 @@ class BackupWriter {
   }
 
  private:
-  void write_frame(const Frame& frame) {
-    cursors_[frame.shard] = frame.next;
+  // A feed is named by its place among the table's ids.
+  Frame read(size_t feed, const FeedCursor& cursor) {
+    return read_unmoved(source_, table_, table_.ids()[feed], cursor);
+  }
+
+  void write_frame(size_t feed, const Frame& frame) {
+    cursors_[feed] = frame.next;
     flushes_.add_backup_frame(frame);
     encoder_.add(frame);
     write_blocks();
@@ -122,20 +142,21 @@ class BackupWriter {
 
   void start_cut() {
     std::vector<FeedCut::Start> starts;
-    for (ShardId shard = 0; shard < source_.shards(); ++shard) starts.push_back({shard, cursors_[shard]});
+    for (size_t i = 0; i < cursors_.size(); ++i) starts.push_back({table_.ids()[i], cursors_[i]});
     cut_.emplace(starts, FeedCut::From::kAnywhere);
   }
 
   // Each is the snapshot of a frame of its own, so that it does not move the shard's clock.
   void write_early_commits() {
-    for (ShardId shard = 0; shard < source_.shards(); ++shard) {
-      for (const auto& [id, changes] : cut_->early_commits(shard))
-        write_frame({.shard = shard, .from = cursors_[shard].clock, .next = cursors_[shard], .snapshot = changes});
+    for (size_t i = 0; i < cursors_.size(); ++i) {
+      for (const auto& [id, changes] : cut_->early_commits(i))
+        write_frame(i, {.shard = table_.ids()[i], .from = cursors_[i].clock, .next = cursors_[i], .snapshot = changes});
     }
   }
 
   void write_manifest() {
     BlockEncoder manifest;
+    if (is_resharded(table_)) manifest.mark_resharded();
     manifest.add(backup_.manifest);
     manifest.finish();
     store_.put(backup_.manifest_name(), manifest.take());
@@ -147,6 +168,7 @@ class BackupWriter {
   }
 
   FeedClient& source_;
+  const SlotTable table_;
   ObjectStore& store_;
   Backup backup_;
   std::unique_ptr<ObjectWriter> file_;
@@ -170,6 +192,20 @@ void reach_cut(BackupWriter& writer, Subscription& subscription) {
   }
 }
 
+Backup write_backup(FeedClient& source, const Catalog& catalog, Subscription& subscription, const ReadOptions& options,
+                    const std::function<void(double fraction)>& progress) {
+  uint64_t total = 1;
+  for (const ShardId shard : source.slot_table().ids()) total += source.status(shard).keys;
+  subscription.renew(0);
+  BackupWriter writer(source, catalog);
+  while (!writer.has_all_keys()) {
+    subscription.renew_if_due(writer.copy_round(options));
+    progress(writer.has_all_keys() ? 1 : static_cast<double>(writer.keys()) / static_cast<double>(total));
+  }
+  reach_cut(writer, subscription);
+  return writer.commit();
+}
+
 }  // namespace
 
 Backup take_backup(FeedClient& source, ObjectStore& store, const ReadOptions& options, const Progress& progress) {
@@ -177,21 +213,14 @@ Backup take_backup(FeedClient& source, ObjectStore& store, const ReadOptions& op
   constexpr int64_t kLeaseMs = 300'000;
   const Catalog catalog(store);
   require_owner(catalog, source);
-  uint64_t total = 1;
-  for (ShardId shard = 0; shard < source.shards(); ++shard) total += source.status(shard).keys;
   Subscription subscription(source, "backup " + Backup::new_id(), kLeaseMs, options);
   const absl::Cleanup unsubscribe = [&] { subscription.try_cancel(); };
   for (int attempt = 1;; ++attempt) {
+    const auto show = [&](double done) { progress(done, attempt == 1 ? "copying" : "copying again after a gap"); };
     try {
-      subscription.renew(0);
-      BackupWriter writer(source, catalog);
-      while (!writer.has_all_keys()) {
-        subscription.renew_if_due(writer.copy_round(options));
-        const double fraction = static_cast<double>(writer.keys()) / static_cast<double>(total);
-        progress(writer.has_all_keys() ? 1 : fraction, attempt == 1 ? "copying" : "copying again after a gap");
-      }
-      reach_cut(writer, subscription);
-      return writer.commit();
+      Backup backup;
+      source.with_current_table([&] { backup = write_backup(source, catalog, subscription, options, show); });
+      return backup;
     } catch (const FeedGap& gap) {
       if (attempt == kAttempts) throw TemporaryError(gap.what() + std::string("; try a larger --buffer-mb"));
     }

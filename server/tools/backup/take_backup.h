@@ -6,7 +6,7 @@
 namespace capstan::backup {
 
 // Writes a full backup, if the source owns the location. After a gap in the feed it starts again, and after a few it
-// throws TemporaryError.
+// throws TemporaryError. It also starts again after a split or merge that it could not delay.
 Backup take_backup(FeedClient& source, ObjectStore& store, const ReadOptions& options, const Progress& progress);
 
 }  // namespace capstan::backup

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <iostream>
-#include <numeric>
 
 #include "server/tools/connection/cluster_nodes.h"
 #include "server/tools/connection/printable.h"
@@ -98,7 +97,8 @@ void require_room(const EvictionLimit& limit, uint64_t needed_bytes, bool allow_
   std::cerr << "Warning: " << problem << ".\n";
 }
 
-std::map<std::string, std::vector<uint32_t>> shards_by_node(ServerConnection& server, uint32_t shard_count) try {
+std::map<std::string, std::vector<uint32_t>> shards_by_node(ServerConnection& server,
+                                                            const std::vector<uint32_t>& all) try {
   std::map<std::string, std::vector<uint32_t>> nodes;
   const Json map = to_object(server.call({"CAPSTAN", "MAP"}));
   for (const Json& row : map.at("shards")) {
@@ -107,8 +107,6 @@ std::map<std::string, std::vector<uint32_t>> shards_by_node(ServerConnection& se
   }
   return nodes;
 } catch (const ReplyError&) {
-  std::vector<uint32_t> all(shard_count);
-  std::iota(all.begin(), all.end(), 0);
   return {{"", all}};
 }
 

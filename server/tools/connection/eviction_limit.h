@@ -51,6 +51,6 @@ std::string room_advice(uint64_t needed_bytes);
 // If the fullest node needs more than the limit, throws OverLimit, or with `allow_eviction` prints a warning.
 void require_room(const EvictionLimit& limit, uint64_t needed_bytes, bool allow_eviction);
 // The shards of each node. Without a map, as on a single node, one node has them all.
-std::map<std::string, std::vector<uint32_t>> shards_by_node(ServerConnection& server, uint32_t shard_count);
+std::map<std::string, std::vector<uint32_t>> shards_by_node(ServerConnection& server, const std::vector<uint32_t>& all);
 
 }  // namespace capstan::tools

@@ -10,6 +10,8 @@
 namespace capstan::tools {
 namespace {
 
+constexpr std::string_view kMissingOption = "missing option";
+
 // Before version 7, Redis replicates expiry times in the form that the client used.
 struct ExpiryForm {
   std::string_view command;
@@ -17,6 +19,13 @@ struct ExpiryForm {
   std::string_view set_command;
   int64_t unit_ms;
   bool relative;
+
+  int64_t unix_ms(std::string_view amount) const {
+    const std::optional<int64_t> number = parse_integer(amount);
+    if (!number) throw std::runtime_error("the source sent an invalid expiry time");
+    const int64_t base_ms = relative ? wall_ms() : 0;
+    return base_ms + std::clamp<int64_t>(*number, 0, (INT64_MAX - base_ms) / unit_ms) * unit_ms;
+  }
 };
 constexpr ExpiryForm kExpiryForms[] = {{"pexpireat", "pxat", "", 1, false},
                                        {"expireat", "exat", "", 1000, false},
@@ -37,12 +46,14 @@ bool is_one_of(std::string_view word, Names... names) {
 
 class Translator {
  public:
-  Translator(Command command, ExpiryHold& hold) : words_(std::move(command)), hold_(hold) {}
+  Translator(Command command, ExpiryHold& hold, const TargetLimits& target, bool is_marked)
+      : words_(std::move(command)), hold_(hold), target_(target), is_marked_(is_marked) {}
 
-  Translation run(const std::function<bool(const std::string&)>& target_has) && {
+  Translation run() && {
     const std::string name = lower(words_[0]);
-    const bool translated = words_.size() >= 3 && (translate_expiry(name) || translate_known(name) ||
-                                                   (!target_has(name) && translate_missing(name)));
+    if (words_.size() >= 2 && is_one_of(name, "delex", "delifeq")) words_ = {"DEL", words_[1]};
+    const bool translated = words_.size() >= 3 && (translate_expiry(name) || translate_hash(name) ||
+                                                   translate_stream(name) || translate_other(name));
     if (!translated) result_.commands = {std::move(words_)};
     return std::move(result_);
   }
@@ -56,34 +67,35 @@ class Translator {
       return emit({"PEXPIREAT", words_[1], held(words_[2], *form)});
     if (const ExpiryForm* const form = find_form(&ExpiryForm::set_command, name))
       return emit({"SET", words_[1], words_.back(), "PXAT", held(words_[2], *form)});
-    if (is_one_of(name, "hexpire", "hpexpire", "hexpireat", "hpexpireat")) return lose(rdb::kFieldTtls);
-    if (name == "hsetex") {
-      const auto is_expiry = [](const std::string& word) { return find_form(&ExpiryForm::option, word) != nullptr; };
-      if (std::any_of(at(2), at(fields_index()), is_expiry)) return set_fields() && lose(rdb::kFieldTtls);
-    }
     return is_one_of(name, "restore", "restore-asking") && words_.size() >= 4 && restore();
   }
 
-  bool translate_known(const std::string& name) {
+  bool translate_hash(const std::string& name) {
+    if (name == "hsetex") return set_fields();
+    if (name == "hgetdel") return fields_index() < words_.size() && emit_with({"HDEL", words_[1]}, fields_index() + 2);
+    if (name == "hpersist") return !target_.is_upgraded;
+    const ExpiryForm* const form = name.starts_with('h') ? find_form(&ExpiryForm::command, name.substr(1)) : nullptr;
+    return form != nullptr && expire_fields(*form);
+  }
+
+  bool translate_stream(const std::string& name) {
     if (name == "xadd" || name == "xtrim") return trim_stream(name == "xadd");
+    if (target_.is_upgraded) return false;
+    if (name == "xdelex") {
+      const size_t ids = same_word(words_[2], "keepref") ? 3 : 2;
+      return ids + 2 + count_at(ids + 1) == words_.size() && same_word(words_[ids], "ids") &&
+             emit_with({"XDEL", words_[1]}, ids + 2);
+    }
+    return name == "xidmprecord" ? lose(rdb::kIdempotencyRecords) : name == "xcfgset";
+  }
+
+  bool translate_other(const std::string& name) {
     if (name == "smove" && words_.size() == 4)  // the sets may lie in different shards
       return emit({"SADD", words_[2], words_[3]}) && emit({"SREM", words_[1], words_[3]});
     if (name == "setnx" || name == "msetnx") words_[0] = "MSET";
     if (name == "renamenx") words_[0] = "RENAME";
     if (name == "copy") words_.emplace_back("REPLACE");
     return false;
-  }
-
-  bool translate_missing(const std::string& name) {
-    if (name == "hsetex") return set_fields();
-    if (name == "hgetdel") return fields_index() < words_.size() && emit_with({"HDEL", words_[1]}, fields_index() + 2);
-    if (name == "xdelex") {
-      const size_t ids = same_word(words_[2], "keepref") ? 3 : 2;
-      return ids + 2 + count_at(ids + 1) == words_.size() && same_word(words_[ids], "ids") &&
-             emit_with({"XDEL", words_[1]}, ids + 2);
-    }
-    if (name == "xidmprecord") return lose(rdb::kIdempotencyRecords);
-    return name == "hpersist" || name == "xcfgset";  // they change only what is never imported
   }
 
   // The pairs of keys and values lie between `first` and `end`, and the options follow.
@@ -108,14 +120,58 @@ class Translator {
     return true;
   }
 
-  bool set_fields() {
+  // The options of a command on hash fields, which may stand before and after the list FIELDS. Each field takes
+  // `width` words. nullopt: there is no such list.
+  std::optional<Command> options_around_fields(size_t first, size_t width) {
     const size_t fields = fields_index();
-    return fields + 2 + 2 * count_at(fields + 1) == words_.size() && emit_with({"HSET", words_[1]}, fields + 2);
+    const size_t end = fields + 2 + width * count_at(fields + 1);
+    if (fields < first || end == fields + 2 || end > words_.size()) return std::nullopt;
+    Command options(at(first), at(fields));
+    options.insert(options.end(), at(end), words_.end());
+    words_.resize(end);
+    return options;
   }
 
+  bool set_fields() {
+    const std::optional<Command> options = options_around_fields(2, 2);
+    if (!options) return false;
+    Command head = {"HSETEX", words_[1]};
+    for (auto word = options->begin(); word != options->end(); ++word) {
+      if (const ExpiryForm* const form = find_form(&ExpiryForm::option, *word); form && word + 1 != options->end()) {
+        ++word;
+        if (target_.is_upgraded) {
+          head.insert(head.end(), {"PXAT", held_field(*word, *form)});
+        } else {
+          lose(rdb::kFieldTtls);
+        }
+      } else if (!is_one_of(*word, "fnx", "fxx", "nx", "xx")) {
+        head.push_back(*word);
+      }
+    }
+    if (head.size() > 2 && target_.is_upgraded) return emit_with(std::move(head), fields_index());
+    return emit_with({"HSET", words_[1]}, fields_index() + 2);
+  }
+
+  // Valkey also names the fields that failed the condition, so the target has to evaluate it again.
+  bool expire_fields(const ExpiryForm& form) {
+    if (!target_.is_upgraded) return lose(rdb::kFieldTtls);
+    const std::optional<Command> conditions = options_around_fields(3, 1);
+    if (!conditions) return false;
+    Command head = {"HPEXPIREAT", words_[1], held_field(words_[2], form)};
+    if (count_at(fields_index() + 1) > 1) head.insert(head.end(), conditions->begin(), conditions->end());
+    const auto compares = [](const std::string& word) { return is_one_of(word, "gt", "lt"); };
+    if (!hold_.keeps_field_order() && std::any_of(head.begin() + 3, head.end(), compares))
+      result_.copy_reason = kHeldFieldTtls;
+    return emit_with(std::move(head), fields_index());
+  }
+
+  // The deadlines of fields within a payload cannot be held.
   bool restore() {
     const bool absolute = std::any_of(at(4), words_.end(), [](const auto& word) { return same_word(word, "absttl"); });
     const std::string time = words_[2] == "0" ? "0" : held(words_[2], {.unit_ms = 1, .relative = !absolute});
+    const rdb::Type type{Decoder(words_[3]).u8()};
+    if (type >= rdb::Type::kEarlyHashWithTtls && type <= rdb::Type::kHashListpackWithTtls)
+      result_.copy_reason = kHeldFieldTtls;
     return emit({"RESTORE", words_[1], time, words_[3], "REPLACE", "ABSTTL"});
   }
 
@@ -124,35 +180,42 @@ class Translator {
     Command head = {words_[0], words_[1]};
     bool trims = false;
     bool changes_groups = false;
+    bool is_idempotent = false;
     size_t i = 2;
-    for (; i < words_.size(); ++i) {
+    for (size_t count = 1; i < words_.size(); i += std::exchange(count, 1)) {
+      bool passes = target_.is_upgraded;
       if (is_one_of(words_[i], "maxlen", "minid") && i + 2 < words_.size() + (adds ? 0 : 1)) {
-        const size_t count = i + 2 < words_.size() && is_one_of(words_[i + 1], "=", "~") ? 3 : 2;
-        result_.needs_copy |= words_[i + 1] == "~";
-        head.insert(head.end(), at(i), at(i + count));
-        i += count - 1;
-        trims = true;
+        count = i + 2 < words_.size() && is_one_of(words_[i + 1], "=", "~") ? 3 : 2;
+        if (words_[i + 1] == "~") result_.copy_reason = kMissingOption;
+        trims = passes = true;
       } else if (is_one_of(words_[i], "idmp", "idmpauto")) {
-        i += same_word(words_[i], "idmp") ? 2 : 1;
-        lose(rdb::kIdempotencyRecords);
+        count = same_word(words_[i], "idmp") ? 3 : 2;
+        is_idempotent = true;
       } else if (is_one_of(words_[i], "delref", "acked")) {
         changes_groups = true;
-      } else if (same_word(words_[i], "limit")) {
-        ++i;
-      } else if (!is_one_of(words_[i], "keepref", "nomkstream")) {
+      } else if (is_one_of(words_[i], "limit", "keepref", "nomkstream")) {
+        count = same_word(words_[i], "limit") ? 2 : 1;
+        passes = false;
+      } else {
         break;
       }
+      if (passes) head.insert(head.end(), at(i), at(i + count));
     }
-    result_.needs_copy |= trims && changes_groups;
+    // Redis also sends a duplicate, with `*` for its ID. Only a marked target is sure to add no entry for it.
+    const bool is_duplicate = is_idempotent && i < words_.size() && words_[i] == "*";
+    if (is_duplicate && !(target_.is_upgraded && is_marked_)) return true;
+    if (is_duplicate) result_.copy_reason = {};  // it trims nothing
+    if (is_idempotent && !target_.is_upgraded) lose(rdb::kIdempotencyRecords);
+    if (trims && changes_groups && !target_.is_upgraded) result_.copy_reason = kMissingOption;
     return emit_with(std::move(head), i);
   }
 
   std::string held(std::string_view amount, const ExpiryForm& form) {
-    const std::optional<int64_t> number = parse_integer(amount);
-    if (!number) throw std::runtime_error("the source sent an invalid expiry time");
-    const int64_t base_ms = form.relative ? wall_ms() : 0;
-    const int64_t units = std::clamp<int64_t>(*number, 0, (INT64_MAX - base_ms) / form.unit_ms);
-    return std::to_string(hold_.hold(base_ms + units * form.unit_ms));
+    return std::to_string(hold_.hold_key(form.unix_ms(amount)));
+  }
+
+  std::string held_field(std::string_view amount, const ExpiryForm& form) {
+    return std::to_string(hold_.hold_field(form.unix_ms(amount)));
   }
 
   Command::iterator at(size_t index) { return words_.begin() + static_cast<ptrdiff_t>(std::min(index, words_.size())); }
@@ -187,13 +250,15 @@ class Translator {
 
   Command words_;
   ExpiryHold& hold_;
+  const TargetLimits& target_;
+  const bool is_marked_;
   Translation result_;
 };
 
 }  // namespace
 
-Translation translate(Command command, ExpiryHold& hold, const std::function<bool(const std::string&)>& target_has) {
-  return Translator(std::move(command), hold).run(target_has);
+Translation translate(Command command, ExpiryHold& hold, const TargetLimits& target, bool is_marked) {
+  return Translator(std::move(command), hold, target, is_marked).run();
 }
 
 }  // namespace capstan::tools

@@ -1,6 +1,6 @@
-// While an import follows a live server, only that server may expire keys: a command that renews a TTL can arrive after
-// the old TTL has passed. So expiry times are moved far into the future, and moved back at the end. A held time encodes
-// the real one, so restoring it needs nothing but the target.
+// While an import follows a live server, only that server may expire keys and hash fields: a command that renews a TTL
+// can arrive after the old TTL has passed. So expiry times are moved far into the future, and moved back at the end. A
+// held time encodes the real one, so restoring it needs nothing but the target.
 #pragma once
 
 #include "server/tools/import/write_pipeline.h"
@@ -14,11 +14,13 @@ class ExpiryHold {
   // For one of several imports. Each source has its own range of held times, unless their names' hashes collide.
   explicit ExpiryHold(std::string_view source);
 
-  int64_t hold(int64_t expire_at_ms);
-  // Whether the time lies in the range of any import.
-  static bool is_held(int64_t expire_at_ms);
+  int64_t hold_key(int64_t expire_at_ms);
+  int64_t hold_field(int64_t expire_at_ms);
+  bool holds_fields() const { return holds_fields_; }
+  // Whether the results of hold_field() so far compare as the real times do.
+  bool keeps_field_order() const { return keeps_field_order_; }
   // An earlier process may have held times of this range.
-  void assume_held() { holds_any_ = true; }
+  void assume_held() { holds_keys_ = holds_fields_ = true; }
   // These restore the expiry times in all databases, of this range or of all, and return how many. Both can be
   // repeated.
   uint64_t release(WritePipeline& target) const;
@@ -26,7 +28,9 @@ class ExpiryHold {
 
  private:
   int64_t range_ = 0;
-  bool holds_any_ = false;
+  bool holds_keys_ = false;
+  bool holds_fields_ = false;
+  bool keeps_field_order_ = true;
 };
 
 }  // namespace capstan::tools

@@ -5,6 +5,8 @@
 #include <random>
 
 #include "base/clock.h"
+#include "base/protocol_version.h"
+#include "server/backup/format/status_reply.h"
 
 namespace capstan::tools {
 namespace {
@@ -24,6 +26,16 @@ uint64_t read_directive(ServerConnection& server, const std::string& name) {
 bool is_unavailable(std::string_view error) {
   return error.starts_with("NOPERM") || error.starts_with("ERR unknown") || error.starts_with("ERR this command") ||
          (error.starts_with("ERR node") && error.ends_with("upgrade it"));
+}
+
+// A user who may not ask is assumed to have a current target. A write that it then refuses ends the import.
+bool is_upgraded(ServerConnection& server) try {
+  if (server.call({"COMMAND", "INFO", "hsetex"}).at(0).is_null()) return false;
+  const std::string version = server.info("cluster")["cluster_protocol_version"];  // a single node has none
+  return version.empty() || std::stoul(version) >= kNewCommandsProtocol;
+} catch (const ReplyError& error) {
+  if (!is_unavailable(error.what())) throw;
+  return true;
 }
 
 }  // namespace
@@ -68,6 +80,7 @@ ImportTarget::ImportTarget(const ConnectionOptions& options)
   limits_.command_bytes =
       std::min(read_directive(control(), "client-query-buffer-limit"), std::max(kMaxRecordBytes, limits_.string_bytes));
   read_unfinished();
+  limits_.is_upgraded = is_upgraded(control());
 }
 
 void ImportTarget::connect(std::optional<ServerConnection>& connection) const {
@@ -91,7 +104,14 @@ void ImportTarget::read_unfinished() {
   }
 }
 
+// The directive gives the table only until the first split or merge, but every release and user can read it.
 SlotTable ImportTarget::slot_table() {
+  try {
+    const std::string status = control().call({"CHANGEFEED", "STATUS", ""});
+    if (const auto reply = backup::from_bytes<backup::StatusReply>(status)) return reply->table();
+  } catch (const ReplyError& error) {
+    if (!is_unavailable(error.what()) && !error.has_prefix("TRYAGAIN backups")) throw;
+  }
   const auto shards = read_directive(control(), "shards");
   if (shards < 1 || shards > kSlots) throw std::runtime_error("the target reports an invalid number of shards");
   return SlotTable::even(static_cast<uint32_t>(shards));

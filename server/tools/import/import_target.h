@@ -33,6 +33,7 @@ class ImportTarget {
 
   const ConnectionOptions& options() const { return options_; }
   const TargetLimits& limits() const { return limits_; }
+  // It holds from start() on, because a marked shard does not hand slots over.
   SlotTable slot_table();
   // As of the construction, adopt() or finish().
   const std::vector<UnfinishedImport>& unfinished() const { return unfinished_; }

@@ -12,6 +12,14 @@ void MemoryEstimate::add_element(size_t bytes, size_t longest_part) {
   longest_part_ = std::max<uint64_t>(longest_part_, longest_part);
 }
 
+void MemoryEstimate::add_deadline(size_t field_bytes) {
+  constexpr uint64_t kDeadlineBytes = 16;
+  constexpr uint64_t kEntryBytes = 32;
+  constexpr uint64_t kOrderBytes = 256;
+  value_bytes_ += kDeadlineBytes;
+  deadline_bytes_ += (deadline_bytes_ == 0 ? kOrderBytes : 0) + kEntryBytes + field_bytes;
+}
+
 // Short strings and small collections lie in the key's row, whose size the allocator rounds up.
 uint64_t MemoryEstimate::size_of(const rdb::Key& key) const {
   constexpr uint64_t kIndexBytes = 40;
@@ -30,7 +38,7 @@ uint64_t MemoryEstimate::size_of(const rdb::Key& key) const {
     return value_bytes_ > kMaxInlineStringBytes ? row(2 * kStringRowBytes) + value_bytes_
                                                 : row(kStringRowBytes + value_bytes_);
   const rdb::Shape shape = rdb::shape_of(key.type);
-  const uint64_t bytes = value_bytes_ + elements_ * kElementBytes;
+  const uint64_t bytes = value_bytes_ + elements_ * kElementBytes + deadline_bytes_;
   const uint64_t in_row = row(kCollectionRowBytes + value_bytes_ + elements_ * kInlineElementBytes);
   const uint64_t in_tree = row(kCollectionRowBytes) + kTreeBytes + (shape == rdb::Shape::kSortedSet ? 2 : 1) * bytes;
   if (elements_ > kMaxInlineElements) return in_tree;

@@ -18,9 +18,11 @@ class MemoryEstimate {
   void add_string(size_t bytes) { value_bytes_ += bytes; }
   // `bytes` includes a list position, a score or an entry ID. The parts are the name and the value.
   void add_element(size_t bytes, size_t longest_part);
+  // For a hash field that has one, besides add_element().
+  void add_deadline(size_t field_bytes);
   // Counts what was added since the last call.
   void end_key(const rdb::Key& key);
-  void discard_key() { value_bytes_ = elements_ = longest_part_ = 0; }
+  void discard_key() { value_bytes_ = elements_ = longest_part_ = deadline_bytes_ = 0; }
 
   // For a node that holds those shards of the table.
   Need need(const std::vector<uint32_t>& shards, const SlotTable& table) const;
@@ -37,6 +39,7 @@ class MemoryEstimate {
   uint64_t value_bytes_ = 0;
   uint64_t elements_ = 0;
   uint64_t longest_part_ = 0;
+  uint64_t deadline_bytes_ = 0;  // of a large hash's order by deadline
 };
 
 }  // namespace capstan::tools

@@ -17,8 +17,13 @@ class RdbLoader final : public rdb::FileVisitor {
   const LoadCounts& counts() const { return counts_; }
 
  private:
+  bool takes_newer_state() const { return !skips_ && options_.limits.is_upgraded; }
+  bool has_expired(std::optional<int64_t> expire_at_ms) const {
+    return options_.hold == nullptr && expire_at_ms && *expire_at_ms <= start_ms_;
+  }
+
   void on_key(const rdb::Key& key) override {
-    const bool expired = options_.hold == nullptr && key.expire_at_ms && *key.expire_at_ms <= start_ms_;
+    const bool expired = has_expired(key.expire_at_ms);
     counts_.expired += expired;
     skips_ = expired || is_unsupported_key(key);
     if (skips_) return;
@@ -27,13 +32,17 @@ class RdbLoader final : public rdb::FileVisitor {
     key_ = key.name;
     has_entries_ = false;
     if (key.expire_at_ms)
-      expiry_ = std::to_string(options_.hold ? options_.hold->hold(*key.expire_at_ms) : *key.expire_at_ms);
+      expiry_ = std::to_string(options_.hold ? options_.hold->hold_key(*key.expire_at_ms) : *key.expire_at_ms);
     target_.select(key.database);
     if (options_.overwrite && key.type != rdb::Type::kString) target_.add({"DEL", key_});
   }
 
   // The TTL comes last, so that a key cannot expire between its pieces.
   void on_key_end() override {
+    if (std::exchange(has_expired_fields_, false) && !has_entries_) {
+      --counts_.keys;
+      ++counts_.expired;
+    }
     if (!expiry_.empty()) target_.add({"PEXPIREAT", key_, expiry_});
     expiry_.clear();
   }
@@ -45,7 +54,15 @@ class RdbLoader final : public rdb::FileVisitor {
   }
   void on_list_item(std::string_view item) override { add_element("RPUSH", {item}); }
   void on_set_member(std::string_view member) override { add_element("SADD", {member}); }
-  void on_hash_field(std::string_view field, std::string_view value) override { add_element("HSET", {field, value}); }
+  void on_hash_field(std::string_view field, std::string_view value, std::optional<int64_t> expire_at_ms) override {
+    if (skips_) return;
+    const bool expired = has_expired(expire_at_ms);
+    (expired ? has_expired_fields_ : has_entries_) = true;
+    if (expired) return;
+    if (!expire_at_ms || !takes_newer_state()) return add_element("HSET", {field, value});
+    const int64_t deadline = options_.hold ? options_.hold->hold_field(*expire_at_ms) : *expire_at_ms;
+    target_.add({"HSETEX", key_, "PXAT", std::to_string(deadline), "FIELDS", "1", field, value});
+  }
   void on_scored_member(std::string_view member, double score) override {
     add_element("ZADD", {resp::format_double(score), member});
   }
@@ -79,7 +96,31 @@ class RdbLoader final : public rdb::FileVisitor {
       if (consumer.pending.empty()) target_.add(head);
       for (const rdb::Delivery& delivery : consumer.pending)
         target_.extend(head, {id_text(delivery.id), std::to_string(delivery.time_ms), std::to_string(delivery.count)});
+      if (consumer.active_ms != consumer.seen_ms && takes_newer_state())
+        target_.add(
+            {"RDB.CONSUMER", key_, group.name, consumer.name, seen, "ACTIVE", std::to_string(consumer.active_ms)});
     }
+    if (!takes_newer_state()) return;
+    for (const rdb::Delivery& delivery : group.released)
+      target_.extend({"RDB.STREAM", key_, "RELEASED", group.name},
+                     {std::to_string(delivery.count), id_text(delivery.id)});
+  }
+
+  void on_idempotency_limits(const rdb::IdempotencyState& limits) override {
+    if (!takes_newer_state() || limits.has_default_limits()) return;
+    target_.add({"XCFGSET", key_, "IDMP-DURATION", std::to_string(limits.duration_s), "IDMP-MAXSIZE",
+                 std::to_string(limits.max_size)});
+  }
+
+  void on_stream_producer(const rdb::Producer& producer) override {
+    if (!takes_newer_state()) return;
+    for (const rdb::IdempotencyRecord& record : producer.records)
+      target_.extend({"RDB.STREAM", key_, "PRODUCER", producer.name}, {record.message, id_text(record.entry)});
+  }
+
+  void on_idempotency_state(const rdb::IdempotencyState& state) override {
+    if (takes_newer_state() && state.added != 0)
+      target_.add({"RDB.STREAM", key_, "COUNTERS", std::to_string(state.added), std::to_string(state.duplicates)});
   }
 
   void on_function_library(std::string_view source) override {
@@ -99,7 +140,8 @@ class RdbLoader final : public rdb::FileVisitor {
   std::string_view key_;
   std::string expiry_;  // empty: none is left to set
   bool skips_ = false;
-  bool has_entries_ = false;
+  bool has_entries_ = false;  // of a stream, or fields that have not expired
+  bool has_expired_fields_ = false;
 };
 
 }  // namespace
@@ -125,11 +167,14 @@ std::vector<std::vector<std::string>> loader_commands(const RdbSurvey& survey) {
   add(rdb::Shape::kList, {{"RPUSH", "k", "v"}});
   add(rdb::Shape::kSet, {{"SADD", "k", "v"}});
   add(rdb::Shape::kHash, {{"HSET", "k", "f", "v"}});
+  if (survey.has_field_ttls) commands.push_back({"HSETEX", "k", "FIELDS", "1", "f", "v"});
   add(rdb::Shape::kSortedSet, {{"ZADD", "k", "1", "v"}});
   add(rdb::Shape::kStream, {{"XADD", "k", "*", "f", "v"},
                             {"XSETID", "k", "1"},
                             {"XGROUP", "CREATE", "k", "g", "0"},
                             {"RDB.CONSUMER", "k", "g", "c", "0"}});
+  if (survey.has_new_stream_state)
+    commands.insert(commands.end(), {{"XCFGSET", "k"}, {"RDB.STREAM", "k", "COUNTERS", "0", "0"}});
   if (survey.libraries > 0) commands.push_back({"FUNCTION", "LOAD", ""});
   return commands;
 }

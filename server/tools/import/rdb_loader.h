@@ -8,6 +8,7 @@
 namespace capstan::tools {
 
 struct LoadOptions {
+  TargetLimits limits;
   bool overwrite = false;             // the target may have keys of the same names
   ExpiryHold* hold = nullptr;         // nullptr: keys expire as usual
   std::set<uint64_t> refused_code;    // from RdbSurvey

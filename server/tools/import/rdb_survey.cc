@@ -59,6 +59,7 @@ void RdbSurvey::on_key(const rdb::Key& key) {
 }
 
 void RdbSurvey::on_key_end() {
+  for (const std::string_view what : std::exchange(lost_, {})) on_unsupported(what);
   is_unsupported_key(*key_) ? memory.discard_key() : memory.end_key(*key_);
   key_ = nullptr;
 }
@@ -66,6 +67,13 @@ void RdbSurvey::on_key_end() {
 void RdbSurvey::on_string(std::string_view value) {
   check_size({&value, 1});
   memory.add_string(value.size());
+}
+
+void RdbSurvey::on_hash_field(std::string_view field, std::string_view value, std::optional<int64_t> expire_at_ms) {
+  add_element({{field, value}}, 0);
+  if (!expire_at_ms) return;
+  need_upgraded_target(has_field_ttls, rdb::kFieldTtls);
+  memory.add_deadline(field.size());
 }
 
 void RdbSurvey::on_stream_entry(rdb::EntryId id, std::span<const std::string_view> fields) {
@@ -76,15 +84,28 @@ void RdbSurvey::on_stream_entry(rdb::EntryId id, std::span<const std::string_vie
   memory.add_element(sizeof(id) + bytes, bytes);
 }
 
-// A pending entry is stored for its group and for its consumer.
+// A pending entry is stored for its group, for its consumer and by its time.
 void RdbSurvey::on_stream_group(const rdb::Group& group) {
   constexpr size_t kRecordBytes = 48;
   const size_t group_bytes = kRecordBytes + group.name.size();
   memory.add_element(group_bytes, group_bytes);
   for (const rdb::Consumer& consumer : group.consumers) {
     const size_t bytes = group_bytes + consumer.name.size();
-    for (size_t i = 0; i < 1 + 2 * consumer.pending.size(); ++i) memory.add_element(bytes, bytes);
+    for (size_t i = 0; i < 1 + 3 * consumer.pending.size(); ++i) memory.add_element(bytes, bytes);
   }
+  for (size_t i = 0; i < 3 * group.released.size(); ++i) memory.add_element(kRecordBytes, kRecordBytes);
+  if (!group.released.empty()) need_upgraded_target(has_new_stream_state, "pending entries released by XNACK");
+}
+
+// A record is three elements, and a producer one more.
+void RdbSurvey::on_stream_producer(const rdb::Producer& producer) {
+  const size_t producer_bytes = 2 * sizeof(rdb::EntryId) + producer.name.size();
+  memory.add_element(producer_bytes, producer_bytes);
+  for (const rdb::IdempotencyRecord& record : producer.records) {
+    const size_t bytes = producer_bytes + record.message.size();
+    for (int i = 0; i < 3; ++i) memory.add_element(bytes, bytes);
+  }
+  need_upgraded_target(has_new_stream_state, rdb::kIdempotencyRecords);
 }
 
 void RdbSurvey::add_element(std::span<const std::string_view> element, size_t more_bytes) {
@@ -95,6 +116,11 @@ void RdbSurvey::add_element(std::span<const std::string_view> element, size_t mo
     longest = std::max(longest, word.size());
   }
   memory.add_element(more_bytes, longest);
+}
+
+void RdbSurvey::need_upgraded_target(bool& needed, std::string_view what) {
+  needed = limits_.is_upgraded;
+  if (!needed) lost_.insert(what);
 }
 
 void RdbSurvey::check_size(std::span<const std::string_view> element) const {
@@ -111,6 +137,7 @@ void RdbSurvey::on_function_library(std::string_view source) {
 void RdbSurvey::on_aux_field(std::string_view name, std::string_view value) {
   if (name == "repl-stream-db") stream_database = value;
   if (name == "repl-id") replication_id = value;
+  if (name == "valkey-ver") is_from_valkey = true;
   if (name == "lua") check_code(Code::kScript, value);
 }
 

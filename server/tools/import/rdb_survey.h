@@ -27,6 +27,9 @@ class Findings {
 struct TargetLimits {
   uint64_t string_bytes = UINT64_MAX;
   uint64_t command_bytes = UINT64_MAX;
+  // All nodes have kNewCommandsProtocol. Otherwise the target cannot swap databases, nor store field TTLs, the state of
+  // XNACK and IDMP, or the active times of consumers.
+  bool is_upgraded = true;
 
   bool admit(std::span<const std::string_view> command) const;
 };
@@ -50,9 +53,13 @@ class RdbSurvey final : public rdb::FileVisitor {
   MemoryEstimate memory;
   std::set<rdb::Shape> shapes;
   std::set<uint64_t> refused_code;  // hashes of the sources
+  // These two count only what the target can store.
+  bool has_field_ttls = false;
+  bool has_new_stream_state = false;  // of XNACK or IDMP
   // The database in which the commands after a replica's snapshot begin.
   std::string stream_database = "0";
   std::string replication_id;  // it changes when the source restarts
+  bool is_from_valkey = false;
 
  private:
   static constexpr size_t kPositionBytes = 8;
@@ -64,20 +71,27 @@ class RdbSurvey final : public rdb::FileVisitor {
   void on_list_item(std::string_view item) override { add_element({&item, 1}, kPositionBytes); }
   void on_set_member(std::string_view member) override { add_element({&member, 1}, 0); }
   void on_scored_member(std::string_view member, double) override { add_element({&member, 1}, sizeof(double)); }
-  void on_hash_field(std::string_view field, std::string_view value) override { add_element({{field, value}}, 0); }
+  void on_hash_field(std::string_view field, std::string_view value, std::optional<int64_t> expire_at_ms) override;
   void on_stream_entry(rdb::EntryId id, std::span<const std::string_view> fields) override;
   void on_stream_counters(const rdb::StreamCounters&) override { memory.add_element(kStreamCountersBytes, 0); }
   void on_stream_group(const rdb::Group& group) override;
+  void on_stream_producer(const rdb::Producer& producer) override;
+  void on_idempotency_state(const rdb::IdempotencyState& state) override {
+    has_new_stream_state |= limits_.is_upgraded && state != rdb::IdempotencyState();
+  }
   void on_function_library(std::string_view source) override;
   void on_aux_field(std::string_view name, std::string_view value) override;
   void on_unsupported(std::string_view what) override;
   void add_element(std::span<const std::string_view> element, size_t more_bytes);
+  // Sets `needed`, or notes that the target cannot store `what`.
+  void need_upgraded_target(bool& needed, std::string_view what);
   void check_size(std::span<const std::string_view> element) const;
   void check_code(Code code, std::string_view source);
 
   TargetLimits limits_;
   CodeCheck check_;
   const rdb::Key* key_ = nullptr;
+  std::set<std::string_view> lost_;  // the kinds of content that the current key loses
 };
 
 }  // namespace capstan::tools

@@ -22,6 +22,8 @@ bool is_named(std::string_view word, std::initializer_list<std::string_view> nam
 
 std::vector<std::string_view> views_of(const Command& command) { return {command.begin(), command.end()}; }
 
+bool swaps(const Command& command) { return same_word(command[0], "swapdb"); }
+
 // Whether the result is independent of what the keys held.
 bool overwrites(const Command& command) {
   return is_named(command[0], {"del", "unlink", "mset"}) ||
@@ -42,10 +44,10 @@ SourceFollower::SourceFollower(ImportTarget& target, ExpiryHold& hold, const Fol
       hold_(hold),
       options_(options),
       finder_(target.control()),
-      table_(target.slot_table()),
-      may_use_transactions_(target.mark_problem().empty()) {}
+      is_marked_(target.mark_problem().empty()) {}
 
 void SourceFollower::begin(RedisSource& source, uint64_t database) {
+  table_ = target_.slot_table();
   source_ = &source;
   database_ = database;
   applied_offset_ = source.offset();
@@ -115,8 +117,10 @@ void SourceFollower::take(Words command) {
 void SourceFollower::plan(Command command) {
   const std::string key = command.size() > 1 ? command[1] : "";
   if (is_named(command[0], {"eval", "evalsha"})) source_keys_.mark_incomplete();
-  Translation translation =
-      translate(std::move(command), hold_, [this](const std::string& name) { return finder_.target_has(name); });
+  // Valkey's COPY leaves out fields that have expired and are not yet deleted, and the stream does not say which.
+  const bool may_omit_fields = options_.is_from_valkey && hold_.holds_fields() && same_word(command[0], "copy");
+  Translation translation = translate(std::move(command), hold_, target_.limits(), is_marked_);
+  if (may_omit_fields) translation.copy_reason = kHeldFieldTtls;
   if (!translation.unsupported.empty()) report(translation.unsupported, key);
   for (Command& part : translation.commands) {
     Write write{database_, std::move(part)};
@@ -126,7 +130,7 @@ void SourceFollower::plan(Command command) {
     } else if (is_named(write.command[0], {"del", "unlink", "mset"}) && !shard_of(write.keys)) {
       plan_each_key(write);
     } else {
-      plan_keyed(std::move(write), translation.needs_copy);
+      plan_keyed(std::move(write), translation.copy_reason);
     }
   }
 }
@@ -137,7 +141,7 @@ void SourceFollower::plan_each_key(const Write& write) {
     const KeyName& key = write.keys.written[i];
     Write part{write.database, {write.command[0], key.name}, {.written = {key}}};
     if (has_values) part.command.push_back(write.command.at(2 * i + 2));
-    plan_keyed(std::move(part), false);
+    plan_keyed(std::move(part), {});
   }
 }
 
@@ -147,11 +151,12 @@ void SourceFollower::plan_keyless(Write write) {
   const bool moves_keys = is_named(name, {"swapdb", "trimslots", "cluster", "sflush"});
   if ((flushes || moves_keys) && options_.merge)
     throw std::runtime_error("the source ran " + name + ", which would affect the target's other keys");
-  if (moves_keys) throw SnapshotNeeded("the source ran " + name);
-  if (!flushes && !is_named(name, {"function", "script", "eval", "evalsha"})) return report("the command " + name, {});
+  if (moves_keys && !can_swap(write.command)) throw SnapshotNeeded("the source ran " + name);
+  if (!flushes && !moves_keys && !is_named(name, {"function", "script", "eval", "evalsha"}))
+    return report("the command " + name, {});
   if (write.database >= kUserDatabases && same_word(name, "flushdb")) return;
   if (write.database >= kUserDatabases) write.database = 0;
-  if (flushes) unsupported_keys_.clear();
+  if (flushes || moves_keys) unsupported_keys_.clear();
   if (options_.merge && same_word(name, "function") && write.command.size() > 1 &&
       (same_word(write.command[1], "flush") || same_word(write.command.back(), "flush")))
     throw std::runtime_error("the source flushed its functions, which would affect the target's others");
@@ -160,7 +165,14 @@ void SourceFollower::plan_keyless(Write write) {
   planned_.push_back(std::move(write));
 }
 
-void SourceFollower::plan_keyed(Write write, bool needs_copy) {
+bool SourceFollower::can_swap(const Command& command) const {
+  const auto is_low = [](const std::string& word) {
+    return parse_integer(word).value_or(kUserDatabases) < kUserDatabases;
+  };
+  return swaps(command) && target_.limits().is_upgraded && std::all_of(command.begin() + 1, command.end(), is_low);
+}
+
+void SourceFollower::plan_keyed(Write write, std::string_view copy_reason) {
   CommandKeys& keys = write.keys;
   const auto is_high = [](const KeyName& key) { return key.database >= kUserDatabases; };
   const auto high = std::find_if(keys.written.begin(), keys.written.end(), is_high);
@@ -170,8 +182,8 @@ void SourceFollower::plan_keyed(Write write, bool needs_copy) {
   } else if (!finder_.target_has(lower(write.command[0]))) {
     if (is_known_unsupported(write)) return;
     write.copy_reason = "missing command";
-  } else if (needs_copy) {
-    write.copy_reason = "missing option";
+  } else if (!copy_reason.empty()) {
+    write.copy_reason = copy_reason;
   } else if (!target_.limits().admit(views_of(write.command))) {
     write.copy_reason = "too large";
   } else if (!shard_of(keys) || (keys.reads_patterns && table_.size() > 1)) {
@@ -251,10 +263,12 @@ void SourceFollower::apply_planned() {
     } else if (write.keys.written.empty()) {
       send_groups();
       target_.pipeline().drain();
+      if (swaps(write.command) && !stale_.empty())
+        throw SnapshotNeeded("the source ran SWAPDB while keys were being copied");
       send({{std::move(write)}});
     } else {
       Group& group = groups_[table_.shard_of(slot_of(write.keys.written[0].name))];
-      group.atomic = may_use_transactions_;
+      group.atomic = is_marked_;
       group.writes.push_back(std::move(write));
     }
   }
@@ -320,6 +334,7 @@ bool SourceFollower::on_reply(const resp::Reply& reply, uint64_t number) {
   const auto is_refused = [this](const Write& write, const resp::Reply& result) {
     if (!result.is_error()) return rdb::has_failed(lower(write.command[0]), result.bytes);
     if (!is_refusal(result)) throw std::runtime_error(write.command[0] + " failed: " + std::string(result.text));
+    if (swaps(write.command)) throw SnapshotNeeded("the target refused SWAPDB (" + std::string(result.text) + ")");
     if (write.keys.written.empty()) report(write.command[0] + " (" + std::string(result.text) + ")", {});
     return true;
   };
@@ -379,7 +394,7 @@ void SourceFollower::install(const KeyCopy& copy) {
   if (!has_valid_name) return;
   target_.pipeline().select(key.database);
   target_.pipeline().add({"DEL", key.name});
-  if (readable) load_payload(*copy.payload, key, target_.pipeline(), {.hold = &hold_});
+  if (readable) load_payload(*copy.payload, key, target_.pipeline(), {.limits = target_.limits(), .hold = &hold_});
 }
 
 }  // namespace capstan::tools

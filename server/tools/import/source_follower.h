@@ -10,7 +10,7 @@
 
 namespace capstan::tools {
 
-// The source has changed keys that the command does not name, as with SWAPDB.
+// The source has changed keys that the command does not name, as with TRIMSLOTS.
 struct SnapshotNeeded : std::runtime_error {
   using runtime_error::runtime_error;
 };
@@ -18,6 +18,7 @@ struct SnapshotNeeded : std::runtime_error {
 struct FollowOptions {
   bool merge = false;
   bool skip_unsupported = false;
+  bool is_from_valkey = false;
 };
 
 class SourceFollower {
@@ -70,7 +71,8 @@ class SourceFollower {
   void plan(Command command);
   void plan_each_key(const Write& write);
   void plan_keyless(Write write);
-  void plan_keyed(Write write, bool needs_copy);
+  bool can_swap(const Command& command) const;
+  void plan_keyed(Write write, std::string_view copy_reason);
   void exclude_target_values(Write& write);
   bool is_known_unsupported(const Write& write);
   void report(std::string_view what, std::optional<std::string_view> key);
@@ -91,9 +93,9 @@ class SourceFollower {
   ExpiryHold& hold_;
   const FollowOptions options_;
   KeyFinder finder_;
-  const SlotTable table_;
-  const bool may_use_transactions_;
+  const bool is_marked_;
 
+  SlotTable table_;
   RedisSource* source_ = nullptr;
   uint64_t database_ = 0;
   bool in_transaction_ = false;

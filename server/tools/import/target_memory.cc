@@ -14,6 +14,7 @@ MemoryEstimate::Need larger_of(MemoryEstimate::Need first, MemoryEstimate::Need 
 TargetMemory::Need TargetMemory::Usage::of(const std::vector<uint32_t>& some_shards) const {
   Need total;
   for (const uint32_t shard : some_shards) {
+    if (!shards.contains(shard)) continue;  // it owns no slots
     total.all_bytes += shards.at(shard).all_bytes;
     total.pinned_bytes += shards.at(shard).pinned_bytes;
   }
@@ -29,19 +30,35 @@ TargetMemory::Usage TargetMemory::read_usage() {
         "the target evicts keys, and the import cannot suspend that (" + target_.mark_problem() +
         "). Run CONFIG SET maxmemory-policy noeviction on every node until the import has ended. " + kPersistAdvice);
   }
-  for (const Json& row : target_.control().call({"RDB.USAGE"})) {
-    const EvictionLimit limit{row.at(0), row.at(1)};  // the leader may be a node that this tool cannot reach
-    if (limit.bytes != 0 && (!usage.limit || limit.bytes < usage.limit->bytes)) usage.limit = limit;
-    usage.shards.push_back({row.at(2), row.at(3)});
-    usage.measured &= row.at(4) == 1;
+  constexpr int kAttempts = 10;
+  for (int attempt = 1; !read_shards(usage); ++attempt) {
+    if (attempt == kAttempts)
+      throw std::runtime_error("the target has split or merged shards, so the user needs CHANGEFEED STATUS");
+    std::this_thread::sleep_for(std::chrono::milliseconds(100));
   }
   return usage;
+}
+
+// The rows are in slot order. Only a memory limit makes it matter which shard they belong to.
+bool TargetMemory::read_shards(Usage& usage) {
+  usage = {.limit = limit_};
+  const Json rows = target_.control().call({"RDB.USAGE"});
+  for (const Json& row : rows) {
+    const EvictionLimit limit{row.at(0), row.at(1)};  // the leader may be a node that this tool cannot reach
+    if (limit.bytes != 0 && (!usage.limit || limit.bytes < usage.limit->bytes)) usage.limit = limit;
+    usage.measured &= row.at(4) == 1;
+  }
+  if (!usage.limit) return true;
+  usage.table = target_.slot_table();
+  if (rows.size() != usage.table.size()) return false;
+  for (size_t i = 0; i < rows.size(); ++i) usage.shards[usage.table.ranges()[i].shard] = {rows[i].at(2), rows[i].at(3)};
+  return true;
 }
 
 TargetMemory::Need TargetMemory::fullest_node(const Usage& usage,
                                               const std::function<Need(const std::vector<uint32_t>&)>& need_of) {
   Need most;
-  for (const auto& [node, shards] : shards_by_node(target_.control(), static_cast<uint32_t>(usage.shards.size())))
+  for (const auto& [node, shards] : shards_by_node(target_.control(), usage.table.ids()))
     most = larger_of(most, need_of(shards));
   return most;
 }
@@ -63,9 +80,8 @@ void TargetMemory::check_estimate(const MemoryEstimate& estimate, Mode mode) {
   limit_ = nodes_.read_lowest();
   const Usage usage = read_usage();
   if (!usage.limit) return;
-  const SlotTable table = target_.slot_table();
   const auto need_of = [&](const std::vector<uint32_t>& shards) -> Need {
-    const Need added = estimate.need(shards, table);
+    const Need added = estimate.need(shards, usage.table);
     const Need kept = mode == Mode::kReplace ? Need() : usage.of(shards);
     if (mode == Mode::kRepeatedMerge) return larger_of(added, kept);
     return {added.all_bytes + kept.all_bytes, added.pinned_bytes + kept.pinned_bytes};

@@ -30,7 +30,9 @@ class TargetMemory {
   using Need = MemoryEstimate::Need;
   struct Usage {
     std::optional<EvictionLimit> limit;  // the lowest; nullopt: the target evicts nothing
-    std::vector<Need> shards;
+    // Both only with a limit.
+    SlotTable table;
+    std::map<ShardId, Need> shards;
     bool measured = true;  // otherwise the sizes are lower bounds
 
     Need of(const std::vector<uint32_t>& some_shards) const;
@@ -38,6 +40,8 @@ class TargetMemory {
 
   // Uses limit_, so the caller decides when to ask the nodes again.
   Usage read_usage();
+  // Returns false if the target has not reported the shards of `usage.table`.
+  bool read_shards(Usage& usage);
   Need fullest_node(const Usage& usage);
   Need fullest_node(const Usage& usage, const std::function<Need(const std::vector<uint32_t>&)>& need_of);
   bool check_usage(const Usage& usage);

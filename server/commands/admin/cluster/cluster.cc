@@ -51,6 +51,17 @@ Outcome myid(Call& call) {
   return Outcome::kDone;
 }
 
+// In Redis a shard is a master with its replicas. So the id is that of the first shard that this node's master leads,
+// which stays the same when another node takes over.
+Outcome myshardid(Call& call) {
+  return reply_if_clustered(call, [](const Topology& topology, resp::Writer& writer) {
+    const Topology::Member& self = topology.self();
+    const Topology::Member& master = self.master != nullptr ? *self.master : self;
+    const std::vector<ShardId>& shards = master.leads.empty() ? self.follows : master.leads;
+    writer.bulk(node_id(topology.history_id(), shards.empty() ? self.id : std::to_string(shards.front())));
+  });
+}
+
 Outcome keyslot(Call& call) {
   if (!clustered(call)) return reply_disabled(call);
   call.reply().integer(slot_of(call.args[2]));
@@ -66,6 +77,11 @@ Keyspace* keyspace_of(Worker& owner, Slot slot) {
   return shard == nullptr ? nullptr : &shard->keyspace();
 }
 
+Database stored_database(Worker& owner, Slot slot, Database selected) {
+  Shard* const shard = owner.executor().shard(owner.slot_table().shard_of(slot));
+  return shard == nullptr ? selected : shard->database_map(Level::kLocal).stored(selected);
+}
+
 bool is_slot(int64_t number) { return number >= 0 && number < kSlots; }
 
 Outcome countkeysinslot(Call& call) {
@@ -77,7 +93,8 @@ Outcome countkeysinslot(Call& call) {
   const LaterReply later(*call.session);
   const auto count = [slot, database = call.database, later, home = call.session->host.index()](Worker& owner) {
     const Keyspace* const keyspace = keyspace_of(owner, slot);
-    const uint64_t keys = keyspace == nullptr ? 0 : keyspace->slots().at(database, slot).keys;
+    const uint64_t keys =
+        keyspace == nullptr ? 0 : keyspace->slots().at(stored_database(owner, slot, database), slot).keys;
     owner.post(home, [keys, later](Worker&) {
       resp::OutputBuffer out;
       resp::Writer(out, later.protocol()).integer(static_cast<int64_t>(keys));
@@ -123,10 +140,12 @@ Outcome getkeysinslot(Call& call) {
   if (!count) return Outcome::kDone;
   if (!is_slot(*number) || *count < 0) return reply_error(call, "ERR Invalid slot or number of keys");
   const Slot slot = static_cast<Slot>(*number);
-  auto question =
-      std::make_shared<SlotQuestion>(SlotQuestion{SlotWalk(call.database, slot, static_cast<uint64_t>(*count)), slot,
-                                                  LaterReply(*call.session), call.session->host.index()});
-  worker_of(*call.session).post(owner_of(call, slot), [question](Worker& owner) { walk(owner, question); });
+  const auto start = [slot, database = call.database, count = static_cast<uint64_t>(*count),
+                      later = LaterReply(*call.session), home = call.session->host.index()](Worker& owner) {
+    const SlotWalk keys(stored_database(owner, slot, database), slot, count);
+    walk(owner, std::make_shared<SlotQuestion>(SlotQuestion{keys, slot, later, home}));
+  };
+  worker_of(*call.session).post(owner_of(call, slot), start);
   return Outcome::kLater;
 }
 
@@ -145,6 +164,8 @@ Outcome help(Call& call) {
           "    The slot of a key.",
           "MYID",
           "    The id of this node.",
+          "MYSHARDID",
+          "    An id that a master and its replicas have in common.",
           "NODES",
           "    A line for each node: <id> <host>:<port>@<cluster port> <flags> <master> 0 0 <epoch> <link> <slots> ...",
           "SHARDS",
@@ -210,6 +231,15 @@ constexpr CommandSpec kSubcommands[] = {
      .since = "3.0.0",
      .complexity = "O(1)",
      .summary = "Replies the id of this node"},
+    {.name = "myshardid",
+     .arity = 2,
+     .flags = kLoading | kStale,
+     .run = myshardid,
+     .group = "cluster",
+     .since = "7.2.0",
+     .complexity = "O(N) for N shards",
+     .summary = "Replies an id that a master and its replicas have in common",
+     .tips = kTips},
     {.name = "nodes",
      .arity = 2,
      .flags = kStale,

@@ -6,8 +6,11 @@
 #include "cluster/map/placement_policy.h"
 #include "resp/glob.h"
 #include "server/client/session.h"
+#include "server/commands/admin/cluster/map_replies.h"
+#include "server/commands/admin/cluster/resharding.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/config/config.h"
+#include "server/node/layout_keeper.h"
 #include "server/node/membership/membership.h"
 #include "server/node/node.h"
 #include "server/node/user_store.h"
@@ -18,34 +21,23 @@ namespace {
 
 using cluster::ClusterMap;
 using cluster::IsUp;
-using WriteReply = std::function<void(resp::Writer&)>;
-using SendReply = std::function<void(const WriteReply&)>;
 
-constexpr std::string_view kClusterWideDirectives[] = {"consistency", "resolve", "eventual-read-quorum",
-                                                       "eventual-write-quorum", "sloppy"};
+constexpr std::string_view kClusterWideDirectives[] = {"consistency",           "resolve", "eventual-read-quorum",
+                                                       "eventual-write-quorum", "sloppy",  "shard-split-size"};
 
 // Runs `action` on worker 0.
 Outcome with_map_agent(Call& call, std::function<void(MapAgent&, const SendReply&)> action) {
   if (call.node->peers() == nullptr)
     return reply_error(call, "ERR this server is a single node and has no cluster map");
-  Worker& worker = worker_of(*call.session);
-  worker.post(0, [run = std::move(action), to = worker.index(), later = LaterReply(*call.session)](Worker& zero) {
-    run(zero.node().peers()->membership().agent(), [&zero, to, later](const WriteReply& write) {
-      resp::OutputBuffer out;
-      resp::Writer writer(out, later.protocol());
-      write(writer);
-      zero.post(to, [later, bytes = std::string(out.view())](Worker&) { later.send(bytes); });
-    });
+  return on_first_worker(call, [run = std::move(action)](Node& node, const SendReply& send) {
+    run(node.peers()->membership().agent(), send);
   });
-  return Outcome::kLater;
 }
 
 Outcome change_map(Call& call, const MapAgent::Edit& edit) {
   const int64_t timeout_ms = call.session->host.settings().strong_timeout_ms;
   return with_map_agent(call, [edit, timeout_ms](MapAgent& agent, const SendReply& send) {
-    agent.change(edit, timeout_ms, [send](const Result<>& changed) {
-      send([&changed](resp::Writer& writer) { changed ? writer.ok() : writer.error(changed.error().message); });
-    });
+    agent.change(edit, timeout_ms, [send](const Result<>& changed) { send_outcome(send, changed); });
   });
 }
 
@@ -59,22 +51,6 @@ Outcome show_map(Call& call, const std::function<void(const MapAgent&, resp::Wri
 }
 
 // ---- replies
-
-void write_entry(resp::Writer& writer, std::string_view name, std::string_view text) {
-  writer.bulk(name);
-  writer.bulk(text);
-}
-
-void write_entry(resp::Writer& writer, std::string_view name, uint64_t number) {
-  writer.bulk(name);
-  writer.integer(static_cast<int64_t>(number));
-}
-
-void write_entry(resp::Writer& writer, std::string_view name, const std::vector<std::string>& list) {
-  writer.bulk(name);
-  writer.array(list.size());
-  for (const std::string& text : list) writer.bulk(text);
-}
 
 void write_cluster_map(const MapAgent& agent, resp::Writer& writer) {
   const ClusterMap& map = *agent.map();
@@ -92,13 +68,14 @@ void write_cluster_map(const MapAgent& agent, resp::Writer& writer) {
   }
   writer.bulk("shards");
   writer.array(map.shards.size());
-  for (ShardId id = 0; id < map.shards.size(); ++id) {
-    const cluster::ShardPlacement& shard = map.shards[id];
+  for (const auto& [id, shard] : map.shards) {
+    const SlotRange slots = map.layout.shards.at(id).slots;
     cluster::ReplicaSet voters = shard.replicas;
     std::erase_if(voters, [](const cluster::PlacedReplica& replica) { return !replica.voter; });
     writer.map(5);
     write_entry(writer, "shard", id);
-    write_entry(writer, "slots", std::to_string(shard.first_slot) + '-' + std::to_string(shard.last_slot));
+    write_entry(writer, "slots",
+                slots.size() == 0 ? "" : std::to_string(slots.first) + '-' + std::to_string(slots.last()));
     write_entry(writer, "replicas", nodes_of(shard.replicas));
     write_entry(writer, "voters", nodes_of(voters));
     write_entry(writer, "target", nodes_of(shard.target));
@@ -107,7 +84,7 @@ void write_cluster_map(const MapAgent& agent, resp::Writer& writer) {
 
 void write_move(const MapAgent& agent, ShardId id, resp::Writer& writer) {
   constexpr std::string_view kPhases[] = {"queued", "copying", "joint", "switching", "forced"};
-  const cluster::ShardPlacement& shard = agent.map()->shards[id];
+  const cluster::ShardPlacement& shard = agent.map()->shards.at(id);
   const auto progress_of = [&agent](std::string_view node) { return agent.progress_of(node); };
   uint64_t keys = 0;
   uint64_t copied = shard.phase == cluster::MovePhase::kNone ? 0 : UINT64_MAX;
@@ -125,6 +102,13 @@ void write_move(const MapAgent& agent, ShardId id, resp::Writer& writer) {
   write_entry(writer, "keys-copied", std::min(copied, keys));
   write_entry(writer, "keys", keys);
   write_entry(writer, "waiting-for", awaited_nodes(*agent.map(), id, progress_of));
+}
+
+void send_moves_of_single_node(Node& node, const SendReply& send) {
+  send([&keeper = node.layouts()](resp::Writer& writer) {
+    writer.array(keeper.layout().transfer ? 1 : 0);
+    if (keeper.layout().transfer) write_transfer(keeper.layout(), nullptr, {}, keeper.report(), writer);
+  });
 }
 
 // ---- CAPSTAN CONFIG
@@ -201,13 +185,18 @@ Outcome capstan_move(Call& call) {
 }
 
 Outcome capstan_moves(Call& call) {
+  if (call.node->peers() == nullptr) return on_first_worker(call, send_moves_of_single_node);
   return show_map(call, [](const MapAgent& agent, resp::Writer& writer) {
+    const ClusterMap& map = *agent.map();
     std::vector<ShardId> moving;
-    for (ShardId id = 0; id < agent.map()->shards.size(); ++id) {
-      if (!agent.map()->shards[id].at_target()) moving.push_back(id);
+    for (const auto& [id, shard] : map.shards) {
+      if (!shard.at_target()) moving.push_back(id);
     }
-    writer.array(moving.size());
+    writer.array(moving.size() + (map.layout.transfer ? 1 : 0));
     for (const ShardId id : moving) write_move(agent, id, writer);
+    if (map.layout.transfer)
+      write_transfer(
+          map.layout, &map, [&agent](std::string_view node) { return agent.progress_of(node); }, {}, writer);
   });
 }
 

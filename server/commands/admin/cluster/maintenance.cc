@@ -80,7 +80,7 @@ Outcome start_maintenance(Call& call, size_t shard_arguments, MaintenanceAction 
   if (shard_arguments == 1) {
     const std::optional<int64_t> number = integer_argument(call, 2);
     if (!number) return Outcome::kDone;
-    if (!call.router->table().contains(*number)) return reply_error(call, "ERR there is no such shard");
+    if (!call.router->table().is_open(*number)) return reply_error(call, "ERR there is no such shard");
     shards = {static_cast<ShardId>(*number)};
   }
   fields.insert(fields.begin(), {"shards", [](auto&, auto&) { return uint64_t{1}; }});

@@ -2,6 +2,8 @@
 
 #include <memory>
 
+#include "server/node/layout_keeper.h"
+#include "server/node/load_monitor.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"
 
@@ -24,6 +26,10 @@ Topology topology_of(Worker& worker, std::vector<ShardStatus> shards, bool tls_p
   for (size_t i = 0; i < reachable.size(); ++i) {
     if (worker.node().members().find(worker.node().peer_states().names()[i]).health == cluster::Health::kDead)
       reachable[i] = false;
+  }
+  for (ShardStatus& shard : shards) {
+    if (const auto sample = worker.node().layouts().loads().find(shard.id, worker.slot_table().slots_of(shard.id)))
+      shard.load = sample->load;
   }
   Topology topology(nodes ? &*nodes : nullptr, worker.slot_table(), std::move(shards), reachable);
   for (size_t i = 0; i < topology.members().size(); ++i) {

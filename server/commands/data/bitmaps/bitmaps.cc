@@ -2,6 +2,7 @@
 #include <absl/container/inlined_vector.h>
 
 #include <algorithm>
+#include <functional>
 #include <string>
 
 #include "base/bytes.h"
@@ -148,19 +149,25 @@ Outcome bitpos(Call& call) {
   return reply_position(call, *bit == 1 || has_end ? kNone : static_cast<int64_t>(size * 8));
 }
 
-enum class BitOperation : uint8_t { kAnd, kOr, kXor, kNot };
+enum class BitOperation : uint8_t { kAnd, kOr, kXor, kNot, kDiff, kDiff1, kAndOr, kOne };
+
+constexpr std::string_view kOperationNames[] = {"AND", "OR", "XOR", "NOT", "DIFF", "DIFF1", "ANDOR", "ONE"};
 
 std::optional<BitOperation> parse_operation(std::string_view word) {
-  if (same_word(word, "and")) return BitOperation::kAnd;
-  if (same_word(word, "or")) return BitOperation::kOr;
-  if (same_word(word, "xor")) return BitOperation::kXor;
-  if (same_word(word, "not")) return BitOperation::kNot;
+  for (size_t i = 0; i < std::size(kOperationNames); ++i) {
+    if (same_word(word, kOperationNames[i])) return static_cast<BitOperation>(i);
+  }
   return std::nullopt;
+}
+
+// Whether the operation combines its first source with the union of the others.
+bool compares_with_others(BitOperation operation) {
+  return operation == BitOperation::kDiff || operation == BitOperation::kDiff1 || operation == BitOperation::kAndOr;
 }
 
 // Replaces each byte of `to` by what combine makes of it and the byte of `from`. Precondition: from is not longer.
 template <typename Combine>
-void combine_bytes(std::string& to, std::string_view from, Combine combine) {
+void combine_bytes(std::span<char> to, std::string_view from, Combine combine) {
   size_t i = 0;
   for (; i + sizeof(uint64_t) <= from.size(); i += sizeof(uint64_t)) {
     store_le(&to[i], combine(load_le<uint64_t>(&to[i]), load_le<uint64_t>(&from[i])));
@@ -169,23 +176,63 @@ void combine_bytes(std::string& to, std::string_view from, Combine combine) {
     to[i] = static_cast<char>(combine(static_cast<uint64_t>(to[i]), static_cast<uint64_t>(from[i])));
 }
 
-void combine_into(std::string& to, BitOperation operation, std::string_view from) {
-  switch (operation) {
-    case BitOperation::kAnd:
-      combine_bytes(to, from, [](uint64_t a, uint64_t b) { return a & b; });
-      std::fill(to.begin() + static_cast<ptrdiff_t>(from.size()), to.end(), '\0');
-      break;
-    case BitOperation::kOr:
-      combine_bytes(to, from, [](uint64_t a, uint64_t b) { return a | b; });
-      break;
-    case BitOperation::kXor:
-      combine_bytes(to, from, [](uint64_t a, uint64_t b) { return a ^ b; });
-      break;
-    case BitOperation::kNot:
-      combine_bytes(to, from, [](uint64_t, uint64_t b) { return ~b; });
-      break;
+// Combines sources one at a time. A shorter source counts as padded with zeros.
+class BitCombiner {
+ public:
+  explicit BitCombiner(BitOperation operation) : operation_(operation) {}
+
+  void add(std::string_view source) {
+    if (std::exchange(is_first_, false)) {
+      result_ = source;
+      return;
+    }
+    if (source.size() > result_.size()) result_.resize(source.size());
+    if (operation_ == BitOperation::kAnd) {
+      combine_bytes(result_, source, std::bit_and<uint64_t>());
+      std::fill(result_.begin() + static_cast<ptrdiff_t>(source.size()), result_.end(), '\0');
+    } else if (operation_ == BitOperation::kOr) {
+      combine_bytes(result_, source, std::bit_or<uint64_t>());
+    } else if (operation_ == BitOperation::kXor) {
+      combine_bytes(result_, source, std::bit_xor<uint64_t>());
+    } else {
+      mask_.resize(result_.size());
+      if (operation_ == BitOperation::kOne) return add_to_count(source);
+      combine_bytes(mask_, source, std::bit_or<uint64_t>());
+    }
   }
-}
+
+  std::string finish() && {
+    if (operation_ == BitOperation::kNot) {
+      combine_bytes(result_, result_, [](uint64_t bits, uint64_t) { return ~bits; });
+    } else if (operation_ == BitOperation::kDiff1) {
+      combine_bytes(result_, mask_, [](uint64_t first, uint64_t others) { return ~first & others; });
+    } else if (operation_ == BitOperation::kAndOr) {
+      combine_bytes(result_, mask_, std::bit_and<uint64_t>());
+    } else {
+      combine_bytes(result_, mask_, [](uint64_t bits, uint64_t excluded) { return bits & ~excluded; });
+    }
+    std::string().swap(mask_);
+    return std::move(result_);
+  }
+
+ private:
+  // The result collects the bits that any source has, and the mask those that several have.
+  void add_to_count(std::string_view source) {
+    constexpr size_t kPieceBytes = 4096;
+    for (size_t at = 0; at < source.size(); at += kPieceBytes) {
+      char repeated[kPieceBytes];
+      const std::string_view piece(repeated, source.copy(repeated, kPieceBytes, at));
+      combine_bytes(repeated, std::string_view(result_).substr(at, piece.size()), std::bit_and<uint64_t>());
+      combine_bytes(std::span(mask_).subspan(at), piece, std::bit_or<uint64_t>());
+    }
+    combine_bytes(result_, source, std::bit_or<uint64_t>());
+  }
+
+  const BitOperation operation_;
+  bool is_first_ = true;
+  std::string result_;
+  std::string mask_;  // for DIFF, DIFF1 and ANDOR, the union of the later sources; empty for AND, OR, XOR and NOT
+};
 
 Outcome bitop(Call& call) {
   constexpr size_t kFirstSource = 3;
@@ -194,17 +241,20 @@ Outcome bitop(Call& call) {
   if (*operation == BitOperation::kNot && call.args.size() != kFirstSource + 1) {
     return reply_error(call, "ERR BITOP NOT must be called with a single source key.");
   }
-  std::string result;
+  if (compares_with_others(*operation) && call.args.size() == kFirstSource + 1) {
+    const std::string name(kOperationNames[static_cast<size_t>(*operation)]);
+    return reply_error(call, "ERR BITOP " + name + " must be called with at least two source keys.");
+  }
+  BitCombiner combiner(*operation);
   for (size_t i = kFirstSource; i < call.args.size(); ++i) {
     const KeyRef source = call.key(i);
     const StringRead read = call.eval().strings().get(source);
     if (!is_usable(read.lookup)) return refuse(call, read.lookup);
-    if (read.value.size() > result.size()) result.resize(read.value.size());
-    combine_into(result, i == kFirstSource && *operation == BitOperation::kAnd ? BitOperation::kOr : *operation,
-                 read.value);
+    combiner.add(read.value);
     call.eval().strings().release(read);  // there may be hundreds, all of them large
     call.eval().keys().notify_if_missing(source);
   }
+  const std::string result = std::move(combiner).finish();
   const KeyRef destination = call.key(2);
   if (result.empty()) {
     if (call.eval().keys().remove(destination)) call.eval().notifier().notify(EventClass::kGeneric, "del", destination);
@@ -283,7 +333,7 @@ constexpr CommandSpec kCommands[] = {
      .since = "2.6.0",
      .complexity = "O(N) for N bytes",
      .summary = "Combines strings bit by bit and stores the result",
-     .syntax = "<operation:string> <destkey:key> <key:key>…"},
+     .syntax = "(AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE) <destkey:key> <key:key>…"},
 };
 
 }  // namespace

@@ -75,7 +75,7 @@ Outcome copy_key(Call& call, const KeyRef& from, const KeyRef& to) {
   BulkWriter* const writer = advance_bulk_write(run, [&](Slice slice) {
     std::vector<Element> elements;
     const auto add = [&](const Element& element) {
-      elements.push_back({evaluation.keep(element.id), evaluation.keep(element.value)});
+      elements.push_back({evaluation.keep(element.id), evaluation.keep(element.value), element.expire_at_ms});
     };
     ordered_by_id(kind) ? for_each_in_slice(call, from, {0, size}, slice, add)
                         : for_each_in_slice(call, from, slice, add);

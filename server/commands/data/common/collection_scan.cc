@@ -46,10 +46,8 @@ Outcome scan_collection(Call& call, ElementKind kind) {
     reply_scan(call, 0, 0, {});
     return Outcome::kDone;
   }
-  const ScanOptions options = parse_scan_options(call.args.subspan(3));
-  // TYPE is SCAN's alone.
-  if (options.filter.type || options.refusal == ScanOptions::Refusal::kSyntax) return reply_syntax_error(call);
-  if (options.refusal == ScanOptions::Refusal::kNotInteger) return reply_not_integer(call);
+  const ScanOptions options = parse_scan_options(call.args.subspan(3), kind);
+  if (options.refusal != ScanOptions::Refusal::kNone) return reply_error(call, refusal_text(options.refusal));
 
   const bool packed =
       (call.eval().collections().encoding_flags(key) & (lmdb_store::kMetLong | lmdb_store::kMetMany)) == 0;
@@ -59,9 +57,10 @@ Outcome scan_collection(Call& call, ElementKind kind) {
   const auto write = [&](const Element& element) {
     if (!options.filter.matches(element.id, kind)) return;
     writer.bulk(element.id);
-    if (kind == ElementKind::kField) writer.bulk(element.value);
-    if (kind == ElementKind::kScore) write_score(writer, element.value, packed);
-    items += kind == ElementKind::kMember ? 1 : 2;
+    ++items;
+    if (options.ids_only || kind == ElementKind::kMember) return;
+    kind == ElementKind::kField ? writer.bulk(element.value) : write_score(writer, element.value, packed);
+    ++items;
   };
   const uint64_t next = call.eval().collections().scan(key, std::min(*cursor, kLastCursor), options.count, write);
   reply_scan(call, next, items, elements.view());

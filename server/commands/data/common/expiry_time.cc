@@ -23,6 +23,12 @@ Outcome reply_invalid_expiry(Call& call) {
   return reply_error(call, "ERR invalid expire time in '" + lower(call.args[0]) + "' command");
 }
 
+bool can_expire_at(Call& call, int64_t at_ms) {
+  if (at_ms > call.eval().now_ms() || !call.eval().is_blind()) return true;
+  reply_error(call, "CLUSTERDOWN no replica is reachable, and a write with a time in the past cannot be blind");
+  return false;
+}
+
 void expire_at(Call& call, const KeyRef& key, int64_t at_ms) {
   const bool lives = at_ms > call.eval().now_ms();
   if (lives) {

@@ -22,6 +22,9 @@ std::optional<int64_t> positive_expiry_at_ms(int64_t amount, TimeForm form, int6
 // -ERR invalid expire time in '<the command's name>' command
 Outcome reply_invalid_expiry(Call& call);
 
+// A write with a time that has passed is a deletion, which cannot be blind. Returns false after an error reply.
+bool can_expire_at(Call& call, int64_t at_ms);
+
 // Gives an existing key the TTL; removes the key where that has passed already.
 void expire_at(Call& call, const KeyRef& key, int64_t at_ms);
 // Takes the TTL away; false: the key has none, or is missing.

@@ -10,6 +10,7 @@ struct LongRead final : CommandState {
   SourceGuard source;
   SliceReadAhead read_ahead;
   resp::OutputBuffer reply;  // so far
+  int64_t as_of_ms = 0;      // when the attempt began
   uint64_t done = 0;         // elements
 };
 
@@ -57,8 +58,10 @@ Outcome reply_elements(Call& call, const KeyRef& key, const ElementRun& run, abs
   if (read->source.begins_attempt(call.eval().keys().digest(key))) {
     read->reply.clear();
     read->done = 0;
+    read->as_of_ms = call.eval().now_ms();
     write_head();
   }
+  call.eval().collections().read_as_of(read->as_of_ms);
   const ElementRun slice = run.part(read->done, read->source.may_pause() ? kSliceBudget : run.count);
   visit_run(call, key, slice, write);
   // The first slice predicts the size, which saves copying. The prediction is capped, because it may be far too high.

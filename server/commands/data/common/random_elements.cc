@@ -21,6 +21,36 @@ RankRange even_share(uint64_t total, Slice slice) {
   return {before(slice.index), before(slice.index + 1) - before(slice.index)};
 }
 
+// Draws from a hash that has expired fields, which keep their ranks. A negative count draws with repetition.
+void draw_live_fields(Call& call, const KeyRef& key, uint64_t size, uint64_t live, int64_t count,
+                      absl::FunctionRef<void(const Element&)> visit) {
+  constexpr uint64_t kMaxTriesPerDraw = 64;
+  CollectionOperations& collections = call.eval().collections();
+  const uint64_t total = count < 0 ? static_cast<uint64_t>(-count) : std::min(static_cast<uint64_t>(count), live);
+  // Trying random ranks is cheaper than listing the live ones, unless those are rare or most of them are wanted.
+  if (size / live > kMaxTriesPerDraw || total > live / 2) {
+    std::vector<uint64_t> ranks;
+    uint64_t rank = 0;
+    visit_run(call, key, {.count = size}, [&](const Element& field) {
+      if (!collections.is_expired(field)) ranks.push_back(rank);
+      ++rank;
+    });
+    for (const uint64_t drawn : count > 0 ? draw_ranks(call, total, live) : std::vector<uint64_t>())
+      visit(collections.at(key, ranks[drawn]));
+    for (uint64_t i = 0; count < 0 && i < total && !call.reply().over_limit(); ++i)
+      visit(collections.at(key, ranks[call.eval().random().below(live)]));
+    return;
+  }
+  absl::flat_hash_set<uint64_t> drawn;
+  for (uint64_t found = 0; found < total;) {
+    const uint64_t rank = call.eval().random().below(size);
+    const Element field = collections.at(key, rank);
+    if (collections.is_expired(field) || (count > 0 && !drawn.insert(rank).second)) continue;
+    visit(field);
+    ++found;
+  }
+}
+
 }  // namespace
 
 // Floyd's algorithm (Bentley, "A sample of brilliance", CACM 1987).
@@ -45,8 +75,12 @@ void for_each_drawn(Call& call, const KeyRef& key, uint64_t size, uint64_t count
 }
 
 Outcome reply_drawn_element(Call& call, const KeyRef& key, uint64_t size) {
-  size == 0 ? call.reply().null()
-            : call.reply().bulk(call.eval().collections().at(key, call.eval().random().below(size)).id);
+  if (const uint64_t live = call.eval().collections().live_size(key); live < size) {
+    draw_live_fields(call, key, size, live, 1, [&](const Element& field) { call.reply().bulk(field.id); });
+  } else {
+    size == 0 ? call.reply().null()
+              : call.reply().bulk(call.eval().collections().at(key, call.eval().random().below(size)).id);
+  }
   return Outcome::kDone;
 }
 
@@ -65,7 +99,13 @@ Outcome reply_drawn_elements(Call& call, const KeyRef& key, uint64_t size, int64
   }
   if (count < -kMaxRepeatedDraws)
     return reply_error(call, "ERR value is out of range, at most 10000000 elements are drawn with repetition");
-  const uint64_t total = count < 0 ? static_cast<uint64_t>(-count) : std::min(static_cast<uint64_t>(count), size);
+  const uint64_t live = call.eval().collections().live_size(key);
+  const uint64_t total = count < 0 ? static_cast<uint64_t>(-count) : std::min(static_cast<uint64_t>(count), live);
+  if (live < size) {
+    call.reply().array(total * items);
+    draw_live_fields(call, key, size, live, count, write);
+    return Outcome::kDone;
+  }
   return reply_array_in_slices(call, {{{key, size}}, total}, [&](Slice slice) {
     uint64_t written = 0;
     const auto write_one = [&](const Element& element) {

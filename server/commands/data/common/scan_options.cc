@@ -24,17 +24,23 @@ bool KeyFilter::matches(std::string_view key, ElementKind kind) const {
   return !pattern || resp::glob_match(*pattern, key);
 }
 
-ScanOptions parse_scan_options(std::span<const std::string_view> words) {
+ScanOptions parse_scan_options(std::span<const std::string_view> words, ElementKind elements) {
   using Refusal = ScanOptions::Refusal;
   ScanOptions options;
-  for (size_t i = 0; i < words.size() && options.refusal == Refusal::kNone; i += 2) {
+  for (size_t i = 0; i < words.size() && options.refusal == Refusal::kNone; ++i) {
     const bool has_value = i + 1 < words.size();
-    if (has_value && same_word(words[i], "match")) {
-      options.filter.pattern = words[i + 1];
-    } else if (has_value && same_word(words[i], "type")) {
-      options.filter.type = words[i + 1];
+    if (same_word(words[i], "novalues")) {
+      options.ids_only = true;
+      if (elements != ElementKind::kField) options.refusal = Refusal::kNotAHash;
+    } else if (same_word(words[i], "noscores")) {
+      options.ids_only = true;
+      if (elements != ElementKind::kScore) options.refusal = Refusal::kNotASortedSet;
+    } else if (has_value && same_word(words[i], "match")) {
+      options.filter.pattern = words[++i];
+    } else if (has_value && elements == ElementKind::kString && same_word(words[i], "type")) {
+      options.filter.type = words[++i];
     } else if (has_value && same_word(words[i], "count")) {
-      const std::optional<int64_t> count = resp::parse_integer(words[i + 1]);
+      const std::optional<int64_t> count = resp::parse_integer(words[++i]);
       if (!count) options.refusal = Refusal::kNotInteger;
       if (count && *count < 1) options.refusal = Refusal::kSyntax;
       if (count) options.count = static_cast<uint64_t>(*count);
@@ -44,6 +50,19 @@ ScanOptions parse_scan_options(std::span<const std::string_view> words) {
   }
   if (options.filter.pattern == "*") options.filter.pattern.reset();
   return options;
+}
+
+std::string_view refusal_text(ScanOptions::Refusal refusal) {
+  switch (refusal) {
+    case ScanOptions::Refusal::kNotInteger:
+      return "ERR value is not an integer or out of range";
+    case ScanOptions::Refusal::kNotAHash:
+      return "ERR NOVALUES option can only be used in HSCAN";
+    case ScanOptions::Refusal::kNotASortedSet:
+      return "ERR NOSCORES option can only be used in ZSCAN";
+    default:
+      return "ERR syntax error";
+  }
 }
 
 }  // namespace capstan

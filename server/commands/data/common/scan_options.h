@@ -22,13 +22,17 @@ struct KeyFilter {
 };
 
 struct ScanOptions {
-  enum class Refusal : uint8_t { kNone, kSyntax, kNotInteger };
+  enum class Refusal : uint8_t { kNone, kSyntax, kNotInteger, kNotAHash, kNotASortedSet };
 
   uint64_t count = 10;  // how many keys to look at, about
   KeyFilter filter;
+  bool ids_only = false;  // NOVALUES or NOSCORES
   Refusal refusal = Refusal::kNone;
 };
 // The words behind the cursor: MATCH pattern, COUNT n, TYPE name; each may stand more than once, the last one counts.
-ScanOptions parse_scan_options(std::span<const std::string_view> words);
+// `elements` is the kind of the scanned collection, or kString for SCAN.
+ScanOptions parse_scan_options(std::span<const std::string_view> words, ElementKind elements = ElementKind::kString);
+// The error reply. Precondition: it is not kNone.
+std::string_view refusal_text(ScanOptions::Refusal refusal);
 
 }  // namespace capstan

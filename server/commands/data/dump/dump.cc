@@ -7,6 +7,7 @@
 #include "server/commands/data/dump/import_marks.h"
 #include "server/commands/data/dump/restored_value.h"
 #include "server/commands/data/dump/value_dump.h"
+#include "server/commands/data/hashes/field_expiry.h"
 #include "server/commands/data/lists/list_ends.h"
 #include "server/commands/data/streams/stream_arguments.h"
 #include "server/process/log.h"
@@ -38,6 +39,7 @@ struct SlicedDump final : SlicedResult {
     }
     bool more = true;
     while (more && piece.size() < elements * kBytesPerElement) more = steps->next();
+    if (size == 0) type = rdb::Type{Decoder(piece).u8()};
     checksum = rdb::crc64(piece, checksum);
     size += piece.size();
     append(call, [&] { call.reply().raw(piece); });
@@ -46,7 +48,7 @@ struct SlicedDump final : SlicedResult {
   }
 
   void reply(Call& call) {
-    const std::string trailer = rdb::trailer_after(checksum);
+    const std::string trailer = rdb::trailer_after(checksum, type);
     call.reply().raw("$" + std::to_string(size + trailer.size()) + "\r\n");
     send(call);
     call.reply().raw(trailer + "\r\n");
@@ -57,6 +59,7 @@ struct SlicedDump final : SlicedResult {
   std::optional<rdb::Steps> steps;
   uint64_t size = 0;
   uint64_t checksum = 0;
+  rdb::Type type = rdb::Type::kString;
 };
 
 Outcome dump(Call& call) {
@@ -117,6 +120,10 @@ class DecodedPayload {
 
   bool is_stream() const { return kind_ == ElementKind::kEntry; }
 
+  bool has_deadlines() const { return has_deadlines_; }
+  // All fields of a hash have expired.
+  bool is_empty() const { return staged_ != nullptr ? staged_->elements() == 0 : elements_.empty(); }
+
   // The command returns any outcome but kDone as its own.
   Outcome decode() {
     if (decode_at_once(kind_ == ElementKind::kString ? UINT64_MAX : SlicedRun::one_step_limit(call_, true)))
@@ -134,6 +141,7 @@ class DecodedPayload {
     });
     if (result == nullptr) return run.pause();
     staged_ = result->bulk_writer();
+    has_deadlines_ = result->value->has_deadlines();
     return Outcome::kDone;
   }
 
@@ -158,9 +166,12 @@ class DecodedPayload {
   // False: the payload exceeds the budget.
   bool decode_at_once(uint64_t budget) {
     elements_.clear();
-    return !RestoredValue(call_, payload_).decode(budget, [this](const Element& element) {
-      elements_.push_back({call_.eval().keep(element.id), call_.eval().keep(element.value)});
+    RestoredValue value(call_, payload_);
+    const bool more = value.decode(budget, [this](const Element& element) {
+      elements_.push_back({call_.eval().keep(element.id), call_.eval().keep(element.value), element.expire_at_ms});
     });
+    has_deadlines_ = value.has_deadlines();
+    return !more;
   }
 
   Call& call_;
@@ -169,6 +180,7 @@ class DecodedPayload {
   const ElementKind kind_;
   std::vector<Element> elements_;
   BulkWriter* staged_ = nullptr;
+  bool has_deadlines_ = false;
 };
 
 Outcome restore(Call& call) {
@@ -186,9 +198,12 @@ Outcome restore(Call& call) {
   if (const Outcome outcome = value.decode(); outcome != Outcome::kDone) return outcome;
   if (value.is_stream() && !(require_stream_support(call) && require_strong(call, "restoring a stream")))
     return Outcome::kDone;
-  if (*ttl == 0 || base_ms + *ttl > call.eval().now_ms()) {
+  if (value.has_deadlines() && !require_deadline_support(call)) return Outcome::kDone;
+  if (!value.is_empty() && (*ttl == 0 || base_ms + *ttl > call.eval().now_ms())) {
     value.store();
-    if (*ttl != 0) call.eval().keys().set_expiry(key, base_ms + *ttl);
+    // The last field may have expired while the payload was decoded in slices.
+    if (*ttl != 0 && (!value.has_deadlines() || call.eval().keys().exists(key)))
+      call.eval().keys().set_expiry(key, base_ms + *ttl);
     if (KeyUsage* const usage = call.eval().usage(); usage && (options.history.idle_s || options.history.frequency))
       usage->restore_history(key, options.history);
     call.eval().notifier().notify(EventClass::kGeneric, "restore", key);
@@ -213,7 +228,8 @@ Lookup export_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor,
   const Lookup lookup = dump_value(evaluation, key, cursor, max_bytes, out);
   if (!refused && evaluation.conflicts().refused()) {
     log_warning("cannot export the key \"" + absl::CHexEscape(std::string(key.name.substr(0, 200))) +
-                "\" of database " + std::to_string(key.database) + ": resolve its siblings first");
+                "\" of database " + std::to_string(evaluation.numbers().current().selected(key.database)) +
+                ": resolve its siblings first");
   }
   return lookup;
 }
@@ -265,30 +281,13 @@ Outcome rdb_scan(Call& call) {
   std::erase_if(found, [&](const Scanned& one) {
     return dump_small_key(call.eval(), {call.database, one.key}, bytes);
   });
-  call.reply().array(2);
+  const DatabaseMap databases = call.eval().numbers().current();
+  call.reply().array(databases.is_identity() ? 2 : 3);
   call.reply().bulk(std::to_string(*cursor));
   call.reply().array(1 + found.size());
   call.reply().bulk(bytes);
   for (const Scanned& scanned : found) call.reply().bulk(scanned.key);
-  return Outcome::kDone;
-}
-
-// Unlike XCLAIM, it keeps the consumer's idle time, and pending entries that were deleted from the stream.
-Outcome rdb_consumer(Call& call, Stream& stream) {
-  const auto number = [&](size_t index) { return resp::parse_integer(call.args[index]).value_or(-1); };
-  if ((call.args.size() - 5) % 3 != 0 || number(4) < 0) return reply_syntax_error(call);
-  rdb::Consumer consumer{std::string(call.args[3]), number(4), {}};
-  for (size_t i = 5; i < call.args.size(); i += 3) {
-    const std::optional<StreamId> id = parse_stream_id(call.args[i]);
-    if (!id || number(i + 1) < 0 || number(i + 2) < 0) return reply_syntax_error(call);
-    consumer.pending.push_back({{id->ms, id->sequence}, number(i + 1), static_cast<uint64_t>(number(i + 2))});
-  }
-  if (!require_strong(call)) return Outcome::kDone;
-  std::optional<ConsumerGroup> group = group_argument(call, stream, call.args[2]);
-  if (!group) return Outcome::kDone;
-  restore_consumer(*group, consumer);
-  stream.commit();
-  call.reply().ok();
+  if (!databases.is_identity()) call.reply().bulk(databases.text());
   return Outcome::kDone;
 }
 
@@ -356,20 +355,6 @@ constexpr CommandSpec kCommands[] = {
      .syntax = "<cursor:integer>",
      .join = Join::kCursor,
      .all_keys = AllKeys::kReads},
-    {.name = "rdb.consumer",
-     .arity = -5,
-     .flags = kWrite | kDenyOom | kAdmin | kNoscript,
-     .keys = {1, 1, 1},
-     .scope = Scope::kShard,
-     .run = on_stream<rdb_consumer>,
-     .categories = "",
-     .key_use = "RW UPDATE",
-     .group = "server",
-     .since = "capstan",
-     .complexity = "O(log N) per entry",
-     .summary = "Internal to capstan-admin import: restores a consumer and its pending entries",
-     .syntax = "<key:key> <group:string> <consumer:string> <seen-ms:integer> "
-               "[(<id:string> <delivered-ms:integer> <deliveries:integer>)…]"},
     {.name = "rdb.import",
      .arity = -3,
      .flags = kWrite | kAdmin | kNoscript | kNoMulti | kSkipSlowlog,

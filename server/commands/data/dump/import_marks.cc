@@ -20,6 +20,7 @@ constexpr std::string_view kImportInterruptedError =
 constexpr std::string_view kImportStoppedError =
     "READONLY an import ended before its cut-over; repeat it, or run capstan-admin import --finish";
 constexpr std::string_view kImportSupersededError = "ERR another process has taken over or discarded this import";
+constexpr std::string_view kImportSwapError = "ERR SWAPDB is not available until the import has finished";
 constexpr std::string_view kImportUnavailableError =
     "TRYAGAIN imports cannot be marked until all nodes are upgraded to protocol version 3";
 
@@ -158,8 +159,11 @@ std::string_view import_refusal(Call& call) {
   if (spec.is(kChangesImportMarks)) return {};
   if (call.importer == 0 && (!has_import_marks(call.eval()) || passes_marks(spec))) return {};
   ImportMarks marks = read_marks(call.eval()).value();
-  if (call.importer == 0) return client_refusal(marks, spec, call.now_ms);
-  return find_mark(marks, call.importer) == marks.end() ? kImportSupersededError : std::string_view();
+  if (call.importer != 0 && find_mark(marks, call.importer) == marks.end()) return kImportSupersededError;
+  const std::string_view error = call.importer == 0 ? client_refusal(marks, spec, call.now_ms) : std::string_view();
+  // An importer addresses keys by their database number, over many commands.
+  const auto is_foreign = [&](const ImportMark& mark) { return mark.importer != call.importer || call.importer == 0; };
+  return error.empty() && spec.is(kSwapsDatabases) && std::ranges::any_of(marks, is_foreign) ? kImportSwapError : error;
 }
 
 void note_import_result(const CommandSpec& spec, Call& call, size_t reply_start) {

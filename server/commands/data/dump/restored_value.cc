@@ -31,6 +31,7 @@ ElementKind RestoredValue::kind_of(std::string_view payload) {
 
 RestoredValue::RestoredValue(Call& call, std::string_view payload)
     : max_string_bytes_(call.max_string_bytes),
+      now_ms_(call.eval().now_ms()),
       stream_(ConsumerGroup::writes_indexes(call.eval()), [this](const Element& element) { emit(element); }),
       steps_(read(payload)) {}
 
@@ -82,7 +83,7 @@ void RestoredValue::charge(size_t bytes) {
 void RestoredValue::emit(const Element& element) {
   work_ += 1 + (element.id.size() + element.value.size()) / kBytesPerUnitOfWork;
   empty_ = false;
-  (*output_)(element);
+  if (!has_passed(element.expire_at_ms, now_ms_)) (*output_)(element);
 }
 
 void RestoredValue::add(const Element& element) {
@@ -112,19 +113,13 @@ void RestoredValue::on_stream_group(const rdb::Group& group) {
   group_ = &group;
 }
 
-void RestoredValue::on_unsupported(std::string_view what) {
-  throw rdb::FormatError("Capstan does not support " + std::string(what));
+void RestoredValue::on_stream_producer(const rdb::Producer& producer) {
+  for (const rdb::IdempotencyRecord& record : producer.records) charge(producer.name.size() + record.message.size());
+  stream_.add_producer(producer);
 }
 
-void restore_consumer(ConsumerGroup& group, const rdb::Consumer& restored) {
-  std::optional<StreamConsumer> consumer = group.find_consumer(restored.name);
-  if (!consumer) consumer = group.new_consumer(restored.name);
-  consumer->seen_ms = restored.seen_ms;
-  for (const rdb::Delivery& delivery : restored.pending) {
-    const StreamId id = from_rdb(delivery.id);
-    group.set_pending({id, consumer->number, delivery.time_ms, delivery.count}, group.find_pending(id));
-  }
-  group.save(*consumer);
+void RestoredValue::on_unsupported(std::string_view what) {
+  throw rdb::FormatError("Capstan does not support " + std::string(what));
 }
 
 }  // namespace capstan

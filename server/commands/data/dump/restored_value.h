@@ -27,16 +27,23 @@ class RestoredValue final : private rdb::ValueVisitor {
   // Decodes about `budget` short elements, or fewer long ones. Returns whether more remain; until then the payload may
   // turn out invalid. Throws BadTrailer and rdb::FormatError.
   bool decode(uint64_t budget, Output output);
+  // Whether a hash field so far had one. Fields that have expired are not output.
+  bool has_deadlines() const { return has_deadlines_; }
 
  private:
   void on_string(std::string_view value) override { add({{}, value}); }
   void on_list_item(std::string_view item) override { add({{}, item}); }
   void on_set_member(std::string_view member) override { add_unique({member, {}}); }
-  void on_hash_field(std::string_view field, std::string_view value) override { add_unique({field, value}); }
+  void on_hash_field(std::string_view field, std::string_view value, std::optional<int64_t> expire_at_ms) override {
+    has_deadlines_ |= expire_at_ms.has_value();
+    add_unique({field, value, expire_at_ms.value_or(kNeverExpires)});
+  }
   void on_scored_member(std::string_view member, double score) override;
   void on_stream_entry(rdb::EntryId id, std::span<const std::string_view> fields) override;
   void on_stream_counters(const rdb::StreamCounters& counters) override { stream_.add_counters(counters); }
   void on_stream_group(const rdb::Group& group) override;
+  void on_stream_producer(const rdb::Producer& producer) override;
+  void on_idempotency_state(const rdb::IdempotencyState& state) override { stream_.add_idempotency_state(state); }
   void on_unsupported(std::string_view what) override;
 
   rdb::Steps read(std::string_view payload);
@@ -46,6 +53,8 @@ class RestoredValue final : private rdb::ValueVisitor {
   void add_unique(const Element& element);
 
   const uint64_t max_string_bytes_;
+  const int64_t now_ms_;
+  bool has_deadlines_ = false;
   uint64_t decoded_bytes_ = 0;
   uint64_t work_ = 0;  // in this call of decode()
   bool empty_ = true;
@@ -55,8 +64,5 @@ class RestoredValue final : private rdb::ValueVisitor {
   const rdb::Group* group_ = nullptr;  // read, and not yet output
   rdb::Steps steps_;
 };
-
-// Creates the consumer if it is missing, and gives it the pending entries.
-void restore_consumer(ConsumerGroup& group, const rdb::Consumer& restored);
 
 }  // namespace capstan

@@ -1,6 +1,6 @@
 #include "server/commands/data/dump/value_dump.h"
 
-#include "server/commands/data/streams/consumer_group.h"
+#include "server/commands/data/streams/idempotency_records.h"
 #include "server/rdb/output.h"
 #include "server/rdb/packed.h"
 
@@ -10,6 +10,22 @@ namespace {
 constexpr uint64_t kElementsPerStep = 256;
 
 rdb::EntryId to_rdb(StreamId id) { return {id.ms, id.sequence}; }
+
+// The oldest type that has the stream's released entries and idempotency records. Consumers' active times and the
+// counters of IDMP alone do not justify one that Redis 7.0 cannot load.
+rdb::Type stream_type(Stream& stream) {
+  bool has_released = false;
+  StreamElements& elements = stream.elements();
+  const StreamKey by_time(StreamSection::kPendingByTime);
+  elements.for_each_number(
+      by_time, [&](uint64_t group) { has_released |= elements.count(by_time.with(group).with(uint64_t{0})) > 0; });
+  if (has_released) return rdb::Type::kStream5;
+  IdempotencyRecords records(stream);
+  return records.count() > 0 || !records.state().has_default_limits() ? rdb::Type::kStream4 : rdb::Type::kStream2;
+}
+
+// Records may expire between two pieces, so a stream's cursor has its type above the rank, unless that is kStream2.
+constexpr unsigned kRankBits = 40;
 
 // Each method that takes a cursor returns the next one.
 class ValueDumper {
@@ -26,11 +42,18 @@ class ValueDumper {
     return Lookup::kFound;
   }
 
+  // Expired fields are included, so that the pieces add up to `size` whenever they are read. Loading drops them.
   uint64_t dump_hash_or_set(bool is_hash, uint64_t size, uint64_t cursor) {
     constexpr uint64_t kElementsPerScan = 32;
-    if (cursor == 0) write_header(is_hash ? rdb::Type::kHash : rdb::Type::kSet, size);
+    const bool with_deadlines = evaluation_.collections().has_deadlines(key_);
+    if (cursor == 0) {
+      out_.type(with_deadlines ? rdb::Type::kHashWithTtls : is_hash ? rdb::Type::kHash : rdb::Type::kSet);
+      if (with_deadlines) out_.int64(0);  // the time from which the deadlines count
+      out_.length(size);
+    }
     do {
-      cursor = evaluation_.collections().scan(key_, cursor, kElementsPerScan, [&](const Element& element) {
+      cursor = evaluation_.collections().scan_stored(key_, cursor, kElementsPerScan, [&](const Element& element) {
+        if (with_deadlines) out_.length(static_cast<uint64_t>(element.expire_at_ms + 1));  // 0: none
         out_.string(element.id);
         if (is_hash) out_.string(element.value);
       });
@@ -50,16 +73,20 @@ class ValueDumper {
     return rank < size ? rank : 0;
   }
 
-  // The last piece has the counters, but not the groups.
-  uint64_t dump_stream_entries(uint64_t rank) {
+  // The last piece has the counters, but not what dump_stream_state() writes.
+  uint64_t dump_stream_entries(uint64_t cursor) {
     Stream stream(evaluation_, key_);
+    const uint64_t type_bits = cursor >> kRankBits;
+    uint64_t rank = cursor - (type_bits << kRankBits);
+    stream_type_ = cursor == 0 ? stream_type(stream) : std::max(static_cast<rdb::Type>(type_bits), rdb::Type::kStream2);
     const Stream::Ranks entries = stream.ranks({});
     const uint64_t per_node = stream.block_size();
-    if (rank == 0) write_header(rdb::Type::kStream2, (entries.count + per_node - 1) / per_node);
+    if (rank == 0) write_header(stream_type_, (entries.count + per_node - 1) / per_node);
     while (rank < entries.count) {
       write_node(stream, entries.first + rank, std::min(per_node, entries.count - rank));
       rank += per_node;
-      if (!has_room()) return rank;
+      if (has_room()) continue;
+      return stream_type_ == rdb::Type::kStream2 ? rank : rank | static_cast<uint64_t>(stream_type_) << kRankBits;
     }
     out_.length(entries.count);
     for (const StreamId id : {stream.last_id(), stream.first_entry_id(), stream.max_deleted_id()}) out_.id(to_rdb(id));
@@ -74,7 +101,9 @@ class ValueDumper {
     return dump_list_or_sorted_set(kind == ElementKind::kPosition, size, cursor);
   }
 
-  rdb::Steps dump_groups() {
+  void set_target_bytes(size_t bytes) { target_bytes_ = bytes; }
+
+  rdb::Steps dump_stream_state() {
     Stream stream(evaluation_, key_);
     const uint64_t count = ConsumerGroup::count(stream);
     out_.length(count);
@@ -84,6 +113,8 @@ class ValueDumper {
         for (rdb::Steps steps = write_group(group); steps.next();) co_yield {};
       }
     }
+    if (stream_type_ < rdb::Type::kStream4) co_return;
+    for (rdb::Steps steps = write_producers(stream); steps.next();) co_yield {};
   }
 
  private:
@@ -136,13 +167,46 @@ class ValueDumper {
       for (const StreamConsumer& consumer : consumers) {
         out_.string(consumer.name);
         out_.int64(consumer.seen_ms);
+        if (stream_type_ >= rdb::Type::kStream3) out_.int64(consumer.active_ms);
         const uint64_t pending = group.pending_count(consumer);
         out_.length(pending);
         for (StreamInterval rest; pending > 0 && write_pending(group, &consumer, rest);) co_yield {};
         co_yield {};
       }
     }
+    if (stream_type_ >= rdb::Type::kStream5) {
+      out_.length(group.released_count());
+      for (uint64_t order = 0; write_released(group, order);) co_yield {};
+    }
     co_yield {};
+  }
+
+  // Writes the first few after `order`, and moves that. False: that was all.
+  bool write_released(ConsumerGroup& group, uint64_t& order) {
+    const std::vector<PendingEntry> entries = group.released(order, kElementsPerStep);
+    for (const PendingEntry& entry : entries) {
+      order = entry.order;
+      out_.raw_id(to_rdb(entry.id));
+    }
+    return entries.size() == kElementsPerStep;
+  }
+
+  rdb::Steps write_producers(Stream& stream) {
+    IdempotencyRecords records(stream);
+    const uint64_t count = records.producer_count();
+    for (const uint64_t number : {records.state().duration_s, records.state().max_size, count}) out_.length(number);
+    for (uint64_t index = 0; index < count; ++index) {
+      const rdb::Producer producer = records.producer_at(index);
+      out_.string(producer.name);
+      out_.length(producer.records.size());
+      for (const rdb::IdempotencyRecord& record : producer.records) {
+        out_.string(record.message);
+        out_.id(record.entry);
+      }
+      co_yield {};
+    }
+    out_.length(records.state().added);
+    out_.length(records.state().duplicates);
   }
 
   // Writes the first few of `rest`, and removes them from it. A consumer's have only their IDs. False: that was all.
@@ -160,8 +224,9 @@ class ValueDumper {
 
   Evaluation& evaluation_;
   const KeyRef& key_;
-  const size_t target_bytes_;
+  size_t target_bytes_;
   rdb::Output out_;
+  rdb::Type stream_type_ = rdb::Type::kStream2;
 };
 
 }  // namespace
@@ -177,22 +242,23 @@ Lookup dump_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, s
   const CollectionRead read = evaluation.collections().find(key, *kind);
   if (read.lookup != Lookup::kFound) return read.lookup;
   cursor = dumper.dump_elements(*kind, read.size, cursor);
-  if (kind == ElementKind::kEntry && cursor == 0) dumper.dump_groups().finish();
+  if (kind == ElementKind::kEntry && cursor == 0) dumper.dump_stream_state().finish();
   return Lookup::kFound;
 }
 
 rdb::Steps dump_collection(Evaluation& evaluation, KeyRef key, std::string& out) {
   const ElementKind kind = evaluation.keys().kind(key).value();
   const uint64_t size = evaluation.collections().find(key, kind).size;
+  ValueDumper dumper(evaluation, key, 0, out);
   uint64_t cursor = 0;
   do {
     constexpr size_t kBytesPerStep = 8 << 10;
-    cursor = ValueDumper(evaluation, key, out.size() + kBytesPerStep, out).dump_elements(kind, size, cursor);
+    dumper.set_target_bytes(out.size() + kBytesPerStep);
+    cursor = dumper.dump_elements(kind, size, cursor);
     co_yield {};
   } while (cursor != 0);
   if (kind != ElementKind::kEntry) co_return;
-  ValueDumper dumper(evaluation, key, SIZE_MAX, out);
-  for (rdb::Steps steps = dumper.dump_groups(); steps.next();) co_yield {};
+  for (rdb::Steps steps = dumper.dump_stream_state(); steps.next();) co_yield {};
 }
 
 }  // namespace capstan

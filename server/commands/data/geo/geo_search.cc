@@ -1,4 +1,4 @@
-// Searches for places within a circle or a box.
+// Searches for places within a circle, a box or a polygon.
 #include <algorithm>
 #include <deque>
 #include <limits>
@@ -15,7 +15,7 @@ namespace capstan {
 namespace {
 
 enum class Form : uint8_t { kSearch, kSearchStore, kRadius, kRadiusReadonly };
-enum class Center : uint8_t { kNone, kPoint, kMember };
+enum class Center : uint8_t { kNone, kPoint, kMember, kOfPolygon };
 enum class Order : uint8_t { kNone, kAscending, kDescending };
 
 struct Search {
@@ -31,6 +31,13 @@ struct Search {
   bool with_hash = false;
   size_t destination = 0;  // index of the key to store to; 0: there is none
   bool store_distance = false;
+
+  // The work of examining one member, in elements of a slice. It grows with a polygon's edges.
+  uint64_t member_cost() const { return 1 + area.vertices.size() / 128; }
+  // How many members may be examined with this budget. The minimum outweighs parsing the polygon again for each slice.
+  uint64_t members_for(uint64_t budget) const {
+    return std::max(budget / member_cost(), std::min<uint64_t>(budget, 64));
+  }
 };
 
 // --- arguments
@@ -77,7 +84,10 @@ class SearchReader {
     };
     if (is_flag(word)) return true;
     if (is("count", 1)) return read_count();
-    if (is_search()) {
+    const bool has_polygon = search_.center == Center::kOfPolygon;
+    if (is_search() && is("bypolygon", 2) && (has_polygon || (search_.center == Center::kNone && !search_.has_area)))
+      return read_polygon();
+    if (is_search() && !has_polygon) {
       if (is("fromlonlat", 2) && search_.center != Center::kMember) return read_point();
       if (is("frommember", 1) && search_.center != Center::kPoint) return read_member();
       if (is("byradius", 2) && (!search_.has_area || search_.area.is_circle)) return read_circle();
@@ -156,6 +166,24 @@ class SearchReader {
     if (*width < 0 || *height < 0) return refuse("ERR height or width cannot be negative");
     at_ += 2;
     return set_area(*width, *height, false);
+  }
+
+  bool read_polygon() {
+    const std::optional<int64_t> count = resp::parse_integer(call_.args[at_++]);
+    if (!count || *count < INT32_MIN || *count > INT32_MAX) return refuse("ERR invalid number of vertices");
+    if (*count < 3 || static_cast<size_t>(*count) > (call_.args.size() - at_) / 2)
+      return refuse("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices");
+    std::vector<GeoPoint> vertices(static_cast<size_t>(*count));
+    for (GeoPoint& vertex : vertices) {
+      const std::optional<GeoPoint> point = point_argument(call_, at_);
+      if (!point) return false;
+      vertex = *point;
+      at_ += 2;
+    }
+    search_.center = Center::kOfPolygon;
+    search_.has_area = true;
+    search_.area = polygon_area(std::move(vertices));
+    return true;
   }
 
   // In the unit that comes next.
@@ -277,7 +305,7 @@ class SlicedSearch final : public SlicedResult {
   bool step(Call& call, const KeyRef& key, const Search& search, uint64_t budget) {
     if (scanning_) {
       Places places;
-      scanning_ = scan_.scan(call, key, search, budget, places);
+      scanning_ = scan_.scan(call, key, search, search.members_for(budget), places);
       for (const Found& place : places)
         heap_.push({sort_value(search, place), heap_.size(), place.score, place.distance, std::string(place.member)});
       return true;
@@ -318,7 +346,7 @@ std::optional<Outcome> search_in_slices(Call& call, const KeyRef& source, uint64
                                         std::string_view event) {
   std::optional<BulkTarget> target;
   if (search.destination != 0) target.emplace(BulkTarget{call.key(search.destination), kScore});
-  SlicedRun run(call, {{{source, size}}, size}, target);
+  SlicedRun run(call, {{{source, size}}, size * search.member_cost()}, target);
   if (!run) return std::nullopt;
   auto* const result = run.advance<SlicedSearch>([&](SlicedSearch& sliced, Slice) {
     bool more = false;
@@ -345,7 +373,8 @@ Outcome search(Call& call) {
   const Search& search = reader.search();
   Places places;
   PlaceScan scan;
-  if (size > 0 && scan.scan(call, source, search, SlicedRun::one_step_limit(call, search.destination != 0), places)) {
+  const uint64_t budget = search.members_for(SlicedRun::one_step_limit(call, search.destination != 0));
+  if (size > 0 && scan.scan(call, source, search, budget, places)) {
     if (const std::optional<Outcome> outcome = search_in_slices(call, source, size, search, kEvent)) return *outcome;
     scan.scan(call, source, search, UINT64_MAX, places);
   }
@@ -385,15 +414,17 @@ constexpr CommandSpec kCommands[] = {
             "<key:key> <member:string> <radius:double> (M|KM|FT|MI) "
             "[WITHCOORD] [WITHDIST] [WITHHASH] [COUNT <count:integer> [ANY]] [ASC|DESC]"),
     geo_row("geosearch", -7, kReadonly, kFirst, search<Form::kSearch>, "RO ACCESS", "6.2.0", kComplexity,
-            "Places within a circle or a box",
-            "<key:key> (FROMMEMBER <member:string>|FROMLONLAT <longitude:double> <latitude:double>) "
-            "(BYRADIUS <radius:double> (M|KM|FT|MI)|BYBOX <width:double> <height:double> (M|KM|FT|MI)) "
+            "Places within a circle, a box or a polygon",
+            "<key:key> [FROMMEMBER <member:string>|FROMLONLAT <longitude:double> <latitude:double>] "
+            "(BYRADIUS <radius:double> (M|KM|FT|MI)|BYBOX <width:double> <height:double> (M|KM|FT|MI)|"
+            "BYPOLYGON <num-vertices:integer> (<vertex-longitude:double> <vertex-latitude:double>)…) "
             "[ASC|DESC] [COUNT <count:integer> [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]"),
     geo_row("geosearchstore", -8, kWrite | kDenyOom, {1, 2, 1}, search<Form::kSearchStore>, "OW UPDATE; RO ACCESS",
-            "6.2.0", kComplexity, "Stores the places within a circle or a box, or their distances",
+            "6.2.0", kComplexity, "Stores the places within a circle, a box or a polygon, or their distances",
             "<destination:key> <source:key> "
-            "(FROMMEMBER <member:string>|FROMLONLAT <longitude:double> <latitude:double>) "
-            "(BYRADIUS <radius:double> (M|KM|FT|MI)|BYBOX <width:double> <height:double> (M|KM|FT|MI)) "
+            "[FROMMEMBER <member:string>|FROMLONLAT <longitude:double> <latitude:double>] "
+            "(BYRADIUS <radius:double> (M|KM|FT|MI)|BYBOX <width:double> <height:double> (M|KM|FT|MI)|"
+            "BYPOLYGON <num-vertices:integer> (<vertex-longitude:double> <vertex-latitude:double>)…) "
             "[ASC|DESC] [COUNT <count:integer> [ANY]] [STOREDIST]"),
 };
 

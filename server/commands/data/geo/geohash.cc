@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cmath>
 #include <numbers>
+#include <span>
 #include <string_view>
 
 namespace capstan {
@@ -81,10 +82,6 @@ double north_of(const Cell& cell) { return part_start(cell.row + 1, kMaxLatitude
 
 // --- covering an area
 
-double radius_of(const GeoArea& area) {
-  return area.is_circle ? area.width_m / 2 : std::hypot(area.width_m / 2, area.height_m / 2);
-}
-
 // The finest level whose cells are wider than the area at the equator, and coarser ones where parallels are short.
 unsigned level_for(double radius_m, double latitude) {
   constexpr double kHalfEquatorM = 20037726.37;
@@ -101,8 +98,15 @@ struct Bounds {
   double north;
 };
 
+Bounds bounds_of(std::span<const GeoPoint> vertices) {
+  const auto [west, east] = std::ranges::minmax(vertices, {}, &GeoPoint::longitude);
+  const auto [south, north] = std::ranges::minmax(vertices, {}, &GeoPoint::latitude);
+  return {west.longitude, east.longitude, south.latitude, north.latitude};
+}
+
 // An area spans most degrees where it is nearest to a pole, and all of them if it has the pole in it.
 Bounds bounds_of(const GeoArea& area) {
+  if (!area.vertices.empty()) return bounds_of(area.vertices);
   const auto& [longitude, latitude] = area.center;
   const double high = degrees(area.height_m / 2 / kEarthRadiusM);
   const double parallel = std::cos(radians(std::min(std::abs(latitude) + high, 90.0)));
@@ -121,6 +125,50 @@ bool holds(const Cell& cell, const Bounds& bounds) {
 bool leaves(const Cell& cell, const Bounds& bounds, int east, int north) {
   return (east <= 0 || bounds.east >= east_of(cell)) && (east >= 0 || bounds.west <= west_of(cell)) &&
          (north <= 0 || bounds.north >= north_of(cell)) && (north >= 0 || bounds.south <= south_of(cell));
+}
+
+double radius_of(const GeoArea& area, const Bounds& bounds) {
+  if (area.vertices.empty()) return area.is_circle ? area.width_m / 2 : std::hypot(area.width_m / 2, area.height_m / 2);
+  double radius_m = 0;
+  for (const double longitude : {bounds.west, bounds.east}) {
+    for (const double latitude : {bounds.south, bounds.north})
+      radius_m = std::max(radius_m, distance_m(area.center, {longitude, latitude}));
+  }
+  return radius_m;
+}
+
+Cell nearest_cell(const GeoPoint& point, unsigned level) {
+  const Cell cell = cell_of({point.longitude, std::clamp(point.latitude, -kMaxLatitude, kMaxLatitude)}, level);
+  const uint64_t last = (uint64_t{1} << level) - 1;
+  return {level, std::min(cell.column, last), std::min(cell.row, last)};
+}
+
+// A polygon's center may be far from its edges in degrees, or even outside the map. So this takes coarser levels until
+// the corners of the bounds are in the center's cell or next to it.
+Cell middle_of_polygon(const GeoPoint& center, const Bounds& bounds, unsigned level) {
+  for (;; --level) {
+    const Cell middle = nearest_cell(center, level);
+    const Cell low = nearest_cell({bounds.west, bounds.south}, level);
+    const Cell high = nearest_cell({bounds.east, bounds.north}, level);
+    if (low.column + 1 >= middle.column && high.column <= middle.column + 1 && low.row + 1 >= middle.row &&
+        high.row <= middle.row + 1)
+      return middle;
+  }
+}
+
+// By the even-odd rule: a ray from the point to the east crosses an odd number of edges.
+bool encloses(std::span<const GeoPoint> vertices, const GeoPoint& point) {
+  size_t crossings = 0;
+  GeoPoint previous = vertices.back();
+  for (const GeoPoint& vertex : vertices) {
+    if ((vertex.latitude > point.latitude) != (previous.latitude > point.latitude)) {
+      const double shift = (previous.longitude - vertex.longitude) * (point.latitude - vertex.latitude) /
+                           (previous.latitude - vertex.latitude);
+      crossings += point.longitude < vertex.longitude + shift ? 1 : 0;
+    }
+    previous = vertex;
+  }
+  return crossings % 2 == 1;
 }
 
 }  // namespace
@@ -153,9 +201,23 @@ double distance_m(const GeoPoint& from, const GeoPoint& to) {
          std::asin(std::sqrt(north * north + std::cos(from_latitude) * std::cos(to_latitude) * east * east));
 }
 
+GeoArea polygon_area(std::vector<GeoPoint> vertices) {
+  double x = 0, y = 0, z = 0;
+  for (const GeoPoint& vertex : vertices) {
+    const double longitude = radians(vertex.longitude), latitude = radians(vertex.latitude);
+    x += std::cos(latitude) * std::cos(longitude);
+    y += std::cos(latitude) * std::sin(longitude);
+    z += std::sin(latitude);
+  }
+  const GeoPoint center{degrees(std::atan2(y, x)), degrees(std::atan2(z, std::sqrt(x * x + y * y)))};
+  return {.center = center, .vertices = std::move(vertices)};
+}
+
 std::optional<double> distance_within_m(const GeoArea& area, const GeoPoint& point) {
   const GeoPoint& center = area.center;
-  if (!area.is_circle) {
+  if (!area.vertices.empty()) {
+    if (!encloses(area.vertices, point)) return std::nullopt;
+  } else if (!area.is_circle) {
     if (distance_m({point.longitude, center.latitude}, point) > area.height_m / 2) return std::nullopt;
     if (distance_m({center.longitude, point.latitude}, point) > area.width_m / 2) return std::nullopt;
   }
@@ -167,8 +229,10 @@ std::optional<double> distance_within_m(const GeoArea& area, const GeoPoint& poi
 // The same cells as Redis', in its order: results that nobody sorted show them.
 absl::InlinedVector<GeohashRange, 9> cover(const GeoArea& area) {
   const Bounds bounds = bounds_of(area);
-  Cell middle = cell_of(area.center, level_for(radius_of(area), area.center.latitude));
-  if (middle.level > 1 && !holds(middle, bounds)) middle = cell_of(area.center, middle.level - 1);
+  const GeoPoint center{area.center.longitude, std::max(area.center.latitude, -kMaxLatitude)};
+  Cell middle = cell_of(center, level_for(radius_of(area, bounds), area.center.latitude));
+  if (middle.level > 1 && !holds(middle, bounds)) middle = cell_of(center, middle.level - 1);
+  if (!area.vertices.empty()) middle = middle_of_polygon(area.center, bounds, middle.level);
 
   constexpr struct {
     int east;

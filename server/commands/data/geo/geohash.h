@@ -10,6 +10,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <vector>
 
 namespace capstan {
 
@@ -32,13 +33,18 @@ std::string geohash_text(const GeoPoint& point);
 // Along a great circle of a round earth.
 double distance_m(const GeoPoint& from, const GeoPoint& to);
 
-// A circle, as high as it is wide, or a box.
+// A circle, as high as it is wide, a box, or a polygon.
 struct GeoArea {
   GeoPoint center;
   double width_m = 0;
   double height_m = 0;
   bool is_circle = false;
+  std::vector<GeoPoint> vertices = {};  // of a polygon, which has no width and height
 };
+
+// The edges are straight in longitude and latitude, and never cross the 180th meridian. The center is the mean of the
+// vertices on the sphere. Precondition: there are vertices, and they are on the map.
+GeoArea polygon_area(std::vector<GeoPoint> vertices);
 
 // How far the point is from the center; nullopt: it is not in the area.
 std::optional<double> distance_within_m(const GeoArea& area, const GeoPoint& point);

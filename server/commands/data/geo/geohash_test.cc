@@ -102,6 +102,27 @@ BOOST_AUTO_TEST_CASE(what_is_in_an_area_is_covered_once) {
   BOOST_TEST(found > 10000);
 }
 
+BOOST_AUTO_TEST_CASE(what_is_in_a_polygon_is_covered) {
+  Random random(3);
+  int found = 0;
+  for (int i = 0; i < 2000; ++i) {
+    const GeoPoint near = random_point(random, 85.05);
+    const double spread = std::pow(10, between(random, -2, 2.7));
+    const auto draw = [&] {
+      return GeoPoint{std::clamp(near.longitude + between(random, -spread, spread), -180.0, 180.0),
+                      std::clamp(near.latitude + between(random, -spread, spread), -85.05, 85.05)};
+    };
+    const GeoArea area = polygon_area({draw(), draw(), draw(), draw()});
+    for (int j = 0; j < 50; ++j) {
+      const uint64_t hash = geohash(draw());
+      if (!distance_within_m(area, geohash_point(hash))) continue;
+      ++found;
+      if (!covers(area, hash)) BOOST_ERROR("not covered: " << hash << " in polygon " << i);
+    }
+  }
+  BOOST_TEST(found > 3000);
+}
+
 BOOST_AUTO_TEST_CASE(a_small_area_takes_few_hashes) {
   const auto ranges = cover({kPalermo, 200, 200, true});
   BOOST_TEST(ranges.size() <= 9);

@@ -133,24 +133,21 @@ Outcome hstrlen(Call& call, const KeyRef& key, uint64_t /*size*/) {
   return Outcome::kDone;
 }
 
-Outcome hkeys(Call& call, const KeyRef& key, uint64_t size) {
-  call.eval().conflicts().ignore_values();
-  const auto head = [&] { call.reply().array(size); };
-  return reply_elements(call, key, {.count = size}, head,
-                        [&](const Element& element) { call.reply().bulk(element.id); });
+Outcome hlen(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  return reply_size(call, key, call.eval().collections().live_size(key));
 }
 
-Outcome hvals(Call& call, const KeyRef& key, uint64_t size) {
-  const auto head = [&] { call.reply().array(size); };
-  return reply_elements(call, key, {.count = size}, head,
-                        [&](const Element& element) { call.reply().bulk(element.value); });
-}
-
-Outcome hgetall(Call& call, const KeyRef& key, uint64_t size) {
-  const auto head = [&] { call.reply().map(size); };
+// HKEYS, HVALS and HGETALL.
+template <bool with_ids, bool with_values>
+Outcome reply_fields(Call& call, const KeyRef& key, uint64_t size) {
+  CollectionOperations& collections = call.eval().collections();
+  if (!with_values) call.eval().conflicts().ignore_values();
+  const uint64_t live = collections.live_size(key);
+  const auto head = [&] { with_ids&& with_values ? call.reply().map(live) : call.reply().array(live); };
   return reply_elements(call, key, {.count = size}, head, [&](const Element& element) {
-    call.reply().bulk(element.id);
-    call.reply().bulk(element.value);
+    if (collections.is_expired(element)) return;
+    if (with_ids) call.reply().bulk(element.id);
+    if (with_values) call.reply().bulk(element.value);
   });
 }
 
@@ -187,8 +184,8 @@ constexpr CommandSpec kCommands[] = {
                    "2.0.0", "O(1)", "Whether a hash has a field", "<key:key> <field:string>"),
     collection_row("hash", "hget", 3, kReadonly | kFast, kFirst, on_collection<kField, hget>, "RO ACCESS", "2.0.0",
                    "O(1)", "The value of a field", "<key:key> <field:string>"),
-    collection_row("hash", "hgetall", 2, kReadonly, kFirst, on_collection<kField, hgetall>, "RO ACCESS", "2.0.0",
-                   "O(N) for N fields", "All fields of a hash with their values", "<key:key>",
+    collection_row("hash", "hgetall", 2, kReadonly, kFirst, on_collection<kField, reply_fields<true, true>>,
+                   "RO ACCESS", "2.0.0", "O(N) for N fields", "All fields of a hash with their values", "<key:key>",
                    "nondeterministic_output_order"),
     with_traits(kBlindWrite,
                 collection_row("hash", "hincrby", 4, kWrite | kDenyOom | kFast, kFirst, hincrby, "RW ACCESS UPDATE",
@@ -199,10 +196,10 @@ constexpr CommandSpec kCommands[] = {
         collection_row("hash", "hincrbyfloat", 4, kWrite | kDenyOom | kFast, kFirst, hincrbyfloat, "RW ACCESS UPDATE",
                        "2.6.0", "O(1)", "Adds to a field that is a number with a fraction; a missing one counts as 0",
                        "<key:key> <field:string> <increment:double>")),
-    collection_row("hash", "hkeys", 2, kReadonly, kFirst, on_collection<kField, hkeys>, "RO ACCESS", "2.0.0",
-                   "O(N) for N fields", "All fields of a hash", "<key:key>", "nondeterministic_output_order"),
-    collection_row("hash", "hlen", 2, kReadonly | kFast, kFirst, on_collection<kField, reply_size>, "RO", "2.0.0",
-                   "O(1)", "Number of a hash's fields", "<key:key>"),
+    collection_row("hash", "hkeys", 2, kReadonly, kFirst, on_collection<kField, reply_fields<true, false>>, "RO ACCESS",
+                   "2.0.0", "O(N) for N fields", "All fields of a hash", "<key:key>", "nondeterministic_output_order"),
+    collection_row("hash", "hlen", 2, kReadonly | kFast, kFirst, on_collection<kField, hlen>, "RO", "2.0.0", "O(1)",
+                   "Number of a hash's fields", "<key:key>"),
     collection_row("hash", "hmget", -3, kReadonly | kFast, kFirst, on_collection<kField, hmget>, "RO ACCESS", "2.0.0",
                    "O(1) per field", "The values of fields", "<key:key> <field:string>…"),
     with_traits(kBlindWrite,
@@ -214,7 +211,8 @@ constexpr CommandSpec kCommands[] = {
                    "nondeterministic_output"),
     collection_row("hash", "hscan", -3, kReadonly, kFirst, scan_collection<kField>, "RO ACCESS", "2.8.0",
                    "O(COUNT) for a call, O(N) for all N fields", "Lists a hash's fields and values piece by piece",
-                   kCollectionScanSyntax, "nondeterministic_output"),
+                   "<key:key> <cursor:integer> [MATCH <pattern:pattern>] [COUNT <count:integer>] [NOVALUES]",
+                   "nondeterministic_output"),
     with_traits(kBlindWrite,
                 collection_row("hash", "hset", -4, kWrite | kDenyOom | kFast, kFirst, on_pairs<hset_pairs>, "RW UPDATE",
                                "2.0.0", "O(1) per field", "Sets fields of a hash, and replies how many are new",
@@ -223,12 +221,13 @@ constexpr CommandSpec kCommands[] = {
                    "2.0.0", "O(1)", "Sets a field unless it is there", "<key:key> <field:string> <value:string>"),
     collection_row("hash", "hstrlen", 3, kReadonly | kFast, kFirst, on_collection<kField, hstrlen>, "RO", "3.2.0",
                    "O(1)", "Length of a field's value in bytes", "<key:key> <field:string>"),
-    collection_row("hash", "hvals", 2, kReadonly, kFirst, on_collection<kField, hvals>, "RO ACCESS", "2.0.0",
-                   "O(N) for N fields", "The values of all fields of a hash", "<key:key>",
+    collection_row("hash", "hvals", 2, kReadonly, kFirst, on_collection<kField, reply_fields<false, true>>, "RO ACCESS",
+                   "2.0.0", "O(N) for N fields", "The values of all fields of a hash", "<key:key>",
                    "nondeterministic_output_order"),
     collection_row("sorted-set", "zscan", -3, kReadonly, kFirst, scan_collection<ElementKind::kScore>, "RO ACCESS",
                    "2.8.0", "O(COUNT) for a call, O(N) for all N members",
-                   "Lists a sorted set's members and scores piece by piece", kCollectionScanSyntax,
+                   "Lists a sorted set's members and scores piece by piece",
+                   "<key:key> <cursor:integer> [MATCH <pattern:pattern>] [COUNT <count:integer>] [NOSCORES]",
                    "nondeterministic_output"),
 };
 

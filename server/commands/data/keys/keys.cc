@@ -31,7 +31,11 @@ Outcome exists(Call& call) {
   return count_existing(call);
 }
 
-Outcome touch(Call& call) { return count_existing(call); }
+// It counts as a use even after CLIENT NO-TOUCH.
+Outcome touch(Call& call) {
+  call.eval().lookups().take_use();
+  return count_existing(call);
+}
 
 Outcome type(Call& call) {
   call.eval().lookups().without_use();
@@ -93,7 +97,7 @@ std::optional<CopyOptions> copy_options(Call& call) {
     } else if (same_word(call.args[i], "db") && i + 1 < call.args.size()) {
       const std::optional<Database> database = database_argument(call, ++i);
       if (!database) return std::nullopt;
-      options.database = *database;
+      options.database = call.eval().numbers().current().stored(*database);
     } else {
       reply_syntax_error(call);
       return std::nullopt;
@@ -123,9 +127,9 @@ Outcome copy(Call& call) {
 Outcome move(Call& call) {
   const std::optional<Database> database = database_argument(call, 2);
   if (!database) return Outcome::kDone;
-  if (*database == call.database) return reply_same_key(call);
+  if (*database == call.selected_database()) return reply_same_key(call);
   const KeyRef from = call.key(1);
-  const KeyRef to(*database, call.args[1]);
+  const KeyRef to(call.eval().numbers().current().stored(*database), call.args[1]);
   if (!call.eval().keys().resident(to)) return Outcome::kFetch;
   const bool moves = call.eval().keys().exists(from) && !call.eval().keys().exists(to);
   if (moves) {

@@ -6,6 +6,7 @@
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/dump/import_marks.h"
 #include "server/commands/data/keys/key_walk.h"
+#include "server/eval/bulk_format.h"
 
 namespace capstan {
 namespace {
@@ -20,8 +21,7 @@ Outcome scan(Call& call) {
   const std::optional<uint64_t> cursor = parse_cursor(call.args[1]);
   if (!cursor) return reply_error(call, "ERR invalid cursor");
   const ScanOptions options = parse_scan_options(call.args.subspan(2));
-  if (options.refusal == ScanOptions::Refusal::kNotInteger) return reply_not_integer(call);
-  if (options.refusal == ScanOptions::Refusal::kSyntax) return reply_syntax_error(call);
+  if (options.refusal != ScanOptions::Refusal::kNone) return reply_error(call, refusal_text(options.refusal));
   const auto write_cursor = [&call](uint64_t next) {
     call.reply().array(2);
     char digits[20];
@@ -87,7 +87,6 @@ Outcome flushall(Call& call) {
   return Outcome::kDone;
 }
 
-// Databases are part of the order in which keys are stored, so two of them cannot change places in one step.
 Outcome swapdb(Call& call) {
   const std::optional<int64_t> first = resp::parse_integer(call.args[1]);
   if (!first || *first != static_cast<int>(*first)) return reply_error(call, "ERR invalid first DB index");
@@ -96,7 +95,15 @@ Outcome swapdb(Call& call) {
   for (const int64_t database : {*first, *second}) {
     if (database < 0 || database >= kUserDatabases) return reply_error(call, "ERR DB index is out of range");
   }
-  if (*first != *second) return reply_error(call, "ERR SWAPDB is not supported; use MOVE or COPY, key by key");
+  if (*first != *second) {
+    if (call.eval().protocol_version() < kNewCommandsProtocol)
+      return reply_error(call, "ERR SWAPDB is not available until all nodes are upgraded to protocol version 3");
+    const bool reaches_all_shards = call.eval().foreign_keys() != nullptr;
+    if (!reaches_all_shards) return reply_error(call, "ERR SWAPDB is not allowed in cluster mode");
+    if (feeds_released_link(call.eval().keyspace()))
+      return reply_error(call, "ERR a standby link of an earlier release is subscribed, and would ignore SWAPDB");
+    call.eval().numbers().swap(static_cast<Database>(*first), static_cast<Database>(*second));
+  }
   call.reply().ok();
   return Outcome::kDone;
 }
@@ -187,14 +194,17 @@ constexpr CommandSpec kCommands[] = {
     {.name = "swapdb",
      .arity = 3,
      .flags = kWrite | kFast,
-     .scope = Scope::kConnection,
+     .traits = kSpansKeyspace | kSpansDatabases | kSwapsDatabases,
+     .scope = Scope::kEveryShard,
      .run = swapdb,
      .categories = "keyspace dangerous",
      .group = "server",
      .since = "4.0.0",
      .complexity = "O(1)",
-     .summary = "Not supported: replies an error for two different databases",
-     .syntax = "<index1:integer> <index2:integer>"},
+     .summary = "Exchanges the keys of two databases, atomically in all shards",
+     .syntax = "<index1:integer> <index2:integer>",
+     .join = Join::kOk,
+     .protocol = kNewCommandsProtocol},
 };
 
 }  // namespace

@@ -37,7 +37,8 @@ Outcome encoding(Call& call) {
   call.eval().lookups().without_use();
   const KeyRef key = call.key(2);
   if (const auto kind = call.eval().keys().kind(key); kind && has_id(*kind)) {
-    call.reply().bulk(collection_encoding(*kind, call.eval().collections().encoding_flags(key)));
+    const std::string_view name = collection_encoding(*kind, call.eval().collections().encoding_flags(key));
+    call.reply().bulk(name == "listpack" && call.eval().collections().has_deadlines(key) ? "listpackex" : name);
     return Outcome::kDone;
   }
   // Enough to tell the encodings apart.

@@ -37,6 +37,7 @@ std::string SiblingContext::encode(std::string_view key, std::string_view field)
   Encoder out(bytes);
   out.u8(static_cast<uint8_t>(kind));
   clock.encode(out);
+  if (table_epoch != SlotTable::kFirstEpoch) out.varint(table_epoch);
   out.u32(context_checksum(bytes, key, field));
   std::string text;
   for (const char byte : bytes) {
@@ -58,6 +59,7 @@ std::optional<SiblingContext> SiblingContext::decode(std::string_view text, std:
   SiblingContext context;
   context.kind = static_cast<ElementKind>(in.u8());
   context.clock = Clock::decode(in);
+  if (in.remaining() > sizeof(uint32_t)) context.table_epoch = in.varint();
   if (!in.ok() || !holds_numbers(context.kind) || context.encode(key, field) != text) return std::nullopt;
   return context;
 }

@@ -5,6 +5,7 @@
 #include <string>
 #include <string_view>
 
+#include "cluster/map/slot_table.h"
 #include "quorum/model/version.h"
 
 namespace capstan {
@@ -14,7 +15,10 @@ struct SiblingContext {
   // Covers the versions that the client saw, and their amendments. Any other version that it covers had already been
   // overwritten, because replicas apply each log in order.
   Clock clock;
+  SlotTable::Epoch table_epoch = SlotTable::kFirstEpoch;
 
+  // A key that has moved to another shard has other dots, so no replica there will ever cover the clock.
+  bool may_have_moved(SlotTable::Epoch present) const { return table_epoch < present; }
   void add(const Versions& versions);
   // False also for a version that was incremented or appended to since.
   bool covers(const Version& version) const;

@@ -22,6 +22,10 @@ bool parse_sibling_target(std::span<const std::string_view> args, size_t trailin
   return field || args.size() == 2 + trailing;
 }
 
+SlotTable::Epoch table_epoch_of(const Call& call) {
+  return call.router != nullptr ? call.router->table().epoch() : SlotTable::kFirstEpoch;
+}
+
 // --- SIBLINGS
 
 // Returns the type whose siblings the command lists. In a type conflict it may be a hidden one, or an absent one.
@@ -73,11 +77,12 @@ void write_other_type(resp::Writer& reply, ElementKind kind, std::vector<const E
 }
 
 void write_siblings(Call& call, const KeyState& state, ElementKind kind, std::string_view id) {
-  SiblingContext context{kind, {}};
+  SiblingContext context{kind, {}, table_epoch_of(call)};
   std::vector<Sibling> siblings;
   std::map<ElementKind, std::vector<const ElementState*>> other_types;
   for (const ElementState& element : state.elements()) {
     if (element.kind == ElementKind::kTtl || (element.kind == kind && element.id != id)) continue;
+    if (element.kind == kind && has_passed(deadline_of(element.versions), call.eval().now_ms())) continue;
     context.add(element.versions);
     if (element.kind == kind) {
       siblings = siblings_of(element.versions, kind);
@@ -138,13 +143,16 @@ void replace_siblings(Call& call, const KeyState& state, const ResolveRequest& r
   const ElementKind kind = request.context.kind;
   const auto was_listed = [&](const Version& version) { return request.context.covers(version); };
   std::vector<Dot> replaced;
+  Element resolved{request.id(), value};
   if (const ElementState* const element = state.find(kind, request.id())) {
+    if (const int64_t at_ms = deadline_of(element->versions); !has_passed(at_ms, call.eval().now_ms()))
+      resolved.expire_at_ms = at_ms;
     for (const Version& version : element->versions) {
       if (was_listed(version)) replaced.push_back(version.dot);
     }
   }
   VersionEditor& editor = call.eval().version_editor();
-  editor.replace(key, kind, {request.id(), value}, std::move(replaced));
+  editor.replace(key, kind, resolved, std::move(replaced));
   for (const ElementState& other : state.elements()) {
     if (other.kind == kind || other.kind == ElementKind::kTtl) continue;
     if (std::all_of(other.versions.begin(), other.versions.end(), was_listed))
@@ -165,7 +173,7 @@ Outcome resolve_siblings(Call& call) {
     value = keep_score(call, *score);
   }
   VersionEditor& editor = call.eval().version_editor();
-  if (!editor.has_seen(request->context.clock)) {
+  if (!request->context.may_have_moved(table_epoch_of(call)) && !editor.has_seen(request->context.clock)) {
     return reply_error(call, "STALE this replica has not received all siblings in the context yet");
   }
   KeyState state;
@@ -217,10 +225,12 @@ constexpr CommandSpec kCommands[] = {
 
 std::span<const CommandSpec> sibling_commands() { return kCommands; }
 
-std::optional<Clock> required_clock(const CommandSpec& spec, std::span<const std::string_view> args) {
+std::optional<Clock> required_clock(const CommandSpec& spec, std::span<const std::string_view> args,
+                                    SlotTable::Epoch table_epoch) {
   if (!spec.is(kResolvesSiblings)) return std::nullopt;
   const Result<ResolveRequest> request = parse_resolve(args);
-  return request ? std::optional(request->context.clock) : std::nullopt;
+  if (!request || request->context.may_have_moved(table_epoch)) return std::nullopt;
+  return request->context.clock;
 }
 
 }  // namespace capstan

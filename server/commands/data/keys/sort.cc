@@ -333,8 +333,9 @@ Outcome sort(Call& call) {
   const auto [lookup, size] = sortable(call, key);
   if (!is_usable(lookup)) return refuse(call, lookup);
   if (may_store) call.eval().keys().notify_if_missing(key);  // else the shard says it
-  if (!options->sorted && options->store != 0 && call.eval().keys().kind(key) == ElementKind::kMember) {
-    // A list that is made of a set shall not depend on how the set is stored.
+  if (!options->sorted && (options->store != 0 || call.from_script) &&
+      call.eval().keys().kind(key) == ElementKind::kMember) {
+    // Neither a stored list nor a script's result may depend on how the set is stored.
     options->sorted = options->alpha = true;
     options->by = {};
   }

@@ -121,16 +121,26 @@ Outcome zmscore(Call& call, const KeyRef& key, uint64_t /*size*/) {
 }
 
 template <bool reverse>
-Outcome zrank(Call& call, const KeyRef& key, uint64_t size) {
+Outcome reply_rank(Call& call, const KeyRef& key, uint64_t size) {
   const std::string_view member = call.args[2];
+  const bool with_score = call.args.size() == 4;
   const std::optional<double> score = score_of(call, key, member);
   if (!score) {
-    call.reply().null();
+    with_score ? call.reply().null_array() : call.reply().null();
     return Outcome::kDone;
   }
   const uint64_t rank = call.eval().collections().rank(key, lmdb_store::place_by_score(*score, member));
+  if (with_score) call.reply().array(2);
   call.reply().integer(static_cast<int64_t>(reverse ? size - 1 - rank : rank));
+  if (with_score) call.reply().real(*score);
   return Outcome::kDone;
+}
+
+template <bool reverse>
+Outcome zrank(Call& call) {
+  if (call.args.size() > 4) return reply_wrong_arity(call, *call.spec);
+  if (call.args.size() == 4 && !same_word(call.args[3], "withscore")) return reply_syntax_error(call);
+  return on_collection<kScore, reply_rank<reverse>>(call);
 }
 
 Outcome zrandmember(Call& call) {
@@ -172,14 +182,13 @@ constexpr CommandSpec kCommands[] = {
     collection_row("sorted-set", "zrandmember", -2, kReadonly, kFirst, zrandmember, "RO ACCESS", "6.2.0",
                    "O(log N) per member", "Replies random members", "<key:key> [<count:integer> [WITHSCORES]]",
                    "nondeterministic_output"),
-    collection_row("sorted-set", "zrank", 3, kReadonly | kFast, kFirst, on_collection<kScore, zrank<false>>,
-                   "RO ACCESS", "2.0.0", "O(log N)", "How many members have lower scores", "<key:key> <member:string>"),
+    collection_row("sorted-set", "zrank", -3, kReadonly | kFast | kTrailingLevel, kFirst, zrank<false>, "RO ACCESS",
+                   "2.0.0", "O(log N)", "How many members have lower scores", "<key:key> <member:string> [WITHSCORE]"),
     collection_row("sorted-set", "zrem", -3, kWrite | kFast, kFirst, on_collection<kScore, zrem>, "RW DELETE", "1.2.0",
                    "O(log N) per member", "Removes members, and replies how many were there",
                    "<key:key> <member:string>…"),
-    collection_row("sorted-set", "zrevrank", 3, kReadonly | kFast, kFirst, on_collection<kScore, zrank<true>>,
-                   "RO ACCESS", "2.0.0", "O(log N)", "How many members have higher scores",
-                   "<key:key> <member:string>"),
+    collection_row("sorted-set", "zrevrank", -3, kReadonly | kFast | kTrailingLevel, kFirst, zrank<true>, "RO ACCESS",
+                   "2.0.0", "O(log N)", "How many members have higher scores", "<key:key> <member:string> [WITHSCORE]"),
     collection_row("sorted-set", "zscore", 3, kReadonly | kFast, kFirst, on_collection<kScore, zscore>, "RO ACCESS",
                    "1.2.0", "O(1)", "A member's score", "<key:key> <member:string>"),
 };

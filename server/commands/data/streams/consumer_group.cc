@@ -11,18 +11,25 @@ RankRange ranks_of_ids(StreamElements& elements, const StreamKey& section, const
 
 StreamConsumer decode_consumer(std::string_view name, std::string_view value) {
   Decoder in(value);
-  return {std::string(name), in.varint(), static_cast<int64_t>(in.varint())};
+  StreamConsumer consumer{std::string(name), in.varint(), static_cast<int64_t>(in.varint())};
+  consumer.active_ms = in.done() ? consumer.seen_ms : static_cast<int64_t>(in.varint() - 1);
+  return consumer;
 }
 
-PendingEntry decode_pending(StreamId id, std::string_view value) {
-  Decoder in(value);
-  return {id, in.varint(), static_cast<int64_t>(in.varint()), in.varint()};
+// `element` is in kPendingByConsumer.
+void visit_pending_twins(const Element& element, absl::FunctionRef<void(const StreamKey&)> visit) {
+  const uint64_t group = read_stream_number(element.id.substr(1));
+  PendingEntry entry = decode_pending({}, element.value);
+  const StreamKey owner = StreamKey(StreamSection::kPendingByConsumer).with(group).with(entry.consumer);
+  entry.id = read_stream_id(element.id.substr(owner.view().size()));
+  visit(StreamKey(StreamSection::kPending).with(group).with(entry.id));
+  if (entry.order != 0) visit(time_index_key(group, entry));
 }
 
-// Whether XDEL may have left a gap among the remaining entries, at or after this ID.
+// Whether XDEL may have removed an entry at or after this ID, from a stream that is not empty now.
 bool has_gap_from(Stream& stream, StreamId id) {
   const StreamId deleted = stream.max_deleted_id();
-  return deleted != StreamId() && deleted >= id && stream.length() > 0 && deleted >= stream.first_entry_id();
+  return deleted != StreamId() && deleted >= id && stream.length() > 0;
 }
 
 // The number of entries ever added up to this ID, in the cases in which Redis reports it.
@@ -30,36 +37,46 @@ std::optional<uint64_t> entries_up_to(Stream& stream, StreamId id) {
   if (stream.entries_added() == 0) return 0;
   if (id > stream.last_id()) return std::nullopt;
   if (id == stream.last_id() || stream.length() == 0) return stream.entries_added();
-  if (id > stream.first_entry_id() || has_gap_from(stream, {})) return std::nullopt;
-  return stream.entries_removed() + (id == stream.first_entry_id() ? 1 : 0);
+  const StreamId first = stream.first_entry_id();
+  if (id > first || has_gap_from(stream, first) || (id != StreamId() && id < stream.max_deleted_id()))
+    return std::nullopt;
+  return stream.entries_removed() + (id == first ? 1 : 0);
 }
 
 }  // namespace
 
 // --- values
 
-Varints::Varints(std::initializer_list<uint64_t> numbers) {
-  CHECK(numbers.size() <= kMaxNumbers);
-  char* end = bytes_;
+void Varints::add(std::initializer_list<uint64_t> numbers) {
+  CHECK(size_ + numbers.size() * kMaxVarintBytes <= sizeof bytes_);
+  char* end = bytes_ + size_;
   for (const uint64_t number : numbers) end = store_varint(end, number);
   size_ = static_cast<size_t>(end - bytes_);
 }
 
 Varints encode_group(const ConsumerGroupState& group) {
   const auto& [last, read] = group.position;
-  return {group.number,
-          last.ms,
-          last.sequence,
-          read ? *read + 1 : 0,
-          group.next_consumer,
-          group.highest_pending.ms,
-          group.highest_pending.sequence};
+  Varints value{group.number, last.ms, last.sequence, read ? *read + 1 : 0};
+  value.add({group.next_consumer, group.highest_pending.ms, group.highest_pending.sequence});
+  if (group.last_order != 0) value.add({group.last_order, group.indexed_up_to.ms, group.indexed_up_to.sequence});
+  return value;
 }
 
-Varints encode_consumer(uint64_t number, int64_t seen_ms) { return {number, static_cast<uint64_t>(seen_ms)}; }
+Varints encode_consumer(uint64_t number, int64_t seen_ms, int64_t active_ms) {
+  Varints value{number, static_cast<uint64_t>(seen_ms)};
+  if (active_ms != seen_ms) value.add({static_cast<uint64_t>(active_ms) + 1});
+  return value;
+}
 
 Varints encode_pending(const PendingEntry& entry) {
-  return {entry.consumer, static_cast<uint64_t>(entry.delivered_ms), entry.deliveries};
+  Varints value{entry.consumer, static_cast<uint64_t>(entry.delivered_ms), entry.deliveries};
+  if (entry.order != 0) value.add({entry.order});
+  return value;
+}
+
+PendingEntry decode_pending(StreamId id, std::string_view value) {
+  Decoder in(value);
+  return {id, in.varint(), static_cast<int64_t>(in.varint()), in.varint(), in.done() ? 0 : in.varint()};
 }
 
 // --- the group
@@ -71,13 +88,18 @@ void ConsumerGroup::load(std::string_view value) {
   if (const uint64_t read = in.varint(); read != 0) stored_.position.entries_read = read - 1;
   stored_.next_consumer = in.varint();
   stored_.highest_pending = {in.varint(), in.varint()};
+  if (in.done()) return;
+  stored_.last_order = in.varint();
+  stored_.indexed_up_to = {in.varint(), in.varint()};
 }
 
 void ConsumerGroup::save() { elements().put(element_id_, encode_group(stored_).view()); }
 
 void ConsumerGroup::resume(const Progress& progress) {
-  stored_.position = progress.position;
-  stored_.highest_pending = progress.highest_pending;
+  const uint64_t next_consumer = stored_.next_consumer;  // every run creates a new consumer again
+  stored_ = progress.state;
+  stored_.next_consumer = next_consumer;
+  time_cursor_ = progress.time_cursor;
   marks_ = progress.marks;
   has_set_pending_ = progress.has_set_pending;
 }
@@ -125,8 +147,9 @@ ConsumerGroup ConsumerGroup::create(Stream& stream, std::string_view name, const
 void ConsumerGroup::destroy() {
   stream_->keep_existing();
   elements().remove(element_id_);
-  for (const StreamSection section : {StreamSection::kConsumers, StreamSection::kUndelivered, StreamSection::kPending,
-                                      StreamSection::kPendingByConsumer, StreamSection::kConsumerNames}) {
+  for (const StreamSection section :
+       {StreamSection::kConsumers, StreamSection::kUndelivered, StreamSection::kPending,
+        StreamSection::kPendingByConsumer, StreamSection::kConsumerNames, StreamSection::kPendingByTime}) {
     elements().remove_ranks(elements().ranks(prefix(section)));
   }
 }
@@ -138,7 +161,9 @@ void ConsumerGroup::set_position(const Position& position) {
 }
 
 std::optional<int64_t> ConsumerGroup::lag() {
-  if (stream_->entries_added() == 0) return 0;
+  if (stream_->length() == 0) return 0;
+  if (std::max(stored_.position.last_delivered, stream_->max_deleted_id()) < stream_->first_entry_id())
+    return stream_->length();
   const bool counted = stored_.position.entries_read && !has_gap_from(*stream_, stored_.position.last_delivered);
   const std::optional<uint64_t> read =
       counted ? stored_.position.entries_read : entries_up_to(*stream_, stored_.position.last_delivered);
@@ -180,6 +205,7 @@ std::vector<StreamConsumer> ConsumerGroup::consumers(Slice slice) {
 void ConsumerGroup::find_names(ConsumerNames& names) {
   std::set<uint64_t> missing;
   for (auto& [number, name] : names) {
+    if (number == kNoConsumer) continue;
     name = elements().find(name_key(number).view()).value_or("");
     const std::optional<StreamConsumer> consumer = find_consumer(name);
     if (!consumer || consumer->number != number) missing.insert(number);
@@ -204,6 +230,7 @@ std::map<std::string, uint64_t> ConsumerGroup::owners() {
   ConsumerNames names;
   elements().for_each_number(prefix(StreamSection::kPendingByConsumer),
                              [&](uint64_t number) { names.try_emplace(number); });
+  names.erase(kNoConsumer);
   find_names(names);
   std::map<std::string, uint64_t> counts;
   for (auto& [number, name] : names) counts.emplace(std::move(name), elements().count(consumer_prefix(number)));
@@ -215,12 +242,12 @@ void ConsumerGroup::save(const StreamConsumer& consumer) {
   if (has_set_pending_ && writes_indexes(elements().evaluation()) && elements().find(index.view()) != consumer.name)
     elements().put(index.view(), consumer.name);
   elements().put(prefix(StreamSection::kConsumers).with_name(consumer.name),
-                 encode_consumer(consumer.number, consumer.seen_ms).view());
+                 encode_consumer(consumer.number, consumer.seen_ms, consumer.active_ms).view());
   save();
 }
 
 uint64_t ConsumerGroup::remove_consumer(const StreamConsumer& consumer) {
-  elements().remove_with_twins(consumer_prefix(consumer.number), prefix(StreamSection::kPending));
+  elements().remove_ranks(elements().ranks(consumer_prefix(consumer.number)), visit_pending_twins);
   elements().remove(prefix(StreamSection::kConsumers).with_name(consumer.name));
   const StreamKey index = name_key(consumer.number);
   if (elements().find(index.view())) elements().remove(index.view());
@@ -228,6 +255,10 @@ uint64_t ConsumerGroup::remove_consumer(const StreamConsumer& consumer) {
 }
 
 // --- pending entries
+
+uint64_t ConsumerGroup::pending_count(const StreamInterval& interval) {
+  return ranks_of_ids(elements(), prefix(StreamSection::kPending), interval).count;
+}
 
 StreamInterval ConsumerGroup::pending_bounds() {
   const StreamKey section = prefix(StreamSection::kPending);
@@ -250,25 +281,39 @@ std::vector<PendingEntry> ConsumerGroup::pending(const PendingFilter& filter) {
       filter.consumer ? consumer_prefix(filter.consumer->number) : prefix(StreamSection::kPending);
   scan_ids(section, filter.interval, [&](StreamId id, std::string_view value) {
     const PendingEntry entry = decode_pending(id, value);
-    if (entry.delivered_ms <= filter.delivered_by_ms) found.push_back(entry);
+    if (entry.is_released() || entry.delivered_ms <= filter.delivered_by_ms) found.push_back(entry);
     return found.size() < filter.limit;
   });
   return found;
 }
 
-void ConsumerGroup::set_pending(const PendingEntry& entry, const std::optional<PendingEntry>& before) {
+void ConsumerGroup::set_pending(PendingEntry entry, const std::optional<PendingEntry>& before) {
+  Evaluation& evaluation = elements().evaluation();
   if (before && before->consumer != entry.consumer)
     elements().remove(consumer_prefix(before->consumer).with(entry.id).view());
+  if (before && before->order != 0) elements().remove(time_index_key(stored_.number, *before).view());
+  const bool in_id_order = entry.id > stored_.highest_pending && entry.delivered_ms == evaluation.now_ms();
+  const bool all_indexed = stored_.indexed_up_to == stored_.highest_pending;
+  stored_.highest_pending = std::max(stored_.highest_pending, entry.id);
+  entry.order = 0;
+  if (!writes_indexes(evaluation)) {
+    stored_.indexed_up_to = {};
+  } else if (!in_id_order) {
+    entry.order = ++stored_.last_order;
+    elements().put(time_index_key(stored_.number, entry).view(), StreamKey(stored_.highest_pending).view());
+    if (all_indexed) stored_.indexed_up_to = stored_.highest_pending;
+    if (entry.id > stored_.indexed_up_to) pass_if_first_unindexed(entry.id);
+  }
   const Varints value = encode_pending(entry);
   for (const StreamKey& section : {prefix(StreamSection::kPending), consumer_prefix(entry.consumer)})
     elements().put(section.with(entry.id).view(), value.view());
   has_set_pending_ = true;
-  stored_.highest_pending = std::max(stored_.highest_pending, entry.id);
 }
 
 void ConsumerGroup::remove_pending(const PendingEntry& entry) {
   elements().remove(prefix(StreamSection::kPending).with(entry.id).view());
   elements().remove(consumer_prefix(entry.consumer).with(entry.id).view());
+  if (entry.order != 0) elements().remove(time_index_key(stored_.number, entry).view());
 }
 
 // --- delivery
@@ -287,10 +332,27 @@ void ConsumerGroup::unmark_up_to(StreamId last) {
   marks_ = StreamInterval::after(last);
 }
 
+uint64_t ConsumerGroup::marked_count(const StreamInterval& interval) {
+  return ranks_of_ids(elements(), prefix(StreamSection::kUndelivered), interval).count;
+}
+
+ConsumerGroup::Ids ConsumerGroup::marked(const StreamInterval& interval) {
+  Ids ids;
+  scan_ids(prefix(StreamSection::kUndelivered), interval, [&](StreamId id, std::string_view) {
+    ids.push_back(id);
+    return true;
+  });
+  return ids;
+}
+
 uint64_t ConsumerGroup::deliverable() {
   const StreamId last = stored_.position.last_delivered;
-  return stream_->ranks(StreamInterval::after(last)).count +
-         ranks_of_ids(elements(), prefix(StreamSection::kUndelivered), {{}, last}).count;
+  return stream_->ranks(StreamInterval::after(last)).count + marked_count({{}, last});
+}
+
+bool ConsumerGroup::may_deliver_pending() {
+  const StreamId last = stored_.position.last_delivered;
+  return pending_count(StreamInterval::after(last)) > 0 || marked_count({{}, last}) > 0;
 }
 
 ConsumerGroup::Ids ConsumerGroup::deliver_late_entries(uint64_t limit,
@@ -319,8 +381,9 @@ ConsumerGroup::Ids ConsumerGroup::deliver(uint64_t limit, absl::FunctionRef<void
                       ids.push_back(entry.id);
                     });
   for (const StreamId id : std::span(ids).subspan(late)) {
-    const bool counted = stored_.position.entries_read && !has_gap_from(*stream_, id);
-    stored_.position = {id, counted ? *stored_.position.entries_read + 1 : entries_up_to(*stream_, id)};
+    const auto [last, read] = stored_.position;
+    const bool counted = read && last >= stream_->first_entry_id() && !has_gap_from(*stream_, last);
+    stored_.position = {id, counted ? *read + 1 : entries_up_to(*stream_, id)};
   }
   if (!ids.empty()) unmark_up_to(ids.back());
   return ids;

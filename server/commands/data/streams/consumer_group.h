@@ -17,7 +17,11 @@ struct StreamConsumer {
   std::string name;
   uint64_t number = 0;  // unique in its group
   int64_t seen_ms = 0;
+  int64_t active_ms = -1;  // when it last became the owner of a pending entry; -1: never
 };
+
+// The owner of the pending entries that XNACK has released. Their delivery time is 0.
+inline constexpr uint64_t kNoConsumer = UINT64_MAX;
 
 // An entry that was delivered and is not yet acknowledged.
 struct PendingEntry {
@@ -25,6 +29,10 @@ struct PendingEntry {
   uint64_t consumer = 0;
   int64_t delivered_ms = 0;
   uint64_t deliveries = 1;
+  uint64_t order = 0;  // among those of equal time in kPendingByTime; 0: it is not in that section
+
+  bool is_released() const { return consumer == kNoConsumer; }
+  uint64_t next_deliveries() const { return std::min<uint64_t>(deliveries + 1, INT64_MAX); }
 };
 
 struct GroupPosition {
@@ -37,32 +45,38 @@ struct ConsumerGroupState {
   GroupPosition position;
   uint64_t next_consumer = 0;
   StreamId highest_pending;  // no greater ID was ever pending, which spares new entries a look-up
+  uint64_t last_order = 0;
+  StreamId indexed_up_to;  // CLAIM finds the pending entries up to this ID through kPendingByTime alone
 };
 
 // The value of an element.
 class Varints {
  public:
-  Varints(std::initializer_list<uint64_t> numbers);
+  Varints(std::initializer_list<uint64_t> numbers) { add(numbers); }
+  void add(std::initializer_list<uint64_t> numbers);
   std::string_view view() const { return {bytes_, size_}; }
 
  private:
-  static constexpr size_t kMaxNumbers = 7;
+  static constexpr size_t kMaxNumbers = 10;
   char bytes_[kMaxNumbers * kMaxVarintBytes];
-  size_t size_;
+  size_t size_ = 0;
 };
 
 Varints encode_group(const ConsumerGroupState& group);
-Varints encode_consumer(uint64_t number, int64_t seen_ms);
+Varints encode_consumer(uint64_t number, int64_t seen_ms, int64_t active_ms);
 Varints encode_pending(const PendingEntry& entry);
+PendingEntry decode_pending(StreamId id, std::string_view value);
+// The entry's id in kPendingByTime. The value there is the group's highest pending ID when it was written.
+StreamKey time_index_key(uint64_t group, const PendingEntry& entry);
 
 class ConsumerGroup {
  public:
   using Position = GroupPosition;
   // What a sliced command carries from run to run, because it cannot read its staged changes.
   struct Progress {
-    Position position;
-    StreamId highest_pending;
+    ConsumerGroupState state;
     StreamInterval marks;
+    StreamKey time_cursor;
     bool has_set_pending = false;
   };
   using ConsumerNames = std::map<uint64_t, std::string>;  // by number
@@ -73,7 +87,7 @@ class ConsumerGroup {
     int64_t delivered_by_ms = INT64_MAX;
   };
 
-  // Whether kConsumerNames and kNextGroup may be written. Older nodes would not maintain them.
+  // Whether kConsumerNames, kNextGroup and kPendingByTime may be written. Older nodes would not maintain them.
   static bool writes_indexes(Evaluation& evaluation) { return evaluation.protocol_version() >= kRelayProtocol; }
 
   static std::optional<ConsumerGroup> find(Stream& stream, std::string_view name);
@@ -90,7 +104,7 @@ class ConsumerGroup {
   // The number of entries still to deliver; nullopt if deletions have made it unknown.
   std::optional<int64_t> lag();
 
-  Progress progress() const { return {stored_.position, stored_.highest_pending, marks_, has_set_pending_}; }
+  Progress progress() const { return {stored_, marks_, time_cursor_, has_set_pending_}; }
   void resume(const Progress& progress);
 
   // --- consumers
@@ -105,33 +119,56 @@ class ConsumerGroup {
   StreamConsumer new_consumer(std::string_view name) { return {std::string(name), stored_.next_consumer++, 0}; }
   // Writes the consumer and the group. Call it after deliver() and set_pending().
   void save(const StreamConsumer& consumer);
+  // Writes the group alone, which is enough for released entries.
+  void save();
   // Returns the number of pending entries that went with it.
   uint64_t remove_consumer(const StreamConsumer& consumer);
 
   // --- pending entries
   uint64_t pending_count() { return elements().count(prefix(StreamSection::kPending)); }
   uint64_t pending_count(const StreamConsumer& consumer) { return elements().count(consumer_prefix(consumer.number)); }
+  uint64_t pending_count(const StreamInterval& interval);
+  uint64_t released_count() { return elements().count(consumer_prefix(kNoConsumer)); }
   // The lowest and highest pending IDs. Precondition: there is one.
   StreamInterval pending_bounds();
   std::optional<PendingEntry> find_pending(StreamId id);
   std::vector<PendingEntry> pending(const PendingFilter& filter);
   // `before` is what find_pending() returned for the ID.
-  void set_pending(const PendingEntry& entry, const std::optional<PendingEntry>& before);
+  void set_pending(PendingEntry entry, const std::optional<PendingEntry>& before);
   void remove_pending(const PendingEntry& entry);
+
+  // --- pending entries by delivery time (pending_order.cc)
+  // Returns up to `limit` pending entries that the stream still has, oldest delivery first. The caller passes each to
+  // set_pending(). A further call continues after them.
+  std::vector<PendingEntry> take_idle(int64_t delivered_by_ms, uint64_t limit);
+  // Of the entry that take_idle() would return next.
+  std::optional<int64_t> oldest_delivery_ms();
+  // In the order of their release, starting after the entry with this PendingEntry::order.
+  std::vector<PendingEntry> released(uint64_t after_order, uint64_t limit);
 
   // --- delivery
   using Ids = absl::InlinedVector<StreamId, 16>;
   // At least as many as deliver() would find.
   uint64_t deliverable();
+  // Whether deliver() may find an entry that is pending already.
+  bool may_deliver_pending();
   // Visits up to `limit` entries that the group has not delivered, moves its position, and returns their IDs.
   Ids deliver(uint64_t limit, absl::FunctionRef<void(const StreamEntry&)> visit);
   // A weak XADD may reach the leader after the group has passed its ID. It marks its entry, so that deliver() still
-  // finds it. Any log may call these two.
+  // finds it. Any log may change marks.
   void mark_undelivered(StreamId id) { elements().put(prefix(StreamSection::kUndelivered).with(id).view(), {}); }
+  void unmark_undelivered(StreamId id) { elements().remove(prefix(StreamSection::kUndelivered).with(id).view()); }
+  uint64_t marked_count(const StreamInterval& interval);
+  Ids marked(const StreamInterval& interval);
   // Removes the marks of all groups.
   static void unmark_undelivered(Stream& stream, const StreamInterval& interval);
 
  private:
+  struct IndexedEntry {
+    PendingEntry entry;
+    StreamId highest_pending;  // when it was delivered
+  };
+
   ConsumerGroup(Stream& stream, std::string element_id) : stream_(&stream), element_id_(std::move(element_id)) {}
 
   StreamElements& elements() { return stream_->elements(); }
@@ -144,16 +181,19 @@ class ConsumerGroup {
   void find_names(ConsumerNames& names);
   void unmark_up_to(StreamId last);
   void load(std::string_view value);
-  void save();
   void scan_ids(const StreamKey& section, const StreamInterval& interval,
                 absl::FunctionRef<bool(StreamId, std::string_view value)> visit);
   std::optional<StreamId> first_id(const StreamKey& section, const StreamInterval& interval);
   Ids deliver_late_entries(uint64_t limit, absl::FunctionRef<void(const StreamEntry&)> visit);
+  void pass_if_first_unindexed(StreamId id);
+  std::optional<PendingEntry> first_unindexed();
+  std::optional<IndexedEntry> first_indexed();
 
   Stream* stream_;
   std::string element_id_;
   ConsumerGroupState stored_;
-  StreamInterval marks_;  // this command has removed the undelivered marks before it
+  StreamInterval marks_;   // this command has removed the undelivered marks before it
+  StreamKey time_cursor_;  // take_idle() has passed the elements of kPendingByTime before it
   bool has_set_pending_ = false;
 };
 

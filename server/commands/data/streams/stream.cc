@@ -96,6 +96,10 @@ StreamId Stream::last_entry_id() {
   return *last_entry_id_;
 }
 
+StreamId Stream::entry_id_at(uint64_t index) {
+  return index < stored_length() ? read_stream_id(elements_.at(first_rank() + index).id) : last_id_;
+}
+
 uint64_t Stream::block_size() {
   constexpr uint64_t kBlockEntries = 100;
   constexpr uint64_t kBlockBytes = 4096;
@@ -179,17 +183,27 @@ void Stream::erase(StreamId id) {
 }
 
 StreamId Stream::trim(uint64_t count) {
-  constexpr uint64_t kManyEntries = 10'000;
   const uint64_t stored = std::min(count, stored_length());
-  const StreamId last = count > stored ? last_id_ : read_stream_id(elements_.at(first_rank() + stored - 1).id);
+  const StreamId last = entry_id_at(count - 1);
   if (count == length()) set_last_id(last_id());
   set_removed(removed_ + count);
   elements_.remove_ranks({first_rank(), stored});
-  if (stored > kManyEntries && size_ - stored < stored / 4 && elements_.evaluation().log().agreed())
-    elements_.rewrite();
+  if (stored > kLargeTrim && size_ - stored < stored / 4 && elements_.evaluation().log().agreed()) elements_.rewrite();
   if (count > stored) elements_.remove(StreamKey(last).view());
   erased_ += count;
   return last;
+}
+
+void Stream::count_trimmed(uint64_t count) {
+  set_last_id(last_id());
+  set_removed(removed_ + count);
+  erased_ += count;
+}
+
+void Stream::commit_groups() {
+  commit();
+  size_ = elements_.size();
+  first_rank_.reset();
 }
 
 // These three values are encoded like keys, so that the greatest of concurrent ones wins (quorum/model/resolve.h).

@@ -41,6 +41,8 @@ class Stream {
  public:
   // Entries by their ranks among all elements.
   using Ranks = RankRange;
+  // Only a trim of more entries may rewrite the key.
+  static constexpr uint64_t kLargeTrim = 10'000;
 
   // A missing key reads as an empty stream. If lookup() is neither kFound nor kMissing, nothing else may be called.
   Stream(Evaluation& evaluation, const KeyRef& key);
@@ -52,6 +54,8 @@ class Stream {
   bool has_groups() const { return has_groups_; }
 
   uint64_t length() { return stored_length() + appended_ - erased_; }
+  // Without the uncommitted changes.
+  uint64_t stored_length() { return size_ - first_rank(); }
   // The number of entries that were deleted or trimmed.
   uint64_t entries_removed() const { return removed_; }
   uint64_t entries_added() { return length() + removed_; }
@@ -61,6 +65,8 @@ class Stream {
   // These two return 0-0 for an empty stream.
   StreamId first_entry_id();
   StreamId last_entry_id();
+  // The ID of the entry that has `index` others before it, which may be the appended one. Precondition: there is one.
+  StreamId entry_id_at(uint64_t index);
   // About as many entries as Redis would keep in one node. Approximate trimming removes multiples of it.
   uint64_t block_size();
 
@@ -82,13 +88,17 @@ class Stream {
   // Precondition: the entry is stored, and not yet erased.
   void erase(StreamId id);
   // Removes the oldest entries, and returns the ID of the last of them. Preconditions: 0 < count <= length(); no change
-  // but one append() is uncommitted.
+  // of entries but one append() is uncommitted.
   StreamId trim(uint64_t count);
+  // Counts entries as trimmed, whose elements the caller removes.
+  void count_trimmed(uint64_t count);
   void set_last_id(StreamId id);
   void set_max_deleted_id(StreamId id);
   // Precondition: count >= length().
   void set_entries_added(uint64_t count) { set_removed(count - length()); }
   void commit() { elements_.commit(); }
+  // A commit after which the entries can still be read. Precondition: only groups have changed.
+  void commit_groups();
 
  private:
   struct NameList {
@@ -98,7 +108,6 @@ class Stream {
 
   bool load_metadata(const Element& element);
   uint64_t first_rank();
-  uint64_t stored_length() { return size_ - first_rank(); }
   std::string_view name_list(size_t number) const;
   void add_name_list(size_t number, std::string_view names);
   size_t share_names(std::string_view names);

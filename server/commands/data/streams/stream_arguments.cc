@@ -57,15 +57,21 @@ std::optional<StreamInterval> stream_interval_arguments(Call& call, std::string_
   return last ? std::optional(StreamInterval{*first, *last}) : std::nullopt;
 }
 
-std::optional<std::vector<StreamId>> stream_id_set_arguments(Call& call, size_t first) {
+std::optional<std::vector<StreamId>> stream_id_arguments(Call& call, std::span<const std::string_view> texts) {
   std::vector<StreamId> ids;
-  for (const std::string_view text : call.args.subspan(first)) {
+  for (const std::string_view text : texts) {
     const std::optional<StreamId> id = stream_id_argument(call, text);
     if (!id) return std::nullopt;
     ids.push_back(*id);
   }
-  std::sort(ids.begin(), ids.end());
-  ids.erase(std::unique(ids.begin(), ids.end()), ids.end());
+  return ids;
+}
+
+std::optional<std::vector<StreamId>> stream_id_set_arguments(Call& call, size_t first) {
+  std::optional<std::vector<StreamId>> ids = stream_id_arguments(call, call.args.subspan(first));
+  if (!ids) return std::nullopt;
+  std::sort(ids->begin(), ids->end());
+  ids->erase(std::unique(ids->begin(), ids->end()), ids->end());
   return ids;
 }
 
@@ -79,6 +85,23 @@ std::optional<int64_t> integer_at_least(Call& call, size_t index, int64_t lowest
   if (!value || *value >= lowest) return value;
   reply_error(call, error);
   return std::nullopt;
+}
+
+std::optional<References> parse_references(std::string_view word) {
+  if (same_word(word, "keepref")) return References::kKeep;
+  if (same_word(word, "delref")) return References::kDelete;
+  return same_word(word, "acked") ? std::optional(References::kOnlyAcknowledged) : std::nullopt;
+}
+
+bool require_new_stream_state(Call& call, std::string_view what) {
+  constexpr std::string_view kReason = " is not available until all nodes are upgraded to protocol version 3";
+  return call.eval().protocol_version() >= kNewCommandsProtocol ||
+         reject_arguments(call, std::string("ERR ").append(what).append(kReason));
+}
+
+bool require_level_for(Call& call, References references) {
+  return references == References::kKeep ||
+         require_strong(call, references == References::kDelete ? "DELREF" : "ACKED");
 }
 
 bool require_stream_support(Call& call) {

@@ -17,12 +17,17 @@ std::optional<StreamId> stream_id_argument(Call& call, std::string_view text, ui
 std::optional<StreamId> stream_bound_argument(Call& call, std::string_view text, uint64_t default_sequence = 0);
 // Also accepts "(id", which excludes the ID.
 std::optional<StreamInterval> stream_interval_arguments(Call& call, std::string_view start, std::string_view end);
+std::optional<std::vector<StreamId>> stream_id_arguments(Call& call, std::span<const std::string_view> texts);
 // The IDs from args[first] on, ascending and each once.
 std::optional<std::vector<StreamId>> stream_id_set_arguments(Call& call, size_t first);
 // An integer that is raised to 0 if it is negative.
 std::optional<uint64_t> stream_count_argument(Call& call, size_t index);
 // An integer of at least `lowest`; `error` is for a lower one.
 std::optional<int64_t> integer_at_least(Call& call, size_t index, int64_t lowest, std::string_view error);
+
+// What removing an entry does about the groups' pending entries for it: KEEPREF, DELREF or ACKED.
+enum class References : uint8_t { kKeep, kDelete, kOnlyAcknowledged };
+std::optional<References> parse_references(std::string_view word);
 
 // For parsers that return whether they succeeded.
 inline bool reject_arguments(Call& call, std::string_view error) {
@@ -32,8 +37,12 @@ inline bool reject_arguments(Call& call, std::string_view error) {
 
 // Whether all nodes can store streams.
 bool require_stream_support(Call& call);
+// Whether all nodes know the state that this feature stores. `what` begins the error.
+bool require_new_stream_state(Call& call, std::string_view what);
 // Whether the write goes to the Raft log. `what` begins the error.
 bool require_strong(Call& call, std::string_view what = "changing a consumer group");
+// DELREF changes groups, and ACKED needs their current state.
+bool require_level_for(Call& call, References references);
 
 // Redis words NOGROUP in two ways: one for XGROUP and XINFO (key and group are args[2] and args[3]), one for the rest.
 std::optional<ConsumerGroup> subcommand_group_argument(Call& call, Stream& stream);

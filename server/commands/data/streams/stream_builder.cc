@@ -26,27 +26,63 @@ void StreamBuilder::add_counters(const rdb::StreamCounters& counters) {
   output_({StreamKey(StreamSection::kMaxDeletedId).view(), StreamKey(from_rdb(counters.max_deleted_id)).view()});
 }
 
+void StreamBuilder::add_pending(ConsumerGroupState& group, const PendingEntry& entry) {
+  const Varints value = encode_pending(entry);
+  output_({StreamKey(StreamSection::kPending).with(group.number).with(entry.id).view(), value.view()});
+  const StreamKey owner = StreamKey(StreamSection::kPendingByConsumer).with(group.number).with(entry.consumer);
+  output_({owner.with(entry.id).view(), value.view()});
+  group.highest_pending = std::max(group.highest_pending, entry.id);
+  if (entry.order == 0) return;
+  output_({time_index_key(group.number, entry).view(), StreamKey(entry.id).view()});
+  group.last_order = entry.order;
+  group.indexed_up_to = group.highest_pending;
+}
+
 rdb::Steps StreamBuilder::add_group(const rdb::Group& group) {
   ConsumerGroupState stored{.number = groups_++, .position = {from_rdb(group.last_delivered), std::nullopt}};
   if (group.entries_read >= 0) stored.position.entries_read = group.entries_read;
   const auto prefix = [&stored](StreamSection section) { return StreamKey(section).with(stored.number); };
   for (const rdb::Consumer& consumer : group.consumers) {
     const uint64_t number = stored.next_consumer++;
-    output_(
-        {prefix(StreamSection::kConsumers).with_name(consumer.name), encode_consumer(number, consumer.seen_ms).view()});
+    output_({prefix(StreamSection::kConsumers).with_name(consumer.name),
+             encode_consumer(number, consumer.seen_ms, consumer.active_ms).view()});
     if (indexed_ && !consumer.pending.empty())
       output_({prefix(StreamSection::kConsumerNames).with(number).view(), consumer.name});
     for (const rdb::Delivery& delivery : consumer.pending) {
-      const StreamId id = from_rdb(delivery.id);
-      const Varints value = encode_pending({id, number, delivery.time_ms, delivery.count});
-      output_({prefix(StreamSection::kPending).with(id).view(), value.view()});
-      output_({prefix(StreamSection::kPendingByConsumer).with(number).with(id).view(), value.view()});
-      stored.highest_pending = std::max(stored.highest_pending, id);
+      add_pending(stored, {from_rdb(delivery.id), number, delivery.time_ms, delivery.count, indexed_ ? 1u : 0u});
       co_yield {};
     }
     co_yield {};
   }
+  for (const rdb::Delivery& delivery : group.released) {
+    require_new_state();
+    add_pending(stored, {from_rdb(delivery.id), kNoConsumer, 0, delivery.count, stored.last_order + 1});
+    co_yield {};
+  }
   output_({StreamKey(StreamSection::kGroups).with_name(group.name), encode_group(stored).view()});
+}
+
+void StreamBuilder::add_producer(const rdb::Producer& producer) {
+  require_new_state();
+  const auto put = [this](std::string_view id, std::string_view value) { output_({id, value}); };
+  StreamId newest;
+  for (const rdb::IdempotencyRecord& record : producer.records) {
+    put_idempotency_record(producer.name, record.message, from_rdb(record.entry), put);
+    newest = std::max(newest, from_rdb(record.entry));
+  }
+  put_producer(producer.name, newest, put);
+  has_producers_ = true;
+}
+
+// Older nodes would not miss the counters alone.
+void StreamBuilder::add_idempotency_state(const rdb::IdempotencyState& state) {
+  if (state.has_default_limits() && !has_producers_ && (!indexed_ || state == rdb::IdempotencyState())) return;
+  require_new_state();
+  output_({StreamKey(StreamSection::kIdempotencyState).view(), encode_idempotency_state(state).view()});
+}
+
+void StreamBuilder::require_new_state() const {
+  rdb::require(indexed_, "the state of XNACK and IDMP needs all nodes upgraded to protocol version 3");
 }
 
 }  // namespace capstan

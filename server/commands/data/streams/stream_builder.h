@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "server/commands/data/streams/consumer_group.h"
+#include "server/commands/data/streams/idempotency_records.h"
 #include "server/rdb/reader.h"
 
 namespace capstan {
@@ -26,8 +26,13 @@ class StreamBuilder {
   void add_counters(const rdb::StreamCounters& counters);
   // The group must live until the steps have ended.
   rdb::Steps add_group(const rdb::Group& group);
+  // These two follow the groups, in this order.
+  void add_producer(const rdb::Producer& producer);
+  void add_idempotency_state(const rdb::IdempotencyState& state);
 
  private:
+  void add_pending(ConsumerGroupState& group, const PendingEntry& entry);
+  void require_new_state() const;
   size_t share_names(const std::string& names);
 
   const bool indexed_;
@@ -35,6 +40,7 @@ class StreamBuilder {
   std::vector<std::string> name_lists_;
   uint64_t length_ = 0;
   uint64_t groups_ = 0;
+  bool has_producers_ = false;
 };
 
 }  // namespace capstan

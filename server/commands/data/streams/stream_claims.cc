@@ -1,4 +1,4 @@
-// Commands that acknowledge pending entries, or hand them to another consumer.
+// Commands that acknowledge pending entries, release them, or hand them to another consumer.
 #include "server/commands/data/streams/stream_arguments.h"
 #include "server/commands/data/streams/stream_reply.h"
 
@@ -49,12 +49,14 @@ class EntryClaimer {
       deleted_.push_back(id);
     }
     if (!entry || (!pending && !options_.force)) return;
-    if (pending && options_.min_idle_ms > 0 && now_ms - pending->delivered_ms < options_.min_idle_ms) return;
+    const bool must_be_idle = pending && !pending->is_released() && options_.min_idle_ms > 0;
+    if (must_be_idle && now_ms - pending->delivered_ms < options_.min_idle_ms) return;
     options_.just_id ? write_stream_id(call_.reply(), id) : write_stream_entry(call_.reply(), *entry);
     ++claimed_;
     if (!consumer_) consumer_ = active_consumer(stream_, group_, call_.args[3]);
     const int64_t delivered_ms = options_.delivered_ms < 0 ? now_ms : std::min(options_.delivered_ms, now_ms);
-    const uint64_t counted = (pending ? pending->deliveries : 1) + (options_.just_id ? 0 : 1);
+    const PendingEntry before = pending.value_or(PendingEntry());
+    const uint64_t counted = options_.just_id ? before.deliveries : before.next_deliveries();
     const uint64_t deliveries = options_.deliveries < 0 ? counted : static_cast<uint64_t>(options_.deliveries);
     group_.set_pending({id, consumer_->number, delivered_ms, deliveries}, pending);
   }
@@ -62,7 +64,10 @@ class EntryClaimer {
   // `staged`: how many entries earlier runs have claimed.
   void commit(uint64_t staged = 0) {
     if (staged > 0 && !consumer_) consumer_ = active_consumer(stream_, group_, call_.args[3]);
-    if (consumer_) group_.save(*consumer_);
+    if (consumer_) {
+      consumer_->active_ms = consumer_->seen_ms;
+      group_.save(*consumer_);
+    }
     stream_.commit();
   }
 
@@ -239,6 +244,74 @@ Outcome xautoclaim(Call& call) {
   return claim_idle_entries(call, stream, *group, claimer, interval->first, count);
 }
 
+// --- XNACK
+
+struct ReleaseOptions {
+  enum class Mode : uint8_t { kSilent, kFail, kFatal };
+
+  Mode mode = Mode::kFail;
+  std::span<const std::string_view> ids;
+  std::optional<int64_t> deliveries;
+  bool force = false;
+
+  uint64_t deliveries_after(uint64_t before) const {
+    if (deliveries) return static_cast<uint64_t>(*deliveries);
+    if (mode == Mode::kFatal) return INT64_MAX;
+    return mode == Mode::kSilent && before > 0 ? before - 1 : before;
+  }
+};
+
+bool parse_release_options(Call& call, ReleaseOptions& options) {
+  if (same_word(call.args[3], "silent")) {
+    options.mode = ReleaseOptions::Mode::kSilent;
+  } else if (same_word(call.args[3], "fatal")) {
+    options.mode = ReleaseOptions::Mode::kFatal;
+  } else if (!same_word(call.args[3], "fail")) {
+    return reject_arguments(call, "ERR mode must be SILENT, FAIL, or FATAL");
+  }
+  for (size_t i = 4; i < call.args.size(); ++i) {
+    const std::string_view word = call.args[i];
+    const bool has_value = i + 1 < call.args.size();
+    if (has_value && same_word(word, "ids")) {
+      const int64_t count = resp::parse_integer(call.args[++i]).value_or(0);
+      if (count < 1) return reject_arguments(call, "ERR numids must be a positive integer");
+      if (std::cmp_greater_equal(count, call.args.size() - i))
+        return reject_arguments(call, "ERR number of IDs doesn't match numids");
+      options.ids = call.args.subspan(i + 1, static_cast<size_t>(count));
+      i += options.ids.size();
+    } else if (has_value && same_word(word, "retrycount")) {
+      options.deliveries = integer_at_least(call, ++i, 0, "ERR Invalid RETRYCOUNT value, must be >= 0");
+      if (!options.deliveries) return false;
+    } else if (same_word(word, "force")) {
+      options.force = true;
+    } else {
+      return reject_arguments(call, std::string("ERR Unrecognized XNACK option '").append(word).append("'"));
+    }
+  }
+  return !options.ids.empty() || reject_arguments(call, "ERR syntax error, expected IDS keyword");
+}
+
+Outcome xnack(Call& call, Stream& stream) {
+  if (!require_strong(call) || !require_new_stream_state(call, "XNACK")) return Outcome::kDone;
+  std::optional<ConsumerGroup> group = group_argument(call, stream, call.args[2]);
+  ReleaseOptions options;
+  if (!group || !parse_release_options(call, options)) return Outcome::kDone;
+  const std::optional<std::vector<StreamId>> ids = stream_id_arguments(call, options.ids);
+  if (!ids) return Outcome::kDone;
+  int64_t released = 0;
+  for (const StreamId id : *ids) {
+    stream.commit();  // an ID may be repeated
+    const std::optional<PendingEntry> pending = group->find_pending(id);
+    if (!pending && !(options.force && stream.find(id))) continue;
+    group->set_pending({id, kNoConsumer, 0, options.deliveries_after(pending ? pending->deliveries : 0)}, pending);
+    ++released;
+  }
+  if (released > 0) group->save();
+  stream.commit();
+  call.reply().integer(released);
+  return Outcome::kDone;
+}
+
 constexpr KeyPositions kOneKey = {1, 1, 1};
 
 constexpr CommandSpec kCommands[] = {
@@ -255,6 +328,10 @@ constexpr CommandSpec kCommands[] = {
                    "[IDLE <ms:integer>] [TIME <unix-time-milliseconds:unix-time>] [RETRYCOUNT <count:integer>] [FORCE] "
                    "[JUSTID] [LASTID <last-id:string>]",
                    "nondeterministic_output"),
+    collection_row("stream", "xnack", -7, kWrite | kFast, kOneKey, on_stream<xnack>, "RW UPDATE", "8.8.0",
+                   "O(log N) per ID", "Releases pending entries, so that any consumer can claim them at once",
+                   "<key:key> <group:string> (SILENT|FAIL|FATAL) IDS <numids:integer> <id:string>… "
+                   "[RETRYCOUNT <count:integer>] [FORCE]"),
 };
 
 }  // namespace

@@ -34,12 +34,8 @@ void StreamElements::for_each_number(const StreamKey& prefix, absl::FunctionRef<
 
 // --- ranges
 
-void StreamElements::remove_ranks(RankRange ranks) {
-  if (ranks.count > 0) removed_.push_back({ranks});
-}
-
-void StreamElements::remove_with_twins(const StreamKey& prefix, const StreamKey& twin_prefix) {
-  removed_.push_back({ranks(prefix), prefix.view().size(), twin_prefix});
+void StreamElements::remove_ranks(RankRange ranks, Twins twins) {
+  if (ranks.count > 0) removed_.push_back({ranks, twins});
 }
 
 StreamElements::Ranges StreamElements::kept_ranges() {
@@ -65,8 +61,7 @@ void StreamElements::for_each_in(const Ranges& ranges, Slice slice, absl::Functi
     wanted = {wanted.first - skipped, wanted.count - count};
     for_each({range.ranks.first + skipped, count}, [&](const Element& element) {
       visit(element);
-      if (range.prefix_bytes != 0)
-        visit({std::string(range.twin_prefix.view()).append(element.id.substr(range.prefix_bytes)), {}});
+      if (range.twins != nullptr) range.twins(element, [&](const StreamKey& twin) { visit({twin.view(), {}}); });
     });
   }
 }

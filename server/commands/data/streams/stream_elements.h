@@ -13,6 +13,8 @@ class StreamElements {
  public:
   // Returns false to stop. It must not read other elements.
   using Visitor = absl::FunctionRef<bool(const Element&)>;
+  // Visits the ids of the elements that repeat or index an element.
+  using Twins = void (*)(const Element&, absl::FunctionRef<void(const StreamKey&)>);
 
   StreamElements(Evaluation& evaluation, const KeyRef& key) : evaluation_(evaluation), key_(key) {}
 
@@ -24,8 +26,9 @@ class StreamElements {
   Element at(uint64_t rank) { return evaluation_.collections().at(key_, rank); }
   std::optional<std::string_view> find(std::string_view id) { return evaluation_.collections().element(key_, id); }
   // The number of elements before the key.
-  uint64_t rank(const StreamKey& key) {
-    return evaluation_.collections().rank(key_, lmdb_store::place_by_id(ElementKind::kEntry, key.view()));
+  uint64_t rank(const StreamKey& key) { return rank(key.view()); }
+  uint64_t rank(std::string_view id) {
+    return evaluation_.collections().rank(key_, lmdb_store::place_by_id(ElementKind::kEntry, id));
   }
   // Of the elements from `first` up to, but not including, `end`.
   RankRange ranks(const StreamKey& first, const StreamKey& end);
@@ -47,10 +50,8 @@ class StreamElements {
     changes_.push_back({evaluation_.keep(id), evaluation_.keep(value)});
   }
   void remove(std::string_view id) { changes_.push_back({evaluation_.keep(id), std::nullopt}); }
-  // These two only note the range. The ranges of one commit must not overlap each other or its other changes.
-  void remove_ranks(RankRange ranks);
-  // Removes the elements under `prefix`, and for each the one that has `twin_prefix` in its place.
-  void remove_with_twins(const StreamKey& prefix, const StreamKey& twin_prefix);
+  // It only notes the range. The ranges of one commit must not overlap each other or its other changes.
+  void remove_ranks(RankRange ranks, Twins twins = nullptr);
   // Makes the commit replace the key by what remains, so that it need not name every element that goes. Preconditions:
   // the commit has a put, and removes no twins.
   void rewrite() { rewrites_ = true; }
@@ -59,14 +60,13 @@ class StreamElements {
   // As commit(), but large ranges become a bulk write. The command returns any outcome but kDone as its own, without a
   // reply, and collects its changes again in the next run.
   Outcome commit_in_slices(Call& call);
-  // Instead of a commit: moves the changes into a bulk write of BulkAction::kChange.
+  // Instead of a commit: moves the changes into a bulk write of BulkAction::kChange, or of kRemove if none is a put.
   void stage(BulkWriter& writer);
 
  private:
   struct Range {
     RankRange ranks;
-    size_t prefix_bytes = 0;  // 0: its elements have no twins
-    StreamKey twin_prefix;
+    Twins twins = nullptr;
   };
   using Ranges = absl::InlinedVector<Range, 2>;
 

@@ -27,6 +27,11 @@ bool parse_group_options(Call& call, GroupOptions& options) {
   return true;
 }
 
+// A group cannot have read more entries than were added.
+GroupPosition position_of(Stream& stream, StreamId id, const GroupOptions& options) {
+  return {id, options.entries_read ? std::min(*options.entries_read, stream.entries_added()) : options.entries_read};
+}
+
 template <Outcome (*subcommand)(Call&, Stream&, const GroupOptions&)>
 Outcome xgroup(Call& call) {
   GroupOptions options;
@@ -46,7 +51,7 @@ Outcome create_group(Call& call, Stream& stream, const GroupOptions& options) {
   if (!id) return Outcome::kDone;
   if (ConsumerGroup::find(stream, call.args[3]))
     return reply_error(call, "BUSYGROUP Consumer Group name already exists");
-  ConsumerGroup::create(stream, call.args[3], {*id, options.entries_read});
+  ConsumerGroup::create(stream, call.args[3], position_of(stream, *id, options));
   commit_and_notify(stream, "xgroup-create");
   call.reply().ok();
   return Outcome::kDone;
@@ -58,7 +63,7 @@ Outcome set_group_id(Call& call, Stream& stream, const GroupOptions& options) {
   if (call.args.size() > 7) return reply_wrong_subcommand(call, "XGROUP");
   const std::optional<StreamId> id = call.args[4] == "$" ? stream.last_id() : stream_bound_argument(call, call.args[4]);
   if (!id) return Outcome::kDone;
-  group->set_position({*id, options.entries_read});
+  group->set_position(position_of(stream, *id, options));
   const Outcome outcome = commit_in_slices_and_notify(call, stream, "xgroup-setid");
   if (outcome == Outcome::kDone) call.reply().ok();
   return outcome;

@@ -1,5 +1,6 @@
 // XPENDING and XINFO: reports on a stream and its consumer groups.
 #include "server/commands/data/common/help.h"
+#include "server/commands/data/streams/idempotency_records.h"
 #include "server/commands/data/streams/stream_arguments.h"
 #include "server/commands/data/streams/stream_reply.h"
 
@@ -39,7 +40,8 @@ void write_pending_items(Call& call, std::span<const PendingEntry> entries, cons
     reply.array(names.empty() ? 3 : 4);
     write_stream_id(reply, entry.id);
     if (!names.empty()) reply.bulk(names.at(entry.consumer));
-    reply.integer(time == PendingTime::kIdle ? idle_since(call, entry.delivered_ms) : entry.delivered_ms);
+    const int64_t idle_ms = entry.is_released() ? -1 : idle_since(call, entry.delivered_ms);
+    reply.integer(time == PendingTime::kIdle ? idle_ms : entry.delivered_ms);
     reply.integer(static_cast<int64_t>(entry.deliveries));
   }
 }
@@ -171,10 +173,11 @@ Outcome describe_consumers(Call& call, Stream& stream) {
   return reply_array_in_slices(call, reading(stream, group->consumer_count()), [&](Slice slice) {
     const std::vector<StreamConsumer> consumers = group->consumers(slice);
     for (const StreamConsumer& consumer : consumers) {
-      call.reply().map(3);
+      call.reply().map(4);
       write_info(call.reply(), "name", consumer.name);
       write_info(call.reply(), "pending", group->pending_count(consumer));
       write_info(call.reply(), "idle", idle_since(call, consumer.seen_ms));
+      write_info(call.reply(), "inactive", consumer.active_ms < 0 ? -1 : idle_since(call, consumer.active_ms));
     }
     return consumers.size();
   });
@@ -203,19 +206,21 @@ Outcome describe_groups(Call& call, Stream& stream) {
 void write_full_group(Call& call, ConsumerGroup& group, uint64_t limit) {
   resp::Writer& reply = call.reply();
   const std::vector<StreamConsumer> consumers = group.consumers();
-  reply.map(7);
+  reply.map(8);
   write_info(reply, "name", group.name());
   write_group_position(reply, group);
   write_info(reply, "pel-count", group.pending_count());
+  write_info(reply, "nacked-count", group.released_count());
   reply.bulk("pending");
   const std::vector<PendingEntry> pending = group.pending({{}, limit});
   write_pending(call, pending, group.owner_names(pending), PendingTime::kDelivered);
   reply.bulk("consumers");
   reply.array(consumers.size());
   for (const StreamConsumer& consumer : consumers) {
-    reply.map(4);
+    reply.map(5);
     write_info(reply, "name", consumer.name);
     write_info(reply, "seen-time", consumer.seen_ms);
+    write_info(reply, "active-time", consumer.active_ms);
     write_info(reply, "pel-count", group.pending_count(consumer));
     reply.bulk("pending");
     write_pending(call, group.pending({{}, limit, &consumer}), {}, PendingTime::kDelivered);
@@ -225,7 +230,7 @@ void write_full_group(Call& call, ConsumerGroup& group, uint64_t limit) {
 // Begins the map of XINFO STREAM. There is no radix tree; its fields report the blocks of approximate trimming.
 void write_stream_counters(resp::Writer& reply, Stream& stream, size_t further_fields) {
   const uint64_t blocks = (stream.length() + stream.block_size() - 1) / stream.block_size();
-  reply.map(7 + further_fields);
+  reply.map(13 + further_fields);
   write_info(reply, "length", stream.length());
   write_info(reply, "radix-tree-keys", blocks);
   write_info(reply, "radix-tree-nodes", blocks + 1);
@@ -233,6 +238,13 @@ void write_stream_counters(resp::Writer& reply, Stream& stream, size_t further_f
   write_info(reply, "max-deleted-entry-id", stream.max_deleted_id());
   write_info(reply, "entries-added", stream.entries_added());
   write_info(reply, "recorded-first-entry-id", stream.first_entry_id());
+  IdempotencyRecords records(stream);
+  write_info(reply, "idmp-duration", records.state().duration_s);
+  write_info(reply, "idmp-maxsize", records.state().max_size);
+  write_info(reply, "pids-tracked", records.producer_count());
+  write_info(reply, "iids-tracked", records.count());
+  write_info(reply, "iids-added", records.state().added);
+  write_info(reply, "iids-duplicates", records.state().duplicates);
 }
 
 Outcome describe_full_stream(Call& call, Stream& stream) {

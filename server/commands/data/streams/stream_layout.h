@@ -25,7 +25,14 @@ enum class StreamSection : uint8_t {
   kPendingByConsumer = 9,  // by group, consumer and entry
   kConsumerNames = 10,     // by group and consumer; an index that may lack any of them
   kNextGroup = 11,         // a number that no group has had; may be missing
-  kEntries = 0x80,         // plus the number of bytes of the ID's time
+  kPendingByTime = 12,     // by group, delivery time, order and entry; see pending_order.cc
+  // See idempotency_records.h.
+  kIdempotencyState = 13,
+  kRecordsByName = 14,
+  kRecordsByProducer = 15,
+  kRecordsByEntry = 16,
+  kProducersByEntry = 17,
+  kEntries = 0x80,  // plus the number of bytes of the ID's time
 };
 
 inline StreamSection stream_section(std::string_view element_id) {
@@ -33,7 +40,7 @@ inline StreamSection stream_section(std::string_view element_id) {
                             : std::min(static_cast<StreamSection>(element_id[0]), StreamSection::kEntries);
 }
 
-// Builds bytes that sort like the tuple of their parts: at most a section, two numbers and an ID.
+// Builds bytes that sort like the tuple of their parts: at most a section, three numbers and an ID.
 class StreamKey {
  public:
   static constexpr uint8_t kLongNumber = 0xf0;
@@ -80,7 +87,7 @@ class StreamKey {
     if (bytes_[size_ - 1] == 0) add_byte(1);
   }
 
-  char bytes_[40] = {};
+  char bytes_[48] = {};
   size_t size_ = 0;
 };
 

@@ -1,4 +1,5 @@
 // XREAD and XREADGROUP, which may wait for entries (server/execution/blocking_queue.h).
+#include "server/commands/data/streams/awaited_claim.h"
 #include "server/commands/data/streams/stream_arguments.h"
 #include "server/commands/data/streams/stream_reply.h"
 
@@ -10,6 +11,7 @@ struct StreamReadOptions {
   std::string_view consumer;
   uint64_t count = 0;  // per stream; 0: no limit
   std::optional<int64_t> timeout_ms;
+  std::optional<int64_t> claim_idle_ms;
   bool no_ack = false;
   size_t first_key = 0;
   size_t keys = 0;
@@ -25,6 +27,12 @@ bool reject_group_option(Call& call, std::string_view option) {
   return reject_arguments(call, std::string("ERR The ")
                                     .append(option)
                                     .append(" option is only supported by XREADGROUP. You called XREAD instead."));
+}
+
+bool parse_claim_time(Call& call, size_t index, StreamReadOptions& options) {
+  options.claim_idle_ms = resp::parse_integer(call.args[index]);
+  if (!options.claim_idle_ms) return reject_arguments(call, "ERR min-idle-time is not an integer or out of range");
+  return *options.claim_idle_ms >= 0 || reject_arguments(call, "ERR min-idle-time must be a positive integer");
 }
 
 bool parse_stream_read(Call& call, bool with_group, StreamReadOptions& options) {
@@ -50,6 +58,9 @@ bool parse_stream_read(Call& call, bool with_group, StreamReadOptions& options) 
       if (!with_group) return reject_group_option(call, "GROUP");
       options.group = call.args[++i];
       options.consumer = call.args[++i];
+    } else if (rest > 0 && same_word(word, "claim")) {
+      if (!with_group) return reject_group_option(call, "CLAIM");
+      if (!parse_claim_time(call, ++i, options)) return false;
     } else if (same_word(word, "noack")) {
       if (!with_group) return reject_group_option(call, "NOACK");
       options.no_ack = true;
@@ -64,6 +75,7 @@ bool parse_stream_read(Call& call, bool with_group, StreamReadOptions& options) 
 struct SlicedEntries : SlicedResult {
   std::optional<StreamInterval> rest;
   std::optional<ConsumerGroup::Progress> progress;
+  bool claims = true;
 };
 
 // One run of the command: its first, one after it has waited, or one that reads a slice.
@@ -89,6 +101,7 @@ class StreamRead {
         return refuse(call_, lookup);
       if (awaited_ == nullptr) call_.eval().keys().notify_if_missing(stream_->elements().key());
       if (!check_group() || (awaited_ == nullptr && !parse_start(i))) return Outcome::kDone;
+      if (!group_ && start_text(i) == "+") after_[i] = before_last_entry();
     }
     if (const std::optional<Outcome> paused = read_slice()) return *paused;
     const size_t start = reply().position();
@@ -117,6 +130,7 @@ class StreamRead {
     stream_.emplace(call_.eval(), call_.key(options_.first_key + i));
     group_.reset();
     consumer_.reset();
+    claims_ = options_.claim_idle_ms.has_value();
     if (options_.group && stream_->exists()) group_ = ConsumerGroup::find(*stream_, *options_.group);
   }
 
@@ -130,13 +144,17 @@ class StreamRead {
                                        : "UNBLOCKED the stream key no longer exists");
   }
 
+  std::string_view start_text(size_t i) const { return call_.args[options_.first_key + options_.keys + i]; }
+
   bool parse_start(size_t i) {
-    const std::string_view text = call_.args[options_.first_key + options_.keys + i];
-    if (text == "$" && group_) {
-      return reject_arguments(call_,
-                              "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history "
-                              "of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ "
-                              "ID would just return an empty result set.");
+    const std::string_view text = start_text(i);
+    if (text == "+" && !group_) return true;  // each run looks for the last entry
+    if ((text == "$" || text == "+") && group_) {
+      return reject_arguments(
+          call_, "ERR The " + std::string(text) +
+                     " ID is meaningless in the context of XREADGROUP: you want to read the history "
+                     "of this consumer by specifying a proper ID, or use the > ID to get new messages. The " +
+                     std::string(text) + " ID would just return an empty result set.");
     }
     if (text == ">" && !group_) {
       return reject_arguments(call_,
@@ -152,6 +170,7 @@ class StreamRead {
 
   // --- the open stream
 
+  StreamId before_last_entry() { return stream_->last_entry_id().previous().value_or(StreamId()); }
   bool reads_history(StreamId after) const { return group_ && after != kNewEntries; }
 
   const StreamConsumer& consumer() {
@@ -167,15 +186,18 @@ class StreamRead {
     reply().bulk(stream_->elements().key().name);
     const size_t entries_start = reply().position();
     StreamInterval rest = StreamInterval::after(after);
-    const uint64_t count = sliced != nullptr ? sliced->items : write_entries(after, rest, limit_);
+    const uint64_t count = sliced != nullptr ? sliced->items : write_entries(after, rest, one_step_limit(after));
     if (count == 0 && !reads_history(after)) {
+      if (options_.claim_idle_ms) note_next_claim();
       reply().out().truncate(start);
       return false;
     }
     sliced != nullptr ? sliced->send_array(call_) : reply().array_at(entries_start, count);
     if (!group_) return true;
     if (sliced != nullptr && sliced->progress) group_->resume(*sliced->progress);
-    group_->save(consumer());
+    StreamConsumer reader = consumer();
+    if (!reads_history(after) && group_->progress().has_set_pending) reader.active_ms = reader.seen_ms;
+    group_->save(reader);
     stream_->commit();
     if (sliced != nullptr && sliced->bulk_writer()->elements() > 0) sliced->bulk_writer()->commit(call_.eval());
     return true;
@@ -183,7 +205,11 @@ class StreamRead {
 
   // Returns how many it wrote, and removes them from `rest` unless the group's position counts instead.
   uint64_t write_entries(StreamId after, StreamInterval& rest, uint64_t limit) {
-    if (group_) return reads_history(after) ? deliver_again(rest, limit) : deliver_new(limit);
+    if (reads_history(after)) return deliver_again(rest, limit);
+    if (group_) {
+      const uint64_t claimed = claims_ ? claim_idle(limit) : 0;
+      return claimed + deliver_new(limit - claimed);
+    }
     return stream_->for_each(StreamInterval(rest), limit, [&](const StreamEntry& entry) {
       write_stream_entry(reply(), entry);
       rest = StreamInterval::after(entry.id);
@@ -191,8 +217,9 @@ class StreamRead {
   }
 
   uint64_t deliver_new(uint64_t limit) {
-    const ConsumerGroup::Ids ids =
-        group_->deliver(limit, [this](const StreamEntry& entry) { write_stream_entry(reply(), entry); });
+    const ConsumerGroup::Ids ids = group_->deliver(limit, [this](const StreamEntry& entry) {
+      options_.claim_idle_ms ? write_claimed(entry, 0, 0) : write_stream_entry(reply(), entry);
+    });
     if (!options_.no_ack) {
       for (const StreamId id : ids)
         group_->set_pending({id, consumer().number, consumer().seen_ms}, group_->find_pending(id));
@@ -206,7 +233,7 @@ class StreamRead {
     for (const PendingEntry& pending : history) {
       if (const std::optional<StreamEntry> entry = stream_->find(pending.id)) {
         write_stream_entry(reply(), *entry);
-        group_->set_pending({pending.id, owner.number, owner.seen_ms, pending.deliveries + 1}, pending);
+        group_->set_pending({pending.id, owner.number, owner.seen_ms, pending.next_deliveries()}, pending);
       } else {
         reply().array(2);
         write_stream_id(reply(), pending.id);
@@ -217,12 +244,61 @@ class StreamRead {
     return history.size();
   }
 
+  // --- CLAIM
+
+  int64_t claimable_by_ms() { return call_.eval().now_ms() - *options_.claim_idle_ms; }
+
+  void write_claimed(const StreamEntry& entry, int64_t idle_ms, uint64_t deliveries) {
+    write_stream_entry(reply(), entry, 2);
+    reply().integer(idle_ms);
+    reply().integer(static_cast<int64_t>(deliveries));
+  }
+
+  uint64_t claim_idle(uint64_t limit) {
+    const int64_t now_ms = call_.eval().now_ms();
+    const std::vector<PendingEntry> idle = group_->take_idle(claimable_by_ms(), limit);
+    for (const PendingEntry& pending : idle) {
+      write_claimed(stream_->find(pending.id).value(), now_ms - pending.delivered_ms, pending.deliveries);
+      group_->set_pending({pending.id, consumer().number, now_ms, pending.next_deliveries()}, pending);
+    }
+    claims_ = idle.size() == limit;
+    if (!idle.empty() && !claims_ && group_->may_deliver_pending()) stream_->commit_groups();
+    return idle.size();
+  }
+
+  // An entry that is claimed and then delivered as new changes twice, which a bulk write cannot express.
+  bool claims_in_one_step(StreamId after) {
+    return options_.claim_idle_ms && !reads_history(after) && group_->may_deliver_pending();
+  }
+
+  uint64_t one_step_limit(StreamId after) {
+    const uint64_t most = std::max<uint64_t>(call_.bulk_threshold, kLimitAfterWaiting);
+    return limit_ > most && claims_in_one_step(after) ? most : limit_;
+  }
+
+  void note_next_claim() {
+    const std::optional<int64_t> delivered_ms = group_->oldest_delivery_ms();
+    if (!delivered_ms) return;
+    constexpr int64_t kLongestWaitMs = 24 * 3600 * 1000;
+    const int64_t by_ms = claimable_by_ms();
+    const int64_t wait_ms = std::min(*delivered_ms, by_ms + kLongestWaitMs) - by_ms;
+    next_claim_in_ms_ = std::min(next_claim_in_ms_.value_or(wait_ms), wait_ms);
+  }
+
   // --- long replies
 
-  // An upper bound of the entries that the open stream has for this command.
+  // Exact for a few, unless slicing has begun.
+  uint64_t claimable() {
+    const uint64_t many = SlicedRun::one_step_limit(call_, false);
+    const uint64_t idle = ConsumerGroup(*group_).take_idle(claimable_by_ms(), many).size();
+    return idle < many ? idle : group_->pending_count();
+  }
+
+  // An upper bound of the entries that the open stream has for a sliced run.
   uint64_t available(StreamId after) {
     if (!group_) return stream_->ranks(StreamInterval::after(after)).count;
-    if (!reads_history(after)) return group_->deliverable();
+    if (claims_in_one_step(after)) return 0;
+    if (!reads_history(after)) return group_->deliverable() + (claims_ ? claimable() : 0);
     const std::optional<StreamConsumer> owner = group_->find_consumer(options_.consumer);
     return owner ? group_->pending_count(*owner) : 0;
   }
@@ -251,12 +327,14 @@ class StreamRead {
     if (!run) return std::nullopt;
     sliced_ = run.advance<SlicedEntries>([&](SlicedEntries& so_far, Slice) {
       if (so_far.progress) group_->resume(*so_far.progress);
+      claims_ &= so_far.claims;
       StreamInterval rest = so_far.rest.value_or(StreamInterval::after(after));
       const uint64_t limit = std::min(limit_ - so_far.items, run.slice_elements());
       uint64_t count = 0;
       so_far.append(call_, [&] { count = write_entries(after, rest, limit); });
       so_far.items += count;
       so_far.rest = rest;
+      so_far.claims = claims_;
       if (group_) {
         so_far.progress = group_->progress();
         elements.stage(*so_far.bulk_writer());
@@ -281,6 +359,14 @@ class StreamRead {
         out.varint(id.sequence);
       }
     }
+    if (options_.claim_idle_ms) {
+      // One that came from another node is a plain Awaited.
+      if (dynamic_cast<AwaitedClaim*>(awaited_) == nullptr) {
+        *call_.state = std::make_unique<AwaitedClaim>(*awaited_);
+        awaited_ = static_cast<Awaited*>(call_.state->get());
+      }
+      static_cast<AwaitedClaim*>(awaited_)->claimable_in_ms = next_claim_in_ms_;
+    }
     awaited_->first_key = options_.first_key;
     awaited_->keys = options_.keys;
     awaited_->timeout_ms = *options_.timeout_ms;
@@ -295,6 +381,8 @@ class StreamRead {
   std::optional<Stream> stream_;
   std::optional<ConsumerGroup> group_;
   std::optional<StreamConsumer> consumer_;
+  bool claims_ = false;  // the open stream may have further entries to claim
+  std::optional<int64_t> next_claim_in_ms_;
   size_t sliced_key_ = 0;
   SlicedEntries* sliced_ = nullptr;  // once all its slices are read
 };
@@ -304,6 +392,7 @@ Outcome read_streams(Call& call) {
   StreamReadOptions options;
   if (!parse_stream_read(call, with_group, options) || (with_group && !require_strong(call, "XREADGROUP")))
     return Outcome::kDone;
+  if (options.claim_idle_ms && !require_new_stream_state(call, "XREADGROUP with CLAIM")) return Outcome::kDone;
   return StreamRead(call, options).run();
 }
 
@@ -318,7 +407,7 @@ constexpr CommandSpec kCommands[] = {
                    "5.0.0", "O(M log N) for M returned entries",
                    "Delivers new or pending entries to a consumer, or waits for some",
                    "GROUP <group:string> <consumer:string> [COUNT <count:integer>] [BLOCK <milliseconds:integer>] "
-                   "[NOACK] STREAMS <key:key>… <id:string>…"),
+                   "[CLAIM <min-idle-time:integer>] [NOACK] STREAMS <key:key>… <id:string>…"),
 };
 
 }  // namespace

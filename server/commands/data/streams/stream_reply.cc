@@ -2,8 +2,8 @@
 
 namespace capstan {
 
-void write_stream_entry(resp::Writer& reply, const StreamEntry& entry) {
-  reply.array(2);
+void write_stream_entry(resp::Writer& reply, const StreamEntry& entry, size_t further_items) {
+  reply.array(2 + further_items);
   write_stream_id(reply, entry.id);
   reply.array(2 * entry.field_count());
   entry.for_each_field([&](std::string_view name, std::string_view value) {

@@ -8,7 +8,7 @@
 #include "base/random_testing.h"
 #include "lmdb-store/backend/memory_store.h"
 #include "quorum/testing/oracle/state.h"
-#include "server/commands/data/streams/consumer_group.h"
+#include "server/commands/data/streams/idempotency_records.h"
 #include "server/table/run_command.h"
 
 namespace capstan {
@@ -79,18 +79,39 @@ class StreamHistory {
     }
   }
 
+  // The group acknowledges all that it gets, so only ACKED's regard for undelivered marks keeps a late entry.
+  void check_acknowledged_removals() {
+    for (int step = 0; step < 60; ++step) {
+      StreamReplica& replica = next_replica();
+      append(replica);
+      if (random_.chance(0.3)) consume(draw(3));
+      for (const StreamId id : delivered_) run(replicas_[0], {"XACK", "s", "g", StreamIdText(id).view()});
+      if (random_.chance(0.2)) run(replicas_[0], {"XTRIM", "s", "MAXLEN", draw(3), "ACKED"});
+      const StreamId any = std::next(added_.begin(), static_cast<ptrdiff_t>(random_.below(added_.size())))->first;
+      run(replicas_[0], {"XDELEX", "s", "ACKED", "IDS", "1", StreamIdText(any).view()});
+    }
+    deliver_all();
+    consume("0");
+    for (const auto& entry : added_) BOOST_REQUIRE_EQUAL(delivered_.count(entry.first), 1u);
+    BOOST_REQUIRE_LT(replicas_[0].entries().size(), added_.size());
+  }
+
   void check_concurrent_del() {
     for (int step = 0; step < 50; ++step) {
       StreamReplica& replica = next_replica();
       if (random_.chance(0.15)) run(replica, {"DEL", "s"});
       if (random_.chance(0.3)) create_group();
       change(replica);
+      change_newer_state();
       for (const auto& entry : replica.entries()) BOOST_REQUIRE(fields_.contains(entry.second));
       Stream stream(replica.begin(), kStreamKey);
       uint64_t owned = 0;
       for (ConsumerGroup& group : ConsumerGroup::all(stream)) {
         for (const StreamConsumer& consumer : group.consumers()) owned += group.pending_count(consumer);
+        owned += group.released_count();
+        check_time_order(stream, group);
       }
+      check_idempotency_records(stream);
       BOOST_REQUIRE_EQUAL(stream.elements().count(StreamKey(StreamSection::kPending)), owned);
       BOOST_REQUIRE_EQUAL(stream.elements().count(StreamKey(StreamSection::kPendingByConsumer)), owned);
     }
@@ -101,6 +122,15 @@ class StreamHistory {
     const size_t records = records_.size();
     BOOST_TEST(run(replicas_[0], {"XADD", "t", "*", "f", "v"}).starts_with("-ERR streams are not available"));
     BOOST_TEST(run(replicas_[0], {"XGROUP", "CREATE", "t", "g", "0", "MKSTREAM"}).starts_with("-ERR streams"));
+    replicas_[0].evaluation.set_protocol_version(kQuorumProtocol);
+    for (const std::vector<std::string_view>& command : std::vector<std::vector<std::string_view>>{
+             {"XADD", "s", "IDMPAUTO", "p", "*", "f", "v"},
+             {"XCFGSET", "s", "IDMP-MAXSIZE", "1"},
+             {"XIDMPRECORD", "s", "p", "m", "1"},
+             {"XNACK", "s", "g", "FAIL", "IDS", "1", "1"},
+             {"XREADGROUP", "GROUP", "g", "c", "CLAIM", "0", "STREAMS", "s", ">"}}) {
+      BOOST_TEST(run(replicas_[0], command).ends_with("upgraded to protocol version 3\r\n"));
+    }
     BOOST_TEST(records_.size() == records);
   }
 
@@ -157,6 +187,47 @@ class StreamHistory {
     run(replica, {"XADD", "s", "*", name, value});
     added_.emplace(Stream(replica.begin(), kStreamKey).last_id(), name + value);
     fields_.insert(name + value);
+  }
+
+  void change_newer_state() {
+    StreamReplica& leader = replicas_[0];
+    fields_.insert("once=1");
+    if (random_.chance(0.1)) run(leader, {"XCFGSET", "s", "IDMP-MAXSIZE", "2"});
+    if (random_.chance(0.4)) run(leader, {"XADD", "s", "IDMP", "p" + draw(2), draw(6), "*", "once=", "1"});
+    if (random_.chance(0.2))
+      run(leader, {"XREADGROUP", "GROUP", "g", draw(3), "COUNT", "2", "CLAIM", "0", "STREAMS", "s", ">"});
+    const StreamIdText first(Stream(leader.begin(), kStreamKey).first_entry_id());
+    if (random_.chance(0.2)) run(leader, {"XNACK", "s", "g", "FAIL", "IDS", "1", first.view(), "FORCE"});
+    if (random_.chance(0.05)) run(leader, {"XGROUP", "DELCONSUMER", "s", "g", draw(3)});
+  }
+
+  // CLAIM finds each pending entry that the stream has, and the index has nothing else.
+  static void check_time_order(Stream& stream, ConsumerGroup& group) {
+    std::multiset<StreamId> expected;
+    uint64_t indexed = 0;
+    for (const PendingEntry& entry : group.pending({})) {
+      if (stream.find(entry.id)) expected.insert(entry.id);
+      indexed += entry.order != 0 ? 1 : 0;
+    }
+    std::multiset<StreamId> found;
+    for (const PendingEntry& entry : group.take_idle(INT64_MAX, UINT64_MAX)) found.insert(entry.id);
+    BOOST_REQUIRE(found == expected);
+    BOOST_REQUIRE_EQUAL(stream.elements().count(StreamKey(StreamSection::kPendingByTime)), indexed);
+  }
+
+  static void check_idempotency_records(Stream& stream) {
+    IdempotencyRecords records(stream);
+    uint64_t listed = 0;
+    for (uint64_t index = 0; index < records.producer_count(); ++index) {
+      const rdb::Producer producer = records.producer_at(index);
+      BOOST_REQUIRE(!producer.records.empty() && producer.records.size() <= records.state().max_size);
+      for (const rdb::IdempotencyRecord& record : producer.records)
+        BOOST_REQUIRE(records.find(producer.name, record.message) ==
+                      (StreamId{record.entry.ms, record.entry.sequence}));
+      listed += producer.records.size();
+    }
+    BOOST_REQUIRE_EQUAL(records.count(), listed);
+    BOOST_REQUIRE_EQUAL(stream.elements().count(StreamKey(StreamSection::kRecordsByName)), listed);
   }
 
   void change(StreamReplica& replica) {
@@ -216,6 +287,10 @@ BOOST_AUTO_TEST_CASE(keys_sort_like_their_ids) {
 
 BOOST_AUTO_TEST_CASE(concurrent_appends_are_all_kept_and_delivered_once) {
   for_stream_histories(&StreamHistory::check_merges);
+}
+
+BOOST_AUTO_TEST_CASE(acked_keeps_entries_that_arrive_late) {
+  for_stream_histories(&StreamHistory::check_acknowledged_removals);
 }
 
 BOOST_AUTO_TEST_CASE(what_survives_a_concurrent_del_is_a_valid_stream) {

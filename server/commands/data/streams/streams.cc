@@ -1,125 +1,75 @@
 // Commands that add, remove and list a stream's entries.
 #include "server/commands/data/common/long_read.h"
-#include "server/commands/data/streams/stream_arguments.h"
+#include "server/commands/data/streams/idempotency_records.h"
 #include "server/commands/data/streams/stream_reply.h"
+#include "server/commands/data/streams/stream_trim.h"
 
 namespace capstan {
 namespace {
 
-// --- trimming
+// --- XADD
 
-struct TrimOptions {
-  std::optional<int64_t> max_length;
-  std::optional<StreamId> min_id;
-  bool approximate = false;
-  std::optional<int64_t> limit;  // 0: none
-  bool creates_stream = true;    // XADD without NOMKSTREAM
-  size_t end = 2;                // the first argument that is not an option
-
-  bool trims() const { return max_length || min_id; }
+struct AddRequest {
+  TrimOptions trim;
+  bool creates_stream = true;
+  std::string_view producer;                // empty without IDMP and IDMPAUTO
+  std::optional<std::string_view> message;  // nullopt for IDMPAUTO
+  std::optional<StreamId> id;               // nullopt for `*`
+  bool has_sequence = false;                // false for `*` and `ms-*`
+  std::span<const std::string_view> fields;
 };
 
-// Reads MAXLEN or MINID at options.end, and moves that to the threshold.
-bool parse_trim_threshold(Call& call, TrimOptions& options) {
-  if (options.trims())
-    return reject_arguments(call, "ERR syntax error, MAXLEN and MINID options at the same time are not compatible");
-  size_t& i = options.end;
-  const bool by_length = same_word(call.args[i++], "maxlen");
-  if (i + 1 < call.args.size() && (call.args[i] == "~" || call.args[i] == "="))
-    options.approximate = call.args[i++] == "~";
-  if (by_length) {
-    options.max_length = integer_at_least(call, i, 0, "ERR The MAXLEN argument must be >= 0.");
-  } else {
-    options.min_id = stream_id_argument(call, call.args[i]);
+// Reads IDMP or IDMPAUTO at args[i], and moves `i` to its last value.
+bool parse_producer(Call& call, size_t& i, AddRequest& request) {
+  if (!request.producer.empty())
+    return reject_arguments(call, "ERR syntax error, IDMP/IDMPAUTO specified multiple times");
+  const bool names_message = same_word(call.args[i], "idmp");
+  request.producer = call.args[++i];
+  if (request.producer.empty()) {
+    return reject_arguments(call, names_message ? "ERR syntax error, IDMP requires a non-empty producer ID"
+                                                : "ERR syntax error, IDMPAUTO requires a non-empty producer ID");
   }
-  return options.trims();
+  if (names_message) request.message = call.args[++i];
+  return request.message != "" || reject_arguments(call, "ERR syntax error, IDMP requires a non-empty idempotent ID");
 }
 
-bool parse_trim_options(Call& call, bool adds, TrimOptions& options) {
-  for (size_t& i = options.end; i < call.args.size(); ++i) {
+// Moves `i` to the first argument that is no option.
+bool parse_add_options(Call& call, size_t& i, AddRequest& request) {
+  for (; i < call.args.size() && call.args[i] != "*"; ++i) {
     const std::string_view word = call.args[i];
-    const bool has_value = i + 1 < call.args.size();
-    if (has_value && (same_word(word, "maxlen") || same_word(word, "minid"))) {
-      if (!parse_trim_threshold(call, options)) return false;
-    } else if (has_value && same_word(word, "limit")) {
-      options.limit = integer_at_least(call, ++i, 0, "ERR The LIMIT argument must be >= 0.");
-      if (!options.limit) return false;
-    } else if (adds && same_word(word, "nomkstream")) {
-      options.creates_stream = false;
-    } else {
-      return adds || reject_arguments(call, "ERR syntax error");
+    const size_t rest = call.args.size() - i - 1;
+    if (same_word(word, "nomkstream")) {
+      request.creates_stream = false;
+    } else if ((rest > 1 && same_word(word, "idmp")) || (rest > 0 && same_word(word, "idmpauto"))) {
+      if (!parse_producer(call, i, request)) return false;
+    } else if (const TrimWord parsed = parse_trim_option(call, i, request.trim); parsed != TrimWord::kRead) {
+      return parsed == TrimWord::kOther;
     }
   }
   return true;
 }
 
-bool check_trim_options(Call& call, bool adds, const TrimOptions& options) {
-  if (options.limit.value_or(0) != 0 && !options.trims())
-    return reject_arguments(call, "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy");
-  if (!adds && !options.trims())
-    return reject_arguments(call, "ERR syntax error, XTRIM must be called with a trimming strategy");
-  if (options.limit && !options.approximate)
-    return reject_arguments(call, "ERR syntax error, LIMIT cannot be used without the special ~ option");
-  return true;
-}
-
-uint64_t entries_beyond_threshold(Stream& stream, const TrimOptions& options) {
-  if (options.max_length)
-    return stream.length() - std::min(stream.length(), static_cast<uint64_t>(*options.max_length));
-  if (*options.min_id > stream.last_id()) return stream.length();
-  const std::optional<StreamId> last = options.min_id->previous();
-  return last ? stream.ranks({{}, *last}).count : 0;
-}
-
-// Returns the number of entries removed.
-uint64_t trim_stream(Stream& stream, const TrimOptions& options) {
-  constexpr int64_t kDefaultLimit = 10'000;
-  uint64_t count = options.trims() ? entries_beyond_threshold(stream, options) : 0;
-  if (count > 0 && options.approximate) {
-    const auto limit = static_cast<uint64_t>(options.limit.value_or(kDefaultLimit));
-    if (limit != 0) count = std::min(count, limit);
-    if (count < stream.length()) count -= std::min(count, (stream.entries_removed() + count) % stream.block_size());
-  }
-  if (count == 0) return 0;
-  ConsumerGroup::unmark_undelivered(stream, {{}, stream.trim(count)});
-  return count;
-}
-
-Outcome xtrim(Call& call) {
-  TrimOptions options;
-  if (!parse_trim_options(call, false, options) || !check_trim_options(call, false, options)) return Outcome::kDone;
-  Stream stream(call.eval(), call.key(1));
-  if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
-  const uint64_t removed = trim_stream(stream, options);
-  const Outcome outcome = removed > 0 ? commit_in_slices_and_notify(call, stream, "xtrim") : Outcome::kDone;
-  if (outcome == Outcome::kDone) call.reply().integer(static_cast<int64_t>(removed));
-  return outcome;
-}
-
-// --- XADD
-
-struct AddRequest {
-  TrimOptions options;
-  std::optional<StreamId> id;  // nullopt for `*`
-  bool has_sequence = false;   // false for `*` and `ms-*`
-  std::span<const std::string_view> fields;
-};
-
 bool parse_add(Call& call, AddRequest& request) {
-  if (!parse_trim_options(call, true, request.options)) return false;
-  const std::span<const std::string_view> rest = call.args.subspan(request.options.end);
+  size_t id_index = 2;
+  if (!parse_add_options(call, id_index, request)) return false;
+  const std::span<const std::string_view> rest = call.args.subspan(id_index);
   if (!rest.empty() && rest[0] != "*") {
     const std::string_view ms = rest[0].substr(0, rest[0].find('-'));
     request.has_sequence = rest[0].substr(ms.size()) != "-*";
     request.id = stream_id_argument(call, request.has_sequence ? rest[0] : ms);
     if (!request.id) return false;
+    if (!request.producer.empty() && call.importer == 0)
+      return reject_arguments(call, "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
   }
-  if (!check_trim_options(call, true, request.options)) return false;
+  if (!check_trim_options(call, true, request.trim)) return false;
   if (rest.size() < 3 || rest.size() % 2 == 0) return reject_arguments(call, wrong_arity(*call.spec));
   request.fields = rest.subspan(1);
   uint64_t bytes = 0;
   for (const std::string_view field : request.fields) bytes += field.size() + kMaxVarintBytes;
   if (bytes > kMaxValueBytes) return reject_arguments(call, "ERR Elements are too large to be stored");
+  constexpr std::string_view kIdempotent = "XADD with IDMP or IDMPAUTO";
+  if (!request.producer.empty() && !(require_strong(call, kIdempotent) && require_new_stream_state(call, kIdempotent)))
+    return false;
   if (!request.has_sequence) return true;
   if (*request.id == StreamId()) return reject_arguments(call, "ERR The ID specified in XADD must be greater than 0-0");
   return require_strong(call, "XADD with an ID other than * or <ms>-*");
@@ -139,28 +89,74 @@ std::optional<StreamId> choose_entry_id(Call& call, Stream& stream, const AddReq
   return std::nullopt;
 }
 
+// An import follows its source's decision, whatever has expired here: Redis passes a new entry on with its ID, and a
+// duplicate with `*`.
+bool reply_if_duplicate(Call& call, Stream& stream, const AddRequest& request, std::string_view message) {
+  if (request.id) return false;
+  IdempotencyRecords records(stream);
+  const std::optional<StreamId> earlier = records.find(request.producer, message);
+  if (!earlier && call.importer == 0) return false;
+  if (stream.exists()) records.count_duplicate();
+  stream.commit();
+  earlier ? write_stream_id(call.reply(), *earlier) : call.reply().null();
+  return true;
+}
+
+// Other appends remove expired records too, but look for them only once per millisecond.
+void update_idempotency_records(Stream& stream, const AddRequest& request, std::string_view message, StreamId id) {
+  if (request.producer.empty() && (id.sequence != 0 || !stream.elements().evaluation().log().agreed())) return;
+  IdempotencyRecords records(stream);
+  // A trim that rewrites the key must meet the same changes in each of its runs.
+  if (records.is_stored() && entries_to_trim(stream, request.trim) <= Stream::kLargeTrim) records.remove_some_expired();
+  if (!request.producer.empty()) records.add(request.producer, message, id);
+}
+
 Outcome xadd(Call& call) {
   AddRequest request;
   if (!parse_add(call, request) || !require_stream_support(call)) return Outcome::kDone;
   Stream stream(call.eval(), call.key(1));
   if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
-  if (!stream.exists() && !request.options.creates_stream) {
+  if (!stream.exists() && !request.creates_stream) {
     call.reply().null();
     return Outcome::kDone;
+  }
+  std::string message;
+  if (!request.producer.empty()) {
+    message = request.message ? std::string(*request.message) : message_id_of(request.fields);
+    if (reply_if_duplicate(call, stream, request, message)) return Outcome::kDone;
   }
   const std::optional<StreamId> id = choose_entry_id(call, stream, request);
   if (!id) return Outcome::kDone;
   stream.append(*id, request.fields);
-  const bool trimmed = trim_stream(stream, request.options) > 0;
-  if (stream.has_groups() && !call.eval().log().agreed() && stream.length() > 0) {
+  update_idempotency_records(stream, request, message, *id);
+  if (stream.has_groups() && !call.eval().log().agreed() && entries_to_trim(stream, request.trim) < stream.length()) {
     for (ConsumerGroup& group : ConsumerGroup::all(stream)) {
       if (*id > group.position().last_delivered) group.mark_undelivered(*id);
     }
   }
-  const Outcome outcome = commit_in_slices_and_notify(call, stream, "xadd");
-  if (outcome != Outcome::kDone) return outcome;
-  if (trimmed) call.eval().notifier().notify(EventClass::kStream, "xtrim", stream.elements().key());
+  const TrimResult trim = trim_and_commit(call, stream, request.trim);
+  if (trim.outcome != Outcome::kDone) return trim.outcome;
+  call.eval().notifier().notify(EventClass::kStream, "xadd", stream.elements().key());
+  if (trim.removed > 0) call.eval().notifier().notify(EventClass::kStream, "xtrim", stream.elements().key());
   write_stream_id(call.reply(), *id);
+  return Outcome::kDone;
+}
+
+// --- XTRIM
+
+Outcome xtrim(Call& call) {
+  TrimOptions options;
+  for (size_t i = 2; i < call.args.size(); ++i) {
+    const TrimWord parsed = parse_trim_option(call, i, options);
+    if (parsed != TrimWord::kRead) return parsed == TrimWord::kOther ? reply_syntax_error(call) : Outcome::kDone;
+  }
+  if (!check_trim_options(call, false, options)) return Outcome::kDone;
+  Stream stream(call.eval(), call.key(1));
+  if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
+  const TrimResult trim = trim_and_commit(call, stream, options);
+  if (trim.outcome != Outcome::kDone) return trim.outcome;
+  if (trim.removed > 0) call.eval().notifier().notify(EventClass::kStream, "xtrim", stream.elements().key());
+  call.reply().integer(static_cast<int64_t>(trim.removed));
   return Outcome::kDone;
 }
 
@@ -215,6 +211,8 @@ Outcome xsetid(Call& call) {
   Stream stream(call.eval(), call.key(1));
   if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
   if (!stream.exists()) return reply_error(call, "ERR no such key");
+  if (*id < stream.max_deleted_id())
+    return reply_error(call, "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id");
   if (*id < stream.last_entry_id())
     return reply_error(call, "ERR The ID specified in XSETID is smaller than the target stream top item");
   if (options.entries_added) {
@@ -267,7 +265,9 @@ constexpr KeyPositions kOneKey = {1, 1, 1};
 constexpr CommandSpec kCommands[] = {
     collection_row("stream", "xadd", -5, kWrite | kDenyOom | kFast, kOneKey, xadd, "RW UPDATE", "5.0.0",
                    "O(log N), and O(M) for M trimmed entries", "Appends an entry to a stream and returns its ID",
-                   "<key:key> [NOMKSTREAM] [(MAXLEN|MINID) [=|~] <threshold:string> [LIMIT <count:integer>]] "
+                   "<key:key> [NOMKSTREAM] [KEEPREF|DELREF|ACKED] "
+                   "[IDMPAUTO <producer:string>|IDMP <producer:string> <message:string>] "
+                   "[(MAXLEN|MINID) [=|~] <threshold:string> [LIMIT <count:integer>]] "
                    "<id:string> (<field:string> <value:string>)…",
                    "nondeterministic_output"),
     collection_row("stream", "xdel", -3, kWrite | kFast, kOneKey, on_stream<xdel>, "RW DELETE", "5.0.0",
@@ -285,7 +285,7 @@ constexpr CommandSpec kCommands[] = {
                    "<key:key> <last-id:string> [ENTRIESADDED <count:integer>] [MAXDELETEDID <id:string>]"),
     collection_row("stream", "xtrim", -4, kWrite, kOneKey, xtrim, "RW DELETE", "5.0.0", "O(M) for M trimmed entries",
                    "Deletes the oldest entries",
-                   "<key:key> (MAXLEN|MINID) [=|~] <threshold:string> [LIMIT <count:integer>]",
+                   "<key:key> (MAXLEN|MINID) [=|~] <threshold:string> [LIMIT <count:integer>] [KEEPREF|DELREF|ACKED]",
                    "nondeterministic_output"),
 };
 

@@ -1,5 +1,6 @@
 #include "server/commands/data/strings/set_options.h"
 
+#include "resp/number.h"
 #include "server/process/text.h"
 
 namespace capstan {
@@ -7,14 +8,6 @@ namespace {
 
 using Condition = SetOptions::Condition;
 using Ttl = SetOptions::Ttl;
-
-std::optional<TimeForm> time_option(std::string_view word) {
-  if (same_word(word, "ex")) return TimeForm{.seconds = true, .absolute = false};
-  if (same_word(word, "px")) return TimeForm{.seconds = false, .absolute = false};
-  if (same_word(word, "exat")) return TimeForm{.seconds = true, .absolute = true};
-  if (same_word(word, "pxat")) return TimeForm{.seconds = false, .absolute = true};
-  return std::nullopt;
-}
 
 struct ConditionWord {
   Condition condition;
@@ -24,7 +17,7 @@ struct ConditionWord {
 std::optional<ConditionWord> condition_option(std::string_view word) {
   if (same_word(word, "nx")) return ConditionWord{Condition::kMissing, false};
   if (same_word(word, "xx")) return ConditionWord{Condition::kExists, false};
-  if (same_word(word, "ifeq")) return ConditionWord{Condition::kValue, true};
+  if (const std::optional<Condition> comparison = comparison_option(word)) return ConditionWord{*comparison, true};
   if (same_word(word, "ifversion")) return ConditionWord{Condition::kVersion, true};
   return std::nullopt;
 }
@@ -42,6 +35,8 @@ class OptionParser {
     options_.condition = word->condition;
     return word->has_operand ? take_operand(options_.operand) : take();
   }
+
+  bool take_existence() { return (same_word(words_[at_], "nx") || same_word(words_[at_], "xx")) && take_condition(); }
 
   bool take_get() {
     if (!same_word(words_[at_], "get")) return false;
@@ -85,6 +80,22 @@ class OptionParser {
 
 }  // namespace
 
+std::optional<Condition> comparison_option(std::string_view word) {
+  if (same_word(word, "ifeq")) return Condition::kValue;
+  if (same_word(word, "ifne")) return Condition::kOtherValue;
+  if (same_word(word, "ifdeq")) return Condition::kDigest;
+  if (same_word(word, "ifdne")) return Condition::kOtherDigest;
+  return std::nullopt;
+}
+
+std::optional<TimeForm> time_option(std::string_view word) {
+  if (same_word(word, "ex")) return TimeForm{.seconds = true, .absolute = false};
+  if (same_word(word, "px")) return TimeForm{.seconds = false, .absolute = false};
+  if (same_word(word, "exat")) return TimeForm{.seconds = true, .absolute = true};
+  if (same_word(word, "pxat")) return TimeForm{.seconds = false, .absolute = true};
+  return std::nullopt;
+}
+
 std::optional<SetOptions> parse_set_options(std::span<const std::string_view> words) {
   OptionParser parser(words);
   while (parser.more()) {
@@ -102,6 +113,25 @@ std::optional<SetOptions> parse_getex_options(std::span<const std::string_view> 
     if (!parser.take_ttl("persist", Ttl::kPersist) && !parser.take_time()) return std::nullopt;
   }
   return parser.options();
+}
+
+std::optional<SetOptions> parse_msetex_options(std::span<const std::string_view> words) {
+  OptionParser parser(words);
+  while (parser.more()) {
+    if (!parser.take_existence() && !parser.take_ttl("keepttl", Ttl::kKeep) && !parser.take_time()) return std::nullopt;
+  }
+  return parser.options();
+}
+
+std::optional<int64_t> requested_expiry(Call& call, const SetOptions& options) {
+  const std::optional<int64_t> amount = resp::parse_integer(options.time_text);
+  if (!amount) {
+    reply_not_integer(call);
+    return std::nullopt;
+  }
+  const std::optional<int64_t> at_ms = positive_expiry_at_ms(*amount, options.form, call.eval().now_ms());
+  if (!at_ms) reply_invalid_expiry(call);
+  return at_ms && can_expire_at(call, *at_ms) ? at_ms : std::nullopt;
 }
 
 }  // namespace capstan

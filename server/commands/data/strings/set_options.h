@@ -1,4 +1,4 @@
-// The words behind SET's value and GETEX's key, in any order.
+// The options of SET, GETEX and MSETEX, in any order.
 #pragma once
 
 #include <cstdint>
@@ -11,9 +11,16 @@
 namespace capstan {
 
 struct SetOptions {
-  // When SET sets: always, where the key is missing (NX) or there (XX), where its value (IFEQ) or its version
-  // (IFVERSION) is the operand.
-  enum class Condition : uint8_t { kNone, kMissing, kExists, kValue, kVersion };
+  enum class Condition : uint8_t {
+    kNone,
+    kMissing,      // NX
+    kExists,       // XX
+    kVersion,      // IFVERSION
+    kValue,        // IFEQ
+    kOtherValue,   // IFNE
+    kDigest,       // IFDEQ
+    kOtherDigest,  // IFDNE
+  };
   // What becomes of the TTL: unless told, SET drops it and GETEX leaves it.
   enum class Ttl : uint8_t { kUnspecified, kKeep, kPersist, kSet };
 
@@ -25,8 +32,19 @@ struct SetOptions {
   std::string_view time_text;  // kSet: as given, not yet known to be a number
 };
 
+// Whether the condition is about the bytes of a string.
+inline bool compares_value(SetOptions::Condition condition) { return condition >= SetOptions::Condition::kValue; }
+
+// Both return nullopt for any other word.
+std::optional<SetOptions::Condition> comparison_option(std::string_view word);  // IFEQ, IFNE, IFDEQ, IFDNE
+std::optional<TimeForm> time_option(std::string_view word);                     // EX, PX, EXAT, PXAT
+
 // nullopt: a syntax error. An option may stand twice (the last one counts), but not beside one that contradicts it.
 std::optional<SetOptions> parse_set_options(std::span<const std::string_view> words);
 std::optional<SetOptions> parse_getex_options(std::span<const std::string_view> words);
+std::optional<SetOptions> parse_msetex_options(std::span<const std::string_view> words);
+
+// Returns the expiry time that the options ask for, or replies an error and returns nullopt. Precondition: Ttl::kSet.
+std::optional<int64_t> requested_expiry(Call& call, const SetOptions& options);
 
 }  // namespace capstan

@@ -69,7 +69,8 @@ BOOST_AUTO_TEST_CASE(what_stands_twice_counts_once_and_the_last_one) {
 }
 
 BOOST_AUTO_TEST_CASE(contradictions_are_syntax_errors) {
-  const Words options[] = {{"NX"}, {"XX"}, {"IFEQ", "a"}, {"IFVERSION", "a"}};
+  const Words options[] = {{"NX"},         {"XX"},         {"IFEQ", "a"},     {"IFNE", "a"},
+                           {"IFDEQ", "a"}, {"IFDNE", "a"}, {"IFVERSION", "a"}};
   const Words times[] = {{"KEEPTTL"}, {"EX", "1"}, {"PX", "1"}, {"EXAT", "1"}, {"PXAT", "1"}};
   const auto check_pairs = [](std::span<const Words> alternatives) {
     for (const Words& a : alternatives) {

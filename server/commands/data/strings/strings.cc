@@ -7,6 +7,7 @@
 #include "server/commands/data/common/expiry_time.h"
 #include "server/commands/data/common/string_reply.h"
 #include "server/commands/data/common/version_text.h"
+#include "server/commands/data/strings/comparisons.h"
 #include "server/commands/data/strings/set_options.h"
 #include "server/process/text.h"
 
@@ -16,35 +17,32 @@ namespace {
 using Condition = SetOptions::Condition;
 using Ttl = SetOptions::Ttl;
 
-// The time at which SET's or GETEX's key expires; nullopt: refused, the error is replied. Precondition: Ttl::kSet.
-std::optional<int64_t> requested_expiry(Call& call, const SetOptions& options) {
-  const std::optional<int64_t> amount = resp::parse_integer(options.time_text);
-  if (!amount) {
-    reply_not_integer(call);
-    return std::nullopt;
-  }
-  const std::optional<int64_t> at_ms = positive_expiry_at_ms(*amount, options.form, call.eval().now_ms());
-  if (!at_ms) reply_invalid_expiry(call);
-  return at_ms;
-}
-
 void put(Call& call, const KeyRef& key, std::string_view value, bool keep_ttl = false) {
   call.eval().strings().set(key, value, keep_ttl);
   call.eval().notifier().notify(EventClass::kString, "set", key);
 }
 
-void put_expiring(Call& call, const KeyRef& key, std::string_view value, int64_t at_ms) {
-  put(call, key, value);
+// A time that has passed removes the key.
+void expire_new_value(Call& call, const KeyRef& key, int64_t at_ms) {
   if (at_ms > call.eval().now_ms()) return expire_at(call, key, at_ms);
   call.eval().keys().remove(key);
   call.eval().notifier().notify(EventClass::kGeneric, "expire", key);
-  call.eval().notifier().notify(EventClass::kExpired, "expired", key);
+}
+
+void notify_if_expired(Call& call, const KeyRef& key, int64_t at_ms) {
+  if (at_ms <= call.eval().now_ms()) call.eval().notifier().notify(EventClass::kExpired, "expired", key);
+}
+
+void put_expiring(Call& call, const KeyRef& key, std::string_view value, int64_t at_ms) {
+  put(call, key, value);
+  expire_new_value(call, key, at_ms);
+  notify_if_expired(call, key, at_ms);
 }
 
 Outcome get(Call& call) { return reply_string(call, call.eval().strings().get(call.key(1))); }
 
-// Whether SET's condition holds. `old` is the value, read where GET or IFEQ need it.
-bool holds(Call& call, const KeyRef& key, const SetOptions& options, const StringRead& old) {
+// Whether the condition holds; nullopt after an error reply. `old` is the value, if the condition compares it.
+std::optional<bool> holds(Call& call, const KeyRef& key, const SetOptions& options, const StringRead& old = {}) {
   switch (options.condition) {
     case Condition::kNone:
       return true;
@@ -52,12 +50,11 @@ bool holds(Call& call, const KeyRef& key, const SetOptions& options, const Strin
       return !call.eval().keys().exists(key);
     case Condition::kExists:
       return call.eval().keys().exists(key);
-    case Condition::kValue:
-      return old.lookup == Lookup::kFound && old.value == options.operand;
     case Condition::kVersion:
       return call.eval().keys().exists(key) && VersionText(call.eval().keys().digest(key)).view() == options.operand;
+    default:
+      return comparison_holds(call, options.condition, options.operand, old);
   }
-  return false;
 }
 
 Outcome set_with_options(Call& call) {
@@ -71,9 +68,11 @@ Outcome set_with_options(Call& call) {
   }
   const KeyRef key = call.key(1);
   StringRead old;
-  if (options->get || options->condition == Condition::kValue) old = call.eval().strings().get(key);
+  if (options->get || compares_value(options->condition)) old = call.eval().strings().get(key);
   if (!is_usable(old.lookup)) return refuse(call, old.lookup);
-  const bool sets = holds(call, key, *options, old);
+  const std::optional<bool> verdict = holds(call, key, *options, old);
+  if (!verdict) return Outcome::kDone;
+  const bool sets = *verdict;
   if (options->get) {
     reply_string(call, old);
     call.eval().keys().notify_if_missing(key);
@@ -208,20 +207,60 @@ Outcome msetnx(Call& call) {
   return Outcome::kDone;
 }
 
+// Unlike SET, it reports "expire" before "set", as in Redis.
+void put_pair_expiring(Call& call, size_t index, int64_t at_ms) {
+  const KeyRef key = call.key(index);
+  call.eval().strings().set(key, call.args[index + 1]);
+  expire_new_value(call, key, at_ms);
+  call.eval().notifier().notify(EventClass::kString, "set", key);
+  notify_if_expired(call, key, at_ms);
+}
+
+Outcome msetex(Call& call) {
+  const int64_t count = resp::parse_integer(call.args[1]).value_or(0);
+  if (count < 1 || count > INT32_MAX) return reply_error(call, "ERR invalid numkeys value");
+  const size_t end = 2 + 2 * static_cast<size_t>(count);
+  if (end > call.args.size()) return reply_error(call, "ERR wrong number of key-value pairs");
+  const std::optional<SetOptions> options = parse_msetex_options(call.args.subspan(end));
+  if (!options) return reply_syntax_error(call);
+  const std::optional<int64_t> at_ms = options->ttl == Ttl::kSet ? requested_expiry(call, *options) : kNeverExpires;
+  if (!at_ms) return Outcome::kDone;
+  bool sets = true;
+  for (size_t i = 2; i < end && sets; i += 2) sets = holds(call, call.key(i), *options) == true;
+  for (size_t i = 2; i < end && sets; i += 2) {
+    if (options->ttl == Ttl::kSet) {
+      put_pair_expiring(call, i, *at_ms);
+    } else {
+      put(call, call.key(i), call.args[i + 1], options->ttl == Ttl::kKeep);
+    }
+  }
+  call.reply().integer(sets);
+  return Outcome::kDone;
+}
+
 constexpr KeyPositions kOneKey = {1, 1, 1};
 constexpr KeyPositions kAllKeys = {1, -1, 1};
 constexpr KeyPositions kPairs = {1, -1, 2};
 
-// A malformed command is not, so that it gets its syntax error.
+// A malformed command does not, so that it gets its syntax error.
+bool needs_stored_key(const std::optional<SetOptions>& options) {
+  return options && (options->condition != Condition::kNone || options->get || options->ttl == Ttl::kKeep);
+}
+
 bool set_is_conditional(std::span<const std::string_view> args) {
-  const std::optional<SetOptions> options = parse_set_options(args.subspan(3));
-  return options &&
-         (options->condition != SetOptions::Condition::kNone || options->get || options->ttl == SetOptions::Ttl::kKeep);
+  return needs_stored_key(parse_set_options(args.subspan(3)));
+}
+
+bool msetex_is_conditional(std::span<const std::string_view> args) {
+  const auto count = static_cast<uint64_t>(resp::parse_integer(args[1]).value_or(0));
+  return count < args.size() / 2 && needs_stored_key(parse_msetex_options(args.subspan(2 + 2 * count)));
 }
 
 std::string_view set_key_use(std::span<const std::string_view> args) {
   const auto is_get = [](std::string_view word) { return same_word(word, "get"); };
-  return std::any_of(args.begin() + 3, args.end(), is_get) ? "RW ACCESS UPDATE" : "OW UPDATE";
+  const auto compares = [](std::string_view word) { return comparison_option(word).has_value(); };
+  if (std::ranges::any_of(args.subspan(3), is_get)) return "RW ACCESS UPDATE";
+  return std::ranges::any_of(args.subspan(3), compares) ? "RW UPDATE" : "OW UPDATE";
 }
 
 constexpr CommandSpec kCommands[] = {
@@ -251,7 +290,8 @@ constexpr CommandSpec kCommands[] = {
      .since = "1.0.0",
      .complexity = "O(1)",
      .summary = "Makes a key a string with this value, whatever it was, under conditions and with a TTL if told",
-     .syntax = "<key:key> <value:string> [NX|XX|IFEQ <comparison:string>|IFVERSION <version:string>] [GET] "
+     .syntax = "<key:key> <value:string> [NX|XX|IFEQ <comparison:string>|IFNE <other-value:string>|"
+               "IFDEQ <digest:string>|IFDNE <other-digest:string>|IFVERSION <version:string>] [GET] "
                "[EX <seconds:integer>|PX <milliseconds:integer>|EXAT <unix-time-seconds:unix-time>|"
                "PXAT <unix-time-milliseconds:unix-time>|KEEPTTL]",
      .is_conditional = set_is_conditional,
@@ -371,7 +411,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "msetnx",
      .arity = -3,
      .flags = kWrite | kDenyOom,
-     .traits = kSetsIfAllNew,
+     .traits = kSetsPairs,
      .keys = kPairs,
      .scope = Scope::kShard,
      .run = msetnx,
@@ -383,6 +423,24 @@ constexpr CommandSpec kCommands[] = {
      .summary = "Sets several strings at once, or none if one of the keys is there",
      .syntax = "(<key:key> <value:string>)…",
      .tips = "request_policy:multi_shard response_policy:agg_min"},
+    {.name = "msetex",
+     .arity = -4,
+     .flags = kWrite | kDenyOom | kMovableKeys,
+     .traits = kBlindWrite | kSetsPairs,
+     .keys = {.step = 2, .numkeys = 1},
+     .scope = Scope::kShard,
+     .run = msetex,
+     .categories = "string",
+     .key_use = "OW UPDATE",
+     .group = "string",
+     .since = "8.4.0",
+     .complexity = "O(N) for N keys",
+     .summary = "Sets several strings at once with one TTL, optionally only if none or all of the keys exist",
+     .syntax = "<numkeys:integer> (<key:key> <value:string>)… [NX|XX] "
+               "[EX <seconds:integer>|PX <milliseconds:integer>|EXAT <unix-time-seconds:unix-time>|"
+               "PXAT <unix-time-milliseconds:unix-time>|KEEPTTL]",
+     .tips = "request_policy:multi_shard response_policy:all_succeeded",
+     .is_conditional = msetex_is_conditional},
 };
 
 }  // namespace

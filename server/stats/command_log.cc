@@ -1,4 +1,4 @@
-#include "server/stats/slow_log.h"
+#include "server/stats/command_log.h"
 
 #include <algorithm>
 #include <cstring>
@@ -9,9 +9,22 @@ namespace {
 constexpr size_t kMaxLoggedWords = 32;
 constexpr size_t kMaxLoggedBytes = 128;
 
+// With the type and the line end.
+size_t header_bytes(size_t number) {
+  size_t bytes = 4;
+  for (; number >= 10; number /= 10) ++bytes;
+  return bytes;
+}
+
 }  // namespace
 
-SlowLogWords::SlowLogWords(std::span<const std::string_view> words) : count_(words.size()) {
+size_t request_bytes(std::span<const std::string_view> words) {
+  size_t bytes = header_bytes(words.size());
+  for (const std::string_view word : words) bytes += header_bytes(word.size()) + word.size() + 2;
+  return bytes;
+}
+
+LoggedWords::LoggedWords(std::span<const std::string_view> words) : count_(words.size()) {
   if (count_ > kMaxLoggedWords) words = words.first(kMaxLoggedWords - 1);
   size_t bytes = 0;
   for (const std::string_view word : words) bytes += sizeof(size_t) + std::min(word.size(), kMaxLoggedBytes);
@@ -24,7 +37,7 @@ SlowLogWords::SlowLogWords(std::span<const std::string_view> words) : count_(wor
   }
 }
 
-std::vector<std::string> SlowLogWords::unpack() const {
+std::vector<std::string> LoggedWords::unpack() const {
   std::vector<std::string> words(count_ > kMaxLoggedWords ? kMaxLoggedWords - 1 : count_);
   const char* from = packed_.get();
   for (std::string& word : words) {

@@ -1,0 +1,99 @@
+#!/usr/bin/env python3
+"""Measures STRONG SET on three nodes before, during and after a split of their only shard.
+
+Two more clients each set one key, in the range that moves and in the range that stays, to find the longest pause.
+Memory is the largest growth of a node's anonymous RSS.
+
+Targets: done within 60 s, 0.6 x the earlier throughput, pauses under 200 ms and 50 ms, and under 100 MB of memory.
+
+Writes split.md into --out.
+"""
+import argparse
+import concurrent.futures
+import pathlib
+import socket
+import sys
+import threading
+import time
+
+import move
+import servers
+
+TIMEOUT_S = 1200
+REPORT_S = 30
+MOVING_KEY = "a"  # slot 15495
+STAYING_KEY = "b"  # slot 3300
+
+
+def longest_pause_ms(server: servers.Server, key: str, stop: threading.Event) -> float:
+    longest = 0.0
+    with socket.create_connection(("127.0.0.1", server.port)) as connection, connection.makefile("rb") as replies:
+        while not stop.wait(0.002):
+            began = time.monotonic()
+            connection.sendall(f"SET {key} 1\r\n".encode())
+            if (reply := replies.readline()) != b"+OK\r\n":
+                raise RuntimeError(f"SET {key} answered {reply!r}")
+            longest = max(longest, time.monotonic() - began)
+    return longest * 1000
+
+
+def memory_growth(group: servers.Group, stop: threading.Event) -> int:
+    before = [(member, member.memory()[1]) for member in group.members]
+    growth = 0
+    next_report = time.monotonic() + REPORT_S
+    while not stop.wait(0.05):
+        growth = max(growth, *(member.memory()[1] - earlier for member, earlier in before))
+        if time.monotonic() > next_report:
+            next_report += REPORT_S
+            print(f"memory has grown by {growth / 1e6:.0f} MB at most", file=sys.stderr)
+    return growth
+
+
+def split(server: servers.Server) -> None:
+    server.command("CAPSTAN", "SPLIT", 0)
+    servers.wait_until(lambda: not server.command("CAPSTAN", "MOVES"), TIMEOUT_S, "the split ends")
+
+
+def measure(keys: int) -> list[str]:
+    group = servers.capstan_cluster(3)
+    try:
+        front = group.front
+        servers.load(front, keys, move.VALUE_BYTES)
+        rows = []
+        first = 0.0
+        for name, action in [("one shard", lambda: time.sleep(4.5)), ("split", lambda: split(front)),
+                             ("two shards", lambda: time.sleep(4.5))]:
+            stop = threading.Event()
+            with concurrent.futures.ThreadPoolExecutor() as pool:
+                moving = pool.submit(longest_pause_ms, front, MOVING_KEY, stop)
+                staying = pool.submit(longest_pause_ms, front, STAYING_KEY, stop)
+                growth = pool.submit(memory_growth, group, stop)
+                try:
+                    period = move.load_during(name, front, keys, action)
+                finally:
+                    stop.set()
+            first = first or period.per_second
+            rows.append(f"| {name} | {period.seconds:.0f} | {period.per_second:,.0f} | {period.per_second / first:.2f} "
+                        f"| {moving.result():.0f} | {staying.result():.0f} | {growth.result() / 1e6:.0f} |")
+        return rows
+    finally:
+        group.discard()
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--keys", type=int, default=1_000_000)
+    parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
+    options = parser.parse_args()
+    options.out.mkdir(parents=True, exist_ok=True)
+    lines = ["# Splitting a shard", "", f"{servers.machine()}. {options.keys:,} keys.", "",
+             "| period | seconds | SET per second | ratio | moving range, ms | other range, ms | memory, MB |",
+             "|---|---:|---:|---:|---:|---:|---:|", *measure(options.keys)]
+    text = "\n".join(lines) + "\n"
+    (options.out / "split.md").write_text(text)
+    print(text)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

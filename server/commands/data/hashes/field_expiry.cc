@@ -1,0 +1,235 @@
+// The commands on the deadlines of hash fields (docs/model.md, "Deadlines of fields").
+#include "server/commands/data/hashes/field_expiry.h"
+
+#include <absl/container/flat_hash_set.h>
+#include <absl/container/inlined_vector.h>
+
+#include "server/commands/data/common/collection.h"
+#include "server/commands/data/hashes/field_arguments.h"
+#include "server/eval/bulk_format.h"
+
+namespace capstan {
+namespace {
+
+// The codes in the replies of HEXPIRE, HTTL and HPERSIST.
+constexpr int64_t kNoSuchField = -2;
+constexpr int64_t kNoDeadline = -1;
+constexpr int64_t kConditionFailed = 0;
+constexpr int64_t kDeadlineChanged = 1;
+constexpr int64_t kFieldDeleted = 2;
+
+// One command's changes to the fields of a hash. A field may be named several times.
+class FieldEditor {
+ public:
+  FieldEditor(Call& call, const KeyRef& key) : call_(call), key_(key) {}
+
+  std::optional<Element> find(std::string_view id) {
+    if (!deleted_.empty() && deleted_.contains(id)) return std::nullopt;
+    return call_.eval().collections().field(key_, id);
+  }
+  void remove(std::string_view id) { deleted_.insert(id); }
+  // A time that is not in the future removes the field. Returns false then.
+  bool expire_at(std::string_view id, int64_t at_ms) {
+    if (at_ms <= call_.eval().now_ms()) {
+      remove(id);
+      return false;
+    }
+    call_.eval().collections().set_deadline(key_, id, at_ms);
+    event_ = "hexpire";
+    return true;
+  }
+  // Returns false if the field had no deadline.
+  bool persist(const Element& field) {
+    if (field.expire_at_ms == kNeverExpires) return false;
+    call_.eval().collections().set_deadline(key_, field.id, kNeverExpires);
+    event_ = "hpersist";
+    return true;
+  }
+
+  // Makes the removals, and reports the events.
+  Outcome finish() {
+    if (!event_.empty()) call_.eval().notifier().notify(EventClass::kHash, event_, key_);
+    if (deleted_.empty()) return Outcome::kDone;
+    absl::InlinedVector<std::string_view, 8> ids(deleted_.begin(), deleted_.end());
+    std::sort(ids.begin(), ids.end());  // so that equal commands make equal records
+    take_elements(call_, key_, ElementKind::kField, ids, "hdel");
+    return Outcome::kDone;
+  }
+
+ private:
+  Call& call_;
+  const KeyRef& key_;
+  absl::flat_hash_set<std::string_view> deleted_;
+  std::string_view event_;
+};
+
+// Replies an array. `reply` writes the item for a field that exists; the others get null or kNoSuchField.
+template <typename Reply>
+Outcome reply_for_fields(Call& call, const KeyRef& key, FieldList fields, bool missing_is_null, Reply reply) {
+  FieldEditor editor(call, key);
+  call.reply().array(fields.size());
+  for (const std::string_view id : fields) {
+    if (const std::optional<Element> field = editor.find(id)) {
+      reply(editor, *field);
+    } else {
+      missing_is_null ? call.reply().null() : call.reply().integer(kNoSuchField);
+    }
+  }
+  return editor.finish();
+}
+
+template <bool seconds, bool absolute>
+Outcome hexpire(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  const std::optional<FieldExpireRequest> request = parse_field_expire(call, {seconds, absolute});
+  if (!request || !require_deadline_support(call)) return Outcome::kDone;
+  return reply_for_fields(call, key, request->fields, false, [&](FieldEditor& editor, const Element& field) {
+    if (!request->condition.allow(field.expire_at_ms, request->at_ms)) return call.reply().integer(kConditionFailed);
+    call.reply().integer(editor.expire_at(field.id, request->at_ms) ? kDeadlineChanged : kFieldDeleted);
+  });
+}
+
+// Unlike TTL, these round up.
+template <bool seconds, bool absolute>
+Outcome httl(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  const std::optional<FieldList> fields = parse_field_list(call);
+  if (!fields) return Outcome::kDone;
+  return reply_for_fields(call, key, *fields, false, [&](FieldEditor&, const Element& field) {
+    if (field.expire_at_ms == kNeverExpires) return call.reply().integer(kNoDeadline);
+    const int64_t time_ms = field.expire_at_ms - (absolute ? 0 : call.eval().now_ms());
+    call.reply().integer(seconds ? time_ms / 1000 + (time_ms % 1000 != 0) : time_ms);
+  });
+}
+
+Outcome hpersist(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  const std::optional<FieldList> fields = parse_field_list(call);
+  if (!fields) return Outcome::kDone;
+  return reply_for_fields(call, key, *fields, false, [&](FieldEditor& editor, const Element& field) {
+    call.reply().integer(editor.persist(field) ? kDeadlineChanged : kNoDeadline);
+  });
+}
+
+Outcome hgetdel(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  const std::optional<FieldList> fields = parse_field_list(call);
+  if (!fields) return Outcome::kDone;
+  return reply_for_fields(call, key, *fields, true, [&](FieldEditor& editor, const Element& field) {
+    call.reply().bulk(field.value);
+    editor.remove(field.id);
+  });
+}
+
+Outcome hgetex(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  const std::optional<FieldAccessRequest> request = parse_hgetex(call);
+  if (!request || (request->at_ms && !require_deadline_support(call))) return Outcome::kDone;
+  return reply_for_fields(call, key, request->fields, true, [&](FieldEditor& editor, const Element& field) {
+    call.reply().bulk(field.value);
+    if (request->at_ms) editor.expire_at(field.id, *request->at_ms);
+    if (request->has_flag) editor.persist(field);
+  });
+}
+
+bool meets_condition(Call& call, const KeyRef& key, const FieldAccessRequest& request) {
+  using Condition = FieldAccessRequest::Condition;
+  for (size_t i = 0; request.condition != Condition::kNone && i < request.fields.size(); i += 2) {
+    const bool exists = call.eval().collections().peek(key, request.fields[i]).exists;
+    if (exists != (request.condition == Condition::kAllExist)) return false;
+  }
+  return true;
+}
+
+// A deadline that has passed deletes the fields, after the same events as if they had been set first.
+void set_fields(Call& call, const KeyRef& key, const FieldAccessRequest& request) {
+  CollectionOperations& collections = call.eval().collections();
+  const bool lives = !request.at_ms || *request.at_ms > call.eval().now_ms();
+  absl::InlinedVector<Element, 4> fields;
+  for (size_t i = 0; i < request.fields.size(); i += 2) {
+    Element& field = fields.emplace_back(Element{request.fields[i], request.fields[i + 1]});
+    if (request.at_ms && lives) field.expire_at_ms = *request.at_ms;
+    if (request.has_flag) field.expire_at_ms = collections.field(key, field.id).value_or(field).expire_at_ms;
+  }
+  collections.put(key, ElementKind::kField, fields);
+  call.eval().notifier().notify(EventClass::kHash, "hset", key);
+  if (request.at_ms && lives) call.eval().notifier().notify(EventClass::kHash, "hexpire", key);
+  if (lives) return;
+  FieldEditor editor(call, key);
+  for (const Element& field : fields) editor.remove(field.id);
+  editor.finish();
+}
+
+Outcome hsetex(Call& call) {
+  const std::optional<FieldAccessRequest> request = parse_hsetex(call);
+  if (!request || (request->at_ms && !require_deadline_support(call))) return Outcome::kDone;
+  if (request->at_ms && !can_expire_at(call, *request->at_ms)) return Outcome::kDone;
+  const KeyRef key = call.key(1);
+  const Lookup lookup = call.eval().collections().find(key, ElementKind::kField).lookup;
+  if (!is_usable(lookup)) return refuse(call, lookup);
+  const bool sets = meets_condition(call, key, *request);
+  if (sets) set_fields(call, key, *request);
+  call.reply().integer(sets);
+  return Outcome::kDone;
+}
+
+template <CollectionFunction function>
+constexpr CommandSpec field_row(std::string_view name, int arity, uint32_t flags, std::string_view key_use,
+                                std::string_view since, std::string_view summary, std::string_view syntax,
+                                std::string_view tips = {}) {
+  return collection_row("hash", name, arity, flags | kFast, {1, 1, 1}, on_collection<ElementKind::kField, function>,
+                        key_use, since, "O(log N) per field", summary, syntax, tips);
+}
+
+constexpr std::string_view kFieldListSyntax = "<key:key> FIELDS <numfields:integer> <field:string>…";
+
+constexpr CommandSpec kFieldCommands[] = {
+    field_row<hexpire<true, false>>(
+        "hexpire", -6, kWrite, "RW UPDATE", "7.4.0", "Gives fields a TTL in seconds",
+        "<key:key> <seconds:integer> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…"),
+    field_row<hexpire<true, true>>(
+        "hexpireat", -6, kWrite, "RW UPDATE", "7.4.0", "Makes fields expire at a Unix time in seconds",
+        "<key:key> <unix-time-seconds:unix-time> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…"),
+    field_row<hexpire<false, false>>(
+        "hpexpire", -6, kWrite, "RW UPDATE", "7.4.0", "Gives fields a TTL in milliseconds",
+        "<key:key> <milliseconds:integer> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…"),
+    field_row<hexpire<false, true>>(
+        "hpexpireat", -6, kWrite, "RW UPDATE", "7.4.0", "Makes fields expire at a Unix time in milliseconds",
+        "<key:key> <unix-time-milliseconds:unix-time> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…"),
+    field_row<httl<true, false>>("httl", -5, kReadonly, "RO ACCESS", "7.4.0", "The seconds until fields expire",
+                                 kFieldListSyntax, "nondeterministic_output"),
+    field_row<httl<false, false>>("hpttl", -5, kReadonly, "RO ACCESS", "7.4.0", "The milliseconds until fields expire",
+                                  kFieldListSyntax, "nondeterministic_output"),
+    field_row<httl<true, true>>("hexpiretime", -5, kReadonly, "RO ACCESS", "7.4.0",
+                                "The Unix time in seconds at which fields expire", kFieldListSyntax),
+    field_row<httl<false, true>>("hpexpiretime", -5, kReadonly, "RO ACCESS", "7.4.0",
+                                 "The Unix time in milliseconds at which fields expire", kFieldListSyntax),
+    field_row<hpersist>("hpersist", -5, kWrite, "RW UPDATE", "7.4.0", "Removes the TTL of fields", kFieldListSyntax),
+    field_row<hgetdel>("hgetdel", -5, kWrite, "RW ACCESS DELETE", "8.0.0",
+                       "Replies the values of fields, and removes the fields", kFieldListSyntax),
+    field_row<hgetex>(
+        "hgetex", -5, kWrite, "RW ACCESS UPDATE", "8.0.0", "Replies the values of fields, and changes their TTL",
+        "<key:key> [EX <seconds:integer>|PX <milliseconds:integer>|EXAT <unix-time-seconds:unix-time>|PXAT "
+        "<unix-time-milliseconds:unix-time>|PERSIST] FIELDS <numfields:integer> <field:string>…"),
+    with_traits(
+        kBlindWrite,
+        collection_row(
+            "hash", "hsetex", -6, kWrite | kDenyOom | kFast, {1, 1, 1}, hsetex, "RW UPDATE", "8.0.0",
+            "O(log N) per field", "Sets fields together with their TTL",
+            "<key:key> [FNX|FXX] [EX <seconds:integer>|PX <milliseconds:integer>|EXAT "
+            "<unix-time-seconds:unix-time>|PXAT "
+            "<unix-time-milliseconds:unix-time>|KEEPTTL] FIELDS <numfields:integer> (<field:string> <value:string>)…"),
+        hsetex_is_conditional),
+};
+
+}  // namespace
+
+bool require_deadline_support(Call& call) {
+  if (call.eval().protocol_version() < kNewCommandsProtocol) {
+    reply_error(call, "ERR TTLs of hash fields are not available until all nodes are upgraded to protocol version 3");
+  } else if (feeds_released_link(call.eval().keyspace())) {
+    reply_error(call, "ERR TTLs of hash fields are not available until the standby and its link are upgraded");
+  } else {
+    return true;
+  }
+  return false;
+}
+
+std::span<const CommandSpec> field_expiry_commands() { return kFieldCommands; }
+
+}  // namespace capstan

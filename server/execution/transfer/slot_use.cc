@@ -1,0 +1,56 @@
+#include "server/execution/transfer/slot_use.h"
+
+#include "server/table/command_info.h"
+#include "server/table/key_positions.h"
+
+namespace capstan {
+
+SlotUse SlotUse::of(const Task& task, SlotRange slots) {
+  SlotUse use(slots);
+  task.for_each_command([&use](const CommandSpec& spec, Database, Router::Words words) { use.add(spec, words); });
+  if (const DigestRequest* const digests = task.as<DigestRequest>()) use.add_watched(digests->keys);
+  if (const Transaction* const transaction = task.as<Transaction>()) use.add_watched(transaction->watched);
+  if (task.spans) use.set_spans();
+  return use;
+}
+
+void SlotUse::add(const CommandSpec& spec, Router::Words words) {
+  if (spec.key_use == kNotKey) return;
+  only_reads_ &= spec.scope == Scope::kConnection ? !has_keys(spec) : (spec.flags & kReadonly) != 0;
+  uses_every_shard_ |= spec.scope == Scope::kEveryShard;
+  uses_whole_shard_ |= (spec.flags & (kScripting | kChangeFeed)) != 0 || spec.is(kReadsPatterns);
+  if ((spec.flags & kChangeFeed) != 0) return;  // its key only selects the shard
+  for_each_key(spec, words, [&](size_t key) { names_key_ = names_key_ || slots_.contains(slot_of(words[key])); });
+}
+
+void SlotUse::add_watched(const std::vector<WatchedKey>& keys) {
+  for (const WatchedKey& key : keys) names_key_ = names_key_ || slots_.contains(slot_of(key.name));
+  only_reads_ &= keys.empty();
+}
+
+bool SlotUse::is_plain_local_read(const Consistency& consistency) const {
+  return consistency.level == Level::kLocal && consistency.is_basic() && !consistency.read.is_set() && only_reads_ &&
+         !uses_whole_shard_ && !uses_every_shard_;
+}
+
+Result<Router::Route> route_of(const Task& task, const Router& router) {
+  Router::TransactionRoute route(router);
+  bool follows_keys = task.spans || task.as<Transaction>() != nullptr;
+  task.for_each_command([&](const CommandSpec& spec, Database, Router::Words words) {
+    if ((spec.flags & kChangeFeed) != 0 || spec.scope == Scope::kConnection) return;
+    route.add(spec, words);
+    for_each_key(spec, words, [&](size_t) { follows_keys = true; });
+  });
+  const DigestRequest* const digests = task.as<DigestRequest>();
+  const Transaction* const transaction = task.as<Transaction>();
+  if (digests != nullptr || transaction != nullptr) {
+    for (const WatchedKey& key : digests != nullptr ? digests->keys : transaction->watched) {
+      route.add_key(key.name);
+      follows_keys = true;
+    }
+  }
+  if (!follows_keys) return Router::Route{task.shard};
+  return route.route(task.confined ? Router::Reach::kOneShard : Router::Reach::kStrong);
+}
+
+}  // namespace capstan

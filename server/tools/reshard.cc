@@ -1,0 +1,213 @@
+// capstan-admin reshard: splits or merges shards, one at a time, until there are as many as wanted.
+#include <algorithm>
+#include <chrono>
+#include <iostream>
+
+#include "server/tools/move_watcher.h"
+#include "server/tools/reshard_plan.h"
+
+namespace capstan::tools {
+namespace {
+
+struct ReshardArguments {
+  size_t shards = 0;
+  bool dry_run = false;
+};
+
+using ReshardClock = std::chrono::steady_clock;
+
+std::string slots_text(SlotRange slots) { return std::to_string(slots.first) + '-' + std::to_string(slots.last()); }
+
+Json describe_step(const ReshardStep& step) {
+  const auto name = [](const std::optional<ShardId>& id) { return id ? Json(*id) : Json("new"); };
+  return {{"action", step.merges ? "merge" : "split"},
+          {"shard", name(step.source.id)},
+          {"into", name(step.moved.id)},
+          {"slots", slots_text(step.moved.slots)},
+          {"bytes", step.moved.bytes}};
+}
+
+std::vector<std::string> command_of(const ReshardStep& step) {
+  const std::string source = std::to_string(step.source.id.value());
+  if (step.merges) return {"CAPSTAN", "MERGE", std::to_string(step.moved.id.value()), source};
+  if (step.halves) return {"CAPSTAN", "SPLIT", source};
+  return {"CAPSTAN", "SPLIT", source, "AT", std::to_string(step.moved.slots.first)};
+}
+
+// It plans again before every step, from the sizes that the earlier ones have really left.
+class Resharder {
+ public:
+  Resharder(const GlobalOptions& options, ServerConnection& server, size_t wanted)
+      : options_(options), wanted_(wanted), watcher_(options, server) {}
+
+  Report run(bool dry_run);
+
+ private:
+  bool read_shards(ServerConnection& server);
+  void wait_for_shards(bool until_idle);
+  void show_transfer(const Json& transfer);
+  std::string send_once(const std::vector<std::string>& command);
+  void carry_out(const ReshardStep& step);
+  void note_indivisible(const ReshardStep& split);
+  bool spread_replicas();
+
+  const GlobalOptions& options_;
+  const size_t wanted_;
+  MoveWatcher watcher_;
+  Json rows_;                       // of CAPSTAN SHARDS
+  std::vector<SizedShard> shards_;  // in slot order
+  std::set<ShardId> indivisible_;
+  size_t done_ = 0;  // steps
+  size_t total_ = 0;
+};
+
+// Returns false while a size is unknown.
+bool Resharder::read_shards(ServerConnection& server) {
+  rows_ = server.call_for_rows({"CAPSTAN", "SHARDS"});
+  shards_.clear();
+  uint32_t covered = 0;
+  for (const Json& row : rows_) {
+    if (row.value("bytes", Json()).is_null()) return false;
+    const std::string range = row.at("slots");
+    const ShardId id = row.at("id");
+    const SlotRange slots{static_cast<Slot>(std::stoi(range)),
+                          static_cast<Slot>(std::stoi(range.substr(range.find('-') + 1)) + 1)};
+    shards_.push_back({id, slots, row.at("bytes"), row.at("keys") != 1 && !indivisible_.contains(id)});
+    covered += slots.size();
+  }
+  std::ranges::sort(shards_, {}, [](const SizedShard& shard) { return shard.slots.first; });
+  return covered == kSlots;
+}
+
+void Resharder::wait_for_shards(bool until_idle) {
+  bool is_known = false;
+  const std::chrono::seconds patience(options_.server.timeout_s);
+  auto deadline = ReshardClock::now() + patience;
+  watcher_.poll([&](ServerConnection& server, const Json& moves) {
+    if (until_idle && !moves.empty() && is_transfer(moves.back())) {
+      show_transfer(moves.back());
+      deadline = ReshardClock::now() + patience;
+      return false;
+    }
+    is_known = read_shards(server);
+    return is_known || ReshardClock::now() > deadline;
+  });
+  if (!is_known) throw std::runtime_error("the size of a shard is unknown: its replicas are down, or not upgraded");
+}
+
+void Resharder::show_transfer(const Json& transfer) {
+  constexpr double kCopyShare = 0.8;  // the rest is the handover and the erasing
+  const std::string phase = transfer.at("phase");
+  const double share = kCopyShare * (phase == "planning" || phase == "copying" ? copied_share(transfer) : 1);
+  std::string detail = cell_text(transfer.at("kind")) + " of shard " + cell_text(transfer.at("shard")) + ": " + phase;
+  if (!transfer.at("waiting-for").empty()) detail += ", waiting for " + cell_text(transfer.at("waiting-for"));
+  if (total_ == 0) return watcher_.bar().show(0, "waiting for the running " + detail);
+  watcher_.bar().show((static_cast<double>(done_) + share) / static_cast<double>(total_),
+                      "step " + std::to_string(done_ + 1) + " of " + std::to_string(total_) + ", " + detail);
+}
+
+// Returns the error, or an empty text.
+std::string Resharder::send_once(const std::vector<std::string>& command) {
+  std::string failure;
+  watcher_.poll([&](ServerConnection& server, const Json&) {
+    try {
+      server.call(command);
+    } catch (const std::runtime_error& error) {
+      failure = error.what();
+    }
+    return true;
+  });
+  return failure;
+}
+
+// Somebody else's transfer, such as an automatic split, may come first. The step is then planned again.
+void Resharder::carry_out(const ReshardStep& step) {
+  const std::string refusal = send_once(command_of(step));
+  const bool was_overtaken = refusal.starts_with("ERR another split or merge is running");
+  if (!refusal.empty() && !was_overtaken) throw std::runtime_error(refusal);
+  wait_for_shards(true);
+  if (was_overtaken) return;
+  const auto is_unchanged = [&step](const SizedShard& shard) {
+    return shard.id == step.source.id && shard.slots == step.source.slots;
+  };
+  if (std::ranges::any_of(shards_, is_unchanged))
+    throw std::runtime_error(std::string(step.merges ? "the merge" : "the split") + " was cancelled");
+  if (step.halves) note_indivisible(step);
+  ++done_;
+}
+
+// If the best slot leaves nearly everything on one side, a large key or hash tag is there.
+void Resharder::note_indivisible(const ReshardStep& split) {
+  constexpr uint64_t kNoticeableBytes = 1 << 20;
+  const auto is_part = [&split](const SizedShard& shard) { return split.source.slots.contains(shard.slots.first); };
+  uint64_t total = 0;
+  for (const SizedShard& shard : shards_) total += is_part(shard) ? shard.bytes : 0;
+  for (SizedShard& shard : shards_) {
+    if (!is_part(shard) || shard.bytes < std::max(kNoticeableBytes, total / 10 * 9)) continue;
+    indivisible_.insert(*shard.id);
+    shard.is_divisible = false;
+  }
+}
+
+// Returns false if some leaders have not moved in time. They follow when their nodes are ready.
+bool Resharder::spread_replicas() {
+  if (const std::string refusal = send_once({"CAPSTAN", "REBALANCE"}); !refusal.empty())
+    throw std::runtime_error(refusal);
+  watcher_.wait([](ServerConnection&, const Json& moves) { return moves.empty(); });
+  bool in_place = false;
+  const auto deadline = ReshardClock::now() + std::chrono::seconds(options_.server.timeout_s);
+  watcher_.poll([&](ServerConnection& server, const Json&) {
+    const Json map = to_object(server.call({"CAPSTAN", "MAP"}));
+    std::map<Json, Json> preferred;
+    for (const Json& shard : map.at("shards")) preferred[to_object(shard).at("shard")] = to_object(shard)["target"][0];
+    in_place = read_shards(server) && std::all_of(rows_.begin(), rows_.end(), [&preferred](const Json& row) {
+                 return preferred[row.at("id")] == row.at("leader");
+               });
+    return in_place || ReshardClock::now() > deadline;
+  });
+  return in_place;
+}
+
+Report Resharder::run(bool dry_run) {
+  wait_for_shards(!dry_run);
+  Json plan = Json::array();
+  uint64_t bytes = 0;
+  for (const ReshardStep& step : plan_resharding(shards_, wanted_)) {
+    plan.push_back(describe_step(step));
+    bytes += step.moved.bytes;
+  }
+  const std::string text = table(with_readable_bytes(plan), {"action", "shard", "into", "slots", "bytes"}) + "From " +
+                           std::to_string(shards_.size()) + " to " + std::to_string(wanted_) + " shards: about " +
+                           size_text(bytes) + " to move, for each replica.\n";
+  Json fields = {{"plan", plan}, {"bytes-to-move", bytes}, {"finished", !dry_run}};
+  if (dry_run) return {true, fields, text};
+  if (!options_.json) std::cout << text << std::endl;
+  while (shards_.size() != wanted_) {
+    const std::vector<ReshardStep> steps = plan_resharding(shards_, wanted_);
+    total_ = done_ + steps.size();
+    carry_out(steps.front());
+  }
+  const bool leaders_in_place = !watcher_.is_cluster() || spread_replicas();
+  if (!watcher_.is_cluster()) watcher_.bar().show(1, "done");
+  fields["shards"] = rows_;
+  return {true, fields,
+          table(with_readable_bytes(rows_), {"id", "slots", "keys", "bytes", "leader", "replicas"}) +
+              "The number of shards is " + std::to_string(wanted_) +
+              (leaders_in_place ? ".\n" : ". Some leaders have yet to move.\n")};
+}
+
+}  // namespace
+
+Action define_reshard(CLI::App& command) {
+  const auto arguments = std::make_shared<ReshardArguments>();
+  command.add_option("--shards", arguments->shards, "The number of shards to reach")
+      ->required()
+      ->check(CLI::Range(1, static_cast<int>(kSlots)));
+  command.add_flag("--dry-run", arguments->dry_run, "Only print the plan and the bytes to move");
+  return [arguments](const GlobalOptions& options) {
+    ServerConnection server(options.server);
+    return Resharder(options, server, arguments->shards).run(arguments->dry_run);
+  };
+}
+
+}  // namespace capstan::tools
