@@ -280,15 +280,31 @@ class Cluster:
         what = "one of %s leads and takes writes" % (among or self.up())
         return wait_for(lambda: self.leader_now(among), what, timeout, 0.02)
 
+    def preferred_leaders(self):
+        """The node that each shard returns to, by shard."""
+        answer = self.insist(self.up()[0], "CAPSTAN", "MAP").plain()
+        shards = [dict(zip(row[::2], row[1::2])) for row in answer[answer.index(b"shards") + 1]]
+        return {shard[b"shard"]: self[shard[b"target"][0].decode()] for shard in shards}
+
     def settle(self):
-        """Shard 0 is led by the node that it prefers: its leadership does not move there later, in the midst of a test."""
-        node = self["n2"]
+        """Gives every shard to its preferred leader, so that no leadership moves during a test. Returns shard 0's."""
+        first = self["n2"]
 
-        def leads():
-            node.ask("CAPSTAN", "TRANSFER", "0", node.name)
-            return node.role() == "master" and node.serves()
+        def leads_first():
+            first.ask("CAPSTAN", "TRANSFER", "0", first.name)
+            return first.role() == "master" and first.serves()
 
-        return wait_for(lambda: leads() and node, "%s leads" % node, DEADLINE_S, 0.05)
+        def leads(node, shard):
+            node.ask("CAPSTAN", "TRANSFER", shard, node.name)
+            rows = [dict(zip(row[::2], row[1::2])) for row in node.call("CAPSTAN", "SHARDS").plain()]
+            return any(row[b"id"] == shard and row[b"leader"] == node.name.encode() for row in rows)
+
+        if int(first.directives.get("shards", 1)) > 1:  # the first release has no map to ask
+            for shard, node in self.preferred_leaders().items():
+                if shard != 0 and node.is_up():
+                    wait_for(lambda: leads(node, shard), "%s leads shard %d" % (node, shard), DEADLINE_S, 0.05)
+        wait_for(leads_first, "%s leads" % first, DEADLINE_S, 0.05)
+        return first
 
     def leader_of(self, key):
         """Who leads the key's shard, as the first node that is up has it."""
