@@ -94,6 +94,7 @@ def test_blind_writes_need_no_home_replica(context):
                      "SET text x PXAT 1", "MSETEX 1 text x EXAT 1", "INCREX counter PXAT 1",
                      "HSETEX hash PXAT 1 FIELDS 1 f x"):
             expect(client, line, "-CLUSTERDOWN")
+            assert transaction(client, ["INCR counter", line, "RPUSH list x"]).raw.startswith(b"-CLUSTERDOWN"), line
         expect(client, "MSETEX 1 text earlier EX 1000", 1)
         assert not client.call("INCREX", "counter", "BYINT", 0).is_error
         for line in ("SET text new", "INCR counter", "INCRBY counter 2", "SADD set a", "RPUSH list a", "RPUSH list b"):

@@ -83,7 +83,10 @@ def test_commands_count_and_report_what_they_find_expired(context):
     with leader.connect() as subscriber, leader.connect() as client:
         subscriber.call("SUBSCRIBE", "__keyevent@0__:hexpired")
         for command, fields in ((("HMGET", "read", 0, 1, 0), 2), (("EXISTS", "whole", "text"), 5),
-                                (local("HSET", "weak", 0, 0), 6), (local("HINCRBY", "weak", 1, 1), 7)):
+                                (local("HSET", "weak", 0, 0), 6), (local("HINCRBY", "weak", 1, 1), 7),
+                                (set_fields("past", [0], "PXAT", 1), 8), (("HSET", "past", 1, 1, 2, 2), 8),
+                                (("HPEXPIREAT", "past", 1, "FIELDS", 1, 1), 9),
+                                (("HGETEX", "past", "PXAT", 1, "FIELDS", 1, 2), 10)):
             assert not client.call(*command).is_error
             assert expired_fields(leader) == fields, command
         assert [subscriber.read().plain()[2] for _ in range(4)] == [b"read", b"whole", b"weak", b"weak"]

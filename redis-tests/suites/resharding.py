@@ -202,3 +202,15 @@ def test_no_key_that_fits_is_evicted(context):
     server.call("CONFIG", "SET", "maxmemory", size // 4)
     wait_for(lambda: server.call("DBSIZE").value < len(keys) / 4, "both shards evict", DEADLINE_S)
     wait_for(lambda: server.call("EXISTS", *large).value < len(large), "the new shard evicts", DEADLINE_S)
+
+
+def test_randomkey_ignores_the_hidden_copy(context):
+    """The only key of shard 0 is due once in 1,001 draws. Counting the copy would make it every second draw."""
+    context.require_capstan()
+    server = context.server({**DIRECTIVES, "shards": 2})
+    fill(server, ["b", *keys_in(range(MIDDLE, SLOTS), 1000)])
+    with held_in_copying(server):
+        begin(server, "MERGE", 0, 1)
+        wait_until_copied(server)
+        assert run_all(server, [("RANDOMKEY",)] * 200).count(b"b") < 20
+        assert run_all(server, [("MULTI",), *[("RANDOMKEY",)] * 200, ("EXEC",)])[-1].count(b"b") < 20

@@ -221,7 +221,8 @@ def tokens_and_sessions_stay_valid(node, nodes):
 def a_request_with_an_id_runs_once(node, nodes):
     """All but the first two requests span shards after the split and before the merge."""
     both = "return {redis.call('incr', KEYS[1]), redis.call('incr', KEYS[2] or ARGV[1])}"
-    requests = [[("INCR", "a")], [("INCR", "b")], [("LMOVE", "{a}l", "{b}l", "LEFT", "LEFT")]]
+    requests = [[("INCR", "a")], [("INCR", "b")], [("LMOVE", "{a}l", "{b}l", "LEFT", "LEFT")],
+                [("DBSIZE",)], [("KEYS", "*")], [("SCAN", 0)], [("SCAN", 3 << 51)], [("RANDOMKEY",)]]
     for first, second in ("ab", "ba"):
         requests += [[("EVAL", both, 2, first, second)], [("EVAL", both, 1, first, second)],
                      [("MULTI",), ("INCR", first), ("INCR", second), ("EXEC",)],

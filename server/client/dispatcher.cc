@@ -495,8 +495,11 @@ Result<Router::Route> route_transaction(const Session& session, Level level) {
 Result<Router::Route> Dispatcher::find_route(const Session& session, const Request& request) const {
   const Level level = request.consistency.level;
   const Router& router = host_.router();
-  if (request.spec->scope != Scope::kConnection)
-    return router.route(*request.spec, request.words, host_.turn().reach(level, session.is_confined()));
+  if (request.spec->scope != Scope::kConnection) {
+    const Router::Reach reach = host_.turn().reach(level, session.is_confined());
+    const bool runs_once = reach == Router::Reach::kStrong && request.consistency.id;
+    return router.route(*request.spec, request.words, runs_once ? Router::Reach::kOnce : reach);
+  }
   return request.spec->is(kRunsTransaction) && session.has(kInMulti) && !session.queue_failed
              ? route_transaction(session, level)
              : Router::Route();

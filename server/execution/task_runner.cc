@@ -199,6 +199,7 @@ CommandResult TaskRunner::write_blindly(Task& task, Shard& shard, resp::OutputBu
   CommandResult result(Outcome::kHeld);
   const DatabaseMap map = *shard.quorums()->notice().databases();
   const Result<Dot> written = shard.quorums()->blind_writes()->write(host_.turn.now_ms(), [&](Evaluation& evaluation) {
+    Result<> outcome;
     evaluation.set_protocol_version(shard.protocol_version());
     evaluation.notifier().set_classes(wanted_events_ & ~static_cast<uint32_t>(EventClass::kNewKey));
     task.for_each_command([&](const CommandSpec& spec, Database database, std::span<const std::string_view> words) {
@@ -208,11 +209,16 @@ CommandResult TaskRunner::write_blindly(Task& task, Shard& shard, resp::OutputBu
       const size_t before = out.size();
       Stopwatch watch;
       CHECK(run_data_command(spec, call) == Outcome::kDone);
-      host_.account(task, call, watch.lap_ns(), out.view().substr(before));
+      const std::string_view reply = out.view().substr(before);
+      host_.account(task, call, watch.lap_ns(), reply);
+      // Clients retry after this error, so the rest of a transaction must not take effect.
+      if (reply.starts_with("-CLUSTERDOWN"))
+        outcome = Error{ErrorCode::kInvalid, std::string(reply.substr(1, reply.find('\r') - 1))};
       if (task.as<Transaction>()) task.as<Transaction>()->reply_ends.push_back(out.size());
     });
     result.events.swap(evaluation.events());
     for (Event& event : result.events) event.database = map.selected(event.database);
+    return outcome;
   });
   if (!written) {
     out.clear();

@@ -120,7 +120,7 @@ class Shard {
   // As commands of that level see it.
   DatabaseMap database_map(Level level);
   // Of the applied state, for Join::kPick. `database` is the client's number.
-  uint64_t keys_in(Database database) { return keyspace().slots().keys(database_map(Level::kLocal).stored(database)); }
+  uint64_t keys_in(Database database) { return state_.shown_keys(database_map(Level::kLocal).stored(database)); }
   KeyDigests& digests();
   BulkGuard& bulk_guard();
   Participant& participant();
@@ -129,6 +129,7 @@ class Shard {
   // --- splits and merges
   // See ShardState. By default the shard takes all its keys for its own.
   void set_slots(SlotRange shown, SlotRange active);
+  void set_in_transfer(bool in_transfer) { state_.in_transfer = in_transfer; }
   SlotRange slots() const { return state_.slots; }
   // See run_transfer_step().
   CommandResult transfer_step(std::string_view request, int64_t now_ms, resp::OutputBuffer& out);

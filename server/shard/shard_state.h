@@ -56,7 +56,12 @@ struct ShardState {
   ShardStats stats;
   SlotRange slots;         // that this node routes to the shard. Users' keys in other slots are hidden.
   SlotRange active_slots;  // those of them that are not being handed over, where background work may change keys
+  bool in_transfer = false;  // as the source or the target, so it may have hidden keys
 
+  // Of the applied state. `database` is the stored number.
+  uint64_t shown_keys(Database database) const {
+    return in_transfer ? keyspace->slots().keys(database, slots.first, slots.end) : keyspace->slots().keys(database);
+  }
   bool shows(std::string_view key) const { return slots.size() == kSlots || slots.contains(slot_of(key)); }
   bool may_change(std::string_view key) const {
     return active_slots.size() == kSlots || active_slots.contains(slot_of(key));

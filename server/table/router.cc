@@ -16,10 +16,11 @@ Result<Router::Route> Router::route(const CommandSpec& spec, Words words, Reach 
   if (spec.scope == Scope::kSplit &&
       (words.size() - static_cast<size_t>(spec.keys.first)) % static_cast<size_t>(spec.keys.step) != 0)
     return Error{ErrorCode::kInvalid, wrong_arity(spec)};
-  const bool clears = spec.is(kSpansKeyspace) && (spec.flags & kWrite) != 0;
-  const bool is_atomic = reach == Reach::kStrong ? clears : reach == Reach::kWeak && spec.is(kSwapsDatabases);
+  const bool is_strong = reach == Reach::kStrong || reach == Reach::kOnce;
+  const bool locks_keyspace = spec.is(kSpansKeyspace) && ((spec.flags & kWrite) != 0 || reach == Reach::kOnce);
+  const bool is_atomic = is_strong ? locks_keyspace : reach == Reach::kWeak && spec.is(kSwapsDatabases);
   if (spec.scope == Scope::kEveryShard && !is_atomic) return Route{0, to_every_shard(spec, words)};
-  if (spec.scope == Scope::kSplit && reach != Reach::kStrong) return Route{0, split(spec, words)};
+  if (spec.scope == Scope::kSplit && !is_strong) return Route{0, split(spec, words)};
   TransactionRoute transaction(*this);
   transaction.add(spec, words);
   return transaction.route(reach);

@@ -46,6 +46,7 @@ class Router {
     kOneShard,  // it is split if it can be, and else refused, as in Redis Cluster
     kWeak,      // it is split if it can be, and else a transaction
     kStrong,    // it is a transaction, unless it only reads whole databases
+    kOnce,      // it is a transaction even then: with STRONG ID, the replies of parts would not survive a split
   };
   struct Route {
     ShardId shard = 0;        // if there are no parts

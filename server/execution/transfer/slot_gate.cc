@@ -26,6 +26,7 @@ void SlotGate::configure(Shard& shard) {
   SlotRange active = shown;
   if (hands_over(shard.id()) && shard.id() == layout_->transfer->source) active.end = layout_->transfer->slots.first;
   shard.set_slots(shown, active);
+  shard.set_in_transfer(layout_->transfer && layout_->transfer->involves(shard.id()));
   if (entry != layout_->shards.end() && entry->second.acquired != 0) unacquired_.insert(shard.id());
   update_guards();
 }

@@ -24,13 +24,13 @@ uint64_t FallbackNode::room() const {
   return hints_->failing() ? 0 : settings_.hint_bytes - std::min(settings_.hint_bytes, hints_->bytes());
 }
 
-Result<Dot> FallbackNode::write(int64_t wall_ms, absl::FunctionRef<void(Evaluation&)> evaluate) {
+Result<Dot> FallbackNode::write(int64_t wall_ms, absl::FunctionRef<Result<>(Evaluation&)> evaluate) {
   constexpr uint64_t kMaxWriterMemoryBytes = 16 << 20;
   if (hints_->failing()) return Error{ErrorCode::kFull, "MISCONF hints cannot be written to the disk"};
   if (!writer_ || writer_->memory_bytes() > kMaxWriterMemoryBytes) {
     writer_ = std::make_unique<BlindWriter>(LogId{std::max<uint64_t>(random_.next() & ~LogId::kAgreedBit, 2)}, clock_);
   }
-  evaluate(writer_->begin(wall_ms));
+  if (const Result<> evaluated = evaluate(writer_->begin(wall_ms)); !evaluated) return evaluated.error();
   std::optional<RecordRun> run = writer_->commit(std::min(room(), kMaxForwardedBytes - kHintBatchBytes));
   if (!run)
     return Error{ErrorCode::kFull, "OVERLOADED no home replica is reachable and this node has reached hint-limit"};

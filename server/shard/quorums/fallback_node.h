@@ -24,8 +24,8 @@ class FallbackNode {
 
   const HomeMonitor& homes() const { return homes_; }
   // Makes one record of the blind commands that `evaluate` runs, and returns the end of this node's log. The message of
-  // an error is for the client; nothing was written then.
-  Result<Dot> write(int64_t wall_ms, absl::FunctionRef<void(Evaluation&)> evaluate);
+  // an error, also of one from `evaluate`, is for the client; nothing was written then.
+  Result<Dot> write(int64_t wall_ms, absl::FunctionRef<Result<>(Evaluation&)> evaluate);
   // The round that makes the writes so far durable here.
   QuorumRound next_round() const { return durable_round_ + 1; }
   bool has_stored(QuorumRound round) const { return durable_round_ >= round; }

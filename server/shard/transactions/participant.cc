@@ -215,7 +215,7 @@ Participant::Step Participant::evaluate(Branch& branch, const BranchRequest& req
     if (request.header.is_batch && (bytes > kMaxBatchReplyBytes || out.view() == kReplyOverLimit))
       return {{.error = std::string(kBatchTooLarge)}};
     step.reply.results.push_back({std::string(outcome == Outcome::kDone ? out.view() : ""),
-                                  parts_.shard.keyspace->slots().keys(call.database), open.take_missing_keys()});
+                                  parts_.shard.shown_keys(call.database), open.take_missing_keys()});
   }
   return step;
 }

@@ -31,7 +31,7 @@ class FieldEditor {
   // A time that is not in the future removes the field. Returns false then.
   bool expire_at(std::string_view id, int64_t at_ms) {
     if (at_ms <= call_.eval().now_ms()) {
-      remove(id);
+      call_.eval().expired().fields += deleted_.insert(id).second ? 1 : 0;
       return false;
     }
     call_.eval().collections().set_deadline(key_, id, at_ms);
@@ -151,7 +151,7 @@ void set_fields(Call& call, const KeyRef& key, const FieldAccessRequest& request
   if (request.at_ms && lives) call.eval().notifier().notify(EventClass::kHash, "hexpire", key);
   if (lives) return;
   FieldEditor editor(call, key);
-  for (const Element& field : fields) editor.remove(field.id);
+  for (const Element& field : fields) editor.expire_at(field.id, *request.at_ms);
   editor.finish();
 }
 
