@@ -14,7 +14,7 @@ def cluster_with_ports(context: Any, directives: Optional[dict[str, Any]] = None
     cluster: Cluster = context.cluster(directives={**CALM, **(directives or {})}, start=False, **more)
     for node in cluster.nodes:
         node.directives.update({REDIRECT: free_port(), SENTINEL: free_port()})
-    cluster.start()
+    cluster.start().place_leaders()
     wait_for_ports(cluster)
     return cluster
 

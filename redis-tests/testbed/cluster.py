@@ -280,31 +280,40 @@ class Cluster:
         what = "one of %s leads and takes writes" % (among or self.up())
         return wait_for(lambda: self.leader_now(among), what, timeout, 0.02)
 
-    def preferred_leaders(self):
-        """The node that each shard returns to, by shard."""
-        answer = self.insist(self.up()[0], "CAPSTAN", "MAP").plain()
-        shards = [dict(zip(row[::2], row[1::2])) for row in answer[answer.index(b"shards") + 1]]
-        return {shard[b"shard"]: self[shard[b"target"][0].decode()] for shard in shards}
+    def place_leaders(self):
+        """Gives each shard to its preferred leader. Otherwise it would move there by itself, five seconds into a test."""
+        def by_name(pairs):
+            return dict(zip(pairs[::2], pairs[1::2]))
+
+        def ask(node, subcommand):
+            reply = node.call("CAPSTAN", subcommand)
+            if reply.is_error:
+                raise NotNow(show(reply))
+            return reply.plain()
+
+        def misplaced():
+            running = {node.name.encode(): node for node in self.up()}
+            preferred = {row[b"shard"]: row[b"target"][0]
+                         for row in map(by_name, by_name(ask(self.up()[0], "MAP"))[b"shards"])}
+            shards = {row[b"id"] for node in running.values() for row in map(by_name, ask(node, "SHARDS"))
+                      if preferred[row[b"id"]] in running and row[b"leader"] != preferred[row[b"id"]]}
+            for shard in shards:
+                running[preferred[shard]].ask("CAPSTAN", "TRANSFER", shard, preferred[shard])
+            return ["shard %d" % shard for shard in shards]
+
+        wait_until_right(misplaced, "all nodes name the preferred leaders")
 
     def settle(self):
-        """Gives every shard to its preferred leader, so that no leadership moves during a test. Returns shard 0's."""
-        first = self["n2"]
+        """Places the leaders, and returns that of shard 0. With one shard it needs no map, which the first release lacks."""
+        node = self["n2"]
 
-        def leads_first():
-            first.ask("CAPSTAN", "TRANSFER", "0", first.name)
-            return first.role() == "master" and first.serves()
+        def leads():
+            node.ask("CAPSTAN", "TRANSFER", "0", node.name)
+            return node.role() == "master" and node.serves()
 
-        def leads(node, shard):
-            node.ask("CAPSTAN", "TRANSFER", shard, node.name)
-            rows = [dict(zip(row[::2], row[1::2])) for row in node.call("CAPSTAN", "SHARDS").plain()]
-            return any(row[b"id"] == shard and row[b"leader"] == node.name.encode() for row in rows)
-
-        if int(first.directives.get("shards", 1)) > 1:  # the first release has no map to ask
-            for shard, node in self.preferred_leaders().items():
-                if shard != 0 and node.is_up():
-                    wait_for(lambda: leads(node, shard), "%s leads shard %d" % (node, shard), DEADLINE_S, 0.05)
-        wait_for(leads_first, "%s leads" % first, DEADLINE_S, 0.05)
-        return first
+        if int(node.directives.get("shards", 1)) > 1:
+            self.place_leaders()
+        return wait_for(lambda: leads() and node, "%s leads" % node, DEADLINE_S, 0.05)
 
     def leader_of(self, key):
         """Who leads the key's shard, as the first node that is up has it."""

@@ -45,10 +45,14 @@ class Context:
         return self.server(directives, program=self.reference, **more)
 
     def cluster(self, nodes=3, directives=(), start=True, **more):
-        """A cluster of the program under test, with a leader if it is started."""
+        """A cluster of the program under test, with its preferred leaders if it is started."""
         self.require_capstan()
         directives = {"stall-timeout": "0", **self._with_segments(directives)}  # a paused leader is replaced soon
-        return self._keep(Cluster(self.program, nodes, directives, start=False, **more), start)
+        cluster = self._keep(Cluster(self.program, nodes, directives, start=False, **more), start)
+        if start:
+            cluster.place_leaders()
+            cluster.wait_for_leader()
+        return cluster
 
     def authority(self, name):
         """A certificate authority."""
