@@ -153,6 +153,8 @@ LeafPage::Found LeafPage::find(const Place& place) const {
     ++slot;
     if (slot == count || word_at(slot) != place.word) break;
     const size_t same = first_not(count - slot, [&](size_t i) { return word_at(slot + i) == place.word; });
+    // Equal scores or deadlines: the search would wait for one element after the other.
+    for (size_t i = 0; i < same; ++i) prefetch_line(element_at(slot + i));
     slot += first_not(same, [&](size_t i) { return id_at(slot + i) < place.id; });
   }
   return {slot, false};

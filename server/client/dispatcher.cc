@@ -77,6 +77,11 @@ std::string_view second_word(std::string_view bytes) {
 // The element of a collection that the command is about, or the first of them; empty: none that is known.
 std::string_view named_element(const CommandSpec& spec, std::span<const std::string_view> words) {
   if ((spec.flags & kFast) == 0 || words.size() < 3) return {};
+  // HGETEX and the like list their fields after a few options and `FIELDS count`. A wrong guess costs only time.
+  constexpr size_t kLastOption = 5;
+  for (size_t i = 2; spec.elements == ElementKind::kField && i <= kLastOption && i + 2 < words.size(); ++i) {
+    if (words[i] == "FIELDS" || words[i] == "fields") return words[i + 2];
+  }
   if (spec.elements == ElementKind::kField || spec.elements == ElementKind::kMember) return words[2];
   return spec.elements == ElementKind::kScore ? words.back() : std::string_view();
 }
