@@ -12,6 +12,7 @@ def test_an_unknown_forwarded_command_or_option_gets_an_error(context):
     cluster.insist(follower, "SET", "key", "old")
     cases = [
         (b"append", [("APPEND", "key", "new")]),
+        (b"append", [("APPEND", "key", "too large for a batch" * 200)]),
         (b"append", [("MULTI",), ("SET", "key", "new"), ("APPEND", "key", "new"), ("EXEC",)]),
         (b"once", [("CONSISTENCY", "STRONG", "ID", "client", "1", "SET", "key", "new")]),
         (b"watch", [("WATCH", "key")]),
@@ -26,5 +27,5 @@ def test_an_unknown_forwarded_command_or_option_gets_an_error(context):
 
 
 def rename_in_call(data, word):
-    before, call, rest = data.partition(b"\r\ncall\r\n")
-    return before + call + rest.replace(b"\r\n%s\r\n" % word, b"\r\n%s\r\n" % word[::-1], 1)
+    before, call, rest = data.partition(b"\r\ncall")  # or "calls"
+    return before + call + rest.replace(word, word[::-1], 1)

@@ -1,13 +1,12 @@
 """STRONG reads that a follower answers itself, with the other features."""
 
+import itertools
 import socket
 import threading
 
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
 from testbed.resp import encode
-
-SETTINGS = {**CALM, "follower-reads": "yes"}
 
 
 def count(node, name="follower_reads"):
@@ -22,7 +21,7 @@ def warm_up(node, key):
 
 
 def start(context):
-    cluster = context.cluster(directives=SETTINGS)
+    cluster = context.cluster(directives=CALM)
     leader = cluster.settle()
     follower = cluster.others(leader)[0]
     warm_up(follower, "k")
@@ -86,12 +85,28 @@ def test_all_kinds_of_values_read_alike(context):
         assert count(follower) > before
 
 
-def test_the_idle_time_comes_from_the_leader(context):
+def test_the_idle_time_counts_reads_at_followers(context):
     _, leader, follower = start(context)
     leader.call("SET", "k", "v")
-    leader.call("RESTORE", "old", 0, leader.call("DUMP", "k").value, "IDLETIME", 1000)
-    warm_up(follower, "k")
-    assert follower.call("OBJECT", "IDLETIME", "old").value >= 1000
+    payload, names = leader.call("DUMP", "k").value, itertools.count()
+
+    def idle_key_read_by(client, command, asks):
+        """Repeats until the follower has answered the read itself. Returns the key and the last reply."""
+        def attempt():
+            key, before = next(names), count(follower)
+            leader.call("RESTORE", key, 0, payload, "IDLETIME", 1000)
+            replies = client.pipeline([(command, key), ("OBJECT", "IDLETIME", key) if asks else ("PING",)])
+            return count(follower) > before and (key, replies[-1].value)
+
+        return wait_for(attempt, "the follower reads", DEADLINE_S)
+
+    with follower.connect() as client:
+        key, _ = idle_key_read_by(client, "GET", asks=False)
+        wait_for(lambda: leader.call("OBJECT", "IDLETIME", key).value < 1000, "the leader hears of it", DEADLINE_S)
+        for no_touch, uses in (("OFF", {"GET", "MGET", "TOUCH"}), ("ON", {"TOUCH"})):
+            client.call("CLIENT", "NO-TOUCH", no_touch)
+            for command in ("GET", "MGET", "TOUCH", "EXISTS", "TTL"):
+                assert (idle_key_read_by(client, command, asks=True)[1] < 1000) == (command in uses), command
 
 
 def test_a_half_closed_connection_gets_its_replies(context):
@@ -148,7 +163,7 @@ def test_a_cut_off_follower_answers_nothing(context):
 
 
 def test_several_shards_on_several_workers(context):
-    cluster = context.cluster(directives={**SETTINGS, "shards": 4, "io-threads": 2})
+    cluster = context.cluster(directives={**CALM, "shards": 4, "io-threads": 2})
     cluster.wait_until_serves()
     reader_node, writer_node = cluster.nodes[:2]
     keys = ["key:%d" % n for n in range(24)]

@@ -377,7 +377,7 @@ constexpr Directive kDirectives[] = {
     integer("latency-monitor-threshold", "0", 0, kMaxLong,
             [](S& s, V v) { s.latency_threshold_ms = number_of<int64_t>(v); }),
     with(integer("lease-duration", "75", 1, 200, [](S& s, V v) { s.lease_ms = number_of<int64_t>(v); }), kFixed),
-    yes_no("follower-reads", "no", [](S& s, V v) { s.follower_reads = v == "yes"; }),
+    yes_no("follower-reads", "yes", [](S& s, V v) { s.follower_reads = v == "yes"; }),
     with(yes_no("lease-reads", "yes", [](S& s, V v) { s.lease_reads = v == "yes"; }), kFixed),
     integer("lfu-decay-time", "1", 0, kMaxInt,
             [](S& s, V v) { s.eviction.lfu_decay_minutes = number_of<uint32_t>(v); }),

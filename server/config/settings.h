@@ -94,7 +94,7 @@ struct Settings {
   int64_t stall_timeout_ms = 3000;
   int64_t lease_ms = 75;
   bool lease_reads = true;
-  bool follower_reads = false;
+  bool follower_reads = true;
 
   // --- ACL
   std::vector<std::vector<std::string>> user_lines;  // each a name and its rules

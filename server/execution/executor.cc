@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "server/execution/call_batches.h"
 #include "server/execution/task_tracing.h"
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/execution/transfer/transfer_driver.h"
@@ -405,6 +406,34 @@ void Executor::on_call(unsigned node, std::unique_ptr<Task> task) {
   caller.client = (caller.client & ((uint64_t{1} << kClientBits) - 1)) | uint64_t{node + 1} << kClientBits;
   caller.worker = node;
   submit(std::move(task));
+}
+
+// The keys of several calls are prefetched together, as for a local pipeline.
+Result<> Executor::on_calls(unsigned node, std::span<const std::string_view> message) {
+  CallBatchReader reader(message);
+  Shard* const shard = shards_.find(reader.shard());
+  std::array<std::unique_ptr<Task>, 16> ahead;
+  for (size_t count = ahead.size(); count == ahead.size();) {
+    for (count = 0; count < ahead.size() && (ahead[count] = reader.next()); ++count) {
+      const Task& task = *ahead[count];
+      if (shard != nullptr && task.spec != nullptr && task.words().size() > 1)
+        prefetcher_.add(shard->keyspace(), task.words()[1], task.writes());
+    }
+    prefetcher_.run();
+    for (std::unique_ptr<Task>& task : std::span(ahead).first(count)) {
+      if (task->spec != nullptr) {
+        on_call(node, std::move(task));
+      } else {
+        encode_unsupported(std::to_string(task->reply_to.place), host_.nodes().me, host_.peers.to_peer(node));
+      }
+    }
+  }
+  if (!reader.ok()) return Error{ErrorCode::kInvalid, "malformed batch of calls"};
+  return {};
+}
+
+Result<> Executor::on_answers(unsigned node, std::span<const std::string_view> message) {
+  return read_answers(message, [this, node](const Answer& answer) { forwarder_.on_answer(node, answer); });
 }
 
 void Executor::on_leads(unsigned node, ShardId shard, consensus::Term term) {

@@ -11,6 +11,7 @@
 
 #include <memory>
 
+#include "lmdb-store/keyspace/prefetcher.h"
 #include "server/execution/admission.h"
 #include "server/execution/batch.h"
 #include "server/execution/blocking_queue.h"
@@ -97,6 +98,9 @@ class Executor {
   // Submits a task that decode_call() made.
   void on_call(unsigned node, std::unique_ptr<Task> task);
   void on_answer(unsigned node, const Answer& answer) { forwarder_.on_answer(node, answer); }
+  // The messages of call_batches.h. kInvalid: malformed.
+  Result<> on_calls(unsigned node, std::span<const std::string_view> message);
+  Result<> on_answers(unsigned node, std::span<const std::string_view> message);
   void on_leads(unsigned node, ShardId shard, consensus::Term term);
   // A message about quorums, writer logs, state transfers, repair or flow control. kInvalid: malformed.
   Result<> on_replica_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
@@ -192,6 +196,7 @@ class Executor {
   int64_t next_report_ms_ = 0;
   uint64_t seen_follower_changes_ = 0;
   bool writes_parked_ = false;
+  lmdb_store::Prefetcher prefetcher_;
   resp::OutputBuffer scratch_;
 };
 

@@ -12,6 +12,7 @@
 #include "cluster/map/nodes.h"
 #include "server/config/settings.h"
 #include "server/eval/event.h"
+#include "server/execution/message_buffer.h"
 #include "server/execution/task.h"
 #include "server/table/router.h"
 
@@ -137,7 +138,8 @@ class PeerTransport {
  public:
   virtual bool connected(unsigned node) const = 0;
   // Messages appended here leave in order at the end of the loop iteration, and are lost if the link is down.
-  virtual resp::OutputBuffer& to_peer(unsigned node) = 0;
+  virtual MessageBuffer& buffer_for(unsigned node) = 0;
+  resp::OutputBuffer& to_peer(unsigned node) { return buffer_for(node).messages(); }
 
  protected:
   ~PeerTransport() = default;

@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "server/execution/call_batches.h"
 #include "server/shard/quorums/shard_quorums.h"
 #include "server/table/key_positions.h"
 
@@ -77,7 +78,9 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
     task->consistency.trace = task->trace->enter("forward", SpanKind::kClient).context();
     task->consistency.trace.sampled = shards_[task->shard].protocol_version() >= kQuorumProtocol;
   }
-  encode_call(id, *task, now_ms, host_.peers.to_peer(node));
+  shards_[task->shard].share_reads();  // OBJECT IDLETIME has to count the client's earlier reads
+  MessageBuffer& out = host_.peers.buffer_for(node);
+  if (version < kCallBatchProtocol || !batch_call(id, *task, out)) encode_call(id, *task, now_ms, out.messages());
   host_.sink.count_forwarded();
   const int64_t deadline_ms = now_ms + call_patience_ms(*task);
   task->forwarded = true;

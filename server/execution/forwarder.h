@@ -26,9 +26,6 @@ class Forwarder {
         sessions_(sessions),
         last_call_(seed >> (64 - kCallNumberBits + 1)) {}
 
-  // The worker that made a call.
-  static unsigned caller(uint64_t call) { return static_cast<unsigned>(call >> kCallNumberBits); }
-
   // Where to send a task that cannot run here now; nullopt: it waits here. Another node's task goes back to that node.
   std::optional<unsigned> destination(Task& task) const;
   std::optional<unsigned> nearest_replica(ShardId shard) const;
@@ -58,8 +55,6 @@ class Forwarder {
     bool blocked = false;      // it waits there for elements
     bool handed_over = false;  // that node no longer leads, but will report the outcome
   };
-  // The other bits of a call's id name the worker.
-  static constexpr unsigned kCallNumberBits = 48;
 
   std::unique_ptr<Task> take_call(uint64_t id);
   void on_blocked(const Answer& answer, unsigned node);

@@ -212,20 +212,11 @@ bool has_fitting_options(const Task& task) {
 
 bool valid_database(Database database) { return database < kUserDatabases; }
 
-// nullptr: this node knows no such command for shards, or it does not take so many words.
-const CommandSpec* find_for_shard(std::string_view name, size_t words, bool in_transaction = false) {
-  const CommandSpec* const spec = find_by_full_name(name);
-  if (spec == nullptr || !arity_fits(*spec, words)) return nullptr;
-  const bool publishes = in_transaction && is_publication(*spec);
-  const bool forwardable = !in_transaction && spec->is(kPeersMayForward);
-  return spec->scope != Scope::kConnection || publishes || forwardable ? spec : nullptr;
-}
-
 bool read_command(WordReader& words, Task& task) {
   task.database = words.number<Database>();
   const std::string_view name = words.next();
   task.payload = OwnedArguments(words.rest());
-  task.spec = find_for_shard(name, task.words().size());
+  task.spec = find_forwarded_command(name, task.words().size());
   return task.spec != nullptr && valid_database(task.database);
 }
 
@@ -243,7 +234,7 @@ bool read_transaction(WordReader& words, Task& task) {
     command.database = words.number<Database>();
     const std::string_view name = words.next();
     command.arguments = OwnedArguments(words.take(words.number<uint32_t>()));
-    command.spec = find_for_shard(name, command.arguments.words().size(), true);
+    command.spec = find_forwarded_command(name, command.arguments.words().size(), true);
     if (command.spec == nullptr || !valid_database(command.database)) return false;
   }
   task.spec = find_by_full_name(kExec);
@@ -306,6 +297,14 @@ bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task&
 }
 
 }  // namespace
+
+const CommandSpec* find_forwarded_command(std::string_view name, size_t arguments, bool in_transaction) {
+  const CommandSpec* const spec = find_by_full_name(name);
+  if (spec == nullptr || !arity_fits(*spec, arguments)) return nullptr;
+  const bool publishes = in_transaction && is_publication(*spec);
+  const bool forwardable = !in_transaction && spec->is(kPeersMayForward);
+  return spec->scope != Scope::kConnection || publishes || forwardable ? spec : nullptr;
+}
 
 uint64_t forwarded_bytes(const Task& task) {
   constexpr uint64_t kPerWord = 16;   // its length, and the ends of two lines
@@ -456,11 +455,11 @@ void encode_blocked(const Task& task, resp::OutputBuffer& out) {
   encode_short_answer(task, kBlocked, out, resume_point(task));
 }
 
-void encode_unsupported(std::span<const std::string_view> call, std::string_view node, resp::OutputBuffer& out) {
+void encode_unsupported(std::string_view id, std::string_view node, resp::OutputBuffer& out) {
   MessageWriter message(out);
   message.word(kAnswerMessage);
   message.word(kVersion);
-  message.word(call[2]);
+  message.word(id);
   message.word(kDone);
   message.number(0);
   message.value(Clock());

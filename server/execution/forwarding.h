@@ -53,6 +53,13 @@ inline constexpr std::string_view kCallMessage = "call";
 inline constexpr std::string_view kAnswerMessage = "answer";
 inline constexpr std::string_view kUnblockMessage = "unblock";
 
+// The other bits of a call's id name the worker that made it.
+inline constexpr unsigned kCallNumberBits = 48;
+inline unsigned calling_worker(uint64_t call) { return static_cast<unsigned>(call >> kCallNumberBits); }
+
+// Returns nullptr if this node knows no such command for shards, or the arity does not fit.
+const CommandSpec* find_forwarded_command(std::string_view name, size_t arguments, bool in_transaction = false);
+
 // What a task's words take in a message, at most.
 uint64_t forwarded_bytes(const Task& task);
 
@@ -71,7 +78,7 @@ void encode_spans(const Task& task, resp::OutputBuffer& out);
 void encode_running(const Task& task, int64_t more_ms, resp::OutputBuffer& out);
 void encode_blocked(const Task& task, resp::OutputBuffer& out);
 // Answers a call for which decode_call() returned kNotFound with an error that names `node`, this node.
-void encode_unsupported(std::span<const std::string_view> call, std::string_view node, resp::OutputBuffer& out);
+void encode_unsupported(std::string_view id, std::string_view node, resp::OutputBuffer& out);
 
 struct Answer {
   enum class Outcome : uint8_t { kDone, kRefused, kBlocked, kRunning, kSpans };

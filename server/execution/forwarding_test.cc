@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "resp/parser.h"
+#include "server/execution/call_batches.h"
 
 namespace capstan {
 
@@ -278,6 +279,78 @@ BOOST_AUTO_TEST_CASE(an_answer_that_does_not_fit_its_task_is_refused) {
   BOOST_TEST(!fits({"answer", "1", "1", "done", "0", nothing, "+OK\r\n", "6"}));
   BOOST_TEST(!fits({"answer", "1", "1", "done", "0", nothing, "+OK\r\n"}));
   BOOST_TEST(!fits({"answer", "1", "1", "done", "0", nothing, "+OK\r\n", "2", "5"}));
+}
+
+BOOST_AUTO_TEST_CASE(a_batch_carries_what_single_calls_do) {
+  std::array sent{command({"set", "key", std::string_view("\r\n\0", 3)}), command({"get", ""}), command({"get", "k"})};
+  MessageBuffer calls;
+  MessageBuffer answers;
+  const Clock seen{{LogId{1}, 2}};
+  for (uint64_t id = 0; id < sent.size(); ++id) {
+    sent[id].no_touch = true;
+    sent[id].max_reply_bytes = 999;
+    sent[id].consistency.level = Level::kLocal;
+    sent[id].reply_to.client += id;
+    BOOST_REQUIRE(batch_call(id, sent[id], calls));
+  }
+  const Message message(calls.messages());
+  CallBatchReader reader(message.view());
+  for (uint64_t id = 0; id < sent.size(); ++id) {
+    const std::unique_ptr<Task> task = reader.next();
+    BOOST_REQUIRE(task != nullptr && task->remote && task->confined);
+    resp::OutputBuffer expected;
+    resp::OutputBuffer found;
+    encode_call(id, sent[id], 0, expected);
+    encode_call(task->reply_to.place, *task, 0, found);
+    BOOST_TEST(found.view() == expected.view());
+    BOOST_REQUIRE(batch_answer(*task, std::to_string(id), id + 10, seen, answers));
+  }
+  BOOST_TEST((reader.next() == nullptr && reader.ok()));
+  uint64_t id = 0;
+  const Result<> read = read_answers(Message(answers.messages()).view(), [&](const Answer& answer) {
+    BOOST_TEST(
+        (answer.id == id && answer.weight == id + 10 && answer.reply == std::to_string(id) && answer.seen == seen));
+    ++id;
+  });
+  BOOST_TEST((read.ok() && id == sent.size()));
+}
+
+BOOST_AUTO_TEST_CASE(a_call_with_an_option_is_not_batched) {
+  const std::vector<void (*)(Task&)> options = {[](Task& task) { task.consistency.id.emplace(); },
+                                                [](Task& task) { task.consistency.after = "token"; },
+                                                [](Task& task) { task.consistency.max_age_ms = 0; },
+                                                [](Task& task) { task.consistency.importer = 1; },
+                                                [](Task& task) { task.consistency.write.kind = Quorum::Kind::kAll; },
+                                                [](Task& task) { task.consistency.read.kind = Quorum::Kind::kAll; },
+                                                [](Task& task) { task.consistency.trace.sampled = true; },
+                                                [](Task& task) { task.seen.emplace(); },
+                                                [](Task& task) { task.spans = true; },
+                                                [](Task& task) { task.blocked_since_ms = 1; },
+                                                [](Task& task) { task.probe_waited_ms = 0; },
+                                                [](Task& task) { task.spec = find_by_full_name("eval"); },
+                                                [](Task& task) { task.payload = Transaction(); }};
+  MessageBuffer out;
+  for (const auto set_option : options) {
+    Task task = command({"get", "k"});
+    set_option(task);
+    BOOST_TEST(!batch_call(1, task, out));
+  }
+  BOOST_TEST(!batch_answer(*decoded(1, command({"get", "k"})), "+OK\r\n", 0, Clock(), out));
+  BOOST_TEST(out.messages().empty());
+}
+
+BOOST_AUTO_TEST_CASE(batches_and_other_messages_keep_their_order) {
+  MessageBuffer out;
+  Task other_database = command({"get", "fourth"});
+  other_database.database = 0;
+  batch_call(1, command({"get", "first"}), out);
+  encode_call(2, command({"get", "second"}), 0, out.messages());
+  batch_call(3, command({"get", "third"}), out);
+  batch_call(4, other_database, out);
+  size_t at = 0;
+  for (const char* const word : {"calls", "first", "second", "calls", "third", "calls", "fourth"})
+    at = out.messages().view().find(word, at);
+  BOOST_TEST(at != std::string_view::npos);
 }
 
 BOOST_AUTO_TEST_SUITE_END()

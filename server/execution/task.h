@@ -109,6 +109,7 @@ struct Task : RequestOrigin {
   // Of another node's client: it is not sent on, and answered to that node (forwarding.h). reply_to.worker is then the
   // node's number, reply_to.part that of the connection to it.
   bool remote = false;
+  bool batched = false;  // it came in a batch, so its node can read the answer in one (call_batches.h)
   // It was meant for one node, and fails instead of running anywhere else.
   bool pinned = false;
   std::unique_ptr<TaskTrace> trace;  // if it is sampled

@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "cluster/net/words.h"
-#include "server/execution/forwarding.h"
+#include "server/execution/call_batches.h"
 
 namespace capstan {
 
@@ -44,7 +44,8 @@ void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, u
   }
   const Clock shown = task->shown ? *task->shown : shards_[task->shard].clocks().visible_at(task->level());
   const unsigned node = task->reply_to.worker;
-  encode_answer(*task, reply, weight, shown, host_.peers.to_peer(node));
+  MessageBuffer& out = host_.peers.buffer_for(node);
+  if (!batch_answer(*task, reply, weight, shown, out)) encode_answer(*task, reply, weight, shown, out.messages());
   if (reply.size() < ReplyWindow::kLargeReplyBytes || shards_[task->shard].protocol_version() < kQuorumProtocol) return;
   send_window_message(node, task->shard, "sent", window_.sent({node, true}, task->reply_to.client, reply.size()));
 }

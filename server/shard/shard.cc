@@ -219,6 +219,7 @@ void Shard::configure_min_replicas(const MinReplicasOptions& options) {
 }
 
 void Shard::add_shared_reads(std::string_view reads) { impl_->evictor.receive(reads); }
+void Shard::share_reads() { impl_->evictor.share_reads(); }
 
 bool Shard::turn(int64_t now_ms) {
   Impl& shard = *impl_;

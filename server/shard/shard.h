@@ -158,6 +158,8 @@ class Shard {
   StoreMaintenance& maintenance();
   // The keys that another replica has read, or its memory limit (evictor.h).
   void add_shared_reads(std::string_view reads);
+  // Reports the keys that were read here now, ahead of any later message.
+  void share_reads();
 
   // --- settings
   // Call it when appendfsync changes.

@@ -5,6 +5,7 @@
 
 #include "cluster/net/words.h"
 #include "resp/parser.h"
+#include "server/execution/call_batches.h"
 #include "server/execution/transactions/transaction_manager.h"
 
 namespace capstan {
@@ -284,6 +285,12 @@ void SimulatedProcess::dispatch(unsigned node, std::span<const std::string_view>
     const unsigned self = std::exchange(answering_node_, node);
     executor_.on_answer(node, decode_answer(words).value());
     answering_node_ = self;
+  } else if (words[0] == kCallsMessage) {
+    CHECK(executor_.on_calls(node, words).ok());
+  } else if (words[0] == kAnswersMessage) {
+    const unsigned self = std::exchange(answering_node_, node);
+    CHECK(executor_.on_answers(node, words).ok());
+    answering_node_ = self;
   } else if (words[0] == kUnblockMessage) {
     const UnblockRequest request = decode_unblock(words).value();
     executor_.unblock_call(node, request.id, request.how);
@@ -305,7 +312,7 @@ void SimulatedProcess::dispatch(unsigned node, std::span<const std::string_view>
 void SimulatedProcess::set_link(unsigned node, consensus::PeerId peer) {
   wake();
   connected_[node] = peer != consensus::kNoPeer;
-  outboxes_[node].clear();
+  to_peer(node).clear();
   const std::string& name = host_.nodes().all[node].name;
   if (map_agent_) connected_[node] ? map_agent_->peer_connected(name) : map_agent_->peer_lost(name);
   executor_.shards().set_incarnation(node, peer);
@@ -314,9 +321,9 @@ void SimulatedProcess::set_link(unsigned node, consensus::PeerId peer) {
 
 void SimulatedProcess::flush_outboxes() {
   for (unsigned node = 0; node < outboxes_.size(); ++node) {
-    if (outboxes_[node].empty()) continue;
-    if (connected_[node]) hooks_.send(node, outboxes_[node].view());
-    outboxes_[node].clear();
+    if (to_peer(node).empty()) continue;
+    if (connected_[node]) hooks_.send(node, to_peer(node).view());
+    to_peer(node).clear();
   }
 }
 

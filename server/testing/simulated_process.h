@@ -96,7 +96,7 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   void account(const CommandSpec&, std::span<const std::string_view>, int64_t, std::string_view, uint64_t,
                unsigned) override {}
   void count_forwarded() override {}
-  resp::OutputBuffer& to_peer(unsigned node) override { return outboxes_[node]; }
+  MessageBuffer& buffer_for(unsigned node) override { return outboxes_[node]; }
 
   std::unique_ptr<Shard> open_shard(ShardId id);
   void adopt_layout(const cluster::LayoutSnapshot& layout);
@@ -128,7 +128,7 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   ConsistencyRules rules_;
   std::optional<MapAgent> map_agent_;
   std::vector<bool> connected_;
-  std::vector<resp::OutputBuffer> outboxes_;
+  std::vector<MessageBuffer> outboxes_;
   OpenRequests requests_;
   std::vector<std::pair<RequestOrigin, SimulatedRequest>> postponed_;  // until their slots open
   std::vector<ShardId> dropped_;                                       // by the layout, but still open

@@ -8,7 +8,7 @@ void PeerOutbox::send_raft(std::string_view to, ShardId shard, const consensus::
   // Heartbeats and votes must not wait behind entries, which may be large.
   const Lane lane = message.ordered || !message.entries.empty() ? Lane::kOrdered : Lane::kUrgent;
   if (const std::optional<unsigned> node = peers_.find(to))
-    cluster::encode_message(shard, message, buffer(*node, lane));
+    cluster::encode_message(shard, message, buffer(*node, lane).messages());
 }
 
 bool PeerOutbox::request_transfer(std::string_view leader, ShardId shard, std::string_view to) {
@@ -25,7 +25,7 @@ bool PeerOutbox::request_transfer(std::string_view leader, ShardId shard, std::s
 void PeerOutbox::flush(absl::FunctionRef<void(unsigned node, Lane, resp::OutputBuffer&)> send) {
   for (const Lane lane : {Lane::kOrdered, Lane::kUrgent}) {
     for (unsigned node = 0; node < peers_.names().size(); ++node) {
-      resp::OutputBuffer& messages = buffer(node, lane);
+      resp::OutputBuffer& messages = buffer(node, lane).messages();
       if (messages.empty()) continue;
       send(node, lane, messages);
       messages.clear();

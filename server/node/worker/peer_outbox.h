@@ -23,7 +23,7 @@ class PeerOutbox final : public PeerTransport {
   explicit PeerOutbox(const PeerStates& peers) : peers_(peers) {}
 
   bool connected(unsigned node) const override { return peers_.connected(node); }
-  resp::OutputBuffer& to_peer(unsigned node) override { return buffer(node, Lane::kOrdered); }
+  MessageBuffer& buffer_for(unsigned node) override { return buffer(node, Lane::kOrdered); }
 
   void send_raft(std::string_view to, ShardId shard, const consensus::Message& message);
   // Asks the leader to hand the shard over to the node `to`. Returns false if the leader is not connected.
@@ -33,14 +33,14 @@ class PeerOutbox final : public PeerTransport {
   void flush(absl::FunctionRef<void(unsigned node, Lane, resp::OutputBuffer&)> send);
 
  private:
-  resp::OutputBuffer& buffer(unsigned node, Lane lane) {
+  MessageBuffer& buffer(unsigned node, Lane lane) {
     auto& by_node = buffers_[static_cast<size_t>(lane)];
     if (node >= by_node.size()) by_node.resize(node + 1);
     return by_node[node];
   }
 
   const PeerStates& peers_;
-  std::array<std::deque<resp::OutputBuffer>, 2> buffers_;  // by lane, by node
+  std::array<std::deque<MessageBuffer>, 2> buffers_;  // by lane, by node
 };
 
 }  // namespace capstan

@@ -10,6 +10,7 @@
 #include "cluster/net/message_codec.h"
 #include "cluster/net/words.h"
 #include "server/client/tracking/client_tracking.h"
+#include "server/execution/call_batches.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/load_monitor.h"
 #include "server/node/membership/map_startup.h"
@@ -78,6 +79,11 @@ Result<> receive_raft(Worker& owner, unsigned node, std::span<const std::string_
   if (Result<> done = cluster::decode_message(words, decoded); !done) return done;
   owner.executor().shards().receive_raft(node, decoded.shard, decoded.message);
   return {};
+}
+
+Result<> receive_batch(Worker& worker, unsigned node, std::span<const std::string_view> words) {
+  Executor& executor = worker.executor();
+  return words[0] == kCallsMessage ? executor.on_calls(node, words) : executor.on_answers(node, words);
 }
 
 }  // namespace
@@ -329,6 +335,8 @@ void Peers::reject_message(unsigned node, const Error& error) {
 const Peers::MessageType* Peers::find_message_type(std::string_view name) {
   static constexpr MessageType kTypes[] = {
       {cluster::kRaftMessage, "1", kReleasedProtocol, &Peers::take_raft, OtherVersion::kResetLink},
+      {kCallsMessage, "1", kCallBatchProtocol, &Peers::take_batch, OtherVersion::kResetLink},
+      {kAnswersMessage, "1", kCallBatchProtocol, &Peers::take_batch, OtherVersion::kResetLink},
       {kCallMessage, "1", kReleasedProtocol, &Peers::take_call, OtherVersion::kResetLink},
       {kAnswerMessage, "1", kReleasedProtocol, &Peers::take_answer, OtherVersion::kResetLink},
       {kUnblockMessage, "1", kReleasedProtocol, &Peers::take_unblock, OtherVersion::kResetLink},
@@ -465,10 +473,22 @@ Result<> Peers::take_raft(unsigned node, std::span<const std::string_view> words
   WordReader in(words.subspan(2));
   const auto shard = in.number<ShardId>();
   if (!in.ok()) return Error{ErrorCode::kInvalid, "a malformed Raft message"};
-  const unsigned owner = node_.owner(shard).index();
-  if (owner == 0) return receive_raft(node_.worker(0), node, words);
-  node_.worker(0).post(owner, [this, node, kept = OwnedArguments(words)](Worker& worker) {
-    if (const Result<> taken = receive_raft(worker, node, kept.words()); !taken)
+  return pass_to_worker(node_.owner(shard).index(), receive_raft, node, words);
+}
+
+Result<> Peers::take_batch(unsigned node, std::span<const std::string_view> words) {
+  WordReader in(words.subspan(2));
+  const auto target = in.number<unsigned>();
+  const unsigned worker = words[0] == kCallsMessage ? node_.owner(target).index() : target;
+  if (!in.ok() || worker >= node_.workers()) return Error{ErrorCode::kInvalid, "a malformed batch"};
+  return pass_to_worker(worker, receive_batch, node, words);
+}
+
+Result<> Peers::pass_to_worker(unsigned index, Receive receive, unsigned node,
+                               std::span<const std::string_view> words) {
+  if (index == 0) return receive(node_.worker(0), node, words);
+  node_.worker(0).post(index, [this, receive, node, kept = OwnedArguments(words)](Worker& worker) {
+    if (const Result<> taken = receive(worker, node, kept.words()); !taken)
       worker.post(0, [this, node, error = taken.error()](Worker&) { reject_message(node, error); });
   });
   return {};
@@ -477,7 +497,7 @@ Result<> Peers::take_raft(unsigned node, std::span<const std::string_view> words
 Result<> Peers::take_call(unsigned node, std::span<const std::string_view> words) {
   Result<std::unique_ptr<Task>> task = decode_call(words, node_.worker(0).monotonic_now_ms());
   if (!task && task.error().code == ErrorCode::kNotFound) {
-    encode_unsupported(words, nodes_.me, node_.worker(0).outbox().to_peer(node));
+    encode_unsupported(words[2], nodes_.me, node_.worker(0).outbox().to_peer(node));
     return {};
   }
   if (!task) return task.error();
@@ -495,7 +515,7 @@ Result<> Peers::take_call(unsigned node, std::span<const std::string_view> words
 Result<> Peers::take_answer(unsigned node, std::span<const std::string_view> words) {
   Result<Answer> answer = decode_answer(words);
   if (!answer) return answer.error();
-  const unsigned caller = Forwarder::caller(answer->id);
+  const unsigned caller = calling_worker(answer->id);
   if (caller >= node_.workers()) return Error{ErrorCode::kInvalid, "an answer to a call that nobody made"};
   if (caller == 0) {
     node_.worker(0).executor().on_answer(node, *answer);

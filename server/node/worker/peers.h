@@ -96,6 +96,10 @@ class Peers {
   Result<> take_for_replica(unsigned node, std::span<const std::string_view> words);
   Result<> take_call(unsigned node, std::span<const std::string_view> words);
   Result<> take_answer(unsigned node, std::span<const std::string_view> words);
+  Result<> take_batch(unsigned node, std::span<const std::string_view> words);
+  // An error of `receive` resets the link, on whichever worker it runs.
+  using Receive = Result<> (*)(Worker&, unsigned node, std::span<const std::string_view> words);
+  Result<> pass_to_worker(unsigned index, Receive receive, unsigned node, std::span<const std::string_view> words);
   Result<> take_unblock(unsigned node, std::span<const std::string_view> words);
   Result<> take_publication(unsigned node, std::span<const std::string_view> words);
   Result<> take_gossip(unsigned node, std::span<const std::string_view> words);

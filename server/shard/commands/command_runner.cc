@@ -112,7 +112,7 @@ Outcome CommandRunner::read_at_follower(Call& call) {
   const bool needs_leader =
       evaluation.saw_unsettled() || !evaluation.effects().empty() || evaluation.damage() != Damage::kNone;
   if (outcome == Outcome::kDone && !needs_leader) [[likely]] {
-    parts_.reads.count(call);
+    parts_.reads.count(call, true);
     ++parts_.shard.stats.follower_reads;
     return outcome;
   }

@@ -12,12 +12,12 @@ class ReadAccounting {
   // The references outlive the object.
   ReadAccounting(ShardStats& stats, KeyCatalog& catalog) : stats_(stats), catalog_(catalog) {}
 
-  // Call it right after the command has run.
-  void count(Call& call) {
+  // Call it right after the command has run. `at_follower`: it is a STRONG read that the leader has not seen.
+  void count(Call& call, bool at_follower = false) {
     ++stats_.commands;
     const LookupCounts lookups = call.eval().lookups().take();
-    if (catalog_.counts_reads() || call.no_touch) [[unlikely]]
-      update_ranks(call);
+    if (catalog_.counts_reads() || call.no_touch || at_follower) [[unlikely]]
+      update_ranks(call, at_follower && lookups.hits > 0);
     // The commands of a script count for themselves.
     if ((call.spec->flags & (kReadonly | kScripting)) != kReadonly) return;
     stats_.keyspace_hits += lookups.hits;
@@ -26,7 +26,7 @@ class ReadAccounting {
   }
 
  private:
-  void update_ranks(Call& call);
+  void update_ranks(Call& call, bool tells_leader);
   static void notify_misses(Call& call);
 
   ShardStats& stats_;

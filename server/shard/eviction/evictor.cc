@@ -35,6 +35,7 @@ bool Evictor::turn(int64_t monotonic_ms, int64_t now_ms) {
   monotonic_ms_ = monotonic_ms;
   if (!records_.guard().active()) catalog_.drop_unused_histories();
   const bool more = catalog_.turn(monotonic_ms, enabled);
+  if (reads_are_due()) share_reads();
   if (!std::exchange(was_enabled_, enabled) && !enabled) return false;
   indexed_slots_ = std::max<size_t>(catalog_.complete() ? 0 : indexed_slots_, shard_.slots.size());
   refresh_next_expiry(shard_.clock.time(now_ms));
@@ -42,7 +43,6 @@ bool Evictor::turn(int64_t monotonic_ms, int64_t now_ms) {
   update_limit(shard_.clock.time(now_ms));
   if (!lags() || leads()) kept_up_ms_ = monotonic_ms;
   catalog_.set_stalled(monotonic_ms - kept_up_ms_ > kFollowerPatienceMs);
-  if (!catalog_.unshared_reads().empty()) share_reads();
   return more;
 }
 
@@ -185,13 +185,18 @@ bool Evictor::evict_slice(int64_t now_ms) {
   return true;
 }
 
-void Evictor::share_reads() {
+bool Evictor::reads_are_due() const {
   constexpr int64_t kIntervalMs = 20;
   constexpr size_t kMessageBytes = 32 << 10;
-  if (monotonic_ms_ - shared_ms_ < kIntervalMs && catalog_.unshared_reads().size() < kMessageBytes) return;
+  return monotonic_ms_ - shared_ms_ >= kIntervalMs || catalog_.unshared_reads().size() >= kMessageBytes;
+}
+
+void Evictor::share_reads() {
+  if (catalog_.unshared_reads().empty()) return;
   shared_ms_ = monotonic_ms_;
   const std::string reads = std::exchange(catalog_.unshared_reads(), {});
   if (!shard_.member) return;
+  if (!catalog_.counts_reads()) return send(shard_.member->leader(), reads);
   for (const consensus::Member& replica : shard_.member->group().configuration().members()) send(replica.node, reads);
 }
 

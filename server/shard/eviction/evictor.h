@@ -33,6 +33,8 @@ class Evictor {
   bool turn(int64_t monotonic_ms, int64_t now_ms);
   // The last word of a `reads` message.
   void receive(std::string_view entries);
+  // Sends KeyCatalog::unshared_reads(). Without a policy that ranks by use, only the leader needs them.
+  void share_reads();
   // The node is over its limit, so expired keys should go at once.
   bool needs_room() const { return (node_is_full_ || catalog_.excess_bytes() > 0) && !slice_in_flight(); }
   // The shard is over its limit, and this replica may write the next record.
@@ -56,7 +58,7 @@ class Evictor {
   uint64_t replicas_limit();
   void report_limit(uint64_t bytes);
   bool awaits_confirmation();
-  void share_reads();
+  bool reads_are_due() const;
   void send(std::string_view node, std::string_view entries);
 
   ShardState& shard_;

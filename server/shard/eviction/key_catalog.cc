@@ -15,6 +15,20 @@ constexpr uint64_t kKeyIndexBytes = 40;  // in the row table and the eviction in
 
 uint64_t catalog_id(const KeyRef& key) { return lmdb_store::sort_key(key.database, slot_of(key.name), key.hash); }
 
+// An id ends with the key's hash, which is enough to prefetch its row.
+void reset_idle_times(lmdb_store::RowCache& rows, std::string_view ids) {
+  constexpr size_t kAhead = 8;
+  const size_t count = ids.size() / sizeof(uint64_t);
+  const auto id_at = [&](size_t i) {
+    return load_le<uint64_t>(ids.data() + std::min(i, count - 1) * sizeof(uint64_t));
+  };
+  for (size_t i = 0; i < count; ++i) {
+    rows.key_rows().prefetch_entry(id_at(i + 2 * kAhead));
+    rows.key_rows().prefetch_row(id_at(i + kAhead));
+    if (lmdb_store::TableRow* const row = rows.cached_row(id_at(i))) rows.use(*row);
+  }
+}
+
 }  // namespace
 
 void KeyCatalog::configure(const EvictionOptions& options) {
@@ -63,8 +77,11 @@ void KeyCatalog::note_read(const KeyRef& key) {
     Encoder(unshared_reads_).u64(id);
 }
 
+void KeyCatalog::share_read(const KeyRef& key) { Encoder(unshared_reads_).u64(catalog_id(key)); }
+
 void KeyCatalog::add_shared_reads(std::string_view reads) {
-  for (Decoder in(reads); counts_reads() && in.remaining() >= sizeof(uint64_t);) {
+  if (!counts_reads()) return reset_idle_times(shard_.keyspace->rows(), reads);
+  for (Decoder in(reads); in.remaining() >= sizeof(uint64_t);) {
     if (EvictionIndex::Entry* const entry = index_->find(in.u64())) entry->rank = ranking_.after_use(entry->rank);
   }
 }

@@ -39,6 +39,8 @@ class KeyCatalog final : public KeyUsage, private RecordObserver {
   bool counts_reads() const { return index_ != nullptr && ranking_.counts_uses(); }
   // Precondition: counts_reads().
   void note_read(const KeyRef& key);
+  // Otherwise: a follower has served a STRONG read, and the leader keeps the idle times.
+  void share_read(const KeyRef& key);
   // The record that is being built does not count as a use of the key.
   void keep_history(const KeyRef& key);
   // The reads that the other replicas have not been told of, 8 bytes each.

@@ -8,7 +8,7 @@
 #include "quorum/quorums/probe.h"
 #include "quorum/repair/repair_message.h"
 #include "server/backup/format/transfer_marks.h"
-#include "server/execution/forwarding.h"
+#include "server/execution/call_batches.h"
 #include "server/execution/read_index_messages.h"
 #include "server/replication/writers/writer_messages.h"
 #include "server/shard/transactions/branch_commands.h"
@@ -54,8 +54,15 @@ bool run_call(std::span<const std::string_view> words) {
   resp::OutputBuffer out;
   const Result<std::unique_ptr<Task>> task = decode_call(words, 1000);
   if (task) encode_refusal(**task, out);
-  if (!task && task.error().code == ErrorCode::kNotFound) encode_unsupported(words, "n1", out);
+  if (!task && task.error().code == ErrorCode::kNotFound) encode_unsupported(words[2], "n1", out);
   return task.ok();
+}
+
+bool run_calls(std::span<const std::string_view> words) {
+  CallBatchReader reader(words);
+  MessageBuffer out;
+  while (const std::unique_ptr<Task> task = reader.next()) CHECK(batch_answer(*task, "+OK\r\n", 0, Clock(), out));
+  return reader.ok();
 }
 
 bool run_answer(std::span<const std::string_view> words) {
@@ -75,6 +82,8 @@ bool run_peer_message(std::string_view input) {
   if (cluster::ShardMessage raft; words[0] == cluster::kRaftMessage) return cluster::decode_message(words, raft).ok();
   if (words[0] == kCallMessage) return run_call(words);
   if (words[0] == kAnswerMessage) return run_answer(words);
+  if (words[0] == kCallsMessage) return run_calls(words);
+  if (words[0] == kAnswersMessage) return read_answers(words, [](const Answer&) {}).ok();
   if (words[0] == kUnblockMessage) return decode_unblock(words).ok();
   if (words[0] == kReadIndexMessage) return ReadIndexMessage::decode(words).ok();
   if (words[0] == kWritersMessage) return words.size() >= 4 && decode_writer_message(words).ok();
@@ -133,6 +142,8 @@ Inputs peer_message_samples() {
       join_fields({"answer", "1", "7", "running", "5000"}),
       join_fields({"answer", "1", "7", "spans"}),
       join_fields({"answer", "1", "7", "done", "0", clock, "+OK\r\n", "5", "2"}),
+      join_fields({"calls", "1", "0", "\2\2\1\1\100\100", "call id:\1\3get\2\3GET\1k"}),
+      join_fields({"answers", "1", "0", clock, "call id:\1\3+OK"}),
       join_fields({"unblock", "1", "7", "timeout"}),
       join_fields({"readindex", "1", "0", "grant", "7", "2", clock, "1", "3", "1000"}),
       join_fields({"writers", "1", "0", "records", "0", "1", "1", record}),

@@ -1,0 +1,52 @@
+// The binary form of `call` and `answer` (forwarding.h) for small commands without options, from kCallBatchProtocol on.
+// A pipeline then takes one message each way. The notation is that of lmdb-store/FORMAT.md:
+//
+//   calls 1 <shard> <head> <item>*
+//     head  u8 level, u8 RESP version, u8 database, u8 no-touch, varint timeout in ms, varint reply limit
+//     item  u64 id, varint client, bytes command name, varint count, bytes argument*
+//   answers 1 <calling worker> <head> <item>*
+//     head  clock that the replies may show
+//     item  u64 id, varint weight, bytes reply
+//
+// A call of a batch may also get any `answer` message.
+#pragma once
+
+#include <absl/container/inlined_vector.h>
+#include <absl/functional/function_ref.h>
+
+#include "server/execution/forwarding.h"
+#include "server/execution/message_buffer.h"
+
+namespace capstan {
+
+inline constexpr std::string_view kCallsMessage = "calls";
+inline constexpr std::string_view kAnswersMessage = "answers";
+
+// Both return false, and write nothing, if the task needs a message of its own.
+bool batch_call(uint64_t id, const Task& task, MessageBuffer& out);
+bool batch_answer(const Task& task, std::string_view reply, uint64_t weight, const Clock& seen, MessageBuffer& out);
+
+class CallBatchReader {
+ public:
+  // The message outlives the reader.
+  explicit CallBatchReader(std::span<const std::string_view> message);
+
+  ShardId shard() const { return shard_; }
+  // As decode_call(), but the task has no `spec` if its command is unknown. Returns nullptr at the end or an error.
+  std::unique_ptr<Task> next();
+  // False if the message is malformed.
+  bool ok() const { return items_.ok(); }
+
+ private:
+  Decoder items_{{}};
+  ShardId shard_ = 0;
+  RequestOrigin origin_;
+  BasicConsistency consistency_;
+  absl::InlinedVector<std::string_view, 8> arguments_;
+  const CommandSpec* spec_ = nullptr;  // of the last call
+};
+
+// kInvalid: malformed. The answers before that place have been taken.
+Result<> read_answers(std::span<const std::string_view> message, absl::FunctionRef<void(const Answer&)> take);
+
+}  // namespace capstan
