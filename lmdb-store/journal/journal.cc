@@ -28,7 +28,6 @@ Result<std::unique_ptr<Journal>> Journal::open(FileSystem& files, const std::str
   header.identity = random_identity();
   CHECK(recovery.base < UINT32_MAX);
   header.start = recovery.base + 1;
-  header.segment_bytes = options.segment_bytes;
   std::unique_ptr<Journal> journal(new Journal(files, directory, header, options, recovery.old));
   if (Result<> started = journal->start(); !started) return started.error();
   return journal;
@@ -92,8 +91,9 @@ Result<> Journal::reserve(uint64_t bytes) {
 Result<> Journal::take_segment() {
   Result<Segment> segment = pool_.take();
   if (!segment) return segment.error();
+  batch_.add_segment(segment->bytes);
+  offsets_.push_back(offsets_.back() + segment->bytes);
   taken_.push_back(std::move(*segment));
-  batch_.add_segment();
   return {};
 }
 
@@ -123,7 +123,8 @@ Result<> Journal::write_run(JournalBatch::Run& run) {
   const std::string_view bytes = batch_.bytes(run);
   if (Result<> done = current_.file->overwrite(bytes, run.offset); !done) return done;
   syncer_.wrote(current_.file, position_of(run.segment, run.offset + bytes.size()));
-  if (&run != &batch_.runs().back()) closed_.push_back({{current_.number, nullptr}, std::move(run.last)});
+  if (&run != &batch_.runs().back())
+    closed_.push_back({{current_.number, nullptr, current_.bytes}, std::move(run.last)});
   return {};
 }
 
@@ -165,13 +166,36 @@ bool Journal::kept_for(ShardId shard) const {
 void Journal::retire_released() {
   while (!closed_.empty()) {
     LastEntries& last = closed_.front().last;
-    std::erase_if(last, [this](const auto& entry) {
-      return entry.first < released_.size() && entry.second < released_[entry.first];
-    });
+    erase_released(last);
     if (!last.empty()) return;
     pool_.retire(std::move(closed_.front().segment));
     closed_.pop_front();
+    offsets_.pop_front();
+    ++oldest_segment_;
   }
+}
+
+void Journal::erase_released(LastEntries& entries) const {
+  std::erase_if(entries, [this](const auto& entry) {
+    return entry.first < released_.size() && entry.second < released_[entry.first];
+  });
+}
+
+uint64_t Journal::linear_offset(Position position) const {
+  if (segment_of(position) < oldest_segment_) return offsets_.front();
+  return offsets_[segment_of(position) - oldest_segment_] + offset_of(position);
+}
+
+Result<> Journal::close() {
+  if (const Result<Position> done = write(); !done) return done.error();
+  if (Result<> done = sync(); !done) return done;
+  taken_.clear();
+  if (Result<> done = pool_.close(std::max(current_.number, first_segment_)); !done) return done;
+  old_->remove_released();
+  LastEntries needed = batch_.last_entries();
+  erase_released(needed);
+  const bool is_large = current_.bytes > options_.smallest_segment();
+  return is_large && closed_.empty() && needed.empty() ? pool_.replace_by_stub(current_.number) : Result<>();
 }
 
 }  // namespace capstan::lmdb_store

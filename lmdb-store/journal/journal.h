@@ -44,6 +44,10 @@ class Journal {
   Journal(const Journal&) = delete;
   Journal& operator=(const Journal&) = delete;
 
+  // At a clean stop: syncs the journal, and returns the disk space that no unreleased entry needs. Nothing can be
+  // appended afterwards. An error that leaves failed() false has only kept some of that space.
+  Result<> close();
+
   // Begins an entry: encode the payload at the end of the returned buffer (and touch nothing else of it), then call
   // end_entry or drop_entry before anything else. The type is the caller's, except 0.
   std::string& begin_entry(uint8_t type, ShardId shard) { return batch_.begin_entry(type, shard); }
@@ -94,9 +98,10 @@ class Journal {
   bool kept_for(ShardId shard) const;
 
   // Bytes that can certainly be appended and written without asking the disk for space; compare with entry_cost.
-  uint64_t room() const { return std::min(batch_.room() + pool_.ready() * batch_.segment_room(), room_limit_); }
+  uint64_t room() const { return std::min(batch_.room() + pool_.ready_room(), room_limit_); }
   uint64_t entry_cost(uint64_t payload_bytes) const { return batch_.entry_cost(payload_bytes); }
-  uint64_t segment_room() const { return batch_.segment_room(); }
+  // Of the smallest segment.
+  uint64_t segment_room() const { return JournalBatch::segment_room(options_.smallest_segment()); }
   // Makes room() so large, waiting for the disk if that is more than is prepared. kFull: it cannot be had.
   Result<> reserve(uint64_t bytes);
   // Of room(), what was let in and comes later: the shards of a worker share one journal, and each appends at its own
@@ -105,7 +110,7 @@ class Journal {
   void promise(uint64_t bytes) { promised_ += bytes; }
   void redeem(uint64_t bytes) { promised_ -= bytes; }
   // The next segment is not prepared yet and the current one nearly full: an append may soon wait for the disk.
-  bool starved() const { return pool_.ready() == 0 && !full() && batch_.room() < batch_.segment_room() / 4; }
+  bool starved() const { return pool_.ready_room() == 0 && !full() && batch_.room() < current_.bytes / 4; }
   // Deletes the segments that are kept for use again: others lack the space.
   void drop_spares() { pool_.drop_spares(); }
   // The disk has no space for the next segments; it is tried again until it has.
@@ -121,13 +126,10 @@ class Journal {
 
   // Disk space of segments that hold entries which are not released, of this journal alone: what a recovery would
   // read. Those of earlier starts: JournalRecovery::old.
-  uint64_t bytes_in_use() const { return (closed_.size() + (current_.file ? 1 : 0)) * options_.segment_bytes; }
+  uint64_t bytes_in_use() const { return offsets_[closed_.size() + (current_.file ? 1 : 0)] - offsets_.front(); }
   // Of these, from that position on.
   uint64_t bytes_since(Position position) const {
-    if (position >= end()) return 0;
-    const uint64_t segments = segment_of(end()) - segment_of(position);
-    const uint64_t bytes = segments * options_.segment_bytes + offset_of(end()) - offset_of(position);
-    return std::min(bytes, bytes_in_use());
+    return position < end() ? linear_offset(end()) - linear_offset(position) : 0;
   }
 
  private:
@@ -144,6 +146,8 @@ class Journal {
   Result<> take_segment();
   Result<> write_run(JournalBatch::Run& run);
   void retire_released();
+  void erase_released(LastEntries& entries) const;
+  uint64_t linear_offset(Position position) const;
   void measure_space();
 
   FileSystem& files_;
@@ -163,7 +167,10 @@ class Journal {
   int64_t space_measured_ms_ = 0;
   Position written_;
   std::deque<ClosedSegment> closed_;  // oldest first
-  std::vector<Position> released_;    // by shard
+  // If the segments were laid end to end: where each begins, from the oldest one in use, and where the last taken ends.
+  std::deque<uint64_t> offsets_{0};
+  uint32_t oldest_segment_ = first_segment_;
+  std::vector<Position> released_;  // by shard
 };
 
 }  // namespace capstan::lmdb_store

@@ -19,29 +19,42 @@ constexpr size_t kKeptBufferBytes = 4u << 20;
 JournalBatch::JournalBatch(const Geometry& geometry, uint32_t base) : geometry_(geometry) {
   CHECK(geometry.frame_bytes <= kMaxFrameBytes && geometry.frame_bytes % kFrameAlignment == 0);
   CHECK(geometry.frame_bytes >= 4 * kFrameOverhead);
-  CHECK(geometry.segment_bytes <= kMaxSegmentBytes && geometry.segment_bytes % kFrameAlignment == 0);
-  CHECK(geometry.segment_bytes >= kSegmentHeaderBytes + kFrameHeaderBytes + 4 * kSegmentWaste);
   runs_.push_back({base, static_cast<uint32_t>(geometry.segment_bytes)});
   open_frame();
+}
+
+void JournalBatch::add_segment(uint64_t bytes) {
+  CHECK(bytes <= kMaxSegmentBytes && bytes % kFrameAlignment == 0);
+  CHECK(bytes >= kSegmentHeaderBytes + kFrameHeaderBytes + 4 * kSegmentWaste);
+  sizes_ahead_.push_back(bytes);
+  room_ahead_ += segment_room(bytes);
+}
+
+LastEntries JournalBatch::last_entries() const {
+  LastEntries entries;
+  for (ShardId shard = 0; shard < last_.size(); ++shard) {
+    if (last_[shard] != 0) entries.emplace_back(shard, last_[shard]);
+  }
+  return entries;
 }
 
 uint64_t JournalBatch::segment_left(size_t at) const {
   const Run& run = runs_.back();
   const uint64_t used = run.offset + (at - run.begin) + kFrameHeaderBytes;
-  return used < geometry_.segment_bytes ? geometry_.segment_bytes - used : 0;
+  return used < segment_bytes_ ? segment_bytes_ - used : 0;
 }
 
 uint64_t JournalBatch::entry_cost(uint64_t payload_bytes) const {
   return payload_bytes + kFrameOverhead * (payload_bytes / (geometry_.frame_bytes - kFrameOverhead) + 2);
 }
 
-uint64_t JournalBatch::segment_room() const {
-  return geometry_.segment_bytes - kSegmentHeaderBytes - kFrameHeaderBytes - kSegmentWaste;
+uint64_t JournalBatch::segment_room(uint64_t segment_bytes) {
+  return segment_bytes - kSegmentHeaderBytes - kFrameHeaderBytes - kSegmentWaste;
 }
 
 uint64_t JournalBatch::room() const {
   const uint64_t left = segment_left(in_entry_ ? entry_begin_ : buffer_.size());
-  return (left > kSegmentWaste ? left - kSegmentWaste : 0) + segments_ahead_ * segment_room();
+  return (left > kSegmentWaste ? left - kSegmentWaste : 0) + room_ahead_;
 }
 
 void JournalBatch::open_frame() {
@@ -64,17 +77,18 @@ void JournalBatch::close_frame() {
 
 // With no frame open: marks the end of the segment and goes on in the next one.
 void JournalBatch::next_segment() {
-  CHECK(segments_ahead_ > 0);
-  --segments_ahead_;
+  CHECK(!sizes_ahead_.empty());
   Run& run = runs_.back();
-  if (run.offset < geometry_.segment_bytes) {
+  if (run.offset < segment_bytes_) {
     frames_.push_back({buffer_.size(), 0, true, static_cast<uint32_t>(runs_.size() - 1)});
     buffer_.append(kFrameHeaderBytes, '\0');
   }
   run.end = buffer_.size();
-  for (ShardId shard = 0; shard < last_.size(); ++shard) {
-    if (last_[shard] != 0) run.last.emplace_back(shard, std::exchange(last_[shard], 0));
-  }
+  run.last = last_entries();
+  last_.clear();
+  segment_bytes_ = sizes_ahead_.front();
+  sizes_ahead_.pop_front();
+  room_ahead_ -= segment_room(segment_bytes_);
   runs_.push_back({run.segment + 1, kSegmentHeaderBytes, buffer_.size()});
 }
 

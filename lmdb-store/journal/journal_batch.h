@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <deque>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -21,7 +22,7 @@ class JournalBatch {
  public:
   struct Geometry {
     uint64_t identity = 0;
-    uint64_t segment_bytes = 0;
+    uint64_t segment_bytes = 0;             // of the segment `base`
     uint32_t frame_bytes = kMaxFrameBytes;  // of the largest frame, header included
   };
   // What goes to one segment: bytes [begin, end) of the buffer, at `offset` of its file.
@@ -67,13 +68,15 @@ class JournalBatch {
   }
 
   // The segment after the last one known may be used too.
-  void add_segment() { ++segments_ahead_; }
+  void add_segment(uint64_t bytes);
   // An upper bound of the bytes of segments that an entry takes (at most one segment's end included).
   uint64_t entry_cost(uint64_t payload_bytes) const;
   // Bytes of segments that certainly can still be filled: in the current segment and those added.
   uint64_t room() const;
   // What a whole new segment adds to room().
-  uint64_t segment_room() const;
+  static uint64_t segment_room(uint64_t segment_bytes);
+  // Of the current segment.
+  LastEntries last_entries() const;
 
   bool empty() const { return frames_.size() == 1 && frame_is_empty(); }
   // Position after the last entry: all entries that end later lie at or above it.
@@ -125,7 +128,9 @@ class JournalBatch {
   size_t entry_begin_ = 0;
   ShardId entry_shard_ = 0;
   bool in_entry_ = false;
-  uint32_t segments_ahead_ = 0;
+  uint64_t segment_bytes_ = geometry_.segment_bytes;  // of the current segment
+  std::deque<uint64_t> sizes_ahead_;
+  uint64_t room_ahead_ = 0;
   std::vector<Position> last_;  // by shard, in the current segment; 0: none
 };
 

@@ -21,7 +21,7 @@ bool OldJournals::release(ShardId shard, Position position) {
 std::string OldJournals::next_released(size_t* journal) {
   const std::lock_guard lock(mutex_);
   for (*journal = 0; *journal < journals_.size(); ++*journal) {
-    const auto& [directory, bytes, abandoned, segments] = journals_[*journal];
+    const auto& [directory, abandoned, segments] = journals_[*journal];
     if (!segments.empty() && segments.front().last.empty()) return segment_path(directory, segments.front().number);
   }
   return {};
@@ -62,7 +62,9 @@ std::string OldJournals::path_of(ShardId shard, uint32_t segment) const {
 uint64_t OldJournals::bytes_in_use() const {
   const std::lock_guard lock(mutex_);
   uint64_t bytes = 0;
-  for (const OldJournal& journal : journals_) bytes += journal.segments.size() * journal.segment_bytes;
+  for (const OldJournal& journal : journals_) {
+    for (const OldSegment& segment : journal.segments) bytes += segment.bytes;
+  }
   return bytes;
 }
 

@@ -15,12 +15,12 @@ namespace capstan::lmdb_store {
 
 struct OldSegment {
   uint32_t number = 0;
+  uint64_t bytes = 0;
   LastEntries last;
 };
 
 struct OldJournal {
   std::string directory;
-  uint64_t segment_bytes = 0;
   // No worker of this start writes there: removed with the last segment.
   bool abandoned = false;
   std::deque<OldSegment> segments;  // oldest first

@@ -26,7 +26,8 @@ class JournalLife {
     node_.options.background = background;
     node_.options.prepared_segments = static_cast<uint32_t>(1 + random_.below(2));
     node_.options.spare_segments = static_cast<uint32_t>(random_.below(4));
-    node_.options.retry_ms = 1;
+    node_.options.retry_ms = node_.options.spare_lifetime_ms = 1;
+    if (seed % 2 == 0) node_.options.min_segment_bytes = std::exchange(node_.options.segment_bytes, 32768);
   }
 
   void run(int starts) {
@@ -35,6 +36,7 @@ class JournalLife {
       if (random_.chance(0.8)) node_.files.crash_at(node_.files.operations() + random_.below(120));
       const uint64_t steps = 1 + random_.below(150);
       for (uint64_t step = 0; step < steps && !node_.files.crashed(); ++step) act();
+      if (random_.chance(0.4)) close();
       end_process();
     }
     start();
@@ -54,6 +56,20 @@ class JournalLife {
     }
     if (random_.chance(0.5)) node_.files.restart();
     check();
+  }
+
+  // A clean stop, before which most shards have flushed. A crash may interrupt it.
+  void close() {
+    for (ShardId shard = 0; shard < kShards; ++shard) {
+      write(worker_of(shard));
+      if (random_.chance(0.9)) release(shard);
+    }
+    if (random_.chance(0.5)) node_.files.crash_at(node_.files.operations() + random_.below(30));
+    for (uint32_t worker = 0; worker < node_.workers; ++worker) {
+      Journal& journal = node_.journal(worker);  // it may have failed in a crash at its start
+      BOOST_REQUIRE(journal.close().ok() || node_.files.crashed() || journal.failed());
+      note_synced(worker);
+    }
   }
 
   void end_process() {

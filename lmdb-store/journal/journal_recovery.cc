@@ -181,10 +181,11 @@ Result<> Recoverer::recover(size_t index) {
   if (!reader.has_entries()) return drop_journal(journal);
   if (!end->sealed || end->frames_behind || end->impossible) done = seal(journal, *end);
   if (!done) return done;
-  OldJournal old{journal.directory, journal.segments.front().header->segment_bytes, abandoned(journal), {}};
+  OldJournal old{journal.directory, abandoned(journal), {}};
   for (size_t i = 0; i <= end->segment; ++i) {
     const auto& last = reader.last_entries()[i];
-    old.segments.push_back({journal.segments[i].number, LastEntries(last.begin(), last.end())});
+    const SegmentFile& segment = journal.segments[i];
+    old.segments.push_back({segment.number, segment.header->segment_bytes, LastEntries(last.begin(), last.end())});
   }
   old_.push_back(std::move(old));
   return {};

@@ -172,6 +172,43 @@ BOOST_AUTO_TEST_CASE(spares_are_deleted_when_others_lack_the_space) {
   BOOST_TEST(!node.journal().failed());
 }
 
+BOOST_AUTO_TEST_CASE(segments_grow_with_the_journal_and_a_clean_stop_deletes_them) {
+  for (const bool flushed : {false, true}) {
+    TestNode node;
+    node.options.min_segment_bytes = 8192;
+    node.options.segment_bytes = 65536;
+    BOOST_REQUIRE(node.start().ok());
+    BOOST_TEST(node.files.used_bytes() == 3 * 8192u);
+    const Position first = node.put(std::string(300'000, 'x')).value();
+    const Position last = node.put("last").value();
+    BOOST_REQUIRE(node.journal().write().ok());
+    BOOST_TEST(node.files.content(node.segment(segment_of(last))).size() == 65536u);
+    BOOST_TEST(node.journal().bytes_in_use() == node.files.used_bytes() - 131072);
+    BOOST_TEST(node.journal().bytes_since(first) ==
+               node.journal().bytes_in_use() - offset_of(first) - (65536 - offset_of(node.journal().end())));
+    node.journal().release(0, flushed ? node.journal().end() : last);
+    BOOST_REQUIRE(node.journal().close().ok());
+    BOOST_TEST(node.files.used_bytes() == (flushed ? 8192u : 65536u));
+    node.stop();
+    node.files.lose_power();
+    BOOST_REQUIRE(node.start().ok());
+    BOOST_TEST((node.payloads() == (flushed ? Strings() : Strings{"last"})));
+    BOOST_TEST(!node.recovery.cut);
+    BOOST_TEST(node.put("next").value() > last);
+  }
+}
+
+BOOST_AUTO_TEST_CASE(an_idle_journal_deletes_its_spares, *boost::unit_test::timeout(120)) {
+  TestNode node;
+  node.options.background = true;
+  node.options.spare_lifetime_ms = 1;
+  BOOST_REQUIRE(node.start().ok());
+  BOOST_REQUIRE(node.put(std::string(40'000, 'x')).ok());
+  node.journal().release(0, node.journal().write().value());
+  while (node.files.used_bytes() > 4 * node.options.segment_bytes) std::this_thread::yield();
+  BOOST_TEST(!node.journal().failed());
+}
+
 // On the real file system, with the journal's threads and entries larger than a segment.
 BOOST_AUTO_TEST_CASE(a_64_mib_entry_is_split_and_comes_back_whole) {
   char directory[] = "/tmp/capstan-journal-test-XXXXXX";

@@ -5,6 +5,7 @@
 #include <cstdio>
 
 #include "lmdb-store/io/fault_guard.h"
+#include "lmdb-store/journal/journal_batch.h"
 
 namespace capstan::lmdb_store {
 namespace {
@@ -71,7 +72,9 @@ SegmentPool::SegmentPool(FileSystem& files, std::string directory, const Segment
       failure_(failure),
       next_number_(header.start) {}
 
-SegmentPool::~SegmentPool() {
+SegmentPool::~SegmentPool() { stop_thread(); }
+
+void SegmentPool::stop_thread() {
   {
     const std::lock_guard lock(mutex_);
     stopping_ = true;
@@ -119,13 +122,24 @@ void SegmentPool::thread_main() {
     // The failure may be another thread's, met while take() waited.
     if (failure_.failed()) taken_.notify_all();
     if (!full_error_) {
-      work_.wait(lock);
+      wait_for_work(lock);
       continue;
     }
     const auto wait = std::chrono::milliseconds(options_.retry_ms << std::min(failed_tries_ - 1, kMaxDoublings));
     work_.wait_for(lock, wait);
     retry_now_ = true;
   }
+}
+
+void SegmentPool::wait_for_work(Lock& lock) {
+  if (spares_.empty()) return work_.wait(lock);
+  if (work_.wait_for(lock, std::chrono::milliseconds(options_.spare_lifetime_ms)) == std::cv_status::timeout)
+    tasks_.emplace_back([this] { delete_spares(); });
+}
+
+// As large as the whole journal, so that a busy one reaches the limit after a few segments.
+uint64_t SegmentPool::next_size() const {
+  return std::clamp(taken_bytes_, options_.smallest_segment(), options_.segment_bytes);
 }
 
 // Without a thread a full disk is tried again at each call.
@@ -169,8 +183,9 @@ void SegmentPool::prepare(Lock& lock) {
     spares_.pop_front();
   }
   const uint32_t number = next_number_;
+  const uint64_t bytes = next_size();
   lock.unlock();
-  Result<Segment> segment = make_segment(number, spare);
+  Result<Segment> segment = make_segment(number, bytes, spare);
   lock.lock();
   prepared(lock, std::move(segment));
 }
@@ -181,8 +196,8 @@ void SegmentPool::prepared(Lock& lock, Result<Segment> segment) {
   if (segment) {
     CHECK(next_number_ != UINT32_MAX);
     ++next_number_;
+    ready_room_.fetch_add(JournalBatch::segment_room(segment->bytes), std::memory_order_release);
     ready_.push_back(std::move(*segment));
-    ready_count_.store(static_cast<uint32_t>(ready_.size()), std::memory_order_release);
     full_error_.reset();
     failed_tries_ = 0;
   } else if (segment.error().code == ErrorCode::kFull) {
@@ -201,8 +216,8 @@ void SegmentPool::prepared(Lock& lock, Result<Segment> segment) {
 }
 
 // Under its final name a segment is complete and synced: whatever recovery finds under such a name and cannot read is
-// damage, never a preparation that a crash has cut short.
-Result<Segment> SegmentPool::make_segment(uint32_t number, const std::optional<std::string>& spare) {
+// damage, never a preparation that a crash has cut short. A spare is reused if it has at least `bytes`.
+Result<Segment> SegmentPool::make_segment(uint32_t number, uint64_t bytes, const std::optional<std::string>& spare) {
   if (Result<> made = make_directory(); !made) return made.error();
   const std::string unfinished = directory_ + '/' + kUnfinishedName;
   std::unique_ptr<File> file;
@@ -211,7 +226,8 @@ Result<Segment> SegmentPool::make_segment(uint32_t number, const std::optional<s
     if (!opened) return opened.error();
     auto size = (*opened)->size();
     if (!size) return size.error();
-    if (*size == options_.segment_bytes) {
+    if (*size >= bytes && *size <= options_.segment_bytes && *size % kFrameAlignment == 0) {
+      bytes = *size;
       file = std::move(*opened);
       file->prefer_in_place();
     } else if (Result<> gone = files_.unlink(*spare); !gone) {
@@ -220,12 +236,13 @@ Result<Segment> SegmentPool::make_segment(uint32_t number, const std::optional<s
   }
   const std::string path = file ? *spare : unfinished;
   if (!file) {
-    auto created = create_zero_filled(path);
+    auto created = create_zero_filled(path, bytes);
     if (!created) return created.error();
     file = std::move(*created);
   }
   SegmentHeader header = header_;
   header.segment = number;
+  header.segment_bytes = bytes;
   header.synced = synced_.load(std::memory_order_acquire);
   Result<> done = file->pwrite(encode_segment_header(header), 0);
   if (done) done = file->datasync();
@@ -236,17 +253,17 @@ Result<Segment> SegmentPool::make_segment(uint32_t number, const std::optional<s
   }
   if (done) done = files_.sync_directory(directory_);
   if (!done) return Error{ErrorCode::kIo, done.error().message};
-  return Segment{number, std::move(file)};
+  return Segment{number, std::move(file), bytes};
 }
 
-Result<std::unique_ptr<File>> SegmentPool::create_zero_filled(const std::string& path) {
+Result<std::unique_ptr<File>> SegmentPool::create_zero_filled(const std::string& path, uint64_t bytes) {
   auto file = files_.open(path, FileSystem::Open::kCreate);
   if (!file) return file.error();
   (*file)->prefer_in_place();
-  const std::string zeros(std::min<uint64_t>(kFillBytes, options_.segment_bytes), '\0');
+  const std::string zeros(std::min<uint64_t>(kFillBytes, bytes), '\0');
   Result<> done;
-  for (uint64_t at = 0; done && at < options_.segment_bytes; at += zeros.size()) {
-    const uint64_t size = std::min<uint64_t>(zeros.size(), options_.segment_bytes - at);
+  for (uint64_t at = 0; done && at < bytes; at += zeros.size()) {
+    const uint64_t size = std::min<uint64_t>(zeros.size(), bytes - at);
     done = (*file)->pwrite(std::string_view(zeros).substr(0, size), at);
     if (done) (*file)->write_back(at, size);
   }
@@ -299,7 +316,8 @@ Result<Segment> SegmentPool::take() {
   }
   Segment segment = std::move(ready_.front());
   ready_.pop_front();
-  ready_count_.store(static_cast<uint32_t>(ready_.size()), std::memory_order_release);
+  ready_room_.fetch_sub(JournalBatch::segment_room(segment.bytes), std::memory_order_release);
+  taken_bytes_ += segment.bytes;
   if (options_.background) {
     work_.notify_one();
   } else {
@@ -311,6 +329,7 @@ Result<Segment> SegmentPool::take() {
 void SegmentPool::retire(Segment segment) {  // NOLINT(performance-unnecessary-value-param): closed here
   Lock lock(mutex_);
   retired_.push_back(segment.number);
+  taken_bytes_ -= segment.bytes;
   if (options_.background) {
     work_.notify_one();
   } else {
@@ -333,6 +352,23 @@ void SegmentPool::delete_spares() {
   for (const std::string& path : spares) {
     if (Result<> gone = files_.unlink(path); !gone) failure_.fail(gone.error());
   }
+}
+
+Result<> SegmentPool::close(uint32_t last) {
+  stop_thread();
+  delete_spares();
+  if (failure_.failed()) return failure_.error();
+  ready_.clear();
+  ready_room_ = 0;
+  while (next_number_ > last + 1) {
+    if (Result<> gone = put_away(--next_number_, false); !gone) return gone;
+  }
+  return {};
+}
+
+Result<> SegmentPool::replace_by_stub(uint32_t number) {
+  const Result<Segment> stub = make_segment(number + 1, uint64_t{2} * kSegmentHeaderBytes, std::nullopt);
+  return stub ? put_away(number, false) : Result<>(stub.error());
 }
 
 void SegmentPool::run(std::function<void()> task) {

@@ -3,6 +3,7 @@
 // back those that are no longer needed. All of that happens on the pool's own thread.
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <condition_variable>
 #include <cstdint>
@@ -21,14 +22,17 @@
 namespace capstan::lmdb_store {
 
 struct JournalOptions {
-  // All of a worker's segments have this size; a multiple of 8.
+  // Segments grow with the journal, from smallest_segment() to segment_bytes. Both are multiples of 8.
   uint64_t segment_bytes = 64u << 20;
+  uint64_t min_segment_bytes = UINT64_MAX;
   // Of the largest frame; a multiple of 8, at most kMaxFrameBytes. Longer entries are split.
   uint32_t frame_bytes = kMaxFrameBytes;
   // Kept ready beyond the one that is being written.
   uint32_t prepared_segments = 2;
   // No longer needed ones that are kept for use again rather than deleted.
   uint32_t spare_segments = 8;
+  // Spares are deleted when no segment was taken or retired for this long.
+  int64_t spare_lifetime_ms = 30'000;
   // After a full disk kept a segment from being prepared: the first wait before another try; it doubles up to 16 times.
   int64_t retry_ms = 250;
   // false: no threads; what they would do is done within the calls (for simulation).
@@ -39,6 +43,8 @@ struct JournalOptions {
   // Set on a copy-on-write file system, where even a prepared segment may need space: whether the disk is nearly full.
   // The process then ends with a message if a write or sync still runs out of space.
   std::function<bool()> space_is_low = {};
+
+  uint64_t smallest_segment() const { return std::min(min_segment_bytes, segment_bytes); }
 };
 
 // The first error that a journal met, for all its threads. A failed journal stays failed.
@@ -60,6 +66,7 @@ class JournalFailure {
 struct Segment {
   uint32_t number = 0;
   std::shared_ptr<File> file;
+  uint64_t bytes = 0;
 };
 
 // "<directory>/<number>.wal", ten digits.
@@ -90,8 +97,14 @@ class SegmentPool {
   // Has the pool's thread run this once, soon.
   void run(std::function<void()> task);
 
-  // How many take() would give at once. Any thread.
-  uint32_t ready() const { return ready_count_.load(std::memory_order_acquire); }
+  // Ends the thread, and deletes the spares, the retired segments, and all segments after `last`, which must be unused.
+  // Only replace_by_stub() may follow.
+  Result<> close(uint32_t last);
+  // Deletes the only segment that is left. An empty one of a few KiB follows it, and keeps the journal's position.
+  Result<> replace_by_stub(uint32_t number);
+
+  // The room for entries in the segments that take() would give at once. Any thread.
+  uint64_t ready_room() const { return ready_room_.load(std::memory_order_acquire); }
   // Whether the last try to prepare a segment met a full disk. Any thread.
   bool full() const { return full_.load(std::memory_order_acquire); }
 
@@ -99,6 +112,9 @@ class SegmentPool {
   using Lock = std::unique_lock<std::mutex>;
 
   void thread_main();
+  void stop_thread();
+  void wait_for_work(Lock& lock);
+  uint64_t next_size() const;
   // One piece of work; false if there is none. Unlocked while it uses the disk.
   bool step(Lock& lock);
   void run_inline(Lock& lock);
@@ -108,8 +124,8 @@ class SegmentPool {
   void delete_spares();
   void prepared(Lock& lock, Result<Segment> segment);
   Result<> make_directory();
-  Result<Segment> make_segment(uint32_t number, const std::optional<std::string>& spare);
-  Result<std::unique_ptr<File>> create_zero_filled(const std::string& path);
+  Result<Segment> make_segment(uint32_t number, uint64_t bytes, const std::optional<std::string>& spare);
+  Result<std::unique_ptr<File>> create_zero_filled(const std::string& path, uint64_t bytes);
   Result<> put_away(uint32_t number, bool keep);
   void notify();
 
@@ -125,6 +141,7 @@ class SegmentPool {
   std::condition_variable work_;   // for the thread
   std::condition_variable taken_;  // for take()
   uint32_t next_number_;
+  uint64_t taken_bytes_ = 0;  // and not retired
   std::deque<Segment> ready_;
   std::deque<uint32_t> retired_;
   std::deque<std::string> spares_;
@@ -133,7 +150,7 @@ class SegmentPool {
   uint32_t failed_tries_ = 0;
   bool retry_now_ = false;
   bool stopping_ = false;
-  std::atomic<uint32_t> ready_count_{0};
+  std::atomic<uint64_t> ready_room_{0};
   std::atomic<bool> full_{false};
   std::thread thread_;
 };

@@ -8,7 +8,8 @@ import signal
 import subprocess
 from pathlib import Path
 
-from testbed.cluster import DEADLINE_S, error_word
+from testbed.backup_tools import run_all
+from testbed.cluster import CALM, DEADLINE_S, error_word
 from testbed.data_files import data_file, inspect, lmdb_field, maintain
 from testbed.harness import Skip, info, wait_for
 from testbed.resp import Closed
@@ -42,11 +43,43 @@ def test_flushall_returns_disk_space(context):
     assert server.crash().call("KEYS", "*").plain() == [b"kept"]
 
 
+def test_the_journal_starts_small_and_a_clean_stop_deletes_it(context):
+    cluster = context.cluster(directives={**CALM, "journal-segment-size": "64mb", "io-threads": 1})
+    single = context.server({"journal-segment-size": "64mb", "io-threads": 1})
+    servers = [single, *cluster.nodes]
+    assert max(map(directory_bytes, servers)) < 4 * MEGABYTE
+    for front in (single, cluster.settle()):
+        write_keys(front, 100, b"v" * 100000)
+    cluster.wait_converged()
+    for server in servers:
+        server.terminate()
+        assert inspect(server, "verify").returncode == 0
+    assert directory_bytes(single) < data_file(single).stat().st_size + MEGABYTE
+    for node in cluster.nodes:  # a replica keeps the segment of an entry that has not committed
+        assert len(os.listdir(node.directory + "/journal/0")) == 1
+    for front in (single.start(), cluster.start().settle()):
+        assert front.call("MGET", *range(100)).plain() == [b"v" * 100000] * 100
+
+
+def test_mass_deletion_and_expiry_return_disk_space(context):
+    """The keys that stay are spread over all pages of the file."""
+    context.require_capstan()
+    for removal in (["DEL"], ["PEXPIRE", 1]):
+        server = context.server()
+        write_keys(server, 50000, b"v" * 600)
+        full = data_file(server).stat().st_size
+        run_all(server, [(removal[0], key, *removal[1:]) for key in range(50000) if key % 5 >= 2])
+        wait_for(lambda: server.call("DBSIZE").value == 20000, "the keys are removed", DEADLINE_S)
+        server.call("SAVE")
+        wait_for(lambda: data_file(server).stat().st_size < full / 2, "the file shrinks", DEADLINE_S)
+        assert server.crash().call("DBSIZE").value == 20000
+
+
 def test_compact_runs_beside_writes(context):
     context.require_capstan()
     server = context.server()
-    write_keys(server, 4000, b"v" * 10000)
-    server.call("DEL", *range(1500, 4000))
+    write_keys(server, 2000, b"v" * 10000)
+    server.call("DEL", *range(750, 2000))  # too little for an automatic compaction
     rounds = 0
     with concurrent.futures.ThreadPoolExecutor() as pool, server.connect() as client:
         compaction = pool.submit(maintain, server, "COMPACT")
@@ -59,7 +92,7 @@ def test_compact_runs_beside_writes(context):
         assert error_word(server.call("CAPSTAN", "COMPACT", *arguments)) == "ERR"
     server.crash()
     assert server.call("MGET", *("counter%d" % i for i in range(20))).plain() == [b"%d" % rounds] * 20
-    assert server.call("DBSIZE").value == 1520 and inspect(server, "verify").returncode == 0
+    assert server.call("DBSIZE").value == 770 and inspect(server, "verify").returncode == 0
 
 
 def test_shards_do_not_each_keep_a_batch(context):

@@ -23,6 +23,10 @@ def small_disks(*servers):
         yield
 
 
+def segments_of(size):
+    return {"journal-min-segment-size": size, "journal-segment-size": size}
+
+
 def fill(server):
     fill_up(os.path.dirname(server.directory))
 
@@ -32,10 +36,10 @@ def free(server):
 
 
 def restart_without_room(node):
-    """Segments of another size are of no use to it, and no new one fits."""
+    """Smaller segments are of no use to it, and no new one fits."""
     node.kill()
     fill(node)
-    node.directives["journal-segment-size"] = "16mb"
+    node.directives.update(segments_of("16mb"))
     node.start()
 
 
@@ -139,7 +143,7 @@ def test_a_short_journal_is_truncated(context):
 
 def test_a_journal_is_truncated_below_a_half_finished_flush(context):
     context.require_capstan()
-    server = context.server({**SMALL, "journal-segment-size": "8mb", "cache-memory": "8mb"}, start=False)
+    server = context.server({**SMALL, **segments_of("8mb"), "cache-memory": "8mb"}, start=False)
     with small_disks(server):
         server.start().call("SET", "kept", 1)
         server.call("SAVE")

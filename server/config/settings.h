@@ -71,6 +71,7 @@ struct Settings {
   uint32_t shards = 1;
   uint64_t backlog_limit = 4ull << 30;
   uint64_t journal_limit = 4ull << 30;
+  uint64_t journal_min_segment_bytes = 1ull << 20;
   uint64_t journal_segment_bytes = 64ull << 20;
   lmdb_store::JournalDamage journal_damage = lmdb_store::JournalDamage::kStop;
   unsigned read_threads = 2;

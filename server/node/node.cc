@@ -204,6 +204,7 @@ Result<> Node::open_journals() {
   for (const auto& worker : workers_) {
     lmdb_store::JournalOptions options;
     options.segment_bytes = settings_->journal_segment_bytes;
+    options.min_segment_bytes = settings_->journal_min_segment_bytes;
     options.on_event = [&worker = *worker] { worker.wake(); };
     if (lmdb_store::may_copy_on_write(settings_->directory)) {
       options.space_is_low = [path = settings_->directory] { return lmdb_store::disk_is_nearly_full(path); };

@@ -33,6 +33,7 @@ StoreMaintenance::StoreMaintenance(ShardState& shard, FlushScheduler& flushes,
   if (environment_ == nullptr) return;
   update_stats();
   measure_file();
+  deletions_.assume_peak(environment_->size_bytes() / 2);  // flushes may have left the other half free
 }
 
 StoreMaintenance::~StoreMaintenance() = default;
@@ -137,6 +138,10 @@ void StoreMaintenance::measure_file() {
     const auto& pages = file->tables[index_of(table)];
     stored_bytes_ += (pages.branch_pages + pages.leaf_pages + pages.overflow_pages) * file->page_bytes;
   }
+  const uint64_t key_page_bytes =
+      (file->tables[index_of(Table::kKeys)].leaf_pages + file->tables[index_of(Table::kExpiry)].leaf_pages) *
+      file->page_bytes;
+  deletions_.measure({stored_keys_, key_page_bytes, stored_bytes_ - key_page_bytes});
 }
 
 // ---- scrubs
@@ -207,6 +212,12 @@ void StoreMaintenance::reclaim_after_clear(int64_t now_ms) {
   });
 }
 
+// The rest of a flush may delete more. A split or merge compacts when it ends.
+bool StoreMaintenance::should_shrink(int64_t now_ms) const {
+  return deletions_.is_mostly_deleted() && now_ms >= next_shrink_ms_ && !is_compacting() && !shard_.in_transfer &&
+         flushes_.idle() && shard_.keyspace->flusher().progress() == 0 && !shard_.keyspace->meta().rebuilding();
+}
+
 void StoreMaintenance::start_salvage(int64_t now_ms) {
   if (salvage_ || now_ms < next_salvage_ms_) return;
   if (rewrite_task_.active()) return rewrite_task_.cancel();
@@ -220,7 +231,7 @@ void StoreMaintenance::start_salvage(int64_t now_ms) {
 void StoreMaintenance::start_compaction(int64_t now_ms, bool may_migrate) {
   const bool requested = !compactions_.waiting.empty();
   const bool migrates = may_migrate && !environment_->has_checksums();
-  const bool due = (mostly_free_ || migrates) && now_ms >= next_compaction_ms_;
+  const bool due = (mostly_free_ || migrates || should_shrink(now_ms)) && now_ms >= next_compaction_ms_;
   if (rewrite_task_.active() || (!requested && !due)) return;
   const auto work = [this, checksums = may_migrate || environment_->has_checksums()](const auto& cancelled) {
     return lmdb_store::LmdbRewrite::compact(*environment_, checksums, cancelled);
@@ -234,6 +245,7 @@ void StoreMaintenance::start_compaction(int64_t now_ms, bool may_migrate) {
 void StoreMaintenance::end_rewrite(Result<> result, int64_t now_ms) {
   constexpr int64_t kRetryMs = 10'000;
   constexpr int64_t kBetweenSalvagesMs = 1000;
+  constexpr int64_t kBetweenShrinksMs = 60'000;  // a queue fills and drains again and again
   const std::string path = environment_->data_path();
   if (const std::unique_ptr<lmdb_store::Salvage> salvage = std::move(salvage_)) {
     if (result) result = shard_.keyspace->salvager().finish(*salvage);
@@ -253,6 +265,8 @@ void StoreMaintenance::end_rewrite(Result<> result, int64_t now_ms) {
   if (!result) log_warning("cannot rewrite " + path + ": " + result.error().message);
   update_stats();
   measured_version_.reset();
+  if (result) deletions_ = {};
+  next_shrink_ms_ = now_ms + kBetweenShrinksMs;
   compactions_.answer(result);
 }
 

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "server/shard/background_task.h"
+#include "server/shard/deletion_gauge.h"
 #include "server/shard/flush_scheduler.h"
 #include "server/shard/loss_decisions.h"
 
@@ -61,6 +62,7 @@ class StoreMaintenance {
   void advance_scrub(int64_t now_ms);
   Result<> run_scrub(bool throttled, const std::atomic<bool>& cancelled);
   void reclaim_after_clear(int64_t now_ms);
+  bool should_shrink(int64_t now_ms) const;
   void start_salvage(int64_t now_ms);
   void start_compaction(int64_t now_ms, bool may_migrate);
   void end_rewrite(Result<> result, int64_t now_ms);
@@ -88,6 +90,8 @@ class StoreMaintenance {
   uint64_t clears_seen_ = 0;
   std::optional<int64_t> reclaim_at_ms_;
   bool mostly_free_ = false;  // the file, after a clear
+  DeletionGauge deletions_;
+  int64_t next_shrink_ms_ = 0;
   int64_t next_salvage_ms_ = 0;
   int64_t next_compaction_ms_ = 0;
   Requests compactions_;

@@ -7,6 +7,7 @@
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/node.h"
+#include "server/process/log.h"
 #include "server/shard/store_maintenance.h"
 #include "server/shard/transactions/participant.h"
 
@@ -354,8 +355,9 @@ void Worker::close_shards() {
   const Result<lmdb_store::Position> written = journal_->write();
   if (!written) fail_stop(written.error());
   lifecycle_.close_all(node_.flush_at_end());
-  const Result<> synced = journal_->sync();
-  if (!synced) fail_stop(synced.error());
+  const Result<> closed = journal_->close();
+  if (journal_->failed()) fail_stop(journal_->failure());
+  if (!closed) log_warning("cannot delete unused journal segments: " + closed.error().message);
 }
 
 }  // namespace capstan
