@@ -1,9 +1,11 @@
 """A shard's leadership moves from node to node under load: clients notice a pause, and nothing else."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 from testbed.cluster import APPLIED, CALM, REFUSED, UNKNOWN, outcome
 from testbed.cluster_load import Book, transferring
 from testbed.harness import wait_for
-from testbed.resp import show
+from testbed.resp import encode, show
 
 
 def transfer(cluster, node):
@@ -24,6 +26,21 @@ def test_every_outcome_is_known(context):
     book.check(cluster)
     context.note("cluster: leadership transferred often: " + book.summary())
     assert not book.keys[UNKNOWN], book.summary()
+
+
+def test_a_stopping_leader_answers_the_calls_on_their_way(context):
+    context.require_deep()  # a stopping node waits only one second, which a loaded machine may exceed
+    cluster = context.cluster(directives={**CALM, "io-threads": 3})
+    for key in range(6):
+        leader = cluster.start().settle()
+        commands = [("INCR", key), ("SET", "large", "x" * 20000)] * 2000
+        with cluster.others(leader)[key % 2].connect() as client, ThreadPoolExecutor() as pool:
+            pool.submit(client.send_raw, b"".join(encode(*command) for command in commands))
+            replies = [client.read() for _ in range(500)]
+            leader.terminate()
+            replies += [client.read() for _ in commands[500:]]
+        assert not [show(reply) for reply in replies if outcome(reply) == UNKNOWN]
+        assert int(cluster.insist(cluster.up()[0], "GET", key).value) == sum(not each.is_error for each in replies[::2])
 
 
 def test_slots_have_a_master_meanwhile(context):

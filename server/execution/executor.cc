@@ -465,6 +465,10 @@ Result<> Executor::on_replica_message(unsigned node, ShardId shard, std::span<co
   if (words[0] == kWindowMessage) return replies_.on_window_message(node, shard, words);
   if (words[0] == kQuorumMessage) return on_quorum_message(node, shard, words);
   if (words[0] == kReadIndexMessage) return on_read_index_message(node, shards_[shard], words);
+  if (words[0] == kBarrierMessage) {
+    shutdown_barrier_.receive(node, shard, words[3]);
+    return {};
+  }
   if (words[0] == kReadsMessage) {
     shards_[shard].add_shared_reads(words[3]);
     return {};
@@ -585,10 +589,9 @@ void Executor::fail_waiting_tasks(std::string_view error) {
   while (const Task* const task = queues_.find_if(waits)) replies_.fail(queues_.pop(ClientShard(*task)), error);
 }
 
-bool Executor::groups_retired() const {
-  const auto leads = [this](const auto& shard) { return shards_.leads(shard->id()); };
-  return !queues_.any_ready() && pending_.empty() && forwarder_.idle() && transactions_->idle() &&
-         std::none_of(shards_.begin(), shards_.end(), leads);
+bool Executor::finish_handover() {
+  return shutdown_barrier_.advance() && !queues_.any_ready() && pending_.empty() && forwarder_.idle() &&
+         transactions_->idle();
 }
 
 }  // namespace capstan

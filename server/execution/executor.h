@@ -17,6 +17,7 @@
 #include "server/execution/blocking_queue.h"
 #include "server/execution/follower_reads.h"
 #include "server/execution/read_grants.h"
+#include "server/execution/shutdown_barrier.h"
 
 namespace capstan {
 
@@ -145,8 +146,8 @@ class Executor {
   void check_deadlines(int64_t now_ms);
   // Answers the queued tasks of this node's clients with the error.
   void fail_waiting_tasks(std::string_view error);
-  // After ShardSet::retire_groups(): this node leads nothing and owes no answer that it could give.
-  bool groups_retired() const;
+  // After ShardSet::retire_groups(), in every iteration: whether this node leads nothing and owes no answer.
+  bool finish_handover();
 
   // Some shard has no memory for writes: they wait, and reads go on.
   bool writes_parked() const { return writes_parked_; }
@@ -184,6 +185,7 @@ class Executor {
   PendingReplies pending_;
   SessionTracker sessions_;
   Forwarder forwarder_;
+  ShutdownBarrier shutdown_barrier_{host_, shards_, forwarder_};
   Admission admission_;
   FollowerReads follower_reads_;
   ReadGrants read_grants_;

@@ -227,6 +227,13 @@ bool Forwarder::has_calls(ShardId shard) const {
                      [shard](const auto& call) { return call.second.task->shard == shard; });
 }
 
+bool Forwarder::has_strong_call_at(unsigned node, ShardId shard) const {
+  return std::any_of(calls_.begin(), calls_.end(), [node, shard](const auto& call) {
+    const SentTask& sent = call.second;
+    return sent.node == node && sent.task->shard == shard && sent.task->level() == Level::kStrong;
+  });
+}
+
 bool Forwarder::has_call(absl::FunctionRef<bool(const Task&)> matches) const {
   return std::any_of(calls_.begin(), calls_.end(),
                      [matches](const auto& call) { return !call.second.blocked && matches(*call.second.task); });

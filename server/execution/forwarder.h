@@ -44,6 +44,7 @@ class Forwarder {
   // No call is unanswered, other than those that wait for elements.
   bool idle() const;
   bool has_calls(ShardId shard) const;
+  bool has_strong_call_at(unsigned node, ShardId shard) const;
   // Whether there is such a call that does not wait for elements.
   bool has_call(absl::FunctionRef<bool(const Task&)> matches) const;
 

@@ -54,8 +54,8 @@ struct ShardState {
   LogId log;                            // of STRONG records
   std::unique_ptr<GroupMember> member;  // nullptr on a single node, and while this node has no replica
   ShardStats stats;
-  SlotRange slots;         // that this node routes to the shard. Users' keys in other slots are hidden.
-  SlotRange active_slots;  // those of them that are not being handed over, where background work may change keys
+  SlotRange slots;           // that this node routes to the shard. Users' keys in other slots are hidden.
+  SlotRange active_slots;    // those of them that are not being handed over, where background work may change keys
   bool in_transfer = false;  // as the source or the target, so it may have hidden keys
 
   // Of the applied state. `database` is the stored number.

@@ -351,6 +351,7 @@ const Peers::MessageType* Peers::find_message_type(std::string_view name) {
       {kTrackingMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kReadsMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kReadIndexMessage, "1", kFollowerReadProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kBarrierMessage, "1", kRelayProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kFailoverMessage, "1", kQuorumProtocol, &Peers::take_failover, OtherVersion::kIgnore},
       {kRoleMessage, "1", kRelayProtocol, &Peers::take_role, OtherVersion::kIgnore},
       {kTransferMessage, "1", kReleasedProtocol, &Peers::take_transfer, OtherVersion::kIgnore},

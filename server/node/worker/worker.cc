@@ -288,11 +288,12 @@ void Worker::groups_written() {
     return;
   }
   node_.peers()->follow_map(*this);
+  const bool handed_over = retired_groups_ && executor().finish_handover();
   flush_to_peers();
   leader_watch_.poll();
   // What the groups gave the journal since is for the next turn, and so is whoever waited for them.
   more_to_do_ |= journal_->end() != journal_->written() || executor().can_go_on();
-  if (retired_groups_ && (executor().groups_retired() || monotonic_now_ms() >= retire_until_ms_)) {
+  if (retired_groups_ && (handed_over || monotonic_now_ms() >= retire_until_ms_)) {
     Callback done = std::move(retired_groups_);
     retired_groups_ = nullptr;
     done(*this);

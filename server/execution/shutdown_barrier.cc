@@ -1,0 +1,40 @@
+#include "server/execution/shutdown_barrier.h"
+
+namespace capstan {
+
+bool ShutdownBarrier::advance() {
+  bool leads = false;
+  for (const auto& shard : shards_) {
+    const ShardId id = shard->id();
+    if (shards_.leads(id)) {
+      led_.insert(id);
+      leads = true;
+    } else if (led_.erase(id) != 0 && shard->protocol_version() >= kRelayProtocol) {
+      for (unsigned node = 0; node < host_.nodes().all.size(); ++node) {
+        if (host_.nodes().all[node].name == host_.nodes().me) continue;
+        asked_.emplace(node, id);
+        send(node, id, "ask");
+      }
+    }
+  }
+  std::erase_if(asked_, [this](const auto& asked) { return !host_.peers.connected(asked.first); });
+  return !leads && asked_.empty();
+}
+
+void ShutdownBarrier::receive(unsigned node, ShardId shard, std::string_view kind) {
+  if (kind == "clear") asked_.erase({node, shard});
+  if (kind == "busy" && asked_.contains({node, shard})) send(node, shard, "ask");
+  if (kind != "ask") return;
+  const bool is_busy = shards_.leader_elsewhere(shard) == node || forwarder_.has_strong_call_at(node, shard);
+  send(node, shard, is_busy ? "busy" : "clear");
+}
+
+void ShutdownBarrier::send(unsigned node, ShardId shard, std::string_view kind) const {
+  MessageWriter message(host_.peers.to_peer(node));
+  message.word(kBarrierMessage);
+  message.word("1");
+  message.number(shard);
+  message.word(kind);
+}
+
+}  // namespace capstan

@@ -1,0 +1,40 @@
+// Keeps a leader that shuts down running until no call is on its way to it, and its answers have arrived. Such a call
+// would end as UNCERTAIN. After the handover it asks every node, from kRelayProtocol on:
+//
+//   barrier 1 <shard> ask
+//   barrier 1 <shard> clear    the sender no longer takes the asker for the leader, and awaits no answer from it
+//   barrier 1 <shard> busy     ask again
+//
+// Belongs to the worker.
+#pragma once
+
+#include <set>
+#include <utility>
+
+#include "server/execution/forwarder.h"
+
+namespace capstan {
+
+inline constexpr std::string_view kBarrierMessage = "barrier";
+
+class ShutdownBarrier {
+ public:
+  // The references outlive the object.
+  ShutdownBarrier(const ExecutorHost& host, const ShardSet& shards, const Forwarder& forwarder)
+      : host_(host), shards_(shards), forwarder_(forwarder) {}
+
+  // Call it in every loop iteration of a shutdown. Returns true once this node leads nothing and all nodes are clear.
+  bool advance();
+  void receive(unsigned node, ShardId shard, std::string_view kind);
+
+ private:
+  void send(unsigned node, ShardId shard, std::string_view kind) const;
+
+  const ExecutorHost& host_;
+  const ShardSet& shards_;
+  const Forwarder& forwarder_;
+  std::set<ShardId> led_;
+  std::set<std::pair<unsigned, ShardId>> asked_;
+};
+
+}  // namespace capstan
