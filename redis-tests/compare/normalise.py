@@ -14,6 +14,7 @@
 @names       lines of CLIENT LIST: only the clients' names count
 @slowlog     entries of SLOWLOG GET: numbers, times and addresses do not count
 @stream7     XINFO: without the fields that Redis 7.0 lacks, and without `lag` and `entries-read`, which it miscounts
+@stream8     XINFO STREAM: without Redis 8's fields while they have their initial values; `active-time` comes last
 @latency     LATENCY HISTOGRAM: the buckets do not count
 
 A recording holds normalised replies, so a normaliser must leave its own result unchanged.
@@ -137,7 +138,23 @@ def stream_7_0(reply):
     return Reply(reply.kind, [stream_7_0(item) for i, item in enumerate(reply.value) if i - i % 2 not in names])
 
 
+INITIAL_IN_REDIS_8 = [(b"idmp-duration", 100), (b"idmp-maxsize", 100), (b"pids-tracked", 0), (b"iids-tracked", 0),
+                      (b"iids-added", 0), (b"iids-duplicates", 0), (b"nacked-count", 0)]
+
+
+def stream_8(reply):
+    if not isinstance(reply.value, list):
+        return reply
+    items = [stream_8(item) for item in reply.value]
+    if items and items[0].value in (b"length", b"name"):
+        fields = sorted(zip(items[::2], items[1::2]), key=lambda field: field[0].value == b"active-time")
+        items = [item for name, value in fields if (name.value, value.value) not in INITIAL_IN_REDIS_8
+                 for item in (name, value)]
+    return Reply(reply.kind, items)
+
+
 FUNCTIONS = {
+    "stream8": stream_8,
     "stream7": stream_7_0,
     "unordered": unordered,
     "older": older,

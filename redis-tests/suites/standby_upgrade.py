@@ -7,6 +7,7 @@ from testbed.bulk_writes import in_progress, set_applying
 from testbed.cluster import error_word
 from testbed.harness import wait_for
 from testbed.released_server import LAST, needs_release, released_admin, released_server
+from testbed.sample_data import assert_holds, contents
 
 from suites.bulk import sliced_server
 from suites.bulk_streams import creation
@@ -53,7 +54,7 @@ def test_a_released_standby_takes_only_the_released_link(context):
         catch_up(tool, source, target)
         promote(target)
     set_applying(True, source)
-    assert_same(dump(target), dump(source))
+    assert_holds(target, contents(source))  # without `active-time`, which the release lacks
 
 
 @needs_release(LAST, "capstan-admin")

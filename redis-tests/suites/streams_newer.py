@@ -2,6 +2,7 @@
 
 import tempfile
 
+from compare.normalise import stream_8
 from testbed.backup_tools import PATIENCE_S, address, run_all, succeed
 from testbed.harness import durable, info, wait_for
 from testbed.import_tools import SOURCE, following, other_server, with_trailer
@@ -33,7 +34,7 @@ def redis_8_8(context, directives=()):
 
 
 def whole(server, key):
-    return server.call("XINFO", "STREAM", key, "FULL", "COUNT", 0)
+    return stream_8(server.call("XINFO", "STREAM", key, "FULL", "COUNT", 0))
 
 
 def fill(server):
@@ -211,3 +212,18 @@ def test_a_split_keeps_waiting_readers_quiet(context):
         assert listener.read().plain()[2] == b"__keyevent@0__:xadd"
         server.call("XCLAIM", "{a}", "g", "c", 0, 1, "IDLE", HOUR_MS - 100)
         assert claimer.read().plain()[0][1][0][0] == b"1-0"
+
+
+def test_xinfo_stream_keeps_the_positions_of_released_fields(context):
+    context.require_capstan()
+
+    def names(server):
+        *_, short, full = run_all(server, [
+            ("XADD", "s", 1, "f", "v"), ("XGROUP", "CREATE", "s", "g", 0),
+            ("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">"), ("XINFO", "STREAM", "s"),
+            ("XINFO", "STREAM", "s", "FULL")])
+        group = full[-1][0]
+        return [fields[::2] for fields in (short, full, group, group[-1][0])]
+
+    *same, consumer = names(context.reference_server())
+    assert names(context.server()) == [*same, [*consumer, b"active-time"]]

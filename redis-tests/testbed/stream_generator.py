@@ -3,7 +3,7 @@
 from random import Random
 from typing import Any
 
-from compare.normalise import stream_7_0
+from compare.normalise import stream_7_0, stream_8
 from testbed.resp import Reply
 from suites.differential import Pair
 
@@ -265,4 +265,4 @@ class NewerStreamPair(StreamPair):
             return Reply(reply.kind, b"ERR Unbalanced")
         if command[:2] == ["XGROUP", "CREATECONSUMER"] and reply.kind == ":":
             return Reply(":", 0)
-        return without_inactive_consumers(reply) if command[0] == "XINFO" else reply
+        return without_inactive_consumers(stream_8(reply)) if command[0] == "XINFO" else reply

@@ -206,11 +206,12 @@ Outcome describe_groups(Call& call, Stream& stream) {
 void write_full_group(Call& call, ConsumerGroup& group, uint64_t limit) {
   resp::Writer& reply = call.reply();
   const std::vector<StreamConsumer> consumers = group.consumers();
-  reply.map(8);
+  const uint64_t released = group.released_count();
+  reply.map(released != 0 ? 8 : 7);
   write_info(reply, "name", group.name());
   write_group_position(reply, group);
   write_info(reply, "pel-count", group.pending_count());
-  write_info(reply, "nacked-count", group.released_count());
+  if (released != 0) write_info(reply, "nacked-count", released);
   reply.bulk("pending");
   const std::vector<PendingEntry> pending = group.pending({{}, limit});
   write_pending(call, pending, group.owner_names(pending), PendingTime::kDelivered);
@@ -220,17 +221,19 @@ void write_full_group(Call& call, ConsumerGroup& group, uint64_t limit) {
     reply.map(5);
     write_info(reply, "name", consumer.name);
     write_info(reply, "seen-time", consumer.seen_ms);
-    write_info(reply, "active-time", consumer.active_ms);
     write_info(reply, "pel-count", group.pending_count(consumer));
     reply.bulk("pending");
     write_pending(call, group.pending({{}, limit, &consumer}), {}, PendingTime::kDelivered);
+    write_info(reply, "active-time", consumer.active_ms);  // last, so that the released fields keep their positions
   }
 }
 
 // Begins the map of XINFO STREAM. There is no radix tree; its fields report the blocks of approximate trimming.
+// Redis 8's fields appear only once their feature is used, because older programs may read the reply by position.
 void write_stream_counters(resp::Writer& reply, Stream& stream, size_t further_fields) {
   const uint64_t blocks = (stream.length() + stream.block_size() - 1) / stream.block_size();
-  reply.map(13 + further_fields);
+  IdempotencyRecords records(stream);
+  reply.map((records.is_stored() ? 13 : 7) + further_fields);
   write_info(reply, "length", stream.length());
   write_info(reply, "radix-tree-keys", blocks);
   write_info(reply, "radix-tree-nodes", blocks + 1);
@@ -238,7 +241,7 @@ void write_stream_counters(resp::Writer& reply, Stream& stream, size_t further_f
   write_info(reply, "max-deleted-entry-id", stream.max_deleted_id());
   write_info(reply, "entries-added", stream.entries_added());
   write_info(reply, "recorded-first-entry-id", stream.first_entry_id());
-  IdempotencyRecords records(stream);
+  if (!records.is_stored()) return;
   write_info(reply, "idmp-duration", records.state().duration_s);
   write_info(reply, "idmp-maxsize", records.state().max_size);
   write_info(reply, "pids-tracked", records.producer_count());
