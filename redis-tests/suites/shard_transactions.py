@@ -6,7 +6,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from testbed.bank import Bank, open_accounts
-from testbed.client_ports import REDIRECT, call, cluster_with_ports, connect, hand_over
+from testbed.client_ports import REDIRECT, call, cluster_with_ports, connect
 from testbed.cluster import DEADLINE_S, local, strong
 from testbed.harness import info, wait_for
 
@@ -20,10 +20,7 @@ HOLD = "for _, key in ipairs(KEYS) do redis.call('set', key, 'held') end while t
 
 def settled_cluster(context, directives):
     """No leadership moves by itself later, which would restart a script."""
-    cluster = cluster_with_ports(context, {**SHARDED, **directives})
-    for shard, name in enumerate(PREFERRED_LEADERS):
-        hand_over(cluster, cluster[name], shard)
-    return cluster
+    return cluster_with_ports(context, {**SHARDED, **directives})
 
 
 def setup(context):

@@ -1,5 +1,5 @@
-// Keeps a leader that shuts down running until no call is on its way to it, and its answers have arrived. Such a call
-// would end as UNCERTAIN. After the handover it asks every node, from kRelayProtocol on:
+// Delays a leader's shutdown until the other nodes have the answers to all their calls. An unanswered write would end
+// as UNCERTAIN. After the handover, the old leader asks every node, from kRelayProtocol on:
 //
 //   barrier 1 <shard> ask
 //   barrier 1 <shard> clear    the sender no longer takes the asker for the leader, and awaits no answer from it

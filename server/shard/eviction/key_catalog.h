@@ -39,7 +39,7 @@ class KeyCatalog final : public KeyUsage, private RecordObserver {
   bool counts_reads() const { return index_ != nullptr && ranking_.counts_uses(); }
   // Precondition: counts_reads().
   void note_read(const KeyRef& key);
-  // Otherwise: a follower has served a STRONG read, and the leader keeps the idle times.
+  // Queues a follower's STRONG read for the leader, which keeps the idle times. Precondition: !counts_reads().
   void share_read(const KeyRef& key);
   // The record that is being built does not count as a use of the key.
   void keep_history(const KeyRef& key);
