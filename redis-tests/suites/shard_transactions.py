@@ -442,3 +442,16 @@ def test_every_element_is_taken_once(context):
         wait_for(lambda: producer.call("EXISTS", "a", "b", "c").value == 0, "the queues are empty", DEADLINE_S)
         producer.call("RPUSH", "b", *["stop"] * 6)
         assert sorted(sum(consumers, [])) == sorted(jobs)
+
+
+def test_stored_code_is_compiled_across_pauses(context):
+    """The allocator zeroes freed pages at once, so a source that was freed during a pause does not compile."""
+    context.require_capstan()
+    server = context.server({"shards": 2}, environment={"MALLOC_CONF": "dirty_decay_ms:0"})
+    filler = "local x = 0\n" + "x = x + 1\n" * 150000
+    library = "#!lua name=lib\n" + filler + "redis.register_function('f', function() return x end)"
+    sha = server.call("SCRIPT", "LOAD", filler + "return x").value
+    with server.connect() as client:
+        replies = client.pipeline([["MULTI"], ["FUNCTION", "LOAD", library], ["FCALL", "f", 2, "a", "b"],
+                                   ["EVALSHA", sha, 2, "a", "b"], ["EXEC"]])
+    assert replies[-1].plain() == [b"lib", 150000, 150000]

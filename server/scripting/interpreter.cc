@@ -36,7 +36,7 @@ Result<int> Interpreter::compile(std::string_view source, const char* chunk_name
 Result<const Callable*> Interpreter::script(std::string_view sha, Source source) {
   const auto found = scripts_.find(absl::string_view(sha.data(), sha.size()));
   if (found != scripts_.end()) return &found->second;
-  const std::string_view text = source();
+  const std::string text(source());
   const Result<std::optional<ScriptFlags>> flags = parse_script_flags(text);
   if (!flags) return flags.error();
   const Result<int> reference = compile(text, "@user_script", "ERR Error compiling script (new function): ");
@@ -47,7 +47,7 @@ Result<const Callable*> Interpreter::script(std::string_view sha, Source source)
 Result<const Library*> Interpreter::library(std::string_view sha, Source source) {
   const auto found = libraries_.find(absl::string_view(sha.data(), sha.size()));
   if (found != libraries_.end()) return &found->second;
-  return load_library(source());
+  return load_library(std::string(source()));
 }
 
 Result<const Library*> Interpreter::load_library(std::string_view source) {

@@ -11,6 +11,7 @@ namespace capstan::scripting {
 
 class Interpreter {
  public:
+  // The text is copied, because a script may pause while it is compiled, and stored values may be freed meanwhile.
   using Source = absl::FunctionRef<std::string_view()>;
 
   explicit Interpreter(ScriptHost& host);
