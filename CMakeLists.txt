@@ -19,9 +19,10 @@ option(CAPSTAN_TESTS "build the unit tests" ON)
 option(CAPSTAN_WERROR "treat warnings as errors" OFF)
 option(CAPSTAN_FUZZ "build the fuzz targets (clang only)" OFF)
 set(CAPSTAN_SANITIZE "" CACHE STRING "sanitizers to build with: address,undefined or thread; empty for none")
+set(CAPSTAN_PROFILE "" CACHE STRING "step of GCC's profile-guided optimisation: generate or use; empty for none")
 
 find_program(CCACHE ccache)
-if(CCACHE)  # what it wants to be told before it remembers anything that uses a precompiled header
+if(CCACHE AND NOT CAPSTAN_PROFILE STREQUAL use)  # what it wants to be told before it remembers anything that uses a precompiled header
   set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_COMMAND} -E env CCACHE_SLOPPINESS=pch_defines,time_macros ${CCACHE})
 endif()
 
@@ -65,6 +66,19 @@ if(CAPSTAN_SANITIZE)
   add_link_options(-fsanitize=${CAPSTAN_SANITIZE})
   # clang compiles faster with jemalloc and huge pages.
   list(PREPEND CMAKE_CXX_COMPILER_LAUNCHER env LD_PRELOAD=libjemalloc.so.2 MALLOC_CONF=thp:always)
+endif()
+if(CAPSTAN_PROFILE AND NOT CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
+  message(FATAL_ERROR "profile-guided optimisation needs GCC")
+elseif(CAPSTAN_PROFILE STREQUAL generate)
+  add_compile_options(-fprofile-generate)
+  add_link_options(-fprofile-generate)
+elseif(CAPSTAN_PROFILE STREQUAL use)
+  # Threads race on the counters, which needs the correction. Code that the training skips is optimised as usual.
+  add_compile_options(-fprofile-use -fprofile-correction -fprofile-partial-training -Wno-missing-profile)
+  set(CMAKE_INTERPROCEDURAL_OPTIMIZATION ON)
+  add_link_options(-Wno-stringop-overflow -Wno-stringop-overread)  # the false alarms above
+elseif(CAPSTAN_PROFILE)
+  message(FATAL_ERROR "CAPSTAN_PROFILE must be generate, use or empty")
 endif()
 if(CAPSTAN_FUZZ)
   add_compile_options(-fsanitize=fuzzer-no-link)

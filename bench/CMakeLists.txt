@@ -3,4 +3,6 @@ target_link_libraries(capstan-bench PUBLIC capstan-cluster capstan-resp Threads:
 add_executable(bench-main load/load.cc)
 set_target_properties(bench-main PROPERTIES OUTPUT_NAME capstan-bench)
 target_link_libraries(bench-main PRIVATE capstan-bench)
+add_executable(capstan-socket-baseline load/socket_baseline.cc)
+target_link_libraries(capstan-socket-baseline PRIVATE capstan-base)
 capstan_tests(bench load/driver_test.cc load/histogram_test.cc load/workload_test.cc)

@@ -27,11 +27,13 @@ class Load:
     pipeline: int
     clients: int = CLIENTS
     keys: int | None = None  # instead of --keys
+    request: str = ""  # for a command that is no workload of capstan-bench
 
     def arguments(self) -> list[object]:
         percent = YCSB_READ_PERCENT.get(self.workload)
         workload = ["mixed", "--zipfian", "--get-percent", percent] if percent else [self.workload.lower()]
-        return ["--workload", *workload, "--pipeline", self.pipeline, "--clients", self.clients]
+        commands: list[object] = ["--request", self.request] if self.request else ["--workload", *workload]
+        return [*commands, "--pipeline", self.pipeline, "--clients", self.clients]
 
 
 @dataclasses.dataclass

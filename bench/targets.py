@@ -2,24 +2,53 @@
 """Capstan's throughput, latency and memory targets, each against the best of the peers, at equal durability.
 
 capstan-bench drives all sides in turns. Each one-node row gets new servers with appendfsync everysec; as with
-redis-benchmark, HSET writes random fields of one hash, and LPUSH extends one list. The other rows compare three nodes
-with a master and two replicas. `./capstan bench sustained` measures the target for sustained writes.
+redis-benchmark, HSET and SADD write random elements of one key, and LPUSH extends one list. The row "limit" compares
+GET with a server that makes only the socket calls. The other rows compare three nodes with a master and two replicas,
+and "shards" compares 16 shards with one. `./capstan bench sustained` measures the target for sustained writes.
 
 Writes targets.md and targets.json into --out.
 """
 import argparse
+import dataclasses
+import socket
 
 import comparison
 import peers
 import servers
-from comparison import Load, Report, Row, Side
+from comparison import Figures, Load, Report, Row, Side
 
 # The load, and the target for the throughput. No p99 may exceed the peer's.
-ONE_NODE = {"set": (Load("SET", 16), 1.5), "get": (Load("GET", 16), 1.5), "incr": (Load("INCR", 16), 1.2),
-            "hset": (Load("HSET", 16), 1.2), "lpush": (Load("LPUSH", 16), 1.2),
+ONE_NODE = {"get": (Load("GET", 16), None), "set": (Load("SET", 16), 1.5), "incr": (Load("INCR", 16), 1.5),
+            "hset": (Load("HSET", 16), 1.3), "lpush": (Load("LPUSH", 16), 1.3),
+            "sadd": (Load("SADD", 16, request="SADD myset <key>"), 1.3),
             "set-p1": (Load("SET", 1), None), "get-p1": (Load("GET", 1), None)}
-THREE_NODES = ("strong", "strong-p99", "local")
-ROWS = (*ONE_NODE, *THREE_NODES, "memory")
+THREE_NODES = ("follower-get", "follower-get-p1", "follower-set", "strong", "strong-p99", "eventual", "local", "shards")
+ROWS = (*ONE_NODE, "limit", *THREE_NODES, "memory")
+
+
+class SocketBaseline(servers.Process):
+    def __init__(self) -> None:
+        self.port = servers.free_port()
+        program = servers.ROOT / "build/release/bin/capstan-socket-baseline"
+        super().__init__("socket calls only", [program, self.port, comparison.VALUE_BYTES])
+        servers.wait_until(self.listens, 10, "the baseline listens")
+
+    def listens(self) -> bool:
+        self.check_alive()
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", self.port)) == 0
+
+
+class BaselineSide(Side):
+    def is_idle(self) -> bool:
+        return True  # it has no background work, and no INFO
+
+
+class FollowerSide(Side):
+    def measure(self, load: Load, options: argparse.Namespace) -> Figures:
+        leader = servers.leaders_of(self.group)[0]
+        group = servers.Group(self.group.label, sorted(self.group.members, key=lambda member: member.port == leader))
+        return Side.measure(dataclasses.replace(self, group=group), load, options)
 
 
 def single_servers(options: argparse.Namespace) -> list[servers.Group]:
@@ -36,18 +65,44 @@ def one_node(report: Report, load: Load, target: float | None) -> None:
         group.discard()
 
 
+def socket_limit(report: Report) -> None:
+    capstan = comparison.loaded(servers.Group("Capstan", [servers.capstan("everysec")]), report.options)
+    baseline = SocketBaseline()
+    limit = BaselineSide(baseline.label, servers.Group(baseline.label, [baseline]))
+    report.compare("Socket limit", Row(Load("GET", 16), Side("", capstan), [limit], 0.9))
+    capstan.discard()
+    baseline.discard()
+
+
+def many_shards(report: Report, one_shard: Side) -> None:
+    capstan = servers.capstan_cluster(3, "--shards", 16, label="16 shards")
+    side = Side("sixteen shards: STRONG", capstan, idle_cores=comparison.busy_cores(capstan, 1))
+    comparison.loaded(capstan, report.options)
+    report.compare("Many shards", Row(Load("SET", 1), side, [dataclasses.replace(one_shard, label="one shard")], 0.85))
+    capstan.discard()
+
+
 def three_nodes(report: Report) -> None:
     others = comparison.replicated_peers(report.options)
     capstan = comparison.loaded(servers.capstan_cluster(3), report.options)
-    strong, synced = comparison.at_level(capstan, "strong"), comparison.peers_with(others, "always", wait=1)
-    rows = (Row(Load("SET", 1), strong, synced, 2.5),
-            Row(Load("SET", 1, clients=1), strong, synced, p99_target=1.0),
-            Row(Load("SET", 16), comparison.at_level(capstan, "local"), comparison.peers_with(others), 1.5))
-    for name, row in zip(THREE_NODES, rows):
+    strong, eventual, local = (comparison.at_level(capstan, level) for level in ("strong", "eventual", "local"))
+    follower = FollowerSide("follower: STRONG", capstan, strong.directives)
+    asynchronous, synced = comparison.peers_with(others), comparison.peers_with(others, "always", wait=1)
+    rows = {"follower-get": Row(Load("GET", 16), follower, asynchronous, 1.0),
+            "follower-get-p1": Row(Load("GET", 1), follower, asynchronous, 1.0),
+            "follower-set": Row(Load("SET", 16), follower, asynchronous, 0.8),
+            "strong": Row(Load("SET", 1), strong, synced, 2.5),
+            "strong-p99": Row(Load("SET", 1, clients=1), strong, synced, p99_target=1.0),
+            "eventual": Row(Load("SET", 1), eventual, comparison.peers_with(others, wait=1), 1.6),
+            "local": Row(Load("SET", 16), local, asynchronous, 1.5)}
+    for name, row in rows.items():
         if name in report.options.rows:
             report.compare("Three nodes", row)
-    for group in (capstan, *others):
+    for group in others:
         group.discard()
+    if "shards" in report.options.rows:
+        many_shards(report, strong)
+    capstan.discard()
 
 
 def memory(report: Report) -> None:
@@ -72,6 +127,8 @@ def main() -> None:
     for name in options.rows:
         if name in ONE_NODE:
             one_node(report, *ONE_NODE[name])
+    if "limit" in options.rows:
+        socket_limit(report)
     if set(options.rows) & set(THREE_NODES):
         three_nodes(report)
     if "memory" in options.rows:

@@ -1,0 +1,47 @@
+#!/usr/bin/env python3
+"""Runs the workload from which the compiler takes its profile for `./capstan build --optimized`.
+
+CAPSTAN_BIN names the instrumented programs. A server writes its profile when it stops cleanly.
+"""
+import servers
+
+KEYS = 20_000
+STRINGS = ("SET <key> <value>", "GET <key>", "INCR n<key>", "SET t<key> <value> EX 100", "GET t<key>; DEL t<key>")
+OTHERS = ("HSET hash <key> <value>", "HGET hash <key>", "HSET h<key> a 1 b <value>; HGET h<key> a; HGETALL h<key>",
+          "LPUSH list <value>", "RPUSH list <value>; LRANGE list 0 9; LPOP list; RPOP list",
+          "SADD set <key>", "SISMEMBER set <key>; SREM set <key>",
+          "ZINCRBY zset 1 <key>; ZADD zset 2 <key>; ZRANK zset <key>; ZRANGE zset 0 9", "XADD stream * f <value>",
+          "MSET {a}<key> <value> {a}<key> <value>; MGET {a}<key> {a}<key>; EXISTS <key>; EXPIRE t<key> 100",
+          "MULTI; INCR {a}n<key>; SET {a}<key> <value>; EXEC")
+
+
+def send(server: servers.Server, request: str, batches: int) -> None:
+    for pipeline in (1, 16):
+        servers.generate(server, "--request", request, "--keys", KEYS, "--pipeline", pipeline,
+                         "--requests", max(batches * pipeline // len(request.split(";")), 1))
+
+
+def train_single_node() -> None:
+    server = servers.capstan("everysec")
+    for request in (*STRINGS, *OTHERS):
+        send(server, request, 10_000)
+    server.stop()
+    server.start()  # now the rows come from LMDB
+    for request in STRINGS:
+        send(server, request, 2_000)
+    server.stop()
+
+
+def train_cluster() -> None:
+    cluster = servers.capstan_cluster(3, "--shards", 3, "--pipeline-order", "shard", "--election-timeout", 2000)
+    for level in ("strong", "eventual", "local"):
+        cluster.front.command("CONFIG", "SET", "consistency", level)
+        for request in STRINGS[:3]:
+            send(cluster.front, request, 5_000)
+    for member in cluster.members:
+        member.stop()
+
+
+if __name__ == "__main__":
+    train_single_node()
+    train_cluster()
