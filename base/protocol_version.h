@@ -16,7 +16,8 @@ inline constexpr ProtocolVersion kTransactionProtocol = 3;   // transactions acr
 inline constexpr ProtocolVersion kTransferProtocol = 3;      // splits and merges
 inline constexpr ProtocolVersion kNewCommandsProtocol = 3;   // the commands since Redis 7.2, and the data they store
 inline constexpr ProtocolVersion kFollowerReadProtocol = 3;  // read indexes for followers
-inline constexpr ProtocolVersion kCallBatchProtocol = 3;     // forwarded commands in binary batches
+inline constexpr ProtocolVersion kCallBatchProtocol = 3;     // forwarded commands and Raft messages in binary batches
+inline constexpr ProtocolVersion kCompressionProtocol = 3;   // data files of format 4
 inline constexpr ProtocolVersion kNewestProtocol = kRelayProtocol;
 
 }  // namespace capstan

@@ -1,11 +1,12 @@
 pkg_check_modules(LMDB REQUIRED IMPORTED_TARGET lmdb)
+pkg_check_modules(LZ4 REQUIRED IMPORTED_TARGET liblz4)
 find_package(spdlog REQUIRED)
 add_library(capstan-lmdb-store)
 capstan_batch(capstan-lmdb-store journal io)
 capstan_batch(capstan-lmdb-store backend)
 capstan_batch(capstan-lmdb-store collections)
 capstan_batch(capstan-lmdb-store keyspace rows)
-target_link_libraries(capstan-lmdb-store PUBLIC capstan-base capstan-quorum absl::any_invocable absl::btree absl::flat_hash_map absl::flat_hash_set Threads::Threads PRIVATE PkgConfig::LMDB spdlog::spdlog)
+target_link_libraries(capstan-lmdb-store PUBLIC capstan-base capstan-quorum absl::any_invocable absl::btree absl::flat_hash_map absl::flat_hash_set Threads::Threads PRIVATE PkgConfig::LMDB PkgConfig::LZ4 spdlog::spdlog)
 capstan_tests(lmdb-store rows/row_key_test.cc collections/sequence_test.cc
     BATCH backend/lmdb_environment_test.cc backend/read_pool_test.cc backend/store_test.cc
           collections/collection_join_test.cc collections/element_codec_test.cc io/file_test.cc
@@ -18,7 +19,7 @@ capstan_tests(lmdb-store rows/row_key_test.cc collections/sequence_test.cc
           keyspace/key_join_test.cc keyspace/key_reader_test.cc keyspace/key_scanner_test.cc keyspace/key_writer_test.cc
           keyspace/metadata_test.cc keyspace/rebuilder_test.cc keyspace/record_applier_test.cc
           keyspace/row_cache_test.cc keyspace/row_fetcher_test.cc keyspace/slot_count_test.cc
-          keyspace/string_chunks_test.cc
+          keyspace/string_chunks_test.cc backend/entry_compression_test.cc rows/string_form_test.cc
     BATCH collections/page_test.cc keyspace/earlier_evaluation_test.cc keyspace/keyspace_test.cc)
 if(CAPSTAN_TESTS)
   add_executable(capstan-journal-bench tools/journal_bench.cc)

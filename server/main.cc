@@ -22,6 +22,7 @@
 #include "server/node/node.h"
 #include "server/process/log.h"
 #include "server/process/machine_memory.h"
+#include "server/process/memory_use.h"
 #include "server/process/rejoin.h"
 #include "server/process/version.h"
 #include "server/table/command.h"
@@ -192,6 +193,7 @@ int serve(std::vector<std::string_view> words) {
   set_log_level(settings->log_level);
   enable_rejoin(settings->directory, words);
   if (settings->daemonize && !restarted_to_rejoin() && daemon(1, 0) != 0) return fail("cannot go to the background");
+  set_background_purge(settings->background_purge);
   std::signal(SIGHUP, SIG_IGN);  // the terminal that it was started from may go
   return run(warnings, std::make_shared<Settings>(settings.value()));
 }

@@ -1,5 +1,6 @@
 #include "lmdb-store/backend/lmdb_cursor.h"
 
+#include "lmdb-store/backend/entry_compression.h"
 #include "lmdb-store/io/fault_guard.h"
 
 namespace capstan::lmdb_store {
@@ -96,12 +97,19 @@ std::string_view LmdbCursor::key() const {
   return key_;
 }
 
-std::string_view LmdbCursor::value() const {
+std::string_view LmdbCursor::value_in(std::string& buffer) const {
   check_position();
   if (!checksums_) return stored_;
   bool intact = false;
-  if (!run_guarded([&] { intact = checksum_.matches_value(stored_); }) || !intact) fail();
-  return stored_.substr(EntryChecksum::kBytes);
+  std::string_view bytes = stored_.substr(EntryChecksum::kBytes);
+  const auto read = [&] {
+    intact = checksum_.matches_value(stored_);
+    if (!intact || !checksum_.is_compressed(stored_)) return;
+    intact = decompress_entry(bytes, buffer);
+    bytes = buffer;
+  };
+  if (!run_guarded(read) || !intact) fail();
+  return bytes;
 }
 
 void LmdbCursor::check_position() const {

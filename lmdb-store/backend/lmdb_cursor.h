@@ -24,11 +24,13 @@ struct LmdbTransaction {
   // The value that reserve() returned last. Its checksums are written once the caller has filled it in.
   MDB_val unsealed = {};
   EntryChecksum unsealed_checksum = {};
+  bool unsealed_compressed = false;
 
   // The table's value in LMDB's main database; empty if it is missing. Call it under a guard.
   std::string_view table_record(Table table) const;
   void seal() {
-    if (unsealed.mv_data != nullptr) unsealed_checksum.write(static_cast<char*>(unsealed.mv_data), unsealed.mv_size);
+    if (unsealed.mv_data != nullptr)
+      unsealed_checksum.write(static_cast<char*>(unsealed.mv_data), unsealed.mv_size, unsealed_compressed);
     unsealed = {};
   }
 };
@@ -44,7 +46,9 @@ class LmdbCursor final : public Cursor {
   bool next() override;
   bool previous() override;
   std::string_view key() const override;
-  std::string_view value() const override;
+  std::string_view value() const override { return value_in(decompressed_); }
+  // Decompresses into the buffer if necessary.
+  std::string_view value_in(std::string& buffer) const;
 
   // Moves to the key's entry. If there is none, it moves to the entry before, if any, and returns false.
   bool find(std::string_view key);
@@ -65,6 +69,7 @@ class LmdbCursor final : public Cursor {
   MDB_cursor* cursor_ = nullptr;
   std::string_view key_;
   std::string_view stored_;
+  mutable std::string decompressed_;
   EntryChecksum checksum_;
   uint64_t changes_ = 0;
   bool positioned_ = false;

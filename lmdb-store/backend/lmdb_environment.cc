@@ -19,8 +19,6 @@
 namespace capstan::lmdb_store {
 namespace {
 
-constexpr uint32_t kFormat = 3;
-constexpr uint32_t kFormatWithoutChecksums = 2;
 constexpr int kNewerFormat = -1;  // beside the error codes of LMDB
 constexpr mdb_mode_t kFileMode = 0640;
 // So long reopen() waits for views to end by themselves before it lets new ones wait.
@@ -181,14 +179,13 @@ int LmdbEnvironment::open_tables() {
 
 int LmdbEnvironment::open_format(MDB_txn* txn, bool fresh) {
   const unsigned meta = tables_[index_of(Table::kMeta)];
-  char bytes[EntryChecksum::kBytes + sizeof kFormat];
+  char bytes[EntryChecksum::kBytes + sizeof(uint32_t)];
   const EntryChecksum checksum(Table::kMeta, kFormatKey, sizeof bytes);
   MDB_val key = to_val(kFormatKey), value{};
   if (fresh) {
-    checksums_ = options_.checksums;
-    store_le(bytes + EntryChecksum::kBytes, checksums_ ? kFormat : kFormatWithoutChecksums);
+    store_le(bytes + EntryChecksum::kBytes, options_.checksums ? kChecksummedFormat : kFormatWithoutChecksums);
     checksum.write(bytes, sizeof bytes);
-    value = to_val(std::string_view(bytes, sizeof bytes).substr(checksums_ ? 0 : EntryChecksum::kBytes));
+    value = to_val(std::string_view(bytes, sizeof bytes).substr(options_.checksums ? 0 : EntryChecksum::kBytes));
     return mdb_put(txn, meta, &key, &value, 0);
   }
   if (const int code = mdb_get(txn, meta, &key, &value); code != MDB_SUCCESS) return code;
@@ -198,10 +195,16 @@ int LmdbEnvironment::open_format(MDB_txn* txn, bool fresh) {
   MDB_envinfo info{};
   mdb_env_info(env_, &info);
   map_ = {start, info.me_mapsize};
-  checksums_ = stored.size() != sizeof kFormat;
-  if (!checksums_) return load_le<uint32_t>(stored.data()) == kFormatWithoutChecksums ? MDB_SUCCESS : MDB_INVALID;
+  if (stored.size() == sizeof(uint32_t)) {
+    format_ = kFormatWithoutChecksums;
+    return load_le<uint32_t>(stored.data()) == kFormatWithoutChecksums ? MDB_SUCCESS : MDB_INVALID;
+  }
   if (stored.size() != sizeof bytes || !checksum.matches(stored)) return MDB_INVALID;
-  return load_le<uint32_t>(stored.data() + EntryChecksum::kBytes) == kFormat ? MDB_SUCCESS : kNewerFormat;
+  const auto found = load_le<uint32_t>(stored.data() + EntryChecksum::kBytes);
+  if (found != kChecksummedFormat && found != kCompressedFormat) return kNewerFormat;
+  format_ = found;
+  if (found == kCompressedFormat) allow_compressed_format();
+  return MDB_SUCCESS;
 }
 
 LmdbFile LmdbEnvironment::file() const {

@@ -36,6 +36,9 @@ inline constexpr const char* kLockFile = "/lock.mdb";
 inline constexpr const char* kDamageMarker = "/damaged";  // damage has stopped the process
 // In Table::kMeta.
 inline constexpr std::string_view kFormatKey = "format";
+inline constexpr uint32_t kFormatWithoutChecksums = 2;
+inline constexpr uint32_t kChecksummedFormat = 3;
+inline constexpr uint32_t kCompressedFormat = 4;  // every entry of format 3 is valid in it
 
 struct TableVisitor {
   // An intact entry. Returning false ends the walk.
@@ -58,7 +61,7 @@ class LmdbEnvironment final : public Store {
     uint64_t min_map_bytes = uint64_t{64} << 20;
     unsigned max_readers = 254;  // views open at one time, those of other processes included
     bool read_only = false;      // an environment that exists; write() is a CHECK
-    bool checksums = true;       // false: a new environment gets format 2
+    bool checksums = true;       // false: a new environment gets format 2 instead of 3
   };
   struct TableStatistics {
     uint64_t entries = 0;
@@ -88,7 +91,10 @@ class LmdbEnvironment final : public Store {
   void trim_memory(uint64_t max_pages) override;
 
   Result<std::unique_ptr<WalkableView>> read_walkable();
-  bool has_checksums() const { return checksums_.load(std::memory_order_relaxed); }
+  uint32_t format() const { return format_.load(std::memory_order_relaxed); }
+  bool has_checksums() const { return format() >= kChecksummedFormat; }
+  // The next batch or rewrite raises format 3 to 4. Call it once no downgrade is possible.
+  void allow_compressed_format() { may_compress_.store(true, std::memory_order_relaxed); }
   std::string data_path() const { return directory_ + kDataFile; }
   // The error for a file that cannot be used at all. It names the file and the remedy.
   Error unusable(const std::string& why) const;
@@ -109,6 +115,7 @@ class LmdbEnvironment final : public Store {
   Result<> open_environment(uint64_t map_bytes);
   int open_tables();
   int open_format(MDB_txn* txn, bool fresh);
+  uint32_t format_to_write() const { return may_compress_ && has_checksums() ? kCompressedFormat : format(); }
   Result<> check_file();
   LmdbFile file() const;
   void close_environment();
@@ -140,8 +147,9 @@ class LmdbEnvironment final : public Store {
   uint64_t map_bytes_ = 0;
   size_t page_bytes_ = 0;
   std::string_view map_;
-  std::atomic<bool> checksums_{true};
 
+  std::atomic<uint32_t> format_{kChecksummedFormat};
+  std::atomic<bool> may_compress_{false};
   std::atomic<uint64_t> file_bytes_{0};
   std::atomic<bool> map_was_full_{false};
   std::atomic<bool> writing_{false};

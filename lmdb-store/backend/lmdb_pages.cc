@@ -8,6 +8,7 @@
 #include <optional>
 
 #include "lmdb-store/backend/entry_checksum.h"
+#include "lmdb-store/backend/entry_compression.h"
 
 namespace capstan::lmdb_store {
 namespace {
@@ -198,8 +199,12 @@ void TableWalk::visit_entry(std::string_view page, size_t index) {
     value = std::string_view(overflow_).substr(kIndexOffset);
   }
   if (file_.checksums) {
-    if (!EntryChecksum(table_, node->key, value.size()).matches(value)) return visitor_.damage(node->key);
+    const EntryChecksum checksum(table_, node->key, value.size());
+    if (!checksum.matches(value)) return visitor_.damage(node->key);
+    const bool compressed = checksum.is_compressed(value);
     value.remove_prefix(EntryChecksum::kBytes);
+    if (compressed && !decompress_entry(value, decompressed_)) return visitor_.damage(node->key);
+    if (compressed) value = decompressed_;
   }
   if (node->key <= last_key_) return visitor_.damage({});
   if (node->key < separator_) visitor_.damage({});  // the entry is intact, but a search would miss it

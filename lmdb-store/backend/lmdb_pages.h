@@ -75,6 +75,7 @@ class TableWalk {
   std::string last_key_;
   std::string separator_;  // the next key must not be below it
   std::string overflow_;
+  std::string decompressed_;
   bool stopped_ = false;
 };
 

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "lmdb-store/backend/chunk_checksum.h"
+#include "lmdb-store/backend/entry_compression.h"
 #include "lmdb-store/backend/lmdb_pages.h"
 #include "lmdb-store/io/fault_guard.h"
 #include "lmdb-store/io/file.h"
@@ -42,7 +43,8 @@ LmdbView::~LmdbView() {
 std::optional<std::string_view> LmdbView::get(Table table, std::string_view key) {
   if (key.empty()) return {};
   LmdbCursor at(transaction_, table);
-  const std::optional<std::string_view> value = at.find(key) ? std::optional(at.value()) : std::nullopt;
+  const std::optional<std::string_view> value =
+      at.find(key) ? std::optional(at.value_in(decompressed_[index_of(table)])) : std::nullopt;
   if (is_outdated(table, key, value)) environment_.fail_damaged(environment_.data_path() + " has an outdated chunk");
   return value;
 }
@@ -94,7 +96,7 @@ bool LmdbView::free_list_is_valid() {
 std::unique_ptr<Cursor> LmdbView::cursor(Table table) { return std::make_unique<LmdbCursor>(transaction_, table); }
 
 LmdbBatch::LmdbBatch(LmdbEnvironment& environment, MDB_txn* txn)
-    : environment_(environment), transaction_{txn, environment, true} {}
+    : environment_(environment), transaction_{txn, environment, true}, format_(environment.format_to_write()) {}
 
 LmdbBatch::~LmdbBatch() {
   if (transaction_.txn == nullptr) return;
@@ -131,6 +133,7 @@ Result<char*> LmdbBatch::reserve(Table table, std::string_view key, size_t size)
   if (header_bytes != 0) {
     transaction_.unsealed = value;
     transaction_.unsealed_checksum = EntryChecksum(table, key, size);
+    transaction_.unsealed_compressed = false;
   }
   if (append) position.bound = key;
   if (size > kMaxInlineBytes) {
@@ -141,6 +144,15 @@ Result<char*> LmdbBatch::reserve(Table table, std::string_view key, size_t size)
     note_leaf(position, value.mv_data);
   }
   return static_cast<char*>(value.mv_data) + header_bytes;
+}
+
+Result<> LmdbBatch::put(Table table, std::string_view key, std::string_view value) {
+  std::optional<std::string_view> compressed;
+  if (format_ >= kCompressedFormat)
+    compressed = compress_entry(table, key.size(), value, environment_.page_bytes_, compressed_);
+  Result<> done = WriteBatch::put(table, key, compressed.value_or(value));
+  if (done) transaction_.unsealed_compressed = compressed.has_value();
+  return done;
 }
 
 Result<> LmdbBatch::erase(Table table, std::string_view key) {
@@ -178,6 +190,15 @@ void LmdbBatch::note_changed(Table table, std::string_view key) {
 
 uint64_t LmdbBatch::touched_pages() const { return touched_bytes_ / kPageBytes; }
 
+Result<> LmdbBatch::write_format() try {
+  if (format_ == environment_.format()) return {};
+  std::string number;
+  Encoder(number).u32(format_);
+  return put(Table::kMeta, kFormatKey, number);
+} catch (const DamagedData& damage) {
+  return damage.error();
+}
+
 Result<> LmdbBatch::write_chunk_checksums() try {
   for (const std::string& key : changed_chunks_) {
     const std::optional<std::string_view> chunk = get(Table::kElements, key);
@@ -192,11 +213,13 @@ Result<> LmdbBatch::write_chunk_checksums() try {
 
 Result<> LmdbBatch::commit() {
   CHECK(usable());
+  if (Result<> done = write_format(); !done) return done;
   if (Result<> done = write_chunk_checksums(); !done) return done;
   prepare_end();
   const int code = change([this] { return mdb_txn_commit(std::exchange(transaction_.txn, nullptr)); });
   Result<> result;
   if (code == MDB_SUCCESS) {
+    environment_.format_ = format_;
     environment_.update_size();
     ++environment_.commits_;
   } else {

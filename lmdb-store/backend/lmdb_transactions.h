@@ -33,6 +33,7 @@ class LmdbView final : public WalkableView {
 
   LmdbEnvironment& environment_;
   LmdbTransaction transaction_;
+  std::array<std::string, kTables> decompressed_;
 };
 
 // All changes and look-ups of a table go through one LMDB cursor: when the next key lies on the leaf where it stands,
@@ -46,6 +47,8 @@ class LmdbBatch final : public WriteBatch {
   std::optional<std::string_view> get(Table table, std::string_view key) override;
   std::unique_ptr<Cursor> cursor(Table table) override;
   Result<char*> reserve(Table table, std::string_view key, size_t size) override;
+  Result<> put(Table table, std::string_view key, std::string_view value) override;
+  bool takes_short_heads() const override { return format_ >= kCompressedFormat; }
   Result<> erase(Table table, std::string_view key) override;
   uint64_t touched_pages() const override;
   Result<> commit() override;
@@ -59,6 +62,7 @@ class LmdbBatch final : public WriteBatch {
   };
 
   bool usable() const { return transaction_.txn != nullptr && !failed_; }
+  Result<> write_format();
   Result<> write_chunk_checksums();
   void prepare_end();
   // Runs an LMDB call that changes pages, and returns its code.
@@ -73,6 +77,8 @@ class LmdbBatch final : public WriteBatch {
 
   LmdbEnvironment& environment_;
   LmdbTransaction transaction_;
+  const uint32_t format_;  // of the file once this batch has committed
+  std::string compressed_;
   std::array<Position, kTables> positions_;
   std::vector<std::string> changed_chunks_;
   uint64_t touched_bytes_ = 0;

@@ -62,7 +62,7 @@ class Cursor {
 class ReadView {
  public:
   virtual ~ReadView() = default;
-  // Valid until the view ends or, in a WriteBatch, the next change.
+  // Valid until the next get() of that table, the view's end or, in a WriteBatch, the next change.
   virtual std::optional<std::string_view> get(Table table, std::string_view key) = 0;
   virtual std::unique_ptr<Cursor> cursor(Table table) = 0;
 };
@@ -76,13 +76,15 @@ class WriteBatch : public ReadView {
   // Errors: kFull (the disk, or the map: Store::needs_growth()), kIo, kCorrupt. After an error only destruction is
   // allowed.
   [[nodiscard]] virtual Result<char*> reserve(Table table, std::string_view key, size_t size) = 0;
-  // `value` must not point into this batch.
-  [[nodiscard]] Result<> put(Table table, std::string_view key, std::string_view value) {
+  // `value` must not point into this batch. Unlike reserve(), this may compress it.
+  [[nodiscard]] virtual Result<> put(Table table, std::string_view key, std::string_view value) {
     Result<char*> room = reserve(table, key, value.size());
     if (!room) return room.error();
     if (!value.empty()) std::memcpy(*room, value.data(), value.size());
     return {};
   }
+  // Whether key rows may have the short heads of format 4.
+  virtual bool takes_short_heads() const { return true; }
   // No error if it is not there.
   [[nodiscard]] virtual Result<> erase(Table table, std::string_view key) = 0;
   // Estimate of the pages this batch has copied so far; each costs 4 KiB of memory until commit.

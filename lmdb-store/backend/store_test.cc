@@ -204,7 +204,9 @@ BOOST_AUTO_TEST_CASE_TEMPLATE(readers_on_other_threads_see_whole_batches, Kind, 
     readers.emplace_back([&] {
       while (!stop) {
         auto view = kind.store->read();
-        if (!view.ok() || (*view)->get(Table::kKeys, "left") != (*view)->get(Table::kKeys, "right")) ++torn;
+        if (!view.ok() ||
+            std::optional<std::string>((*view)->get(Table::kKeys, "left")) != (*view)->get(Table::kKeys, "right"))
+          ++torn;
         ++views;
       }
     });

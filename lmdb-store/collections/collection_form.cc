@@ -15,7 +15,8 @@ bool is_kind(uint8_t kind) {
   return kind >= static_cast<uint8_t>(ElementKind::kField) && kind <= static_cast<uint8_t>(ElementKind::kEntry);
 }
 
-// A shape bit that strings use for something else.
+// Shape bits that strings use for something else.
+constexpr uint8_t kShapeOneLog = kShapeMarked;
 constexpr uint8_t kShapeDeadlines = kShapeAdditive;
 constexpr size_t kMaxDeadlinesBytes = kMaxVarintBytes + 2 * sizeof(int64_t);
 constexpr size_t kLogNumberBytes = 2 + 8;
@@ -55,6 +56,23 @@ void read_touched(Decoder& in, CollectionForm& form) {
     added.log = read.log;
     added.number = read.number;
   }
+}
+
+// In a short head these fields stand for both `touched` and the base.
+void read_only_log(Decoder& in, CollectionForm& form) {
+  form.touched.clear();
+  LogNumber& last = form.touched.emplace_back();
+  form.base.dot.log = last.log = read_log_index(in);
+  form.base.dot.number = in.varint();
+  last.number = form.base.dot.number + in.varint();
+  form.base.hlc = Hlc{form.latest.value - in.varint()};
+}
+
+char* store_only_log(char* to, const CollectionForm& form) {
+  to = store_varint(to, form.base.dot.log);
+  to = store_varint(to, form.base.dot.number);
+  to = store_varint(to, form.touched[0].number - form.base.dot.number);
+  return store_varint(to, form.latest.value - form.base.hlc.value);
 }
 
 void read_deadlines(Decoder& in, CollectionForm& form) {
@@ -118,7 +136,8 @@ bool CollectionForm::contains(const Dot& dot, const LogDictionary& logs) const {
 }
 
 bool is_collection(std::string_view payload) {
-  return !payload.empty() && (static_cast<uint8_t>(payload[0]) & (kShapeInline | kShapeLarge)) != 0;
+  const int place = payload.empty() ? 0 : static_cast<uint8_t>(payload[0]) & (kShapeInline | kShapeLarge);
+  return place == kShapeInline || place == kShapeLarge;
 }
 
 [[gnu::flatten]] bool parse_collection_form(std::string_view payload, CollectionForm& form) {
@@ -126,7 +145,8 @@ bool is_collection(std::string_view payload) {
   const auto shape = static_cast<uint8_t>(payload[0]);
   form.large = (shape & kShapeLarge) != 0;
   form.has_ttl = (shape & kShapeTtl) != 0;
-  if ((shape & ~(kShapeTtl | kShapeDeadlines)) != (form.large ? kShapeLarge : kShapeInline)) return false;
+  if ((shape & ~(kShapeTtl | kShapeDeadlines)) != (form.large ? kShapeLarge : kShapeInline | (shape & kShapeOneLog)))
+    return false;
   const auto kind = static_cast<uint8_t>(payload[1]);
   if (!is_kind(kind)) return false;
   form.kind = static_cast<ElementKind>(kind);
@@ -135,7 +155,8 @@ bool is_collection(std::string_view payload) {
   form.count = in.varint();
   form.digest = in.u64();
   form.latest = Hlc{in.u64()};
-  read_touched(in, form);
+  const bool one_log = (shape & kShapeOneLog) != 0;
+  one_log ? read_only_log(in, form) : read_touched(in, form);
   if (form.has_ttl) {
     const size_t at = payload.size() - in.remaining();
     const size_t size = checked_element(payload.substr(at), kFromZero);
@@ -147,30 +168,34 @@ bool is_collection(std::string_view payload) {
   form.deadlines_exact = true;
   if ((shape & kShapeDeadlines) != 0) read_deadlines(in, form);
   if (form.large) return in.ok() && read_trees(in.rest(), form);
-  form.base.dot.log = in.u16();
-  form.base.dot.number = in.u64();
-  form.base.hlc = Hlc{in.u64()};
+  if (!one_log) form.base = {{in.u16(), in.u64()}, Hlc{in.u64()}};
   form.elements = in.rest();
   return in.ok() && form.count > 0 && form.count <= kMaxInline;
 }
 
-void append_collection_form(const CollectionForm& form, std::string& payload) {
+void append_collection_form(const CollectionForm& form, std::string& payload, RowHead head) {
   CHECK(!form.touched.empty(), "a collection of no log");
   const size_t begin = payload.size();
   const size_t ttl_bytes = form.has_ttl ? element_bytes(form.ttl, kFromZero) : 0;
   const bool has_deadlines = form.deadlines.count != 0;
+  const bool one_log =
+      head == RowHead::kShort && !form.large && form.touched.size() == 1 && form.touched[0].log == form.base.dot.log;
   payload.resize(begin + kMaxFixedBytes + form.touched.size() * kLogNumberBytes + ttl_bytes +
                  (has_deadlines ? kMaxDeadlinesBytes : 0));
   char* to = payload.data() + begin;
   *to++ = static_cast<char>((form.large ? kShapeLarge : kShapeInline) | (form.has_ttl ? kShapeTtl : 0) |
-                            (has_deadlines ? kShapeDeadlines : 0));
+                            (has_deadlines ? kShapeDeadlines : 0) | (one_log ? kShapeOneLog : 0));
   *to++ = static_cast<char>(form.kind);
   *to++ = static_cast<char>(form.met);
   to = store_varint(to, form.count);
   to = store_u64(to, form.digest);
   to = store_u64(to, form.latest.value);
-  to = store_varint(to, form.touched.size());
-  for (const LogNumber& record : form.touched) to = store_log_number(to, record);
+  if (one_log) {
+    to = store_only_log(to, form);
+  } else {
+    to = store_varint(to, form.touched.size());
+    for (const LogNumber& record : form.touched) to = store_log_number(to, record);
+  }
   if (form.has_ttl) to = write_element(to, form.ttl, kFromZero);
   if (has_deadlines) {
     to = store_varint(to, form.deadlines.count);
@@ -183,7 +208,7 @@ void append_collection_form(const CollectionForm& form, std::string& payload) {
     to = store_tree(to, form.by_id);
     if (form.ordered_by_score()) to = store_tree(to, form.by_score);
     if (has_deadlines) to = store_tree(to, form.by_deadline);
-  } else {
+  } else if (!one_log) {
     to = store_log_number(to, form.base.dot);
     to = store_u64(to, form.base.hlc.value);
   }

@@ -189,6 +189,7 @@ uint64_t Journal::linear_offset(Position position) const {
 Result<> Journal::close() {
   if (const Result<Position> done = write(); !done) return done.error();
   if (Result<> done = sync(); !done) return done;
+  if (!current_.file && !taken_.empty()) current_ = std::move(taken_.front());  // unused, but perhaps a large spare
   taken_.clear();
   if (Result<> done = pool_.close(std::max(current_.number, first_segment_)); !done) return done;
   old_->remove_released();

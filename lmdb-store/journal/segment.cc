@@ -183,7 +183,8 @@ void SegmentPool::prepare(Lock& lock) {
     spares_.pop_front();
   }
   const uint32_t number = next_number_;
-  const uint64_t bytes = next_size();
+  const uint64_t bytes =
+      full_error_ && spare ? options_.smallest_segment() : next_size();  // a full disk takes any spare
   lock.unlock();
   Result<Segment> segment = make_segment(number, bytes, spare);
   lock.lock();
@@ -252,6 +253,7 @@ Result<Segment> SegmentPool::make_segment(uint32_t number, uint64_t bytes, const
     return done.error();
   }
   if (done) done = files_.sync_directory(directory_);
+  if (!done && done.error().code == ErrorCode::kFull) failure_.fail(done.error());  // a failed sync is never retried
   if (!done) return Error{ErrorCode::kIo, done.error().message};
   return Segment{number, std::move(file), bytes};
 }

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/prefetch.h"
+#include "lmdb-store/keyspace/long_heads.h"
 
 namespace capstan::lmdb_store {
 namespace {
@@ -134,7 +135,7 @@ Result<> FlushJob::run() {
   if (!result_ && result_.error().code == ErrorCode::kCorrupt) store_.report_damage();
   // All shards together keep little more than one transaction's memory.
   const bool clears = std::find(cleared.begin(), cleared.end(), true) != cleared.end();
-  store_.trim_memory(clears ? 0 : batch_pages_ + batch_pages_ / 2);
+  store_.trim_memory(clears || frees_memory ? 0 : batch_pages_ + batch_pages_ / 2);
   done_.store(true, std::memory_order_release);
   return result_;
 }
@@ -174,10 +175,14 @@ Result<> FlushJob::begin() {
   if (!batch) return batch.error();
   batch_ = std::move(*batch);
   naming_.clear();
+  last_expiry_.reset();
+  later_expiries_.clear();
+  later_expiry_bytes_ = 0;
   return {};
 }
 
 Result<> FlushJob::commit() {
+  if (Result<> done = append_expiries(); !done) return done;
   if (Result<> done = batch_->commit(); !done) return done;
   for (CollectionJob* const collection : naming_) collection->named = true;
   return {};
@@ -202,7 +207,8 @@ Result<> FlushJob::mark_unnamed() {
 }
 
 Result<> FlushJob::next_batch_if_full() {
-  if (batch_->touched_pages() < batch_pages_) return {};
+  constexpr uint64_t kPageBytes = 4096;
+  if (batch_->touched_pages() + later_expiry_bytes_ / kPageBytes < batch_pages_) return {};
   return next_batch();
 }
 
@@ -248,8 +254,11 @@ Result<> FlushJob::write_bucket(size_t index) {
     const RowKey key = row_keys_.row_key(row->sort_key, id);
     if (Result<> done = put_payload(Table::kElements, key, id, row->payload()); !done) return done;
   }
-  for (const TableRow* row : in_order(bucket.keys)) {
-    if (Result<> done = write_key(*row); !done) return done;
+  const DirtySet::Rows keys = in_order(bucket.keys);
+  for (size_t i = 0; i < keys.size(); ++i) {
+    constexpr size_t kRowsAhead = 4;
+    if (i + kRowsAhead < keys.size()) keys[i + kRowsAhead]->prefetch();
+    if (Result<> done = write_key(*keys[i]); !done) return done;
     if (!bucket.elements.empty()) continue;
     if (Result<> done = next_batch_if_full(); !done) return done;
   }
@@ -304,7 +313,9 @@ Result<> FlushJob::write_key(const TableRow& row) {
   if (!stored && row.absent()) return {};
   const RowStanding before = stored ? standing_of(row_payload(key, row.key(), *stored), hash, logs_) : RowStanding{};
   const RowStanding after = standing_of(row.payload(), hash, logs_);
-  if (Result<> done = put_payload(Table::kKeys, key, row.key(), row.payload()); !done) return done;
+  const std::string_view payload =
+      batch_->takes_short_heads() ? row.payload() : with_long_head(row.payload(), encoded_);
+  if (Result<> done = put_payload(Table::kKeys, key, row.key(), payload); !done) return done;
   ++rows_written_;
   if (Result<> done = count(row.sort_key, before, after); !done) return done;
   if (before.generation != after.generation) {
@@ -408,7 +419,28 @@ Result<> FlushJob::update_expiry(std::string_view row_key, const RowStanding& be
   }
   for (const int64_t at_ms : after.index_times()) {
     if (!lacks(before, at_ms)) continue;
-    if (Result<> done = put_row(*batch_, Table::kExpiry, entry(at_ms), row_key, {}); !done) return done;
+    if (Result<> done = add_expiry(entry(at_ms), row_key); !done) return done;
+  }
+  return {};
+}
+
+// A job writes each key once, after it has cleared databases, so it never erases an entry that waits.
+Result<> FlushJob::add_expiry(const RowKey& entry, std::string_view row_key) {
+  if (!last_expiry_) {
+    const auto cursor = batch_->cursor(Table::kExpiry);
+    last_expiry_ = cursor->last() ? cursor->key() : std::string_view();
+  }
+  if (entry.shortened() || entry.view() <= *last_expiry_) return put_row(*batch_, Table::kExpiry, entry, row_key, {});
+  later_expiries_.emplace_back(entry.view());
+  later_expiry_bytes_ += 2 * (sizeof(std::string) + entry.view().size());  // here, and in LMDB's pages
+  return {};
+}
+
+Result<> FlushJob::append_expiries() {
+  std::vector<std::string> entries = std::exchange(later_expiries_, {});
+  std::ranges::sort(entries);
+  for (const std::string& entry : entries) {
+    if (Result<> done = batch_->put(Table::kExpiry, entry, {}); !done) return done;
   }
   return {};
 }

@@ -92,6 +92,7 @@ class FlushJob {
   uint64_t bytes = 0;                      // of the rows, in memory
   StoredState state;                       // up to `position` as of the round's beginning, the rest as of the job's
   bool last = false;                       // of its round: the state holds when this job has ended
+  bool frees_memory = false;               // LMDB's, afterwards
   // Optional. Runs on the flush thread before anything is written, to sync files that must not be older than LMDB.
   std::function<void()> prepare;
 
@@ -136,6 +137,8 @@ class FlushJob {
   Result<> erase_marked(std::string_view mark);
   Result<> count(uint64_t sort_key, const RowStanding& before, const RowStanding& after);
   Result<> update_expiry(std::string_view row_key, const RowStanding& before, const RowStanding& after);
+  Result<> add_expiry(const RowKey& entry, std::string_view row_key);
+  Result<> append_expiries();
   Result<> write_slot();
 
   Store& store_;
@@ -152,6 +155,10 @@ class FlushJob {
   size_t first_collection_ = 0;
   size_t next_collection_ = 0;
   absl::flat_hash_set<CollectionJob*> naming_;
+  // Expiry entries above the table's last key wait for the end of the transaction. In order they fill whole pages.
+  std::optional<std::string> last_expiry_;
+  std::vector<std::string> later_expiries_;
+  uint64_t later_expiry_bytes_ = 0;
   std::string encoded_;
   uint64_t rows_written_ = 0;
   Result<> result_;

@@ -139,12 +139,15 @@ void KeyWriter::store_string(KeyTarget& target, const StringForm& form, const Ro
   std::string_view value = stored.has(kShapeChunked) ? std::string_view() : stored.value;
   // If only the head changes, the value lies in the row that is about to be rewritten or freed.
   if (target.row && !value.empty() && value.data() >= target.row->payload().data() &&
-      value.data() < target.row->payload().data() + target.row->payload_bytes) {
+      value.data() < target.row->payload().data() + target.row->payload().size()) {
     value = payload_.assign(value);
   }
-  rows_.write_key(target, sort, string_head_bytes(stored.shape) + value.size());
-  char* const to = write_string_head(target.row->payload_data(), stored);
-  if (!value.empty()) std::memcpy(to, value.data(), value.size());
+  char head[kMaxShortHeadBytes];
+  const auto head_bytes = static_cast<size_t>(write_string_head(head, stored) - head);
+  rows_.write_key(target, sort, head_bytes + value.size());
+  char* const to = target.row->payload_data();
+  std::memcpy(to, head, head_bytes);
+  if (!value.empty()) std::memcpy(to + head_bytes, value.data(), value.size());
   account(target, sort, before, standing_of(stored, target.hash, logs_));
 }
 

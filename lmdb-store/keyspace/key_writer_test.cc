@@ -21,8 +21,8 @@ BOOST_FIXTURE_TEST_CASE(each_value_gets_the_smallest_form_that_holds_it, Fixture
   set("siblings", "one");
   put(0, "siblings", "two");
   commit(kWriter, {});
-  BOOST_TEST(shape_of(find("short")) == 0);
-  BOOST_TEST((shape_of(find("long")) == kShapeChunked));
+  BOOST_TEST((shape_of(find("short")) == kShapeShort));
+  BOOST_TEST((shape_of(find("long")) == (kShapeShort | kShapeChunked)));
   BOOST_TEST((shape_of(find("few")) & kShapeInline) != 0);
   BOOST_TEST((shape_of(find("many")) & kShapeLarge) != 0);
   BOOST_TEST((shape_of(find("siblings")) == kShapeGeneral));

@@ -111,9 +111,8 @@ TableRow* RowCache::add_clean(RowTable& table, uint64_t sort, std::string_view k
     CHECK(parse_collection_form(payload, form) && (form.large || InlineElements::valid(form)),
           "a key row is malformed");
   }
-  TableRow* row = TableRow::make(sort, key, payload.size());
+  TableRow* row = TableRow::make(sort, key, payload.size(), element);
   if (!payload.empty()) std::memcpy(row->payload_data(), payload.data(), payload.size());
-  row->flags = element ? TableRow::kElement | TableRow::kUsed : TableRow::kUsed;
   row->used_s = clock_s_;
   table.insert(row, hash);
   ++added_;
@@ -137,9 +136,8 @@ TableRow* RowCache::write(RowTable& table, TableRow* old, uint64_t sort, std::st
   const bool in_dirty_set = old && old->has(TableRow::kDirty) && !flushing;
   TableRow* row = old;
   if (!old || flushing || !old->fits(payload_bytes)) {
-    row = TableRow::make(sort, key, payload_bytes);
-    row->flags =
-        static_cast<uint8_t>((&table == &elements_ ? TableRow::kElement : 0) | TableRow::kDirty | TableRow::kUsed);
+    row = TableRow::make(sort, key, payload_bytes, &table == &elements_);
+    row->set(TableRow::kDirty);
     row_bytes_ += row->allocated_bytes();
     old ? table.replace(old, row, hash) : table.insert(row, hash);
     added_ += !old;
@@ -152,7 +150,7 @@ TableRow* RowCache::write(RowTable& table, TableRow* old, uint64_t sort, std::st
   }
   if (row != old && flushing) old->set(TableRow::kReplaced);
   if (row != old && old && !flushing) free_row(old);
-  row->payload_bytes = static_cast<uint32_t>(payload_bytes);
+  row->resize_payload(payload_bytes);
   row->used_s = clock_s_;
   return row;
 }
@@ -206,7 +204,7 @@ bool RowCache::finish_row(TableRow* row, bool failed) {
     return false;
   }
   if (failed) {
-    dirty_.add(row, row->bucket);
+    dirty_.add(row, DirtySet::bucket_of(*row));
     return false;
   }
   row->unset(TableRow::kDirty);

@@ -37,7 +37,7 @@ bool StringChunks::read(const StringForm& form, uint64_t offset, uint64_t size, 
     if (found.presence == Presence::kUnknown) {
       missing.push_back({true, 0, key});
     } else {
-      if (!found.row || found.row->payload_bytes < until - begin) fail_missing();
+      if (!found.row || found.row->payload().size() < until - begin) fail_missing();
       if (missing.size() == missing_before) out.append(found.row->payload().substr(at - begin, until - at));
     }
     at = until;
@@ -77,7 +77,7 @@ void StringChunks::splice(StringForm& form, uint64_t offset, std::string_view by
     const uint64_t until = std::min(end, begin + kChunkBytes);
     const std::string key = chunk_row_key(form.generation, index);
     TableRow* const row = rows_.load_element(key);
-    const size_t old_size = row ? row->payload_bytes : 0, size = std::max(old_size, until - begin);
+    const size_t old_size = row ? row->payload().size() : 0, size = std::max(old_size, until - begin);
     if (begin + old_size < std::min(form.size, until)) fail_missing();
     const std::string moved(row && !rows_.writes_in_place(*row, size) ? row->payload() : std::string_view());
     char* const piece = rows_.write_element(row, key, size, bucket)->payload_data();

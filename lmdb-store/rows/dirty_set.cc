@@ -6,50 +6,57 @@
 
 namespace capstan::lmdb_store {
 
+void DirtySet::note_position(TableRow& row, size_t index, size_t position) const {
+  if (row.has(TableRow::kElement)) row.set_element_bucket(static_cast<uint16_t>(index));
+  is_odd_turn(index) ? row.set(TableRow::kOddTurn) : row.unset(TableRow::kOddTurn);
+  row.dirty_index = static_cast<uint32_t>(position);
+}
+
 void DirtySet::add(TableRow* row, size_t index) {
   auto& database = databases_[index / kBucketsPerDatabase];
   if (!database) [[unlikely]]
     database = std::make_unique<DatabaseBuckets>();
-  row->bucket = static_cast<uint16_t>(index);
-  row->turn = database->turns[index % kBucketsPerDatabase];
-  Bucket& its = bucket(row);
+  Bucket& its = bucket(index);
   its.bytes += row->allocated_bytes();
   bytes_ += row->allocated_bytes();
   Rows& named = rows(its, row);
-  row->dirty_index = static_cast<uint32_t>(named.size());
+  note_position(*row, index, named.size());
   named.push_back(row);
   ++size_;
 }
 
 void DirtySet::replace(const TableRow* row, TableRow* with) {
-  Bucket& its = bucket(row);
+  Bucket& its = bucket(bucket_of(*row));
   its.bytes += with->allocated_bytes() - row->allocated_bytes();
   bytes_ += with->allocated_bytes() - row->allocated_bytes();
   Rows& named = rows(its, row);
   CHECK(row->dirty_index < named.size() && named[row->dirty_index] == row);
-  with->bucket = row->bucket;
-  with->turn = row->turn;
-  with->dirty_index = row->dirty_index;
+  note_position(*with, bucket_of(*row), row->dirty_index);
   named[row->dirty_index] = with;
 }
 
 DirtySet::Bucket DirtySet::take(size_t bucket) {
+  Bucket taken = remove_rows(bucket);
+  if (taken.size() != 0) databases_[bucket / kBucketsPerDatabase]->odd_turns.flip(bucket % kBucketsPerDatabase);
+  return taken;
+}
+
+DirtySet::Bucket DirtySet::remove_rows(size_t bucket) {
   auto& database = databases_[bucket / kBucketsPerDatabase];
   if (!database) return {};
   const size_t index = bucket % kBucketsPerDatabase;
   Bucket taken = std::exchange(database->buckets[index], {});
   if (taken.size() == 0) return taken;
   database->sorted[index] = 0;
-  ++database->turns[index];
   size_ -= taken.size();
   bytes_ -= taken.bytes;
   return taken;
 }
 
-// The turns go on: a flush may still have rows of the database.
+// The turns do not change, because a flush may still have rows of the database.
 void DirtySet::drop(Database database) {
   if (!databases_[database]) return;
-  for (size_t index = 0; index < kBucketsPerDatabase; ++index) take(database * kBucketsPerDatabase + index);
+  for (size_t index = 0; index < kBucketsPerDatabase; ++index) remove_rows(database * kBucketsPerDatabase + index);
 }
 
 const DirtySet::Rows& DirtySet::sorted_key_rows(size_t bucket) {

@@ -5,6 +5,7 @@
 // One worker's; a bucket that was taken is the flush's (flush.h).
 #pragma once
 
+#include <bitset>
 #include <cstdint>
 #include <memory>
 #include <utility>
@@ -35,13 +36,15 @@ class DirtySet {
     const size_t database = sort_key >> 56, slot = (sort_key >> 40) & 0xffff;
     return database * kBucketsPerDatabase + slot / kSlotsPerBucket;
   }
-
-  // Names the row; it says where it is named.
-  void add(TableRow* row, size_t bucket);
-  // A dirty row is named here, or else in the flush that took its bucket.
-  bool names(const TableRow* row) const {
-    return databases_[row->bucket / kBucketsPerDatabase]->turns[row->bucket % kBucketsPerDatabase] == row->turn;
+  // Precondition: the row is dirty.
+  static size_t bucket_of(const TableRow& row) {
+    return row.has(TableRow::kElement) ? row.element_bucket() : bucket_of(row.sort_key);
   }
+
+  // Adds the row, and notes its position in it.
+  void add(TableRow* row, size_t bucket);
+  // Whether a dirty row is in this set. If not, the running flush job has taken it.
+  bool names(const TableRow* row) const { return is_odd_turn(bucket_of(*row)) == row->has(TableRow::kOddTurn); }
   // Another row of the same key takes the place of one that is named.
   void replace(const TableRow* row, TableRow* with);
   // Brings into the processor's caches what add() writes.
@@ -50,7 +53,7 @@ class DirtySet {
     if (database) prefetch_line(std::to_address(database->buckets[bucket % kBucketsPerDatabase].keys.end()));
   }
 
-  // The bucket's rows; it is empty then.
+  // Empties the bucket and returns its rows. Precondition: those that were taken before are clean, or added again.
   Bucket take(size_t bucket);
   // The element rows of a database.
   template <typename Visit>
@@ -69,11 +72,14 @@ class DirtySet {
   struct DatabaseBuckets {
     std::vector<Bucket> buckets{kBucketsPerDatabase};
     std::vector<uint32_t> sorted = std::vector<uint32_t>(kBucketsPerDatabase);  // so many key rows are in order
-    std::vector<uint8_t> turns = std::vector<uint8_t>(kBucketsPerDatabase);     // another one after each take
+    std::bitset<kBucketsPerDatabase> odd_turns;                                 // flips with each take()
   };
-  Bucket& bucket(const TableRow* row) {
-    return databases_[row->bucket / kBucketsPerDatabase]->buckets[row->bucket % kBucketsPerDatabase];
+  Bucket& bucket(size_t index) { return databases_[index / kBucketsPerDatabase]->buckets[index % kBucketsPerDatabase]; }
+  bool is_odd_turn(size_t index) const {
+    return databases_[index / kBucketsPerDatabase]->odd_turns[index % kBucketsPerDatabase];
   }
+  void note_position(TableRow& row, size_t index, size_t position) const;
+  Bucket remove_rows(size_t bucket);
   static Rows& rows(Bucket& bucket, const TableRow* row) {
     return row->has(TableRow::kElement) ? bucket.elements : bucket.keys;
   }

@@ -96,16 +96,11 @@ char* start_row_value(const RowKey& key, std::string_view id, char* value) {
   return value + id.size();
 }
 
-Result<char*> reserve_row(WriteBatch& batch, Table table, const RowKey& key, std::string_view id, size_t payload_size) {
-  Result<char*> value = batch.reserve(table, key, row_value_size(key, id, payload_size));
-  if (!value) return value;
-  return start_row_value(key, id, *value);
-}
-
 Result<> put_row(WriteBatch& batch, Table table, const RowKey& key, std::string_view id, std::string_view payload) {
-  Result<char*> room = reserve_row(batch, table, key, id, payload.size());
-  if (!room) return room.error();
-  if (!payload.empty()) std::memcpy(*room, payload.data(), payload.size());
+  if (!key.shortened()) return batch.put(table, key, payload);
+  const Result<char*> value = batch.reserve(table, key, row_value_size(key, id, payload.size()));
+  if (!value) return value.error();
+  payload.copy(start_row_value(key, id, *value), payload.size());
   return {};
 }
 

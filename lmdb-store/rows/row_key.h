@@ -87,8 +87,7 @@ class RowKeys {
 size_t row_value_size(const RowKey& key, std::string_view id, size_t payload_size);
 // Writes the value's bytes in front of the payload; returns where the payload goes.
 char* start_row_value(const RowKey& key, std::string_view id, char* value);
-// Room for the row's payload, which the caller writes as WriteBatch::reserve says; `key` is that of `id`.
-Result<char*> reserve_row(WriteBatch& batch, Table table, const RowKey& key, std::string_view id, size_t payload_size);
+// `key` is that of `id`.
 Result<> put_row(WriteBatch& batch, Table table, const RowKey& key, std::string_view id, std::string_view payload);
 
 // kCorrupt if no row can have these bytes.

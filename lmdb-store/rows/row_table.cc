@@ -1,12 +1,6 @@
 #include "lmdb-store/rows/row_table.h"
 
-#include "base/prefetch.h"
-
 namespace capstan::lmdb_store {
-
-namespace {
-constexpr size_t kCacheLineBytes = 64;
-}
 
 RowTable::~RowTable() = default;
 
@@ -33,8 +27,7 @@ const TableRow* RowTable::prefetch_row(uint64_t hash) const {
     if (entry == 0) return nullptr;
     if (entry >> 48 != tag || !live(entry)) continue;
     const TableRow* const row = row_of(entry);
-    prefetch_line(row);
-    prefetch_line(reinterpret_cast<const char*>(row) + kCacheLineBytes);
+    row->prefetch();
     return row;
   }
 }

@@ -1,8 +1,10 @@
 // The compact payload of a key row (FORMAT.md, "Key rows"): a string with one version, plain or additive, no writer's
-// contribution, at most one version of a TTL. Almost every string is that; its head has fixed offsets, so the hot path
-// reads and rewrites it in place. Everything else is kept in the general form (quorum's KeyState).
+// contribution, at most one version of a TTL. Almost every string is that; the hot path reads and rewrites it in
+// place. Everything else is kept in the general form (quorum's KeyState).
 #pragma once
 
+#include <algorithm>
+#include <bit>
 #include <cstdint>
 #include <string_view>
 
@@ -23,6 +25,7 @@ enum ShapeBit : uint8_t {
   kShapeLarge = 64,   // a collection whose elements lie in pages
   kShapeGeneral = 128,
   kNoString = kShapeInline | kShapeLarge | kShapeGeneral,
+  kShapeShort = kShapeInline | kShapeLarge,  // both together: a string with a short head; never in StringForm::shape
 };
 
 // Strings longer than this lie in chunks of this size, so that a splice costs what it changes.
@@ -32,6 +35,12 @@ struct LogNumber {
   uint16_t log = 0;  // index in the environment's dictionary of logs
   uint64_t number = 0;
 };
+
+inline uint16_t read_log_index(Decoder& in) {
+  const uint64_t index = in.varint();
+  if (index > UINT16_MAX) in.fail();
+  return static_cast<uint16_t>(index);
+}
 
 struct StringForm {
   uint8_t shape = 0;
@@ -59,71 +68,58 @@ inline uint8_t version_shape(bool additive, Origin origin) {
   return static_cast<uint8_t>((additive ? kShapeAdditive : 0) | (origin == Origin::kUnmarked ? 0 : kShapeMarked));
 }
 
-inline constexpr size_t kPlainHeadBytes = 1 + 2 + 8 + 8;
-inline constexpr size_t kAmendedBytes = 8;
-inline constexpr size_t kTtlBytes = 2 + 8 + 8 + 8;
-inline constexpr size_t kChunkedBytes = 8 + 8;
+// A short head's second byte has the size of the dot's number in its lowest three bits, and above them its log.
+inline constexpr uint16_t kLogFollows = 31;
+inline constexpr size_t kMinShortHeadBytes = 3 + sizeof(Hlc);
+inline constexpr size_t kMaxShortHeadBytes = 2 + 4 * sizeof(uint64_t) + 6 * kMaxVarintBytes;
 
-inline size_t string_head_bytes(uint8_t shape) {
-  return kPlainHeadBytes + ((shape & kShapeAmended) ? kAmendedBytes : 0) + ((shape & kShapeTtl) ? kTtlBytes : 0) +
-         ((shape & kShapeChunked) ? kChunkedBytes : 0);
-}
+// The slow paths of parse_string_form().
+bool parse_long_string_form(std::string_view payload, StringForm& form);
+bool parse_optional_fields(Decoder in, StringForm& form);
 
-// False if the payload is in another form, or (on bytes from disk) shorter than its head.
+// Returns false if the payload is in another form, or is malformed.
 [[gnu::always_inline]] inline bool parse_string_form(std::string_view payload, StringForm& form) {
-  if (payload.empty()) return false;
-  form.shape = static_cast<uint8_t>(payload[0]);
-  if ((form.shape & kNoString) != 0 || payload.size() < string_head_bytes(form.shape)) return false;
-  const char* at = payload.data() + 1;
-  const auto read_dot = [&at](LogNumber& dot) {
-    dot.log = load_le<uint16_t>(at);
-    dot.number = load_le<uint64_t>(at + 2);
-    at += 10;
-  };
-  const auto read_u64 = [&at] {
-    at += 8;
-    return load_le<uint64_t>(at - 8);
-  };
-  read_dot(form.dot);
-  form.hlc = Hlc{read_u64()};
-  form.amended_last = form.has(kShapeAmended) ? read_u64() : 0;
-  if (form.has(kShapeTtl)) {
-    read_dot(form.ttl_dot);
-    form.ttl_hlc = Hlc{read_u64()};
-    form.expire_at_ms = static_cast<int64_t>(read_u64());
-  } else {
-    form.expire_at_ms = kNeverExpires;
-  }
-  if (form.has(kShapeChunked)) {
-    form.generation = read_u64();
-    form.size = read_u64();
-    form.value = {};
-  } else {
-    form.value = payload.substr(static_cast<size_t>(at - payload.data()));
-    form.size = form.value.size();
-  }
+  if (payload.size() < kMinShortHeadBytes) return false;
+  const auto shape = static_cast<uint8_t>(payload[0]);
+  if ((shape & kNoString) != kShapeShort) return (shape & kNoString) == 0 && parse_long_string_form(payload, form);
+  const auto sizes = static_cast<uint8_t>(payload[1]);
+  const size_t more = sizes & 7;
+  if (payload.size() < kMinShortHeadBytes + more) return false;
+  form.shape = static_cast<uint8_t>(shape & ~kShapeShort);
+  form.dot.log = sizes >> 3;
+  form.dot.number = load_le<uint64_t>(payload.data() + 2) & UINT64_MAX >> (56 - 8 * more);
+  form.hlc = Hlc{load_le<uint64_t>(payload.data() + 3 + more)};
+  form.amended_last = 0;
+  form.expire_at_ms = kNeverExpires;
+  payload.remove_prefix(kMinShortHeadBytes + more);
+  if ((shape & (kShapeAmended | kShapeTtl | kShapeChunked)) != 0 || form.dot.log == kLogFollows)
+    return parse_optional_fields(Decoder(payload), form);
+  form.value = payload;
+  form.size = payload.size();
   return true;
 }
 
-// Writes the head (string_head_bytes(form.shape) bytes) and returns its end, where an inline value goes.
+// Writes the short head, for which `to` has kMaxShortHeadBytes. Returns its end.
 inline char* write_string_head(char* to, const StringForm& form) {
-  *to++ = static_cast<char>(form.shape);
-  const auto write_dot = [&to](const LogNumber& dot) {
-    store_le(to, dot.log);
-    store_le(to + 2, dot.number);
-    to += 10;
-  };
-  const auto write_u64 = [&to](uint64_t value) {
+  const auto write_u64 = [&to](uint64_t value, size_t bytes = sizeof(uint64_t)) {
     store_le(to, value);
-    to += 8;
+    to += bytes;
   };
-  write_dot(form.dot);
+  const auto write_difference = [&to](uint64_t value, uint64_t base) {
+    to = store_varint(to, zigzag(static_cast<int64_t>(value - base)));
+  };
+  const auto more = static_cast<unsigned>(std::bit_width(form.dot.number | 1) - 1) / 8;
+  *to++ = static_cast<char>(form.shape | kShapeShort);
+  *to++ = static_cast<char>(std::min(form.dot.log, kLogFollows) << 3 | more);
+  write_u64(form.dot.number, 1 + more);
   write_u64(form.hlc.value);
-  if (form.has(kShapeAmended)) write_u64(form.amended_last);
+  if (form.dot.log >= kLogFollows) to = store_varint(to, form.dot.log);
+  if (form.has(kShapeAmended)) write_difference(form.amended_last, form.dot.number);
   if (form.has(kShapeTtl)) {
-    write_dot(form.ttl_dot);
-    write_u64(form.ttl_hlc.value);
-    write_u64(static_cast<uint64_t>(form.expire_at_ms));
+    to = store_varint(to, form.ttl_dot.log);
+    write_difference(form.ttl_dot.number, form.dot.number);
+    write_difference(form.ttl_hlc.value, form.hlc.value);
+    write_difference(static_cast<uint64_t>(form.expire_at_ms), static_cast<uint64_t>(form.hlc.ms()));
   }
   if (form.has(kShapeChunked)) {
     write_u64(form.generation);
@@ -131,5 +127,8 @@ inline char* write_string_head(char* to, const StringForm& form) {
   }
   return to;
 }
+
+// Appends the whole payload, with the long head of formats 2 and 3.
+void append_long_string_form(const StringForm& form, std::string& payload);
 
 }  // namespace capstan::lmdb_store

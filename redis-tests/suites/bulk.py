@@ -6,7 +6,7 @@ from testbed.backup_tools import PATIENCE_S, address, assert_same, dump, run_all
 from testbed.bulk_writes import KINDS, SLICED, add, in_progress, large_write, set_applying, wait_for_in_progress
 from testbed.caching_client import CachingClient
 from testbed.cluster import error_word, local, strong
-from testbed.data_files import data_file, flip, maintain
+from testbed.data_files import data_file, flip, incompressible, maintain
 from testbed.harness import info, wait_for
 
 from suites.standby import catch_up, link
@@ -216,9 +216,10 @@ def test_a_source_that_changes_is_read_again(context):
 def test_a_damaged_chunk_does_not_expose_a_partial_key(context):
     server = sliced_server(context, scrub_rate="0", strong_timeout="600000")
     set_applying(False, server)
-    run_all(server, [add("list", "from", ["item-%04d" % n for n in range(1000)]), ("RENAME", "from", "to")])
+    items = [incompressible(9, n) for n in range(1000)]
+    run_all(server, [add("list", "from", items), ("RENAME", "from", "to")])
     server.terminate()
-    flip(data_file(server), b"item-0900")
+    flip(data_file(server), items[900][2:7])
     assert error_word(server.start().call("LLEN", "to")) == "CORRUPT"
     assert maintain(server, "SCRUB")["lost-ranges"] == 1
     assert error_word(server.restart().call("LLEN", "to")) == "CORRUPT"

@@ -5,7 +5,8 @@ import re
 import shutil
 
 from testbed.cluster import CALM, DEADLINE_S, error_word, local
-from testbed.data_files import PAGE_BYTES, data_file, flip, inspect, lmdb_field, lose_write, maintain, overwrite
+from testbed.data_files import (PAGE_BYTES, data_file, flip, incompressible, inspect, lmdb_field, lose_write, maintain,
+                                overwrite)
 from testbed.elastic_cluster import ElasticCluster
 from testbed.harness import ServerFailed, wait_for
 from testbed.released_data import SCENARIOS, directives
@@ -17,9 +18,9 @@ from suites.released_data import unpack, wait_until_holds
 NO_SCRUB = {"scrub-rate": "0"}
 STRINGS = {"name-%03d" % i: b"value-%03d" % i + b"." * 60 for i in range(300)}
 STRINGS["long"] = b"a" * 66000 + b"in-a-chunk"
-ITEMS = [b"item-%04d" % i for i in range(1000)]
+ITEMS = [b"item-%04d" % i for i in range(999)] + [b"the-last-one"]
 READS = {**{("GET", key): value for key, value in STRINGS.items()}, ("LRANGE", "list", 0, -1): ITEMS}
-MARKERS = {"name-007": b"value-007", "long": b"in-a-chunk", "list": b"item-0999"}
+MARKERS = {"name-007": b"value-007", "long": b"in-a-chunk", "list": b"the-last-one"}
 WRITES = [("MSET", *(word for pair in STRINGS.items() for word in pair)), ("RPUSH", "list", *ITEMS)]
 
 
@@ -110,7 +111,7 @@ def test_outdated_chunks_and_pages_are_noticed(context):
     server = filled_server(context)
     keys = [b"read", b"scrubbed"]
     for key in keys:
-        server.call("SET", key, b"old-" + key + bytes(70000))
+        server.call("SET", key, b"old-" + key + incompressible(70000))
     server.call("SAVE")
     before = data_file(server).read_bytes()
     for key in keys:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from testbed.backup_tools import run_all
 from testbed.cluster import CALM, DEADLINE_S, error_word
-from testbed.data_files import data_file, inspect, lmdb_field, maintain
+from testbed.data_files import data_file, incompressible, inspect, lmdb_field, maintain
 from testbed.harness import Skip, info, wait_for
 from testbed.resp import Closed
 from suites.faults import MEGABYTE, fill_up, server_with_fsync, touch
@@ -35,7 +35,7 @@ def directory_bytes(server):
 def test_flushall_returns_disk_space(context):
     context.require_capstan()
     server = context.server({"shards": 2, "io-threads": 1})
-    write_keys(server, 400, b"v" * 100000)
+    write_keys(server, 400, incompressible(100000))
     assert directory_bytes(server) > 80 * MEGABYTE
     server.call("FLUSHALL")
     server.call("SET", "kept", "v")
@@ -49,7 +49,7 @@ def test_the_journal_starts_small_and_a_clean_stop_deletes_it(context):
     servers = [single, *cluster.nodes]
     assert max(map(directory_bytes, servers)) < 4 * MEGABYTE
     for front in (single, cluster.settle()):
-        write_keys(front, 100, b"v" * 100000)
+        write_keys(front, 100, incompressible(100000))
     cluster.wait_converged()
     for server in servers:
         server.terminate()
@@ -58,7 +58,7 @@ def test_the_journal_starts_small_and_a_clean_stop_deletes_it(context):
     for node in cluster.nodes:  # a replica keeps the segment of an entry that has not committed
         assert len(os.listdir(node.directory + "/journal/0")) == 1
     for front in (single.start(), cluster.start().settle()):
-        assert front.call("MGET", *range(100)).plain() == [b"v" * 100000] * 100
+        assert front.call("MGET", *range(100)).plain() == [incompressible(100000)] * 100
 
 
 def test_mass_deletion_and_expiry_return_disk_space(context):
@@ -66,7 +66,7 @@ def test_mass_deletion_and_expiry_return_disk_space(context):
     context.require_capstan()
     for removal in (["DEL"], ["PEXPIRE", 1]):
         server = context.server()
-        write_keys(server, 50000, b"v" * 600)
+        write_keys(server, 50000, incompressible(600))
         full = data_file(server).stat().st_size
         run_all(server, [(removal[0], key, *removal[1:]) for key in range(50000) if key % 5 >= 2])
         wait_for(lambda: server.call("DBSIZE").value == 20000, "the keys are removed", DEADLINE_S)
@@ -78,7 +78,7 @@ def test_mass_deletion_and_expiry_return_disk_space(context):
 def test_compact_runs_beside_writes(context):
     context.require_capstan()
     server = context.server()
-    write_keys(server, 2000, b"v" * 10000)
+    write_keys(server, 2000, incompressible(10000))
     server.call("DEL", *range(750, 2000))  # too little for an automatic compaction
     rounds = 0
     with concurrent.futures.ThreadPoolExecutor() as pool, server.connect() as client:
@@ -100,7 +100,7 @@ def test_shards_do_not_each_keep_a_batch(context):
     server = context.server({"shards": 16, "io-threads": 1, "cache-memory": "32mb", "dirty-memory": "32mb"})
     with server.connect() as client:
         idle = int(info(client, "memory")["used_memory"])
-        write_keys(server, 40000, b"v" * 1200)
+        write_keys(server, 40000, incompressible(1200))
         wait_for(lambda: int(info(client, "memory")["used_memory"]) - idle < 64 * MEGABYTE, "memory is freed", 30)
 
 
@@ -162,7 +162,8 @@ def test_a_flush_that_fills_ext4_is_no_damage(context):
     """ext4 cuts the write short, and has a little room again right afterwards."""
     with server_on(context, "ext4", {"cache-memory": "128mb", "journal-segment-size": "16mb"}) as (server, _):
         with server.connect() as client:
-            count = next(i for i in range(20000) if client.call("SET", i, b"v" * 50000).is_error)
+            value = incompressible(50000)
+            count = next(i for i in range(20000) if client.call("SET", i, value).is_error)
             for _ in range(3):
                 assert client.call("SAVE").is_error
             assert client.call("DBSIZE").value == count

@@ -10,7 +10,7 @@ from suites.cluster_rebuild import lose_disk, votes
 from suites.released_data import unpack, wait_until_holds
 
 LIMIT = 1 << 20
-VALUE = "v" * 2000  # about 400 fit
+VALUE = "v" * 2020  # about 400 fit
 POLICIES = [scope + order for scope in ("allkeys-", "volatile-") for order in ("lru", "lfu", "random")]
 shared = {}
 

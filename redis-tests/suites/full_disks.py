@@ -5,6 +5,7 @@ import os
 import shutil
 
 from testbed.cluster import DEADLINE_S, error_word, local, strong
+from testbed.data_files import incompressible
 from testbed.harness import wait_for
 from suites.cluster_quorums import eventually
 from suites.cluster_restarts import shard_field
@@ -150,7 +151,8 @@ def test_a_journal_is_truncated_below_a_half_finished_flush(context):
         wait_for(lambda: sum(name.endswith(".wal") for name in journal_files(server)) == 3, "segments are prepared")
         fill(server)
         with server.connect() as client:
-            client.pipeline([["SET", "dropped", 1], ["DEL", "dropped"], *(["SET", i, "v" * 20000] for i in range(200))])
+            value = incompressible(20000)
+            client.pipeline([["SET", "dropped", 1], ["DEL", "dropped"], *(["SET", i, value] for i in range(200))])
         ballast = os.path.dirname(server.directory) + "/ballast"
         os.truncate(ballast, os.path.getsize(ballast) - (2 << 20))
         assert server.call("SAVE").is_error

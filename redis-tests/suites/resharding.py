@@ -6,7 +6,7 @@ import os
 from testbed.backup_tools import run_all
 from testbed.bulk_writes import add
 from testbed.cluster import CALM, DEADLINE_S
-from testbed.data_files import data_file, inspect
+from testbed.data_files import data_file, incompressible, inspect
 from testbed.harness import info, wait_for
 from testbed.resharding import (
     MIDDLE, PHASES, SLOTS, begin, held_in_copying, keys_in, merge, slot_of, slots_by_shard, split, transfer,
@@ -172,7 +172,8 @@ def test_new_shards_get_file_descriptors_beside_those_for_clients(context):
 def test_the_source_returns_its_disk_space(context):
     context.require_capstan()
     server = context.server(DIRECTIVES)
-    fill(server, KEYS, 5000)
+    fill(server)
+    run_all(server, [("SET", "large:" + key, incompressible(5000)) for key in KEYS])
     server.call("SAVE")
     before = data_file(server).stat().st_size
     split(server, 0, SLOTS // 8)

@@ -9,6 +9,7 @@ import threading
 from testbed.bank import Bank, open_accounts
 from testbed.cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, local, outcome, strong, wait_until_right
 from testbed.cluster_load import Book, Readers
+from testbed.data_files import inspect
 from testbed.elastic_cluster import ElasticCluster, MixedLoad
 from testbed.harness import info, wait_for
 from testbed.released_data import changes, creations, describe, differences, wait_until_equal, write, write_conflicts
@@ -267,6 +268,7 @@ def a_node_is_rolled_back_and_upgraded_again(release, context):
         for level in ("STRONG", "LOCAL"):
             write(second, level, creations("%s:%s:" % (stop, level)))
         assert not second.call("CAPSTAN", "COMPACT").is_error
+        assert "format 4" not in inspect(second, "status").stdout
         getattr(second, stop)()
         second.program = released_server(release)
         cluster.wait_until_serves(second.start())
@@ -276,6 +278,8 @@ def a_node_is_rolled_back_and_upgraded_again(release, context):
     wait_for_version(cluster)
     wait_until_equal(cluster.nodes)
     assert not any("outdated" in node.log() for node in cluster.nodes)
+    assert not second.call("CAPSTAN", "COMPACT").is_error
+    assert inspect(second, "status").stdout.count("format 4") == 2
 
 
 def the_switch_waits_for_every_node_and_is_final(release, context):

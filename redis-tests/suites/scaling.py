@@ -9,6 +9,7 @@ import time
 
 from testbed.backup_tools import moment, run_all, wait_archived
 from testbed.cluster import CALM, local
+from testbed.data_files import incompressible
 from testbed.harness import Skip, wait_for
 from testbed.populations import POPULATIONS, Site
 from testbed.resp import encode
@@ -146,7 +147,7 @@ def disk_reads(server):
 def test_cold_ranges_are_read_by_the_pool(context):
     context.require_capstan()
     server = context.server({"io-threads": "1", "scrub-rate": "0"})
-    items = [b"%0400d" % n for n in range(9000)]
+    items = [incompressible(400, n) for n in range(9000)]
     run_all(server, [
         ("MSET", *[word for pair in enumerate(items) for word in pair]),
         ("RPUSH", "list", *items),

@@ -7,7 +7,7 @@ import subprocess
 import threading
 
 from testbed.cluster import CALM, DEADLINE_S
-from testbed.data_files import inspect
+from testbed.data_files import incompressible, inspect
 from testbed.elastic_cluster import MOVE_DEADLINE_S, ElasticCluster, fields
 from testbed.harness import info, wait_for
 from testbed.http_client import http_server
@@ -18,7 +18,7 @@ from suites.faults import fill_up
 from suites.full_disks import free, small_disks
 
 MEGABYTE = 1 << 20
-VALUE = "v" * 1000
+VALUE = incompressible(1000).decode()
 
 
 def fill(server, count, prefix="key"):

@@ -1,6 +1,8 @@
 """Looks at a server's data files, and damages them."""
 
+import base64
 import os
+import random
 import re
 import subprocess
 from pathlib import Path
@@ -8,6 +10,11 @@ from pathlib import Path
 from testbed.harness import Server, info
 
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+
+
+def incompressible(size: int, seed: int = 0) -> bytes:
+    """Text that a data file stores as it is."""
+    return base64.b64encode(random.Random(seed).randbytes(size))[:size]
 
 
 def data_file(server: Server, shard: str = "0") -> Path:

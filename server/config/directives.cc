@@ -368,6 +368,7 @@ constexpr Directive kDirectives[] = {
                       v == "truncate" ? lmdb_store::JournalDamage::kTruncate : lmdb_store::JournalDamage::kStop;
                 }),
          kFixed | kOneStart),
+    yes_no("jemalloc-bg-thread", "yes", [](S& s, V v) { s.background_purge = v == "yes"; }),
     with(memory("journal-limit", "4294967296", 1 << 20, kMaxLong,
                 [](S& s, V v) { s.journal_limit = number_of<uint64_t>(v); }),
          kFixed),

@@ -92,7 +92,6 @@ constexpr Directive kRedisDirectives[] = {
     integer("hz", "10", 0, kMaxInt),
     text("ignore-warnings", ""),
     with(yes_no("io-threads-do-reads", "no"), kAtStartOnly),
-    yes_no("jemalloc-bg-thread", "yes"),
     yes_no("latency-tracking", "yes"),
     yes_no("lazyfree-lazy-eviction", "no"),
     yes_no("lazyfree-lazy-expire", "no"),

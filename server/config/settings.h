@@ -106,8 +106,9 @@ struct Settings {
 
   // --- may change at run time
   Fsync append_fsync = Fsync::kEverySecond;
-  uint64_t cache_memory = 0;    // bytes of rows in memory, of all shards together; 0: the keyspace's own default
-  uint64_t dirty_memory = 0;    // of these, bytes of changed rows from which a flush starts; 0: the same
+  uint64_t cache_memory = 0;  // bytes of rows in memory, of all shards together; 0: the keyspace's own default
+  uint64_t dirty_memory = 0;  // of these, bytes of changed rows from which a flush starts; 0: the same
+  bool background_purge = true;
   uint64_t machine_memory = 0;  // bytes that the process may use; 0: not known
   EvictionOptions eviction;
   MinReplicasOptions min_replicas;

@@ -33,9 +33,10 @@ Result<> ShardSummary::load(const std::string& directory) try {
   if (!environment) return environment.error();
   const auto sizes = (*environment)->statistics();
   if (!sizes) return sizes.error();
-  file = fmt::format("{}, {} in use, {} flushed keys, {}", megabytes(sizes->file_bytes), megabytes(sizes->used_bytes),
-                     sizes->tables[static_cast<size_t>(lmdb_store::Table::kKeys)].entries,
-                     (*environment)->has_checksums() ? "format 3" : "format 2 (no checksums)");
+  file = fmt::format(
+      "{}, {} in use, {} flushed keys, {}", megabytes(sizes->file_bytes), megabytes(sizes->used_bytes),
+      sizes->tables[static_cast<size_t>(lmdb_store::Table::kKeys)].entries,
+      fmt::format("format {}{}", (*environment)->format(), (*environment)->has_checksums() ? "" : " (no checksums)"));
   const auto view = (*environment)->read();
   const Result<lmdb_store::StoredState> stored = view ? lmdb_store::read_state(**view) : view.error();
   if (!stored) return stored.error();

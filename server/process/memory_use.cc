@@ -86,6 +86,10 @@ std::string allocator_statistics() {
   return text;
 }
 
+void set_background_purge(bool enabled) {
+  if (mallctl != nullptr) mallctl("background_thread", nullptr, nullptr, &enabled, sizeof enabled);
+}
+
 void purge_memory() {
   if (mallctl == nullptr) return;
   mallctl("arena.4096.purge", nullptr, nullptr, nullptr, 0);  // MALLCTL_ARENAS_ALL

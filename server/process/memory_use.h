@@ -26,5 +26,7 @@ std::string allocator_name();
 std::string allocator_statistics();
 // Gives memory back to the kernel that holds no allocations (MEMORY PURGE).
 void purge_memory();
+// Starts or stops the allocator's threads that do so over time. They do not survive a fork.
+void set_background_purge(bool enabled);
 
 }  // namespace capstan

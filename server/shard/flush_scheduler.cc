@@ -15,7 +15,7 @@ namespace {
 
 constexpr int64_t kIdleFlush_ms = 10'000;
 constexpr int64_t kRetryFlush_ms = 1'000;
-constexpr double kFlushFrom = 0.6;  // of journal-limit
+constexpr double kFlushFrom = 0.5;  // of journal-limit; under steady writes, one round then follows the other
 
 // A full disk may get space again, and a damaged file is salvaged. What was not flushed stays in memory and in the
 // journal. Any other failure leaves it unknown what the disk holds.
@@ -30,7 +30,7 @@ bool FlushScheduler::turn(int64_t now_ms) {
   notice_time(now_ms);
   if (job_) return continue_flush(now_ms);
   if (!wants_flush(now_ms)) return false;
-  start_flush();
+  start_flush(now_ms);
   return true;
 }
 
@@ -65,9 +65,19 @@ bool FlushScheduler::wants_flush(int64_t now_ms) const {
   return static_cast<double>(released) >= due * static_cast<double>(limits_.journal_bytes);
 }
 
-void FlushScheduler::start_flush() {
+// Writes wait for a whole job when flushes cannot keep up. Small jobs keep that wait short.
+uint64_t FlushScheduler::job_bytes() const {
+  constexpr uint64_t kJobsPerLimit = 32;
+  constexpr uint64_t kMinJobBytes = 64 << 10;
+  const lmdb_store::CacheBudget& memory = shard_.keyspace->memory();
+  if (memory.dirty_bytes() < memory.dirty_limit()) return limits_.job_bytes;
+  return std::min(limits_.job_bytes, std::max(memory.dirty_limit() / kJobsPerLimit, kMinJobBytes));
+}
+
+void FlushScheduler::start_flush(int64_t now_ms) {
   job_position_ = shard_.journal->end();
-  job_ = begin_flush(flushable_position(), limits_.job_bytes);
+  job_ = begin_flush(flushable_position(), job_bytes());
+  job_->frees_memory = job_->last && now_ms - last_write_ms_ >= kIdleFlush_ms;
   submitted_ = sync_requested_ = false;
 }
 

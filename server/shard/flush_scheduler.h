@@ -57,7 +57,8 @@ class FlushScheduler {
 
   void notice_time(int64_t now_ms);
   bool wants_flush(int64_t now_ms) const;
-  void start_flush();
+  uint64_t job_bytes() const;
+  void start_flush(int64_t now_ms);
   std::shared_ptr<lmdb_store::FlushJob> begin_flush(lmdb_store::Position position, uint64_t bytes);
   std::shared_ptr<lmdb_store::FlushJob> take_rows(lmdb_store::Position position, uint64_t bytes);
   void submit_flush();

@@ -237,13 +237,19 @@ bool Shard::turn(int64_t now_ms) {
   more |= shard.remove_keys(now_ms);
   more |= shard.keyspace->memory().evict(kEvictionSlice);
   more |= shard.keyspace->expiry().free_discarded(kEvictionSlice);
-  shard.maintenance.turn(now_ms, protocol_version() >= kQuorumProtocol);
+  shard.maintenance.turn(now_ms, protocol_version());
   return shard.flushes.turn(shard.clock.time(now_ms)) || more || applied_bulk;
 }
 
 BulkApplier& Shard::bulk_applier() { return impl_->bulk_applier; }
 StoreMaintenance& Shard::maintenance() { return impl_->maintenance; }
 void Shard::checkpoint(std::function<void(Result<>)> done) { impl_->flushes.checkpoint(std::move(done)); }
+
+bool Shard::must_be_polled() const {
+  const Impl& shard = *impl_;
+  return !shard.flushes.idle() || shard.maintenance.is_awaited() || shard.evictor.is_enabled() ||
+         (shard.member && (shard.member->awaits_sync() || shard.member->group().has_ready(0)));
+}
 
 bool Shard::overloaded() const {
   // While flushes catch up, or when they fail, as much again may get dirty.

@@ -114,6 +114,10 @@ class Shard {
   bool serves(Level level) const;
   // Writes would have to wait for memory or for the journal's next segment, and should be parked.
   bool overloaded() const;
+  // It waits for something that does not wake it, or has proposed something that is not sent yet.
+  bool must_be_polled() const;
+  // Precondition: it has started.
+  const lmdb_store::Journal& journal() const { return *state_.journal; }
   CommandRunner commands() { return CommandRunner(parts_); }
   ShardTransaction transaction(Level level);
   RecordCommitter& records() { return records_; }

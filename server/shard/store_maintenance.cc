@@ -99,9 +99,10 @@ void StoreMaintenance::decide(LossDecisions::Kind kind, Done done) {
 }
 
 // The caller's time only tells when to look again: it is a wall clock's.
-void StoreMaintenance::advance(int64_t now_ms, bool may_migrate) {
+void StoreMaintenance::advance(int64_t now_ms, ProtocolVersion version) {
   last_turn_ms_ = now_ms;
   if (environment_ == nullptr) return;
+  if (version >= kCompressionProtocol) environment_->allow_compressed_format();
   now_ms = monotonic_ms();
   shard_.keyspace->salvager().end_recovery();
   if (std::optional<Result<>> result = rewrite_task_.take_result()) end_rewrite(std::move(*result), now_ms);
@@ -110,7 +111,7 @@ void StoreMaintenance::advance(int64_t now_ms, bool may_migrate) {
   measure_file();
   advance_scrub(now_ms);
   reclaim_after_clear(now_ms);
-  environment_->damaged() ? start_salvage(now_ms) : start_compaction(now_ms, may_migrate);
+  environment_->damaged() ? start_salvage(now_ms) : start_compaction(now_ms, version >= kQuorumProtocol);
   awaited_ = !scrubs_.running.empty() || !scrubs_.waiting.empty() || !compactions_.running.empty();
 }
 

@@ -26,10 +26,11 @@ class StoreMaintenance {
     scrub_rate_ = bytes_per_second;
     scrub_interval_ms_ = interval_ms;
   }
-  // Once per loop iteration, before the flush scheduler's turn. may_migrate: no downgrade is possible any more.
-  void turn(int64_t now_ms, bool may_migrate) {
-    if (now_ms != last_turn_ms_ || awaited_) advance(now_ms, may_migrate);
+  // Once per loop iteration, before the flush scheduler's turn. The version tells which file formats are allowed.
+  void turn(int64_t now_ms, ProtocolVersion version) {
+    if (now_ms != last_turn_ms_ || awaited_) advance(now_ms, version);
   }
+  bool is_awaited() const { return awaited_; }
   // Ends all background work, before the shard closes.
   void stop();
 
@@ -58,7 +59,7 @@ class StoreMaintenance {
   };
 
   void decide(LossDecisions::Kind kind, Done done);
-  void advance(int64_t now_ms, bool may_migrate);
+  void advance(int64_t now_ms, ProtocolVersion version);
   void advance_scrub(int64_t now_ms);
   Result<> run_scrub(bool throttled, const std::atomic<bool>& cancelled);
   void reclaim_after_clear(int64_t now_ms);

@@ -16,6 +16,7 @@
 #include "server/node/user_store.h"
 #include "server/node/worker/worker.h"
 #include "server/process/log.h"
+#include "server/process/memory_use.h"
 #include "server/table/owned_arguments.h"
 
 namespace capstan {
@@ -51,6 +52,7 @@ Outcome get(Call& call) {
 void publish(Worker& zero, Settings settings, const std::optional<acl::Author>& sets_password, unsigned to,
              const LaterReply& later) {
   set_log_level(settings.log_level);
+  set_background_purge(settings.background_purge);
   const auto reply = [&zero, to, later](const Result<>& result) {
     send_from(zero, to, later, result ? std::string(resp::kOk) : error_reply(result.error()));
   };

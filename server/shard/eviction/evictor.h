@@ -43,6 +43,8 @@ class Evictor {
   bool evict_slice(int64_t now_ms);
   // Writes have outrun eviction and must wait.
   bool holds_writes() const { return lags() && !catalog_.out_of_memory() && records_.has_room(); }
+  // As of the last turn(). Its limit then depends on the other shards' sizes.
+  bool is_enabled() const { return was_enabled_; }
 
  private:
   bool leads() const { return !shard_.clustered || (shard_.member && shard_.member->serves()); }

@@ -23,8 +23,8 @@ void MemoryEstimate::add_deadline(size_t field_bytes) {
 // Short strings and small collections lie in the key's row, whose size the allocator rounds up.
 uint64_t MemoryEstimate::size_of(const rdb::Key& key) const {
   constexpr uint64_t kIndexBytes = 40;
-  constexpr uint64_t kStringRowBytes = 64;
-  constexpr uint64_t kCollectionRowBytes = 128;
+  constexpr uint64_t kStringRowBytes = 56;
+  constexpr uint64_t kCollectionRowBytes = 104;
   constexpr uint64_t kTreeBytes = 640;
   constexpr uint64_t kElementBytes = 24;
   constexpr uint64_t kInlineElementBytes = 16;

@@ -1,0 +1,110 @@
+#include "lmdb-store/backend/entry_compression.h"
+
+#include <boost/test/unit_test.hpp>
+
+#include "base/random.h"
+#include "lmdb-store/backend/lmdb_rewrite.h"
+#include "lmdb-store/io/file.h"
+#include "lmdb-store/testing/store_testing.h"
+
+namespace capstan::lmdb_store {
+
+BOOST_AUTO_TEST_SUITE(entry_compression_test)
+
+namespace {
+
+std::string partly_random(Random& random, size_t bytes, size_t random_bytes) {
+  std::string value(bytes, 'v');
+  for (size_t i = 0; i < random_bytes; ++i) value[i] = static_cast<char>(random.next());
+  return value;
+}
+
+// Returns nullopt if the walk meets damage.
+std::optional<Entries> walked(LmdbEnvironment& environment, Table table) {
+  Entries entries;
+  bool damaged = false;
+  const auto entry = [&](std::string_view key, std::string_view value) { return entries.emplace(key, value).second; };
+  (*environment.read_walkable())->walk(table, {}, {entry, [&](std::string_view) { damaged = true; }});
+  return damaged ? std::nullopt : std::optional(entries);
+}
+
+}  // namespace
+
+BOOST_AUTO_TEST_CASE(the_format_rises_with_the_first_commit_after_it_is_allowed) {
+  TemporaryDirectory directory;
+  auto environment = open_environment(directory.path);
+  BOOST_TEST(!batch_of(*environment)->takes_short_heads());
+  environment->allow_compressed_format();
+  BOOST_TEST(batch_of(*environment)->takes_short_heads());
+  BOOST_TEST(environment->format() == 3u);
+  put_all(*environment, Table::kKeys, {{"key", "value"}});
+  environment.reset();
+  environment = open_environment(directory.path);
+  BOOST_TEST(environment->format() == 4u);
+  BOOST_REQUIRE(LmdbRewrite::compact(*environment, true, std::atomic<bool>(false)).ok());
+  BOOST_TEST(environment->format() == 4u);
+}
+
+BOOST_AUTO_TEST_CASE(old_and_new_entries_read_alike_and_a_compaction_compresses_all) {
+  Random random(1);
+  for (const auto& [table, checksums] :
+       {std::pair(Table::kKeys, true), {Table::kElements, true}, {Table::kKeys, false}}) {
+    TemporaryDirectory directory;
+    const auto environment = open_environment(directory.path, {.checksums = checksums});
+    Entries model;
+    for (int round = 0; round < 3; ++round) {
+      const auto batch = batch_of(*environment);
+      for (int i = 0; i < 200; ++i) {
+        const size_t bytes = random.below(uint64_t{128} << random.below(10));
+        const std::string key = numbered(random.below(500));  // among elements, that of a chunk
+        model[key] = partly_random(random, bytes, bytes >> random.below(6));
+        BOOST_REQUIRE(batch->put(table, key, model[key]).ok() && has(*batch, table, key, model[key]));
+      }
+      BOOST_REQUIRE(batch->commit().ok());
+      if (round == 1) environment->allow_compressed_format();
+    }
+    BOOST_TEST(environment->format() == (checksums ? 4u : 2u));
+    for (const auto& [key, value] : model) BOOST_REQUIRE(has(*view_of(*environment), table, key, value));
+    BOOST_TEST((rows_of(*environment, table) == model));
+    const uint64_t before = environment->statistics()->used_bytes;
+    BOOST_REQUIRE(LmdbRewrite::compact(*environment, true, std::atomic<bool>(false)).ok());
+    BOOST_TEST(environment->statistics()->used_bytes < before * 3 / 4);
+    BOOST_TEST((environment->format() == 4 && walked(*environment, table) == model));
+  }
+}
+
+BOOST_AUTO_TEST_CASE(every_damaged_byte_of_a_compressed_entry_is_noticed) {
+  TemporaryDirectory directory;
+  const auto environment = open_environment(directory.path);
+  environment->allow_compressed_format();
+  put_all(*environment, Table::kKeys, {{"the key", std::string(3000, 'v') + "last"}});
+  const auto file = posix_file_system().open(environment->data_path(), FileSystem::Open::kExisting);
+  std::string bytes(environment->size_bytes(), '\0');
+  BOOST_REQUIRE((*file)->pread(bytes.data(), bytes.size(), 0).ok());
+  const size_t first = bytes.find("the key"), end = bytes.find("last", first) + 4;
+  BOOST_REQUIRE(first < end && end < first + 100);
+  for (size_t at = first; at + 4 <= end; ++at) {
+    std::string inverted = bytes.substr(at, 4);  // once this is exactly the checksum that marks the compression
+    for (char& byte : inverted) byte = static_cast<char>(~byte);
+    BOOST_REQUIRE((*file)->pwrite(inverted, at).ok());
+    BOOST_CHECK_THROW(view_of(*environment)->get(Table::kKeys, "the key"), DamagedData);
+    BOOST_TEST(!walked(*environment, Table::kKeys));
+    BOOST_REQUIRE((*file)->pwrite(bytes.substr(at, 4), at).ok());
+  }
+}
+
+BOOST_AUTO_TEST_CASE(only_useful_and_well_formed_blocks_are_taken) {
+  Random random(2);
+  std::string buffer, value;
+  BOOST_TEST(!compress_entry(Table::kKeys, 20, partly_random(random, 4000, 2500), 4096, buffer));  // saves no page
+  std::string block(compress_entry(Table::kKeys, 20, partly_random(random, 4000, 1500), 4096, buffer).value());
+  BOOST_TEST((decompress_entry(block, value) && !decompress_entry(block.substr(0, 1000), value)));
+  for (const uint32_t length : {0u, 3999u, 4001u, UINT32_MAX}) {
+    store_le(block.data(), length);
+    BOOST_TEST(!decompress_entry(block, value));
+  }
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan::lmdb_store
