@@ -1,6 +1,7 @@
 #include "cluster/net/message_codec.h"
 
 #include <algorithm>
+#include <bit>
 #include <charconv>
 #include <iterator>
 #include <limits>
@@ -36,6 +37,7 @@ struct Field {
   bool Message::*flag;
 };
 
+// A field's position is its bit in a batch item's mask.
 constexpr Field kFields[] = {
     {"previous", &Message::previous, nullptr},     {"previous-term", &Message::previous_term, nullptr},
     {"commit", &Message::commit, nullptr},         {"round", &Message::round, nullptr},
@@ -51,6 +53,14 @@ constexpr size_t kFieldCount = std::size(kFields);
 
 uint64_t value_of(const Message& message, const Field& field) {
   return field.flag != nullptr ? uint64_t{message.*field.flag} : message.*field.number;
+}
+
+void set_value(Message& message, const Field& field, uint64_t value) {
+  if (field.flag != nullptr) {
+    message.*field.flag = value != 0;
+  } else {
+    message.*field.number = value;
+  }
 }
 
 void write_number(resp::Writer& writer, uint64_t value) {
@@ -128,11 +138,7 @@ Result<> read_fields(WordReader& in, Message& message) {
     if (!in.ok() || (seen & bit) != 0 || (field->flag != nullptr && value > 1))
       return malformed_raft_message("a field's value is no number, or stands there twice");
     seen |= bit;
-    if (field->flag != nullptr) {
-      message.*field->flag = value != 0;
-    } else {
-      message.*field->number = value;
-    }
+    set_value(message, *field, value);
   }
   return {};
 }
@@ -184,6 +190,63 @@ Result<> decode_message(std::span<const std::string_view> words, ShardMessage& d
   if (Result<> read = read_fields(in, message); !read) return read;
   if (kind == std::end(kKinds)) return Error{ErrorCode::kNotFound, "a Raft message is of an unknown kind"};
   message.kind = static_cast<MessageKind>(kind - std::begin(kKinds) + 1);
+  return {};
+}
+
+bool fits_batch(const Message& message) {
+  constexpr size_t kMaxRecordBytes = 128 << 10;
+  return record_bytes(message) <= kMaxRecordBytes;
+}
+
+void encode_batch_item(ShardId shard, const Message& message, Encoder out) {
+  const Present present = present_fields(message);
+  uint64_t mask = 0;
+  for (size_t i = 0; i < present.count; ++i) mask |= uint64_t{1} << (present.fields[i] - kFields);
+  std::string& bytes = out.out();
+  const size_t begin = bytes.size();
+  bytes.resize(begin + (kHeadWords + present.count + kWordsPerEntry * message.entries.size()) * kMaxVarintBytes +
+               record_bytes(message));
+  char* to = store_varint(bytes.data() + begin, shard);
+  *to++ = static_cast<char>(message.kind);
+  for (const uint64_t peer : {message.from, message.to}) {
+    store_le(to, peer);
+    to += sizeof peer;
+  }
+  to = store_varint(store_varint(to, message.term), mask);
+  for (size_t i = 0; i < present.count; ++i) to = store_varint(to, value_of(message, *present.fields[i]));
+  to = store_varint(to, message.entries.size());
+  for (const Entry& entry : message.entries) {
+    to = store_varint(to, entry.term);
+    for (const std::string_view part : {entry.record, entry.configuration})
+      to = std::copy(part.begin(), part.end(), store_varint(to, part.size()));
+  }
+  bytes.resize(static_cast<size_t>(to - bytes.data()));
+}
+
+[[gnu::flatten]] Result<> decode_batch_item(Decoder& in, ShardMessage& decoded) {
+  constexpr uint64_t kMaxEntries = 1 << 17;  // more do not fit a batch
+  Message& message = decoded.message;
+  message.entries.clear();
+  message = Message{.entries = std::move(message.entries)};
+  const uint64_t shard = in.varint();
+  const uint8_t kind = in.u8();
+  message.from = in.u64();
+  message.to = in.u64();
+  message.term = in.varint();
+  for (uint64_t mask = in.varint(); mask != 0; mask &= mask - 1) {
+    const auto index = static_cast<size_t>(std::countr_zero(mask));
+    const uint64_t value = in.varint();
+    if (index < kFieldCount) set_value(message, kFields[index], value);
+  }
+  const uint64_t count = in.varint();
+  if (count > std::min({kMaxEntries, in.remaining() / kWordsPerEntry, UINT64_MAX - message.previous}))
+    return malformed_raft_message("it has too many entries");
+  message.entries.reserve(count);
+  for (uint64_t i = 0; i < count; ++i) message.entries.push_back({in.varint(), in.bytes(), in.bytes()});
+  if (!in.ok() || shard > std::numeric_limits<ShardId>::max()) return malformed_raft_message("a batch item is invalid");
+  if (kind == 0 || kind > std::size(kKinds)) return Error{ErrorCode::kNotFound, "a Raft message is of an unknown kind"};
+  decoded.shard = static_cast<ShardId>(shard);
+  message.kind = static_cast<MessageKind>(kind);
   return {};
 }
 

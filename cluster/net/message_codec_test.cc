@@ -236,6 +236,42 @@ BOOST_AUTO_TEST_CASE(entries_are_views_into_the_input_and_their_vector_is_used_a
   BOOST_TEST(decoded.message.commit == 0u);
 }
 
+BOOST_AUTO_TEST_CASE(batch_items_come_back_and_truncated_ones_are_refused) {
+  const std::string bytes(300, 'r');
+  with_new_seeds(300, [&](uint64_t seed) {
+    Random random(seed);
+    const Message messages[] = {random_message(random, bytes), random_message(random, bytes)};
+    std::string batch;
+    encode_batch_item(0, messages[0], Encoder(batch));
+    const std::string truncated = batch.substr(0, random.below(batch.size()));
+    encode_batch_item(1000, messages[1], Encoder(batch));
+    Decoder in(batch), cut(truncated);
+    ShardMessage decoded;
+    for (const ShardId i : {0, 1}) {
+      BOOST_TEST_REQUIRE(decode_batch_item(in, decoded).ok());
+      BOOST_TEST_REQUIRE(encoded(decoded.shard, decoded.message) == encoded(1000 * i, messages[i]));
+    }
+    BOOST_TEST_REQUIRE((in.done() && decode_batch_item(cut, decoded).error().code == ErrorCode::kInvalid));
+  });
+}
+
+BOOST_AUTO_TEST_CASE(a_batch_item_may_have_unknown_fields_or_an_unknown_kind) {
+  std::string batch;
+  Encoder out(batch);
+  for (const uint8_t kind : {99, 1}) {
+    out.varint(3);
+    out.u8(kind);
+    out.u64(11);
+    out.u64(22);
+    for (const uint64_t number : {7, 1 << 30 | 4, 5, 1234, 0}) out.varint(number);
+  }
+  Decoder in(batch);
+  ShardMessage decoded;
+  BOOST_TEST((decode_batch_item(in, decoded).error().code == ErrorCode::kNotFound));
+  BOOST_TEST_REQUIRE((decode_batch_item(in, decoded).ok() && in.done()));
+  BOOST_TEST(encoded(decoded.shard, decoded.message) == array("raft 1 3 append 11 22 7 commit 5"));
+}
+
 BOOST_AUTO_TEST_CASE(random_messages_come_back) {
   const std::string bytes("a record\0with any bytes\r\n*3\r\n", 28);
   with_new_seeds(300, [&](uint64_t seed) {

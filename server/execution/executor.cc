@@ -525,6 +525,7 @@ std::optional<cluster::TransferReport> Executor::report_on_transfer() {
 // ---- the loop
 
 bool Executor::run_ready() {
+  shards_.wake_due();
   const auto run_key = [this](const ClientShard& key) { run_queue(key); };
   if (reply_window().has_resumable()) reply_window().resume(run_key);
   queues_.drain_ready(run_key);
@@ -555,21 +556,24 @@ void Executor::journal_advanced() {
 bool Executor::turn(int64_t now_ms) {
   bool more = false;
   bool parked = false;
-  for (const auto& shard : shards_) {
-    more |= shard->turn(now_ms);
-    for (CommandResult& result : shard->records().take_background_results()) {
-      if (shard->clustered()) {
-        pending_.hold_events(*shard, std::move(result));
+  shards_.for_each_awake([&](Shard& shard) {
+    bool has_more = shard.turn(now_ms);
+    for (CommandResult& result : shard.records().take_background_results()) {
+      if (shard.clustered()) {
+        pending_.hold_events(shard, std::move(result));
       } else {
         host_.sink.publish_events(result.events);
       }
     }
-    parked |= shard->overloaded();
-    if (shard->bulk_guard().should_retry(now_ms)) {
+    const bool overloaded = shard.overloaded();
+    parked |= overloaded;
+    if (shard.bulk_guard().should_retry(now_ms)) {
       retry_locked_out();
-      more = true;
+      has_more = true;
     }
-  }
+    more |= has_more;
+    shards_.end_visit(shard, has_more || overloaded);
+  });
   more |= writes_parked_ && !parked;
   writes_parked_ = parked;
   return more;

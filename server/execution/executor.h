@@ -138,6 +138,7 @@ class Executor {
   // A reply or a follower's acknowledgement waits for the journal to be synced.
   bool sync_is_urgent() const { return shards_.awaits_sync(ShardSet::Role::kFollower) || pending_.awaits_sync(); }
   bool replies_await_sync() const { return pending_.awaits_sync(); }
+  bool replies_await_peers() const { return !pending_.empty() && !pending_.awaits_sync(); }
   // After the journal was written and perhaps synced.
   void journal_advanced();
   // Last: slices of background work. Returns true if there is more to do soon.

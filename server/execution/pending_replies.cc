@@ -96,7 +96,7 @@ std::deque<PendingReplies::Reply>& PendingReplies::quorum_queue(ShardReplies& re
 void PendingReplies::release() {
   for (ShardId id = 0; id < by_shard_.size(); ++id) {
     ShardReplies* const held = by_shard_[id].get();
-    if (held == nullptr) continue;
+    if (held == nullptr || held->empty()) continue;
     for (auto* const queue : {&held->for_read_index, &held->for_commit, &held->for_sync})
       release_completed(shards_[id], *queue);
     for (QuorumQueue& queue : held->for_quorum) release_acknowledged(shards_[id], queue);

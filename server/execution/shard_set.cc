@@ -8,6 +8,15 @@
 #include "server/shard/quorums/shard_quorums.h"
 
 namespace capstan {
+namespace {
+
+consensus::Time deadline_of(Shard& shard) {
+  const int64_t quorum_ms = shard.quorums() != nullptr ? shard.quorums()->deadline_ms() : INT64_MAX;
+  return std::min(shard.driver().next_deadline(),
+                  quorum_ms == INT64_MAX ? INT64_MAX : quorum_ms * consensus::kMillisecond);
+}
+
+}  // namespace
 
 std::string closed_shard_error(ShardId id) {
   return "TRYAGAIN shard " + std::to_string(id) + " is not open on this node";
@@ -17,11 +26,13 @@ void ShardSet::add(std::unique_ptr<Shard> shard) {
   if (by_id_.size() <= shard->id()) by_id_.resize(shard->id() + 1);
   by_id_[shard->id()].shard = shard.get();
   by_id_[shard->id()].accepts = true;
+  activity_.add(shard->id());
   shards_.push_back(std::move(shard));
 }
 
 std::unique_ptr<Shard> ShardSet::remove(ShardId id) {
   by_id_[id] = {};
+  activity_.remove(id);
   const auto found = std::ranges::find(shards_, id, &Shard::id);
   std::unique_ptr<Shard> removed = std::move(*found);
   shards_.erase(found);
@@ -47,7 +58,7 @@ Result<> ShardSet::adopt_map(cluster::MapSnapshot map, consensus::PeerId disk) {
         replicas_, static_cast<uint32_t>(std::max({placed.replicas.size(), placed.next.size(), placed.target.size()})));
     commit_quorum_ = std::min(commit_quorum_, placed.commit_quorum());
   }
-  for (const auto& shard : shards_) {
+  for (const auto& shard : *this) {
     const ShardId id = shard->id();
     if (placement_of(id) == nullptr) continue;
     // A node may have missed the announcement of a new shard's leader, because it had not opened the shard yet.
@@ -119,7 +130,7 @@ std::optional<cluster::NodeProgress> ShardSet::follow_map(absl::FunctionRef<bool
   constexpr int64_t kIdleIntervalMs = 100;
   if (!placement_ || host_.turn.monotonic_now_ms() < next_follow_ms_) return std::nullopt;
   cluster::NodeProgress progress{placement_->epoch, placement_->find(host_.nodes().me)->leaving};
-  for (const auto& shard : shards_) {
+  for (const auto& shard : *this) {
     if (placement_of(shard->id()) != nullptr) follow_placement(*shard, !has_pending_replies(shard->id()), progress);
   }
   next_follow_ms_ = host_.turn.monotonic_now_ms() + (progress.keys.empty() ? kIdleIntervalMs : kMovingIntervalMs);
@@ -146,7 +157,7 @@ void ShardSet::configure_quorums() {
   if (!placement_) return;
   const Settings& settings = host_.turn.settings();
   const std::string& me = host_.nodes().me;
-  for (const auto& shard : shards_) {
+  for (const auto& shard : *this) {
     if (placement_of(shard->id()) == nullptr) continue;
     const cluster::ShardPlacement& placed = *placement_of(shard->id());
     const bool takes_hints = !placement_->find(me)->leaving && placed.find(me) == nullptr;
@@ -162,10 +173,10 @@ uint32_t ShardSet::replicas() const {
   return nodes ? std::min(nodes->replicas, static_cast<uint32_t>(nodes->all.size())) : 1;
 }
 
-bool ShardSet::leads(ShardId id) const { return find(id) != nullptr && (*this)[id].replica().leads(); }
+bool ShardSet::leads(ShardId id) const { return is_open(id) && by_id_[id].shard->replica().leads(); }
 
 std::string_view ShardSet::leader_of(ShardId id) const {
-  const ReplicaView replica = (*this)[id].replica();
+  const ReplicaView replica = by_id_[id].shard->replica();
   if (replica.exists() && !held_elsewhere(id)) return replica.leader();
   const std::optional<unsigned> node = by_id_[id].announced_leader;
   return node ? std::string_view(host_.nodes().all[*node].name) : std::string_view();
@@ -229,7 +240,7 @@ ShardStatus ShardSet::status(const Shard& shard) const {
 
 void ShardSet::peer_connected(unsigned node) {
   const std::string& name = host_.nodes().all[node].name;
-  for (const auto& shard : shards_) {
+  for (const auto& shard : *this) {
     shard->driver().set_connected(name, true, boot_ns());
     if (shard->quorums() != nullptr) shard->quorums()->set_connected(name, true);
     if (by_id_[shard->id()].group.serves) announce(shard->id(), node);
@@ -238,7 +249,7 @@ void ShardSet::peer_connected(unsigned node) {
 
 void ShardSet::peer_lost(unsigned node) {
   const std::string& name = host_.nodes().all[node].name;
-  for (const auto& shard : shards_) {
+  for (const auto& shard : *this) {
     shard->driver().set_connected(name, false, boot_ns());
     if (shard->quorums() != nullptr) shard->quorums()->set_connected(name, false);
     hear_leader(node, shard->id(), 0);
@@ -282,7 +293,7 @@ bool ShardSet::mend_groups() {
   if (!placement_ || shards_.empty()) return false;
   incarnations_.resize(host_.nodes().all.size(), consensus::kNoPeer);
   bool votes = true;
-  for (const auto& shard : shards_) {
+  for (const auto& shard : *this) {
     if (placement_of(shard->id()) == nullptr) continue;
     const cluster::ShardPlacement& placed = *placement_of(shard->id());
     const cluster::PlacedReplica* const own = replica_on(placed.target, host_.nodes().me);
@@ -299,16 +310,30 @@ bool ShardSet::mend_groups() {
 
 // ---- the loop
 
+// A Raft group must be ticked about once per heartbeat.
+void ShardSet::wake_due() {
+  constexpr int64_t kMaxIntervalMs = 10;
+  if (shards_.size() < 2) return wake_all();
+  activity_.wake_due(boot_ns(),
+                     std::min(kMaxIntervalMs, host_.turn.settings().heartbeat_ms / 2) * consensus::kMillisecond);
+}
+
+void ShardSet::end_visit(Shard& shard, bool has_more) {
+  if (has_more || shards_.size() < 2 || shard.must_be_polled()) activity_.note_used(shard.id());
+  activity_.end_visit(shard.id(), shard.journal().end(), [&shard] { return deadline_of(shard); });
+}
+
 void ShardSet::end_group_turns(consensus::Time now) {
-  for (const auto& shard : shards_) shard->driver().tick(now);
+  for_each_awake([now](Shard& shard) { shard.driver().tick(now); });
 }
 
 bool ShardSet::journal_advanced(consensus::Time now, const Listener& listener) {
   bool changed = false;
-  for (const auto& shard : shards_) {
-    if (shard->replica().exists()) changed |= advance_group(*shard, now, listener);
-    if (shard->quorums() != nullptr) shard->quorums()->flush(now / consensus::kMillisecond);
-  }
+  if (!shards_.empty()) activity_.note_synced(shards_.front()->journal().synced());
+  for_each_awake([&](Shard& shard) {
+    if (shard.replica().exists()) changed |= advance_group(shard, now, listener);
+    if (shard.quorums() != nullptr) shard.quorums()->flush(now / consensus::kMillisecond);
+  });
   return changed;
 }
 
@@ -332,23 +357,21 @@ bool ShardSet::advance_group(Shard& shard, consensus::Time now, const Listener& 
 }
 
 bool ShardSet::awaits_sync(Role role) const {
-  return std::any_of(shards_.begin(), shards_.end(), [role](const auto& shard) {
-    return shard->driver().awaits_sync() && (role == Role::kAny || !shard->replica().leads());
+  bool any = false;
+  for_each_awake([&](Shard& shard) {
+    any = any || (shard.driver().awaits_sync() && (role == Role::kAny || !shard.replica().leads()));
   });
+  return any;
 }
 
 consensus::Time ShardSet::next_deadline() const {
-  consensus::Time next = INT64_MAX;
-  for (const auto& shard : shards_) {
-    next = std::min(next, shard->driver().next_deadline());
-    const int64_t quorum_ms = shard->quorums() != nullptr ? shard->quorums()->deadline_ms() : INT64_MAX;
-    if (quorum_ms != INT64_MAX) next = std::min(next, quorum_ms * consensus::kMillisecond);
-  }
+  consensus::Time next = activity_.next_deadline();
+  for_each_awake([&next](Shard& shard) { next = std::min(next, deadline_of(shard)); });
   return next;
 }
 
 void ShardSet::retire_groups() {
-  for (const auto& shard : shards_) {
+  for (const auto& shard : *this) {
     if (shard->replica().exists()) shard->control().retire();
   }
 }

@@ -1,5 +1,6 @@
 // The shards of one worker, and in a cluster their placement and leaders. It drives their Raft groups and quorums
-// once per loop iteration. Belongs to the worker.
+// in each loop iteration in which they are awake. Every access to a shard wakes it, so do not change one through a
+// reference from an earlier iteration. Belongs to the worker.
 #pragma once
 
 #include <absl/functional/function_ref.h>
@@ -13,6 +14,7 @@
 #include "cluster/map/ring.h"
 #include "server/execution/executor_host.h"
 #include "server/execution/local_replica.h"
+#include "server/execution/shard_activity.h"
 #include "server/shard/shard.h"
 
 namespace capstan {
@@ -34,13 +36,30 @@ class ShardSet {
   // The shard is open here, and takes new commands.
   bool accepts(ShardId id) const { return id < by_id_.size() && by_id_[id].accepts; }
   std::unique_ptr<Shard> remove(ShardId id);
-  void clear() { shards_.clear(); }
+  void clear() {
+    for (const auto& shard : shards_) activity_.remove(shard->id());
+    shards_.clear();
+  }
   // Returns nullptr if the shard belongs to another worker, or is not open.
-  Shard* find(ShardId id) const { return id < by_id_.size() ? by_id_[id].shard : nullptr; }
-  Shard& operator[](ShardId id) const { return *by_id_[id].shard; }
-  auto begin() const { return shards_.begin(); }
+  Shard* find(ShardId id) const { return is_open(id) ? &(*this)[id] : nullptr; }
+  Shard& operator[](ShardId id) const {
+    activity_.note_used(id);
+    return *by_id_[id].shard;
+  }
+  auto begin() const {
+    wake_all();
+    return shards_.begin();
+  }
   auto end() const { return shards_.end(); }
   bool empty() const { return shards_.empty(); }
+  // These two wake no shard.
+  const std::vector<std::unique_ptr<Shard>>& observe() const { return shards_; }
+  template <typename Visit>
+  void for_each_awake(Visit visit) const {
+    for (ShardId id = 0; id < by_id_.size(); ++id) {
+      if (activity_.is_awake(id)) visit(*by_id_[id].shard);
+    }
+  }
 
   // --- placement and leaders
   // Returns nullptr on a single node, and until the cluster is bootstrapped.
@@ -90,6 +109,11 @@ class ShardSet {
   bool mend_groups();
 
   // --- the loop
+  void wake_all() const { activity_.note_all_used(); }
+  // First: wakes the shards that have work by now.
+  void wake_due();
+  // Last: the shard may fall asleep, unless it has been used or has more to do.
+  void end_visit(Shard& shard, bool has_more);
   // Before the journal is written: messages leave, and the journal gets the groups' new entries.
   void end_group_turns(consensus::Time now);
   struct Listener {
@@ -130,6 +154,7 @@ class ShardSet {
     int64_t keep_until_ms = 0;
   };
 
+  bool is_open(ShardId id) const { return id < by_id_.size() && by_id_[id].shard != nullptr; }
   Result<> apply_map(Shard& shard);
   Result<> place(Shard& shard);
   PreferenceList preference_list(ShardId id) const;
@@ -142,6 +167,7 @@ class ShardSet {
   const ExecutorHost& host_;
   std::vector<std::unique_ptr<Shard>> shards_;
   std::vector<Entry> by_id_;
+  mutable ShardActivity activity_;
   // By node.
   std::vector<consensus::PeerId> incarnations_;
   std::vector<int64_t> connected_since_ms_;

@@ -102,7 +102,7 @@ SimulatedProcess::~SimulatedProcess() {
 }
 
 void SimulatedProcess::report_raft_logs() {
-  for (const auto& each : executor_.shards()) hooks_.raft_advanced(*each);
+  for (const auto& each : executor_.shards().observe()) hooks_.raft_advanced(*each);
 }
 
 // ---- the map
@@ -351,7 +351,7 @@ void SimulatedProcess::begin_turn() {
   if (ticks || !executor_.gate().is_closed()) {
     for (auto& [origin, request] : std::exchange(postponed_, {})) admit(origin, std::move(request));
   }
-  completions_.drain();
+  if (completions_.drain() > 0) executor_.shards().wake_all();
   executor_.run_ready();
   report_raft_logs();
   executor_.shards().end_group_turns(boot_ns());
@@ -367,7 +367,7 @@ void SimulatedProcess::end_turn(bool syncs) {
   if (syncs && awaits_sync()) CHECK(journal.sync().ok());
   const lmdb_store::Position synced = journal.synced();
   // Entries can commit and be compacted within Executor::journal_advanced(), so the hook must see them first.
-  for (const auto& each : executor_.shards()) {
+  for (const auto& each : executor_.shards().observe()) {
     if (GroupMember* const member = ShardProbe::member(*each)) member->journal_advanced(boot_ns());
   }
   report_raft_logs();

@@ -19,7 +19,7 @@ std::string reset_notice() {
 
 void TrackingRelay::poll() {
   if (subscribed_ != (host_.shared().tracking_clients() > 0)) update_subscriptions();
-  for (const auto& shard : host_.executor().shards()) {
+  for (const auto& shard : host_.executor().shards().observe()) {
     if (!shard->notices().active()) continue;
     shard->notices().drain([&](ChangeNotices::Subscriber subscriber, std::string notices) {
       if (subscriber == ChangeNotices::kThisNode) return distribute(std::move(notices));

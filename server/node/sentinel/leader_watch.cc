@@ -47,18 +47,18 @@ LeaderWatch::LeaderWatch(Worker& worker) : worker_(worker) {
 
 void LeaderWatch::poll() {
   const ShardSet& shards = worker_.executor().shards();
-  for (const auto& shard : shards) {
-    const ShardId id = shard->id();
+  shards.for_each_awake([&](Shard& shard) {
+    const ShardId id = shard.id();
     const std::string_view leader = shards.current_leader(id);
     if (routes_.size() <= id) routes_.resize(id + 1);
-    const bool has_replica = shard->replica().exists();
-    if (leader == routes_[id].leader && has_replica == routes_[id].has_replica) continue;
+    const bool has_replica = shard.replica().exists();
+    if (leader == routes_[id].leader && has_replica == routes_[id].has_replica) return;
     routes_[id] = {std::string(leader), shards.leads(id), has_replica};
     for (unsigned i = 0; i < worker_.node().workers(); ++i) {
       worker_.post(i, [id, route = routes_[id]](Worker& each) { each.host().redirector().set_route(id, route); });
     }
     if (id == kSentinelShard) next_events_ms_ = 0;
-  }
+  });
   if (worker_.index() != 0) return;
   roles_.poll();
   if (worker_.monotonic_now_ms() < next_events_ms_) return;

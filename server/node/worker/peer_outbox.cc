@@ -4,11 +4,16 @@
 
 namespace capstan {
 
-void PeerOutbox::send_raft(std::string_view to, ShardId shard, const consensus::Message& message) {
+void PeerOutbox::send_raft(std::string_view to, ShardId shard, const consensus::Message& message,
+                           ProtocolVersion version) {
   // Heartbeats and votes must not wait behind entries, which may be large.
   const Lane lane = message.ordered || !message.entries.empty() ? Lane::kOrdered : Lane::kUrgent;
-  if (const std::optional<unsigned> node = peers_.find(to))
-    cluster::encode_message(shard, message, buffer(*node, lane).messages());
+  const std::optional<unsigned> node = peers_.find(to);
+  if (!node) return;
+  MessageBuffer& out = buffer(*node, lane);
+  if (version < kCallBatchProtocol || !cluster::fits_batch(message))
+    return cluster::encode_message(shard, message, out.messages());
+  cluster::encode_batch_item(shard, message, out.add_item(cluster::kRaftBatchMessage, 0, [](Encoder&) {}));
 }
 
 bool PeerOutbox::request_transfer(std::string_view leader, ShardId shard, std::string_view to) {

@@ -25,7 +25,8 @@ class PeerOutbox final : public PeerTransport {
   bool connected(unsigned node) const override { return peers_.connected(node); }
   MessageBuffer& buffer_for(unsigned node) override { return buffer(node, Lane::kOrdered); }
 
-  void send_raft(std::string_view to, ShardId shard, const consensus::Message& message);
+  void send_raft(std::string_view to, ShardId shard, const consensus::Message& message,
+                 ProtocolVersion version = kReleasedProtocol);
   // Asks the leader to hand the shard over to the node `to`. Returns false if the leader is not connected.
   bool request_transfer(std::string_view leader, ShardId shard, std::string_view to);
 

@@ -81,6 +81,14 @@ Result<> receive_raft(Worker& owner, unsigned node, std::span<const std::string_
   return {};
 }
 
+Result<> receive_raft_item(Worker& owner, unsigned node, std::span<const std::string_view> item) {
+  cluster::ShardMessage decoded;
+  Decoder in(item[0]);
+  if (Result<> done = cluster::decode_batch_item(in, decoded); !done) return done;
+  owner.executor().shards().receive_raft(node, decoded.shard, decoded.message);
+  return {};
+}
+
 Result<> receive_batch(Worker& worker, unsigned node, std::span<const std::string_view> words) {
   Executor& executor = worker.executor();
   return words[0] == kCallsMessage ? executor.on_calls(node, words) : executor.on_answers(node, words);
@@ -334,6 +342,7 @@ void Peers::reject_message(unsigned node, const Error& error) {
 // open here; its worker then ignores the message, or refuses the call.
 const Peers::MessageType* Peers::find_message_type(std::string_view name) {
   static constexpr MessageType kTypes[] = {
+      {cluster::kRaftBatchMessage, "1", kCallBatchProtocol, &Peers::take_raft_batch, OtherVersion::kResetLink},
       {cluster::kRaftMessage, "1", kReleasedProtocol, &Peers::take_raft, OtherVersion::kResetLink},
       {kCallsMessage, "1", kCallBatchProtocol, &Peers::take_batch, OtherVersion::kResetLink},
       {kAnswersMessage, "1", kCallBatchProtocol, &Peers::take_batch, OtherVersion::kResetLink},
@@ -380,7 +389,9 @@ Result<> Peers::take_message(unsigned node, std::span<const std::string_view> wo
   if (lives_[node] == consensus::kNoPeer && membership_->has_stored_map() && type->name != kTrackingMessage &&
       (nodes_.all[node].removed || !gate_.in_handover(nodes_.all[node].name))) {
     const auto handler = type->handler;
-    if (handler == &Peers::take_raft || handler == &Peers::take_for_replica || handler == &Peers::take_leads) return {};
+    if (handler == &Peers::take_raft || handler == &Peers::take_raft_batch || handler == &Peers::take_for_replica ||
+        handler == &Peers::take_leads)
+      return {};
   }
   if (words.size() > 1 && words[1] == type->version) return (this->*type->handler)(node, words);
   if (words.size() > 1 && type->other_version == OtherVersion::kIgnore) return {};
@@ -475,6 +486,24 @@ Result<> Peers::take_raft(unsigned node, std::span<const std::string_view> words
   const auto shard = in.number<ShardId>();
   if (!in.ok()) return Error{ErrorCode::kInvalid, "a malformed Raft message"};
   return pass_to_worker(node_.owner(shard).index(), receive_raft, node, words);
+}
+
+Result<> Peers::take_raft_batch(unsigned node, std::span<const std::string_view> words) {
+  if (words.size() != 5) return Error{ErrorCode::kInvalid, "a malformed batch of Raft messages"};
+  cluster::ShardMessage decoded;
+  for (std::string_view rest = words.back(); !rest.empty();) {
+    Decoder in(rest);
+    Result<> done = cluster::decode_batch_item(in, decoded);
+    const std::string_view item = rest.substr(0, rest.size() - in.remaining());
+    rest.remove_prefix(item.size());
+    if (done && node_.owner(decoded.shard).index() == 0) {
+      node_.worker(0).executor().shards().receive_raft(node, decoded.shard, decoded.message);
+    } else if (done) {
+      done = pass_to_worker(node_.owner(decoded.shard).index(), receive_raft_item, node, {&item, 1});
+    }
+    if (!done && done.error().code != ErrorCode::kNotFound) return done;
+  }
+  return {};
 }
 
 Result<> Peers::take_batch(unsigned node, std::span<const std::string_view> words) {

@@ -92,6 +92,7 @@ class Peers {
   void reject_message(unsigned node, const Error& error);
   void on_message(unsigned node, std::span<const std::string_view> words);
   Result<> take_message(unsigned node, std::span<const std::string_view> words);
+  Result<> take_raft_batch(unsigned node, std::span<const std::string_view> words);
   Result<> take_raft(unsigned node, std::span<const std::string_view> words);
   Result<> take_for_replica(unsigned node, std::span<const std::string_view> words);
   Result<> take_call(unsigned node, std::span<const std::string_view> words);

@@ -74,7 +74,7 @@ void Worker::end_turn() {
   journal_->watch_space();
   clients().process_received();
   host_.receive_batches();
-  completions_.drain();
+  if (completions_.drain() > 0) executor().shards().wake_all();
   lifecycle_.turn();
   clients().resume_connections();
   more_to_do_ = executor().run_ready();
@@ -106,8 +106,8 @@ void Worker::arm_timer() {
   const int64_t now = boot_ns();
   const int64_t deadline = std::min(now + wait_ms * consensus::kMillisecond, executor().shards().next_deadline());
   more_to_do_ = deadline <= now;
-  // Every turn visits all shards. So the more there are, the more deadlines share a wake-up.
-  const int64_t shards = executor().shards().end() - executor().shards().begin();
+  // The more shards there are, the more deadlines share a wake-up.
+  const int64_t shards = std::ssize(executor().shards().observe());
   const int64_t step = std::clamp<int64_t>(shards, 2, 16) * consensus::kMillisecond / 4;
   if (!more_to_do_) timer_.wake_by((deadline / step + 1) * step);
 }
@@ -158,8 +158,9 @@ bool Worker::make_durable() {
   if (journal_->synced() >= *written) return true;
   // In a cluster each reply has its own condition (PendingReplies).
   if (node_.peers() != nullptr) {
-    // A leader's commits mostly do not wait for its own disk, so it goes on meanwhile; its followers' do for theirs.
-    if (executor().sync_is_urgent()) {
+    // Commits wait for a follower's sync, so it is made at once. That blocks this thread, which would delay the replies
+    // of the shards that it leads.
+    if (executor().sync_is_urgent() && !executor().replies_await_peers()) {
       sync_now_or_soon(before);
     } else if (executor().shards().awaits_sync(ShardSet::Role::kAny)) {
       sync_soon();
@@ -241,7 +242,8 @@ void Worker::on_every_worker(const std::function<void(Worker&)>& fn, const std::
 // ---- Raft groups
 
 void Worker::send_raft(ShardId shard, const consensus::Message& message) {
-  outbox_.send_raft(executor().shard(shard)->replica().node_of(message.to), shard, message);
+  Shard& sender = executor().shards()[shard];
+  outbox_.send_raft(sender.replica().node_of(message.to), shard, message, sender.protocol_version());
 }
 
 Result<> Worker::receive_for_replica(unsigned node, ShardId shard, std::span<const std::string_view> words) {

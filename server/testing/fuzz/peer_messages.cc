@@ -29,6 +29,12 @@ bool survives_encoding(std::string_view input) {
   return true;
 }
 
+bool run_raft_item(std::string_view bytes) {
+  cluster::ShardMessage decoded;
+  Decoder in(bytes);
+  return cluster::decode_batch_item(in, decoded).ok();
+}
+
 bool run_value(std::string_view name, std::string_view bytes) {
   if (name == "probe") return survives_encoding<Probe>(bytes);
   if (name == "reply") return survives_encoding<ProbeReply>(bytes);
@@ -46,6 +52,7 @@ bool run_value(std::string_view name, std::string_view bytes) {
   if (name == "transfer state") return survives_encoding<backup::TransferState>(bytes);
   if (name == "mark")
     return backup::TransferMark::decode({backup::Change::Type::kReplace, kScriptDatabase, bytes}).has_value();
+  if (name == "raft item") return run_raft_item(bytes);
   if (name == "gossip") return cluster::SwimMessage::decode(bytes).has_value();
   return name == "members" && consensus::Configuration::decode(bytes).ok();
 }
@@ -126,7 +133,12 @@ Inputs peer_message_samples() {
   const std::string call = join_fields({"call", "1", "7", "8", "0", "strong", "2", "100"});
   RetiredWriters retired;
   retired.add({LogId{1}, 2}, 3);
+  consensus::Message append{.kind = consensus::MessageKind::kAppend, .from = 1, .to = 2, .term = 3, .commit = 4};
+  append.entries = {{3, record, members}};
+  std::string item;
+  cluster::encode_batch_item(1, append, Encoder(item));
   Inputs samples = {
+      join_fields({"raft item", item}),
       join_fields({"raft", "1", "0", "append", "1", "2", "3", "commit", "4", "entries", "1", "3", record, members}),
       join_fields({call, "once", "me", "1", "seen", clock, "blocked", "5", "command", "0", "get", "GET", "k"}),
       join_fields({call, "maxage", "5", "w", "2", "exec", "1", "0", "k", "9", "0", "incr", "2", "INCR", "k"}),
