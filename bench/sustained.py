@@ -14,7 +14,7 @@ in a unit that a machine whose speed changes does not change: worst / best is sh
 group where this process may make one (it counts the page cache too), else by RLIMIT_DATA; the report says which. There
 must be no error and no growth.
 
-The aim: the worst 10 s not under 0.6 of the best, p99.9 under 20 ms, in all 1.5 × Redis. Writes sustained.md,
+The aim: the worst 10 s not under 0.7 of the best, p99.9 under 20 ms, in all 1.5 × Redis. Writes sustained.md,
 sustained.json, sustained.csv and two SVGs into --out (sustained-limited.* with --memory-fraction); exit status 1 if a
 command failed.
 """
@@ -145,7 +145,7 @@ def contest(options):
 
 def aims(figures, limited):
     capstan = figures["capstan"]
-    found = [("worst 10 s not under 0.6 of the best", capstan["worst / best"] >= 0.6),
+    found = [("worst 10 s not under 0.7 of the best", capstan["worst / best"] >= 0.7),
              ("p99.9 under 20 ms", capstan["p99.9, ms"] < 20), ("no error", capstan["errors"] == 0)]
     if rates := [result["SETs per second"] for label, result in figures.items() if label != "capstan"]:
         ratio = capstan["SETs per second"] / max(rates)
