@@ -8,6 +8,7 @@
 #include <concepts>
 #include <cstdint>
 #include <cstring>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -138,5 +139,22 @@ class Decoder {
   const char* end_;
   bool failed_ = false;
 };
+
+// For a type with encode() and decode().
+template <typename Message>
+std::string to_bytes(const Message& message) {
+  std::string bytes;
+  Encoder out(bytes);
+  message.encode(out);
+  return bytes;
+}
+
+template <typename Message>
+std::optional<Message> from_bytes(std::string_view bytes) {
+  Decoder in(bytes);
+  Message message = Message::decode(in);
+  if (!in.done()) return std::nullopt;
+  return message;
+}
 
 }  // namespace capstan

@@ -18,6 +18,7 @@ inline constexpr ProtocolVersion kNewCommandsProtocol = 3;   // the commands sin
 inline constexpr ProtocolVersion kFollowerReadProtocol = 3;  // read indexes for followers
 inline constexpr ProtocolVersion kCallBatchProtocol = 3;     // forwarded commands and Raft messages in binary batches
 inline constexpr ProtocolVersion kCompressionProtocol = 3;   // data files of format 4
+inline constexpr ProtocolVersion kSurveyProtocol = 3;        // health, history and diagnosis of other nodes
 inline constexpr ProtocolVersion kNewestProtocol = kRelayProtocol;
 
 }  // namespace capstan

@@ -83,6 +83,7 @@ else()
 endif()
 capstan_batch(capstan-server-admin config process)
 capstan_batch(capstan-server-admin admin commands/admin/cluster)
+capstan_batch(capstan-server-admin admin/health)
 capstan_batch(capstan-server-admin http)
 capstan_batch(capstan-server-admin node node/membership node/sentinel)
 capstan_batch(capstan-server-admin commands/admin)
@@ -170,7 +171,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/t
     BATCH backup/change_log_test.cc replication/writers/writer_logs_test.cc shard/shard_test.cc
     BATCH testing/resharding_simulation_test.cc execution/transfer/slot_use_test.cc
           execution/transfer/transfer_driver_test.cc shard/transfer/transfer_messages_test.cc
-          backup/change_import_test.cc)
+          backup/change_import_test.cc admin/health/problems_test.cc stats/hot_keys_test.cc)
 if(CAPSTAN_TESTS)
   target_link_libraries(server-tests PRIVATE capstan-tools)
   add_library(capstan-server-testing)

@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "server/admin/compatibility.h"
+#include "server/admin/health/node_monitor.h"
 #include "server/config/config.h"
 #include "server/config/configured_users.h"
 #include "server/config/tls_contexts.h"
@@ -152,7 +153,8 @@ int run(const std::vector<std::string>& warnings, const SettingsSnapshot& settin
   log_import_hints(*settings);
   const PidFile pid_file(settings->pid_file);
   if (settings->supervised) notify_supervisor();
-  return node.value()->run();
+  health::NodeMonitor monitor(*node.value());
+  return node.value()->run(monitor);
 }
 
 // Removes --force-new-cluster[=name,…] from the words, and returns the names.

@@ -1,6 +1,7 @@
 #include "cluster/net/tls_context.h"
 
 #include <dirent.h>
+#include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/x509_vfy.h>
 #include <openssl/x509v3.h>
@@ -226,6 +227,28 @@ Result<> check_dates(const SSL_CTX* context, const NamedOption& file) {
   return {};
 }
 
+// Only the chain counts, because a bundle may have unrelated authorities. Verifying builds it, whatever the result.
+void find_first_expiry(SSL_CTX* context, std::optional<CertificateExpiry>& first) {
+  X509* const own = context == nullptr ? nullptr : SSL_CTX_get0_certificate(context);
+  if (own == nullptr) return;
+  STACK_OF(X509)* intermediates = nullptr;
+  SSL_CTX_get0_chain_certs(context, &intermediates);
+  const Owned<X509_STORE_CTX, X509_STORE_CTX_free> check(X509_STORE_CTX_new());
+  CHECK(check && X509_STORE_CTX_init(check.get(), SSL_CTX_get_cert_store(context), own, intermediates) == 1);
+  X509_verify_cert(check.get());
+  ERR_clear_error();
+  const STACK_OF(X509)* const chain = X509_STORE_CTX_get0_chain(check.get());
+  for (int i = 0; i < sk_X509_num(chain); ++i) {
+    const X509* const certificate = sk_X509_value(chain, i);
+    std::tm end{};
+    if (ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &end) != 1 || (first && first->time_s <= timegm(&end)))
+      continue;
+    char subject[256] = "";
+    X509_NAME_oneline(X509_get_subject_name(certificate), subject, sizeof subject);
+    first = {timegm(&end), subject};
+  }
+}
+
 }  // namespace
 
 TlsContext::TlsContext(TlsOptions options, TlsRole role)
@@ -249,6 +272,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::open(const TlsOptions& opt
       if (const Result<> done = step(made->get(), options); !done) return done.error();
     }
   }
+  for (SSL_CTX* const each : {made->context_, made->connecting_context_}) find_first_expiry(each, made->first_expiry_);
   return std::shared_ptr<const TlsContext>(made);
 }
 

@@ -6,6 +6,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "base/result.h"
@@ -64,6 +65,11 @@ struct TlsOptions {
   uint64_t records_per_key = uint64_t{1} << 22;
 };
 
+struct CertificateExpiry {
+  int64_t time_s = 0;  // Unix time
+  std::string subject;
+};
+
 class TlsContext {
  public:
   // Errors name the directive and its value. A certificate outside its validity period is no error here.
@@ -76,6 +82,8 @@ class TlsContext {
   ssl_st* new_connection(ConnectionSide side, const std::string& host = {}) const;
   // Fails if the context's own certificate has expired or is not valid yet.
   Result<> check_validity_period() const;
+  // Among its own certificates and their issuers; nullopt if it has none.
+  const std::optional<CertificateExpiry>& first_expiry() const { return first_expiry_; }
 
   ssl_ctx_st* get() const { return context_; }
   TlsRole role() const { return role_; }
@@ -89,6 +97,7 @@ class TlsContext {
   const TlsRole role_;
   ssl_ctx_st* const context_;
   ssl_ctx_st* connecting_context_ = nullptr;  // of a peer that connects with client_cert_file
+  std::optional<CertificateExpiry> first_expiry_;
 };
 
 }  // namespace capstan::cluster

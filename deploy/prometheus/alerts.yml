@@ -1,6 +1,172 @@
 groups:
   - name: capstan
     rules:
+      # One alert for each problem of docs/health.md. The labels `problem` and `severity` come from the server, and
+      # `capstan-admin status` has the details and the remedy.
+      - alert: CapstanNoLeader
+        expr: kvstore_problem{problem="no-leader"} == 1
+        for: 30s
+        annotations:
+          summary: "{{ $labels.instance }} knows no leader of a shard, so STRONG commands fail there."
+
+      - alert: CapstanRestoreIncomplete
+        expr: kvstore_problem{problem="restore-incomplete"} == 1
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} has an incomplete restore or copy, and refuses commands."
+
+      - alert: CapstanImportUnfinished
+        expr: kvstore_problem{problem="import-unfinished"} == 1
+        for: 15m
+        annotations:
+          summary: "{{ $labels.instance }} has an unfinished import."
+
+      - alert: CapstanDataDamaged
+        expr: kvstore_problem{problem="data-damaged"} == 1
+        annotations:
+          summary: "{{ $labels.instance }} has damaged data on its disk."
+
+      - alert: CapstanRepairNeedsDecision
+        expr: kvstore_problem{problem="replicas-diverged"} == 1
+        annotations:
+          summary: "{{ $labels.instance }} leads replicas that differ without a majority."
+
+      - alert: CapstanDiskFull
+        expr: kvstore_problem{problem="disk-full"} == 1
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes because its disk is full."
+
+      - alert: CapstanMaxmemoryReached
+        expr: kvstore_problem{problem="maxmemory-reached"} == 1
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes because it has nothing to evict."
+
+      - alert: CapstanTooFewReplicas
+        expr: kvstore_problem{problem="too-few-replicas"} == 1
+        for: 30s
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes because of min-replicas-to-write."
+
+      - alert: CapstanOverloaded
+        expr: kvstore_problem{problem="overloaded"} == 1
+        for: 30s
+        annotations:
+          summary: "{{ $labels.instance }} answers writes with OVERLOADED."
+
+      - alert: CapstanTransactionInDoubt
+        expr: kvstore_problem{problem="transaction-in-doubt"} == 1
+        for: 30s
+        annotations:
+          summary: "A transaction in doubt keeps keys locked at {{ $labels.instance }}. See CAPSTAN TRANSACTIONS."
+
+      - alert: CapstanClientsPaused
+        expr: kvstore_problem{problem="clients-paused"} == 1
+        annotations:
+          summary: "{{ $labels.instance }} holds commands after CLIENT PAUSE."
+
+      - alert: CapstanCertificateExpired
+        expr: kvstore_problem{problem="certificate-expired"} == 1
+        annotations:
+          summary: "{{ $labels.instance }} uses an expired certificate."
+
+      - alert: CapstanPeerUnreachable
+        expr: (kvstore_problem{problem="node-down"} == 1) * on(job, instance) group_right(problem) (kvstore_peer_up == 0)
+        for: 1m
+        labels: {severity: warning}  # CapstanNodeDown is the critical one
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach {{ $labels.peer }}."
+
+      - alert: CapstanReplicaCatchingUp
+        expr: kvstore_problem{problem="replica-catching-up"} == 1
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} has a replica that has not caught up."
+
+      - alert: CapstanWritesUnsettled
+        expr: kvstore_problem{problem="writes-unsettled"} == 1
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} may hold the only copy of some writes."
+
+      - alert: CapstanHintsUndelivered
+        expr: kvstore_problem{problem="hints-undelivered"} == 1
+        for: 14m
+        annotations:
+          summary: "{{ $labels.instance }} has hints that it cannot deliver."
+
+      - alert: CapstanNoFaultTolerance
+        expr: kvstore_problem{problem="no-fault-tolerance"} == 1
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} knows a shard with fewer than three voters."
+
+      - alert: CapstanMoveBlocked
+        expr: kvstore_problem{problem="move-blocked"} == 1
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} knows a move, split or merge that waits for a failed node."
+
+      - alert: CapstanLinkRelayed
+        expr: kvstore_problem{problem="link-relayed"} == 1
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} reaches another node only through a relay."
+
+      - alert: CapstanClockSkew
+        expr: kvstore_problem{problem="clock-skew"} == 1
+        for: 1m
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is behind another node's."
+
+      - alert: CapstanResolveRulesDiffer
+        expr: kvstore_problem{problem="resolve-rules-differ"} == 1
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} and another node have different resolve rules."
+
+      - alert: CapstanLimitNotEnforced
+        expr: kvstore_problem{problem="limit-not-enforced"} == 1
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} ignores maxmemory or min-replicas-to-write until it is confirmed."
+
+      - alert: CapstanArchiveLagging
+        expr: kvstore_problem{problem="archive-lagging"} == 1
+        for: 1m
+        annotations:
+          summary: "The archive of {{ $labels.instance }} lags."
+
+      - alert: CapstanStandbyLagging
+        expr: kvstore_problem{problem="standby-lagging"} == 1
+        for: 1m
+        annotations:
+          summary: "The standby {{ $labels.instance }} lags behind its source."
+
+      - alert: CapstanDiskLow
+        expr: kvstore_problem{problem="disk-low"} == 1
+        for: 1m
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full."
+
+      - alert: CapstanMemoryNearLimit
+        expr: kvstore_problem{problem="memory-low"} == 1
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} uses over 90 % of its memory."
+
+      - alert: CapstanConnectionsNearLimit
+        expr: kvstore_problem{problem="connections-near-limit"} == 1
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} uses over 90 % of maxclients."
+
+      - alert: CapstanCertificateExpiring
+        expr: kvstore_problem{problem="certificate-expiring"} == 1
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires soon."
+
+      # A node that is down reports nothing, and trends need more history than a node has.
       - alert: CapstanNodeDown
         expr: up{job="capstan"} == 0
         for: 1m
@@ -8,44 +174,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer scrapes."
 
-      - alert: CapstanNoLeader
-        expr: kvstore_raft_has_leader == 0
-        for: 30s
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.instance }} knows no leader of shard {{ $labels.shard }}, so STRONG commands fail there."
-
       - alert: CapstanReplicasDiverged
         expr: increase(kvstore_consistency_violations_total[15m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} found replicas that differ after the same writes. Check disks and logs."
-
-      - alert: CapstanDataDamaged
-        expr: kvstore_damaged_shards > 0
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.instance }} has damaged data on its disk."
-
-      - alert: CapstanDiskFull
-        expr: kvstore_journal_disk_full > 0
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.instance }} refuses writes because its disk is full."
-
-      - alert: CapstanTransactionInDoubt
-        expr: kvstore_oldest_in_doubt_seconds > 10
-        for: 30s
-        labels: {severity: critical}
-        annotations:
-          summary: "A transaction in doubt keeps keys locked at {{ $labels.instance }}. See CAPSTAN TRANSACTIONS."
-
-      - alert: CapstanPeerUnreachable
-        expr: kvstore_peer_up == 0
-        for: 1m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} cannot reach {{ $labels.peer }}."
 
       - alert: CapstanQuorumFailures
         expr: rate(kvstore_quorum_failures_total[1m]) > 0
@@ -67,30 +200,9 @@ groups:
         annotations:
           summary: "{{ $labels.replica }} lacks {{ $value }} entries of shard {{ $labels.shard }}."
 
-      - alert: CapstanHintsUndelivered
-        expr: kvstore_hints > 0
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} has stored hints for 15 minutes."
-
       - alert: CapstanHighLatency
         expr: histogram_quantile(0.99, rate(kvstore_operation_duration_seconds_bucket[5m])) > 0.25
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The p99 of {{ $labels.consistency_level }} operations at {{ $labels.instance }} exceeds 250 ms."
-
-      - alert: CapstanMemoryNearLimit
-        expr: kvstore_memory_used_bytes / (kvstore_memory_limit_bytes > 0) > 0.9
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} uses over 90 % of its memory."
-
-      - alert: CapstanConnectionsNearLimit
-        expr: kvstore_connections / kvstore_connections_limit > 0.9
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} uses over 90 % of maxclients."

@@ -8,7 +8,9 @@ import yaml
 from testbed.cluster import CALM, DEADLINE_S, local, strong
 from testbed.harness import info, wait_for
 from testbed.http_client import http_server
+from testbed.surveys import survey
 from suites.cluster_conflicts import wait_until_upgraded
+from suites.health import expect_end, expect_problem
 from suites.monitoring import DEPLOY, promtool
 from suites.tracing import collector, span_paths, traceparent
 
@@ -92,21 +94,29 @@ def test_a_transaction_is_in_doubt_until_its_home_answers(context):
     assert running["id"] == before["id"] == after["id"] and after["age-ms"] > before["age-ms"]
     count, seconds = in_doubt()
     assert count == 1 and seconds >= after["age-ms"] / 1000
+    expect_problem(context, participant, "transaction-in-doubt", "locked")
+    assert in_doubt()[1] > 10
+    [activity] = survey(participant, "ACTIVITY")["entries"]
+    assert activity["description"] == "participant of %s: in-doubt, waits for decision" % after["id"].decode()
     cluster.start()
     wait_for(lambda: in_doubt() == (0, 0), "the transaction is aborted", DEADLINE_S)
+    expect_end(participant, "transaction-in-doubt")
     assert cluster.insist(home, "MGET", *KEYS).plain() == [b"old"] * len(KEYS)
 
 
 def test_the_alert_ignores_transactions_that_end_soon(context):
+    labels = {"instance": "n1", "severity": "critical", "problem": "transaction-in-doubt"}
+
     def case(values, alerts):
-        series = {"series": 'kvstore_oldest_in_doubt_seconds{instance="n1"}', "values": values}
+        series = {"series": "kvstore_problem{%s}" % ",".join('%s="%s"' % pair for pair in labels.items()),
+                  "values": values}
         check = {"eval_time": "1m", "alertname": "CapstanTransactionInDoubt", "exp_alerts": alerts}
         return {"interval": "10s", "input_series": [series], "alert_rule_test": [check]}
 
     summary = "A transaction in doubt keeps keys locked at n1. See CAPSTAN TRANSACTIONS."
-    fired = {"exp_labels": {"instance": "n1", "severity": "critical"}, "exp_annotations": {"summary": summary}}
+    fired = {"exp_labels": labels, "exp_annotations": {"summary": summary}}
     tests = {"rule_files": [str(DEPLOY / "prometheus/alerts.yml")], "evaluation_interval": "10s",
-             "tests": [case("0+10x6", [fired]), case("0.02+0x6", []), case("0 0 0 0 0 0 15", [])]}
+             "tests": [case("0 0 1+0x4", [fired]), case("0+0x6", []), case("0 0 0 0 0 0 1", [])]}
     with tempfile.TemporaryDirectory() as directory:
         path = pathlib.Path(directory, "tests.yml")
         path.write_text(yaml.safe_dump(tests))

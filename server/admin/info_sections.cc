@@ -5,6 +5,7 @@
 #include <cmath>
 #include <map>
 
+#include "server/admin/health/node_monitor.h"
 #include "server/client/tracking/client_tracking.h"
 #include "server/node/node.h"
 #include "server/table/command.h"
@@ -185,6 +186,18 @@ void write_latencystats(InfoText& text, const InfoContext& context) {
   }
 }
 
+void write_health(InfoText& text, const InfoContext& context) {
+  const std::set<std::string_view> found = health::NodeMonitor::of(context.node).problem_names();
+  std::string critical;
+  std::string warnings;
+  for (const health::Check& check : health::checks()) {
+    std::string& list = check.severity == health::Severity::kCritical ? critical : warnings;
+    if (found.contains(check.name)) list.append(list.empty() ? "" : ",").append(check.name);
+  }
+  text.field("health_critical", critical);
+  text.field("health_warning", warnings);
+}
+
 constexpr InfoSection kSections[] = {
     {"server", "Server", true, write_server},
     {"clients", "Clients", true, write_clients},
@@ -206,6 +219,7 @@ constexpr InfoSection kSections[] = {
     {"journal", "Journal", true, write_journal},
     {"lmdb", "LMDB", true, write_lmdb},
     {"backup", "Backup", true, write_backup},
+    {"health", "Health", true, write_health},
     {"shards", "Shards", true, write_shards},
     {"keyspace", "Keyspace", true, write_keyspace},
 };

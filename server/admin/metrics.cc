@@ -4,6 +4,7 @@
 #include <map>
 #include <numeric>
 
+#include "server/admin/health/node_monitor.h"
 #include "server/node/node.h"
 #include "server/process/text.h"
 
@@ -267,10 +268,20 @@ void write_journal_metrics(MetricsWriter& out, const NodeReport& report) {
   out.sample({}, full);
 }
 
+void write_problem_metrics(MetricsWriter& out, Node& node) {
+  const std::set<std::string_view> found = health::NodeMonitor::of(node).problem_names();
+  out.family("problem", "Whether this node reports the problem. CAPSTAN HEALTH has the details and the remedy.");
+  for (const health::Check& check : health::checks()) {
+    out.sample({{"problem", std::string(check.name)}, {"severity", std::string(check.severity_name())}},
+               found.contains(check.name));
+  }
+}
+
 }  // namespace
 
 std::string metrics_text(const InfoContext& context) {
   MetricsWriter out;
+  write_problem_metrics(out, context.node);
   write_operation_counts(out, context.node);
   write_operation_durations(out, context.node);
   write_unavailable_operations(out, context.node);

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "base/ids.h"
+#include "server/admin/topology.h"
 #include "server/admin/transaction_report.h"
 #include "server/node/worker/worker.h"
 
@@ -90,6 +91,9 @@ using NodeReport = std::vector<WorkerReport>;  // by worker
 
 // Calls done(report) on the caller's worker, not before this returns.
 void gather_report(Worker& caller, std::function<void(Worker&, const NodeReport&)> done);
+
+// The cluster as this node sees it now, given the status of all its shards. Call it on the worker's thread.
+Topology topology_of(Worker& worker, std::vector<ShardStatus> shards, bool tls_ports = false);
 
 // By command_number().
 std::vector<CommandReport> command_totals(const NodeReport& report);

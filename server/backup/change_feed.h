@@ -33,6 +33,7 @@ class ChangeFeed {
   std::function<void()> checkpoint();
 
   bool read_only() const { return target_.read_only(); }
+  const FeedControl& control() const { return control_; }
   TargetGuard& target() { return target_; }
 
   // Errors are replies for the client.

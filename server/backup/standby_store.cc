@@ -144,6 +144,13 @@ TargetState::Role applied_role(lmdb_store::Keyspace& keyspace) {
   return applied_control(keyspace).value_or(FeedControl()).target.role;
 }
 
+std::vector<rdb::UnfinishedImport> applied_imports(lmdb_store::Keyspace& keyspace, int64_t now_ms) try {
+  if (!has_import_marks(keyspace)) return {};
+  return stored_imports(applied_string(keyspace, kFeedDatabase, kImportMarksKey), now_ms);
+} catch (const lmdb_store::DamagedData&) {
+  return {{.source = "an unknown source"}};
+}
+
 bool applied_load(lmdb_store::Keyspace& keyspace) try {
   if (is_snapshot_loading(applied_string(keyspace, kFeedDatabase, kImportMarksKey))) return true;
   return applied_control(keyspace).value_or(FeedControl()).target.loading &&

@@ -5,6 +5,7 @@
 #include "server/backup/feed_control.h"
 #include "server/backup/format/standby_messages.h"
 #include "server/eval/evaluation.h"
+#include "server/rdb/import_state.h"
 
 namespace capstan::backup {
 
@@ -66,5 +67,6 @@ inline bool installs_copy(const lmdb_store::Keyspace& keyspace) {
 
 // Whether a restore, an import or a new copy is under way. The few records that add siblings do not count.
 bool applied_load(lmdb_store::Keyspace& keyspace);
+std::vector<rdb::UnfinishedImport> applied_imports(lmdb_store::Keyspace& keyspace, int64_t now_ms);
 
 }  // namespace capstan::backup

@@ -104,7 +104,8 @@ void AccessControl::reset(Session& session) {
 bool AccessControl::authenticate(Call& call, std::string_view name, std::string_view password) {
   Session& session = *call.session;
   UserSnapshot user = find(session, name);
-  if (user && user->has_password(password) && user->enabled()) {
+  const std::string_view respelt = other_spelling(session.host.settings().padded_passwords, password);
+  if (user && (user->has_password(password) || user->has_password(respelt)) && user->enabled()) {
     assign_user(session, std::move(user));
     session.connection.require_authentication(false);
     // A RESP3 subscriber may change its user.
@@ -113,6 +114,7 @@ bool AccessControl::authenticate(Call& call, std::string_view name, std::string_
   }
   const acl::Denial denial{acl::Denial::Reason::kAuthentication, call.spec, call.args[0]};
   log(denial, acl_context_of(session), name, session.connection.describe());
+  host_.shared().audit().failed_login({std::string(name), AuditLog::actor_of(session).address});
   reply_error(call, denial.client_error());
   return false;
 }
@@ -137,6 +139,9 @@ std::string AccessControl::refusal(Session& session, const CommandSpec& spec, Wo
   if (!denial) return {};
   session.last_command = &spec;
   log(*denial, acl_context_of(session), user_name(session), session.connection.describe());
+  if (AuditLog::covers(spec, words))
+    host_.shared().audit().command(AuditLog::Source::kDenied, AuditLog::actor_of(session), session.database, spec,
+                                   words);
   return denial->client_error();
 }
 

@@ -8,6 +8,7 @@
 #include "server/client/rerouting.h"
 #include "server/client/tracking/client_tracking.h"
 #include "server/execution/transactions/transaction_manager.h"
+#include "server/table/key_positions.h"
 
 namespace capstan {
 namespace {
@@ -59,6 +60,7 @@ void ClientHost::adopt_settings(SettingsSnapshot settings) {
   set_flag(kLevelRules, settings_->levels.has_patterns() || !settings_->levels.fallback().is_basic());
   executor_.want_events(pubsub_.wanted_event_classes());
   dispatcher_.meter().schedule_sample();
+  hot_keys_.set_sampling(settings_->hot_key_sampling);
   for (const CommandLogKind kind : {CommandLogKind::kSlow, CommandLogKind::kLargeRequest, CommandLogKind::kLargeReply})
     stats_.command_log(kind).trim(settings_->command_log(kind).max_entries);
   stats_.set_thresholds(settings_->slow_log.threshold, settings_->latency_threshold_ms);
@@ -201,6 +203,26 @@ void ClientHost::task_blocked(const Task& task) {
 std::shared_ptr<const bool> ClientHost::publish_events(std::span<const Event> events) {
   const PendingDelivery delivery = pubsub_.publish_events(events);
   return delivery ? std::shared_ptr<const bool>(delivery, &delivery->done) : nullptr;
+}
+
+void ClientHost::note_command(const Session& session, Database database, const CommandSpec& spec,
+                              std::span<const std::string_view> words) {
+  if (spec.scope != Scope::kConnection && (spec.flags & kAdmin) == 0) count_keys(database, spec, words);
+  if (AuditLog::covers(spec, words))
+    shared_.audit().command(AuditLog::Source::kClient, AuditLog::actor_of(session), database, spec, words);
+}
+
+// The keys of a long command are sampled in turn.
+void ClientHost::sample_keys(Database database, const CommandSpec& spec, std::span<const std::string_view> words) {
+  constexpr size_t kMostSampledKeys = 32;
+  const uint64_t weight = hot_keys_.take_sample();
+  size_t keys = 0;
+  for_each_key(spec, words, [&keys](size_t) { ++keys; });
+  const size_t stride = 1 + keys / kMostSampledKeys;
+  size_t position = random_.below(stride);
+  for_each_key(spec, words, [&](size_t key) {
+    if (position++ % stride == 0) hot_keys_.add(database, words[key], (spec.flags & kWrite) != 0, weight * stride);
+  });
 }
 
 LoggedWords ClientHost::loggable_words(const CommandSpec& spec, std::span<const std::string_view> words) const {

@@ -23,6 +23,7 @@
 #include "server/client/spanning_waits.h"
 #include "server/client/write_pause.h"
 #include "server/execution/executor.h"
+#include "server/stats/hot_keys.h"
 
 namespace capstan {
 
@@ -58,6 +59,7 @@ class ClientHost final : public ReplySink {
   event_base* base() { return base_; }
   TurnContext& turn() { return turn_; }
   CommandStats& stats() { return stats_; }
+  HotKeys& hot_keys() { return hot_keys_; }
   Mailbox& mailbox() { return mailbox_; }
   AccessControl& access() { return access_; }
   Executor& executor() { return executor_; }
@@ -117,6 +119,16 @@ class ClientHost final : public ReplySink {
       account_notable(spec, loggable_words(spec, words), cost, client, client_worker);
   }
 
+  // --- a command of one of this worker's clients is about to run
+  // Counts its keys, and audits it.
+  void note_command(const Session& session, Database database, const CommandSpec& spec,
+                    std::span<const std::string_view> words);
+  // This is enough on the fast path, which no audited command takes.
+  void count_keys(Database database, const CommandSpec& spec, std::span<const std::string_view> words) {
+    if (hot_keys_.is_sample()) [[unlikely]]
+      sample_keys(database, spec, words);
+  }
+
   // --- statistics of commands whose reply comes later
   // Without passwords; empty if no log ever takes the command.
   LoggedWords loggable_words(const CommandSpec& spec, std::span<const std::string_view> words) const;
@@ -134,6 +146,8 @@ class ClientHost final : public ReplySink {
     return stats_.reaches_any_threshold(cost.elapsed_ns) || cost.large_request_bytes != 0 ||
            stats_.is_large_reply(cost.reply_bytes);
   }
+  [[gnu::noinline]] void sample_keys(Database database, const CommandSpec& spec,
+                                     std::span<const std::string_view> words);
   void note_positions(const Task& task);
   void send_to_worker(const ReplyAddress& to, std::string_view reply, uint64_t weight);
   void account_notable(const CommandSpec& spec, const LoggedWords& words, const CommandCost& cost, uint64_t client,
@@ -151,6 +165,7 @@ class ClientHost final : public ReplySink {
   std::vector<unsigned> owners_;
   Random random_;
   CommandStats stats_;
+  HotKeys hot_keys_{random_.next()};
   Mailbox mailbox_;
   AccessControl access_{*this};
   ScriptServices scripts_{*this};

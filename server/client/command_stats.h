@@ -64,6 +64,8 @@ class CommandStats {
   const ErrorCounts& errors() const { return errors_; }
   CommandLog& command_log(CommandLogKind kind) { return command_logs_[static_cast<size_t>(kind)]; }
   LatencyMonitor& latency_monitor() { return latency_monitor_; }
+  // On the monotonic clock: when a command last answered OVERLOADED.
+  int64_t last_overload_ms() const { return last_overload_ms_; }
   Rates rates() const { return rates_.rates(); }
 
  private:
@@ -73,6 +75,7 @@ class CommandStats {
   std::array<CommandLog, kCommandLogKinds> command_logs_;
   LatencyMonitor latency_monitor_;
   RateMeter rates_;
+  int64_t last_overload_ms_ = INT64_MIN;
   int64_t slow_log_ns_ = INT64_MAX;
   int64_t latency_ns_ = INT64_MAX;
   int64_t lowest_threshold_ns_ = INT64_MAX;

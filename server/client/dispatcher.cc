@@ -234,6 +234,7 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
     return run_not_at_once(connection, parsed, consistency);
   }
   note_write(connection.session, spec, consistency.level);
+  host_.count_keys(connection.session.database, spec, parsed.command);
   const OperationMeter::Dispatch measured = meter_.measure(connection, spec, consistency.level);
   if (!refuse_as_unavailable(connection, spec, parsed.command))
     run_here(connection, spec, parsed.command, *parsed.shard, consistency);
@@ -255,6 +256,7 @@ bool Dispatcher::run_not_at_once(Connection& connection, const Parsed& parsed, c
     return false;
   }
   note_write(session, spec, consistency.level);
+  host_.count_keys(session.database, spec, parsed.command);
   const OperationMeter::Dispatch measured = meter_.measure(connection, spec, consistency.level);
   if (refuse_as_unavailable(connection, spec, parsed.command)) return true;
   if (verdict.kind == Kind::kRun) {
@@ -463,6 +465,7 @@ bool Dispatcher::route(Connection& connection, Request& request) {
     return false;
   }
   note_write(session, spec, request.consistency.level);
+  host_.note_command(session, session.database, spec, request.words);
   const OperationMeter::Dispatch measured = meter_.measure_and_trace(connection, spec, request.consistency);
   if (const Result<> possible = rules_.check_read_quorum(request.consistency); !possible) {
     checks_.reject(connection, possible.error().message, &spec);

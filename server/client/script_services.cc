@@ -5,8 +5,37 @@
 #include "server/acl/user.h"
 #include "server/client/client_host.h"
 #include "server/client/monitor.h"
+#include "server/shard/change_notices.h"
 
 namespace capstan {
+namespace {
+
+using TakeActor = std::function<void(const AuditLog::Actor&)>;
+
+// Asks this worker and then the others, because only the client's own knows its user and address.
+void find_actor(ClientHost& host, uint64_t client, unsigned workers_left, const TakeActor& take) {
+  if (const Connection* const found = host.clients().find(client)) return take(AuditLog::actor_of(found->session));
+  if (workers_left == 1) return take({"", "client:" + std::to_string(client)});
+  host.post((host.index() + 1) % host.shared().workers(),
+            [=](ClientHost& next) { find_actor(next, client, workers_left - 1, take); });
+}
+
+// A forwarded script names its user only if that user is restricted.
+void audit_script_call(ClientHost& host, const Call& call) {
+  constexpr unsigned kIdBits = ChangeNotices::kClientIdBits;
+  const TakeActor write = [&log = host.shared().audit(), database = call.selected_database(), spec = call.spec,
+                           arguments = std::make_shared<OwnedArguments>(call.args)](const AuditLog::Actor& actor) {
+    log.command(AuditLog::Source::kScript, actor, database, *spec, arguments->words());
+  };
+  const uint64_t origin = call.client >> kIdBits;  // the forwarding node's number plus 1
+  if (origin == 0) return find_actor(host, call.client, host.shared().workers(), write);
+  const std::vector<cluster::Node>& nodes = host.settings().cluster->all;
+  write({call.caller != nullptr ? call.caller->user->name() : "",
+         "client:" + std::to_string(call.client - (origin << kIdBits)) + '@' +
+             (origin <= nodes.size() ? nodes[origin - 1].name : "?")});
+}
+
+}  // namespace
 
 ScriptServices::ScriptServices(ClientHost& host) : host_(host) { host.turn().set_scripts(engine_); }
 
@@ -21,6 +50,7 @@ void ScriptServices::configure(const Settings& settings) {
 
 void ScriptServices::script_called(const Call& call, int64_t elapsed_ns, std::string_view reply) {
   host_.stats().count_command(command_number(*call.spec), elapsed_ns, reply);
+  if (AuditLog::covers(*call.spec, call.args)) audit_script_call(host_, call);
   if ((host_.flags() & kMonitored) != 0)
     host_.monitors().send(monitor_line(wall_us(), call.selected_database(), "lua", call.args));
 }

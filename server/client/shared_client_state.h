@@ -10,6 +10,7 @@
 
 #include "base/ids.h"
 #include "server/acl/denial_log.h"
+#include "server/client/audit_log.h"
 #include "server/stats/command_log.h"
 
 namespace capstan {
@@ -35,6 +36,7 @@ class SharedClientState {
   RemoteSubscribers* remote_subscribers() const { return remote_subscribers_; }
   void set_remote_subscribers(RemoteSubscribers& relay) { remote_subscribers_ = &relay; }
   acl::DenialLog& denials() { return denials_; }
+  AuditLog& audit() { return audit_; }
 
   uint64_t next_client_id() { return next_client_id_.fetch_add(1, std::memory_order_relaxed); }
   uint64_t next_log_id(CommandLogKind kind) {
@@ -65,6 +67,7 @@ class SharedClientState {
   std::vector<Mailbox*> mailboxes_;
   RemoteSubscribers* remote_subscribers_ = nullptr;
   acl::DenialLog denials_;
+  AuditLog audit_;
   alignas(64) std::atomic<uint64_t> next_client_id_{1};
   std::array<std::atomic<uint64_t>, kCommandLogKinds> next_log_ids_{};
   std::atomic<uint32_t> clients_{0};

@@ -48,6 +48,13 @@ struct CommandLogLimits {
   uint64_t max_entries = 128;
 };
 
+// The thresholds of the health checks.
+struct HealthLimits {
+  int64_t max_lag_s = 60;
+  int64_t min_certificate_days = 14;
+  uint64_t min_free_disk_percent = 10;
+};
+
 struct Settings {
   // --- fixed at start
   std::vector<std::string> bind = {"*", "-::*"};  // "-": not being able to bind it is no error; "*", "::*": any
@@ -134,6 +141,8 @@ struct Settings {
   uint64_t http_max_body_bytes = 8 << 20;
   int64_t http_timeout_s = 30;
   double trace_sample_ratio = 0.001;
+  HealthLimits health;
+  uint32_t hot_key_sampling = 100;  // on a busy worker, one command in so many is sampled; 0: none
   uint64_t proto_max_bulk_bytes = 64ull << 20;
   uint64_t proto_inline_max_bytes = 64 << 10;
   uint64_t query_buffer_limit = 1ull << 30;

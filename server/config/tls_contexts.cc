@@ -26,6 +26,15 @@ Result<> TlsContexts::check_validity_periods() const {
   return {};
 }
 
+std::optional<cluster::CertificateExpiry> TlsContexts::first_expiry() const {
+  std::optional<cluster::CertificateExpiry> first;
+  for (const Context& context : {clients, peers, migrate ? *migrate : Context()}) {
+    if (context && context->first_expiry() && (!first || context->first_expiry()->time_s < first->time_s))
+      first = context->first_expiry();
+  }
+  return first;
+}
+
 Result<> load_tls(Settings& settings) {
   const auto open_if = [&settings](bool wanted, cluster::TlsRole role) -> Result<TlsContexts::Context> {
     if (!wanted) return TlsContexts::Context();

@@ -61,6 +61,7 @@ class Executor {
   CommandResult run(Shard& shard, Call& call, const BasicConsistency& consistency, uint64_t client) {
     blocking_.serve();
     shard.notices().set_caller(client, consistency.level);
+    call.client = client;
     return runner_.run(shard, call, consistency);
   }
   void hold(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view reply,

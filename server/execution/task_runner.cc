@@ -78,6 +78,7 @@ CommandResult TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuff
   call.confined = task.confined;
   call.no_touch = task.no_touch;
   call.caller = task.caller.get();
+  call.client = task.reply_to.client;
   call.importer = task.consistency.importer;
   Stopwatch watch;
   const size_t before = out.size();

@@ -172,6 +172,7 @@ Call TransactionRunner::make_call(const TransactionCommand& command) {
   call.confined = task_.confined;
   call.no_touch = task_.no_touch;
   call.caller = task_.caller.get();
+  call.client = task_.reply_to.client;
   call.importer = task_.consistency.importer;
   return call;
 }

@@ -1,6 +1,7 @@
 #include "server/http/cluster_api.h"
 
 #include <algorithm>
+#include <set>
 
 #include "resp/number.h"
 #include "server/client/client_host.h"
@@ -76,6 +77,35 @@ ApiResult describe_leader(const Json& status, const Json& shard) {
   return api_error(503, "CLUSTERDOWN", "no leader for shard " + shard.at("id").dump());
 }
 
+struct Unready {
+  std::string_view problem;
+  std::string_view code;
+  // A tool has to reach a node to end the problem, and it may connect through the load balancer that asks.
+  bool only_if_strict;
+};
+
+constexpr Unready kUnreadyProblems[] = {
+    {"no-leader", "CLUSTERDOWN", false},     {"replica-catching-up", "STALE", false},
+    {"restore-incomplete", "LOADING", true}, {"import-unfinished", "LOADING", true},
+    {"data-damaged", "CORRUPT", true},       {"disk-full", "MISCONF", true},
+};
+
+// Takes the entries of CAPSTAN HEALTH. The caller has not logged in, and so gets no message that could name a file.
+ApiResult readiness(const Json& problems, bool is_strict) {
+  ApiResult result{200, {{"status", "ready"}}};
+  std::set<std::string> names;
+  for (const Json& problem : problems) {
+    const std::string name = problem.at("problem");
+    names.insert(name);
+    const Unready* const rule = std::ranges::find(kUnreadyProblems, name, &Unready::problem);
+    if (result.status != 200 || rule == std::end(kUnreadyProblems) || (rule->only_if_strict && !is_strict)) continue;
+    result = api_error(503, rule->code,
+                       rule->only_if_strict ? "see CAPSTAN HEALTH: " + name : problem.at("message").get<std::string>());
+  }
+  if (!names.empty()) result.body["problems"] = names;
+  return result;
+}
+
 }  // namespace
 
 Exchange get_cluster_status(ApiCall& call) {
@@ -106,14 +136,15 @@ Exchange get_health(ApiCall&) {
 }
 
 Exchange get_ready(ApiCall& call) {
-  return from_cluster_status(call, [](const Json& status) {
-    for (const Json& shard : status.at("shards")) {
-      if (ApiResult leader = describe_leader(status, shard); leader.status != 200) return leader;
-      if (shard.at("catching_up") == true)
-        return api_error(503, "STALE", "this node's replica of shard " + shard.at("id").dump() + " is catching up");
-    }
-    return ApiResult{200, {{"status", "ready"}}};
-  });
+  const std::string strict = call.parameters.take("strict").value_or("false");
+  if (strict != "true" && strict != "false") throw Refusal("strict must be true or false");
+  Exchange exchange;
+  exchange.add({"CAPSTAN", "HEALTH", "LOCAL"});
+  exchange.respond = [is_strict = strict == "true"](Json& replies) {
+    return (is_error(replies.at(0)) ? api_error(replies.at(0)) : readiness(replies.at(0).at("entries"), is_strict))
+        .response();
+  };
+  return exchange;
 }
 
 Exchange get_metrics(ApiCall&) {

@@ -38,6 +38,7 @@ std::vector<bool> load_receivers(Node& node) {
 
 void NodeLoad::encode(Encoder& out) const {
   out.varint(free_disk_bytes);
+  out.signed_varint(wall_time_ms);
   out.varint(replicas.size());
   for (const auto& [id, sample] : replicas) {
     for (const uint16_t number : {static_cast<uint16_t>(id), sample.slots.first, sample.slots.end}) out.u16(number);
@@ -49,7 +50,7 @@ void NodeLoad::encode(Encoder& out) const {
 }
 
 NodeLoad NodeLoad::decode(Decoder& in) {
-  NodeLoad node{in.varint()};
+  NodeLoad node{in.varint(), std::max<int64_t>(in.signed_varint(), 0)};
   for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) {
     const ShardId id = in.u16();
     node.replicas[id] = {
@@ -85,7 +86,7 @@ void LoadMonitor::take_samples(const std::vector<LoadSamples>& by_worker) {
   const int64_t now_ms = monotonic_ms();
   const auto elapsed_ms = static_cast<uint64_t>(std::max<int64_t>(now_ms - std::exchange(sampled_ms_, now_ms), 1));
   const auto per_second = [elapsed_ms](uint64_t count) { return (count * 1000 + elapsed_ms / 2) / elapsed_ms; };
-  NodeLoad own{lmdb_store::free_disk_bytes(settings.directory)};
+  NodeLoad own{lmdb_store::free_disk_bytes(settings.directory), wall_ms()};
   for (const LoadSamples& samples : by_worker) own.replicas.insert(samples.begin(), samples.end());
   const LoadSamples before = std::exchange(totals_, own.replicas);
   for (auto& [id, sample] : own.replicas) {
@@ -117,7 +118,8 @@ Result<> LoadMonitor::receive(const std::string& node, std::span<const std::stri
   WordReader in(words.subspan(2));
   auto load = in.value<NodeLoad>();
   if (!in.ok()) return Error{ErrorCode::kInvalid, "a malformed load message"};
-  reports_[node] = {std::move(load), monotonic_ms()};
+  const int64_t lead_ms = load.wall_time_ms - wall_ms();
+  reports_[node] = {std::move(load), monotonic_ms(), lead_ms};
   changed_ = true;
   return {};
 }
@@ -149,6 +151,12 @@ std::optional<LoadSample> LoadMonitor::find(ShardId shard, SlotRange slots) cons
 
 std::optional<uint64_t> LoadMonitor::free_disk_bytes(const std::string& node) const {
   return reports_.contains(node) ? std::optional(reports_.at(node).load.free_disk_bytes) : std::nullopt;
+}
+
+std::map<std::string, int64_t> LoadMonitor::clock_leads() const {
+  std::map<std::string, int64_t> leads;
+  for (const auto& [node, report] : reports_) leads[node] = report.clock_lead_ms;
+  return leads;
 }
 
 }  // namespace capstan

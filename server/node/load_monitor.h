@@ -37,6 +37,7 @@ using LoadSamples = std::map<ShardId, LoadSample>;
 
 struct NodeLoad {
   uint64_t free_disk_bytes = 0;
+  int64_t wall_time_ms = 0;
   LoadSamples replicas;
 
   void encode(Encoder& out) const;
@@ -56,11 +57,14 @@ class LoadMonitor {
   std::optional<LoadSample> find(ShardId shard, SlotRange slots) const;
   // Returns nullopt if the node has not reported lately. A single node's name is empty.
   std::optional<uint64_t> free_disk_bytes(const std::string& node) const;
+  // By node: how far its clock was ahead of this one when its last report arrived. Delays only lower the figure.
+  std::map<std::string, int64_t> clock_leads() const;
 
  private:
   struct Report {
     NodeLoad load;
     int64_t received_ms = 0;
+    int64_t clock_lead_ms = 0;
   };
 
   void sample();

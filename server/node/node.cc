@@ -299,7 +299,8 @@ Result<> Node::listen_unix() {
   return {};
 }
 
-int Node::run() {
+int Node::run(NodeObserver& observer) {
+  observer_ = &observer;
   std::signal(SIGPIPE, SIG_IGN);
   event* const terminate = evsignal_new(workers_[0]->base(), SIGTERM, &on_signal, this);
   event* const interrupt = evsignal_new(workers_[0]->base(), SIGINT, &on_signal, this);

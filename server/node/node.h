@@ -16,6 +16,7 @@
 #include "lmdb-store/journal/journal_recovery.h"
 #include "lmdb-store/keyspace/flush_thread.h"
 #include "server/config/settings.h"
+#include "server/node/node_observer.h"
 #include "server/node/worker/peers.h"
 #include "server/node/worker/worker.h"
 #include "server/process/data_directory.h"
@@ -36,7 +37,7 @@ class Node {
   ~Node();
 
   // Serves until shutdown; the process's exit status. Called once, on the main thread, which becomes worker 0's.
-  int run();
+  int run(NodeObserver& observer);
 
   unsigned workers() const { return static_cast<unsigned>(workers_.size()); }
   Worker& worker(unsigned index) { return *workers_[index]; }
@@ -62,6 +63,8 @@ class Node {
   PeerStates& peer_states() { return peer_states_; }
   MemberDirectory& members() { return members_; }
   UserStore& users() { return *users_; }
+  // While the node runs.
+  NodeObserver& observer() { return *observer_; }
 
   // SAVE and BGSAVE: one at a time. begin_save() is false while one is under way.
   bool begin_save() { return !saving_.exchange(true); }
@@ -121,6 +124,7 @@ class Node {
   std::unique_ptr<UserStore> users_;
   std::unique_ptr<LayoutKeeper> layouts_;
   std::unique_ptr<Peers> peers_;
+  NodeObserver* observer_ = nullptr;
   std::atomic<bool> saving_{false};
   std::atomic<bool> rewriting_{false};
   std::atomic<uint64_t> rewrites_{0};

@@ -267,9 +267,9 @@ void StandbyJob::receive(std::string_view name, ShardId shard, int attempts, std
     skipped_[position(shard)] = skips_failures_;
     (skips_failures_ ? skipped_error_ : error_) = reply.text;
   } else if (name == kOldStatusStep) {
-    statuses_[position(shard)].target = backup::from_bytes<backup::FeedStatus>(reply.text).value().target;
+    statuses_[position(shard)].target = from_bytes<backup::FeedStatus>(reply.text).value().target;
   } else if (name != kOldPromoteStep) {
-    statuses_[position(shard)] = backup::from_bytes<StandbyStatus>(reply.text).value();
+    statuses_[position(shard)] = from_bytes<StandbyStatus>(reply.text).value();
     if (name == "install" && has_batches_left(statuses_[position(shard)])) return submit(name, shard, kStepAttempts);
   }
   end_call();

@@ -95,4 +95,10 @@ void log_verbose(std::string_view message) { spdlog::debug("{}", message); }
 void log_info(std::string_view message) { spdlog::info("{}", message); }
 void log_warning(std::string_view message) { spdlog::warn("{}", message); }
 
+void log_audit(std::string_view message) {
+  if (!spdlog::should_log(spdlog::level::warn)) return;
+  const std::string line = "audit: " + std::string(message);
+  spdlog::default_logger()->sinks().front()->log(spdlog::details::log_msg("", spdlog::level::info, line));
+}
+
 }  // namespace capstan

@@ -20,5 +20,7 @@ void set_log_level(LogLevel level);
 void log_verbose(std::string_view message);
 void log_info(std::string_view message);
 void log_warning(std::string_view message);
+// Has the level of log_info(), but only kNothing hides it.
+void log_audit(std::string_view message);
 
 }  // namespace capstan

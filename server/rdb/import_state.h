@@ -4,6 +4,7 @@
 #include <array>
 #include <cstdint>
 #include <optional>
+#include <string>
 #include <string_view>
 
 namespace capstan::rdb {
@@ -26,6 +27,18 @@ constexpr std::optional<ImportState> parse_import_state(std::string_view name) {
   }
   return std::nullopt;
 }
+
+struct UnfinishedImport {
+  std::string source;
+  ImportState state = ImportState::kLoading;
+  bool running = false;
+  bool online = false;
+  std::string snapshot;  // the path of its download
+
+  // Keeps the worse state.
+  void merge(const UnfinishedImport& of_other_shard);
+  std::string describe() const;
+};
 
 // An import holds the TTL of a key or hash field by moving it into one of these ranges, which begin some 170,000 years
 // ahead (server/tools/import/expiry_hold.h).

@@ -100,6 +100,7 @@ void AntiEntropy::count(const RepairReport& comparison) {
   ++counters_.comparisons;
   counters_.differing_buckets += comparison.differing_buckets;
   counters_.unresolved_buckets += comparison.unresolved_buckets;
+  counters_.has_unresolved_buckets = comparison.unresolved_buckets > 0;
   counters_.skipped_keys += comparison.skipped_keys;
   if (comparison.differing_buckets == 0) return;
   log_warning("shard " + std::to_string(shard_) + ": the replicas differ in " +

@@ -17,6 +17,7 @@ struct RepairCounters {
   uint64_t transfers = 0;
   uint64_t transfer_keys = 0;
   uint64_t transfer_bytes = 0;
+  bool has_unresolved_buckets = false;  // after the last comparison
 };
 
 inline constexpr std::pair<std::string_view, uint64_t RepairCounters::*> kRepairInfoFields[] = {

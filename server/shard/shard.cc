@@ -274,6 +274,8 @@ backup::FeedStats Shard::feed_stats() const {
   return stats;
 }
 
+const backup::FeedControl& Shard::feed_control() const { return parts_.feed.control(); }
+bool Shard::is_out_of_memory() const { return parts_.catalog.out_of_memory(); }
 uint64_t Shard::conflicts_read() const { return records_.evaluation().conflicts().conflicts_read(); }
 
 void Shard::reset_stats() {

@@ -50,6 +50,9 @@ class ShardTransaction;
 class StoreMaintenance;
 struct EvictionOptions;
 struct MinReplicasOptions;
+namespace backup {
+struct FeedControl;
+}
 
 class Shard {
  public:
@@ -213,6 +216,9 @@ class Shard {
   using Stats = ShardStats;
   const Stats& stats() const { return state_.stats; }
   backup::FeedStats feed_stats() const;
+  const backup::FeedControl& feed_control() const;
+  // Writes answer OOM.
+  bool is_out_of_memory() const;
   // The number of reads that have met concurrent values.
   uint64_t conflicts_read() const;
   // CONFIG RESETSTAT: resets the counters of keys.

@@ -272,7 +272,7 @@ BOOST_AUTO_TEST_CASE(a_read_of_the_change_feed_waits_for_the_journals_sync) {
   world.shards[0]->set_protocol_version(kNewestProtocol);
   world.call(0, {"set", "k", "v"});
   resp::OutputBuffer out;
-  const std::string present = backup::to_bytes(backup::FeedCursor());
+  const std::string present = to_bytes(backup::FeedCursor());
   const auto read = [&] { return world.run(0, {"changefeed", "read", "0", present, "0", "1"}, Level::kStrong, out); };
   const CommandResult held = read();
   BOOST_REQUIRE(held.outcome == Outcome::kHeld);
@@ -390,7 +390,7 @@ BOOST_AUTO_TEST_CASE(a_source_that_has_lost_its_release_still_erases_the_moved_s
   for (const Step step : {Step::kBegin, Step::kEnd, Step::kErase}) {
     const TransferRequest request{.step = step, .id = 1, .target = 1, .slots = {kSlots / 2, kSlots}};
     resp::OutputBuffer out;
-    world.shards[0]->transfer_step(backup::to_bytes(request), wall_ms(), out);
+    world.shards[0]->transfer_step(to_bytes(request), wall_ms(), out);
     BOOST_TEST((TransferReply::decode(out.view()).value().status == TransferReply::Status::kDone));
   }
   BOOST_TEST(world.call(0, {"exists", "a"}) == ":0\r\n");

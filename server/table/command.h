@@ -54,7 +54,7 @@ enum class Join : uint8_t {
   kArray,   // kSplit: one element per key; put back into the keys' order
   kConcat,  // kEveryShard: arrays, one behind the other
   kPick,    // kEveryShard: one of the replies that are not null, weighted by the shards' key counts (RANDOMKEY)
-  kCursor,  // kEveryShard: args[1] is a cursor; runs on one shard after the other (SCAN)
+  kCursor,  // kEveryShard: the first argument is a cursor; runs on one shard after the other (SCAN)
   // kEveryShard, for what all shards store alike:
   kFirstShard,  // the first shard's reply
   kAnd,         // arrays of 0 and 1: 1 where all have 1
@@ -243,6 +243,7 @@ struct Call {
   ScriptEngine* scripts = nullptr;  // of the worker
   // Whose permissions a script's commands need; nullptr: they are not restricted.
   const acl::ScriptCaller* caller = nullptr;
+  uint64_t client = 0;    // ReplyAddress::client, for the audit of a script
   uint64_t importer = 0;  // Consistency::importer
   // Of the shard, with the flag kChangeFeed.
   backup::ChangeFeed* feed = nullptr;

@@ -157,7 +157,7 @@ class CommandTable {
     for (const CommandSpec& subcommand : spec.subcommands) {
       containers_[rows_.size()] = &spec;
       CommandSpec& row = rows_.emplace_back(subcommand);
-      row.protocol = spec.protocol;
+      row.protocol = std::max(row.protocol, spec.protocol);
       row.traits |= spec.traits & kKeepsCachingChoice;
     }
     spec.subcommands = std::span(&rows_[first], rows_.size() - first);

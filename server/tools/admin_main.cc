@@ -37,6 +37,10 @@ constexpr Subcommand kSubcommands[] = {
     {"export", "Write all data to an RDB file that Redis loads", define_export},
     {"self-test", "Write and read temporary keys through every node at every level", define_self_test},
     {"key", "Show a key on each of its replicas", define_key},
+    {"slow-commands", "Show the slowest recent commands of all nodes", define_slow_commands},
+    {"hot-keys", "Show the keys that clients use most", define_hot_keys},
+    {"large-keys", "Scan for the largest keys", define_large_keys},
+    {"safe-to-stop", "Wait until a node can be stopped without losing a majority", define_safe_to_stop},
 };
 
 void define_global_options(CLI::App& app, GlobalOptions& options) {

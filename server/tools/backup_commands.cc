@@ -1,4 +1,6 @@
 // The arguments and the output of backup, restore, verify, list, prune, archive and adopt. backup/ does the work.
+#include <iostream>
+
 #include "server/tools/backup/archiver.h"
 #include "server/tools/backup/interrupt.h"
 #include "server/tools/backup/ownership.h"
@@ -135,6 +137,8 @@ Report run_restore(const GlobalOptions& options, const BackupArguments& argument
   FeedEndpoint target(options.server, arguments.target);
   const backup::PreparedRestore prepared = prepare_with_room(catalog, arguments, target, backup_progress(options));
   const auto& [plan, warning, staged, size, held_ttls, swaps_databases, time_ms] = prepared;
+  if (!options.json && !staged)
+    std::cerr << "The target answers LOADING until the restore is complete. If it is interrupted, run it again.\n";
   try {
     loading = true;
     backup::restore(*store, prepared, target.client, arguments.request.replace, backup_progress(options));

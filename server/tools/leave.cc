@@ -1,6 +1,7 @@
 // capstan-admin leave: CAPSTAN LEAVE, followed until the node is gone.
 #include <algorithm>
 
+#include "server/tools/health_report.h"
 #include "server/tools/move_watcher.h"
 
 namespace capstan::tools {
@@ -25,9 +26,10 @@ Report leave(const GlobalOptions& options, const LeaveArguments& arguments) {
       return moves.empty() && std::none_of(nodes.begin(), nodes.end(), is_leaver);
     });
   }
-  return {true,
-          {{"node", arguments.node}, {"finished", !arguments.no_wait}},
-          arguments.node + (arguments.no_wait ? " is leaving" : " has left") + " the cluster.\n"};
+  return with_problems({true,
+                        {{"node", arguments.node}, {"finished", !arguments.no_wait}},
+                        arguments.node + (arguments.no_wait ? " is leaving" : " has left") + " the cluster.\n"},
+                       watcher.node());
 }
 
 }  // namespace

@@ -21,6 +21,8 @@ class MoveWatcher {
   MoveWatcher(const GlobalOptions& options, ServerConnection& server);
 
   bool is_cluster() const { return nodes_.size() > 1; }
+  // The one that has answered last.
+  const ConnectionOptions& node() const { return nodes_.front(); }
   ProgressBar& bar() { return bar_; }
 
   // Passes the reply of CAPSTAN MOVES to `finished` until that is true. Throws if no node answers.

@@ -1,4 +1,5 @@
 // capstan-admin rebalance: CAPSTAN REBALANCE, followed until no replica moves.
+#include "server/tools/health_report.h"
 #include "server/tools/move_watcher.h"
 
 namespace capstan::tools {
@@ -9,7 +10,8 @@ Report rebalance(const GlobalOptions& options, bool wait) {
   MoveWatcher watcher(options, server);
   server.call({"CAPSTAN", "REBALANCE"});
   if (wait) watcher.wait([](ServerConnection&, const Json& moves) { return moves.empty(); });
-  return {true, {{"finished", wait}}, wait ? "The cluster is balanced.\n" : "Rebalancing has started.\n"};
+  return with_problems({true, {{"finished", wait}}, wait ? "The cluster is balanced.\n" : "Rebalancing has started.\n"},
+                       watcher.node());
 }
 
 }  // namespace

@@ -1,5 +1,5 @@
-// capstan-admin status: the cluster as one node sees it.
-#include "server/tools/import/import_target.h"
+// capstan-admin status: the cluster as one node sees it, and the problems of all nodes.
+#include "server/tools/health_report.h"
 #include "server/tools/move_watcher.h"
 
 namespace capstan::tools {
@@ -25,49 +25,62 @@ Json current_moves(ServerConnection& server) {
   }
 }
 
-std::vector<std::string> find_problems(const Json& nodes, const Json& shards) {
-  std::vector<std::string> problems;
+// Without CAPSTAN HEALTH, only the contacted node's view is known. An earlier release has no INFO health either.
+Json basic_health(ServerConnection& server, const Json& nodes, const Json& shards) {
+  Json entries = Json::array();
+  const auto add = [&entries](const std::string& severity, const std::string& message) {
+    entries.push_back({{"severity", severity}, {"message", message}});
+  };
   for (const Json& node : nodes) {
-    if (node.at("health") == "failed") problems.push_back("node " + cell_text(node.at("name")) + " has failed");
+    if (node.at("health") == "failed") add("critical", "node " + cell_text(node.at("name")) + " has failed");
   }
   for (const Json& shard : shards) {
-    if (!shard.at("leader").is_null() || shard.at("leads") == 1) continue;
-    problems.push_back("shard " + cell_text(shard.at("id")) + " has no leader");
+    if (shard.at("leader").is_null() && shard.at("leads") != 1)
+      add("critical", "shard " + cell_text(shard.at("id")) + " has no leader");
   }
-  return problems;
+  std::map<std::string, std::string> info = server.info("default");
+  if (info["feed_loading"] == "1") add("critical", "a restore or a standby's copy is incomplete");
+  for (const std::string severity : {"critical", "warning"}) {
+    const std::string& names = info["health_" + severity];
+    if (!names.empty())
+      add(severity, "the node reports " + names + "; the details need the permission +capstan|health");
+  }
+  return {{"entries", entries}, {"missing", Json::array()}};
 }
 
-// Earlier releases lack the command, and a shard without a replica in reach is a problem of its own.
-void add_unfinished_imports(ServerConnection& server, std::vector<std::string>& problems) try {
-  for (const UnfinishedImport& found : unfinished_imports(server, "LOCAL"))
-    problems.push_back(printable(found.describe()));
-} catch (const ReplyError&) {
-  return;
-}
-
-Report status(const GlobalOptions& options) {
+Report status(const GlobalOptions& options, bool is_strict) {
   ServerConnection server(options.server);
   Json nodes = server.call_for_rows({"CAPSTAN", "NODES"});
   add_round_trips(server, nodes);
   const Json shards = server.call_for_rows({"CAPSTAN", "SHARDS"});
   const Json moves = current_moves(server);
-  std::vector<std::string> problems = find_problems(nodes, shards);
-  if (problems.empty()) add_unfinished_imports(server, problems);
-  if (server.info("backup")["feed_loading"] == "1")
-    problems.emplace_back("a restore or a standby's copy is incomplete");
+  std::optional<Json> health = fetch_health(server);
+  if (!health) health = basic_health(server, nodes, shards);
+  const Json& entries = health->at("entries");
+  std::vector<std::string> problems;
+  bool ok = true;
+  for (const Json& entry : entries) {
+    problems.push_back(cell_text(entry.at("message")));
+    ok &= !is_strict && entry.at("severity") != "critical";
+  }
   std::vector<std::string> move_columns{"shard", "phase", "from", "to", "keys-copied", "keys", "waiting-for"};
   if (!moves.empty() && is_transfer(moves.back())) move_columns.insert(move_columns.end(), {"kind", "into", "slots"});
   std::string text = table(nodes, {"name", "address", "zone", "health", "rtt-ms", "leads", "follows"}) +
                      table(with_readable_bytes(shards), {"id", "slots", "leader", "term", "replicas", "keys", "bytes",
                                                          "commands-per-second", "spanning-percent"}) +
                      table(moves, move_columns);
-  for (const std::string& problem : problems) text += "Problem: " + problem + ".\n";
+  text += missing_nodes_text(*health) + problems_text(entries);
   if (problems.empty()) text += nodes.empty() ? "This is a single node.\n" : "The cluster is healthy.\n";
-  return {problems.empty(), {{"nodes", nodes}, {"shards", shards}, {"moves", moves}, {"problems", problems}}, text};
+  return {
+      ok, {{"nodes", nodes}, {"shards", shards}, {"moves", moves}, {"problems", problems}, {"health", entries}}, text};
 }
 
 }  // namespace
 
-Action define_status(CLI::App&) { return status; }
+Action define_status(CLI::App& command) {
+  const auto is_strict = std::make_shared<bool>(false);
+  command.add_flag("--strict", *is_strict, "Fail on warnings too");
+  return [is_strict](const GlobalOptions& options) { return status(options, *is_strict); };
+}
 
 }  // namespace capstan::tools

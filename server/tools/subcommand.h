@@ -45,5 +45,9 @@ Action define_import(CLI::App& command);
 Action define_export(CLI::App& command);
 Action define_self_test(CLI::App& command);
 Action define_key(CLI::App& command);
+Action define_slow_commands(CLI::App& command);
+Action define_hot_keys(CLI::App& command);
+Action define_large_keys(CLI::App& command);
+Action define_safe_to_stop(CLI::App& command);
 
 }  // namespace capstan::tools

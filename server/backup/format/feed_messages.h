@@ -78,20 +78,4 @@ struct FeedStatus {
   static FeedStatus decode(Decoder& in);
 };
 
-template <typename Message>
-std::string to_bytes(const Message& message) {
-  std::string bytes;
-  Encoder out(bytes);
-  message.encode(out);
-  return bytes;
-}
-
-template <typename Message>
-std::optional<Message> from_bytes(std::string_view bytes) {
-  Decoder in(bytes);
-  Message message = Message::decode(in);
-  if (!in.done()) return std::nullopt;
-  return message;
-}
-
 }  // namespace capstan::backup

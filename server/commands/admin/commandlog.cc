@@ -35,7 +35,7 @@ void gather_entries(Worker& caller, CommandLogKind kind, size_t count, std::func
       });
 }
 
-void write_entry(resp::Writer& writer, const CommandLogEntry& entry) {
+void write_log_entry(resp::Writer& writer, const CommandLogEntry& entry) {
   writer.array(6);
   writer.integer(static_cast<int64_t>(entry.id));
   writer.integer(entry.time_s);
@@ -68,7 +68,7 @@ Outcome reply_log_entries(Call& call, CommandLogKind kind, size_t most) {
     resp::OutputBuffer out;
     resp::Writer writer(out, later.protocol());
     writer.array(entries.size());
-    for (const CommandLogEntry& entry : entries) write_entry(writer, entry);
+    for (const CommandLogEntry& entry : entries) write_log_entry(writer, entry);
     later.send(out.view());
   });
   return Outcome::kLater;

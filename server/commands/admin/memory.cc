@@ -4,6 +4,7 @@
 
 #include "resp/number.h"
 #include "server/admin/node_report.h"
+#include "server/commands/admin/key_sizes.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"
@@ -31,23 +32,7 @@ bool parse_samples(Call& call) {
   return true;
 }
 
-// The size of a key as a transaction or a pending record has left it. Precondition: it exists.
-uint64_t unapplied_size(Evaluation& evaluation, const KeyRef& key) {
-  constexpr uint64_t kRowOverheadBytes = 48;
-  const ElementKind kind = evaluation.keys().kind(key).value();
-  uint64_t bytes = 0;
-  if (kind == ElementKind::kString) {
-    evaluation.strings().size(key, bytes);
-  } else {
-    evaluation.collections().for_each(
-        key, [&](const Element& element) { bytes += lmdb_store::element_size(kind, element.id, element.value); });
-  }
-  return kRowOverheadBytes + key.name.size() + bytes;
-}
-
 Outcome usage(Call& call) {
-  constexpr uint64_t kSliceBytes = 256 << 10;
-  constexpr uint64_t kIndexBytes = 10;  // an entry of the row table at its usual load
   if (!parse_samples(call)) return Outcome::kDone;
   Evaluation& evaluation = call.eval();
   evaluation.lookups().without_use();
@@ -57,17 +42,10 @@ Outcome usage(Call& call) {
     call.reply().null();
     return Outcome::kDone;
   }
-  // A large collection counts without its unapplied changes, because they could be added only by reading all of it.
-  const bool large =
-      *kind != ElementKind::kString && evaluation.collections().find(key, *kind).size > lmdb_store::kMaxPacked;
-  const bool applied = evaluation.keys().is_applied(key);
-  const lmdb_store::TableRow* const row = evaluation.keyspace().rows().find(key.database, key.name, key.hash, true).row;
-  uint64_t budget = call.state != nullptr ? kSliceBytes : UINT64_MAX;
-  const lmdb_store::KeySize size = row != nullptr && (applied || large)
-                                       ? evaluation.keyspace().reader().size_of(*row, budget)
-                                       : lmdb_store::KeySize{unapplied_size(evaluation, key)};
-  if (!size.complete) return Outcome::kAgain;
-  call.reply().integer(static_cast<int64_t>(size.bytes + kIndexBytes));
+  uint64_t budget = measuring_budget(call);
+  const std::optional<uint64_t> bytes = key_memory(evaluation, key, *kind, budget);
+  if (!bytes) return Outcome::kAgain;
+  call.reply().integer(static_cast<int64_t>(*bytes));
   return Outcome::kDone;
 }
 

@@ -208,6 +208,8 @@ Outcome exec(Call& call) {
   if (failed) return reply_error(call, "EXECABORT Transaction discarded because of previous errors.");
   if (!route) return reply_error(call, route.error().message);
   follow_selects(queue, session.database);
+  for (const TransactionCommand& command : queue)
+    session.host.note_command(session, command.database, *command.spec, command.arguments.words());
   const bool all_on_shard =
       std::all_of(queue.begin(), queue.end(), [](const TransactionCommand& c) { return needs_shard(*c.spec); });
   if (queue.empty() && session.watched.empty()) {

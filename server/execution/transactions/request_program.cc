@@ -166,6 +166,7 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
   call.router = &router_;
   call.now_ms = header_.timestamp.ms();
   call.caller = task.caller.get();
+  call.client = task.reply_to.client;
   call.importer = task.consistency.importer;
   call.confined = task.confined;
   call.no_touch = task.no_touch;

@@ -149,7 +149,7 @@ void TransferDriver::count_subscribers() {
   counted_ms_ = monotonic_ms();
   for (const auto& each : layout_.shards) {
     if (!is_retired(each)) continue;
-    const TransferStep step{backup::to_bytes(TransferRequest{.step = Step::kCountSubscribers})};
+    const TransferStep step{to_bytes(TransferRequest{.step = Step::kCountSubscribers})};
     client_.send(each.first, step, strong_within(kIntervalMs), [this, id = each.first](std::string_view bytes) {
       const std::optional<TransferReply> reply = TransferReply::decode(bytes);
       if (reply && reply->control.subscribers.empty() && layout_.is_retired(id)) unread_.insert(id);

@@ -3,7 +3,6 @@
 #include <memory>
 #include <utility>
 
-#include "cluster/net/words.h"
 #include "server/node/node.h"
 
 namespace capstan {
@@ -23,18 +22,6 @@ SubscriberCounts::Counts count_subscribers(const Subscriptions& subscriptions, c
       counts.by_topic[topic.name] = topic.subscribers.size();
   });
   return counts;
-}
-
-template <typename Body>
-void write_subscribers_message(resp::OutputBuffer& out, std::string_view verb, unsigned worker, uint64_t id,
-                               const Body& body) {
-  MessageWriter message(out);
-  message.word(kSubscribersMessage);
-  message.word("1");
-  message.word(verb);
-  message.number(worker);
-  message.number(id);
-  message.value(body);
 }
 
 }  // namespace
@@ -74,8 +61,18 @@ SubscriberCounts::Counts SubscriberCounts::Counts::decode(Decoder& in) {
   return counts;
 }
 
-// Ids differ between starts, so a late answer never matches a new request.
-SubscriberCounts::SubscriberCounts(Worker& worker) : worker_(worker), last_id_(worker.host().random()) {}
+SubscriberCounts::SubscriberCounts(Worker& worker) : worker_(worker), poll_(worker, protocol()) {}
+
+NodePoll::Protocol SubscriberCounts::protocol() {
+  const auto answer = [this](std::string_view bytes, const NodePoll::Reply& reply) {
+    const std::optional<Query> query = from_bytes<Query>(bytes);
+    if (query) count_on_node(*query, [reply](const Counts& own) { reply(to_bytes(own)); });
+    return query.has_value();
+  };
+  return {kSubscribersMessage, kQuorumProtocol, answer,
+          [](std::string_view bytes) { return from_bytes<Counts>(bytes).has_value(); },
+          [](Worker& worker) { return &worker.subscriber_counts().poll_; }};
+}
 
 void SubscriberCounts::count_on_node(const Query& query, Done done) {
   auto parts = std::make_shared<std::vector<Counts>>(worker_.node().workers());
@@ -90,70 +87,13 @@ void SubscriberCounts::count_on_node(const Query& query, Done done) {
 }
 
 void SubscriberCounts::count_in_cluster(const Query& query, Done done) {
-  const Peers* const peers = worker_.node().peers();
-  if (peers == nullptr || peers->compatibility().version() < kQuorumProtocol)
-    return count_on_node(query, std::move(done));
-  count_on_node(query, [this, query, report = std::move(done)](const Counts& own) {
-    ask_peers(query, {{}, worker_.monotonic_now_ms() + worker_.settings().strong_timeout_ms, own, report});
-  });
-}
-
-void SubscriberCounts::ask_peers(const Query& query, Request request) {
-  const uint64_t id = ++last_id_;
-  for (const cluster::Node& node : worker_.settings().cluster->all) {
-    resp::OutputBuffer* const out = worker_.executor().shards().to_node(node.name);
-    if (out == nullptr || !request.waiting_for.insert(node.name).second) continue;
-    write_subscribers_message(*out, "ask", worker_.index(), id, query);
-  }
-  if (request.waiting_for.empty()) return request.done(request.counts);
-  requests_.emplace(id, std::move(request));
-}
-
-Result<> SubscriberCounts::receive(const std::string& node, std::span<const std::string_view> words) {
-  const auto malformed = [] { return Error{ErrorCode::kInvalid, "a malformed message about subscribers"}; };
-  WordReader in(words.subspan(2));
-  const std::string_view verb = in.next();
-  const auto asker = in.number<unsigned>();
-  const auto id = in.number<uint64_t>();
-  if (verb == "ask") {
-    const auto query = in.value<Query>();
-    if (!in.ok()) return malformed();
-    count_on_node(query, [this, node, asker, id](const Counts& own) {
-      if (resp::OutputBuffer* const out = worker_.executor().shards().to_node(node))
-        write_subscribers_message(*out, "answer", asker, id, own);
+  if (!poll_.can_ask()) return count_on_node(query, std::move(done));
+  count_on_node(query, [this, question = to_bytes(query), report = std::move(done)](const Counts& own) {
+    poll_.ask(question, worker_.settings().strong_timeout_ms, [sum = own, report](const auto& answers) mutable {
+      for (const auto& [node, bytes] : answers) sum.add(from_bytes<Counts>(bytes).value());
+      report(sum);
     });
-    return {};
-  }
-  auto counts = in.value<Counts>();
-  if (verb != "answer" || !in.ok() || asker >= worker_.node().workers()) return malformed();
-  worker_.post(asker, [id, node, answer = std::move(counts)](Worker& worker) {
-    worker.subscriber_counts().take_answer(id, node, answer);
   });
-  return {};
-}
-
-void SubscriberCounts::take_answer(uint64_t id, const std::string& node, const Counts& counts) {
-  const auto found = requests_.find(id);
-  if (found == requests_.end() || found->second.waiting_for.erase(node) == 0) return;
-  found->second.counts.add(counts);
-  if (found->second.waiting_for.empty()) finish(id);
-}
-
-void SubscriberCounts::tick() {
-  const auto lost = [this](const std::string& node) {
-    return worker_.executor().shards().to_node(node) == nullptr ||
-           worker_.node().members().find(node).health == cluster::Health::kDead;
-  };
-  for (auto next = requests_.begin(); next != requests_.end();) {
-    auto& [id, request] = *next++;
-    std::erase_if(request.waiting_for, lost);
-    if (request.waiting_for.empty() || worker_.monotonic_now_ms() >= request.deadline_ms) finish(id);
-  }
-}
-
-void SubscriberCounts::finish(uint64_t id) {
-  const auto entry = requests_.extract(id);
-  entry.mapped().done(entry.mapped().counts);
 }
 
 }  // namespace capstan

@@ -1,6 +1,4 @@
 // Counts subscribers by channel or pattern for PUBSUB, on one node or on all connected nodes. Belongs to a worker.
-//   subscribers 1 ask <worker> <id> <query>
-//   subscribers 1 answer <worker> <id> <counts>
 #pragma once
 
 #include <functional>
@@ -13,6 +11,7 @@
 #include "base/bytes.h"
 #include "base/result.h"
 #include "server/client/pubsub/subscriptions.h"
+#include "server/node/node_poll.h"
 
 namespace capstan {
 
@@ -47,25 +46,17 @@ class SubscriberCounts {
   void count_in_cluster(const Query& query, Done done);
 
   // On worker 0: a message from another node.
-  Result<> receive(const std::string& node, std::span<const std::string_view> words);
+  Result<> receive(const std::string& node, std::span<const std::string_view> words) {
+    return poll_.receive(node, words);
+  }
   // Several times a second.
-  void tick();
+  void tick() { poll_.tick(); }
 
  private:
-  struct Request {
-    std::set<std::string> waiting_for;  // nodes
-    int64_t deadline_ms = 0;
-    Counts counts;
-    Done done;
-  };
-
-  void ask_peers(const Query& query, Request request);
-  void take_answer(uint64_t id, const std::string& node, const Counts& counts);
-  void finish(uint64_t id);
+  NodePoll::Protocol protocol();
 
   Worker& worker_;
-  uint64_t last_id_;
-  std::map<uint64_t, Request> requests_;
+  NodePoll poll_;
 };
 
 }  // namespace capstan

@@ -357,6 +357,7 @@ const Peers::MessageType* Peers::find_message_type(std::string_view name) {
       {kPublishMessage, "1", kReleasedProtocol, &Peers::take_publication, OtherVersion::kIgnore},
       {kPubSubMessage, "1", kRelayProtocol, &Peers::take_publication, OtherVersion::kIgnore},
       {kSubscribersMessage, "1", kQuorumProtocol, &Peers::take_subscribers, OtherVersion::kIgnore},
+      {kSurveyMessage, "1", kSurveyProtocol, &Peers::take_survey, OtherVersion::kIgnore},
       {kTrackingMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kReadsMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
       {kReadIndexMessage, "1", kFollowerReadProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
@@ -431,6 +432,10 @@ Result<> Peers::take_gossip(unsigned node, std::span<const std::string_view> wor
 
 Result<> Peers::take_subscribers(unsigned node, std::span<const std::string_view> words) {
   return node_.worker(0).subscriber_counts().receive(nodes_.all[node].name, words);
+}
+
+Result<> Peers::take_survey(unsigned node, std::span<const std::string_view> words) {
+  return node_.observer().receive(nodes_.all[node].name, words);
 }
 
 Result<> Peers::take_failover(unsigned, std::span<const std::string_view>) {

@@ -105,6 +105,7 @@ class Peers {
   Result<> take_publication(unsigned node, std::span<const std::string_view> words);
   Result<> take_gossip(unsigned node, std::span<const std::string_view> words);
   Result<> take_subscribers(unsigned node, std::span<const std::string_view> words);
+  Result<> take_survey(unsigned node, std::span<const std::string_view> words);
   Result<> take_failover(unsigned node, std::span<const std::string_view> words);
   Result<> take_role(unsigned node, std::span<const std::string_view> words);
   Result<> take_transfer(unsigned node, std::span<const std::string_view> words);

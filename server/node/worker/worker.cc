@@ -142,7 +142,12 @@ void Worker::tick() {
     shard->maintenance().configure_scrubs(settings().scrub_rate, settings().scrub_interval_ms);
     node_.directory().record_flushed(shard->id(), shard->flushed_position());
   }
-  if (index() == 0) node_.layouts().watch_shards(now);
+  if (index() == 0) {
+    node_.layouts().watch_shards(now);
+    node_.observer().tick();
+    host_.shared().audit().tick(now);
+  }
+  host_.hot_keys().tick(now);
   copy_installer_.tick(*this);
   stats().sample_rates(now);
   clients().tick(now);
@@ -334,6 +339,7 @@ void Worker::adopt_settings(SettingsSnapshot snapshot) {
 }
 
 void Worker::reset_statistics() {
+  host_.hot_keys().clear();
   stats().reset();
   if (index() == 0) host_.shared().denials().reset_totals();
   executor().transactions().statistics() = {};

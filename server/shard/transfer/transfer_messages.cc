@@ -5,7 +5,7 @@ namespace {
 
 // FeedControl reads to the end of its input.
 backup::FeedControl decode_control(Decoder& in) {
-  std::optional<backup::FeedControl> control = backup::from_bytes<backup::FeedControl>(in.bytes());
+  std::optional<backup::FeedControl> control = from_bytes<backup::FeedControl>(in.bytes());
   if (!control) in.fail();
   return control.value_or(backup::FeedControl());
 }
@@ -43,7 +43,7 @@ void TransferRequest::encode(Encoder& out) const {
   cursor.encode(out);
   batch.encode(out);
   target_start.encode(out);
-  out.bytes(backup::to_bytes(control));
+  out.bytes(to_bytes(control));
 }
 
 TransferRequest TransferRequest::decode(Decoder& in) {
@@ -74,7 +74,7 @@ std::string TransferReply::encode() const {
   Encoder out(bytes);
   out.u8(static_cast<uint8_t>(status));
   state.encode(out);
-  out.bytes(backup::to_bytes(control));
+  out.bytes(to_bytes(control));
   out.bytes(obstacle);
   out.u8(position.has_value());
   if (position) out.varint(*position);

@@ -14,8 +14,6 @@ BOOST_AUTO_TEST_SUITE(transfer_messages_test)
 
 namespace {
 
-using backup::from_bytes;
-using backup::to_bytes;
 using backup::TransferMark;
 using backup::TransferState;
 

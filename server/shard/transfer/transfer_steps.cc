@@ -39,7 +39,7 @@ class TransferEvaluation {
 
   template <typename Message>
   std::string_view keep(const Message& message) {
-    return evaluation_.keep(backup::to_bytes(message));
+    return evaluation_.keep(to_bytes(message));
   }
 
   // With the leader's pending records.
@@ -47,12 +47,12 @@ class TransferEvaluation {
     const auto read = [this](Database database, std::string_view key) {
       return evaluation_.strings().get(KeyRef(database, key)).value;
     };
-    state_ = backup::from_bytes<backup::TransferState>(read(kSystemDatabase, backup::kTransferStateKey))
+    state_ = from_bytes<backup::TransferState>(read(kSystemDatabase, backup::kTransferStateKey))
                  .value_or(backup::TransferState());
     state_.is_handover = false;
     has_pending_step_ = evaluation_.saw_pending();
-    control_ = backup::from_bytes<backup::FeedControl>(read(kFeedDatabase, backup::kControlKey))
-                   .value_or(backup::FeedControl());
+    control_ =
+        from_bytes<backup::FeedControl>(read(kFeedDatabase, backup::kControlKey)).value_or(backup::FeedControl());
   }
 
   void store_control() {
@@ -274,7 +274,7 @@ CommandResult fail_transfer_step(CommandParts& parts, std::string_view error, re
 // nothing that the driver has learnt can be taken back.
 CommandResult run_transfer_step(CommandParts& parts, BranchTable& branches, std::string_view request, int64_t now_ms,
                                 resp::OutputBuffer& out) try {
-  const std::optional<TransferRequest> decoded = backup::from_bytes<TransferRequest>(request);
+  const std::optional<TransferRequest> decoded = from_bytes<TransferRequest>(request);
   if (!decoded) return fail_transfer_step(parts, "ERR malformed step of a slot transfer", out);
   if (!parts.records.has_room()) return fail_transfer_step(parts, kDiskFullError, out);
   branches.load_locks();

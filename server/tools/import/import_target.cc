@@ -42,29 +42,12 @@ bool is_upgraded(ServerConnection& server) try {
 
 bool is_superseded(std::string_view error) { return error.find("ERR another process") != std::string_view::npos; }
 
-std::string UnfinishedImport::describe() const {
-  if (source == rdb::kPromotedWithHeldTtls)
-    return "the promoted cluster has TTLs that an import was holding; those keys do not expire until import --finish";
-  if (source == rdb::kPromotedOverLimit)
-    return "the promoted cluster's keys may exceed its maxmemory; it evicts nothing until import --finish";
-  const std::string name = "the import of " + source;
-  const std::string kept = snapshot.empty() ? "" : ", kept in " + snapshot;
-  // The lease outlasts a killed importer, so the operator may need the file's name even now.
-  if (running && state == ImportState::kLoading) return name + " has not loaded all of its snapshot yet" + kept;
-  if (state == ImportState::kStale) return name + " has keys that lack writes";
-  if (running) return name + " has not cut over yet";
-  if (state != ImportState::kLoading) return name + " ended before its cut-over";
-  return name + " was interrupted while it loaded its snapshot" + kept;
-}
-
 std::vector<UnfinishedImport> unfinished_imports(ServerConnection& server, const std::string& level) {
   std::map<std::string, UnfinishedImport> by_source;
   for (const Json& row : server.call({"CONSISTENCY", level, "RDB.IMPORTS"})) {
     const ImportState state = rdb::parse_import_state(row.at(1).get<std::string>()).value_or(ImportState::kLoading);
     const UnfinishedImport of_shard{row.at(0), state, row.at(2) == 1, row.at(3) == 1, row.at(4)};
-    UnfinishedImport& all = by_source.emplace(of_shard.source, of_shard).first->second;
-    all.state = std::max(all.state, state);
-    all.running &= of_shard.running;
+    by_source.emplace(of_shard.source, of_shard).first->second.merge(of_shard);
   }
   std::vector<UnfinishedImport> imports;
   imports.reserve(by_source.size());
@@ -108,7 +91,7 @@ void ImportTarget::read_unfinished() {
 SlotTable ImportTarget::slot_table() {
   try {
     const std::string status = control().call({"CHANGEFEED", "STATUS", ""});
-    if (const auto reply = backup::from_bytes<backup::StatusReply>(status)) return reply->table();
+    if (const auto reply = from_bytes<backup::StatusReply>(status)) return reply->table();
   } catch (const ReplyError& error) {
     if (!is_unavailable(error.what()) && !error.has_prefix("TRYAGAIN backups")) throw;
   }

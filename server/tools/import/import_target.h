@@ -12,15 +12,7 @@
 
 namespace capstan::tools {
 
-struct UnfinishedImport {
-  std::string source;
-  rdb::ImportState state = rdb::ImportState::kLoading;  // the worst of all shards
-  bool running = false;
-  bool online = false;
-  std::string snapshot;  // the path of its download
-
-  std::string describe() const;
-};
+using rdb::UnfinishedImport;
 
 // Whether the error says that the mark was removed or taken over.
 bool is_superseded(std::string_view error);

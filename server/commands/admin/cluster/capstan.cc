@@ -7,9 +7,11 @@
 #include "server/commands/admin/cluster/repair.h"
 #include "server/commands/admin/cluster/replica_view.h"
 #include "server/commands/admin/cluster/resharding.h"
+#include "server/commands/admin/cluster/surveys.h"
 #include "server/commands/admin/cluster/topology_reply.h"
 #include "server/commands/admin/cluster/transaction_list.h"
 #include "server/commands/admin/info.h"
+#include "server/commands/admin/key_sizes.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"
@@ -79,6 +81,10 @@ Outcome help(Call& call) {
   return reply_help(
       call, "CAPSTAN",
       {
+          "ACTIVITY",
+          "    Transactions, backups, imports and lag on all nodes.",
+          "BIGKEYS <cursor> [COUNT <count>]",
+          "    Iterates the database like SCAN, and replies the 20 largest keys of each step.",
           "CANCEL",
           "    Cancels the running split or merge, unless its slots are being handed over.",
           "COMPACT [<id>]",
@@ -87,8 +93,14 @@ Outcome help(Call& call) {
           "    The cluster-wide settings: levels, conflict policies, quorums, placement and splits.",
           "DEMOTE",
           "    Makes the cluster a read-only standby. It keeps its data until a link has a complete copy.",
+          "HEALTH [LOCAL]",
+          "    The problems of all nodes, or those that this one finds, each with a remedy.",
           "HINTS",
           "    The hints that this node stores for unreachable replicas, by shard.",
+          "HISTORY [<seconds>]",
+          "    Throughput, latency, memory and disk of all nodes over the last hour.",
+          "HOTKEYS [<count>]",
+          "    The keys that the clients of all nodes have used most in the last minute.",
           "KEY <key>",
           "    The key's type, version, TTL and siblings on each of its replicas.",
           "METRICS",
@@ -121,6 +133,8 @@ Outcome help(Call& call) {
           "    All that this node knows of a shard that it holds; its leader knows most.",
           "SHARDS",
           "    All shards: slots, leader, term, replicas, size and load.",
+          "SLOWLOG [<count>]",
+          "    The slowest commands in the slow logs of all nodes.",
           "SPLIT <id> [AT <slot>]",
           "    Moves the slots from that one on to a new shard; by default half of the bytes.",
           "TRANSACTIONS",
@@ -132,7 +146,45 @@ Outcome help(Call& call) {
 
 constexpr std::string_view kTips = "nondeterministic_output";
 
+constexpr CommandSpec survey_row(std::string_view name, uint32_t flags, CommandFunction run, std::string_view summary,
+                                 std::string_view syntax = "") {
+  return {.name = name,
+          .arity = syntax.empty() ? 2 : -2,
+          .flags = flags | kLoading | kStale | kNoscript | kSkipSlowlog,
+          .run = run,
+          .group = "server",
+          .since = "capstan",
+          .complexity = "O(N) for N nodes, shards and entries",
+          .summary = summary,
+          .syntax = syntax,
+          .tips = kTips};
+}
+
 constexpr CommandSpec kSubcommands[] = {
+    survey_row("activity", 0, capstan_activity, "Lists the transactions, backups, imports and lag of all nodes"),
+    survey_row("health", 0, capstan_health, "Lists the problems of all nodes, each with a remedy", "[LOCAL]"),
+    survey_row("history", 0, capstan_history, "Replies the recent throughput, latency, memory and disk of all nodes",
+               "[<seconds:integer>]"),
+    survey_row("hotkeys", kAdmin, capstan_hotkeys, "Lists the keys that the clients of all nodes use most",
+               "[<count:integer>]"),
+    survey_row("slowlog", kAdmin, capstan_slowlog, "Lists the slowest logged commands of all nodes",
+               "[<count:integer>]"),
+    {.name = "bigkeys",
+     .arity = -3,
+     .flags = kReadonly | kNoscript | kNoMulti | kSkipSlowlog,
+     .traits = kSpansKeyspace,
+     .scope = Scope::kEveryShard,
+     .run = capstan_bigkeys,
+     .categories = "keyspace",
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(COUNT) for a call, and O(N) once for a collection of N elements",
+     .summary = "Scans the database for its largest keys",
+     .syntax = "<cursor:integer> [COUNT <count:integer>]",
+     .join = Join::kCursor,
+     .tips = kTips,
+     .all_keys = AllKeys::kReads,
+     .protocol = kSurveyProtocol},
     {.name = "cancel",
      .arity = 2,
      .flags = kAdmin | kNoscript | kStale | kNoMulti,
@@ -153,7 +205,7 @@ constexpr CommandSpec kSubcommands[] = {
      .tips = kTips},
     {.name = "config",
      .arity = -4,
-     .flags = kAdmin | kNoscript | kStale | kNoMulti,
+     .flags = kAdmin | kNoscript | kStale | kNoMulti | kSomeSecret,
      .run = capstan_config,
      .group = "server",
      .since = "capstan",

@@ -1,4 +1,5 @@
 // SENTINEL: master discovery and manual failover for clients of Redis Sentinel.
+#include "server/admin/node_report.h"
 #include "server/admin/sentinel_view.h"
 #include "server/commands/admin/cluster/topology_reply.h"
 #include "server/commands/data/common/help.h"

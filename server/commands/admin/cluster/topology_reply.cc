@@ -2,8 +2,7 @@
 
 #include <memory>
 
-#include "server/node/layout_keeper.h"
-#include "server/node/load_monitor.h"
+#include "server/admin/node_report.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"
 
@@ -19,25 +18,6 @@ std::vector<ShardStatus> all_of(const ByWorker& workers) {
 }
 
 }  // namespace
-
-Topology topology_of(Worker& worker, std::vector<ShardStatus> shards, bool tls_ports) {
-  const auto& nodes = worker.settings().cluster;
-  std::vector<bool> reachable = worker.node().peer_states().connections();
-  for (size_t i = 0; i < reachable.size(); ++i) {
-    if (worker.node().members().find(worker.node().peer_states().names()[i]).health == cluster::Health::kDead)
-      reachable[i] = false;
-  }
-  for (ShardStatus& shard : shards) {
-    if (const auto sample = worker.node().layouts().loads().find(shard.id, worker.slot_table().slots_of(shard.id)))
-      shard.load = sample->load;
-  }
-  Topology topology(nodes ? &*nodes : nullptr, worker.slot_table(), std::move(shards), reachable);
-  for (size_t i = 0; i < topology.members().size(); ++i) {
-    if (auto address = client_address(worker, topology.members()[i].node->name, tls_ports))
-      topology.set_address(i, std::move(*address));
-  }
-  return topology;
-}
 
 Outcome reply_from_topology(Call& call, std::function<void(const Topology&, resp::Writer&)> write) {
   const LaterReply later(*call.session);

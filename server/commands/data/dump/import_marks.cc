@@ -154,6 +154,13 @@ bool is_snapshot_loading(std::string_view stored_marks) {
   return std::any_of(marks.begin(), marks.end(), [](const auto& mark) { return mark.state == ImportState::kLoading; });
 }
 
+std::vector<rdb::UnfinishedImport> stored_imports(std::string_view stored_marks, int64_t now_ms) {
+  std::vector<rdb::UnfinishedImport> imports;
+  for (const ImportMark& mark : decode_marks(stored_marks))
+    imports.push_back({mark.source, mark.state, mark.lease_end_ms > now_ms, mark.online, mark.snapshot});
+  return imports;
+}
+
 std::string_view import_refusal(Call& call) {
   const CommandSpec& spec = *call.spec;
   if (spec.is(kChangesImportMarks)) return {};

@@ -4,6 +4,7 @@
 // same time.
 #pragma once
 
+#include "server/rdb/import_state.h"
 #include "server/table/command.h"
 
 namespace capstan {
@@ -20,6 +21,7 @@ bool has_import_marks(const lmdb_store::Keyspace& keyspace);
 inline bool has_import_marks(Evaluation& eval) { return has_import_marks(eval.keyspace()); }
 // Whether the shard has only a part of an import's snapshot, by the value of kImportMarksKey.
 bool is_snapshot_loading(std::string_view stored_marks);
+std::vector<rdb::UnfinishedImport> stored_imports(std::string_view stored_marks, int64_t now_ms);
 // Returns the error for a command that may not run, or else an empty string. Precondition: the evaluation reads missing
 // rows at once.
 std::string_view import_refusal(Call& call);

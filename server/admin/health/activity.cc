@@ -1,0 +1,101 @@
+#include "server/admin/health/activity.h"
+
+#include <absl/strings/str_cat.h>
+#include <absl/strings/str_join.h>
+
+#include <algorithm>
+
+#include "server/admin/health/facts.h"
+#include "server/backup/format/standby_messages.h"
+#include "server/backup/transfer_state.h"
+
+namespace capstan::health {
+namespace {
+
+Row activity_row(std::string_view kind, std::optional<ShardId> shard, const std::string& description,
+                 std::optional<int64_t> age_ms = {}) {
+  return Row().set("kind", kind).set("shard", shard).set("description", description).set("age-ms", age_ms);
+}
+
+void add_transactions(const Facts& facts, Rows& rows) {
+  constexpr size_t kMostListed = 50;
+  std::vector<const TransactionEntry*> entries;
+  for (const WorkerFacts& worker : facts.workers) {
+    for (const TransactionEntry& entry : worker.transactions.entries) entries.push_back(&entry);
+  }
+  std::ranges::sort(entries, std::greater(), &TransactionEntry::age_ms);
+  entries.resize(std::min(entries.size(), kMostListed));
+  for (const TransactionEntry* const entry : entries) {
+    std::string text = std::string(entry->role) + (entry->id.empty() ? "" : " of " + entry->id) + ": ";
+    text += entry->state;
+    if (!entry->waiting_for.empty()) text += ", waits for " + absl::StrJoin(entry->waiting_for, ", ");
+    rows.push_back(activity_row("transaction", entry->shard, text, entry->age_ms));
+  }
+}
+
+// capstan-admin names its subscriptions by their purpose.
+Row subscriber_row(const std::string& name) {
+  const std::string rest = name.substr(name.find(' ') + 1);
+  if (name.starts_with("backup ")) return activity_row("backup", {}, "a backup is being taken");
+  if (name.starts_with("link ") || name.starts_with(backup::kReleasedLinkPrefix))
+    return activity_row("standby", {}, "changes are kept for the standby " + rest);
+  return activity_row("feed", {}, "changes are kept for the reader " + rest);
+}
+
+void add_tools(const ReplicaFacts& replica, int64_t now_ms, Rows& rows) {
+  const backup::FeedStats& feed = replica.feed;
+  if (feed.archived) rows.push_back(activity_row("archive", {}, "changes are archived", feed.archive_lag_ms));
+  if (feed.standby) rows.push_back(activity_row("standby", {}, "this cluster is a standby", feed.standby_lag_ms));
+  if (feed.loading || feed.copying)
+    rows.push_back(activity_row("restore", {}, "a restore or copy is not complete yet"));
+  for (const rdb::UnfinishedImport& each : replica.imports) rows.push_back(activity_row("import", {}, each.describe()));
+  for (const backup::Subscriber& subscriber : replica.control.subscribers) {
+    if (subscriber.expires_ms > now_ms && subscriber.name != backup::kArchiveSubscriber &&
+        subscriber.name != backup::kTransferSubscriber)
+      rows.push_back(subscriber_row(subscriber.name));
+  }
+}
+
+void add_replication(const ShardStatus& shard, Rows& rows) {
+  constexpr uint64_t kUsualLag = 1000;  // entries in flight to a follower that answers
+  if (shard.quorums.hints > 0) {
+    const std::string nodes = absl::StrJoin(shard.quorums.hints_wait_for, ", ");
+    rows.push_back(activity_row("hints", shard.id, absl::StrCat(shard.quorums.hints, " writes wait for ", nodes)));
+  }
+  if (shard.rebuilt_keys)
+    rows.push_back(
+        activity_row("replication", shard.id, absl::StrCat("state transfer: ", *shard.rebuilt_keys, " keys so far")));
+  for (const ReplicaStatus& replica : shard.replicas) {
+    if (!shard.leads || shard.commit <= replica.match + (replica.active ? kUsualLag : 0)) continue;
+    const std::string text =
+        absl::StrCat(replica.node, " has not confirmed ", shard.commit - replica.match, " entries");
+    rows.push_back(activity_row("replication", shard.id, text));
+  }
+}
+
+}  // namespace
+
+Rows activity_rows(const Facts& facts) {
+  Rows rows;
+  for (const ReplicaFacts& replica : facts.replicas) {
+    if (replica.leads) add_tools(replica, facts.now_ms, rows);
+  }
+  for (const ShardStatus& shard : facts.topology.shards()) add_replication(shard, rows);
+  add_transactions(facts, rows);
+  return rows;
+}
+
+Rows merge_activity(const Rows& reported) {
+  Rows entries;
+  std::map<std::string, size_t> positions;  // by description
+  for (const Row& row : reported) {
+    const size_t position = row.has_number("shard")
+                                ? entries.size()
+                                : positions.emplace(row.text("description"), entries.size()).first->second;
+    if (position == entries.size()) entries.push_back(row);
+    if (row.number("age-ms") > entries[position].number("age-ms")) entries[position] = row;
+  }
+  return entries;
+}
+
+}  // namespace capstan::health

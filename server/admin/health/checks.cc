@@ -1,0 +1,340 @@
+#include "server/admin/health/checks.h"
+
+#include <absl/strings/str_cat.h>
+#include <absl/strings/str_join.h>
+#include <absl/strings/str_replace.h>
+#include <absl/time/time.h>
+
+#include <algorithm>
+
+#include "server/admin/health/facts.h"
+#include "server/config/tls_contexts.h"
+
+namespace capstan::health {
+namespace {
+
+using absl::StrCat;
+using Role = backup::TargetState::Role;
+
+void report(Findings& findings, const std::string& subject, std::string message, std::optional<ShardId> shard = {}) {
+  Finding& finding = findings[subject];
+  finding.message = std::move(message);
+  finding.may_be_stale = false;
+  if (shard) finding.shards.insert(*shard);
+}
+
+// The message continues "node n1 ".
+void report_own(const Facts& facts, Findings& findings, const std::string& message, std::optional<ShardId> shard = {}) {
+  report(findings, facts.node, (facts.topology.clustered() ? "node " + facts.node + ' ' : "the node ") + message,
+         shard);
+}
+
+// For state that all replicas of a shard have.
+void report_replicated(const ReplicaFacts& replica, Findings& findings, const std::string& subject,
+                       std::string message) {
+  Finding& finding = findings[subject];
+  finding.message = std::move(message);
+  finding.may_be_stale &= !replica.leads;
+}
+
+bool has_leader(const Facts& facts, const ShardStatus& shard) {
+  const Topology::Member* const leader = facts.topology.leader(shard);
+  return shard.leads || (leader != nullptr && !leader->failing);
+}
+
+bool on_any_worker(const Facts& facts, bool WorkerFacts::*state) { return std::ranges::any_of(facts.workers, state); }
+
+// ---- nodes and links
+
+void find_down_nodes(const Facts& facts, Findings& findings) {
+  for (const Topology::Member& member : facts.topology.members()) {
+    if (member.failing) report(findings, member.node->name, "node " + member.node->name + " has failed");
+  }
+}
+
+void find_relayed_links(const Facts& facts, Findings& findings) {
+  for (const auto& [node, relay] : facts.relays) {
+    const std::string pair = std::min(node, facts.node) + " and " + std::max(node, facts.node);
+    report(findings, pair, StrCat("nodes ", pair, " reach each other only through ", relay));
+  }
+}
+
+void find_clock_skew(const Facts& facts, Findings& findings) {
+  for (const auto& [node, lead_ms] : facts.clock_leads) {
+    if (lead_ms <= facts.settings->max_clock_skew_ms) continue;
+    report(findings, node, StrCat("the clock of node ", node, " is ", lead_ms, " ms ahead of that of ", facts.node));
+  }
+}
+
+void find_policy_mismatch(const Facts& facts, Findings& findings) {
+  if (facts.nodes_with_other_policies.empty()) return;
+  report(findings, "",
+         "the resolve rules of " + facts.node + " differ from those of " + facts.nodes_with_other_policies);
+}
+
+// ---- replication
+
+void find_missing_leaders(const Facts& facts, Findings& findings) {
+  for (const ShardStatus& shard : facts.topology.shards()) {
+    if (!has_leader(facts, shard)) report(findings, "", "{shards} {has} no leader", shard.id);
+  }
+}
+
+void find_lagging_replicas(const Facts& facts, Findings& findings) {
+  for (const ShardStatus& shard : facts.topology.shards()) {
+    if (shard.catching_up && has_leader(facts, shard))
+      report_own(facts, findings, "is catching up in {shards}", shard.id);
+  }
+}
+
+void find_diverged_replicas(const Facts& facts, Findings& findings) {
+  for (const ShardStatus& shard : facts.topology.shards()) {
+    if (shard.leads && shard.repair.has_unresolved_buckets)
+      report(findings, "", "the replicas of {shards} differ, and no majority agrees", shard.id);
+  }
+}
+
+// With a leader, weak writes settle within moments.
+void find_unsettled_writes(const Facts& facts, Findings& findings) {
+  const uint64_t half_limit = facts.settings->backlog_limit / facts.topology.slot_table().size() / 2;
+  for (const ShardStatus& shard : facts.topology.shards()) {
+    if (shard.backlog_bytes > (has_leader(facts, shard) ? half_limit : 0))
+      report_own(facts, findings, "has weak writes in {shards} that no majority has confirmed", shard.id);
+  }
+}
+
+void find_hints(const Facts& facts, Findings& findings) {
+  for (const ShardStatus& shard : facts.topology.shards()) {
+    if (shard.quorums.hints > 0) report_own(facts, findings, "has undelivered hints for {shards}", shard.id);
+  }
+}
+
+void find_too_few_replicas(const Facts& facts, Findings& findings) {
+  for (const ReplicaFacts& replica : facts.replicas) {
+    if (replica.lacks_min_replicas)
+      report(findings, "", "{shards} {has} fewer replicas than min-replicas-to-write, so writes fail", replica.shard);
+  }
+}
+
+void find_small_groups(const Facts& facts, Findings& findings) {
+  constexpr int kFewestTolerantVoters = 3;
+  if (!facts.map) return;
+  for (const auto& [id, shard] : facts.map->shards) {
+    if (std::min(std::ranges::count_if(shard.replicas, &cluster::PlacedReplica::voter),
+                 std::ranges::count_if(shard.target, &cluster::PlacedReplica::voter)) < kFewestTolerantVoters)
+      report(findings, "", "{shards} {has} fewer than three voters, so one failure stops STRONG commands", id);
+  }
+}
+
+// Each phase needs all participants, and a split or merge needs all nodes until its slots have moved.
+void find_blocked_moves(const Facts& facts, Findings& findings) {
+  if (!facts.map) return;
+  const std::optional<cluster::SlotTransfer>& transfer = facts.map->layout.transfer;
+  for (const Topology::Member& member : facts.topology.members()) {
+    const std::string& name = member.node->name;
+    if (!member.failing) continue;
+    for (const auto& [id, shard] : facts.map->shards) {
+      const bool moves = !shard.at_target() && (shard.find(name) || cluster::replica_on(shard.target, name));
+      if (moves || (transfer && transfer->source == id && transfer->phase <= cluster::TransferPhase::kAcquired))
+        report(findings, name, "a move, split or merge of {shards} waits for node " + name, id);
+    }
+  }
+}
+
+void find_doubtful_transactions(const Facts& facts, Findings& findings) {
+  constexpr int64_t kLongestNormalMs = 10'000;
+  for (const WorkerFacts& worker : facts.workers) {
+    if (worker.transactions.oldest_in_doubt_ms > kLongestNormalMs)
+      report_own(facts, findings, "keeps keys locked for a transaction that has been in doubt for over 10 s");
+  }
+}
+
+// ---- backups, standbys and imports
+
+void find_incomplete_restores(const Facts& facts, Findings& findings) {
+  for (const ReplicaFacts& replica : facts.replicas) {
+    if (replica.feed.loading || replica.control.target.role == Role::kRestore)
+      report_replicated(replica, findings, "", "a restore or a standby's copy is incomplete");
+  }
+}
+
+void find_unfinished_imports(const Facts& facts, Findings& findings) {
+  std::map<std::string, rdb::UnfinishedImport> by_source;
+  for (const ReplicaFacts& replica : facts.replicas) {
+    for (const rdb::UnfinishedImport& of_shard : replica.imports) {
+      rdb::UnfinishedImport& all = by_source.emplace(of_shard.source, of_shard).first->second;
+      all.merge(of_shard);
+      report_replicated(replica, findings, all.source, all.describe());
+    }
+  }
+}
+
+void find_lag(const Facts& facts, Findings& findings, const char* what, int64_t backup::FeedStats::*lag_ms) {
+  int64_t longest_ms = 0;
+  for (const ReplicaFacts& replica : facts.replicas) {
+    longest_ms = std::max(longest_ms, replica.feed.*lag_ms);
+    if (replica.feed.*lag_ms > facts.settings->health.max_lag_s * 1000)
+      report_replicated(replica, findings, "", StrCat(what, " is ", longest_ms / 1000, " s behind"));
+  }
+}
+
+void find_archive_lag(const Facts& facts, Findings& findings) {
+  find_lag(facts, findings, "the archive", &backup::FeedStats::archive_lag_ms);
+}
+
+void find_standby_lag(const Facts& facts, Findings& findings) {
+  find_lag(facts, findings, "this standby", &backup::FeedStats::standby_lag_ms);
+  for (const ReplicaFacts& replica : facts.replicas) {
+    if (replica.feed.standby && !replica.feed.loading && replica.control.target.cursors.empty())
+      report_replicated(replica, findings, "", "this standby refuses writes, and has no copy of a source yet");
+  }
+}
+
+// ---- resources
+
+void find_damage(const Facts& facts, Findings& findings) {
+  for (const ReplicaFacts& replica : facts.replicas) {
+    if (replica.stats.damaged != 0) report_own(facts, findings, "has damaged data in {shards}", replica.shard);
+  }
+}
+
+void find_full_disk(const Facts& facts, Findings& findings) {
+  if (on_any_worker(facts, &WorkerFacts::is_disk_full)) report_own(facts, findings, "cannot write to its disk");
+}
+
+void find_low_disk(const Facts& facts, Findings& findings) {
+  const uint64_t size = facts.disk_used_bytes + facts.disk_free_bytes;
+  if (size == 0) return;
+  const auto percent = static_cast<uint64_t>(100.0L * facts.disk_free_bytes / size);
+  if (percent < facts.settings->health.min_free_disk_percent)
+    report_own(facts, findings, StrCat("has ", percent, " % of its disk free: ", facts.disk_free_bytes >> 20, " MiB"));
+}
+
+void find_reached_maxmemory(const Facts& facts, Findings& findings) {
+  for (const ReplicaFacts& replica : facts.replicas) {
+    if (replica.is_out_of_memory)
+      report_own(facts, findings, "is at maxmemory, and has nothing to evict in {shards}", replica.shard);
+  }
+}
+
+void find_low_memory(const Facts& facts, Findings& findings) {
+  const uint64_t limit = facts.settings->machine_memory;
+  if (limit != 0 && facts.memory_bytes > limit / 10 * 9)
+    report_own(facts, findings, StrCat("uses ", facts.memory_bytes >> 20, " of ", limit >> 20, " MiB of memory"));
+}
+
+void find_many_connections(const Facts& facts, Findings& findings) {
+  const uint64_t limit = facts.settings->max_clients;
+  if (facts.clients * 10 > limit * 9)
+    report_own(facts, findings, StrCat("uses ", facts.clients, " of ", limit, " connections"));
+}
+
+void find_overload(const Facts& facts, Findings& findings) {
+  if (on_any_worker(facts, &WorkerFacts::is_overloaded)) report_own(facts, findings, "answers writes with OVERLOADED");
+}
+
+// ---- configuration
+
+void find_pause(const Facts& facts, Findings& findings) {
+  if (on_any_worker(facts, &WorkerFacts::is_paused)) report_own(facts, findings, "holds commands after CLIENT PAUSE");
+}
+
+void find_unconfirmed_limits(const Facts& facts, Findings& findings) {
+  for (const ReplicaFacts& replica : facts.replicas) {
+    const auto add = [&](const std::string& directive) {
+      report(findings, directive, directive + " is not enforced on an earlier release's data in {shards}",
+             replica.shard);
+    };
+    if (replica.stats.eviction_unconfirmed != 0) add("maxmemory");
+    if (replica.stats.min_replicas_unconfirmed != 0) add("min-replicas-to-write");
+  }
+}
+
+template <bool has_expired>
+void find_certificates(const Facts& facts, Findings& findings) {
+  constexpr int64_t kSecondsPerDay = 86'400;
+  const auto first = facts.settings->tls_contexts ? facts.settings->tls_contexts->first_expiry() : std::nullopt;
+  if (!first) return;
+  const int64_t left_s = first->time_s - facts.now_ms / 1000;
+  if ((left_s < 0) != has_expired || left_s >= facts.settings->health.min_certificate_days * kSecondsPerDay) return;
+  report_own(
+      facts, findings,
+      StrCat("uses the certificate ", first->subject, has_expired ? ", which expired at " : ", which expires at ",
+             absl::FormatTime("%Y-%m-%d %H:%M UTC", absl::FromUnixSeconds(first->time_s), absl::UTCTimeZone())));
+}
+
+constexpr std::string_view kCertificateRemedy = "Replace the certificate's file, and send the server SIGHUP.";
+constexpr std::string_view kDiskRemedy =
+    "Enlarge the volume or delete other files, but never journal segments. Then delete keys, and run CAPSTAN COMPACT.";
+
+constexpr Severity kCritical = Severity::kCritical;
+constexpr Severity kWarning = Severity::kWarning;
+
+constexpr Check kChecks[] = {
+    {"node-down", kCritical, find_down_nodes,
+     "Start the node, or check its network and log. If it is gone for good, run capstan-admin leave --force."},
+    {"no-leader", kCritical, find_missing_leaders,
+     "Bring back a majority of the replicas; a new cluster needs all its nodes once. If they are lost, see "
+     "docs/recovery.md."},
+    {"restore-incomplete", kCritical, find_incomplete_restores,
+     "Wait for capstan-admin restore or standby, or run it again if it has stopped. CAPSTAN PROMOTE FORCE accepts the "
+     "data as they are."},
+    {"import-unfinished", kCritical, find_unfinished_imports,
+     "Wait for capstan-admin import. If it has stopped, run it again, or keep its data with import --finish."},
+    {"data-damaged", kCritical, find_damage,
+     "Check the disk. Other replicas repair the keys; if none has them, restore a backup or see docs/recovery.md."},
+    {"replicas-diverged", kCritical, find_diverged_replicas,
+     "Check the disks and logs, and take a backup. Then capstan-admin repair --force keeps the most common content."},
+    {"disk-full", kCritical, find_full_disk, kDiskRemedy},
+    {"maxmemory-reached", kCritical, find_reached_maxmemory,
+     "Delete keys, raise maxmemory, or choose an allkeys policy."},
+    {"too-few-replicas", kCritical, find_too_few_replicas, "Bring back the replicas, or lower min-replicas-to-write."},
+    {"overloaded", kCritical, find_overload,
+     "Write more slowly, use a faster disk, or reconnect the node to its peers."},
+    {"transaction-in-doubt", kCritical, find_doubtful_transactions,
+     "CAPSTAN TRANSACTIONS names the shard that has the decision. Bring back a majority of its replicas."},
+    {"clients-paused", kCritical, find_pause, "Run CLIENT UNPAUSE on the node. After CLIENT PAUSE ALL, restart it.",
+     true},
+    {"certificate-expired", kCritical, find_certificates<true>, kCertificateRemedy},
+    {"replica-catching-up", kWarning, find_lagging_replicas,
+     "Stop no other node until it has caught up. If that does not end, check its disk and network."},
+    {"writes-unsettled", kWarning, find_unsettled_writes,
+     "Reconnect the node to a majority. Do not delete its data: it may hold the only copy of these writes."},
+    {"hints-undelivered", kWarning, find_hints,
+     "Bring back the replicas that CAPSTAN HINTS names. Do not delete this node's data until then.", true},
+    {"no-fault-tolerance", kWarning, find_small_groups,
+     "Run at least three nodes, with CAPSTAN CONFIG SET replicas 3."},
+    {"move-blocked", kWarning, find_blocked_moves,
+     "Start the node, or remove it with capstan-admin leave --force. CAPSTAN CANCEL ends a split or merge."},
+    {"link-relayed", kWarning, find_relayed_links, "Repair the network between the two nodes."},
+    {"clock-skew", kWarning, find_clock_skew, "Synchronise the clocks: TTLs and last-write-wins depend on them."},
+    {"resolve-rules-differ", kWarning, find_policy_mismatch,
+     "Give all nodes the same rules, for example with CAPSTAN CONFIG SET resolve."},
+    {"limit-not-enforced", kWarning, find_unconfirmed_limits,
+     "Confirm it with maxmemory-evict-old-data or min-replicas-enforce-old-data, or remove the limit."},
+    {"archive-lagging", kWarning, find_archive_lag,
+     "Start capstan-admin archive, or check its storage. If the archive is no longer wanted, run archive --stop."},
+    {"standby-lagging", kWarning, find_standby_lag,
+     "Start capstan-admin standby, or check its source. CAPSTAN PROMOTE makes this cluster writable."},
+    {"disk-low", kWarning, find_low_disk, kDiskRemedy},
+    {"memory-low", kWarning, find_low_memory, "Lower cache-memory, or add memory. CLIENT LIST shows large buffers."},
+    {"connections-near-limit", kWarning, find_many_connections, "Raise maxclients, or close idle connections."},
+    {"certificate-expiring", kWarning, find_certificates<false>, kCertificateRemedy},
+};
+
+}  // namespace
+
+std::string Finding::text() const {
+  constexpr size_t kMostListed = 8;
+  if (shards.empty()) return message;
+  const auto end = std::next(shards.begin(), static_cast<ptrdiff_t>(std::min(shards.size(), kMostListed)));
+  std::string list = (shards.size() == 1 ? "shard " : "shards ") + absl::StrJoin(shards.begin(), end, ", ");
+  if (shards.size() > kMostListed) list += StrCat(" and ", shards.size() - kMostListed, " more");
+  return absl::StrReplaceAll(message, {{"{shards}", list}, {"{has}", shards.size() == 1 ? "has" : "have"}});
+}
+
+std::span<const Check> checks() { return kChecks; }
+
+const Check& node_down_check() { return kChecks[0]; }
+
+}  // namespace capstan::health

@@ -1,0 +1,81 @@
+#include "server/admin/health/facts.h"
+
+#include <filesystem>
+
+#include "server/admin/node_report.h"
+#include "server/backup/standby_store.h"
+#include "server/node/layout_keeper.h"
+#include "server/node/load_monitor.h"
+#include "server/node/membership/membership.h"
+#include "server/node/node.h"
+#include "server/process/memory_use.h"
+
+namespace capstan::health {
+namespace {
+
+WorkerFacts worker_facts(Worker& worker) {
+  constexpr int64_t kOverloadLastsMs = 10'000;
+  WorkerFacts facts{.transactions = report_transactions(worker),
+                    .journal_bytes = worker.journal().bytes_in_use(),
+                    .is_disk_full = worker.journal().full(),
+                    .is_overloaded = worker.stats().last_overload_ms() > monotonic_ms() - kOverloadLastsMs,
+                    .is_paused = (worker.host().flags() & (kPausedWrites | kPausedAll)) != 0};
+  for (const auto& shard : worker.executor().shards()) {
+    const bool leads = facts.statuses.emplace_back(worker.executor().shards().status(*shard)).leads;
+    facts.is_disk_full |= shard->stats().last_flush_failed;
+    if (!worker.slot_table().contains(shard->id()) || (worker.settings().cluster && !shard->replica().exists()))
+      continue;
+    facts.replicas.push_back({shard->id(), leads, shard->stats(), shard->feed_stats(), shard->feed_control(),
+                              backup::applied_imports(shard->keyspace(), wall_ms()), shard->is_out_of_memory(),
+                              shard->lacks_min_replicas()});
+  }
+  return facts;
+}
+
+void add_cluster_facts(Node& node, Facts& facts) {
+  facts.map = node.peers()->membership().agent().map();
+  facts.clock_leads = node.layouts().loads().clock_leads();
+  facts.nodes_with_other_policies = node.peers()->compatibility().nodes_with_other_policies();
+  const auto directory = node.members().snapshot();
+  for (const auto& [name, view] : directory->members) {
+    if (view.linked && !view.relay.empty()) facts.relays[name] = view.relay;
+  }
+}
+
+Facts node_facts(Worker& worker, std::vector<WorkerFacts> workers) {
+  Node& node = worker.node();
+  std::vector<ShardStatus> statuses;
+  std::vector<ReplicaFacts> replicas;
+  for (WorkerFacts& each : workers) {
+    std::ranges::move(std::exchange(each.statuses, {}), std::back_inserter(statuses));
+    std::ranges::move(std::exchange(each.replicas, {}), std::back_inserter(replicas));
+  }
+  Facts facts{.settings = node.settings(),
+              .topology = topology_of(worker, std::move(statuses)),
+              .workers = std::move(workers),
+              .replicas = std::move(replicas),
+              .node = own_name(worker.settings()),
+              .now_ms = wall_ms(),
+              .memory_bytes = memory_use().used_bytes,
+              .clients = node.client_state().clients()};
+  std::error_code error;
+  if (const auto disk = std::filesystem::space(worker.settings().directory, error); !error) {
+    facts.disk_used_bytes = disk.capacity - disk.free;
+    facts.disk_free_bytes = disk.available;
+  }
+  if (node.peers() != nullptr) add_cluster_facts(node, facts);
+  return facts;
+}
+
+}  // namespace
+
+std::string own_name(const Settings& settings) { return settings.cluster ? settings.cluster->me : "local"; }
+
+void gather_facts(Worker& caller, std::function<void(const Facts&)> done) {
+  auto parts = std::make_shared<std::vector<WorkerFacts>>(caller.node().workers());
+  caller.on_every_worker(
+      [parts](Worker& worker) { (*parts)[worker.index()] = worker_facts(worker); },
+      [parts, report = std::move(done)](Worker& worker) { report(node_facts(worker, std::move(*parts))); });
+}
+
+}  // namespace capstan::health

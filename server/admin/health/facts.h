@@ -1,0 +1,64 @@
+// The state of a node that its health checks and reports look at. Unlike a NodeReport, it is cheap enough to gather
+// every second: the cost does not grow with keys, clients or subscriptions.
+#pragma once
+
+#include <functional>
+
+#include "cluster/map/cluster_map.h"
+#include "server/admin/topology.h"
+#include "server/admin/transaction_report.h"
+#include "server/backup/feed_control.h"
+#include "server/backup/feed_stats.h"
+#include "server/config/settings.h"
+#include "server/rdb/import_state.h"
+#include "server/shard/shard_state.h"
+
+namespace capstan::health {
+
+struct ReplicaFacts {
+  ShardId shard = 0;
+  bool leads = false;
+  ShardStats stats;
+  backup::FeedStats feed;
+  backup::FeedControl control;
+  std::vector<rdb::UnfinishedImport> imports;
+  bool is_out_of_memory = false;
+  bool lacks_min_replicas = false;
+};
+
+struct WorkerFacts {
+  std::vector<ShardStatus> statuses;
+  std::vector<ReplicaFacts> replicas;
+  TransactionReport transactions;
+  uint64_t journal_bytes = 0;
+  bool is_disk_full = false;
+  bool is_overloaded = false;
+  bool is_paused = false;
+};
+
+struct Facts {
+  SettingsSnapshot settings;
+  Topology topology;
+  std::vector<WorkerFacts> workers;
+  std::vector<ReplicaFacts> replicas;  // of all workers
+  std::string node;
+  int64_t now_ms = 0;  // wall clock
+  uint64_t memory_bytes = 0;
+  uint64_t clients = 0;
+  // Of the file system, as df shows them.
+  uint64_t disk_used_bytes = 0;
+  uint64_t disk_free_bytes = 0;
+
+  // --- in a cluster
+  cluster::MapSnapshot map;                    // nullptr before the bootstrap
+  std::map<std::string, std::string> relays;   // by the node at the far end
+  std::map<std::string, int64_t> clock_leads;  // by node: the milliseconds that its clock is ahead, at least
+  std::string nodes_with_other_policies;
+};
+
+// A single node is called "local".
+std::string own_name(const Settings& settings);
+// On worker 0. Calls `done` there, after it has returned.
+void gather_facts(Worker& caller, std::function<void(const Facts&)> done);
+
+}  // namespace capstan::health

@@ -1,0 +1,124 @@
+#include "server/admin/health/node_monitor.h"
+
+#include "server/admin/health/activity.h"
+#include "server/admin/health/diagnosis.h"
+#include "server/admin/health/facts.h"
+#include "server/node/node.h"
+
+namespace capstan::health {
+namespace {
+
+void gather_rows(Worker& caller, Rows (*report)(Worker&, size_t), size_t count, const std::function<void(Rows)>& done) {
+  auto parts = std::make_shared<std::vector<Rows>>(caller.node().workers());
+  caller.on_every_worker([=](Worker& worker) { (*parts)[worker.index()] = report(worker, count); },
+                         [=](Worker&) {
+                           Rows rows;
+                           for (Rows& part : *parts) std::ranges::move(part, std::back_inserter(rows));
+                           done(std::move(rows));
+                         });
+}
+
+}  // namespace
+
+void Question::encode(Encoder& out) const {
+  out.u8(static_cast<uint8_t>(topic));
+  out.varint(limit);
+}
+
+Question Question::decode(Decoder& in) { return {Topic{in.u8()}, static_cast<uint32_t>(in.varint())}; }
+
+NodeMonitor::NodeMonitor(Node& node) : worker_(node.worker(0)), poll_(worker_, protocol()) {}
+
+NodeMonitor& NodeMonitor::of(Node& node) { return static_cast<NodeMonitor&>(node.observer()); }
+
+NodePoll::Protocol NodeMonitor::protocol() {
+  const auto answer_peer = [this](std::string_view bytes, const NodePoll::Reply& reply) {
+    const std::optional<Question> question = from_bytes<Question>(bytes);
+    if (question) answer(*question, [reply](const Rows& rows) { reply(encode_rows(rows)); });
+    return question.has_value();
+  };
+  return {kSurveyMessage, kSurveyProtocol, answer_peer,
+          [](std::string_view bytes) { return decode_rows(bytes).has_value(); },
+          [this](Worker& worker) { return worker.index() == 0 ? &poll_ : nullptr; }};
+}
+
+Result<> NodeMonitor::receive(const std::string& node, std::span<const std::string_view> words) {
+  return poll_.receive(node, words);
+}
+
+void NodeMonitor::tick() {
+  constexpr int64_t kCheckIntervalMs = 1000;
+  poll_.tick();
+  if (monotonic_ms() < next_check_ms_ || worker_.node().shutting_down()) return;
+  next_check_ms_ = INT64_MAX;
+  gather_facts(worker_, [this](const Facts& facts) {
+    const int64_t now_ms = monotonic_ms();
+    next_check_ms_ = now_ms + kCheckIntervalMs - Worker::kTickMs / 2;
+    problems_.update(facts, now_ms);
+    history_.update(worker_.node(), facts, now_ms);
+  });
+}
+
+void NodeMonitor::answer(Question question, const TakeRows& done) {
+  const auto sign = [name = own_name(worker_.settings()), done](Rows rows) {
+    for (Row& row : rows) row.set("node", name);
+    done(std::move(rows));
+  };
+  switch (question.topic) {
+    case Topic::kProblems:
+      return gather_facts(worker_, [this, sign](const Facts& facts) {
+        problems_.update(facts, monotonic_ms());
+        sign(problems_.rows());
+      });
+    case Topic::kHistory:
+      return sign(history_.rows(question.limit));
+    case Topic::kActivity:
+      return gather_facts(worker_, [sign](const Facts& facts) { sign(activity_rows(facts)); });
+    case Topic::kSlowCommands:
+      return gather_rows(worker_, slow_command_rows, question.limit, sign);
+    case Topic::kHotKeys:
+      return gather_rows(worker_, hot_key_rows, question.limit, sign);
+  }
+  done({});  // a topic of a later release
+}
+
+void NodeMonitor::own_problems(const Done& done) {
+  answer({Topic::kProblems}, [done](const Rows& rows) { done({merge_problems(rows, false), {}}); });
+}
+
+// This node answers last, so that it already knows of a peer that failed meanwhile.
+void NodeMonitor::survey(Question question, const Done& done) {
+  constexpr int64_t kTimeoutMs = 2000;
+  poll_.ask(to_bytes(question), kTimeoutMs, [this, question, done](const NodePoll::Answers& answers) {
+    answer(question, [this, question, done, answers](Rows own) { done(merge(question, std::move(own), answers)); });
+  });
+}
+
+Survey NodeMonitor::merge(Question question, Rows rows, const NodePoll::Answers& answers) const {
+  Texts missing;
+  for (const auto& [node, bytes] : answers) std::ranges::move(decode_rows(bytes).value(), std::back_inserter(rows));
+  if (const std::optional<cluster::Nodes>& nodes = worker_.settings().cluster) {
+    for (const cluster::Node& node : nodes->all) {
+      if (node.removed || node.name == nodes->me || answers.contains(node.name)) continue;
+      missing.push_back(node.name);
+      if (question.topic == Topic::kProblems && poll_.can_ask())
+        rows.push_back(silent_node_problem(node.name).set("node", nodes->me));
+    }
+  }
+  switch (question.topic) {
+    case Topic::kProblems:
+      return {merge_problems(rows, missing.empty()), missing};
+    case Topic::kActivity:
+      return {merge_activity(rows), missing};
+    case Topic::kSlowCommands:
+      return {merge_slow_commands(std::move(rows), question.limit), missing};
+    case Topic::kHotKeys:
+      return {merge_hot_keys(rows, question.limit), missing};
+    case Topic::kHistory:
+      break;
+  }
+  std::ranges::sort(rows, {}, [](const Row& row) { return std::pair(row.number("time"), row.text("node")); });
+  return {std::move(rows), missing};
+}
+
+}  // namespace capstan::health

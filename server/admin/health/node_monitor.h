@@ -1,0 +1,60 @@
+// Checks this node's health every second, keeps its history, and surveys the cluster: it asks all nodes for a report,
+// and merges their rows. Belongs to worker 0.
+//
+// A survey is a NodePoll. Its question is a Topic in one byte and a limit as a varint, and its answer is Rows.
+#pragma once
+
+#include "server/admin/health/history.h"
+#include "server/admin/health/problems.h"
+#include "server/node/node_observer.h"
+#include "server/node/node_poll.h"
+
+namespace capstan::health {
+
+enum class Topic : uint8_t { kProblems, kHistory, kActivity, kSlowCommands, kHotKeys };
+
+struct Question {
+  Topic topic = Topic::kProblems;
+  uint32_t limit = 0;  // of entries; for kHistory, of seconds
+
+  void encode(Encoder& out) const;
+  static Question decode(Decoder& in);
+};
+
+struct Survey {
+  Rows entries;
+  Texts missing;  // the nodes that have not answered
+};
+
+class NodeMonitor final : public NodeObserver {
+ public:
+  using Done = std::function<void(const Survey&)>;
+
+  explicit NodeMonitor(Node& node);
+  static NodeMonitor& of(Node& node);
+
+  void tick() override;
+  Result<> receive(const std::string& node, std::span<const std::string_view> words) override;
+
+  void survey(Question question, const Done& done);
+  // The problems that this node finds by itself.
+  void own_problems(const Done& done);
+  // The same by name, up to a second old. Any thread.
+  std::set<std::string_view> problem_names() const { return problems_.names(); }
+
+ private:
+  using TakeRows = std::function<void(Rows)>;
+
+  NodePoll::Protocol protocol();
+  // This node's rows, each with the field "node".
+  void answer(Question question, const TakeRows& done);
+  Survey merge(Question question, Rows rows, const NodePoll::Answers& answers) const;
+
+  Worker& worker_;
+  NodePoll poll_;
+  ProblemTracker problems_;
+  History history_;
+  int64_t next_check_ms_ = 0;
+};
+
+}  // namespace capstan::health
