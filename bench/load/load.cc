@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "base/clock.h"
+#include "base/text_file.h"
 #include "bench/load/driver.h"
 
 namespace capstan::bench {
@@ -43,6 +44,7 @@ constexpr const char* kUsage = R"(usage: capstan-bench [options]
   --seed N               of the keys and values drawn (1)
   --csv FILE             per second: second,operations,errors,p50_us,p99_us,p999_us,max_us
   --json                 the summary as one JSON object
+  --version, --help      show the version or this help
 
 Exit status 1 if a command got an error reply or none.
 )";
@@ -122,6 +124,13 @@ void check_request(const Options& options) {
   if (replies * options.driver.pipeline > kMaxRepliesPerBatch) fail("--request and --pipeline make too large a batch");
 }
 
+// getopt's own message would quote the value, which may be a password.
+std::string refused_option(char** argv) {
+  const std::string_view last = argv[optind - 1];
+  const bool is_long = last.starts_with("--") && (optopt == 0 || optopt == 'o');
+  return is_long ? without_value(last) : std::string{'-', static_cast<char>(optopt)};
+}
+
 Options parse(int argc, char** argv) {
   std::vector<option> known;
   for (const char* name :
@@ -129,17 +138,18 @@ Options parse(int argc, char** argv) {
         "clients", "pipeline", "wait-replicas", "threads", "seconds", "requests", "seed", "csv"})
     known.push_back({name, required_argument, nullptr, 'o'});
   for (const auto& flag : kTlsFlags) known.push_back({flag.first, required_argument, nullptr, 'o'});
-  for (const char* name : {"tls", "insecure", "load", "zipfian", "json", "help"})
+  for (const char* name : {"tls", "insecure", "load", "zipfian", "json", "help", "version"})
     known.push_back({name, no_argument, nullptr, 'o'});
   known.push_back({nullptr, 0, nullptr, 0});
   Options options;
   if (const char* password = std::getenv("REDISCLI_AUTH")) options.driver.password = password;
   int index = 0;
-  for (int code; (code = getopt_long(argc, argv, "a:", known.data(), &index)) != -1;) {
-    if (code == '?') std::exit(2);
+  for (int code; (code = getopt_long(argc, argv, ":a:", known.data(), &index)) != -1;) {
+    if (code == ':') fail(std::string(argv[optind - 1]) + " needs a value");
+    if (code == '?') fail("unrecognized option " + refused_option(argv));
     std::string name = code == 'a' ? "pass" : known[static_cast<size_t>(index)].name;
-    if (name == "help") {
-      std::fputs(kUsage, stdout);
+    if (name == "help" || name == "version") {
+      std::fputs(name == "help" ? kUsage : "capstan-bench " CAPSTAN_VERSION "\n", stdout);
       std::exit(0);
     }
     set_option(options, name, optarg);

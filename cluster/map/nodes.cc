@@ -8,6 +8,7 @@
 #include <optional>
 
 #include "base/check.h"
+#include "base/text_file.h"
 #include "cluster/map/replica_placement.h"
 #include "resp/inline.h"
 
@@ -55,11 +56,13 @@ class Reader {
     if (words[0] == "join") return read_seed(words);
     if (words[0] == "me" && words.size() % 2 == 0) return read_me(words);
     if (PlacementPolicy::has_setting(words[0])) return read_placement(words);
-    if (words.size() != 2) return invalid(quoted(words[0]) + " takes one word");
+    if (words.size() != 2) return invalid(quoted(without_value(words[0])) + " takes one word");
     if (words[0] == "name") return read_once(cluster_name_, words[1]);
-    if (words[0] == "secret") return read_secret(words[1]);
-    return invalid(quoted(words[0]) +
-                   " is not known here; it may be me, node, join, name, secret, replicas, voter-dcs or leader-zone");
+    if (words[0] == "secret") return read_secret(secret_, words[1]);
+    if (words[0] == "previous-secret") return read_secret(previous_secret_, words[1]);
+    return invalid(quoted(without_value(words[0])) +
+                   " is not known here; it may be me, node, join, name, secret, previous-secret, replicas, voter-dcs "
+                   "or leader-zone");
   }
 
   Result<Nodes> finish() {
@@ -74,6 +77,8 @@ class Reader {
     std::sort(nodes_.all.begin(), nodes_.all.end(), [](const Node& a, const Node& b) { return a.name < b.name; });
     if (cluster_name_) nodes_.cluster_name = *cluster_name_;
     if (secret_) nodes_.secret = *secret_;
+    if (previous_secret_ && !secret_) return invalid("\"previous-secret\" needs the new \"secret\" beside it");
+    if (previous_secret_) nodes_.older_secrets = {*previous_secret_ == "none" ? "" : *previous_secret_};
     nodes_.replicas = policy_.replicas;
     if (policy_.replicas_per_data_centre.empty()) nodes_.placement.erase(std::string(kReplicasSetting));
     if (!nodes_.placement.empty() && nodes_.seeds.empty()) {
@@ -91,10 +96,10 @@ class Reader {
     return {};
   }
 
-  Result<> read_secret(std::string_view text) {
+  static Result<> read_secret(std::optional<std::string>& secret, std::string_view text) {
     if (text.empty() || text.size() > kMaxSecretBytes) return invalid("the secret must have 1 to 1024 bytes");
-    if (secret_) return invalid("it was said before");
-    secret_ = text;
+    if (secret) return invalid("it was said before");
+    secret = text;
     return {};
   }
 
@@ -208,6 +213,7 @@ class Reader {
   std::optional<std::string> me_;
   std::optional<std::string> cluster_name_;
   std::optional<std::string> secret_;
+  std::optional<std::string> previous_secret_;
   Node unlisted_self_;
   PlacementPolicy policy_{kDefaultReplicas};
 };
@@ -237,8 +243,9 @@ Result<Nodes> parse_nodes(std::span<const std::string> lines) {
   for (const std::string& line : lines) {
     const Result<> read = reader.read(line);
     if (read) continue;
-    // Lines of other kinds may be a secret.
-    const std::string shown = line.starts_with("node ") ? line : line.substr(0, line.find(' '));
+    // Lines of other kinds may be a secret, and so may the end of one whose ";" is missing.
+    const std::string shown =
+        line.starts_with("node ") ? line.substr(0, line.find("secret")) : without_value(line.substr(0, line.find(' ')));
     return invalid("cluster " + shown + ": " + read.error().message);
   }
   Result<Nodes> nodes = reader.finish();

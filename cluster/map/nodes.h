@@ -35,6 +35,7 @@ struct Nodes {
   std::vector<Node> all;
   std::string cluster_name = "capstan";
   std::string secret;
+  std::vector<std::string> older_secrets;        // also valid, the oldest first; an empty one stands for no secret
   uint32_t replicas = kDefaultReplicas;          // of each shard, where there are so many nodes
   std::map<std::string, std::string> placement;  // PlacementPolicy settings, other than a plain number of replicas
   std::vector<Node> seeds;                       // the addresses of `join` lines
@@ -60,6 +61,7 @@ bool is_zone(std::string_view text);
 //   replicas <count>                                             (of each shard, default 3; the founding decides)
 //   secret <secret>                                              (without one, whoever reaches the cluster port may
 //   join)
+//   previous-secret <secret> | none                              (stays valid during a rotation)
 // Words may be quoted as in redis.conf; empty lines and those that begin with # are skipped. The cluster port is the
 // port + 10000 unless given. kInvalid: the message says which line is wrong, and what with it, but never a secret.
 Result<Nodes> parse_nodes(std::span<const std::string> lines);

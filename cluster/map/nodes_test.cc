@@ -80,6 +80,13 @@ BOOST_AUTO_TEST_CASE(words_may_be_quoted_and_lines_empty_or_comments) {
   BOOST_TEST(nodes.secret == "two words !");
 }
 
+BOOST_AUTO_TEST_CASE(only_the_word_none_keeps_nodes_without_a_secret) {
+  BOOST_TEST(read({"me n1", "node n1 h:1", "secret new", "previous-secret old"}).older_secrets.at(0) == "old");
+  BOOST_TEST(read({"me n1", "node n1 h:1", "secret new", "previous-secret none"}).older_secrets.at(0) == "");
+  BOOST_TEST(error_of_line("previous-secret \"\"").ends_with("1 to 1024 bytes"));
+  BOOST_TEST(!parse_nodes(std::vector<std::string>{"me n1", "node n1 h:1", "previous-secret old"}).ok());
+}
+
 BOOST_AUTO_TEST_CASE(nodes_may_do_without_a_secret) {
   BOOST_TEST(read({"me n1", "node n1 127.0.0.1:7001"}).secret == "");
   BOOST_TEST(read(without(kThree, "secret s3cret")).secret == "");
@@ -150,7 +157,9 @@ BOOST_AUTO_TEST_CASE(other_mistakes_are_named) {
 }
 
 BOOST_AUTO_TEST_CASE(no_message_shows_a_secret) {
-  for (const std::string line : {"secret hunter2 x", "secret \"hunter2", "secret hunter2", "secrte hunter2"}) {
+  for (const std::string line :
+       {"secret hunter2 x", "secret \"hunter2", "secret hunter2", "secrte hunter2", "secret=hunter2",
+        "previous-secret hunter2 x", "node n4 10.0.0.4:7004 secret hunter2"}) {
     BOOST_TEST(error_of_line(line).find("hunter2") == std::string::npos);
   }
 }

@@ -18,6 +18,8 @@ constexpr std::string_view kHello = "hello";
 constexpr std::string_view kProof = "proof";
 constexpr size_t kHelloWords = 6;
 constexpr size_t kProofWords = 2;
+// Two secrets, each also as its file spells it. This limits the guesses per connection.
+constexpr size_t kMaxProofs = 4;
 constexpr size_t kProcessBytes = 8;
 // So that the secret proves nothing here that it may be used for elsewhere.
 constexpr std::string_view kPurpose = "capstan link";
@@ -26,6 +28,12 @@ Error refusal(std::string why) { return Error{ErrorCode::kInvalid, std::move(why
 
 // What a stranger calls things goes to the log only if it is a name.
 std::string shown(const std::string& name) { return is_name(name) ? name : "(not a name)"; }
+
+std::vector<std::string_view> valid_secrets(const Nodes& nodes) {
+  std::vector<std::string_view> secrets(nodes.older_secrets.begin(), nodes.older_secrets.end());
+  secrets.emplace_back(nodes.secret);
+  return secrets;
+}
 
 }  // namespace
 
@@ -67,7 +75,7 @@ Result<> Handshake::receive_hello(std::span<const std::string_view> words, resp:
   judgement_ = judge();
   state_ = State::kProof;
   if (role_ == Role::kConnecting) {
-    write_proof(out);
+    write_proofs(valid_secrets(nodes_), out);
   } else {
     write_hello(out);
   }
@@ -97,15 +105,26 @@ std::optional<Error> Handshake::judge() const {
   return std::nullopt;
 }
 
+std::optional<std::string_view> Handshake::proven_secret(std::span<const std::string_view> proofs) const {
+  std::optional<std::string_view> proven;
+  for (const std::string_view secret : valid_secrets(nodes_)) {
+    const Proof expected = proof_of(role_ == Role::kConnecting ? Role::kAccepting : Role::kConnecting, secret);
+    for (const std::string_view proof : proofs.first(std::min(proofs.size(), kMaxProofs))) {
+      if (proof.size() == expected.size() && CRYPTO_memcmp(proof.data(), expected.data(), expected.size()) == 0)
+        proven = secret;
+    }
+  }
+  return proven;
+}
+
 Result<> Handshake::receive_proof(std::span<const std::string_view> words, resp::OutputBuffer& out) {
-  const Proof expected = proof_of(role_ == Role::kConnecting ? Role::kAccepting : Role::kConnecting);
-  const bool well_formed = words.size() >= kProofWords && words[0] == kProof && words[1].size() == expected.size();
-  const bool right = well_formed && CRYPTO_memcmp(words[1].data(), expected.data(), expected.size()) == 0;
+  const bool well_formed = words.size() >= kProofWords && words[0] == kProof && words[1].size() == sizeof(Proof);
+  const std::optional<std::string_view> secret = well_formed ? proven_secret(words.subspan(1)) : std::nullopt;
   // Only now, after the same work as for everybody else.
   if (judgement_) return fail(*judgement_);
   if (!well_formed) return fail(refusal("it says hello, but proves nothing"));
-  if (!right) return fail(refusal("it calls itself " + peer_.node + ", but does not know the cluster's secret"));
-  if (role_ == Role::kAccepting) write_proof(out);
+  if (!secret) return fail(refusal("it calls itself " + peer_.node + ", but does not know the cluster's secret"));
+  if (role_ == Role::kAccepting) write_proofs({&*secret, 1}, out);
   state_ = State::kDone;
   return {};
 }
@@ -135,16 +154,18 @@ void Handshake::write_hello(resp::OutputBuffer& out) const {
   writer.bulk({process, sizeof process});
 }
 
-void Handshake::write_proof(resp::OutputBuffer& out) const {
-  const Proof proof = proof_of(role_);
+void Handshake::write_proofs(std::span<const std::string_view> keys, resp::OutputBuffer& out) const {
   resp::Writer writer(out, resp::Protocol::kResp2);
-  writer.array(kProofWords);
+  writer.array(1 + keys.size());
   writer.bulk(kProof);
-  writer.bulk({proof.data(), proof.size()});
+  for (const std::string_view key : keys) {
+    const Proof proof = proof_of(role_, key);
+    writer.bulk({proof.data(), proof.size()});
+  }
 }
 
 // Of the same bytes on both sides, whoever computes it: each field with its length, the connecting side's hello first.
-Handshake::Proof Handshake::proof_of(Role role) const {
+Handshake::Proof Handshake::proof_of(Role role, std::string_view secret) const {
   const bool connecting = role_ == Role::kConnecting;
   std::string bytes;
   Encoder encoder(bytes);
@@ -160,7 +181,7 @@ Handshake::Proof Handshake::proof_of(Role role) const {
   if (!binding_.empty()) encoder.bytes(binding_);
   Proof proof;
   unsigned size = 0;
-  const auto* const made = HMAC(EVP_sha256(), nodes_.secret.data(), static_cast<int>(nodes_.secret.size()),
+  const auto* const made = HMAC(EVP_sha256(), secret.data(), static_cast<int>(secret.size()),
                                 reinterpret_cast<const unsigned char*>(bytes.data()), bytes.size(),
                                 reinterpret_cast<unsigned char*>(proof.data()), &size);
   CHECK(made != nullptr && size == proof.size());

@@ -4,14 +4,17 @@
 //
 //   connecting → hello 1 <cluster> <node> <nonce: 16 bytes> <process: 8 bytes>
 //   accepting  → hello 1 <cluster> <node> <nonce> <process>
-//   connecting → proof <32 bytes>
+//   connecting → proof <32 bytes> …
 //   accepting  → proof <32 bytes>
 //
 // Each is a RESP array of bulk strings; "1" is the version of the protocol. A proof is HMAC-SHA256, keyed with the
 // secret, of who makes it (the connecting or the accepting side), of both hellos and, over TLS, of the very connection,
-// so that nobody in between can pass proofs on; further words of a hello or proof are skipped. The process is an
+// so that nobody in between can pass proofs on; further words of a hello are skipped. The process is an
 // identity that changes with each start of a node. Who has a wrong version, cluster or name is refused only where a
 // wrong proof would be, so a stranger does not learn which half was wrong.
+//
+// While the secret is rotated, the connecting side sends a proof for each of its secrets, and the accepting side
+// answers with one that both know. The oldest comes first, because released versions read only the first proof.
 //
 // A guest (guest_call.h) gives "guest-1" as its version. Then only the secret is checked, not the names.
 //
@@ -91,8 +94,9 @@ class Handshake {
   std::optional<Error> judge() const;
   Result<> fail(Error error);
   void write_hello(resp::OutputBuffer& out) const;
-  void write_proof(resp::OutputBuffer& out) const;
-  Proof proof_of(Role role) const;
+  void write_proofs(std::span<const std::string_view> keys, resp::OutputBuffer& out) const;
+  std::optional<std::string_view> proven_secret(std::span<const std::string_view> proofs) const;
+  Proof proof_of(Role role, std::string_view secret) const;
 
   const Role role_;
   State state_ = State::kHello;

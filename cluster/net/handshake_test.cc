@@ -153,6 +153,38 @@ BOOST_AUTO_TEST_CASE(the_connecting_side_speaks_first_and_nobody_is_done_before_
   BOOST_TEST(pair.connecting.handshake.done());
 }
 
+BOOST_AUTO_TEST_CASE(nodes_and_guests_need_one_secret_in_common) {
+  // The stages of two rotations. Each list ends with the current secret.
+  const std::vector<std::string> stages[] = {{""}, {"", "old"}, {"old"}, {"old", "new"}, {"new"}};
+  const auto at_stage = [](const std::string& me, const std::vector<std::string>& secrets) {
+    Nodes nodes = nodes_as(me);
+    nodes.secret = secrets.back();
+    nodes.older_secrets.assign(secrets.begin(), secrets.end() - 1);
+    return nodes;
+  };
+  for (const auto& first : stages) {
+    for (const auto& second : stages) {
+      const bool common = std::ranges::find_first_of(first, second) != first.end();
+      for (const std::string_view expected : {std::string_view("n2"), kAnyNode}) {
+        Pair pair(at_stage("n1", first), at_stage("n2", second), std::string(expected));
+        BOOST_TEST(pair.run() == (common ? 4 : 3));
+        BOOST_TEST(pair.connecting.handshake.done() == common);
+        BOOST_TEST(pair.accepting.handshake.done() == common);
+      }
+    }
+  }
+}
+
+BOOST_AUTO_TEST_CASE(only_four_proofs_count) {
+  for (const size_t wrong : {3u, 4u}) {
+    Nodes guessing = nodes_as("n1");
+    guessing.older_secrets.assign(wrong, "guess");
+    Pair pair(guessing);
+    pair.run();
+    BOOST_TEST(pair.accepting.handshake.done() == (wrong == 3));
+  }
+}
+
 BOOST_AUTO_TEST_CASE(a_wrong_secret_gets_no_answer) {
   Nodes stranger = nodes_as("n1");
   stranger.secret = "guess";

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "base/text_file.h"
+#include "cluster/map/placement_policy.h"
 #include "server/config/directives.h"
 #include "server/process/text.h"
 
@@ -47,6 +49,55 @@ void append_quoted(std::string& line, std::string_view word) {
   line += '"';
 }
 
+// The functions below show only arguments that they recognise, so that a typing error exposes no password.
+using ShownArguments = std::span<std::string_view>;
+constexpr std::string_view kRedacted = "(redacted)";
+
+void redact_from(ShownArguments arguments, size_t first) {
+  for (size_t i = first; i < arguments.size(); ++i) arguments[i] = kRedacted;
+}
+
+// The names and values of CONFIG SET and CAPSTAN CONFIG.
+void redact_settings(ShownArguments arguments, size_t first) {
+  for (size_t i = first; i < arguments.size(); i += 2) {
+    if (cluster::PlacementPolicy::has_setting(lower(arguments[i]))) continue;
+    const Directive* const directive = find_directive(arguments[i]);
+    if (directive == nullptr) {
+      // A later unknown name may be the rest of an unquoted password.
+      const bool only_a_name = i == first && without_value(arguments[i]) == arguments[i];
+      return redact_from(arguments, only_a_name ? i + 1 : i);
+    }
+    if (i + 1 < arguments.size() && (directive->has(kSecret) || directive->has(kHidden))) arguments[i + 1] = kRedacted;
+  }
+}
+
+// The options of HELLO and MIGRATE, which follow the positional arguments.
+void redact_login_options(ShownArguments arguments, size_t positional) {
+  size_t credentials = 0;
+  for (size_t i = 0; i < arguments.size(); ++i) {
+    const auto is = [&](std::string_view option) { return same_word(arguments[i], option); };
+    if (credentials > 0) {
+      --credentials;
+      arguments[i] = kRedacted;
+    } else if (is("auth") || is("auth2")) {
+      credentials = is("auth") && positional > 1 ? 1 : 2;  // MIGRATE's AUTH has no user name
+    } else if (i < positional) {
+      continue;
+    } else if (is("keys")) {
+      positional = arguments.size();
+    } else if (is("setname")) {
+      ++i;
+    } else if (!is("copy") && !is("replace")) {
+      arguments[i] = kRedacted;
+    }
+  }
+}
+
+bool may_carry_secret(const CommandSpec* spec) {
+  const auto flagged = [](const CommandSpec& each) { return (each.flags & (kAllSecret | kSomeSecret)) != 0; };
+  return spec == nullptr || flagged(*spec) || std::ranges::any_of(spec->subcommands, flagged);
+}
+
 }  // namespace
 
 std::string monitor_line(int64_t now_us, Database database, std::string_view address,
@@ -64,18 +115,26 @@ std::string monitor_line(int64_t now_us, Database database, std::string_view add
 }
 
 std::vector<std::string_view> redacted(const CommandSpec& spec, std::span<const std::string_view> words) {
-  constexpr std::string_view kRedacted = "(redacted)";
   std::vector<std::string_view> shown(words.begin(), words.end());
-  if ((spec.flags & (kAllSecret | kSomeSecret)) == 0) return shown;
-  const auto name = std::find_if(words.begin(), words.end(), [&](auto word) { return same_word(word, spec.name); });
+  if (shown.empty() || ((spec.flags & (kAllSecret | kSomeSecret)) == 0 && spec.subcommands.empty())) return shown;
+  const auto name = std::ranges::find_if(shown, [&](auto word) { return same_word(word, spec.name); });
   // A renamed command is not found: then everything behind the first word counts.
-  for (size_t i = name == words.end() ? 1 : static_cast<size_t>(name - words.begin()) + 1; i < words.size(); ++i) {
-    const Directive* const directive = find_directive(words[i - 1]);
-    const auto is_auth = [](std::string_view word) { return same_word(word, "auth") || same_word(word, "auth2"); };
-    const bool after_auth = is_auth(words[i - 1]) || (i > 1 && is_auth(words[i - 2]));
-    if ((spec.flags & kAllSecret) != 0 || after_auth || (directive != nullptr && directive->has(kSecret))) {
-      shown[i] = kRedacted;
-    }
+  const ShownArguments arguments((name == shown.end() ? shown.begin() : name) + 1, shown.end());
+  if (!spec.subcommands.empty()) {
+    redact_from(arguments, 1);  // the subcommand is unknown
+  } else if (spec.name == "set") {
+    redact_settings(arguments, 0);
+  } else if (spec.name == "config") {
+    const std::string action = arguments.empty() ? "" : lower(arguments[0]);
+    redact_settings(arguments, action == "set" || action == "get" || action == "unset" ? 1 : 0);
+  } else if (spec.name == "hello") {
+    redact_login_options(arguments, 1);
+  } else if (spec.name == "migrate") {
+    redact_login_options(arguments, 5);
+  } else if (!spec.name.starts_with("getkeys")) {
+    redact_from(arguments, 0);
+  } else if (!arguments.empty() && may_carry_secret(find_command(arguments[0]))) {
+    redact_from(arguments, 1);
   }
   return shown;
 }

@@ -16,8 +16,8 @@ namespace capstan {
 std::string monitor_line(int64_t now_us, Database database, std::string_view address,
                          std::span<const std::string_view> words);
 
-// The words of a command, a level before it included, as they may be shown (MONITOR, SLOWLOG): without the passwords of
-// AUTH, HELLO … AUTH and CONFIG SET.
+// The words of a command, a level before it included, as they may be shown in MONITOR and logs: without passwords,
+// or arguments that may be misplaced passwords. A command that can carry one needs kAllSecret or kSomeSecret.
 std::vector<std::string_view> redacted(const CommandSpec& spec, std::span<const std::string_view> words);
 
 }  // namespace capstan

@@ -8,6 +8,7 @@
 #include <memory>
 #include <set>
 
+#include "base/text_file.h"
 #include "resp/glob.h"
 #include "server/config/config_text.h"
 #include "server/config/invalid_setting.h"
@@ -19,7 +20,12 @@ namespace {
 
 constexpr size_t kMaxErrors = 100;
 constexpr std::string_view kVariablePrefix = "CAPSTAN_";
-constexpr std::string_view kClusterSecret = "cluster-secret";
+constexpr std::string_view kClusterPrefix = "cluster-";
+
+// These stand for the lines `cluster secret` and `cluster previous-secret`.
+bool is_cluster_secret(std::string_view name) {
+  return same_word(name, "cluster-secret") || same_word(name, "cluster-previous-secret");
+}
 
 // For "requirepass-file" and the like, returns the secret's name; otherwise an empty one.
 std::string_view secret_of_file(std::string_view name) {
@@ -27,8 +33,7 @@ std::string_view secret_of_file(std::string_view name) {
   if (!lower(name).ends_with(kSuffix)) return {};
   name.remove_suffix(kSuffix.size());
   const Directive* const directive = find_directive(name);
-  return same_word(name, kClusterSecret) || (directive != nullptr && directive->has(kSecret)) ? name
-                                                                                              : std::string_view();
+  return is_cluster_secret(name) || (directive != nullptr && directive->has(kSecret)) ? name : std::string_view();
 }
 
 std::string absolute(const std::string& path) {
@@ -45,11 +50,12 @@ Result<> Configuration::take(std::string_view name, std::span<const std::string_
   if (directive == nullptr) {
     const std::string_view secret = secret_of_file(name);
     const bool includes = same_word(name, "include");
-    if (!includes && secret.empty() && !same_word(name, kClusterSecret)) return wrong("unknown directive");
+    if (!includes && secret.empty() && !is_cluster_secret(name)) return wrong("unknown directive");
     if (words.size() != 1) return wrong("wrong number of arguments");
     if (includes) return include(std::string(words[0]));
-    return secret.empty() ? take("cluster", std::vector<std::string_view>{"secret", words[0]})
-                          : take_secret_file(secret, words[0]);
+    if (!secret.empty()) return take_secret_file(secret, words[0]);
+    const std::string option = lower(name.substr(kClusterPrefix.size()));
+    return take("cluster", std::vector<std::string_view>{option, words[0]});
   }
   const size_t number = directive_number(*directive);
   const bool clears = directive->has(kRepeated) && !directive->has(kHidden) && words.size() == 1 && words[0].empty();
@@ -60,19 +66,35 @@ Result<> Configuration::take(std::string_view name, std::span<const std::string_
   values_[number] = overrides && !value->empty() ? override_rules(values_[number], *value) : *value;
   given_[number] = true;
   std::erase(secrets_from_files_, number);
+  padded_secrets_.erase(std::string(directive->name));
   return {};
 }
 
-// An empty file would leave the server without a password.
 Result<> Configuration::take_secret_file(std::string_view name, std::string_view path) {
-  const Result<std::string> text = read_config_text(std::string(path));
-  if (!text) return text.error();
-  const std::string_view secret = std::string_view(*text).substr(0, text->find_last_not_of("\r\n") + 1);
-  if (secret.empty()) return wrong(std::string(path) + " is empty");
-  Result<> taken = take(name, std::span(&secret, 1));
-  if (const Directive* const directive = find_directive(name); taken && directive != nullptr)
+  const Result<FileSecret> secret = read_file_secret(std::string(path));
+  if (!secret) return secret.error();
+  if (Result<> taken = take(name, std::vector<std::string_view>{secret->value}); !taken) return taken;
+  if (const Directive* const directive = find_directive(name))
     secrets_from_files_.push_back(directive_number(*directive));
-  return taken;
+  if (secret->value != secret->verbatim) padded_secrets_[lower(name)] = *secret;
+  return {};
+}
+
+void Configuration::accept_verbatim_secrets(Settings& settings) const {
+  for (const auto& [name, secret] : padded_secrets_) {
+    if (is_cluster_secret(name)) {
+      std::vector<std::string>& older = settings.cluster->older_secrets;
+      older.insert(name == "cluster-secret" ? older.end() : older.begin(), secret.verbatim);
+    } else if (!name.starts_with("tls-")) {
+      settings.padded_passwords.push_back(secret);
+    } else {
+      const std::string& key = name == "tls-key-file-pass" ? settings.tls.key_file : settings.tls.client_key_file;
+      if (opens_private_key(key, secret.value) || !opens_private_key(key, secret.verbatim)) continue;
+      const Directive& directive = *find_directive(name);
+      settings.values[directive_number(directive)] = secret.verbatim;
+      directive.store(settings, secret.verbatim);
+    }
+  }
 }
 
 void Configuration::report(const std::string& place, const Result<>& result) {
@@ -96,7 +118,10 @@ void Configuration::take_lines(const std::string& path, std::string_view text) {
     if (!words) report(place, words.error());
     if (!words || words->empty()) continue;
     const std::vector<std::string_view> views = views_of(*words);
-    report(place + ": " + quote_word(views[0].substr(0, 64)), take(views[0], std::span(views).subspan(1)));
+    // An unknown word on its own may be a password, from a wrapped line or a secret file given as configuration.
+    const bool named = views.size() > 1 || find_directive(views[0]) != nullptr;
+    report(named ? place + ": " + quote_word(without_value(views[0].substr(0, 64))) : place,
+           take(views[0], std::span(views).subspan(1)));
   }
   open_files_.pop_back();
 }
@@ -111,7 +136,7 @@ Result<> Configuration::include(const std::string& path) {
   }
   for (const std::string& each : paths) {
     if (std::count(open_files_.begin(), open_files_.end(), absolute(each)) > 0) return wrong(each + " includes itself");
-    const Result<std::string> text = read_config_text(each);
+    const Result<std::string> text = read_text_file(each);
     if (!text) return text.error();
     take_lines(each, *text);
   }
@@ -124,7 +149,7 @@ Result<> Configuration::read_text(const std::string& path, std::string_view text
 }
 
 Result<> Configuration::read_file(const std::string& path) {
-  const Result<std::string> text = read_config_text(path);
+  const Result<std::string> text = read_text_file(path);
   if (!text) return text.error();
   config_file_ = absolute(path);
   return read_text(path, *text);
@@ -135,7 +160,7 @@ void Configuration::take_variable(std::string_view variable, std::string_view va
   std::replace(name.begin(), name.end(), '_', '-');
   const Directive* const directive = find_directive(name);
   const bool known =
-      directive != nullptr || name == "include" || name == kClusterSecret || !secret_of_file(name).empty();
+      directive != nullptr || name == "include" || is_cluster_secret(name) || !secret_of_file(name).empty();
   // Kubernetes and Docker links set CAPSTAN_PORT to a URL for a service named capstan.
   if (!known || (name.ends_with("port") && value.starts_with("tcp://"))) {
     ignored_variables_.emplace_back(variable);
@@ -161,8 +186,8 @@ Result<> Configuration::read_arguments(std::span<const std::string_view> words, 
   while (!words.empty()) {
     size_t count = 1;
     while (count < words.size() && !words[count].starts_with("--")) ++count;
-    report(std::string(words[0]), words[0].starts_with("--") ? take(words[0].substr(2), words.subspan(1, count - 1))
-                                                             : wrong("a directive begins with --"));
+    report(without_value(words[0]), words[0].starts_with("--") ? take(words[0].substr(2), words.subspan(1, count - 1))
+                                                               : wrong("a directive begins with --"));
     words = words.subspan(count);
   }
   apply_sentinel_aliases();
@@ -207,6 +232,7 @@ Result<Settings> Configuration::settings(uint64_t machine_memory_bytes) const {
   if (!settings) return settings;
   settings->config_file = config_file_;
   settings->secrets_from_files = secrets_from_files_;
+  accept_verbatim_secrets(*settings);
   return settings;
 }
 
@@ -230,7 +256,7 @@ Error change_failed(std::string_view name, std::string_view why) {
 Result<const Directive*> changeable(std::string_view name) {
   const Directive* const directive = find_directive(name);
   if (directive == nullptr || directive->has(kHidden)) {
-    return wrong("ERR Unknown option or number of arguments for CONFIG SET - '" + std::string(name) + "'");
+    return wrong("ERR Unknown option or number of arguments for CONFIG SET - '" + without_value(name) + "'");
   }
   if (directive->has(kAtStartOnly)) return change_failed(name, "can't set immutable config");
   if (directive->has(kProtected)) return change_failed(name, "can't set protected config");
@@ -266,6 +292,7 @@ Result<Settings> change_settings(const Settings& old, std::span<const std::strin
   for (const size_t number : old.secrets_from_files) {
     if (settings->values[number] == old.values[number]) settings->secrets_from_files.push_back(number);
   }
+  settings->padded_passwords = old.padded_passwords;
   settings->cluster = old.cluster;
   settings->tls_contexts = old.tls_contexts;
   settings->forced_survivors = old.forced_survivors;

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <span>
 #include <string>
 #include <string_view>
@@ -45,6 +46,7 @@ class Configuration {
   void take_variable(std::string_view variable, std::string_view value);
   Result<> take(std::string_view name, std::span<const std::string_view> words);
   Result<> take_secret_file(std::string_view name, std::string_view path);
+  void accept_verbatim_secrets(Settings& settings) const;
   Result<> include(const std::string& path);
   void report(const std::string& place, const Result<>& result);
   Result<> errors() const;
@@ -54,6 +56,7 @@ class Configuration {
   DirectiveValues values_;
   std::vector<bool> given_ = std::vector<bool>(all_directives().size());
   std::vector<size_t> secrets_from_files_;
+  std::map<std::string, FileSecret> padded_secrets_;  // those with two spellings, by directive
   std::string config_file_;
   std::vector<std::string> open_files_;
   std::vector<std::string> errors_;

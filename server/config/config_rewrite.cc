@@ -9,6 +9,7 @@
 #include <cstdio>
 #include <set>
 
+#include "base/text_file.h"
 #include "lmdb-store/io/file.h"
 #include "server/config/config.h"
 #include "server/config/config_text.h"
@@ -91,7 +92,7 @@ Result<> replace_config_file(const std::string& path, std::string_view content) 
 
 Result<> rewrite_config_file(const Settings& settings, const char* const* environment) {
   // A file that is gone is written anew; one that cannot be read must not lose its lines.
-  const Result<std::string> old = read_config_text(settings.config_file);
+  const Result<std::string> old = read_text_file(settings.config_file);
   if (!old && old.error().code != ErrorCode::kNotFound) return old.error();
   std::string content = old ? *old : std::string();
   // The second pass moves the directives that a later include overrides.

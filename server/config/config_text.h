@@ -1,4 +1,4 @@
-// The text of a configuration file, whichever editor saved it.
+// The lines and words of a configuration file.
 #pragma once
 
 #include <string>
@@ -8,9 +8,6 @@
 #include "base/result.h"
 
 namespace capstan {
-
-// Returns UTF-8 without a byte order mark. A file with CR as its only line end gets LF instead.
-Result<std::string> read_config_text(const std::string& path);
 
 // The lines without their LF.
 std::vector<std::string_view> config_lines(std::string_view text);

@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include "base/text_file.h"
 #include "server/config/config.h"
 #include "server/config/config_rewrite.h"
 #include "server/config/config_text.h"
@@ -30,7 +31,7 @@ Result<acl::Users> read_configured_users(const Settings& settings) {
   if (!settings.acl_file.empty()) {
     if (!settings.user_lines.empty())
       return Error{ErrorCode::kInvalid, "use either `user` lines or `aclfile`, not both"};
-    const Result<std::string> text = read_config_text(settings.acl_file);
+    const Result<std::string> text = read_text_file(settings.acl_file);
     if (!text) return Error{text.error().code, "aclfile: " + text.error().message};
     return acl::parse_users(*text, settings.acl_file, settings.acl_all_channels);
   }
@@ -45,7 +46,7 @@ Result<acl::Users> read_configured_users(const Settings& settings) {
 }
 
 Result<bool> rewrite_user_lines(const Settings& settings, const acl::Users& configured, const acl::Users& users) {
-  const Result<std::string> old = read_config_text(settings.config_file);
+  const Result<std::string> old = read_text_file(settings.config_file);
   if (!old) return old.error();
   const Result<std::string> before = users_defined_by(settings, *old);
   const std::string wanted = acl::describe_users(users);

@@ -16,6 +16,7 @@
 #include "cluster/net/tls_context.h"
 #include "lmdb-store/journal/journal_recovery.h"
 #include "server/config/eviction_options.h"
+#include "server/config/file_secret.h"
 #include "server/config/listener.h"
 #include "server/config/min_replicas_options.h"
 #include "server/config/sentinel_options.h"
@@ -89,6 +90,7 @@ struct Settings {
   std::string log_file;                                               // empty: standard output
   Access debug_access = Access::kNo;                                  // enable-debug-command
   std::vector<std::pair<std::string, std::string>> renamed_commands;  // to "": the command is taken away
+  std::vector<FileSecret> padded_passwords;                           // from files with white space around the password
   std::vector<size_t> secrets_from_files;                    // directive numbers; CONFIG REWRITE leaves them alone
   std::string config_file;                                   // absolute; empty: none
   ResolveRules resolutions;                                  // `resolve …` directives, first match wins

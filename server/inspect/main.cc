@@ -7,6 +7,7 @@
 #include "base/number_text.h"
 #include "server/inspect/inspect.h"
 #include "server/process/data_directory.h"
+#include "server/process/version.h"
 
 namespace capstan::inspect {
 namespace {
@@ -26,6 +27,8 @@ Options:
   --from INDEX  log: only entries from this index on
   --journal     files: a line for each journal entry
   --rows        files: a line for each key
+  --version     shows the version
+  --help        shows this help
 
 Exit status: 0 if all is well, 1 for damage or an unreadable directory, 2 for wrong usage.
 )";
@@ -80,6 +83,10 @@ bool find_shards(Arguments& arguments) {
 }
 
 int run(const std::vector<std::string_view>& words) {
+  if (std::ranges::count(words, "--version") > 0) {
+    fmt::print("capstan-inspect {}\n", kCapstanVersion);
+    return 0;
+  }
   const bool help = std::find(words.begin(), words.end(), "--help") != words.end();
   Arguments arguments;
   const Command command = parse(words, arguments);

@@ -3,6 +3,7 @@
 #include "base/hash.h"
 #include "server/config/config_rewrite.h"
 #include "server/config/configured_users.h"
+#include "server/config/directives.h"
 #include "server/node/membership/membership.h"
 #include "server/node/node.h"
 #include "server/process/log.h"
@@ -62,6 +63,10 @@ void UserStore::start() {
   const std::string& password = settings->require_pass;
   if (!password.empty() && !acl::effective_default_user(users, password).has_password(password))
     log_warning("requirepass has no effect, because the ACL user `default` is not `nopass`");
+  for (const size_t number : settings->secrets_from_files) {
+    if (const std::string_view defect = password_defect(settings->values[number]); !defect.empty())
+      log_warning(std::string(all_directives()[number].name) + "-file " + std::string(defect));
+  }
   if (!settings->acl_recovery_password.empty())
     log_warning("acl-recovery-password is set: the user capstan-recovery has all permissions on this node");
 }

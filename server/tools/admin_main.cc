@@ -3,6 +3,8 @@
 #include <iostream>
 #include <map>
 
+#include "base/text_file.h"
+#include "server/process/version.h"
 #include "server/tools/subcommand.h"
 
 namespace capstan::tools {
@@ -45,6 +47,7 @@ constexpr Subcommand kSubcommands[] = {
 
 void define_global_options(CLI::App& app, GlobalOptions& options) {
   app.set_help_flag("--help", "Show this help");
+  app.set_version_flag("--version", "capstan-admin " + std::string(kCapstanVersion), "Show the version");
   app.add_option("-h,--host", options.server.host, "Any node of the cluster")->capture_default_str();
   app.add_option("-p,--port", options.server.port, "Its client port")
       ->check(CLI::Range(1, 65535))
@@ -72,6 +75,14 @@ int run_action(const Action& action, GlobalOptions& options) {
   return report.ok && std::cout ? 0 : kExitFailure;
 }
 
+// The word after a misspelt option may be a password, and CLI11's own messages would quote it.
+int report_usage(const CLI::App& app, const CLI::ParseError& error) {
+  const std::vector<std::string> unknown = app.remaining(true);
+  if (error.get_exit_code() == 0 || unknown.empty()) return app.exit(error) == 0 ? 0 : kExitUsage;
+  app.exit(CLI::ExtrasError(std::vector{without_value(unknown.front())}));
+  return kExitUsage;
+}
+
 int run(int argc, char** argv) {
   CLI::App app("Administers a running Capstan cluster.", "capstan-admin");
   GlobalOptions options;
@@ -85,7 +96,7 @@ int run(int argc, char** argv) {
   try {
     app.parse(argc, argv);
   } catch (const CLI::ParseError& error) {
-    return app.exit(error) == 0 ? 0 : kExitUsage;
+    return report_usage(app, error);
   }
   const auto& [action, prints_json_lines] = actions.at(app.get_subcommands().front());
   options.json &= !prints_json_lines;

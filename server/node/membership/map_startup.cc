@@ -183,6 +183,11 @@ Result<> force_map(Node& node, ClusterMap& map) {
   return stored ? replace_file(shards_directory(*settings), kForcedFile, "") : stored;
 }
 
+void warn_of_previous_secret(const Settings& settings) {
+  if (cluster::parse_nodes(settings.cluster_lines)->older_secrets.empty()) return;
+  log_warning("cluster: the previous secret is still valid; remove previous-secret once all nodes have the new one");
+}
+
 }  // namespace
 
 Result<std::optional<ClusterMap>> load_map(const Settings& settings) {
@@ -236,6 +241,7 @@ Result<SettingsSnapshot> complete_cluster_settings(SettingsSnapshot configured) 
   }
   auto settings = std::make_shared<Settings>(*configured);
   cluster::Nodes& nodes = *settings->cluster;
+  warn_of_previous_secret(*settings);
   const Result<std::optional<ClusterMap>> stored = load_map(*settings);
   if (!stored) return stored.error();
   if (!*stored && nodes.seeds.empty()) return configured;

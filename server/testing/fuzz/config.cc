@@ -4,6 +4,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "base/text_file.h"
 #include "server/config/config_text.h"
 #include "server/process/text.h"
 #include "server/testing/fuzz/targets.h"
@@ -24,7 +25,7 @@ bool names_files(std::string_view text) {
 Result<std::string> read_as_file(std::string_view bytes) {
   const int file = memfd_create("fuzz.conf", MFD_CLOEXEC);
   CHECK(write(file, bytes.data(), bytes.size()) == static_cast<ssize_t>(bytes.size()));
-  Result<std::string> text = read_config_text("/proc/self/fd/" + std::to_string(file));
+  Result<std::string> text = read_text_file("/proc/self/fd/" + std::to_string(file));
   close(file);
   return text;
 }

@@ -7,12 +7,11 @@
 #include <openssl/rand.h>
 
 #include <algorithm>
-#include <fstream>
 #include <optional>
-#include <sstream>
 
 #include "base/bytes.h"
 #include "base/hash.h"
+#include "base/text_file.h"
 
 namespace capstan::backup {
 namespace {
@@ -196,24 +195,20 @@ class EncryptedStore final : public ObjectStore {
 };
 
 std::string read_key_file(const std::string& path) {
-  constexpr std::streamsize kMaxBytes = 64 << 10;
-  std::ifstream file(path, std::ios::binary);
-  std::string text(kMaxBytes, '\0');
-  file.read(text.data(), kMaxBytes);
-  if (!file.is_open() || file.bad()) throw std::runtime_error("cannot read the key file " + path);
-  if (!file.eof()) throw std::runtime_error(path + " is too large for a key file");
-  text.resize(static_cast<size_t>(file.gcount()));
-  return text;
+  constexpr size_t kMaxBytes = 64 << 10;
+  Result<std::string> text = read_text_file(path);
+  if (!text) throw std::runtime_error("cannot read the key file: " + text.error().message);
+  if (text->size() >= kMaxBytes) throw std::runtime_error(path + " is too large for a key file");
+  return std::move(*text);
 }
 
 }  // namespace
 
 Keyring::Keyring(std::string path) : path_(std::move(path)) {
   const std::string advice = "; a key is a line of 64 hexadecimal digits, as from `openssl rand -hex 32`";
-  std::istringstream lines(path_.empty() ? "none" : read_key_file(path_));
-  int number = 1;
-  for (std::string line; std::getline(lines, line); ++number) {
-    absl::StripAsciiWhitespace(&line);
+  int number = 0;
+  for (const std::string& line : visible_lines(path_.empty() ? "none" : read_key_file(path_))) {
+    ++number;
     if (line.empty() || line.starts_with('#')) continue;
     const bool is_key = line.size() == 2 * kKeyBytes && std::all_of(line.begin(), line.end(), absl::ascii_isxdigit);
     if (!is_key && line != "none")

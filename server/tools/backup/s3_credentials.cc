@@ -4,23 +4,23 @@
 
 #include <algorithm>
 #include <cstdlib>
-#include <fstream>
 #include <map>
 #include <stdexcept>
+
+#include "base/text_file.h"
 
 namespace capstan::backup {
 namespace {
 
-std::string stripped(std::string text) {
-  absl::StripAsciiWhitespace(&text);
-  return text;
-}
+std::string stripped(std::string_view text) { return std::string(trim_spaces(text)); }
 
 S3Credentials read_profile(const std::string& path, const std::string& profile) {
-  std::ifstream file(path);
+  const Result<std::string> text = read_text_file(path);
+  if (!text && text.error().code == ErrorCode::kNotFound) return {};
+  if (!text) throw std::runtime_error("no S3 credentials: " + text.error().message);
   std::map<std::string, std::string> values;
   bool selected = false;
-  for (std::string line; std::getline(file >> std::ws, line);) {
+  for (const std::string& line : visible_lines(*text)) {
     if (line.starts_with('[')) {
       selected = stripped(line.substr(1, line.find(']') - 1)) == profile;
     } else if (const size_t equals = line.find('='); selected && equals != std::string::npos) {

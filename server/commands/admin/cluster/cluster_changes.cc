@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/text_file.h"
 #include "cluster/map/placement_policy.h"
 #include "resp/glob.h"
 #include "server/client/session.h"
@@ -134,7 +135,8 @@ Outcome set_cluster_settings(Call& call) {
   for (size_t at = 3; at < call.args.size(); at += 2) {
     const std::string name = lower(call.args[at].substr(0, 80));
     if (!is_cluster_wide(name) && !cluster::PlacementPolicy::has_setting(name))
-      return reply_error(call, "ERR '" + name + "' is not a cluster-wide setting; use CONFIG SET on each node");
+      return reply_error(
+          call, "ERR '" + without_value(name) + "' is not a cluster-wide setting; use CONFIG SET on each node");
     if (call.args[at + 1].size() > kMaxValueBytes) return reply_error(call, "ERR a value may have at most 64 KiB");
     if (!values.emplace(name, call.args[at + 1]).second) return reply_error(call, "ERR '" + name + "' is given twice");
     if (!is_cluster_wide(name)) continue;
