@@ -14,7 +14,8 @@ RUN --mount=from=build,source=/src/build/package,target=/package \
     && install -d -o capstan -g capstan /data
 COPY --chmod=755 deploy/docker/capstan-entrypoint /usr/local/bin/
 
-ENV CAPSTAN_DIR=/data CAPSTAN_HTTP_PORT=8080
+# `capstan-admin import --from` downloads to TMPDIR, and the root file system may be read-only.
+ENV CAPSTAN_DIR=/data CAPSTAN_HTTP_PORT=8080 TMPDIR=/data
 USER 10001:10001
 WORKDIR /data
 VOLUME /data

@@ -3,7 +3,7 @@
 import itertools
 import signal
 
-from testbed.container_specs import Spec, backup_pod, compose_service, image_instruction, server_pod
+from testbed.container_specs import SECRETS, Spec, backup_pod, compose_service, image_instruction, server_pod
 from testbed.containers import container_engine
 from testbed.harness import wait_for
 
@@ -152,3 +152,22 @@ def test_a_container_on_its_own(context):
         assert (single.root / "data/shards/1").is_dir()
         single.spec.environment["CLUSTER_INITIAL_NODES"] = "one"
         assert single.start(1).process.wait() == 1 and "needs two or more names" in single.log()
+
+
+def test_a_pod_answers_to_its_names_and_imports(context):
+    spec = server_pod(0)
+    del spec.environment["CLUSTER_INITIAL_NODES"], spec.environment["CAPSTAN_CLUSTER_SECRET_FILE"]
+    redis = ["redis-server", "--dir", "/data", "--requirepass", SECRETS["password"], "--repl-diskless-sync-delay", "0"]
+    with container_engine(context) as engine:
+        pod = engine.create(spec).start(0)
+        source = engine.create(Spec("redis", "redis", redis, {}, {}, ["/data"])).start(1)
+        wait_for_probe("readiness", [pod])
+        for name in ("capstan", "capstan-nodes", "capstan-0.capstan-nodes"):
+            for domain in ("", ".capstan", ".capstan.svc", ".capstan.svc.cluster.local"):
+                assert pod.passes("readiness", name + domain), name + domain
+        assert not pod.passes("readiness", "capstan.example.com")
+        eventually(lambda: "Ready to accept" in source.log(), "Redis starts")
+        write_keys(source)
+        login = ("--from-pass", SECRETS["password"])
+        assert pod.succeeds("capstan-admin", "import", "--from", source.host + ":6379", *login)
+        assert pod.call("MGET", *KEYS).plain() == KEYS

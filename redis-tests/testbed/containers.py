@@ -85,12 +85,12 @@ class Container:
     def log(self) -> str:
         return (self.root / "log").read_text()
 
-    def passes(self, kind: str) -> bool:
+    def passes(self, kind: str, host_name: str = "") -> bool:
         assert self.process.poll() is None, f"{self.spec.hostname} has exited:\n{self.log()}"
         port, path = probe(kind)
         with contextlib.closing(http.client.HTTPConnection(self.host, port, timeout=60)) as connection:
             try:
-                connection.request("GET", path)
+                connection.request("GET", path, headers={"Host": f"{host_name or self.host}:{port}"})
                 return connection.getresponse().status == 200
             except OSError:
                 return False
