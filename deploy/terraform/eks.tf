@@ -37,19 +37,22 @@ resource "aws_eks_node_group" "zone" {
 resource "aws_eks_addon" "network" {
   cluster_name                = aws_eks_cluster.main.name
   addon_name                  = "vpc-cni"
+  addon_version               = lookup(var.addon_versions, "vpc-cni", null)
   configuration_values        = jsonencode({ enableNetworkPolicy = "true" })
   resolve_conflicts_on_create = "OVERWRITE"
 }
 
 resource "aws_eks_addon" "pod_identity" {
-  cluster_name = aws_eks_cluster.main.name
-  addon_name   = "eks-pod-identity-agent"
-  depends_on   = [aws_eks_node_group.zone]
+  cluster_name  = aws_eks_cluster.main.name
+  addon_name    = "eks-pod-identity-agent"
+  addon_version = lookup(var.addon_versions, "eks-pod-identity-agent", null)
+  depends_on    = [aws_eks_node_group.zone]
 }
 
 resource "aws_eks_addon" "volumes" {
-  cluster_name = aws_eks_cluster.main.name
-  addon_name   = "aws-ebs-csi-driver"
+  cluster_name  = aws_eks_cluster.main.name
+  addon_name    = "aws-ebs-csi-driver"
+  addon_version = lookup(var.addon_versions, "aws-ebs-csi-driver", null)
   pod_identity_association {
     service_account = "ebs-csi-controller-sa"
     role_arn        = aws_iam_role.role["volumes"].arn

@@ -11,8 +11,13 @@ resource "aws_cloudwatch_log_group" "containers" {
 }
 
 resource "aws_eks_addon" "logs" {
-  cluster_name = aws_eks_cluster.main.name
-  addon_name   = "amazon-cloudwatch-observability"
+  cluster_name  = aws_eks_cluster.main.name
+  addon_name    = "amazon-cloudwatch-observability"
+  addon_version = lookup(var.addon_versions, "amazon-cloudwatch-observability", null)
+  # By default the add-on injects Java, Python, Node.js and .NET agents into every pod behind a service.
+  configuration_values = jsonencode({
+    manager = { applicationSignals = { autoMonitor = { monitorAllServices = false } } }
+  })
   pod_identity_association {
     service_account = "cloudwatch-agent"
     role_arn        = aws_iam_role.role["logs"].arn

@@ -1,8 +1,16 @@
 # Three zones, each with a private subnet for the machines and its own NAT gateway.
 data "aws_availability_zones" "all" {
+  # EKS refuses a cluster with a subnet in these zones. Their names differ between accounts.
+  exclude_zone_ids = ["use1-az3", "usw1-az2", "cac1-az3"]
   filter {
     name   = "zone-type"
     values = ["availability-zone"]
+  }
+  lifecycle {
+    postcondition {
+      condition     = length(self.names) >= 3
+      error_message = "The region has fewer than three zones that EKS supports. Choose another region."
+    }
   }
 }
 

@@ -12,8 +12,9 @@ mock_provider "aws" {
 }
 
 variables {
-  region      = "eu-west-1"
-  admin_cidrs = []
+  region         = "eu-west-1"
+  admin_cidrs    = []
+  addon_versions = { amazon-cloudwatch-observability = "v5.0.0-eksbuild.1" }
 }
 
 run "defaults" {
@@ -21,6 +22,18 @@ run "defaults" {
   assert {
     condition     = length(distinct(aws_subnet.private[*].availability_zone)) == 3
     error_message = "The machines must be in three zones."
+  }
+  assert {
+    condition     = contains(data.aws_availability_zones.all.exclude_zone_ids, "use1-az3")
+    error_message = "Zones that EKS refuses must be excluded."
+  }
+  assert {
+    condition     = !jsondecode(aws_eks_addon.logs.configuration_values).manager.applicationSignals.autoMonitor.monitorAllServices
+    error_message = "CloudWatch must not inject agents into the pods."
+  }
+  assert {
+    condition     = aws_eks_addon.logs.addon_version == "v5.0.0-eksbuild.1"
+    error_message = "A pinned add-on must get its version."
   }
   assert {
     condition     = !aws_eks_cluster.main.vpc_config[0].endpoint_public_access

@@ -28,6 +28,18 @@ variable "kubernetes_version" {
   default     = "1.35"
 }
 
+variable "addon_versions" {
+  description = "Pins EKS add-ons, by name. The others get the default version of the day on which they are created."
+  type        = map(string)
+  default     = {}
+  validation {
+    condition = length(setsubtract(keys(var.addon_versions), [
+      "amazon-cloudwatch-observability", "aws-ebs-csi-driver", "eks-pod-identity-agent", "vpc-cni"
+    ])) == 0
+    error_message = "Each key must be an addon_name of eks.tf or logs.tf."
+  }
+}
+
 variable "vpc_cidr" {
   description = "The address range of the new VPC."
   type        = string
