@@ -4,6 +4,15 @@ set(CMAKE_INSTALL_DEFAULT_COMPONENT_NAME programs)
 install(TARGETS capstan-server-bin capstan-admin capstan-inspect bench-main)
 install(FILES README.md LICENSE TYPE DOC)
 install(DIRECTORY docs conf TYPE DOC)
+# The manual links to these files.
+foreach(file deploy/prometheus/alerts.yml lmdb-store/FORMAT.md server/http/openapi.yaml)
+  cmake_path(GET file PARENT_PATH folder)
+  install(FILES ${file} DESTINATION ${CMAKE_INSTALL_DOCDIR}/${folder})
+endforeach()
+foreach(program capstan-server capstan-admin capstan-inspect capstan-bench)
+  install(FILES deploy/completion/capstan.bash DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions
+      RENAME ${program})
+endforeach()
 install(DIRECTORY deploy/grafana deploy/prometheus DESTINATION ${CMAKE_INSTALL_DATADIR}/capstan)
 configure_file(deploy/man/install_pages.cmake.in install_pages.cmake @ONLY)
 install(SCRIPT ${CMAKE_BINARY_DIR}/install_pages.cmake)
@@ -11,7 +20,10 @@ install(SCRIPT ${CMAKE_BINARY_DIR}/install_pages.cmake)
 # These files assume the package's paths and user, so only the package has them.
 set(debian ${CMAKE_CURRENT_LIST_DIR}/debian)
 set(package_only COMPONENT service EXCLUDE_FROM_ALL)
-install(FILES ${debian}/capstan.service DESTINATION lib/systemd/system ${package_only})
+install(FILES ${debian}/capstan.service ${debian}/capstan-archive.service ${debian}/capstan-backup.service
+    ${debian}/capstan-backup.timer ${debian}/capstan-standby.service DESTINATION lib/systemd/system ${package_only})
+install(FILES ${debian}/capstan-admin.default DESTINATION /etc/default RENAME capstan-admin
+    PERMISSIONS OWNER_READ OWNER_WRITE ${package_only})
 install(FILES ${debian}/capstan.conf DESTINATION /etc/capstan ${package_only})
 install(FILES ${debian}/logrotate DESTINATION /etc/logrotate.d RENAME capstan ${package_only})
 

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Tests the package's service. It runs in a virtual machine, whose /package holds the installed .deb.
 set -euxo pipefail
-trap 'journalctl --no-pager -u capstan; cat /var/log/capstan/capstan.log' ERR
+trap 'journalctl --no-pager -u "capstan*"; cat /var/log/capstan/capstan.log' ERR
 main_pid() { systemctl show --value --property MainPID capstan; }
 wait_for_reply() { until [[ $(redis-cli "${@:2}") == "$1" ]]; do sleep 1; done; }
 
@@ -15,6 +15,18 @@ redis-cli -e CONFIG SET timeout 77
 systemctl reload capstan
 redis-cli -e CONFIG REWRITE
 [[ $(stat -c %U:%a /etc/capstan/capstan.conf) == capstan:640 ]]
+
+[[ $(stat -c %U:%a /etc/default/capstan-admin) == root:600 ]]
+capstan-server --port 6381 --dir /tmp/standby --journal-segment-size 4mb &
+wait_for_reply PONG -p 6381 PING
+echo STANDBY=localhost:6381 >>/etc/default/capstan-admin
+systemctl start capstan-backup
+systemctl enable --now capstan-backup.timer capstan-archive capstan-standby
+wait_for_reply kept -p 6381 GET key
+redis-cli -e -p 6381 CAPSTAN PROMOTE
+until [[ $(systemctl is-active capstan-standby || true) == inactive ]]; do sleep 1; done
+until compgen -G '/var/backups/capstan/archive-*.data'; do sleep 1; done
+capstan-admin verify /var/backups/capstan
 
 logrotate --force /etc/logrotate.d/capstan
 capstan-server --port 6380 --dir /tmp/n2 --journal-segment-size 4mb --cluster 'me n2' --cluster 'join localhost:6379' &
@@ -33,4 +45,5 @@ dpkg --remove capstan
 grep bye /var/log/capstan/capstan.log
 [[ $(dpkg --purge capstan) == *'/var/lib/capstan is kept'* ]]
 [[ -s /var/lib/capstan/shards/0/data.mdb && ! -e /etc/capstan && ! -e /var/log/capstan ]]
+[[ -d /var/backups/capstan && -z $(find /etc/systemd /etc/default -name 'capstan*') ]]
 echo 'the service works'

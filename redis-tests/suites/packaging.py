@@ -11,7 +11,8 @@ from testbed.builds import needs_build
 from testbed.container_specs import image_instruction
 from testbed.entry_tree import ROOT
 from testbed.harness import Skip, free_port
-from testbed.programs import offline, output, require, scratch_folder
+from testbed.programs import DEPLOY, offline, output, require, scratch_folder
+from suites.manual_links import links, resolves
 
 SCRIPTS = pathlib.Path(ROOT, "redis-tests/installed")
 PROGRAMS = ["capstan-admin", "capstan-bench", "capstan-inspect", "capstan-server"]
@@ -37,7 +38,41 @@ def run_three_nodes(*shell):
     assert "9 of 9 checks passed" in output(*shell, "-s", *ports, input=(SCRIPTS / "three_nodes.sh").read_text())
 
 
+def check_manual(prefix):
+    found = [(page, link) for page in (prefix / "share/doc/capstan").rglob("*.md") for link in links(page)]
+    broken = [f"{page.name}: {link}" for page, link in found if not resolves(page, link)]
+    assert found and not broken, broken
+
+
+def completions(prefix, line):
+    program, *words = line.split(" ")
+    script = 'source "$0"; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _capstan; echo "${COMPREPLY[@]}"'
+    file = prefix / "share/bash-completion/completions" / program
+    return output("bash", "-c", script, file, prefix / "bin" / program, *words).split()
+
+
+def check_command_lines(prefix):
+    assert len({re.findall(r"\d+\.\d+\.\d+", output(prefix / "bin" / each, "--version"))[0] for each in PROGRAMS}) == 1
+    for line, expected in (
+        *((program + " --vers", "--version") for program in PROGRAMS),
+        ("capstan-admin -p 1 res", "reshard restore"),
+        ("capstan-admin --json se", "self-test"),
+        ("capstan-admin backup --kee", "--keep --keep-days"),
+        ("capstan-admin status --kee", ""),
+        ("capstan-admin status --ho", "--host"),
+        ("capstan-admin verify ", ""),
+        ("capstan-admin --cacert ", ""),
+        ("capstan-inspect ", "files log status verify"),
+        ("capstan-bench --cac", "--cacert --cacertdir"),
+        ("capstan-server --cache-m", "--cache-memory"),
+        ("capstan-server --check", "--check-config"),
+    ):
+        assert completions(prefix, line) == expected.split(), line
+
+
 def check_installation(prefix):
+    check_command_lines(prefix)
+    check_manual(prefix)
     assert sorted(os.listdir(prefix / "bin")) == PROGRAMS
     for name, text in [*((program + ".1", "sage: capstan") for program in PROGRAMS), ("capstan.conf.5", "appendfsync")]:
         assert text in gzip.decompress((prefix / f"share/man/man{name[-1]}/{name}.gz").read_bytes()).decode()
@@ -64,6 +99,10 @@ def test_debian_package(context):
         unit = (root / "usr/lib/systemd/system/capstan.service").read_text()
         program, file, flags = re.findall(r"ExecStart=/(\S+) /(\S+) (.*)", unit)[0]
         output(root / program, "--check-config", root / file, *flags.split())
+        units = {file.name for file in DEPLOY.glob("debian/*") if file.suffix in (".service", ".timer")}
+        assert set(os.listdir(root / "usr/lib/systemd/system")) == units
+        assert (root / "etc/default/capstan-admin").stat().st_mode & 0o777 == 0o600
+        check_manual(root / "usr")
 
 
 def in_root(root, script):
