@@ -25,8 +25,6 @@ Listener::Listener(ClientHost& host, bool tls)
   const timeval second{1, 0};
   CHECK(server_ && event_add(second_event_.get(), &second) == 0);
   evhttp_set_allowed_methods(server_.get(), UINT16_MAX);
-  // An oversized body is read and discarded, or the client might never see the 413.
-  evhttp_set_flags(server_.get(), EVHTTP_SERVER_LINGERING_CLOSE);
   evhttp_set_bevcb(server_.get(), on_accept, this);
   evhttp_set_gencb(server_.get(), on_request, this);
 }

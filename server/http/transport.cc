@@ -2,6 +2,7 @@
 
 #include <event2/bufferevent.h>
 #include <event2/keyvalq_struct.h>
+#include <sys/socket.h>
 
 #include "server/http/exchange.h"
 #include "server/http/stream.h"
@@ -108,6 +109,7 @@ void Transport::on_input(evbuffer* input, const evbuffer_cb_info* change, void* 
   if (change->n_added == 0) return;
   auto& transport = *static_cast<Transport*>(self);
   transport.host_.stats().counters().net_input_bytes.add(change->n_added);
+  if (transport.discards_input_) return;
   if (transport.buffered_bytes_ == 0) transport.restart_timeout();
   evhttp_connection_set_max_body_size(transport.connection_, static_cast<ev_ssize_t>(transport.max_body_bytes()));
   const uint64_t most = transport.max_body_bytes() + kMaxHeaderBytes;
@@ -150,7 +152,25 @@ void Transport::replace_error_page() {
       output, "HTTP/1.1 %s\r\nContent-Type: application/json\r\nContent-Length: %zu\r\nConnection: close\r\n\r\n%s",
       too_large ? "413 Content Too Large" : "400 Bad Request", body.size(), body.c_str());
   bufferevent_disable(stream_, EV_READ);
+  bufferevent_setcb(stream_, on_unwanted_input, on_error_sent, on_end_after_error, this);
 }
+
+// Closing with unread input resets the connection, and a client that is still sending would never see the error. So the
+// input is discarded until the client closes or the request times out. evhttp's own lingering close answers only after
+// the body, which a client that expects 100 Continue never sends.
+void Transport::on_error_sent(bufferevent* stream, void* self) {
+  if (std::exchange(static_cast<Transport*>(self)->discards_input_, true)) return;
+  notify_close(stream);
+  shutdown(bufferevent_getfd(stream), SHUT_WR);
+  bufferevent_enable(stream, EV_READ);
+}
+
+void Transport::on_unwanted_input(bufferevent* stream, void*) {
+  evbuffer* const input = bufferevent_get_input(stream);
+  evbuffer_drain(input, evbuffer_get_length(input));
+}
+
+void Transport::on_end_after_error(bufferevent*, short, void* self) { static_cast<Transport*>(self)->close_soon(); }
 
 void Transport::close_soon() {
   closing_ = true;

@@ -32,6 +32,9 @@ class Transport {
   static void on_input(evbuffer* input, const evbuffer_cb_info* change, void* self);
   static void on_output(evbuffer* output, const evbuffer_cb_info* change, void* self);
   static void on_deferred(evutil_socket_t, short, void* self);
+  static void on_error_sent(bufferevent* stream, void* self);
+  static void on_unwanted_input(bufferevent* stream, void*);
+  static void on_end_after_error(bufferevent*, short, void* self);
   void replace_error_page();
   void set_buffered(uint64_t bytes);
   void restart_timeout();
@@ -46,6 +49,7 @@ class Transport {
   evhttp_request* request_ = nullptr;  // from receive() to send()
   int64_t waiting_since_ms_ = 0;
   bool last_request_ = false;
+  bool discards_input_ = false;
   bool closing_ = false;
 };
 
