@@ -153,14 +153,15 @@ def test_every_http_route(context):
     server, api = http_server(context, {"shards": 4, "user": [
         "default off ; nothing on >secret ~* ; app on >secret +@all ~own:* ; single on >secret +@all -multi ~*"]})
     batch = {"operations": [{"type": "PUT", "key": key, "value": "v"} for key in ("own:1", "own:2", "other")]}
-    bodies = {"PUT /kv/other": "v", "PUT /siblings/other": {"context": "x", "value": "v"}, "POST /batch": batch}
+    bodies = {"PUT /kv/other": "v", "PUT /siblings/other": {"context": "x", "value": "v"}, "POST /batch": batch,
+              "POST /command": {"command": ["GET", "other"]}}
     lines = ["%s %s" % (method.upper(), path.replace("{key}", "other"))
              for path, item in openapi()["paths"].items() for method in item if method != "parameters"]
     for line in set(lines) - {"GET /health", "GET /ready"}:
         api.expect(401, line, bodies.get(line))
         api.expect(401, line, bodies.get(line), basic("app", "wrong"))
         assert api.expect(403, line, bodies.get(line), basic("nothing"))["code"] == "NOPERM"
-        api.expect(403 if line.endswith(("other", "batch")) else 200, line, bodies.get(line), basic("app"))
+        api.expect(403 if line.endswith(("other", "batch", "command")) else 200, line, bodies.get(line), basic("app"))
     api.expect(403, "POST /batch", batch, basic("single"))
     api.expect(404, "GET /kv/own:1", None, basic("app"))
     api.expect(200, "PUT /kv/own:1", "v", basic("app"))

@@ -47,6 +47,14 @@ void require_permission(Session& session, const Words& command) {
   if (!error.empty()) throw Refusal(403, "NOPERM", error.substr(error.find(' ') + 1));
 }
 
+void require_commands(Session& session, const BatchPlan& plan) {
+  if (find_command("multi") != &command_by_full_name("multi"))
+    throw Refusal("a batch needs MULTI, which rename-command has removed");
+  if (!session.restricted) return;
+  for (const char* const name : {"MULTI", "EXEC"}) require_permission(session, {name});
+  for (const KeyOperation& operation : plan.operations) require_permission(session, operation.command());
+}
+
 // A version names the record that wrote it, and a transaction across shards learns its records only when it commits. So
 // the keys that it puts are read once more.
 void add_read_backs(BatchPlan& plan, const Session& session, const Words& level, Exchange& exchange) {
@@ -124,10 +132,7 @@ Exchange post_batch(ApiCall& call) {
     plan.transactions.assign(1, std::vector<size_t>(keys.size()));
     std::iota(plan.transactions[0].begin(), plan.transactions[0].end(), size_t{0});
   }
-  if (call.session.restricted) {
-    for (const char* const name : {"MULTI", "EXEC"}) require_permission(call.session, {name});
-    for (const KeyOperation& operation : plan.operations) require_permission(call.session, operation.command());
-  }
+  require_commands(call.session, plan);
   const Words level = take_level(call, keys);
   Exchange exchange;
   for (const std::vector<size_t>& indexes : plan.transactions) {

@@ -33,7 +33,7 @@ Response refusal_response(const Refusal& refusal) {
 Client::Client(ClientHost& host, evhttp_connection* connection, uint64_t& buffered_bytes)
     : host_(host),
       transport_(host, connection, buffered_bytes),
-      authenticated_(event_new(host.base(), -1, 0, on_authenticated, this), event_free) {
+      proceed_event_(event_new(host.base(), -1, 0, on_proceed, this), event_free) {
   connection_ = host.clients().add_for(*this, transport_.descriptor());
   if (connection_ == nullptr) {
     refusal_ = api_error(503, "OVERLOADED", "max number of clients reached").response();
@@ -53,7 +53,9 @@ Client::~Client() {
 
 void Client::on_closed() {
   connection_ = nullptr;
-  if (!refusal_) transport_.close_soon();
+  // Browsers and proxies repeat a request whose connection closes without a response.
+  if (exchange_.must_respond) return event_active(proceed_event_.get(), 0, 0);
+  if (!refusal_ && !sends_last_response_) transport_.close_soon();
 }
 
 // Every request authenticates anew, because a proxy may share the connection among users.
@@ -69,22 +71,32 @@ void Client::serve(evhttp_request* request) try {
   host_.access().reset(session);
   if (!route_->needs_password) AccessControl::trust(session);
   const bool has_credentials = route_->needs_password && !request_.header("authorization").empty();
-  if (!has_credentials && !session.has(kStranger)) return run_endpoint();
+  if (!has_credentials && !session.has(kStranger)) return run(endpoint_exchange());
   Exchange login;
   login.add(auth_command(request_.header("authorization")));
+  login.proceed = [this](const Json& replies) {
+    return is_error(replies.at(0)) ? Exchange::answering(api_error(replies.at(0)).response()) : endpoint_exchange();
+  };
   run(std::move(login));
 } catch (const Refusal& refusal) {
   respond(refusal_response(refusal));
 }
 
-void Client::on_authenticated(evutil_socket_t, short, void* self) { static_cast<Client*>(self)->run_endpoint(); }
+void Client::on_proceed(evutil_socket_t, short, void* self) { static_cast<Client*>(self)->proceed(); }
 
-void Client::run_endpoint() try {
-  if (connection_ == nullptr) return;
-  if (!host_.settings().trace_endpoint.empty() && route_->traced()) begin_trace();
-  run(call_endpoint(*route_, request_, connection_->session));
+void Client::proceed() try {
+  if (connection_ != nullptr) return run(exchange_.proceed(std::exchange(replies_, nullptr)));
+  if (!exchange_.must_respond) return;
+  transport_.restrict_to_one_request();
+  constexpr std::string_view kClosed = "the connection was ended, as by CLIENT KILL or client-output-buffer-limit";
+  respond(api_error(504, "UNCERTAIN", kClosed, nullptr).response());
 } catch (const Refusal& refusal) {
   respond(refusal_response(refusal));
+}
+
+Exchange Client::endpoint_exchange() {
+  if (!host_.settings().trace_endpoint.empty() && route_->traced()) begin_trace();
+  return call_endpoint(*route_, request_, connection_->session);
 }
 
 void Client::begin_trace() {
@@ -93,30 +105,53 @@ void Client::begin_trace() {
   if (!parent || !parent->sampled) return;
   span_ = std::make_unique<Span>(*parent, std::string(request_.method) + " " + std::string(route_->path),
                                  SpanKind::kServer);
-  host_.set_flag(kTraceNext, true);
 }
 
 void Client::run(Exchange exchange) {
   exchange_ = std::move(exchange);
+  decoded_bytes_ = 0;
+  if (span_) host_.set_flag(kTraceNext, true);
+  if (exchange_.may_block) {
+    hangup_watch_.emplace(host_.base(), transport_.descriptor(), [this] {
+      if (connection_ != nullptr) connection_->check_limits();
+    });
+  }
   exchange_.command_count == 0 ? finish_exchange() : connection_->process(exchange_.commands.view());
 }
 
 void Client::on_replies(std::string_view bytes) {
+  if (reply_bytes_.empty()) return reply_bytes_.append(bytes.substr(take_replies(bytes)));
   reply_bytes_.append(bytes);
+  reply_bytes_.consume(take_replies(reply_bytes_.view()));
+}
+
+size_t Client::take_replies(std::string_view bytes) {
+  size_t taken = 0;
   resp::Reply reply;
-  while (!reply_bytes_.empty() &&
-         reply_parser_.next(reply_bytes_.view(), reply) == resp::ReplyParser::Outcome::kReply) {
-    replies_.push_back(decode_reply(reply.bytes));
-    reply_bytes_.consume(reply.bytes.size());
+  while (taken < bytes.size() && reply_parser_.next(bytes.substr(taken), reply) == resp::ReplyParser::Outcome::kReply) {
+    taken += reply.bytes.size();
+    if (reply.is_push()) continue;
+    replies_.push_back(decode_within_limit(reply.bytes));
     if (replies_.size() == exchange_.command_count) finish_exchange();
   }
+  return taken;
+}
+
+// Short replies always pass, so that a refusal is not reported as an execution.
+Json Client::decode_within_limit(std::string_view reply) {
+  constexpr size_t kShortReplyBytes = 1024;
+  if (reply.size() > kShortReplyBytes && decoded_bytes_ + reply.size() > exchange_.max_reply_bytes) {
+    return error_reply("ERR the command was executed, but the replies exceed " +
+                       std::to_string(exchange_.max_reply_bytes) + " bytes; read the data in parts");
+  }
+  decoded_bytes_ += reply.size();
+  return decode_reply(reply, exchange_.form);
 }
 
 void Client::finish_exchange() try {
+  if (exchange_.proceed) return event_active(proceed_event_.get(), 0, 0);  // on_replies() must not run commands
   Json replies = std::exchange(replies_, nullptr);
-  if (exchange_.respond) return respond(exchange_.respond(replies));
-  if (is_error(replies.at(0))) return respond(api_error(replies.at(0)).response());
-  event_active(authenticated_.get(), 0, 0);
+  respond(exchange_.respond(replies));
 } catch (const Json::exception& failure) {
   log_warning("unexpected reply for " + std::string(route_->path) + ": " + failure.what());
   respond(api_error(500, "INTERNAL", "a command gave an unexpected reply", nullptr).response());
@@ -127,9 +162,21 @@ void Client::respond(const Response& response) {
     span->set("http.response.status_code", std::to_string(response.status));
     if (response.status >= 500) span->fail(std::to_string(response.status));
   }
+  hangup_watch_.reset();
+  if (connection_ != nullptr) reset_session();
   transport_.send(response);
   request_ = {};
   exchange_ = {};
+}
+
+// Undoes the endpoints' own SELECT, WATCH and MULTI. PostedCommand refuses the commands that leave other state.
+void Client::reset_session() {
+  Session& session = connection_->session;
+  session.database = 0;
+  session.watched.clear();
+  session.leave_multi();
+  sends_last_response_ = session.has(kClosing);  // after CLIENT KILL of this connection, for example
+  if (sends_last_response_) transport_.restrict_to_one_request();
 }
 
 }  // namespace capstan::http

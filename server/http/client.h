@@ -3,6 +3,7 @@
 #pragma once
 
 #include "resp/reply.h"
+#include "server/http/hangup_watch.h"
 #include "server/http/routes.h"
 #include "server/http/transport.h"
 
@@ -23,26 +24,34 @@ class Client final : public Gateway {
   TraceContext trace() const override { return span_ ? span_->context() : TraceContext(); }
 
  private:
-  static void on_authenticated(evutil_socket_t, short, void* self);
-  void run_endpoint();
+  static void on_proceed(evutil_socket_t, short, void* self);
+  void proceed();
+  Exchange endpoint_exchange();
   void begin_trace();
   void run(Exchange exchange);
+  // Returns the number of bytes that were complete replies.
+  size_t take_replies(std::string_view bytes);
+  Json decode_within_limit(std::string_view reply);
   void finish_exchange();
   void respond(const Response& response);
+  void reset_session();
 
   ClientHost& host_;
   Transport transport_;
-  const EventOwner<event> authenticated_;
+  const EventOwner<event> proceed_event_;
   Connection* connection_ = nullptr;  // nullptr once it is closed
   std::optional<Response> refusal_;
+  bool sends_last_response_ = false;
 
   // Of the current request.
   Request request_;
   const Route* route_ = nullptr;
-  Exchange exchange_;  // without `respond` while AUTH runs
+  Exchange exchange_;
   resp::ReplyParser reply_parser_;
   resp::OutputBuffer reply_bytes_;
+  size_t decoded_bytes_ = 0;
   Json replies_;
+  std::optional<HangupWatch> hangup_watch_;
   std::unique_ptr<Span> span_;
 };
 

@@ -4,49 +4,10 @@
 
 #include <algorithm>
 
-#include "resp/number.h"
 #include "resp/writer.h"
 
 namespace capstan::http {
 namespace {
-
-constexpr char kErrorMember[] = "-";
-
-Json take_reply(std::string_view& bytes) {
-  const char type = bytes.at(0);
-  const std::string_view line = bytes.substr(1, bytes.find('\r') - 1);
-  bytes = bytes.substr(line.size() + 3);
-  if (type == '_') return nullptr;
-  if (type == '#') return line == "t";
-  if (type == '-') return Json::object({{kErrorMember, line}});
-  if (type == '+' || type == ',') return line;
-  const int64_t number = resp::parse_integer(line).value();
-  if (type == ':') return number;
-  const auto size = static_cast<size_t>(number);
-  if (type == '$' || type == '=') {
-    const std::string_view text = std::exchange(bytes, bytes.substr(size + 2)).substr(0, size);
-    return type == '=' ? text.substr(text.find(':') + 1) : text;
-  }
-  Json aggregate = type == '%' ? Json::object() : Json::array();
-  for (size_t i = 0; i < size; ++i) {
-    Json element = take_reply(bytes);
-    if (type == '%') {
-      aggregate[element.get<std::string>()] = take_reply(bytes);
-    } else {
-      aggregate.push_back(std::move(element));
-    }
-  }
-  return aggregate;
-}
-
-bool is_utf8(const std::string& bytes) {
-  if (std::all_of(bytes.begin(), bytes.end(), [](unsigned char byte) { return byte < 0x80; })) return true;
-  try {
-    return !Json(bytes).dump().empty();
-  } catch (const Json::type_error&) {
-    return false;
-  }
-}
 
 void set_bytes(Json& object, const char* name, const char* encoding_name, std::string bytes) {
   if (!is_utf8(bytes)) {
@@ -71,9 +32,9 @@ void Exchange::add(const Words& command, const Words& level) {
   for (const std::string& word : command) writer.bulk(word);
 }
 
-Json decode_reply(std::string_view bytes) { return take_reply(bytes); }
-
-bool is_error(const Json& reply) { return reply.contains(kErrorMember); }
+Exchange Exchange::answering(Response response) {
+  return {.respond = [ready = std::move(response)](Json&) mutable { return std::move(ready); }};
+}
 
 // An error message may quote bytes that are not UTF-8.
 Response ApiResult::response() const {
@@ -86,7 +47,7 @@ ApiResult api_error(int status, std::string_view code, std::string_view message,
 
 ApiResult api_error(const Json& reply) {
   constexpr std::string_view kAborted = "EXECABORT Transaction discarded because of: NOREPLICAS";
-  std::string_view text = reply.at(kErrorMember).get_ref<const std::string&>();
+  std::string_view text = error_text(reply);
   if (text.starts_with(kAborted)) text.remove_prefix(kAborted.rfind(' ') + 1);
   const std::string_view code = text.substr(0, text.find(' '));
   const std::string_view message = text.substr(std::min(code.size() + 1, text.size()));

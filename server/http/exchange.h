@@ -1,21 +1,22 @@
 // An endpoint answers a request with an Exchange: RESP commands, and a function that turns their replies into the
-// response. This file also converts replies, errors and bytes to JSON.
+// response. This file also converts errors and bytes to JSON.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
 
-#include <nlohmann/json.hpp>
 #include <span>
 
 #include "resp/output_buffer.h"
 #include "server/http/message.h"
+#include "server/http/reply_json.h"
 
 namespace capstan::http {
 
-using Json = nlohmann::json;
 using Words = std::vector<std::string>;
 
 struct Exchange {
+  // Without commands.
+  static Exchange answering(Response response);
   // `level`: a CONSISTENCY prefix, or nothing.
   void add(const Words& command, const Words& level = {});
 
@@ -23,11 +24,13 @@ struct Exchange {
   size_t command_count = 0;
   // Gets an array with the reply of each command, and may move from it.
   absl::AnyInvocable<Response(Json& replies)> respond;
+  // In place of `respond`: returns the request's next exchange, or throws a Refusal.
+  absl::AnyInvocable<Exchange(const Json& replies)> proceed;
+  ReplyForm form = ReplyForm::kInternal;
+  size_t max_reply_bytes = SIZE_MAX;  // of all replies together; an error replaces each that does not fit
+  bool may_block = false;
+  bool must_respond = false;  // even if the server closes the Connection
 };
-
-// Converts a complete RESP3 reply. Strings keep their bytes, which need not be UTF-8.
-Json decode_reply(std::string_view bytes);
-bool is_error(const Json& reply);
 
 // A status with its JSON body: the response to a request, or the result of one operation of a batch.
 struct ApiResult {  // NOLINT(bugprone-exception-escape): a null Json is constructed without throwing

@@ -2,7 +2,7 @@ openapi: 3.0.3
 info:
   title: Capstan HTTP API
   version: "1"
-  description: Strings in database 0 at a consistency level per request, and the state of the cluster. See docs/http.md.
+  description: Strings and any commands at a consistency level per request, and the state of the cluster. See docs/http.md.
 servers:
   - url: http://127.0.0.1:8081
 security: [{}, {basic: []}, {bearer: []}]
@@ -84,6 +84,52 @@ paths:
                 properties:
                   atomic: {type: boolean, description: False only for keys in several shards during a rolling upgrade.}
                   results: {type: array, items: {$ref: "#/components/schemas/OperationResult"}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /command:
+    post:
+      operationId: command
+      summary: Run any command, a pipeline, or a transaction with conditions
+      parameters:
+        - {name: db, in: query, schema: {type: integer, minimum: 0, maximum: 15, default: 0, example: 1}}
+        - $ref: "#/components/parameters/consistency"
+        - $ref: "#/components/parameters/w"
+        - $ref: "#/components/parameters/r"
+        - $ref: "#/components/parameters/timeout"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {command: [HSET, h, f, v]}
+            schema:
+              type: object
+              oneOf: [{required: [command]}, {required: [commands]}]
+              properties:
+                command: {$ref: "#/components/schemas/Command"}
+                commands: {type: array, minItems: 1, maxItems: 1000, items: {$ref: "#/components/schemas/Command"}}
+                atomic: {type: boolean, description: Run the commands as one transaction. `if` implies it.}
+                if:
+                  type: array
+                  description: Fail with 412 unless each of these reads has its result.
+                  minItems: 1
+                  maxItems: 1000
+                  items:
+                    type: object
+                    required: [command, result]
+                    properties:
+                      command: {$ref: "#/components/schemas/Command"}
+                      result: {$ref: "#/components/schemas/Result"}
+      responses:
+        "200":
+          description: The `result` of `command`, or the `results` of `commands`, each of which may be an error.
+          content:
+            application/json:
+              schema:
+                type: object
+                oneOf: [{required: [result]}, {required: [results]}]
+                properties:
+                  result: {$ref: "#/components/schemas/Result"}
+                  results: {type: array, items: {$ref: "#/components/schemas/CommandResult"}}
         default: {$ref: "#/components/responses/Error"}
 
   /siblings/{key}:
@@ -221,7 +267,12 @@ paths:
   /ready:
     get:
       operationId: ready
-      summary: Succeeds while this node reaches a leader of every shard and its replicas have caught up
+      summary: Succeeds while this node is ready for clients. See docs/health.md.
+      parameters:
+        - name: strict
+          in: query
+          description: Also fail for an incomplete restore or import, damaged data and a full disk.
+          schema: {type: string, enum: ["true", "false"], example: "true"}
       security: []
       responses:
         "200": {$ref: "#/components/responses/Probe"}
@@ -278,11 +329,18 @@ components:
   responses:
     Probe:
       description: The probe succeeded.
-      content: {application/json: {schema: {type: object, required: [status], properties: {status: {type: string}}}}}
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [status]
+            properties:
+              status: {type: string}
+              problems: {$ref: "#/components/schemas/Problems"}
     Error:
       description: >
         400 bad input; 401 missing or wrong password; 403 no permission, protected mode, or a foreign Host or Origin; 404 no such key or
-        path; 405 wrong method; 409 siblings or another type; 412 another version; 413 too large; 503 unavailable and not
+        path; 405 wrong method; 409 siblings or another type; 412 a failed condition; 413 too large; 503 unavailable and not
         applied; 504 applied without its quorum, or perhaps applied.
       content:
         application/json:
@@ -295,6 +353,7 @@ components:
               applied: {type: boolean, nullable: true, description: Null if unknown or if only a part was applied.}
               key: {type: string}
               key_encoding: {$ref: "#/components/schemas/Encoding"}
+              problems: {$ref: "#/components/schemas/Problems"}
               atomic: {type: boolean}
               results: {type: array, items: {$ref: "#/components/schemas/OperationResult"}}
 
@@ -333,6 +392,34 @@ components:
         code: {type: string}
         error: {type: string}
         applied: {type: boolean, nullable: true}
+    Command:
+      type: array
+      minItems: 1
+      items:
+        oneOf:
+          - {type: string}
+          - {type: integer, format: int64}
+          - {type: object, required: [$base64], properties: {$base64: {type: string, format: byte}}}
+    Result:
+      description: >
+        A RESP3 reply as any JSON value, null included. A value that JSON cannot express is an object with the one member
+        `$base64`, `$integer`, `$double`, `$map` or `$error`.
+    CommandResult:
+      type: object
+      description: The status and the body that the command would get as a request of its own.
+      required: [status]
+      properties:
+        status: {type: integer}
+        result: {$ref: "#/components/schemas/Result"}
+        code: {type: string}
+        error: {type: string}
+        applied: {type: boolean, nullable: true}
+    Problems:
+      type: array
+      description: >
+        The ids of this node's problems, from /ready. Its 503 has the code CLUSTERDOWN or STALE, and with `strict` also
+        LOADING, CORRUPT or MISCONF.
+      items: {type: string}
     Sibling:
       type: object
       required: [value, writer, timestamp_ms]

@@ -70,6 +70,7 @@ void Parameters::add_members(Json object) {
   for (auto& [name, value] : object.get_ref<Json::object_t&>()) {
     // A null is an omitted member, except where that would drop a condition.
     if (value.is_null() && name == "if-version") throw Refusal("'if-version' is null; 'none' requires a missing key");
+    if (value.is_null() && name == "if") throw Refusal("'if' is null; omit it for a request without conditions");
     if (!value.is_null()) add(name, std::move(value));
   }
 }
@@ -94,6 +95,14 @@ std::optional<std::string> Parameters::take(std::string_view name) {
   if (value.is_number()) return value.dump();
   if (!value.is_string()) throw Refusal(in_quotes(name) + " must be a string or a number");
   return value.get<std::string>();
+}
+
+std::optional<bool> Parameters::take_boolean(std::string_view name) {
+  const Json value = take_json(name);
+  if (value.is_null()) return std::nullopt;
+  if (value.is_boolean()) return value.get<bool>();
+  if (value != "true" && value != "false") throw Refusal(in_quotes(name) + " must be true or false");
+  return value == "true";
 }
 
 std::optional<int64_t> Parameters::take_milliseconds(std::string_view name, std::string_view default_unit) {

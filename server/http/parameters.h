@@ -24,6 +24,7 @@ class Parameters {
   Json take_json(std::string_view name);
   // Takes a string or a number.
   std::optional<std::string> take(std::string_view name);
+  std::optional<bool> take_boolean(std::string_view name);
   // Takes "250ms", "1.5s" and the like, or a number of `default_unit`s.
   std::optional<int64_t> take_milliseconds(std::string_view name, std::string_view default_unit);
   // Both are required, and may be in base64.

@@ -3,6 +3,7 @@
 #include "server/http/assets.h"
 #include "server/http/batch_api.h"
 #include "server/http/cluster_api.h"
+#include "server/http/command_api.h"
 #include "server/http/data_api.h"
 
 namespace capstan::http {
@@ -18,8 +19,9 @@ Exchange get_asset(ApiCall& call) {
   if (path.ends_with(".css")) response.content_type = "text/css; charset=utf-8";
   if (path.ends_with(".js")) response.content_type = "text/javascript; charset=utf-8";
   response.header = {"Content-Security-Policy",
-                     "default-src 'self'; img-src data:; base-uri 'none'; frame-ancestors 'none'"};
-  return {.respond = [response](Json&) { return response; }};
+                     "default-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+                     "require-trusted-types-for 'script'"};
+  return Exchange::answering(std::move(response));
 }
 
 constexpr Route kRoutes[] = {
@@ -27,6 +29,7 @@ constexpr Route kRoutes[] = {
     {"PUT", "/kv/{key}", put_key},
     {"DELETE", "/kv/{key}", delete_key},
     {"POST", "/batch", post_batch},
+    {"POST", "/command", post_command},
     {"GET", "/siblings/{key}", get_siblings},
     {"PUT", "/siblings/{key}", put_siblings},
     {"GET", "/replicas/{key}", get_replicas},

@@ -1,0 +1,138 @@
+#include "server/http/command_api.h"
+
+#include <algorithm>
+
+#include "server/client/client_host.h"
+#include "server/http/data_api.h"
+#include "server/http/posted_command.h"
+
+namespace capstan::http {
+namespace {
+
+constexpr size_t kMaxPostedCommands = 1000;
+constexpr size_t kMinReplyLimitBytes = 8 << 20;
+
+struct CommandPlan {
+  std::vector<PostedCommand> commands;
+  std::vector<PostedCommand> conditions;
+  std::vector<Json> expected;  // of each condition
+  bool single = false;         // the request has 'command'
+  bool atomic = false;
+};
+
+// Adds the item's position to a refusal.
+template <typename Take>
+void for_each_item(const std::string& name, Json list, Take take) {
+  if (!list.is_array() || list.empty()) throw Refusal(in_quotes(name) + " must be an array that is not empty");
+  if (list.size() > kMaxPostedCommands)
+    throw Refusal(413, "TOO_LARGE",
+                  in_quotes(name) + " takes at most " + std::to_string(kMaxPostedCommands) + " items");
+  for (size_t i = 0; i < list.size(); ++i) {
+    try {
+      take(list[i]);
+    } catch (const Refusal& refusal) {
+      throw Refusal(refusal.status, refusal.code, name + "[" + std::to_string(i) + "]: " + refusal.what());
+    }
+  }
+}
+
+void take_conditions(ApiCall& call, CommandPlan& plan) {
+  Json conditions = call.parameters.take_json("if");
+  if (conditions.is_null()) return;
+  for_each_item("if", std::move(conditions), [&](Json& condition) {
+    if (condition.size() != 2 || !condition.contains("command") || !condition.contains("result"))
+      throw Refusal("a condition must have the members 'command' and 'result'");
+    if (!plan.conditions.emplace_back(std::move(condition["command"]), call.session).only_reads_keys())
+      throw Refusal("a condition must read keys that it names, without blocking and without a script");
+    plan.expected.push_back(std::move(condition["result"]));
+  });
+}
+
+CommandPlan take_command_plan(ApiCall& call) {
+  CommandPlan plan;
+  Json one = call.parameters.take_json("command");
+  Json several = call.parameters.take_json("commands");
+  if (one.is_null() == several.is_null()) throw Refusal("the body needs either 'command' or 'commands'");
+  plan.single = several.is_null();
+  const auto add = [&](Json& command) { plan.commands.emplace_back(std::move(command), call.session); };
+  plan.single ? add(one) : for_each_item("commands", std::move(several), add);
+  take_conditions(call, plan);
+  plan.atomic = call.parameters.take_boolean("atomic").value_or(!plan.conditions.empty());
+  if (!plan.atomic && !plan.conditions.empty()) throw Refusal("a request with 'if' is always atomic");
+  return plan;
+}
+
+Words with_keys_of(const std::vector<PostedCommand>& commands, Words words = {}) {
+  for (const PostedCommand& command : commands) words.insert(words.end(), command.keys().begin(), command.keys().end());
+  return words;
+}
+
+ApiResult command_results(const CommandPlan& plan, Json& replies) {
+  if (plan.single) return plan.commands[0].take_result(replies.at(0));
+  ApiResult whole;
+  for (size_t i = 0; i < plan.commands.size(); ++i) {
+    ApiResult result = plan.commands[i].take_result(replies.at(i));
+    result.body["status"] = result.status;
+    whole.body["results"].push_back(std::move(result.body));
+  }
+  return whole;
+}
+
+// The replies are those of queueing, and then EXEC's.
+ApiResult transaction_results(const CommandPlan& plan, Json& replies) {
+  const auto error = std::find_if(replies.begin(), replies.end(), is_error);
+  if (error != replies.end()) return command_error(*error);
+  if (replies.back().is_null()) return api_error(503, "TRYAGAIN", "a key changed while the conditions were checked");
+  return command_results(plan, replies.back());
+}
+
+// With conditions, the replies end with theirs and MULTI's.
+std::optional<ApiResult> preparation_failure(const CommandPlan& plan, const Json& replies) {
+  if (const auto error = std::find_if(replies.begin(), replies.end(), is_error); error != replies.end()) {
+    ApiResult failure = command_error(*error);
+    failure.body["applied"] = false;
+    if (failure.status == 504) failure.status = 503;
+    return failure;
+  }
+  for (size_t i = 0; i < plan.expected.size(); ++i) {
+    if (replies.at(replies.size() - 1 - plan.expected.size() + i) != plan.expected[i])
+      return api_error(412, "MISMATCH", "if[" + std::to_string(i) + "] has another result");
+  }
+  return std::nullopt;
+}
+
+Exchange portable_exchange(const ApiCall& call) {
+  Exchange exchange;
+  exchange.form = ReplyForm::kPortable;
+  exchange.max_reply_bytes = std::max<size_t>(kMinReplyLimitBytes, call.session.host.settings().http_max_body_bytes);
+  return exchange;
+}
+
+}  // namespace
+
+Exchange post_command(ApiCall& call) {
+  const auto plan = std::make_shared<const CommandPlan>(take_command_plan(call));
+  const Words level = take_level(call, with_keys_of(plan->conditions, with_keys_of(plan->commands)));
+
+  Exchange execution = portable_exchange(call);
+  for (const PostedCommand& command : plan->commands) command.add_to(execution, level);
+  if (plan->atomic) execution.add({"EXEC"}, level);
+  execution.must_respond = true;
+  execution.respond = [plan](Json& replies) {
+    return (plan->atomic ? transaction_results(*plan, replies) : command_results(*plan, replies)).response();
+  };
+
+  Exchange preparation = portable_exchange(call);
+  if (const std::string db = call.parameters.take("db").value_or("0"); db != "0") preparation.add({"SELECT", db});
+  if (!plan->conditions.empty()) preparation.add(with_keys_of(plan->conditions, {"WATCH"}), level);
+  for (const PostedCommand& condition : plan->conditions) condition.add_to(preparation, level);
+  if (plan->atomic) preparation.add({"MULTI"});
+  if (preparation.command_count == 0) return execution;
+  preparation.proceed = [plan, next = std::move(execution)](const Json& replies) mutable {
+    const std::optional<ApiResult> failure = preparation_failure(*plan, replies);
+    return failure ? Exchange::answering(failure->response()) : std::move(next);
+  };
+  return preparation;
+}
+
+}  // namespace capstan::http

@@ -1,0 +1,148 @@
+#include "server/http/posted_command.h"
+
+#include <absl/strings/escaping.h>
+
+#include <algorithm>
+
+#include "server/client/client_host.h"
+#include "server/process/text.h"
+#include "server/table/arity.h"
+#include "server/table/key_positions.h"
+
+namespace capstan::http {
+namespace {
+
+using WordViews = std::span<const std::string_view>;
+
+// Besides those that a flag or a trait identifies.
+constexpr std::string_view kStatefulCommands[] = {
+    "client|capa", "client|no-evict", "client|no-touch", "client|reply", "client|setname", "client|tracking", "monitor",
+    "readonly",    "readwrite",       "replconf",        "sync"};
+
+constexpr std::string_view kTemporaryErrors[] = {"BUSY", "CLUSTERDOWN", "CORRUPT",  "LOADING", "MISCONF", "NOREPLICAS",
+                                                 "OOM",  "OVERLOADED",  "READONLY", "STALE",   "TRYAGAIN"};
+
+std::string take_argument(Json& argument) {
+  if (argument.is_string()) return std::move(argument.get_ref<std::string&>());
+  if (argument.is_number_integer()) return argument.dump();
+  if (argument.is_number()) throw Refusal("send a number that is not a 64-bit integer as a string, to keep its digits");
+  if (argument.size() != 1 || !argument.contains(kBase64Tag) || !argument[kBase64Tag].is_string())
+    throw Refusal(R"(an argument must be a string, an integer or {"$base64": "..."})");
+  std::string bytes;
+  if (!absl::Base64Unescape(argument[kBase64Tag].get<std::string>(), &bytes))
+    throw Refusal("an argument is not valid base64");
+  return bytes;
+}
+
+// This and resolve_command() follow CommandChecks.
+WordViews without_level_prefix(WordViews words) {
+  const CommandSpec* const spec = find_command(words[0]);
+  if (spec == nullptr || !spec->is(kLevelPrefix) || words.size() < 3 || !parse_level(words[1])) return words;
+  const Result<ParsedConsistency> prefix = parse_consistency(words.subspan(1));
+  if (!prefix) throw Refusal(prefix.error().message.substr(prefix.error().message.find(' ') + 1));
+  return 1 + prefix->used == words.size() ? words : words.subspan(1 + prefix->used);
+}
+
+const CommandSpec& resolve_command(WordViews words) {
+  const CommandSpec* const spec = find_command(words[0]);
+  if (spec == nullptr) throw Refusal("unknown command " + in_quotes(words[0]));
+  if (spec->subcommands.empty() || words.size() < 2) return *spec;
+  const CommandSpec* const subcommand = find_subcommand(*spec, words[1]);
+  if (subcommand == nullptr) throw Refusal("unknown subcommand " + in_quotes(words[1]) + " of " + in_quotes(words[0]));
+  return *subcommand;
+}
+
+// Returns the alternative to a command that changes the connection; nullptr for any other command.
+const char* stateless_alternative(const CommandSpec& spec, WordViews words) {
+  if (spec.is(kSelectsDatabase)) return "the parameter 'db'";
+  if (spec.group == "transactions") return "'commands' with 'atomic' or 'if'";
+  if (spec.is(kLevelPrefix)) {
+    const bool only_reports = words.size() == 2 && (same_word(words[1], "get") || same_word(words[1], "token"));
+    return only_reports ? nullptr : "the parameter 'consistency', or one prefix before a command";
+  }
+  const bool stateful = (spec.flags & kNoAuth) != 0 ||
+                        spec.is(kSubscribes | kUnsubscribes | kNamesLibrary | kChoosesCaching) ||
+                        std::ranges::count(kStatefulCommands, command_full_name(spec)) > 0;
+  return stateful ? "a Redis client" : nullptr;
+}
+
+}  // namespace
+
+ApiResult command_error(const Json& reply) {
+  constexpr std::string_view kAborted = "EXECABORT Transaction discarded because of: ";
+  const auto is_temporary = [](std::string_view error) {
+    return std::ranges::count(kTemporaryErrors, error.substr(0, error.find(' '))) > 0;
+  };
+  std::string_view text = error_text(reply);
+  const std::string_view cause = text.starts_with(kAborted) ? text.substr(kAborted.size()) : "";
+  if (is_temporary(cause) || cause.starts_with("NOPERM ")) text = cause;
+  ApiResult error = api_error(error_reply(text));
+  if (error.status == 503 && !is_temporary(text)) error.status = 400;
+  return error;
+}
+
+PostedCommand::PostedCommand(Json arguments, const Session& session) {
+  if (!arguments.is_array() || arguments.empty()) throw Refusal(R"(a command must be an array such as ["GET", "k"])");
+  for (Json& argument : arguments) words_.push_back(take_argument(argument));
+  const std::vector<std::string_view> all(words_.begin(), words_.end());
+  WordViews words = without_level_prefix(all);
+  spec_ = &resolve_command(words);
+  if (const char* const alternative = stateless_alternative(*spec_, words)) {
+    throw Refusal(400, "NEEDS_CONNECTION",
+                  in_quotes(command_full_name(*spec_)) + " needs a connection of its own; use " + alternative);
+  }
+  if ((spec_->flags & kTrailingLevel) != 0)
+    words = words.first(find_trailing_consistency(words, words_needed(*spec_)).value_or(words.size()));
+  if (!arity_fits(*spec_, words.size()))
+    throw Refusal("wrong number of arguments for " + in_quotes(command_full_name(*spec_)) + " command");
+  if (spec_->scope != Scope::kConnection)
+    for_each_key(*spec_, words, [&](size_t key) { keys_.emplace_back(words[key]); });
+  permitted_ = AccessControl::allows(session, *spec_, words);
+  const Router& router = session.host.router();
+  uses_several_shards_ =
+      spec_->scope == Scope::kEveryShard ? router.table().size() > 1 : router.group_by_shard(keys_).size() > 1;
+}
+
+bool PostedCommand::only_reads_keys() const {
+  return !keys_.empty() && (spec_->flags & (kReadonly | kBlocking | kScripting)) == kReadonly;
+}
+
+void PostedCommand::add_to(Exchange& exchange, const Words& level) const {
+  std::vector<std::string_view> all(level.begin(), level.end());
+  all.insert(all.end(), words_.begin(), words_.end());
+  // The second test is for a command that was renamed to one of the prefix's options.
+  const WordViews own = WordViews(all).subspan(level.size());
+  if (!level.empty() && without_level_prefix(own).size() != own.size()) throw Refusal("CONSISTENCY is given twice");
+  if (!level.empty() && without_level_prefix(all).size() != own.size())
+    throw Refusal("rename-command keeps this command from taking a consistency level");
+  exchange.add(words_, level);
+  exchange.may_block |= (spec_->flags & kBlocking) != 0;
+}
+
+// A script keeps the writes before its error, and chooses the error's text. Other commands may fail in one place, after
+// they have changed another shard, node or server.
+bool PostedCommand::may_have_written(const ApiResult& error) const {
+  if (!permitted_ || (spec_->flags & kReadonly) != 0) return false;
+  const Json& code = error.body.at("code");
+  if (spec_->is(kInvokesScript)) return code != "NOSCRIPT";
+  if (spec_->keys.listed != 0) return true;  // MIGRATE
+  return error.status == 503 && (uses_several_shards_ || (spec_->flags & kAdmin) != 0);
+}
+
+ApiResult PostedCommand::take_result(Json& reply) const {
+  ApiResult result;
+  if (!is_error(reply)) {
+    result.body["result"] = std::move(reply);
+    return result;
+  }
+  result = command_error(reply);
+  const bool applied = result.body.at("applied") == true;
+  // A missed quorum describes only one of the shards.
+  if (applied ? result.status == 504 && uses_several_shards_ : may_have_written(result)) {
+    result.body["applied"] = nullptr;
+    if (result.status == 503) result.status = 504;
+  }
+  return result;
+}
+
+}  // namespace capstan::http
