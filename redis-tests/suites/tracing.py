@@ -4,6 +4,7 @@ import contextlib
 import http.server
 import json
 import os
+import pathlib
 import shutil
 import socket
 import subprocess
@@ -20,7 +21,7 @@ CALLER = "00f067aa0ba902b7"
 
 
 @contextlib.contextmanager
-def collector(path):
+def collector(path, address="127.0.0.1"):
     """Yields its URL, and the list of the bodies that are posted to the path."""
     bodies = []
 
@@ -32,10 +33,10 @@ def collector(path):
             self.send_header("Content-Length", "0")
             self.end_headers()
 
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+    with http.server.ThreadingHTTPServer((address, 0), Handler) as server:
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
         try:
-            yield "http://127.0.0.1:%d" % server.server_port, bodies
+            yield "http://%s:%d" % (address, server.server_port), bodies
         finally:
             server.shutdown()
 
@@ -87,11 +88,29 @@ def test_a_trace_crosses_nodes(context):
             assert expect(outsider, "PUT /kv/k?" + query, put + " > shard > " + last) != outsider.name
         batch = {"operations": [{"type": "PUT", "key": "a", "value": "1"}]}
         expect(outsider, "POST /batch", "POST /batch > exec > shard > forward > shard > raft.commit", batch)
+        expect(outsider, "POST /command", "POST /command > incr > shard", {"command": ["INCR", "secret"], "db": 1})
         expect(homes[0], "GET /kv/probe?consistency=eventual&r=all", get + " > quorum.read > read_repair",
                situation=lambda: stale_replica(cluster, homes, "probe"))
         make_siblings(Api(homes[0]), "contested")
         expect(homes[0], "GET /kv/contested?consistency=local", get + " > evaluate > conflict.resolve")
         assert "secret" not in json.dumps(bodies)
+
+
+def test_every_address_of_the_collector_is_tried(context):
+    context.require_capstan()
+    if subprocess.run(["unshare", "--mount", "true"], capture_output=True).returncode:
+        raise Skip("a hosts file of its own needs a mount namespace")
+    # The resolver chooses the order, so the collector listens on each address in turn.
+    for address in ("127.0.0.1", "127.0.0.2"):
+        with collector("/v1/traces", address) as (endpoint, bodies):
+            server = context.server({"trace-endpoint": endpoint.replace(address, "localhost")}, start=False,
+                                    environment={"RESOLV_MULTI": "on"})
+            hosts = pathlib.Path(server.root, "hosts")
+            hosts.write_text("::1 localhost\n127.0.0.1 localhost\n127.0.0.2 localhost\n")
+            server.wrap = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(hosts)]
+            server.start().call("CONSISTENCY", "LOCAL", "TRACEPARENT", traceparent(7), "GET", "k")
+            wait_for(lambda: "get" in span_paths(bodies, 7), "the span arrives at " + address, DEADLINE_S)
+            assert "dropping spans" not in server.log()
 
 
 def test_sampling(context):

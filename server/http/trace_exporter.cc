@@ -3,7 +3,9 @@
 #include <event2/buffer.h>
 #include <event2/event.h>
 #include <event2/http.h>
+#include <netdb.h>
 
+#include <algorithm>
 #include <chrono>
 
 #include "server/http/span_encoding.h"
@@ -18,6 +20,21 @@ constexpr size_t kSpansPerPost = 1024;
 constexpr ev_ssize_t kMaxCollectorResponseBytes = 64 << 10;
 
 std::string url_part(const char* part) { return part == nullptr ? "" : part; }
+
+std::vector<std::string> numeric_addresses(const std::string& host) {
+  addrinfo hints{};
+  hints.ai_socktype = SOCK_STREAM;
+  addrinfo* found = nullptr;
+  if (getaddrinfo(host.c_str(), nullptr, &hints, &found) != 0) return {};
+  std::vector<std::string> addresses;
+  for (const addrinfo* each = found; each != nullptr; each = each->ai_next) {
+    char text[NI_MAXHOST];
+    if (getnameinfo(each->ai_addr, each->ai_addrlen, text, sizeof(text), nullptr, 0, NI_NUMERICHOST) == 0)
+      addresses.emplace_back(text);
+  }
+  freeaddrinfo(found);
+  return addresses;
+}
 
 void on_collector_response(evhttp_request* request, void* status) {
   *static_cast<std::optional<int>*>(status) = request == nullptr ? 0 : evhttp_request_get_response_code(request);
@@ -86,8 +103,20 @@ void TraceExporter::export_queued() {
   queue.dropped += rest.size();
 }
 
-int TraceExporter::post(const std::string& body) const {
-  const std::string address = host_.starts_with('[') ? host_.substr(1, host_.size() - 2) : host_;
+int TraceExporter::post(const std::string& body) {
+  std::vector<std::string> addresses =
+      numeric_addresses(host_.starts_with('[') ? host_.substr(1, host_.size() - 2) : host_);
+  std::rotate(addresses.begin(), std::ranges::find(addresses, answering_address_), addresses.end());
+  for (const std::string& address : addresses) {
+    const int status = post_to(address, body);
+    if (status == 0) continue;
+    answering_address_ = address;
+    return status;
+  }
+  return 0;
+}
+
+int TraceExporter::post_to(const std::string& address, const std::string& body) const {
   std::optional<int> status;
   const EventOwner<evhttp_connection> connection(
       evhttp_connection_base_new(base_.get(), nullptr, address.c_str(), port_), evhttp_connection_free);

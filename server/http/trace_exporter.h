@@ -24,11 +24,13 @@ class TraceExporter {
   TraceExporter() = default;
   void run();
   void export_queued();
-  // Returns the response's status; 0 if none came in time.
-  int post(const std::string& body) const;
+  // Both return the response's status; 0 if none came in time. post() tries each address until one answers.
+  int post(const std::string& body);
+  int post_to(const std::string& address, const std::string& body) const;
 
   const EventOwner<event_base> base_{event_base_new(), event_base_free};
-  std::string host_;  // as in the URL
+  std::string host_;               // as in the URL
+  std::string answering_address_;  // is tried first
   uint16_t port_ = 0;
   std::string target_;
   std::string node_;
