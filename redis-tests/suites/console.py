@@ -1,54 +1,12 @@
-"""Headless Chromium drives the console. CAPSTAN_SCREENSHOTS names a directory for a picture of each step."""
+"""The console's views Cluster, Commands and Diagnosis, and its view of replicas, in Chromium."""
 
 import contextlib
-import os
-import shutil
 import threading
-from urllib.parse import quote
 
-import pytest
-
-from testbed.cluster import DEADLINE_S
-from testbed.harness import Skip, wait_for
-from testbed.http_client import Api, http_cluster
-
-CHROMIUM_FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-                  "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server",
-                  "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
-MARKUP = "<img src=x onerror=alert(1)><i>text</i>"
-
-
-class Console:
-    def __init__(self):
-        webdriver = pytest.importorskip("selenium.webdriver")
-        if not shutil.which("chromedriver"):
-            raise Skip("chromedriver is not on the PATH")
-        options = webdriver.ChromeOptions()
-        for flag in CHROMIUM_FLAGS + (["--no-sandbox"] if os.geteuid() == 0 else []):
-            options.add_argument(flag)
-        self.browser = webdriver.Chrome(service=webdriver.chrome.service.Service(shutil.which("chromedriver")),
-                                        options=options)
-        size = {"width": 1280, "height": 756, "deviceScaleFactor": 1, "mobile": False}
-        self.browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", size)
-
-    def close(self):
-        self.browser.quit()
-
-    def texts(self, selector):
-        script = "return [...document.querySelectorAll(arguments[0])].map((found) => found.textContent)"
-        return self.browser.execute_script(script, selector)
-
-    def wait_for(self, selector, text):
-        wait_for(lambda: text in "|".join(self.texts(selector)), "%s shows %r" % (selector, text), DEADLINE_S, 0.3)
-
-    def submit(self, field, text):
-        element = self.browser.find_element("id", field)
-        element.clear()
-        element.send_keys(text + "\n")
-
-    def screenshot(self, name):
-        if directory := os.environ.get("CAPSTAN_SCREENSHOTS"):
-            self.browser.save_screenshot(os.path.join(directory, name + ".png"))
+from testbed.browser import ENTER, ESCAPE, MARKUP, TAB, UP, open_console
+from testbed.cluster import DEADLINE_S, local
+from testbed.harness import info, wait_for
+from testbed.http_client import http_cluster, http_server
 
 
 @contextlib.contextmanager
@@ -58,7 +16,7 @@ def traffic(node):
     def write(level):
         with node.connect() as client:
             while not stopped.wait(0.02):
-                client.call("CONSISTENCY", level, "TIMEOUT", 1000, "INCR", "visits:" + level)
+                client.pipeline([["CONSISTENCY", level, "TIMEOUT", 1000, "INCR", "visits:" + level]] * 10)
 
     threads = [threading.Thread(target=write, args=(level,)) for level in ("STRONG", "EVENTUAL", "LOCAL")]
     for thread in threads:
@@ -71,44 +29,159 @@ def traffic(node):
             thread.join()
 
 
-def resolve_conflicts(cluster, console):
-    cluster.isolate(cluster["n3"])
-    for node, key, value in (("n1", "cart:7", "apple, bread"), ("n3", "cart:7", "apple, plum"),
-                             ("n1", MARKUP, MARKUP), ("n3", MARKUP, "plain")):
-        Api(cluster[node]).expect(200, "PUT /kv/%s?consistency=local" % quote(key), value)
-    cluster.heal()
-    console.submit("key", MARKUP)
-    console.wait_for("#key-state", "conflict: 2 siblings")
-    console.browser.find_element("xpath", "//div[div/code[contains(., 'onerror')]]/button").click()
-    console.wait_for("#key-state", "3 replicas agree")
-    assert console.texts("code") == [MARKUP] * 3 and console.texts("img, i") == []
-    console.submit("key", "cart:7")
-    console.wait_for("#key-state", "conflict: 2 siblings")
-    for level in ("strong", "eventual", "local"):
-        console.wait_for(".%s b" % level, "s|")  # a latency
-    console.screenshot("conflict")
-    console.submit("value", "apple, bread, plum")
-    console.wait_for("#key-state", "3 replicas agree")
-    assert cluster.insist(cluster["n2"], "GET", "cart:7").value == b"apple, bread, plum"
-
-
-def test_conflict_and_node_failure(context):
-    context.require_deep()
-    with contextlib.closing(Console()) as console:
+def test_follows_a_node_failure_and_a_split(context):
+    with open_console(context) as console:
         cluster = http_cluster(context, 3, {"shards": 3}, network="proxies")
+        console.visit(cluster["n1"], "cluster")
         with traffic(cluster["n1"]):
-            console.browser.get(Api(cluster["n1"]).url)
-            console.wait_for("#health", "3 of 3 nodes up")
-            console.wait_for("#nodes .badge", "leader|leader|leader")
-            resolve_conflicts(cluster, console)
-            cluster["n2"].kill()
-            console.wait_for("#nodes .badge", "|down|")
-            console.wait_for("#key-state", "2 replicas agree")
-            console.wait_for("#health", "2 of 3 nodes up")
-            console.screenshot("node-down")
-        assert console.browser.get_log("browser") == []
-        cluster["n1"].call("CONFIG", "SET", "requirepass", "secret")
-        console.browser.get(Api(cluster["n1"]).url.replace("//", "//default:secret@"))
-        console.wait_for("#health", "2 of 3 nodes up")
+            console.wait_for("#health", "Healthy")
+            console.wait_until(".chart .legend b", lambda values: len(values) == 18 and "–" not in values[::3],
+                               "has all of n1's figures")
+            console.wait_until("#levels td", lambda cells: cells and "–" not in cells, "has every level's figures")
+            console.check_layout("cluster")
+        console.browser.execute_script("document.querySelector('.chart svg').focus()")
+        console.browser.execute_cdp_cmd("Input.dispatchKeyEvent", {"type": "keyDown", "key": "ArrowLeft"})
+        console.wait_for(".chart h2", "Operations per second at ")
+        cluster["n2"].kill()
+        console.wait_for("#summary", "2 of 3 nodes up")
+        console.wait_for_all("#nodes .badge", ["up", "down", "up"])
+        console.wait_for("#problems", "node-down")
+        assert console.texts("#health .good") == []
+        cluster.insist(cluster["n1"], "CAPSTAN", "SPLIT", 0, "AT", 2000)
+        console.wait_for("#moves", "Split of shard 0 into shard 3")
+        console.wait_for("#moves", "waiting for n2")
+        console.wait_for("#backups td", "replication")
+        console.check_layout("node-down")
+        cluster["n2"].start()
+        console.wait_for_all(".slots .shard", ["0", "3", "1", "2"])
+        console.wait_for("#moves", "No move")
+        console.wait_for("#health", "Healthy")
         cluster["n1"].kill()
-        console.wait_for("#health", "this node does not answer")
+        console.wait_for("#health", "No answer")
+        console.wait_for("#nodes", "does not answer")
+
+
+def test_shows_and_resolves_siblings(context):
+    with open_console(context) as console:
+        cluster = http_cluster(context, 3, network="proxies")
+        cluster.isolate(cluster["n3"])
+        for node, value in (("n1", MARKUP), ("n3", "apple, plum")):
+            for command in (["SET", "cart:7", value, "EX", 7200], ["SET", "cart:8", value],
+                            ["HSET", "cart:9", "f", value]):
+                cluster[node].call(*local(*command))
+        console.visit(cluster["n3"], "keys", key="cart:7")
+        console.wait_for("#content", "LOCAL needs only one replica")
+        console.enter("Level", "LOCAL")
+        console.wait_for("#value", "apple, plum")
+        cluster.heal()
+        console.wait_for("#key-state", "conflict: 2 siblings")
+        cluster.wait_until_serves(cluster["n1"])
+        console.visit(cluster["n1"], "keys", prefix="cart:", key="cart:7")
+        console.wait_for("#value", "apple, plum")
+        console.wait_for("#key-state", "conflict: 2 siblings")
+        console.check_layout("conflict")
+        console.click("Merge")
+        console.submit("Save", {"Value": "merged"})
+        console.wait_for("#key-state", "3 replicas agree")
+        assert console.texts("#replicas code") == ["merged"] * 3
+        assert cluster.insist(cluster["n2"], "TTL", "cart:7").value > 0
+        for name, read in (("8", ["GET", "cart:8"]), ("9", ["HGET", "cart:9", "f"])):
+            console.click(name, "#key-list")
+            if read[0] == "HGET":
+                console.wait_for("#replicas", "hash")
+                console.enter("Field or member", "f" + ENTER)
+            console.click("Keep", ".sibling", MARKUP)
+            console.submit("Keep")
+            assert cluster.insist(cluster["n2"], *read).value == MARKUP.encode()
+        cluster["n2"].kill()
+        console.wait_for("#key-state", "2 replicas agree")
+
+
+def test_runs_commands(context):
+    with open_console(context) as console:
+        server, api = http_server(context)
+        console.visit(server, "commands")
+        assert "\nconnected_clients:" in console.run("INFO clients")
+        assert "closing quote" in console.run('SET k "open')
+        assert "use a Redis client" in console.run("SUBSCRIBE news")
+        console.enter("Level", "EVENTUAL")
+        for line, reply in ((r'''HSET h "\xff \"" '%s' ''' % MARKUP, "1"),
+                            ("hgetall h", r'1# "\xff \"" => "%s"' % MARKUP),
+                            ("INCRBY n 9223372036854775807", "9223372036854775807"),
+                            ("CONSISTENCY LOCAL GET missing", "(nil)"), ("SELECT 3", "OK"), ("MULTI", "OK"),
+                            ("RPUSH l a b", "QUEUED"), ("LRANGE l 0 -1", "QUEUED"),
+                            ("EXEC", '1) 2\n2) 1) "a"\n   2) "b"')):
+            assert console.run(line) == reply
+        assert [api.metric("operations_total", consistency_level=level) for level in ("eventual", "local")] == [4, 1]
+        assert server.call("EXISTS", "l").value == 0
+        console.press("BLPOP queue 0" + ENTER)
+        wait_for(lambda: info(server)["blocked_clients"] == "1", "BLPOP waits", DEADLINE_S)
+        console.press(ESCAPE)
+        console.wait_for(".reply", "(stopped)")
+        wait_for(lambda: info(server)["blocked_clients"] == "0", "BLPOP has ended", DEADLINE_S)
+        console.press("zrangeb" + TAB + "s" + TAB + "k 0 1 wi" + TAB)
+        assert console.field("Command").get_property("value") == "ZRANGEBYSCORE k 0 1 WITHSCORES "
+        console.wait_for("#hints", "ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]")
+        console.check_layout("commands")
+
+
+def test_asks_before_dangerous_commands(context):
+    with open_console(context) as console:
+        server, _ = http_server(context, {"rename-command": ["flushdb", "wipe"]})
+        server.call("SET", "k", "v")
+        console.visit(server, "commands", line="DEL k")
+        assert console.field("Command").get_property("value") == "DEL k"
+        for line in ("flushall", r'"\x46LUSHALL" ASYNC', "CONSISTENCY LOCAL W 1 FLUSHALL", "wipe", "SHUTDOWN"):
+            assert console.run(line, "Cancel") == "(not run)"
+        console.enter("Command", "FLUSHALL" + ENTER)
+        console.wait_for("dialog", "deletes every key")
+        console.press(ENTER)
+        console.wait_for_all(".reply", ["(not run)"] * 6)
+        assert server.call("DBSIZE").value == 1
+        assert console.run("FLUSHALL", "Run") == "OK" and server.call("DBSIZE").value == 0
+
+
+def test_keyboard_history_and_theme(context):
+    with open_console(context) as console:
+        server, _ = http_server(context)
+        console.visit(server, "cluster")
+        console.press("3")
+        assert console.run("ECHO first") == '"first"'
+        assert console.run("ACL SETUSER someone >secret", "Run") == "OK"
+        console.enter("Theme", "Dark")
+        console.browser.refresh()
+        console.wait_for("html.dark #line:focus")
+        console.press(UP + ENTER)
+        console.wait_for_all(".reply", ['"first"'])
+        console.press(ESCAPE + "2")
+        console.wait_for("#key-list", "is empty")
+        console.press("/")
+        console.wait_for("#filter:focus")
+        console.press(ESCAPE + "?")
+        console.wait_for("dialog", "Keyboard")
+        console.browser.back()
+        console.wait_for_all("dialog, .reply", ['"first"'])
+        console.visit(server, "keys", key="\\q", db=99)
+        console.wait_for("#key", "is not an escape")
+        console.wait_for("#browser", "out of range")
+
+
+def test_diagnosis_covers_the_cluster(context):
+    with open_console(context) as console:
+        cluster = http_cluster(context, 3, {"shards": 3}, network="proxies")
+        with cluster["n3"].connect() as client:
+            client.pipeline([local("SET", number, number) for number in range(3000)])
+        cluster.insist(cluster["n3"], "RPUSH", b"large\xff", *range(5000))
+        cluster["n3"].call(*local("EVAL", "for i = 1, 2e7 do end", 0, MARKUP))
+        console.visit(cluster["n1"], "diagnosis")
+        console.wait_for("#slow td", '"%s"|n3' % MARKUP)
+        with traffic(cluster["n2"]):
+            console.wait_for("#hot a", "visits:LOCAL")
+        console.click("Scan")
+        console.wait_for("#large", "Complete")
+        assert console.texts("#large td")[:3] == [r"large\xff", "list", "5,000"]
+        console.check_layout("diagnosis")
+        cluster["n2"].kill()
+        console.wait_for("#slow", "n2 did not answer")
+        console.click(r"large\xff", "#large")
+        console.wait_for("#facts", "5,000 elements")

@@ -8,12 +8,12 @@ import select
 import socket
 import struct
 import subprocess
-from urllib.parse import quote, urlencode
+from urllib.parse import quote, urlencode, urljoin
 
 import jsonschema
 
 from testbed.cluster import DEADLINE_S
-from testbed.harness import info, wait_for
+from testbed.harness import free_port, info, wait_for
 from testbed.http_client import RAW, expanded, http_server, openapi
 from suites.manual import code_blocks
 
@@ -203,8 +203,11 @@ def test_foreign_pages(context):
         api.expect(404, "GET /kv/k", None, headers)
     page = api.send("GET /", headers={"Sec-Fetch-Site": "cross-site"})
     assert "default-src 'self'" in page.headers["Content-Security-Policy"]
-    for path in re.findall(r'(?:src|href)="(?!data:)(.*?)"', page.body.decode()):
-        api.expect(200, "GET " + path)
+    paths = re.findall(r'(?:src|href)="(?!data:|#)(.*?)"', page.body.decode())
+    for path in paths:  # grows by each module's imports
+        imports = re.findall(r'(?m)^import .* from "(.*)";', api.expect(200, "GET " + path).decode())
+        paths.extend({urljoin(path, name) for name in imports} - set(paths))
+    assert "/console/keys/types.js" in paths
 
 
 def test_size_limits(context):
@@ -220,10 +223,38 @@ def test_size_limits(context):
     assert server.call("STRLEN", "k").value == 2000
 
 
+def test_a_large_body_is_refused_before_it_is_sent(context):
+    authority, tls_port = context.authority("ours"), free_port()
+    server, api = http_server(context, {"tls-http-port": tls_port, "http-timeout": 600, **authority.files("server")})
+    tls, large = authority.client(), b"x" * (9 << 20)
+    put, expect, chunked = b"PUT /kv/k HTTP/1.1\r\n", b"Expect: 100-continue\r\n", b"Transfer-Encoding: chunked\r\n\r\n"
+    length, chunk = b"Content-Length: %d\r\n\r\n" % len(large), b"100000\r\n" + large[:1 << 20] + b"\r\n"
+
+    def connect_with_tls():
+        return tls.wrap_socket(socket.create_connection((api.host, tls_port), DEADLINE_S), server_hostname=api.host)
+
+    for connect in (api.connect, connect_with_tls):
+        for head, after_continue, status in (
+                (expect + b"Connection: close\r\n" + chunked, chunk + b"0\r\n\r\n", 200),
+                (expect + b"Connection: close\r\nContent-Length: 8388608\r\n\r\n", large[:8 << 20], 200),
+                (expect + length, None, 413), (length, None, 413), (expect + length + large, None, 413),
+                (length + b"DELETE /kv/k HTTP/1.1\r\n\r\n", None, 413), (expect + chunked, chunk * 30, 413),
+                (chunked + chunk * 30, None, 413), (b"Expect: other\r\n" + length, None, 400)):
+            with connect() as client:
+                client.sendall(put + head)
+                if after_continue:
+                    assert statuses(client.recv(100)) == [100]
+                    client.sendall(after_continue)
+                assert statuses(read_until_closed(client)) == [status], head[:80]
+        assert server.call("STRLEN", "k").value == 8 << 20
+    wait_for(lambda: info(server)["connected_clients"] == "1", "all are closed", DEADLINE_S, 0.1)
+
+
 def test_slow_clients_are_closed(context):
     server, api = http_server(context, {"http-timeout": 1})
     server.call("SETRANGE", "large", 30 << 20, "x")
-    with api.connect() as idle, api.connect() as trickling, api.connect() as not_reading:
+    with api.connect() as idle, api.connect() as trickling, api.connect() as not_reading, api.connect() as refused:
+        refused.sendall(b"PUT /kv/k HTTP/1.1\r\nContent-Length: 999999999\r\n\r\n")
         not_reading.sendall(b"GET /kv/large HTTP/1.1\r\nAccept: application/octet-stream\r\n\r\n")
 
         def is_closed():

@@ -6,8 +6,10 @@ target_link_libraries(capstan-server PUBLIC PkgConfig::EVHTTP absl::strings absl
 
 # Generates the definition of http/assets.h.
 set(assets "")
-foreach(path console/index.html console/console.css console/console.js console/key_view.js console/metrics.js
-             console/page.js openapi.yaml)
+set(console ${CMAKE_CURRENT_LIST_DIR}/console)
+file(GLOB_RECURSE console_files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_LIST_DIR}
+     ${console}/*.html ${console}/*.css ${console}/*.js)
+foreach(path ${console_files} openapi.yaml)
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/${path})
   file(READ ${CMAKE_CURRENT_LIST_DIR}/${path} content)
   string(APPEND assets "  if (path == \"/${path}\") return R\"asset(${content})asset\";\n")

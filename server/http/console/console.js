@@ -1,97 +1,107 @@
-// Polls the node once a second, and shows its traffic and its view of the cluster.
-import "./key_view.js";
-import { Scrape } from "./metrics.js";
-import { badge, byId, element, request } from "./page.js";
+// The frame of the console: navigation, the health verdict, the theme and keyboard shortcuts.
+import { watchHealth } from "./cluster/health.js";
+import { clusterView } from "./cluster/view.js";
+import { commandsView } from "./commands/view.js";
+import { call, getJson } from "./common/api.js";
+import { openDialog } from "./common/dialog.js";
+import { button, element, select, table } from "./common/dom.js";
+import { currentRoute } from "./common/route.js";
+import { remember, remembered } from "./common/storage.js";
+import { diagnosisView } from "./diagnosis/view.js";
+import { keysView } from "./keys/view.js";
 
-const HISTORY = 60;
-const LATENCY_WINDOW = 10;
-const LEVELS = ["strong", "eventual", "local"];
-const STATE_TONES = { leader: "good", follower: "plain", down: "bad" };
-const REPLICATION_FIGURES = {
-  "Hints stored": "hints",
-  "Unsettled bytes": "unsettled_bytes",
-  "Read repairs": "read_repair_total",
-  "Reads that met siblings": "sibling_reads_total",
-  "Quorum failures": "quorum_failures_total",
-};
+// open(signal) returns { node, show(parameters) }. The signal aborts when the user leaves the view.
+const VIEWS = [
+  { name: "cluster", title: "Cluster", open: clusterView },
+  { name: "keys", title: "Keys", open: keysView },
+  { name: "commands", title: "Commands", open: commandsView },
+  { name: "diagnosis", title: "Diagnosis", open: diagnosisView },
+];
+const SHORTCUTS = [
+  ["1 to 4", "Open a view"],
+  ["/", "Go to the key filter or the command line"],
+  ["↑ ↓", "Move through the keys, or through the command history"],
+  ["← →", "Move through a chart"],
+  ["Tab", "Complete a command"],
+  ["Ctrl+Enter", "Save in a dialog"],
+  ["Esc", "Close a dialog, leave a field, or stop waiting for a command"],
+  ["?", "Show this list"],
+];
 
-let scrapes = [];
+const main = document.querySelector("main");
+const tabs = VIEWS.map(({ name, title }) => element("a", { href: `#/${name}` }, title));
+let shown = null;
 
-const count = new Intl.NumberFormat("en", { notation: "compact" }).format;
-const row = (...cells) => element("tr", "", ...cells.map((cell) => element("td", "", cell)));
-
-function duration(seconds) {
-  if (seconds === null) return "–";
-  const [factor, unit] = seconds < 0.001 ? [1e6, "µs"] : seconds < 1 ? [1e3, "ms"] : [1, "s"];
-  return `${Number((seconds * factor).toPrecision(2))} ${unit}`;
-}
-
-function chart(rates) {
-  const shape = (tag, attributes) => {
-    const made = document.createElementNS("http://www.w3.org/2000/svg", tag);
-    for (const [name, value] of Object.entries(attributes)) made.setAttribute(name, value);
-    return made;
-  };
-  const [width, top] = [Math.max(rates.length - 1, 1), Math.max(1, ...rates)];
-  const points = rates.map((rate, i) => `${i},${97 - 92 * rate / top}`).join(" ");
-  const svg = shape("svg", { viewBox: `0 0 ${width} 100`, preserveAspectRatio: "none", "aria-label": "Throughput" });
-  svg.append(shape("polygon", { points: `0,100 ${points} ${width},100` }), shape("polyline", { points }));
-  return svg;
-}
-
-function levelCard(level) {
-  const labels = { consistency_level: level };
-  const [now, earlier] = [scrapes.at(-1), scrapes.at(-LATENCY_WINDOW) ?? scrapes[0]];
-  const rates = scrapes.slice(1).map((scrape, i) => scrape.rateSince(scrapes[i], "operations_total", labels));
-  const latency = (quantile) => duration(now.quantileSince(earlier, quantile, "operation_duration_seconds", labels));
-  const failures = now.rateSince(earlier, "operations_unavailable_total", labels);
-  const figure = (value, name, tone) => element("div", tone, element("b", "", value), element("small", "", name));
-  return element("section", level,
-    element("h2", "", level.toUpperCase(), element("small", "", " clients of this node")),
-    element("div", "figures", figure(count(rates.at(-1) ?? 0), "ops/s"), figure(latency(0.5), "median"),
-      figure(latency(0.99), "p99"), figure(count(failures), "failed/s", failures > 0 ? "bad" : "")),
-    chart(rates));
-}
-
-function lag(shard, scrape) {
-  const replicas = scrape.select("replication_lag_entries", { shard: shard.id });
-  const behind = replicas.filter(({ value }) => value > 0).map((one) => `${one.labels.replica}: ${count(one.value)}`);
-  return behind.length ? element("span", "warn", behind.join(", ")) : replicas.length ? "0" : "–";
-}
-
-function health({ nodes, shards }) {
-  const leaderless = shards.filter((shard) => shard.leader === null).length;
-  const up = nodes.filter((node) => node.state !== "down").length;
-  if (leaderless) return badge("bad", `no leader for ${leaderless} of ${shards.length} shards`);
-  return badge(up < nodes.length ? "warn" : "good", `${up} of ${nodes.length} nodes up`);
-}
-
-function render(status, scrape) {
-  byId("local-node").textContent = `seen from ${status.local_node_id}`;
-  byId("health").replaceChildren(health(status));
-  byId("levels").replaceChildren(...LEVELS.map(levelCard));
-  byId("nodes").replaceChildren(...status.nodes.map((node) =>
-    row(node.id, node.address, badge(STATE_TONES[node.state], node.state), `${node.leads.length} of ${status.shards.length}`)));
-  byId("shards").replaceChildren(...status.shards.map((shard) =>
-    row(shard.id, shard.leader ?? badge("bad", "none"), shard.term, shard.replicas.sort().join(" "), lag(shard, scrape),
-      shard.keys === null ? "" : count(shard.keys), shard.bytes === null ? "" : (shard.bytes / 1e6).toFixed(1))));
-  byId("replication").replaceChildren(...Object.entries(REPLICATION_FIGURES).flatMap(([title, name]) =>
-    [element("dt", "", title), element("dd", "", count(scrape.sum(name)))]));
-}
-
-async function poll() {
-  try {
-    const status = await (await request("/cluster/status")).json();
-    const scrape = new Scrape(await (await request("/metrics")).text());
-    const restarted = scrape.sum("operations_total") < scrapes.at(-1)?.sum("operations_total");
-    scrapes = restarted ? [scrape] : [...scrapes.slice(-HISTORY), scrape];
-    render(status, scrape);
-    document.body.classList.remove("offline");
-  } catch (error) {
-    byId("health").replaceChildren(badge("bad", `this node does not answer: ${error.message}`));
-    document.body.classList.add("offline");
+function navigate() {
+  const { name, parameters } = currentRoute();
+  const view = VIEWS.find((each) => each.name === name) ?? VIEWS[0];
+  document.querySelector("dialog")?.close();
+  if (shown?.view !== view) {
+    shown?.lifetime.abort();
+    const lifetime = new AbortController();
+    shown = { view, lifetime, ...view.open(lifetime.signal) };
+    main.replaceChildren(shown.node);
+    main.focus({ preventScroll: true });
   }
-  setTimeout(poll, 1000);
+  tabs.forEach((tab, i) => tab.setAttribute("aria-current", VIEWS[i] === view ? "page" : "false"));
+  if (name === view.name) tabs[VIEWS.indexOf(view)].href = location.hash; // a tab returns to where the user left
+  document.title = [parameters.key, view.title, "Capstan"].filter(Boolean).join(" · ");
+  shown.show(parameters);
 }
 
-poll();
+function showHelp() {
+  openDialog({
+    title: "Keyboard",
+    content: [
+      table(
+        ["Key", "Action"],
+        SHORTCUTS.map(([key, action]) => [element("kbd", key), action]),
+      ),
+      element("p.bar", element("a", { href: "/metrics" }, "Metrics"), element("a", { href: "/openapi.yaml" }, "API")),
+    ],
+  });
+}
+
+function onShortcut(event) {
+  if (event.defaultPrevented || event.ctrlKey || event.metaKey || event.altKey || document.querySelector("dialog"))
+    return;
+  if (event.target.matches("input, textarea, select")) {
+    if (event.key === "Escape") main.focus();
+    return;
+  }
+  if (event.key === "/") main.querySelector("input")?.select();
+  else if (event.key === "?") showHelp();
+  else if (tabs[event.key - 1]) tabs[event.key - 1].click();
+  else return;
+  event.preventDefault();
+}
+
+function themeSelector() {
+  const system = matchMedia("(prefers-color-scheme: dark)");
+  const themes = { auto: "Auto", light: "Light", dark: "Dark" };
+  const selector = select("Theme", themes, remembered("localStorage", "theme") ?? "auto", apply);
+  function apply() {
+    remember("localStorage", "theme", selector.value);
+    const dark = selector.value === "auto" ? system.matches : selector.value === "dark";
+    document.documentElement.classList.toggle("dark", dark);
+  }
+  system.addEventListener("change", apply);
+  apply();
+  return selector;
+}
+
+// The user may lack the permission for either part.
+async function showIdentity() {
+  const [user, status] = await Promise.allSettled([call(["ACL", "WHOAMI"]), getJson("/cluster/status")]);
+  document.getElementById("identity").textContent = [user.value, status.value?.local_node_id]
+    .filter(Boolean)
+    .join(" @ ");
+}
+
+document.getElementById("views").append(...tabs);
+document.getElementById("tools").append(themeSelector(), button("?", showHelp, { "aria-label": "Keyboard shortcuts" }));
+addEventListener("hashchange", navigate);
+addEventListener("keydown", onShortcut);
+watchHealth(document.getElementById("health"));
+showIdentity();
+navigate();

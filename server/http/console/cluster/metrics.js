@@ -26,13 +26,15 @@ export class Scrape {
   // Interpolates within a bucket, as Prometheus does. Returns null without observations.
   quantileSince(earlier, quantile, name, labels) {
     const before = earlier.select(`${name}_bucket`, labels);
-    const buckets = this.select(`${name}_bucket`, labels)
-      .map((bucket, i) => ({ bound: Number(bucket.labels.le), count: bucket.value - before[i].value }));
+    const buckets = this.select(`${name}_bucket`, labels).map((bucket, i) => ({
+      bound: Number(bucket.labels.le),
+      count: bucket.value - before[i].value,
+    }));
     const rank = quantile * buckets.at(-1).count;
     if (rank <= 0) return null;
     const index = buckets.findIndex((bucket) => bucket.count >= rank);
     const [low, high] = [buckets[index - 1] ?? { bound: 0, count: 0 }, buckets[index]];
     if (index === buckets.length - 1) return low.bound;
-    return low.bound + (high.bound - low.bound) * (rank - low.count) / (high.count - low.count);
+    return low.bound + ((high.bound - low.bound) * (rank - low.count)) / (high.count - low.count);
   }
 }

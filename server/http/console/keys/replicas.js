@@ -1,0 +1,108 @@
+// Shows a key as each of its replicas has it, and resolves the siblings of a string, a field or a score.
+import { call, poll } from "../common/api.js";
+import { isBytes, unescaped } from "../common/bytes.js";
+import {
+  badge,
+  button,
+  bytesNode,
+  element,
+  emptyState,
+  errorState,
+  fill,
+  form,
+  refill,
+  textInput,
+} from "../common/dom.js";
+import { dateTime, timeToLive } from "../common/format.js";
+import { bytesField } from "./fields.js";
+
+const REFRESH_MS = 2000;
+const MAX_POLLED_CHARACTERS = 100000;
+
+// The context limits RESOLVE to the siblings that were shown. `target` is the key, and perhaps FIELD and its name.
+function siblingList(page, target, context, siblings) {
+  const resolve = (value) => ({ run: [["RESOLVE", ...target, "CONTEXT", context, value]] });
+  const actions = (value) =>
+    element(
+      "span.actions",
+      button("Keep", () =>
+        page.confirm("Keep this value and discard the others?", bytesNode(value), "Keep", resolve(value)),
+      ),
+      button("Merge", () => page.edit("Replace all siblings", [bytesField("Value", value)], resolve)),
+    );
+  // The attribute makes refill() notice a new context. In a conflict between types, the other types are only named.
+  return siblings.map(([value, writer, time]) =>
+    element(
+      "div.sibling",
+      { "data-context": context },
+      isBytes(value) ? bytesNode(value, 120) : `(${value[0]})`,
+      element("small", `${dateTime(time)} · ${writer.slice(-6)}`),
+      siblings.length > 1 && isBytes(value) && actions(value),
+    ),
+  );
+}
+
+function replicaCard(page, replica) {
+  const notes = [replica.type, replica["ttl-ms"] >= 0 && `TTL ${timeToLive(replica["ttl-ms"])}`].filter(Boolean);
+  return element(
+    "article",
+    element("h3", replica.node, " ", replica.version && element("small", notes.join(" · "))),
+    replica.error
+      ? element("span.bad", replica.error.replace(/^\S+ /, ""))
+      : element("small", replica.version ? `version ${replica.version}` : "no such key"),
+    siblingList(page, [page.key], replica.context, replica.siblings ?? []),
+  );
+}
+
+function verdict(replicas) {
+  const answering = replicas.filter((replica) => !replica.error);
+  if (answering.length === 0) return badge("bad", "no replica answers");
+  if (new Set(answering.map((replica) => replica.version)).size > 1) return badge("warn", "replicas differ");
+  if (answering[0].siblings?.length > 1) return badge("warn", `conflict: ${answering[0].siblings.length} siblings`);
+  return badge("good", answering.length > 1 ? `${answering.length} replicas agree` : "1 replica answers");
+}
+
+function elementSiblings(page) {
+  const input = textInput({ "aria-label": "Field or member", placeholder: "Field or member" });
+  const found = element("div#element-siblings");
+  async function load() {
+    const target = [page.key, "FIELD", unescaped(input.value)];
+    const [context, siblings] = await page.store.read(["SIBLINGS", ...target]);
+    return siblings.length > 0
+      ? siblingList(page, target, context, siblings)
+      : emptyState("There is no such field or member.");
+  }
+  const show = async () => fill(found, await load().catch(errorState));
+  const node = element(
+    "div.stack",
+    { hidden: true },
+    form("form.bar", show, input, element("button", "Show siblings")),
+    found,
+  );
+  return { node, refresh: () => found.hasChildNodes() && show() };
+}
+
+// `page` is a KeyPage.
+export function replicaPanel(page, signal) {
+  const [state, cards, elements] = [element("span#key-state"), element("div#replicas"), elementSiblings(page)];
+  let isLarge = false; // every replica sends a string whole, so a large one is compared only on request
+  async function compare() {
+    try {
+      const replicas = await call(["CAPSTAN", "KEY", page.key], { db: page.store.db });
+      isLarge = JSON.stringify(replicas).length > MAX_POLLED_CHARACTERS;
+      elements.node.hidden = !replicas.some(({ type }) => ["hash", "zset", "conflict"].includes(type));
+      refill(state, verdict(replicas), " ", isLarge && button("Compare again", compare));
+      refill(
+        cards,
+        replicas.map((replica) => replicaCard(page, replica)),
+      );
+    } catch (error) {
+      isLarge = error.code === "TOO_LARGE";
+      refill(state);
+      refill(cards, isLarge ? emptyState("The value is too large to compare here.") : errorState(error));
+    }
+  }
+  poll(REFRESH_MS, signal, () => isLarge || compare());
+  const node = element("section.stack", element("div.bar", element("h2", "Replicas"), state), cards, elements.node);
+  return { node, refresh: () => Promise.all([compare(), elements.refresh()]) };
+}
