@@ -6,6 +6,7 @@
 #include <openssl/x509_vfy.h>
 #include <openssl/x509v3.h>
 #include <strings.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -32,7 +33,9 @@ struct NamedOption {
     return Error{ErrorCode::kInvalid, text() + ": " + why};
   }
   Error unreadable(const std::string& what) const {
-    return error("no " + what + " can be read: " + take_openssl_error());
+    const bool exists = ::access(value.c_str(), R_OK) == 0;
+    return error("no " + what + " can be read: " + take_openssl_error() +
+                 (exists ? "; it must be PEM text with LF or CRLF line ends" : ""));
   }
 };
 

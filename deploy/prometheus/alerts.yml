@@ -26,6 +26,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has damaged data on its disk."
 
+      - alert: CapstanDataFilesMissing
+        expr: kvstore_problem{problem="data-files-missing"} == 1
+        annotations:
+          summary: "{{ $labels.instance }} runs on files that were deleted or moved."
+
       - alert: CapstanRepairNeedsDecision
         expr: kvstore_problem{problem="replicas-diverged"} == 1
         annotations:
@@ -47,6 +52,12 @@ groups:
         for: 30s
         annotations:
           summary: "{{ $labels.instance }} refuses writes because of min-replicas-to-write."
+
+      - alert: CapstanQuorumImpossible
+        expr: kvstore_problem{problem="quorum-impossible"} == 1
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} has a default EVENTUAL quorum that it cannot reach."
 
       - alert: CapstanOverloaded
         expr: kvstore_problem{problem="overloaded"} == 1

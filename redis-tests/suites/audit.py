@@ -31,6 +31,7 @@ def test_commands_on_every_path(context):
         server.call("ACL", "SETUSER", "app", "on", ">hunter2", "~*", "+@all", "-@dangerous")
         with server.connect() as client, server.connect() as limited:
             root, app = login(client, "root"), login(limited, "app")
+            limited.call(*FLUSHING_SCRIPT)
             limited.call("FLUSHALL")
             for command in (["CONFIG", "GET", "port"], ["SLOWLOG", "GET"], ["ACL", "LOG"], ["DEL", "k"], ["MULTI"],
                             ["FLUSHALL"], ["DISCARD"], local("FLUSHALL"), ["MULTI"], ["SELECT", 2], ["FLUSHDB"],
@@ -41,6 +42,7 @@ def test_commands_on_every_path(context):
             client.send("SHUTDOWN")
             server.wait_exit()
         assert audit(server)[2:] == [
+            'denied %s "flushdb"' % app,
             'denied %s db=0 "FLUSHALL"' % app, 'command %s db=0 "FLUSHALL"' % root, 'command %s db=2 "FLUSHDB"' % root,
             'command %s db=2 "SWAPDB" "0" "1"' % root,
             'command %s db=2 "CONFIG" "SET" "masterauth" "(redacted)"' % root,
@@ -59,13 +61,14 @@ def test_the_node_of_the_client_logs_a_command(context):
     assert audit(leader)[-1] == 'script user=? address=client:%d@%s db=0 "flushdb"' % (number, follower.name)
 
 
-def test_a_restore_is_logged_without_its_data(context):
+def test_a_backup_and_a_restore_are_logged_without_their_data(context):
     context.require_capstan()
-    source, target = context.server(), context.server()
+    source, target = context.server({"shards": 4}), context.server()
     source.call("SET", "k", "private")
     with tempfile.TemporaryDirectory() as place:
         back_up(context, source, place)
         assert restore(context, place, target)["ok"]
+    assert [line.split()[0] for line in audit(source) if 'reader="backup ' in line] == ["feed-start", "feed-stop"]
     assert '"CHANGEFEED" "ATTACH"' in audit(target)[0] and "private" not in target.log()
 
 

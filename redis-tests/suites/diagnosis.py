@@ -54,8 +54,8 @@ def test_a_hot_key_is_found_among_many(context):
     with server.connect() as client:
         for batch in range(100):
             client.pipeline([["GET", "hot" if n % 10 == 0 else "%d:%d" % (batch, n)] for n in range(1000)])
-    (key, (reads, _)), (_, (next_reads, _)), *_ = hot_keys(server).items()
-    assert key == (0, "hot") and 7000 < reads < 13000 and next_reads <= 10
+    (key, (reads, _)), *others = hot_keys(server).items()
+    assert key == (0, "hot") and 7000 < reads < 13000 and all(uses == (1, 0) for _, uses in others)
     server.call("CONFIG", "SET", "hot-key-sampling", 0)
     assert b"hot-key-sampling" in server.call("CAPSTAN", "HOTKEYS").value
 

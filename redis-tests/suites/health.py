@@ -182,6 +182,15 @@ def test_damage(context):
     expect_end(server, "data-damaged")
 
 
+def test_a_deleted_data_file(context):
+    context.require_capstan()
+    server = context.server(QUIET)
+    server.call("SET", "k", "v")
+    data_file(server).unlink()
+    expect_problem(context, server, "data-files-missing", "deleted")
+    assert succeed(context, "-p", server.port, "export", os.path.join(server.root, "rescued.rdb"))["keys"] == 1
+
+
 def test_replicas_that_differ_without_a_majority(context):
     _, leader, (damaged, absent) = filled_cluster(context)
     absent.kill()
@@ -280,16 +289,19 @@ def test_nodes_that_disagree(context):
     node, other, ahead = cluster.nodes
     ahead.environment = skewed_clock(context, 60_000)
     wait_until_upgraded(cluster.start())
-    configure(other, "resolve", "cart:* union")
+    configure(other, "resolve", "cart:* union", "eventual-write-quorum", 4)
+    expect_problem(context, other, "quorum-impossible", "node n2")
     expect_problem(context, node, "clock-skew", "the clock of node n3 is")
     expect_problem(context, node, "resolve-rules-differ", "those of n2")
-    configure(other, "resolve", "")
+    configure(other, "resolve", "", "eventual-write-quorum", 2)
     cut_link(cluster, node, other)
     expect_problem(context, node, "link-relayed", "nodes n1 and n2 reach each other only through n3")
+    assert "without n3" in report(context, ahead, "safe-to-stop", "--majority", "--wait", "3")["error"]
     cluster.heal()
     ahead.environment = {}
     ahead.restart()
     expect_end(node, "clock-skew", "resolve-rules-differ", "link-relayed")
+    expect_end(other, "quorum-impossible")
 
 
 def test_hints_and_a_split_wait_for_a_node(context):

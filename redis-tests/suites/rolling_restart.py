@@ -35,7 +35,7 @@ def test_during_an_upgrade(context):
     for node in cluster.nodes:
         node.program = released_server(LAST)
     cluster.start().place_leaders()
-    assert report(context, cluster.nodes[0], "status")["ok"]
+    assert [report(context, cluster.nodes[0], "status", *more)["ok"] for more in ([], ["--strict"])] == [True, False]
     restart_all(context, cluster)
 
 
@@ -63,7 +63,13 @@ def test_refusals(context):
     assert "single node" in refusal(context, context.server()) and "no node n9" in refusal(context, node, "n9")
     node.call("CONFIG", "SET", "min-replicas-to-write", 4)
     assert "min-replicas-to-write" in report(context, node, "safe-to-stop")["error"]
-    node.call("CONFIG", "SET", "min-replicas-to-write", 0)
+    node.call("CONFIG", "SET", "min-replicas-to-write", 0, "eventual-write-quorum", "ALL")
+    assert "eventual-write-quorum" in report(context, node, "safe-to-stop")["error"]
+    node.call("CONFIG", "SET", "eventual-write-quorum", 3)
+    with isolated.connect() as client:
+        client.call("CONFIG", "SET", "maxclients", 1)
+        assert "%s " % isolated in refusal(context, node)
+        client.call("CONFIG", "SET", "maxclients", 100)
     cluster.isolate(isolated)
     cluster.insist(leader, "SET", "k", "v")
     assert "shard 0: %s is " % isolated in refusal(context, node)

@@ -26,12 +26,11 @@ constexpr std::string_view kFurtherAuditedCommands =
     "flushall flushdb function|delete function|flush function|kill function|load function|restore migrate "
     "script|flush script|kill swapdb";
 
-// These are audited only with some arguments. A subscription is renewed all the time, and a lease of 0 ends it.
+// These are audited only with some arguments.
 constexpr std::pair<std::string_view, ArgumentTest> kPartlyAuditedCommands[] = {
     {"acl|log", [](AuditLog::Words words) { return same_word(words.back(), "reset"); }},
     {"capstan|config", [](AuditLog::Words words) { return !same_word(words[2], "get"); }},
     {"changefeed|standby", [](AuditLog::Words words) { return !same_word(words[3], "status"); }},
-    {"changefeed|subscribe", [](AuditLog::Words words) { return words[4] == "0"; }},
     {"rdb.import", [](AuditLog::Words words) { return !same_word(words[1], "renew"); }},
 };
 
@@ -66,6 +65,8 @@ std::vector<std::string_view> audited_words(const CommandSpec& spec, AuditLog::W
 
 std::string audit_quoted(const std::string& text) { return '"' + absl::CHexEscape(text) + '"'; }
 
+constexpr uint64_t kCommandLinesPerPeriod = 200;
+
 std::string actor_text(const AuditLog::Actor& actor) {
   constexpr size_t kMaxUserBytes = 128;
   return " user=" + (actor.user.empty() ? "?" : audit_quoted(actor.user.substr(0, kMaxUserBytes))) +
@@ -84,14 +85,27 @@ AuditLog::Actor AuditLog::actor_of(const Session& session) {
   return {AccessControl::user_name(session), session.unix_socket ? "unix" : session.peer_address};
 }
 
-void AuditLog::command(Source source, const Actor& actor, Database database, const CommandSpec& spec, Words words) {
-  constexpr uint64_t kLinesPerPeriod = 200;
+void AuditLog::command(Source source, const Actor& actor, std::optional<Database> database, const CommandSpec& spec,
+                       Words words) {
   constexpr std::string_view kEvents[] = {"command", "script", "denied"};
+  if (source == Source::kClient && command_full_name(spec) == "changefeed|subscribe")
+    return subscription(actor, words[3], words[4] != "0");
   const std::string event(kEvents[static_cast<size_t>(source)]);
-  std::string line = event + actor_text(actor) + " db=" + std::to_string(database);
+  std::string line = event + actor_text(actor) + (database ? " db=" + std::to_string(*database) : "");
   for (const std::string& word : LoggedWords(audited_words(spec, words)).unpack()) line += ' ' + audit_quoted(word);
   const std::lock_guard lock(mutex_);
-  write(commands_[event + command_full_name(spec)], kLinesPerPeriod, std::move(line));
+  write(commands_[event + command_full_name(spec)], kCommandLinesPerPeriod, std::move(line));
+}
+
+// A reader subscribes to every shard, and renews that all the time. A lease of 0 ends it.
+void AuditLog::subscription(const Actor& actor, std::string_view name, bool has_lease) {
+  constexpr size_t kMaxReaders = 256;
+  constexpr size_t kMaxNameBytes = 300;
+  const std::string reader = actor_text(actor) + " reader=" + audit_quoted(std::string(name.substr(0, kMaxNameBytes)));
+  const std::lock_guard lock(mutex_);
+  if (feed_readers_.size() >= kMaxReaders) feed_readers_.clear();
+  if (std::exchange(feed_readers_[reader], has_lease) != has_lease)
+    write(commands_["feed"], kCommandLinesPerPeriod, (has_lease ? "feed-start" : "feed-stop") + reader);
 }
 
 void AuditLog::failed_login(const Actor& actor) {

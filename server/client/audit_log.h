@@ -29,7 +29,8 @@ class AuditLog {
   static Actor actor_of(const Session& session);
 
   // Precondition: covers(spec, words).
-  void command(Source source, const Actor& actor, Database database, const CommandSpec& spec, Words words);
+  void command(Source source, const Actor& actor, std::optional<Database> database, const CommandSpec& spec,
+               Words words);
   void failed_login(const Actor& actor);
   // Ends the period of the rate limits when it is due, and reports the omitted lines.
   void tick(int64_t now_ms);
@@ -42,12 +43,14 @@ class AuditLog {
   };
   using Usages = std::map<std::string, Usage>;
 
+  void subscription(const Actor& actor, std::string_view name, bool has_lease);
   static void write(Usage& usage, uint64_t limit, std::string line);
 
   std::mutex mutex_;
   int64_t period_start_ms_ = 0;
-  Usages commands_;  // by source and name
-  Usages logins_;    // by host
+  Usages commands_;                                          // by source and name
+  Usages logins_;                                            // by host
+  std::map<std::string, std::optional<bool>> feed_readers_;  // whether each is subscribed
 };
 
 }  // namespace capstan

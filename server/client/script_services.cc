@@ -57,6 +57,12 @@ void ScriptServices::script_called(const Call& call, int64_t elapsed_ns, std::st
 
 void ScriptServices::script_denied(const acl::ScriptCaller& caller, const acl::Denial& denial) {
   host_.access().log(denial, acl::Context::kScript, caller.user->name(), caller.client_info);
+  const std::string_view words[] = {denial.spec->name};
+  if (!AuditLog::covers(*denial.spec, words)) return;
+  const std::string rest = caller.client_info.substr(caller.client_info.find(" addr=") + 1);
+  const std::string field = rest.substr(0, rest.find(' '));
+  host_.shared().audit().command(AuditLog::Source::kDenied, {caller.user->name(), field.substr(field.find('=') + 1)},
+                                 std::nullopt, *denial.spec, words);
 }
 
 // Nobody waits for these commands, so EVAL still needs only its own shard.

@@ -60,6 +60,7 @@ void HotKeys::add(Database database, std::string_view name, bool is_write, uint6
   const auto [entry, is_new] = table.try_emplace(id);
   if (is_new) entry->second = {id, database, slot_of(name), std::string(name.substr(0, HotKey::kMaxNameBytes))};
   (is_write ? entry->second.writes : entry->second.reads) += weight;
+  ++entry->second.samples;
 }
 
 std::vector<HotKey> HotKeys::top(size_t count) const {
@@ -70,11 +71,14 @@ std::vector<HotKey> HotKeys::top(size_t count) const {
       if (is_new) continue;
       sum->second.reads += key.reads;
       sum->second.writes += key.writes;
+      sum->second.samples += key.samples;
     }
   }
   std::vector<HotKey> keys;
   keys.reserve(sums.size());
-  for (auto& [id, key] : sums) keys.push_back(std::move(key));
+  for (auto& [id, key] : sums) {
+    if (key.samples > 1 || key.uses() == 1) keys.push_back(std::move(key));
+  }
   std::ranges::sort(keys, std::greater(), &HotKey::uses);
   keys.resize(std::min(count, keys.size()));
   return keys;

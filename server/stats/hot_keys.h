@@ -24,6 +24,7 @@ struct HotKey {
   std::string name;  // its first kMaxNameBytes
   uint64_t reads = 0;
   uint64_t writes = 0;
+  uint64_t samples = 0;
 
   uint64_t uses() const { return reads + writes; }
 };
@@ -45,7 +46,7 @@ class HotKeys {
   uint64_t take_sample();
   void add(Database database, std::string_view name, bool is_write, uint64_t weight);
 
-  // The most used first.
+  // The most used first. A key that was sampled only once is left out, because that says nothing of its rate.
   std::vector<HotKey> top(size_t count) const;
   void clear();
 

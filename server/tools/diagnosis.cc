@@ -43,6 +43,7 @@ void scan_for_large_keys(ServerConnection& server, int database, ProgressBar& ba
   constexpr size_t kMostListed = 20;
   constexpr double kCursorEnd = 0x1p53;
   server.call({"SELECT", std::to_string(database)});
+  if (server.call({"DBSIZE"}) == 0) return;
   std::string cursor = "0";
   do {
     const Json step = server.call({"CAPSTAN", "BIGKEYS", cursor, "COUNT", "10000"});

@@ -6,10 +6,14 @@
 #include <thread>
 
 #include "base/clock.h"
+#include "base/number_text.h"
+#include "server/process/text.h"
 #include "server/tools/subcommand.h"
 
 namespace capstan::tools {
 namespace {
+
+constexpr std::string_view kTooManyClients = "ERR max number of clients";
 
 struct StopArguments {
   std::string node;  // empty: the contacted one
@@ -31,6 +35,7 @@ Json row_where(const Json& rows, const char* field, const Json& value) {
 struct NodeView {  // NOLINT(bugprone-exception-escape): Json's null constructor does not throw
   std::unique_ptr<ServerConnection> server;  // nullptr: unreachable
   Json shards;
+  std::map<std::string, std::string> info;
   std::string flaw;  // why its replicas do not count; empty: they do
 };
 
@@ -39,24 +44,41 @@ NodeView view_node(const ConnectionOptions& address, const Json& id) try {
   const Json self = row_where(view.server->call_for_rows({"CAPSTAN", "NODES"}), "myself", 1);
   if (self.is_null() || self.at("id") != id) throw ConnectionError("another server answers at " + address.address());
   view.shards = view.server->call_for_rows({"CAPSTAN", "SHARDS"});
-  std::map<std::string, std::string> info = view.server->info("default");
+  auto& info = view.info = view.server->info("default");
   const auto counts = [&info](const char* field) { return !info[field].empty() && info[field] != "0"; };
   if (counts("recovering_shards")) view.flaw = "is recovering weak writes";
   if (counts("lmdb_damaged_shards")) view.flaw = "has damaged data";
+  for (const std::string problem : {"data-files-missing", "clients-paused"}) {
+    if (info["health_critical"].find(problem) != std::string::npos) view.flaw = "has the problem " + problem;
+  }
   for (const auto& [field, value] : info) {
     if (field.starts_with("journal") && value.find("disk_full=1") != std::string::npos) view.flaw = "has a full disk";
   }
   return view;
 } catch (const ConnectionError& error) {
-  return {nullptr, {}, std::string("is unreachable: ") + error.what()};
+  return {.flaw = std::string("is unreachable: ") + error.what()};
+} catch (const ReplyError& error) {
+  if (!error.has_prefix(kTooManyClients))
+    throw ReplyError(std::string(error.what()) + " (at " + address.address() + ")");
+  return {.flaw = "has reached maxclients"};
 }
 
-// 0 if the user may not read it.
-int64_t min_replicas_to_write(ServerConnection& server) try {
-  if (!server.info("replication").contains("min_slaves_good_slaves")) return 0;
-  return std::stoll(server.call({"CONFIG", "GET", "min-replicas-to-write"}).at(1).get<std::string>());
+// By directive: how many replicas it needs. Empty if the user may not read the configuration.
+std::map<std::string, int64_t> configured_needs(ServerConnection& server, bool with_quorums) try {
+  const auto value_of = [&server](const std::string& name) -> std::string {
+    return server.call({"CONFIG", "GET", name}).at(1);
+  };
+  std::map<std::string, int64_t> needs;
+  if (server.info("replication").contains("min_slaves_good_slaves"))
+    needs["min-replicas-to-write"] = std::stoll(value_of("min-replicas-to-write")) + 1;
+  if (!with_quorums) return needs;
+  for (const std::string name : {"eventual-read-quorum", "eventual-write-quorum"}) {
+    const std::string quorum = value_of(name);
+    needs[name] = same_word(quorum, "all") ? INT64_MAX : parse_integer(quorum).value_or(0);
+  }
+  return needs;
 } catch (const ReplyError&) {
-  return 0;
+  return {};
 }
 
 class StopCheck {
@@ -75,15 +97,34 @@ class StopCheck {
     }
     if (!arguments_.majority_is_enough && !server.call({"CAPSTAN", "MOVES"}).empty())
       return "a move, split or merge is running";
-    min_replicas_ = min_replicas_to_write(server);
+    needs_ = configured_needs(server, !arguments_.majority_is_enough);
     for (const Json& shard : server.call_for_rows({"CAPSTAN", "SHARDS"})) {
       if (const std::string found = shard_obstacle(shard); !found.empty())
         return "shard " + cell_text(shard.at("id")) + ": " + found;
     }
-    return {};
+    return link_obstacle();
   }
 
  private:
+  // The nodes that remain must reach each other without this one. A node that does not reach it loses nothing.
+  std::string link_obstacle() {
+    const auto link = [this](const std::string& from, const std::string& to) {
+      return views_[from].info["peer_" + to];
+    };
+    const auto is_down = [](const std::string& state) { return state.find("link=up") == std::string::npos; };
+    std::vector<std::string> neighbours;
+    for (const auto& [name, view] : views_) {
+      if (name != node() && !is_down(link(name, node()))) neighbours.push_back(name);
+    }
+    for (const std::string& from : neighbours) {
+      for (const std::string& to : neighbours) {
+        if (from != to && (is_down(link(from, to)) || link(from, to).ends_with(",relay=" + node())))
+          return from + " does not reach " + to + " without " + node();
+      }
+    }
+    return {};
+  }
+
   void view_nodes(const Json& nodes) {
     if (nodes.empty()) throw NeverSafe("this is a single node, so nothing serves its clients while it is down");
     if (node().empty()) arguments_.node = row_where(nodes, "myself", 1).at("name");
@@ -114,10 +155,11 @@ class StopCheck {
       good_voters += flaw.empty() && replica.at("voter") == 1;
     }
     const bool has_majority = 2 * good_voters > voters;
-    if (has_majority && good_replicas > min_replicas_) return arguments_.majority_is_enough ? "" : found;
+    const auto unmet = std::ranges::find_if(needs_, [&](const auto& need) { return need.second > good_replicas; });
+    if (has_majority && unmet == needs_.end()) return arguments_.majority_is_enough ? "" : found;
     if (!found.empty()) return found;
     throw NeverSafe("without " + node() + ", shard " + cell_text(shard.at("id")) +
-                    (has_majority ? " has fewer replicas than min-replicas-to-write" : " has no majority"));
+                    (has_majority ? " has too few replicas for " + unmet->first : " has no majority"));
   }
 
   // Under load a follower always lacks the latest entries, so it needs only those from before the first look.
@@ -136,14 +178,16 @@ class StopCheck {
   StopArguments arguments_;
   std::map<std::string, NodeView> views_;
   std::map<int64_t, int64_t> first_commits_;  // by shard
-  int64_t min_replicas_ = 0;
+  std::map<std::string, int64_t> needs_;
 };
 
 // The contacted node may be starting, and shards may change between two commands.
 std::string current_obstacle(StopCheck& check) try { return check.obstacle(); } catch (const ConnectionError& error) {
   return error.what();
 } catch (const ReplyError& error) {
-  if (!error.has_prefix("CLUSTERDOWN") && !error.has_prefix("ERR there is no such shard")) throw;
+  if (!error.has_prefix("CLUSTERDOWN") && !error.has_prefix(kTooManyClients) &&
+      !error.has_prefix("ERR there is no such shard"))
+    throw;
   return error.what();
 }
 

@@ -55,7 +55,8 @@ Report status(const GlobalOptions& options, bool is_strict) {
   const Json shards = server.call_for_rows({"CAPSTAN", "SHARDS"});
   const Json moves = current_moves(server);
   std::optional<Json> health = fetch_health(server);
-  if (!health) health = basic_health(server, nodes, shards);
+  const bool is_basic = !health;
+  if (is_basic) health = basic_health(server, nodes, shards);
   const Json& entries = health->at("entries");
   std::vector<std::string> problems;
   bool ok = true;
@@ -70,7 +71,15 @@ Report status(const GlobalOptions& options, bool is_strict) {
                                                          "commands-per-second", "spanning-percent"}) +
                      table(moves, move_columns);
   text += missing_nodes_text(*health) + problems_text(entries);
-  if (problems.empty()) text += nodes.empty() ? "This is a single node.\n" : "The cluster is healthy.\n";
+  const bool has_all_reports = health->at("missing").empty();
+  if (problems.empty() && nodes.empty()) {
+    text += "This is a single node.\nIt is healthy.\n";
+  } else if (problems.empty()) {
+    text += has_all_reports ? "The cluster is healthy.\n" : "The contacted node knows of no problem.\n";
+    if (is_basic)
+      text += "That is only the contacted node's view: it lacks CAPSTAN HEALTH, or the user may not run it.\n";
+    ok = !is_strict || (has_all_reports && !is_basic);
+  }
   return {
       ok, {{"nodes", nodes}, {"shards", shards}, {"moves", moves}, {"problems", problems}, {"health", entries}}, text};
 }

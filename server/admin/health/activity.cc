@@ -67,8 +67,9 @@ void add_replication(const ShardStatus& shard, Rows& rows) {
         activity_row("replication", shard.id, absl::StrCat("state transfer: ", *shard.rebuilt_keys, " keys so far")));
   for (const ReplicaStatus& replica : shard.replicas) {
     if (!shard.leads || shard.commit <= replica.match + (replica.active ? kUsualLag : 0)) continue;
-    const std::string text =
-        absl::StrCat(replica.node, " has not confirmed ", shard.commit - replica.match, " entries");
+    const std::string text = replica.match == 0 ? replica.node + " has confirmed nothing to this leader"
+                                                : absl::StrCat(replica.node, " has not confirmed ",
+                                                               shard.commit - replica.match, " entries");
     rows.push_back(activity_row("replication", shard.id, text));
   }
 }

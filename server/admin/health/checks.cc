@@ -112,7 +112,21 @@ void find_hints(const Facts& facts, Findings& findings) {
 void find_too_few_replicas(const Facts& facts, Findings& findings) {
   for (const ReplicaFacts& replica : facts.replicas) {
     if (replica.lacks_min_replicas)
-      report(findings, "", "{shards} {has} fewer replicas than min-replicas-to-write, so writes fail", replica.shard);
+      report_own(facts, findings, "takes no writes in {shards}, because of its min-replicas-to-write", replica.shard);
+  }
+}
+
+// With `sloppy yes`, hints on other nodes count towards W.
+void find_impossible_quorums(const Facts& facts, Findings& findings) {
+  const Settings& settings = *facts.settings;
+  const auto exceeds = [](const Quorum& quorum, size_t most) {
+    return quorum.kind == Quorum::Kind::kNumber && quorum.number > most;
+  };
+  if (!facts.map) return;
+  for (const auto& [id, shard] : facts.map->shards) {
+    if (exceeds(settings.eventual_read_quorum, shard.replicas.size()) ||
+        exceeds(settings.eventual_write_quorum, settings.sloppy ? facts.map->nodes.size() : shard.replicas.size()))
+      report_own(facts, findings, "has a default EVENTUAL quorum above the replicas of {shards}", id);
   }
 }
 
@@ -198,6 +212,11 @@ void find_damage(const Facts& facts, Findings& findings) {
   }
 }
 
+void find_missing_files(const Facts& facts, Findings& findings) {
+  if (on_any_worker(facts, &WorkerFacts::lacks_files))
+    report_own(facts, findings, "runs on files that were deleted or moved");
+}
+
 void find_full_disk(const Facts& facts, Findings& findings) {
   if (on_any_worker(facts, &WorkerFacts::is_disk_full)) report_own(facts, findings, "cannot write to its disk");
 }
@@ -272,7 +291,7 @@ constexpr Severity kWarning = Severity::kWarning;
 
 constexpr Check kChecks[] = {
     {"node-down", kCritical, find_down_nodes,
-     "Start the node, or check its network and log. If it is gone for good, run capstan-admin leave --force."},
+     "Start the node, or check its network and log. If it is gone for good, run capstan-admin leave NODE --force."},
     {"no-leader", kCritical, find_missing_leaders,
      "Bring back a majority of the replicas; a new cluster needs all its nodes once. If they are lost, see "
      "docs/recovery.md."},
@@ -283,12 +302,17 @@ constexpr Check kChecks[] = {
      "Wait for capstan-admin import. If it has stopped, run it again, or keep its data with import --finish."},
     {"data-damaged", kCritical, find_damage,
      "Check the disk. Other replicas repair the keys; if none has them, restore a backup or see docs/recovery.md."},
+    {"data-files-missing", kCritical, find_missing_files,
+     "Move the files back if you can. Otherwise run capstan-admin export before the node stops, and see "
+     "docs/recovery.md."},
     {"replicas-diverged", kCritical, find_diverged_replicas,
      "Check the disks and logs, and take a backup. Then capstan-admin repair --force keeps the most common content."},
     {"disk-full", kCritical, find_full_disk, kDiskRemedy},
     {"maxmemory-reached", kCritical, find_reached_maxmemory,
      "Delete keys, raise maxmemory, or choose an allkeys policy."},
     {"too-few-replicas", kCritical, find_too_few_replicas, "Bring back the replicas, or lower min-replicas-to-write."},
+    {"quorum-impossible", kCritical, find_impossible_quorums,
+     "Lower eventual-read-quorum or eventual-write-quorum, or add replicas."},
     {"overloaded", kCritical, find_overload,
      "Write more slowly, use a faster disk, or reconnect the node to its peers."},
     {"transaction-in-doubt", kCritical, find_doubtful_transactions,
@@ -305,7 +329,7 @@ constexpr Check kChecks[] = {
     {"no-fault-tolerance", kWarning, find_small_groups,
      "Run at least three nodes, with CAPSTAN CONFIG SET replicas 3."},
     {"move-blocked", kWarning, find_blocked_moves,
-     "Start the node, or remove it with capstan-admin leave --force. CAPSTAN CANCEL ends a split or merge."},
+     "Start the node, or remove it with capstan-admin leave NODE --force. CAPSTAN CANCEL ends a split or merge."},
     {"link-relayed", kWarning, find_relayed_links, "Repair the network between the two nodes."},
     {"clock-skew", kWarning, find_clock_skew, "Synchronise the clocks: TTLs and last-write-wins depend on them."},
     {"resolve-rules-differ", kWarning, find_policy_mismatch,

@@ -13,18 +13,26 @@
 namespace capstan::health {
 namespace {
 
+// The server keeps its files open, and so would go on writing to deleted ones.
+bool is_deleted(const Worker& worker, const std::string& path) {
+  std::error_code error;
+  return !std::filesystem::exists(worker.settings().directory + '/' + path, error) && !error;
+}
+
 WorkerFacts worker_facts(Worker& worker) {
   constexpr int64_t kOverloadLastsMs = 10'000;
   WorkerFacts facts{.transactions = report_transactions(worker),
                     .journal_bytes = worker.journal().bytes_in_use(),
                     .is_disk_full = worker.journal().full(),
                     .is_overloaded = worker.stats().last_overload_ms() > monotonic_ms() - kOverloadLastsMs,
-                    .is_paused = (worker.host().flags() & (kPausedWrites | kPausedAll)) != 0};
+                    .is_paused = (worker.host().flags() & (kPausedWrites | kPausedAll)) != 0,
+                    .lacks_files = is_deleted(worker, "journal")};
   for (const auto& shard : worker.executor().shards()) {
     const bool leads = facts.statuses.emplace_back(worker.executor().shards().status(*shard)).leads;
     facts.is_disk_full |= shard->stats().last_flush_failed;
     if (!worker.slot_table().contains(shard->id()) || (worker.settings().cluster && !shard->replica().exists()))
       continue;
+    facts.lacks_files |= is_deleted(worker, "shards/" + std::to_string(shard->id()) + "/data.mdb");
     facts.replicas.push_back({shard->id(), leads, shard->stats(), shard->feed_stats(), shard->feed_control(),
                               backup::applied_imports(shard->keyspace(), wall_ms()), shard->is_out_of_memory(),
                               shard->lacks_min_replicas()});

@@ -34,6 +34,7 @@ struct WorkerFacts {
   bool is_disk_full = false;
   bool is_overloaded = false;
   bool is_paused = false;
+  bool lacks_files = false;
 };
 
 struct Facts {
