@@ -34,7 +34,7 @@ MAY_INCLUDE = {
 
 # Subfolders, lowest layer first. Production code includes only its own subfolder and earlier ones.
 LAYERS = {
-    "server": ["process", "stats", "rdb", "eval", "table", "acl", "commands/data", "scripting", "config",
+    "server": ["process", "stats", "rdb", "json", "eval", "table", "acl", "commands/data", "scripting", "config",
                "replication", "inspect", "backup", "shard", "execution", "client", "http", "node", "admin",
                "commands/admin", "commands/session", "tools/connection", "tools/import", "tools/backup", "tools",
                "testing"],

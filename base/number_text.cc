@@ -68,4 +68,18 @@ void append_long_double(std::string& out, long double value) {
   out += text == "-0" ? "0" : text;
 }
 
+void append_json_number(std::string& out, double value) {
+  const bool is_plain = value == 0 || (std::fabs(value) >= 1e-5 && std::fabs(value) < 1e16);
+  const std::chars_format format = is_plain ? std::chars_format::fixed : std::chars_format::scientific;
+  char buffer[40];
+  const std::string_view text(buffer, std::to_chars(buffer, std::end(buffer), value, format).ptr);
+  if (is_plain) {
+    out.append(text).append(text.find('.') == std::string_view::npos ? ".0" : "");
+    return;
+  }
+  const size_t sign = text.find('e') + 1;
+  out.append(text.substr(0, text[sign] == '-' ? sign + 1 : sign))
+      .append(text.substr(text.find_first_not_of('0', sign + 1)));
+}
+
 }  // namespace capstan

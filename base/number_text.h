@@ -20,4 +20,8 @@ void append_integer(std::string& out, int64_t value);
 // minus zero. Infinities are "inf" and "-inf". Precondition: not NaN.
 void append_long_double(std::string& out, long double value);
 
+// The shortest text that reads back as the same double, always with a fraction or an exponent: "3.0", "1e16", "1.5e-7".
+// Precondition: it is finite.
+void append_json_number(std::string& out, double value);
+
 }  // namespace capstan

@@ -11,10 +11,6 @@ namespace {
 
 constexpr ElementBase kFromZero;
 
-bool is_kind(uint8_t kind) {
-  return kind >= static_cast<uint8_t>(ElementKind::kField) && kind <= static_cast<uint8_t>(ElementKind::kEntry);
-}
-
 // Shape bits that strings use for something else.
 constexpr uint8_t kShapeOneLog = kShapeMarked;
 constexpr uint8_t kShapeDeadlines = kShapeAdditive;
@@ -148,7 +144,7 @@ bool is_collection(std::string_view payload) {
   if ((shape & ~(kShapeTtl | kShapeDeadlines)) != (form.large ? kShapeLarge : kShapeInline | (shape & kShapeOneLog)))
     return false;
   const auto kind = static_cast<uint8_t>(payload[1]);
-  if (!is_kind(kind)) return false;
+  if (!has_id(ElementKind{kind})) return false;
   form.kind = static_cast<ElementKind>(kind);
   form.met = static_cast<uint8_t>(payload[2]);
   Decoder in(payload.substr(3));

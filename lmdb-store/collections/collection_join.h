@@ -59,9 +59,7 @@ class Elements : public ElementsReader {
 };
 
 // Whether a key of such elements is a collection that this knows.
-constexpr bool is_collection(ElementKind kind) {
-  return kind == ElementKind::kField || kind == ElementKind::kMember || is_ordered(kind);
-}
+constexpr bool is_collection(ElementKind kind) { return has_id(kind); }
 // What a record may make of a key that is not there; nullopt: no collection.
 std::optional<ElementKind> collection_put_by(const KeyEffect& effect);
 // It puts no elements but of that kind, and perhaps a TTL.

@@ -1,10 +1,15 @@
 #include "quorum/model/element_value.h"
 
+#include <algorithm>
 #include <bit>
+#include <cfloat>
+#include <charconv>
 #include <cmath>
 
 #include "base/check.h"
+#include "base/number_text.h"
 #include "quorum/model/bit_patch.h"
+#include "quorum/model/mutant.h"
 
 namespace capstan {
 
@@ -18,6 +23,20 @@ std::optional<double> score_in(std::string_view value) {
 }
 
 void append_score(double score, std::string& out) { Encoder(out).u64(std::bit_cast<uint64_t>(score)); }
+
+// JSON keeps integers apart from floats, which are doubles.
+std::optional<Number> json_number_in(std::string_view text) {
+  if (const std::optional<int64_t> integer = parse_integer(text)) return Number::integer(*integer);
+  double real = 0;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), real);
+  if (error != std::errc() || end != text.data() + text.size() || !std::isfinite(real)) return std::nullopt;
+  return Number::real(real);
+}
+
+// JSON has no infinity, so a sum of concurrent increments saturates.
+double finite_double(const Number& number) {
+  return static_cast<double>(std::clamp<long double>(number.as_real(), -DBL_MAX, DBL_MAX));
+}
 
 }  // namespace
 
@@ -48,6 +67,7 @@ bool fits_origin(Origin origin, ElementKind kind, bool additive, std::string_vie
 }
 
 std::optional<Number> number_in(ElementKind kind, std::string_view value) {
+  if (kind == ElementKind::kJson) return json_number_in(value);
   if (kind != ElementKind::kScore) return Number::parse(value);
   if (const auto score = score_in(value)) return Number::real(*score);
   return std::nullopt;
@@ -56,6 +76,8 @@ std::optional<Number> number_in(ElementKind kind, std::string_view value) {
 void append_number(ElementKind kind, const Number& number, std::string& out) {
   if (kind == ElementKind::kScore) {
     append_score(static_cast<double>(number.as_real()), out);
+  } else if (kind == ElementKind::kJson && number.is_real() && !mutant(Mutant::kJsonSumLosesItsType)) {
+    append_json_number(out, finite_double(number));
   } else {
     number.append_to(out);
   }
@@ -69,10 +91,11 @@ void add_in_place(ElementKind kind, std::string& value, const Number& addend) {
     const double sum = *score + static_cast<double>(addend.as_real());
     value.clear();
     append_score(std::isnan(sum) ? 0 : sum, value);
-  } else if (const auto number = Number::parse(value)) {
-    const Number sum = *number + addend;
+  } else if (const auto number = number_in(kind, value)) {
+    const bool in_double = kind == ElementKind::kJson && (number->is_real() || addend.is_real());
+    const Number sum = in_double ? Number::real(finite_double(*number) + finite_double(addend)) : *number + addend;
     value.clear();
-    sum.append_to(value);
+    append_number(kind, sum, value);
   }
 }
 

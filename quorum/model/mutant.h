@@ -33,6 +33,10 @@ enum class Mutant {
   kBoundVersionIsOutlived,      // a part of a sum that a STRONG read has returned may expire alone
   kAmendedStringIsOutlived,     // an expired SET takes the weak increments that were added to it along
   kFixDropsDeadline,            // a STRONG read that fixes the winner may change the deadline
+  // JSON documents and Bloom filters (document_model_test.cc).
+  kJsonSumLosesItsType,    // a float sum is printed as INCRBYFLOAT prints it
+  kJsonPositionsConflict,  // the positions of members follow the key's policy
+  kBloomBlocksCompete,     // concurrent versions of a block are ordinary siblings
   // Rules that belong to those who use the library; the tests' world stands in for them.
   kSingleKeyRepair,      // the joined answer of an R-read is stored
   kReuseWriterIdentity,  // a writer that lost its tail goes on under its identity

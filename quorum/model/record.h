@@ -18,31 +18,12 @@
 #include "base/ids.h"
 #include "base/result.h"
 #include "quorum/model/clock.h"
+#include "quorum/model/element_kind.h"
 #include "quorum/model/number.h"
 
 namespace capstan {
 
-// What a key is made of. The numbers are part of the journal's and LMDB's format.
-enum class ElementKind : uint8_t {
-  kString = 0,    // the one element of a string; id empty
-  kField = 1,     // hash: id = field, value = bytes
-  kMember = 2,    // set: id = member, value empty
-  kScore = 3,     // sorted set: id = member, value = the score, 8 bytes (IEEE 754 binary64, little-endian)
-  kPosition = 4,  // list: id = position (see FORMAT.md), value = bytes
-  kEntry = 5,     // stream: an entry, or a part of the stream's metadata or consumer groups (see FORMAT.md)
-  kTtl = 6,       // any key: id empty, value = 8 bytes little-endian: Unix time in ms, or kNeverExpires
-};
-inline constexpr unsigned kElementKinds = 7;
 inline constexpr int64_t kNeverExpires = -1;
-// Strings and times are one element each, which needs no id.
-constexpr bool has_id(ElementKind kind) { return kind != ElementKind::kString && kind != ElementKind::kTtl; }
-// Elements of these kinds are sorted by the bytes of their ids. An id of up to 8 bytes must not end in 0.
-constexpr bool ordered_by_id(ElementKind kind) { return kind == ElementKind::kPosition || kind == ElementKind::kEntry; }
-constexpr bool is_ordered(ElementKind kind) { return ordered_by_id(kind) || kind == ElementKind::kScore; }
-// Of these kinds values may be numbers, so they may be added to.
-constexpr bool holds_numbers(ElementKind kind) {
-  return kind == ElementKind::kString || kind == ElementKind::kField || kind == ElementKind::kScore;
-}
 // No value grows beyond it, as no string of Redis does; a splice that would is malformed.
 inline constexpr uint64_t kMaxValueBytes = uint64_t{512} << 20;
 

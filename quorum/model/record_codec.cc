@@ -1,5 +1,6 @@
 // The byte grammar is in lmdb-store/FORMAT.md, "Records and versions".
 #include <algorithm>
+#include <utility>
 
 #include "base/check.h"
 #include "quorum/model/bit_patch.h"
@@ -32,6 +33,10 @@ constexpr uint8_t kOwnAnchor = 0x20;
 // byte has no room for. The prefix is followed by a byte of ExtensionFlags.
 constexpr uint8_t kPlainSetHead = 7 << kKindShift;
 constexpr uint8_t kExtensionHead = kPlainSetHead | 1;
+// A third one stands right before the first byte of an element whose kind needs more bits. The kind follows in a byte,
+// and the first byte has that of a field.
+constexpr uint8_t kWideKindHead = kPlainSetHead | 2;
+constexpr uint8_t kFirstWideKind = 7;
 enum ExtensionFlag : uint8_t {
   kExtensionOrigin = 3,
   kExtensionOver = 4,
@@ -187,7 +192,12 @@ void encode_element(const ElementEffect& effect, LogId log, Writer& out) {
   const Action action = std::min(effect.action, Action::kSplice);  // the later actions are extensions of it
   const bool amend = effect.amends();
   const bool own_anchor = amend && effect.anchor.log == log;
-  uint8_t head = static_cast<uint8_t>(action) | static_cast<uint8_t>(effect.kind) << kKindShift;
+  auto kind = static_cast<uint8_t>(effect.kind);
+  if (kind >= kFirstWideKind) [[unlikely]] {
+    out.u8(kWideKindHead);
+    out.u8(std::exchange(kind, static_cast<uint8_t>(ElementKind::kField)));
+  }
+  uint8_t head = static_cast<uint8_t>(action) | kind << kKindShift;
   if (effect.action == Action::kPut) {
     head |= (effect.additive ? kAdditiveFlag : 0) | (effect.stamp ? kStamped : 0) | (effect.has_over ? kOver : 0);
   } else if (own_anchor) {
@@ -253,15 +263,24 @@ void decode_amend(Decoder& in, uint8_t head, LogId log, ElementEffect& effect) {
   if (!is_amend(effect, log)) in.fail();
 }
 
+// After kWideKindHead, it replaces `head` with the element's own first byte.
+ElementKind decode_kind(Decoder& in, uint8_t& head) {
+  const auto kind_in_head = [&head] { return static_cast<ElementKind>(head >> kKindShift & 7); };
+  if (kind_in_head() < ElementKind{kFirstWideKind}) [[likely]]
+    return kind_in_head();
+  const uint8_t kind = head == kWideKindHead ? in.u8() : 0;
+  head = in.u8();
+  if (kind < kFirstWideKind || kind >= kElementKinds || kind_in_head() != ElementKind::kField) in.fail();
+  return ElementKind{kind};
+}
+
 void decode_mutation(Decoder& in, uint8_t head, uint8_t extension, LogId log, ElementEffect& effect) {
-  const uint8_t kind = head >> kKindShift & 7;
+  effect.kind = decode_kind(in, head);
   effect.action = static_cast<Action>(head & 3);
   if ((extension & kExtensionBits) != 0 && effect.action == Action::kSplice) effect.action = Action::kBits;
   if ((extension & kExtensionSplices) != 0 && effect.action == Action::kSplice) effect.action = Action::kSplices;
   if ((extension & kExtensionAssign) != 0 && effect.action == Action::kSplice) effect.action = Action::kAssign;
   if ((extension & kExtensionDeadline) != 0 && effect.action == Action::kSplice) effect.action = Action::kExpire;
-  if (kind >= kElementKinds) in.fail();
-  effect.kind = static_cast<ElementKind>(kind);
   if (has_id(effect.kind)) effect.id = in.bytes();
   if (effect.action == Action::kPut) {
     decode_put(in, head, effect);

@@ -11,6 +11,7 @@
 #include "quorum/model/blind_increment.h"
 #include "quorum/model/element_value.h"
 #include "quorum/model/hyperloglog.h"
+#include "quorum/model/json_elements.h"
 #include "quorum/model/mutant.h"
 #include "quorum/model/outlived.h"
 
@@ -54,6 +55,24 @@ void merge_hyperloglogs(std::vector<Sibling>& siblings) {
     siblings.erase(siblings.begin() + static_cast<ptrdiff_t>(i));
     --*newest;
   }
+}
+
+// Replaces the parts of a Bloom filter by their bitwise OR.
+void merge_bits(std::vector<Sibling>& siblings) {
+  Sibling merged = siblings.back();
+  for (const Sibling& sibling : siblings) {
+    merged.value.resize(std::max(merged.value.size(), sibling.value.size()));
+    std::transform(sibling.value.begin(), sibling.value.end(), merged.value.begin(), merged.value.begin(),
+                   std::bit_or<char>());
+  }
+  merged.parts.clear();
+  siblings = {std::move(merged)};
+}
+
+// The elements that give a type its structure have one rule, whatever the key's policy is.
+bool resolves_to_greatest(ElementKind kind, std::string_view value) {
+  return kind == ElementKind::kEntry || (kind == ElementKind::kJson && value.starts_with(kJsonInternalByte) &&
+                                         !mutant(Mutant::kJsonPositionsConflict));
 }
 
 // Index of the sibling with the highest (or lowest) value; among equals the newest.
@@ -148,6 +167,7 @@ std::vector<Sibling> siblings_of(const Versions& versions, ElementKind kind) {
     if (!deltas->empty()) siblings.insert(siblings.begin(), sibling_around(*deltas, winner(*deltas), kind));
   }
   if (kind == ElementKind::kString) merge_hyperloglogs(siblings);
+  if (kind == ElementKind::kBloom && siblings.size() > 1 && !mutant(Mutant::kBloomBlocksCompete)) merge_bits(siblings);
   return siblings;
 }
 
@@ -157,18 +177,20 @@ Resolution resolve(Policy policy, const Versions& versions, ElementKind kind, co
   const auto same_value = [&](const Sibling& sibling) { return sibling.value == siblings.back().value; };
   const bool agree = std::all_of(siblings.begin(), siblings.end(), same_value);
   if (agree || !holds_numbers(kind)) policy = Policy::kLww;
-  if (kind == ElementKind::kEntry) policy = Policy::kMax;
+  if (resolves_to_greatest(kind, siblings.back().value)) policy = Policy::kMax;
   Resolution resolution;
   const auto differs = [&](const Version& version) {
     return is_blind_increment(version) || version.deadline.at_ms != versions[0].deadline.at_ms;
   };
   resolution.all_equal = agree && siblings.size() == versions.size() && std::ranges::none_of(versions, differs);
+  resolution.all_equal |= kind == ElementKind::kBloom;  // no version loses, so a STRONG read has nothing to fix
   resolution.refused = policy == Policy::kManual;
   drop_losing_deltas(siblings, versions);
   if (siblings.size() == 1) policy = Policy::kLww;
   if (policy == Policy::kMax || policy == Policy::kMin) {
     resolution.chosen = std::move(siblings[extreme(siblings, policy, kind)]);
-  } else if ((policy == Policy::kUnion || policy == Policy::kConcat) && kind != ElementKind::kScore) {
+  } else if ((policy == Policy::kUnion || policy == Policy::kConcat) &&
+             (kind == ElementKind::kString || kind == ElementKind::kField)) {
     resolution.chosen = combine_siblings(siblings, policy);
   } else if (policy == Policy::kLua && kind != ElementKind::kScore) {
     std::optional<std::string> merged = merge(siblings);

@@ -17,10 +17,10 @@ inline constexpr KeyAccess kKeyRead = 1;
 inline constexpr KeyAccess kKeyWrite = 2;
 inline constexpr KeyAccess kKeyReadWrite = kKeyRead | kKeyWrite;
 
-inline constexpr std::array<std::string_view, 21> kCategories = {
-    "keyspace", "read",   "write",       "set",       "sortedset",  "list",        "hash",
-    "string",   "bitmap", "hyperloglog", "geo",       "stream",     "pubsub",      "admin",
-    "fast",     "slow",   "blocking",    "dangerous", "connection", "transaction", "scripting"};
+inline constexpr std::array<std::string_view, 23> kCategories = {
+    "keyspace", "read",        "write",      "set",         "sortedset", "list",  "hash", "string",
+    "bitmap",   "hyperloglog", "geo",        "stream",      "pubsub",    "admin", "fast", "slow",
+    "blocking", "dangerous",   "connection", "transaction", "scripting", "json",  "bloom"};
 
 // The category's bit in CommandTraits::categories; 0 if there is no such category.
 uint32_t category_bit(std::string_view name);

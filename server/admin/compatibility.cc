@@ -230,8 +230,8 @@ void write_missing(std::string& page) {
   for (const RedisGroup& group : kRedisGroups) write_missing_row(page, group);
   write_missing_row(page, kSentinelGroup);
   line(page,
-       "\nAlso missing are the modules that Redis 8 distributions bundle and conda-forge's build lacks: `JSON.*`, "
-       "`FT.*`, `TS.*`, `BF.*`, `CF.*`, `CMS.*`, `TOPK.*` and `TDIGEST.*`.");
+       "\nAlso missing are these modules, which Redis 8 distributions bundle and conda-forge's build lacks: "
+       "`FT.*`, `TS.*`, `CF.*`, `CMS.*`, `TOPK.*` and `TDIGEST.*`.");
   line(page,
        "\nThese newer options are missing: `AGGREGATE COUNT` of Redis 8.8, and Valkey 9.1's `HSETEX … NX` and `XX`, "
        "`BGSAVE CANCEL`, `SHUTDOWN SAFE` and `SHUTDOWN FAILOVER`.");

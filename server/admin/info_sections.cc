@@ -9,6 +9,7 @@
 #include "server/client/tracking/client_tracking.h"
 #include "server/node/node.h"
 #include "server/table/command.h"
+#include "server/table/modules.h"
 
 namespace capstan {
 
@@ -138,7 +139,12 @@ void write_transactions(InfoText& text, const InfoContext& context) {
   text.real("oldest_in_doubt_seconds", static_cast<double>(oldest_ms) / 1000, 3);
 }
 
-void write_modules(InfoText&, const InfoContext&) {}
+void write_modules(InfoText& text, const InfoContext&) {
+  for (const BuiltInModule& each : kBuiltInModules) {
+    text.field("module", "name=" + std::string(each.name) + ",ver=" + std::to_string(each.version) +
+                             ",api=1,filters=0,usedby=[],using=[],options=[]");
+  }
+}
 
 void write_commandstats(InfoText& text, const InfoContext& context) {
   const std::vector<CommandReport> totals = command_totals(context.report);

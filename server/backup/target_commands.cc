@@ -4,7 +4,7 @@
 #include "server/backup/feed_call.h"
 #include "server/backup/standby_store.h"
 #include "server/commands/data/dump/import_marks.h"
-#include "server/commands/data/hashes/field_expiry.h"
+#include "server/table/new_data.h"
 
 namespace capstan::backup {
 namespace {
@@ -33,7 +33,8 @@ std::optional<Outcome> refuse_loader(Call& call, const FeedControl& control, Sta
 // Replies the reason if not.
 bool can_store(Call& call, std::string_view changes) {
   const bool is_upgraded = call.eval().protocol_version() >= kNewCommandsProtocol;
-  return is_upgraded || !has_field_deadlines(changes) || require_deadline_support(call);
+  return is_upgraded || !has_new_data(changes) ||
+         require_new_data_support(call, "JSON documents, Bloom filters and TTLs of hash fields");
 }
 
 // Returns nullopt unless the pieces are valid changes of the addressed shard.

@@ -71,6 +71,7 @@ class Session {
   // It has written at another level than STRONG: that it was answered does not say that a majority has it.
   bool wrote_alone = false;
   bool wants_rdb_only = false;  // REPLCONF rdb-only
+  bool skips_filters = false;   // REPLCONF skip-filters
 
   // For STRONG reads at a follower: the ticket, how many bytes of the unprocessed input it covers, and when it was
   // taken.

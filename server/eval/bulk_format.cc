@@ -63,7 +63,7 @@ bool decode_bulk_chunk(std::string_view chunk, BulkAction action, ElementKind ki
       out.back().expire_at_ms = time_in(element.value);
       continue;
     }
-    if (ordered_by_id(kind) && (id.empty() || (id.size() <= 8 && id.back() == '\0'))) return false;
+    if (!is_valid_id(kind, id)) return false;
     if (action == BulkAction::kReplace && !is_value_of(kind, element.value)) return false;
     out.push_back(element);
   }

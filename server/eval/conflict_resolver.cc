@@ -3,6 +3,7 @@
 #include "quorum/model/blind_increment.h"
 #include "quorum/model/element_value.h"
 #include "quorum/model/outlived.h"
+#include "server/json/text.h"
 
 namespace capstan {
 
@@ -16,8 +17,11 @@ const ResolveRule& ConflictResolver::rule_of(const KeyRef& key) const {
 Resolution ConflictResolver::apply_rule(const KeyRef& key, const Versions& versions, ElementKind kind) const {
   const ResolveRule& rule = rule_of(key);
   if (rule.policy != Policy::kLua) return resolve(rule.policy, versions, kind);
-  return resolve(rule.policy, versions, kind, [&](const std::vector<Sibling>& siblings) {
-    return refused_ ? std::nullopt : rule.merge(rule.script, key.name, siblings);
+  return resolve(rule.policy, versions, kind, [&](const std::vector<Sibling>& siblings) -> std::optional<std::string> {
+    std::optional<std::string> merged = refused_ ? std::nullopt : rule.merge(rule.script, key.name, siblings);
+    if (!merged || kind != ElementKind::kJson) return merged;
+    const Result<std::string> text = json::normalize(*merged, 1);
+    return text ? std::optional(*text) : std::nullopt;
   });
 }
 

@@ -24,7 +24,7 @@ enum class EventClass : uint32_t {
   kKeyMiss = 256,   // m
   kStream = 512,    // t
   kEvicted = 1024,  // e
-  kModule = 2048,   // d: there are none
+  kModule = 2048,   // d: JSON documents and Bloom filters
   // No notifications, but the PUBLISH and SPUBLISH of a script, whose channel is Event::key.
   kMessage = 4096,
   kShardMessage = 8192,
@@ -59,7 +59,7 @@ constexpr EventClass event_class(ElementKind kind) {
     case ElementKind::kEntry:
       return EventClass::kStream;
     default:
-      return EventClass::kGeneric;
+      return EventClass::kModule;
   }
 }
 

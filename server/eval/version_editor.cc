@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "quorum/model/bit_patch.h"
+#include "quorum/model/json_elements.h"
 
 namespace capstan {
 
@@ -11,6 +12,7 @@ Lookup VersionEditor::read(const KeyRef& key, std::optional<std::string_view> id
   if (!loaded.resident) return Lookup::kNotResident;
   if (!loaded.exists) return Lookup::kMissing;
   visible = loaded.kind;
+  if (visible == ElementKind::kJson && !id) id = kJsonRootId;
   if (loaded.is_decoded) {
     out = loaded.long_string != nullptr ? loaded.long_string->state() : *loaded.state;
   } else if (!loaded.is_collection) {

@@ -44,10 +44,8 @@ std::string value_text(const ElementEffect& effect) {
 std::string effect_text(const ElementEffect& effect) {
   constexpr std::string_view kActions[] = {"set",       "remove", "increment",        "overwrite", "change bits of",
                                            "overwrite", "update", "change the TTL of"};
-  constexpr std::string_view kKinds[kElementKinds] = {"string",    "field",        "member", "score",
-                                                      "list item", "stream entry", "expiry"};
   std::string text =
-      fmt::format("{} {}", kActions[static_cast<size_t>(effect.action)], kKinds[static_cast<size_t>(effect.kind)]);
+      fmt::format("{} {}", kActions[static_cast<size_t>(effect.action)], kind_traits(effect.kind).element);
   if (has_id(effect.kind)) text += ' ' + quote_bytes(effect.id);
   if (effect.splices()) {
     for_each_splice(effect, [&](uint64_t offset, std::string_view bytes) {

@@ -40,10 +40,15 @@ void read_slot_import(Input& in, std::bitset<kSlots>& slots) {
   }
 }
 
-void read_key(Input& in, const Key& key, unsigned version, bool loses_metadata, FileVisitor& visitor) {
+void read_key(Input& in, Key& key, unsigned version, bool loses_metadata, FileVisitor& visitor) {
+  key.module = key.type == Type::kModule ? in.length() : 0;
   visitor.on_key(key);
   if (loses_metadata) visitor.on_unsupported("key metadata of modules");
-  read_value(in, key.type, version, visitor).finish();
+  if (key.type == Type::kModule) {
+    read_module_fields(in, key.module, visitor).finish();
+  } else {
+    read_value(in, key.type, version, visitor).finish();
+  }
   visitor.on_key_end();
 }
 
@@ -62,7 +67,7 @@ void read_metadata(Input& in, Opcode opcode, Key& next, FileVisitor& visitor) {
     case Opcode::kFunction:
       return visitor.on_function_library(in.string());
     case Opcode::kModuleAux:
-      return skip_module_data(in, visitor);
+      return skip_module_data(in, in.length(), visitor);
     case Opcode::kAux: {
       const std::string name(in.string());
       return visitor.on_aux_field(name, in.string());

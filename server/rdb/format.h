@@ -79,6 +79,22 @@ enum class Opcode : uint8_t {
   kEnd = 255,
 };
 
+// A module's value begins with its id: nine letters of 6 bits, and a version of 10. Tagged fields follow.
+inline constexpr std::string_view kModuleAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+enum class ModuleTag : uint8_t { kLast, kSigned, kUnsigned, kFloat, kDouble, kText };
+
+constexpr uint64_t module_id(std::string_view name, unsigned version) {
+  uint64_t id = 0;
+  for (const char letter : name) id = id << 6 | kModuleAlphabet.find(letter);
+  return id << 10 | version;
+}
+
+// The document's text. Version 2 has further fields, about a search index.
+inline constexpr uint64_t kJsonModule = module_id("ReJSON-RL", 3);
+inline constexpr uint64_t kEarlyJsonModule = module_id("ReJSON-RL", 2);
+// Capstan's own Bloom filter: the id and the value of each element.
+inline constexpr uint64_t kFilterModule = module_id("CapstanBF", 1);
+
 // The latest deadline that Redis lets a client give a hash field. It lies in the year 4199.
 inline constexpr int64_t kMaxFieldDeadlineMs = (int64_t{1} << 46) - 1;
 

@@ -41,6 +41,16 @@ class Output {
     out_.u64_be(value.sequence);
   }
 
+  void module_header(uint64_t id) {
+    type(Type::kModule);
+    length(id);
+  }
+  void module_text(std::string_view value) {
+    length(static_cast<uint64_t>(ModuleTag::kText));
+    string(value);
+  }
+  void module_end() { length(static_cast<uint64_t>(ModuleTag::kLast)); }
+
   void file_header() { raw("REDIS00" + std::to_string(kWrittenVersion)); }
   // A key of a file. `value` begins with its type, as in a DUMP payload. A negative time means no expiry.
   void key(std::string_view name, int64_t expire_at_ms, std::string_view value) {

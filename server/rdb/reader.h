@@ -63,6 +63,8 @@ class ValueVisitor {
   virtual void on_idempotency_limits(const IdempotencyState& /*limits*/) {}
   virtual void on_stream_producer(const Producer& /*producer*/) {}
   virtual void on_idempotency_state(const IdempotencyState& /*state*/) {}
+  virtual void on_json(std::string_view /*text*/) {}
+  virtual void on_filter_element(std::string_view /*id*/, std::string_view /*value*/) {}
   // Content that Capstan cannot hold. The reader skips it, and goes on with the rest.
   virtual void on_unsupported(std::string_view what) = 0;
 };
@@ -74,6 +76,7 @@ struct Key {
   std::optional<int64_t> expire_at_ms;
   // It belongs to a slot that another Valkey node was still moving to this one, so it may be incomplete.
   bool in_transit = false;
+  uint64_t module = 0;  // with Type::kModule: its id
 };
 
 class FileVisitor : public ValueVisitor {
@@ -85,8 +88,8 @@ class FileVisitor : public ValueVisitor {
   virtual void on_aux_field(std::string_view /*name*/, std::string_view /*value*/) {}
 };
 
-enum class Shape : uint8_t { kList, kSet, kSortedSet, kHash, kStream, kOther };
-Shape shape_of(Type type);
+enum class Shape : uint8_t { kList, kSet, kSortedSet, kHash, kStream, kJson, kFilter, kOther };
+Shape shape_of(Type type, uint64_t module = 0);
 
 // A step reads one element or one packed node. The input and the visitor must outlive the steps.
 Steps read_value(Input& in, Type type, unsigned version, ValueVisitor& visitor);
@@ -97,7 +100,8 @@ void read_payload(std::string_view payload, uint64_t max_string_bytes, Key key, 
 
 // Parts of those above.
 Steps read_stream(Input& in, Type type, ValueVisitor& visitor);
-void skip_module_data(Input& in, ValueVisitor& visitor);
+Steps read_module_fields(Input& in, uint64_t module, ValueVisitor& visitor);
+void skip_module_data(Input& in, uint64_t module, ValueVisitor& visitor);
 void skip_module_fields(Input& in);
 
 }  // namespace capstan::rdb

@@ -165,10 +165,7 @@ Steps read_string(Input& in, Type, ValueVisitor& visitor) {
   co_return;
 }
 
-Steps skip_module(Input& in, Type, ValueVisitor& visitor) {
-  skip_module_data(in, visitor);
-  co_return;
-}
+Steps read_module(Input& in, Type, ValueVisitor& visitor) { return read_module_fields(in, in.length(), visitor); }
 
 struct TypeReader {
   Type type;
@@ -178,7 +175,7 @@ struct TypeReader {
 
 constexpr TypeReader kTypeReaders[] = {
     {Type::kString, Shape::kOther, read_string},
-    {Type::kModule, Shape::kOther, skip_module},
+    {Type::kModule, Shape::kOther, read_module},
     {Type::kList, Shape::kList, read_list},
     {Type::kListQuicklist, Shape::kList, read_list},
     {Type::kListQuicklist2, Shape::kList, read_list},
@@ -208,26 +205,9 @@ constexpr TypeReader kTypeReaders[] = {
 
 }  // namespace
 
-void skip_module_data(Input& in, ValueVisitor& visitor) {
-  constexpr std::string_view kAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-  const uint64_t id = in.length();  // nine letters of 6 bits, and a version of 10
-  std::string what = "the module type ";
-  for (int shift = 58; shift >= 10; shift -= 6) what += kAlphabet[id >> shift & 63];
-  visitor.on_unsupported(what);
-  skip_module_fields(in);
-}
-
-void skip_module_fields(Input& in) {
-  enum Tag : uint64_t { kLast, kSigned, kUnsigned, kFloat, kDouble, kText };
-  for (uint64_t tag = in.length(); tag != kLast; tag = in.length()) {
-    require(tag <= kText, "invalid module data");
-    if (tag == kSigned || tag == kUnsigned) in.length();
-    if (tag == kFloat || tag == kDouble) in.raw(tag == kFloat ? 4 : 8);
-    if (tag == kText) in.string();
-  }
-}
-
-Shape shape_of(Type type) {
+Shape shape_of(Type type, uint64_t module) {
+  if (module == kJsonModule || module == kEarlyJsonModule) return Shape::kJson;
+  if (module == kFilterModule) return Shape::kFilter;
   for (const TypeReader& reader : kTypeReaders) {
     if (reader.type == type) return reader.shape;
   }

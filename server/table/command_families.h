@@ -58,6 +58,8 @@ std::span<const CommandSpec> config_commands();   // CONFIG
 std::span<const CommandSpec> info_commands();     // INFO
 std::span<const CommandSpec> saving_commands();   // SAVE, …
 std::span<const CommandSpec> waiting_commands();  // WAIT, …
+std::span<const CommandSpec> json_commands();
+std::span<const CommandSpec> bloom_commands();
 std::span<const CommandSpec> slowlog_commands();
 std::span<const CommandSpec> latency_commands();
 std::span<const CommandSpec> memory_commands();

@@ -11,6 +11,7 @@
 #include "server/process/text.h"
 #include "server/table/command.h"
 #include "server/table/command_families.h"
+#include "server/table/new_data.h"
 
 namespace capstan {
 namespace {
@@ -80,6 +81,8 @@ constexpr Family kFamilies[] = {
     blocking_commands,
     geo_commands,
     geo_search_commands,
+    json_commands,
+    bloom_commands,
 };
 
 // Their commands for shards came with protocol version 2.
@@ -94,6 +97,8 @@ ProtocolVersion protocol_of(Family family) {
 }
 
 bool is_newer_than_redis_7_0(const CommandSpec& row) { return row.since != "capstan" && row.since >= "7.2"; }
+
+Outcome run_if_kind_is_supported(Call& call);
 
 class CommandTable {
  public:
@@ -114,6 +119,8 @@ class CommandTable {
       if (row.arity > 0) row.flags |= kTrailingLevel;
       if (row.group == "server") row.traits |= kServerState;
       if (is_newer_than_redis_7_0(row)) row.protocol = kNewCommandsProtocol;
+      own_functions_.push_back(row.run);
+      if (is_new_kind(row.elements) && (row.flags & kWrite) != 0) row.run = run_if_kind_is_supported;
       const bool movable =
           row.keys.numkeys != 0 || row.keys.streams != 0 || row.keys.listed != 0 || !row.key_options.empty();
       CHECK(!movable || (row.flags & kMovableKeys) != 0, row.name);
@@ -138,6 +145,7 @@ class CommandTable {
 
   std::span<const CommandSpec* const> sorted() const { return sorted_; }
   const std::vector<CommandSpec>& rows() const { return rows_; }
+  CommandFunction own_function(size_t number) const { return own_functions_[number]; }
   const CommandSpec* container(size_t number) const { return containers_[number]; }
 
   const CommandSpec* find(std::string_view name) const {
@@ -164,6 +172,7 @@ class CommandTable {
   }
 
   std::vector<CommandSpec> rows_;
+  std::vector<CommandFunction> own_functions_;  // as the families define them
   std::vector<const CommandSpec*> containers_;  // of subcommands; else nullptr
   std::vector<const CommandSpec*> sorted_;
   absl::flat_hash_map<std::string_view, const CommandSpec*> by_name_;
@@ -173,6 +182,11 @@ class CommandTable {
 CommandTable& table() {
   static CommandTable instance;
   return instance;
+}
+
+Outcome run_if_kind_is_supported(Call& call) {
+  if (!require_kind_support(call, call.spec->elements)) return Outcome::kDone;
+  return table().own_function(command_number(*call.spec))(call);
 }
 
 }  // namespace

@@ -19,7 +19,7 @@ void require_no_import(const ConnectionOptions& options) try {
   return;
 }
 
-Report export_rdb(const GlobalOptions& options, const std::string& path) {
+Report export_rdb(const GlobalOptions& options, const std::string& path, bool skips_filters) {
   if (struct stat status{}; lstat(path.c_str(), &status) == 0 && !S_ISREG(status.st_mode))
     throw std::runtime_error(path + " exists and is not a regular file");
   require_no_import(options.server);
@@ -27,6 +27,7 @@ Report export_rdb(const GlobalOptions& options, const std::string& path) {
   server.call({"CONSISTENCY", "STRONG"});
   const auto keys = static_cast<double>(std::max<uint64_t>(server.count_keys(), 1));
   server.call({"REPLCONF", "capa", "eof", "rdb-only", "1"});
+  if (skips_filters) server.call({"REPLCONF", "skip-filters", "1"});
   RespSocket& socket = server.socket();
   const std::string partial = path + ".partial";
   RdbFile file = RdbFile::create(partial);
@@ -42,10 +43,17 @@ Report export_rdb(const GlobalOptions& options, const std::string& path) {
     std::remove(partial.c_str());
     throw std::runtime_error(std::string("the export failed: ") + error.what() + "; see also the server's log");
   }
-  return {true,
-          {{"keys", survey.keys}, {"libraries", survey.libraries}, {"bytes", file.size()}},
-          "Exported " + std::to_string(survey.keys) + " keys and " + std::to_string(survey.libraries) +
-              " function libraries to " + printable(path) + ".\n"};
+  Report report{true,
+                {{"keys", survey.keys}, {"libraries", survey.libraries}, {"bytes", file.size()}},
+                "Exported " + std::to_string(survey.keys) + " keys and " + std::to_string(survey.libraries) +
+                    " function libraries to " + printable(path) + ".\n"};
+  if (survey.filters > 0) {
+    const std::string warning =
+        "only Capstan loads this file, because it has Bloom filters; --skip-filters leaves them out";
+    report.fields["warning"] = warning;
+    report.text += "Warning: " + warning + ".\n";
+  }
+  return report;
 }
 
 }  // namespace
@@ -53,7 +61,9 @@ Report export_rdb(const GlobalOptions& options, const std::string& path) {
 Action define_export(CLI::App& command) {
   const auto path = std::make_shared<std::string>();
   command.add_option("file", *path, "The RDB file to write")->required();
-  return [path](const GlobalOptions& options) { return export_rdb(options, *path); };
+  const auto skips_filters = std::make_shared<bool>(false);
+  command.add_flag("--skip-filters", *skips_filters, "Leave out Bloom filters, which Redis cannot load");
+  return [path, skips_filters](const GlobalOptions& options) { return export_rdb(options, *path, *skips_filters); };
 }
 
 }  // namespace capstan::tools

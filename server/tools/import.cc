@@ -201,7 +201,7 @@ class Import {
     struct Prober final : rdb::FileVisitor {
       explicit Prober(RespSocket& socket) : pipeline(socket) {}
       void on_key(const rdb::Key& key) override {
-        if (!is_unsupported_key(key)) pipeline.add({"PEXPIREAT", key.name, "never"});
+        if (!is_unsupported_key(key, TargetLimits())) pipeline.add({"PEXPIREAT", key.name, "never"});
       }
       void on_unsupported(std::string_view) override {}
       WritePipeline pipeline;

@@ -12,11 +12,6 @@ namespace {
 // In place of the kind: a hash field with a deadline. Earlier releases refuse it.
 constexpr uint8_t kExpiringField = 0x80 | static_cast<uint8_t>(ElementKind::kField);
 
-bool is_valid_element_id(ElementKind kind, std::string_view id) {
-  if (!has_id(kind)) return id.empty();
-  return !ordered_by_id(kind) || id.size() > sizeof(uint64_t) || (!id.empty() && id.back() != '\0');
-}
-
 bool has_valid_body(const Change& change) {
   Decoder body(change.body);
   if (change.type == Change::Type::kSplice) {
@@ -24,7 +19,7 @@ bool has_valid_body(const Change& change) {
     return body.ok() && offset <= kMaxValueBytes && body.remaining() <= kMaxValueBytes - offset;
   }
   for (ElementImage element; element.decode(body);) {
-    if (!is_valid_element_id(element.kind, element.id)) return false;
+    if (!is_valid_id(element.kind, element.id)) return false;
     if (change.type != Change::Type::kUpdate && element.siblings.empty()) return false;
     for (const ElementImage::Value& value : element.siblings) {
       if (!is_value_of(element.kind, value.bytes) || (value.always_loses && !holds_numbers(element.kind))) return false;
@@ -78,7 +73,7 @@ bool ElementImage::decode(Decoder& in) {
   siblings.clear();
   for (uint64_t left = in.varint(); left > 0 && in.ok(); --left)
     siblings.push_back({Hlc{in.u64()}, in.bytes(), in.u8() != 0});
-  if (kind >= ElementKind::kTtl) in.fail();
+  if (!is_data_type(kind)) in.fail();
   return in.ok();
 }
 
@@ -110,12 +105,12 @@ bool are_valid_changes(std::string_view changes) {
   return in.ok();
 }
 
-bool has_field_deadlines(std::string_view changes) {
+bool has_new_data(std::string_view changes) {
   Decoder in(changes);
   for (Change change; change.decode(in);) {
     Decoder body(change.body);
     for (ElementImage element; change.has_elements() && element.decode(body);) {
-      if (element.expire_at_ms != kNeverExpires) return true;
+      if (element.expire_at_ms != kNeverExpires || is_new_kind(element.kind)) return true;
     }
   }
   return false;

@@ -67,8 +67,8 @@ void encode_string_change(const Change& change, Hlc timestamp, std::string_view 
 
 // Whether the bytes are a sequence of changes with valid bodies.
 bool are_valid_changes(std::string_view changes);
-// Whether a hash field among them has a deadline.
-bool has_field_deadlines(std::string_view changes);
+// Whether they need kNewCommandsProtocol: for the deadline of a hash field, or for a kind of element.
+bool has_new_data(std::string_view changes);
 
 // The changes of one record.
 struct Transaction {

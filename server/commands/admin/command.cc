@@ -9,6 +9,7 @@
 #include "server/process/text.h"
 #include "server/table/command_info.h"
 #include "server/table/level.h"
+#include "server/table/modules.h"
 
 namespace capstan {
 namespace {
@@ -114,7 +115,8 @@ bool is_listed(const CommandSpec& spec, std::string_view filter, std::string_vie
   if (same_word(filter, "pattern")) {
     return resp::glob_match(value, command_full_name(spec), resp::LetterCase::kIgnored);
   }
-  return false;  // MODULE: there are none
+  return std::ranges::any_of(kBuiltInModules,
+                             [&](const auto& each) { return each.name == value && each.group == spec.group; });
 }
 
 Outcome command_list(Call& call) {

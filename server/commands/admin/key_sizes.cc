@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "server/commands/admin/cluster/map_replies.h"
+#include "server/commands/data/bloom/filter_summary.h"
 #include "server/commands/data/common/arguments.h"
-#include "server/commands/data/common/kind_name.h"
 #include "server/commands/data/common/scan_options.h"
 #include "server/commands/data/common/slicing.h"
 #include "server/commands/data/streams/stream.h"
@@ -29,6 +29,9 @@ uint64_t unapplied_size(Evaluation& evaluation, const KeyRef& key) {
 
 uint64_t key_length(Evaluation& evaluation, const KeyRef& key, ElementKind kind) {
   if (kind == ElementKind::kEntry) return Stream(evaluation, key).length();
+  if (kind == ElementKind::kBloom) return bloom_item_count(evaluation, key);
+  // A member has two elements, and an object two more.
+  if (kind == ElementKind::kJson) return (evaluation.collections().find(key, kind).size - 1) / 2;
   if (kind != ElementKind::kString) return evaluation.collections().find(key, kind).size;
   uint64_t length = 0;
   evaluation.strings().size(key, length);

@@ -15,6 +15,7 @@
 #include "server/process/version.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/quorums/shard_quorums.h"
+#include "server/table/modules.h"
 
 namespace capstan {
 namespace {
@@ -89,12 +90,12 @@ Outcome lolwut(Call& call) {
 }
 
 Outcome list_modules(Call& call) {
-  call.reply().array(0);
+  write_module_list(call.reply());
   return Outcome::kDone;
 }
 
 Outcome help(Call& call) {
-  return reply_help(call, "MODULE", {"LIST", "    An empty list: Capstan loads no modules."});
+  return reply_help(call, "MODULE", {"LIST", "    The modules whose commands are built in. Capstan loads no others."});
 }
 
 Outcome time(Call& call) {
@@ -144,7 +145,7 @@ constexpr CommandSpec kSubcommands[] = {
      .group = "server",
      .since = "4.0.0",
      .complexity = "O(1)",
-     .summary = "Lists the loaded modules, of which there are none",
+     .summary = "Lists the modules whose commands are built in",
      .tips = "nondeterministic_output_order"},
 };
 

@@ -11,6 +11,7 @@
 #include "server/client/client_host.h"
 #include "server/commands/admin/shard_job.h"
 #include "server/commands/data/common/arguments.h"
+#include "server/commands/data/dump/restored_value.h"
 #include "server/process/log.h"
 #include "server/rdb/checksum.h"
 #include "server/rdb/output.h"
@@ -103,6 +104,7 @@ class RdbExport final : public ShardJob {
     }
     const DumpedPiece piece(reply);
     if (spool_ != nullptr) return piece.version == version_ ? write_spool(piece.bytes, piece.cursor) : reread_whole();
+    if (session_.skips_filters && RestoredValue::kind_of(piece.bytes) == ElementKind::kBloom) return end_key();
     std::string bytes;
     rdb::Output(bytes).key(large_keys_.back(), piece.expire_at_ms, piece.bytes);
     if (piece.cursor == "0") {
@@ -202,6 +204,8 @@ Outcome replconf(Call& call) {
   for (size_t i = 1; i < call.args.size(); i += 2) {
     if (same_word(call.args[i], "rdb-only")) {
       call.session->wants_rdb_only = call.args[i + 1] == "1";
+    } else if (same_word(call.args[i], "skip-filters")) {
+      call.session->skips_filters = call.args[i + 1] == "1";
     } else if (!same_word(call.args[i], "capa")) {
       return reply_error(call, "ERR Unrecognized REPLCONF option: " + std::string(call.args[i].substr(0, 128)));
     }

@@ -70,7 +70,7 @@ bool install_key_copy(Evaluation& evaluation, const KeyRef& key, std::string_vie
   Decoder in(copy);
   const auto kind = static_cast<ElementKind>(in.u8());
   const auto expire_at_ms = static_cast<int64_t>(in.u64());
-  if (kind >= ElementKind::kTtl) return false;
+  if (!is_data_type(kind)) return false;
   std::vector<Element> elements;
   if (!in.ok() || !decode_bulk_chunk(in.rest(), BulkAction::kReplace, kind, elements) || elements.empty()) return false;
   const absl::Cleanup restore = [&evaluation, classes = evaluation.notifier().classes()] {

@@ -6,6 +6,7 @@
 #include <map>
 #include <vector>
 
+#include "quorum/model/json_elements.h"
 #include "resp/glob.h"
 #include "resp/number.h"
 #include "server/backup/format/database_marks.h"
@@ -14,8 +15,6 @@
 
 namespace capstan::backup {
 namespace {
-
-constexpr std::array<std::string_view, 6> kTypeNames = {"string", "hash", "set", "zset", "list", "stream"};
 
 // Starts an item of an array or object.
 std::string& next_item(std::string& out) {
@@ -74,8 +73,11 @@ void add_elements(const std::vector<ElementImage>& elements, ElementKind kind, s
   for (const ElementImage& element : elements) {
     if (element.kind != kind) continue;
     if (kind == ElementKind::kEntry && stream_section(element.id) != StreamSection::kEntries) continue;
+    if (kind == ElementKind::kJson && !has_json_text(element.id)) continue;
     next_item(out) += '{';
-    if (kind == ElementKind::kEntry) {
+    if (kind == ElementKind::kJson && element.id == kJsonRootId) {
+      add_name(out, "root") += "true";
+    } else if (kind == ElementKind::kEntry) {
       add_text(out, "id", StreamIdText(read_stream_id(element.id)).view());
     } else if (kind == ElementKind::kPosition) {
       add_text(out, "position", absl::BytesToHexString({element.id.data(), element.id.size()}));
@@ -120,7 +122,8 @@ void add_body(const Change& change, std::string& out) {
   for (ElementImage element; element.decode(body);) elements.push_back(element);
   if (elements.empty()) return;
   const ElementImage& visible = visible_element(elements);
-  add_text(out, "type", kTypeNames.at(static_cast<size_t>(visible.kind)));
+  add_text(out, "type", kind_name(visible.kind));
+  if (visible.kind == ElementKind::kBloom) return;
   if (visible.kind != ElementKind::kString) return add_elements(elements, visible.kind, out);
   if (!visible.siblings.empty()) add_values(visible, out);
 }

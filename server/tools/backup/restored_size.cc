@@ -8,7 +8,7 @@
 namespace capstan::backup {
 namespace {
 
-// By ElementKind.
+// By ElementKind. Later kinds are stored like hashes.
 constexpr std::array kRdbTypes = {rdb::Type::kString,    rdb::Type::kHash, rdb::Type::kSet,
                                   rdb::Type::kSortedSet, rdb::Type::kList, rdb::Type::kStream3};
 
@@ -80,9 +80,10 @@ void RestoredSize::count(std::string_view name, const KeySize& key) {
     key.kind == ElementKind::kString ? estimate_.add_string(size.bytes)
                                      : estimate_.add_element(size.bytes, size.longest_part);
   }
-  estimate_.end_key({.name = std::string(name),
-                     .type = kRdbTypes.at(static_cast<size_t>(key.kind)),
-                     .expire_at_ms = expires ? std::optional(key.expire_at_ms) : std::nullopt});
+  estimate_.end_key(
+      {.name = std::string(name),
+       .type = key.kind < ElementKind::kTtl ? kRdbTypes.at(static_cast<size_t>(key.kind)) : rdb::Type::kHash,
+       .expire_at_ms = expires ? std::optional(key.expire_at_ms) : std::nullopt});
 }
 
 tools::MemoryEstimate RestoredSize::finish() {

@@ -3,6 +3,8 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "resp/number.h"
+#include "server/rdb/checksum.h"
+#include "server/rdb/output.h"
 #include "server/rdb/reader.h"
 
 namespace capstan::tools {
@@ -25,7 +27,7 @@ class RdbLoader final : public rdb::FileVisitor {
   void on_key(const rdb::Key& key) override {
     const bool expired = has_expired(key.expire_at_ms);
     counts_.expired += expired;
-    skips_ = expired || is_unsupported_key(key);
+    skips_ = expired || is_unsupported_key(key, options_.limits);
     if (skips_) return;
     ++counts_.keys;
     if (options_.loaded_keys != nullptr) options_.loaded_keys->add_loaded(key.database, key.name);
@@ -42,6 +44,11 @@ class RdbLoader final : public rdb::FileVisitor {
     if (std::exchange(has_expired_fields_, false) && !has_entries_) {
       --counts_.keys;
       ++counts_.expired;
+    }
+    if (!filter_.empty()) {
+      rdb::Output(filter_).module_end();
+      rdb::append_trailer(filter_);
+      target_.add({"RESTORE", key_, "0", std::exchange(filter_, {}), "REPLACE"});
     }
     if (!expiry_.empty()) target_.add({"PEXPIREAT", key_, expiry_});
     expiry_.clear();
@@ -68,6 +75,17 @@ class RdbLoader final : public rdb::FileVisitor {
   }
   void add_element(std::string_view command, std::initializer_list<std::string_view> items) {
     if (!skips_) target_.extend({command, key_}, items);
+  }
+
+  void on_json(std::string_view text) override {
+    if (!skips_) target_.add({"JSON.SET", key_, "$", text});
+  }
+  void on_filter_element(std::string_view id, std::string_view value) override {
+    if (skips_) return;
+    rdb::Output out(filter_);
+    if (filter_.empty()) out.module_header(rdb::kFilterModule);
+    out.module_text(id);
+    out.module_text(value);
   }
 
   void on_stream_entry(rdb::EntryId id, Words fields) override {
@@ -139,6 +157,7 @@ class RdbLoader final : public rdb::FileVisitor {
   // Of the current key.
   std::string_view key_;
   std::string expiry_;  // empty: none is left to set
+  std::string filter_;  // its payload so far
   bool skips_ = false;
   bool has_entries_ = false;  // of a stream, or fields that have not expired
   bool has_expired_fields_ = false;
@@ -164,6 +183,8 @@ std::vector<std::vector<std::string>> loader_commands(const RdbSurvey& survey) {
     if (survey.shapes.contains(shape)) commands.insert(commands.end(), examples);
   };
   add(rdb::Shape::kOther, {{"SET", "k", "v"}, {"MSET", "k", "v"}});
+  add(rdb::Shape::kJson, {{"JSON.SET", "k", "$", "1"}});
+  add(rdb::Shape::kFilter, {{"RESTORE", "k", "0", "v"}});
   add(rdb::Shape::kList, {{"RPUSH", "k", "v"}});
   add(rdb::Shape::kSet, {{"SADD", "k", "v"}});
   add(rdb::Shape::kHash, {{"HSET", "k", "f", "v"}});

@@ -45,8 +45,9 @@ void Findings::add_all(const Findings& others) {
 
 bool TargetLimits::admit(std::span<const std::string_view> command) const { return fits(*this, command, 0, 0); }
 
-bool is_unsupported_key(const rdb::Key& key) {
-  return key.database >= kUserDatabases || key.in_transit || key.type == rdb::Type::kModule ||
+bool is_unsupported_key(const rdb::Key& key, const TargetLimits& limits) {
+  const bool is_known_module = limits.is_upgraded && rdb::shape_of(key.type, key.module) != rdb::Shape::kOther;
+  return key.database >= kUserDatabases || key.in_transit || (key.type == rdb::Type::kModule && !is_known_module) ||
          key.type == rdb::Type::kArray;
 }
 
@@ -55,12 +56,14 @@ void RdbSurvey::on_key(const rdb::Key& key) {
   ++keys;
   if (key.database >= kUserDatabases) on_unsupported(rdb::kHighDatabases);
   if (key.in_transit) on_unsupported("keys of an unfinished slot migration");
-  if (!is_unsupported_key(key)) shapes.insert(rdb::shape_of(key.type));
+  if (!is_unsupported_key(key, limits_)) shapes.insert(rdb::shape_of(key.type, key.module));
+  filters += key.module == rdb::kFilterModule;
+  filter_bytes_ = 0;
 }
 
 void RdbSurvey::on_key_end() {
   for (const std::string_view what : std::exchange(lost_, {})) on_unsupported(what);
-  is_unsupported_key(*key_) ? memory.discard_key() : memory.end_key(*key_);
+  is_unsupported_key(*key_, limits_) ? memory.discard_key() : memory.end_key(*key_);
   key_ = nullptr;
 }
 
@@ -108,6 +111,36 @@ void RdbSurvey::on_stream_producer(const rdb::Producer& producer) {
   need_upgraded_target(has_new_stream_state, rdb::kIdempotencyRecords);
 }
 
+// Each top-level member has a second element with its name.
+void RdbSurvey::on_json(std::string_view text) {
+  constexpr size_t kOrderBytes = 8;
+  if (!limits_.is_upgraded) lost_.insert("the module type ReJSON-RL");
+  add_element({&text, 1}, 0);
+  memory.add_element(kOrderBytes, kOrderBytes);
+  size_t depth = 0;
+  size_t string_start = 0;
+  for (size_t i = 0; i < text.size(); ++i) {
+    if (text[i] == '"') {
+      for (string_start = i++; i < text.size() && text[i] != '"';) i += text[i] == '\\' ? 2 : 1;
+    } else if (text[i] == ':' && depth == 1) {
+      for (const size_t bytes : {size_t{0}, kOrderBytes + i - string_start}) memory.add_element(bytes, bytes);
+    } else {
+      depth += (text[i] == '{' || text[i] == '[') - (text[i] == '}' || text[i] == ']');
+    }
+  }
+}
+
+// A filter is loaded with one RESTORE.
+void RdbSurvey::on_filter_element(std::string_view id, std::string_view value) {
+  constexpr size_t kFramingBytes = 8;
+  if (!limits_.is_upgraded) lost_.insert("Bloom filters");
+  add_element({{id, value}}, 0);
+  filter_bytes_ += id.size() + value.size() + kFramingBytes;
+  rdb::require(
+      filter_bytes_ < std::min(limits_.string_bytes, limits_.command_bytes) || is_unsupported_key(*key_, limits_),
+      "a Bloom filter exceeds the target's proto-max-bulk-len or client-query-buffer-limit");
+}
+
 void RdbSurvey::add_element(std::span<const std::string_view> element, size_t more_bytes) {
   check_size(element);
   size_t longest = 0;
@@ -125,7 +158,7 @@ void RdbSurvey::need_upgraded_target(bool& needed, std::string_view what) {
 
 void RdbSurvey::check_size(std::span<const std::string_view> element) const {
   constexpr uint64_t kOtherElementsBytes = 32 << 10;  // that WritePipeline::extend() may put before it
-  rdb::require(fits(limits_, element, 3, key_->name.size() + kOtherElementsBytes) || is_unsupported_key(*key_),
+  rdb::require(fits(limits_, element, 3, key_->name.size() + kOtherElementsBytes) || is_unsupported_key(*key_, limits_),
                "an element exceeds the target's client-query-buffer-limit, or the size of one command");
 }
 

@@ -35,7 +35,7 @@ struct TargetLimits {
 };
 
 // Whether the loader leaves the key out.
-bool is_unsupported_key(const rdb::Key& key);
+bool is_unsupported_key(const rdb::Key& key, const TargetLimits& limits);
 
 class RdbSurvey final : public rdb::FileVisitor {
  public:
@@ -49,6 +49,7 @@ class RdbSurvey final : public rdb::FileVisitor {
 
   uint64_t keys = 0;
   uint64_t libraries = 0;
+  uint64_t filters = 0;  // Capstan's own Bloom filters
   Findings unsupported;
   MemoryEstimate memory;
   std::set<rdb::Shape> shapes;
@@ -79,6 +80,8 @@ class RdbSurvey final : public rdb::FileVisitor {
   void on_idempotency_state(const rdb::IdempotencyState& state) override {
     has_new_stream_state |= limits_.is_upgraded && state != rdb::IdempotencyState();
   }
+  void on_json(std::string_view text) override;
+  void on_filter_element(std::string_view id, std::string_view value) override;
   void on_function_library(std::string_view source) override;
   void on_aux_field(std::string_view name, std::string_view value) override;
   void on_unsupported(std::string_view what) override;
@@ -91,6 +94,7 @@ class RdbSurvey final : public rdb::FileVisitor {
   TargetLimits limits_;
   CodeCheck check_;
   const rdb::Key* key_ = nullptr;
+  uint64_t filter_bytes_ = 0;        // of the current key, as a payload
   std::set<std::string_view> lost_;  // the kinds of content that the current key loses
 };
 

@@ -37,6 +37,17 @@ bool is_refusal(const resp::Reply& reply) {
                   {"ERR", "WRONGTYPE", "NOGROUP", "BUSYGROUP", "BUSYKEY", "INVALIDOBJ", "CROSSSLOT", "EXECABORT"});
 }
 
+// A foreign Bloom filter is not imported, so its additions alone would make one with false negatives. Servers differ in
+// what a JSONPath filter matches, so the result of such a write is copied.
+bool is_replayable(const Command& command, const TargetLimits& limits) {
+  const std::string name = lower(command[0]);
+  const auto has_filter = [](const std::string& word) {
+    return word.find_first_of("{\"") != 0 && word.find('?', word.find('[')) != std::string::npos;
+  };
+  if (name.starts_with("json.")) return limits.is_upgraded && std::ranges::none_of(command, has_filter);
+  return !name.starts_with("bf.");
+}
+
 }  // namespace
 
 SourceFollower::SourceFollower(ImportTarget& target, ExpiryHold& hold, const FollowOptions& options)
@@ -179,7 +190,7 @@ void SourceFollower::plan_keyed(Write write, std::string_view copy_reason) {
   if (high != keys.written.end()) report(rdb::kHighDatabases, high->name);
   if (std::erase_if(keys.written, is_high) > 0 || write.database >= kUserDatabases) {
     write.copy_reason = "other database";
-  } else if (!finder_.target_has(lower(write.command[0]))) {
+  } else if (!finder_.target_has(lower(write.command[0])) || !is_replayable(write.command, target_.limits())) {
     if (is_known_unsupported(write)) return;
     write.copy_reason = "missing command";
   } else if (!copy_reason.empty()) {

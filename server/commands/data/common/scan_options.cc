@@ -4,7 +4,6 @@
 
 #include "resp/glob.h"
 #include "resp/number.h"
-#include "server/commands/data/common/kind_name.h"
 #include "server/process/text.h"
 
 namespace capstan {

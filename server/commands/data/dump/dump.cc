@@ -13,6 +13,7 @@
 #include "server/process/log.h"
 #include "server/rdb/checksum.h"
 #include "server/rdb/output.h"
+#include "server/table/new_data.h"
 
 namespace capstan {
 namespace {
@@ -118,6 +119,7 @@ class DecodedPayload {
   DecodedPayload(Call& call, const KeyRef& key, std::string_view payload)
       : call_(call), key_(key), payload_(payload), kind_(RestoredValue::kind_of(payload)) {}
 
+  ElementKind kind() const { return kind_; }
   bool is_stream() const { return kind_ == ElementKind::kEntry; }
 
   bool has_deadlines() const { return has_deadlines_; }
@@ -198,6 +200,7 @@ Outcome restore(Call& call) {
   if (const Outcome outcome = value.decode(); outcome != Outcome::kDone) return outcome;
   if (value.is_stream() && !(require_stream_support(call) && require_strong(call, "restoring a stream")))
     return Outcome::kDone;
+  if (!require_kind_support(call, value.kind())) return Outcome::kDone;
   if (value.has_deadlines() && !require_deadline_support(call)) return Outcome::kDone;
   if (!value.is_empty() && (*ttl == 0 || base_ms + *ttl > call.eval().now_ms())) {
     value.store();
@@ -252,9 +255,10 @@ Outcome rdb_read(Call& call) {
   return Outcome::kDone;
 }
 
-// Appends the key as an RDB file has it. False: it is too large, or not in memory whole.
+// Appends the key as an RDB file has it. False: it is too large, not in memory whole, or a Bloom filter, which the
+// export may skip.
 bool dump_small_key(Evaluation& evaluation, const KeyRef& key, std::string& out) {
-  if (out.size() >= kDumpPieceBytes) return false;
+  if (out.size() >= kDumpPieceBytes || evaluation.keys().kind(key) == ElementKind::kBloom) return false;
   std::string value;
   uint64_t cursor = 0;
   if (export_value(evaluation, key, cursor, kDumpPieceBytes / 16, value) != Lookup::kFound || cursor != 0) return false;

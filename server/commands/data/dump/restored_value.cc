@@ -12,7 +12,14 @@ constexpr size_t kBytesPerUnitOfWork = 256;
 }  // namespace
 
 ElementKind RestoredValue::kind_of(std::string_view payload) {
-  switch (rdb::shape_of(rdb::Type{Decoder(payload).u8()})) {
+  Decoder head(payload);
+  const rdb::Type type{head.u8()};
+  const uint64_t module = type == rdb::Type::kModule && head.u8() == rdb::kLength64Bits ? head.u64_be() : 0;
+  switch (rdb::shape_of(type, module)) {
+    case rdb::Shape::kJson:
+      return ElementKind::kJson;
+    case rdb::Shape::kFilter:
+      return ElementKind::kBloom;
     case rdb::Shape::kList:
       return ElementKind::kPosition;
     case rdb::Shape::kSet:
@@ -66,6 +73,10 @@ rdb::Steps RestoredValue::read(std::string_view payload) {
     if (group_ != nullptr) {
       for (rdb::Steps group = stream_.add_group(*std::exchange(group_, nullptr)); group.next();) co_yield {};
     }
+    for (; !document_.empty(); document_.pop_back()) {
+      emit({document_.back().first, document_.back().second});
+      co_yield {};
+    }
     co_yield {};
   }
   rdb::require(in.at_end(), "more data follows the value");
@@ -116,6 +127,17 @@ void RestoredValue::on_stream_group(const rdb::Group& group) {
 void RestoredValue::on_stream_producer(const rdb::Producer& producer) {
   for (const rdb::IdempotencyRecord& record : producer.records) charge(producer.name.size() + record.message.size());
   stream_.add_producer(producer);
+}
+
+void RestoredValue::on_json(std::string_view text) {
+  Result<json::Elements> elements = json::to_elements(text);
+  if (!elements) throw rdb::FormatError("the JSON text is refused (" + elements.error().message + ")");
+  document_ = std::move(*elements);
+}
+
+void RestoredValue::on_filter_element(std::string_view id, std::string_view value) {
+  rdb::require(is_valid_id(ElementKind::kBloom, id), "invalid part of a Bloom filter");
+  add_unique({id, value});
 }
 
 void RestoredValue::on_unsupported(std::string_view what) {

@@ -1,5 +1,6 @@
 #include "server/commands/data/dump/value_dump.h"
 
+#include "server/commands/data/json/document_text.h"
 #include "server/commands/data/streams/idempotency_records.h"
 #include "server/rdb/output.h"
 #include "server/rdb/packed.h"
@@ -94,7 +95,29 @@ class ValueDumper {
     return 0;
   }
 
+  uint64_t dump_document() {
+    out_.module_header(rdb::kJsonModule);
+    out_.module_text(document_text(evaluation_, key_));
+    out_.module_end();
+    return 0;
+  }
+
+  uint64_t dump_filter(uint64_t size, uint64_t rank) {
+    if (rank == 0) out_.module_header(rdb::kFilterModule);
+    if (rank >= size) return 0;
+    evaluation_.collections().walk(key_, rank, false, [&](const Element& element) {
+      out_.module_text(element.id);
+      out_.module_text(element.value);
+      ++rank;
+      return has_room();
+    });
+    if (rank == size) out_.module_end();
+    return rank < size ? rank : 0;
+  }
+
   uint64_t dump_elements(ElementKind kind, uint64_t size, uint64_t cursor) {
+    if (kind == ElementKind::kJson) return dump_document();
+    if (kind == ElementKind::kBloom) return dump_filter(size, cursor);
     if (kind == ElementKind::kEntry) return dump_stream_entries(cursor);
     if (kind == ElementKind::kField || kind == ElementKind::kMember)
       return dump_hash_or_set(kind == ElementKind::kField, size, cursor);

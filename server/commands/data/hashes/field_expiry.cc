@@ -7,6 +7,7 @@
 #include "server/commands/data/common/collection.h"
 #include "server/commands/data/hashes/field_arguments.h"
 #include "server/eval/bulk_format.h"
+#include "server/table/new_data.h"
 
 namespace capstan {
 namespace {
@@ -219,16 +220,7 @@ constexpr CommandSpec kFieldCommands[] = {
 
 }  // namespace
 
-bool require_deadline_support(Call& call) {
-  if (call.eval().protocol_version() < kNewCommandsProtocol) {
-    reply_error(call, "ERR TTLs of hash fields are not available until all nodes are upgraded to protocol version 3");
-  } else if (feeds_released_link(call.eval().keyspace())) {
-    reply_error(call, "ERR TTLs of hash fields are not available until the standby and its link are upgraded");
-  } else {
-    return true;
-  }
-  return false;
-}
+bool require_deadline_support(Call& call) { return require_new_data_support(call, "TTLs of hash fields"); }
 
 std::span<const CommandSpec> field_expiry_commands() { return kFieldCommands; }
 

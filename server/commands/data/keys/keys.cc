@@ -1,7 +1,6 @@
 // Keys of any type, one or several by name.
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/bulk_commands.h"
-#include "server/commands/data/common/kind_name.h"
 #include "server/commands/data/common/version_text.h"
 
 namespace capstan {

@@ -23,6 +23,7 @@ std::string_view collection_encoding(ElementKind kind, uint8_t met) {
   using lmdb_store::Met;
   if (kind == ElementKind::kPosition) return "quicklist";
   if (kind == ElementKind::kEntry) return "stream";
+  if (event_class(kind) == EventClass::kModule) return "raw";
   if (kind == ElementKind::kMember) {
     return (met & (lmdb_store::kMetText | lmdb_store::kMetVeryMany)) != 0 ? "hashtable" : "intset";
   }

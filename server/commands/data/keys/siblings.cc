@@ -3,13 +3,15 @@
 #include <algorithm>
 #include <map>
 
+#include "quorum/model/json_elements.h"
 #include "server/commands/data/common/arguments.h"
-#include "server/commands/data/common/kind_name.h"
 #include "server/commands/data/common/version_text.h"
 #include "server/commands/data/keys/sibling_context.h"
 #include "server/commands/data/sorted_sets/sorted_set.h"
 #include "server/commands/data/streams/stream_layout.h"
 #include "server/eval/version_editor.h"
+#include "server/json/text.h"
+#include "server/table/new_data.h"
 
 namespace capstan {
 namespace {
@@ -26,15 +28,28 @@ SlotTable::Epoch table_epoch_of(const Call& call) {
   return call.router != nullptr ? call.router->table().epoch() : SlotTable::kFirstEpoch;
 }
 
+// Without FIELD, a JSON document stands for its root.
+bool fits_target(ElementKind kind, FieldName field) {
+  if (kind == ElementKind::kJson) return !field || !field->starts_with(kJsonInternalByte);
+  return holds_numbers(kind) && has_id(kind) == field.has_value();
+}
+
+std::string_view target_id(ElementKind kind, FieldName field) {
+  return field.value_or(kind == ElementKind::kJson ? kJsonRootId : "");
+}
+
 // --- SIBLINGS
 
 // Returns the type whose siblings the command lists. In a type conflict it may be a hidden one, or an absent one.
 std::optional<ElementKind> listed_kind(const KeyState& state, ElementKind visible, FieldName field) {
-  const bool fits = holds_numbers(visible) && has_id(visible) == field.has_value();
+  const bool fits = fits_target(visible, field);
   if (!state.has_type_conflict()) return fits ? std::optional(visible) : std::nullopt;
   if (!field) return ElementKind::kString;
   if (fits && state.find(visible, *field) != nullptr) return visible;
-  return state.find(ElementKind::kScore, *field) != nullptr ? ElementKind::kScore : ElementKind::kField;
+  for (const ElementKind kind : {ElementKind::kScore, ElementKind::kJson}) {
+    if (fits_target(kind, field) && state.find(kind, *field) != nullptr) return kind;
+  }
+  return ElementKind::kField;
 }
 
 void write_sibling_value(resp::Writer& reply, ElementKind kind, std::string_view value) {
@@ -47,7 +62,7 @@ void write_sibling_source(resp::Writer& reply, Dot dot, Hlc hlc) {
 }
 
 // Another type of the key is one sibling. Its value is an array: the type's name, then the contents. Of a
-// stream these are the IDs of its entries.
+// stream these are the IDs of its entries. A JSON root has the name "$", and a Bloom filter has no contents.
 void write_other_type(resp::Writer& reply, ElementKind kind, std::vector<const ElementState*>& elements) {
   std::sort(elements.begin(), elements.end(), [](const auto* a, const auto* b) { return a->id < b->id; });
   const bool with_ids = has_id(kind) && !ordered_by_id(kind);
@@ -63,7 +78,10 @@ void write_other_type(resp::Writer& reply, ElementKind kind, std::vector<const E
         if (stream_section(element->id) != StreamSection::kEntries) continue;
         sibling.value = StreamIdText(read_stream_id(element->id)).view();
       }
-      contents.emplace_back(element->id, std::move(sibling.value));
+      if (kind == ElementKind::kBloom || (kind == ElementKind::kJson && !has_json_text(element->id))) continue;
+      contents.emplace_back(
+          kind == ElementKind::kJson && element->id == kJsonRootId ? std::string_view("$") : element->id,
+          std::move(sibling.value));
     }
   }
   reply.array(3);
@@ -76,7 +94,8 @@ void write_other_type(resp::Writer& reply, ElementKind kind, std::vector<const E
   write_sibling_source(reply, newest.second, newest.first);
 }
 
-void write_siblings(Call& call, const KeyState& state, ElementKind kind, std::string_view id) {
+void write_siblings(Call& call, const KeyState& state, ElementKind kind, FieldName field) {
+  const std::string_view id = target_id(kind, field);
   SiblingContext context{kind, {}, table_epoch_of(call)};
   std::vector<Sibling> siblings;
   std::map<ElementKind, std::vector<const ElementState*>> other_types;
@@ -92,7 +111,7 @@ void write_siblings(Call& call, const KeyState& state, ElementKind kind, std::st
   }
   resp::Writer& reply = call.reply();
   reply.array(2);
-  reply.bulk(context.encode(call.args[1], id));
+  reply.bulk(context.encode(call.args[1], field.value_or("")));
   reply.array(siblings.size() + other_types.size());
   for (const Sibling& sibling : siblings) {
     reply.array(3);
@@ -111,7 +130,7 @@ Outcome list_siblings(Call& call) {
   if (!is_usable(lookup)) return refuse(call, lookup);
   const std::optional<ElementKind> kind = listed_kind(state, visible, field);
   if (!kind) return reply_wrong_type(call);
-  write_siblings(call, state, *kind, field.value_or(""));
+  write_siblings(call, state, *kind, field);
   return Outcome::kDone;
 }
 
@@ -121,7 +140,7 @@ struct ResolveRequest {
   FieldName field;
   SiblingContext context;
 
-  std::string_view id() const { return field.value_or(""); }
+  std::string_view id() const { return target_id(context.kind, field); }
 };
 
 Result<ResolveRequest> parse_resolve(std::span<const std::string_view> args) {
@@ -130,7 +149,7 @@ Result<ResolveRequest> parse_resolve(std::span<const std::string_view> args) {
     return Error{ErrorCode::kInvalid, "ERR syntax error"};
   }
   std::optional<SiblingContext> context = SiblingContext::decode(args[args.size() - 2], args[1], field.value_or(""));
-  if (!context || has_id(context->kind) != field.has_value()) {
+  if (!context || !fits_target(context->kind, field)) {
     return Error{ErrorCode::kInvalid,
                  "ERR invalid context: pass the one that SIBLINGS returned for this key and field"};
   }
@@ -159,7 +178,29 @@ void replace_siblings(Call& call, const KeyState& state, const ResolveRequest& r
       editor.remove(key, other.kind, call.eval().keep(other.id));
   }
   if (kind == ElementKind::kString) return call.eval().notifier().notify(EventClass::kString, "set", key);
-  call.eval().notifier().notify(event_class(kind), kind == ElementKind::kField ? "hset" : "zadd", key);
+  call.eval().notifier().notify(event_class(kind),
+                                kind == ElementKind::kField  ? "hset"
+                                : kind == ElementKind::kJson ? "json.set"
+                                                             : "zadd",
+                                key);
+}
+
+// The parser checks the UTF-8, once nothing needs an escape.
+bool is_member_name(std::string_view name) {
+  std::string plain(name);
+  std::ranges::replace_if(
+      plain, [](unsigned char byte) { return byte < 0x80; }, 'a');
+  return static_cast<bool>(json::normalize('"' + plain + '"'));
+}
+
+// The members of a root object are elements of their own.
+Result<std::string> resolved_json(FieldName member, std::string_view value) {
+  if (member && !is_member_name(*member)) return Error{ErrorCode::kInvalid, "ERR the name of a member must be UTF-8"};
+  Result<std::string> text = json::normalize(value, member ? 1 : 0);
+  if (!member && text && text->starts_with("{\""))
+    return Error{ErrorCode::kInvalid,
+                 "ERR resolve the root with {} to keep the members, or replace them with JSON.SET"};
+  return text;
 }
 
 Outcome resolve_siblings(Call& call) {
@@ -171,7 +212,12 @@ Outcome resolve_siblings(Call& call) {
     const std::optional<double> score = score_argument(call, call.args.size() - 1);
     if (!score) return Outcome::kDone;
     value = keep_score(call, *score);
+  } else if (kind == ElementKind::kJson) {
+    const Result<std::string> text = resolved_json(request->field, value);
+    if (!text) return reply_error(call, text.error().message);
+    value = call.eval().keep(*text);
   }
+  if (!require_kind_support(call, kind)) return Outcome::kDone;
   VersionEditor& editor = call.eval().version_editor();
   if (!request->context.may_have_moved(table_epoch_of(call)) && !editor.has_seen(request->context.clock)) {
     return reply_error(call, "STALE this replica has not received all siblings in the context yet");

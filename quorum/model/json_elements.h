@@ -1,0 +1,21 @@
+// The elements of a JSON document (docs/model.md, "JSON documents"). A top-level member has its name as its id, and its
+// compact text as its value. The other ids begin with a byte that UTF-8 never has.
+#pragma once
+
+#include <string_view>
+
+namespace capstan {
+
+inline constexpr char kJsonInternalByte = '\xff';
+
+// "{}" for an object, and otherwise the text of the root.
+inline constexpr std::string_view kJsonRootId = "\xffr";
+// The position of the member whose name follows, and the next free position. These values begin with
+// kJsonInternalByte too, and their siblings resolve to the greatest.
+inline constexpr std::string_view kJsonOrderPrefix = "\xffo";
+inline constexpr std::string_view kJsonNextId = "\xffn";
+
+// Whether the element is a member or the root.
+constexpr bool has_json_text(std::string_view id) { return !id.starts_with(kJsonInternalByte) || id == kJsonRootId; }
+
+}  // namespace capstan
