@@ -79,12 +79,16 @@ std::vector<Part> Router::split(const CommandSpec& spec, Words words) const {
   for_each_key(spec, words, [&](size_t key) {
     const ShardId shard = shard_of(words[key]);
     auto part = std::find_if(parts.begin(), parts.end(), [shard](const Part& each) { return each.shard == shard; });
-    if (part == parts.end()) part = parts.insert(parts.end(), Part{shard, {words[0]}, {}});
+    if (part == parts.end())
+      part = parts.insert(parts.end(), Part{shard, {words.begin(), words.begin() + spec.keys.first}, {}});
     // The arguments up to the next key belong to this one, like MSET's value.
     const Words own = words.subspan(key, std::min(static_cast<size_t>(spec.keys.step), words.size() - key));
     part->arguments.insert(part->arguments.end(), own.begin(), own.end());
     part->keys.push_back(number++);
   });
+  // Every part gets the arguments behind the keys, like JSON.MGET's path.
+  const Words trailing = words.last(spec.keys.last < 0 ? static_cast<size_t>(-1 - spec.keys.last) : 0);
+  for (Part& part : parts) part.arguments.insert(part.arguments.end(), trailing.begin(), trailing.end());
   return parts;
 }
 

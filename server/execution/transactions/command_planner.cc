@@ -54,6 +54,14 @@ std::string join_stream_replies(std::span<const std::string> replies) {
   return header == nullptr ? replies[0] : header->front() + std::to_string(streams) + "\r\n" + entries;
 }
 
+// Sets `reply` to what JSON.MSET would reply. Returns false if the transaction has failed.
+bool dry_run_json_mset(CommandPlanner& planner, const PlannedCommand& command, std::string& reply) {
+  WordList words{"json.debug", "dryrun"};
+  for (const std::string_view word : command.words.subspan(1)) words.push_back(word);
+  planner.lock_keys(command);
+  return planner.start(with_words(command, command_by_full_name("json.debug|dryrun"), words), reply) && planner.flush();
+}
+
 }  // namespace
 
 // ---- calls and replies
@@ -137,10 +145,11 @@ bool CommandPlanner::start_split(const PlannedCommand& command, std::string& rep
 }
 
 // Each shard runs the command on its own pairs. If the condition fails at one, then only that shard does, for the
-// reply.
+// reply. JSON.MSET has triples, and runs only if none of them would fail.
 bool CommandPlanner::start_set_pairs(const PlannedCommand& command, std::string& reply) {
   const bool is_counted = command.spec->keys.numkeys != 0;
-  if (!is_counted && command.words.size() % 2 == 0) {
+  const auto step = static_cast<size_t>(command.spec->keys.step);
+  if (!is_counted && (command.words.size() - 1) % step != 0) {
     pending_.push_back({{call(home_, command)}, nullptr, &reply});  // for its error
     return true;
   }
@@ -148,12 +157,15 @@ bool CommandPlanner::start_set_pairs(const PlannedCommand& command, std::string&
   size_t end = 0;
   for_each_key(*command.spec, command.words, [&](size_t i) {
     parts[router_.shard_of(command.words[i])].push_back(i);
-    end = i + 2;
+    end = i + step;
   });
   const Router::Words options = command.words.subspan(end);
   const SetOptions::Condition condition =
       is_counted ? parse_msetex_options(options).value_or(SetOptions()).condition : SetOptions::Condition::kMissing;
-  if (condition != SetOptions::Condition::kNone) {
+  if (command.spec->elements == ElementKind::kJson) {
+    if (!dry_run_json_mset(*this, command, reply)) return false;
+    if (is_error_reply(reply)) return true;
+  } else if (condition != SetOptions::Condition::kNone) {
     if (!narrow_to_failing_part(command, condition == SetOptions::Condition::kExists, parts, reply)) return false;
     if (parts.empty()) return true;
   }
@@ -162,7 +174,7 @@ bool CommandPlanner::start_set_pairs(const PlannedCommand& command, std::string&
     const std::string count = std::to_string(keys.size());
     WordList words{command.words[0]};
     if (is_counted) words.push_back(count);
-    for (const size_t i : keys) words.insert(words.end(), {command.words[i], command.words[i + 1]});
+    for (const size_t i : keys) words.insert(words.end(), &command.words[i], &command.words[i] + step);
     words.insert(words.end(), options.begin(), options.end());
     pending.tickets.push_back(call(shard, with_words(command, *command.spec, words)));
   }

@@ -56,6 +56,7 @@ BOOST_AUTO_TEST_CASE(mutated_state_transfers) { run_mutations(state_transfer(), 
 BOOST_AUTO_TEST_CASE(mutated_records) { run_mutations(records(), 5000); }
 BOOST_AUTO_TEST_CASE(mutated_journals) { run_mutations(journal(), 1000); }
 BOOST_AUTO_TEST_CASE(mutated_rdb_files) { run_mutations(rdb_files(), 5000); }
+BOOST_AUTO_TEST_CASE(mutated_json_paths) { run_mutations(json_paths(), 20'000); }
 BOOST_AUTO_TEST_CASE(mutated_configurations) { run_mutations(config(), 5000); }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -28,6 +28,7 @@ Target records();
 Target journal();
 Target config();
 Target rdb_files();
+Target json_paths();
 
 // An input may consist of several fields. Unlike length prefixes, separators survive most mutations.
 inline constexpr std::string_view kSeparator = "\x1f\x1e";

@@ -1,0 +1,93 @@
+// What all JSON commands share: their limits, their errors and the form of their rows.
+#pragma once
+
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+
+#include "server/json/path.h"
+#include "server/table/command.h"
+
+namespace capstan::json {
+
+inline constexpr std::string_view kMissingKey = "ERR could not perform this operation on a key that doesn't exist";
+
+// One run of a command. A function of this folder that returns false has left the reason here, and that error then
+// replaces whatever the command has replied so far.
+class Request {
+ public:
+  explicit Request(Call& of) : call(of), reply_start_(of.reply().position()) {}
+  Outcome run(bool (*command)(Request&));
+
+  resp::Writer& reply() { return call.reply(); }
+  bool is_resp3() { return reply().protocol() == resp::Protocol::kResp3; }
+  bool check_reply_size() { return reply().position() - reply_start_ <= kMaxReplyBytes || fail(kReplyTooLarge); }
+  bool spend(size_t steps) { return budget.spend(steps) || fail(kTooMuchWork); }
+
+  // --- failures; all return false
+  [[gnu::cold]] bool fail(std::string_view message);
+  [[gnu::cold]] bool fail_arity();
+  [[gnu::cold]] bool fail_missing(const Path& path, std::string_view suffix = {});
+  bool fail_lookup(Lookup lookup);
+
+  template <typename T>
+  [[gnu::noinline]] bool take(Result<T>&& result, T& out) {
+    if (!result) return fail(result.error().message);
+    out = std::move(*result);
+    return true;
+  }
+
+  // --- arguments
+  bool at_most(size_t words) { return call.args.size() <= words || fail_arity(); }
+  // An absent path is the legacy root.
+  bool path_at(size_t index, Path& out);
+  bool value_at(size_t index, Value& out);
+  // Leaves `out` unchanged if the argument is absent.
+  bool integer_at(size_t index, int64_t& out);
+
+  Call& call;
+  Budget budget;
+  Size held;  // of the documents: all that was loaded or added
+  Size written;
+
+ private:
+  size_t reply_start_;
+  Size arguments_;
+  std::string error_;
+  std::optional<Lookup> refused_;
+};
+
+// Unlike Writer::real(), it uses the shortest digits that read back as the same number.
+void reply_double(resp::Writer& reply, double value);
+
+template <bool (*command)(Request&)>
+Outcome run_request(Call& call) {
+  return Request(call).run(command);
+}
+
+// A filter in a path can reveal any value, so `key_use` always needs ACCESS.
+template <bool (*command)(Request&)>
+constexpr CommandSpec row(std::string_view name, int arity, uint32_t flags, std::string_view key_use,
+                          std::string_view summary, std::string_view syntax, KeyPositions keys = {1, 1, 1},
+                          Join join = Join::kNone) {
+  return {.name = name,
+          .arity = arity,
+          .flags = flags,
+          .keys = keys,
+          .scope = join == Join::kNone ? Scope::kShard : Scope::kSplit,
+          .run = run_request<command>,
+          .categories = "json",
+          .key_use = key_use,
+          .group = "json",
+          .since = "8.0.0",
+          .complexity = "O(N) for N bytes in the top-level members that the path reaches",
+          .summary = summary,
+          .syntax = syntax,
+          .join = join,
+          .elements = ElementKind::kJson};
+}
+
+inline constexpr std::string_view kKeyAndOptionalPath = "<key:key> [<path:string>]";
+
+}  // namespace capstan::json

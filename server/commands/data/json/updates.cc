@@ -1,0 +1,219 @@
+// Commands that change JSON numbers, booleans, strings and arrays in place. They change all matches of their type. A
+// JSONPath gets an array with null for the other matches, and a legacy path gets the last result.
+#include <algorithm>
+#include <cmath>
+
+#include "server/commands/data/json/families.h"
+#include "server/commands/data/json/stored_document.h"
+#include "server/json/edits.h"
+#include "server/json/printer.h"
+
+namespace capstan::json {
+namespace {
+
+struct Subject {
+  bool (*accepts)(const Value&);
+  std::string_view complaint;  // ends the error for a legacy path without such a match
+};
+constexpr Subject kNumbers{[](const Value& value) { return value.number().has_value(); }, " or not a number"};
+constexpr Subject kBooleans{[](const Value& value) { return value.is<bool>(); }, " or not a bool"};
+constexpr Subject kStrings{[](const Value& value) { return value.is<std::string>(); }, " or not a string"};
+constexpr Subject kArrays{[](const Value& value) { return value.is<Array>(); }, " or not an array"};
+
+// Changes and marks one match, and sets its result.
+using Update = absl::FunctionRef<bool(const Match& match, Value& result)>;
+
+bool apply_update(Target& target, const Subject& subject, Update update, Value& outcome) {
+  if (!target.document.exists()) return target.request.fail(kMissingKey);
+  Array results(target.matches.size());
+  size_t end = 0;  // behind the last accepted match
+  for (const size_t i : deepest_first(target.matches)) {
+    const Match& match = target.matches[i];
+    if (!subject.accepts(*match.value)) continue;
+    if (!target.request.spend(1 + match.value->child_count()) || !update(match, results[i])) return false;
+    end = std::max(end, i + 1);
+  }
+  if (target.path.is_legacy && end == 0) return target.request.fail_missing(target.path, subject.complaint);
+  outcome = target.path.is_legacy ? std::move(results[end - 1]) : Value::of(std::move(results));
+  return true;
+}
+
+void reply_outcome(resp::Writer& reply, const Value& outcome) {
+  if (outcome.is_null()) return reply.null();
+  if (outcome.is<int64_t>()) return reply.integer(*outcome.as<int64_t>());
+  if (outcome.is<double>()) return reply_double(reply, *outcome.as<double>());
+  if (outcome.is<std::string>()) return reply.bulk(*outcome.as<std::string>());
+  reply.array(outcome.child_count());
+  for (size_t i = 0; i < outcome.child_count(); ++i) reply_outcome(reply, outcome.child(i));
+}
+
+bool run_update(Target& target, const Subject& subject, std::string_view event, Update update) {
+  Value outcome;
+  if (!apply_update(target, subject, update, outcome)) return false;
+  reply_outcome(target.request.reply(), outcome);
+  return target.document.save(event);
+}
+
+bool set_to_text(Request& request, const Value& value, Value& out) {
+  std::string text;
+  if (!request.take(print(value), text)) return false;
+  out = Value::of(std::move(text));
+  return true;
+}
+
+// --- scalars
+
+// Returns nullopt if the stored sum would differ: it saturates where `sum` has become a float, and may lose the sign
+// of a zero.
+std::optional<Number> stored_addend(const Value& before, const Value& addend, const Value& sum) {
+  if (sum.is<int64_t>() && addend.is<int64_t>()) return Number::integer(*addend.as<int64_t>());
+  if (before.is<int64_t>() && addend.is<int64_t>()) return std::nullopt;
+  if (sum.number() == 0 && std::signbit(sum.number().value())) return std::nullopt;
+  return Number::real(static_cast<double>(addend.number().value()));
+}
+
+bool update_numbers(Request& request, Arithmetic operation, std::string_view event) {
+  Value operand, outcome;
+  if (!request.value_at(3, operand)) return false;
+  if (!operand.number()) return request.fail("ERR bad input number");
+  Target target(request);
+  if (!target.open(Use::kNoMembers)) return false;
+  if (request.is_resp3()) target.path.is_legacy = false;  // both kinds of path get an array
+  const auto update = [&](const Match& match, Value& result) {
+    const std::optional<Value> number = calculate(operation, *match.value, operand);
+    if (!number) return request.fail("ERR result is not a number");
+    const auto addend = operation == Arithmetic::kAdd ? stored_addend(*match.value, operand, *number) : std::nullopt;
+    addend ? target.document.mark_increment(match, *addend) : target.document.mark(match);
+    *match.value = result = *number;
+    return true;
+  };
+  if (!apply_update(target, kNumbers, update, outcome)) return false;
+  if (!request.is_resp3() && !set_to_text(request, outcome, outcome)) return false;
+  reply_outcome(request.reply(), outcome);
+  return target.document.save(event);
+}
+
+bool increment(Request& request) { return update_numbers(request, Arithmetic::kAdd, "json.numincrby"); }
+bool multiply(Request& request) { return update_numbers(request, Arithmetic::kMultiply, "json.nummultby"); }
+
+bool toggle(Request& request) {
+  Target target(request);
+  if (!target.open(Use::kNoMembers)) return false;
+  return run_update(target, kBooleans, "json.toggle", [&](const Match& match, Value& result) {
+    bool& flag = *match.value->as<bool>();
+    flag = !flag;
+    target.document.mark(match);
+    result = target.path.is_legacy ? Value::of<std::string>(flag ? "true" : "false") : Value::of<int64_t>(flag);
+    return true;
+  });
+}
+
+bool string_append(Request& request) {
+  const size_t words = request.call.args.size();
+  Value suffix;
+  if (!request.at_most(4) || !request.value_at(words - 1, suffix)) return false;
+  if (!suffix.is<std::string>()) return request.fail("ERR the value to append is not a JSON string");
+  Target target(request);
+  if (!target.open(Use::kNoMembers, words == 4 ? 2 : words)) return false;
+  return run_update(target, kStrings, "json.strappend", [&](const Match& match, Value& result) {
+    if (!target.document.make_room(suffix, match.depth)) return false;
+    target.document.mark(match);
+    result = Value::of<int64_t>(std::ssize(match.value->as<std::string>()->append(*suffix.as<std::string>())));
+    return true;
+  });
+}
+
+// --- arrays
+
+// Inserts the arguments from `first` on. Without an index they go to the end.
+bool insert_arguments(Request& request, size_t first, std::optional<int64_t> index, std::string_view event) {
+  Array values;
+  for (size_t i = first; i < request.call.args.size(); ++i) {
+    if (!request.value_at(i, values.emplace_back())) return false;
+  }
+  Target target(request);
+  if (!target.open(Use::kNoMembers)) return false;
+  return run_update(target, kArrays, event, [&](const Match& match, Value& result) {
+    Array& array = *match.value->as<Array>();
+    const int64_t size = std::ssize(array), at = index.value_or(size);
+    if (at < -size || at > size) return request.fail("ERR index out of bounds");
+    for (const Value& value : values) {
+      if (!target.document.make_room(value, match.depth + 1)) return false;
+    }
+    array.insert(array.begin() + (at < 0 ? at + size : at), values.begin(), values.end());
+    target.document.mark(match);
+    result = Value::of<int64_t>(std::ssize(array));
+    return true;
+  });
+}
+
+bool array_append(Request& request) { return insert_arguments(request, 3, std::nullopt, "json.arrappend"); }
+
+bool array_insert(Request& request) {
+  int64_t index = 0;
+  return request.integer_at(3, index) && insert_arguments(request, 4, index, "json.arrinsert");
+}
+
+// Precondition: the array is not empty.
+int64_t nearest_index(const Array& array, int64_t index) {
+  return std::clamp<int64_t>(index < 0 ? index + std::ssize(array) : index, 0, std::ssize(array) - 1);
+}
+
+bool array_pop(Request& request) {
+  int64_t index = -1;
+  Target target(request);
+  if (!request.at_most(4) || !request.integer_at(3, index) || !target.open(Use::kNoMembers)) return false;
+  return run_update(target, kArrays, "json.arrpop", [&](const Match& match, Value& result) {
+    Array& array = *match.value->as<Array>();
+    if (array.empty()) return true;
+    const auto popped = array.begin() + nearest_index(array, index);
+    if (!set_to_text(request, *popped, result)) return false;
+    array.erase(popped);
+    target.document.mark(match);
+    return true;
+  });
+}
+
+bool array_trim(Request& request) {
+  int64_t start = 0, stop = 0;
+  Target target(request);
+  if (!request.integer_at(3, start) || !request.integer_at(4, stop) || !target.open(Use::kNoMembers)) return false;
+  return run_update(target, kArrays, "json.arrtrim", [&](const Match& match, Value& result) {
+    Array& array = *match.value->as<Array>();
+    if (const int64_t size = std::ssize(array); size > 0) {
+      const int64_t end = nearest_index(array, stop) + 1;
+      const int64_t first = std::min(end, start < 0 ? nearest_index(array, start) : start);
+      array.erase(array.begin() + end, array.end());
+      array.erase(array.begin(), array.begin() + first);
+      if (end - first != size) target.document.mark(match);
+    }
+    result = Value::of<int64_t>(std::ssize(array));
+    return true;
+  });
+}
+
+constexpr uint32_t kGrows = kWrite | kDenyOom;
+
+constexpr CommandSpec kUpdates[] = {
+    row<array_append>("json.arrappend", -4, kGrows, "RW ACCESS INSERT", "Adds values to the end of JSON arrays",
+                      "<key:key> <path:string> <value:string>…"),
+    row<array_insert>("json.arrinsert", -5, kGrows, "RW ACCESS INSERT", "Adds values to JSON arrays before an index",
+                      "<key:key> <path:string> <index:integer> <value:string>…"),
+    row<array_pop>("json.arrpop", -2, kWrite, "RW ACCESS DELETE", "Takes one element out of JSON arrays",
+                   "<key:key> [<path:string> [<index:integer>]]"),
+    row<array_trim>("json.arrtrim", 5, kWrite, "RW ACCESS DELETE", "Keeps only a range of JSON arrays",
+                    "<key:key> <path:string> <start:integer> <stop:integer>"),
+    row<increment>("json.numincrby", 4, kGrows, "RW ACCESS UPDATE", "Adds to JSON numbers",
+                   "<key:key> <path:string> <value:double>"),
+    row<multiply>("json.nummultby", 4, kGrows, "RW ACCESS UPDATE", "Multiplies JSON numbers",
+                  "<key:key> <path:string> <value:double>"),
+    row<string_append>("json.strappend", -3, kGrows, "RW ACCESS INSERT", "Appends to JSON strings",
+                       "<key:key> [<path:string>] <value:string>"),
+    row<toggle>("json.toggle", 3, kGrows, "RW ACCESS UPDATE", "Negates JSON booleans", "<key:key> <path:string>"),
+};
+
+}  // namespace
+
+std::span<const CommandSpec> update_commands() { return kUpdates; }
+
+}  // namespace capstan::json

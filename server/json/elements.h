@@ -1,0 +1,36 @@
+// The elements that store a document. This library cannot include quorum/model/json_elements.h, which explains them;
+// stored_document.cc asserts that the constants agree.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "server/json/text.h"
+#include "server/json/value.h"
+
+namespace capstan::json {
+
+inline constexpr char kInternalByte = '\xff';
+inline constexpr std::string_view kRootId = "\xffr";
+inline constexpr std::string_view kOrderPrefix = "\xffo";
+inline constexpr std::string_view kNextId = "\xffn";
+inline constexpr std::string_view kObjectRoot = "{}";
+
+std::string order_id(std::string_view name);
+// Encoded positions sort bytewise.
+std::string encode_position(uint64_t position);
+uint64_t decode_position(std::string_view bytes);
+
+Result<Elements> elements_of(const Value& root);
+
+struct StoredMember {
+  std::string_view name;
+  std::string_view text;
+  uint64_t position = UINT64_MAX;
+};
+// Returns views of the members, ordered by position and then by name. Those without a position come last.
+std::vector<StoredMember> ordered_members(const Elements& elements);
+
+}  // namespace capstan::json

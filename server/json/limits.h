@@ -1,0 +1,57 @@
+// The limits of JSON values and paths (docs/json.md, "Limits"). All errors of this library are ready to be replied.
+#pragma once
+
+#include <cstddef>
+#include <string>
+#include <string_view>
+
+#include "base/result.h"
+
+namespace capstan::json {
+
+inline constexpr unsigned kMaxDepth = 128;  // it also bounds all recursion over values
+inline constexpr size_t kMaxBytes = size_t{32} << 20;
+inline constexpr size_t kMaxValues = 2'000'000;
+inline constexpr size_t kMaxTopMembers = 200'000;  // each costs two stored elements
+inline constexpr size_t kMaxReplyBytes = size_t{64} << 20;
+inline constexpr size_t kMaxPathBytes = size_t{16} << 10;
+inline constexpr unsigned kMaxPathNesting = 32;
+inline constexpr size_t kMaxPatternStates = 4096;
+inline constexpr size_t kMaxSteps = 20'000'000;
+
+inline constexpr std::string_view kTooDeep = "ERR JSON is nested deeper than 128 levels";
+inline constexpr std::string_view kTooLarge = "ERR JSON exceeds the limit of 32 MiB or 2000000 values";
+inline constexpr std::string_view kTooWide = "ERR JSON exceeds the limit of 200000 top-level members";
+inline constexpr std::string_view kReplyTooLarge = "ERR JSON reply exceeds the limit of 64 MiB";
+inline constexpr std::string_view kTooMuchWork = "ERR JSON command exceeds the limit of 20000000 steps";
+inline constexpr std::string_view kTooManyMatches = "ERR JSON path exceeds the limit of 2000000 matches";
+
+[[gnu::cold, gnu::noinline]] inline Error invalid(std::string_view message) {
+  return {ErrorCode::kInvalid, std::string(message)};
+}
+
+struct Size {
+  size_t values = 0;
+  size_t bytes = 0;
+
+  // Returns false if the sum exceeds the limits.
+  bool add(Size more) {
+    values += more.values;
+    bytes += more.bytes;
+    return values <= kMaxValues && bytes <= kMaxBytes;
+  }
+};
+
+// Counts the work of one command. A step is about one visit of a value.
+class Budget {
+ public:
+  // Both return false once the budget is exhausted.
+  bool spend(size_t steps) { return (spent_ += steps) <= kMaxSteps; }
+  bool spend_bytes(size_t bytes) { return spend(1 + bytes / 32); }
+  bool exhausted() const { return spent_ > kMaxSteps; }
+
+ private:
+  size_t spent_ = 0;
+};
+
+}  // namespace capstan::json

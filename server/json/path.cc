@@ -1,0 +1,242 @@
+#include "server/json/path.h"
+
+#include <charconv>
+
+#include "server/json/parser.h"
+#include "server/json/scanner.h"
+
+namespace capstan::json {
+namespace {
+
+bool is_among(char c, std::string_view characters) { return characters.find(c) != std::string_view::npos; }
+
+// Each rule returns false on an error. A rule for an expression leaves it last in Path::expressions.
+class PathParser {
+ public:
+  PathParser(Path& path, Budget& budget) : in_{path.text}, path_(path), budget_(budget) {}
+
+  bool run() {
+    const std::string_view text = path_.text;
+    path_.is_legacy = text != "$" && !text.starts_with("$.") && !text.starts_with("$[");
+    if (text == ".") return true;
+    if (!path_.is_legacy) {
+      in_.take("$");
+    } else if (!is_among(in_.peek(), ".[") && !shorthand(path_.segments.emplace_back())) {
+      return false;
+    }
+    return segments(path_.segments) && in_.at_end();
+  }
+
+  Error error() const {
+    if (budget_.exhausted()) return invalid(kTooMuchWork);
+    const size_t position = path_.text.size() - in_.rest.size() + 1;
+    return invalid("ERR invalid JSON path at byte " + std::to_string(position).append(reason_));
+  }
+
+ private:
+  using Kind = Expression::Kind;
+
+  void skip_space() {
+    in_.take_while([](char c) { return is_among(c, " \t\r\n"); });
+  }
+
+  [[gnu::noinline]] bool token(std::string_view text) {
+    skip_space();
+    return in_.take(text);
+  }
+
+  bool fail(std::string_view reason) {
+    reason_ = reason;
+    return false;
+  }
+
+  // --- segments
+
+  bool segments(std::vector<Segment>& out) {
+    while (in_.peek() == '.' || in_.peek() == '[') {
+      Segment& segment = out.emplace_back();
+      segment.descends = in_.take(".") && in_.peek() == '.';
+      in_.take(".");
+      if (!(in_.take("[") ? bracket(segment) : shorthand(segment))) return false;
+    }
+    return true;
+  }
+
+  bool shorthand(Segment& segment) {
+    Selector& selector = segment.selectors.emplace_back();
+    if (in_.take("*")) {
+      selector.kind = Selector::Kind::kWildcard;
+      return true;
+    }
+    selector.name = in_.take_while([this](char c) {
+      return static_cast<unsigned char>(c) > ' ' && !is_among(c, nesting_ == 0 ? ".[]()*,'\"" : ".[]()*,'\"=!<>&|");
+    });
+    return !selector.name.empty();
+  }
+
+  bool bracket(Segment& segment) {
+    do {
+      if (!bracket_item(segment.selectors.emplace_back())) return false;
+    } while (token(","));
+    return token("]");
+  }
+
+  bool bracket_item(Selector& selector) {
+    if (token("*")) {
+      selector.kind = Selector::Kind::kWildcard;
+      return true;
+    }
+    if (is_among(in_.peek(), "'\"")) return quoted(selector.name);
+    if (!token("?")) return index_or_slice(selector);
+    if (!nested_condition()) return false;
+    selector.kind = Selector::Kind::kFilter;
+    selector.filter = last();
+    return true;
+  }
+
+  bool index_or_slice(Selector& selector) {
+    const bool has_start = integer(selector.start);
+    selector.kind = token(":") ? Selector::Kind::kSlice : Selector::Kind::kIndex;
+    if (selector.kind == Selector::Kind::kIndex) return has_start;
+    const bool has_end = integer(selector.end);
+    if (token(":")) integer(selector.step);
+    if (!has_start) selector.start = selector.step < 0 ? -1 : 0;
+    if (!has_end) selector.end = selector.step < 0 ? INT64_MIN : INT64_MAX;
+    return true;
+  }
+
+  bool integer(int64_t& out) {
+    skip_space();
+    const auto [end, error] = std::from_chars(in_.rest.data(), in_.rest.data() + in_.rest.size(), out);
+    if (error == std::errc()) in_.rest.remove_prefix(static_cast<size_t>(end - in_.rest.data()));
+    return error == std::errc();
+  }
+
+  // Rewrites the string as a JSON string, and parses that. An unknown escape keeps its backslash, for patterns.
+  bool quoted(std::string& out) {
+    const std::string_view quote = in_.rest.substr(0, 1);
+    std::string text(1, '"');
+    for (in_.take(quote); !in_.take(quote); in_.rest.remove_prefix(1)) {
+      const bool escaped = in_.take("\\");
+      if (in_.at_end()) return false;
+      const char c = in_.peek();
+      if (c == '"' || (escaped && c != '\'')) text.append(is_among(c, "\"\\/bfnrtu") ? 1 : 2, '\\');
+      text.push_back(c);
+    }
+    text.push_back('"');
+    Value value;
+    if (!json_value(text, value) || !value.is<std::string>()) return false;
+    out = std::move(*value.as<std::string>());
+    return true;
+  }
+
+  static bool json_value(std::string_view text, Value& out) {
+    Size size;
+    Result<Value> value = parse(text, size);
+    if (value) out = std::move(*value);
+    return value.ok();
+  }
+
+  // --- filters
+
+  size_t last() const { return path_.expressions.size() - 1; }
+
+  [[gnu::noinline]] Expression& add(Kind kind, std::vector<size_t> operands = {}) {
+    Expression& expression = path_.expressions.emplace_back();
+    expression.kind = kind;
+    expression.operands = std::move(operands);
+    return expression;
+  }
+
+  bool nested_condition() {
+    if (++nesting_ > kMaxPathNesting) return fail(": nested deeper than 32 levels");
+    const bool valid = chain(Kind::kOr);
+    --nesting_;
+    return valid;
+  }
+
+  bool chain(Kind kind) {
+    std::vector<size_t> operands;
+    do {
+      if (!(kind == Kind::kOr ? chain(Kind::kAnd) : negation())) return false;
+      operands.push_back(last());
+    } while (token(kind == Kind::kOr ? "||" : "&&"));
+    if (operands.size() > 1) add(kind, std::move(operands));
+    return true;
+  }
+
+  bool negation() {
+    const bool negated = token("!");
+    if (!(token("(") ? nested_condition() && token(")") : comparison())) return false;
+    if (negated) add(Kind::kNot, {last()});
+    return true;
+  }
+
+  bool comparison() {
+    static constexpr std::pair<std::string_view, Kind> kOperators[] = {
+        {"==", Kind::kEqual}, {"!=", Kind::kNotEqual}, {"<=", Kind::kLessOrEqual}, {">=", Kind::kGreaterOrEqual},
+        {"<", Kind::kLess},   {">", Kind::kGreater},   {"=~", Kind::kMatches}};
+    if (!operand()) return false;
+    const size_t left = last();
+    for (const auto& [text, kind] : kOperators) {
+      if (!token(text)) continue;
+      if (!operand() || (kind == Kind::kMatches && !compile_literal(path_.expressions.back()))) return false;
+      add(kind, {left, last()});
+      return true;
+    }
+    return path_.expressions[left].kind != Kind::kLiteral;
+  }
+
+  bool compile_literal(Expression& expression) {
+    if (expression.kind != Kind::kLiteral) return true;
+    if (const auto* const text = expression.literal.as<std::string>())
+      expression.pattern = Pattern::compile(*text, budget_);
+    return expression.pattern || fail(": the regular expression is invalid, unsupported or too large");
+  }
+
+  bool operand() {
+    if (const bool from_root = token("$"); from_root || token("@")) {
+      std::vector<Segment> query;
+      if (!segments(query)) return false;
+      add(from_root ? Kind::kFromRoot : Kind::kFromCurrent).segments = std::move(query);
+      return true;
+    }
+    Value& literal = add(Kind::kLiteral).literal;
+    if (!is_among(in_.peek(), "'\""))
+      return json_value(in_.take_while([](char c) { return !is_among(c, " \t\r\n[]{(),=!<>&|"); }), literal);
+    std::string text;
+    if (!quoted(text)) return false;
+    literal = Value::of(std::move(text));
+    return true;
+  }
+
+  Scanner in_;
+  Path& path_;
+  Budget& budget_;
+  unsigned nesting_ = 0;
+  std::string_view reason_;
+};
+
+}  // namespace
+
+bool Path::is_static() const {
+  for (const Segment& segment : segments) {
+    const Selector::Kind kind = segment.selectors[0].kind;
+    if (segment.descends || segment.selectors.size() > 1) return false;
+    if (kind != Selector::Kind::kName && kind != Selector::Kind::kIndex) return false;
+  }
+  return true;
+}
+
+Result<Path> parse_path(std::string_view text, Budget& budget) {
+  constexpr size_t kStepsPerByte = 16;  // bounds the memory of a command with many paths
+  if (text.size() > kMaxPathBytes) return invalid("ERR JSON path exceeds the limit of 16 KiB");
+  if (!budget.spend(kStepsPerByte * text.size())) return invalid(kTooMuchWork);
+  if (!is_utf8(text)) return invalid("ERR invalid JSON path: it is not UTF-8");
+  Path path{.text = text};
+  PathParser parser(path, budget);
+  if (!parser.run()) return parser.error();
+  return path;
+}
+
+}  // namespace capstan::json

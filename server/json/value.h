@@ -1,0 +1,104 @@
+// A JSON value in memory. Objects keep the order of their members, and integers stay apart from floats.
+#pragma once
+
+#include <compare>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <variant>
+#include <vector>
+
+#include "server/json/limits.h"
+
+namespace capstan::json {
+
+class Value;
+struct Member;
+using Array = std::vector<Value>;
+using Object = std::vector<Member>;  // the names differ
+
+// Compact text that is only passed on to a reply.
+struct Unparsed {
+  std::string text;
+};
+
+class Value {
+ public:
+  Value() = default;  // null
+  template <typename T>
+  static Value of(T content) {
+    return Value(std::in_place_type<T>, content);
+  }
+  // These are large, and inlining them slows the build.
+  [[gnu::noinline]] Value(const Value& other);
+  [[gnu::noinline]] Value(Value&& other) noexcept;
+  [[gnu::noinline]] Value& operator=(Value&& other) noexcept;
+  Value& operator=(const Value& other) { return *this = Value(other); }
+  [[gnu::noinline]] ~Value();
+
+  // Returns nullptr if the value has another type.
+  template <typename T>
+  T* as() {
+    return std::get_if<T>(&content_);
+  }
+  template <typename T>
+  const T* as() const {
+    return std::get_if<T>(&content_);
+  }
+  template <typename T>
+  bool is() const {
+    return std::holds_alternative<T>(content_);
+  }
+  bool is_null() const { return is<std::monostate>(); }
+  // Exact for all three types of numbers.
+  std::optional<long double> number() const;
+  // As JSON.TYPE replies it.
+  std::string_view type_name() const;
+
+  // The elements of an array, or the values of an object. Other types have none.
+  size_t child_count() const;
+  const Value& child(size_t index) const;
+  Value& child(size_t index) { return const_cast<Value&>(std::as_const(*this).child(index)); }
+
+ private:
+  template <typename T>
+  Value(std::in_place_type_t<T> type, T& content) : content_(type, std::move(content)) {}
+
+  // uint64_t holds only integers above the range of int64_t.
+  std::variant<std::monostate, bool, int64_t, uint64_t, double, std::string, Array, Object, Unparsed> content_;
+};
+
+struct Member {
+  std::string name;
+  Value value;
+};
+
+// Finds many members of one object without quadratic work. The object must not change its names or size meanwhile.
+class MemberIndex {
+ public:
+  explicit MemberIndex(const Object& object);
+  // Returns the first member with that name.
+  std::optional<size_t> find(std::string_view name) const;
+
+ private:
+  const Object& object_;
+  std::vector<uint32_t> by_name_;  // empty for a small object
+};
+
+// Pays for a MemberIndex. Returns false if that exhausts the budget.
+bool spend_on_index(const Object& object, Budget& budget);
+
+// Counts the bytes of strings and names only, so it never exceeds the size of the text.
+Size size_of(const Value& value);
+// A scalar has depth 0.
+unsigned depth_of(const Value& value);
+
+enum class Numbers : uint8_t { kByValue, kByTypeAndValue };
+// Ignores the order of members. The result is meaningless once the budget is exhausted.
+bool equal(const Value& a, const Value& b, Numbers numbers, Budget& budget);
+// Only two numbers or two strings can be less or greater.
+std::partial_ordering compare(const Value& a, const Value& b, Budget& budget);
+
+}  // namespace capstan::json
