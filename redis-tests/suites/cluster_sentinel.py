@@ -111,9 +111,10 @@ def test_replies_of_a_cluster(context):
 
 def test_server_commands_through_a_follower(context):
     cluster, leader = settled(context)
-    lines = ("MODULE LIST", "LOLWUT", "LOLWUT VERSION x", "BGREWRITEAOF")
+    lines = ("LOLWUT", "LOLWUT VERSION x", "BGREWRITEAOF")
     for protocol, follower in zip((2, 3), cluster.others(leader)):
         with follower.connect(protocol) as ours, context.reference_server().connect(protocol) as theirs:
+            assert b"ReJSON" in ours.call("MODULE", "LIST").raw
             for line in lines:
                 assert equal(ours.call(*line.split()), theirs.call(*line.split()), ["version"]), line
             wait_for(lambda: info(ours, "persistence")["aof_rewrites"] == "1", "the rewrite ends", DEADLINE_S)

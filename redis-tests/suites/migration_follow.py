@@ -271,7 +271,7 @@ def test_a_copy_waits_for_its_position(context):
 def test_unsupported_writes_are_never_silent(context):
     target, module_value = shared["one"], with_trailer(b"\7\1\0")
     for line, kind, key, remains in [
-        ("JSON.SET j $ 1; JSON.SET j $ 2", "the module type AAAAAAAAA", "j", 0),
+        ("TS.ADD j * 1; TS.ADD j * 2", "the module type AAAAAAAAA", "j", 0),
         ("FT.CREATE index", "the command FT.CREATE", None, 0),
     ]:
         for options in ([], ["--skip-unsupported"]):

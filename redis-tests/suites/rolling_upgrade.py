@@ -12,12 +12,14 @@ from testbed.cluster_load import Book, Readers
 from testbed.data_files import inspect
 from testbed.elastic_cluster import ElasticCluster, MixedLoad
 from testbed.harness import info, wait_for
+from testbed.import_tools import with_trailer
 from testbed.released_data import changes, creations, describe, differences, wait_until_equal, write, write_conflicts
 from testbed.released_server import FIRST, LAST, PROTOCOL_VERSIONS, needs_release, released_server
 from testbed.resharding import split
 from testbed.resp import Closed
 
 from suites.cluster_rebuild import lose_disk, votes
+from suites.module_types import module_value
 
 SMALL_SEGMENTS = False  # the first release lacks the directive
 NEWEST_VERSION = 3
@@ -212,18 +214,21 @@ def test_new_commands_are_not_forwarded_to_a_released_leader(context):
 
 
 @needs_release(LAST)
-def test_ttls_of_fields_wait_for_the_last_node(context):
+def test_new_kinds_of_data_wait_for_the_last_node(context):
     cluster = released_cluster(context, LAST, 1)
-    command = ("HSETEX", "h", "EX", 1000, "FIELDS", 1, "f", 1)
+    commands = [("HSETEX", "h", "EX", 1000, "FIELDS", 1, "f", 1), ("JSON.SET", "j", "$", 1), ("BF.ADD", "f", 1),
+                ("RESTORE", "r", 0, with_trailer(b"\7" + module_value("ReJSON-RL", 3, "1")))]
     for node in cluster.nodes[:-1]:
         upgrade(context, cluster, node)
         cluster.settle()
-        for level in "STRONG", "LOCAL":
-            wait_for(lambda: b"upgraded to protocol version 3" in node.call("CONSISTENCY", level, *command).raw,
+        for level, command in itertools.product(("STRONG", "LOCAL"), commands):
+            old_leader_refuses = command[0] == "RESTORE" and level == "STRONG" and node.role() != "master"
+            reason = b"ReJSON-RL" if old_leader_refuses else b"upgraded to protocol version 3"
+            wait_for(lambda: reason in node.call("CONSISTENCY", level, *command).raw,
                      "%s refuses at %s" % (node, level), DEADLINE_S)
     upgrade(context, cluster, cluster.nodes[-1])
     wait_for_version(cluster)
-    assert cluster.insist(cluster.nodes[0], *command).value == 1
+    assert [cluster.insist(cluster.nodes[0], *command).value for command in commands] == [1, b"OK", 1, b"OK"]
 
 
 @needs_release(LAST)

@@ -1,0 +1,55 @@
+#!/usr/bin/env python3
+"""JSON and Bloom commands on one node, beside their nearest plain relatives, by the server's CPU time per command.
+
+Targets: JSON.GET of one member of a 100 kB document within 3 x HGET, and BF.ADD within 2 x SETBIT. Every BF.ADD adds a
+new item to a filter with room for it, and SETBIT sets random bits of a bitmap of about that filter's size.
+`redis-cli --pipe` sends the commands, because redis-benchmark cannot vary an offset. Durability is everysec.
+"""
+import argparse
+import json
+import random
+import statistics
+import subprocess
+
+import servers
+from testbed.resp import encode
+
+MEMBERS = {f"member{number}": "x" * 85 for number in range(1000)}
+REQUESTS = 500_000
+# A command, and the range of the random number in it.
+Load = tuple[str, int]
+PAIRS: list[tuple[Load, Load]] = [
+    (("JSON.GET document $.member{}", len(MEMBERS)), ("HGET hash member{}", len(MEMBERS))),
+    (("BF.ADD filter {}", 10**12), ("SETBIT bitmap {} 1", 12 * REQUESTS)),
+]
+
+
+def requests_of(load: Load) -> bytes:
+    draw = random.Random(1)
+    return b"".join(encode(*load[0].format(draw.randrange(load[1])).split()) for _ in range(REQUESTS))
+
+
+def cpu_us(server: servers.Server, requests: bytes) -> float:
+    server.command("FLUSHALL")
+    server.command("JSON.SET", "document", "$", json.dumps(MEMBERS))
+    server.command("HSET", "hash", *[word for member in MEMBERS.items() for word in member])
+    server.command("BF.RESERVE", "filter", "0.01", REQUESTS)
+    before_s = server.cpu_s()
+    subprocess.run(["redis-cli", "-p", str(server.port), "--pipe"], input=requests, capture_output=True, check=True)
+    return float((server.cpu_s() - before_s) / REQUESTS * 1e6)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--rounds", type=int, default=3)
+    rounds = parser.parse_args().rounds
+    server = servers.capstan("everysec", "--io-threads", "1")
+    print(f"{servers.machine()}\n\n| command | beside | CPU µs | times the CPU |\n|---|---|---:|---:|")
+    for pair in PAIRS:
+        both = [requests_of(load) for load in pair]
+        ours, plain = map(statistics.median, zip(*[[cpu_us(server, each) for each in both] for _ in range(rounds)]))
+        print(f"| {pair[0][0].split()[0]} | {pair[1][0].split()[0]} | {ours:.2f} / {plain:.2f} | {ours / plain:.2f} |")
+
+
+if __name__ == "__main__":
+    main()
