@@ -1,0 +1,32 @@
+// The chunks of BF.SCANDUMP and BF.LOADCHUNK (docs/bloom.md, "Stored format").
+//
+// An iterator is the address of the next block, so additions do not disturb a dump. The layers travel in the last
+// chunk, where their counts cover all the bits that were dumped.
+#pragma once
+
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "server/commands/data/bloom/filter.h"
+
+namespace capstan::bloom {
+
+struct Chunk {
+  uint64_t source = 0;                                  // LoadProgress::source
+  uint64_t from = 0;                                    // the iterator that BF.SCANDUMP was given
+  uint64_t to = 0;                                      // the iterator that it replied
+  std::vector<std::pair<uint64_t, Block>> blocks = {};  // by rising address
+  std::vector<std::pair<Layer, uint64_t>> layers = {};  // with their item counts
+};
+
+std::string encode_chunk(const Chunk& chunk);
+// Returns nullopt for a foreign, damaged or malformed chunk.
+std::optional<Chunk> decode_chunk(std::string_view bytes);
+
+// Returns nullopt if it meets a malformed element. Preconditions: the key has this filter; from < kLastIterator.
+std::optional<Chunk> dump_chunk(Evaluation& evaluation, const KeyRef& key, const Filter& filter, uint64_t from);
+// The first chunk replaces the key. Precondition for the others: the key has loaded the previous chunk.
+void load_chunk(Evaluation& evaluation, const KeyRef& key, const Chunk& chunk);
+
+}  // namespace capstan::bloom
