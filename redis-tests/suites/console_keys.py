@@ -111,6 +111,33 @@ def test_edits_every_type_and_keeps_ttls(context):
             assert [reply.plain() for reply in admin.pipeline(deadlines)] == before
 
 
+def test_json_documents_and_bloom_filters(context):
+    with open_console(context) as console:
+        server, _ = http_server(context, {"shards": 3})
+        console.visit(server, "keys")
+        console.click("New key")
+        document = '{"exact":[9007199254740993,1.0],"gone":0}'
+        console.submit("Create", {"Type": "ReJSON-RL", "Key": "j", "TTL": "10h", "Document": document})
+        console.wait_for("#elements", "9007199254740993")
+        for step in (("Edit", {}, "exact"), ("Remove", {}, "gone"), ("Edit", {"Value": "{"}, "exact", "JSON"),
+                     ("Add member", {"Member": "exact"}, None, "exists already"),
+                     ("Add member", {"Member": '<b>"].*', "Value": "true"})):
+            edit(console, *step)
+        console.wait_for("#elements", '<b>"].*')
+        assert server.call("JSON.GET", "j").value == rb'{"exact":[9007199254740993,1.0],"<b>\"].*":true}'
+        server.call("JSON.SET", "j", "$", "[1]")
+        edit(console, "Edit", {}, "exact", CHANGED)
+        edit(console, "Edit", {"Value": "[2]"}, "whole document")
+        assert server.call("JSON.GET", "j").value == b"[2]" and server.call("TTL", "j").value > 0
+        console.click("New key")
+        console.submit("Create", {"Type": "MBbloom--", "Key": "f"})
+        edit(console, "Add item", {"Item": "a"})
+        console.wait_for("#facts", "1 item")
+        for item, verdict in (("a", "probably has"), ("b", "does not have")):
+            console.enter("Item to test", item + ENTER)
+            console.wait_for("#verdict", verdict)
+
+
 def test_creates_renames_and_deletes(context):
     with open_console(context) as console:
         server, _ = http_server(context, {"shards": 3})

@@ -83,7 +83,7 @@ export class KeyPage {
     if (failed(name)) throw name;
     if (name === "none") return { name, content: emptyState("This key does not exist. It may have expired.") };
     const type = TYPES[name];
-    const [length] = type ? await store.readEach([[type.length, key]]) : [];
+    const [length] = type?.length ? await store.readEach([[type.length, key]]) : [];
     const notes = [
       length >= 0 && plural(length, ...type.unit),
       bytes > 0 && `${size(bytes)} in memory`,

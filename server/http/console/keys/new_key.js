@@ -8,9 +8,10 @@ import { TYPES } from "./types.js";
 export async function createKey(store, prefix) {
   const [name, ttl, inputs] = [nameField("Key", prefix), ttlField(), element("div.stack")];
   const type = choiceField("Type", namedOptions(Object.keys(TYPES)), showFields);
+  const creation = () => TYPES[type.read()].creation ?? TYPES[type.read()];
   let fields;
   function showFields() {
-    fields = TYPES[type.read()].fields();
+    fields = creation().fields();
     fill(
       inputs,
       fields.map((field) => field.node),
@@ -19,7 +20,7 @@ export async function createKey(store, prefix) {
   function submit() {
     const [key, milliseconds] = [name.read(), ttl.read()];
     if (key === "") throw new Error("The key needs a name.");
-    const { run } = TYPES[type.read()].add(key, ...fields.map((field) => field.read()));
+    const { run } = creation().add(key, ...fields.map((field) => field.read()));
     if (milliseconds) run.push(["PEXPIRE", key, milliseconds]);
     return store.apply({ expect: [["EXISTS", key], 0], run, conflict: "A key with this name exists already." });
   }

@@ -90,7 +90,7 @@ export function replicaPanel(page, signal) {
     try {
       const replicas = await call(["CAPSTAN", "KEY", page.key], { db: page.store.db });
       isLarge = JSON.stringify(replicas).length > MAX_POLLED_CHARACTERS;
-      elements.node.hidden = !replicas.some(({ type }) => ["hash", "zset", "conflict"].includes(type));
+      elements.node.hidden = !replicas.some(({ type }) => ["hash", "zset", "ReJSON-RL", "conflict"].includes(type));
       refill(state, verdict(replicas), " ", isLarge && button("Compare again", compare));
       refill(
         cards,

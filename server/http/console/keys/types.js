@@ -1,9 +1,10 @@
 // The data types, by the name that TYPE replies. A type that is not listed can still be renamed, expired and deleted.
 //
 // Every type has:
-//   length, unit         the command for its length, and the singular and plural of what that counts
+//   length, unit         the command for its length if there is one, and the singular and plural of what that counts
 //   fields(row)          the inputs for an element, which is new if there is no row
 //   add(key, ...values)  the edit (store.js) for the values of those inputs
+//   creation             optionally other `fields` and `add` for a new key
 // It has either its own view(page), or these for a table of elements:
 //   load(store, key, { cursor, limit, filter })  returns { rows, next }; the first cursor and the last `next` are undefined
 //   columns, cells(row)
@@ -13,7 +14,9 @@ import { globOf, sameBytes } from "../common/bytes.js";
 import { bytesNode, element, table } from "../common/dom.js";
 import { count, dateTime, timeToLive } from "../common/format.js";
 import { joinWords, splitWords } from "../common/words.js";
+import { bloom } from "./bloom_type.js";
 import { bytesField, choiceField, lineField, nameField } from "./fields.js";
+import { json } from "./json_type.js";
 import { stringView } from "./string_view.js";
 
 const MAX_SCAN_STEPS = 100;
@@ -198,6 +201,6 @@ const stream = {
   },
 };
 
-export const TYPES = { string, hash, list, set, zset, stream };
+export const TYPES = { string, hash, list, set, zset, stream, "ReJSON-RL": json, "MBbloom--": bloom };
 
 export const typeBadge = (name) => element(`span.type.colour${Object.keys(TYPES).indexOf(name)}`, name);
