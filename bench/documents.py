@@ -47,7 +47,8 @@ def main() -> None:
     print(f"{servers.machine()}\n\n| command | beside | CPU µs | times the CPU |\n|---|---|---:|---:|")
     for pair in PAIRS:
         both = [requests_of(load) for load in pair]
-        ours, plain = map(statistics.median, zip(*[[cpu_us(server, each) for each in both] for _ in range(rounds)]))
+        times = [cpu_us(server, each) for _ in range(rounds) for each in both]
+        ours, plain = statistics.median(times[::2]), statistics.median(times[1::2])
         print(f"| {pair[0][0].split()[0]} | {pair[1][0].split()[0]} | {ours:.2f} / {plain:.2f} | {ours / plain:.2f} |")
 
 

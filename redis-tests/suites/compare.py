@@ -27,6 +27,13 @@ COVERED_ELSEWHERE = {
     "rdb.usage": "migration_memory",
     "restore-asking": "migration_follow",
     "capstan|key": "http_cluster",
+    **dict.fromkeys(("capstan|health", "capstan|activity"), "health"),
+    **{"capstan|" + name: "diagnosis" for name in ("bigkeys", "history", "hotkeys", "slowlog")},
+    **{"bf." + name: "bloom" for name in "add card exists info insert madd mexists reserve".split()},
+    **dict.fromkeys(("bf.loadchunk", "bf.scandump"), "bloom_format"),
+    **{"json." + name: "json_replies" for name in """arrappend arrindex arrinsert arrlen arrpop arrtrim clear debug
+       debug|dryrun debug|help debug|memory del forget get merge mget mset numincrby nummultby objkeys objlen resp set
+       strappend strlen toggle type""".split()},
     "capstan|metrics": "monitoring",
     "capstan|transactions": "transaction_monitoring",
     **dict.fromkeys("capstan|promote capstan|demote changefeed|stage changefeed|standby".split(), "standby"),

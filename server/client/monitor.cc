@@ -122,7 +122,9 @@ std::vector<std::string_view> redacted(const CommandSpec& spec, std::span<const 
   const ShownArguments arguments((name == shown.end() ? shown.begin() : name) + 1, shown.end());
   if (!spec.subcommands.empty()) {
     redact_from(arguments, 1);  // the subcommand is unknown
-  } else if (spec.name == "set") {
+    return shown;
+  }
+  if (spec.name == "set") {
     redact_settings(arguments, 0);
   } else if (spec.name == "config") {
     const std::string action = arguments.empty() ? "" : lower(arguments[0]);
