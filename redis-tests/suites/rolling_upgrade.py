@@ -232,6 +232,26 @@ def test_new_kinds_of_data_wait_for_the_last_node(context):
 
 
 @needs_release(LAST)
+def test_acl_rules_wait_until_every_node_can_parse_them(context):
+    cluster = released_cluster(context, LAST, 1)
+    new, old, last = cluster.nodes
+    upgrade(context, cluster, new)
+    cluster.insist(new, "ACL", "SETUSER", "+u")
+    targets = new.call("COMMAND", "LIST").plain() + [b"@" + name for name in new.call("ACL", "CAT").plain()]
+    rules = [b"+" + target for target in targets] + [b"+select|1", b"+httl|k", b"-psync", b"(-@json)", b"(~a +get)"]
+    refused = []
+    for rule in rules:
+        ours, theirs = [node.call("ACL", "SETUSER", "+u", "reset", rule) for node in (new, old)]
+        assert ours.is_error == theirs.is_error == (b"protocol version 3" in ours.raw), (rule, ours, theirs)
+        refused += [rule] * ours.is_error
+    assert {b"+hexpire", b"+capstan|split", b"+@bloom"} < set(refused) and "cannot adopt" not in old.log()
+    for node in (old, last):
+        upgrade(context, cluster, node)
+    wait_for_version(cluster)
+    assert cluster.insist(new, "ACL", "SETUSER", "u", *refused).value == b"OK"
+
+
+@needs_release(LAST)
 def test_transactions_across_shards_wait_for_the_last_node(context):
     cluster = released_cluster(context, LAST, 3)
     spanning = (["RENAME", "b", "a"], ["EVAL", "return redis.call('incr', 'c')", 1, "b"], ["BLPOP", "b", "c", 0.01])

@@ -1,6 +1,7 @@
 #include "server/node/user_store.h"
 
 #include "base/hash.h"
+#include "server/acl/older_nodes.h"
 #include "server/config/config_rewrite.h"
 #include "server/config/configured_users.h"
 #include "server/config/directives.h"
@@ -137,6 +138,9 @@ void UserStore::change(const acl::Author& author, const Edit& edit, const Done& 
       return Error{ErrorCode::kInvalid, "not applied, because this connection's own user has changed meanwhile"};
     const Result<std::string> text = edited_text(edit);
     if (!text) return text.error();
+    if (node_.peers()->compatibility().version() < kNewCommandsProtocol) {
+      if (Result<> readable = acl::check_for_older_nodes(*text); !readable) return readable;
+    }
     map.settings[std::string(kUsersSetting)] = {*text, map.epoch};
     return {};
   };
