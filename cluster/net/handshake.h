@@ -69,7 +69,7 @@ class Handshake {
   // sent nevertheless.
   bool done() const { return state_ == State::kDone; }
 
-  // Once done: the other node's name, and the identity of its process.
+  // The other node's name, and the identity of its process. Until done(), they are only claims.
   const std::string& peer() const { return peer_.node; }
   uint64_t peer_process() const { return peer_.process; }
   // Once done: the connecting side is a guest.

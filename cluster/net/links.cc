@@ -20,6 +20,9 @@ constexpr size_t kRelaysAsked = 3;
 // Anybody can make connections that fail, and shall not fill the log with them.
 constexpr int64_t kStrangerReportMs = 1000;
 constexpr int64_t kSameStrangerReportMs = 60'000;
+// Handshakes also fail for a moment while a node stops or joins.
+constexpr int64_t kShortestRefusalMs = 2000;
+constexpr int64_t kRefusalExpiryMs = 2000;
 
 timeval to_timeval(int64_t ms) { return {ms / 1000, ms % 1000 * 1000}; }
 
@@ -351,6 +354,7 @@ void Links::on_proven(Link& link) {
   if (keepalives_) keepalives_->add(link);
   peer->up_since_ms = monotonic_ms();
   peer->reported.clear();
+  peer->refusals = {};
   peer->relay = detour ? detour->relay : "";
   if (detour) {
     const std::string notice[] = {std::string(kRelayMessage), "through", peer->relay};
@@ -373,16 +377,17 @@ void Links::on_broken(Link& link, const Error& why) {
     return peer.link.get() == &link || peer.dialing.get() == &link;
   });
   if (place == peers_.end()) {
-    // Who connects and goes without a word only looks whether somebody listens.
-    if (link.heard() && !link.proven())
-      report_stranger("a connection from " + link.where() + " was closed: " + why.message);
-    return;
+    // A connection that sends nothing is a port probe.
+    if (!link.heard() || link.proven()) return;
+    if (Peer* const claimed = find(link.peer()); claimed != nullptr && !link.guest()) claimed->refusals.add(why);
+    return report_stranger("a connection from " + link.where() + " was closed: " + why.message);
   }
   Peer& peer = *place;
   const bool was_up = peer.link.get() == &link;
   if (was_up && keepalives_) keepalives_->remove(link);
   bury(was_up ? peer.link : peer.dialing);
   if (was_up) relay_->node_lost(peer.name);
+  if (!was_up && link.heard()) peer.refusals.add(why);
   if (!was_up && !link.heard()) ask_for_relay(peer);
   // A link that breaks again and again (two processes with one name, say) is not made again at full speed.
   if (was_up && monotonic_ms() - peer.up_since_ms >= options_.reconnect_max_ms) {
@@ -405,6 +410,22 @@ void Links::bury_dead_strangers() {
 }
 
 // ---- reports
+
+bool Links::Refusals::is_recent() const { return !reason.empty() && monotonic_ms() - last_ms < kRefusalExpiryMs; }
+
+void Links::Refusals::add(const Error& why) {
+  if (!is_recent()) first_ms = monotonic_ms();
+  last_ms = monotonic_ms();
+  reason = why.message;
+}
+
+std::string_view Links::refusal_of(std::string_view node) const {
+  const Peer* const peer = find(node);
+  if (peer == nullptr || peer->link != nullptr) return {};
+  const Refusals& refusals = peer->refusals;
+  if (!refusals.is_recent() || refusals.last_ms - refusals.first_ms < kShortestRefusalMs) return {};
+  return refusals.reason;
+}
 
 void Links::report_trouble(Peer& peer, const std::string& what) {
   if (peer.reported == what) return;

@@ -98,6 +98,8 @@ class Links : private Link::Owner {
   void set_relaying(bool enabled) { relaying_ = enabled; }
   // The node that carries the link; empty if the link is direct or down.
   std::string_view relay_of(std::string_view node) const;
+  // Why handshakes with a node that answers keep failing; empty if they do not. The node has not proved its name.
+  std::string_view refusal_of(std::string_view node) const;
   // This node and its current peers.
   const Nodes& nodes() const { return nodes_; }
   // Makes a guest call. `done` is called from flush(). Precondition: started.
@@ -126,6 +128,15 @@ class Links : private Link::Owner {
   size_t unproven() const { return strangers_.size(); }
 
  private:
+  // A series of failed handshakes.
+  struct Refusals {
+    std::string reason;
+    int64_t first_ms = 0;
+    int64_t last_ms = 0;
+
+    void add(const Error& why);
+    bool is_recent() const;
+  };
   struct Peer {
     Links* links = nullptr;
     std::string name;
@@ -135,6 +146,7 @@ class Links : private Link::Owner {
     std::unique_ptr<Link> link;  // proven
     int64_t up_since_ms = 0;
     std::string relay;  // of `link`; empty: it is direct
+    Refusals refusals;
     // Of a node that this one connects to:
     std::unique_ptr<Link> dialing;
     std::unique_ptr<Lookup> lookup;

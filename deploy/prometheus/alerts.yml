@@ -71,6 +71,12 @@ groups:
         annotations:
           summary: "A transaction in doubt keeps keys locked at {{ $labels.instance }}. See CAPSTAN TRANSACTIONS."
 
+      - alert: CapstanLinkRefused
+        expr: kvstore_problem{problem="link-refused"} == 1
+        for: 30s
+        annotations:
+          summary: "Handshakes of {{ $labels.instance }} with another node fail. Check the cluster secret and TLS."
+
       - alert: CapstanClientsPaused
         expr: kvstore_problem{problem="clients-paused"} == 1
         annotations:

@@ -116,6 +116,26 @@ def test_losing_both_peers(context):
     assert node.log().count("problem node-down: node n3") == node.log().count("resolved node-down: node n3")
 
 
+def test_a_node_with_another_secret(context):
+    cluster = context.cluster(3, QUIET)
+    dialing, odd, accepting = cluster.nodes
+    odd.directives["cluster"] = "secret another"
+    odd.restart()
+    for node in cluster.nodes:
+        expect_problem(context, node, "link-refused", "secret")
+    assert next(iter(problems(dialing).values()))["message"].startswith("node n2 answers")
+    odd.kill()
+    expect_end(accepting, "link-refused")
+
+
+def test_a_node_with_a_foreign_certificate(context):
+    cluster = context.cluster(3, {**QUIET, **context.authority("ours").directives("node")})
+    node, odd, _ = cluster.nodes
+    odd.directives.update(context.authority("theirs").directives("node"))
+    odd.restart()
+    expect_problem(context, node, "link-refused", "certificate")
+
+
 def test_a_frozen_node_is_not_healthy(context):
     cluster = context.cluster(3, {**CALM, **QUIET, "stall-timeout": 600000})
     wait_until_upgraded(cluster)

@@ -46,6 +46,11 @@ bool on_any_worker(const Facts& facts, bool WorkerFacts::*state) { return std::r
 
 // ---- nodes and links
 
+void find_refused_links(const Facts& facts, Findings& findings) {
+  for (const auto& [node, why] : facts.refusals)
+    report(findings, node, StrCat("node ", node, " answers, but its handshake with ", facts.node, " fails: ", why));
+}
+
 void find_down_nodes(const Facts& facts, Findings& findings) {
   for (const Topology::Member& member : facts.topology.members()) {
     if (member.failing) report(findings, member.node->name, "node " + member.node->name + " has failed");
@@ -290,8 +295,12 @@ constexpr Severity kCritical = Severity::kCritical;
 constexpr Severity kWarning = Severity::kWarning;
 
 constexpr Check kChecks[] = {
+    {"link-refused", kCritical, find_refused_links,
+     "Do not remove the node. Give both nodes the same cluster secret and name, and check their TLS settings and "
+     "addresses."},
     {"node-down", kCritical, find_down_nodes,
-     "Start the node, or check its network and log. If it is gone for good, run capstan-admin leave NODE --force."},
+     "Start the node, or check its network, TLS settings and log. Only if it is gone for good, run capstan-admin leave "
+     "NODE --force."},
     {"no-leader", kCritical, find_missing_leaders,
      "Bring back a majority of the replicas; a new cluster needs all its nodes once. If they are lost, see "
      "docs/recovery.md."},
@@ -359,6 +368,6 @@ std::string Finding::text() const {
 
 std::span<const Check> checks() { return kChecks; }
 
-const Check& node_down_check() { return kChecks[0]; }
+const Check& node_down_check() { return *std::ranges::find(kChecks, "node-down", &Check::name); }
 
 }  // namespace capstan::health

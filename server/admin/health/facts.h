@@ -51,9 +51,10 @@ struct Facts {
   uint64_t disk_free_bytes = 0;
 
   // --- in a cluster
-  cluster::MapSnapshot map;                    // nullptr before the bootstrap
-  std::map<std::string, std::string> relays;   // by the node at the far end
-  std::map<std::string, int64_t> clock_leads;  // by node: the milliseconds that its clock is ahead, at least
+  cluster::MapSnapshot map;                     // nullptr before the bootstrap
+  std::map<std::string, std::string> relays;    // by the node at the far end
+  std::map<std::string, std::string> refusals;  // by node: why its handshakes fail
+  std::map<std::string, int64_t> clock_leads;   // by node: the milliseconds that its clock is ahead, at least
   std::string nodes_with_other_policies;
 };
 

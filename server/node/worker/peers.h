@@ -56,6 +56,7 @@ class Peers {
   void send(unsigned node, std::string_view messages, cluster::Link::Lane lane = cluster::Link::Lane::kOrdered);
   // Once per turn, after what the turn had to say.
   void flush() { links_.flush(); }
+  const cluster::Links& links() const { return links_; }
   PeerGate& gate() { return gate_; }
   void set_tls(std::shared_ptr<const cluster::TlsContext> tls) { links_.set_tls(std::move(tls)); }
   GossipService& gossip() { return gossip_; }
