@@ -8,7 +8,6 @@
 #include <optional>
 
 #include "base/check.h"
-#include "base/text_file.h"
 #include "cluster/map/replica_placement.h"
 #include "resp/inline.h"
 
@@ -44,6 +43,19 @@ std::optional<uint16_t> parse_port(std::string_view text) {
 Error invalid(std::string why) { return Error{ErrorCode::kInvalid, std::move(why)}; }
 std::string quoted(std::string_view text) { return "\"" + std::string(text) + "\""; }
 
+bool is_line_kind(std::string_view word) {
+  constexpr std::string_view kKinds[] = {"me", "node", "join", "name", "secret", "previous-secret"};
+  return std::ranges::count(kKinds, word) > 0 || PlacementPolicy::has_setting(word);
+}
+
+// The part of a line that an error may quote. An unknown first word may be a secret, and so may the end of a line whose
+// ";" is missing.
+std::string shown_part(const std::string& line, size_t number) {
+  const std::string kind = line.substr(0, line.find(' '));
+  if (kind == "node") return line.substr(0, line.find("secret"));
+  return is_line_kind(kind) ? kind : "line " + std::to_string(number);
+}
+
 // Reads the lines one after the other. What is wrong with one is said without its text; parse_nodes() adds that.
 class Reader {
  public:
@@ -56,13 +68,14 @@ class Reader {
     if (words[0] == "join") return read_seed(words);
     if (words[0] == "me" && words.size() % 2 == 0) return read_me(words);
     if (PlacementPolicy::has_setting(words[0])) return read_placement(words);
-    if (words.size() != 2) return invalid(quoted(without_value(words[0])) + " takes one word");
+    if (!is_line_kind(words[0])) {
+      return invalid(
+          "unknown line; it may begin with me, node, join, name, secret, previous-secret, replicas, voter-dcs or "
+          "leader-zone");
+    }
+    if (words.size() != 2) return invalid(quoted(words[0]) + " takes one word");
     if (words[0] == "name") return read_once(cluster_name_, words[1]);
-    if (words[0] == "secret") return read_secret(secret_, words[1]);
-    if (words[0] == "previous-secret") return read_secret(previous_secret_, words[1]);
-    return invalid(quoted(without_value(words[0])) +
-                   " is not known here; it may be me, node, join, name, secret, previous-secret, replicas, voter-dcs "
-                   "or leader-zone");
+    return read_secret(words[0] == "secret" ? secret_ : previous_secret_, words[1]);
   }
 
   Result<Nodes> finish() {
@@ -240,13 +253,9 @@ bool is_name(std::string_view text) { return !text.empty() && text.size() <= kMa
 
 Result<Nodes> parse_nodes(std::span<const std::string> lines) {
   Reader reader;
-  for (const std::string& line : lines) {
-    const Result<> read = reader.read(line);
-    if (read) continue;
-    // Lines of other kinds may be a secret, and so may the end of one whose ";" is missing.
-    const std::string shown =
-        line.starts_with("node ") ? line.substr(0, line.find("secret")) : without_value(line.substr(0, line.find(' ')));
-    return invalid("cluster " + shown + ": " + read.error().message);
+  for (size_t i = 0; i < lines.size(); ++i) {
+    if (const Result<> read = reader.read(lines[i]); !read)
+      return invalid("cluster " + shown_part(lines[i], i + 1) + ": " + read.error().message);
   }
   Result<Nodes> nodes = reader.finish();
   return nodes ? std::move(nodes) : invalid("cluster: " + nodes.error().message);

@@ -148,7 +148,7 @@ BOOST_AUTO_TEST_CASE(other_mistakes_are_named) {
   BOOST_TEST(error_of_line("node n4 10.0.0.4:7004 rack b").ends_with("may be cluster-port or zone"));
   BOOST_TEST(error_of_line("me").ends_with("\"me\" takes one word"));
   BOOST_TEST(error_of_line("name \"a b\"").ends_with("letters, digits, '.', '_' or '-'"));
-  BOOST_TEST(error_of_line("meet 10.0.0.1:7001").starts_with("cluster meet: \"meet\" is not known here"));
+  BOOST_TEST(error_of_line("meet 10.0.0.1:7001").find(": unknown line; it may begin with me") != std::string::npos);
   BOOST_TEST(error_of_line("join 10.0.0.1").ends_with("the port is missing in \"10.0.0.1\""));
   BOOST_TEST(error_of_line("replicas dc1 2 dc1 3").ends_with("\"dc1\" is named twice"));
   BOOST_TEST(error_of_line("voter-dcs mars").ends_with("no node is in data centre mars"));
@@ -158,8 +158,8 @@ BOOST_AUTO_TEST_CASE(other_mistakes_are_named) {
 
 BOOST_AUTO_TEST_CASE(no_message_shows_a_secret) {
   for (const std::string line :
-       {"secret hunter2 x", "secret \"hunter2", "secret hunter2", "secrte hunter2", "secret=hunter2",
-        "previous-secret hunter2 x", "node n4 10.0.0.4:7004 secret hunter2"}) {
+       {"secret hunter2 x", "secret \"hunter2", "secret hunter2", "secrte hunter2", "secret=hunter2", "hunter2",
+        "hunter2 x", "previous-secret hunter2 x", "node n4 10.0.0.4:7004 secret hunter2"}) {
     BOOST_TEST(error_of_line(line).find("hunter2") == std::string::npos);
   }
 }
