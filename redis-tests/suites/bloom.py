@@ -156,3 +156,14 @@ def test_only_changes_are_notified(context):
             ask(server, *command.split())
         ask(server, "BF.LOADCHUNK", "k", *ask(server, "BF.SCANDUMP", "k", 0))
         assert [listener.read().plain()[2] for _ in range(4)] == [b"bf.reserve", b"bf.add", b"bf.add", b"bf.loadchunk"]
+
+
+def test_the_work_of_one_command_is_limited(context):
+    server = context.server()
+    insert = ("BF.INSERT", "k", "CAPACITY", 1, "EXPANSION", 1, "ITEMS")
+    assert b"items times layers" in server.call(*insert, *range(50_000)).value
+    assert server.call("EXISTS", "k").value == 0
+    added = sum(server.call(*insert, *range(500)).plain())
+    for name in ("BF.MADD", "BF.MEXISTS"):
+        assert b"items times layers" in server.call(name, "k", *range(50_000)).value
+    assert server.call("BF.CARD", "k").value == added > 400

@@ -9,6 +9,10 @@ namespace {
 constexpr std::string_view kNotFoundError = "ERR not found";
 constexpr std::string_view kMalformedError = "ERR the Bloom filter is malformed";
 
+// A command runs in one piece, and may look for each item in every layer.
+constexpr size_t kMaxItemsTimesLayers = 20'000'000;
+constexpr std::string_view kTooMuchWorkError = "ERR items times layers exceed 20000000: send fewer items at once";
+
 enum class ReplyShape { kSingle, kArray };
 
 bool is_filter_or_missing(const Filter& filter) { return filter.exists() || filter.lookup() == Lookup::kMissing; }
@@ -52,8 +56,15 @@ Outcome add_items(Call& call, const Options& options, ReplyShape shape) {
   Filter filter(call.eval(), key);
   if (!is_readable(filter) || (!filter.exists() && !options.may_create)) return refuse_filter(call, filter);
   filter.create(options.parameters);
+  const size_t reply_start = call.reply().position();
   if (shape == ReplyShape::kArray) call.reply().array(options.items.size());
-  for (const std::string_view item : options.items) write_addition(call.reply(), filter.add(item));
+  for (const std::string_view item : options.items) {
+    if (options.items.size() * filter.layers().size() > kMaxItemsTimesLayers) {
+      call.reply().out().truncate(reply_start);
+      return reply_error(call, kTooMuchWorkError);
+    }
+    write_addition(call.reply(), filter.add(item));
+  }
   if (filter.commit()) call.eval().notifier().notify(EventClass::kModule, "bf.add", key);
   return Outcome::kDone;
 }
@@ -65,7 +76,9 @@ Outcome insert(Call& call) { return add_items(call, parse_insert(call.args), Rep
 Outcome test_items(Call& call, ReplyShape shape) {
   Filter filter(call.eval(), call.key(1));
   if (!is_readable(filter)) return refuse_filter(call, filter);
-  if (shape == ReplyShape::kArray) call.reply().array(call.args.size() - 2);
+  const size_t items = call.args.size() - 2;
+  if (items * filter.layers().size() > kMaxItemsTimesLayers) return reply_error(call, kTooMuchWorkError);
+  if (shape == ReplyShape::kArray) call.reply().array(items);
   for (const std::string_view item : call.args.subspan(2)) call.reply().boolean(filter.contains(item));
   return Outcome::kDone;
 }
