@@ -52,7 +52,7 @@ LIBRARIES = {
     "lmdb-store": {"lmdb.h", "absl/", "spdlog/", "fmt/"},
     "cluster": {"event2/", "absl/", "spdlog/", "fmt/", "openssl/"},
     "server": {"event2/", "absl/", "spdlog/", "fmt/", "openssl/", "nlohmann/", "lua", "jemalloc/", "CLI/",
-               "curl/", "pugixml.hpp"},
+               "curl/", "pugixml.hpp", "re2/"},
     "redis-tests": {"hiredis/", "event2/"},
     "bench": {"event2/", "absl/", "fmt/", "hiredis/"},
 }

@@ -4,6 +4,7 @@ pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc)
 pkg_check_modules(SCRIPTING REQUIRED IMPORTED_TARGET lua5.1-c++ libcrypto)
 pkg_check_modules(BACKUP_LIBRARIES REQUIRED IMPORTED_TARGET libcurl>=7.88 libcrypto libzstd pugixml)
 pkg_check_modules(LZF REQUIRED IMPORTED_TARGET liblzf)
+pkg_check_modules(RE2 REQUIRED IMPORTED_TARGET re2)
 find_library(LUA_CJSON lua5.1-cjson REQUIRED)
 find_library(LUA_BITOP lua5.1-bitop REQUIRED)
 find_package(spdlog REQUIRED)
@@ -18,6 +19,10 @@ target_link_libraries(capstan-feed-format PUBLIC capstan-quorum capstan-base)
 add_library(capstan-rdb)
 capstan_batch(capstan-rdb rdb)
 target_link_libraries(capstan-rdb PUBLIC capstan-resp capstan-base PRIVATE PkgConfig::LZF)
+
+add_library(capstan-json)
+capstan_batch(capstan-json json)
+target_link_libraries(capstan-json PUBLIC capstan-base PRIVATE PkgConfig::RE2)
 
 # ---- the server
 # Every batch of the server includes command.h, which takes two seconds to parse.
@@ -61,12 +66,12 @@ capstan_batch(${commands_target} commands/session)
 capstan_batch(capstan-server commands/data/common)
 capstan_batch(capstan-server commands/data/strings)
 capstan_batch(${commands_target} commands/data/bitmaps commands/data/bloom commands/data/geo)
-capstan_batch(${commands_target} json commands/data/json)
+capstan_batch(${commands_target} commands/data/json)
 capstan_batch(${commands_target} commands/data/hashes commands/data/lists commands/data/sets)
 capstan_batch(${commands_target} commands/data/sorted_sets)
 capstan_batch(${commands_target} commands/data/streams)
 capstan_batch(${commands_target} commands/data/keys)
-target_link_libraries(capstan-server PUBLIC capstan-feed-format capstan-rdb
+target_link_libraries(capstan-server PUBLIC capstan-feed-format capstan-rdb capstan-json
     PRIVATE ${LUA_CJSON} ${LUA_BITOP} PkgConfig::SCRIPTING)
 target_link_libraries(${commands_target} PRIVATE PkgConfig::SCRIPTING)
 
@@ -127,7 +132,7 @@ target_compile_options(capstan-tools PRIVATE $<$<CONFIG:Release>:-O1>)
 if(CAPSTAN_SANITIZE)
   target_compile_options(capstan-tools PRIVATE -O0)
 endif()
-target_link_libraries(capstan-tools PUBLIC capstan-feed-format capstan-rdb capstan-cluster absl::flat_hash_set
+target_link_libraries(capstan-tools PUBLIC capstan-feed-format capstan-rdb capstan-json capstan-cluster absl::flat_hash_set
     nlohmann_json::nlohmann_json Threads::Threads PRIVATE PkgConfig::BACKUP_LIBRARIES absl::strings absl::time)
 
 # Optimising CLI11 and nlohmann-json would dominate the build.

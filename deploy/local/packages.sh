@@ -5,7 +5,7 @@
 build_packages=(g++ cmake ninja-build pkg-config ccache python3 libevent-dev liblmdb-dev libxxhash-dev libspdlog-dev
   libfmt-dev libboost-test-dev libhiredis-dev libabsl-dev libjemalloc-dev libssl-dev nlohmann-json3-dev libcli11-dev
   liblua5.1-0-dev lua-cjson-dev lua-bitop-dev liblzf-dev libcurl4-openssl-dev libpugixml-dev libzstd-dev liblz4-dev
-  redis-tools mold)
+  libre2-dev redis-tools mold)
 packaging_packages=(dpkg-dev file)
 # To test and to compare (nodejs and npm besides, unless `node` and `npm` are there already):
 test_packages=(redis-server python3-redis clang libclang-rt-dev clang-format clang-tidy iproute2 openssl flake8 mypy

@@ -80,3 +80,18 @@ def test_commands_after_concurrent_writes(context):
         assert leader.call("JSON.OBJKEYS", key).plain() == [b"x", b"y"]
         assert not leader.call(*("JSON." + repair % key).split()).is_error
         assert leader.call("JSON.GET", key).value == result
+
+
+def test_a_script_cannot_hide_members_in_the_root(context):
+    cluster, leader, a, b = conflict_cluster(context)
+    assert leader.call("CAPSTAN", "CONFIG", "SET", "resolve", """* lua 'return [[{ "m": 1}]]'""").value == b"OK"
+    cluster.isolate(a)
+    for number, node in enumerate((a, b)):
+        ask(node, "JSON.SET root $ [%d]" % number)
+        ask(node, 'JSON.SET member $ {"x":%d}' % number)
+    cluster.heal()
+    exchange_writes(cluster, cluster.nodes)
+    assert leader.call("JSON.GET", "member").value == b'{"x":{"m":1}}'
+    assert leader.call("JSON.GET", "root").value.startswith(b"CONFLICT")
+    token, siblings = leader.call("SIBLINGS", "root").plain()
+    assert len(siblings) == 2 and leader.call("RESOLVE", "root", "CONTEXT", token, '{"m":1}').is_error

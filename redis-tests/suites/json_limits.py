@@ -71,7 +71,8 @@ def test_paths(context):
         ("matches", "TYPE", "$" + "..*" * 20),
         ("steps", "DEL", "$" + "..[?$" * 32 + "]" * 32),
         ("steps", "GET", "$..[?@=~'(a?){1000}b']"),
-        ("steps", "GET", "$..[?@=~'(){9000000000000}']"),
+        ("steps", "GET", *["$[?@=~'a%d']" % number for number in range(1000)]),
+        ("regular expression", "GET", r"$..[?@=~'\pL{999}']"),
         ("regular expression", "GET", "$..[?@=~'(a{999}){999}']"),
         ("regular expression", "GET", "$..[?@=~'%s']" % ("(" * 5000)))
 

@@ -47,6 +47,7 @@ JSON.GET k $[?@==$.o].n => $[5]
 JSON.GET k $[?(@==null||@==true)] => $[true,null]
 JSON.GET k $..[?(@=~$.s)] => $["é"]
 JSON.GET k '$.l[?(@=~"^\w$")]' => $["x"]
+JSON.GET k '$[?(@=~"(?i)^É$")]' => $["é"]
 JSON.GET k '$[?(@=~"(a)\1")]' => -ERR invalid JSON path at byte 15: the regular expression
 JSON.GET k $.l[0 => -ERR invalid JSON path at byte 6
 JSON.GET k $.l.length() => -ERR invalid JSON path
@@ -149,3 +150,8 @@ def test_only_changes_are_reported(context):
         for change in changes:
             client.pipeline([["json." + name, "k", *rest] for name, *rest in map(str.split, [*idle, change])])
             assert subscriber.read().plain()[2].decode() == "json." + change.split()[0]
+
+
+def test_debug_help_names_the_subcommands(context):
+    lines = context.server().call("JSON.DEBUG", "HELP").plain()
+    assert {b"MEMORY", b"DRYRUN", b"HELP"} <= {line.split()[0] for line in lines}

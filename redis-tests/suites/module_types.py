@@ -161,6 +161,33 @@ def test_export_and_import(context):
     assert "RDB looks OK" in output("redis-check-rdb", path)
 
 
+def test_documents_that_outgrew_one_command_can_be_restored_and_imported(context):
+    context.require_capstan()
+    source, target = context.server(), context.server()
+    members = {'a\\":,}': "]\\" * (6 << 20), "b": "x" * (17 << 20), "c": [0] * 1_100_000, "d": [1] * 1_100_000}
+    assert run_all(source, [("JSON.MERGE", "k", "$", text({name: members[name]})) for name in members]) == [b"OK"] * 4
+    wide = with_trailer(b"\7" + module_value("ReJSON-RL", 3, text(dict.fromkeys(range(200_001), 0))))
+    assert source.call("RESTORE", "wide", 0, wide).value == b"OK"  # as after a merge
+    path = pathlib.Path(source.root, "dump.rdb")
+    succeed(context, "-p", source.port, "export", path)
+    assert run_import(context, target, path)["ok"]
+    assert target.call("RESTORE", "copy", 0, target.call("DUMP", "k").value).value == b"OK"
+    is_equal = text(members) in target.call("DUMP", "copy").value
+    assert is_equal and target.call("JSON.OBJLEN", "wide").value == 200_001
+
+
+def test_an_import_with_a_bad_document_writes_nothing(context):
+    context.require_capstan()
+    server = context.server()
+    path = pathlib.Path(server.root, "bad.rdb")
+    for bad in ("[" * 129 + "]" * 129, '{"a":1,}', '{"a":1}x', '{"a":1]', '{1:1}', '{"a"}', '{"a":"}', '{,"a":1}'):
+        values = {"good": module_value("ReJSON-RL", 3, ' { "a" : 1 } '), "culprit": module_value("ReJSON-RL", 3, bad)}
+        path.write_bytes(rdb_file(*[b"\7" + rdb_string(key) + value for key, value in values.items()]))
+        assert "culprit" in run_import(context, server, path)["error"]
+        assert b"Bad data format" in server.call("RESTORE", "k", 0, with_trailer(b"\7" + values["culprit"])).value
+    assert server.call("DBSIZE").value == 0
+
+
 def test_values_of_redis_modules(context):
     context.require_capstan()
     server = context.server()
@@ -214,3 +241,12 @@ def test_modules_categories_and_notifications(context):
         replies = client.pipeline([*writes, ("AUTH", "reader", "x"), *writes, ("BF.CARD", "few"), ("JSON.GET", "j")])
         assert [error_word(reply) for reply in replies] == ["", "", "", "NOPERM", "NOPERM", "NOPERM", ""]
         assert [subscriber.read().plain()[3] for _ in writes] == [b"json.set", b"bf.add"]
+
+
+def test_json_writes_need_permission_to_read(context):
+    server = populated(context)
+    server.call("ACL", "SETUSER", "writer", "on", "nopass", "%W~*", "+@all")
+    with server.connect() as client:
+        client.call("AUTH", "writer", "x")
+        for name, *more in (("DEL",), ("CLEAR",), ("SET", 2), ("MSET", 2), ("MERGE", 2), ("NUMINCRBY", 0)):
+            assert error_word(client.call("JSON." + name, "small", "$[?@==1]", *more)) == "NOPERM"

@@ -14,13 +14,14 @@ const ResolveRule& ConflictResolver::rule_of(const KeyRef& key) const {
   return rule != nullptr ? *rule : kDefault;
 }
 
-Resolution ConflictResolver::apply_rule(const KeyRef& key, const Versions& versions, ElementKind kind) const {
+Resolution ConflictResolver::apply_rule(const KeyRef& key, const Versions& versions, ElementKind kind,
+                                        std::string_view id) const {
   const ResolveRule& rule = rule_of(key);
   if (rule.policy != Policy::kLua) return resolve(rule.policy, versions, kind);
   return resolve(rule.policy, versions, kind, [&](const std::vector<Sibling>& siblings) -> std::optional<std::string> {
     std::optional<std::string> merged = refused_ ? std::nullopt : rule.merge(rule.script, key.name, siblings);
     if (!merged || kind != ElementKind::kJson) return merged;
-    const Result<std::string> text = json::normalize(*merged, 1);
+    const Result<std::string> text = json::element_text(id, *merged);
     return text ? std::optional(*text) : std::nullopt;
   });
 }
@@ -36,7 +37,7 @@ void ConflictResolver::add_fix(const KeyRef& key, ElementKind kind, std::string_
 
 std::string ConflictResolver::choose(const KeyRef& key, ElementKind kind, std::string_view id, const Versions& versions,
                                      bool keep_equal) {
-  Resolution resolution = apply_rule(key, versions, kind);
+  Resolution resolution = apply_rule(key, versions, kind, id);
   refused_ |= resolution.refused;
   if (strong_ && !(resolution.all_equal && keep_equal)) {
     add_fix(key, kind, id, fix_winner(versions, resolution.chosen, by_dot_));

@@ -43,8 +43,8 @@ class ConflictResolver {
     ignores_values_ = false;
     expiring_key_ = 0;
   }
-  // The command walks over a hash but uses only the names of its fields.
-  void ignore_values() { ignores_values_ = true; }
+  // The command walks over a hash or a document, but uses only the names.
+  void ignore_values(bool ignored = true) { ignores_values_ = ignored; }
 
   // --- reads
   // Returns a view of `versions` or `scratch`.
@@ -86,7 +86,7 @@ class ConflictResolver {
 
  private:
   const ResolveRule& rule_of(const KeyRef& key) const;
-  Resolution apply_rule(const KeyRef& key, const Versions& versions, ElementKind kind) const;
+  Resolution apply_rule(const KeyRef& key, const Versions& versions, ElementKind kind, std::string_view id = {}) const;
   std::string choose(const KeyRef& key, ElementKind kind, std::string_view id, const Versions& versions,
                      bool keep_equal);
   void add_fix(const KeyRef& key, ElementKind kind, std::string_view id, std::optional<ElementEffect> effect);

@@ -16,11 +16,11 @@ void sort_members(std::vector<StoredMember>& members) {
 
 }  // namespace
 
-std::string order_id(std::string_view name) { return std::string(kOrderPrefix).append(name); }
+std::string order_id(std::string_view name) { return std::string(kJsonOrderPrefix).append(name); }
 
 std::string encode_position(uint64_t position) {
   const auto size = static_cast<int>((std::bit_width(position) + 7) / 8);
-  std::string bytes{kInternalByte, static_cast<char>(size)};
+  std::string bytes{kJsonInternalByte, static_cast<char>(size)};
   for (int i = size - 1; i >= 0; --i) bytes.push_back(static_cast<char>(position >> (8 * i)));
   return bytes;
 }
@@ -39,12 +39,12 @@ Result<Elements> elements_of(const Value& root) {
   if (object == nullptr) {
     Result<std::string> text = print(root);
     if (!text) return text.error();
-    add(kRootId, std::move(*text));
+    add(kJsonRootId, std::move(*text));
     return elements;
   }
   if (object->size() > kMaxTopMembers) return invalid(kTooWide);
   elements.reserve(2 * object->size() + 2);
-  add(kRootId, std::string(kObjectRoot));
+  add(kJsonRootId, std::string(kObjectRoot));
   uint64_t position = 0;
   for (const Member& member : *object) {
     Result<std::string> text = print(member.value);
@@ -52,19 +52,19 @@ Result<Elements> elements_of(const Value& root) {
     add(member.name, std::move(*text));
     add(order_id(member.name), encode_position(position++));
   }
-  add(kNextId, encode_position(position));
+  add(kJsonNextId, encode_position(position));
   return elements;
 }
 
 std::vector<StoredMember> ordered_members(const Elements& elements) {
   std::vector<StoredMember> members;
   for (const auto& [id, value] : elements) {
-    if (!id.starts_with(kInternalByte)) members.push_back({id, value});
+    if (!id.starts_with(kJsonInternalByte)) members.push_back({id, value});
   }
   sort_members(members);  // by name, because none has a position yet
   for (const auto& [id, value] : elements) {
-    if (!id.starts_with(kOrderPrefix)) continue;
-    const std::string_view name = std::string_view(id).substr(kOrderPrefix.size());
+    if (!id.starts_with(kJsonOrderPrefix)) continue;
+    const std::string_view name = std::string_view(id).substr(kJsonOrderPrefix.size());
     const auto found = std::partition_point(members.begin(), members.end(),
                                             [name](const StoredMember& member) { return member.name < name; });
     if (found != members.end() && found->name == name) found->position = decode_position(value);

@@ -1,5 +1,4 @@
-// The elements that store a document. This library cannot include quorum/model/json_elements.h, which explains them;
-// stored_document.cc asserts that the constants agree.
+// Converts between values and the elements that store a document.
 #pragma once
 
 #include <cstdint>
@@ -7,15 +6,12 @@
 #include <string_view>
 #include <vector>
 
+#include "quorum/model/json_elements.h"
 #include "server/json/text.h"
 #include "server/json/value.h"
 
 namespace capstan::json {
 
-inline constexpr char kInternalByte = '\xff';
-inline constexpr std::string_view kRootId = "\xffr";
-inline constexpr std::string_view kOrderPrefix = "\xffo";
-inline constexpr std::string_view kNextId = "\xffn";
 inline constexpr std::string_view kObjectRoot = "{}";
 
 std::string order_id(std::string_view name);

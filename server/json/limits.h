@@ -16,7 +16,8 @@ inline constexpr size_t kMaxTopMembers = 200'000;  // each costs two stored elem
 inline constexpr size_t kMaxReplyBytes = size_t{64} << 20;
 inline constexpr size_t kMaxPathBytes = size_t{16} << 10;
 inline constexpr unsigned kMaxPathNesting = 32;
-inline constexpr size_t kMaxPatternStates = 4096;
+inline constexpr size_t kMaxPatternBytes = 4096;
+inline constexpr size_t kMaxPatternMemory = size_t{256} << 10;
 inline constexpr size_t kMaxSteps = 20'000'000;
 
 inline constexpr std::string_view kTooDeep = "ERR JSON is nested deeper than 128 levels";

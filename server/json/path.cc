@@ -189,6 +189,7 @@ class PathParser {
 
   bool compile_literal(Expression& expression) {
     if (expression.kind != Kind::kLiteral) return true;
+    if (!budget_.spend(kMaxPatternMemory / 8)) return false;  // bounds the memory of a command with many patterns
     if (const auto* const text = expression.literal.as<std::string>())
       expression.pattern = Pattern::compile(*text, budget_);
     return expression.pattern || fail(": the regular expression is invalid, unsupported or too large");

@@ -135,14 +135,18 @@ class Selection {
     if (!text.is<std::string>() || !source.is<std::string>()) return false;
     const std::string_view subject = *text.as<std::string>();
     if (compiled) return compiled->search(subject, budget_);
-    const std::optional<Pattern> pattern = Pattern::compile(*source.as<std::string>(), budget_);
-    return pattern && pattern->search(subject, budget_);
+    if (std::exchange(last_source_, &source) != &source)
+      last_pattern_ = Pattern::compile(*source.as<std::string>(), budget_);
+    return last_pattern_ && last_pattern_->search(subject, budget_);
   }
 
   Value& root_;
   const Path& path_;
   Budget& budget_;
   bool too_many_ = false;
+  // The last regular expression that came from the document.
+  const Value* last_source_ = nullptr;
+  std::optional<Pattern> last_pattern_;
 };
 
 }  // namespace

@@ -13,9 +13,9 @@ namespace capstan::json {
 
 using Elements = std::vector<std::pair<std::string, std::string>>;  // id, value
 
-// Returns the canonical compact text. `depth` counts the arrays and objects around the value.
-Result<std::string> normalize(std::string_view text, unsigned depth = 0);
-Result<Elements> to_elements(std::string_view text);
+// Returns the canonical compact text for a member or for the root element. The root element cannot have members,
+// because those are elements of their own.
+Result<std::string> element_text(std::string_view id, std::string_view text);
 // Takes the elements in any order, and does not check their texts.
 std::string from_elements(const Elements& elements);
 

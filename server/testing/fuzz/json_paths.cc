@@ -3,10 +3,10 @@
 #include <algorithm>
 
 #include "server/json/edits.h"
+#include "server/json/element_reader.h"
 #include "server/json/parser.h"
 #include "server/json/printer.h"
 #include "server/json/reach.h"
-#include "server/json/text.h"
 #include "server/testing/fuzz/targets.h"
 
 namespace capstan::fuzz {
@@ -33,6 +33,17 @@ void check_json_erasure(json::Value& root, json::Matches& matches) {
   CHECK(json::size_of(root).values == remaining);
 }
 
+// Returns an empty text for a refused document.
+std::string json_text_after_storage(std::string_view document) {
+  json::Elements elements;
+  for (json::ElementReader reader(document); !reader.done();) {
+    const Result<json::Elements> more = reader.next();
+    if (!more) return {};
+    elements.insert(elements.end(), more->begin(), more->end());
+  }
+  return json::from_elements(elements);
+}
+
 bool run_json_path(std::string_view input) {
   const std::vector<std::string_view> fields = split_fields(input);
   json::Budget budget;
@@ -42,9 +53,11 @@ bool run_json_path(std::string_view input) {
       fields.size() > 1 ? fields[1] : R"({"a":[1,2.5,{"a":"xy 12","b":[null,true]}],"b":{"c":"^x","é":[[]]},"n":2})";
   Result<json::Value> root = json::parse(document, size);
   CHECK(root || !json::is_compact(document, 0), document);
+  const std::string stored = json_text_after_storage(document);
+  CHECK(stored.empty() || json::parse(stored, size).ok(), document);
   if (!root || !path) return false;
   const std::string text = *json::print(*root);
-  CHECK(json::from_elements(*json::to_elements(text)) == text, text);
+  CHECK(json_text_after_storage(text) == text, text);
   Result<json::Matches> matches = json::select(*root, *path, budget);
   if (!matches) return false;
   check_json_reach(*root, *path, *matches);

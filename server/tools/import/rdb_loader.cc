@@ -45,10 +45,10 @@ class RdbLoader final : public rdb::FileVisitor {
       --counts_.keys;
       ++counts_.expired;
     }
-    if (!filter_.empty()) {
-      rdb::Output(filter_).module_end();
-      rdb::append_trailer(filter_);
-      target_.add({"RESTORE", key_, "0", std::exchange(filter_, {}), "REPLACE"});
+    if (!payload_.empty()) {
+      rdb::Output(payload_).module_end();
+      rdb::append_trailer(payload_);
+      target_.add({"RESTORE", key_, "0", std::exchange(payload_, {}), "REPLACE"});
     }
     if (!expiry_.empty()) target_.add({"PEXPIREAT", key_, expiry_});
     expiry_.clear();
@@ -78,12 +78,15 @@ class RdbLoader final : public rdb::FileVisitor {
   }
 
   void on_json(std::string_view text) override {
-    if (!skips_) target_.add({"JSON.SET", key_, "$", text});
+    if (skips_) return;
+    rdb::Output out(payload_);
+    out.module_header(rdb::kJsonModule);
+    out.module_text(text);
   }
   void on_filter_element(std::string_view id, std::string_view value) override {
     if (skips_) return;
-    rdb::Output out(filter_);
-    if (filter_.empty()) out.module_header(rdb::kFilterModule);
+    rdb::Output out(payload_);
+    if (payload_.empty()) out.module_header(rdb::kFilterModule);
     out.module_text(id);
     out.module_text(value);
   }
@@ -156,8 +159,8 @@ class RdbLoader final : public rdb::FileVisitor {
   LoadCounts counts_;
   // Of the current key.
   std::string_view key_;
-  std::string expiry_;  // empty: none is left to set
-  std::string filter_;  // its payload so far
+  std::string expiry_;   // empty: none is left to set
+  std::string payload_;  // of a document or a filter, so far
   bool skips_ = false;
   bool has_entries_ = false;  // of a stream, or fields that have not expired
   bool has_expired_fields_ = false;
@@ -183,7 +186,7 @@ std::vector<std::vector<std::string>> loader_commands(const RdbSurvey& survey) {
     if (survey.shapes.contains(shape)) commands.insert(commands.end(), examples);
   };
   add(rdb::Shape::kOther, {{"SET", "k", "v"}, {"MSET", "k", "v"}});
-  add(rdb::Shape::kJson, {{"JSON.SET", "k", "$", "1"}});
+  add(rdb::Shape::kJson, {{"RESTORE", "k", "0", "v"}});
   add(rdb::Shape::kFilter, {{"RESTORE", "k", "0", "v"}});
   add(rdb::Shape::kList, {{"RPUSH", "k", "v"}});
   add(rdb::Shape::kSet, {{"SADD", "k", "v"}});

@@ -5,6 +5,7 @@
 #include "base/hash.h"
 #include "base/ids.h"
 #include "resp/limits.h"
+#include "server/json/element_reader.h"
 
 namespace capstan::tools {
 namespace {
@@ -58,7 +59,7 @@ void RdbSurvey::on_key(const rdb::Key& key) {
   if (key.in_transit) on_unsupported("keys of an unfinished slot migration");
   if (!is_unsupported_key(key, limits_)) shapes.insert(rdb::shape_of(key.type, key.module));
   filters += key.module == rdb::kFilterModule;
-  filter_bytes_ = 0;
+  payload_bytes_ = 0;
 }
 
 void RdbSurvey::on_key_end() {
@@ -111,34 +112,31 @@ void RdbSurvey::on_stream_producer(const rdb::Producer& producer) {
   need_upgraded_target(has_new_stream_state, rdb::kIdempotencyRecords);
 }
 
-// Each top-level member has a second element with its name.
 void RdbSurvey::on_json(std::string_view text) {
-  constexpr size_t kOrderBytes = 8;
   if (!limits_.is_upgraded) lost_.insert("the module type ReJSON-RL");
-  add_element({&text, 1}, 0);
-  memory.add_element(kOrderBytes, kOrderBytes);
-  size_t depth = 0;
-  size_t string_start = 0;
-  for (size_t i = 0; i < text.size(); ++i) {
-    if (text[i] == '"') {
-      for (string_start = i++; i < text.size() && text[i] != '"';) i += text[i] == '\\' ? 2 : 1;
-    } else if (text[i] == ':' && depth == 1) {
-      for (const size_t bytes : {size_t{0}, kOrderBytes + i - string_start}) memory.add_element(bytes, bytes);
-    } else {
-      depth += (text[i] == '{' || text[i] == '[') - (text[i] == '}' || text[i] == ']');
-    }
+  if (is_unsupported_key(*key_, limits_)) return;
+  add_to_payload(text.size());
+  for (json::ElementReader document(text); !document.done();) {
+    const Result<json::Elements> elements = document.next();
+    if (!elements) throw rdb::FormatError("the JSON text is refused (" + elements.error().message + ")");
+    for (const auto& [id, value] : *elements) add_element({{id, value}}, 0);
   }
 }
 
-// A filter is loaded with one RESTORE.
 void RdbSurvey::on_filter_element(std::string_view id, std::string_view value) {
-  constexpr size_t kFramingBytes = 8;
   if (!limits_.is_upgraded) lost_.insert("Bloom filters");
+  if (is_unsupported_key(*key_, limits_)) return;
+  add_to_payload(id.size() + value.size());
   add_element({{id, value}}, 0);
-  filter_bytes_ += id.size() + value.size() + kFramingBytes;
-  rdb::require(
-      filter_bytes_ < std::min(limits_.string_bytes, limits_.command_bytes) || is_unsupported_key(*key_, limits_),
-      "a Bloom filter exceeds the target's proto-max-bulk-len or client-query-buffer-limit");
+}
+
+// A document or a filter is loaded with one RESTORE.
+void RdbSurvey::add_to_payload(size_t bytes) {
+  constexpr size_t kFramingBytes = 8;
+  constexpr size_t kHeaderAndTrailerBytes = 32;
+  payload_bytes_ += bytes + kFramingBytes;
+  rdb::require(payload_bytes_ + kHeaderAndTrailerBytes < std::min(limits_.string_bytes, limits_.command_bytes),
+               "the value exceeds the target's proto-max-bulk-len or client-query-buffer-limit");
 }
 
 void RdbSurvey::add_element(std::span<const std::string_view> element, size_t more_bytes) {

@@ -88,13 +88,14 @@ class RdbSurvey final : public rdb::FileVisitor {
   void add_element(std::span<const std::string_view> element, size_t more_bytes);
   // Sets `needed`, or notes that the target cannot store `what`.
   void need_upgraded_target(bool& needed, std::string_view what);
+  void add_to_payload(size_t bytes);
   void check_size(std::span<const std::string_view> element) const;
   void check_code(Code code, std::string_view source);
 
   TargetLimits limits_;
   CodeCheck check_;
   const rdb::Key* key_ = nullptr;
-  uint64_t filter_bytes_ = 0;        // of the current key, as a payload
+  uint64_t payload_bytes_ = 0;       // of the current key, as a payload
   std::set<std::string_view> lost_;  // the kinds of content that the current key loses
 };
 

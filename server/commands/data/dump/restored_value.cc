@@ -73,8 +73,8 @@ rdb::Steps RestoredValue::read(std::string_view payload) {
     if (group_ != nullptr) {
       for (rdb::Steps group = stream_.add_group(*std::exchange(group_, nullptr)); group.next();) co_yield {};
     }
-    for (; !document_.empty(); document_.pop_back()) {
-      emit({document_.back().first, document_.back().second});
+    while (document_ && !document_->done()) {
+      add_next_member(*document_);
       co_yield {};
     }
     co_yield {};
@@ -129,10 +129,10 @@ void RestoredValue::on_stream_producer(const rdb::Producer& producer) {
   stream_.add_producer(producer);
 }
 
-void RestoredValue::on_json(std::string_view text) {
-  Result<json::Elements> elements = json::to_elements(text);
+void RestoredValue::add_next_member(json::ElementReader& document) {
+  const Result<json::Elements> elements = document.next();
   if (!elements) throw rdb::FormatError("the JSON text is refused (" + elements.error().message + ")");
-  document_ = std::move(*elements);
+  for (const auto& [id, value] : *elements) add_unique({id, value});
 }
 
 void RestoredValue::on_filter_element(std::string_view id, std::string_view value) {

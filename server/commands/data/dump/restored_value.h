@@ -4,7 +4,7 @@
 #include <absl/container/btree_set.h>
 
 #include "server/commands/data/streams/stream_builder.h"
-#include "server/json/text.h"
+#include "server/json/element_reader.h"
 #include "server/rdb/reader.h"
 #include "server/table/command.h"
 
@@ -45,11 +45,12 @@ class RestoredValue final : private rdb::ValueVisitor {
   void on_stream_group(const rdb::Group& group) override;
   void on_stream_producer(const rdb::Producer& producer) override;
   void on_idempotency_state(const rdb::IdempotencyState& state) override { stream_.add_idempotency_state(state); }
-  void on_json(std::string_view text) override;
+  void on_json(std::string_view text) override { document_.emplace(text); }
   void on_filter_element(std::string_view id, std::string_view value) override;
   void on_unsupported(std::string_view what) override;
 
   rdb::Steps read(std::string_view payload);
+  void add_next_member(json::ElementReader& document);
   void charge(size_t bytes);
   void emit(const Element& element);
   void add(const Element& element);
@@ -64,8 +65,8 @@ class RestoredValue final : private rdb::ValueVisitor {
   const Output* output_ = nullptr;
   absl::btree_set<std::pair<uint64_t, uint64_t>> id_hashes_;  // a hash table would stall the worker as it grows
   StreamBuilder stream_;
-  const rdb::Group* group_ = nullptr;  // read, and not yet output
-  json::Elements document_;            // the same
+  const rdb::Group* group_ = nullptr;            // read, and not yet output
+  std::optional<json::ElementReader> document_;  // the same
   rdb::Steps steps_;
 };
 

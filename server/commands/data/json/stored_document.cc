@@ -10,9 +10,6 @@
 
 namespace capstan::json {
 
-static_assert(kInternalByte == kJsonInternalByte && kRootId == kJsonRootId && kOrderPrefix == kJsonOrderPrefix &&
-              kNextId == kJsonNextId);
-
 StoredDocument::StoredDocument(Request& request, size_t key_index)
     : request_(request), key_(request.call.key(key_index)), stored_(collections().find(key_, ElementKind::kJson)) {}
 
@@ -25,7 +22,7 @@ void StoredDocument::for_each_id(absl::FunctionRef<void(std::string_view)> visit
   ConflictResolver& conflicts = request_.call.eval().conflicts();
   conflicts.ignore_values();
   collections().for_each(key_, [&](const Element& element) { visit(element.id); });
-  conflicts.begin_command(request_.call.resolve_rules);
+  conflicts.ignore_values(false);
 }
 
 bool StoredDocument::load_value(std::string_view text, Need need, unsigned depth, Value& out) {
@@ -54,14 +51,14 @@ bool StoredDocument::load_all(Need need) {
   Size size;
   bool fits = true;
   const auto copy = [&](std::string_view id, std::string_view value) {
-    fits = fits && (id.starts_with(kInternalByte) || size.add({1, id.size() + value.size()}));
+    fits = fits && (id.starts_with(kJsonInternalByte) || size.add({1, id.size() + value.size()}));
     if (fits) elements.emplace_back(id, std::string(value));
     return fits;
   };
   if (need == Need::kExistence) {
     for_each_id([&](std::string_view id) { copy(id, {}); });
     for (auto& [id, value] : elements) {
-      if (fits && id.starts_with(kOrderPrefix)) value = collections().element(key_, id).value_or("");
+      if (fits && id.starts_with(kJsonOrderPrefix)) value = collections().element(key_, id).value_or("");
     }
   } else {
     collections().walk(key_, 0, false, [&](const Element& element) { return copy(element.id, element.value); });
@@ -76,7 +73,7 @@ bool StoredDocument::load_all(Need need) {
 bool StoredDocument::load(Reach reach) {
   if (!is_usable(stored_.lookup)) return request_.fail_lookup(stored_.lookup);
   if (!exists() || reach.root <= Need::kExistence) return true;
-  const std::string_view root_text = collections().element(key_, kRootId).value_or(kObjectRoot);
+  const std::string_view root_text = collections().element(key_, kJsonRootId).value_or(kObjectRoot);
   if (!root_text.starts_with('{')) return load_value(root_text, reach.root, 0, root_);
   root_ = Value::of(Object());
   if (reach.members.size() > kMaxTopMembers) return request_.fail(kTooWide);
@@ -100,12 +97,12 @@ bool StoredDocument::find(const Path& path, Matches& out) {
 // --- changes
 
 std::string_view StoredDocument::element_of(const Match& match) {
-  return match.depth > 0 && root_.is<Object>() ? (*root_.as<Object>())[match.top].name : kRootId;
+  return match.depth > 0 && root_.is<Object>() ? (*root_.as<Object>())[match.top].name : kJsonRootId;
 }
 
 void StoredDocument::mark(const Match& match) {
   const std::string_view id = element_of(match);
-  root_changed_ |= id == kRootId;
+  root_changed_ |= id == kJsonRootId;
   mark_member(id);
 }
 
@@ -147,8 +144,9 @@ bool StoredDocument::prepare_root() {
   const Object none;
   const MemberIndex members(root_.is<Object>() ? *root_.as<Object>() : none);
   for_each_id([&](std::string_view id) {
-    if (id == kRootId || (id == kNextId && root_.is<Object>())) return;
-    if (!members.find(id.starts_with(kOrderPrefix) ? id.substr(kOrderPrefix.size()) : id)) removals_.emplace_back(id);
+    if (id == kJsonRootId || (id == kJsonNextId && root_.is<Object>())) return;
+    if (!members.find(id.starts_with(kJsonOrderPrefix) ? id.substr(kJsonOrderPrefix.size()) : id))
+      removals_.emplace_back(id);
   });
   return true;
 }
@@ -165,7 +163,7 @@ bool StoredDocument::prepare_value(std::string_view id, const Value& value, cons
 }
 
 bool StoredDocument::prepare_members() {
-  if (!root_.is<Object>()) return prepare_value(kRootId, root_, marks_.begin()->second);  // an increment
+  if (!root_.is<Object>()) return prepare_value(kJsonRootId, root_, marks_.begin()->second);  // an increment
   std::optional<uint64_t> next;
   size_t added = 0;
   for (const Member& member : *root_.as<Object>()) {
@@ -174,11 +172,11 @@ bool StoredDocument::prepare_members() {
     marked->second.remains = true;
     if (!prepare_value(member.name, member.value, marked->second)) return false;
     if (collections().peek(key_, member.name).exists) continue;
-    if (!next) next = decode_position(collections().element(key_, kNextId).value_or(""));
+    if (!next) next = decode_position(collections().element(key_, kJsonNextId).value_or(""));
     put(order_id(member.name), encode_position((*next)++));
     ++added;
   }
-  if (next) put(kNextId, encode_position(*next));
+  if (next) put(kJsonNextId, encode_position(*next));
   for (const auto& [name, marked] : marks_) {
     if (marked.remains) continue;
     remove_if_stored(name);
@@ -187,7 +185,7 @@ bool StoredDocument::prepare_members() {
   // A member has two elements, and so has the document itself.
   if (added > 0 && stored_.size + 2 * added > 2 * kMaxTopMembers + 2 + removals_.size()) return request_.fail(kTooWide);
   // A concurrent DEL may have taken the root, and the key must outlast its last member.
-  if (!removals_.empty() && !collections().peek(key_, kRootId).exists) put(kRootId, std::string(kObjectRoot));
+  if (!removals_.empty() && !collections().peek(key_, kJsonRootId).exists) put(kJsonRootId, std::string(kObjectRoot));
   return true;
 }
 

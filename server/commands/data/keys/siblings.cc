@@ -185,24 +185,6 @@ void replace_siblings(Call& call, const KeyState& state, const ResolveRequest& r
                                 key);
 }
 
-// The parser checks the UTF-8, once nothing needs an escape.
-bool is_member_name(std::string_view name) {
-  std::string plain(name);
-  std::ranges::replace_if(
-      plain, [](unsigned char byte) { return byte < 0x80; }, 'a');
-  return static_cast<bool>(json::normalize('"' + plain + '"'));
-}
-
-// The members of a root object are elements of their own.
-Result<std::string> resolved_json(FieldName member, std::string_view value) {
-  if (member && !is_member_name(*member)) return Error{ErrorCode::kInvalid, "ERR the name of a member must be UTF-8"};
-  Result<std::string> text = json::normalize(value, member ? 1 : 0);
-  if (!member && text && text->starts_with("{\""))
-    return Error{ErrorCode::kInvalid,
-                 "ERR resolve the root with {} to keep the members, or replace them with JSON.SET"};
-  return text;
-}
-
 Outcome resolve_siblings(Call& call) {
   const Result<ResolveRequest> request = parse_resolve(call.args);
   if (!request) return reply_error(call, request.error().message);
@@ -213,7 +195,7 @@ Outcome resolve_siblings(Call& call) {
     if (!score) return Outcome::kDone;
     value = keep_score(call, *score);
   } else if (kind == ElementKind::kJson) {
-    const Result<std::string> text = resolved_json(request->field, value);
+    const Result<std::string> text = json::element_text(request->id(), value);
     if (!text) return reply_error(call, text.error().message);
     value = call.eval().keep(*text);
   }
