@@ -182,3 +182,32 @@ def test_the_manuals_example_merges_a_cart(context):
         for items in ("milk,tea", "eggs,tea"):
             client.execute_command("RESOLVE", "cart:1", "CONTEXT", token, items)
         assert example["read_cart"](client, "cart:1") == client.get("cart:1") == b"eggs,milk,tea"
+
+
+def test_refused_moves_keep_siblings(context):
+    cluster = context.cluster(directives={**CALM, "shards": 3})
+    node, other, _ = cluster.nodes
+    wait_until_upgraded(cluster)
+    cluster.insist(node, "MSET", "{a}up", 1, "{b}up", 1, "{c}up", 1)
+    cluster.isolate(other)
+    for writer in (node, other):
+        for key in ("{a}s", "{a}t", "{b}t"):
+            cluster.insist(writer, *local("SET", key, writer.name, "EX", 7200))
+        cluster.insist(writer, *local("HSET", "{c}h", "f", writer.name))
+    cluster.heal()
+
+    def sibling_counts():
+        targets = ("{a}s", "{a}t", "{b}t", "{c}h FIELD f")
+        return [len(cluster.insist(node, "SIBLINGS", *target.split()).plain()[1]) for target in targets]
+
+    wait_for(lambda: sibling_counts() == [2] * 4, "the leaders have all siblings", DEADLINE_S)
+    with node.connect() as client:
+        client.pipeline([["SELECT", 1], ["MSET", "{a}s", 1, "{b}other", 1]])
+    for line, wanted in (("RENAMENX {a}s {a}t", "0"), ("RENAMENX {a}s {b}t", "0"), ("RENAMENX {c}h {b}t", "0"),
+                         ("COPY {a}s {a}t", "0"), ("COPY {a}s {c}h", "0"), ("COPY {a}s {b}other DB 1", "0"),
+                         ("MOVE {a}s 1", "0"), ("MSETNX {a}s 1 {b}t 1", "0"), ("RENAME {a}none {c}h", "ERR no such"),
+                         ("COPY {a}s {b}new DB 16", "ERR DB index"), ("COPY {a}s {b}new DB", "ERR syntax"),
+                         ("SMOVE {a}s {c}h x", "WRONGTYPE"), ("RPOPLPUSH {c}h {b}t", "WRONGTYPE")):
+        assert as_text(node.call(*line.split()).value).startswith(wanted), line
+        assert sibling_counts() == [2] * 4, line
+    assert node.call("COPY", "{a}s", "{b}t", "DB", 1).value == 1

@@ -4,8 +4,10 @@
 #include <map>
 #include <numeric>
 
+#include "resp/number.h"
 #include "server/commands/data/streams/stream_arguments.h"
 #include "server/commands/data/strings/set_options.h"
+#include "server/process/text.h"
 #include "server/shard/transactions/branch_commands.h"
 #include "server/shard/transactions/key_copy.h"
 #include "server/table/key_positions.h"
@@ -15,6 +17,8 @@ namespace capstan {
 namespace {
 
 using WordList = std::vector<std::string_view>;
+
+constexpr std::string_view kZeroReply = ":0\r\n";
 
 bool is_error_reply(std::string_view reply) { return reply.starts_with('-'); }
 
@@ -37,6 +41,27 @@ size_t destination_of(const PlannedCommand& command) {
   for_each_key(*command.spec, command.words,
                [&](size_t i) { found = found == 0 || (is_last && i > found) ? i : found; });
   return found;
+}
+
+struct CopyTarget {
+  Database database = 0;
+  bool replaces = false;
+};
+
+// Returns nullopt if COPY refuses its options.
+std::optional<CopyTarget> copy_target_of(const PlannedCommand& command) {
+  CopyTarget target{.database = command.database};
+  for (size_t i = 3; i < command.words.size(); ++i) {
+    if (same_word(command.words[i], "replace")) {
+      target.replaces = true;
+      continue;
+    }
+    if (!same_word(command.words[i], "db") || i + 1 == command.words.size()) return std::nullopt;
+    const int64_t number = resp::parse_integer(command.words[++i]).value_or(-1);
+    if (number < 0 || number >= kUserDatabases) return std::nullopt;
+    target.database = static_cast<Database>(number);
+  }
+  return target;
 }
 
 // The reply of XREAD for one stream is a null, or an array or map with one entry.
@@ -126,7 +151,9 @@ bool CommandPlanner::start(const PlannedCommand& command, std::string& reply) {
   if (spec.scope != Scope::kShard) return start_split(command, reply);
   if (spec.is(kSetsPairs)) return start_set_pairs(command, reply);
   if (spec.is(kPopsFirstKey)) return start_pop(command, reply);
-  if (spec.is(kMovesKey | kMovesElement)) return start_move(command, reply);
+  if (spec.is(kMovesKey)) return start_rename(command, reply);
+  if (spec.name == "copy") return start_copy(command, reply);
+  if (spec.is(kMovesElement)) return start_move(command, reply);
   return spec.keys.streams != 0 ? read_streams(command, reply) : start_at_destination(command, reply);
 }
 
@@ -215,6 +242,49 @@ bool CommandPlanner::start_pop(const PlannedCommand& command, std::string& reply
   };
   const auto first = std::ranges::find_if(digests, exists);
   pending_.push_back({{call(first != digests.end() ? first->shard : home_, command)}, nullptr, &reply});
+  return true;
+}
+
+// Copying a key decides its siblings, which a refused command must not do. A digest decides nothing. Returns nullopt if
+// the transaction has failed, and kOther for a damaged key.
+std::optional<CommandPlanner::Presence> CommandPlanner::probe_keys(const PlannedCommand& command,
+                                                                   Database destination) {
+  PlannedCommand at_destination = command;
+  at_destination.database = destination;
+  call(at_destination, kLockKeys, command.words.subspan(2, 1));
+  const Coordinator::Ticket from = call(command, kReadDigest, command.words.subspan(1, 1));
+  const Coordinator::Ticket to = call(at_destination, kReadDigest, command.words.subspan(2, 1));
+  if (!flush()) return std::nullopt;
+  const std::string& source = rounds_.result(from).reply;
+  const std::string& target = rounds_.result(to).reply;
+  if (is_error_reply(source) || is_error_reply(target)) return Presence::kOther;
+  if (digest_in(source) == 0) return Presence::kNoSource;
+  return digest_in(target) != 0 ? Presence::kBoth : Presence::kOther;
+}
+
+bool CommandPlanner::start_rename(const PlannedCommand& command, std::string& reply) {
+  call(command, kLockKeys, command.words.subspan(1, 1));
+  const std::optional<Presence> presence = probe_keys(command, command.database);
+  if (presence == Presence::kNoSource) {
+    reply = error_reply_of("ERR no such key");
+  } else if (presence == Presence::kBoth && command.spec->name == "renamenx") {
+    reply = kZeroReply;
+  } else {
+    return presence && start_move(command, reply);
+  }
+  return true;
+}
+
+bool CommandPlanner::start_copy(const PlannedCommand& command, std::string& reply) {
+  const std::optional<CopyTarget> target = copy_target_of(command);
+  if (!target) {
+    pending_.push_back({{call(home_, command)}, nullptr, &reply});  // for its error
+    return true;
+  }
+  if (target->replaces) return start_at_destination(command, reply);
+  const std::optional<Presence> presence = probe_keys(command, target->database);
+  if (presence != Presence::kBoth) return presence && start_at_destination(command, reply);
+  reply = kZeroReply;
   return true;
 }
 

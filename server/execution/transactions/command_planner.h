@@ -60,6 +60,7 @@ class CommandPlanner {
     bool writes = false;
   };
   using KeysByShard = std::map<ShardId, std::vector<size_t>>;  // positions in the command
+  enum class Presence : uint8_t { kNoSource, kBoth, kOther };  // of a source and a destination
   struct Source {
     std::string name;
     Coordinator::Ticket ticket;
@@ -72,6 +73,9 @@ class CommandPlanner {
   bool start_set_pairs(const PlannedCommand& command, std::string& reply);
   bool narrow_to_failing_part(const PlannedCommand& command, bool must_exist, KeysByShard& parts, std::string& reply);
   bool start_pop(const PlannedCommand& command, std::string& reply);
+  std::optional<Presence> probe_keys(const PlannedCommand& command, Database destination);
+  bool start_rename(const PlannedCommand& command, std::string& reply);
+  bool start_copy(const PlannedCommand& command, std::string& reply);
   bool start_move(const PlannedCommand& command, std::string& reply);
   bool read_streams(const PlannedCommand& command, std::string& reply);
   std::optional<size_t> first_failing_stream(const PlannedCommand& command, const StreamKeys& keys);

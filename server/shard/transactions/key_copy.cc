@@ -12,11 +12,11 @@
 namespace capstan {
 namespace {
 
-std::string begin_copy(Evaluation& evaluation, const KeyRef& key, ElementKind kind) {
+std::string begin_copy(ElementKind kind, int64_t expire_at_ms) {
   std::string copy;
   Encoder out(copy);
   out.u8(static_cast<uint8_t>(kind));
-  out.u64(static_cast<uint64_t>(evaluation.keys().expire_at_ms(key)));
+  out.u64(static_cast<uint64_t>(expire_at_ms));
   return copy;
 }
 
@@ -25,7 +25,7 @@ std::string begin_copy(Evaluation& evaluation, const KeyRef& key, ElementKind ki
 std::optional<std::string> copy_whole_key(Evaluation& evaluation, const KeyRef& key) {
   const std::optional<ElementKind> kind = evaluation.keys().kind(key);
   if (!kind) return std::string();
-  std::string copy = begin_copy(evaluation, key, *kind);
+  std::string copy = begin_copy(*kind, evaluation.keys().expire_at_ms(key));
   if (*kind == ElementKind::kString) {
     uint64_t length = 0;
     evaluation.strings().size(key, length);
@@ -47,15 +47,16 @@ std::optional<std::string> copy_whole_key(Evaluation& evaluation, const KeyRef& 
 std::string copy_key_sample(Evaluation& evaluation, const KeyRef& key, std::string_view id) {
   const std::optional<ElementKind> kind = evaluation.keys().kind(key);
   if (!kind) return {};
-  std::string copy = begin_copy(evaluation, key, *kind);
-  if (*kind == ElementKind::kString) {
+  // Only lists and sets move elements. An empty string stands for any other type, whose siblings a read would decide.
+  const bool has_elements = *kind == ElementKind::kPosition || *kind == ElementKind::kMember;
+  std::string copy = begin_copy(has_elements ? *kind : ElementKind::kString, kNeverExpires);
+  if (!has_elements) {
     append_to_bulk_chunk({}, copy);
     return copy;
   }
   CollectionOperations& collections = evaluation.collections();
   std::set<std::string> added;
   const auto add = [&](const Element& element) {
-    // Without its deadline, so that a sampled field that has expired still shows the type.
     if (added.emplace(element.id).second) append_to_bulk_chunk({element.id, element.value}, copy);
   };
   const uint64_t size = collections.find(key, *kind).size;

@@ -18,7 +18,7 @@ inline constexpr std::string_view kCopyTooLargeError =
 
 // Returns nullopt if the key exceeds kMaxCopiedBytes. Precondition of all three: the evaluation reads rows at once.
 std::optional<std::string> copy_whole_key(Evaluation& evaluation, const KeyRef& key);
-// Has the key's type, its first and its last element, and the one with this id.
+// Of a list or a set, has the first and the last element, and the one with this id. Any other key becomes a string.
 std::string copy_key_sample(Evaluation& evaluation, const KeyRef& key, std::string_view id);
 // Writes the copy into the write set, without events. It borrows `copy`. Returns false if that is malformed.
 [[nodiscard]] bool install_key_copy(Evaluation& evaluation, const KeyRef& key, std::string_view copy);
