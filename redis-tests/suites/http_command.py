@@ -50,6 +50,7 @@ def one_connection(api):
 def test_every_type_of_reply(context):
     _, api = http_server(context, SHARDED)
     for lua, expected in (("nil", None), ("true", True), ("{ok='FINE'}", "FINE"), ("{double=0.1}", 0.1), ("{}", []),
+                          ("{double=0/0}", {"$double": "nan"}), ("{double=-(0/0)}", {"$double": "nan"}),
                           ("{double=-1/0}", {"$double": "-inf"}), ("{set={a=true}}", ["a"]), ("{map={}}", {}),
                           ("{big_number='%d'}" % 10 ** 30, {"$integer": str(10 ** 30)}),
                           ("{verbatim_string={format='txt', string='a:b'}}", "a:b"),
@@ -218,6 +219,31 @@ def test_replies_are_bounded(context):
     server.call("SET", "large", "x" * (2 << 20))
     server.call("CONFIG", "SET", "client-output-buffer-limit", "normal 1mb 0 0")
     assert failure(api, 504, "GETDEL", "large") == ("UNCERTAIN", None)
+
+
+def test_the_limit_counts_json(context):
+    server, api = http_server(context)
+    for unit, json_bytes in ((b"\0", 6), (b'\n"', 4), (b"\xff" * 3, 4)):
+        for excess, status in ((-10, 200), (1, 413)):
+            server.call("SET", "k", unit * ((8 << 20) // json_bytes + excess))
+            post(api, status, command=["GET", "k"])
+    server.call("SET", "k", "x" * (9 << 20))
+    assert failure(api, 413, "CAPSTAN", "KEY", "k")[0] == "TOO_LARGE"
+
+
+def test_large_replies_are_not_built(context):
+    server, api = http_server(context, {"shards": 3, "io-threads": 1})
+    for key in "ab":
+        server.call("SET", key, "x" * (3 << 20))
+    before = server.peak_rss_bytes()
+    for commands in ([["GET", "a"]] * 200 + [["INCR", "{a}n"]], [["GET", "a"], ["GET", "b"]] * 100):
+        assert post(api, 413, commands=commands, atomic=True)["applied"] is True
+        assert [each["status"] for each in post(api, 200, commands=commands)["results"][:200]].count(200) == 2
+    assert server.peak_rss_bytes() - before < 256 << 20
+    assert result(api, "GET", "{a}n") == "2"
+    # The limit changes no effect across shards.
+    post(api, 413, commands=[["GET", "a"]] * 4 + [["MSETNX", "{a}x", 1, "{b}x", 1]], atomic=True)
+    assert result(api, "EXISTS", "{a}x", "{b}x") == 2
 
 
 def test_blocking_commands(context):

@@ -266,7 +266,7 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   host_.account_waited(target.command, reply, session.id);
   order.note_reply(target.command.step, reply, input_.size());
   host_.stats().operations().finish(target.operation, reply);
-  if (reply == kReplyOverLimit && !target.discard) return close_for_output_limit();
+  if (reply == kReplyOverLimit && !target.discard && !gateway_limits_replies()) return close_for_output_limit();
   // The rest of a departed client's pipeline must not run when the shard is back.
   if (ended_ && RetryableErrors::is_retryable(reply, RetryGuard::kUnavailable)) session.set(kClosing);
   retryable_.answer(target.retry, number, reply, retry_guard(), !target.discard);
@@ -488,6 +488,17 @@ void Connection::check_output_limit() {
   }
   const bool too_long = over_soft && now_ms - over_soft_limit_since_ms_ > limit.soft_seconds * 1000;
   if (over_hard || too_long) close_for_output_limit();
+}
+
+bool Connection::gateway_limits_replies() const {
+  return gateway_ != nullptr && gateway_->max_reply_bytes() < host_.hard_output_bytes(false);
+}
+
+size_t Connection::max_reply_bytes() const {
+  if (!gateway_limits_replies()) [[likely]]
+    return host_.hard_output_bytes(session.has(kSubscribed));
+  const size_t limit = gateway_->max_reply_bytes();
+  return std::max(limit - std::min(limit, output_bytes()), Gateway::kShortReplyBytes);
 }
 
 void Connection::close_for_output_limit() {

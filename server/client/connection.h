@@ -114,6 +114,10 @@ class Connection {
   // Closes the connection if it is above its limit (client-output-buffer-limit).
   void check_output_limit();
   void close_for_output_limit();
+  // The size at which the next command stops building its reply, and answers kReplyOverLimit.
+  size_t max_reply_bytes() const;
+  // Whether the gateway's limit is below client-output-buffer-limit. Then kReplyOverLimit is an ordinary reply.
+  bool gateway_limits_replies() const;
   bool holding() const { return !held_.empty(); }
 
   // --- the end

@@ -16,7 +16,8 @@ namespace capstan {
 namespace {
 
 void close_if_over_limit(Connection& connection, std::string_view reply) {
-  if (reply == kReplyOverLimit && (connection.session.flags & (kReplyOff | kReplySkip)) == 0) [[unlikely]]
+  if (reply == kReplyOverLimit && (connection.session.flags & (kReplyOff | kReplySkip)) == 0 &&
+      !connection.gateway_limits_replies()) [[unlikely]]
     connection.close_for_output_limit();
 }
 
@@ -359,7 +360,7 @@ template <typename Run>
   Session& session = connection.session;
   std::unique_ptr<CommandState> state;
   resp::OutputBuffer& out = connection.begin_reply();
-  resp::Writer writer(out, session.protocol, host_.hard_output_bytes(session.has(kSubscribed)));
+  resp::Writer writer(out, session.protocol, connection.max_reply_bytes());
   Call call = host_.turn().make_call(spec, words, session.database, writer, &state);
   call.confined = session.is_confined();
   call.no_touch = session.no_touch;

@@ -76,7 +76,7 @@ void continue_transaction(Connection& connection, uint64_t place) {
   Session& session = connection.session;
   finishing.awaited_bytes = 0;
   while (finishing.next < finishing.queue.size()) {
-    if (finishing.reply.size() + finishing.later_bytes > session.host.hard_output_bytes(session.has(kSubscribed))) {
+    if (finishing.reply.size() + finishing.later_bytes > connection.max_reply_bytes()) {
       finishing.reply.clear();
       finishing.instead = kReplyOverLimit;
     }

@@ -3,6 +3,7 @@
 // durability are the same for every protocol.
 #pragma once
 
+#include <cstddef>
 #include <string_view>
 
 #include "server/stats/trace_context.h"
@@ -11,12 +12,17 @@ namespace capstan {
 
 class Gateway {
  public:
+  // A reply of this size passes beyond max_reply_bytes(), so that a refusal is not reported as an execution.
+  static constexpr size_t kShortReplyBytes = 1024;
+
   // The next bytes of the replies. It must not run commands from here.
   virtual void on_replies(std::string_view bytes) = 0;
   // The connection is dead, and makes no further call.
   virtual void on_closed() = 0;
   // The parent of the spans of the commands that run now.
   virtual TraceContext trace() const = 0;
+  // For the replies of those commands together. The gateway may get kReplyOverLimit for one that does not fit.
+  virtual size_t max_reply_bytes() const = 0;
 
  protected:
   ~Gateway() = default;

@@ -8,7 +8,7 @@ RequestOrigin Session::origin(uint64_t place, uint32_t part) const {
   return {{host.index(), part, id, place},
           database,
           protocol,
-          host.hard_output_bytes(has(kSubscribed)),
+          connection.max_reply_bytes(),
           is_confined(),
           wrote_alone,
           no_touch,

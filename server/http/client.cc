@@ -5,6 +5,7 @@
 #include "server/http/browser_guard.h"
 #include "server/process/log.h"
 #include "server/process/text.h"
+#include "server/table/reply_limit.h"
 
 namespace capstan::http {
 namespace {
@@ -137,15 +138,19 @@ size_t Client::take_replies(std::string_view bytes) {
   return taken;
 }
 
-// Short replies always pass, so that a refusal is not reported as an execution.
 Json Client::decode_within_limit(std::string_view reply) {
-  constexpr size_t kShortReplyBytes = 1024;
-  if (reply.size() > kShortReplyBytes && decoded_bytes_ + reply.size() > exchange_.max_reply_bytes) {
-    return error_reply("ERR the command was executed, but the replies exceed " +
-                       std::to_string(exchange_.max_reply_bytes) + " bytes; read the data in parts");
+  const size_t limit = exchange_.max_reply_bytes;
+  if (limit == SIZE_MAX) return decode_reply(reply, exchange_.form);
+  const size_t room = std::max(limit - std::min(limit, decoded_bytes_), kShortReplyBytes);
+  if (reply != kReplyOverLimit && reply.size() <= room) {
+    Json decoded = decode_reply(reply, exchange_.form);
+    if (const size_t bytes = std::max(reply.size(), serialized_size(decoded)); bytes <= room) {
+      decoded_bytes_ += bytes;
+      return decoded;
+    }
   }
-  decoded_bytes_ += reply.size();
-  return decode_reply(reply, exchange_.form);
+  return error_reply("ERR the command was executed, but the replies exceed " + std::to_string(limit) +
+                     " bytes; read the data in parts");
 }
 
 void Client::finish_exchange() try {

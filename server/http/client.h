@@ -22,6 +22,7 @@ class Client final : public Gateway {
   void on_replies(std::string_view bytes) override;
   void on_closed() override;
   TraceContext trace() const override { return span_ ? span_->context() : TraceContext(); }
+  size_t max_reply_bytes() const override { return exchange_.max_reply_bytes; }
 
  private:
   static void on_proceed(evutil_socket_t, short, void* self);

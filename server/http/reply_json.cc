@@ -26,7 +26,16 @@ Json tagged(const char* tag, Json value) {
 Json decode_double(std::string_view text) {
   double number = 0;
   if (absl::SimpleAtod(std::string(text), &number) && std::isfinite(number)) return number;
-  return tagged("$double", text);
+  return tagged("$double", text == "-nan" ? "nan" : text);
+}
+
+size_t quoted_size(std::string_view text) {
+  size_t size = text.size() + 2;
+  for (const char byte : text) {
+    const bool has_short_escape = byte == '"' || byte == '\\' || (byte >= '\b' && byte <= '\r' && byte != '\v');
+    size += has_short_escape ? 1 : static_cast<uint8_t>(byte) < ' ' ? 5 : 0;
+  }
+  return size;
 }
 
 bool has_plain_keys(const Json& pairs) {
@@ -117,6 +126,15 @@ Json error_reply(std::string_view text) { return tagged(kErrorTag, text); }
 bool is_error(const Json& reply) { return reply.contains(kErrorTag); }
 
 std::string_view error_text(const Json& reply) { return reply.at(kErrorTag).get_ref<const std::string&>(); }
+
+size_t serialized_size(const Json& value) {
+  if (value.is_string()) return quoted_size(value.get_ref<const std::string&>());
+  if (value.is_primitive() || value.empty()) return value.dump().size();
+  size_t size = value.size() + 1;  // brackets and commas
+  for (auto item = value.begin(); item != value.end(); ++item)
+    size += serialized_size(*item) + (value.is_object() ? quoted_size(item.key()) + 1 : 0);
+  return size;
+}
 
 // The JSON library checks only by throwing, which is too slow for a reply of many binary elements.
 bool is_utf8(std::string_view bytes) {

@@ -24,6 +24,9 @@ bool is_error(const Json& reply);
 // Precondition: is_error(reply).
 std::string_view error_text(const Json& reply);
 
+// The length of value.dump(), without building that text.
+size_t serialized_size(const Json& value);
+
 bool is_utf8(std::string_view bytes);
 
 }  // namespace capstan::http

@@ -96,7 +96,12 @@ TransactionHeader TransactionManager::header_for(const TransactionQueue::Batch& 
   header.table_epoch = host_.turn.router().table().epoch();
   header.is_batch = batch.requests.size() > 1;
   if (header.is_batch) return header;
-  header.max_reply_bytes = task.max_reply_bytes;
+  // Scripts and the plans of writes act on the shards' replies, so a gateway's lower limit must not cut those.
+  if ((task.flags() & (kWrite | kScripting)) == 0) {
+    header.max_reply_bytes = task.max_reply_bytes;
+  } else if (const uint64_t configured = host_.turn.settings().output_limit_normal.hard_bytes; configured != 0) {
+    header.max_reply_bytes = std::max<uint64_t>(task.max_reply_bytes, configured);
+  }
   header.no_touch = task.no_touch;
   header.client = task.reply_to.client % (uint64_t{1} << ChangeNotices::kClientIdBits);
   if (host_.turn.settings().cluster)

@@ -3,6 +3,7 @@
 #include "resp/reply.h"
 #include "server/client/client_host.h"
 #include "server/node/replica_nodes.h"
+#include "server/table/reply_limit.h"
 
 namespace capstan {
 namespace {
@@ -12,6 +13,7 @@ struct ReplicaViews {
   LaterReply reply;
   std::vector<resp::OutputBuffer> by_replica;
   size_t answered = 0;
+  bool over_limit = false;
 };
 
 // Takes the first reply off the front.
@@ -63,7 +65,9 @@ void ask_replicas(ClientHost& owner, const RequestOrigin& origin, ShardId shard,
     task->on_done = [views, i, node = nodes[i]](ClientHost&, Task& done, std::string_view replies) {
       resp::Writer writer(views->by_replica[i], done.protocol);
       write_replica_view(writer, node, done.as<Transaction>()->refused, replies);
+      views->over_limit |= replies.ends_with(kReplyOverLimit);
       if (++views->answered < views->by_replica.size()) return;
+      if (views->over_limit) return views->reply.send(kReplyOverLimit);
       resp::OutputBuffer all;
       resp::Writer(all, done.protocol).array(views->answered);
       for (const resp::OutputBuffer& view : views->by_replica) all.append(view.view());
