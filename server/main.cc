@@ -45,6 +45,24 @@ constexpr std::string_view kUsage =
     "       capstan-server /etc/capstan/capstan.conf --loglevel warning\n"
     "       capstan-server --consistency '\"session:*\" eventual w=1'\n";
 
+// Shell completion reads these lines, and the other directives from --print-compatibility.
+std::string further_flags() {
+  std::string text = "\nThese flags have no value in CONFIG GET:\n";
+  const auto add = [&text](std::string_view name, std::string_view suffix) {
+    text.append("       --").append(name).append(suffix).append("\n");
+  };
+  for (const Directive& directive : all_directives()) {
+    if (directive.means_nothing()) continue;
+    if (directive.has(kHidden)) add(directive.name, "");
+    if (directive.has(kSecret)) add(directive.name, "-file");
+  }
+  for (const std::string_view name : {"cluster-secret", "cluster-previous-secret"}) {
+    add(name, "");
+    add(name, "-file");
+  }
+  return text;
+}
+
 int fail(const std::string& message) {
   std::fprintf(stderr, "capstan-server: %s\n", message.c_str());
   return EXIT_FAILURE;
@@ -207,6 +225,7 @@ int main_function(const std::vector<std::string_view>& words) {
   }
   if (words.size() == 1 && (words[0] == "-h" || words[0] == "--help")) {
     std::fputs(kUsage.data(), stdout);
+    std::fputs(further_flags().c_str(), stdout);
     return EXIT_SUCCESS;
   }
   if (words.size() == 1 && words[0] == "--print-compatibility") {

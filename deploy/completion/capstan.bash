@@ -12,6 +12,11 @@ _capstan_options() {
     grep -oE -- '--[a-z][a-z0-9-]*' | grep -vx -- --directive
 }
 
+# The long and short options that take a value.
+_capstan_valued_options() {
+  "$1" --help 2>/dev/null | sed -nE 's/^ +(-[^ ]+(, +-[^ ]+)*) [A-Z]{2}.*/\1/p' | tr -s ', ' '\n'
+}
+
 _capstan_directives() {
   "$1" --print-compatibility 2>/dev/null | sed -n '/^## Directives/ { n; n; p; }' | tr '`' '\n' |
     sed -nE 's/^[a-z0-9-]+$/--&/p'
@@ -19,9 +24,19 @@ _capstan_directives() {
 
 _capstan() {
   local program=${COMP_WORDS[0]/#\~/$HOME} current=${COMP_WORDS[COMP_CWORD]} subcommands subcommand='' names='' name i
+  local valued is_value=''
   subcommands=$(_capstan_subcommands "$program")
+  valued=$(_capstan_valued_options "$program")
   for ((i = 1; i < COMP_CWORD; i++)); do
-    [[ -n $subcommand ]] || subcommand=$(grep -xF -- "${COMP_WORDS[i]}" <<<"$subcommands")
+    if [[ ${COMP_WORDS[i]} == [=:] ]]; then # bash splits words at these
+      is_value=1
+    elif [[ -n $is_value ]]; then
+      is_value=''
+    elif grep -qxF -- "${COMP_WORDS[i]}" <<<"$valued"; then
+      is_value=1
+    elif [[ -z $subcommand ]]; then
+      subcommand=$(grep -xF -- "${COMP_WORDS[i]}" <<<"$subcommands")
+    fi
   done
   if [[ $current == -* ]]; then
     names=$(
@@ -29,7 +44,7 @@ _capstan() {
       [[ -z $subcommand ]] || _capstan_options "$program" "$subcommand"
       [[ $program != *capstan-server ]] || _capstan_directives "$program"
     )
-  elif [[ -z $subcommand ]] && ! "$program" --help 2>/dev/null | grep -qF -- "${COMP_WORDS[COMP_CWORD - 1]} TEXT"; then
+  elif [[ -z $subcommand && -z $is_value ]]; then
     names=$subcommands
   fi
   COMPREPLY=()

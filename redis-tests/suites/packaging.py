@@ -65,9 +65,16 @@ def check_command_lines(prefix):
         ("capstan-inspect ", "files log status verify"),
         ("capstan-bench --cac", "--cacert --cacertdir"),
         ("capstan-server --cache-m", "--cache-memory"),
+        ("capstan-admin --user backup se", "self-test"),
+        ("capstan-admin --user = backup -a list --tls se", "self-test"),
+        ("capstan-admin -p ", ""),
+        ("capstan-server --requirep", "--requirepass --requirepass-file"),
+        ("capstan-server --cluster-secr", "--cluster-secret --cluster-secret-file"),
         ("capstan-server --check", "--check-config"),
     ):
         assert completions(prefix, line) == expected.split(), line
+    hidden = {"--cluster", "--cluster-previous-secret-file", "--sentinel", "--user", "--tls-key-file-pass-file"}
+    assert hidden <= set(completions(prefix, "capstan-server --"))
 
 
 def check_installation(prefix):
