@@ -1,12 +1,15 @@
 """Slow commands, hot keys, large keys and the history of the whole cluster."""
 
-from testbed.backup_tools import run_all
+import tempfile
+
+from testbed.backup_tools import run_all, wait_archived
 from testbed.cluster import CALM, DEADLINE_S, error_word, local
 from testbed.harness import info, wait_for
 from testbed.http_client import Api, http_cluster
 from testbed.resharding import split
 from testbed.surveys import as_dict, survey
 from suites.admin_tool import admin, report
+from suites.backup import archive
 from suites.cluster_conflicts import wait_until_upgraded
 from suites.monitoring import make_siblings
 
@@ -135,3 +138,17 @@ def test_arguments_and_permissions(context):
             assert error_word(client.call("CAPSTAN", name, 1)) == "NOPERM"
     server.call("SET", "b", "v")
     assert server.call("CONSISTENCY", "STRONG", "ID", "me", 1, "CAPSTAN", "BIGKEYS", 0).plain()[1][0][1] == b"b"
+
+
+def test_activity_shows_a_stopped_archiver(context):
+    context.require_capstan()
+    server = context.server({"shards": 2, "health-max-lag": 3600})
+
+    def states():
+        return [entry["description"] for entry in survey(server, "ACTIVITY")["entries"] if entry["kind"] == "archive"]
+
+    with tempfile.TemporaryDirectory() as place, archive(context, server, place) as archiver:
+        wait_archived(context, archiver, place)
+        assert states() == ["changes are kept for the archiver"]
+    server.call("CONFIG", "SET", "health-max-lag", 1)
+    wait_for(lambda: states() == ["the archiver has stopped or is behind"], "the archive lags", DEADLINE_S)

@@ -42,15 +42,22 @@ Row subscriber_row(const std::string& name) {
   return activity_row("feed", {}, "changes are kept for the reader " + rest);
 }
 
-void add_tools(const ReplicaFacts& replica, int64_t now_ms, Rows& rows) {
+// The cluster cannot tell a stopped archiver from one that waits for its next interval.
+Row archive_row(const Facts& facts, int64_t lag_ms) {
+  const bool lags = lag_ms > facts.settings->health.max_lag_s * 1000;
+  return activity_row("archive", {},
+                      lags ? "the archiver has stopped or is behind" : "changes are kept for the archiver", lag_ms);
+}
+
+void add_tools(const Facts& facts, const ReplicaFacts& replica, Rows& rows) {
   const backup::FeedStats& feed = replica.feed;
-  if (feed.archived) rows.push_back(activity_row("archive", {}, "changes are archived", feed.archive_lag_ms));
+  if (feed.archived) rows.push_back(archive_row(facts, feed.archive_lag_ms));
   if (feed.standby) rows.push_back(activity_row("standby", {}, "this cluster is a standby", feed.standby_lag_ms));
   if (feed.loading || feed.copying)
     rows.push_back(activity_row("restore", {}, "a restore or copy is not complete yet"));
   for (const rdb::UnfinishedImport& each : replica.imports) rows.push_back(activity_row("import", {}, each.describe()));
   for (const backup::Subscriber& subscriber : replica.control.subscribers) {
-    if (subscriber.expires_ms > now_ms && subscriber.name != backup::kArchiveSubscriber &&
+    if (subscriber.expires_ms > facts.now_ms && subscriber.name != backup::kArchiveSubscriber &&
         subscriber.name != backup::kTransferSubscriber)
       rows.push_back(subscriber_row(subscriber.name));
   }
@@ -79,7 +86,7 @@ void add_replication(const ShardStatus& shard, Rows& rows) {
 Rows activity_rows(const Facts& facts) {
   Rows rows;
   for (const ReplicaFacts& replica : facts.replicas) {
-    if (replica.leads) add_tools(replica, facts.now_ms, rows);
+    if (replica.leads) add_tools(facts, replica, rows);
   }
   for (const ShardStatus& shard : facts.topology.shards()) add_replication(shard, rows);
   add_transactions(facts, rows);
@@ -88,11 +95,11 @@ Rows activity_rows(const Facts& facts) {
 
 Rows merge_activity(const Rows& reported) {
   Rows entries;
-  std::map<std::string, size_t> positions;  // by description
+  std::map<std::string, size_t> positions;  // by subject
   for (const Row& row : reported) {
-    const size_t position = row.has_number("shard")
-                                ? entries.size()
-                                : positions.emplace(row.text("description"), entries.size()).first->second;
+    const std::string subject(row.text(row.text("kind") == "archive" ? "kind" : "description"));
+    const size_t position =
+        row.has_number("shard") ? entries.size() : positions.emplace(subject, entries.size()).first->second;
     if (position == entries.size()) entries.push_back(row);
     if (row.number("age-ms") > entries[position].number("age-ms")) entries[position] = row;
   }
