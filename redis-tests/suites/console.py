@@ -50,6 +50,7 @@ def test_follows_a_node_failure_and_a_split(context):
         cluster.insist(cluster["n1"], "CAPSTAN", "SPLIT", 0, "AT", 2000)
         console.wait_for("#moves", "Split of shard 0 into shard 3")
         console.wait_for("#moves", "waiting for n2")
+        console.wait_for("h2", "Running backups")
         console.wait_for("#backups td", "replication")
         console.check_layout("node-down")
         cluster["n2"].start()
@@ -80,6 +81,10 @@ def test_shows_and_resolves_siblings(context):
         console.wait_for("#value", "apple, plum")
         console.wait_for("#key-state", "conflict: 2 siblings")
         console.check_layout("conflict")
+        console.click("Rename")
+        console.wait_for("#discards", "This key has siblings. Renaming discards all siblings")
+        console.submit("Save", {"New name": "cart:8"}, "exists already")
+        console.visit(cluster["n1"], "keys", prefix="cart:", key="cart:7")
         console.click("Merge")
         console.submit("Save", {"Value": "merged"})
         console.wait_for("#key-state", "3 replicas agree")
@@ -148,6 +153,10 @@ def test_keyboard_history_and_theme(context):
         console.press("3")
         assert console.run("ECHO first") == '"first"'
         assert console.run("ACL SETUSER someone >secret", "Run") == "OK"
+        for line in ("AUHT secret", "ACL SETUSR a >secret", "secret", "CONSISTENCY LOCL AUHT secret",
+                     "CONSISTENCY LOCAL AUHT secret", "CONFIG GET requirepass secret"):
+            console.run(line)
+        assert "secret" not in console.browser.execute_script("return JSON.stringify(sessionStorage)")
         console.enter("Theme", "Dark")
         console.browser.refresh()
         console.wait_for("html.dark #line:focus")

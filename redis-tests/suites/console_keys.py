@@ -6,10 +6,12 @@ import re
 import threading
 
 from testbed.browser import CONTROL, DOWN, ENTER, MARKUP, open_console
-from testbed.cluster import DEADLINE_S
+from testbed.cluster import CALM, DEADLINE_S
 from testbed.entry_tree import ROOT
-from testbed.harness import wait_for
+from testbed.harness import free_port, wait_for
 from testbed.http_client import http_cluster, http_server
+from testbed.released_server import LAST, needs_release, released_server
+from suites.cluster_conflicts import wait_until_upgraded
 
 CHANGED = "Another client has changed this"
 SAMPLES = {"string": ["SET", "one"], "hash": ["HSET", "f", "one"], "list": ["RPUSH", "one"], "set": ["SADD", "one"],
@@ -41,6 +43,7 @@ def open_key(console, key):
 
 def edit(console, control, fields={}, row=None, error=None):
     console.click(control, *(("#elements tr", row) if row else ("#key",)))
+    console.wait_for("#discards", "siblings")
     console.submit(control if control in ("Remove", "Delete") else "Save", fields, error)
 
 
@@ -49,6 +52,7 @@ def test_browses_100000_keys(context):
         server, _ = http_server(context, {"shards": 3})
         console.visit(server, "keys")
         console.wait_for("#key-list", "Database 0 is empty")
+        console.check_layout("empty")
         with server.connect() as client:
             for first in range(0, 100000, 1000):
                 client.pipeline([["SET", "user:%d" % number, number] for number in range(first, first + 1000)])
@@ -91,7 +95,8 @@ def test_edits_every_type_and_keeps_ttls(context):
                      ("Add field", {"Field": "extra"}), ("TTL", {"TTL": "5d"}, "extra"), ("Remove", {}, "5 d")],
             "list": [("Add element", {"Value": "two"}), ("Add element", {"Value": "two", "Position": "Head"}),
                      ("Edit", {"Value": "middle"}, "one"), ("Remove", {}, "2two")],
-            "set": [("Edit", {}), ("Edit", {"Member": "two"}), ("Add member", {"Member": "x"}), ("Remove", {}, "x")],
+            "set": [("Edit", {}), ("Edit", {"Member": "two"}), ("Add member", {"Member": "x"}),
+                    ("Edit", {"Member": "two"}, "x", "exists already"), ("Remove", {}, "x")],
             "zset": [("Edit", {"Score": "inf"}), ("Edit", {"Score": "0.1"}), ("Edit", {"Score": "x"}, None, "float"),
                      ("Edit", {"Score": "2.5"}), ("Add member", {"Member": "x", "Score": "1234567890123456789"}),
                      ("Remove", {}, "x")],
@@ -152,6 +157,8 @@ def test_creates_renames_and_deletes(context):
         console.check_layout("new-key")
         console.submit("Create", {"Key": "hash"}, "exists already")
         edit(console, "Set TTL", {"TTL": "0"}, error="positive")
+        edit(console, "Set TTL", {"TTL": "8969"})
+        console.wait_for("#facts", "TTL 2 h 29 min")
         edit(console, "Set TTL", {"TTL": ""})
         console.wait_for("#facts", "TTL none")
         edit(console, "Rename", {"New name": "hash"}, error="exists already")
@@ -174,7 +181,7 @@ def test_keeps_concurrent_changes(context):
             open_key(console, key)
             server.call(*line.split())
             version = server.call("VERSION", key).value
-            edit(console, "Edit", {label: "7"}, error=CHANGED)
+            edit(console, "Edit", {label: "7"}, error="old one is gone" if key == "set" else CHANGED)
             assert server.call("VERSION", key).value == version
         open_key(console, "hash")
         server.call("HSET", "hash", "other", "field")
@@ -311,3 +318,27 @@ def test_a_read_only_user_changes_nothing(context):
             console.click("Scan")
             console.wait_for("#large", "No permission")
             assert [reply.value for reply in admin.pipeline(state)] == before
+
+
+@needs_release(LAST)
+def test_during_an_upgrade(context):
+    with open_console(context) as console:
+        cluster = context.cluster(directives=CALM, start=False, network="proxies")
+        new, *old = cluster.nodes
+        new.directives["http-port"] = free_port()
+        for node in old:
+            node.program = released_server(LAST)
+        cluster.start()
+        cluster.insist(new, "HSET", "hash", "f", "one")
+        wait_until_upgraded(cluster)
+        if cluster.settle() is new:
+            new.terminate()
+            cluster.wait_for_leader(old)
+            new.start()
+            cluster.wait_until_serves()
+        for level in ("strong", "local"):  # an old node evaluates the edit, and then the new one
+            console.visit(new, "keys", key="hash", level=level)
+            edit(console, "Edit", {"Value": level})
+            console.wait_for("#elements", level)
+        console.click("Cluster")
+        console.wait_for("#problems", "n2, n3 cannot be asked while a node runs an older release")

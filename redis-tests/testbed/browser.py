@@ -26,6 +26,14 @@ FIND_CONTROL = """
         .flatMap((part) => [...part.querySelectorAll("a, button")]).find((each) => each.textContent === text);
     control?.scrollIntoView({block: "center"});
     return control;"""
+CUT_PLACEHOLDERS = """
+    const pen = document.createElement("canvas").getContext("2d");
+    return [...document.querySelectorAll("input[placeholder]")].filter((input) => {
+        const style = getComputedStyle(input);
+        pen.font = `${style.fontSize} ${style.fontFamily}`;
+        const needed = pen.measureText(input.placeholder).width + 2 * parseFloat(style.paddingLeft);
+        return input.clientWidth > 0 && input.clientWidth < needed;
+    }).map((input) => input.placeholder);"""
 
 
 class Console:
@@ -127,6 +135,8 @@ class Console:
                 if directory := os.environ.get("CAPSTAN_SCREENSHOTS"):
                     self.browser.save_screenshot(os.path.join(directory, "%s-%s-%s.png" % (name, screen, scheme)))
                 assert self.browser.execute_script("return document.documentElement.scrollWidth <= innerWidth"), screen
+                assert self.browser.execute_script("return document.getElementById('identity').checkVisibility()")
+                assert self.browser.execute_script(CUT_PLACEHOLDERS) == [], screen
 
 
 @contextlib.contextmanager

@@ -4,6 +4,7 @@
 #include "server/client/client_host.h"
 #include "server/commands/admin/cluster/map_replies.h"
 #include "server/commands/data/common/arguments.h"
+#include "server/node/node.h"
 
 namespace capstan {
 namespace {
@@ -13,21 +14,23 @@ using health::NodeMonitor;
 constexpr uint32_t kDefaultSurveyEntries = 20;
 constexpr uint32_t kMaxSurveyEntries = 1000;
 
-NodeMonitor::Done survey_sender(const SendReply& send) {
-  return [send](const health::Survey& survey) {
-    send([&survey](resp::Writer& writer) {
-      writer.map(2);
+NodeMonitor::Done survey_sender(const SendReply& send, bool upgrading = false) {
+  return [send, upgrading](const health::Survey& survey) {
+    send([&survey, upgrading](resp::Writer& writer) {
+      writer.map(upgrading ? 3 : 2);
       writer.bulk("entries");
       writer.array(survey.entries.size());
       for (const health::Row& entry : survey.entries) entry.write(writer);
       write_entry(writer, "missing", survey.missing);
+      if (upgrading) write_entry(writer, "upgrading", uint64_t{1});
     });
   };
 }
 
 Outcome reply_survey(Call& call, health::Question question) {
   return on_first_worker(call, [question](Node& node, const SendReply& send) {
-    NodeMonitor::of(node).survey(question, survey_sender(send));
+    const bool upgrading = node.peers() != nullptr && node.peers()->compatibility().version() < kSurveyProtocol;
+    NodeMonitor::of(node).survey(question, survey_sender(send, upgrading));
   });
 }
 

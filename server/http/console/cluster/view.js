@@ -40,7 +40,7 @@ function refreshActivity(parts) {
       activityTable(await activity, isTransaction, "No transaction across shards is open."),
     ),
     showLoaded(parts.backups, async () =>
-      activityTable(await activity, (entry) => !isTransaction(entry), "No backup, feed or lag is reported."),
+      activityTable(await activity, (entry) => !isTransaction(entry), "No backup or feed runs, and nothing lags."),
     ),
   ]);
 }
@@ -79,7 +79,7 @@ export function clusterView(signal) {
       "div.columns",
       card("Shards", "coloured by leader", parts.shards),
       card("Nodes", "", parts.nodes),
-      card("Backups and lag", "", parts.backups),
+      card("Running backups and lag", "capstan-admin list shows finished backups", parts.backups),
       card("Moves, splits and merges", "", parts.moves),
       card("Transactions in progress", "", parts.transactions),
       card("This node", "by consistency level", parts.levels),

@@ -49,6 +49,13 @@ export function describe(names) {
   return name && { ...docs.get(name), name, syntax: (docs.get(name).arguments ?? []).map(argumentSyntax).join(" ") };
 }
 
+// Whether the command, its subcommand and its level all exist.
+export function isKnown(names) {
+  const doc = describe(names);
+  if (doc?.name.startsWith("CONSISTENCY")) return names.length <= 2;
+  return Boolean(doc) && Object.keys(doc.subcommands ?? {}).length === 0;
+}
+
 const tokensOf = (parts = []) => parts.flatMap((part) => [part.token ?? [], tokensOf(part.arguments)].flat());
 
 // The commands, subcommands or options that begin with the last word.

@@ -1,11 +1,15 @@
 // The input of the command line, with its history, hints and completion.
 import { button, element, fill, textInput, toast } from "../common/dom.js";
 import { remember, remembered } from "../common/storage.js";
-import { completions, describe, loadCatalog } from "./catalog.js";
+import { completions, describe, isKnown, loadCatalog } from "./catalog.js";
 
 const MAX_HISTORY = 200;
 const MAX_COMPLETIONS = 12;
-const MAY_HAVE_SECRET = /\b(AUTH2?|HELLO|SETUSER|MIGRATE)\b|\bCONFIG\W+SET\b/i;
+const MAY_HAVE_SECRET = /\b(AUTH2?|HELLO|SETUSER|MIGRATE)\b|\b(CONFIG|SENTINEL)\s+(?!GET\s+\S+$)\S+\s/i;
+
+const namesOf = (line) => line.trimStart().toUpperCase().split(/\s+/);
+// An unknown command may be a mistyped AUTH, or a pasted password.
+const mayBeStored = (line) => isKnown(namesOf(line)) && !MAY_HAVE_SECRET.test(line);
 
 // The browser would join the lines, and later commands would become arguments of the first.
 function refuseSeveralLines(event) {
@@ -18,6 +22,7 @@ export class Prompt {
   #history = remembered("sessionStorage", "history") ?? [];
   #position = this.#history.length;
   #draft = "";
+  #catalogLoaded; // the promise of loadHints()
   #idleHint = "Tab completes. ↑ and ↓ recall earlier commands.";
   hints = element("div#hints");
   input = textInput({
@@ -32,9 +37,10 @@ export class Prompt {
   });
 
   async loadHints() {
-    await loadCatalog().catch((error) => {
+    this.#catalogLoaded = loadCatalog().catch((error) => {
       this.#idleHint = `There are no hints: ${error.message}`;
     });
+    await this.#catalogLoaded;
     this.#showHints();
   }
 
@@ -49,17 +55,13 @@ export class Prompt {
     const line = this.input.value.trim();
     this.#history = [...this.#history.filter((earlier) => earlier !== line), line].slice(-MAX_HISTORY);
     this.#position = this.#history.length;
-    remember(
-      "sessionStorage",
-      "history",
-      this.#history.filter((each) => !MAY_HAVE_SECRET.test(each)),
-    );
+    this.#catalogLoaded.then(() => remember("sessionStorage", "history", this.#history.filter(mayBeStored)));
     this.set("");
     return line;
   }
 
   #names() {
-    return this.input.value.trimStart().toUpperCase().split(/\s+/);
+    return namesOf(this.input.value);
   }
 
   #replaceLastWord(word) {

@@ -126,8 +126,10 @@ export function writeOutcome({ applied }) {
 }
 
 // Takes a reply of the whole cluster.
-export const missingNodes = ({ missing }) =>
-  missing.length > 0 && element("small.warn", `Incomplete: ${missing.join(", ")} did not answer.`);
+export function missingNodes({ missing, upgrading }) {
+  const reason = upgrading ? "cannot be asked while a node runs an older release" : "did not answer";
+  return missing.length > 0 && element("small.warn", `Incomplete: ${missing.join(", ")} ${reason}.`);
+}
 
 // Shows the content that `load` returns, or its error.
 export async function showLoaded(node, load) {

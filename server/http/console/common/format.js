@@ -26,9 +26,14 @@ export function dateTime(milliseconds) {
   return Number.isNaN(date.getTime()) ? "–" : date.toLocaleString("sv"); // 2025-01-31 14:05:09
 }
 
+// From a minute on it has two units, and is rounded to the smaller one.
 export const duration = optional((milliseconds) => {
-  const [unit, length] = Object.entries(TIME_UNITS).find(([, each]) => milliseconds >= 2 * each) ?? ["ms", 1];
-  return `${count(milliseconds / length)} ${unit}`;
+  if (milliseconds < 2000) return `${count(milliseconds)} ms`;
+  if (milliseconds < TIME_UNITS.min) return `${count(milliseconds / 1000)} s`;
+  const units = Object.entries(TIME_UNITS);
+  const [[large, length], [small, step]] = units.filter(([, each]) => milliseconds >= each);
+  const [steps, ratio] = [Math.round(milliseconds / step), length / step];
+  return `${count(Math.floor(steps / ratio))} ${large}${steps % ratio ? ` ${steps % ratio} ${small}` : ""}`;
 });
 
 // Takes the result of PTTL or HPTTL.

@@ -12,12 +12,14 @@ end
 local kind, expected = take()
 local found = redis.call(take())
 if kind == 'number' then found, expected = tonumber(found), tonumber(expected) end
+if type(found) == 'table' then found = table.concat(found, ',') end
 if found ~= expected then return redis.error_reply('MISMATCH the value has changed') end
 local results = {}
 while ARGV[position] do results[#results + 1] = redis.call(take()) end
 return results`;
 
 export function scriptFor({ run, expect: [read, result] }) {
-  const expected = typeof result === "number" ? ["number", `${result}`] : ["string", result.$double ?? result];
+  const text = Array.isArray(result) ? result.join(",") : (result.$double ?? result);
+  const expected = typeof result === "number" ? ["number", `${result}`] : ["string", text];
   return ["EVAL", SCRIPT, 1, read[1], ...[expected, read, ...run].flatMap((list) => [list.length, ...list])];
 }

@@ -65,5 +65,5 @@ export function choiceField(label, options, choose) {
 // It starts with the current TTL, so that saving without a change does not remove it.
 export function ttlField(milliseconds = -1) {
   const value = milliseconds < 0 ? "" : `${Math.ceil((milliseconds.$integer ?? milliseconds) / 1000)}s`;
-  return lineField("TTL", value, parseDuration, "None. For example 90s, 15min, 2h or 7d");
+  return lineField("TTL", value, parseDuration, "None, or 90s, 15min, 2h, 7d");
 }

@@ -10,6 +10,12 @@ import { nameField, ttlField } from "./fields.js";
 import { replicaPanel } from "./replicas.js";
 import { typeBadge, TYPES } from "./types.js";
 
+// No check could rule siblings out: they can arrive at any time, and no command lists those of a whole collection.
+const EDIT_DISCARDS =
+  "This can discard siblings (concurrent values) of the data that it reads or changes, even if it is refused.";
+const RENAME_DISCARDS =
+  "Renaming discards all siblings (concurrent values), also of fields and members. Only the values shown stay.";
+
 export class KeyPage {
   #facts = element("div#facts.bar");
   #content = element("div#content.stack", emptyState("Loading…"));
@@ -53,17 +59,20 @@ export class KeyPage {
   }
 
   // makeEdit gets the values of the fields. Like confirm(), this resolves to whether the edit was applied.
-  edit(title, fields, makeEdit) {
+  edit(title, fields, makeEdit, warning) {
     const submit = () => this.store.apply(makeEdit(...fields.map((field) => field.read())));
-    return this.#change({ title, content: fields.map((field) => field.node), action: "Save", submit });
+    return this.#change({ title, content: fields.map((field) => field.node), action: "Save", submit }, warning);
   }
 
   confirm(title, content, action, edit) {
     return this.#change({ title, content, action, danger: true, submit: () => this.store.apply(edit) });
   }
 
-  async #change(dialog) {
-    const applied = await openDialog(dialog);
+  async #change(dialog, warning = EDIT_DISCARDS) {
+    const note = this.replicas.showsSiblings()
+      ? element("div#discards.notice.warn", element("b", "This key has siblings. "), warning)
+      : element("small#discards", warning);
+    const applied = await openDialog({ ...dialog, content: [dialog.content, note].flat() });
     const name = await this.refresh();
     this.replicas.refresh();
     if (name) this.onChange(this.key, name !== "none");
@@ -122,7 +131,7 @@ export class KeyPage {
       refused: 0,
       conflict: "A key with this name exists already.",
     });
-    if (!(await this.edit("Rename key", [field], edit))) return;
+    if (!(await this.edit("Rename key", [field], edit, RENAME_DISCARDS))) return;
     this.onChange(field.read(), true);
     go({ key: escaped(field.read()) });
   }

@@ -86,10 +86,12 @@ function elementSiblings(page) {
 export function replicaPanel(page, signal) {
   const [state, cards, elements] = [element("span#key-state"), element("div#replicas"), elementSiblings(page)];
   let isLarge = false; // every replica sends a string whole, so a large one is compared only on request
+  let hasSiblings = false;
   async function compare() {
     try {
       const replicas = await call(["CAPSTAN", "KEY", page.key], { db: page.store.db });
       isLarge = JSON.stringify(replicas).length > MAX_POLLED_CHARACTERS;
+      hasSiblings = replicas.some(({ siblings }) => siblings?.length > 1);
       elements.node.hidden = !replicas.some(({ type }) => ["hash", "zset", "ReJSON-RL", "conflict"].includes(type));
       refill(state, verdict(replicas), " ", isLarge && button("Compare again", compare));
       refill(
@@ -104,5 +106,5 @@ export function replicaPanel(page, signal) {
   }
   poll(REFRESH_MS, signal, () => isLarge || compare());
   const node = element("section.stack", element("div.bar", element("h2", "Replicas"), state), cards, elements.node);
-  return { node, refresh: () => Promise.all([compare(), elements.refresh()]) };
+  return { node, showsSiblings: () => hasSiblings, refresh: () => Promise.all([compare(), elements.refresh()]) };
 }

@@ -65,6 +65,7 @@ const hash = {
   change: (key, row, _, value) => ({
     expect: [["HGET", key, row.field], row.value],
     run: [["HSETEX", key, "KEEPTTL", "FIELDS", 1, row.field, value]],
+    older: [["HSET", key, row.field, value]], // such a cluster has no TTLs of fields to keep
   }),
   expire: (key, row, milliseconds) => ({
     expect: [["HEXISTS", key, row.field], 1],
@@ -112,10 +113,13 @@ const set = {
   fields: (row) => [bytesField("Member", row?.member)],
   add: (key, member) => ({ run: [["SADD", key, member]], refused: 0 }),
   // Adding comes first, because a set that became empty would lose its TTL.
-  change: (key, row, member) => ({
-    expect: [["SISMEMBER", key, row.member], 1],
-    run: [["SADD", key, member], ...(sameBytes(member, row.member) ? [] : [["SREM", key, row.member]])],
-  }),
+  change(key, row, member) {
+    const add = ["SADD", key, member];
+    if (sameBytes(member, row.member)) return { expect: [["SISMEMBER", key, member], 1], run: [add] };
+    const read = ["SMISMEMBER", key, row.member, member];
+    const conflict = "The new member exists already, or the old one is gone. Nothing was written.";
+    return { expect: [read, [1, 0]], run: [add, ["SREM", key, row.member]], conflict };
+  },
   remove: (key, row) => ({ run: [["SREM", key, row.member]], refused: 0 }),
 };
 

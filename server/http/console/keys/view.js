@@ -46,7 +46,7 @@ class KeyBrowser {
     class: "grow",
     "aria-label": "Filter keys",
     onkeydown: moveInList,
-    placeholder: "Part of a name, or a pattern such as user:*:cart",
+    placeholder: "Name, or user:*:cart",
   });
   #selectors = element("div.bar");
   #left = element("section#browser.stack");
