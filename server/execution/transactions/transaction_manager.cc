@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "server/execution/forwarding.h"
+#include "server/execution/transaction_runner.h"
 #include "server/scripting/script_engine.h"
 #include "server/shard/commands/shard_checks.h"
 #include "server/shard/transactions/participant.h"
