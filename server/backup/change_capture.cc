@@ -42,24 +42,25 @@ void ChangeCapture::finish(Change change, const TableRow* row, std::string& out)
 
 // The target has other dots, so the timestamps alone must give the siblings' order. A counter stays one: as an
 // assignment it would void the blind increments of a node whose clock is behind.
-void ChangeCapture::add_versions(ElementKind kind, std::string_view id, const Versions& versions) {
-  if (kind == ElementKind::kTtl) return;
-  if (const std::optional<Versions> live = without_outlived(versions)) return add_versions(kind, id, *live);
+Hlc ChangeCapture::add_versions(ElementKind kind, std::string_view id, const Versions& versions, Hlc latest) {
+  if (kind == ElementKind::kTtl) return {};
+  if (const std::optional<Versions> live = without_outlived(versions)) return add_versions(kind, id, *live, latest);
   const auto is_counter = [&](std::string_view value) {
     return std::ranges::all_of(versions, &Version::additive) && number_in(kind, value).has_value();
   };
   if (versions.size() == 1) {
     std::string scratch;
     const std::string_view value = *value_of(versions, scratch, kind);
-    return ElementImage{kind, id, {{versions[0].hlc, value, is_counter(value)}}, versions[0].deadline.at_ms}.encode(
-        body_);
+    const Hlc timestamp = std::min(versions[0].hlc, latest);
+    ElementImage{kind, id, {{timestamp, value, is_counter(value)}}, versions[0].deadline.at_ms}.encode(body_);
+    return timestamp;
   }
   // The other kinds resolve alike under every policy.
   const std::vector<Sibling> siblings =
       holds_numbers(kind) ? siblings_of(versions, kind) : std::vector{resolve(Policy::kLww, versions, kind).chosen};
   ElementImage image{kind, id, {}, deadline_of(versions)};
   for (auto sibling = siblings.rbegin(); sibling != siblings.rend(); ++sibling) {
-    ElementImage::Value value{sibling->hlc, sibling->value, is_counter(sibling->value)};
+    ElementImage::Value value{std::min(sibling->hlc, latest), sibling->value, is_counter(sibling->value)};
     if (!image.siblings.empty()) {
       value.timestamp = std::min(value.timestamp, Hlc{image.siblings.back().timestamp.value - 1});
       value.always_loses = std::any_of(versions.begin(), versions.end(), [&](const Version& version) {
@@ -69,6 +70,21 @@ void ChangeCapture::add_versions(ElementKind kind, std::string_view id, const Ve
     image.siblings.push_back(value);
   }
   image.encode(body_);
+  return image.siblings.empty() ? Hlc() : image.siblings[0].timestamp;
+}
+
+// The timestamps must also decide a type conflict, so those of the hidden types stay below the visible type's newest.
+void ChangeCapture::add_state(const KeyState& state) {
+  const bool has_conflict = state.has_type_conflict();
+  const ElementKind visible = has_conflict ? state.visible_kind() : ElementKind::kString;
+  const auto is_hidden = [&](const ElementState& element) { return has_conflict && element.kind != visible; };
+  Hlc newest;
+  for (const ElementState& element : state.elements()) {
+    if (!is_hidden(element)) newest = std::max(newest, add_versions(element.kind, element.id, element.versions));
+  }
+  for (const ElementState& element : state.elements()) {
+    if (is_hidden(element)) add_versions(element.kind, element.id, element.versions, {newest.value - 1});
+  }
 }
 
 void ChangeCapture::add_key(Database database, std::string_view key, const TableRow* row, std::string& out) {
@@ -84,7 +100,7 @@ void ChangeCapture::add_key(Database database, std::string_view key, const Table
   if (KeyState state; row != nullptr && keyspace_.reader().state_of(database, key, state)) {
     if (std::vector<Dot> outlived = outlived_strings(state); !outlived.empty())
       state = without_strings(std::move(state), std::move(outlived));
-    for (const ElementState& element : state.elements()) add_versions(element.kind, element.id, element.versions);
+    add_state(state);
   }
   finish({Change::Type::kReplace, database, key}, row, out);
 }
@@ -180,7 +196,10 @@ void ChangeCapture::add_touched_elements(const KeyEffect& effect, ElementKind ki
 }
 
 void ChangeCapture::add_element(ElementKind kind, std::string_view id, const lmdb_store::ElementView& element) {
-  if (element.general) return add_versions(kind, id, versions_of(element, keyspace_.logs()));
+  if (element.general) {
+    add_versions(kind, id, versions_of(element, keyspace_.logs()));
+    return;
+  }
   ElementImage{kind, id, {{element.hlc, element.value, element.additive}}, element.deadline.at_ms}.encode(body_);
 }
 

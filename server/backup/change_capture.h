@@ -22,7 +22,9 @@ class ChangeCapture {
  private:
   void add_effect(const KeyEffect& effect, std::string& out);
   void add_key(Database database, std::string_view key, const lmdb_store::TableRow* row, std::string& out);
-  void add_versions(ElementKind kind, std::string_view id, const Versions& versions);
+  void add_state(const KeyState& state);
+  // Lowers later timestamps to `latest`, and returns the newest one written.
+  Hlc add_versions(ElementKind kind, std::string_view id, const Versions& versions, Hlc latest = {UINT64_MAX});
   bool add_string_changes(const KeyEffect& effect, const lmdb_store::TableRow& row, std::string& out);
   void add_touched_elements(const KeyEffect& effect, ElementKind kind, lmdb_store::ElementsReader& elements);
   void add_element(ElementKind kind, std::string_view id, const lmdb_store::ElementView& element);

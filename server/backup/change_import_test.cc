@@ -2,6 +2,7 @@
 
 #include <boost/test/unit_test.hpp>
 
+#include "base/random.h"
 #include "quorum/model/resolve.h"
 #include "server/backup/change_capture.h"
 #include "server/eval/evaluation_testing.h"
@@ -56,6 +57,35 @@ BOOST_AUTO_TEST_CASE(a_copied_counter_takes_blind_writes_like_its_original) {
     BOOST_TEST(value_everywhere(counter, 1, blind_increment) == "25");
     BOOST_TEST(value_everywhere(counter, 0, assignment) == "7");
     BOOST_TEST(value_everywhere(assignment, 0, blind_increment) == "7");
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_copy_of_a_type_conflict_shows_the_same_type) {
+  constexpr ElementKind kKinds[] = {ElementKind::kString, ElementKind::kField, ElementKind::kMember,
+                                    ElementKind::kJson};
+  const auto visible_kind = [](EvaluationFixture& shard) {
+    KeyState state;
+    BOOST_REQUIRE(shard.keyspace().reader().state_of(0, "key", state));
+    return static_cast<int>(state.visible_kind());
+  };
+  Random random(1);
+  for (int round = 0; round < 100; ++round) {
+    EvaluationFixture source, target;
+    for (int writer = 0; writer < 4; ++writer) {
+      const ElementKind kind = kKinds[random.below(std::size(kKinds))];
+      const ElementEffect write{.kind = kind,
+                                .id = has_id(kind) ? "id" : "",
+                                .value = holds_numbers(kind) ? "1" : "",
+                                .additive = kind <= ElementKind::kField && random.below(2) == 0};
+      source.apply_concurrent(KeyRef(0, "key"), write, Hlc{100 + random.below(3)});
+    }
+    std::string changes;
+    SnapshotPosition position;
+    ChangeCapture(source.keyspace()).add_snapshot(position, 1, {}, 4096, changes);
+    target.begin();
+    import_changes(changes, target.keyspace(), target.evaluation().effects());
+    target.commit();
+    BOOST_TEST(visible_kind(target) == visible_kind(source), "round " << round);
   }
 }
 
