@@ -5,12 +5,13 @@
 #include <algorithm>
 
 #include "resp/writer.h"
+#include "server/json/scanner.h"
 
 namespace capstan::http {
 namespace {
 
 void set_bytes(Json& object, const char* name, const char* encoding_name, std::string bytes) {
-  if (!is_utf8(bytes)) {
+  if (!json::is_utf8(bytes)) {
     bytes = absl::Base64Escape(bytes);
     object[encoding_name] = "base64";
   }

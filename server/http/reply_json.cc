@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "resp/number.h"
+#include "server/json/scanner.h"
 
 namespace capstan::http {
 namespace {
@@ -99,7 +100,8 @@ class ReplyDecoder {
   std::string_view take_bytes(size_t size) { return std::exchange(rest_, rest_.substr(size + 2)).substr(0, size); }
 
   Json text(std::string_view bytes) const {
-    return !portable_ || is_utf8(bytes) ? Json(bytes) : tagged(kBase64Tag, absl::Base64Escape(std::string(bytes)));
+    return !portable_ || json::is_utf8(bytes) ? Json(bytes)
+                                              : tagged(kBase64Tag, absl::Base64Escape(std::string(bytes)));
   }
 
   bool is_exact(int64_t number) const {
@@ -134,24 +136,6 @@ size_t serialized_size(const Json& value) {
   for (auto item = value.begin(); item != value.end(); ++item)
     size += serialized_size(*item) + (value.is_object() ? quoted_size(item.key()) + 1 : 0);
   return size;
-}
-
-// The JSON library checks only by throwing, which is too slow for a reply of many binary elements.
-bool is_utf8(std::string_view bytes) {
-  constexpr uint32_t kSmallestByLength[] = {0, 0, 0x80, 0x800, 0x10000};
-  for (size_t i = 0; i < bytes.size();) {
-    const auto first = static_cast<uint8_t>(bytes[i++]);
-    const int length = std::countl_one(first);
-    if (length == 0) continue;
-    if (length == 1 || length > 4) return false;
-    uint32_t point = first & (0x7Fu >> length);
-    for (int taken = 1; taken < length; ++taken) {
-      if (i == bytes.size() || (bytes[i] & 0xC0) != 0x80) return false;
-      point = point << 6 | (static_cast<uint8_t>(bytes[i++]) & 0x3Fu);
-    }
-    if (point < kSmallestByLength[length] || point > 0x10FFFF || (point >= 0xD800 && point <= 0xDFFF)) return false;
-  }
-  return true;
 }
 
 }  // namespace capstan::http

@@ -27,6 +27,4 @@ std::string_view error_text(const Json& reply);
 // The length of value.dump(), without building that text.
 size_t serialized_size(const Json& value);
 
-bool is_utf8(std::string_view bytes);
-
 }  // namespace capstan::http

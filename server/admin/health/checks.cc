@@ -48,7 +48,8 @@ bool on_any_worker(const Facts& facts, bool WorkerFacts::*state) { return std::r
 
 void find_refused_links(const Facts& facts, Findings& findings) {
   for (const auto& [node, why] : facts.refusals)
-    report(findings, node, StrCat("node ", node, " answers, but its handshake with ", facts.node, " fails: ", why));
+    report(findings, node,
+           StrCat("node ", node, " answers, but its handshake with ", facts.node, " fails (", why, ")"));
 }
 
 void find_down_nodes(const Facts& facts, Findings& findings) {
