@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "quorum/model/bit_patch.h"
 #include "quorum/model/element_value.h"
+#include "quorum/model/float_error.h"
 #include "quorum/model/join.h"
 #include "quorum/model/mutant.h"
 #include "quorum/model/splice_list.h"
@@ -43,11 +44,12 @@ bool overlap_or_touch(const ElementEffect& a, const ElementEffect& b) {
   return a.offset <= splice_end(b) && b.offset <= splice_end(a);
 }
 
-// Whether a record of that log may add the sum in place of one after the other. Integers saturate. Log R adds floats in
-// its order, each sum rounded, so that the sum would be another; in a contribution they are summed in any case.
+// Whether a record of that log may add a + b in place of a and then b. Integers must not saturate. Log R rounds after
+// each float, so it never combines them; a writer does, unless rounding distorts b.
 bool may_sum(const Number& a, const Number& b, LogId log) {
+  if (a.is_real() || b.is_real())
+    return !log.agreed() && is_tolerable_error((a + b).as_real() - a.as_real() - b.as_real(), b.as_real());
   int64_t sum;
-  if (a.is_real() || b.is_real()) return !log.agreed();
   return !__builtin_add_overflow(a.as_integer(), b.as_integer(), &sum);
 }
 

@@ -9,6 +9,7 @@
 #include "quorum/model/bit_patch.h"
 #include "quorum/model/contribution_folding.h"
 #include "quorum/model/element_value.h"
+#include "quorum/model/float_error.h"
 #include "quorum/model/mutant.h"
 #include "quorum/model/outlived.h"
 
@@ -166,10 +167,10 @@ bool is_simple(const Versions& versions) {
 bool adds_exactly(const Versions& versions, LogId log, const Number& addend, ElementKind kind, const Clock& context) {
   if (std::any_of(versions.begin(), versions.end(), has_bit_patches)) return false;
   const size_t changed = winner(versions);
-  if (addend.is_real() || (versions.size() == 1 && !has_contributions(versions[0]))) return true;
+  if (versions.size() == 1 && !has_contributions(versions[0])) return true;
   std::string scratch;
   const auto before = number_in(kind, *value_of(versions, scratch, kind));
-  if (!before || before->is_real()) return true;
+  if (!before) return true;
   Versions after = versions;
   if (log.agreed()) {
     add_in_place(kind, after[changed].value, addend);
@@ -181,7 +182,11 @@ bool adds_exactly(const Versions& versions, LogId log, const Number& addend, Ele
     at->sum = at->sum + addend;
   }
   const auto sum = number_in(kind, *value_of(after, scratch, kind));
-  return sum && *sum == *before + addend;
+  const Number expected = *before + addend;
+  if (!sum || !expected.is_real()) return sum == expected;
+  // Some kinds are read as doubles, and the others with 17 decimal places.
+  const long double usual_rounding = std::fabs(expected.as_real()) * 1e-15L + 1e-16L;
+  return is_tolerable_error(sum->as_real() - expected.as_real(), addend.as_real(), usual_rounding);
 }
 
 uint64_t version_digest(uint64_t key_hash, ElementKind kind, std::string_view id, const Version& version) {

@@ -67,7 +67,7 @@ bool is_simple(const Versions& versions);
 
 // Whether an add of that log to the winner changes the value read by exactly addend, where value + addend itself does
 // not overflow. Integers saturate one by one, so that with contributions of other writers it may not; the caller then
-// puts the sum. Floats are added as they come: always true. Precondition: not empty.
+// puts the sum. Floats may be slightly off (float_error.h). Precondition: not empty.
 bool adds_exactly(const Versions& versions, LogId log, const Number& addend, ElementKind kind = ElementKind::kString,
                   const Clock& context = {});
 

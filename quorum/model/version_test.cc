@@ -130,6 +130,24 @@ BOOST_AUTO_TEST_CASE(an_addition_that_would_saturate_on_its_way_does_not_add_exa
   BOOST_TEST(!adds_exactly(siblings, kR, five));
 }
 
+// The value and a writer's contribution cancel out, but either may be too large to take a small addend.
+BOOST_AUTO_TEST_CASE(a_float_amendment_is_refused_only_if_rounding_would_distort_it) {
+  Random random(1);
+  for (int round = 0; round < 2000; ++round) {
+    const ElementKind kind = random.below(2) == 0 ? ElementKind::kString : ElementKind::kJson;
+    const long double large = std::ldexp(1.0L, static_cast<int>(random.below(90)));
+    const auto whole = static_cast<int64_t>(1 + random.below(1000));
+    const Number addend = random.below(2) == 0 ? Number::integer(whole) : Number::real(whole / 100.0L);
+    Version version = plain({kR, 1}, 5, std::to_string(large));
+    version.amendments = {{kA, 4, Number::real(-large)}};
+    const bool amends = adds_exactly({version}, kA, addend, kind);
+    version.amendments[0].sum = version.amendments[0].sum + addend;
+    const long double error = std::fabs(std::stold(read({version}, kind)) / addend.as_real() - 1);
+    BOOST_REQUIRE_MESSAGE(amends ? error < 0.002 : error > 0, "round " << round);
+    BOOST_REQUIRE(amends || large > 1e13);
+  }
+}
+
 BOOST_AUTO_TEST_CASE(the_digest_of_a_compact_row_is_that_of_its_version) {
   Version version = plain({kR, 7}, 5, "v");
   BOOST_TEST(version_digest(9, ElementKind::kField, "f", version) ==

@@ -95,3 +95,29 @@ def test_a_script_cannot_hide_members_in_the_root(context):
     assert leader.call("JSON.GET", "root").value.startswith(b"CONFLICT")
     token, siblings = leader.call("SIBLINGS", "root").plain()
     assert len(siblings) == 2 and leader.call("RESOLVE", "root", "CONTEXT", token, '{"m":1}').is_error
+
+
+def test_a_path_that_matches_a_number_twice_keeps_concurrent_increments(context):
+    cluster, _, a, b = conflict_cluster(context)
+    ask(a, 'JSON.SET k $ {"i":1,"f":0.5}')
+    exchange_writes(cluster, cluster.nodes)
+    cluster.isolate(a)
+    assert ask(a, "JSON.NUMINCRBY k $[*,*] 10") == b"[11,10.5,21,20.5]"
+    ask(b, "JSON.NUMINCRBY k $.* 5")
+    assert agreed_documents(cluster, ["k"]) == {"k": {"i": 26, "f": 25.5}}
+
+
+def test_a_small_weak_increment_counts_after_large_ones_have_cancelled_out(context):
+    _, _, node, _ = conflict_cluster(context)
+    kinds = [("JSON.SET j $ %s", "JSON.NUMINCRBY j $ %s", "JSON.GET j"), ("SET s %s", "INCRBYFLOAT s %s", "GET s"),
+             ("HSET h f %s", "HINCRBYFLOAT h f %s", "HGET h f"), ("ZADD z %s m", "ZINCRBY z %s m", "ZSCORE z m")]
+    wrong = []
+    with node.connect() as client:
+        client.call("CONSISTENCY", "LOCAL")
+        for assign, add, read in kinds:
+            steps = [assign % 2.0**70, add % -2.0**70, add % 0.0, add % 1, add % 1.5]
+            for first in range(len(steps) + 1):
+                lines = [*steps[:first], "MULTI", *steps[first:], "EXEC", read]
+                replies = [client.call(*line.split()) for line in lines]
+                wrong += [(read, first, replies[-1].value)] * (float(replies[-1].value) != 2.5)
+    assert not wrong, wrong

@@ -10,6 +10,8 @@
 
 namespace capstan::json {
 
+constexpr size_t kStepsPerWrite = 16;
+
 StoredDocument::StoredDocument(Request& request, size_t key_index)
     : request_(request), key_(request.call.key(key_index)), stored_(collections().find(key_, ElementKind::kJson)) {}
 
@@ -108,13 +110,17 @@ void StoredDocument::mark(const Match& match) {
 
 void StoredDocument::mark_member(std::string_view name) {
   // prepare() fails if the budget is exhausted.
-  if (!root_changed_ && request_.budget.spend_bytes(name.size())) marks_[std::string(name)].addend.reset();
+  if (!root_changed_ && request_.budget.spend_bytes(name.size())) marks_[std::string(name)].increments.clear();
 }
 
 void StoredDocument::mark_increment(const Match& match, const Number& addend) {
   const bool is_element = match.depth == (root_.is<Object>() ? 1 : 0);
-  if (!is_element || marks_.contains(element_of(match))) return mark(match);
-  marks_[std::string(element_of(match))].addend = addend;
+  if (!is_element || root_changed_) return mark(match);
+  const auto [marked, is_new] = marks_.try_emplace(std::string(element_of(match)));
+  std::vector<Increment>& increments = marked->second.increments;
+  // prepare() fails if the budget is exhausted.
+  if (request_.budget.spend(kStepsPerWrite) && (is_new || !increments.empty()))
+    increments.push_back({addend, print(*match.value).value()});
 }
 
 bool StoredDocument::make_room(const Value& value, unsigned depth) {
@@ -152,13 +158,10 @@ bool StoredDocument::prepare_root() {
 }
 
 bool StoredDocument::prepare_value(std::string_view id, const Value& value, const Mark& mark) {
+  if (!mark.increments.empty()) return true;
   std::string text;
   if (!request_.take(print(value), text)) return false;
-  if (mark.addend) {
-    increments_.push_back({id, *mark.addend, std::move(text)});
-  } else {
-    put(id, std::move(text));
-  }
+  put(id, std::move(text));
   return true;
 }
 
@@ -191,8 +194,7 @@ bool StoredDocument::prepare_members() {
 
 bool StoredDocument::prepare() {
   if (!request_.spend(1) || !(root_changed_ ? prepare_root() : marks_.empty() || prepare_members())) return false;
-  constexpr size_t kStepsPerPut = 16;
-  if (!request_.spend(kStepsPerPut * puts_.size())) return false;
+  if (!request_.spend(kStepsPerWrite * puts_.size())) return false;
   for (const auto& [id, value] : puts_) {
     if (has_json_text(id) && !request_.written.add({0, value.size()})) return request_.fail(kTooLarge);
     if (value.size() > request_.call.max_string_bytes)
@@ -208,9 +210,13 @@ void StoredDocument::write(std::string_view event) {
   for (const auto& [id, value] : puts_) changes.push_back({eval.keep(id), eval.keep(value)});
   for (const std::string& id : removals_) changes.push_back({eval.keep(id), std::nullopt});
   if (!changes.empty()) collections().change(key_, ElementKind::kJson, changes);
-  for (const auto& [id, addend, sum] : increments_)
-    collections().add(key_, ElementKind::kJson, eval.keep(id), addend, sum);
-  if (!changes.empty() || !increments_.empty()) eval.notifier().notify(EventClass::kModule, event, key_);
+  bool has_changed = !changes.empty();
+  for (const auto& [id, marked] : marks_) {
+    for (const auto& [addend, sum] : marked.increments)
+      collections().add(key_, ElementKind::kJson, eval.keep(id), addend, sum);
+    has_changed |= !marked.increments.empty();
+  }
+  if (has_changed) eval.notifier().notify(EventClass::kModule, event, key_);
 }
 
 bool StoredDocument::save(std::string_view event) {

@@ -33,7 +33,7 @@ class StoredDocument {
   // Marks a match that changes. A marked root replaces the whole document.
   void mark(const Match& match);
   void mark_member(std::string_view name);
-  // A stored element whose only change is one increment adds up with concurrent increments.
+  // A stored element that is only incremented adds up with concurrent increments. The match holds the sum.
   void mark_increment(const Match& match, const Number& addend);
   // Checks the limits before a copy of `value` is put at that depth.
   bool make_room(const Value& value, unsigned depth);
@@ -47,14 +47,13 @@ class StoredDocument {
   bool save(std::string_view event);
 
  private:
-  struct Mark {
-    std::optional<Number> addend;
-    bool remains = false;
-  };
   struct Increment {
-    std::string_view id;
     Number addend;
     std::string sum;
+  };
+  struct Mark {
+    std::vector<Increment> increments;  // empty: the element is put or removed
+    bool remains = false;
   };
 
   CollectionOperations& collections() { return request_.call.eval().collections(); }
@@ -77,7 +76,6 @@ class StoredDocument {
   std::map<std::string, Mark, std::less<>> marks_;  // by element id
   Elements puts_;
   std::vector<std::string> removals_;
-  std::vector<Increment> increments_;
 };
 
 // A document with the matches of one path.

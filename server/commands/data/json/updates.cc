@@ -83,8 +83,8 @@ bool update_numbers(Request& request, Arithmetic operation, std::string_view eve
     const std::optional<Value> number = calculate(operation, *match.value, operand);
     if (!number) return request.fail("ERR result is not a number");
     const auto addend = operation == Arithmetic::kAdd ? stored_addend(*match.value, operand, *number) : std::nullopt;
-    addend ? target.document.mark_increment(match, *addend) : target.document.mark(match);
     *match.value = result = *number;
+    addend ? target.document.mark_increment(match, *addend) : target.document.mark(match);
     return true;
   };
   if (!apply_update(target, kNumbers, update, outcome)) return false;
