@@ -376,6 +376,20 @@ def blocked_clients_keep_their_turn_and_can_leave(node, nodes):
         assert ok(node, "RPUSH", "a", "x") == 1 and ok(node, "LPOP", "a") == b"x"
 
 
+def test_clients_that_blocked_in_the_same_millisecond_keep_their_turn(context):
+    node, = nodes = with_one_empty_shard(context, "on_a_single_node")
+    with contextlib.ExitStack() as stack:
+        observer, *queue = [stack.enter_context(node.connect()) for _ in range(101)]
+        for count, client in enumerate(queue, 1):
+            client.send("BLPOP", "d", 0)
+            wait_for(lambda: int(info(observer, "clients")["blocked_clients"]) == count, "it waits", DEADLINE_S, 0)
+        for change in split_then_merge(nodes):
+            change()
+        ok(node, "RPUSH", "d", *range(len(queue)))
+        served = [int(client.read().plain()[1]) for client in queue]
+    assert served == sorted(served), served
+
+
 # ---- scripts and transactions
 
 @scenario

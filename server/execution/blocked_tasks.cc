@@ -1,6 +1,7 @@
 #include "server/execution/blocked_tasks.h"
 
 #include <algorithm>
+#include <atomic>
 
 #include "base/check.h"
 #include "server/commands/data/streams/awaited_claim.h"
@@ -55,7 +56,10 @@ void BlockedTasks::add(std::unique_ptr<Task> task, DatabaseMap databases, int64_
   if (empty()) awaited_databases_.reset();
   awaited_databases_.set(task->database);
   swapped_ = (swapped_ && !empty()) || !databases.is_identity();
-  const Turn turn{task->blocked_since_ms, ++last_number_};
+  // A split or merge can move the task to another worker, so all workers share the counter.
+  static std::atomic<uint64_t> last_number = 0;
+  if (task->blocked_number == 0) task->blocked_number = ++last_number;
+  const Turn turn{task->blocked_since_ms, task->blocked_number};
   for (const Key& key : keys(*task)) {
     Queue& queue = queues_[key];
     if (!queue.turns.insert(turn).second || awaited_claim(*task) == nullptr) continue;

@@ -119,7 +119,6 @@ class BlockedTasks final : public RecordObserver {
   absl::btree_set<Request> requests_;
   std::deque<Key> ready_;
   absl::flat_hash_set<Key> deferred_;
-  uint64_t last_number_ = 0;
   // Both since there were last no tasks. A record does not name its shard, so with swapped databases it wakes the
   // waiters for its keys in all databases. Those whose key is still empty go on waiting.
   std::bitset<kUserDatabases> awaited_databases_;

@@ -57,6 +57,14 @@ BOOST_AUTO_TEST_CASE(who_waits_longest_comes_first) {
   BOOST_TEST(waiting(blocked, "b") == Clients());
 }
 
+BOOST_AUTO_TEST_CASE(tasks_of_one_millisecond_keep_their_order_when_they_move) {
+  BlockedTasks source, target;
+  for (const uint64_t client : {1, 2, 3}) source.add(task(client, {"a"}));
+  target.add(task(4, {"a"}));
+  for (const uint64_t client : {3, 1, 2}) target.add(source.take_of_client({client, 0}));
+  BOOST_TEST(waiting(target, "a") == Clients({1, 2, 3, 4}));
+}
+
 BOOST_AUTO_TEST_CASE(keys_are_ready_once_and_in_order) {
   BlockedTasks blocked;
   blocked.add(task(1, {"a", "b"}));

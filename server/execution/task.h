@@ -133,6 +133,7 @@ struct Task : RequestOrigin {
   std::optional<Clock> seen;
   int64_t parked_since_ms = 0;
   int64_t blocked_since_ms = 0;  // for elements (Outcome::kBlock), here or on other nodes; 0: it has not
+  uint64_t blocked_number = 0;   // orders the tasks that blocked on this node in the same millisecond
   Unblock unblock = Unblock::kNo;
   bool client_departed = false;  // the connection has closed, at least for sending
   size_t argument_bytes = 0;
