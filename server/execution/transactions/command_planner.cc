@@ -18,8 +18,6 @@ namespace {
 
 using WordList = std::vector<std::string_view>;
 
-constexpr std::string_view kZeroReply = ":0\r\n";
-
 bool is_error_reply(std::string_view reply) { return reply.starts_with('-'); }
 
 std::string error_reply_of(std::string_view message) {
@@ -268,7 +266,7 @@ bool CommandPlanner::start_rename(const PlannedCommand& command, std::string& re
   if (presence == Presence::kNoSource) {
     reply = error_reply_of("ERR no such key");
   } else if (presence == Presence::kBoth && command.spec->name == "renamenx") {
-    reply = kZeroReply;
+    reply = resp::kZero;
   } else {
     return presence && start_move(command, reply);
   }
@@ -284,7 +282,7 @@ bool CommandPlanner::start_copy(const PlannedCommand& command, std::string& repl
   if (target->replaces) return start_at_destination(command, reply);
   const std::optional<Presence> presence = probe_keys(command, target->database);
   if (presence != Presence::kBoth) return presence && start_at_destination(command, reply);
-  reply = kZeroReply;
+  reply = resp::kZero;
   return true;
 }
 
