@@ -41,7 +41,7 @@ std::optional<uint16_t> parse_port(std::string_view text) {
 }
 
 Error invalid(std::string why) { return Error{ErrorCode::kInvalid, std::move(why)}; }
-std::string quoted(std::string_view text) { return "\"" + std::string(text) + "\""; }
+std::string in_quotes(std::string_view text) { return "\"" + std::string(text) + "\""; }
 
 bool is_line_kind(std::string_view word) {
   constexpr std::string_view kKinds[] = {"me", "node", "join", "name", "secret", "previous-secret"};
@@ -73,7 +73,7 @@ class Reader {
           "unknown line; it may begin with me, node, join, name, secret, previous-secret, replicas, voter-dcs or "
           "leader-zone");
     }
-    if (words.size() != 2) return invalid(quoted(words[0]) + " takes one word");
+    if (words.size() != 2) return invalid(in_quotes(words[0]) + " takes one word");
     if (words[0] == "name") return read_once(cluster_name_, words[1]);
     return read_secret(words[0] == "secret" ? secret_ : previous_secret_, words[1]);
   }
@@ -103,7 +103,7 @@ class Reader {
 
  private:
   static Result<> read_once(std::optional<std::string>& value, std::string_view text) {
-    if (!is_name(text)) return invalid(quoted(text) + std::string(kAboutNames));
+    if (!is_name(text)) return invalid(in_quotes(text) + std::string(kAboutNames));
     if (value) return invalid("it was said before");
     value = text;
     return {};
@@ -142,7 +142,7 @@ class Reader {
     if (words.size() < 3 || words.size() % 2 == 0) {
       return invalid("it should be: node <name> <host>:<port> [cluster-port <port>] [zone <zone>]");
     }
-    if (!is_name(words[1])) return invalid(quoted(words[1]) + std::string(kAboutNames));
+    if (!is_name(words[1])) return invalid(in_quotes(words[1]) + std::string(kAboutNames));
     Node node;
     node.name = words[1];
     if (Result<> read = read_address(words[2], node); !read) return read;
@@ -153,21 +153,21 @@ class Reader {
 
   static Result<> read_address(std::string_view text, Node& node) {
     const size_t colon = text.rfind(':');
-    if (colon == std::string_view::npos) return invalid("the port is missing in " + quoted(text));
+    if (colon == std::string_view::npos) return invalid("the port is missing in " + in_quotes(text));
     const std::optional<uint16_t> port = parse_port(text.substr(colon + 1));
-    if (!port) return invalid(quoted(text.substr(colon + 1)) + " is no port from 1 to 65535");
+    if (!port) return invalid(in_quotes(text.substr(colon + 1)) + " is no port from 1 to 65535");
     node.port = *port;
     std::string_view host = text.substr(0, colon);
     if (host.starts_with('[') && host.ends_with(']')) {
       node.host = host.substr(1, host.size() - 2);
-      return is_ipv6(node.host) ? Result<>() : invalid(quoted(node.host) + " is no IPv6 address");
+      return is_ipv6(node.host) ? Result<>() : invalid(in_quotes(node.host) + " is no IPv6 address");
     }
     if (host.find(':') != std::string_view::npos) {
       return invalid("an IPv6 address stands in brackets, as in [::1]:7001");
     }
     node.host = host;
     if (host.empty() || host.size() > kMaxHostBytes || !made_of_names(host)) {
-      return invalid(quoted(host) + " is neither an address nor the name of a host");
+      return invalid(in_quotes(host) + " is neither an address nor the name of a host");
     }
     return {};
   }
@@ -182,16 +182,16 @@ class Reader {
   static Result<> read_option(std::string_view name, std::string_view value, Node& node) {
     if (name == "zone") {
       if (!node.zone.empty()) return invalid("it has two zones");
-      if (!is_zone(value)) return invalid(quoted(value) + " is no zone, as \"dc1\" or \"dc1/rack2\" is");
+      if (!is_zone(value)) return invalid(in_quotes(value) + " is no zone, as \"dc1\" or \"dc1/rack2\" is");
       node.zone = value;
       return {};
     }
     if (name != "cluster-port") {
-      return invalid(quoted(name) + " is not known of a node; it may be cluster-port or zone");
+      return invalid(in_quotes(name) + " is not known of a node; it may be cluster-port or zone");
     }
     const std::optional<uint16_t> port = parse_port(value);
     if (node.cluster_port != 0) return invalid("it has two cluster ports");
-    if (!port) return invalid(quoted(value) + " is no port from 1 to 65535");
+    if (!port) return invalid(in_quotes(value) + " is no port from 1 to 65535");
     node.cluster_port = *port;
     return {};
   }

@@ -12,7 +12,7 @@ std::optional<Pattern> Pattern::compile(std::string_view text, Budget& budget) {
   options.set_max_mem(kMaxPatternMemory);
   options.set_never_capture(true);
   Pattern pattern;
-  pattern.compiled_ = std::make_shared<const re2::RE2>(text, options);
+  pattern.compiled_ = std::make_shared<const re2::RE2>(re2::StringPiece(text.data(), text.size()), options);
   if (pattern.compiled_->error_code() == re2::RE2::ErrorPatternTooLarge) budget.spend(kMaxSteps / 10);
   if (!pattern.compiled_->ok() || !budget.spend(kStepsPerInstruction * pattern.compiled_->ProgramSize()))
     return std::nullopt;
@@ -22,7 +22,7 @@ std::optional<Pattern> Pattern::compile(std::string_view text, Budget& budget) {
 bool Pattern::search(std::string_view text, Budget& budget) const {
   constexpr size_t kInstructionsPerStep = 8;
   return budget.spend(4 + (1 + text.size()) * compiled_->ProgramSize() / kInstructionsPerStep) &&
-         re2::RE2::PartialMatch(text, *compiled_);
+         re2::RE2::PartialMatch({text.data(), text.size()}, *compiled_);
 }
 
 }  // namespace capstan::json

@@ -101,7 +101,7 @@ Result<> check_options(const Consistency& consistency) {
   return {};
 }
 
-std::string quoted(std::string_view word) { return "'" + std::string(word.substr(0, 128)) + "'"; }
+std::string quoted_word(std::string_view word) { return "'" + std::string(word.substr(0, 128)) + "'"; }
 
 }  // namespace
 
@@ -164,7 +164,7 @@ std::string Consistency::to_string() const {
 Result<ParsedConsistency> parse_consistency(std::span<const std::string_view> words) {
   if (words.empty()) return invalid("CONSISTENCY needs a level: STRONG, EVENTUAL or LOCAL");
   const std::optional<Level> level = parse_level(words[0]);
-  if (!level) return invalid("unknown consistency level " + quoted(words[0]) + ", use STRONG, EVENTUAL or LOCAL");
+  if (!level) return invalid("unknown consistency level " + quoted_word(words[0]) + ", use STRONG, EVENTUAL or LOCAL");
   ParsedConsistency parsed;
   parsed.consistency.level = *level;
   parsed.used = 1;
@@ -204,7 +204,7 @@ Result<> LevelPolicy::add(std::span<const std::string_view> words) {
   const Result<ParsedConsistency> parsed = parse_consistency(split);
   if (!parsed) return parsed.error();
   if (parsed.value().used != split.size())
-    return invalid("unknown consistency option " + quoted(split[parsed.value().used]));
+    return invalid("unknown consistency option " + quoted_word(split[parsed.value().used]));
   const Consistency& consistency = parsed.value().consistency;
   if (consistency.id || !consistency.after.empty()) return invalid("ID and AFTER belong to one command");
   if (!has_pattern) {

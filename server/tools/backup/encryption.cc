@@ -1,7 +1,6 @@
 #include "server/tools/backup/encryption.h"
 
 #include <absl/strings/ascii.h>
-#include <absl/strings/escaping.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 #include <openssl/rand.h>
@@ -202,6 +201,13 @@ std::string read_key_file(const std::string& path) {
   return std::move(*text);
 }
 
+// Precondition: the text has only pairs of hexadecimal digits.
+std::string bytes_of_hex(const std::string& text) {
+  std::string bytes;
+  for (size_t i = 0; i < text.size(); i += 2) bytes += static_cast<char>(std::stoi(text.substr(i, 2), nullptr, 16));
+  return bytes;
+}
+
 }  // namespace
 
 Keyring::Keyring(std::string path) : path_(std::move(path)) {
@@ -213,7 +219,7 @@ Keyring::Keyring(std::string path) : path_(std::move(path)) {
     const bool is_key = line.size() == 2 * kKeyBytes && std::all_of(line.begin(), line.end(), absl::ascii_isxdigit);
     if (!is_key && line != "none")
       throw std::runtime_error("line " + std::to_string(number) + " of " + path_ + " is not a key" + advice);
-    keys_.push_back(is_key ? absl::HexStringToBytes(line) : "");
+    keys_.push_back(is_key ? bytes_of_hex(line) : "");
   }
   if (keys_.empty()) throw std::runtime_error(path_ + " holds no key" + advice);
 }
