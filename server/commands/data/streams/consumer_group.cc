@@ -93,7 +93,10 @@ void ConsumerGroup::load(std::string_view value) {
   stored_.indexed_up_to = {in.varint(), in.varint()};
 }
 
-void ConsumerGroup::save() { elements().put(element_id_, encode_group(stored_).view()); }
+void ConsumerGroup::save() {
+  stream_->keep_last_id();
+  elements().put(element_id_, encode_group(stored_).view());
+}
 
 void ConsumerGroup::resume(const Progress& progress) {
   const uint64_t next_consumer = stored_.next_consumer;  // every run creates a new consumer again

@@ -1,8 +1,8 @@
 // A consumer group of a Stream: its position, consumers and pending entries. Only the Raft log changes these. Reads see
 // a change after Stream::commit().
 //
-// A record that puts a pending entry also puts its consumer and its group. So whatever survives a concurrent DEL of the
-// key is still a valid group.
+// A record that puts a pending entry also puts its consumer, its group and the stream's last ID. So whatever survives a
+// concurrent DEL of the key is still a valid group, and new entries get IDs that it has not passed.
 #pragma once
 
 #include <map>
@@ -143,6 +143,8 @@ class ConsumerGroup {
   std::vector<PendingEntry> take_idle(int64_t delivered_by_ms, uint64_t limit);
   // Of the entry that take_idle() would return next.
   std::optional<int64_t> oldest_delivery_ms();
+  // Call it after XSETID has lowered the last ID, because pending IDs above it may get an entry again.
+  void reconsider_ids_after(StreamId last);
   // In the order of their release, starting after the entry with this PendingEntry::order.
   std::vector<PendingEntry> released(uint64_t after_order, uint64_t limit);
 

@@ -40,10 +40,19 @@ void ConsumerGroup::pass_if_first_unindexed(StreamId id) {
            });
 }
 
-// Moves indexed_up_to past the entries that it skips, so that later commands need not read them.
+void ConsumerGroup::reconsider_ids_after(StreamId last) {
+  if (stored_.indexed_up_to <= last) return;
+  stored_.indexed_up_to = last;
+  save();
+}
+
+// Moves indexed_up_to past the pending IDs that have no entry, so that later commands need not read them. It stops at
+// the stream's last ID, because only the IDs up to there can never get an entry again.
 std::optional<PendingEntry> ConsumerGroup::first_unindexed() {
   StreamId& passed = stored_.indexed_up_to;
-  while (passed < stored_.highest_pending && stream_->length() > 0) {
+  if (passed >= stored_.highest_pending || stream_->length() == 0) return std::nullopt;
+  const StreamId end = std::min(stored_.highest_pending, stream_->last_id());
+  while (passed < end) {
     std::optional<PendingEntry> found;
     const StreamInterval rest{std::max(*passed.next(), stream_->first_entry_id())};
     scan_ids(prefix(StreamSection::kPending), rest, [&](StreamId id, std::string_view value) {
@@ -54,7 +63,7 @@ std::optional<PendingEntry> ConsumerGroup::first_unindexed() {
       passed = *found->id.previous();
       return found;
     }
-    passed = found ? found->id : stored_.highest_pending;
+    passed = found ? std::min(found->id, end) : end;
   }
   return std::nullopt;
 }

@@ -88,11 +88,13 @@ StreamId Stream::first_entry_id() {
   return *first_entry_id_;
 }
 
+StreamId Stream::read_last_entry_id(uint64_t size) {
+  const std::string_view id = size == 0 ? std::string_view() : elements_.at(size - 1).id;
+  return stream_section(id) == StreamSection::kEntries ? read_stream_id(id) : StreamId();
+}
+
 StreamId Stream::last_entry_id() {
-  if (!last_entry_id_) {
-    const std::string_view id = size_ == 0 ? std::string_view() : elements_.at(size_ - 1).id;
-    last_entry_id_ = stream_section(id) == StreamSection::kEntries ? read_stream_id(id) : StreamId();
-  }
+  if (!last_entry_id_) last_entry_id_ = read_last_entry_id(size_);
   return *last_entry_id_;
 }
 
@@ -142,14 +144,17 @@ uint64_t Stream::for_each(const StreamInterval& interval, uint64_t limit,
 
 // --- writing
 
-// A writer log uses only sequence numbers that end in its tag, so concurrent appends get different IDs. The tag's
-// highest bit is set, which keeps it away from the small numbers of the Raft log.
+// A weak append uses only sequence numbers that end in its record's tag, so concurrent appends get different IDs. The
+// tag also differs between the records of one log, because a DEL makes the writer forget its last ID. The tag's highest
+// bit is set, which keeps it away from the small numbers of the Raft log.
 std::optional<StreamId> Stream::next_id(uint64_t ms) {
   constexpr uint64_t kTags = uint64_t{1} << 40;
   const std::optional<StreamId> lowest = ms > last_id().ms ? StreamId{ms, 0} : last_id().next();
-  const LogId log = elements_.evaluation().log();
-  if (!lowest || log.agreed()) return lowest;
-  const uint64_t tag = log.value % kTags | kTags / 2;
+  // Odd, so a log's tags repeat only after 2^39 records. Large, so the Raft log does not count up to the next one.
+  constexpr uint64_t kTagStep = 0x9e3779b97f4a7c15;
+  const Dot dot = elements_.evaluation().dot();
+  if (!lowest || dot.log.agreed()) return lowest;
+  const uint64_t tag = (dot.log.value + dot.number * kTagStep) % kTags | kTags / 2;
   const uint64_t sequence = lowest->sequence + (tag - lowest->sequence) % kTags;
   if (sequence >= lowest->sequence) return StreamId{lowest->ms, sequence};
   return lowest->ms == UINT64_MAX ? std::nullopt : std::optional(StreamId{lowest->ms + 1, tag});
@@ -157,6 +162,12 @@ std::optional<StreamId> Stream::next_id(uint64_t ms) {
 
 void Stream::keep_existing() {
   if (!elements_.find(StreamKey(StreamSection::kRemovedCount).view())) set_removed(removed_);
+}
+
+void Stream::keep_last_id() {
+  if (!elements_.evaluation().dependencies().replicated()) return;
+  if (!last_entry_id_) last_entry_id_ = read_last_entry_id(elements_.size());  // a commit may have outdated size_
+  if (last_id() != StreamId()) set_last_id(last_id());
 }
 
 void Stream::create() {

@@ -81,6 +81,9 @@ class Stream {
   std::optional<StreamId> next_id(uint64_t ms);
   // Makes sure that the key has an element that is never removed. A concurrent DEL may have left it without one.
   void keep_existing();
+  // Stores last_id(), so that it does not go back if a concurrent DEL removes the entries. Groups may call it after a
+  // commit.
+  void keep_last_id();
   // Does nothing if the key exists.
   void create();
   // `fields` has names and values in turn. Precondition: id > last_id().
@@ -108,6 +111,7 @@ class Stream {
 
   bool load_metadata(const Element& element);
   uint64_t first_rank();
+  StreamId read_last_entry_id(uint64_t size);
   std::string_view name_list(size_t number) const;
   void add_name_list(size_t number, std::string_view names);
   size_t share_names(std::string_view names);
@@ -118,7 +122,7 @@ class Stream {
   uint64_t size_ = 0;  // of all stored elements
   bool has_groups_ = false;
   uint64_t removed_ = 0;
-  StreamId last_id_;  // stored only when no entry has it
+  StreamId last_id_;  // the stored one, which may be below the last entry's
   StreamId max_deleted_id_;
   std::array<NameList, kMaxNameLists> name_lists_;
   absl::InlinedVector<char, 256> name_bytes_;

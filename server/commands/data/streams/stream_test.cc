@@ -109,11 +109,27 @@ class StreamHistory {
       for (ConsumerGroup& group : ConsumerGroup::all(stream)) {
         for (const StreamConsumer& consumer : group.consumers()) owned += group.pending_count(consumer);
         owned += group.released_count();
+        BOOST_REQUIRE(group.position().last_delivered <= stream.last_id());
         check_time_order(stream, group);
       }
       check_idempotency_records(stream);
       BOOST_REQUIRE_EQUAL(stream.elements().count(StreamKey(StreamSection::kPending)), owned);
       BOOST_REQUIRE_EQUAL(stream.elements().count(StreamKey(StreamSection::kPendingByConsumer)), owned);
+    }
+  }
+
+  // XSETID lets a trimmed entry's ID be used again while it is pending.
+  void check_reused_ids() {
+    StreamReplica& leader = replicas_[0];
+    for (int step = 0; step < 100; ++step) {
+      if (random_.chance(0.8)) run(leader, {"XADD", "s", "1-*", "f", "v"});
+      if (random_.chance(0.2)) run(leader, {"XTRIM", "s", "MAXLEN", draw(2)});
+      if (random_.chance(0.5)) run(leader, {"XSETID", "s", "1-" + draw(8)});
+      if (random_.chance(0.3)) run(leader, {"XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">"});
+      if (random_.chance(0.3))
+        run(leader, {"XREADGROUP", "GROUP", "g", "c", "COUNT", "2", "CLAIM", "0", "STREAMS", "s", ">"});
+      Stream stream(leader.begin(), kStreamKey);
+      for (ConsumerGroup& group : ConsumerGroup::all(stream)) check_time_order(stream, group);
     }
   }
 
@@ -185,7 +201,8 @@ class StreamHistory {
     const std::string name = draw(12) + "=";
     const std::string value = std::to_string(++appends_).append(random_.chance(0.03) ? 100 : 0, 'x');
     run(replica, {"XADD", "s", "*", name, value});
-    added_.emplace(Stream(replica.begin(), kStreamKey).last_id(), name + value);
+    const bool is_new = added_.emplace(Stream(replica.begin(), kStreamKey).last_id(), name + value).second;
+    BOOST_REQUIRE(is_new || replica.log.agreed());  // after a DEL, the Raft log starts afresh as Redis does
     fields_.insert(name + value);
   }
 
@@ -295,6 +312,14 @@ BOOST_AUTO_TEST_CASE(acked_keeps_entries_that_arrive_late) {
 
 BOOST_AUTO_TEST_CASE(what_survives_a_concurrent_del_is_a_valid_stream) {
   for_stream_histories(&StreamHistory::check_concurrent_del);
+}
+
+BOOST_AUTO_TEST_CASE(a_weak_append_after_a_del_does_not_take_the_id_of_a_pending_entry) {
+  StreamHistory(1886673522).check_concurrent_del();
+}
+
+BOOST_AUTO_TEST_CASE(claim_finds_a_pending_id_that_is_used_again) {
+  for_stream_histories(&StreamHistory::check_reused_ids);
 }
 
 BOOST_AUTO_TEST_CASE(no_stream_is_created_during_a_rolling_upgrade) { StreamHistory(1).check_old_protocol(); }

@@ -221,7 +221,11 @@ Outcome xsetid(Call& call) {
       return reply_error(call, "ERR The entries_added specified in XSETID is smaller than the target stream length");
     stream.set_entries_added(added);
   }
+  const bool lowers = *id < stream.last_id();
   stream.set_last_id(*id);
+  if (lowers) {
+    for (ConsumerGroup& group : ConsumerGroup::all(stream)) group.reconsider_ids_after(*id);
+  }
   if (options.max_deleted_id != StreamId()) stream.set_max_deleted_id(options.max_deleted_id);
   commit_and_notify(stream, "xsetid");
   call.reply().ok();
