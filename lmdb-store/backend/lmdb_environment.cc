@@ -190,7 +190,7 @@ int LmdbEnvironment::open_format(MDB_txn* txn, bool fresh) {
   }
   if (const int code = mdb_get(txn, meta, &key, &value); code != MDB_SUCCESS) return code;
   const std::string_view stored = to_view(value);
-  const char* const start = MappedPages::find_start(stored.data(), page_bytes_);
+  const char* const start = MappedPages::find_start(stored.data(), file());
   if (start == nullptr) return MDB_INVALID;
   MDB_envinfo info{};
   mdb_env_info(env_, &info);

@@ -13,7 +13,8 @@
 namespace capstan::lmdb_store {
 namespace {
 
-static_assert(MDB_VERSION_MAJOR == 0 && MDB_VERSION_MINOR == 9 && sizeof(size_t) == 8, "the page layout below");
+static_assert(MDB_VERSION_MAJOR == 0 && MDB_VERSION_MINOR == 9 && sizeof(size_t) == 8,
+              "Capstan needs LMDB 0.9 on a 64-bit system, because it reads LMDB's file format");
 
 // page   u64 number, u16 unused, u16 kind, u16 end of the index, u16 start of the nodes, index: u16 offset per node
 // node   u32 size of the value, u16 flags (in a branch: u48 child page), u16 size of the key, key, value
@@ -97,10 +98,23 @@ bool headers_are_consecutive(const LmdbFile& file) {
   return false;
 }
 
-const char* MappedPages::find_start(const char* in_leaf, size_t bytes_per_page) {
-  const char* const leaf = in_leaf - reinterpret_cast<uintptr_t>(in_leaf) % bytes_per_page;
-  const char* const start = leaf - load_le<uint64_t>(leaf) * bytes_per_page;
-  return load_le<uint64_t>(start) == 0 && load_le<uint32_t>(start + kIndexOffset) == kHeaderMagic ? start : nullptr;
+// A map is aligned only to the kernel's pages, and a file from another machine may have larger ones. So the leaf may
+// begin at any 4 KiB boundary before the address. It begins where the bytes equal the file's page of that number.
+const char* MappedPages::find_start(const char* in_leaf, const LmdbFile& file) {
+  constexpr size_t kMinPageBytes = 4096;
+  const uint64_t pages = file.size() / file.page_bytes;
+  std::string stored;
+  for (size_t back = reinterpret_cast<uintptr_t>(in_leaf) % kMinPageBytes; back < file.page_bytes;
+       back += kMinPageBytes) {
+    const std::string_view head(in_leaf - back, back);
+    if (back < kIndexOffset || load_le<uint64_t>(head.data()) >= pages) continue;
+    const uint64_t offset = load_le<uint64_t>(head.data()) * file.page_bytes;
+    stored.resize(back);
+    if (::pread(file.descriptor, stored.data(), back, static_cast<off_t>(offset)) <= 0 || stored != head) continue;
+    const char* const start = head.data() - offset;
+    if (load_le<uint64_t>(start) == 0 && load_le<uint32_t>(start + kIndexOffset) == kHeaderMagic) return start;
+  }
+  return nullptr;
 }
 
 std::string_view MappedPages::leaf_of(std::string_view key) const {

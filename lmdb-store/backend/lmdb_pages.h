@@ -28,7 +28,7 @@ struct MappedPages {
   size_t page_bytes = 0;
 
   // Returns the start of the map, given an address in one of its leaves; nullptr if that leaf's number is wrong.
-  static const char* find_start(const char* in_leaf, size_t bytes_per_page);
+  static const char* find_start(const char* in_leaf, const LmdbFile& file);
   // Whether LMDB can safely copy the leaf that holds this key. True of a batch's own pages, which are not mapped.
   bool has_valid_header(std::string_view key) const;
   bool share_leaf(std::string_view key, std::string_view other) const {

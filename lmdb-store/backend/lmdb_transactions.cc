@@ -11,11 +11,11 @@
 namespace capstan::lmdb_store {
 namespace {
 
-// Of LMDB's pages, for estimates.
-constexpr size_t kPageBytes = 4096;
+// For the estimate of touched_pages().
+constexpr size_t kCountedPageBytes = 4096;  // its unit, whatever the size of the file's pages
 constexpr size_t kPageHeaderBytes = 16;
-constexpr size_t kNodeHeaderBytes = 10;   // of an entry, and its place in the page's index
-constexpr size_t kMaxInlineBytes = 2000;  // larger values lie on pages of their own
+constexpr size_t kNodeHeaderBytes = 10;  // of an entry, and its place in the page's index
+constexpr size_t kInlineMargin = 48;     // a value above half a page, less this, lies on pages of its own
 
 constexpr unsigned kFreeListDatabase = 0;
 
@@ -136,8 +136,8 @@ Result<char*> LmdbBatch::reserve(Table table, std::string_view key, size_t size)
     transaction_.unsealed_compressed = false;
   }
   if (append) position.bound = key;
-  if (size > kMaxInlineBytes) {
-    touched_bytes_ += size + kPageHeaderBytes + kPageBytes / 2;  // the last of its pages is half full on average
+  if (const size_t half_page = environment_.page_bytes_ / 2; size > half_page - kInlineMargin) {
+    touched_bytes_ += size + kPageHeaderBytes + half_page;  // the last of its pages is half full on average
   } else if (append) {
     touched_bytes_ += key.size() + size + kNodeHeaderBytes;
   } else {
@@ -188,7 +188,7 @@ void LmdbBatch::note_changed(Table table, std::string_view key) {
   if (environment_.changed_keys_) environment_.changed_keys_->emplace_back(table, key);
 }
 
-uint64_t LmdbBatch::touched_pages() const { return touched_bytes_ / kPageBytes; }
+uint64_t LmdbBatch::touched_pages() const { return touched_bytes_ / kCountedPageBytes; }
 
 Result<> LmdbBatch::write_format() try {
   if (format_ == environment_.format()) return {};
@@ -257,7 +257,8 @@ bool LmdbBatch::look_up(Position& position, std::string_view key) {
 // neighbourhood was before the change, this change was its page's first.
 void LmdbBatch::note_leaf(const Position& position, const void* now) {
   const auto before = reinterpret_cast<uintptr_t>(position.found), after = reinterpret_cast<uintptr_t>(now);
-  if ((before > after ? before - after : after - before) >= kPageBytes) touched_bytes_ += kPageBytes;
+  const size_t page_bytes = environment_.page_bytes_;
+  if ((before > after ? before - after : after - before) >= page_bytes) touched_bytes_ += page_bytes;
 }
 
 Error LmdbBatch::fail(int code, const char* what) {

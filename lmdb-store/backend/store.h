@@ -87,7 +87,7 @@ class WriteBatch : public ReadView {
   virtual bool takes_short_heads() const { return true; }
   // No error if it is not there.
   [[nodiscard]] virtual Result<> erase(Table table, std::string_view key) = 0;
-  // Estimate of the pages this batch has copied so far; each costs 4 KiB of memory until commit.
+  // Estimates the pages that this batch has copied so far, in units of 4 KiB. They stay in memory until the commit.
   virtual uint64_t touched_pages() const = 0;
   // Durable when it returns without error.
   [[nodiscard]] virtual Result<> commit() = 0;

@@ -26,7 +26,9 @@ namespace {
 
 Error failure(const char* what, const std::string& path) { return system_error(errno, std::string(what) + ' ' + path); }
 
-constexpr uint64_t kPageBytes = 4096;
+// ARM kernels may have pages of 16 or 64 KiB.
+constexpr uint64_t kMaxPageBytes = 65536;
+uint64_t system_page_bytes() { return std::min(static_cast<uint64_t>(::getpagesize()), kMaxPageBytes); }
 
 // linux/magic.h does not have them.
 constexpr long kXfs = 0x58465342, kZfs = 0x2fc12fc1, kBcachefs = 0xca451a4e;
@@ -57,8 +59,8 @@ class Window {
     unmap();
     struct stat status {};
     if (!usable_ || ::fstat(descriptor, &status) != 0) return;
-    const uint64_t begin = offset & ~(kPageBytes - 1), file = static_cast<uint64_t>(status.st_size);
-    const uint64_t end = std::min(begin + kBytes, file & ~(kPageBytes - 1));
+    const uint64_t begin = offset & ~(system_page_bytes() - 1), file = static_cast<uint64_t>(status.st_size);
+    const uint64_t end = std::min(begin + kBytes, file & ~(system_page_bytes() - 1));
     if (offset + size > end) return;
     usable_ = overwrites_in_place(descriptor);
     if (!usable_) return;
@@ -156,14 +158,14 @@ class PosixFile : public File {
   // A recycled segment is hardly in the page cache any more. Where a write ends within a page, the caller would wait
   // until the disk has read the rest of it: 30 ms, when a flush keeps the disk busy.
   Result<> write_whole_pages(std::string_view bytes, uint64_t offset) {
-    static constexpr char kZeros[kPageBytes] = {};
+    static constexpr char kZeros[kMaxPageBytes] = {};
     if (size_ == 0) {
       const Result<uint64_t> found = size();
       if (!found) return found.error();
       size_ = *found;
     }
     const uint64_t end = offset + bytes.size();
-    const uint64_t page_end = std::min((end + kPageBytes - 1) & ~(kPageBytes - 1), size_);
+    const uint64_t page_end = std::min((end + system_page_bytes() - 1) & ~(system_page_bytes() - 1), size_);
     const auto part = [](const char* from, size_t size) { return iovec{const_cast<char*>(from), size}; };
     const iovec parts[] = {part(bytes.data(), bytes.size()), part(kZeros, page_end > end ? page_end - end : 0)};
     const ssize_t n = ::pwritev(descriptor_, parts, std::size(parts), static_cast<off_t>(offset));
@@ -250,7 +252,7 @@ FileSystem& posix_file_system() {
 uint64_t free_disk_bytes(const std::string& path) {
   struct statfs status {};
   if (::statfs(path.c_str(), &status) != 0 || status.f_blocks == 0) return UINT64_MAX;
-  return status.f_bavail * static_cast<uint64_t>(status.f_bsize);
+  return status.f_bavail * static_cast<uint64_t>(status.f_frsize);  // f_bsize is only the best transfer size
 }
 
 bool may_copy_on_write(const std::string& path) {
