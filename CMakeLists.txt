@@ -15,20 +15,28 @@ if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE Release)
 endif()
 
-option(CAPSTAN_TESTS "build the unit tests" ON)
+option(CAPSTAN_TESTS "build the tests, which need the tools" ON)
+option(CAPSTAN_TOOLS "build capstan-admin, capstan-inspect and capstan-bench" ON)
 option(CAPSTAN_WERROR "treat warnings as errors" OFF)
 option(CAPSTAN_FUZZ "build the fuzz targets (clang only)" OFF)
 set(CAPSTAN_SANITIZE "" CACHE STRING "sanitizers to build with: address,undefined or thread; empty for none")
 set(CAPSTAN_PROFILE "" CACHE STRING "step of GCC's profile-guided optimisation: generate or use; empty for none")
+if(CAPSTAN_TESTS AND NOT CAPSTAN_TOOLS)
+  message(FATAL_ERROR "CAPSTAN_TOOLS=OFF needs CAPSTAN_TESTS=OFF")
+endif()
+include(deploy/requirements.cmake)
 
 find_program(CCACHE ccache)
 if(CCACHE AND NOT CAPSTAN_PROFILE STREQUAL use)  # what it wants to be told before it remembers anything that uses a precompiled header
-  set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_COMMAND} -E env CCACHE_SLOPPINESS=pch_defines,time_macros ${CCACHE})
+  set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_COMMAND} -E env CCACHE_SLOPPINESS=pch_defines,time_macros CCACHE_DEPEND=1
+      ${CCACHE})
 endif()
 
 # CHECK stays on in every build; NDEBUG only silences the libraries' own asserts.
 set(CMAKE_CXX_FLAGS_RELEASE "-O3 -g1 -DNDEBUG")
 add_compile_options(-Wall -Wextra -Wshadow -Wnon-virtual-dtor -Wno-missing-field-initializers -fno-omit-frame-pointer)
+# ARM's defaults differ from x86-64's, and replicas on both must compute the same results.
+add_compile_options(-fsigned-char -ffp-contract=off)
 if(CAPSTAN_WERROR)
   add_compile_options(-Werror)
 endif()
@@ -43,6 +51,7 @@ if(HAVE_MOLD)
 endif()
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   add_compile_options(-Wzero-as-null-pointer-constant)
+  add_compile_options(--param=ggc-min-heapsize=1048576)  # the compiler collects its garbage only above 1 GiB
   # It copies views that were just written with loads that wait for both stores: some 5 % of a command.
   add_compile_options(-fno-tree-slp-vectorize)
   if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
@@ -86,15 +95,7 @@ if(CAPSTAN_FUZZ)
 endif()
 include_directories(${CMAKE_SOURCE_DIR})
 
-find_package(PkgConfig REQUIRED)
-find_package(Threads REQUIRED)
-find_package(absl REQUIRED)
-pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
-
 enable_testing()
-if(CAPSTAN_TESTS)
-  find_package(Boost REQUIRED COMPONENTS unit_test_framework)
-endif()
 
 # This precompiled header has no project header, so editing one rebuilds just the files that include it.
 set(THIRD_PARTY_HEADERS <algorithm> <array> <atomic> <charconv> <cmath> <condition_variable> <deque> <functional> <map>
@@ -178,12 +179,18 @@ function(capstan_tests library)
   endforeach()
 endfunction()
 
-foreach(folder base resp consensus quorum lmdb-store cluster server bench redis-tests)
-  if(EXISTS ${CMAKE_SOURCE_DIR}/${folder}/CMakeLists.txt)
-    add_subdirectory(${folder})
-  endif()
+foreach(folder base resp consensus quorum lmdb-store cluster server)
+  add_subdirectory(${folder})
 endforeach()
-include(deploy/install.cmake)
+if(CAPSTAN_TOOLS)
+  add_subdirectory(bench)
+  include(deploy/install.cmake)
+else()
+  install(CODE [[message(FATAL_ERROR "installing needs the tools: run `./capstan build`, or set CAPSTAN_TOOLS=ON")]])
+endif()
+if(CAPSTAN_TESTS)
+  add_subdirectory(redis-tests)
+endif()
 foreach(library consensus consensus-testing quorum quorum-testing lmdb-store lmdb-store-testing cluster)
   if(TARGET capstan-${library})
     target_precompile_headers(capstan-${library} REUSE_FROM precompiled)

@@ -1,11 +1,9 @@
-pkg_check_modules(LIBEVENT REQUIRED IMPORTED_TARGET libevent_core)
-find_package(OpenSSL REQUIRED)
 add_library(capstan-cluster)
 capstan_batch(capstan-cluster map)
 capstan_batch(capstan-cluster net)
 capstan_batch(capstan-cluster membership)
 target_link_libraries(capstan-cluster PUBLIC capstan-consensus capstan-resp capstan-base absl::flat_hash_map
-    PkgConfig::LIBEVENT Threads::Threads PRIVATE OpenSSL::SSL OpenSSL::Crypto)
+    PkgConfig::LIBEVENT Threads::Threads PRIVATE PkgConfig::OPENSSL)
 capstan_tests(cluster net/handshake_test.cc net/link_test.cc net/links_test.cc net/tls_context_test.cc
     BATCH net/link_health_test.cc membership/swim_test.cc
     BATCH net/address_test.cc net/channel_test.cc membership/membership_planner_test.cc net/message_codec_test.cc

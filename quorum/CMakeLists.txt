@@ -1,7 +1,6 @@
 add_library(capstan-quorum)
 capstan_batch(capstan-quorum model)
-capstan_batch(capstan-quorum quorums writers)
-capstan_batch(capstan-quorum repair)
+capstan_batch(capstan-quorum quorums writers repair)
 target_link_libraries(capstan-quorum PUBLIC capstan-base absl::inlined_vector absl::flat_hash_map absl::flat_hash_set)
 capstan_tests(quorum model/resolve_test.cc model/allocation_test.cc model/join_test.cc model/record_test.cc
     testing/oracle/state_test.cc model/version_test.cc

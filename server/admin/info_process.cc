@@ -17,8 +17,6 @@ double seconds(const timeval& time) {
   return static_cast<double>(time.tv_sec) + static_cast<double>(time.tv_usec) / 1'000'000;
 }
 
-double ratio(uint64_t a, uint64_t b) { return b == 0 ? 0 : static_cast<double>(a) / static_cast<double>(b); }
-
 std::string operating_system() {
   utsname name{};
   uname(&name);
@@ -31,13 +29,13 @@ std::string executable() {
 }
 
 void write_allocator(InfoText& text, const MemoryUse& use) {
-  text.real("allocator_frag_ratio", ratio(use.active_bytes, use.used_bytes));
+  text.real("allocator_frag_ratio", byte_ratio(use.active_bytes, use.used_bytes));
   text.field("allocator_frag_bytes", use.active_bytes - std::min(use.active_bytes, use.used_bytes));
-  text.real("allocator_rss_ratio", ratio(use.mapped_bytes, use.active_bytes));
+  text.real("allocator_rss_ratio", byte_ratio(use.mapped_bytes, use.active_bytes));
   text.field("allocator_rss_bytes", use.mapped_bytes - std::min(use.mapped_bytes, use.active_bytes));
-  text.real("rss_overhead_ratio", ratio(use.resident_bytes, use.mapped_bytes));
+  text.real("rss_overhead_ratio", byte_ratio(use.resident_bytes, use.mapped_bytes));
   text.field("rss_overhead_bytes", static_cast<int64_t>(use.resident_bytes) - static_cast<int64_t>(use.mapped_bytes));
-  text.real("mem_fragmentation_ratio", ratio(use.resident_bytes, use.used_bytes));
+  text.real("mem_fragmentation_ratio", byte_ratio(use.resident_bytes, use.used_bytes));
   text.field("mem_fragmentation_bytes",
              static_cast<int64_t>(use.resident_bytes) - static_cast<int64_t>(use.used_bytes));
 }
@@ -94,11 +92,11 @@ void write_memory(InfoText& text, const InfoContext& context) {
   text.bytes("used_memory", use.used_bytes);
   text.bytes("used_memory_rss", use.resident_bytes);
   text.bytes("used_memory_peak", use.peak_bytes);
-  text.field("used_memory_peak_perc", InfoText::format(100 * ratio(use.used_bytes, use.peak_bytes), 2) + "%");
+  text.field("used_memory_peak_perc", InfoText::format(100 * byte_ratio(use.used_bytes, use.peak_bytes), 2) + "%");
   text.field("used_memory_overhead", use.used_bytes - dataset);
   text.field("used_memory_startup", use.startup_bytes);
   text.field("used_memory_dataset", dataset);
-  text.field("used_memory_dataset_perc", InfoText::format(100 * ratio(dataset, use.used_bytes), 2) + "%");
+  text.field("used_memory_dataset_perc", InfoText::format(100 * byte_ratio(dataset, use.used_bytes), 2) + "%");
   text.field("allocator_allocated", use.used_bytes);
   text.field("allocator_active", use.active_bytes);
   text.field("allocator_resident", use.mapped_bytes);

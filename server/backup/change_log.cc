@@ -11,14 +11,14 @@ namespace {
 
 constexpr size_t kBlockBytes = 32 << 10;
 // A reader's first visit after a start reads a whole segment, so segments are small.
-constexpr uint64_t kMaxSegmentBytes = 4 << 20;
+constexpr uint64_t kMaxFeedSegmentBytes = 4 << 20;
 constexpr uint64_t kSegmentsPerLog = 16;
 // While writes fail.
 constexpr uint64_t kMaxUnwrittenBytes = 16 << 20;
 constexpr int64_t kRetryWriteMs = 1000;
 
 // 0 if it is not a segment's name.
-uint64_t segment_number(std::string_view name) {
+uint64_t feed_segment_number(std::string_view name) {
   uint64_t number = 0;
   const char* const end = name.data() + name.size();
   return std::string_view(std::from_chars(name.data(), end, number).ptr, end) == ".feed" ? number : 0;
@@ -54,7 +54,7 @@ void ChangeLog::recover(const Clock& clock, int64_t now_ms) {
   const Result<std::vector<std::string>> names = files_.list(directory_);
   if (!names) return;
   for (const std::string& name : *names) {
-    const uint64_t number = segment_number(name);
+    const uint64_t number = feed_segment_number(name);
     if (number == 0) continue;
     next_number_ = std::max(next_number_, number + 1);
     std::optional<FeedSegment> segment = FeedSegment::open(files_, directory_ + "/" + name);
@@ -118,7 +118,7 @@ void ChangeLog::end_block(int64_t now_ms) {
     if (block_.capacity() > 4 * kBlockBytes) block_.shrink_to_fit();
   }
   write(now_ms);
-  if (segments_.back().bytes() < std::clamp<uint64_t>(max_bytes_ / kSegmentsPerLog, kBlockBytes, kMaxSegmentBytes))
+  if (segments_.back().bytes() < std::clamp<uint64_t>(max_bytes_ / kSegmentsPerLog, kBlockBytes, kMaxFeedSegmentBytes))
     return;
   add_segment(now_ms);
   // A replay has no turns.

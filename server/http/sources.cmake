@@ -1,8 +1,8 @@
 # The libraries and embedded files of the HTTP API. Included by server/CMakeLists.txt.
-pkg_check_modules(EVHTTP REQUIRED IMPORTED_TARGET libevent_extra libevent_openssl openssl)
 target_sources(capstan-server-admin PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/http_assets.cc)
 target_link_libraries(capstan-server-admin PRIVATE nlohmann_json::nlohmann_json)
-target_link_libraries(capstan-server PUBLIC PkgConfig::EVHTTP absl::strings absl::time)
+target_link_libraries(capstan-server PUBLIC PkgConfig::EVHTTP PkgConfig::EVTLS PkgConfig::OPENSSL
+    absl::strings absl::time)
 
 # Generates the definition of http/assets.h.
 set(assets "")

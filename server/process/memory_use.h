@@ -16,6 +16,11 @@ struct MemoryUse {
   uint64_t startup_bytes = 0;   // what used_bytes was at the first call
 };
 
+// For reports: a / b, or 0 if b is 0.
+inline double byte_ratio(uint64_t a, uint64_t b) {
+  return b == 0 ? 0 : static_cast<double>(a) / static_cast<double>(b);
+}
+
 // Any thread. Called about once per second for the peak.
 MemoryUse memory_use();
 // What this thread has allocated, less what it has freed; 0 without jemalloc. It takes a few nanoseconds.

@@ -189,7 +189,7 @@ Outcome acl_dryrun(Call& call) {
   return Outcome::kDone;
 }
 
-void write_log_entry(resp::Writer& writer, const acl::DenialLog::Entry& entry) {
+void write_denial(resp::Writer& writer, const acl::DenialLog::Entry& entry) {
   writer.map(10);
   writer.bulk("count");
   writer.integer(entry.count);
@@ -221,7 +221,7 @@ Outcome acl_log(Call& call) {
   if (!count) return Outcome::kDone;
   const auto entries = denials.newest(static_cast<size_t>(std::max<int64_t>(*count, 0)));
   call.reply().array(entries.size());
-  for (const acl::DenialLog::Entry& entry : entries) write_log_entry(call.reply(), entry);
+  for (const acl::DenialLog::Entry& entry : entries) write_denial(call.reply(), entry);
   return Outcome::kDone;
 }
 

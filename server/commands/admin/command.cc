@@ -102,7 +102,7 @@ Outcome describe_commands(Call& call) {
   return Outcome::kDone;
 }
 
-Outcome count(Call& call) {
+Outcome command_count_subcommand(Call& call) {
   call.reply().integer(static_cast<int64_t>(all_commands().size()));
   return Outcome::kDone;
 }
@@ -236,7 +236,7 @@ constexpr CommandSpec kSubcommands[] = {
      .arity = 2,
      .flags = kFlags,
      .traits = kOnSentinelPort,
-     .run = count,
+     .run = command_count_subcommand,
      .categories = "connection",
      .group = "server",
      .since = "2.8.13",

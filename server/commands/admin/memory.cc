@@ -49,8 +49,6 @@ Outcome usage(Call& call) {
   return Outcome::kDone;
 }
 
-double ratio(uint64_t a, uint64_t b) { return b == 0 ? 0 : static_cast<double>(a) / static_cast<double>(b); }
-
 struct DataSize {
   uint64_t keys = 0;
   uint64_t bytes = 0;  // of rows in memory
@@ -67,7 +65,7 @@ DataSize data_size(const NodeReport& report) {
   return size;
 }
 
-void write_stats(resp::Writer& writer, const NodeReport& report, const MemoryUse& use) {
+void write_memory_stats(resp::Writer& writer, const NodeReport& report, const MemoryUse& use) {
   const DataSize data = data_size(report);
   const auto integer = [&writer](std::string_view name, uint64_t value) {
     writer.bulk(name);
@@ -87,14 +85,14 @@ void write_stats(resp::Writer& writer, const NodeReport& report, const MemoryUse
   integer("keys.count", data.keys);
   integer("keys.bytes-per-key", data.keys == 0 ? 0 : data.bytes / data.keys);
   integer("dataset.bytes", data.bytes);
-  real("dataset.percentage", 100 * ratio(data.bytes, use.used_bytes));
-  real("peak.percentage", 100 * ratio(use.used_bytes, use.peak_bytes));
+  real("dataset.percentage", 100 * byte_ratio(data.bytes, use.used_bytes));
+  real("peak.percentage", 100 * byte_ratio(use.used_bytes, use.peak_bytes));
   integer("allocator.allocated", use.used_bytes);
   integer("allocator.active", use.active_bytes);
   integer("allocator.resident", use.mapped_bytes);
-  real("allocator-fragmentation.ratio", ratio(use.active_bytes, use.used_bytes));
-  real("rss-overhead.ratio", ratio(use.resident_bytes, use.mapped_bytes));
-  real("fragmentation", ratio(use.resident_bytes, use.used_bytes));
+  real("allocator-fragmentation.ratio", byte_ratio(use.active_bytes, use.used_bytes));
+  real("rss-overhead.ratio", byte_ratio(use.resident_bytes, use.mapped_bytes));
+  real("fragmentation", byte_ratio(use.resident_bytes, use.used_bytes));
 }
 
 Outcome stats(Call& call) {
@@ -102,7 +100,7 @@ Outcome stats(Call& call) {
   gather_report(worker_of(*call.session), [later](Worker&, const NodeReport& report) {
     resp::OutputBuffer out;
     resp::Writer writer(out, later.protocol());
-    write_stats(writer, report, memory_use());
+    write_memory_stats(writer, report, memory_use());
     later.send(out.view());
   });
   return Outcome::kLater;
@@ -115,12 +113,12 @@ Outcome memory_doctor(Call& call) {
   if (use.used_bytes < kLittle) {
     text = "This server uses too little memory for a verdict.\n";
   } else {
-    if (ratio(use.peak_bytes, use.used_bytes) > 1.5) {
+    if (byte_ratio(use.peak_bytes, use.used_bytes) > 1.5) {
       text +=
           "* Peak: the server once used more than one and a half times the memory it uses now; the allocator may "
           "keep some of it.\n";
     }
-    if (ratio(use.active_bytes, use.used_bytes) > 1.1) {
+    if (byte_ratio(use.active_bytes, use.used_bytes) > 1.1) {
       text += "* Fragmentation: pages that are in use hold more than a tenth of free space.\n";
     }
     if (text.empty()) text = "Nothing is wrong with this server's memory.\n";

@@ -83,10 +83,10 @@ bool TransferReporter::should_hold_replica(const Shard& shard) const {
 }
 
 bool TransferReporter::is_ready(Shard& shard) const {
-  constexpr consensus::Time kTolerableLag = 1000 * consensus::kMillisecond;
+  constexpr consensus::Time kTolerableCopyLag = 1000 * consensus::kMillisecond;
   if (stores_hints(shard)) return false;
   const ReplicaView replica = shard.replica();
-  return !should_hold_replica(shard) || (replica.is_complete() && replica.current_since(boot_ns() - kTolerableLag));
+  return !should_hold_replica(shard) || (replica.is_complete() && replica.current_since(boot_ns() - kTolerableCopyLag));
 }
 
 // The gate lets no further write to the slots through, while other slots may get some all the time. A hint is deleted

@@ -23,7 +23,7 @@ Outcome reply_if_clustered(Call& call, void (*write)(const Topology&, resp::Writ
   return clustered(call) ? reply_from_topology(call, write) : reply_disabled(call);
 }
 
-Outcome info(Call& call) {
+Outcome cluster_info(Call& call) {
   return reply_if_clustered(call, [](const Topology& topology, resp::Writer& writer) {
     writer.verbatim("txt", cluster_info_text(topology));
   });
@@ -208,7 +208,7 @@ constexpr CommandSpec kSubcommands[] = {
     {.name = "info",
      .arity = 2,
      .flags = kStale,
-     .run = info,
+     .run = cluster_info,
      .group = "cluster",
      .since = "3.0.0",
      .complexity = "O(N) for N shards",

@@ -1,0 +1,93 @@
+# Checks the compiler and finds the libraries, and stops with one list of everything that is missing or unsuitable.
+# docs/deployment.md lists the same requirements. The minimum versions are the oldest release series that is tested.
+set(unmet "")
+
+# require_version(name debian-package found minimum [below]): `found` is empty if the library is missing.
+macro(require_version name package found minimum)
+  set(wanted "${name} ${minimum} or later")
+  if(${ARGC} GREATER 4)
+    set(wanted "${name} from ${minimum} and before ${ARGV4}")
+  endif()
+  if("${minimum}" STREQUAL 0)
+    set(wanted "${name}")
+  endif()
+  if("${found}" STREQUAL "")
+    list(APPEND unmet "${wanted} (Debian: ${package}): not found")
+  elseif("${found}" VERSION_LESS "${minimum}" OR (${ARGC} GREATER 4 AND "${found}" VERSION_GREATER_EQUAL "${ARGV4}"))
+    list(APPEND unmet "${wanted} (Debian: ${package}): found ${found}")
+  endif()
+endmacro()
+
+# require_module(target pkg-config-module name debian-package minimum [below]) defines PkgConfig::<target>.
+macro(require_module target module name package)
+  # FindPkgConfig would keep its first result after the library was upgraded.
+  unset(${target}_FOUND CACHE)
+  pkg_check_modules(${target} QUIET IMPORTED_TARGET ${module})
+  require_version("${name}" ${package} "${${target}_VERSION}" ${ARGN})
+endmacro()
+
+macro(require_package config name package minimum)
+  find_package(${config} CONFIG QUIET ${ARGN})
+  if(NOT ${config}_FOUND)
+    set(${config}_VERSION "")
+  endif()
+  require_version("${name}" ${package} "${${config}_VERSION}" ${minimum})
+endmacro()
+
+if(NOT CMAKE_SYSTEM_NAME STREQUAL Linux OR NOT CMAKE_SYSTEM_PROCESSOR MATCHES "^(x86_64|aarch64)$"
+   OR NOT CMAKE_SIZEOF_VOID_P EQUAL 8)
+  list(APPEND unmet "64-bit Linux on x86-64 or ARM64: found ${CMAKE_SYSTEM_NAME} on ${CMAKE_SYSTEM_PROCESSOR}")
+endif()
+if(CMAKE_CXX_COMPILER_ID STREQUAL GNU)
+  require_version(GCC g++ "${CMAKE_CXX_COMPILER_VERSION}" 12)
+elseif(CMAKE_CXX_COMPILER_ID STREQUAL Clang)
+  require_version(Clang clang "${CMAKE_CXX_COMPILER_VERSION}" 14)
+else()
+  list(APPEND unmet "GCC or Clang: found ${CMAKE_CXX_COMPILER_ID}")
+endif()
+
+find_package(PkgConfig REQUIRED)
+find_package(Threads REQUIRED)
+
+# Previews of LMDB 1.0 call themselves 0.9.90.
+require_module(LMDB lmdb "LMDB, whose release 1.0 has another file format," liblmdb-dev 0.9.24 0.9.90)
+require_module(XXHASH libxxhash xxHash libxxhash-dev 0.8)
+require_module(LZ4 liblz4 LZ4 liblz4-dev 1.9)
+require_module(LZF liblzf liblzf liblzf-dev 3.6)
+require_module(JEMALLOC jemalloc jemalloc libjemalloc-dev 5.3)
+require_module(RE2 re2 RE2 libre2-dev 0)
+require_module(OPENSSL openssl OpenSSL libssl-dev 3.0)
+require_module(LIBEVENT libevent_core libevent libevent-dev 2.1.12)
+require_module(EVHTTP libevent_extra "libevent's HTTP server" libevent-dev 0)
+require_module(EVTLS libevent_openssl "libevent's OpenSSL support" libevent-dev 0)
+# Lua's C++ build raises errors as exceptions. The modules' pkg-config files would link its C build as well.
+require_module(LUA lua5.1-c++ "Lua 5.1, compiled as C++" liblua5.1-0-dev 0)
+foreach(module cjson bitop)
+  find_library(LUA_${module} lua5.1-${module})
+  if(NOT LUA_${module})
+    require_version(lua-${module} lua-${module}-dev "" 0)
+  endif()
+endforeach()
+require_package(absl Abseil libabsl-dev 20220623)
+require_package(fmt fmt libfmt-dev 9.1)
+if(fmt_FOUND)  # spdlog's own configuration stops without it
+  require_package(spdlog spdlog libspdlog-dev 1.10)
+endif()
+require_package(nlohmann_json nlohmann-json nlohmann-json3-dev 3.11)
+
+if(CAPSTAN_TOOLS)
+  require_package(CLI11 CLI11 libcli11-dev 2.1)
+  require_module(CURL libcurl libcurl libcurl4-openssl-dev 7.88)
+  require_module(PUGIXML pugixml pugixml libpugixml-dev 1.13)
+  require_module(ZSTD libzstd zstd libzstd-dev 1.5)
+endif()
+
+if(CAPSTAN_TESTS)
+  require_package(Boost Boost.Test libboost-test-dev 1.74 COMPONENTS unit_test_framework)
+  require_module(HIREDIS hiredis hiredis libhiredis-dev 0.14)
+endif()
+
+if(unmet)
+  list(JOIN unmet "\n  " unmet)
+  message(FATAL_ERROR "Capstan needs:\n  ${unmet}\n")
+endif()
