@@ -7,17 +7,16 @@ Every x_test.cc anywhere under folder/ must have been run as the test folder/x_t
 says why). Ends with "N passed, N failed".
 """
 import pathlib
-import subprocess
 import sys
 import xml.etree.ElementTree as ElementTree
+
+from project_files import project_files
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 
 
 def test_files():
-    listed = subprocess.run(["git", "ls-files", "-co", "--exclude-standard", "*_test.cc"], cwd=ROOT, check=True,
-                            capture_output=True, text=True).stdout.split()
-    paths = [pathlib.Path(name) for name in listed if (ROOT / name).exists()]
+    paths = [pathlib.Path(name) for name in project_files(ROOT) if name.endswith("_test.cc")]
     return {f"{path.parts[0]}/{path.stem}" for path in paths}
 
 

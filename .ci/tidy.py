@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """Checks what a compiler does not: who includes whom, sizes, formatting, that every test is listed and can run.
 
-usage: tidy.py [--deep]      (--deep adds clang-tidy)
+usage: tidy.py [--no-linters | --deep]
+
+--no-linters leaves out the checks whose results depend on the version of another program. --deep adds clang-tidy.
 
 Prints one line per breach, and at the end "N passed, N failed", counting rules. Each rule is a function from the tree
 to its breaches; tidy_test.py holds a bad and a good sample for each and runs first.
@@ -16,6 +18,7 @@ import sys
 import clang_tidy
 import cpp
 import linters
+from project_files import project_files
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 
@@ -36,8 +39,8 @@ MAY_INCLUDE = {
 LAYERS = {
     "server": ["process", "stats", "rdb", "json", "eval", "table", "acl", "commands/data", "scripting", "config",
                "replication", "inspect", "backup", "shard", "execution", "client", "http", "node", "admin",
-               "commands/admin", "commands/session", "tools/connection", "tools/import", "tools/backup", "tools",
-               "testing"],
+               "commands/admin", "commands/session", "startup", "tools/connection", "tools/import", "tools/backup",
+               "tools", "testing"],
     "quorum": ["model", "quorums", "writers", "repair", "testing"],
     "cluster": ["map", "net", "membership"],
     "lmdb-store": ["io", "journal", "backend", "rows", "collections", "keyspace", "tools", "testing"],
@@ -346,14 +349,7 @@ def clang_tidy_is_content(tree):
 
 
 def project():
-    listed = subprocess.run(["git", "ls-files", "-co", "--exclude-standard", "-z"], cwd=ROOT, check=True,
-                            capture_output=True, text=True).stdout.split("\0")
-    files = {}
-    for name in filter(None, listed):
-        path = ROOT / name
-        if path.is_file():
-            files[name] = path.read_text(encoding="utf-8", errors="replace")
-    return Tree(files)
+    return Tree({name: (ROOT / name).read_text(encoding="utf-8", errors="replace") for name in project_files(ROOT)})
 
 
 def check(rule, tree):
@@ -371,7 +367,11 @@ def main():
     import linters_test
     import tidy_test
     tree = project()
-    rules = [tidy_test.every_rule_bites] + RULES + [formatted, linters_pass]
+    if sys.argv[1:] not in ([], ["--no-linters"], ["--deep"]):
+        sys.exit(__doc__)
+    rules = [tidy_test.every_rule_bites] + RULES
+    if "--no-linters" not in sys.argv[1:]:
+        rules += [formatted, linters_pass]
     if "--deep" in sys.argv[1:]:
         rules += [linters_test.exemptions_follow_moves, linters_test.every_linter_bites,
                   linters_test.merging_units_changes_no_finding, clang_tidy_is_content]

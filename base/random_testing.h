@@ -27,15 +27,17 @@ inline uint64_t test_size(const TestSizes& sizes) {
   return std::getenv("CAPSTAN_RUNS") == nullptr ? sizes.usual : sizes.deep;
 }
 
-// Calls run(seed) for new seeds in a row, and prints the first. The environment's CAPSTAN_RUNS multiplies their number,
-// and CAPSTAN_FIRST_SEED repeats a run.
+// Calls run(seed) for consecutive seeds, and prints the first. They are fixed, unless the environment has CAPSTAN_RUNS,
+// which also multiplies their number. CAPSTAN_FIRST_SEED repeats a run.
 template <typename Run>
 void with_new_seeds(const TestSizes& sizes, Run&& run) {
   const char* const wanted = std::getenv("CAPSTAN_RUNS");
   const uint64_t runs = test_size(sizes) * (wanted == nullptr ? 1 : std::stoull(wanted));
   const char* const given = std::getenv("CAPSTAN_FIRST_SEED");
-  const uint64_t first = given == nullptr ? std::random_device()() : std::stoull(given);
-  std::printf("%lu new seeds from %lu on\n", runs, first);
+  constexpr uint64_t kFixedSeed = 825427813;
+  uint64_t first = wanted == nullptr ? kFixedSeed : std::random_device()();
+  if (given != nullptr) first = std::stoull(given);
+  std::printf("%lu seeds from %lu on\n", runs, first);
   for (uint64_t seed = first; seed < first + runs; ++seed) run(seed);
 }
 

@@ -14,12 +14,14 @@ set_node_count() { mapfile -t nodes < <(seq -f 'data/n%g' "$1"); }
 read_layout() {
   local configurations=(data/n*/capstan.conf) shard_folders=(data/shards/[0-9]*) count
   set_node_count 3
-  shards=3
+  shards=1
   if [[ -d data/shards ]]; then
     nodes=(data) shards=${#shard_folders[@]}
   elif [[ -r ${configurations[0]} ]]; then
     if count=$(grep -c '^cluster node n[0-9]* ' "${configurations[0]}"); then set_node_count "$count"; fi
     shards=$(awk 'BEGIN { n = 1 } $1 == "shards" { n = $2 } END { print n }' "${configurations[0]}")
+  elif [[ -d data/n1/shards/0 ]]; then  # the configurations were deleted
+    shard_folders=(data/n1/shards/[0-9]*) shards=${#shard_folders[@]}
   fi
 }
 read_layout
@@ -282,8 +284,7 @@ up() {
     return
   fi
   for folder in "${nodes[@]}"; do prepare "$folder"; done
-  install_build_packages
-  build_release bin/capstan-server >&2
+  build_server
   trap 'stop TERM "${started[@]}"' EXIT  # if it comes to nothing
   for folder in "${nodes[@]}"; do wake "$folder"; done
   # The journal may take a while to read. Then a STRONG read is answered as soon as a majority has agreed.

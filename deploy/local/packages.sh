@@ -1,16 +1,22 @@
 # shellcheck shell=bash
 # Finds or installs the programs and libraries that the project needs. Sourced by ./capstan.
 
-# Every Debian package the project needs. To build and to talk to a server:
-build_packages=(g++ cmake ninja-build pkg-config ccache python3 libevent-dev liblmdb-dev libxxhash-dev libspdlog-dev
-  libfmt-dev libboost-test-dev libhiredis-dev libabsl-dev libjemalloc-dev libssl-dev nlohmann-json3-dev libcli11-dev
-  liblua5.1-0-dev lua-cjson-dev lua-bitop-dev liblzf-dev libcurl4-openssl-dev libpugixml-dev libzstd-dev liblz4-dev
-  libre2-dev redis-tools mold)
+# The Debian packages, by purpose. `up` needs only the first list, in which redis-tools is for talking to the nodes.
+server_packages=(g++ cmake ninja-build pkg-config ccache libevent-dev liblmdb-dev libxxhash-dev libspdlog-dev libfmt-dev
+  libabsl-dev libjemalloc-dev libssl-dev nlohmann-json3-dev liblua5.1-0-dev lua-cjson-dev lua-bitop-dev liblzf-dev
+  liblz4-dev libre2-dev redis-tools mold)
+build_packages=("${server_packages[@]}" libcli11-dev libcurl4-openssl-dev libpugixml-dev libzstd-dev python3)
 packaging_packages=(dpkg-dev file)
-# To test and to compare (nodejs and npm besides, unless `node` and `npm` are there already):
-test_packages=(redis-server python3-redis clang libclang-rt-dev clang-format clang-tidy iproute2 openssl flake8 mypy
-  shellcheck python3-pytest python3-pytest-xdist python3-pytest-timeout python3-celery python3-rq ruby-sidekiq
-  btrfs-progs xfsprogs curl prometheus openapi-specification python3-jsonschema python3-yaml)
+test_libraries=(libboost-test-dev libhiredis-dev)
+# With nodejs and npm besides, unless `node` and `npm` are there already.
+test_packages=(git ca-certificates redis-server python3-redis iproute2 openssl python3-pytest python3-pytest-xdist
+  python3-pytest-timeout python3-celery python3-rq ruby-sidekiq btrfs-progs xfsprogs curl prometheus
+  openapi-specification python3-jsonschema python3-yaml)
+# shellcheck disable=SC2034  # ./capstan uses these
+{
+  lint_packages=(git clang clang-format clang-tidy flake8 mypy shellcheck)
+  sanitizer_packages=(clang libclang-rt-dev)
+}
 
 as_root() {
   if ((EUID == 0)); then "$@"; else sudo "$@"; fi
@@ -32,7 +38,7 @@ has_header() { printf '#if !__has_include(<%s>)\n#error\n#endif\n' "$1" | "${CXX
 can_do_without() {  # package
   case $1 in
     ccache | mold | iproute2 | libclang-rt-dev | etcd-* | chromium* | python3-selenium | btrfs-progs | xfsprogs) ;;
-    dpkg-dev | debootstrap | qemu-*) ;;
+    dpkg-dev | debootstrap | buildah | clang-[0-9]* | qemu-* | ca-certificates) ;;
     g++) has_program "${CXX:-c++}" ;;
     openapi-specification) [[ -d /usr/share/$1 ]] ;;
     ninja-build) has_program ninja ;;
@@ -87,10 +93,19 @@ install_packages() {
   ((status == 0)) || die "apt-get failed"
 }
 
-install_build_packages() { install_packages "${build_packages[@]}"; }
-
 install_test_packages() {
   local node=()
   if ! command -v node >/dev/null || ! command -v npm >/dev/null; then node=(nodejs npm); fi
-  install_packages "${build_packages[@]}" "${packaging_packages[@]}" "${test_packages[@]}" "${node[@]}"
+  install_packages "${build_packages[@]}" "${packaging_packages[@]}" "${test_libraries[@]}" "${test_packages[@]}" \
+    "${node[@]}"
+}
+
+# All of these are optional, so those that this system does not offer are left out. Of Clang it takes the newest.
+install_deep_packages() {
+  local offered clang
+  has_program apt-cache || return 0
+  clang=$(apt-cache pkgnames clang- | grep -xE 'clang-[0-9]+' | sort -V | tail -n 1) || true
+  mapfile -t offered < <(apt-cache pkgnames | grep -xF -e "$clang" -e chromium -e chromium-driver -e python3-selenium \
+    -e debootstrap -e buildah -e qemu-system-x86)
+  install_packages "${offered[@]}"
 }

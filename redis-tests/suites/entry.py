@@ -81,7 +81,7 @@ def test_three_nodes(context):
     here = context.tree()
     said = here.succeeds("up")
     assert "redis-cli -p %d" % here.ports["n1"] in said and "./capstan down" in said, said
-    wait_for(here.leads, "every shard is led", 60.0)
+    wait_for(lambda: here.leads(1), "the one shard is led", 60.0)
     assert {state for _, _, state, _ in here.nodes().values()} == {"running"}
     assert here.call("n1", "SET", "k", "v").raw == b"+OK\r\n"
     assert here.call("n3", "GET", "k").value == b"v"
@@ -97,7 +97,7 @@ def test_three_nodes(context):
 def test_redis_benchmark(context):
     """All that it does by default, against any node and as a client of a cluster."""
     here = context.tree()
-    here.succeeds("up")
+    here.succeeds("up", "--shards", "3")
 
     def leaders():
         return tuple((fields(row)["leader"] or b"").decode() for row in here.call("n1", "CAPSTAN", "SHARDS").plain())
@@ -111,7 +111,7 @@ def test_redis_benchmark(context):
 def loses(context, command, state):
     """A leader goes; the others take over its shards and go on; it comes back and has what was written meanwhile."""
     here = context.tree()
-    here.succeeds("up")
+    here.succeeds("up", "--shards", "3")
     leads = wait_for(here.leads, "every shard is led", 60.0)
     lost = max(leads, key=leads.get)
     here.succeeds(command, lost)
@@ -161,13 +161,26 @@ def test_bad_options_of_up_change_nothing(context):
 def test_one_shard_after_an_interrupted_up(context):
     here = context.tree()
     with listening(here.ports["n2"]):
-        here.refuses("up")
+        here.refuses("up", "--shards", "3")
     here.succeeds("up", "--shards", "1")
     assert here.call("n1", "MSETNX", *(word for key in KEYS for word in (key, "v"))).value == 1
     assert here.call("n1", "CONFIG", "REWRITE").raw == b"+OK\r\n"
     assert "already running" in here.succeeds("up", "--shards", "1", "--nodes", "3")
     assert "--shards 1" in here.refuses("up", "--shards", "3")
     assert "--nodes 3" in here.refuses("up", "--nodes", "5")
+
+
+def test_a_cluster_keeps_its_shards(context):
+    here = context.tree()
+    here.succeeds("up", "--shards", "3")
+    wait_for(lambda: here.accepts("n1", "MSET", *(word for key in KEYS for word in (key, "v"))), "a write", 30.0)
+    for lost_configurations in ((), NODES):
+        here.succeeds("down")
+        for name in lost_configurations:
+            os.remove(here.path("data/%s/capstan.conf" % name))
+        here.succeeds("up")
+        wait_for(lambda: here.leads(3), "every shard is led", 60.0)
+        wait_for(lambda: here.call("n2", "MGET", *KEYS).plain() == [b"v"] * len(KEYS), "the keys are there", 30.0)
 
 
 def test_five_nodes(context):
@@ -223,6 +236,30 @@ def test_up_builds_only_the_server_and_prints_one_line_of_progress(context):
     said = here.succeeds("up", "--single")
     assert "--target bin/capstan-server\n" in said and "Building" not in said, said
     assert "\nbuilding in build/release: 10% 20% 30% 40% 50% 60% 70% 80% 90% 100%\n" in said, said
+
+
+def test_up_installs_only_what_the_server_needs(context):
+    here = context.tree()
+    here.hide_programs("apt-get", "dpkg-query")
+    here.program("cmake", 'echo "$*" >>cmake-calls')
+    tool_libraries = "*curl|*pugixml|*zstd|*hiredis"
+    here.program("pkg-config", 'case "$*" in %s) exit 1;; esac' % tool_libraries)
+    here.succeeds("up", "--single")
+    with open(here.path("cmake-calls"), encoding="utf-8") as calls:
+        assert "-DCAPSTAN_TOOLS=OFF -DCAPSTAN_TESTS=OFF\n" in calls.read()
+    assert here.refuses("build").endswith("packages: libcurl4-openssl-dev libpugixml-dev libzstd-dev\n")
+
+
+def test_warnings_are_errors_only_if_strict(context):
+    here = context.tree()
+    here.program("cmake", 'echo "$*"')
+    for variables, expected in (({"CI": "true"}, "OFF"), ({"CAPSTAN_STRICT": "yes"}, "ON")):
+        here.variables = variables
+        here.succeeds("build")
+        with open(here.path("build/release.configure.log"), encoding="utf-8") as log:
+            assert "-DCAPSTAN_WERROR=" + expected in log.read()
+    here.variables = {"CAPSTAN_STRICT": "1"}
+    assert "yes or no" in here.refuses("build")
 
 
 def test_a_pattern_selects_tests(context):

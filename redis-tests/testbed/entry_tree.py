@@ -44,6 +44,7 @@ class Tree:
         for name in NODES:
             self.edit("conf/three-nodes/%s.conf" % name, self.moved)
         self.search_path = os.environ["PATH"]
+        self.variables = {}
         self.program("cmake", "exit 0")
         self.program("dpkg-query", "echo installed")
 
@@ -118,7 +119,8 @@ class Tree:
     def environment(self):
         search_path = self.path("stubs") + ":" + self.search_path
         return {**os.environ, "PATH": search_path, "TMPDIR": self.path("tmp"), "TEST_JOBS": "0",
-                "FIRST_HTTP_PORT": str(next(filter(is_own_port, range(8200, 10000))))}
+                "FIRST_HTTP_PORT": str(next(filter(is_own_port, range(8200, 10000)))), "CAPSTAN_STRICT": "no",
+                **self.variables}
 
     def run(self, *words):
         """The command's exit status and what it says, to both streams."""
@@ -150,11 +152,12 @@ class Tree:
     def state(self, name):
         return self.nodes()[name][2]
 
-    def leads(self):
+    def leads(self, count=3):
         """How many shards each running node leads; None while not every shard has a leader."""
         says = [(name, shards) for name, (_, _, state, shards) in self.nodes().items() if state == "running"]
-        numbers = {name: int(match[1]) for name, shards in says if (match := re.fullmatch(r"leads (\d) of 3", shards))}
-        return numbers if len(numbers) == len(says) and sum(numbers.values()) == 3 else None
+        pattern = re.compile(r"leads (\d) of %d" % count)
+        numbers = {name: int(match[1]) for name, shards in says if (match := pattern.fullmatch(shards))}
+        return numbers if len(numbers) == len(says) and sum(numbers.values()) == count else None
 
     def call(self, name, *words):
         with Connection(self.ports[name], timeout=10.0) as client:
