@@ -5,37 +5,62 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 3 * * 1"
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
   test:
-    runs-on: ubuntu-latest
-    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        system: ["debian:12", "debian:13", "ubuntu:24.04"]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
     container:
-      image: debian:12
+      image: ${{ matrix.system }}
       # The tests create network namespaces and mount file systems.
       options: --privileged --init
     steps:
       - name: Install git
         run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates git
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
-          fetch-depth: 0 # test --deep builds the releases from the history
           persist-credentials: false
       - name: Trust the checkout
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Run all checks
         run: .ci/run
-      - name: Build the Debian package
+      - name: Build the package
         run: ./capstan package
-      - uses: actions/upload-artifact@v4
+      - name: Name the package
+        id: package
+        run: . /etc/os-release && echo "name=capstan-$ID-$VERSION_ID-$(dpkg --print-architecture)" >>"$GITHUB_OUTPUT"
+      - uses: actions/upload-artifact@v7
         with:
-          name: debian-package
+          name: ${{ steps.package.outputs.name }}
           path: build/package/*.deb
           if-no-files-found: error
+
+  # The newest compilers change without a commit here, so this job also runs weekly.
+  toolchains:
+    if: github.event_name != 'pull_request'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - name: Install conda-forge's compilers
+        run: '"$CONDA/bin/conda" create --yes -p ~/compilers --override-channels -c conda-forge gxx_linux-64 clangxx'
+      - name: Build with them, in a Debian 13 root, and as an image
+        run: |
+          sudo git config --global --add safe.directory '*'
+          sudo env CAPSTAN_STRICT=yes PATH="$PATH:$HOME/compilers/bin" ./capstan test --deep toolchains/ container/image

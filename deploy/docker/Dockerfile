@@ -1,11 +1,11 @@
 # From the root of the checkout: docker build -f deploy/docker/Dockerfile -t capstan:0.1.0 .
-FROM debian:12-slim AS build
+FROM debian:13-slim AS build
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/root/.cache/ccache ./capstan package
 
-FROM debian:12-slim
-RUN --mount=from=build,source=/src/build/package,target=/package \
+FROM debian:13-slim
+RUN --mount=type=bind,from=build,source=/src/build/package,target=/package \
     groupadd --gid 10001 capstan \
     && useradd --uid 10001 --gid capstan --home-dir /data --shell /usr/sbin/nologin capstan \
     && apt-get update \

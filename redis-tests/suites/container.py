@@ -1,8 +1,11 @@
 """The container entry point, with the arguments, variables, files and probes of the manifests in deploy/."""
 
+import functools
 import itertools
 import signal
 
+from testbed.builds import needs_build
+from testbed.container_image import built_image
 from testbed.container_specs import SECRETS, Spec, backup_pod, compose_service, image_instruction, server_pod
 from testbed.containers import container_engine
 from testbed.harness import wait_for
@@ -71,8 +74,8 @@ def wait_for_moves(container):
     eventually(lambda: container.call("CAPSTAN", "MOVES").plain() == [], "the moves end")
 
 
-def test_compose_services_form_and_restart(context):
-    with container_engine(context) as engine:
+def test_compose_services_form_and_restart(context, image=None):
+    with container_engine(context, image) as engine:
         nodes = form(engine, map(compose_service, ("n1", "n2", "n3")))
         assert nodes[0].succeeds("sh", "-c", image_instruction("HEALTHCHECK").split(" CMD ")[1])
         swap_addresses(engine, nodes)
@@ -92,9 +95,9 @@ def test_a_replaced_pod_is_ready_only_when_the_next_may_stop(context):
         eventually(lambda: pods[0].call("MGET", *KEYS).plain() == KEYS, "the other two are a majority")
 
 
-def test_pods_grow_restart_and_are_backed_up(context):
+def test_pods_grow_restart_and_are_backed_up(context, image=None):
     zones = "abcab"
-    with container_engine(context) as engine:
+    with container_engine(context, image) as engine:
         pods = form(engine, map(server_pod, range(3), zones))
         pods += [engine.create(server_pod(ordinal, zones[ordinal])).start(ordinal) for ordinal in (3, 4)]
         wait_for_probe("startup", pods)
@@ -140,8 +143,8 @@ def test_pods_shrink_and_grow_again(context):
         check_cluster(pods)
 
 
-def test_a_container_on_its_own(context):
-    with container_engine(context) as engine:
+def test_a_container_on_its_own(context, image=None):
+    with container_engine(context, image) as engine:
         joiner = engine.create(server_pod(3)).start(0)
         eventually(lambda: "cannot resolve capstan-2." in joiner.log(), "it tries to join")
         assert joiner.stop() == 128 + signal.SIGTERM
@@ -171,3 +174,16 @@ def test_a_pod_answers_to_its_names_and_imports(context):
         login = ("--from-pass", SECRETS["password"])
         assert pod.succeeds("capstan-admin", "import", "--from", source.host + ":6379", *login)
         assert pod.call("MGET", *KEYS).plain() == KEYS
+
+
+def in_the_image(test, context):
+    image = built_image(context)
+    data = (image.root / "data").stat()
+    assert f"{data.st_uid}:{data.st_gid}" == image.user == image_instruction("USER")
+    test(context, image)
+
+
+def tests(context):
+    for test in (test_compose_services_form_and_restart, test_pods_grow_restart_and_are_backed_up,
+                 test_a_container_on_its_own):
+        yield test.__name__.replace("test_", "image_"), needs_build(built_image)(functools.partial(in_the_image, test))

@@ -7,8 +7,8 @@ import platform
 import re
 import shutil
 
-from testbed.builds import needs_build
-from testbed.container_specs import image_instruction
+from testbed.builds import build_from_head, needs_build
+from testbed.debian_roots import in_root, new_root
 from testbed.entry_tree import ROOT
 from testbed.harness import Skip, free_port
 from testbed.programs import DEPLOY, offline, output, require, scratch_folder
@@ -16,7 +16,6 @@ from suites.manual_links import links, resolves
 
 SCRIPTS = pathlib.Path(ROOT, "redis-tests/installed")
 PROGRAMS = ["capstan-admin", "capstan-bench", "capstan-inspect", "capstan-server"]
-CONDA_GCC = platform.machine() + "-conda-linux-gnu-g++"
 
 
 def existing_build(context):
@@ -112,10 +111,6 @@ def test_debian_package(context):
         check_manual(root / "usr")
 
 
-def in_root(root, script):
-    return output("chroot", root, "env", "DEBIAN_FRONTEND=noninteractive", "LC_ALL=C", "sh", "-ec", script)
-
-
 def boot(root, folder):
     """Runs service.sh under systemd in an emulated machine without a network, and returns its console output."""
     in_root(root, """
@@ -134,20 +129,18 @@ def boot(root, folder):
 
 def test_package_in_a_minimal_debian(context):
     context.require_deep()
-    require("debootstrap")
     release = platform.freedesktop_os_release()
     if release["ID"] != "debian":
         raise Skip("a package for Debian must be built on Debian")
     with scratch_folder() as folder, offline(folder) as prefix:
         root = folder / "root"
+        new_root(release["VERSION_CODENAME"], root)
         make_package(context, root / "package")
-        output("unshare", "--mount", "debootstrap", "--variant=minbase", release["VERSION_CODENAME"], root)
         in_root(root, "apt-get update && apt-get install --yes --no-install-recommends /package/capstan_*.deb")
         assert in_root(root, "stat -c %U:%a /var/lib/capstan /etc/capstan").split() == ["capstan:750"] * 2
         run_three_nodes(*prefix, "chroot", "--userspec=capstan:capstan", root, "bash")
         in_root(root, "dpkg --purge capstan; userdel capstan; test ! -e /var/lib/capstan")
-        in_root(root, re.sub(r"--mount=\S+", "", image_instruction("RUN")))
-        assert in_root(root, "stat -c %u:%g /data").strip() == image_instruction("USER")
+        in_root(root, "apt-get install --yes --no-install-recommends /package/capstan_*.deb curl redis-tools")
         if platform.machine() != "x86_64" or not shutil.which("qemu-system-x86_64"):
             return context.note("the systemd unit was not run: that needs QEMU on x86-64")
         console = boot(root, folder)
@@ -155,51 +148,28 @@ def test_package_in_a_minimal_debian(context):
 
 
 def build_clone(name, *options):
-    """Builds the committed HEAD. The clone has a fixed path for the sake of ccache."""
-    clone = pathlib.Path(ROOT, "build", name)
-    if not os.path.exists(os.path.join(ROOT, ".git")):
-        raise Skip("this is not a git repository")
-    head, built = output("git", "rev-parse", "HEAD", cwd=ROOT), clone / "build/built-commit"
-    if built.exists() and built.read_text() == head:
-        return
-    shutil.rmtree(clone, ignore_errors=True)
-    output("git", "clone", pathlib.Path(ROOT).as_uri(), clone)
-    output("cmake", "-B", "build", "-G", "Ninja", "-DCAPSTAN_TESTS=OFF", *options, cwd=clone)
-    output("cmake", "--build", "build", "-j", os.environ.get("JOBS", os.cpu_count()), "--", "-k0", cwd=clone)
-    built.write_text(head)
+    def build(folder):
+        output("cmake", "-B", "build", "-G", "Ninja", *options, cwd=folder / "source")
+        jobs = os.environ.get("JOBS", os.cpu_count())
+        output("cmake", "--build", "build", "-j", jobs, "--", "-k0", cwd=folder / "source")
+
+    build_from_head(name, build)
 
 
 def install_from_clone(name):
     """The clone is gone when the nodes run."""
-    clone = pathlib.Path(ROOT, "build", name)
+    folder = pathlib.Path(ROOT, "build", name)
     with scratch_folder() as prefix:
-        output("cmake", "--install", "build", "--prefix", prefix, cwd=clone)
-        shutil.rmtree(clone)
+        output("cmake", "--install", "build", "--prefix", prefix, cwd=folder / "source")
+        shutil.rmtree(folder)
         check_installation(prefix)
 
 
 def build_with_defaults(context):
     context.require_deep()
-    build_clone("clone")
+    build_clone("clone", "-DCAPSTAN_TESTS=OFF")
 
 
 @needs_build(build_with_defaults)
 def test_install_from_a_clone(context):
     install_from_clone("clone")
-
-
-def build_with_current_gcc(context):
-    """conda-forge's compiler and libstdc++, with the system's C library and other libraries."""
-    context.require_deep()
-    require(CONDA_GCC)
-    multiarch = output("cc", "-print-multiarch").strip()
-    runtime = pathlib.Path(output(CONDA_GCC, "-print-file-name=libstdc++.so").strip()).resolve().parent
-    build_clone(
-        "clone-gcc", "-DCMAKE_CXX_COMPILER=" + CONDA_GCC, "-DCAPSTAN_WERROR=ON", "-DCMAKE_BUILD_TYPE=None",
-        f"-DCMAKE_CXX_FLAGS=--sysroot=/ -idirafter /usr/include/{multiarch} -B/usr/lib/{multiarch}",
-        f"-DCMAKE_EXE_LINKER_FLAGS=-Wl,-rpath,{runtime},-rpath-link,/usr/lib/{multiarch}")
-
-
-@needs_build(build_with_current_gcc)
-def test_current_gcc(context):
-    install_from_clone("clone-gcc")

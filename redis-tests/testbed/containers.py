@@ -1,5 +1,6 @@
 """Runs the image's entry point without a container engine: as process 1 and the image's user, with its own network,
-host name and root directory. The root borrows this machine's /usr, and a shared /etc/hosts stands in for DNS."""
+host name and root directory. The root is the built image's, or else borrows this machine's /usr. A shared /etc/hosts
+stands in for DNS."""
 
 import contextlib
 import http.client
@@ -9,8 +10,9 @@ import pathlib
 import shutil
 import signal
 import subprocess
-from typing import Any, Iterator
+from typing import Any, Iterator, Optional
 
+from testbed.container_image import Image
 from testbed.container_specs import SECRETS, Spec, image_instruction, probe
 from testbed.harness import SMALL_SEGMENTS, Skip
 from testbed.namespaces import Namespaces, NetworkFailed
@@ -21,11 +23,11 @@ ADDRESSES = 8
 # The mounts are private, and end with the container.
 ENTER_ROOT = """
 read -r pid _ </proc/self/stat && echo "$pid" >>pids
-mount --bind -o ro /usr usr
+mount --bind -o ro "$2" usr
 mount --bind /dev/null dev/null
 mount -t proc proc proc
 echo "$1" >proc/sys/kernel/hostname
-shift
+shift 2
 exec chroot . "$@"
 """
 
@@ -36,12 +38,10 @@ class Container:
         self.root = engine.folder / spec.hostname
         self.process: Any = None
         self.slot = 0
-        self.user, self.group = map(int, image_instruction("USER").split(":"))
-        shutil.copytree(engine.image, self.root, symlinks=True, copy_function=os.link)
+        self.user, self.group = map(int, engine.image.user.split(":"))
+        output("cp", "-al", engine.template, self.root)
         for path, text in spec.files.items():
-            (self.root / path[1:]).parent.mkdir(parents=True, exist_ok=True)
-            (self.root / path[1:]).write_text(text)
-        output("chmod", "-R", "a+rX", self.root)
+            output("install", "-D", "-m", "644", "/dev/stdin", self.root / path[1:], input=text)
         self.replace_volumes()
 
     def replace_volumes(self) -> None:
@@ -58,11 +58,11 @@ class Container:
         variables = {"CAPSTAN_JOURNAL_SEGMENT_SIZE": SMALL_SEGMENTS["journal-segment-size"], **self.spec.environment}
         return [
             *self.engine.network.wrap(self.slot), "unshare", "--mount", "--uts", "--pid", "--kill-child",
-            "sh", "-ec", ENTER_ROOT, "sh", self.spec.hostname,
+            "sh", "-ec", ENTER_ROOT, "sh", self.spec.hostname, str(self.engine.image.root / "usr"),
             "setpriv", f"--reuid={self.user}", f"--regid={self.group}", "--clear-groups", "--pdeathsig=keep",
-            "env", "-i", "PATH=/programs:/usr/bin", *image_instruction("ENV").split(),
+            "env", "-i", *self.engine.image.environment,
             *(f"{name}={value}" for name, value in variables.items()),
-            *json.loads(image_instruction("ENTRYPOINT")), *arguments,
+            *self.engine.image.entry_point, *arguments,
         ]
 
     def start(self, slot: int) -> "Container":
@@ -101,18 +101,32 @@ class Container:
             return client.call(*command)
 
 
+def imitate_image(server: str, root: pathlib.Path) -> Image:
+    """Puts the programs under test into `root`, and takes the settings from the text of the Dockerfile."""
+    for name in ("etc", "programs"):
+        (root / name).mkdir()
+    for name in ("bin", "lib", "lib64"):
+        (root / name).symlink_to("usr/" + name)
+    (root / "etc/nsswitch.conf").write_text("hosts: files\n")
+    for program in (server, pathlib.Path(server).with_name("capstan-admin"), DEPLOY / "docker/capstan-entrypoint"):
+        shutil.copy(program, root / "programs")
+    output("chmod", "-R", "a+rX", root)
+    environment = ["PATH=/programs:/usr/bin", *image_instruction("ENV").split()]
+    return Image(pathlib.Path("/"), image_instruction("USER"), environment, json.loads(image_instruction("ENTRYPOINT")))
+
+
 class Engine:
-    def __init__(self, server: str, folder: pathlib.Path, network: Namespaces) -> None:
-        self.folder, self.network, self.image = folder, network, folder / "image"
+    def __init__(self, server: str, image: Optional[Image], folder: pathlib.Path, network: Namespaces) -> None:
+        self.folder, self.network = folder, network
+        self.template = folder / "template"  # of the containers' roots, without /usr
         self.containers: list[Container] = []
-        for name in ("usr", "dev", "proc", "etc", "programs"):
-            (self.image / name).mkdir(parents=True)
-        for name in ("bin", "lib", "lib64"):
-            (self.image / name).symlink_to("usr/" + name)
-        for name, text in {"dev/null": "", "etc/hosts": "", "etc/nsswitch.conf": "hosts: files\n"}.items():
-            (self.image / name).write_text(text)
-        for program in (server, pathlib.Path(server).with_name("capstan-admin"), DEPLOY / "docker/capstan-entrypoint"):
-            shutil.copy(program, self.image / "programs")
+        mounted = ("usr", "dev", "proc")
+        output("install", "-d", self.template, *(self.template / name for name in mounted))
+        if image:
+            output("cp", "-a", *(path for path in image.root.iterdir() if path.name not in mounted), self.template)
+        self.image = image or imitate_image(server, self.template)
+        for name in ("dev/null", "etc/hosts"):
+            output("install", "-m", "644", "/dev/null", self.template / name)
 
     def create(self, spec: Spec) -> Container:
         self.containers.append(Container(self, spec))
@@ -121,7 +135,7 @@ class Engine:
     def publish(self, **services: Container) -> None:
         """Makes all names resolve to the current addresses."""
         names = {container.spec.dns_name: container for container in self.containers} | services
-        (self.image / "etc/hosts").write_text("".join(f"{each.host} {name}\n" for name, each in names.items()))
+        (self.template / "etc/hosts").write_text("".join(f"{each.host} {name}\n" for name, each in names.items()))
 
     def close(self) -> None:
         for container in self.containers:
@@ -134,7 +148,7 @@ class Engine:
 
 
 @contextlib.contextmanager
-def container_engine(context: Any) -> Iterator[Engine]:
+def container_engine(context: Any, image: Optional[Image] = None) -> Iterator[Engine]:
     context.require_capstan()
     require("unshare", "setpriv", "chroot")
     if subprocess.run(["unshare", "--uts", "--pid", "--fork", "--mount-proc", "true"], capture_output=True).returncode:
@@ -144,5 +158,5 @@ def container_engine(context: Any) -> Iterator[Engine]:
     except NetworkFailed as reason:
         raise Skip(str(reason)) from None
     with contextlib.closing(network), scratch_folder() as folder:
-        with contextlib.closing(Engine(context.program, folder, network)) as engine:
+        with contextlib.closing(Engine(context.program, image, folder, network)) as engine:
             yield engine

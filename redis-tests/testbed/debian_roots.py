@@ -1,0 +1,37 @@
+"""Minimal Debian systems in folders, made by debootstrap."""
+
+import os
+import pathlib
+import shutil
+
+from testbed.entry_tree import ROOT
+from testbed.harness import Skip
+from testbed.programs import output, require
+
+CURRENT_DEBIAN = "trixie"
+# The mounts are private, and all processes end with the script.
+ENTER = 'mount -t proc proc "$1/proc" && mount --rbind /dev "$1/dev" && exec chroot "$@"'
+
+
+def new_root(codename, root):
+    """Fills the folder with a fresh system. The download is kept in build/."""
+    require("debootstrap", "unshare", "chroot")
+    if os.geteuid() != 0:
+        raise Skip("needs root")
+    base = pathlib.Path(ROOT, "build", "debian-" + codename)
+    if not base.exists():
+        unfinished = base.with_suffix(".unfinished")
+        shutil.rmtree(unfinished, ignore_errors=True)
+        output("unshare", "--mount", "debootstrap", "--variant=minbase", codename, unfinished)
+        shutil.rmtree(unfinished / "var/cache/apt/archives")
+        unfinished.rename(base)
+    root.mkdir(parents=True, exist_ok=True)
+    output("cp", "-a", f"{base}/.", root)
+
+
+def in_root(root, script, prefix=()):
+    """Runs a shell script as root, and returns its output."""
+    variables = ["PATH=/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND=noninteractive", "LC_ALL=C"]
+    variables += [f"{name}={value}" for name, value in os.environ.items() if name.lower().endswith("_proxy")]
+    return output(*prefix, "unshare", "--mount", "--pid", "--kill-child", "sh", "-c", ENTER, "sh", root,
+                  "env", "-i", *variables, "sh", "-ec", script)
