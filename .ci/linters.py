@@ -2,8 +2,10 @@
 import pathlib
 import posixpath
 import re
+import shutil
 import subprocess
 from collections.abc import Collection, Iterator, Mapping
+from typing import Optional
 
 EXEMPT = [line for line in pathlib.Path(__file__).with_name("lint-exempt.txt").read_text().splitlines()
           if not line.startswith("#")]
@@ -13,6 +15,15 @@ SHELLCHECK = ["shellcheck", "--external-sources", "--format=gcc"]
 # Imported modules supply their types, but only the named files are judged.
 MYPY = ["env", "MYPYPATH=redis-tests", "mypy", "--disallow-untyped-defs", "--follow-imports=silent",
         "--ignore-missing-imports", "--no-error-summary", "--cache-dir=build/mypy"]
+NO_FORMATTER = "clang-format 14 is not on the PATH; Debian 12 and conda-forge have it"
+
+
+def clang_format() -> Optional[str]:
+    """Finds clang-format 14. Other versions format the same code differently."""
+    for program in filter(shutil.which, ("clang-format-14", "clang-format")):
+        if " version 14." in subprocess.run([program, "--version"], capture_output=True, text=True).stdout:
+            return program
+    return None
 
 
 def checked_files(files: Mapping[str, str], exempt: Collection[str] = EXEMPT) -> dict[str, str]:

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 """Checks what a compiler does not: who includes whom, sizes, formatting, that every test is listed and can run.
 
-usage: tidy.py [--no-linters | --deep]
+usage: tidy.py [--no-linters | --deep | --format]
 
 --no-linters leaves out the checks whose results depend on the version of another program. --deep adds clang-tidy.
+--format formats the C++ files, and checks nothing.
 
 Prints one line per breach, and at the end "N passed, N failed", counting rules. Each rule is a function from the tree
 to its breaches; tidy_test.py holds a bad and a good sample for each and runs first.
@@ -317,8 +318,10 @@ RULES = [folders_include_what_they_may, subfolders_include_only_lower_layers,
 
 
 def formatted(tree):
-    if paths := tree.cpp():
-        result = subprocess.run(["clang-format", "--dry-run", "-Werror", *paths], cwd=ROOT, capture_output=True, text=True)
+    if not (formatter := linters.clang_format()):
+        yield f"{WARNING}formatting was not checked: {linters.NO_FORMATTER}"
+    elif paths := tree.cpp():
+        result = subprocess.run([formatter, "--dry-run", "-Werror", *paths], cwd=ROOT, capture_output=True, text=True)
         found = re.findall(r"^(\S+?):(\d+):\d+: error: (.*)$", result.stderr, re.MULTILINE)
         first = {path: (line, message) for path, line, message in reversed(found)}
         yield from (f"{path}:{line}: {message}" for path, (line, message) in sorted(first.items()))
@@ -367,6 +370,9 @@ def main():
     import linters_test
     import tidy_test
     tree = project()
+    if sys.argv[1:] == ["--format"]:
+        formatter = linters.clang_format() or sys.exit(linters.NO_FORMATTER)
+        return subprocess.call([formatter, "-i", *tree.cpp()], cwd=ROOT)
     if sys.argv[1:] not in ([], ["--no-linters"], ["--deep"]):
         sys.exit(__doc__)
     rules = [tidy_test.every_rule_bites] + RULES
