@@ -122,7 +122,9 @@ def test_rsa_key_and_dh_parameters(context):
               "tls-dh-params-file", ours.path("dh"), "tls-auth-clients", "no")
     client = ["openssl", "s_client", "-connect", "127.0.0.1:%d" % server.directives["tls-port"]]
     assert "ECDHE-RSA" in output_of(client, input="")
-    if ":DHE-RSA" in output_of(["openssl", "ciphers"]):  # some builds of OpenSSL have none
+    # Some builds of OpenSSL have no DHE. The server shares Python's library, and the program may bring another.
+    in_library = any(suite["name"].startswith("DHE-RSA") for suite in tls12().get_ciphers())
+    if in_library and ":DHE-RSA" in output_of(["openssl", "ciphers"]):
         assert "DH, 3072 bits" in output_of([*client, "-cipher", "DHE"], input="")
 
 
