@@ -1,9 +1,13 @@
 """usage: celery_queue.py URL. Has a Celery worker double each number of the input, and prints the results."""
 
+import gc
 import sys
 
 from celery import Celery
 from celery.contrib.testing.worker import start_worker
+
+# A collected result unsubscribes from its channel. redis-py 6.1 deadlocks if that interrupts another pub/sub command.
+gc.disable()
 
 app = Celery(broker=sys.argv[1], backend=sys.argv[1])
 app.conf.task_acks_late = True

@@ -12,8 +12,14 @@ class Doubler
 end
 
 ENV["REDIS_URL"] = ARGV[0]
-Sidekiq.logger = Sidekiq::Logger.new($stderr)
-Sidekiq.options[:poll_interval_average] = 0.1
+logger = Sidekiq::Logger.new($stderr)
+if Sidekiq::VERSION.to_i >= 7
+  Sidekiq.default_configuration.logger = logger
+  Sidekiq.default_configuration[:poll_interval_average] = 0.1
+else
+  Sidekiq.logger = logger
+  Sidekiq.options[:poll_interval_average] = 0.1
+end
 Sidekiq::Client.push("class" => Doubler, "args" => [Integer(ARGV[1])], "at" => Time.now.to_f)
 cli = Sidekiq::CLI.instance
 cli.parse(["--require", File.expand_path(__FILE__), "--concurrency", "1"])

@@ -1,5 +1,6 @@
 """Unmodified job queues and a lock library on three nodes, across a failover and across splits."""
 
+import contextlib
 import itertools
 import os
 import subprocess
@@ -61,7 +62,10 @@ def test_a_celery_worker_processes_every_job_through_a_split_and_a_merge(context
     node = cluster.others(cluster.settle())[0]
     command = [sys.executable, os.path.join(PROGRAMS, "celery_queue.py"), "redis://%s:%d" % (node.host, node.port)]
     numbers = itertools.count()
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as worker:
+    with contextlib.ExitStack() as stack:
+        pipe = subprocess.PIPE
+        worker = stack.enter_context(subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True))
+        stack.callback(worker.kill)  # otherwise a stuck worker holds up the test even after its timeout
 
         def run_some_jobs():
             jobs = list(itertools.islice(numbers, 5))
@@ -74,4 +78,5 @@ def test_a_celery_worker_processes_every_job_through_a_split_and_a_merge(context
             while transfer(node):
                 run_some_jobs()
         run_some_jobs()
+        worker.communicate()
     assert worker.returncode == 0 and list(slots_by_shard(node)) == [0]

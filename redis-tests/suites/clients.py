@@ -373,7 +373,7 @@ def test_redis_py_monitor(context):
     server = empty_server()
     client = redis.Redis(port=server.port, socket_timeout=20)
     with client.monitor() as monitor:
-        client.set("seen", "x")
+        server.call("SET", "seen", "x")  # a new connection of redis-py 5 would first send CLIENT SETINFO
         assert monitor.next_command()["command"].upper() == "SET SEEN X"
     client.close()
 
@@ -382,15 +382,15 @@ def test_redis_py_monitor(context):
 
 
 def install_node_packages():
-    """npm ci installs exactly what package-lock.json names."""
+    """npm ci installs exactly what package-lock.json names. It first deletes node_modules, so workers take turns."""
     with open(os.path.join(NODE, "package.json"), encoding="utf-8") as file:
-        wanted = json.load(file)["dependencies"]
-    for name, version in wanted.items():
-        installed = os.path.join(NODE, "node_modules", name, "package.json")
-        if not os.path.exists(installed) or json.load(open(installed, encoding="utf-8"))["version"] != version:
-            code, out, err = run(["npm", "ci", "--no-audit", "--no-fund"], timeout=300, cwd=NODE)
-            assert code == 0, "npm ci failed:\n" + out + err
-            return
+        fcntl.flock(file, fcntl.LOCK_EX)
+        for name, version in json.load(file)["dependencies"].items():
+            installed = os.path.join(NODE, "node_modules", name, "package.json")
+            if not os.path.exists(installed) or json.load(open(installed, encoding="utf-8"))["version"] != version:
+                code, out, err = run(["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts"], 300, cwd=NODE)
+                assert code == 0, "npm ci failed:\n" + out + err
+                return
 
 
 def run_node(context, script, restarts):

@@ -11,13 +11,14 @@ import subprocess
 from urllib.parse import quote, urlencode, urljoin
 
 import jsonschema
+import yaml
 
 from testbed.cluster import DEADLINE_S
 from testbed.harness import free_port, info, wait_for
 from testbed.http_client import RAW, expanded, http_server, openapi
 from suites.manual import code_blocks
 
-OPENAPI_SCHEMA = "/usr/share/openapi-specification/schemas/v3.0/schema.json"
+OPENAPI_SCHEMA = "/usr/share/openapi-specification/schemas/v3.0/schema.yaml"
 JSON = {"Content-Type": "application/json"}
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 SHARDED = {"shards": 3, "io-threads": 2, "appendfsync": "always"}
@@ -301,7 +302,7 @@ def test_clients_that_leave_at_any_point(context):
 
 def test_openapi_is_valid_and_every_operation_works(context):
     with open(OPENAPI_SCHEMA, encoding="utf-8") as schema:
-        jsonschema.validate(openapi(), json.load(schema))
+        jsonschema.validate(openapi(), yaml.safe_load(schema))
     server, api = http_server(context)
     for path, item in expanded(openapi()["paths"]).items():
         common = item.pop("parameters", [])

@@ -10,6 +10,8 @@ from testbed.harness import wait_for
 from suites.manual import code_blocks
 
 HOUR_MS = 3_600_000
+# redis-py 6 has classes for the last two, and removes the error code from their text.
+RETRIED = (redis.ConnectionError, redis.exceptions.TryAgainError, redis.exceptions.ClusterDownError)
 
 
 def through(node, method):
@@ -21,8 +23,7 @@ def through(node, method):
             with redis.Redis(node.host, node.port) as client:
                 results.append(method(client))
         except redis.RedisError as error:
-            assert isinstance(error, redis.ConnectionError) or str(error).startswith(
-                ("UNCERTAIN", "TRYAGAIN", "CLUSTERDOWN")), error
+            assert isinstance(error, RETRIED) or str(error).startswith(("UNCERTAIN", "TRYAGAIN", "CLUSTERDOWN")), error
         return results
 
     wait_for(attempt, "%s answers" % node, DEADLINE_S)
