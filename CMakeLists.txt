@@ -66,12 +66,6 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
     add_compile_options(-Wno-cpp)  # older Abseil includes <ciso646>, which now has a #warning
   endif()
 endif()
-# For code on no hot path. It shares the precompiled headers, so -O1 must not change a setting of the processor.
-set(LESS_OPTIMISED $<$<CONFIG:Release>:-O1>)
-if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_GREATER_EQUAL 13
-   AND CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND NOT CAPSTAN_PROFILE STREQUAL use)
-  list(APPEND LESS_OPTIMISED $<$<CONFIG:Release>:-munroll-only-small-loops>)
-endif()
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   add_compile_options(-fsized-deallocation)  # as GCC does by default
   add_compile_options("SHELL:-Xclang -fno-pch-timestamp")  # for ccache

@@ -1,6 +1,5 @@
 # The libraries and embedded files of the HTTP API. Included by server/CMakeLists.txt.
 target_sources(capstan-server-admin PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/http_assets.cc)
-set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/http_assets.cc PROPERTIES SKIP_PRECOMPILE_HEADERS ON)
 target_link_libraries(capstan-server-admin PRIVATE nlohmann_json::nlohmann_json)
 target_link_libraries(capstan-server PUBLIC PkgConfig::EVHTTP PkgConfig::EVTLS PkgConfig::OPENSSL
     absl::strings absl::time)
