@@ -49,7 +49,8 @@ class RedisPy:
         first_success(lambda _: self.client.set(prefix, "mine"))
         assert first_success(lambda _: self.client.get(prefix)) == "mine"
         key = first_success(lambda attempt: self.push("%sl%d" % (prefix, attempt)))
-        assert list(dict.fromkeys(first_success(lambda _: self.client.lrange(key, 0, -1)))) == NUMBERS
+        pushed = first_success(lambda _: self.client.lrange(key, 0, -1))
+        assert list(dict.fromkeys(pushed)) == NUMBERS, "%s pushed %s" % (type(self.client).__name__, pushed)
         assert first_success(lambda attempt: self.aborts(prefix + "w", attempt))
 
     def push(self, key):
@@ -57,7 +58,11 @@ class RedisPy:
         with self.client.pipeline(transaction=False) as pipe:
             for number in NUMBERS:
                 pipe.rpush(key, number)
-            pipe.execute()
+            # After a broken connection, redis-py 6's cluster pipeline resends each command, also past one that fails.
+            # If it may raise that error, it then repeats them all on the same key, and so reorders them itself.
+            for reply in pipe.execute(raise_on_error=False):
+                if isinstance(reply, Exception):
+                    raise reply
         return key
 
     def aborts(self, key, value):
