@@ -2,7 +2,6 @@
 
 import base64
 import contextlib
-import json
 import re
 import select
 import socket
