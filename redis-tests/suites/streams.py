@@ -246,6 +246,22 @@ def test_a_waiting_claim_follows_a_handover(context):
     assert (entry_id, deliveries) == (b"1-0", 1) and idle_ms >= HOUR_MS
 
 
+def test_the_manuals_queue_repeats_refused_commands(context):
+    """The installed redis-py turns the replies into exceptions, whose classes and texts depend on its version."""
+    recipe = {}
+    exec(code_blocks("docs/streams.md", "python")[1], recipe)
+    parser = redis.connection.DefaultParser(1024)
+    errors = [parser.parse_error(code + " reason") for code in ("TRYAGAIN", "CLUSTERDOWN", "UNCERTAIN", "OVERLOADED")]
+
+    class Refusing:
+        def execute_command(self, *_):
+            if errors:
+                raise errors.pop()
+            return "done"
+
+    assert recipe["insist"](Refusing(), "PING") == "done"
+
+
 def test_exactly_once_queue_of_the_manual(context):
     """Replies get lost, a worker dies with its orders, and the leader is killed under both producer and workers."""
     cluster, leader, *followers = leader_and_followers(context)
