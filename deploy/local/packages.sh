@@ -10,7 +10,7 @@ packaging_packages=(dpkg-dev file)
 test_libraries=(libboost-test-dev libhiredis-dev)
 # With nodejs and npm besides, unless `node` and `npm` are there already.
 test_packages=(git ca-certificates redis-server python3-redis iproute2 openssl python3-pytest python3-pytest-xdist
-  python3-pytest-timeout python3-celery python3-rq ruby-sidekiq btrfs-progs xfsprogs curl prometheus
+  python3-pytest-timeout python3-celery python3-rq ruby-sidekiq btrfs-progs e2fsprogs xfsprogs curl prometheus
   openapi-specification python3-jsonschema python3-yaml)
 # shellcheck disable=SC2034  # ./capstan uses these
 {
@@ -38,7 +38,7 @@ has_header() { printf '#if !__has_include(<%s>)\n#error\n#endif\n' "$1" | "${CXX
 can_do_without() {  # package
   case $1 in
     ccache | mold | iproute2 | libclang-rt-dev | etcd-* | chromium* | python3-selenium | btrfs-progs | xfsprogs) ;;
-    dpkg-dev | debootstrap | buildah | clang-[0-9]* | qemu-* | ca-certificates) ;;
+    e2fsprogs | dpkg-dev | debootstrap | buildah | clang-[0-9]* | qemu-* | ca-certificates) ;;
     g++) has_program "${CXX:-c++}" ;;
     openapi-specification) [[ -d /usr/share/$1 ]] ;;
     ninja-build) has_program ninja ;;
