@@ -1,1 +1,1 @@
-"""Side-by-side comparison of replies with a real redis-server; the cases are the *.cases files here."""
+"""Comparison of replies with those recorded from Redis and Valkey; the cases are the *.cases files here."""

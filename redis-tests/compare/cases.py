@@ -5,7 +5,7 @@
     needs: lpush hset                only run where the server under test knows these commands; before the first case,
                                      it is said of them all
     protocols: 2                     default: 2 and 3
-    places: single shards            for recorded cases; default: single, follower and shards
+    places: single shards            in newer/ and valkey/; default: single, follower and shards
     SET k "a b\\x00"                  a command; quoting as redis-cli's
     [2] GET k                        the same on a second connection
     @near2 TTL k                     how the reply is compared (see normalise.py); several may stand together
@@ -23,12 +23,15 @@ import time
 from dataclasses import dataclass, field
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-# The folders whose cases are compared with recorded replies, and the servers that gave those.
-SOURCES = {"newer": "Redis 8.8", "valkey": "Valkey 9.1"}
+# The folders with cases, and the servers that gave their recorded replies.
+NEWER_SOURCES = {"newer": "Redis 8.8", "valkey": "Valkey 9.1"}
+SOURCES = {"": "Redis 7.0", **NEWER_SOURCES}
 PLACES = ("single", "follower", "shards")
 
 # The limit of a value is ours by default; redis-server gets the same, so that errors at the limit agree.
-DIRECTIVES = {"enable-debug-command": "yes", "slowlog-log-slower-than": "-1", "proto-max-bulk-len": "64mb"}
+# The default of maxclients would depend on the machine's limit on open files.
+DIRECTIVES = {"enable-debug-command": "yes", "slowlog-log-slower-than": "-1", "proto-max-bulk-len": "64mb",
+              "maxclients": "500"}
 ENVIRONMENT = {"LC_ALL": "C"}  # the order of SORT … ALPHA
 
 
@@ -58,7 +61,7 @@ class Case:
 
     @property
     def source(self):
-        """The key in SOURCES, or "" for a case that is compared with a running Redis 7.0."""
+        """The key in SOURCES."""
         return os.path.dirname(self.file)
 
 
@@ -138,8 +141,8 @@ def all_cases(folder=""):
     return cases
 
 
-def recorded_cases():
-    return [case for source in SOURCES for case in all_cases(source)]
+def cases_of(sources):
+    return [case for source in sources for case in all_cases(source)]
 
 
 def substitute(word, values):

@@ -1,4 +1,4 @@
-"""Runs cases on two servers at once, or on one server and a recording, and compares each reply.
+"""Runs cases on a server, and compares each reply with the recorded one.
 
 Steps of the driver's own (`!name …`):
     !noreply COMMAND …   sends a command that must not be answered: an answer would be taken for the next one's
@@ -22,16 +22,16 @@ from compare.cases import expand, substitute, time_values
 from compare.normalise import equal
 from compare.recording import outdated, parse_reply, recorded_replies
 from testbed.harness import ServerFailed, info, wait_for, wait_for_no_subscribers
-from testbed.resp import Closed, Malformed, Reply, show
+from testbed.resp import Closed, Malformed, Reply, encode, show
 
 REPLY_DEADLINE_S = 8.0
-CLOSED = Reply("?", b"closed", b"closed")
+CLOSED = Reply("?", b"closed")
 # Commands that change only the node that receives them.
 FOR_EVERY_NODE = ([b"config", b"set"], [b"debug", b"set-active-expire"])
 
 
 class Side:
-    """One of the two servers during a case."""
+    """A server and its connections during a case."""
 
     def __init__(self, server, protocol, case, other_nodes=()):
         self.server = server
@@ -87,7 +87,7 @@ class Side:
 
     def do_noreply(self, connection, *words):
         connection.send(*words)
-        return Reply("+", b"sent", b"sent")
+        return Reply("+", b"sent")
 
     do_send = do_noreply
 
@@ -99,30 +99,30 @@ class Side:
         return connection.read()
 
     def do_closed(self, connection):
-        return CLOSED if connection.is_closed() else Reply("?", b"open", b"open")
+        return CLOSED if connection.is_closed() else Reply("?", b"open")
 
     def do_until(self, connection, number, *words):
         wait_for(lambda: connection.call(*words).value == int(number), "%r answers %r" % (words, number))
-        return Reply("+", b"reached", b"reached")
+        return Reply("+", b"reached")
 
     def do_blocked(self, connection, number):
         wait_for(lambda: info(connection, "clients")["blocked_clients"] == number.decode(), "%r are blocked" % number)
-        return Reply("+", b"blocked", b"blocked")
+        return Reply("+", b"blocked")
 
     def do_settled(self, connection):
         jobs = ("rdb_bgsave_in_progress", "aof_rewrite_in_progress")
         wait_for(lambda: "1" not in map(info(connection, "persistence").get, jobs), "background saves end")
-        return Reply("+", b"settled", b"settled")
+        return Reply("+", b"settled")
 
     def do_silent(self, connection):
         try:
             return connection.read(timeout=0.05)
         except TimeoutError:
-            return Reply("?", b"silent", b"silent")
+            return Reply("?", b"silent")
 
     def do_gone(self, connection, key):
         wait_for(lambda: connection.call("EXISTS", key).value == 0, "%r expires" % key)
-        return Reply("+", b"gone", b"gone")
+        return Reply("+", b"gone")
 
     def do_scan(self, connection, *words):
         return scan_all(connection, [b"SCAN"], words)
@@ -131,19 +131,17 @@ class Side:
         names_only = {word.upper() for word in (command, *words)} & {b"SSCAN", b"NOVALUES", b"NOSCORES"}
         return scan_all(connection, [command, key], words, in_pairs=not names_only)
 
+    def replies(self, steps):
+        return map(self.reply, steps)
 
-class Replay:
-    """Stands in for the reference's Side. Times and clients in its replies are those of `ours`."""
 
-    def __init__(self, replies, ours):
-        self.replies = iter(replies)
-        self.ours = ours
+class PipelinedSide(Side):
+    """Sends all commands of a case in one write."""
 
-    def reply(self, _step):
-        return parse_reply(next(self.replies), self.ours.values)
-
-    def close(self):
-        pass
+    def replies(self, steps):
+        connection = self.connection(1)
+        connection.send_raw(b"".join(encode(*self.words(step)) for step in steps))
+        return (connection.read() for _ in steps)
 
 
 def scan_all(connection, command, options, in_pairs=False):
@@ -165,19 +163,18 @@ def display(reply):
 
 
 class Comparison:
-    """The two servers, the declared differences, and the counts for the summary.
+    """A server, the declared differences, and the counts for the summary.
 
-    Without a `reference`, the recorded replies are expected. `other_nodes` get the settings that a case gives `server`.
+    `other_nodes` get the settings that a case gives `server`.
     """
 
-    def __init__(self, server, reference, differences, other_nodes=()):
+    def __init__(self, server, differences, other_nodes=()):
         self.other_nodes = other_nodes
         self.server = server
-        self.reference = reference
         self.differences = differences
         self.compared = 0
 
-    def declared(self, text, ours, reference):
+    def declared(self, text, ours):
         """A declared difference that fits; `same` as its reply pattern would hide nothing, so it needs one."""
         for difference in self.differences:
             if fnmatch.fnmatchcase(text.lower(), difference.command.lower()) and fnmatch.fnmatchcase(
@@ -207,31 +204,31 @@ class Comparison:
         if mismatches:
             raise AssertionError("%d replies differ\n" % len(mismatches) + "\n".join(mismatches[:40]))
 
-    def run(self, case, protocol):
+    def run(self, case, protocol, side_type=Side):
         """A list of mismatches, as text."""
-        recorded = None if self.reference else recorded_replies(case, protocol)
-        if not self.reference and not recorded:
-            return [outdated(case.file)]
-        for server in filter(None, (self.server, self.reference)):
-            self.make_clean(server)
+        recorded = recorded_replies(case, protocol)
+        return self.replay(case, protocol, recorded, side_type) if recorded else [outdated(case.file)]
+
+    def replay(self, case, protocol, recorded, side_type=Side):
+        """As run(), with the text of each step's expected reply in `recorded`."""
+        self.make_clean(self.server)
         case.values, start = time_values(), time.monotonic()
-        own = Side(self.server, protocol, case, self.other_nodes)
-        sides = [own, Replay(recorded, own) if recorded else Side(self.reference, protocol, case)]
-        mismatches = []
+        side = side_type(self.server, protocol, case, self.other_nodes)
+        mismatches, step = [], case.steps[0]
         try:
-            for step in case.steps:
-                ours, reference = (side.reply(step) for side in sides)
+            replies = side.replies(case.steps)
+            for step, text in zip(case.steps, recorded):
+                ours = next(replies)
+                expected = parse_reply(text, side.values)
                 self.compared += 1
-                elapsed_s = time.monotonic() - start if recorded else 0
-                if equal(ours, reference, step.normalisers, elapsed_s) or self.declared(step.text, ours, reference):
+                if equal(ours, expected, step.normalisers, time.monotonic() - start) or self.declared(step.text, ours):
                     continue
                 mismatches.append(
                     "RESP%d %s.cases:%d %s\n    got      %s\n    expected %s"
-                    % (protocol, case.file, step.line, step.text, display(ours), display(reference))
+                    % (protocol, case.file, step.line, step.text, display(ours), display(expected))
                 )
         except (TimeoutError, ServerFailed, AssertionError, OSError, Malformed) as failure:
             mismatches.append("RESP%d %s.cases:%d %s\n    %s" % (protocol, case.file, step.line, step.text, failure))
         finally:
-            for side in sides:
-                side.close()
+            side.close()
         return mismatches

@@ -22,7 +22,7 @@ A recording holds normalised replies, so a normaliser must leave its own result 
 
 import re
 
-from compare.recording import newer_commands
+from compare.recording import DIGEST, digest, newer_commands
 from testbed.resp import Reply, show
 
 
@@ -202,6 +202,8 @@ def normalised(reply, names):
 
 def equal(left, right, names, elapsed_s=0.0):
     """True when two replies are the same under these normalisers; byte for byte when there are none."""
+    if right.kind == DIGEST:
+        return digest(normalised(left, names)) == right
     if not names and left.raw and right.raw:
         return left.raw == right.raw
     left, right = normalised(left, names), normalised(right, names)

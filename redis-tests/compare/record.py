@@ -1,17 +1,20 @@
-"""Records the replies of Redis 8.8 and Valkey 9.1, which CAPSTAN_OTHER_SERVERS names. In redis-tests, run:
+"""Records the replies of Redis 7.0, Redis 8.8 and Valkey 9.1. In redis-tests, run:
 
-    python3 -m compare.record [newer/hashes.cases …]
+    python3 -m compare.record [hashes.cases newer/streams.cases …]
 
-Without arguments, it records all cases and both command tables. Replies that still fit stay as they are written.
+Without arguments, it records all cases and command tables. Replies that still fit stay as they are written.
+Each server must be the redis-server on the PATH, or be named in CAPSTAN_OTHER_SERVERS.
 """
 
 import os
+import re
 import sys
 
-from compare.cases import DIRECTIVES, ENVIRONMENT, SOURCES, recorded_cases, time_values
+from compare.cases import DIRECTIVES, ENVIRONMENT, SOURCES, cases_of, time_values
 from compare.engine import Comparison, Side
 from compare.normalise import equal, normalised
-from compare.recording import RECORD_COMMAND, Placeholders, commands_path, parse_reply, recorded_replies, replies_path
+from compare.recording import (LONGEST_TEXT, RECORD_COMMAND, Placeholders, commands_path, digest, parse_reply,
+                               recorded_commands, recorded_replies, replies_path)
 from testbed.harness import Server, Skip, command_names
 from testbed.import_tools import other_server
 from testbed.resp import Reply
@@ -21,6 +24,13 @@ FIRST_CLIENT_ID = 3100  # so that no count in a reply is mistaken for a client's
 
 def start(source):
     return Server(other_server(SOURCES[source]), DIRECTIVES, environment=ENVIRONMENT)
+
+
+def reply_text(reply, step, placeholders):
+    reply = normalised(reply, step.normalisers)
+    text = placeholders.text(reply)
+    varies = re.search(r"\{(?!rep)", text) or any(name.startswith("near") for name in step.normalisers)
+    return text if varies or len(text) <= LONGEST_TEXT else placeholders.text(digest(reply))
 
 
 def record_case(server, case, protocol):
@@ -34,7 +44,7 @@ def record_case(server, case, protocol):
                 reply = side.reply(step)
             except (AssertionError, OSError) as failure:
                 sys.exit("RESP%d %s.cases:%d %s\n    %s" % (protocol, case.file, step.line, step.text, failure))
-            new = Placeholders(side.values, case).text(normalised(reply, step.normalisers))
+            new = reply_text(reply, step, Placeholders(side.values, case))
             fitting = [t for t in (old, new) if t and equal(reply, parse_reply(t, side.values), step.normalisers)]
             assert fitting, "%s: a second normalisation changes %s" % (step.text, new)
             texts.append(fitting[0])
@@ -54,19 +64,20 @@ def case_lines(server, case):
             yield from ("  %d %s" % pair for pair in zip(case.protocols, texts))
 
 
-def command_lines(server, reference):
-    """The lines of commands.txt. `reference` is Redis 7.0."""
-    with server.connect() as client, reference.connect() as old_client:
-        names, old_names = command_names(client), command_names(old_client)
-        assert names >= old_names, "commands of Redis 7.0 are gone: %s" % sorted(old_names - names)
+def command_lines(server, source):
+    """The lines of a source's commands.txt."""
+    old = recorded_commands("") if source else {}
+    with server.connect() as client:
+        names = command_names(client)
+        assert names >= old.keys(), "commands of Redis 7.0 are gone: %s" % sorted(old.keys() - names)
         for name in sorted(names):
-            info, old_info = (each.call("COMMAND", "INFO", name).value[0] for each in (client, old_client))
-            if name not in old_names or info.value[1] != old_info.value[1]:
+            info = client.call("COMMAND", "INFO", name).value[0]
+            if name not in old or info.value[1] != old[name].info.value[1]:
                 docs = client.call("COMMAND", "DOCS", name).plain()[1]
                 docs = dict(zip(docs[::2], docs[1::2]))
                 about = [docs.get(field, b"-").decode() for field in (b"group", b"since")]
                 text = Placeholders().text(Reply("*", info.value[:9]))
-                yield " ".join([name, "arity" if name in old_names else "new", *about, text])
+                yield " ".join([name, "arity" if name in old else "new", *about, text])
 
 
 def write(path, source, lines):
@@ -77,7 +88,7 @@ def write(path, source, lines):
 
 
 def record_file(file):
-    cases = [case for case in recorded_cases() if case.file == file]
+    cases = [case for case in cases_of(SOURCES) if case.file == file]
     if not cases:
         sys.exit("there are no cases in compare/%s.cases" % file)
     with start(cases[0].source) as server:
@@ -86,13 +97,17 @@ def record_file(file):
         write(replies_path(file), cases[0].source, [line for case in cases for line in case_lines(server, case)])
 
 
+def file_of(path):
+    """Accepts a path relative to compare/, or any path that leads through it."""
+    return path.rpartition("compare/")[2].removesuffix(".cases")
+
+
 def main(paths):
-    files = ["/".join(os.path.abspath(path).split(os.sep)[-2:]).removesuffix(".cases") for path in paths]
-    for file in files or sorted({case.file for case in recorded_cases()}):
-        record_file(file)
     for source in () if paths else SOURCES:
-        with start(source) as server, Server("redis-server") as reference:
-            write(commands_path(source), source, command_lines(server, reference))
+        with start(source) as server:
+            write(commands_path(source), source, command_lines(server, source))
+    for file in [file_of(path) for path in paths] or sorted({case.file for case in cases_of(SOURCES)}):
+        record_file(file)
 
 
 if __name__ == "__main__":

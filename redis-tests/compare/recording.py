@@ -1,4 +1,4 @@
-"""Recorded replies of the servers that Debian lacks. x.replies lies beside x.cases:
+"""Recorded replies of Redis and Valkey. x.replies lies beside x.cases:
 
     == title of a case
     HGETALL h                    the step, as in the case
@@ -7,22 +7,26 @@
     HEXPIRETIME h FIELDS 1 f
       = *[:{now+100}]            the reply in all the case's protocols
 
-Braces hold the placeholders of cases.py. A replay fills them with the values of its own run.
+Braces hold the placeholders of cases.py. A replay fills them with the values of its own run. A long reply without
+placeholders is recorded as its digest, `&"…"`; transcript.py prints the reply itself.
 """
 
 import functools
+import hashlib
 import os
 import re
 from dataclasses import dataclass
 
-from compare.cases import HERE, SOURCES, substitute, unquote
-from testbed.resp import Reply
+from compare.cases import HERE, NEWER_SOURCES, substitute, unquote
+from testbed.resp import Reply, to_bytes
 
 RECORD_COMMAND = "python3 -m compare.record"
 DAY_S = 24 * 3600
 # A number is taken for a time if it lies this near to the start of the case.
 PAST_S, FUTURE_S = 30 * DAY_S, 5 * 365 * DAY_S
 ESCAPED = {b"\n": "\\n", b"\r": "\\r", b'"': '\\"', b"\\": "\\\\"}
+DIGEST = "&"  # not a RESP type
+LONGEST_TEXT = 1000
 CONSTANTS = {"nil": None, "true": True, "false": False}
 
 
@@ -47,7 +51,7 @@ class Placeholders:
 
     def string(self, data):
         parts = []
-        for match in re.finditer(rb"([a-zA-Z])\1{39,}|\b((?:\d+\.){3}\d+:\d+|\d+)\b|.", data, re.DOTALL):
+        for match in re.finditer(rb"([a-zA-Z])\1{39,}|\b((?:\d+\.){3}\d+:\d+|\d+(?:\.\d+)?)\b|.", data, re.DOTALL):
             if match[1]:
                 parts.append("{rep(%s,%d)}" % (match[1].decode(), len(match[0])))
             elif match[2]:
@@ -78,8 +82,26 @@ def filled(text, values):
     return b"".join(substitute(b"$" + p.encode(), values) if i % 2 else unquote(p) for i, p in enumerate(parts))
 
 
+def encoded(reply):
+    """The bytes that Redis sends for a reply."""
+    kind, value = reply.kind.encode(), reply.value
+    if isinstance(value, list):
+        return b"%s%d\r\n" % (kind, len(value) // (2 if kind in b"%|" else 1)) + b"".join(map(encoded, value))
+    if value is None:
+        return b"_\r\n" if kind == b"_" else kind + b"-1\r\n"
+    if kind in b"$=!":
+        return b"%s%d\r\n%s\r\n" % (kind, len(value), value)
+    if kind == b"#":
+        return b"#t\r\n" if value else b"#f\r\n"
+    return kind + to_bytes(value) + b"\r\n"
+
+
+def digest(reply):
+    return Reply(DIGEST, hashlib.sha256(reply.raw or encoded(reply)).hexdigest()[:32].encode())
+
+
 def parse_reply(text, values=None):
-    """The reverse of Placeholders.text()."""
+    """The reverse of Placeholders.text(). The result has its bytes, so that a comparison can be exact."""
     open_lists = [[]]
     for closes, kind, opens, string, bare in TOKEN.findall(text):
         if closes:
@@ -91,7 +113,9 @@ def parse_reply(text, values=None):
             open_lists[-1].append(Reply(kind, CONSTANTS[bare] if bare in CONSTANTS else int(filled(bare, values))))
         else:
             open_lists[-1].append(Reply(kind, filled(string, values)))
-    return open_lists[0][0]
+    reply = open_lists[0][0]
+    reply.raw = encoded(reply)
+    return reply
 
 
 def replies_path(file):
@@ -133,7 +157,7 @@ def outdated(file):
 
 @dataclass
 class RecordedCommand:
-    """A line of commands.txt, which has the commands that Redis 7.0 lacks or knows with another arity."""
+    """A line of commands.txt. A newer source lists only commands that Redis 7.0 lacks or knows with another arity."""
 
     name: str
     group: str
@@ -157,5 +181,5 @@ def recorded_commands(source):
 
 @functools.cache
 def newer_commands():
-    """Those of all sources. Where both have a command, Redis' counts."""
-    return {name: row for source in reversed(SOURCES) for name, row in recorded_commands(source).items()}
+    """Those of the newer sources. Where both have a command, Redis' counts."""
+    return {name: row for source in reversed(NEWER_SOURCES) for name, row in recorded_commands(source).items()}

@@ -6,6 +6,8 @@ import contextlib
 import functools
 import tempfile
 
+from compare.recording import recorded_commands
+from compare.versions import IN_OTHER_CATEGORIES, in_older_words, is_newer
 from testbed.acl_users import basic, login, ok
 from testbed.backup_tools import address, attempt
 from testbed.cluster import CALM
@@ -37,6 +39,8 @@ class Command:
         self.line += ["1"] * (abs(entry[1]) - len(self.line) + ("no_mandatory_keys" in self.flags))
         if self.name in ("xread", "xreadgroup"):
             self.line[-3] = "STREAMS"
+        if self.name == "xreadgroup":
+            self.line[1] = "GROUP"
         if self.name == "migrate":
             self.line[1:3] = server.host, server.port
         if self.name == "pfmerge":
@@ -128,19 +132,21 @@ def test_permitted_commands_pass_on_every_worker(context):
 
 def test_verdicts_equal_those_of_redis(context):
     servers = context.server(), context.reference_server()
-    ours = {command.name for command in shared["commands"]} - {"sync"}
-    lines = [command.line for command in command_table(servers[1]) if command.name in ours]
+    recorded = recorded_commands("")
+    names = recorded.keys() - {"sync"} - (IN_OTHER_CATEGORIES if is_newer(servers[1]) else set())
+    lines = [command.line for command in shared["commands"] if command.name in names]
     lines += [line[:at] + ["2"] + line[at + 1:] for line in lines for at in range(1, len(line))
               if line[at] == "1" and line.count("1") > 1 and line[0] in ("copy", "rename", "lmove", "smove", "bitop")]
     rules = ["+@all " + keys for keys in ("", "%R~1", "%W~1", "~1 %R~2 &1", "~1 %W~2")]
-    rules += ["~* &* +@" + category.decode() for category in servers[1].call("ACL", "CAT").plain()]
+    rules += sorted({"~* &* +" + category.decode() for row in recorded.values() for category in row.info.plain()[6]})
     with contextlib.ExitStack() as stack:
         clients = [stack.enter_context(server.connect()) for server in servers]
         for rule in rules:
             for client in clients:
                 ok(client, "ACL SETUSER u reset " + rule)
             verdicts = [client.pipeline([["ACL", "DRYRUN", "u"] + line for line in lines]) for client in clients]
-            differing = [(line, a.raw, b.raw) for line, a, b in zip(lines, *verdicts) if a.raw != b.raw]
+            differing = [(line, a.raw, b.raw) for line, a, b in zip(lines, *verdicts)
+                         if (a.kind, a.value) != (b.kind, in_older_words(servers[1], b.value))]
             assert not differing, (rule, differing)
 
 

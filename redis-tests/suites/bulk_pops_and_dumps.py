@@ -3,6 +3,7 @@
 import collections
 import math
 
+from compare.versions import as_dumped
 from testbed.backup_tools import PATIENCE_S, assert_same, dump, run_all
 from testbed.bulk_writes import KINDS, add, in_progress, set_applying, wait_for_in_progress
 from testbed.cluster import error_word
@@ -118,10 +119,11 @@ def test_payloads_of_every_type(context):
         payload = run_all(server, [("DUMP", key)])[0]
         assert run_all(server, [("MULTI",), ("DUMP", key), ("EXEC",)])[-1] == [payload]
         run_all(reference, [("RESTORE", key, 0, payload, "REPLACE")])
-    assert_same(dump(reference), expected)
+    assert_same(*as_dumped(reference, [dump(reference), expected]))
     with server.connect() as client:
         client.call("RESTORE", "copy", 0, payload)
-        assert state(client, "copy") == state(client, "stream")
+        copy, original = as_dumped(reference, [state(client, "copy"), state(client, "stream")])
+        assert copy == original
 
 
 def test_a_payload_that_is_wrong_at_its_end_changes_nothing(context):

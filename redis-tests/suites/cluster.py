@@ -289,9 +289,8 @@ def test_a_follower_answers_as_redis_does(context):
     """The cases of the suite `compare` that are about keys, through a follower."""
     context.require_capstan()
     cluster = context.cluster(directives={**DIRECTIVES, **CALM})
-    reference = context.reference_server(DIRECTIVES)
     follower = cluster.others(cluster.wait_for_leader())[0]
-    comparison = Comparison(follower, reference, read_differences())
+    comparison = Comparison(follower, read_differences())
     with follower.connect() as client:
         commands = command_names(client)
     mismatches = []

@@ -35,7 +35,7 @@ def leader_and_followers():
 
 def test_a_follower_answers_as_redis_does(context):
     _, _, follower, _ = leader_and_followers()
-    comparison = Comparison(follower, context.reference_server(), [])
+    comparison = Comparison(follower, [])
     for case in all_cases():
         if case.file in ("scripts", "script_libraries", "functions"):
             comparison.check(case)

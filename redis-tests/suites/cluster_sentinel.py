@@ -9,6 +9,7 @@ from redis.sentinel import Sentinel
 from testbed.client_ports import SENTINEL, call, cluster_with_ports, connect, fields, settle
 from testbed.cluster import DEADLINE_S
 from compare.normalise import equal
+from compare.versions import in_older_words
 from testbed.entry_tree import ROOT
 from testbed.harness import ServerFailed, free_port, info, wait_for
 
@@ -69,13 +70,14 @@ def compare(node, reference):
                     assert got[0] == got[1] == got[2], line
             for line in ("ROLE", "PING", "GET k", "CONFIG GET port", "MULTI"):
                 got = [each.call(*line.split()).raw for each in (ours, theirs)]
-                assert got[0] == got[1], got
+                assert got[0] == in_older_words(reference, got[1]), got
             assert equal(*[each.call("COMMAND", "INFO", "sentinel|failover") for each in (ours, theirs)], ["deep"])
             assert equal(ours.call("SENTINEL", "HELP"), theirs.call("SENTINEL", "HELP"), ["type"])
             hellos = [{**fields(each.call("HELLO").plain()), "id": 0, "version": 0} for each in (ours, theirs)]
             assert hellos[0] == hellos[1]
             lines_of_note = re.compile(rb"(?m)^(?:# |redis_mode|sentinel_).*")
-            titles = [lines_of_note.findall(each.call("INFO").value) for each in (ours, theirs)]
+            texts = ours.call("INFO").value, in_older_words(reference, theirs.call("INFO").value)
+            titles = [lines_of_note.findall(text) for text in texts]
             assert titles[0] == titles[1], titles
     counts = [fields(each.call("SENTINEL", "MASTER", NAME).plain()) for each in (node, reference)]
     assert all(counts[0][name] == counts[1][name] for name in ("num-slaves", "num-other-sentinels", "quorum"))
@@ -111,7 +113,7 @@ def test_replies_of_a_cluster(context):
 
 def test_server_commands_through_a_follower(context):
     cluster, leader = settled(context)
-    lines = ("LOLWUT", "LOLWUT VERSION x", "BGREWRITEAOF")
+    lines = ("LOLWUT VERSION 1", "LOLWUT VERSION x", "BGREWRITEAOF")
     for protocol, follower in zip((2, 3), cluster.others(leader)):
         with follower.connect(protocol) as ours, context.reference_server().connect(protocol) as theirs:
             assert b"ReJSON" in ours.call("MODULE", "LIST").raw

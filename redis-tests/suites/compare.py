@@ -1,14 +1,15 @@
-"""Replies compared with a real redis-server, side by side, byte for byte, in RESP2 and RESP3."""
+"""Replies compared with those recorded from Redis 7.0, byte for byte, in RESP2 and RESP3."""
 
 import re
 import subprocess
 
-from compare.cases import DIRECTIVES, ENVIRONMENT, SOURCES, all_cases, read_differences, recorded_cases
-from compare.engine import Comparison, Side, display
-from compare.normalise import deep, equal
+from compare.cases import DIRECTIVES, ENVIRONMENT, NEWER_SOURCES, SOURCES, all_cases, cases_of, read_differences
+from compare.engine import Comparison, PipelinedSide
+from compare.normalise import deep
 from compare.recording import newer_commands, recorded_commands
-from testbed.harness import Skip, command_names, info, is_redis, wait_for
-from testbed.resp import encode, show
+from compare.versions import in_older_words
+from testbed.harness import Skip, command_names, info, wait_for
+from testbed.resp import show
 
 # Commands whose tests are not in the *.cases files, with the suite that has them.
 COVERED_ELSEWHERE = {
@@ -75,17 +76,16 @@ shared = {}
 
 
 def setup(context):
-    start_servers(context, {})
+    start_server(context, {})
+    shared["reference"] = context.reference_server(DIRECTIVES)
 
 
-def start_servers(context, own_directives):
+def start_server(context, own_directives):
     server = context.server({**DIRECTIVES, **own_directives}, environment=ENVIRONMENT)
-    reference = context.reference_server(DIRECTIVES, environment=ENVIRONMENT)
     shared["differences"] = read_differences()
-    shared["comparison"] = Comparison(server, reference, shared["differences"])
-    with server.connect() as client, reference.connect() as reference_client:
+    shared["comparison"] = Comparison(server, shared["differences"])
+    with server.connect() as client:
         shared["commands"] = command_names(client)
-        shared["reference_commands"] = command_names(reference_client)
 
 
 def missing_for(case):
@@ -109,10 +109,10 @@ def tests(context):
 
 def both():
     """The two servers, both running and empty."""
-    comparison = shared["comparison"]
-    for server in (comparison.server, comparison.reference):
-        comparison.make_clean(server)
-    return comparison.server, comparison.reference
+    servers = shared["comparison"].server, shared["reference"]
+    for server in servers:
+        Comparison.make_clean(server)
+    return servers
 
 
 # -- the whole table -------------------------------------------------------------------------------------------------
@@ -120,7 +120,7 @@ def both():
 
 def covered_by_cases():
     names = set()
-    for case in all_cases() + recorded_cases():
+    for case in cases_of(SOURCES):
         if missing_for(case):
             continue
         for step in case.steps:
@@ -151,13 +151,10 @@ def arity_mistakes(entry):
         yield words + ["x"] * (arity + 1 - len(words))
 
 
-def common_names():
-    return sorted(shared["commands"] & shared["reference_commands"])
-
-
-def newer_names():
-    """Our commands that came after Redis 7.0."""
-    return sorted(shared["commands"] & newer_commands().keys() - shared["reference_commands"])
+def expected_commands():
+    """The recorded rows of our commands: from Redis 7.0 if it has the command, and otherwise from a newer server."""
+    rows = {**newer_commands(), **recorded_commands("")}
+    return {name: rows[name] for name in sorted(shared["commands"] & rows.keys())}
 
 
 def command_info(server, names):
@@ -167,7 +164,10 @@ def command_info(server, names):
 
 def test_wrong_arity_of_every_command(context):
     server, reference = both()
-    lines = [line for entry in command_info(server, common_names()) for line in arity_mistakes(entry)]
+    names = sorted(shared["commands"] & recorded_commands("").keys())
+    mistakes = [[line for entry in command_info(each, names) for line in arity_mistakes(entry)] for each in both()]
+    lines = [line for line in mistakes[0] if line in mistakes[1]]  # the arity of some commands depends on the version
+    assert len(lines) > 350, len(lines)
     lines += [[word.upper() for word in line] for line in lines] + [[word.title() for word in line] for line in lines]
     differing = []
     for line in lines:
@@ -201,18 +201,17 @@ def aspects(entry):
 
 
 def test_command_info_of_every_command(context):
-    server, reference = both()
-    names = common_names() + newer_names()
-    entries = reference.call("COMMAND", "INFO", *common_names()).value
-    entries += [newer_commands()[name].info for name in newer_names()]
+    server, _ = both()
+    rows = expected_commands()
     differing = []
-    for name, got, expected in zip(names, server.call("COMMAND", "INFO", *names).value, entries):
+    for (name, row), got in zip(rows.items(), server.call("COMMAND", "INFO", *rows).value):
         if got.value is None:
             differing.append(name + ": in COMMAND LIST, not in COMMAND INFO")
             continue
+        expected = aspects(row.info)
         if name in newer_commands() and got.value[1] == newer_commands()[name].info.value[1]:
-            expected.value[1] = got.value[1]  # a newer option has changed the arity
-        for aspect, left, right in zip(ASPECTS, aspects(got), aspects(expected)):
+            expected[1] = got.value[1].value  # a newer option has changed the arity
+        for aspect, left, right in zip(ASPECTS, aspects(got), expected):
             if left != right and aspect not in RELEASED_ASPECTS.get(name, ()):
                 differing.append("%s: %s\n    got      %s\n    expected %s" % (name, aspect, left, right))
         assert len(got.value) == 10, name
@@ -239,12 +238,11 @@ def command_docs(client, name):
 
 
 def test_command_docs(context):
-    server, reference = both()
+    server, _ = both()
     differing = []
-    with server.connect() as ours, reference.connect() as theirs:
-        expectations = {name: command_docs(theirs, name) for name in common_names()}
-        expectations.update({name: vars(newer_commands()[name]) for name in newer_names()})
-        for name, expected in expectations.items():
+    with server.connect() as ours:
+        for name, row in expected_commands().items():
+            expected = vars(row)
             got = command_docs(ours, name)
             if not got.get("summary"):
                 differing.append(name + ": no summary")
@@ -264,8 +262,8 @@ def test_the_manual_lists_all_missing_commands(context):
     context.require_capstan()
     page = subprocess.run([context.program, "--print-compatibility"], capture_output=True, text=True, check=True).stdout
     rows = [row for row in table_under(page, "Missing commands") if row[0] != "sentinel"]
-    for column, (source, release) in enumerate(SOURCES.items(), 2):
-        theirs = shared["reference_commands"] | recorded_commands(source).keys()
+    for column, (source, release) in enumerate(NEWER_SOURCES.items(), 2):
+        theirs = recorded_commands("").keys() | recorded_commands(source).keys()
         cells = filter(None, [row[each] for row in rows for each in (1, column)])
         listed = {name.lower().replace(" ", "|") for cell in cells for name in cell.split(", ")}
         assert listed == theirs - shared["commands"], (release, listed ^ (theirs - shared["commands"]))
@@ -301,7 +299,7 @@ def test_info_has_the_fields_that_tools_read(context):
                 title = client.call("INFO", section).value.decode().split("\r\n")[0]
                 assert title.lower() == "# " + section, title
             assert not absent, "INFO lacks " + ", ".join(absent)
-            assert info(client, "server")["redis_version"] == ("7.0.15" if is_redis(server.program) else "7.4.0")
+            assert server.is_redis or info(client, "server")["redis_version"] == "7.4.0"
             assert info(client, "replication")["role"] == "master"
             everything = info(client, "all")
             assert all(f in everything for fields in INFO_FIELDS.values() for f in fields.split())
@@ -325,7 +323,8 @@ def test_info_counts(context):
             client.call("INCRBY", "k", "x")
             stats = info(client, "stats")
             keyspace = {
-                name: re.sub(r"avg_ttl=\d+", "avg_ttl=…", value) for name, value in info(client, "keyspace").items()
+                name: re.sub(rb"avg_ttl=\d+", b"avg_ttl=N", in_older_words(server, value.encode()))
+                for name, value in info(client, "keyspace").items()
             }
             calls = {
                 name: re.match(r"calls=(\d+)", value).group(1)
@@ -427,35 +426,13 @@ def can_be_pipelined(case):
     )
 
 
-def pipelined(server, case, protocol):
-    side = Side(server, protocol, case)
-    try:
-        connection = side.connection(1)
-        connection.send_raw(b"".join(encode(*side.words(step)) for step in case.steps))
-        return [connection.read() for _ in case.steps]
-    finally:
-        side.close()
-
-
 def test_pipelined(context):
-    from compare.cases import time_values
-
-    comparison = shared["comparison"]
-    differing, compared = [], 0
-    for case in all_cases():
-        if not can_be_pipelined(case):
-            continue
+    comparison = Comparison(shared["comparison"].server, shared["differences"])
+    differing = []
+    for case in filter(can_be_pipelined, all_cases()):
         for protocol in case.protocols:
-            servers = both()
-            case.values = time_values()
-            replies = [pipelined(server, case, protocol) for server in servers]
-            for step, got, expected in zip(case.steps, *replies):
-                compared += 1
-                if not equal(got, expected, step.normalisers) and not comparison.declared(step.text, got, expected):
-                    differing.append(
-                        "RESP%d %s.cases:%d %s\n    got      %s\n    expected %s"
-                        % (protocol, case.file, step.line, step.text, display(got), display(expected))
-                    )
+            differing += comparison.run(case, protocol, PipelinedSide)
+    compared = comparison.compared
     assert compared > 1000 and not differing, "%d of %d differ\n%s" % (
         len(differing),
         compared,

@@ -16,7 +16,7 @@ KEYS_IN_ONE_COMMAND = {
 
 def setup(context):
     context.require_capstan()
-    compare.start_servers(context, {"shards": "4", "io-threads": "2"})
+    compare.start_server(context, {"shards": "4", "io-threads": "2"})
 
 
 def depends_on_one_shard(case):

@@ -4,6 +4,7 @@ import socket
 import threading
 import time
 
+from compare.versions import DELAYED_PROTOCOL_ERRORS, in_older_words, is_newer
 from testbed.harness import info, wait_for
 from testbed.resp import Connection, encode, show
 
@@ -175,7 +176,7 @@ def test_mutated_requests_like_redis(context):
             sample = mutate(random, b"".join(random.choice(SAMPLES) for _ in range(random.randint(1, 3))))
             if b"\x00" in sample:
                 continue  # redis-server never finds the end of an inline command with a NUL in it
-            answers = dialogue(server, with_flush(sample)), dialogue(reference, with_flush(sample))
+            answers = dialogue(server, with_flush(sample)), in_older_words(reference, dialogue(reference, with_flush(sample)))
             if answers[0] != answers[1]:
                 got, expected = (answer[:300] for answer in answers)
                 differing.append("%r\n    got      %r\n    expected %r" % (sample, got, expected))
@@ -221,7 +222,8 @@ def test_protocol_errors(context):
             (b"x" * (65536 + 1), b"too big inline request"),
             (b'SET a "b\r\n', b"unbalanced quotes in request"),
         ):
-            refused(server, data, text)
+            if not (is_newer(server) and text in DELAYED_PROTOCOL_ERRORS):
+                refused(server, data, text)
 
 
 def test_inline_of_64_kib(context):

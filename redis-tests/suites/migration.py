@@ -8,6 +8,7 @@ import socket
 import subprocess
 import threading
 
+from compare.versions import DISPUTED_STREAM_ENTRY, is_newer, loads_streams_of_wrong_length
 from testbed.cluster import CALM
 from testbed.harness import free_port, info, wait_for
 from testbed.import_tools import (
@@ -24,6 +25,8 @@ def setup(context):
     shared["server"] = context.server({"shards": "4", "io-threads": "2"})
     redis = shared["redis"] = context.reference_server(SOURCE)
     fill(redis)
+    if is_newer(redis):
+        assert redis.call("XDEL", *DISPUTED_STREAM_ENTRY).value == 1
     redis.call("FUNCTION", "LOAD", LIBRARY)
     shared["contents"] = contents(redis)
     shared["file"] = save(redis)
@@ -245,13 +248,15 @@ def test_files_that_redis_loads(context):
     assert stream.count(b"\3\7\x09") == 1  # the length and the last ID
     for length in (1, 9):
         parts.append(stream[:1] + rdb_string(length) + stream[1:].replace(b"\3\7\x09", bytes([length, 7, 9])))
-    rdb_path(redis).write_bytes(rdb_file(*parts))
+    entries = redis.call("XRANGE", "s", "-", "+").raw
+    loads_all = loads_streams_of_wrong_length(redis)
+    rdb_path(redis).write_bytes(rdb_file(*(parts if loads_all else parts[:len(counts)])))
     redis.crash()
     assert imported(context, rdb_file(*parts))["imported"] == 4
     for key in counts:
         assert value_of(shared["server"], key) == value_of(redis, key)
-    for key in (1, 9):
-        assert shared["server"].call("XRANGE", key, "-", "+").raw == redis.call("XRANGE", key, "-", "+").raw
+    for server in [shared["server"]] + [redis] * loads_all:
+        assert [server.call("XRANGE", key, "-", "+").raw for key in (1, 9)] == [entries, entries]
     assert run_all(shared["server"], [["HLEN", "z"], ["XLEN", 1], ["XLEN", 9]]) == [3, 3, 3]
     assert "zipmap" in imported(context, rdb_file(b"\x09\1z" + rdb_string(b"\2" + pairs)))["error"]
 
@@ -359,8 +364,8 @@ def test_other_versions(context):
         expected = contents(other)
         succeeds(context, server, "import", save(other), "--replace")
         assert_holds(server, expected)
-        for each in (server, other):  # Redis versions disagree on the encoding of its 16,378 bytes
-            assert each.call("XDEL", "stream:long", "32769-1").value == 1
+        for each in (server, other):
+            assert each.call("XDEL", *DISPUTED_STREAM_ENTRY).value == 1
         expected = contents(other)
         succeeds(context, server, "export", rdb_path(other))
         other.crash()

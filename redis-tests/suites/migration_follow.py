@@ -1,5 +1,7 @@
 """capstan-admin import --follow, with every write command that a source can send."""
 
+from compare.recording import recorded_commands
+from compare.versions import replicas_lose_field_ttls
 from testbed.cluster import CALM
 from testbed.harness import free_port, info, wait_for
 from testbed.import_tools import (DEADLINE_S, SOURCE, FakeSource, TargetRelay, following, other_servers, rdb_file,
@@ -7,6 +9,8 @@ from testbed.import_tools import (DEADLINE_S, SOURCE, FakeSource, TargetRelay, f
 from testbed.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 from testbed.write_commands import (CLUSTER_ONLY, NEWER, REDIS_7, WHOLE_DATABASES, parsed, run_accepted,
                                     write_commands_of)
+
+COPIED_KEYS = {"p4", "c11"}  # for PFDEBUG and AGGREGATE COUNT
 
 shared = {}
 
@@ -52,9 +56,11 @@ def follow_every_command(context, target, program):
     with following(context, target, source, *["--skip-unsupported"] * is_newer) as importer:
         ran = run_accepted(source, parsed(WHOLE_DATABASES))
         ran |= run_accepted(source, parsed(REDIS_7 + ";" + NEWER, HOST=other.host, PORT=other.port, **values))
+        if replicas_lose_field_ttls(source):
+            source.call("HPERSIST", "h3", "FIELDS", 1, "a")
         report = importer.cut_over()
         assert importer.log().count("Following") == 1, "another snapshot would hide mistakes"
-    lossy = source.call("KEYS", "lossy*").plain() if "arset" in ran else []
+    lossy = source.call("KEYS", "lossy*").plain() if ran & {"arset", "vadd"} else []
     assert set(lossy) == {key.encode() for row in report["unsupported"] for key in row["first-keys"]}
     for server in (source, target):
         server.call("DEL", "none", *lossy)
@@ -70,10 +76,15 @@ def copied_for(report):
     return {row["copied-for"] for row in report["copied"]}
 
 
+def copied_keys(report):
+    return {key for row in report["copied"] for key in row["first-keys"] if "lossy" not in key}
+
+
 def test_every_write_command_of_redis_7(context):
     report, ran, writes = follow_every_command(context, shared["one"], context.reference)
-    assert len(writes) > 100 and writes - ran == set()
-    assert copied_for(report) == {"PFDEBUG (missing command)"}
+    assert len(writes) > 100 and (writes & recorded_commands("").keys()) - ran == set()
+    assert "PFDEBUG (missing command)" in copied_for(report)
+    assert copied_keys(report) <= (COPIED_KEYS if "hexpire" in ran else {"p4"}), report
     report, _, _ = follow_every_command(context, shared["four"], context.reference)
     assert {"RENAME (several shards)", "SORT (several shards)"} < copied_for(report)
     assert not any("refused" in reason for reason in copied_for(report))
@@ -88,8 +99,7 @@ def test_every_write_command_of_other_versions(context):
     for program in other_servers(context):
         follow_every_command(context, shared["four"], program)
         report, ran, writes = follow_every_command(context, shared["one"], program)
-        copies = {"p4", "c11"}  # for PFDEBUG and AGGREGATE COUNT
-        assert {key for row in report["copied"] for key in row["first-keys"] if "lossy" not in key} <= copies, report
+        assert copied_keys(report) <= COPIED_KEYS, report
         node = cluster_node(context, program)
         with following(context, shared["one"], node) as importer:
             ran |= run_accepted(node, parsed(CLUSTER_ONLY))

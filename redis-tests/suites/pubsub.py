@@ -1,4 +1,4 @@
-"""Publish/subscribe with several workers: cases beside redis-server, order, counts, limits, client libraries."""
+"""Publish/subscribe with several workers: the recorded cases, order, counts, limits, client libraries."""
 
 import contextlib
 import os
@@ -22,7 +22,7 @@ shared = {}
 def setup(context):
     shared["server"] = context.server(WORKERS)
     shared["reference"] = context.reference_server()
-    shared["comparison"] = Comparison(shared["server"], shared["reference"], read_differences())
+    shared["comparison"] = Comparison(shared["server"], read_differences())
 
 
 def tests(context):

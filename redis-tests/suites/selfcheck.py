@@ -5,6 +5,7 @@ import threading
 
 from compare.cases import Case, parse_step
 from compare.engine import Comparison
+from compare.record import record_case
 from testbed.harness import durable, wait_for
 from testbed.load import Load
 from suites.malformed import Bystander, refused
@@ -54,9 +55,8 @@ def case_of(*lines):
 
 
 def mismatches(context, change, *lines):
-    reference = context.reference_server()
-    proxy = Proxy(context.reference_server(), change)
-    return Comparison(proxy, reference, []).run(case_of(*lines), 2)
+    server, case = context.reference_server(), case_of(*lines)
+    return Comparison(Proxy(server, change), []).replay(case, 2, record_case(server, case, 2))
 
 
 def test_comparison_passes_what_is_equal(context):
@@ -67,6 +67,11 @@ def test_comparison_passes_what_is_equal(context):
 def test_comparison_notices_another_integer(context):
     found = mismatches(context, lambda data: data.replace(b":2\r\n", b":3\r\n"), "INCR n", "INCR n", "INCR n")
     assert len(found) == 1 and "selfcheck.cases:2 INCR n" in found[0], found
+
+
+def test_comparison_notices_another_encoding(context):
+    found = mismatches(context, lambda data: data.replace(b":2\r\n", b":02\r\n"), "INCR n", "INCR n")
+    assert len(found) == 1, found
 
 
 def test_comparison_notices_another_error_text(context):
@@ -82,6 +87,12 @@ def test_comparison_notices_another_type(context):
 def test_comparison_notices_another_null(context):
     found = mismatches(context, lambda data: data.replace(b"$-1", b"*-1"), "GET k")
     assert len(found) == 1, found
+
+
+def test_comparison_notices_a_change_in_a_long_reply(context):
+    lines = ["RPUSH l $numbered(300,e)", "LRANGE l 0 -1", "LRANGE l 0 -2"]
+    found = mismatches(context, lambda data: data.replace(b"e300", b"E300"), *lines)
+    assert len(found) == 1 and "LRANGE l 0 -1" in found[0] and "expected &" in found[0], found
 
 
 def test_comparison_notices_a_missing_key(context):

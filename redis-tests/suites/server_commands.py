@@ -2,6 +2,7 @@
 
 import re
 
+from compare.recording import recorded_commands
 from testbed.cluster import CALM, local
 from testbed.harness import info, wait_for
 from testbed.resp import encode
@@ -97,8 +98,9 @@ def test_commandlog_has_sizes_and_no_secrets(context):
 
 
 def test_scripts_have_every_command_that_redis_gives_them(context):
-    reference = context.reference_server().call("COMMAND").plain()
-    rows = [row for command in reference for row in command[9] or [command]]
+    commands = recorded_commands("")
+    containers = {name.split("|")[0] for name in commands if "|" in name}
+    rows = [row.info.plain() for name, row in commands.items() if name not in containers]
     allowed = [row for row in rows if b"noscript" not in row[2] and row[0] != b"migrate"]
     for server in (shared["server"], leader_and_follower()[1]):
         with server.connect() as client:

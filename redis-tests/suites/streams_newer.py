@@ -2,12 +2,12 @@
 
 import tempfile
 
-from compare.normalise import stream_8
+from compare.normalise import NOT_IN_REDIS_7_0, stream_8
 from testbed.backup_tools import PATIENCE_S, address, run_all, succeed
 from testbed.harness import durable, info, wait_for
 from testbed.import_tools import SOURCE, following, other_server, with_trailer
 from testbed.sample_data import as_map
-from testbed.stream_generator import HOUR_MS, NewerStreamGenerator, NewerStreamPair, StreamPair, same_reply
+from testbed.stream_generator import HOUR_MS, NewerStreamGenerator, StreamPair, same_reply
 
 from suites.bulk import sliced_server
 from suites.streams import run_rounds
@@ -72,7 +72,7 @@ def test_random_sequences_match_redis_8_8(context):
     reference = redis_8_8(context, ONE_NODE)
     for server in (context.server(durable(context.program, "always")), emptied("sliced")):
         reference.call("FLUSHALL")
-        pair = NewerStreamPair(server, reference, 2, {})
+        pair = StreamPair(server, reference, 2, {})
         run_rounds(context, pair, NewerStreamGenerator(context.random), 1500, [server.crash])
 
 
@@ -225,5 +225,6 @@ def test_xinfo_stream_keeps_the_positions_of_released_fields(context):
         group = full[-1][0]
         return [fields[::2] for fields in (short, full, group, group[-1][0])]
 
-    *same, consumer = names(context.reference_server())
+    added = NOT_IN_REDIS_7_0 - {b"lag", b"entries-read"}
+    *same, consumer = ([name for name in part if name not in added] for part in names(context.reference_server()))
     assert names(context.server()) == [*same, [*consumer, b"active-time"]]

@@ -4,6 +4,7 @@ import contextlib
 import functools
 import shlex
 
+from compare.versions import in_older_words
 from testbed.caching_client import CachingClient
 from testbed.harness import info, wait_for
 from testbed.resp import encode
@@ -50,7 +51,7 @@ def transcript(server, scenario):
             replies = [sender.call(*shlex.split(command)).plain() for command in step.lstrip(">").split(",")]
             for _ in range(2):  # through the shard's worker, and so behind its notices
                 client.call("DBSIZE")
-            yield step, replies, client.pushes
+            yield step, in_older_words(server, replies), client.pushes
             client.pushes = []
 
 

@@ -1,4 +1,4 @@
-"""Running capstan-admin import, and a scripted source for what Debian's redis-server cannot be made to send."""
+"""Running capstan-admin import, and a scripted source for what a real redis-server cannot be made to send."""
 
 import contextlib
 import json
@@ -35,9 +35,12 @@ def other_servers(context):
     return other_programs()
 
 
-def other_server(release):
-    """The program of a release such as "Redis 8.8"."""
-    for program in other_programs():
+def other_server(release, reference="redis-server"):
+    """The program of a release such as "Redis 8.8": the reference, or one of the other servers."""
+    programs = [reference]
+    with contextlib.suppress(Skip):
+        programs += other_programs()
+    for program in programs:
         version = subprocess.run([program, "--version"], capture_output=True, text=True, check=True).stdout
         if version.startswith("%s server v=%s." % tuple(release.split())):
             return program

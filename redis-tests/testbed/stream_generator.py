@@ -1,9 +1,9 @@
-"""Random stream commands, and their comparison with Redis 7.0 or 8.8."""
+"""Random stream commands, and their comparison with Redis."""
 
 from random import Random
 from typing import Any
 
-from compare.normalise import stream_7_0, stream_8
+from compare.normalise import stream_7_0
 from testbed.resp import Reply
 from suites.differential import Pair
 
@@ -221,7 +221,7 @@ def same_reply(got: Reply, expected: Reply) -> bool:
 
 
 class StreamPair(Pair):
-    """For two servers that should agree in everything."""
+    """For two servers that should agree in everything but the differences in compare/versions.py."""
 
     def comparable(self, command: Words, reply: Reply) -> Reply:
         return reply
@@ -238,31 +238,7 @@ class StreamPair(Pair):
 
 
 class OlderStreamPair(StreamPair):
-    """For Redis 7.0."""
+    """For any Redis from 7.0 on: only the fields of XINFO that Redis 7.0 has right are compared."""
 
     def comparable(self, command: Words, reply: Reply) -> Reply:
         return stream_7_0(reply) if command[0] == "XINFO" else reply
-
-
-def without_inactive_consumers(reply: Reply) -> Reply:
-    if not isinstance(reply.value, list):
-        return reply
-    items = []
-    for before, item in zip([None, *reply.value], reply.value):
-        fields = [each.value for each in item.value] if isinstance(item.value, list) else []
-        if (b"inactive", -1) in zip(fields, fields[1:]) or (b"active-time", -1) in zip(fields, fields[1:]):
-            continue
-        is_count = item.kind == ":" and before is not None and before.value == b"consumers"
-        items.append(Reply(":", 0) if is_count else without_inactive_consumers(item))
-    return Reply(reply.kind, items)
-
-
-class NewerStreamPair(StreamPair):
-    """For Redis 8.8, which also creates a consumer that gets nothing, and has reworded one error."""
-
-    def comparable(self, command: Words, reply: Reply) -> Reply:
-        if reply.is_error and reply.value.startswith(b"ERR Unbalanced"):
-            return Reply(reply.kind, b"ERR Unbalanced")
-        if command[:2] == ["XGROUP", "CREATECONSUMER"] and reply.kind == ":":
-            return Reply(":", 0)
-        return without_inactive_consumers(stream_8(reply)) if command[0] == "XINFO" else reply
