@@ -132,7 +132,7 @@ def test_keys_choose_the_shard(context):
 
 def test_cases_through_a_follower(context):
     _, _, follower, _ = leader_and_followers(context)
-    comparison = Comparison(follower, context.reference_server(), read_differences())
+    comparison = Comparison(follower, read_differences())
     for case in all_cases():
         if case.file == "streams":
             comparison.check(case)
