@@ -57,8 +57,9 @@ class Evaluation {
   // command removes the key instead of setting one.
   int64_t now_ms() const { return state_.writes.now_ms; }
   // The log that the record is for.
-  Dot dot() const { return state_.writes.dot(); }
-  LogId log() const { return dot().log; }
+  LogId log() const { return state_.writes.dot().log; }
+  // The record's timestamp, which is above those of the log's earlier records.
+  Hlc timestamp() const { return state_.writes.effects.record().hlc; }
   // The protocol version that all nodes support. Newer messages and record kinds are accepted, but not produced.
   ProtocolVersion protocol_version() const { return state_.writer.protocol_version(); }
   // Whether the command runs on a node that cannot see the stored data (docs/consistency.md, "Blind writes").

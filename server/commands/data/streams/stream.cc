@@ -150,11 +150,11 @@ uint64_t Stream::for_each(const StreamInterval& interval, uint64_t limit,
 std::optional<StreamId> Stream::next_id(uint64_t ms) {
   constexpr uint64_t kTags = uint64_t{1} << 40;
   const std::optional<StreamId> lowest = ms > last_id().ms ? StreamId{ms, 0} : last_id().next();
-  // Odd, so a log's tags repeat only after 2^39 records. Large, so the Raft log does not count up to the next one.
+  // Odd, so a log's tags differ for 2^39 timestamps. Large, so the Raft log does not count up to the next one.
   constexpr uint64_t kTagStep = 0x9e3779b97f4a7c15;
-  const Dot dot = elements_.evaluation().dot();
-  if (!lowest || dot.log.agreed()) return lowest;
-  const uint64_t tag = (dot.log.value + dot.number * kTagStep) % kTags | kTags / 2;
+  const LogId log = elements_.evaluation().log();
+  if (!lowest || log.agreed()) return lowest;
+  const uint64_t tag = (log.value + elements_.evaluation().timestamp().value * kTagStep) % kTags | kTags / 2;
   const uint64_t sequence = lowest->sequence + (tag - lowest->sequence) % kTags;
   if (sequence >= lowest->sequence) return StreamId{lowest->ms, sequence};
   return lowest->ms == UINT64_MAX ? std::nullopt : std::optional(StreamId{lowest->ms + 1, tag});

@@ -169,12 +169,13 @@ class StreamHistory {
     }
   }
 
-  // Clocks are skewed, and so slow that many commands share a millisecond.
+  // Clocks are skewed, and so slow that many commands share a millisecond. No two records share a timestamp.
   std::string run(StreamReplica& replica, const std::vector<std::string_view>& args) {
-    const Hlc stamp{1 + records_.size() + random_.below(10)};
+    const uint64_t tick = 1 + records_.size() + random_.below(10);
+    const Hlc stamp{tick * 4096 + records_.size()};
     resp::OutputBuffer out;
     resp::Writer writer(out, resp::Protocol::kResp2);
-    Evaluation& evaluation = replica.begin(stamp, static_cast<int64_t>(1 + stamp.value / 16));
+    Evaluation& evaluation = replica.begin(stamp, static_cast<int64_t>(1 + tick / 16));
     const CommandSpec* spec = find_command(args[0]);
     if (!spec->subcommands.empty()) spec = find_subcommand(*spec, args[1]);
     Call call{.spec = spec, .args = args, .evaluation = &evaluation, .writer = &writer};
