@@ -2,6 +2,7 @@
 #include "cluster/net/channel.h"
 
 #include <fcntl.h>
+#include <poll.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -38,11 +39,12 @@ struct Sockets {
 struct End {
   End(int descriptor, const Context& context, Side side) : channel(descriptor, context.get(), side) {}
 
-  // What a link does in a turn of its loop.
+  // What a link does in a turn of its loop. From release 3.2 on, OpenSSL does not read ahead during the handshake, so a
+  // link then takes further turns while the socket is readable.
   void turn() {
     do {
       receive();
-    } while (channel.holds_more());
+    } while (channel.holds_more() || (!over() && channel.handshaking() && channel.await(POLLIN, 0)));
     send();
   }
   void receive() {
