@@ -20,10 +20,20 @@ endmacro()
 
 # require_module(target pkg-config-module name debian-package minimum [below]) defines PkgConfig::<target>.
 macro(require_module target module name package)
-  # FindPkgConfig would keep its first result after the library was upgraded.
-  unset(${target}_FOUND CACHE)
+  set(unmet_before "${unmet}")
   pkg_check_modules(${target} QUIET IMPORTED_TARGET ${module})
   require_version("${name}" ${package} "${${target}_VERSION}" ${ARGN})
+  if(NOT unmet STREQUAL unmet_before)
+    unset(${target}_FOUND CACHE)  # the next run looks again
+  endif()
+endmacro()
+
+# require_library(variable library debian-package) is for those whose pkg-config files are of no use.
+macro(require_library variable library package)
+  find_library(${variable} ${library})
+  if(NOT ${variable})
+    require_version(lib${library} ${package} "" 0)
+  endif()
 endmacro()
 
 macro(require_package config name package minimum)
@@ -55,19 +65,15 @@ require_module(XXHASH libxxhash xxHash libxxhash-dev 0.8)
 require_module(LZ4 liblz4 LZ4 liblz4-dev 1.9)
 require_module(LZF liblzf liblzf liblzf-dev 3.6)
 require_module(JEMALLOC jemalloc jemalloc libjemalloc-dev 5.3)
-require_module(RE2 re2 RE2 libre2-dev 0)
+require_library(RE2_LIBRARY re2 libre2-dev)  # pkg-config needs half a minute for its dependencies on Abseil
 require_module(OPENSSL openssl OpenSSL libssl-dev 3.0)
 require_module(LIBEVENT libevent_core libevent libevent-dev 2.1.12)
 require_module(EVHTTP libevent_extra "libevent's HTTP server" libevent-dev 0)
 require_module(EVTLS libevent_openssl "libevent's OpenSSL support" libevent-dev 0)
 # Lua's C++ build raises errors as exceptions. The modules' pkg-config files would link its C build as well.
 require_module(LUA lua5.1-c++ "Lua 5.1, compiled as C++" liblua5.1-0-dev 0)
-foreach(module cjson bitop)
-  find_library(LUA_${module} lua5.1-${module})
-  if(NOT LUA_${module})
-    require_version(lua-${module} lua-${module}-dev "" 0)
-  endif()
-endforeach()
+require_library(LUA_CJSON lua5.1-cjson lua-cjson-dev)
+require_library(LUA_BITOP lua5.1-bitop lua-bitop-dev)
 require_package(absl Abseil libabsl-dev 20220623)
 require_package(fmt fmt libfmt-dev 9.1)
 if(fmt_FOUND)  # spdlog's own configuration stops without it

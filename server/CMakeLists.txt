@@ -9,7 +9,7 @@ target_link_libraries(capstan-rdb PUBLIC capstan-resp capstan-base PRIVATE PkgCo
 
 add_library(capstan-json)
 capstan_batch(capstan-json json)
-target_link_libraries(capstan-json PUBLIC capstan-base PRIVATE PkgConfig::RE2)
+target_link_libraries(capstan-json PUBLIC capstan-base PRIVATE ${RE2_LIBRARY} absl::base)
 
 # ---- the server
 # Every batch of the server includes command.h, which takes two seconds to parse.
@@ -55,7 +55,7 @@ capstan_batch(${commands_target} commands/data/sorted_sets)
 capstan_batch(${commands_target} commands/data/streams)
 capstan_batch(${commands_target} commands/data/keys)
 target_link_libraries(capstan-server PUBLIC capstan-feed-format capstan-rdb capstan-json
-    PRIVATE ${LUA_cjson} ${LUA_bitop} PkgConfig::LUA)
+    PRIVATE ${LUA_CJSON} ${LUA_BITOP} PkgConfig::LUA)
 target_link_libraries(${commands_target} PRIVATE PkgConfig::LUA)
 
 # Configuration, reports and administration are on no hot path, and compile faster with less optimisation.
