@@ -55,6 +55,14 @@ def round_trip(context, variables):
     return back_up
 
 
+def test_dots_in_a_prefix_are_part_of_the_name(context):
+    place = "s3://bucket/a/../b/./c"
+    with s3_stand_in({}) as s3:
+        succeed(context, *backup_command(context.server(), place), **s3.variables)
+        assert s3.objects and all(name.startswith("a/../b/./c/") for name in s3.objects), list(s3.objects)
+        assert succeed(context, "verify", place, **s3.variables)["backups"] == 1
+
+
 def test_multipart_paging_and_retries(context):
     with s3_stand_in({"PUT partNumber uploadId": [500, 503], "POST uploadId": [200], "GET": [429]}) as s3:
         back_up = round_trip(context, s3.variables)

@@ -82,7 +82,8 @@ bool is_transient(long status, const std::string& code) {
 
 bool is_misconfiguration(CURLcode code) {
   return code == CURLE_URL_MALFORMAT || code == CURLE_UNSUPPORTED_PROTOCOL || code == CURLE_PEER_FAILED_VERIFICATION ||
-         code == CURLE_SSL_CACERT_BADFILE || code == CURLE_WRITE_ERROR;
+         code == CURLE_SSL_CACERT_BADFILE || code == CURLE_WRITE_ERROR || code == CURLE_BAD_FUNCTION_ARGUMENT ||
+         code == CURLE_NOT_BUILT_IN;
 }
 
 }  // namespace
@@ -116,11 +117,14 @@ std::string S3Client::url_of(const Request& request) const {
 S3Client::Response S3Client::attempt(const Request& request) {
   const S3Credentials credentials = find_s3_credentials();  // the file may have been rotated
   const auto headers = request_headers(request, credentials);
+  const std::unique_ptr<CURLU, void (*)(CURLU*)> url(curl_url(), &curl_url_cleanup);
   Response response;
   CURL* const curl = curl_.get();
   curl_easy_reset(curl);
-  curl_easy_setopt(curl, CURLOPT_URL, url_of(request).c_str());
-  curl_easy_setopt(curl, CURLOPT_PATH_AS_IS, 1L);
+  // An object's name may contain "/../". Current libcurl refuses CURLOPT_PATH_AS_IS together with SigV4.
+  const CURLUcode parsed = curl_url_set(url.get(), CURLUPART_URL, url_of(request).c_str(), CURLU_PATH_AS_IS);
+  if (parsed != CURLUE_OK) throw S3Refusal(bucket_url_ + ": " + curl_url_strerror(parsed), "");
+  curl_easy_setopt(curl, CURLOPT_CURLU, url.get());
   curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, request.method.c_str());
   curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers.get());
   curl_easy_setopt(curl, CURLOPT_AWS_SIGV4, ("aws:amz:" + region_ + ":s3").c_str());
