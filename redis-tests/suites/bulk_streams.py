@@ -1,6 +1,7 @@
 """Stream commands on many entries, pending entries, consumers or groups: slices, atomicity and cost."""
 
 import random
+import re
 import tempfile
 
 from testbed.backup_tools import PATIENCE_S, address, moment, run_all, succeed
@@ -49,6 +50,13 @@ def without_times(value):
     if isinstance(value, list):
         return [without_times(item) for item in value]
     return "time" if isinstance(value, int) and 1 << 40 < value < 1 << 41 else value
+
+
+def without_tags(value):
+    """The sequence number of a weak XADD differs from record to record."""
+    if isinstance(value, list):
+        return [without_tags(item) for item in value]
+    return re.sub(rb"^(\d+)-\d{12,}$", rb"\1-tag", value) if isinstance(value, bytes) else value
 
 
 def without_idle_times(value):
@@ -168,7 +176,8 @@ def test_merges_with_weak_writes_as_one_record_would(context):
     for node in cluster.nodes:
         with node.connect(timeout=PATIENCE_S) as client:
             for n, change in enumerate(changes):
-                assert state(client, "b%d" % n) == state(client, "r%d" % n), (node, change)
+                bulk, whole = (without_tags(state(client, twin + str(n))) for twin in "br")
+                assert bulk == whole, (node, change)
 
 
 def test_cost_does_not_depend_on_idle_consumers_or_other_groups(context):

@@ -135,9 +135,9 @@ def test_blind_writes_merge_with_stored_values(context):
     write(homes[0], "EVENTUAL W ALL", ["EXPIRE text 1000", "PFADD p a b", *(line % "old" for line in assignments)])
     for node in homes:
         node.kill()
-    cluster.isolate(late)
-    for node in (late, writer):
+    for node in (late, writer):  # before the cut, which may hide that the connections were closed
         expect(node, "CONSISTENCY EVENTUAL TIMEOUT %d GET text" % NEVER, "-CLUSTERDOWN")
+    cluster.isolate(late)
     write(late, "LOCAL", [*(line % "new" for line in assignments), "SET done late"])
     write(writer, "LOCAL", ["SET text new", "PFADD p c", *(line % p for p in ("old", "new") for line in increments)])
     write(writer, "LOCAL", ["SET delivered yes"])

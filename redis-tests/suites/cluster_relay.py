@@ -69,6 +69,7 @@ def test_another_relay_takes_over(context):
 
 def test_the_directive_turns_it_off(context):
     cluster = context.cluster(directives={"cluster-relay": "no"})
+    cluster.require_breaking_links()
     leader = cluster.settle()
     follower = cluster["n3"]
     wait_until_linked(cluster)

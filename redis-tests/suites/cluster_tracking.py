@@ -118,6 +118,7 @@ def test_leader_changes_and_lost_links(context):
         for node in cluster.nodes:
             node.ask("CAPSTAN", "TRANSFER", 0, node.name)
             race_writes_with_reads(context, cluster, clients)
+        cluster.require_breaking_links()
         for node in cluster.nodes if context.deep else [context.random.choice(cluster.nodes)]:
             losses = node.log().count("lost the connection")
             cluster.isolate(node)

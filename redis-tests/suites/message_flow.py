@@ -4,9 +4,8 @@ import contextlib
 
 from testbed.client_ports import SENTINEL, cluster_with_ports, connect
 from testbed.cluster import DEADLINE_S
-from testbed.harness import Skip, wait_for
+from testbed.harness import wait_for
 from testbed.listeners import linked_cluster, links_of, next_message, subscriber, wait_until_linked
-from testbed.proxies import Proxies
 from testbed.released_server import LAST, needs_release, released_server
 from testbed.resp import encode
 
@@ -95,8 +94,7 @@ def expect_connected(listener, publishing, channel):
 
 def test_a_lost_link_closes_those_who_missed_a_message(context):
     cluster = linked_cluster(context, {**WORKERS, "election-timeout": "300", "cluster-relay": "no"})
-    if cluster.network.kind == Proxies.kind:
-        raise Skip("needs network namespaces: a proxy keeps a cut link open")
+    cluster.require_breaking_links()
     first, second, third = cluster.nodes
     with contextlib.ExitStack() as stack:
         def listen(line):

@@ -33,6 +33,7 @@ def tests(context):
 def extract(release, name, staging):
     """Returns the expected description of the keys."""
     with tarfile.open(os.path.join(ARCHIVES, release, name + ".tar.xz")) as archive:
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # the default from Python 3.14 on
         archive.extractall(staging)
     with open(os.path.join(staging, "expected.json"), encoding="ascii") as file:
         return json.load(file)

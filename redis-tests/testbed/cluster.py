@@ -13,7 +13,7 @@ Whatever waits here waits for a condition, with a deadline.
 import os
 import signal
 
-from testbed.harness import Server, wait_for
+from testbed.harness import Server, Skip, wait_for
 from testbed.namespaces import Namespaces, NetworkFailed
 from testbed.proxies import Proxies
 from testbed.resp import Closed, Connection, show
@@ -229,6 +229,11 @@ class Cluster:
         """Only who shares a group sees each other; who is in two groups is a bridge, who is in none is alone."""
         together = {(a, b) for group in groups for a in group for b in group}
         self._cut((a, b) for a in self.nodes for b in self.nodes if a != b and (a, b) not in together)
+
+    def require_breaking_links(self):
+        """For tests that wait until a cut link is closed for want of TCP acknowledgements."""
+        if self.network.kind == Proxies.kind:
+            raise Skip("needs network namespaces: a proxy keeps a cut link open")
 
     def isolate(self, *nodes):
         """Each of these sees nobody, from now on."""
