@@ -4,13 +4,12 @@
 #include <absl/strings/escaping.h>
 #include <curl/curl.h>
 #include <openssl/evp.h>
-#include <openssl/sha.h>
 
 #include <algorithm>
 #include <pugixml.hpp>
 
 #include "server/tools/backup/interrupt.h"
-#include "server/tools/backup/s3_credentials.h"
+#include "server/tools/backup/s3_signature.h"
 
 namespace capstan::backup {
 namespace {
@@ -22,7 +21,7 @@ constexpr size_t kMaxResponseBytes = 16 << 20;
 
 bool is_unreserved(unsigned char c) { return absl::ascii_isalnum(c) || c == '-' || c == '_' || c == '.' || c == '~'; }
 
-// Older libcurl signs the URL as it is, so it must be in SigV4's canonical form.
+// Encodes as SigV4's canonical form demands.
 std::string percent_encoded(std::string_view text, bool keep_slashes) {
   std::string out;
   for (const char c : text) {
@@ -33,12 +32,6 @@ std::string percent_encoded(std::string_view text, bool keep_slashes) {
     }
   }
   return out;
-}
-
-std::string sha256_hex(std::string_view bytes) {
-  unsigned char digest[SHA256_DIGEST_LENGTH];
-  SHA256(reinterpret_cast<const unsigned char*>(bytes.data()), bytes.size(), digest);
-  return absl::BytesToHexString({reinterpret_cast<const char*>(digest), sizeof digest});
 }
 
 // Empty if OpenSSL is configured without MD5. Only buckets with Object Lock need it.
@@ -56,13 +49,14 @@ size_t collect_body(char* bytes, size_t, size_t size, void* target) {
   return size;
 }
 
-auto request_headers(const S3Client::Request& request, const S3Credentials& credentials) {
-  curl_slist* list = curl_slist_append(nullptr, ("x-amz-content-sha256: " + sha256_hex(request.body)).c_str());
-  list = curl_slist_append(list, "Content-Type: application/octet-stream");
+auto signed_headers(const S3Client::Request& request, const std::string& url, const std::string& region) {
+  S3Headers headers{{"content-type", "application/octet-stream"}};
   if (const std::string md5 = request.method == "PUT" ? md5_base64(request.body) : ""; !md5.empty())
-    list = curl_slist_append(list, ("Content-MD5: " + md5).c_str());
-  if (!credentials.session_token.empty())
-    list = curl_slist_append(list, ("x-amz-security-token: " + credentials.session_token).c_str());
+    headers["content-md5"] = md5;
+  // The file of credentials may have been rotated since the last attempt.
+  sign_s3_request(request.method, url, request.body, find_s3_credentials(), region, headers);
+  curl_slist* list = nullptr;
+  for (const auto& [name, value] : headers) list = curl_slist_append(list, (name + ": " + value).c_str());
   return std::unique_ptr<curl_slist, void (*)(curl_slist*)>(list, &curl_slist_free_all);
 }
 
@@ -115,21 +109,15 @@ std::string S3Client::url_of(const Request& request) const {
 }
 
 S3Client::Response S3Client::attempt(const Request& request) {
-  const S3Credentials credentials = find_s3_credentials();  // the file may have been rotated
-  const auto headers = request_headers(request, credentials);
-  const std::unique_ptr<CURLU, void (*)(CURLU*)> url(curl_url(), &curl_url_cleanup);
+  const std::string url = url_of(request);
+  const auto headers = signed_headers(request, url, region_);
   Response response;
   CURL* const curl = curl_.get();
   curl_easy_reset(curl);
-  // An object's name may contain "/../". Current libcurl refuses CURLOPT_PATH_AS_IS together with SigV4.
-  const CURLUcode parsed = curl_url_set(url.get(), CURLUPART_URL, url_of(request).c_str(), CURLU_PATH_AS_IS);
-  if (parsed != CURLUE_OK) throw S3Refusal(bucket_url_ + ": " + curl_url_strerror(parsed), "");
-  curl_easy_setopt(curl, CURLOPT_CURLU, url.get());
+  curl_easy_setopt(curl, CURLOPT_URL, url.c_str());
+  curl_easy_setopt(curl, CURLOPT_PATH_AS_IS, 1L);
   curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, request.method.c_str());
   curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers.get());
-  curl_easy_setopt(curl, CURLOPT_AWS_SIGV4, ("aws:amz:" + region_ + ":s3").c_str());
-  curl_easy_setopt(curl, CURLOPT_USERNAME, credentials.access_key.c_str());
-  curl_easy_setopt(curl, CURLOPT_PASSWORD, credentials.secret_key.c_str());
   curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
   curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT, 10L);
   curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, 1L);
