@@ -58,13 +58,12 @@ def newest_compiler(family):
 
 def system_library_options(compiler):
     """conda-forge's compilers bring their libstdc++, and need directions to the system's other libraries."""
-    prefix = compiler.parent.parent
-    if not (prefix / "conda-meta").is_dir():
+    if not (compiler.parent.parent / "conda-meta").is_dir():
         return []
+    runtime = pathlib.Path(output(compiler, "-print-file-name=libstdc++.so").strip()).resolve().parent
     multiarch = output("cc", "-print-multiarch").strip()
     return [f"-DCMAKE_CXX_FLAGS=--sysroot=/ -idirafter /usr/include/{multiarch} -B/usr/lib/{multiarch}",
-            f"-DCMAKE_EXE_LINKER_FLAGS=-Wl,-rpath,/usr/lib/{multiarch}/capstan,-rpath-link,/usr/lib/{multiarch}"
-            f" -static-libstdc++"]
+            f"-DCMAKE_EXE_LINKER_FLAGS=-Wl,-rpath,{runtime},-rpath-link,/usr/lib/{multiarch}"]
 
 
 def build_with_newest(family, context):
