@@ -20,8 +20,9 @@ read_layout() {
   elif [[ -r ${configurations[0]} ]]; then
     if count=$(grep -c '^cluster node n[0-9]* ' "${configurations[0]}"); then set_node_count "$count"; fi
     shards=$(awk 'BEGIN { n = 1 } $1 == "shards" { n = $2 } END { print n }' "${configurations[0]}")
-  elif [[ -d data/n1/shards/0 ]]; then  # the configurations were deleted
-    shard_folders=(data/n1/shards/[0-9]*) shards=${#shard_folders[@]}
+  elif compgen -G 'data/n*/shards/0' >/dev/null; then  # the configurations were deleted
+    set_node_count "$(printf '%s\n' data/n[0-9]*/ | tr -dc '0-9\n' | sort -n | tail -n 1)"
+    shards=$(basename -a data/n*/shards/[0-9]* | sort -u | wc -l)
   fi
 }
 read_layout
@@ -307,7 +308,7 @@ down() {
 # Prints the folder of a node, which must be in one of the states.
 chosen() {  # number, states…
   local number=${1#n} state
-  exists 'data/n*/capstan.conf' || die "there is no cluster in ./data; \`./capstan up\` starts one"
+  exists 'data/n*/capstan.conf' || die "there is no cluster in ./data, and ${command:?} is only for the nodes of one"
   check_count "${command:?}" "$number" ${#nodes[@]}
   state=$(state "data/n$number")
   [[ " ${*:2} " == *" $state "* ]] || die "node n$number is $state"

@@ -38,7 +38,8 @@ has_header() { printf '#if !__has_include(<%s>)\n#error\n#endif\n' "$1" | "${CXX
 can_do_without() {  # package
   case $1 in
     ccache | mold | iproute2 | libclang-rt-dev | etcd-* | chromium* | python3-selenium | btrfs-progs | xfsprogs) ;;
-    e2fsprogs | dpkg-dev | debootstrap | buildah | clang-[0-9]* | qemu-* | ca-certificates) ;;
+    e2fsprogs | debootstrap | buildah | clang-[0-9]* | qemu-* | ca-certificates) ;;
+    dpkg-dev) ! has_program apt-get ;;
     g++) has_program "${CXX:-c++}" ;;
     openapi-specification) [[ -d /usr/share/$1 ]] ;;
     ninja-build) has_program ninja ;;
@@ -67,9 +68,15 @@ install_packages() {
   ((${#wanted[@]})) || return 0
   if ((EUID != 0)) || ! has_program apt-get; then
     for package in "${wanted[@]}"; do can_do_without "$package" || required+=("$package"); done
-    ((${#required[@]})) || return 0
-    has_program apt-get || die "there is no apt-get; install the equivalents of these Debian packages: ${required[*]}"
-    has_program sudo || die "run once as root: apt-get install ${wanted[*]}"
+    if ! has_program apt-get; then
+      ((${#required[@]})) || return 0
+      die "there is no apt-get; install the equivalents of these Debian packages: ${required[*]}"
+    elif ((${#required[@]})); then
+      { has_program sudo && sudo true; } || die "run once as root: apt-get install ${wanted[*]}"
+    elif ! sudo -n true 2>/dev/null; then  # optional packages are not worth asking for a password in every run
+      say "going on without these packages, which \`sudo apt-get install\` adds: ${wanted[*]}"
+      return 0
+    fi
   fi
   say "installing Debian packages: ${wanted[*]}"
   if [[ ! -e $policy ]]; then

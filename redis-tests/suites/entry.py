@@ -198,6 +198,11 @@ def test_five_nodes(context):
     os.remove(here.path("data/n1/capstan.conf"))
     here.succeeds("up")
     assert len(here.pids()) == 5
+    here.succeeds("down")
+    for name in here.ports:
+        os.remove(here.path("data/%s/capstan.conf" % name))
+    here.succeeds("up")
+    assert len(here.pids()) == 5
     assert here.call("n1", "CONFIG", "GET", "shards").plain() == [b"shards", b"2"]
     wait_for(lambda: here.call("n4", "GET", "k").value == b"v", "the data are still there", 30.0)
 
@@ -248,6 +253,25 @@ def test_up_installs_only_what_the_server_needs(context):
     with open(here.path("cmake-calls"), encoding="utf-8") as calls:
         assert "-DCAPSTAN_TOOLS=OFF -DCAPSTAN_TESTS=OFF\n" in calls.read()
     assert here.refuses("build").endswith("packages: libcurl4-openssl-dev libpugixml-dev libzstd-dev\n")
+
+
+def test_up_works_after_the_tools_could_not_be_configured(context):
+    here = context.tree()
+    here.program("cmake", 'echo "$*" >>cmake-calls; case "$*" in *TOOLS=ON*) exit 1;; esac; touch build/release/build.ninja')
+    here.succeeds("up", "--single")
+    here.succeeds("down")
+    here.refuses("build")
+    os.remove(here.path("cmake-calls"))
+    here.succeeds("up", "--single")
+    with open(here.path("cmake-calls"), encoding="utf-8") as calls:
+        assert "-DCAPSTAN_TOOLS=OFF" in calls.read()
+
+
+def test_a_bad_number_of_jobs_is_refused(context):
+    here = context.tree()
+    for jobs in ("abc", "1.5", "08", "0", "-1"):
+        here.variables = {"JOBS": jobs}
+        assert "JOBS takes a number from 1" in here.refuses("build")
 
 
 def test_warnings_are_errors_only_if_strict(context):

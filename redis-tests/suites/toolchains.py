@@ -34,7 +34,7 @@ def configure(folder, modules, *options):
 def test_cmake_lists_all_unmet_requirements(context):
     with scratch_folder() as folder:
         errors = configure(folder, {"lmdb": "1.0.0", "libxxhash": "0.7.4", "libcurl": None})
-        assert re.search(r"LMDB.*another file format.*liblmdb-dev\): found 1\.0\.0", errors), errors
+        assert re.search(r"LMDB 0\.9\.24.*liblmdb-dev\): found 1\.0\.0\s.*another file format", errors), errors
         assert "xxHash 0.8 or later (Debian: libxxhash-dev): found 0.7.4" in errors, errors
         assert "libcurl 7.88 or later (Debian: libcurl4-openssl-dev): not found" in errors, errors
         assert "found 0.9.90" in configure(folder, {"lmdb": "0.9.90"})
