@@ -2,6 +2,8 @@
 
 #include <boost/test/unit_test.hpp>
 
+#include "base/extended_float.h"
+
 namespace capstan {
 
 namespace {
@@ -12,7 +14,7 @@ std::string increment(std::string_view text, std::string_view add) {
   const auto b = parse_long_double(add);
   if (!a || !b) return "not a float";
   std::string out;
-  append_long_double(out, *a + *b);
+  append_long_double(out, add_extended(*a, *b));
   return out;
 }
 

@@ -9,6 +9,7 @@
 #include <cstring>
 #include <limits>
 
+#include "base/extended_float.h"
 #include "base/random.h"
 
 namespace capstan::resp {
@@ -82,7 +83,8 @@ BOOST_AUTO_TEST_CASE(long_doubles_reach_further_but_are_bounded_in_length) {
                                                                   {"INFINITY", kInfinity},
                                                                   {"18446744073709551615", 18446744073709551615.0L},
                                                                   {std::string(5118, '0') + "1", 1}};
-  for (const auto& [text, value] : cases) BOOST_TEST((parse_long_double(text) == value), text);
+  // Adding 0 rounds a literal to the precision of x86-64.
+  for (const auto& [text, value] : cases) BOOST_TEST((parse_long_double(text) == add_extended(value, 0)), text);
   for (const std::string& text : kNotNumbers) BOOST_TEST(!parse_long_double(text).has_value(), text);
   BOOST_TEST(!parse_long_double(std::string(5119, '0') + "1").has_value());
 }
