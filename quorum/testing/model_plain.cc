@@ -7,6 +7,7 @@
 #include <cstring>
 
 #include "base/check.h"
+#include "base/extended_float.h"
 
 namespace capstan {
 
@@ -47,7 +48,7 @@ std::string increment(Part& part, const std::string& id, int64_t by) {
 std::string increment_float(Part& part, const std::string& id, long double by) {
   const auto at = part.find(id);
   if (at == part.end()) return part[id] = as_text(by);
-  return at->second = as_text(std::strtold(at->second.c_str(), nullptr) + by);
+  return at->second = as_text(add_extended(parse_extended(at->second.c_str(), nullptr), by));
 }
 
 std::string as_bytes(double score) {
