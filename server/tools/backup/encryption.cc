@@ -31,13 +31,6 @@ void check_openssl(bool succeeded) {
   if (!succeeded) throw std::runtime_error("OpenSSL cannot provide AES-256-GCM, HMAC-SHA256 or random numbers");
 }
 
-std::string hmac_sha256(std::string_view key, std::string_view text) {
-  std::string digest(kKeyBytes, '\0');
-  check_openssl(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()), octets(text), text.size(),
-                     writable_octets(digest), nullptr) != nullptr);
-  return digest;
-}
-
 std::string id_of_key(std::string_view key) { return hmac_sha256(key, "capstan key id").substr(0, kKeyIdBytes); }
 
 // Seals or opens the chunks of one file, in order. The file's key depends on its random salt and its name, so nonces
@@ -209,6 +202,13 @@ std::string bytes_of_hex(const std::string& text) {
 }
 
 }  // namespace
+
+std::string hmac_sha256(std::string_view key, std::string_view text) {
+  std::string digest(kKeyBytes, '\0');
+  check_openssl(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()), octets(text), text.size(),
+                     writable_octets(digest), nullptr) != nullptr);
+  return digest;
+}
 
 Keyring::Keyring(std::string path) : path_(std::move(path)) {
   const std::string advice = "; a key is a line of 64 hexadecimal digits, as from `openssl rand -hex 32`";

@@ -9,6 +9,9 @@
 
 namespace capstan::backup {
 
+// Returns the 32 bytes of the digest.
+std::string hmac_sha256(std::string_view key, std::string_view text);
+
 // The keys of a key file. An empty key stands for no encryption.
 class Keyring {
  public:

@@ -2,13 +2,12 @@
 
 #include <absl/strings/escaping.h>
 #include <absl/time/time.h>
-#include <openssl/hmac.h>
 #include <openssl/sha.h>
 
 #include <algorithm>
-#include <stdexcept>
 
 #include "base/clock.h"
+#include "server/tools/backup/encryption.h"
 
 namespace capstan::backup {
 namespace {
@@ -17,14 +16,6 @@ std::string sha256_hex(std::string_view bytes) {
   unsigned char digest[SHA256_DIGEST_LENGTH];
   SHA256(reinterpret_cast<const unsigned char*>(bytes.data()), bytes.size(), digest);
   return absl::BytesToHexString({reinterpret_cast<const char*>(digest), sizeof digest});
-}
-
-std::string hmac_sha256(const std::string& key, const std::string& text) {
-  unsigned char digest[SHA256_DIGEST_LENGTH];
-  if (HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()), reinterpret_cast<const unsigned char*>(text.data()),
-           text.size(), digest, nullptr) == nullptr)
-    throw std::runtime_error("OpenSSL cannot sign an S3 request");
-  return {reinterpret_cast<const char*>(digest), sizeof digest};
 }
 
 }  // namespace
