@@ -12,18 +12,18 @@ namespace capstan {
 namespace {
 
 // As much of a client's words as Redis repeats in an error.
-constexpr size_t kMaxQuoted = 128;
+constexpr size_t kMaxQuotedBytes = 128;
 
 // Redis prints words as C strings.
 std::string_view up_to_nul(std::string_view word) { return word.substr(0, word.find('\0')); }
 
 std::string unknown_command(std::span<const std::string_view> words) {
   std::string rest;
-  for (size_t i = 1; i < words.size() && rest.size() < kMaxQuoted; ++i) {
-    const std::string_view word = up_to_nul(words[i]).substr(0, kMaxQuoted - rest.size());
+  for (size_t i = 1; i < words.size() && rest.size() < kMaxQuotedBytes; ++i) {
+    const std::string_view word = up_to_nul(words[i]).substr(0, kMaxQuotedBytes - rest.size());
     rest.append("'").append(word).append("' ");
   }
-  const std::string_view name = up_to_nul(words[0]).substr(0, kMaxQuoted);
+  const std::string_view name = up_to_nul(words[0]).substr(0, kMaxQuotedBytes);
   return "ERR unknown command '" + std::string(name) + "', with args beginning with: " + rest;
 }
 
@@ -35,7 +35,7 @@ bool lost_among_messages(const Session& session, const CommandSpec& spec) {
 std::string unknown_subcommand(const CommandSpec& container, std::string_view word) {
   std::string name(container.name);
   for (char& c : name) c = c >= 'a' && c <= 'z' ? static_cast<char>(c - 0x20) : c;
-  return "ERR unknown subcommand '" + std::string(word.substr(0, kMaxQuoted)) + "'. Try " + name + " HELP.";
+  return "ERR unknown subcommand '" + std::string(word.substr(0, kMaxQuotedBytes)) + "'. Try " + name + " HELP.";
 }
 
 bool is_offered(const Session& session, const CommandSpec& spec) {
