@@ -199,6 +199,14 @@ def test_the_archiver_ends_on_errors_that_waiting_cannot_cure(context):
         assert "403" in attempt(context, *archive_command(source), **s3.variables)["error"]
 
 
+def test_a_password_in_the_endpoint_is_not_shown(context):
+    with s3_stand_in() as s3:
+        endpoint = ("--s3-endpoint", s3.variables["AWS_ENDPOINT_URL"].replace("://", "://user:hidden@"))
+        assert succeed(context, "list", PLACE, *endpoint, **s3.variables)["backups"] == []
+        error = attempt(context, "list", "s3://other", *endpoint, **s3.variables)["error"]
+        assert "NoSuchBucket" in error and "hidden" not in error, error
+
+
 def test_credentials_file(context):
     with s3_stand_in() as s3, tempfile.NamedTemporaryFile("w") as file:
         file.write("[default]\naws_access_key_id=a\naws_secret_access_key=b\n\n[night]\r\n# a comment\n"

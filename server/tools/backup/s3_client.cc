@@ -97,6 +97,10 @@ S3Client::S3Client(const Location& location, const std::string& bucket)
   if (endpoint.empty()) endpoint = "https://s3." + region_ + ".amazonaws.com";
   if (!endpoint.starts_with("http://") && !endpoint.starts_with("https://"))
     throw std::runtime_error("the S3 endpoint must begin with http:// or https://");
+  // S3 does not use a URL's "user:password@", which must not reach the Host header or error messages.
+  const size_t host = endpoint.find("://") + 3;
+  if (const size_t at = endpoint.rfind('@', endpoint.find('/', host)); at != std::string::npos)
+    endpoint.erase(host, at + 1 - host);
   bucket_url_ = endpoint + (endpoint.ends_with('/') ? "" : "/") + bucket;
 }
 
