@@ -10,19 +10,23 @@ started=()
 
 set_node_count() { mapfile -t nodes < <(seq -f 'data/n%g' "$1"); }
 
+stored_shards() {
+  { compgen -G 'data/shards/[0-9]*' || compgen -G 'data/n*/shards/[0-9]*' || echo 0; } | sed 's|.*/||' | sort -u | wc -l
+}
+
 # Sets `nodes` and `shards` to those of ./data, or to the defaults if it is empty.
 read_layout() {
-  local configurations=(data/n*/capstan.conf) shard_folders=(data/shards/[0-9]*) count
+  local configurations=(data/n*/capstan.conf) count
   set_node_count 3
   shards=1
   if [[ -d data/shards ]]; then
-    nodes=(data) shards=${#shard_folders[@]}
+    nodes=(data) shards=$(stored_shards)
   elif [[ -r ${configurations[0]} ]]; then
     if count=$(grep -c '^cluster node n[0-9]* ' "${configurations[0]}"); then set_node_count "$count"; fi
     shards=$(awk 'BEGIN { n = 1 } $1 == "shards" { n = $2 } END { print n }' "${configurations[0]}")
   elif compgen -G 'data/n*/shards/0' >/dev/null; then  # the configurations were deleted
     set_node_count "$(printf '%s\n' data/n[0-9]*/ | tr -dc '0-9\n' | sort -n | tail -n 1)"
-    shards=$(basename -a data/n*/shards/[0-9]* | sort -u | wc -l)
+    shards=$(stored_shards)
   fi
 }
 read_layout
@@ -270,7 +274,11 @@ choose_layout() {
     set_node_count "$node_count"
   fi
   [[ $shard_count && $shard_count != "$shards" ]] || return 0
-  if exists data/shards || exists 'data/n*/shards'; then refuse_layout "data with --shards $shards"; fi
+  if exists data/shards || exists 'data/n*/shards'; then
+    # After a split or merge, the configurations keep the initial number.
+    [[ $shard_count == "$(stored_shards)" ]] || refuse_layout "data with --shards $(stored_shards)"
+    return
+  fi
   shards=$shard_count
   # An `up` that was interrupted before its nodes started leaves configurations without data.
   ! exists 'data/n*/capstan.conf' || sed -i "s/^shards .*/shards $shards/" data/n*/capstan.conf

@@ -111,6 +111,9 @@ install_test_packages() {
 install_deep_packages() {
   local offered clang
   has_program apt-cache || return 0
+  if ! apt-cache show debootstrap buildah 2>/dev/null | grep '^Filename:' >/dev/null; then  # the lists are empty
+    as_root apt-get update -qq || say "apt has no package lists, so the optional packages are not installed"
+  fi
   clang=$(apt-cache pkgnames clang- | grep -xE 'clang-[0-9]+' | sort -V | tail -n 1) || true
   mapfile -t offered < <(apt-cache pkgnames | grep -xF -e "$clang" -e chromium -e chromium-driver -e python3-selenium \
     -e debootstrap -e buildah -e qemu-system-x86)

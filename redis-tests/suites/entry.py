@@ -183,6 +183,18 @@ def test_a_cluster_keeps_its_shards(context):
         wait_for(lambda: here.call("n2", "MGET", *KEYS).plain() == [b"v"] * len(KEYS), "the keys are there", 30.0)
 
 
+def test_up_after_a_split(context):
+    here = context.tree()
+    here.succeeds("up")
+    wait_for(lambda: here.accepts("n1", "CAPSTAN", "SPLIT", "0"), "the split starts", 30.0)
+    wait_for(lambda: here.leads(2), "both shards are led", 60.0)
+    here.succeeds("down")
+    assert "--shards 2" in here.refuses("up", "--shards", "3")
+    here.succeeds("up", "--shards", "2")
+    wait_for(lambda: here.leads(2), "both shards are led again", 60.0)
+    assert "already running" in here.succeeds("up", "--shards", "1")
+
+
 def test_five_nodes(context):
     here = context.tree()
     here.use_consecutive_ports(5)
@@ -296,3 +308,6 @@ def test_a_pattern_selects_tests(context):
     assert here.refuses("test", "sample/").endswith("\n1 passed, 1 failed\n")
     assert 'no test has "misspelt"' in here.refuses("test", "misspelt")
     assert "--deep" in here.refuses("test", "--fast")
+    here.hide_programs("apt-get", "dpkg-query", "sidekiq")
+    assert here.succeeds("test", "sample/good_test").endswith("\n1 passed, 0 failed\n")
+    assert "ruby-sidekiq" in here.refuses("test", "bad_options_*_up")
