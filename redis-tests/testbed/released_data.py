@@ -20,6 +20,7 @@ import types
 from testbed.backup_tools import LIBRARY, Tool, address, wait_archived
 from testbed.cluster import CALM, Cluster, NotNow, local, wait_until_right
 from testbed.harness import Server
+from testbed.resharding import merge, split
 
 ARCHIVES = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "released")
 # Archive name: (nodes, shards, the Server method that stops them).
@@ -40,6 +41,8 @@ READS = {
     b"list": ("LRANGE", 0, -1),
     b"zset": ("ZRANGE", 0, -1, "WITHSCORES"),
     b"stream": ("XRANGE", "-", "+"),
+    b"ReJSON-RL": ("JSON.GET",),
+    b"MBbloom--": ("BF.MEXISTS", *range(20)),
 }
 SCRIPT = "return 'stored'"
 USER = ("released", "on", ">secret", "~strong:*", "+get")
@@ -101,6 +104,12 @@ def later_features():
         yield "XREADGROUP", "GROUP", "group", "consumer", "COUNT", count - 1, "STREAMS", key, ">"
         yield "XACK", key, "group", "1-0"
         yield "XDEL", key, "2-0"
+    yield "JSON.SET", "json", "$", '{"text": "a", "number": 1, "nested": [1, {"b": null}]}'
+    yield "JSON.NUMINCRBY", "json", "$.number", 2
+    yield "BF.MADD", "bloom", *range(0, 1000, 2)
+    for key, count in (("small:deadlines", 5), ("large:deadlines", LARGE)):
+        yield "HSETEX", key, "PXAT", YEAR_2200_MS, "FIELDS", count, *range(2 * count)
+        yield "HPERSIST", key, "FIELDS", 1, 0
     yield "SCRIPT", "LOAD", SCRIPT
     yield "FUNCTION", "LOAD", LIBRARY
 
@@ -150,6 +159,8 @@ def describe_key(ask, key):
     value = ask(READS[kind][0], key, *READS[kind][1:])
     if key.endswith(b"hll"):
         value = [ask("PFCOUNT", key)]
+    elif key.endswith(b"deadlines"):
+        value = sorted(zip(value[::2], value[1::2], ask("HPEXPIRETIME", key, "FIELDS", len(value) // 2, *value[::2])))
     elif kind == b"hash":
         value = sorted(zip(value[::2], value[1::2]))
     elif kind == b"set":
@@ -188,6 +199,8 @@ def populate(system, nodes):
     write(nodes[-1], "LOCAL", creations("local:"))
     write(nodes[0], "STRONG", [("SET", "flushed", 1), ("FLUSHDB",), ("SET", "database", 1)], database=1)
     write(nodes[0], "STRONG", [*later_features(), ("ACL", "SETUSER", *USER)])
+    if int(nodes[0].directives["shards"]) > 1:  # for the layout file and the second format of the map
+        merge(nodes[0], 0, split(nodes[0], 0, others=nodes), nodes)
     if len(nodes) > 1:
         write_conflicts(system, "siblings:")
         system.heal()
@@ -229,6 +242,7 @@ def save_backup(program, archive):
         write(node, "STRONG", [*creations("strong:"), *later_features()])
         with Tool(context, "archive", "--from", address(node), "--to", place, "--interval", 0.1) as archiver:
             wait_archived(context, archiver, place)
+            split(node, 0, others=cluster.nodes)
             write(node, "STRONG", changes("strong:", "released"))
             write_conflicts(cluster, "siblings:")
             cluster.heal()
