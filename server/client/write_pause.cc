@@ -43,7 +43,8 @@ bool WritePause::holds(const CommandSpec& spec, std::span<const std::string_view
   // Redis also holds a read that may rewrite its key: PFCOUNT.
   if ((spec.flags & (kWrite | kMayReplicate)) == 0)
     return (spec.flags & kReadonly) != 0 && spec.key_use.starts_with("RW");
-  if (!spec.is(kInvokesScript)) return true;
+  // SCRIPT LOAD and SCRIPT FLUSH change only a cache in Redis, so they pass.
+  if (!spec.is(kInvokesScript)) return (spec.flags & (kScripting | kMayReplicate)) != (kScripting | kMayReplicate);
   if (!spec.is(kNamesScript | kNamesFunction)) return !declares_no_writes(words[1]);
   return !stored_code_only_reads(spec.is(kNamesFunction), words[1], host_.router().only_shard(spec, words).value_or(0));
 }

@@ -146,7 +146,7 @@ void ClientTracking::invalidate_readers(const ChangeNotice& notice) {
     if (client == nullptr || client->options.broadcast) return true;
     if ((holder.readers & notice.readers) == 0 || (client->options.no_loop && holder.client == notice.client))
       return false;
-    queue_of(holder.client).add(notice.key, false);
+    queue_of(holder.client).add(notice.key);
     return true;
   });
 }
@@ -162,7 +162,7 @@ void ClientTracking::invalidate_prefixes(const ChangeNotice& notice) {
       continue;
     }
     for (const uint64_t client : clients) {
-      if (client != notice.client || !clients_.at(client).options.no_loop) queue_of(client).add(key, true);
+      if (client != notice.client || !clients_.at(client).options.no_loop) queue_of(client).add(key, &prefix);
     }
   }
 }

@@ -31,8 +31,8 @@ void InvalidationQueue::guard_read(std::string_view key, uint64_t end_place) {
   guarded_[std::string(key)].end_place = end_place;
 }
 
-void InvalidationQueue::add(std::string_view key, bool batched) {
-  (batched ? batch_ : messages_.emplace_back()).emplace_back(key);
+void InvalidationQueue::add(std::string_view key, const std::string* prefix) {
+  (prefix != nullptr ? batches_[*prefix] : messages_.emplace_back()).emplace_back(key);
   if (guarded_.empty()) return;
   const auto read = guarded_.find(std::string(key));
   if (read != guarded_.end() && connection_.outstanding() > 0) read->second.overtaken = true;
@@ -55,10 +55,10 @@ void InvalidationQueue::release_answered_reads() {
 
 bool InvalidationQueue::deliver(const TrackingRedirect& redirect) {
   release_answered_reads();
-  if (!batch_.empty()) {
-    std::sort(batch_.begin(), batch_.end());
-    batch_.erase(std::unique(batch_.begin(), batch_.end()), batch_.end());
-    messages_.push_back(std::exchange(batch_, {}));
+  for (auto& [prefix, keys] : std::exchange(batches_, {})) {
+    std::sort(keys.begin(), keys.end());
+    keys.erase(std::unique(keys.begin(), keys.end()), keys.end());
+    messages_.push_back(std::move(keys));
   }
   if (messages_.empty()) return !guarded_.empty();
   if (redirect.client == 0) {

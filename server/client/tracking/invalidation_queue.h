@@ -6,6 +6,7 @@
 
 #include <absl/container/flat_hash_map.h>
 
+#include <map>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -26,8 +27,8 @@ class InvalidationQueue {
 
   // The key's value may be in a reply before that place, which an invalidation could overtake.
   void guard_read(std::string_view key, uint64_t end_place);
-  // With `batched`, the key shares one message with the other batched keys.
-  void add(std::string_view key, bool batched);
+  // The keys of one BCAST prefix share a message.
+  void add(std::string_view key, const std::string* prefix = nullptr);
   void add_everything();
   // Returns true if it must be called again in the next loop iteration.
   bool deliver(const TrackingRedirect& redirect);
@@ -43,7 +44,7 @@ class InvalidationQueue {
 
   Connection& connection_;
   std::vector<Message> messages_;
-  Message batch_;
+  std::map<std::string, Message> batches_;  // by prefix
   absl::flat_hash_map<std::string, GuardedRead> guarded_;
 };
 
