@@ -253,11 +253,18 @@ Error change_failed(std::string_view name, std::string_view why) {
                std::string(why));
 }
 
-Result<const Directive*> changeable(std::string_view name) {
+// Whether CONFIG GET shows this text. Setting it changes nothing, so `auto` stays `auto`.
+bool is_present_value(const Directive& directive, const DirectiveValues& values, std::string_view text) {
+  const std::string& value = values[directive_number(directive)];
+  return text == (directive.show != nullptr ? directive.show(value) : value);
+}
+
+Result<const Directive*> changeable(std::string_view name, const DirectiveValues& values, std::string_view text) {
   const Directive* const directive = find_directive(name);
   if (directive == nullptr || directive->has(kHidden)) {
     return wrong("ERR Unknown option or number of arguments for CONFIG SET - '" + without_value(name) + "'");
   }
+  if (is_present_value(*directive, values, text)) return directive;
   if (directive->has(kAtStartOnly)) return change_failed(name, "can't set immutable config");
   if (directive->has(kProtected)) return change_failed(name, "can't set protected config");
   return directive;
@@ -270,7 +277,7 @@ Result<Settings> change_settings(const Settings& old, std::span<const std::strin
   std::vector<const Directive*> changed;
   // First what may be set at all, then the values, as Redis does: it shows in which error is told.
   for (size_t i = 0; i < pairs.size(); i += 2) {
-    const Result<const Directive*> directive = changeable(pairs[i]);
+    const Result<const Directive*> directive = changeable(pairs[i], values, pairs[i + 1]);
     if (!directive) return directive.error();
     const bool twice = std::find(changed.begin(), changed.end(), directive.value()) != changed.end();
     if (twice) return change_failed(pairs[i], "duplicate parameter");
@@ -278,6 +285,7 @@ Result<Settings> change_settings(const Settings& old, std::span<const std::strin
   }
   for (size_t i = 0; i < changed.size(); ++i) {
     const Directive& directive = *changed[i];
+    if (is_present_value(directive, values, pairs[2 * i + 1])) continue;
     std::string& value = values[directive_number(directive)];
     const Result<std::string> parsed = parse_value(directive, pairs.subspan(2 * i + 1, 1), value, false);
     if (!parsed) return change_failed(pairs[2 * i], parsed.error().message);

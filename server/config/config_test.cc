@@ -350,6 +350,8 @@ BOOST_AUTO_TEST_CASE(only_an_explicit_script_time_limit_lets_a_script_block_for_
   BOOST_TEST(limits(explicit_limit) == "15000 15000 15000");
   const std::string_view reset[] = {"script-time-limit", "auto"};
   BOOST_TEST(limits(change_settings(*explicit_limit, reset)) == "15000 15000 5000");
+  const std::string_view shown[] = {"script-time-limit", "15000"};
+  BOOST_TEST(limits(change_settings(*settings_of_words({}), shown)) == "15000 15000 5000");
 }
 
 // ---- the files of conf/
