@@ -379,6 +379,36 @@ void write_shard_node(const Topology::Holder& holder, resp::Writer& writer) {
   write_field(writer, "health", holder.member->failing ? "failed" : holder.rebuilding ? "loading" : "online");
 }
 
+// An entry of CLUSTER SHARDS.
+struct ShardsOfMaster {
+  const Topology::Member* master = nullptr;  // nullptr: one shard without a leader
+  std::vector<SlotRange> ranges;
+  std::vector<Topology::Holder> holders;
+};
+
+// Clients keep only the first entry that names a node, so those without a master come last.
+std::vector<ShardsOfMaster> shards_by_master(const Topology& topology) {
+  std::vector<ShardsOfMaster> entries;
+  const bool as_seeds = count_masters(topology) < 2;
+  for (const ShardStatus* const shard : in_slot_order(topology)) {
+    const Topology::Member* const master = topology.leader(*shard);
+    auto entry = master != nullptr ? std::ranges::find(entries, master, &ShardsOfMaster::master) : entries.end();
+    if (entry == entries.end()) entry = entries.insert(entry, ShardsOfMaster{master});
+    entry->ranges.push_back(topology.slot_table().slots_of(shard->id));
+    for (const Topology::Holder& holder : advertised(topology.holders(*shard), as_seeds)) {
+      const auto known = std::ranges::find(entry->holders, holder.member, &Topology::Holder::member);
+      if (known == entry->holders.end()) {
+        entry->holders.push_back(holder);
+      } else {
+        known->offset += holder.offset;
+        known->rebuilding |= holder.rebuilding;
+      }
+    }
+  }
+  std::stable_partition(entries.begin(), entries.end(), [](const auto& entry) { return entry.master != nullptr; });
+  return entries;
+}
+
 void write_slot_ranges(const Topology& topology, bool as_seeds, resp::Writer& writer) {
   const size_t start = writer.position();
   size_t ranges = 0;
@@ -412,15 +442,16 @@ void write_cluster_slots_without_seeds(const Topology& topology, resp::Writer& w
 }
 
 void write_cluster_shards(const Topology& topology, resp::Writer& writer) {
-  writer.array(topology.shards().size());
-  for (const ShardStatus* const shard : in_slot_order(topology)) {
-    const SlotRange range = topology.slot_table().slots_of(shard->id);
-    const std::vector<Topology::Holder> holders = advertised(topology.holders(*shard), count_masters(topology) < 2);
+  const std::vector<ShardsOfMaster> entries = shards_by_master(topology);
+  writer.array(entries.size());
+  for (const auto& [master, ranges, holders] : entries) {
     writer.map(2);
     writer.bulk("slots");
-    writer.array(2);
-    writer.integer(range.first);
-    writer.integer(range.last());
+    writer.array(2 * ranges.size());
+    for (const SlotRange& range : ranges) {
+      writer.integer(range.first);
+      writer.integer(range.last());
+    }
     writer.bulk("nodes");
     writer.array(holders.size());
     for (const Topology::Holder& holder : holders) write_shard_node(holder, writer);
