@@ -2,6 +2,7 @@
 // accounting, and exits the process when that fails. So the size of its work is established before it starts.
 #include <algorithm>
 
+#include "server/scripting/lua/cjson_arrays.h"
 #include "server/scripting/lua/libraries.h"
 #include "server/scripting/lua/lua_values.h"
 #include "server/scripting/lua/sandbox.h"
@@ -19,12 +20,15 @@ constexpr size_t kMaxJsonBytes = 64 << 20;
 // Upvalue 1 of a guard is the library's configuration, where the original function expects it.
 constexpr int kJsonOriginal = lua_upvalueindex(2);
 constexpr int kJsonSparseSettings = lua_upvalueindex(3);
+constexpr int kJsonArraySetting = lua_upvalueindex(4);
+constexpr const char* kJsonArraySettingName = "decode_array_with_array_mt";
 
 // Estimates the size of a value as JSON, and raises an error as soon as that is too large.
 class JsonSize {
  public:
   explicit JsonSize(lua_State* lua) : lua_(lua) {}
   size_t bytes() const { return bytes_; }
+  bool has_marked_arrays() const { return has_marked_arrays_; }
 
   void add_value(int index, int depth) {
     constexpr size_t kScalarBytes = 24;
@@ -42,6 +46,11 @@ class JsonSize {
     if (depth > kMaxNesting) luaL_error(lua_, "Cannot serialise, excessive nesting (%d)", depth);
     luaL_checkstack(lua_, 6, "cjson.encode");
     Sandbox::of(lua_).poll(lua_);
+    if (is_marked_json_array(lua_, table)) {
+      constexpr size_t kPlaceholderBytes = 24;  // beyond a scalar
+      add(kPlaceholderBytes);
+      has_marked_arrays_ = true;
+    }
     double entries = 0;
     double highest_index = 0;
     for (lua_pushnil(lua_); lua_next(lua_, table) != 0; lua_pop(lua_, 1), ++entries) {
@@ -64,6 +73,7 @@ class JsonSize {
 
   lua_State* const lua_;
   size_t bytes_ = 0;
+  bool has_marked_arrays_ = false;
 };
 
 int run_cjson(lua_State* lua, size_t memory_bytes) {
@@ -76,7 +86,10 @@ int guard_json_encode(lua_State* lua) {
   luaL_argcheck(lua, lua_gettop(lua) == 1, 1, "expected 1 argument");
   JsonSize size(lua);
   size.add_value(1, 0);
-  return run_cjson(lua, 2 * size.bytes());
+  if (size.has_marked_arrays()) fill_empty_json_arrays(lua);
+  run_cjson(lua, 2 * size.bytes());
+  if (size.has_marked_arrays()) remove_json_placeholders(lua);
+  return 1;
 }
 
 int guard_json_decode(lua_State* lua) {
@@ -86,7 +99,29 @@ int guard_json_decode(lua_State* lua) {
   luaL_argcheck(lua, text.size() <= kMaxJsonBytes, 1, "the JSON text is too large");
   const size_t values =
       std::count_if(text.begin(), text.end(), [](char c) { return c == ',' || c == '[' || c == ':'; });
-  return run_cjson(lua, 2 * text.size() + kBytesPerValue * values);
+  const size_t memory_bytes = 2 * text.size() + kBytesPerValue * values;
+  run_cjson(lua, memory_bytes);  // errors name positions in the original text
+  lua_getupvalue(lua, kJsonArraySetting, 1);
+  const bool marks_arrays = lua_toboolean(lua, -1) != 0;
+  lua_pop(lua, 1);
+  if (!marks_arrays) return 1;
+  push_text(lua, pad_json_arrays(text));
+  lua_replace(lua, 1);
+  lua_settop(lua, 1);
+  run_cjson(lua, 2 * memory_bytes);
+  mark_json_arrays(lua);
+  return 1;
+}
+
+int json_array_setting(lua_State* lua) {
+  const char* const kWords[] = {"off", "on", nullptr};
+  luaL_argcheck(lua, lua_gettop(lua) <= 1, 2, "found too many arguments");
+  if (!lua_isnoneornil(lua, 1)) {
+    lua_pushboolean(lua, lua_isboolean(lua, 1) ? lua_toboolean(lua, 1) : luaL_checkoption(lua, 1, nullptr, kWords));
+    lua_replace(lua, lua_upvalueindex(1));
+  }
+  lua_pushvalue(lua, lua_upvalueindex(1));
+  return 1;
 }
 
 void guard_json_function(lua_State* lua, const char* name, lua_CFunction guard) {
@@ -95,7 +130,8 @@ void guard_json_function(lua_State* lua, const char* name, lua_CFunction guard) 
   CHECK(lua_getupvalue(lua, -1, 1) != nullptr);
   lua_insert(lua, -2);
   lua_getfield(lua, library, "encode_sparse_array");
-  lua_pushcclosure(lua, guard, 3);
+  lua_getfield(lua, library, kJsonArraySettingName);
+  lua_pushcclosure(lua, guard, 4);
   lua_setfield(lua, library, name);
 }
 
@@ -113,6 +149,9 @@ int new_cjson(lua_State* lua) {
   lua_getfield(lua, -1, "encode_keep_buffer");
   lua_setfield(lua, -3, "encode_keep_buffer");
   lua_pop(lua, 1);
+  lua_pushboolean(lua, 0);
+  lua_pushcclosure(lua, json_array_setting, 1);
+  lua_setfield(lua, -2, kJsonArraySettingName);
   guard_json_function(lua, "encode", guard_json_encode);
   guard_json_function(lua, "decode", guard_json_decode);
   lua_pushcfunction(lua, new_cjson);
