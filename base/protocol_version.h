@@ -19,6 +19,11 @@ inline constexpr ProtocolVersion kFollowerReadProtocol = 3;  // read indexes for
 inline constexpr ProtocolVersion kCallBatchProtocol = 3;     // forwarded commands and Raft messages in binary batches
 inline constexpr ProtocolVersion kCompressionProtocol = 3;   // data files of format 4
 inline constexpr ProtocolVersion kSurveyProtocol = 3;        // health, history and diagnosis of other nodes
-inline constexpr ProtocolVersion kNewestProtocol = kRelayProtocol;
+inline constexpr ProtocolVersion kTimeWindowProtocol = 4;    // time windows of branches, and reruns of a transaction
+inline constexpr ProtocolVersion kPeekProtocol = 4;          // copies of keys that decide no siblings
+inline constexpr ProtocolVersion kRepetitionProtocol = 4;    // STRONG ID of scans on the redirect port, and of waits
+inline constexpr ProtocolVersion kCallerNameProtocol = 4;    // calls name an unrestricted user, and a tracking client
+inline constexpr ProtocolVersion kLowDiskProtocol = 4;       // followers report a nearly full disk
+inline constexpr ProtocolVersion kNewestProtocol = 4;
 
 }  // namespace capstan

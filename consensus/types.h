@@ -81,6 +81,7 @@ struct Message {
   // and leases, reads and elections do not wait for them. All that have entries are ordered.
   bool ordered = false;
   Round ordered_round = 0;  // kAppendReply: of the latest ordered kAppend received; entries before it came, or are lost
+  bool low_disk = false;    // kAppendReply, for the hosts only: the sender's disk has only its reserve left
 };
 
 }  // namespace capstan::consensus

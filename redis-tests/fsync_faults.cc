@@ -4,6 +4,7 @@
 //                      what was written
 //   FSYNC_WAITS_WHILE  as long as it exists, they wait for files named data.mdb: a disk that does not keep up with
 //   flushes
+//   FSYNC_IS_SLOW_WHILE  as long as it exists, each takes three seconds
 //   FSYNC_FINDS_NO_SPACE_WHEN  the file system claims to be btrfs; once that file exists, they fail with ENOSPC
 //   FLUSH_FINDS_NO_SPACE_WHILE  as long as it exists, they fail with ENOSPC for files named data.mdb
 
@@ -36,8 +37,13 @@ void wait_while_told_to() {
   while (exists("FSYNC_WAITS_WHILE")) usleep(1000);
 }
 
+void wait_while_slow() {
+  for (int waited_ms = 0; waited_ms < 3000 && exists("FSYNC_IS_SLOW_WHILE"); waited_ms += 10) usleep(10'000);
+}
+
 int sync(long system_call, int descriptor) {
   if (is_lmdb(descriptor)) wait_while_told_to();
+  wait_while_slow();
   if (exists("FSYNC_FAILS_WHEN")) {
     errno = EIO;
     return -1;

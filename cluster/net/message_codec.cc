@@ -47,7 +47,7 @@ constexpr Field kFields[] = {
     {"first", &Message::first, nullptr},           {"ordered-round", &Message::ordered_round, nullptr},
     {"rejected", nullptr, &Message::rejected},     {"gated", nullptr, &Message::gated},
     {"rebuilding", nullptr, &Message::rebuilding}, {"transfer", nullptr, &Message::transfer},
-    {"ordered", nullptr, &Message::ordered},
+    {"ordered", nullptr, &Message::ordered},       {"low-disk", nullptr, &Message::low_disk},
 };
 constexpr size_t kFieldCount = std::size(kFields);
 

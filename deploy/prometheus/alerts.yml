@@ -166,6 +166,12 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full."
 
+      - alert: CapstanDiskSlow
+        expr: kvstore_problem{problem="disk-slow"} == 1
+        for: 1m
+        annotations:
+          summary: "Syncs on the disk of {{ $labels.instance }} are slow or hang."
+
       - alert: CapstanMemoryNearLimit
         expr: kvstore_problem{problem="memory-low"} == 1
         for: 5m

@@ -7,6 +7,7 @@
 #include "lmdb-store/backend/lmdb_pages.h"
 #include "lmdb-store/io/fault_guard.h"
 #include "lmdb-store/io/file.h"
+#include "lmdb-store/io/sync_timer.h"
 
 namespace capstan::lmdb_store {
 namespace {
@@ -216,6 +217,7 @@ Result<> LmdbBatch::commit() {
   if (Result<> done = write_format(); !done) return done;
   if (Result<> done = write_chunk_checksums(); !done) return done;
   prepare_end();
+  const SyncTimer timer;
   const int code = change([this] { return mdb_txn_commit(std::exchange(transaction_.txn, nullptr)); });
   Result<> result;
   if (code == MDB_SUCCESS) {

@@ -20,6 +20,7 @@
 #include <utility>
 
 #include "lmdb-store/io/fault_guard.h"
+#include "lmdb-store/io/sync_timer.h"
 
 namespace capstan::lmdb_store {
 namespace {
@@ -138,6 +139,7 @@ class PosixFile : public File {
   Result<> datasync() override {
     small_writes_.store(0, std::memory_order_relaxed);
     // No loop on EINTR: whatever kept it from finishing, a second call would not prove anything.
+    const SyncTimer timer;
     if (::fdatasync(descriptor_) != 0) return failure("cannot sync", path_);
     return {};
   }
@@ -217,6 +219,7 @@ class PosixFileSystem : public FileSystem {
     const int descriptor = ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (descriptor < 0) return failure("cannot open directory", path);
     const PosixFile directory(descriptor, path);
+    const SyncTimer timer;
     if (::fsync(descriptor) != 0) return failure("cannot sync directory", path);
     return {};
   }

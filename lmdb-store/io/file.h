@@ -63,7 +63,8 @@ FileSystem& posix_file_system();
 
 // Of the file system that holds the path. UINT64_MAX if it cannot be asked.
 uint64_t free_disk_bytes(const std::string& path);
-inline bool disk_is_nearly_full(const std::string& path) { return free_disk_bytes(path) < uint64_t{16} << 20; }
+inline constexpr uint64_t kNearlyFullBytes = 16 << 20;
+inline bool disk_is_nearly_full(const std::string& path) { return free_disk_bytes(path) < kNearlyFullBytes; }
 // Whether overwriting a file may need space there: btrfs, ZFS, bcachefs, and XFS, which has reflinks.
 bool may_copy_on_write(const std::string& path);
 // Follows a file's name in the message with which the server stops.

@@ -24,6 +24,7 @@
 #include "base/ids.h"
 #include "base/result.h"
 #include "lmdb-store/io/file.h"
+#include "lmdb-store/journal/disk_budget.h"
 #include "lmdb-store/journal/journal_batch.h"
 #include "lmdb-store/journal/journal_old.h"
 #include "lmdb-store/journal/journal_recovery.h"
@@ -120,6 +121,17 @@ class Journal {
     if (options_.space_is_low) [[unlikely]]
       measure_space();
   }
+  // The free space at which that happens.
+  uint64_t unusable_bytes() const { return options_.space_is_low ? kNearlyFullBytes : 0; }
+  const DiskBudget& budget() const { return budget_; }
+  void set_budget(const DiskBudget& budget) {
+    budget_ = budget;
+    pool_.limit_size(budget.journal_bytes / 4);
+    if (!budget.keeps_spares && !pool_.full()) drop_spares();
+  }
+  void set_disk_is_slow(bool slow) { disk_is_slow_ = slow; }
+  // The worker's replicas should leave leading to others.
+  bool disk_is_poor() const { return disk_is_slow_ || budget_.in_reserve; }
   // Whether a write or sync has failed for good. Any thread.
   bool failed() const { return failure_.failed(); }
   Error failure() const { return failure_.error(); }
@@ -163,6 +175,8 @@ class Journal {
   std::deque<Segment> taken_;  // the next ones, already part of the batch's room
   uint64_t promised_ = 0;
   uint64_t retained_ = 0;
+  DiskBudget budget_;
+  bool disk_is_slow_ = false;
   uint64_t room_limit_ = UINT64_MAX;
   int64_t space_measured_ms_ = 0;
   Position written_;

@@ -1,6 +1,7 @@
 #include "lmdb-store/journal/segment.h"
 
 #include <algorithm>
+#include <bit>
 #include <chrono>
 #include <cstdio>
 
@@ -139,7 +140,8 @@ void SegmentPool::wait_for_work(Lock& lock) {
 
 // As large as the whole journal, so that a busy one reaches the limit after a few segments.
 uint64_t SegmentPool::next_size() const {
-  return std::clamp(taken_bytes_, options_.smallest_segment(), options_.segment_bytes);
+  const uint64_t limit = std::bit_floor(size_limit_.load(std::memory_order_relaxed));
+  return std::clamp(std::min(taken_bytes_, limit), options_.smallest_segment(), options_.segment_bytes);
 }
 
 // Without a thread a full disk is tried again at each call.

@@ -94,6 +94,8 @@ class SegmentPool {
   void retire(Segment segment);
   // Deletes all spares, soon: others lack the space.
   void drop_spares();
+  // New segments get at most this size, unless it is below the smallest one.
+  void limit_size(uint64_t bytes) { size_limit_.store(bytes, std::memory_order_relaxed); }
   // Has the pool's thread run this once, soon.
   void run(std::function<void()> task);
 
@@ -152,6 +154,7 @@ class SegmentPool {
   bool stopping_ = false;
   std::atomic<uint64_t> ready_room_{0};
   std::atomic<bool> full_{false};
+  std::atomic<uint64_t> size_limit_{UINT64_MAX};
   std::thread thread_;
 };
 

@@ -83,6 +83,8 @@ class FlushJob {
  public:
   FlushJob(Store& store, const RowKeys& row_keys, uint64_t batch_pages)
       : store_(store), row_keys_(row_keys), batch_pages_(batch_pages) {}
+  // Before run(). Copied pages take disk space until a later transaction can reuse the old ones.
+  void limit_batches(uint64_t max_bytes) { batch_pages_ = std::min(batch_pages_, max_bytes / 4096); }
 
   // Filled by Flusher before run().
   size_t first_bucket = 0;
@@ -143,7 +145,7 @@ class FlushJob {
 
   Store& store_;
   const RowKeys& row_keys_;
-  const uint64_t batch_pages_;
+  uint64_t batch_pages_;
   LogDictionary logs_;
   std::unique_ptr<WriteBatch> batch_;
   // The slot that is being written and how it changes.

@@ -53,7 +53,8 @@ void KeyScanner::add_if_visible(const StoredRow& row, int64_t now_ms, std::vecto
   if (now_ms == kEverything) return out.push_back({std::string(row.id)});
   if (!lost_.empty() && lost_.contains(row.word)) return;
   const KeyInfo key = reader_.info(row.payload, now_ms);
-  if (key.exists && !key.expired) out.push_back({std::string(row.id), key.kind});
+  if (key.exists && !key.expired)
+    out.push_back({std::string(row.id), key.kind, key.expire_at_ms, key.first_deadline_ms});
 }
 
 // A bucket's unflushed rows from a sort key on, in key order, including absent ones. Returns at least `count` if there

@@ -21,7 +21,10 @@ inline constexpr int64_t kEverything = INT64_MIN;
 
 struct ScannedKey {
   std::string name;
-  ElementKind kind = ElementKind::kString;  // not set by a scan for kEverything
+  // A scan for kEverything sets none of these.
+  ElementKind kind = ElementKind::kString;
+  int64_t expire_at_ms = kNeverExpires;
+  int64_t first_deadline_ms = kNeverExpires;  // of a hash's fields
 };
 
 class KeyScanner {

@@ -69,6 +69,8 @@ bool to_string_form(const KeyState& state, LogDictionary& logs, StringForm& form
 
 void KeyWriter::account(const KeyTarget& target, uint64_t sort, const RowStanding& before, const RowStanding& after) {
   slots_.add(target.database, sort_key_slot(sort), slot_change(before, after));
+  if (before.is_indexed() || after.is_indexed())
+    slots_.add_index_entries(target.database, after.index_entries() - before.index_entries());
   expiry_.note_written(sort, before, after);
 }
 

@@ -24,6 +24,10 @@ struct RowStanding {
   // The times at which the expiry index lists the key. Either may be kNeverExpires, and both may be the same.
   std::array<int64_t, 2> index_times() const { return {expire_at_ms, deadlines.first_ms}; }
   bool is_indexed() const { return expire_at_ms != kNeverExpires || deadlines.count != 0; }
+  uint64_t index_entries() const {
+    return uint64_t{expire_at_ms != kNeverExpires} +
+           uint64_t{deadlines.count != 0 && deadlines.first_ms != expire_at_ms};
+  }
   bool expiring() const { return exists && expire_at_ms != kNeverExpires; }
 };
 

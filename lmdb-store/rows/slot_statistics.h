@@ -39,6 +39,13 @@ class SlotStatistics {
     all.keys += change.keys;
     all.expiring += change.expiring;
   }
+  // Precondition: add() was called for the database since its last clear().
+  void add_index_entries(Database database, uint64_t change) { databases_[database]->index_entries += change; }
+  // The expiry index has an entry for each key with a TTL, and the others are for hashes with field TTLs.
+  uint64_t keys_with_expiring_fields(Database database) const {
+    const uint64_t entries = databases_[database] ? databases_[database]->index_entries : 0;
+    return static_cast<int64_t>(entries - expiring(database)) > 0 ? entries - expiring(database) : 0;
+  }
   void prefetch(Database database, Slot slot) const {
     if (databases_[database]) prefetch_line(&databases_[database]->slots[slot]);
   }
@@ -98,6 +105,7 @@ class SlotStatistics {
     std::array<uint64_t, kSlots / kBlock> blocks{};
     uint64_t keys = 0;
     uint64_t expiring = 0;
+    uint64_t index_entries = 0;
   };
   std::array<std::unique_ptr<PerDatabase>, kDatabases> databases_;
 };

@@ -14,7 +14,11 @@ FLUSHING_SCRIPT = ["EVAL", "return redis.call('flushdb')", 0]
 
 
 def audit(server):
-    return re.findall(r" info: audit: (.*)", server.log())
+    return re.findall(r" info: audit: (?!.*outcome result=)(.*)", server.log())
+
+
+def outcomes(server):
+    return re.findall(r' info: audit: outcome result=(\S+) user="\w+" \S+ db=\d+ "(\w+)"', server.log())
 
 
 def login(client, user):
@@ -58,7 +62,25 @@ def test_the_node_of_the_client_logs_a_command(context):
     with follower.connect() as client:
         number = client.pipeline([["CLIENT", "ID"], ["FLUSHALL"], FLUSHING_SCRIPT])[0].value
     assert [node for node in cluster.nodes if '"FLUSHALL"' in node.log()] == [follower]
-    assert audit(leader)[-1] == 'script user=? address=client:%d@%s db=0 "flushdb"' % (number, follower.name)
+    assert audit(leader)[-1] == 'script user="default" address=client:%d@%s db=0 "flushdb"' % (number, follower.name)
+    assert outcomes(follower)[-1] == ("ok", "FLUSHALL")
+    follower.call("ACL", "SETUSER", "root", "on", ">hunter2", "~*", "&*", "+@all")
+    with follower.connect() as client:
+        login(client, "root")
+        client.pipeline([FLUSHING_SCRIPT, ["MULTI"], FLUSHING_SCRIPT, ["EXEC"]])
+    assert [line.split()[1] for line in audit(leader)[-2:]] == ['user="root"'] * 2
+
+
+def test_every_command_has_its_outcome(context):
+    context.require_capstan()
+    for shards in (1, 4):
+        server = context.server({"shards": shards, "io-threads": 2})
+        with server.connect() as client:
+            for line in ("FLUSHALL", "FLUSHDB x", "CONFIG SET no such", "BGSAVE x", "MULTI", "MGET a b", "SWAPDB 0 99",
+                         "FLUSHDB", "EXEC", "WATCH a", "SET a 1", "MULTI", "FLUSHALL", "EXEC"):
+                client.call(*line.split())
+        assert outcomes(server) == [("ok", "FLUSHALL"), ("ERR", "FLUSHDB"), ("ERR", "CONFIG"), ("ERR", "BGSAVE"),
+                                    ("ERR", "SWAPDB"), ("ok", "FLUSHDB"), ("aborted", "FLUSHALL")]
 
 
 def test_a_backup_and_a_restore_are_logged_without_their_data(context):

@@ -207,7 +207,10 @@ def test_refused_moves_keep_siblings(context):
                          ("COPY {a}s {a}t", "0"), ("COPY {a}s {c}h", "0"), ("COPY {a}s {b}other DB 1", "0"),
                          ("MOVE {a}s 1", "0"), ("MSETNX {a}s 1 {b}t 1", "0"), ("RENAME {a}none {c}h", "ERR no such"),
                          ("COPY {a}s {b}new DB 16", "ERR DB index"), ("COPY {a}s {b}new DB", "ERR syntax"),
+                         ("SUNIONSTORE {b}new {a}s", "WRONGTYPE"), ("SORT {a}s STORE {b}new", "WRONGTYPE"),
+                         ("ZUNIONSTORE {b}new 2 {a}s {c}h", "WRONGTYPE"), ("BITOP NO {b}new {a}s", "ERR syntax"),
                          ("SMOVE {a}s {c}h x", "WRONGTYPE"), ("RPOPLPUSH {c}h {b}t", "WRONGTYPE")):
         assert as_text(node.call(*line.split()).value).startswith(wanted), line
         assert sibling_counts() == [2] * 4, line
     assert node.call("COPY", "{a}s", "{b}t", "DB", 1).value == 1
+    wait_for(lambda: sorted(sibling_counts()) == [1, 2, 2, 2], "a successful copy decides its source", DEADLINE_S)

@@ -211,6 +211,8 @@ def test_command_info_of_every_command(context):
         expected = aspects(row.info)
         if name in newer_commands() and got.value[1] == newer_commands()[name].info.value[1]:
             expected[1] = got.value[1].value  # a newer option has changed the arity
+        if name == "wait" or b"blocking" in expected[2]:
+            expected[2].discard(b"noscript")  # as from Redis 7.2 on
         for aspect, left, right in zip(ASPECTS, aspects(got), expected):
             if left != right and aspect not in RELEASED_ASPECTS.get(name, ()):
                 differing.append("%s: %s\n    got      %s\n    expected %s" % (name, aspect, left, right))
@@ -323,7 +325,7 @@ def test_info_counts(context):
             client.call("INCRBY", "k", "x")
             stats = info(client, "stats")
             keyspace = {
-                name: re.sub(rb"avg_ttl=\d+", b"avg_ttl=N", in_older_words(server, value.encode()))
+                name: re.sub(rb"avg_ttl=\d+(,subexpiry=0)?", b"avg_ttl=N", in_older_words(server, value.encode()))
                 for name, value in info(client, "keyspace").items()
             }
             calls = {

@@ -10,7 +10,7 @@ from testbed.cluster import CALM, DEADLINE_S
 from testbed.entry_tree import ROOT
 from testbed.harness import free_port, wait_for
 from testbed.http_client import http_cluster, http_server
-from testbed.released_server import LAST, needs_release, released_server
+from testbed.released_server import SECOND, needs_release, released_server
 from suites.cluster_conflicts import wait_until_upgraded
 
 CHANGED = "Another client has changed this"
@@ -320,14 +320,14 @@ def test_a_read_only_user_changes_nothing(context):
             assert [reply.value for reply in admin.pipeline(state)] == before
 
 
-@needs_release(LAST)
+@needs_release(SECOND)
 def test_during_an_upgrade(context):
     with open_console(context) as console:
         cluster = context.cluster(directives=CALM, start=False, network="proxies")
         new, *old = cluster.nodes
         new.directives["http-port"] = free_port()
         for node in old:
-            node.program = released_server(LAST)
+            node.program = released_server(SECOND)
         cluster.start()
         cluster.insist(new, "HSET", "hash", "f", "one")
         wait_until_upgraded(cluster)

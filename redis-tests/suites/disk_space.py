@@ -118,7 +118,7 @@ def test_unstored_request_bytes_stay_out_of_the_data_file(context):
 def server_on(context, kind, directives=()):
     """A running server on a small file system of its own, and the mount point."""
     context.require_capstan()
-    server = context.server({"io-threads": 1, **dict(directives)}, start=False)
+    server = context.server({"io-threads": 1, "disk-reserve": 0, **dict(directives)}, start=False)
     image, path = server.root + "/image", server.root + "/mount"
     os.mkdir(path)
     for step in (["truncate", "-s", "300M", image], ["mkfs." + kind, image], ["mount", "-o", "loop", image, path]):

@@ -65,9 +65,14 @@ def expect_written(client, written):
         assert client.call("GET", key).value == key * (MEGABYTE // len(key)), key
 
 
+def without_reserve(context):
+    """Writes then go on until the journal has no room."""
+    return {**durable(context.program, "everysec"), **({} if context.is_redis else {"disk-reserve": 0})}
+
+
 def test_full_disk(context):
     """Writes are refused with MISCONF, reads go on; with space, writes work again; nothing acknowledged is lost."""
-    server = context.server(durable(context.program, "everysec"), start=False)
+    server = context.server(without_reserve(context), start=False)
     with small_filesystem(server.root, 700) as path:
         server.directory = os.path.join(path, "data")
         os.makedirs(server.directory)
@@ -116,7 +121,7 @@ def test_crash_while_the_disk_is_full(context):
     """Killed with a full disk, it starts and is read; with room, all that was acknowledged is there and it goes on."""
     if context.is_redis:
         raise Skip("redis-server acknowledges a write that it could not write to its file yet")
-    server = context.server(durable(context.program, "everysec"), start=False)
+    server = context.server(without_reserve(context), start=False)
     with small_filesystem(server.root, 700) as path:
         server.directory = os.path.join(path, "data")
         os.makedirs(server.directory)

@@ -14,7 +14,7 @@ from testbed.bank import ACCOUNTS, Bank, open_accounts
 from testbed.harness import wait_for
 from testbed.import_tools import following
 from testbed.link_relay import Relay
-from testbed.released_server import LAST, needs_release, released_server
+from testbed.released_server import SECOND, needs_release, released_server
 from testbed.resharding import (SLOTS, begin, keys_in, merge, slot_of, slots_by_shard, split, transfer,
                                 wait_for_phase, wait_for_transfer, wait_until_copied)
 
@@ -218,14 +218,14 @@ def test_readers_that_were_down(context):
     check_readers_that_were_down(context, context)
 
 
-@needs_release(LAST, "capstan-admin")
+@needs_release(SECOND, "capstan-admin")
 def test_readers_of_the_last_release_are_continued(context):
     check_readers_that_were_down(context, with_released_link(context))
 
 
-@needs_release(LAST, "capstan-admin")
+@needs_release(SECOND, "capstan-admin")
 def test_the_tools_read_a_server_of_the_last_release(context):
-    source, target = context.server({"shards": 3}, program=released_server(LAST)), context.server({"shards": 2})
+    source, target = context.server({"shards": 3}, program=released_server(SECOND)), context.server({"shards": 2})
     cursor = present(context, [source])
     run_all(source, [("SET", account, 100) for account in ACCOUNTS])
     with tempfile.TemporaryDirectory() as place, archive(context, source, place) as archiver:

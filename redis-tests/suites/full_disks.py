@@ -12,14 +12,14 @@ from suites.cluster_restarts import shard_field
 from suites.disk_space import server_on
 from suites.faults import change_byte, fill_up, find_in_journal, give_fault, journal_files, small_filesystem
 
-SMALL = {"journal-segment-size": "1mb", "io-threads": 1}
+SMALL = {"journal-segment-size": "1mb", "io-threads": 1, "disk-reserve": 0}
 
 
 @contextlib.contextmanager
-def small_disks(*servers):
+def small_disks(*servers, megabytes=64):
     with contextlib.ExitStack() as stack:
         for server in servers:
-            server.directory = stack.enter_context(small_filesystem(server.root, 64)) + "/data"
+            server.directory = stack.enter_context(small_filesystem(server.root, megabytes)) + "/data"
             stack.callback(lambda server=server: server.process and server.kill())
         yield
 

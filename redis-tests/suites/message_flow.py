@@ -6,7 +6,7 @@ from testbed.client_ports import SENTINEL, cluster_with_ports, connect
 from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
 from testbed.listeners import linked_cluster, links_of, next_message, subscriber, wait_until_linked
-from testbed.released_server import LAST, needs_release, released_server
+from testbed.released_server import SECOND, needs_release, released_server
 from testbed.resp import encode
 
 from suites.concurrency import in_parallel
@@ -158,9 +158,9 @@ def test_a_frozen_node_holds_up_publishers_only_for_a_while(context):
             expect_connected(spared, first, "quiet")
 
 
-@needs_release(LAST)
+@needs_release(SECOND)
 def test_a_mixed_cluster_delivers_through_its_upgrade(context):
-    program = released_server(LAST)
+    program = released_server(SECOND)
     cluster = context.cluster(directives={**WORKERS, "notify-keyspace-events": "E$"}, start=False)
     old = cluster.nodes[0]
     old.program = program

@@ -9,7 +9,7 @@ from testbed.harness import info, wait_for
 from testbed.import_tools import (
     DEADLINE_S, SOURCE, FakeSource, Importer, StallingProxy, TargetRelay, address, following, rdb_file, rdb_key,
     rdb_string, run_import)
-from testbed.released_server import LAST, needs_release, released_server
+from testbed.released_server import SECOND, needs_release, released_server
 from testbed.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 
 from suites.admin_tool import report
@@ -81,9 +81,9 @@ def test_checks_come_before_deleting(context):
     assert run_import(context, server, allowed, "--replace", "--user", "prefixed", "-a", "any")["imported"] == 1
 
 
-@needs_release(LAST)
+@needs_release(SECOND)
 def test_a_cluster_in_an_upgrade_is_not_marked(context):
-    program = released_server(LAST)
+    program = released_server(SECOND)
     cluster = context.cluster(directives=CALM, start=False)
     for node in cluster.nodes:
         node.program = program
@@ -134,9 +134,9 @@ def test_lua_code_is_checked_on_a_target_without_marks(context):
     check_lua_code(context, server, "--user", "old", "-a", "any", has_alias=True)
 
 
-@needs_release(LAST)
+@needs_release(SECOND)
 def test_lua_code_is_checked_on_the_last_release(context):
-    server = context.server(program=released_server(LAST))
+    server = context.server(program=released_server(SECOND))
     run_all(server, [["SET", "own", 1], ["FUNCTION", "LOAD", LIBRARY]])
     check_lua_code(context, server, has_alias=False)
 

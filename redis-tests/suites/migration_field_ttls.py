@@ -8,7 +8,7 @@ from testbed.backup_tools import attempt
 from testbed.harness import wait_for
 from testbed.import_tools import (DEADLINE_S, SOURCE, FakeSource, TargetRelay, address, following, other_servers,
                                   rdb_file, rdb_string, run_import)
-from testbed.released_server import LAST, needs_release, released_server
+from testbed.released_server import SECOND, needs_release, released_server
 from testbed.sample_data import FAR_MS, assert_holds, contents, run_all, value_of
 from testbed.write_commands import parsed, run_accepted
 
@@ -187,9 +187,9 @@ def test_a_cluster_in_an_upgrade_reports_the_loss(context):
         check_target_without_newer_state(context, shared["target"], relay)
 
 
-@needs_release(LAST)
+@needs_release(SECOND)
 def test_the_last_release_reports_the_loss(context):
-    target = context.server(program=released_server(LAST))
+    target = context.server(program=released_server(SECOND))
     check_target_without_newer_state(context, target, target)
 
 

@@ -3,7 +3,7 @@
 from testbed.backup_tools import Tool
 from testbed.cluster import CALM, local
 from testbed.cluster_load import Book
-from testbed.released_server import LAST, needs_release, released_server
+from testbed.released_server import SECOND, needs_release, released_server
 from suites.admin_tool import report
 from suites.cluster_rebuild import lose_disk, votes
 
@@ -29,11 +29,11 @@ def test_under_load(context):
     restart_all(context, context.cluster(4, {**CALM, "shards": 4}, replicas=3))
 
 
-@needs_release(LAST)
+@needs_release(SECOND)
 def test_during_an_upgrade(context):
     cluster = context.cluster(3, {**CALM, "shards": 2}, start=False)
     for node in cluster.nodes:
-        node.program = released_server(LAST)
+        node.program = released_server(SECOND)
     cluster.start().place_leaders()
     assert [report(context, cluster.nodes[0], "status", *more)["ok"] for more in ([], ["--strict"])] == [True, False]
     restart_all(context, cluster)

@@ -14,7 +14,7 @@ from testbed.elastic_cluster import ElasticCluster, MixedLoad
 from testbed.harness import info, wait_for
 from testbed.import_tools import with_trailer
 from testbed.released_data import changes, creations, describe, differences, wait_until_equal, write, write_conflicts
-from testbed.released_server import FIRST, LAST, PROTOCOL_VERSIONS, needs_release, released_server
+from testbed.released_server import FIRST, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release, released_server
 from testbed.resharding import split
 from testbed.resp import Closed
 
@@ -22,7 +22,7 @@ from suites.cluster_rebuild import lose_disk, votes
 from suites.module_types import module_value
 
 SMALL_SEGMENTS = False  # the first release lacks the directive
-NEWEST_VERSION = 3
+NEWEST_VERSION = 4
 NEEDS_VERSION_2 = [
     ("CONSISTENCY", "EVENTUAL", "SET", "quorum", "v"),
     ("CONSISTENCY", "EVENTUAL", "GET", "quorum"),
@@ -178,10 +178,10 @@ def mixed_versions_exchange_every_type(release, context):
         wait_for(lambda: votes(rebuilt), "%s votes" % rebuilt, DEADLINE_S)
 
 
-@needs_release(LAST)
+@needs_release(SECOND)
 def test_after_nodes_have_joined_and_left(context):
     """The configuration files then name too few nodes, or too many. The members of the map decide the version."""
-    today, context.program = context.program, released_server(LAST)
+    today, context.program = context.program, released_server(SECOND)
     cluster = ElasticCluster(context, {"strong-timeout": "60000"}).found([""] * 3, shards=2)
     cluster.join("n4", "n1")
     cluster.insist("n1", "CAPSTAN", "LEAVE", "n2")
@@ -213,9 +213,9 @@ def test_new_commands_are_not_forwarded_to_a_released_leader(context):
         assert reply.is_error and reply.value.startswith(b"ERR") and b"upgrade" in reply.value, (command, reply)
 
 
-@needs_release(LAST)
+@needs_release(SECOND)
 def test_new_kinds_of_data_wait_for_the_last_node(context):
-    cluster = released_cluster(context, LAST, 1)
+    cluster = released_cluster(context, SECOND, 1)
     commands = [("HSETEX", "h", "EX", 1000, "FIELDS", 1, "f", 1), ("JSON.SET", "j", "$", 1), ("BF.ADD", "f", 1),
                 ("RESTORE", "r", 0, with_trailer(b"\7" + module_value("ReJSON-RL", 3, "1")))]
     for node in cluster.nodes[:-1]:
@@ -231,9 +231,9 @@ def test_new_kinds_of_data_wait_for_the_last_node(context):
     assert [cluster.insist(cluster.nodes[0], *command).value for command in commands] == [1, b"OK", 1, b"OK"]
 
 
-@needs_release(LAST)
+@needs_release(SECOND)
 def test_acl_rules_wait_until_every_node_can_parse_them(context):
-    cluster = released_cluster(context, LAST, 1)
+    cluster = released_cluster(context, SECOND, 1)
     new, old, last = cluster.nodes
     upgrade(context, cluster, new)
     cluster.insist(new, "ACL", "SETUSER", "+u")
@@ -251,9 +251,9 @@ def test_acl_rules_wait_until_every_node_can_parse_them(context):
     assert cluster.insist(new, "ACL", "SETUSER", "u", *refused).value == b"OK"
 
 
-@needs_release(LAST)
+@needs_release(SECOND)
 def test_transactions_across_shards_wait_for_the_last_node(context):
-    cluster = released_cluster(context, LAST, 3)
+    cluster = released_cluster(context, SECOND, 3)
     spanning = (["RENAME", "b", "a"], ["EVAL", "return redis.call('incr', 'c')", 1, "b"], ["BLPOP", "b", "c", 0.01])
     for done, node in enumerate(cluster.nodes):
         for each in cluster.nodes:
@@ -268,9 +268,9 @@ def test_transactions_across_shards_wait_for_the_last_node(context):
         bank.wait_for_progress()
 
 
-@needs_release(LAST)
+@needs_release(SECOND)
 def test_a_split_waits_for_the_last_node(context):
-    cluster = released_cluster(context, LAST, 2)
+    cluster = released_cluster(context, SECOND, 2)
     write(cluster.nodes[0], "STRONG", creations("old:"))
     expected = describe(cluster.nodes[0], "STRONG")
     for done, node in enumerate(cluster.nodes):
@@ -284,6 +284,25 @@ def test_a_split_waits_for_the_last_node(context):
         wait_until_right(lambda: differences(describe(node, "LOCAL"), expected), "%s has all keys" % node)
 
 
+@needs_release(THIRD)
+def test_transactions_run_between_mixed_versions(context):
+    cluster = released_cluster(context, THIRD, 3)
+    open_accounts(cluster.settle())
+    cluster.insist(cluster.nodes[0], "ACL", "SETUSER", "root", "on", "nopass", "~*", "&*", "+@all")
+    commands = [["AUTH", "root", "any"], ["SADD", "{a}set", 1], ["SUNIONSTORE", "{b}set", "{a}set", "{c}set"],
+                ["EVAL", "return redis.call('scard', '{b}set')", 1, "{c}set"],
+                ["CONSISTENCY", "STRONG", "ID", "waiter", 1, "BLPOP", "{a}list", "{b}list", 0.01]]
+    for node in cluster.nodes:
+        upgrade(context, cluster, node)
+        cluster.place_leaders()
+        with Bank(cluster.nodes, context.random.random()) as bank:
+            bank.wait_for_progress()
+        for each in cluster.nodes:
+            with each.connect() as client:
+                assert [reply.plain() for reply in client.pipeline(commands)[2:]] == [1, 1, None], each
+    wait_for_version(cluster)
+
+
 def a_node_is_rolled_back_and_upgraded_again(release, context):
     cluster = released_cluster(context, release, 2)
     first, second, third = cluster.nodes
@@ -293,7 +312,7 @@ def a_node_is_rolled_back_and_upgraded_again(release, context):
         for level in ("STRONG", "LOCAL"):
             write(second, level, creations("%s:%s:" % (stop, level)))
         assert not second.call("CAPSTAN", "COMPACT").is_error
-        assert "format 4" not in inspect(second, "status").stdout
+        assert ("format 4" in inspect(second, "status").stdout) == (release == THIRD)
         getattr(second, stop)()
         second.program = released_server(release)
         cluster.wait_until_serves(second.start())

@@ -6,7 +6,7 @@ import pathlib
 from testbed.cluster import DEADLINE_S
 from testbed.elastic_cluster import SECRET, ElasticCluster, MixedLoad
 from testbed.harness import wait_for
-from testbed.released_server import LAST, needs_release, released_server
+from testbed.released_server import SECOND, needs_release, released_server
 from suites.cluster_gossip import wait_until_linked
 from suites.cluster_relay import cut_link, wait_for_relay
 
@@ -98,13 +98,13 @@ def test_both_spellings_of_a_padded_file_are_valid(context):
         cluster.start().wait_until_serves()
 
 
-@needs_release(LAST)
+@needs_release(SECOND)
 def test_upgrade_with_a_padded_file(context):
     for directive, more in (("cluster-secret-file", {}), ("cluster-previous-secret-file", {"cluster": NEW})):
         cluster = context.cluster(directives={"journal-limit": "1gb"}, start=False)
         path = padded_file(cluster)
         for node in cluster.nodes:
-            node.program = released_server(LAST)
+            node.program = released_server(SECOND)
             node.directives["cluster-secret-file"] = path
         cluster.start().wait_until_serves()
         for node in cluster.nodes:

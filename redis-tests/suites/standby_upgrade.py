@@ -6,7 +6,7 @@ from testbed.backup_tools import PATIENCE_S, assert_same, dump, run_all, write_r
 from testbed.bulk_writes import in_progress, set_applying
 from testbed.cluster import error_word
 from testbed.harness import wait_for
-from testbed.released_server import LAST, needs_release, released_admin, released_server
+from testbed.released_server import SECOND, needs_release, released_admin, released_server
 from testbed.sample_data import assert_holds, contents
 
 from suites.bulk import sliced_server
@@ -18,7 +18,7 @@ SMALL_SEGMENTS = False
 
 def with_released_link(context):
     old = copy.copy(context)
-    old.program = released_admin(LAST)
+    old.program = released_admin(SECOND)
     return old
 
 
@@ -42,9 +42,9 @@ def test_a_source_makes_no_bulk_write_that_a_released_standby_would_drop(context
     assert deliver(source, "c") == 50 and in_progress(source) == 1
 
 
-@needs_release(LAST, "capstan-admin")
+@needs_release(SECOND, "capstan-admin")
 def test_a_released_standby_takes_only_the_released_link(context):
-    source, target = sliced_server(context), context.server(program=released_server(LAST))
+    source, target = sliced_server(context), context.server(program=released_server(SECOND))
     assert "upgrade" in refusal(context, source, target)
     with link(with_released_link(context), [source], [target]) as tool:
         run_all(source, creation("s"))
@@ -57,7 +57,7 @@ def test_a_released_standby_takes_only_the_released_link(context):
     assert_holds(target, contents(source))  # without `active-time`, which the release lacks
 
 
-@needs_release(LAST, "capstan-admin")
+@needs_release(SECOND, "capstan-admin")
 def test_the_links_take_over_from_each_other(context):
     old = with_released_link(context)
     source, target = context.server({"shards": "2"}), context.server({"shards": "3"})
@@ -79,13 +79,13 @@ def test_the_links_take_over_from_each_other(context):
     assert target.call("GET", "k").plain() == b"v"
 
 
-@needs_release(LAST, "capstan-admin")
+@needs_release(SECOND, "capstan-admin")
 def test_a_promotion_during_a_rolling_upgrade(context):
     old = with_released_link(context)
     source = context.server()
     for entry in (0, 2):
         target = context.cluster(3, {"shards": "3"}, start=False)
-        target.nodes[0].program = released_server(LAST)
+        target.nodes[0].program = released_server(SECOND)
         target.start()
         target.wait_until_serves()
         target.insist(target.nodes[0], "FLUSHALL")

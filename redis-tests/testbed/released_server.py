@@ -9,8 +9,9 @@ from testbed.entry_tree import ROOT
 from testbed.harness import Skip
 
 FIRST = "b7cfa69eb8cafaeca8acd35a2fda80e0d3fe3208"
-LAST = "35fb93537c1e4e36755d7860563c59b085913653"
-PROTOCOL_VERSIONS = {FIRST: 1, LAST: 2}
+SECOND = "35fb93537c1e4e36755d7860563c59b085913653"
+THIRD = "45f0768b84920aef52faed7319d391695a03c004"
+PROTOCOL_VERSIONS = {FIRST: 1, SECOND: 2, THIRD: 3}
 
 
 def run(*command, **options):

@@ -63,10 +63,12 @@ using UserSnapshot = std::shared_ptr<const User>;
 
 std::vector<std::string_view> split_rules(std::string_view text);
 
-// The restricted user on whose behalf a script runs. It travels with the task to the shard's worker or node.
+// The user on whose behalf a script runs. It travels with the task to the shard's worker or node. The default user has
+// none while it is unrestricted.
 struct ScriptCaller {
-  UserSnapshot user;
+  UserSnapshot user;        // nullptr: it is not restricted
   std::string client_info;  // for ACL LOG
+  std::string name;
 };
 
 }  // namespace capstan::acl

@@ -88,19 +88,32 @@ constexpr Difference kDifferences[] = {
     {"`CLIENT LIST`, `CLIENT INFO`", "later versions put `watch` and `capa` between older fields",
      "they come last, after `lib-name` and `lib-ver`", "the fields of Redis 7.0 keep their positions"},
     {"a repeated `ID` filter, and a wrong `ID`", "Valkey adds the ids up, and has other errors",
-     "the last filter counts; the errors of Redis", "they are released"},
-    {"`INFO keyspace`", "7.4 adds `subexpiry`", "the fields of 7.0", "the line is released"},
+     "the last filter counts; the errors of Redis",
+     "a `CLIENT KILL` of an existing program would close more connections"},
+    {"`subexpiry` in `INFO keyspace`", "counts all hashes with field TTLs",
+     "leaves out those whose first field expires in the same millisecond as the key",
+     "both share an entry of the expiry index"},
+    {"`BGSAVE CANCEL` during a save", "Valkey ends its child process", "an error",
+     "a flush is due anyway, and uses no process"},
+    {"`SHUTDOWN SAFE`", "Valkey refuses on a voting primary with slots", "refuses if a shard would lose its majority",
+     "every shutdown hands over, as `SHUTDOWN FAILOVER` asks"},
+    {"`CONFIG SET` of an immutable directive to its present value", "an error", "OK",
+     "tools write back what `CONFIG GET` gave them"},
     {"`SET` with a time in the past", "8.8 reports at most `del`",
-     "the events `set`, `expire` and `expired`, as in 7.0", "they are released"},
+     "the events `set`, `expire` and `expired`, as in 7.0", "Redis 7.0 subscribers rely on `expired`"},
     {"a blocked `XREADGROUP` whose stream or group goes away", "`NOGROUP` since 7.2", "the errors of Redis 7.0",
-     "they are released"},
+     "programs test the prefix `UNBLOCKED`"},
     {"a blocked `XREADGROUP … CLAIM`", "does not notice `XCLAIM … IDLE`", "claims the entry", "it is idle long enough"},
     {"`PFCOUNT` in a read-only script during `CLIENT PAUSE WRITE`", "an error", "runs", "it writes nothing here"},
     {"`MIGRATE` of a missing key, with too few replicas", "`NOREPLICAS`", "`NOKEY`", "there is nothing to delete"},
     {"`COMMANDLOG` of large requests and replies", "Valkey leaves out queued commands, and logs a script's calls",
      "the other way round", "it logs what passes through a client's connection"},
-    {"`NOPERM`", "names the user since 7.2", "the text of Redis 7.0", "it is released"},
-    {"`WAIT` and blocking pops in scripts", "do not block, since 7.2", "an error, as in Redis 7.0", "it is released"},
+    {"`NOPERM`", "names the user since 7.2", "the text of Redis 7.0",
+     "programs may compare the text; the prefix is the same"},
+    {"`WAIT`, blocking pops and `XREAD BLOCK` in scripts", "an error in 7.0",
+     "return at once, as in later versions; `WAIT` counts no replica", "the script's writes have not committed yet"},
+    {"`TIME` in a script", "stands still since 7.2", "advances, as in 7.0; TTLs stand still",
+     "a script that limits its work by `TIME` would never end"},
     {"`REPLICAOF`, `SLAVEOF`", "follow or leave a master",
      "only `NO ONE`, which changes nothing and fails on a standby",
      "see [standby.md](standby.md) and [migration.md](migration.md)"},
@@ -232,9 +245,6 @@ void write_missing(std::string& page) {
   line(page,
        "\nAlso missing are these modules, which Redis 8 distributions bundle and conda-forge's build lacks: "
        "`FT.*`, `TS.*`, `CF.*`, `CMS.*`, `TOPK.*` and `TDIGEST.*`.");
-  line(page,
-       "\nThese newer options are missing: `AGGREGATE COUNT` of Redis 8.8, and Valkey 9.1's `HSETEX … NX` and `XX`, "
-       "`BGSAVE CANCEL`, `SHUTDOWN SAFE` and `SHUTDOWN FAILOVER`.");
 }
 
 void write_group(std::string& page, std::string_view group) {

@@ -146,18 +146,20 @@ void write_shards(InfoText& text, const InfoContext& context) {
 void write_keyspace(InfoText& text, const InfoContext& context) {
   std::array<uint64_t, kUserDatabases> keys{};
   std::array<uint64_t, kUserDatabases> expiring{};
+  std::array<uint64_t, kUserDatabases> with_expiring_fields{};
   for_each_shard(context, [&](const ShardReport& shard) {
     if (context.client.listener == ListenerKind::kRedirect && !shard.on_redirect_port) return;
     for (size_t i = 0; i < kUserDatabases; ++i) {
       keys[i] += shard.keys[i];
       expiring[i] += shard.expiring_keys[i];
+      with_expiring_fields[i] += shard.keys_with_expiring_fields[i];
     }
   });
   for (size_t i = 0; i < kUserDatabases; ++i) {
     if (keys[i] == 0) continue;
     // Redis samples an average TTL; 0 is what it says when it has none.
-    text.field("db" + std::to_string(i),
-               "keys=" + std::to_string(keys[i]) + ",expires=" + std::to_string(expiring[i]) + ",avg_ttl=0");
+    text.field("db" + std::to_string(i), "keys=" + std::to_string(keys[i]) + ",expires=" + std::to_string(expiring[i]) +
+                                             ",avg_ttl=0,subexpiry=" + std::to_string(with_expiring_fields[i]));
   }
 }
 

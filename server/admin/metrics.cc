@@ -4,6 +4,7 @@
 #include <map>
 #include <numeric>
 
+#include "lmdb-store/io/sync_timer.h"
 #include "server/admin/health/node_monitor.h"
 #include "server/node/node.h"
 #include "server/process/text.h"
@@ -262,6 +263,8 @@ void write_journal_metrics(MetricsWriter& out, const NodeReport& report) {
   }
   out.family("journal_last_fsync_seconds", "Duration of the latest fdatasync; the longest among the workers.");
   out.sample({}, metric_seconds(sync_ns / 1000));
+  out.family("slowest_sync_seconds", "The longest sync of any file that is running or has just ended.");
+  out.sample({}, metric_seconds(lmdb_store::SyncTimer::slowest_ms() * 1000));
   out.family("journal_unsynced_bytes", "Journal bytes written but not synced.");
   out.sample({}, unsynced);
   out.family("journal_disk_full", "Whether the disk has no room for another journal segment.");

@@ -23,6 +23,8 @@ ShardReport report_shard(const Executor& executor, Shard& shard) {
     const auto [first, end] = shard.slots();
     const uint64_t keys = keyspace.slots().keys(database, first, end);
     report.keys[number] = keys - std::min(keys, keyspace.damage().unverified_keys(database));
+    report.keys_with_expiring_fields[number] =
+        std::min(keyspace.slots().keys_with_expiring_fields(database), report.keys[number]);
     report.expiring_keys[number] = std::min(keyspace.slots().expiring(database, first, end), report.keys[number]);
   }
   for (Database database = 0; database < kDatabases; ++database)

@@ -21,6 +21,7 @@ struct ShardReport {
   DatabaseMap databases;
   std::array<uint64_t, kUserDatabases> keys{};           // by the clients' numbers
   std::array<uint64_t, kUserDatabases> expiring_keys{};  // of them, those with a TTL
+  std::array<uint64_t, kUserDatabases> keys_with_expiring_fields{};
   uint64_t unverified_keys = 0;
   uint64_t scripts = 0;
   uint64_t memory_bytes = 0;

@@ -10,6 +10,7 @@
 #include "server/backup/read_changes.h"
 #include "server/backup/standby_store.h"
 #include "server/backup/transfer_state.h"
+#include "server/process/log.h"
 
 namespace capstan::backup {
 namespace {
@@ -102,10 +103,23 @@ uint64_t ChangeFeed::stored_control_digest() const {
   return keyspace_.slots().at(kFeedDatabase, slot).digest;
 }
 
+namespace {
+
+std::string_view role_text(const TargetState& state) {
+  if (state.role == TargetState::Role::kPrimary)
+    return "the restore or standby link has ended, and the shard takes writes";
+  if (state.role == TargetState::Role::kRestore) return "a restore is replacing all data of the shard";
+  return state.loading ? "a standby link is replacing all data of the shard" : "the shard is a standby";
+}
+
+}  // namespace
+
 void ChangeFeed::load_control() {
   control_digest_ = stored_control_digest();
   std::optional<FeedControl> control = applied_control(keyspace_);
   if (!control) return;  // the last known role stays until the key is repaired
+  if (role_text(control->target) != role_text(control_.target))
+    log_warning(log_.shard_directory() + ": " + std::string(role_text(control->target)));
   control_ = std::move(*control);
   target_.set_state(control_.target);
   feeds_transfer_ = std::ranges::any_of(control_.subscribers,

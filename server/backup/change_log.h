@@ -23,6 +23,7 @@ class ChangeLog {
 
   // Keeps the stored log if one of its checkpoints is `clock`, and deletes it otherwise. Then end() is `clock`.
   ChangeLog(lmdb_store::FileSystem& files, const std::string& shard_directory, const Clock& clock, int64_t now_ms);
+  const std::string& shard_directory() const { return shard_directory_; }
 
   bool recording() const { return !segments_.empty(); }
   // Whether turn() has anything to do.

@@ -27,6 +27,7 @@ const acl::UserSnapshot& trusted_user() {
 
 void assign_user(Session& session, acl::UserSnapshot user) {
   session.restricted = !user->unrestricted();
+  session.names_caller = session.restricted || user->name() != acl::kDefaultUser;
   session.user = std::move(user);
   session.script_caller.reset();
 }
@@ -158,9 +159,9 @@ void AccessControl::recheck_queue(Session& session) {
 }
 
 std::shared_ptr<const acl::ScriptCaller> AccessControl::script_caller(Session& session) {
-  if (session.restricted && !session.script_caller) {
-    session.script_caller =
-        std::make_shared<acl::ScriptCaller>(acl::ScriptCaller{session.user, session.connection.describe()});
+  if (session.names_caller && !session.script_caller) {
+    session.script_caller = std::make_shared<acl::ScriptCaller>(acl::ScriptCaller{
+        session.restricted ? session.user : nullptr, session.connection.describe(), session.user->name()});
   }
   return session.script_caller;
 }

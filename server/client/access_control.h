@@ -47,17 +47,17 @@ class AccessControl {
   static bool allows(const Session& session, const CommandSpec& spec, Words words) {
     return !session.restricted || user_allows(session, spec, words);
   }
-  // For the fast path. A restricted user's script cannot take it, because it needs a Task for its caller.
+  // For the fast path. A script that names its caller cannot take it, because that needs a Task.
   static bool allows_fast(const Session& session, const CommandSpec& spec, Words words) {
-    if (!session.restricted) [[likely]]
+    if (!session.names_caller) [[likely]]
       return true;
-    return (spec.flags & kScripting) == 0 && user_allows(session, spec, words);
+    return (spec.flags & kScripting) == 0 && allows(session, spec, words);
   }
   // Returns the error and logs it, or returns nothing.
   std::string refusal(Session& session, const CommandSpec& spec, Words words);
   // At EXEC: each queued command that has lost its permission is replaced by one that replies the error.
   void recheck_queue(Session& session);
-  // Returns nullptr if the session's scripts need no checks.
+  // Returns nullptr unless Session::names_caller is set.
   static std::shared_ptr<const acl::ScriptCaller> script_caller(Session& session);
   void log(const acl::Denial& denial, acl::Context context, std::string_view user, std::string client_info);
 

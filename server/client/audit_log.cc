@@ -85,16 +85,32 @@ AuditLog::Actor AuditLog::actor_of(const Session& session) {
   return {AccessControl::user_name(session), session.unix_socket ? "unix" : session.peer_address};
 }
 
-void AuditLog::command(Source source, const Actor& actor, std::optional<Database> database, const CommandSpec& spec,
-                       Words words) {
+// The rest of an error may repeat a password.
+std::string AuditLog::outcome_of(std::string_view reply) {
+  constexpr size_t kMaxCodeBytes = 32;
+  if (!reply.starts_with('-')) return "ok";
+  return absl::CHexEscape(std::string(reply.substr(1, std::min(reply.find_first_of(" \r") - 1, kMaxCodeBytes))));
+}
+
+void AuditLog::outcome(const Entry& entry, std::string_view result) {
+  const std::lock_guard lock(mutex_);
+  write(commands_["outcome" + entry.name], kCommandLinesPerPeriod,
+        "outcome result=" + std::string(result) + entry.text);
+}
+
+std::optional<AuditLog::Entry> AuditLog::command(Source source, const Actor& actor, std::optional<Database> database,
+                                                 const CommandSpec& spec, Words words) {
   constexpr std::string_view kEvents[] = {"command", "script", "denied"};
-  if (source == Source::kClient && command_full_name(spec) == "changefeed|subscribe")
-    return subscription(actor, words[3], words[4] != "0");
+  if (source == Source::kClient && command_full_name(spec) == "changefeed|subscribe") {
+    subscription(actor, words[3], words[4] != "0");
+    return std::nullopt;
+  }
   const std::string event(kEvents[static_cast<size_t>(source)]);
-  std::string line = event + actor_text(actor) + (database ? " db=" + std::to_string(*database) : "");
+  std::string line = actor_text(actor) + (database ? " db=" + std::to_string(*database) : "");
   for (const std::string& word : LoggedWords(audited_words(spec, words)).unpack()) line += ' ' + audit_quoted(word);
   const std::lock_guard lock(mutex_);
-  write(commands_[event + command_full_name(spec)], kCommandLinesPerPeriod, std::move(line));
+  write(commands_[event + command_full_name(spec)], kCommandLinesPerPeriod, event + line);
+  return Entry{command_full_name(spec), std::move(line)};
 }
 
 // A reader subscribes to every shard, and renews that all the time. A lease of 0 ends it.

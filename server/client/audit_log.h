@@ -21,6 +21,11 @@ class AuditLog {
     std::string address;
   };
 
+  struct Entry {
+    std::string name;  // of the command
+    std::string text;  // the line without its event
+  };
+
   AuditLog() = default;
   AuditLog(const AuditLog&) = delete;
   ~AuditLog() { tick(INT64_MAX); }
@@ -28,9 +33,13 @@ class AuditLog {
   static bool covers(const CommandSpec& spec, Words words);
   static Actor actor_of(const Session& session);
 
-  // Precondition: covers(spec, words).
-  void command(Source source, const Actor& actor, std::optional<Database> database, const CommandSpec& spec,
-               Words words);
+  // "ok", or the error's code.
+  static std::string outcome_of(std::string_view reply);
+
+  // Returns nullopt for a subscription to the feed. Precondition: covers(spec, words).
+  std::optional<Entry> command(Source source, const Actor& actor, std::optional<Database> database,
+                               const CommandSpec& spec, Words words);
+  void outcome(const Entry& entry, std::string_view result);
   void failed_login(const Actor& actor);
   // Ends the period of the rate limits when it is due, and reports the omitted lines.
   void tick(int64_t now_ms);

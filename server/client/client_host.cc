@@ -167,7 +167,7 @@ void ClientHost::finish_branch_request(std::unique_ptr<Task> task, std::string_v
   });
 }
 
-void ClientHost::collect_unsettled_writes(uint64_t client, absl::AnyInvocable<void(ShardClocks)> done) {
+void ClientHost::collect_unsettled_writes(uint64_t client, bool session, absl::AnyInvocable<void(ShardClocks)> done) {
   // Only this worker touches it.
   struct Collection {
     size_t awaited;
@@ -176,13 +176,12 @@ void ClientHost::collect_unsettled_writes(uint64_t client, absl::AnyInvocable<vo
   };
   const auto collection = std::make_shared<Collection>(Collection{owners_.size(), {}, std::move(done)});
   for (const unsigned worker : owners_) {
-    post(worker, [client, collection, asker = index()](ClientHost& other) {
-      other.post(asker,
-                 [collection, writes = other.executor_.sessions().unsettled_writes(client)](ClientHost&) mutable {
-                   collection->writes.merge(writes);
-                   if (--collection->awaited == 0)
-                     std::exchange(collection->done, nullptr)(std::move(collection->writes));
-                 });
+    post(worker, [client, session, collection, asker = index()](ClientHost& other) {
+      other.post(asker, [collection,
+                         writes = other.executor_.sessions().unsettled_writes(client, session)](ClientHost&) mutable {
+        collection->writes.merge(writes);
+        if (--collection->awaited == 0) std::exchange(collection->done, nullptr)(std::move(collection->writes));
+      });
     });
   }
 }
@@ -205,11 +204,13 @@ std::shared_ptr<const bool> ClientHost::publish_events(std::span<const Event> ev
   return delivery ? std::shared_ptr<const bool>(delivery, &delivery->done) : nullptr;
 }
 
-void ClientHost::note_command(const Session& session, Database database, const CommandSpec& spec,
-                              std::span<const std::string_view> words) {
+void ClientHost::note_command(Session& session, Database database, const CommandSpec& spec,
+                              std::span<const std::string_view> words, std::optional<size_t> queued_at) {
   if (spec.scope != Scope::kConnection && (spec.flags & kAdmin) == 0) count_keys(database, spec, words);
-  if (AuditLog::covers(spec, words))
-    shared_.audit().command(AuditLog::Source::kClient, AuditLog::actor_of(session), database, spec, words);
+  if (!AuditLog::covers(spec, words)) return;
+  AuditLog& log = shared_.audit();
+  if (auto entry = log.command(AuditLog::Source::kClient, AuditLog::actor_of(session), database, spec, words))
+    session.audited.add(log, std::move(*entry), session.connection.next_place(), queued_at);
 }
 
 // The keys of a long command are sampled in turn.

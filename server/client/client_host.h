@@ -101,7 +101,7 @@ class ClientHost final : public ReplySink {
   void submit_to_owner(std::unique_ptr<Task> task) override;
   void reroute(std::unique_ptr<Task> task) override;
   void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) override;
-  void collect_unsettled_writes(uint64_t client, absl::AnyInvocable<void(ShardClocks)> done) override;
+  void collect_unsettled_writes(uint64_t client, bool session, absl::AnyInvocable<void(ShardClocks)> done) override;
   void count_weak_transaction() override;
   void task_blocked(const Task& task) override;
   void trace_sync(const TraceContext& parent) override { stats_.operations().trace_sync(parent); }
@@ -120,9 +120,9 @@ class ClientHost final : public ReplySink {
   }
 
   // --- a command of one of this worker's clients is about to run
-  // Counts its keys, and audits it.
-  void note_command(const Session& session, Database database, const CommandSpec& spec,
-                    std::span<const std::string_view> words);
+  // Counts its keys, and audits it. `queued_at` is its position in a transaction.
+  void note_command(Session& session, Database database, const CommandSpec& spec,
+                    std::span<const std::string_view> words, std::optional<size_t> queued_at = {});
   // This is enough on the fast path, which no audited command takes.
   void count_keys(Database database, const CommandSpec& spec, std::span<const std::string_view> words) {
     if (hot_keys_.is_sample()) [[unlikely]]

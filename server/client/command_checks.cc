@@ -233,6 +233,7 @@ void CommandChecks::reject(Connection& connection, std::string_view message, con
   const size_t before = out.size();
   resp::Writer(out, session.protocol).error(message);
   host_.stats().count_error(out.view().substr(before));
+  session.audited.replied(connection.next_place(), out.view().substr(before));
   connection.end_reply(out);
 }
 

@@ -264,6 +264,7 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   Place& target = place(number);
   CHECK(!target.ready);
   host_.account_waited(target.command, reply, session.id);
+  session.audited.replied(number, reply);
   order.note_reply(target.command.step, reply, input_.size());
   host_.stats().operations().finish(target.operation, reply);
   if (reply == kReplyOverLimit && !target.discard && !gateway_limits_replies()) return close_for_output_limit();

@@ -148,7 +148,7 @@ std::string Connection::describe() const {
   field("resp", static_cast<int>(session.protocol));
   field("lib-name", session.library_name);
   field("lib-ver", session.library_version);
-  field("watch", session.watched.size());
+  field("watch", session.watched.keys().size());
   field("capa", session.follows_redirects ? "r" : "");
   return line;
 }

@@ -7,7 +7,9 @@
 #include "server/client/client_host.h"
 #include "server/client/finishing_transaction.h"
 #include "server/client/monitor.h"
+#include "server/client/scan_tasks.h"
 #include "server/client/tracking/client_tracking.h"
+#include "server/commands/data/common/scan_across_shards.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
 #include "server/table/reply_limit.h"
@@ -393,6 +395,7 @@ std::unique_ptr<Task> Dispatcher::begin_task(Connection& connection, const Reque
   OwnedArguments arguments(words);
   connection.add_outstanding_bytes(arguments.bytes());
   std::unique_ptr<Task> task = make_task(origin, shard, request.consistency, *request.spec, std::move(arguments));
+  if (origin.confined) connection.session.host.redirector().narrow(*task);
   if (may_block(*request.spec, words)) {  // later commands must not take effect before it
     connection.session.set(kStalled);
     task->on_done = answer_blocking;
@@ -489,28 +492,29 @@ bool Dispatcher::waits_for_slots(const Session& session, const Request& request,
   if (route.spans) use.set_spans();
   if (request.spec->is(kRunsTransaction)) {
     for (const TransactionCommand& command : session.queue) use.add(*command.spec, command.arguments.words());
-    use.add_watched(session.watched);
+    use.add_watched(session.watched.keys());
   }
   return gate.holds(use, route.shard, request.consistency);
 }
 
-Result<Router::Route> route_transaction(const Session& session, Level level) {
+Result<Router::Route> route_transaction(const Session& session, const Consistency& consistency) {
   Router::TransactionRoute route(session.host.router());
   for (const TransactionCommand& command : session.queue) route.add(*command.spec, command.arguments.words());
-  for (const WatchedKey& key : session.watched) route.add_key(key.name);
-  return route.route(session.host.turn().reach(level, session.is_confined()));
+  for (const WatchedKey& key : session.watched.keys()) route.add_key(key.name);
+  return route.route(session.host.turn().reach(consistency.level, session.is_confined() && !consistency.id));
 }
 
 Result<Router::Route> Dispatcher::find_route(const Session& session, const Request& request) const {
-  const Level level = request.consistency.level;
   const Router& router = host_.router();
   if (request.spec->scope != Scope::kConnection) {
-    const Router::Reach reach = host_.turn().reach(level, session.is_confined());
+    const bool confined = session.is_confined() && !lifts_confinement(request.consistency, *request.spec) &&
+                          !host_.redirector().scans_once(*request.spec, request.consistency);
+    const Router::Reach reach = host_.turn().reach(request.consistency.level, confined);
     const bool runs_once = reach == Router::Reach::kStrong && request.consistency.id;
     return router.route(*request.spec, request.words, runs_once ? Router::Reach::kOnce : reach);
   }
   return request.spec->is(kRunsTransaction) && session.has(kInMulti) && !session.queue_failed
-             ? route_transaction(session, level)
+             ? route_transaction(session, request.consistency)
              : Router::Route();
 }
 
@@ -538,6 +542,7 @@ void Dispatcher::run_connection_command(Connection& connection, const CommandSpe
   }
   feed_monitors(connection.session, spec, connection.session.database, arguments_);
   host_.account(spec, words, watch_.lap_ns(), out.view().substr(before), connection.session.id, host_.index());
+  connection.session.audited.replied(place, out.view().substr(before));
   close_if_over_limit(connection, out.view().substr(before));
   connection.end_reply(out);
 }
@@ -565,14 +570,14 @@ void Dispatcher::note_write(Session& session, const CommandSpec& spec, Level lev
 }
 
 void Dispatcher::send_to_shard(Connection& connection, const Request& request, ShardId id) {
-  if (Session& session = connection.session; session.restricted && (request.spec->flags & kScripting) != 0) {
+  if (Session& session = connection.session; session.names_caller && (request.spec->flags & kScripting) != 0) {
     const uint64_t place = open_place(connection, *request.spec, request.words);
     auto task = begin_task(connection, request, id, request.words, session.origin(place));
     task->caller = AccessControl::script_caller(session);
     return host_.submit(host_.owner(id), std::move(task));
   }
   Shard* const shard = host_.executor().shard(id);
-  if (shard != nullptr && !request.consistency.needs_task() &&
+  if (shard != nullptr && !request.consistency.needs_task() && connection.session.audited.empty() &&
       host_.executor().runs_at_once(*shard, *request.spec, request.consistency, connection.session.id)) {
     return run_here(connection, *request.spec, request.words, *shard, request.consistency);
   }
@@ -586,7 +591,7 @@ void Dispatcher::send_spanning(Connection& connection, const Request& request, S
   std::unique_ptr<Task> task = begin_task(connection, request, home, request.words, session.origin(place));
   session.set(kStalled);
   task->spans = true;
-  if (session.restricted && task->invokes_script()) task->caller = AccessControl::script_caller(session);
+  if (session.names_caller && task->invokes_script()) task->caller = AccessControl::script_caller(session);
   if (may_block(*request.spec, request.words)) return host_.spanning_waits().begin(std::move(task));
   host_.submit(host_.owner(home), std::move(task));
 }
@@ -595,10 +600,17 @@ void Dispatcher::scatter(Connection& connection, const Request& request, std::ve
   if (connection.session.listener == ListenerKind::kRedirect) host_.redirector().narrow(*request.spec, parts);
   if (parts.empty()) {
     resp::OutputBuffer& out = connection.begin_reply();
-    Redirector::reply_without_shards(*request.spec, resp::Writer(out, connection.session.protocol));
+    const size_t before = out.size();
+    Router::reply_without_shards(*request.spec, resp::Writer(out, connection.session.protocol));
+    connection.session.audited.replied(connection.next_place(), out.view().substr(before));
     return connection.end_reply(out);
   }
   const uint64_t place = open_place(connection, *request.spec, request.words);
+  if (ScanAcrossShards::applies_to(*request.spec)) {
+    connection.session.set(kStalled);  // a later write must not reach the next shard first
+    return submit_scan(
+        host_, begin_task(connection, request, parts[0].shard, request.words, connection.session.origin(place)));
+  }
   connection.gather_at(place, host_.router().gather_for(*request.spec, parts, host_.random()));
   for (uint32_t i = 0; i < parts.size(); ++i) {
     send_part(connection, request, parts[i].shard, parts[i].arguments, connection.session.origin(place, i));

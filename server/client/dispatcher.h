@@ -27,7 +27,7 @@ namespace capstan {
 class ClientHost;
 
 // Routes the commands and the watched keys of an EXEC.
-Result<Router::Route> route_transaction(const Session& session, Level level);
+Result<Router::Route> route_transaction(const Session& session, const Consistency& consistency);
 
 // What came from one connection in this turn.
 struct Received {

@@ -64,7 +64,7 @@ Redirector::Verdict Redirector::check_key(const Session& session, const CommandS
   if (route.leads) return {};
   if (route.has_replica && session.has(kLocalReads) && (spec.flags & kReadonly) != 0) return {};
   // After MOVED a client would repeat the transaction on another connection, without the WATCH.
-  if (!session.watched.empty() && host_.router().shard_of(session.watched.front().name) == shard) return {};
+  if (!session.watched.empty() && host_.router().shard_of(session.watched.keys().front().name) == shard) return {};
   const std::string address = route.leader.empty() ? std::string() : address_of_(route.leader, session.tls);
   if (!address.empty()) return {.error = "MOVED " + std::to_string(slot) + " " + address};
   return consistency.level == Level::kStrong ? without_leader(shard, consistency) : Verdict{};
@@ -83,15 +83,20 @@ void Redirector::narrow(const CommandSpec& spec, std::vector<Part>& parts) const
   if (spans_keyspace(spec)) host_.router().narrow(spec, parts, [this](ShardId shard) { return covers(shard); });
 }
 
-void Redirector::reply_without_shards(const CommandSpec& spec, resp::Writer writer) {
-  if ((spec.flags & kWrite) != 0) return writer.error("READONLY You can't write against a read only replica.");
-  if (spec.join == Join::kSum) return writer.integer(0);
-  if (spec.join == Join::kPick) return writer.null();
-  if (spec.join == Join::kCursor) {
-    writer.array(2);
-    writer.bulk("0");
+bool Redirector::scans_once(const CommandSpec& spec, const Consistency& consistency) const {
+  return consistency.id && spec.is(kSpansKeyspace) && (spec.flags & kWrite) == 0 &&
+         host_.turn().protocol_version() >= kRepetitionProtocol;
+}
+
+// A cluster client sends the same request to every master, so each node's reply is remembered separately.
+void Redirector::narrow(Task& task) const {
+  if (!scans_once(*task.spec, task.consistency)) return;
+  task.confined = false;
+  if (const auto& cluster = host_.settings().cluster) task.consistency.id->client += '\0' + cluster->me;
+  task.covered_slots = std::make_unique<std::vector<SlotRange>>();
+  for (const ShardId shard : host_.slot_table().ids()) {
+    if (covers(shard)) task.covered_slots->push_back(host_.slot_table().slots_of(shard));
   }
-  writer.array(0);
 }
 
 }  // namespace capstan

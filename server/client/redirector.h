@@ -50,8 +50,10 @@ class Redirector {
                 const BasicConsistency& consistency);
   // Limits the parts of DBSIZE, SCAN, FLUSHALL and similar commands to the covered shards. None may be left.
   void narrow(const CommandSpec& spec, std::vector<Part>& parts) const;
-  // The reply of a command for which narrow() left no part.
-  static void reply_without_shards(const CommandSpec& spec, resp::Writer writer);
+  // Whether it is such a read with an ID. It runs as one transaction, whose reply survives splits and new leaders.
+  bool scans_once(const CommandSpec& spec, const Consistency& consistency) const;
+  // Limits that transaction to the covered shards. Other tasks stay as they are.
+  void narrow(Task& task) const;
 
  private:
   struct Entry {

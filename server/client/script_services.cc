@@ -10,29 +10,33 @@
 namespace capstan {
 namespace {
 
-using TakeActor = std::function<void(const AuditLog::Actor&)>;
+using TakeAddress = std::function<void(const std::string&)>;
 
-// Asks this worker and then the others, because only the client's own knows its user and address.
-void find_actor(ClientHost& host, uint64_t client, unsigned workers_left, const TakeActor& take) {
-  if (const Connection* const found = host.clients().find(client)) return take(AuditLog::actor_of(found->session));
-  if (workers_left == 1) return take({"", "client:" + std::to_string(client)});
+// Asks this worker and then the others, because only the client's own knows its address.
+void find_address(ClientHost& host, uint64_t client, unsigned workers_left, const TakeAddress& take) {
+  if (const Connection* const found = host.clients().find(client))
+    return take(AuditLog::actor_of(found->session).address);
+  if (workers_left == 1) return take("client:" + std::to_string(client));
   host.post((host.index() + 1) % host.shared().workers(),
-            [=](ClientHost& next) { find_actor(next, client, workers_left - 1, take); });
+            [=](ClientHost& next) { find_address(next, client, workers_left - 1, take); });
 }
 
-// A forwarded script names its user only if that user is restricted.
-void audit_script_call(ClientHost& host, const Call& call) {
+// Before kCallerNameProtocol, a forwarded script names only a restricted user.
+void audit_script_call(ClientHost& host, const Call& call, std::string_view reply) {
   constexpr unsigned kIdBits = ChangeNotices::kClientIdBits;
-  const TakeActor write = [&log = host.shared().audit(), database = call.selected_database(), spec = call.spec,
-                           arguments = std::make_shared<OwnedArguments>(call.args)](const AuditLog::Actor& actor) {
-    log.command(AuditLog::Source::kScript, actor, database, *spec, arguments->words());
-  };
   const uint64_t origin = call.client >> kIdBits;  // the forwarding node's number plus 1
-  if (origin == 0) return find_actor(host, call.client, host.shared().workers(), write);
+  std::string user(origin == 0 || host.turn().protocol_version() >= kCallerNameProtocol ? acl::kDefaultUser : "");
+  if (call.caller != nullptr) user = call.caller->name;
+  const TakeAddress write = [&log = host.shared().audit(), database = call.selected_database(), spec = call.spec, user,
+                             outcome = AuditLog::outcome_of(reply),
+                             arguments = std::make_shared<OwnedArguments>(call.args)](const std::string& address) {
+    if (const auto entry = log.command(AuditLog::Source::kScript, {user, address}, database, *spec, arguments->words()))
+      log.outcome(*entry, outcome);
+  };
+  if (origin == 0) return find_address(host, call.client, host.shared().workers(), write);
   const std::vector<cluster::Node>& nodes = host.settings().cluster->all;
-  write({call.caller != nullptr ? call.caller->user->name() : "",
-         "client:" + std::to_string(call.client - (origin << kIdBits)) + '@' +
-             (origin <= nodes.size() ? nodes[origin - 1].name : "?")});
+  write("client:" + std::to_string(call.client - (origin << kIdBits)) + '@' +
+        (origin <= nodes.size() ? nodes[origin - 1].name : "?"));
 }
 
 }  // namespace
@@ -50,7 +54,7 @@ void ScriptServices::configure(const Settings& settings) {
 
 void ScriptServices::script_called(const Call& call, int64_t elapsed_ns, std::string_view reply) {
   host_.stats().count_command(command_number(*call.spec), elapsed_ns, reply);
-  if (AuditLog::covers(*call.spec, call.args)) audit_script_call(host_, call);
+  if (AuditLog::covers(*call.spec, call.args)) audit_script_call(host_, call, reply);
   if ((host_.flags() & kMonitored) != 0)
     host_.monitors().send(monitor_line(wall_us(), call.selected_database(), "lua", call.args));
 }
@@ -92,6 +96,7 @@ ScriptHost::FutureReply ScriptServices::run_without_client(Call& call) {
   if (!connection_) connection_ = std::make_unique<Connection>(host_, -1, kClient, ClientPort());
   Session& session = connection_->session;
   session.database = call.database;
+  session.wrote_alone = true;  // so WAIT counts no replica: the script's writes have not committed
   session.protocol = call.reply().protocol();
   session.listener = call.confined ? ListenerKind::kRedirect : ListenerKind::kPlain;
   const Outcome outcome =

@@ -13,8 +13,10 @@
 
 #include "base/ids.h"
 #include "resp/writer.h"
+#include "server/client/audited_commands.h"
 #include "server/client/client_library.h"
 #include "server/client/pubsub/subscriptions.h"
+#include "server/client/watched_keys.h"
 #include "server/config/listener.h"
 #include "server/execution/task.h"
 #include "server/table/command.h"
@@ -100,6 +102,8 @@ class Session {
   // Kept up to date by AccessControl.
   std::shared_ptr<const acl::User> user;
   std::shared_ptr<const acl::ScriptCaller> script_caller;
+  bool names_caller = false;  // scripts need it: the user is restricted, or is not the default one
+  AuditedCommands audited;
 
   // CLIENT SETNAME, SETINFO, NO-EVICT, NO-TOUCH, CAPA.
   std::string name;
@@ -124,7 +128,7 @@ class Session {
   size_t queue_bytes = 0;
   size_t exec_commands = 0;   // the command that runs is one of so many of an EXEC; 0: it is not part of any
   bool queue_failed = false;  // a command was refused: EXEC answers EXECABORT
-  std::vector<WatchedKey> watched;
+  WatchedKeys watched;
   // The strongest level of the queued commands that name one, and of the others.
   std::optional<Consistency> queue_named_level;
   std::optional<Consistency> queue_default_level;

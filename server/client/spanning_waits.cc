@@ -65,8 +65,10 @@ void SpanningWaits::attempt(Wait& wait, bool tentative) {
 
 void SpanningWaits::on_attempted(const Task& attempt, std::string_view reply) {
   Wait& wait = waits_.at(attempt.reply_to.client);
-  if (!is_nothing_found(reply)) return finish(wait, reply);
-  if (!attempt.tentative) wait.command->consistency.id.reset();  // the end is remembered
+  const bool has_ended = reply == kWaitHasEnded;
+  if (!has_ended && !is_nothing_found(reply)) return finish(wait, reply);
+  if (has_ended) wait.ending = std::max(wait.ending, Unblock::kAsTimeout);
+  if (has_ended || !attempt.tentative) wait.command->consistency.id.reset();  // the end is remembered
   wait.ending == Unblock::kNo ? send_probes(wait) : end_without_element(wait);
 }
 

@@ -52,6 +52,7 @@ struct CommandLogLimits {
 // The thresholds of the health checks.
 struct HealthLimits {
   int64_t max_lag_s = 60;
+  int64_t max_sync_ms = 2000;
   int64_t min_certificate_days = 14;
   uint64_t min_free_disk_percent = 10;
 };
@@ -78,6 +79,7 @@ struct Settings {
   unsigned io_threads = 1;
   uint32_t shards = 1;
   uint64_t backlog_limit = 4ull << 30;
+  uint64_t disk_reserve = 64 << 20;
   uint64_t journal_limit = 4ull << 30;
   uint64_t journal_min_segment_bytes = 1ull << 20;
   uint64_t journal_segment_bytes = 64ull << 20;

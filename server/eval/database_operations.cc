@@ -43,6 +43,10 @@ uint64_t DatabaseOperations::scan_applied(Database database, uint64_t from, size
   uint64_t next = 0;
   state_.keyspace.scanner().scan(database, std::max(from, first_position(database)), positions, state_.writes.now_ms,
                                  scanned_, next);
+  for (const lmdb_store::ScannedKey& key : scanned_) {
+    state_.writes.saw_deadline(key.expire_at_ms);
+    state_.writes.saw_deadline(key.first_deadline_ms);
+  }
   if (next != 0 && next < end_position(database)) return next;
   std::erase_if(scanned_, [&](const auto& key) { return is_hidden(database, key.name); });
   return 0;

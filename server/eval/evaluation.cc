@@ -35,6 +35,7 @@ void Evaluation::begin(bool strong, int64_t now_ms, const RecordHead& head) {
   record.context = head.context;
   writes.events.clear();
   writes.now_ms = now_ms;
+  writes.first_deadline_ms = INT64_MAX;
   writes.expired = {};
   writes.strong = strong;
   writes.saw_pending = writes.saw_unsettled = false;

@@ -143,6 +143,8 @@ void KeyView::hide_if_expired(const KeyRef& key, bool expired) {
     unresolved_ = key_.is_decoded ? key_.exists : key_.is_collection && key_.collection_form.has_ttl;
     // A TTL that had passed before the key's last write does not count.
     if (key_.expire_at_ms < writes_.now_ms) key_.expire_at_ms = kNeverExpires;
+    writes_.saw_deadline(key_.expire_at_ms);
+    writes_.saw_deadline(key_.first_deadline_ms);
     if (key_.is_decoded) hide_outlived(key);
     return;
   }

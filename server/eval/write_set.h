@@ -2,6 +2,7 @@
 // commits. Everything else in an Evaluation is configuration or a cache.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <vector>
 
@@ -23,9 +24,10 @@ struct ExpiredCounts {
 
 // Movable. It borrows the commands' arguments.
 struct WriteSet {
-  Effects effects;            // its record() has the dot, the timestamp, the context and the changed keys
-  std::vector<Event> events;  // to publish after the commit
-  int64_t now_ms = 0;         // the time with which TTLs are compared
+  Effects effects;                        // its record() has the dot, the timestamp, the context and the changed keys
+  std::vector<Event> events;              // to publish after the commit
+  int64_t now_ms = 0;                     // the time with which TTLs are compared
+  int64_t first_deadline_ms = INT64_MAX;  // of the keys and fields that were seen as live; it may be too early
   ExpiredCounts expired;
   bool strong = true;
   bool saw_pending = false;    // a read depends on an uncommitted Raft entry
@@ -33,6 +35,9 @@ struct WriteSet {
   Damage damage = Damage::kNone;
   std::optional<DatabaseMap> databases;  // after its SWAPDBs, if it has any
 
+  void saw_deadline(int64_t at_ms) {
+    if (at_ms != kNeverExpires) first_deadline_ms = std::min(first_deadline_ms, at_ms);
+  }
   const Dot& dot() const { return effects.record().dot; }
   RecordHead head() const {
     const Record& record = effects.record();

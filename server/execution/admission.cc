@@ -154,7 +154,7 @@ Admission::Verdict Admission::check_without_replica(Task& task, Shard& shard) co
 bool Admission::recent_enough(Task& task, Shard& shard) const {
   if (!task.remote && !sessions_.may_run_here(shard, task.reply_to.client, task.level(), task.flags())) return false;
   if (!has_applied_token(task, shard) || !has_applied_contexts(task, shard, host_.turn.router())) return false;
-  if (task.level() != Level::kStrong && !(is_young_enough(task, shard) && sessions_.fix_session(task))) return false;
+  if (!is_young_enough(task, shard) || !sessions_.fix_session(task)) return false;
   return !task.seen || SessionTracker::has_caught_up(shard, *task.seen);
 }
 
@@ -207,7 +207,8 @@ std::string Admission::timeout_error(Task& task) const {
     return "STALE this replica has not seen the siblings that the context names";
   if (task.level() == Level::kStrong) {
     const bool led = shards_.leads(task.shard) || shards_.leader_elsewhere(task.shard);
-    if (led && !task.consistency.after.empty()) return std::string(kNotRecentError);
+    const Consistency& asked = task.consistency;
+    if (led && (!asked.after.empty() || asked.session || asked.max_age_ms >= 0)) return std::string(kNotRecentError);
     return "CLUSTERDOWN no leader for shard " + std::to_string(task.shard);
   }
   const bool local = shard.serves(task.level());

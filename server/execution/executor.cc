@@ -281,10 +281,11 @@ void Executor::retry_locked_out() {
   queues_.wake();
 }
 
-// A STRONG request sees its client's earlier weak writes. Those to other shards are known to other workers.
+// A STRONG request sees its client's earlier weak writes, and with SESSION those that it has read. Other workers know
+// about the other shards.
 bool Executor::lacks_earlier_writes(const Task& task) const {
-  return task.wrote_weakly && !task.earlier_writes && task.level() == Level::kStrong && host_.turn.settings().cluster &&
-         host_.turn.reach(Level::kStrong, task.confined) != Router::Reach::kOneShard &&
+  return (task.wrote_weakly || task.consistency.session) && !task.earlier_writes && task.level() == Level::kStrong &&
+         host_.turn.settings().cluster && host_.turn.reach(Level::kStrong, task.confined) != Router::Reach::kOneShard &&
          host_.turn.router().table().size() > 1 && (task.spans || task.invokes_script());
 }
 
@@ -354,7 +355,7 @@ void Executor::wait(const ClientShard& key, Outcome why) {
   Task& task = *queues_.runnable_front(key);
   queues_.begin_fetch(key);
   if (!lacks_earlier_writes(task)) return shards_[key.shard].fetch([this, key] { queues_.end_fetch(key); });
-  host_.sink.collect_unsettled_writes(key.client, [this, key, &task](ShardClocks writes) {
+  host_.sink.collect_unsettled_writes(key.client, task.consistency.session, [this, key, &task](ShardClocks writes) {
     task.earlier_writes = std::make_unique<ShardClocks>(std::move(writes));
     queues_.end_fetch(key);
   });

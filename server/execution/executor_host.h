@@ -30,6 +30,7 @@ class TurnContext {
   const Router& router() const { return router_; }
   void set_slot_table(SlotTable table) { router_ = Router(std::move(table)); }
   // The protocol version that all nodes support.
+  ProtocolVersion protocol_version() const { return protocol_version_; }
   void set_protocol_version(ProtocolVersion version) { protocol_version_ = version; }
   // How a request at that level is routed.
   Router::Reach reach(Level level, bool confined) const {
@@ -101,7 +102,7 @@ class ReplySink {
   // Passes an internal task's reply to BranchClient::receive() on the worker that sent the task.
   virtual void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) = 0;
   // Calls `done` on this worker with SessionTracker::unsettled_writes() of all workers.
-  virtual void collect_unsettled_writes(uint64_t client, absl::AnyInvocable<void(ShardClocks)> done) = 0;
+  virtual void collect_unsettled_writes(uint64_t client, bool session, absl::AnyInvocable<void(ShardClocks)> done) = 0;
   // The task has begun to wait for elements.
   virtual void task_blocked(const Task& task) = 0;
   // Returns nullptr if the subscribers have them. Otherwise the flag is set when they do.

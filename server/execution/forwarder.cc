@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "server/acl/user.h"
 #include "server/execution/call_batches.h"
 #include "server/shard/quorums/shard_quorums.h"
 #include "server/table/key_positions.h"
@@ -69,6 +70,8 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
     return replies_.fail(std::move(task), std::string(error) + std::to_string(needed));
   }
   if (version < kQuorumProtocol) task->max_reply_bytes = resp::Writer::kNoLimit;
+  if (version < kCallerNameProtocol && task->caller && !task->caller->user) task->caller.reset();
+  if (version < kCallerNameProtocol && task->spans) task->needs_leader = false;
   task->no_touch &= version >= kNewCommandsProtocol;
   task->confined |= version < kTransactionProtocol;
   last_call_ = (last_call_ + 1) & ((uint64_t{1} << kCallNumberBits) - 1);

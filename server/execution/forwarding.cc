@@ -18,6 +18,7 @@ constexpr std::string_view kHolders = "holders";
 constexpr std::string_view kOnce = "once";
 constexpr std::string_view kAfter = "after";
 constexpr std::string_view kCallerOption = "caller";
+constexpr std::string_view kUserOption = "user";
 constexpr std::string_view kImporterOption = "import";
 constexpr std::string_view kMaxAge = "maxage";
 constexpr std::string_view kMaxReply = "maxreply";
@@ -40,11 +41,12 @@ constexpr std::string_view kTransferStep = "step";
 constexpr std::string_view kReach = "reach";
 constexpr std::string_view kProbe = "probe";
 constexpr std::string_view kEarlier = "earlier";
+constexpr std::string_view kCovered = "covered";
 constexpr std::string_view kSpanned = "spanned";
 constexpr std::string_view kRunning = "running";
 constexpr std::string_view kSpans = "spans";
 
-enum ReachFlag : unsigned { kOtherShards = 1, kSpansShards = 2, kTentative = 4 };
+enum ReachFlag : unsigned { kOtherShards = 1, kSpansShards = 2, kTentative = 4, kTracksKeys = 8 };
 
 // Task::positions as one word.
 struct Positions {
@@ -92,8 +94,9 @@ void write_transaction(MessageWriter& message, const Transaction& transaction) {
 
 // The permissions travel along, because the receiver may not have the latest version of the user.
 void write_caller(MessageWriter& message, const acl::ScriptCaller& caller) {
-  message.word(kCallerOption);
-  message.word(caller.user->name());
+  message.word(caller.user ? kCallerOption : kUserOption);
+  message.word(caller.name);
+  if (!caller.user) return;
   message.word(caller.user->describe_permissions());
   message.word(caller.client_info);
 }
@@ -101,7 +104,9 @@ void write_caller(MessageWriter& message, const acl::ScriptCaller& caller) {
 bool read_caller(WordReader& words, Task& task) {
   const std::string_view name = words.next();
   const Result<acl::UserSnapshot> user = acl::parse_user(name, acl::split_rules(words.next()), false);
-  if (user) task.caller = std::make_shared<acl::ScriptCaller>(acl::ScriptCaller{*user, std::string(words.next())});
+  if (user)
+    task.caller =
+        std::make_shared<acl::ScriptCaller>(acl::ScriptCaller{*user, std::string(words.next()), std::string(name)});
   return user.ok();
 }
 
@@ -157,11 +162,19 @@ void write_spanning_options(MessageWriter& message, const Task& task) {
   if (task.spans || (!task.confined && task.invokes_script())) {
     message.word(kReach);
     message.number((task.confined ? 0U : kOtherShards) | (task.spans ? kSpansShards : 0U) |
-                   (task.tentative ? kTentative : 0U));
+                   (task.tentative ? kTentative : 0U) | (task.spans && task.needs_leader ? kTracksKeys : 0U));
   }
   if (task.probe_waited_ms) {
     message.word(kProbe);
     message.number(static_cast<uint64_t>(*task.probe_waited_ms));
+  }
+  if (task.covered_slots) {
+    message.word(kCovered);
+    message.number(task.covered_slots->size());
+    for (const SlotRange& range : *task.covered_slots) {
+      message.number(range.first);
+      message.number(range.end);
+    }
   }
   if (!task.earlier_writes) return;
   for (const auto& [shard, clock] : *task.earlier_writes) {
@@ -177,8 +190,13 @@ bool read_spanning_option(WordReader& words, std::string_view kind, Task& task) 
     task.confined = (flags & kOtherShards) == 0;
     task.spans = (flags & kSpansShards) != 0;
     task.tentative = (flags & kTentative) != 0;
+    task.needs_leader = (flags & kTracksKeys) != 0;
   } else if (kind == kProbe) {
     task.probe_waited_ms = static_cast<int64_t>(std::min<uint64_t>(words.number<uint64_t>(), uint64_t{1} << 39));
+  } else if (kind == kCovered) {
+    task.covered_slots = std::make_unique<std::vector<SlotRange>>();
+    for (auto left = words.number<uint32_t>(); left > 0 && words.ok(); --left)
+      task.covered_slots->push_back({words.number<Slot>(), words.number<Slot>()});
   } else if (kind == kEarlier) {
     if (!task.earlier_writes) task.earlier_writes = std::make_unique<ShardClocks>();
     const auto shard = words.number<ShardId>();
@@ -277,6 +295,8 @@ bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task&
     (kind == kWriteQuorum ? task.consistency.write : task.consistency.read) = *quorum;
   } else if (kind == kCallerOption) {
     if (!read_caller(words, task)) return false;
+  } else if (kind == kUserOption) {
+    task.caller = std::make_shared<acl::ScriptCaller>(acl::ScriptCaller{.name = std::string(words.next())});
   } else if (kind == kMaxReply) {
     task.max_reply_bytes = std::min(words.number<size_t>(), resp::Writer::kNoLimit);
   } else if (kind == kNoTouch) {
@@ -319,7 +339,9 @@ uint64_t forwarded_bytes(const Task& task) {
   };
   uint64_t bytes = task.consistency.after.size();
   if (task.as<OwnedArguments>()) bytes += bytes_of(*task.as<OwnedArguments>());
-  if (task.caller) bytes += task.caller->user->describe().size() + task.caller->client_info.size();
+  if (task.caller)
+    bytes += (task.caller->user ? task.caller->user->describe().size() : task.caller->name.size()) +
+             task.caller->client_info.size();
   if (task.consistency.id) bytes += task.consistency.id->client.size();
   if (task.branch_request() != nullptr) bytes += task.branch_request()->bytes();
   if (task.as<TransferStep>()) bytes += task.as<TransferStep>()->request.size();

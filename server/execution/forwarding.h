@@ -4,10 +4,10 @@
 //   call 1 <id> <client> <shard> <level> <protocol> <timeout ms> [once <client's own id> <serial>]
 //                                                [after <token>] [maxage <ms>] [w <quorum>] [r <quorum>] [seen <clock>]
 //                                                [maxreply <bytes>] [notouch] [trace <traceparent>]
-//                                                [caller <user> <permissions> <client info>]
+//                                                [caller <user> <permissions> <client info> | user <user>]
 //                                                [blocked <ms that it has waited for elements> [resume <point>]]
 //                                                [reach <flags>] [probe <ms that its command has waited>]
-//                                                (earlier <shard> <clock>)…
+//                                                [covered <n> (<first slot> <end>)ⁿ] (earlier <shard> <clock>)…
 //                                                then one of
 //                                                command <database> <name> <word>…
 //                                                exec <n> (<database> <key> <digest>)ⁿ (<database> <name> <m> <word>ᵐ)…
@@ -28,8 +28,9 @@
 //   unblock 1 <id> timeout|error|abandoned                         ends that, unless it has been served
 //                                                                  (abandoned: from kRelayProtocol on)
 //
-// The flags of `reach` are 1: it may use other shards; 2: Task::spans; 4: Task::tentative. All that is about
-// transactions needs kTransactionProtocol, and `notouch` kNewCommandsProtocol.
+// The flags of `reach` are 1: it may use other shards; 2: Task::spans; 4: Task::tentative; 8: the client tracks keys.
+// All that is about transactions needs kTransactionProtocol, and `notouch` kNewCommandsProtocol. `user`, `covered` and
+// the flag 8 need protocol version 4.
 //
 // The name is the command's own, whatever a node's rename-command makes of it; the words are the client's. `client`
 // tells the calling node's clients apart: what one of them sends takes effect in its order.

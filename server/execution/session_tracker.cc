@@ -49,7 +49,7 @@ Clock SessionTracker::predecessors(const Client& client, LogId raft_log) const {
 bool SessionTracker::fix_session(Task& task) const {
   if (!task.consistency.session || task.seen) return true;
   const ClientShard key(task);
-  if (find(key).calls > 0 || pending_.has_strong_command(key)) return false;
+  if (task.level() != Level::kStrong && has_unanswered_commands(key)) return false;
   // The clock is fixed now, or the wait might never end while others write.
   task.seen = seen_elsewhere(task.shard);
   return true;
@@ -63,7 +63,7 @@ bool SessionTracker::prepare_forwarding(Task& task) const {
   if (task.level() == Level::kStrong) {
     // Weak commands went to another node, where even a read could be overtaken.
     if (client.calls > client.strong_calls) return false;
-    task.seen = unsettled_writes(key);
+    task.seen = unsettled_writes(key, task.consistency.session);
     return true;
   }
   if (task.consistency.session) return fix_session(task);
@@ -76,18 +76,19 @@ bool SessionTracker::prepare_forwarding(Task& task) const {
 }
 
 // The writes of all local clients are in one log, and are not told apart.
-std::optional<Clock> SessionTracker::unsettled_writes(const ClientShard& key) const {
+std::optional<Clock> SessionTracker::unsettled_writes(const ClientShard& key, bool session) const {
   Clock written = find(key).unsettled;
   if (const std::optional<Dot> own = shards_[key.shard].clocks().unsettled_own_write())
     written.set(own->log, own->number);
+  if (session) written.merge(seen_by_clients(shards_[key.shard]));
   if (written.empty()) return std::nullopt;
   return written;
 }
 
-ShardClocks SessionTracker::unsettled_writes(uint64_t client) const {
+ShardClocks SessionTracker::unsettled_writes(uint64_t client, bool session) const {
   ShardClocks all;
   for (const auto& shard : shards_) {
-    if (std::optional<Clock> written = unsettled_writes(ClientShard(client, shard->id())))
+    if (std::optional<Clock> written = unsettled_writes(ClientShard(client, shard->id()), session))
       all[shard->id()] = std::move(*written);
   }
   return all;

@@ -33,10 +33,11 @@ class SessionTracker {
   bool fix_session(Task& task) const;
   // Sets task.seen to what another node must have applied. Returns false if that is not known yet.
   bool prepare_forwarding(Task& task) const;
-  // Covers the client's weak writes that may be unsettled; nullopt if there are none.
-  std::optional<Clock> unsettled_writes(const ClientShard& key) const;
+  // Covers the client's weak writes that may be unsettled; nullopt if there are none. With `session`, it covers
+  // seen_by_clients() too.
+  std::optional<Clock> unsettled_writes(const ClientShard& key, bool session = false) const;
   // The same for all shards of this worker.
-  ShardClocks unsettled_writes(uint64_t client) const;
+  ShardClocks unsettled_writes(uint64_t client, bool session) const;
   // All that this node's clients can have seen of the shard.
   Clock seen_by_clients(Shard& shard) const;
 

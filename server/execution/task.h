@@ -11,6 +11,7 @@
 #include <variant>
 #include <vector>
 
+#include "cluster/map/slot_table.h"
 #include "quorum/model/clock.h"
 #include "quorum/quorums/coordinator.h"
 #include "resp/writer.h"
@@ -122,6 +123,8 @@ struct Task : RequestOrigin {
   std::optional<int64_t> probe_waited_ms;
   // The client's unsettled weak writes, which the transaction has to see. nullptr: not collected.
   std::unique_ptr<ShardClocks> earlier_writes;
+  // Of DBSIZE or the like with an ID on the redirect port: the slots that the client's node leads. nullptr: all.
+  std::unique_ptr<std::vector<SlotRange>> covered_slots;
   // Of the transaction's records, which the client's later commands have to see.
   std::vector<std::pair<ShardId, Dot>> positions;
 
@@ -195,11 +198,17 @@ struct Task : RequestOrigin {
   }
 };
 
+// A request with an ID may span shards even on the redirect port. A split may separate its keys before a repetition.
+inline bool lifts_confinement(const Consistency& consistency, const CommandSpec& spec) {
+  return consistency.id && spec.scope != Scope::kEveryShard;
+}
+
 inline std::unique_ptr<Task> make_task(const RequestOrigin& origin, ShardId shard, Consistency consistency,
                                        const CommandSpec& spec, Task::Payload payload) {
   auto task = std::make_unique_for_overwrite<Task>();
   static_cast<RequestOrigin&>(*task) = origin;
   task->shard = shard;
+  if (lifts_confinement(consistency, spec)) task->confined = false;
   task->consistency = std::move(consistency);
   task->spec = &spec;
   task->payload = std::move(payload);

@@ -7,6 +7,7 @@
 #include "server/process/stopwatch.h"
 #include "server/shard/bulk/bulk_guard.h"
 #include "server/shard/commands/key_digests.h"
+#include "server/shard/commands/record_committer.h"
 #include "server/shard/quorums/shard_quorums.h"
 #include "server/shard/transactions/participant.h"
 #include "server/table/run_command.h"
@@ -21,8 +22,10 @@ Outcome reply_unblocked(Call& call) {
 }
 
 // These run in place of a blocking command, with its arguments and its ID. They name no keys, so they never wait.
-constexpr CommandSpec kEndAsTimeout{.scope = Scope::kShard, .run = reply_unblocked<Unblock::kAsTimeout>};
-constexpr CommandSpec kEndWithError{.scope = Scope::kShard, .run = reply_unblocked<Unblock::kWithError>};
+constexpr CommandSpec kEndAsTimeout{
+    .flags = kBlocking, .scope = Scope::kShard, .run = reply_unblocked<Unblock::kAsTimeout>};
+constexpr CommandSpec kEndWithError{
+    .flags = kBlocking, .scope = Scope::kShard, .run = reply_unblocked<Unblock::kWithError>};
 
 }  // namespace
 
@@ -65,8 +68,12 @@ CommandResult TaskRunner::run_payload(Task& task, Shard& shard, resp::OutputBuff
   if (task.branch_request() != nullptr) return run_branch_request(task, shard, out);
   if (task.as<Transaction>()) return run_transaction(task, shard, out);
   if (task.as<DigestRequest>()) return read_digests(task, shard);
-  if (const TransferStep* const step = task.as<TransferStep>())
+  if (const TransferStep* const step = task.as<TransferStep>()) {
+    // The copy waits for space, and can be cancelled. A handover has to end, because clients wait for it.
+    if (step->imports && !gate_.is_closed() && shard.records().reserve_refuses(kDenyOom))
+      return refuse_task(task, out, kDiskReserveError);
     return shard.transfer_step(step->request, host_.turn.now_ms(), out);
+  }
   count_holders(*task.as<HoldersRequest>(), shard);
   return Outcome::kDone;
 }
@@ -173,14 +180,17 @@ CommandResult TaskRunner::run_transaction(Task& task, Shard& shard, resp::Output
 }
 
 CommandResult TaskRunner::read_digests(Task& task, Shard& shard) {
+  bool complete = true;
+  shard.digests().forget_missing_rows();
   for (WatchedKey& key : task.as<DigestRequest>()->keys) {
     const Database stored = shard.database_map(task.level()).stored(key.database);
     if (shard.bulk_guard().blocks(KeyRef(stored, key.name), task.level() == Level::kStrong)) return Outcome::kWait;
     const std::optional<uint64_t> digest =
         shard.digests().visible(KeyRef(key.database, key.name), task.level(), host_.turn.now_ms());
-    if (!digest) return Outcome::kFetch;
-    key.digest = *digest;
+    complete &= digest.has_value();
+    key.digest = digest.value_or(0);
   }
+  if (!complete) return Outcome::kFetch;
   return shard.records().confirm(task.level());
 }
 

@@ -108,13 +108,15 @@ void TransactionRunner::discard_replies() {
 
 // Returns nullopt if a key is not in memory.
 std::optional<bool> TransactionRunner::watched_keys_unchanged() {
+  bool complete = true;
+  shard_.digests().forget_missing_rows();
   for (const WatchedKey& key : transaction_.watched) {
     const std::optional<uint64_t> digest =
         shard_.digests().visible(KeyRef(key.database, key.name), task_.level(), host_.turn.now_ms());
-    if (!digest) return std::nullopt;
-    if (*digest != key.digest) return false;
+    complete &= digest.has_value();
+    if (digest && *digest != key.digest) return false;
   }
-  return true;
+  return complete ? std::optional(true) : std::nullopt;
 }
 
 // A transaction cannot pause, so it waits for rows, long reads and bulk writes before it begins.

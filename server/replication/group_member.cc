@@ -77,6 +77,7 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    [this](PeerId peer) { return ready_to_lead(peer); },
                    [this] { return protocol_version_ >= kQuorumProtocol; },
                    services_.vote_file,
+                   [this] { return protocol_version_ >= kLowDiskProtocol; },
                },
                std::move(recovered), first_unapplied, seed, now),
       rebuilds_(shard, stored.log, rebuild_services(), seed),

@@ -42,7 +42,7 @@ const CommandSpec* CommandGateway::find(Words words) {
 }
 
 std::optional<acl::Denial> CommandGateway::check_permissions(const CommandSpec& spec, Words words) const {
-  return script_.caller == nullptr ? std::nullopt : script_.caller->user->check(spec, words);
+  return script_.caller == nullptr || !script_.caller->user ? std::nullopt : script_.caller->user->check(spec, words);
 }
 
 bool CommandGateway::may_leave_shard() const {
@@ -63,8 +63,6 @@ std::string CommandGateway::refusal(const CommandSpec* spec, Words words) const 
     return "ERR Write commands are not allowed from read-only scripts.";
   if ((spec->flags & kDenyOom) != 0 && !allow_oom_ && script_.evaluation->out_of_memory())
     return std::string(kOutOfMemoryError);
-  if (spec->keys.streams != 0 && may_block(*spec, words))
-    return "ERR " + std::string(words[0]) + " command is not allowed with BLOCK option from scripts";
   const auto too_long = [this](std::string_view word) { return word.size() > script_.max_string_bytes; };
   if (std::any_of(words.begin(), words.end(), too_long))
     return "ERR string exceeds maximum allowed size (proto-max-bulk-len)";

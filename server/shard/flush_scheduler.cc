@@ -46,10 +46,14 @@ void FlushScheduler::notice_time(int64_t now_ms) {
 bool FlushScheduler::wants_flush(int64_t now_ms) const {
   if (paused_ || now_ms < retry_flush_ms_) return false;
   if (flush_soon_) return true;
+  const lmdb_store::DiskBudget& budget = shard_.journal->budget();
   const lmdb_store::Position flushed = shard_.keyspace->meta().flushed_position();
   if (shard_.keyspace->flusher().needs_flush()) {
     if (!waiters_.empty() || now_ms - last_write_ms_ >= kIdleFlush_ms) return true;
-    if (shard_.keyspace->memory().dirty_bytes() >= shard_.keyspace->memory().dirty_limit()) return true;
+    const lmdb_store::CacheBudget& memory = shard_.keyspace->memory();
+    if (memory.dirty_bytes() >= std::min(memory.dirty_limit(), budget.dirty_bytes)) return true;
+    if (budget.in_reserve && now_ms - shard_.stats.last_flush_ms >= kRetryFlush_ms)
+      return true;  // deletions free pages
   } else if (!shard_.journal->kept_for(shard_.id) || flushable_position() <= flushed) {
     // Else entries that the state on disk does not cover yet (terms, where a rebuilt log begins) keep the journal that
     // other shards go on writing.
@@ -62,7 +66,8 @@ bool FlushScheduler::wants_flush(int64_t now_ms) const {
   const lmdb_store::Position flushable = flushable_position();
   if (flushable <= flushed) return false;
   const uint64_t released = shard_.journal->bytes_since(flushed) - shard_.journal->bytes_since(flushable);
-  return static_cast<double>(released) >= due * static_cast<double>(limits_.journal_bytes);
+  return static_cast<double>(released) >=
+         due * static_cast<double>(std::min(limits_.journal_bytes, budget.journal_bytes));
 }
 
 // Writes wait for a whole job when flushes cannot keep up. Small jobs keep that wait short.
@@ -89,6 +94,7 @@ std::shared_ptr<lmdb_store::FlushJob> FlushScheduler::begin_flush(lmdb_store::Po
 // A replay cannot derive the changes of records that the stored rows already contain, so the feed is synced first.
 std::shared_ptr<lmdb_store::FlushJob> FlushScheduler::take_rows(lmdb_store::Position position, uint64_t bytes) {
   std::shared_ptr<lmdb_store::FlushJob> job = shard_.keyspace->flusher().begin(position, bytes);
+  if (shard_.journal != nullptr) job->limit_batches(shard_.journal->budget().dirty_bytes);
   job->prepare = feed_.checkpoint();
   return job;
 }

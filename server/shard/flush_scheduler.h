@@ -34,6 +34,11 @@ class FlushScheduler {
   void flush_soon() { flush_soon_ = true; }
   // While paused, no flush starts.
   void set_paused(bool paused) { paused_ = paused; }
+  // The disk has little space left, and unflushed rows may need more than their share of it.
+  bool holds_writes() const {
+    const uint64_t unflushed = shard_.keyspace->memory().dirty_bytes() + shard_.keyspace->flusher().flushing_bytes();
+    return unflushed / 2 > shard_.journal->budget().dirty_bytes && !shard_.stats.last_flush_failed && !paused_;
+  }
   bool idle() const { return job_ == nullptr; }
   // Calls `done` when the store has all records so far, or when the flush has failed.
   void checkpoint(std::function<void(Result<>)> done);

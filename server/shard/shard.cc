@@ -202,6 +202,7 @@ bool Shard::Impl::remove_keys(int64_t now_ms) {
   const auto evict = [&] { return !expiry.paused() && evictor.due() && evictor.evict_slice(now_ms); };
   if (std::exchange(may_evict_first, false) && evict()) return true;
   const uint64_t records = stats.records;
+  expiry.spare_keys_since(participant.table().oldest_time_ms());
   const bool more = expiry.turn(now_ms, evictor.needs_room());
   if (stats.records == records) return (expiry.caught_up() && evict()) || more;
   may_evict_first = expiry.caught_up() && evictor.due();
@@ -255,7 +256,7 @@ bool Shard::overloaded() const {
   // While flushes catch up, or when they fail, as much again may get dirty.
   const Keyspace& keyspace = *impl_->keyspace;
   return impl_->journal->starved() || (impl_->member && impl_->member->overloaded()) || impl_->evictor.holds_writes() ||
-         impl_->expiry.holds_writes() ||
+         impl_->expiry.holds_writes() || impl_->flushes.holds_writes() ||
          keyspace.memory().dirty_bytes() + keyspace.flusher().flushing_bytes() >= 2 * keyspace.memory().dirty_limit();
 }
 

@@ -35,6 +35,7 @@ struct ShardStats {
   bool last_flush_failed = false;
   // Of the data file (store_maintenance.h).
   uint64_t file_bytes = 0;
+  uint64_t reusable_bytes = 0;  // in its free pages
   uint64_t scrubs = 0;
   uint64_t scrubbed_bytes = 0;
   uint64_t salvages = 0;
@@ -62,6 +63,8 @@ struct ShardState {
   uint64_t shown_keys(Database database) const {
     return in_transfer ? keyspace->slots().keys(database, slots.first, slots.end) : keyspace->slots().keys(database);
   }
+  // Commands that add data are refused.
+  bool lacks_space() const { return journal->budget().in_reserve || (member && member->majority_lacks_space()); }
   bool shows(std::string_view key) const { return slots.size() == kSlots || slots.contains(slot_of(key)); }
   bool may_change(std::string_view key) const {
     return active_slots.size() == kSlots || active_slots.contains(slot_of(key));

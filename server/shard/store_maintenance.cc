@@ -134,6 +134,7 @@ void StoreMaintenance::measure_file() {
   const Result<lmdb_store::LmdbEnvironment::Statistics> file = environment_->statistics();
   if (!file) return;
   stored_keys_ = file->tables[index_of(Table::kKeys)].entries;
+  shard_.stats.reusable_bytes = file->file_bytes - std::min(file->used_bytes, file->file_bytes);
   stored_bytes_ = 0;
   for (const Table table : {Table::kKeys, Table::kElements, Table::kExpiry}) {
     const auto& pages = file->tables[index_of(table)];
@@ -203,6 +204,8 @@ void StoreMaintenance::reclaim_after_clear(int64_t now_ms) {
   if (now_ms < *reclaim_at_ms_) return;
   reclaim_at_ms_.reset();
   clears_seen_ = shard_.keyspace->applier().clears();
+  if (std::exchange(clears_logged_, clears_seen_) != clears_seen_)
+    log_info("shard " + std::to_string(shard_.id) + ": all keys of one or more databases were removed");
   if (environment_->size_bytes() < kWorthReclaimingBytes && !shard_.journal->kept_for(shard_.id)) return;
   flushes_.checkpoint([this](const Result<>& flushed) {
     if (!flushed) clears_seen_ = 0;

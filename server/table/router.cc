@@ -167,4 +167,15 @@ void Router::narrow(const CommandSpec& spec, std::vector<Part>& parts, absl::Fun
   std::erase_if(parts, [keeps](const Part& part) { return !keeps(part.shard); });
 }
 
+void Router::reply_without_shards(const CommandSpec& spec, resp::Writer writer) {
+  if ((spec.flags & kWrite) != 0) return writer.error("READONLY You can't write against a read only replica.");
+  if (spec.join == Join::kSum) return writer.integer(0);
+  if (spec.join == Join::kPick) return writer.null();
+  if (spec.join == Join::kCursor) {
+    writer.array(2);
+    writer.bulk("0");
+  }
+  writer.array(0);
+}
+
 }  // namespace capstan

@@ -100,6 +100,8 @@ class Router {
   std::optional<Location> locate_first_key(const CommandSpec& spec, Words words) const;
   // Limits the parts of a command of Scope::kEveryShard to some shards. A cursor moves on to the next of them.
   void narrow(const CommandSpec& spec, std::vector<Part>& parts, absl::FunctionRef<bool(ShardId)> keeps) const;
+  // The reply of a command for which narrow() has left no part.
+  static void reply_without_shards(const CommandSpec& spec, resp::Writer writer);
 
  private:
   std::optional<ShardId> only_shard_of_many(const CommandSpec& spec, Words words, ShardId without_keys) const;

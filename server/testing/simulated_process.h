@@ -87,8 +87,8 @@ class SimulatedProcess final : private ReplySink, private PeerTransport {
   void submit_to_owner(std::unique_ptr<Task> task) override { executor_.submit(std::move(task)); }
   void reroute(std::unique_ptr<Task> task) override;
   void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) override;
-  void collect_unsettled_writes(uint64_t client, absl::AnyInvocable<void(ShardClocks)> done) override {
-    done(executor_.sessions().unsettled_writes(client));
+  void collect_unsettled_writes(uint64_t client, bool session, absl::AnyInvocable<void(ShardClocks)> done) override {
+    done(executor_.sessions().unsettled_writes(client, session));
   }
   void task_blocked(const Task& task) override { hooks_.blocked(task.shard, task.reply_to.client); }
   std::shared_ptr<const bool> publish_events(std::span<const Event>) override { return nullptr; }

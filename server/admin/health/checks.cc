@@ -1,5 +1,6 @@
 #include "server/admin/health/checks.h"
 
+#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>
 #include <absl/strings/str_replace.h>
@@ -223,8 +224,35 @@ void find_missing_files(const Facts& facts, Findings& findings) {
     report_own(facts, findings, "runs on files that were deleted or moved");
 }
 
+std::string disk_usage_text(const Facts& facts) {
+  uint64_t data = 0, reusable = 0, journal = 0, feed = 0;
+  std::set<std::string> readers;
+  for (const WorkerFacts& worker : facts.workers) journal += worker.journal_bytes;
+  for (const ReplicaFacts& replica : facts.replicas) {
+    data += replica.stats.file_bytes;
+    reusable += replica.stats.reusable_bytes;
+    feed += replica.feed.buffer_bytes;
+    for (const backup::Subscriber& reader : replica.control.subscribers) {
+      if (reader.expires_ms > facts.now_ms) readers.insert('"' + absl::CHexEscape(reader.name.substr(0, 64)) + '"');
+    }
+  }
+  const uint64_t other = facts.disk_used_bytes - std::min(facts.disk_used_bytes, data + journal + feed);
+  return StrCat("; in MiB: data files ", data >> 20, " (", reusable >> 20, " reusable), journal ", journal >> 20,
+                ", change feed ", feed >> 20, readers.empty() ? "" : " (kept for " + absl::StrJoin(readers, ", ") + ")",
+                ", other files ", other >> 20);
+}
+
 void find_full_disk(const Facts& facts, Findings& findings) {
-  if (on_any_worker(facts, &WorkerFacts::is_disk_full)) report_own(facts, findings, "cannot write to its disk");
+  if (on_any_worker(facts, &WorkerFacts::is_disk_full)) {
+    report_own(facts, findings, "cannot write to its disk" + disk_usage_text(facts));
+  } else if (on_any_worker(facts, &WorkerFacts::is_in_reserve)) {
+    report_own(facts, findings, "cannot write to its disk, except to delete" + disk_usage_text(facts));
+  }
+}
+
+void find_slow_disk(const Facts& facts, Findings& findings) {
+  if (facts.slowest_sync_ms > facts.settings->health.max_sync_ms)
+    report_own(facts, findings, StrCat("has waited ", facts.slowest_sync_ms, " ms for a sync of its disk"));
 }
 
 void find_low_disk(const Facts& facts, Findings& findings) {
@@ -232,7 +260,9 @@ void find_low_disk(const Facts& facts, Findings& findings) {
   if (size == 0) return;
   const auto percent = static_cast<uint64_t>(100.0L * facts.disk_free_bytes / size);
   if (percent < facts.settings->health.min_free_disk_percent)
-    report_own(facts, findings, StrCat("has ", percent, " % of its disk free: ", facts.disk_free_bytes >> 20, " MiB"));
+    report_own(
+        facts, findings,
+        StrCat("has ", percent, " % of its disk free: ", facts.disk_free_bytes >> 20, " MiB", disk_usage_text(facts)));
 }
 
 void find_reached_maxmemory(const Facts& facts, Findings& findings) {
@@ -290,7 +320,10 @@ void find_certificates(const Facts& facts, Findings& findings) {
 
 constexpr std::string_view kCertificateRemedy = "Replace the certificate's file, and send the server SIGHUP.";
 constexpr std::string_view kDiskRemedy =
-    "Enlarge the volume or delete other files, but never journal segments. Then delete keys, and run CAPSTAN COMPACT.";
+    "Enlarge the volume, or release what takes the space. Change feed: let its readers catch up, or end them with "
+    "capstan-admin changes --stop or archive --stop. Data files: delete keys, and run CAPSTAN COMPACT. A split or "
+    "merge "
+    "waits for space until CAPSTAN CANCEL. Never delete journal segments.";
 
 constexpr Severity kCritical = Severity::kCritical;
 constexpr Severity kWarning = Severity::kWarning;
@@ -351,6 +384,7 @@ constexpr Check kChecks[] = {
     {"standby-lagging", kWarning, find_standby_lag,
      "Start capstan-admin standby, or check its source. CAPSTAN PROMOTE makes this cluster writable."},
     {"disk-low", kWarning, find_low_disk, kDiskRemedy},
+    {"disk-slow", kWarning, find_slow_disk, "Check the device and its other users, or replace the node."},
     {"memory-low", kWarning, find_low_memory, "Lower cache-memory, or add memory. CLIENT LIST shows large buffers."},
     {"connections-near-limit", kWarning, find_many_connections, "Raise maxclients, or close idle connections."},
     {"certificate-expiring", kWarning, find_certificates<false>, kCertificateRemedy},

@@ -2,6 +2,7 @@
 
 #include <filesystem>
 
+#include "lmdb-store/io/sync_timer.h"
 #include "server/admin/node_report.h"
 #include "server/backup/standby_store.h"
 #include "server/node/layout_keeper.h"
@@ -24,6 +25,7 @@ WorkerFacts worker_facts(Worker& worker) {
   WorkerFacts facts{.transactions = report_transactions(worker),
                     .journal_bytes = worker.journal().bytes_in_use(),
                     .is_disk_full = worker.journal().full(),
+                    .is_in_reserve = worker.journal().budget().in_reserve,
                     .is_overloaded = worker.stats().last_overload_ms() > monotonic_ms() - kOverloadLastsMs,
                     .is_paused = (worker.host().flags() & (kPausedWrites | kPausedAll)) != 0,
                     .lacks_files = is_deleted(worker, "journal")};
@@ -69,7 +71,8 @@ Facts node_facts(Worker& worker, std::vector<WorkerFacts> workers) {
               .node = own_name(worker.settings()),
               .now_ms = wall_ms(),
               .memory_bytes = memory_use().used_bytes,
-              .clients = node.client_state().clients()};
+              .clients = node.client_state().clients(),
+              .slowest_sync_ms = lmdb_store::SyncTimer::slowest_ms()};
   std::error_code error;
   if (const auto disk = std::filesystem::space(worker.settings().directory, error); !error) {
     facts.disk_used_bytes = disk.capacity - disk.free;

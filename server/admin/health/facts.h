@@ -32,6 +32,7 @@ struct WorkerFacts {
   TransactionReport transactions;
   uint64_t journal_bytes = 0;
   bool is_disk_full = false;
+  bool is_in_reserve = false;
   bool is_overloaded = false;
   bool is_paused = false;
   bool lacks_files = false;
@@ -49,6 +50,7 @@ struct Facts {
   // Of the file system, as df shows them.
   uint64_t disk_used_bytes = 0;
   uint64_t disk_free_bytes = 0;
+  int64_t slowest_sync_ms = 0;
 
   // --- in a cluster
   cluster::MapSnapshot map;                     // nullptr before the bootstrap

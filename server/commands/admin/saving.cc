@@ -62,6 +62,10 @@ Outcome save(Call& call) {
 }
 
 Outcome bgsave(Call& call) {
+  if (call.args.size() == 2 && same_word(call.args[1], "cancel")) {
+    return reply_error(call, call.node->saving() ? "ERR Background saving is a flush, which cannot be cancelled"
+                                                 : "ERR Background saving is currently not in progress or scheduled");
+  }
   const bool scheduled = call.args.size() == 2 && same_word(call.args[1], "schedule");
   if (call.args.size() > 1 && !scheduled) return reply_syntax_error(call);
   if (!call.node->begin_save()) return reply_in_progress(call);
@@ -101,7 +105,7 @@ constexpr CommandSpec kCommands[] = {
      .since = "1.0.0",
      .complexity = "O(N) for N changed rows",
      .summary = "Begins to flush everything to LMDB",
-     .syntax = "[SCHEDULE]"},
+     .syntax = "[SCHEDULE|CANCEL]"},
     {.name = "lastsave",
      .arity = 1,
      .flags = kLoading | kStale | kFast,

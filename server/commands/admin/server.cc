@@ -1,6 +1,7 @@
 // Commands about the server as a whole.
 #include <atomic>
 #include <memory>
+#include <set>
 #include <string>
 
 #include "base/clock.h"
@@ -106,25 +107,45 @@ Outcome time(Call& call) {
   return Outcome::kDone;
 }
 
+// Returns a shard that would have no majority without this node.
+std::optional<ShardId> shard_that_needs_self(const Topology& topology) {
+  for (const ShardStatus& shard : topology.shards()) {
+    std::vector<Topology::Holder> voters = topology.holders(shard);
+    std::erase_if(voters, [](const Topology::Holder& holder) { return !holder.voter; });
+    const auto is_self = [&](const Topology::Holder& holder) { return holder.member == &topology.self(); };
+    const auto stays = [&](const Topology::Holder& holder) {
+      return !is_self(holder) && !holder.member->failing && !holder.rebuilding;
+    };
+    if (std::ranges::any_of(voters, is_self) && 2 * std::ranges::count_if(voters, stays) <= std::ssize(voters))
+      return shard.id;
+  }
+  return std::nullopt;
+}
+
+Outcome shut_down_if_safe(Call& call, bool flush) {
+  return reply_from_topology(
+      call, [&worker = worker_of(*call.session), flush](const Topology& topology, resp::Writer& writer) {
+        const std::optional<ShardId> shard = shard_that_needs_self(topology);
+        if (!shard) return worker.node().shut_down(worker, flush);
+        writer.error("ERR Errors trying to SHUTDOWN: shard " + std::to_string(*shard) + " would lose its majority");
+      });
+}
+
 // On success the connection is closed without a reply, as everything else. Data are never dropped: NOSAVE only leaves
 // out the flush, what the journal has is there after the next start.
 Outcome shutdown(Call& call) {
-  bool save = false;
-  bool nosave = false;
-  bool abort = false;
-  for (const std::string_view word : call.args.subspan(1)) {
-    if (same_word(word, "nosave")) {
-      nosave = true;
-    } else if (same_word(word, "save")) {
-      save = true;
-    } else if (same_word(word, "abort")) {
-      abort = true;
-    } else if (!same_word(word, "now") && !same_word(word, "force")) {
-      return reply_syntax_error(call);
-    }
-  }
+  std::set<std::string> options;
+  for (const std::string_view word : call.args.subspan(1)) options.insert(lower(word));
+  const auto take = [&options](const char* name) { return options.erase(name) != 0; };
+  const bool save = take("save"), nosave = take("nosave"), abort = take("abort");
+  const bool safe = take("safe"), force = take("force"), failover = take("failover");
+  take("now");
+  if (!options.empty()) return reply_syntax_error(call);
   if ((save && nosave) || (abort && call.args.size() > 2)) return reply_syntax_error(call);
   if (abort) return reply_error(call, "ERR No shutdown in progress.");
+  const bool clustered = call.node->peers() != nullptr;  // every shutdown then hands the leaderships over
+  if (failover && !clustered) return reply_error(call, "ERR SHUTDOWN FAILOVER is only supported in cluster mode.");
+  if (safe && !force && clustered) return shut_down_if_safe(call, !nosave);
   call.node->shut_down(worker_of(*call.session), !nosave);
   return Outcome::kLater;
 }
@@ -196,7 +217,7 @@ constexpr CommandSpec kCommands[] = {
      .since = "1.0.0",
      .complexity = "that of a flush",
      .summary = "Stops the server; all data are kept",
-     .syntax = "[NOSAVE|SAVE] [NOW] [FORCE] [ABORT]"},
+     .syntax = "[NOSAVE|SAVE] [NOW] [FORCE] [ABORT] [SAFE] [FAILOVER]"},
     {.name = "time",
      .arity = 1,
      .flags = kLoading | kStale | kFast,

@@ -33,9 +33,9 @@ std::unique_ptr<Task> task_for(const Call& call, ShardId shard, Task::Payload pa
 
 std::unique_ptr<Task> exec_task(const Call& call, const Router::Route& route,
                                 std::vector<TransactionCommand> commands) {
-  auto task = task_for(call, route.shard, Transaction{std::move(commands), std::move(call.session->watched)});
+  auto task = task_for(call, route.shard, Transaction{std::move(commands), call.session->watched.take()});
   task->spans = route.spans;
-  if (call.session->restricted && (task->flags() & kScripting) != 0)
+  if (call.session->names_caller && (task->flags() & kScripting) != 0)
     task->caller = AccessControl::script_caller(*call.session);
   return task;
 }
@@ -201,15 +201,15 @@ Outcome exec(Call& call) {
   if (!session.has(kInMulti)) return reply_error(call, "ERR EXEC without MULTI");
   const bool failed = session.queue_failed;
   if (session.restricted && !failed) session.host.access().recheck_queue(session);
-  const Result<Router::Route> route = route_transaction(session, session.effective.level);
+  const Result<Router::Route> route = route_transaction(session, session.effective);
   std::vector<TransactionCommand> queue = std::move(session.queue);
   session.leave_multi();
   if (failed || !route) session.watched.clear();
   if (failed) return reply_error(call, "EXECABORT Transaction discarded because of previous errors.");
   if (!route) return reply_error(call, route.error().message);
   follow_selects(queue, session.database);
-  for (const TransactionCommand& command : queue)
-    session.host.note_command(session, command.database, *command.spec, command.arguments.words());
+  for (size_t i = 0; i < queue.size(); ++i)
+    session.host.note_command(session, queue[i].database, *queue[i].spec, queue[i].arguments.words(), i);
   const bool all_on_shard =
       std::all_of(queue.begin(), queue.end(), [](const TransactionCommand& c) { return needs_shard(*c.spec); });
   if (queue.empty() && session.watched.empty()) {
@@ -227,20 +227,11 @@ Outcome discard(Call& call) {
   return Outcome::kDone;
 }
 
-void add_watched(Session& session, const std::vector<WatchedKey>& keys) {
-  for (const WatchedKey& key : keys) {
-    // A key that is watched already keeps the digest of the first time.
-    const bool known = std::any_of(session.watched.begin(), session.watched.end(), [&key](const WatchedKey& watched) {
-      return watched.database == key.database && watched.name == key.name;
-    });
-    if (!known) session.watched.push_back(key);
-  }
-}
-
 // What WATCH answers, given the error that came instead of digests, if one did.
 std::string_view end_watch(Session* session, const DigestRequest& digests, std::string_view error) {
   if (!error.empty()) return error;
-  if (session != nullptr) add_watched(*session, digests.keys);
+  if (session == nullptr) return resp::kOk;
+  for (const WatchedKey& key : digests.keys) session->watched.add(key);
   return resp::kOk;
 }
 

@@ -17,7 +17,9 @@ namespace capstan {
 namespace {
 
 // Runs inside EXEC, where nothing blocks: the place of EXEC's reply is open already.
-bool in_transaction(const Session& session) { return session.reply_address.place < session.connection.next_place(); }
+bool in_transaction(const Session& session) {
+  return session.id == ScriptServices::kClient || session.reply_address.place < session.connection.next_place();
+}
 
 // nullopt: the error is replied. 0: no end.
 std::optional<int64_t> timeout_argument(Call& call, size_t index) {
@@ -325,7 +327,7 @@ Outcome waitsettled(Call& call) {
 constexpr CommandSpec kCommands[] = {
     {.name = "wait",
      .arity = 3,
-     .flags = kNoscript | kAfterOthers,
+     .flags = kAfterOthers,
      .run = wait,
      .categories = "connection",
      .group = "generic",
@@ -336,7 +338,7 @@ constexpr CommandSpec kCommands[] = {
      .tips = "request_policy:all_shards response_policy:agg_min"},
     {.name = "waitaof",
      .arity = 4,
-     .flags = kNoscript | kAfterOthers,
+     .flags = kAfterOthers,
      .run = waitaof,
      .categories = "connection",
      .group = "generic",

@@ -5,6 +5,7 @@
 #include <numeric>
 
 #include "resp/number.h"
+#include "server/commands/data/common/scan_across_shards.h"
 #include "server/commands/data/streams/stream_arguments.h"
 #include "server/commands/data/strings/set_options.h"
 #include "server/process/text.h"
@@ -146,6 +147,7 @@ bool CommandPlanner::start(const PlannedCommand& command, std::string& reply) {
     pending_.push_back({{call(*only, command)}, nullptr, &reply});
     return true;
   }
+  if (ScanAcrossShards::applies_to(spec)) return scan(command, reply);
   if (spec.scope != Scope::kShard) return start_split(command, reply);
   if (spec.is(kSetsPairs)) return start_set_pairs(command, reply);
   if (spec.is(kPopsFirstKey)) return start_pop(command, reply);
@@ -155,11 +157,44 @@ bool CommandPlanner::start(const PlannedCommand& command, std::string& reply) {
   return spec.keys.streams != 0 ? read_streams(command, reply) : start_at_destination(command, reply);
 }
 
+void CommandPlanner::narrow(const PlannedCommand& command, std::vector<Part>& parts) const {
+  if (command.covered_slots == nullptr) return;
+  router_.narrow(*command.spec, parts, [&](ShardId shard) {
+    const Slot first = router_.table().slots_of(shard).first;
+    return std::ranges::any_of(*command.covered_slots, [first](SlotRange range) { return range.contains(first); });
+  });
+}
+
+bool CommandPlanner::scan(const PlannedCommand& command, std::string& reply) {
+  ScanAcrossShards state(command.words);
+  for (bool goes_on = true; goes_on;) {
+    const WordList words = state.next_words();
+    std::vector<Part> parts = router_.route(*command.spec, words, Router::Reach::kOneShard).value().parts;
+    narrow(command, parts);
+    if (parts.empty()) {
+      state.finish();
+      break;
+    }
+    const Coordinator::Ticket ticket = call(parts[0].shard, with_words(command, *command.spec, words));
+    if (!flush()) return false;
+    goes_on = state.add(router_.table().slots_of(ticket.shard), rounds_.result(ticket).reply);
+  }
+  reply = state.reply();
+  return true;
+}
+
 bool CommandPlanner::start_split(const PlannedCommand& command, std::string& reply) {
   const CommandSpec& spec = *command.spec;
-  const Result<Router::Route> route = router_.route(spec, command.words, Router::Reach::kOneShard);
+  Result<Router::Route> route = router_.route(spec, command.words, Router::Reach::kOneShard);
   if (!route) {
     reply = error_reply_of(route.error().message);
+    return true;
+  }
+  narrow(command, route->parts);
+  if (route->parts.empty()) {
+    resp::OutputBuffer out;
+    Router::reply_without_shards(spec, resp::Writer(out, command.protocol));
+    reply = out.view();
     return true;
   }
   Pending pending{{}, router_.gather_for(spec, route->parts, mix64(++random_, 0)), &reply, (spec.flags & kWrite) != 0};
@@ -343,7 +378,8 @@ std::optional<size_t> CommandPlanner::first_failing_stream(const PlannedCommand&
 
 // ---- commands that compute from copies
 
-// SORT learns the names of further keys while it runs.
+// SORT learns the names of further keys while it runs. The sources' siblings are decided once the command has
+// succeeded.
 bool CommandPlanner::start_at_destination(const PlannedCommand& command, std::string& reply) {
   const ShardId shard = router_.shard_of(command.words[destination_of(command)]);
   std::set<std::string> names;
@@ -352,9 +388,10 @@ bool CommandPlanner::start_at_destination(const PlannedCommand& command, std::st
   });
   std::vector<GuestKey> guests;
   reply.clear();
+  undecided_.clear();
   while (fetch_guests(command, names, guests, reply)) {
     if (!reply.empty()) return true;
-    if (!command.spec->is(kReadsPatterns)) {
+    if (!command.spec->is(kReadsPatterns) && undecided_.empty()) {
       pending_.push_back({{call(shard, command, std::move(guests))}, nullptr, &reply});
       return true;
     }
@@ -362,8 +399,11 @@ bool CommandPlanner::start_at_destination(const PlannedCommand& command, std::st
     if (!flush()) break;
     CallResult& result = rounds_.result(ticket);
     reply = std::move(result.reply);
-    if (!reply.empty()) return true;
     names = {result.missing_keys.begin(), result.missing_keys.end()};
+    if (reply.empty()) continue;
+    if (is_error_reply(reply)) return true;
+    for (const std::string& name : undecided_) call(command, kCopyKey, WordList{name});
+    return true;
   }
   return false;
 }
@@ -374,7 +414,8 @@ bool CommandPlanner::fetch_guests(const PlannedCommand& command, const std::set<
   if (names.empty()) return true;
   std::vector<Source> sources;
   sources.reserve(names.size());
-  for (const std::string& name : names) sources.push_back({name, call(command, kCopyKey, WordList{name})});
+  const CommandSpec& fetch = protocol_ >= kPeekProtocol ? kPeekKey : kCopyKey;
+  for (const std::string& name : names) sources.push_back({name, call(command, fetch, WordList{name})});
   if (!flush()) return false;
   take_copies(sources, guests, reply);
   return true;
@@ -389,6 +430,7 @@ bool CommandPlanner::take_copies(std::span<const Source> sources, std::vector<Gu
       return false;
     }
     guests.push_back({source.name, copy.substr(1)});
+    if (copy.starts_with(kUndecidedPrefix)) undecided_.push_back(source.name);
   }
   size_t bytes = 0;
   for (const GuestKey& guest : guests) bytes += guest.copy.size();

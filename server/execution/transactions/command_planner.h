@@ -35,13 +35,14 @@ struct PlannedCommand {
   Database database = 0;
   resp::Protocol protocol = resp::Protocol::kResp2;
   bool from_script = false;
+  const std::vector<SlotRange>* covered_slots = nullptr;  // Task::covered_slots
 };
 
 class CommandPlanner {
  public:
   // The references outlive the object. `random` is for Join::kPick.
-  CommandPlanner(CallRounds& rounds, const Router& router, ShardId home, uint64_t random)
-      : rounds_(rounds), router_(router), home_(home), random_(random) {}
+  CommandPlanner(CallRounds& rounds, const Router& router, ShardId home, uint64_t random, ProtocolVersion protocol)
+      : rounds_(rounds), router_(router), home_(home), protocol_(protocol), random_(random) {}
 
   // Both return false if the transaction has failed.
   // May run rounds. The command's last calls stay unsent, so that commands share a round, and `reply` is set by the
@@ -69,6 +70,8 @@ class CommandPlanner {
   Coordinator::Ticket call(ShardId shard, const PlannedCommand& command, std::vector<GuestKey> guests = {});
   Coordinator::Ticket call(const PlannedCommand& within, const CommandSpec& spec, Router::Words arguments);
   bool finish(Pending& pending);
+  void narrow(const PlannedCommand& command, std::vector<Part>& parts) const;
+  bool scan(const PlannedCommand& command, std::string& reply);
   bool start_split(const PlannedCommand& command, std::string& reply);
   bool start_set_pairs(const PlannedCommand& command, std::string& reply);
   bool narrow_to_failing_part(const PlannedCommand& command, bool must_exist, KeysByShard& parts, std::string& reply);
@@ -87,7 +90,9 @@ class CommandPlanner {
   CallRounds& rounds_;
   const Router& router_;
   const ShardId home_;
+  const ProtocolVersion protocol_;
   uint64_t random_;
+  std::vector<std::string> undecided_;  // the current command's guests whose keys still have their siblings
   std::vector<Pending> pending_;
 };
 

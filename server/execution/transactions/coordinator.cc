@@ -60,6 +60,16 @@ void Coordinator::send_calls(bool last, bool denies_oom) {
   }
 }
 
+bool Coordinator::rerun_at(Hlc timestamp) {
+  CHECK(phase_ == Phase::kExecuting && awaited_ == 0);
+  if (!std::ranges::all_of(shards_, [](const auto& each) { return each.second.state == ShardPart::State::kOpen; }))
+    return false;
+  header_.timestamp = timestamp != header_.timestamp ? timestamp : Hlc{timestamp.value + 1};
+  window_ = {};
+  for (auto& [shard, part] : shards_) send(shard, BranchRequest::Kind::kCalls).number = ++part.requests;
+  return true;
+}
+
 // ---- commit
 
 // All locks are taken now. So a reader that still has its locks has read at one point in time with all the others.
@@ -80,7 +90,7 @@ void Coordinator::commit(bool home_writes) {
 
 void Coordinator::advance() {
   if (awaited_ == 0 && phase_ == Phase::kPreparing) {
-    decider_ ? decide() : end(Ending::kCommitted, {});
+    decider_ ? decide() : send_commits();
   } else if (awaited_ == 0 && phase_ == Phase::kDeciding) {
     send_commits();
   }
@@ -97,10 +107,11 @@ void Coordinator::decide() {
   request.commit_time = Hlc{time_.value + 1};
 }
 
+// As on one shard, a write without an effect waits for W too. It may be the repetition of one that missed its quorum.
 void Coordinator::send_commits() {
   phase_ = Phase::kCommitting;
   for (const auto& [shard, part] : shards_) {
-    if (part.state == ShardPart::State::kPrepared || (part.writes && has_write_quorum_))
+    if (part.state == ShardPart::State::kPrepared || (has_write_quorum_ && (part.writes || !decider_)))
       send(shard, BranchRequest::Kind::kCommit).commit_time = time_;
   }
 }
@@ -151,6 +162,7 @@ void Coordinator::on_reply(ShardId shard, std::string_view bytes) {
 
 void Coordinator::on_answer(ShardPart& part, BranchReply reply) {
   part.results = std::move(reply.results);
+  if (reply.window) window_.intersect(*reply.window);
   if (phase_ == Phase::kExecuting) part.writes = reply.writes;
   if (reply.status == BranchReply::Status::kOpen) return;
   part.state = reply.status == BranchReply::Status::kPrepared ? ShardPart::State::kPrepared : ShardPart::State::kEnded;

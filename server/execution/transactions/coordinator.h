@@ -44,6 +44,11 @@ class Coordinator {
   void send_calls(bool last, bool denies_oom);
   // Valid from the round's last reply until the next round is sent.
   CallResult& result(const Ticket& ticket) { return shards_.at(ticket.shard).results.at(ticket.index); }
+  // Of the replies so far.
+  const TimeWindow& window() const { return window_; }
+  // Sends a round that makes every branch drop its writes, keep its locks and take the new timestamp. Returns false,
+  // and does nothing, if a branch has prepared.
+  bool rerun_at(Hlc timestamp);
   // `home_writes`: see has_writes(). The home branch may have been changed without calls.
   void commit(bool home_writes);
 
@@ -84,11 +89,12 @@ class Coordinator {
   void send_commits();
   void end(Ending ending, std::string_view error);
 
-  const TransactionHeader header_;
+  TransactionHeader header_;
   const bool has_write_quorum_;
   Phase phase_ = Phase::kExecuting;
   std::map<ShardId, ShardPart> shards_;
   size_t awaited_ = 0;
+  TimeWindow window_;
   std::vector<Message> messages_;
   std::optional<ShardId> decider_;
   std::vector<ShardId> prepared_;  // at the decision

@@ -66,6 +66,25 @@ class Attempt {
 
 }  // namespace
 
+BOOST_AUTO_TEST_CASE(a_transaction_runs_again_under_its_locks_unless_a_branch_has_prepared) {
+  for (const bool prepares : {false, true}) {
+    Attempt attempt("ww", prepares);
+    Coordinator& coordinator = attempt.coordinator;
+    attempt.sent();
+    const auto reply = [](Answer status, TimeWindow window) {
+      return BranchReply{.status = status, .writes = true, .results = {{"+OK\r\n"}}, .window = window}.encode();
+    };
+    coordinator.on_reply(0, reply(Answer::kOpen, {10, 20}));
+    BOOST_TEST(!coordinator.window().empty());
+    coordinator.on_reply(1, reply(prepares ? Answer::kPrepared : Answer::kOpen, {21, 30}));
+    BOOST_TEST(coordinator.window().empty());
+    BOOST_TEST(coordinator.rerun_at(Hlc::at_ms(21)) == !prepares);
+    BOOST_TEST(attempt.sent() == (prepares ? "" : "calls 0, calls 1"));
+    for (const Coordinator::Message& message : attempt.messages)
+      BOOST_TEST(message.request.header.timestamp.ms() == 21);
+  }
+}
+
 BOOST_AUTO_TEST_CASE(only_several_writers_need_two_phases) {
   const std::tuple<const char*, bool, const char*> cases[] = {
       {"rr", true, "calls 0, calls 1; prepare 0, prepare 1"},

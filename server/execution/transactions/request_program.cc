@@ -2,6 +2,7 @@
 
 #include "server/execution/transaction_runner.h"
 #include "server/shard/commands/min_replicas.h"
+#include "server/shard/commands/record_committer.h"
 #include "server/shard/transactions/branch_commands.h"
 #include "server/table/reply_limit.h"
 
@@ -69,6 +70,7 @@ std::optional<bool> RequestProgram::is_new(SpanningRequest& request, const Reque
   if (home == nullptr) return std::nullopt;
   host_.deny_oom((request.task->flags() & kDenyOom) != 0);
   RememberedReplies::Recall recall = RememberedReplies(home->evaluation()).recall(identity);
+  if (recall.is_claim() && (request.task->flags() & kBlocking) != 0) recall = {Kind::kNew};
   for (const Coordinator::Ticket& claim : claims) {
     const std::string& reply = host_.result(claim).reply;
     if (reply.size() <= 1 || reply[0] != '+') continue;
@@ -79,6 +81,9 @@ std::optional<bool> RequestProgram::is_new(SpanningRequest& request, const Reque
     if (recall.kind == Kind::kNew) recall = {Kind::kRefused, reply.substr(1)};
   }
   if (recall.kind == Kind::kRepeated) request.result = std::move(recall.first);
+  if (request.task->tentative && is_nothing_found(request.result.reply) &&
+      home_.protocol_version() >= kRepetitionProtocol)
+    request.result.reply = kWaitHasEnded;
   if (recall.kind == Kind::kRefused) set_error(request.result, recall.error);
   return recall.kind == Kind::kNew;
 }
@@ -122,7 +127,7 @@ std::optional<bool> RequestProgram::watched_keys_unchanged(const Task& task) {
 bool RequestProgram::start_commands(const Task& task) {
   bool running = true;
   task.for_each_command([&](const CommandSpec& spec, Database database, Router::Words words) {
-    const PlannedCommand command{&spec, words, database, task.protocol};
+    const PlannedCommand command{&spec, words, database, task.protocol, false, task.covered_slots.get()};
     std::string& reply = replies_.emplace_back();
     running = running && (spec.is(kInvokesScript) ? run_script(task, command, reply)
                                                   : may_run(spec) && planner_.start(command, reply));
@@ -190,7 +195,8 @@ Outcome RequestProgram::call_from_script(PausingScript& script, Call& call) {
     host_.fail(kNoReplicasError);  // as at any other shard, so that no part of the script takes effect
     return Outcome::kWait;
   }
-  if (at_home && !home->branch().locks.disturbed() && home->try_lock(call)) {
+  if (at_home && !home_.records().reserve_refuses(call.spec->flags) && !home->branch().locks.disturbed() &&
+      home->try_lock(call)) {
     if (home->run(call) == Outcome::kDone) return Outcome::kDone;
     host_.retry();
     return Outcome::kWait;

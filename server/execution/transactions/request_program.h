@@ -34,7 +34,11 @@ class RequestProgram {
  public:
   // The references outlive the object.
   RequestProgram(ProgramHost& host, TurnContext& turn, Shard& home, const TransactionHeader& header)
-      : host_(host), turn_(turn), home_(home), header_(header), planner_(host, router_, home.id(), header.id.number) {}
+      : host_(host),
+        turn_(turn),
+        home_(home),
+        header_(header),
+        planner_(host, router_, home.id(), header.id.number, home.protocol_version()) {}
 
   // Returns false if the transaction has failed. Precondition: several requests may all be batched.
   bool run(std::span<const std::unique_ptr<SpanningRequest>> requests);
@@ -61,6 +65,9 @@ class RequestProgram {
   SpanningRequest* converted_ = nullptr;  // the request, if this is its first conversion to a transaction
   bool has_written_ = false;
 };
+
+// The reply to a tentative attempt of a blocking command whose ID has ended without an element before.
+inline constexpr std::string_view kWaitHasEnded = "+ENDED\r\n";
 
 // Whether a blocking command that ran without waiting has found nothing.
 bool is_nothing_found(std::string_view reply);

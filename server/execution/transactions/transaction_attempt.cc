@@ -33,14 +33,47 @@ TransactionAttempt::~TransactionAttempt() {
 // ---- on the fiber
 
 void TransactionAttempt::run_program() {
-  if (!is_executing()) return;
-  RequestProgram program(*this, services_.host.turn, home_, coordinator_.header());
-  const bool succeeded = program.run(requests_);
-  open_home_.reset();
-  if (!succeeded) return retry();  // unless it has been aborted
-  const Branch* const branch = home_.participant().table().find(coordinator_.header().id);
-  const bool home_writes = branch != nullptr && branch->writes && has_writes(*branch->writes);
-  branch != nullptr ? coordinator_.commit(home_writes) : retry();
+  while (is_executing()) {
+    const bool succeeded = RequestProgram(*this, services_.host.turn, home_, coordinator_.header()).run(requests_);
+    open_home_.reset();
+    BranchTable& table = home_.participant().table();
+    Branch* const branch = succeeded ? table.find(coordinator_.header().id) : nullptr;
+    if (branch == nullptr) return retry();  // unless it has been aborted
+    TimeWindow window = table.window_of(*branch);
+    window.intersect(coordinator_.window());
+    if (!window.empty() || home_.protocol_version() < kTimeWindowProtocol)
+      return coordinator_.commit(branch->writes && has_writes(*branch->writes));
+    if (!prepare_rerun(window)) return retry();
+  }
+}
+
+// The locks stay, so the next run sees a state that existed unless it uses further keys. A request that goes on
+// doing so stops all STRONG writes to its database.
+bool TransactionAttempt::prepare_rerun(TimeWindow window) {
+  constexpr unsigned kRunsWithKeyLocks = 3;
+  constexpr unsigned kMaxRuns = 6;
+  for (const auto& request : requests_) ++request->torn_runs;
+  const unsigned runs = requests_[0]->torn_runs;
+  if (runs >= kMaxRuns) fail("TRYAGAIN keys that the transaction reads kept expiring and changing while it ran");
+  if (!is_executing() || (runs >= kRunsWithKeyLocks && !lock_databases())) return false;
+  window.intersect(coordinator_.window());
+  TurnContext& turn = services_.host.turn;
+  started_ms_ = turn.monotonic_now_ms();
+  for (const auto& request : requests_) {
+    if (started_ms_ > request->deadline_ms) return false;
+  }
+  const Hlc timestamp = home_.participant().rerun_timestamp(window, turn.now_ms(), turn.settings().max_clock_skew_ms);
+  return coordinator_.rerun_at(timestamp) && pause();
+}
+
+bool TransactionAttempt::lock_databases() {
+  const CommandSpec& count_keys = command_by_full_name("dbsize");  // for its shared lock
+  for (const ShardId shard : services_.host.turn.router().table().ids())
+    add(shard, {.spec = &count_keys,
+                .database = requests_[0]->task->database,
+                .arguments = OwnedArguments(std::span(&count_keys.name, 1))});
+  denies_oom_ = false;
+  return run_round(false);
 }
 
 Coordinator::Ticket TransactionAttempt::add(ShardId shard, BranchCall call) {
@@ -49,7 +82,7 @@ Coordinator::Ticket TransactionAttempt::add(ShardId shard, BranchCall call) {
 
 bool TransactionAttempt::run_round(bool last) {
   if (!is_executing()) return false;
-  coordinator_.send_calls(last, denies_oom_);
+  coordinator_.send_calls(last && requests_[0]->torn_runs == 0, denies_oom_);
   return !coordinator_.awaits_replies() || pause();
 }
 
@@ -146,6 +179,8 @@ Consistency TransactionAttempt::consistency_for(const BranchRequest& request, in
   if (request.number == 1) {
     consistency.read = asked.read;
     consistency.after = asked.after;
+    consistency.session = asked.session;
+    consistency.max_age_ms = asked.max_age_ms;
   }
   return consistency;
 }

@@ -52,6 +52,8 @@ class TransactionAttempt final : private ProgramHost {
   void deny_oom(bool denies) override { denies_oom_ = denies; }
 
   void run_program();
+  bool prepare_rerun(TimeWindow window);
+  bool lock_databases();
   bool is_executing() const { return coordinator_.phase() == Coordinator::Phase::kExecuting; }
   bool pause();
   void abort(Coordinator::Ending ending, std::string_view error);
@@ -65,7 +67,7 @@ class TransactionAttempt final : private ProgramHost {
   Requests requests_;
   Coordinator coordinator_;
   std::unique_ptr<OpenBranch> open_home_;
-  const int64_t started_ms_;
+  int64_t started_ms_;  // monotonic; when the timestamp was taken
   bool denies_oom_ = false;
   bool has_yielded_ = false;
   Fiber fiber_{[this] { run_program(); }};

@@ -30,6 +30,7 @@ void describe_for_scheduling(SpanningRequest& request, const Router& router) {
   request.writes = task.writes();
   request.may_batch =
       !task.no_touch && !consistency.needs_task() && !consistency.write.is_set() && !consistency.read.is_set();
+  request.may_batch &= !(task.needs_leader && request.writes);  // the client tracks keys, and NOLOOP needs the writer
   task.for_each_command([&](const CommandSpec& spec, Database database, Router::Words words) {
     request.has_scripts |= spec.is(kInvokesScript);
     if (spec.scope == Scope::kConnection) return;

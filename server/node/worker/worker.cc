@@ -72,6 +72,7 @@ void Worker::run() {
 void Worker::end_turn() {
   stats().counters().turns.add();
   journal_->watch_space();
+  disk_watch_.turn(*journal_, host_.turn(), executor().shards(), node_.workers());
   clients().process_received();
   host_.receive_batches();
   if (completions_.drain() > 0) executor().shards().wake_all();
@@ -149,6 +150,7 @@ void Worker::tick() {
   }
   host_.hot_keys().tick(now);
   copy_installer_.tick(*this);
+  disk_watch_.tick();
   stats().sample_rates(now);
   clients().tick(now);
 }

@@ -21,6 +21,7 @@
 #include "server/node/sentinel/subscriber_counts.h"
 #include "server/node/standby_job.h"
 #include "server/node/worker/deadline_timer.h"
+#include "server/node/worker/disk_watch.h"
 #include "server/node/worker/peer_outbox.h"
 #include "server/node/worker/publication_relay.h"
 #include "server/node/worker/shard_lifecycle.h"
@@ -143,6 +144,7 @@ class Worker {
   Callback retired_groups_;
   int64_t retire_until_ms_ = 0;
 
+  DiskWatch disk_watch_;
   bool more_to_do_ = false;
   bool finishing_ = false;
   int64_t last_sync_request_ms_ = 0;

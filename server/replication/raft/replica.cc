@@ -63,7 +63,7 @@ bool Replica::holds_context_of(Index index, std::string_view record) {
   constexpr size_t kSmall = 64;
   const uint64_t spare = record.size() <= kSmall ? kSpareRoom / 2 : kSpareRoom;
   if (!services_.holds_context_of(index, record)) return false;
-  if (reserve(record.size(), spare, false)) return true;
+  if (!waits_for_space() && reserve(record.size(), spare, false)) return true;
   awaited_room_ = services_.journal.entry_cost(record.size() + kEntryOverhead) + spare;
   return false;
 }
@@ -71,13 +71,21 @@ bool Replica::holds_context_of(Index index, std::string_view record) {
 // Keeps the gate closed in acknowledgements, or the leader would send the refused entries after every heartbeat.
 void Replica::hold_back_leader(std::span<consensus::Message> messages) {
   const Journal& journal = services_.journal;
-  if (!journal.full() || journal.room() >= awaited_room_) {
+  if (!waits_for_space() && (!journal.full() || journal.room() >= awaited_room_)) {
     awaited_room_ = 0;
     return;
   }
   for (consensus::Message& message : messages) {
     if (message.kind == consensus::MessageKind::kAppendReply && !message.rejected) message.gated = true;
   }
+}
+
+void Replica::share_disk_state(std::span<consensus::Message> messages) {
+  if (!group_.leads()) low_disks_.clear();
+  const auto has_space = [this](consensus::PeerId peer) { return !low_disks_.contains(peer); };
+  majority_lacks_space_ = !low_disks_.empty() && !group_.configuration().has_majority(has_space);
+  if (!services_.journal.budget().in_reserve || !services_.reports_low_disk()) return;
+  for (consensus::Message& message : messages) message.low_disk = message.kind == consensus::MessageKind::kAppendReply;
 }
 
 bool Replica::reserve_empty_record() {
@@ -88,6 +96,8 @@ bool Replica::reserve_empty_record() {
 void Replica::receive(const consensus::Message& message, Time now) {
   if (owes_log_base_ && services_.journal.full()) return;
   if (message.term > group_.term()) awaited_room_ = 0;  // another leader may have other entries
+  if (message.kind == consensus::MessageKind::kAppendReply) low_disks_.erase(message.from);
+  if (message.low_disk) low_disks_.insert(message.from);
   group_.receive(message, now);
 }
 
@@ -104,9 +114,11 @@ void Replica::consider_leading(Time now) {
   if (group_.leader() != consensus::kNoPeer) led_at_ = now;
   uint64_t enough = 2 * kSpareRoom;
   if (now - led_at_ > kWithoutLeader) enough = has_vote_file() ? 0 : kSpareRoom / 2;
-  // A replica that could not serve at once leaves the first rounds of an election to the others.
+  // A replica that could not serve at once, or has a slow or nearly full disk, leaves the first rounds of an election
+  // to the others. With such a disk it also hands over.
   constexpr Time kHeadStart = 500 * consensus::kMillisecond;
-  const bool defers = !group_.leads() && now - led_at_ < kHeadStart && !ready_to_lead(group_.self());
+  const bool defers =
+      now - led_at_ < kHeadStart && (journal.disk_is_poor() || (!group_.leads() && !ready_to_lead(group_.self())));
   group_.set_willing(!retired_ && !defers && (!journal.full() || journal.room() >= enough), now);
 }
 
@@ -116,6 +128,7 @@ void Replica::end_turn(Time now) {
   if (owes_log_base_ && !reserve(0, 0, true)) return;
   owes_log_base_ = false;
   Ready ready = group_.take_ready(now);
+  share_disk_state(ready.messages);
   if (awaited_room_ != 0) hold_back_leader(ready.messages);
   for (const consensus::Message& message : ready.messages) services_.send(message);
   if (ready.mark != 0 || owes_hard_state_) persist(ready);

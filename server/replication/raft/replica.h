@@ -19,6 +19,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <set>
 #include <span>
 #include <string>
 #include <string_view>
@@ -54,6 +55,8 @@ class Replica final : private consensus::Host {
     std::function<bool()> journals_commit = [] { return true; };
     // Used only if journals_commit(), for the same reason. Without it, votes wait until the journal has room.
     std::shared_ptr<VoteFile> vote_file = nullptr;
+    // Whether all nodes understand Message::low_disk.
+    std::function<bool()> reports_low_disk = [] { return true; };
   };
 
   // Applied is recovered.applied; replaying what is committed above it is the group's matter. first_unapplied: a
@@ -84,6 +87,13 @@ class Replica final : private consensus::Host {
 
   // The journal has room for what the group writes itself. It may wait for the disk.
   bool make_room();
+  // At the leader: every majority has a follower whose disk has only its reserve left.
+  bool majority_lacks_space() const { return majority_lacks_space_; }
+  // A replica that does not vote yet leaves the disk's reserve alone, so that its move can be undone.
+  bool waits_for_space() const {
+    return services_.journal.budget().in_reserve && !group_.configuration().is_voter(group_.self());
+  }
+  const lmdb_store::DiskBudget& disk_budget() const { return services_.journal.budget(); }
   // The group was rebuilt (Group::rebuilt): the state is that of this index.
   void rebuilt(consensus::Index base);
 
@@ -123,11 +133,14 @@ class Replica final : private consensus::Host {
   bool reserve_empty_record() override;
   bool has_vote_file() const { return services_.vote_file && services_.journals_commit(); }
   void persist(consensus::Ready& ready);
+  void share_disk_state(std::span<consensus::Message> messages);
   void hold_back_leader(std::span<consensus::Message> messages);
 
   const ShardId shard_;
   const Services services_;
   uint64_t promised_ = 0;  // bytes of the journal that entries will take which were let in since the last end_turn()
+  std::set<consensus::PeerId> low_disks_;
+  bool majority_lacks_space_ = false;
   bool retired_ = false;
   consensus::Index applied_;
   consensus::Index journaled_commit_;

@@ -135,6 +135,8 @@ void RebuildDriver::advance(Time now) {
   if (repair_ && !rebuild_->aligned() && now > repair_->align_by) rebuild_->give_up();
   resp::OutputBuffer* const to_source = services_.to_node(rebuild_->source());
   if (to_source != nullptr && !hangs && rebuild_->state() != Rebuild::State::kFailed) {
+    const bool awaits_flush = services_.keyspace.memory().dirty_bytes() > services_.replica.disk_budget().dirty_bytes;
+    if (awaits_flush || services_.replica.waits_for_space()) return;
     const size_t before = to_source->size();
     rebuild_->go_on(now_ms, *to_source);
     totals_.bytes += to_source->size() - before;

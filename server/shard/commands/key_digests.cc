@@ -19,7 +19,7 @@ std::optional<uint64_t> KeyDigests::stored(const KeyRef& key, Level level, int64
   }
   const lmdb_store::FoundRow found = shard_.keyspace->rows().find(key.database, key.name, key.hash);
   if (found.presence == lmdb_store::Presence::kUnknown) {
-    missing_rows_.assign({{false, key.database, std::string(key.name)}});
+    missing_rows_.add(key);
     return std::nullopt;
   }
   if (!found.row) return 0;

@@ -18,6 +18,8 @@ class KeyDigests {
   // For WATCH: of the key as a command at that level would see it; 0 if it is missing or has expired. Returns nullopt
   // if the row has to be fetched first. The key has the client's database number.
   std::optional<uint64_t> visible(const KeyRef& key, Level level, int64_t now_ms);
+  // Call it before a series of visible(), whose missing rows are then fetched together.
+  void forget_missing_rows() { missing_rows_.clear(); }
   // For quorum reads: of the applied state, even if the key has expired. Returns nullopt if the row is not in memory,
   // locked or damaged. It also differs between replicas whose DatabaseMaps differ.
   std::optional<uint64_t> applied(const KeyRef& key);

@@ -24,6 +24,7 @@ class MissingRows {
   void add_keys_of(const Call& call, Level level) {
     if (!shard_.keyspace->rows().reads_at_once()) collect(call, level);
   }
+  void add(const KeyRef& key) { rows_.push_back({false, key.database, std::string(key.name)}); }
   void assign(Rows rows) { rows_ = std::move(rows); }
   Rows take() { return std::exchange(rows_, {}); }
 

@@ -18,6 +18,9 @@ namespace capstan {
 inline constexpr std::string_view kDiskFullError =
     "MISCONF the disk is full: until there is space no key can change, or expire";
 
+inline constexpr std::string_view kDiskReserveError =
+    "MISCONF the disk is full but for disk-reserve: commands that add data are refused, and deleting works";
+
 // The reply for an error of RecordCommitter::propose().
 inline std::string_view proposal_error_reply(const Error& error) {
   return error.code == ErrorCode::kInvalid ? std::string_view(error.message) : kDiskFullError;
@@ -51,6 +54,11 @@ class RecordCommitter {
 
   // False if the disk is full. While it has space, an append that meets no prepared segment waits for one.
   bool has_room() const { return shard_.journal->room() >= kMinimalRoom || !shard_.journal->full(); }
+  // Whether only the disk's reserve is left, and commands with these flags may add data.
+  bool reserve_refuses(uint32_t flags) const {
+    constexpr uint32_t kWritingScript = kScripting | kMayReplicate;
+    return shard_.lacks_space() && ((flags & kDenyOom) != 0 || (flags & kWritingScript) == kWritingScript);
+  }
   // The shard is a standby or is being restored, so only the change feed may change users' keys.
   bool read_only() const { return feed_.read_only(); }
 

@@ -31,6 +31,10 @@ class RememberedReplies {
     Kind kind;
     std::string error = {};
     Remembered first = {};
+
+    // The shard knows the request only through a claim. A blocking command leaves its claims before it waits, so it has
+    // had no effect unless a shard of its keys has a real reply.
+    bool is_claim() const { return kind == Kind::kRepeated && first.reply == kClaimedReply; }
   };
 
   // `evaluation` outlives the object.

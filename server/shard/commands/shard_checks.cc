@@ -67,9 +67,19 @@ std::optional<Objection> UnfinishedImport::object(const Context&, const CheckedR
 std::optional<Objection> Repetition::object(const Context& on, const CheckedRequest& request) {
   using Kind = RememberedReplies::Recall::Kind;
   RememberedReplies::Recall recall = on.replies.recall(request.identity);
+  if (recall.is_claim() && request.call != nullptr && request.has(kBlocking)) return std::nullopt;  // after a merge
   if (recall.kind == Kind::kRepeated) return Objection{.first_reply = std::move(recall.first)};
   if (recall.kind == Kind::kRefused) return refuse_with(recall.error);
   return retry_if(recall.kind == Kind::kNotResident, Outcome::kFetch);
+}
+
+// RENAME copies its key. A restore's or standby's batches add data, but the feed's short commands may free space.
+std::optional<Objection> DiskReserve::object(const Context& on, const CheckedRequest& request) {
+  const auto is_batch = [](std::string_view word) { return word.size() > 4096; };
+  const Call* const call = request.call;
+  const bool copies = call != nullptr && (call->spec->is(kMovesKey) ||
+                                          (request.has(kChangeFeed) && std::ranges::any_of(call->args, is_batch)));
+  return refuse_with(copies || on.records.reserve_refuses(request.flags) ? kDiskReserveError : "");
 }
 
 std::optional<Objection> OutOfMemory::object(const Context&, const CheckedRequest& request) {

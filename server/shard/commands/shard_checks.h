@@ -102,6 +102,14 @@ struct Repetition {
   static std::optional<Objection> object(const Context& on, const CheckedRequest& request);
 };
 
+struct DiskReserve {
+  static constexpr unsigned kPoints = kAtCommand | kAtTransaction;
+  static bool active(const Context& on, const CheckedRequest& request) {
+    return request.has(kWrite | kScripting) && on.shard.lacks_space();
+  }
+  static std::optional<Objection> object(const Context& on, const CheckedRequest& request);
+};
+
 struct OutOfMemory {
   static constexpr unsigned kPoints = kAtCommand | kAtTransaction;
   static bool active(const Context& on, const CheckedRequest&) { return on.usage.out_of_memory(); }
@@ -137,8 +145,8 @@ template <typename... Checks>
 struct List {};
 
 // The first objection counts.
-using CheckList =
-    List<FullDisk, LongRead, Standby, UnfinishedImport, Repetition, OutOfMemory, TooFewReplicas, LockedKey, DamagedKey>;
+using CheckList = List<FullDisk, LongRead, Standby, UnfinishedImport, Repetition, DiskReserve, OutOfMemory,
+                       TooFewReplicas, LockedKey, DamagedKey>;
 
 }  // namespace checks
 

@@ -18,7 +18,8 @@ bool ActiveExpiry::turn(int64_t now_ms, bool needs_room) {
   behind_ &= active;
   debt_ = behind_ ? debt_ + new_ttls : 0;
   caught_up_ = false;
-  if (active && may_propose() && (behind_ || needs_room || time_ms - searched_ms_ >= kIntervalMs)) remove_slice(now_ms);
+  if (active && may_propose() && (behind_ || needs_room || time_ms - searched_ms_ >= kIntervalMs))
+    remove_slice(now_ms, needs_room);
   holds_writes_ = behind_ && debt_ > 2 * kMaxSliceKeys && time_ms - searched_ms_ < kMaxHoldMs;
   return behind_ && may_propose();
 }
@@ -60,15 +61,17 @@ bool ActiveExpiry::is_busy(Database database, std::string_view name) {
   const PendingKey* const pending = ReplicaView(shard_).pending_key(database, name);
   if (pending == nullptr) return false;
   ChangedCollection* const hash = pending->collection();
-  return hash == nullptr || hash->form().deadlines.count == 0 || hash->elements().count_expired(searched_ms_) == 0;
+  return hash == nullptr || hash->form().deadlines.count == 0 || hash->elements().count_expired(cutoff_ms_) == 0;
 }
 
-void ActiveExpiry::remove_slice(int64_t now_ms) {
+void ActiveExpiry::remove_slice(int64_t now_ms, bool needs_room) {
+  constexpr int64_t kMaxDelayMs = 5000;
   searched_ms_ = shard_.clock.time(now_ms);
+  cutoff_ms_ = needs_room ? searched_ms_ : std::clamp(spared_since_ms_, searched_ms_ - kMaxDelayMs, searched_ms_);
   const size_t count = slice_keys();
   std::vector<std::pair<Database, std::string>> keys;
   behind_ = shard_.keyspace->expiry().expired_keys(
-      searched_ms_, count, keys, [this](Database database, std::string_view name) { return is_busy(database, name); });
+      cutoff_ms_, count, keys, [this](Database database, std::string_view name) { return is_busy(database, name); });
   debt_ -= std::min<uint64_t>(debt_, keys.empty() ? count : keys.size());
   if (keys.empty() || propose(keys, now_ms)) {
     caught_up_ = !behind_;

@@ -25,6 +25,9 @@ class ActiveExpiry {
   void set_paused(bool paused) { paused_ = paused; }
   bool paused() const { return paused_ || records_.read_only(); }
 
+  // Keys that were live at this time stay for now, so that a transaction of that time need not run again.
+  void spare_keys_since(int64_t time_ms) { spared_since_ms_ = time_ms; }
+
   // Once per loop iteration. With `needs_room` it does not wait for the interval. Returns true if the next slice can
   // follow at once.
   bool turn(int64_t now_ms, bool needs_room = false);
@@ -43,7 +46,7 @@ class ActiveExpiry {
   void forget_finished_slices();
   uint64_t max_slice_keys() const;
   size_t slice_keys() const;
-  void remove_slice(int64_t now_ms);
+  void remove_slice(int64_t now_ms, bool needs_room);
   bool propose(const std::vector<std::pair<Database, std::string>>& keys, int64_t now_ms);
   bool is_busy(Database database, std::string_view name);
   bool expires_whole(const KeyRef& key);
@@ -60,6 +63,8 @@ class ActiveExpiry {
   bool holds_writes_ = false;
   bool skipped_locked_key_ = false;
   int64_t searched_ms_ = 0;
+  int64_t cutoff_ms_ = 0;  // the last search took what had expired by then
+  int64_t spared_since_ms_ = INT64_MAX;
   uint64_t ttl_writes_ = 0;  // of the keyspace, at the last turn
   uint64_t debt_ = 0;        // TTLs that were set while behind_, less the slices since
   std::deque<Slice> in_flight_;

@@ -26,6 +26,20 @@ Outcome copy_for_guest(Call& call) {
   return copy ? reply_result(call, *copy) : reply_error(call, kCopyTooLargeError);
 }
 
+// Even an error depends on the key's type, so that is decided first.
+Outcome peek_for_guest(Call& call) {
+  Evaluation& evaluation = call.eval();
+  evaluation.keys().kind(call.key(1));
+  if (evaluation.conflicts().refused()) return Outcome::kDone;
+  if (evaluation.conflicts().has_outcome()) evaluation.version_editor().finish_command();
+  const std::optional<std::string> copy = copy_whole_key(evaluation, call.key(1));
+  const bool undecided = !evaluation.conflicts().take_fixes().empty();
+  if (!copy) return reply_error(call, kCopyTooLargeError);
+  call.reply().raw(undecided ? kUndecidedPrefix : "+");
+  call.reply().raw(*copy);
+  return Outcome::kDone;
+}
+
 Outcome sample_for_guest(Call& call) {
   return reply_result(call, copy_key_sample(call.eval(), call.key(1), call.args[2]));
 }
@@ -38,7 +52,7 @@ Outcome claim_id(Call& call) {
   const RememberedReplies::Recall recall = replies.recall(identity);
   if (recall.kind == RememberedReplies::Recall::Kind::kNew)
     replies.remember(identity, {.reply = std::string(kClaimedReply)});
-  if (recall.kind == RememberedReplies::Recall::Kind::kRepeated && recall.first.reply != kClaimedReply)
+  if (recall.kind == RememberedReplies::Recall::Kind::kRepeated && !recall.is_claim())
     return reply_result(call, kRememberedPrefix + recall.first.encode());
   return reply_result(call, recall.error);
 }
@@ -60,6 +74,7 @@ constexpr CommandSpec kLockKeys = branch_row(" lock", -2, kWrite, only_lock);
 constexpr CommandSpec kShareKeys = branch_row(" share", -2, 0, only_lock);
 constexpr CommandSpec kReadDigest = branch_row(" digest", 2, 0, read_digest);
 constexpr CommandSpec kCopyKey = branch_row(" copy", 2, kReadonly, copy_for_guest);
+constexpr CommandSpec kPeekKey = branch_row(" peek", 2, kReadonly, peek_for_guest);
 constexpr CommandSpec kTakeKey = branch_row(" take", 2, kWrite, copy_for_guest);
 constexpr CommandSpec kSampleKey = branch_row(" sample", 3, kWrite, sample_for_guest);
 constexpr CommandSpec kClaimId = branch_row(" claim", 3, kWrite, claim_id);
@@ -71,7 +86,7 @@ uint64_t digest_in(std::string_view reply) {
 const CommandSpec* find_branch_command(std::string_view name) {
   if (!name.starts_with(' ')) return nullptr;
   for (const CommandSpec* const spec :
-       {&kLockKeys, &kShareKeys, &kReadDigest, &kCopyKey, &kTakeKey, &kSampleKey, &kClaimId}) {
+       {&kLockKeys, &kShareKeys, &kReadDigest, &kCopyKey, &kPeekKey, &kTakeKey, &kSampleKey, &kClaimId}) {
     if (spec->name == name) return spec;
   }
   return nullptr;

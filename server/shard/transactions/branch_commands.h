@@ -12,13 +12,16 @@ extern const CommandSpec kLockKeys;    // key…: exclusively, and does nothing 
 extern const CommandSpec kShareKeys;   // key…: the same with shared locks
 extern const CommandSpec kReadDigest;  // key: 8 bytes, as WATCH compares them
 extern const CommandSpec kCopyKey;     // key: copy_whole_key()
-extern const CommandSpec kTakeKey;     // key: the same, for a key that is about to change
+extern const CommandSpec kPeekKey;     // key: the same, but it decides no values. See kUndecidedPrefix.
+extern const CommandSpec kTakeKey;     // key: as kCopyKey, for a key that is about to change
 extern const CommandSpec kSampleKey;   // key id: copy_key_sample(), for a key that is about to change
 // client numbers, in kSessionDatabase: records a STRONG ID in a shard other than its request's home. The numbers are
 // the serial and the request's hash, 8 bytes each. The result is empty, or the error with which this shard refuses the
 // ID, or kRememberedPrefix and the encoded reply if this shard has it.
 extern const CommandSpec kClaimId;
 inline constexpr char kRememberedPrefix = '=';
+// It replaces the '+' in the reply of kPeekKey if the key has siblings, which kCopyKey would decide.
+inline constexpr std::string_view kUndecidedPrefix = "?";
 
 // Of a reply of kReadDigest. 0 means that the key is missing; an error gives another number than any key has had.
 uint64_t digest_in(std::string_view reply);

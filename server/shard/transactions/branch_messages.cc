@@ -6,6 +6,9 @@
 namespace capstan {
 namespace {
 
+constexpr uint8_t kReplyWrites = 1;
+constexpr uint8_t kReplyHasWindow = 2;
+
 void encode_branch_call(const BranchCall& call, Encoder& out) {
   out.bytes(is_branch_command(*call.spec) ? std::string(call.spec->name) : command_full_name(*call.spec));
   out.u8(call.database);
@@ -123,11 +126,15 @@ std::string BranchReply::encode() const {
   std::string bytes = "+";
   Encoder out(bytes);
   out.u8(static_cast<uint8_t>(status));
-  out.u8(writes ? 1 : 0);
+  out.u8((writes ? kReplyWrites : 0) | (window ? kReplyHasWindow : 0));
   out.u64(time.value);
   out.u64(position.log.value);
   out.varint(position.number);
   out.bytes(error);
+  if (window) {
+    out.signed_varint(window->first_ms);
+    out.signed_varint(window->last_ms);
+  }
   for (const CallResult& result : results) {
     out.bytes(result.reply);
     out.varint(result.weight);
@@ -140,11 +147,14 @@ std::string BranchReply::encode() const {
 std::optional<BranchReply> BranchReply::decode(std::string_view bytes) {
   Decoder in(bytes);
   if (in.u8() != '+') return std::nullopt;
-  BranchReply reply{.status = static_cast<Status>(in.u8()),
-                    .writes = in.u8() != 0,
+  const auto status = static_cast<Status>(in.u8());
+  const uint8_t flags = in.u8();
+  BranchReply reply{.status = status,
+                    .writes = (flags & kReplyWrites) != 0,
                     .time = Hlc{in.u64()},
                     .position = {LogId{in.u64()}, in.varint()},
                     .error = std::string(in.bytes())};
+  if ((flags & kReplyHasWindow) != 0) reply.window = TimeWindow{in.signed_varint(), in.signed_varint()};
   while (in.remaining() > 0) {
     CallResult& result = reply.results.emplace_back(CallResult{std::string(in.bytes()), in.varint()});
     for (uint64_t left = in.varint(); left != 0 && in.ok(); --left) result.missing_keys.emplace_back(in.bytes());

@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "server/eval/time_window.h"
 #include "server/eval/transaction_rows.h"
 #include "server/table/command.h"
 #include "server/table/owned_arguments.h"
@@ -33,11 +34,11 @@ struct CallResult {
   std::vector<std::string> missing_keys;  // of other shards; the call had no effect, and needs them as guests
 };
 
-// What is the same in all requests of a transaction.
+// The part that all requests of a transaction have.
 struct TransactionHeader {
   TransactionId id;
   LockAge age;
-  Hlc timestamp;  // with which all branches evaluate
+  Hlc timestamp;  // with which all branches evaluate. A branch that gets a new one drops its writes.
   uint64_t max_reply_bytes = resp::Writer::kNoLimit;
   bool is_batch = false;  // it has the requests of several clients
   // For client tracking, unless it is a batch.
@@ -100,6 +101,7 @@ struct BranchReply {
   Dot position;  // the record of log R that a later read must have applied
   std::string error;
   std::vector<CallResult> results;
+  std::optional<TimeWindow> window;  // of all calls so far, by the coordinator's clock; needs kTimeWindowProtocol
 
   // It begins with '+', so that it differs from an error of the executor.
   std::string encode() const;

@@ -16,6 +16,16 @@ LockTarget target_of(const PreparedRow::LockedRange& range) {
 
 }  // namespace
 
+void Branch::rerun_at(Hlc requested, Hlc own) {
+  requested_timestamp = requested;
+  timestamp = own;
+  last_change_ms = 0;
+  dated_locks = locks.locks().size();
+  collections.clear();
+  writes.reset();
+  locked_effects = 0;
+}
+
 BranchTable::BranchTable(ShardState& shard, LockTable& locks, BulkGuard& guard, RecordObservers& observers)
     : shard_(shard), locks_(locks), guard_(guard), observers_(observers), reader_(*shard.keyspace) {
   guard_.set_loader(*this);
@@ -96,6 +106,7 @@ void BranchTable::restore(TransactionId id) {
 void BranchTable::turn() try {
   if (branches_.empty() && decisions_.empty() && !has_transaction_rows(*shard_.keyspace)) return;
   load_locks();
+  if (changes_.needs_pruning()) changes_.prune(oldest_time_ms());
   std::erase_if(committed_, [this](const TransactionId& id) {
     const Branch& branch = branches_.at(id);
     const bool applied = shard_.keyspace->meta().applied()[shard_.log] >= branch.commit_index;
@@ -114,8 +125,9 @@ Branch* BranchTable::find(const TransactionId& id) {
 }
 
 Branch& BranchTable::open(const TransactionId& id, LockAge age, Hlc timestamp) {
+  if (branches_.empty()) changes_.reset(shard_.clock.last().ms());
   Branch& branch = branches_.try_emplace(id, id, age).first->second;
-  branch.timestamp = timestamp;
+  branch.requested_timestamp = branch.timestamp = timestamp;
   branch.opened_ms = branch.heard_ms = monotonic_ms();
   observers_.add(*this);
   return branch;
@@ -132,8 +144,31 @@ void BranchTable::erase_when_applied(Branch& branch, uint64_t index) {
   committed_.push_back(branch.id);
 }
 
+TimeWindow BranchTable::window_of(Branch& branch) const {
+  for (const auto& lock : std::span(branch.locks.locks()).subspan(branch.dated_locks))
+    branch.last_change_ms = std::max(branch.last_change_ms, changes_.last_change_ms(lock->target()));
+  branch.dated_locks = branch.locks.locks().size();
+  const int64_t deadline_ms = branch.writes ? branch.writes->first_deadline_ms : INT64_MAX;
+  const int64_t offset_ms = branch.requested_timestamp.ms() - branch.timestamp.ms();
+  return {branch.last_change_ms + offset_ms,
+          std::clamp(deadline_ms, branch.timestamp.ms(), TimeWindow::kOpenEnd) + offset_ms};
+}
+
+int64_t BranchTable::oldest_time_ms() const {
+  int64_t oldest_ms = INT64_MAX;
+  for (const auto& [id, branch] : branches_) {
+    if (branch.state == Branch::State::kOpen) oldest_ms = std::min(oldest_ms, branch.timestamp.ms());
+  }
+  return oldest_ms;
+}
+
+void BranchTable::note_changes(const Record& record) {
+  if (!branches_.empty()) changes_.add(record);
+}
+
 void BranchTable::on_applied(const Record& record) {
   if (record.dot.log.agreed() || branches_.empty()) return;
+  note_changes(record);
   for (const Database database : record.clears) locks_.disturb(LockTarget::whole_database(database));
   for (const KeyEffect& effect : record.keys) locks_.disturb(KeyRef(effect.database, effect.key));
 }

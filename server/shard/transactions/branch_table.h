@@ -10,6 +10,7 @@
 #include "server/shard/bulk/bulk_guard.h"
 #include "server/shard/commands/record_observers.h"
 #include "server/shard/transactions/branch_messages.h"
+#include "server/shard/transactions/recent_changes.h"
 
 namespace capstan {
 
@@ -22,12 +23,17 @@ struct Branch {
   };
 
   Branch(const TransactionId& its_id, LockAge age) : id(its_id), locks(age) {}
+  // Drops the writes and keeps the locks, so that the transaction can run again at a later time.
+  void rerun_at(Hlc requested, Hlc own);
 
   const TransactionId id;
   LockOwner locks;
   State state = State::kOpen;
   uint32_t requests = 0;  // of BranchRequest::Kind::kCalls, that it has answered
   Hlc timestamp;
+  Hlc requested_timestamp;     // the coordinator's, which differs if its clock is wrong
+  int64_t last_change_ms = 0;  // of the keys of the first `dated_locks` locks
+  size_t dated_locks = 0;
   int64_t opened_ms = 0;  // monotonic; 0: it was restored from its row
   int64_t heard_ms = 0;   // of the coordinator or the home shard
   bool waits_for_lock = false;
@@ -71,6 +77,11 @@ class BranchTable final : private LockLoader, private RecordObserver {
   void restore(TransactionId id);
   std::map<TransactionId, Branch>& branches() { return branches_; }
 
+  // Precondition: the branch is open, waits for no lock, and is not being evaluated.
+  TimeWindow window_of(Branch& branch) const;
+  // The earliest time at which an open branch evaluates; INT64_MAX if there is none.
+  int64_t oldest_time_ms() const;
+
   // --- decisions
   std::map<TransactionId, Decision>& decisions() { return decisions_; }
   // All participants have applied it, so its row may be removed.
@@ -79,7 +90,9 @@ class BranchTable final : private LockLoader, private RecordObserver {
 
  private:
   bool wants_records() const override { return !branches_.empty(); }
+  void on_proposal(const Record& record, bool /*by_write*/) override { note_changes(record); }
   void on_applied(const Record& record) override;
+  void note_changes(const Record& record);
   void clear();
   void read_rows();
   std::string read_row(const TransactionRowName& name);
@@ -97,6 +110,7 @@ class BranchTable final : private LockLoader, private RecordObserver {
   std::vector<TransactionId> committed_;  // branches in that state
   std::map<TransactionId, Decision> decisions_;
   std::vector<TransactionId> forgotten_;
+  RecentChanges changes_;
 };
 
 }  // namespace capstan

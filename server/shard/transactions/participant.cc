@@ -42,6 +42,16 @@ Hlc plausible_commit_time(const BranchRequest& request, const Participant::Envir
   return ahead ? Hlc() : request.commit_time;
 }
 
+// A copied key is stored at once, twice in the journal and up to twice in the data file.
+bool lacks_space_for(const BranchRequest& request, const CommandParts& parts) {
+  const auto stores_copy = [](const BranchCall& call) {
+    return (call.spec->flags & kWrite) != 0 && !call.guests.empty();
+  };
+  if (parts.records.reserve_refuses(request.flags())) return true;
+  return std::ranges::any_of(request.calls, stores_copy) &&
+         (parts.shard.lacks_space() || request.bytes() > parts.shard.journal->budget().journal_bytes / 2);
+}
+
 // SCRIPT LOAD and the like need the interpreter, but call no commands.
 Outcome run_in_branch(OpenBranch& open, Call& call, std::span<const GuestKey> guests, ShardId shard) {
   if ((call.spec->flags & kScripting) == 0) return open.run(call, guests);
@@ -79,6 +89,11 @@ Result<> Participant::begin(TransactionHeader& header, int64_t now_ms) try {
   return {};
 } catch (const lmdb_store::DamagedData&) {
   return Error{ErrorCode::kCorrupt, std::string(kCorruptError)};
+}
+
+Hlc Participant::rerun_timestamp(const TimeWindow& window, int64_t now_ms, int64_t max_clock_skew_ms) {
+  HybridClock& clock = parts_.shard.clock;
+  return clock.next(std::max(clock.time(now_ms), std::min(window.first_ms, now_ms + max_clock_skew_ms)));
 }
 
 std::unique_ptr<OpenBranch> Participant::enter(const TransactionId& id) try {
@@ -140,6 +155,7 @@ Branch* Participant::branch_for_calls(BranchRequest& request, const Environment&
   if (!opens || header.id.home == parts_.shard.id) return nullptr;
   Branch& opened = table_.open(header.id, header.age, plausible_timestamp(request, environment));
   opened.requests = request.number - 1;
+  opened.requested_timestamp = header.timestamp;
   return &opened;
 }
 
@@ -147,10 +163,15 @@ Participant::Step Participant::take_calls(BranchRequest& request, const Environm
   Branch* const branch = branch_for_calls(request, environment);
   if (branch == nullptr) return {};
   branch->heard_ms = environment.monotonic_ms;
+  if (const Hlc requested = request.header.timestamp; requested != branch->requested_timestamp) {
+    const bool is_home = request.header.id.home == parts_.shard.id;
+    branch->rerun_at(requested, is_home ? requested : plausible_timestamp(request, environment));
+  }
   if (!branch->writes) branch->locks.set_disturbed(false);  // it has not seen anything yet
   const bool is_misrouted = request.header.table_epoch != environment.call.router->table().epoch();
   if (branch->locks.disturbed() || is_misrouted || environment.hands_over_slots) return give_up(*branch);
   if ((request.flags() & kWrite) != 0 && !parts_.records.has_room()) return give_up(*branch, kDiskFullError);
+  if (lacks_space_for(request, parts_)) return give_up(*branch, kDiskReserveError);
   if (request.denies_oom && parts_.evaluation.out_of_memory()) return give_up(*branch, kOutOfMemoryError);
   const auto needs_replicas = [](const BranchCall& call) { return needs_min_replicas(*call.spec); };
   if (parts_.min_replicas.refuses_writes() && std::ranges::any_of(request.calls, needs_replicas))
@@ -160,9 +181,11 @@ Participant::Step Participant::take_calls(BranchRequest& request, const Environm
   if (step.reply.status != BranchStatus::kOpen) return give_up(*branch, step.reply.error);
   ++branch->requests;
   step.reply.writes = has_writes(*branch->writes) && !parts_.records.read_only();
+  if (parts_.evaluation.protocol_version() >= kTimeWindowProtocol) step.reply.window = table_.window_of(*branch);
   if (!request.then_prepare || !step.reply.writes) return step;
   Step prepared = records_.prepare(*branch, environment.call.now_ms);
   if (prepared.reply.status == BranchStatus::kPrepared) prepared.reply.results = std::move(step.reply.results);
+  prepared.reply.window = step.reply.window;
   return prepared;
 }
 

@@ -34,6 +34,8 @@ class Participant {
   // Opens the home branch, and sets the header's timestamp. While it exists, the transaction counts as running.
   // Precondition: the shard serves STRONG. Errors are replies for the client.
   Result<> begin(TransactionHeader& header, int64_t now_ms);
+  // The timestamp for running a transaction again, after the changes that have emptied its window.
+  Hlc rerun_timestamp(const TimeWindow& window, int64_t now_ms, int64_t max_clock_skew_ms);
   // Returns nullptr if the branch is gone, or the shard does not serve STRONG now.
   std::unique_ptr<OpenBranch> enter(const TransactionId& id);
 

@@ -35,7 +35,7 @@ Outcome reply_from_topology(Call& call, std::function<void(const Topology&, resp
             resp::OutputBuffer out;
             resp::Writer writer(out, later.protocol());
             write(topology, writer);
-            later.send(out.view());
+            if (!out.empty()) later.send(out.view());
           });
   return Outcome::kLater;
 }

@@ -80,6 +80,8 @@ std::optional<FieldAccessRequest> parse_field_access(Call& call, bool sets) {
       if (++i == call.args.size()) return refuse_fields(call, "ERR missing expire time");
       request.at_ms = deadline_argument(call, i, *form);
       if (!request.at_ms) return std::nullopt;
+    } else if (const bool exists = same_word(word, "xx"); sets && (exists || same_word(word, "nx"))) {
+      if (std::exchange(request.key_must_exist, exists) == !exists) return refuse_fields(call, "ERR syntax error");
     } else if (sets && (same_word(word, "fnx") || same_word(word, "fxx"))) {
       if (request.condition != Condition::kNone)
         return refuse_fields(call, "ERR Only one of FXX or FNX arguments can be specified");

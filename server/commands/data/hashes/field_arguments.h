@@ -31,11 +31,12 @@ struct FieldAccessRequest {
   std::optional<int64_t> at_ms;  // EX, PX, EXAT or PXAT
   bool has_flag = false;         // HGETEX's PERSIST, or HSETEX's KEEPTTL
   Condition condition = Condition::kNone;
-  FieldList fields;  // of HSETEX: each followed by its value
+  std::optional<bool> key_must_exist;  // XX or NX
+  FieldList fields;                    // of HSETEX: each followed by its value
 };
 std::optional<FieldAccessRequest> parse_hgetex(Call& call);
 std::optional<FieldAccessRequest> parse_hsetex(Call& call);
-// Whether HSETEX has FNX, FXX or KEEPTTL.
+// Whether HSETEX has NX, XX, FNX, FXX or KEEPTTL.
 bool hsetex_is_conditional(std::span<const std::string_view> args);
 
 }  // namespace capstan

@@ -163,7 +163,8 @@ Outcome hsetex(Call& call) {
   const KeyRef key = call.key(1);
   const Lookup lookup = call.eval().collections().find(key, ElementKind::kField).lookup;
   if (!is_usable(lookup)) return refuse(call, lookup);
-  const bool sets = meets_condition(call, key, *request);
+  const bool exists = lookup == Lookup::kFound;
+  const bool sets = request->key_must_exist.value_or(exists) == exists && meets_condition(call, key, *request);
   if (sets) set_fields(call, key, *request);
   call.reply().integer(sets);
   return Outcome::kDone;
@@ -212,7 +213,7 @@ constexpr CommandSpec kFieldCommands[] = {
         collection_row(
             "hash", "hsetex", -6, kWrite | kDenyOom | kFast, {1, 1, 1}, hsetex, "RW UPDATE", "8.0.0",
             "O(log N) per field", "Sets fields together with their TTL",
-            "<key:key> [FNX|FXX] [EX <seconds:integer>|PX <milliseconds:integer>|EXAT "
+            "<key:key> [NX|XX] [FNX|FXX] [EX <seconds:integer>|PX <milliseconds:integer>|EXAT "
             "<unix-time-seconds:unix-time>|PXAT "
             "<unix-time-milliseconds:unix-time>|KEEPTTL] FIELDS <numfields:integer> (<field:string> <value:string>)…"),
         hsetex_is_conditional),

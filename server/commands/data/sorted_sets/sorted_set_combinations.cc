@@ -16,13 +16,14 @@ namespace {
 
 enum class Operation : uint8_t { kUnion, kIntersection, kDifference };
 
-enum class Aggregate : uint8_t { kSum, kMin, kMax };
+enum class Aggregate : uint8_t { kSum, kMin, kMax, kCount };
 
 struct Source {
   KeyRef key;
   ElementKind kind = ElementKind::kScore;  // or kMember
   uint64_t size = 0;
   double weight = 1;
+  bool ignores_scores = false;
 };
 
 using Sources = absl::InlinedVector<Source, 4>;
@@ -31,7 +32,7 @@ using Members = std::vector<ScoredMember>;
 // --- reading
 
 double score_in(const Source& source, const Element& element) {
-  return source.weight * (source.kind == ElementKind::kMember ? 1 : score_of(element));
+  return source.weight * (source.kind == ElementKind::kMember || source.ignores_scores ? 1 : score_of(element));
 }
 
 std::optional<double> score_in(Call& call, const Source& source, std::string_view member) {
@@ -57,6 +58,7 @@ Members members_of(Call& call, const Source& source, Slice slice) {
 double join(Aggregate aggregate, double score, double other) {
   switch (aggregate) {
     case Aggregate::kSum:
+    case Aggregate::kCount:
       return number_or_zero(score + other);
     case Aggregate::kMin:
       return other < score ? other : score;
@@ -197,7 +199,7 @@ bool read_weights(Call& call, size_t at, Sources& sources) {
 
 bool read_aggregate(std::string_view word, Aggregate& aggregate) {
   constexpr std::pair<std::string_view, Aggregate> kWords[] = {
-      {"sum", Aggregate::kSum}, {"min", Aggregate::kMin}, {"max", Aggregate::kMax}};
+      {"sum", Aggregate::kSum}, {"min", Aggregate::kMin}, {"max", Aggregate::kMax}, {"count", Aggregate::kCount}};
   for (const auto& [name, value] : kWords) {
     if (!same_word(word, name)) continue;
     aggregate = value;
@@ -216,6 +218,7 @@ bool read_options(Call& call, size_t at, Operation operation, bool stores, Sourc
       if (!read_weights(call, at, sources)) return false;
       at += sources.size();
     } else if (weighs && same_word(word, "aggregate") && left > 0 && read_aggregate(call.args[at], options.aggregate)) {
+      for (Source& source : sources) source.ignores_scores = options.aggregate == Aggregate::kCount;
       ++at;
     } else if (!stores && same_word(word, "withscores")) {
       options.with_scores = true;
@@ -339,20 +342,20 @@ constexpr CommandSpec kCommands[] = {
                 "Stores what the first sorted set has and the others do not",
                 "<destination:key> <numkeys:integer> <key:key>…"),
     reading_row("zinter", reply_combined<Operation::kIntersection>, "6.2.0", kOfSmallest, "What all sorted sets have",
-                "<numkeys:integer> <key:key>… [WEIGHTS <weight:double>…] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]"),
+                "<numkeys:integer> <key:key>… [WEIGHTS <weight:double>…] [AGGREGATE (SUM|MIN|MAX|COUNT)] [WITHSCORES]"),
     reading_row("zintercard", zintercard, "7.0.0", "O(N * M) for the smallest of M sets, with N members",
                 "How many members all sorted sets have, or whether so many",
                 "<numkeys:integer> <key:key>… [LIMIT <limit:integer>]"),
     storing_row("zinterstore", store_combined<Operation::kIntersection>, "2.0.0", kOfSmallest,
                 "Stores what all sorted sets have",
                 "<destination:key> <numkeys:integer> <key:key>… [WEIGHTS <weight:double>…] "
-                "[AGGREGATE (SUM|MIN|MAX)]"),
+                "[AGGREGATE (SUM|MIN|MAX|COUNT)]"),
     reading_row("zunion", reply_combined<Operation::kUnion>, "6.2.0", kOfAll, "What any of the sorted sets has",
-                "<numkeys:integer> <key:key>… [WEIGHTS <weight:double>…] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]"),
+                "<numkeys:integer> <key:key>… [WEIGHTS <weight:double>…] [AGGREGATE (SUM|MIN|MAX|COUNT)] [WITHSCORES]"),
     storing_row("zunionstore", store_combined<Operation::kUnion>, "2.0.0", kOfAll,
                 "Stores what any of the sorted sets has",
                 "<destination:key> <numkeys:integer> <key:key>… [WEIGHTS <weight:double>…] "
-                "[AGGREGATE (SUM|MIN|MAX)]"),
+                "[AGGREGATE (SUM|MIN|MAX|COUNT)]"),
 };
 
 }  // namespace
