@@ -158,7 +158,7 @@ BOOST_AUTO_TEST_CASE(tls_between_nodes_needs_its_files) {
   BOOST_TEST(error_of(without + "tls-cert-file a\ntls-key-file b\n") == "tls-cluster yes needs tls-ca-cert-file");
   // Files alone are no wish.
   BOOST_TEST(!settings_of_text("tls-cert-file a\n")->tls_cluster);
-  BOOST_TEST(change_error({"tls-cluster", "no"}) ==
+  BOOST_TEST(change_error({"tls-cluster", "yes"}) ==
              "ERR CONFIG SET failed (possibly related to argument 'tls-cluster') - can't set immutable config");
   BOOST_TEST(error_of("tls-port 1234\n") == "a TLS port needs tls-cert-file");
 }

@@ -145,7 +145,7 @@ BOOST_FIXTURE_TEST_CASE(a_new_shard_opens_and_serves, OneWorker) {
   BOOST_TEST(host.executor().shard(70)->keyspace().slots().keys(0) == 1U);
   BOOST_TEST(host.executor().shard(70)->protocol_version() == kQuorumProtocol);
   BOOST_TEST(ask("keys *") == "*2\r\n$1\r\nb\r\n$1\r\na\r\n");
-  BOOST_TEST(ask("scan 0") == "*2\r\n$16\r\n" + std::to_string(uint64_t{4000} << 39) + "\r\n*1\r\n$1\r\nb\r\n");
+  BOOST_TEST(ask("scan 0") == "*2\r\n$1\r\n0\r\n*2\r\n$1\r\nb\r\n$1\r\na\r\n");
   BOOST_TEST(memory->shards() == 2U);
 }
 
