@@ -84,6 +84,8 @@ elseif(CAPSTAN_PROFILE STREQUAL generate)
 elseif(CAPSTAN_PROFILE STREQUAL use)
   # Threads race on the counters, which needs the correction. Code that the training skips is optimised as usual.
   add_compile_options(-fprofile-use -fprofile-correction -fprofile-partial-training -Wno-missing-profile)
+  # GCC 14 gives a few functions another control flow than in the instrumented build. They go without a profile.
+  add_compile_options(-Wno-error=coverage-mismatch)
   set(CMAKE_INTERPROCEDURAL_OPTIMIZATION ON)
   add_link_options(-Wno-stringop-overflow -Wno-stringop-overread)  # the false alarms above
 elseif(CAPSTAN_PROFILE)
