@@ -127,7 +127,6 @@ def fill_and_flush_cluster(context, *small):
         expect_writes(node, 300)
         for each in cluster.nodes:
             wait_for(lambda: each.call(*local("DBSIZE")).value == 300, "%s catches up" % each, DEADLINE_S)
-            wait_for(lambda: "databases were removed" in each.log(), "%s logs the flush" % each, DEADLINE_S)
 
 
 def test_a_forgotten_feed(context):

@@ -1,6 +1,9 @@
 """A request with a STRONG ID keeps its first reply, and takes effect once, when its shards split or merge."""
 
+import itertools
+
 from testbed.client_ports import REDIRECT, agreed_leaders, cluster_with_ports, connect
+from testbed.harness import wait_for
 from testbed.resharding import merge, slot_of, split
 from suites.shard_transactions import block
 
@@ -29,6 +32,21 @@ def test_a_wait_that_has_ended_does_not_begin_again(context):
     assert node.call(*pop).is_null
     node.call("RPUSH", "a", "job")
     assert node.call(*pop).is_null and node.call("LLEN", "a").value == 1
+
+
+def test_an_unblocked_wait_keeps_its_reply(context):
+    nodes, replies = cluster_with_ports(context, {"shards": 2}).nodes, []
+    for node, (how, expected) in itertools.product(nodes, (("ERROR", b"-UNBLOCKED"), ("TIMEOUT", b"*-1"))):
+        move = once(node.name + how, "BLMOVE", "a", "b", "LEFT", "LEFT", 0)
+        with node.connect() as client:
+            number = client.call("CLIENT", "ID").value
+            client.send(*move)
+            wait_for(lambda: node.call("CLIENT", "UNBLOCK", number, how).value == 1, "the client is unblocked")
+            first = client.read().raw
+            assert first.startswith(expected) and client.call(*move).raw == first
+        replies.append((move, first))
+    merge(nodes[0], 0, 1, nodes)
+    assert [(move, nodes[0].call(*move).raw) for move, _ in replies] == replies
 
 
 def test_the_redirect_port(context):

@@ -46,7 +46,7 @@ constexpr std::string_view kSpanned = "spanned";
 constexpr std::string_view kRunning = "running";
 constexpr std::string_view kSpans = "spans";
 
-enum ReachFlag : unsigned { kOtherShards = 1, kSpansShards = 2, kTentative = 4, kTracksKeys = 8 };
+enum ReachFlag : unsigned { kOtherShards = 1, kSpansShards = 2, kTentative = 4, kTracksKeys = 8, kEndsWithError = 16 };
 
 // Task::positions as one word.
 struct Positions {
@@ -162,7 +162,9 @@ void write_spanning_options(MessageWriter& message, const Task& task) {
   if (task.spans || (!task.confined && task.invokes_script())) {
     message.word(kReach);
     message.number((task.confined ? 0U : kOtherShards) | (task.spans ? kSpansShards : 0U) |
-                   (task.tentative ? kTentative : 0U) | (task.spans && task.needs_leader ? kTracksKeys : 0U));
+                   (task.tentative ? kTentative : 0U) |
+                   (task.spans && task.unblock == Unblock::kWithError ? kEndsWithError : 0U) |
+                   (task.spans && task.needs_leader ? kTracksKeys : 0U));
   }
   if (task.probe_waited_ms) {
     message.word(kProbe);
@@ -190,6 +192,7 @@ bool read_spanning_option(WordReader& words, std::string_view kind, Task& task) 
     task.confined = (flags & kOtherShards) == 0;
     task.spans = (flags & kSpansShards) != 0;
     task.tentative = (flags & kTentative) != 0;
+    if ((flags & kEndsWithError) != 0) task.unblock = Unblock::kWithError;
     task.needs_leader = (flags & kTracksKeys) != 0;
   } else if (kind == kProbe) {
     task.probe_waited_ms = static_cast<int64_t>(std::min<uint64_t>(words.number<uint64_t>(), uint64_t{1} << 39));

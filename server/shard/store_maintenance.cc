@@ -204,8 +204,6 @@ void StoreMaintenance::reclaim_after_clear(int64_t now_ms) {
   if (now_ms < *reclaim_at_ms_) return;
   reclaim_at_ms_.reset();
   clears_seen_ = shard_.keyspace->applier().clears();
-  if (std::exchange(clears_logged_, clears_seen_) != clears_seen_)
-    log_info("shard " + std::to_string(shard_.id) + ": all keys of one or more databases were removed");
   if (environment_->size_bytes() < kWorthReclaimingBytes && !shard_.journal->kept_for(shard_.id)) return;
   flushes_.checkpoint([this](const Result<>& flushed) {
     if (!flushed) clears_seen_ = 0;

@@ -88,7 +88,6 @@ class StoreMaintenance {
   std::optional<int64_t> scrubbed_at_ms_;
   Requests scrubs_;
 
-  uint64_t clears_logged_ = 0;
   uint64_t clears_seen_ = 0;
   std::optional<int64_t> reclaim_at_ms_;
   bool mostly_free_ = false;  // the file, after a clear

@@ -1,5 +1,6 @@
 #include "server/execution/transactions/request_program.h"
 
+#include "server/execution/task_replies.h"
 #include "server/execution/transaction_runner.h"
 #include "server/shard/commands/min_replicas.h"
 #include "server/shard/commands/record_committer.h"
@@ -54,6 +55,11 @@ bool RequestProgram::run_alone(SpanningRequest& request) {
     take_replies(request);
   }
   if (identity.id == nullptr || (task.tentative && is_nothing_found(request.result.reply))) return true;
+  if ((task.flags() & kBlocking) != 0 && is_nothing_found(request.result.reply)) {
+    resp::OutputBuffer ending;
+    write_unblocked(task.unblock, task.protocol, ending);
+    request.result.reply = ending.view();
+  }
   OpenBranch* const home = host_.enter_home();
   if (home != nullptr) RememberedReplies(home->evaluation()).remember(identity, request.result);
   return home != nullptr;
