@@ -308,8 +308,8 @@ bool a_string_begins_anew_after_its_ttl(Random& random) {
     const std::string value = std::to_string(write.number);
     std::string time;
     append_time(write.at_ms, time);
-    KeyEffect effect =
-        write.increments ? KeyEffect{.elements = {{.value = value, .additive = true}}} : set_effect(value);
+    const KeyEffect increment{.elements = {{.value = value, .additive = true}}};
+    KeyEffect effect = write.increments ? increment : set_effect(value);
     if (write.at_ms != kNeverExpires) effect.elements.push_back({.kind = ElementKind::kTtl, .value = time});
     replicas.write(++replica % kReplicas, effect, Hlc::at_ms(write.now_ms));
   }
