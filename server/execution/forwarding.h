@@ -30,7 +30,7 @@
 //
 // The flags of `reach` are 1: it may use other shards; 2: Task::spans; 4: Task::tentative; 8: the client tracks keys.
 // All that is about transactions needs kTransactionProtocol, and `notouch` kNewCommandsProtocol. `user`, `covered` and
-// the flag 8 need protocol version 4.
+// the flags 8 and 16 (its wait was unblocked with an error) need protocol version 4.
 //
 // The name is the command's own, whatever a node's rename-command makes of it; the words are the client's. `client`
 // tells the calling node's clients apart: what one of them sends takes effect in its order.
