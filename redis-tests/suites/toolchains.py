@@ -62,7 +62,10 @@ def system_library_options(compiler):
         return []
     runtime = pathlib.Path(output(compiler, "-print-file-name=libstdc++.so").strip()).resolve().parent
     multiarch = output("cc", "-print-multiarch").strip()
-    return [f"-DCMAKE_CXX_FLAGS=--sysroot=/ -idirafter /usr/include/{multiarch} -B/usr/lib/{multiarch}",
+    # Clang's configuration adds conda's iconv.h. It then uses the system's libstdc++, whose release 12 calls deprecated
+    # functions of its own.
+    own = "--no-default-config -Wno-error=deprecated-declarations" if "clang" in compiler.name else ""
+    return [f"-DCMAKE_CXX_FLAGS={own} --sysroot=/ -idirafter /usr/include/{multiarch} -B/usr/lib/{multiarch}",
             f"-DCMAKE_EXE_LINKER_FLAGS=-Wl,-rpath,{runtime},-rpath-link,/usr/lib/{multiarch}"]
 
 
