@@ -102,6 +102,8 @@ Result<> ShardSet::place(Shard& shard) {
   entry.home = nodes.is_home(nodes.self());
   entry.coordinators = placed.coordinators();
   entry.replica->update_coordination(placed);
+  if (shard.replica().exists())
+    shard.control().set_moving_in(placed.phase == cluster::MovePhase::kCopying && !entry.home);
   return shard.set_preference_list(std::move(nodes));
 }
 

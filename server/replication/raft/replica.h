@@ -89,10 +89,10 @@ class Replica final : private consensus::Host {
   bool make_room();
   // At the leader: every majority has a follower whose disk has only its reserve left.
   bool majority_lacks_space() const { return majority_lacks_space_; }
-  // A replica that does not vote yet leaves the disk's reserve alone, so that its move can be undone.
-  bool waits_for_space() const {
-    return services_.journal.budget().in_reserve && !group_.configuration().is_voter(group_.self());
-  }
+  // A replica that a move is still copying here leaves the disk's reserve alone, so that the move can be undone. All
+  // others keep following, or they would never receive the deletions that free their space.
+  void set_moving_in(bool moving_in) { moving_in_ = moving_in; }
+  bool waits_for_space() const { return moving_in_ && services_.journal.budget().in_reserve; }
   const lmdb_store::DiskBudget& disk_budget() const { return services_.journal.budget(); }
   // The group was rebuilt (Group::rebuilt): the state is that of this index.
   void rebuilt(consensus::Index base);
@@ -141,6 +141,7 @@ class Replica final : private consensus::Host {
   uint64_t promised_ = 0;  // bytes of the journal that entries will take which were let in since the last end_turn()
   std::set<consensus::PeerId> low_disks_;
   bool majority_lacks_space_ = false;
+  bool moving_in_ = false;
   bool retired_ = false;
   consensus::Index applied_;
   consensus::Index journaled_commit_;

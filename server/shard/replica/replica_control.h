@@ -33,6 +33,9 @@ class ReplicaControl {
   // Repeats the steps that this phase of a move waits for. `node` is this node's name.
   void drive_move(cluster::MovePhase phase, const std::string& node, Time now);
 
+  // --- disk space; see Replica
+  void set_moving_in(bool moving_in) { member_.set_moving_in(moving_in); }
+
   // --- reads at followers; see GroupMember
   consensus::ReadPoint read_point(Time now) { return member_.read_point(now); }
   void hear_commit(consensus::Term term, consensus::Index index) { member_.group().hear_commit(term, index); }
