@@ -108,6 +108,16 @@ def test_a_write_pause_lets_scripts_load(context):
         assert client.call("SCRIPT", "FLUSH").value == b"OK"
 
 
+def test_waitaof_does_not_call_the_writes_of_its_own_script_durable(context):
+    context.require_capstan()
+    script = "redis.call('set', KEYS[1], 1) return redis.call('waitaof', 1, 0, 0)"
+    for shards in (1, 4):
+        with context.server({"shards": shards}).connect() as client:
+            assert client.call("WAITAOF", 1, 0, 0).plain() == [1, 0]
+            assert client.call("EVAL", script, 1, "k").plain() == [0, 0]
+            assert transact(client, ["MSET", "a", 1, "b", 1], ["EVAL", script, 1, "k"]).plain()[1] == [0, 0]
+
+
 def test_watching_many_keys(context):
     """In quadratic time this would outlast the connection's timeout."""
     context.require_capstan()

@@ -16,9 +16,11 @@
 namespace capstan {
 namespace {
 
-// Runs inside EXEC, where nothing blocks: the place of EXEC's reply is open already.
+bool in_script(const Session& session) { return session.id == ScriptServices::kClient; }
+
+// Nothing blocks inside a script or EXEC. In EXEC, the place of the reply is already reserved.
 bool in_transaction(const Session& session) {
-  return session.id == ScriptServices::kClient || session.reply_address.place < session.connection.next_place();
+  return in_script(session) || session.reply_address.place < session.connection.next_place();
 }
 
 // nullopt: the error is replied. 0: no end.
@@ -261,6 +263,10 @@ Outcome waitaof(Call& call) {
   if (*replicas < 0) return reply_error(call, "ERR value is out of range, must be positive");
   const std::optional<int64_t> timeout_ms = timeout_argument(call, 3);
   if (!timeout_ms) return Outcome::kDone;
+  if (in_script(*call.session)) {  // its writes are in no journal yet
+    write_copies(call.reply(), Form::kPair, {});
+    return Outcome::kDone;
+  }
   const bool nothing_to_wait_for = *local == 0 && *replicas <= certain_replicas(*call.session);
   if (nothing_to_wait_for || in_transaction(*call.session)) return tell_synced(call);
   return wait_for(call, *timeout_ms, Form::kPair, {*local == 1, *replicas});
