@@ -26,8 +26,8 @@ struct DiskBudget {
     constexpr uint64_t kLeastBytes = 128 << 10;
     if (volume.reserve_bytes == 0) return {};
     const uint64_t credit = std::min(volume.reusable_bytes / 2, volume.reserve_bytes / 4 * 3);
-    return {.in_reserve = volume.free_bytes<volume.reserve_bytes - credit, .keeps_spares = volume.free_bytes / 4> volume
-                              .reserve_bytes,
+    return {.in_reserve = (volume.free_bytes < volume.reserve_bytes - credit),
+            .keeps_spares = (volume.free_bytes / 4 > volume.reserve_bytes),
             .journal_bytes = std::max(volume.free_bytes / 4 / volume.workers, kLeastBytes),
             .dirty_bytes = std::max(volume.free_bytes / 16 / volume.shards, kLeastBytes)};
   }

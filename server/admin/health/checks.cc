@@ -322,8 +322,7 @@ constexpr std::string_view kCertificateRemedy = "Replace the certificate's file,
 constexpr std::string_view kDiskRemedy =
     "Enlarge the volume, or release what takes the space. Change feed: let its readers catch up, or end them with "
     "capstan-admin changes --stop or archive --stop. Data files: delete keys, and run CAPSTAN COMPACT. A split or "
-    "merge "
-    "waits for space until CAPSTAN CANCEL. Never delete journal segments.";
+    "merge waits for space until CAPSTAN CANCEL. Never delete journal segments.";
 
 constexpr Severity kCritical = Severity::kCritical;
 constexpr Severity kWarning = Severity::kWarning;
