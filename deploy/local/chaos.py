@@ -14,8 +14,8 @@ from testbed import directories
 from testbed.cluster import Cluster, Node, local
 from testbed.harness import wait_for
 from testbed.resp import Closed
-from suites import cluster_histories as histories
-from suites.cluster_rebuild import lose_disk, votes
+from suites.consistency import cluster_histories as histories
+from suites.recovery.cluster_rebuild import lose_disk, votes
 from temporary_cluster import temporary_cluster
 
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")

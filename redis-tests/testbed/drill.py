@@ -1,4 +1,4 @@
-"""What the disaster drills (suites/drill_*.py) share: sites, a seeded schedule of kills, and supervised tools.
+"""What the disaster drills (suites/*/drill_*.py) share: sites, a seeded schedule of kills, and supervised tools.
 
 The seed decides the shapes, the faults, their order and their moments. No draw depends on the outcome of a step, so a
 seed repeats the schedule, though not the timing of the processes.
@@ -21,7 +21,7 @@ from testbed.cluster import MAYBE_APPLIED, NOT_APPLIED, error_word
 from testbed.harness import Server, info, wait_for
 from testbed.ledger import Ledger, State, read_everything
 from testbed.s3_stand_in import s3_stand_in
-from suites.cluster_rebuild import lose_disk
+from suites.recovery.cluster_rebuild import lose_disk
 
 Report = dict[str, Any]
 Item = TypeVar("Item")

@@ -1,4 +1,4 @@
-"""Saves data directories written by a released server, for suites/released_data.py to open with today's server.
+"""Saves data directories of a released server, for suites/upgrading/released_data.py to open with today's server.
 
 Each archive holds the nodes' directories and expected.json, which describes every key as the released server itself
 reads it after a restart. The backup archive holds a backup with archived changes instead of the directories.

@@ -5,7 +5,7 @@ from typing import Any
 
 from compare.normalise import stream_7_0
 from testbed.resp import Reply
-from suites.differential import Pair
+from suites.compatibility.differential import Pair
 
 KEYS = ["s", "s", "s", "s", "t", "streams"]
 GROUPS = ["g", "g", "g", "", "block", "g" * 80]

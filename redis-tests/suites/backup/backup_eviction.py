@@ -1,0 +1,107 @@
+"""A restore or a standby link into a target that evicts."""
+
+import re
+import tempfile
+
+from testbed.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, run_all,
+                                  wait_archived, write_randomly)
+from testbed.harness import free_port, info, wait_for
+from suites.backup.backup import archive, back_up, restore
+from suites.standby.standby import catch_up, link, promote
+
+CACHE = {"maxmemory": "1mb", "maxmemory-policy": "allkeys-lru"}
+KEYS = 2000
+
+
+def large_source(context):
+    context.require_capstan()
+    source = context.server({"shards": "3"})
+    run_all(source, [("SET", "key:%d" % n, "%01000d" % n) for n in range(KEYS)])
+    return source
+
+
+def field(node, section, name):
+    with node.connect() as client:
+        return int(info(client, section)[name])
+
+
+def test_a_restore_that_does_not_fit_changes_nothing(context):
+    source, target = large_source(context), context.server({**CACHE, "shards": "2"})
+    with tempfile.TemporaryDirectory() as place:
+        back_up(context, source, place)
+        assert "--allow-eviction" in restore(context, place, target)["error"]
+        assert target.call("DBSIZE").value == 0 and target.call("SET", "old", "data").plain() == b"OK"
+        assert "--allow-eviction" in restore(context, place, target, "--replace")["error"]
+        assert target.call("GET", "old").plain() == b"data"
+        assert "evicts" in restore(context, place, target, "--replace", "--allow-eviction")["warning"]
+        wait_for(lambda: 0 < target.call("DBSIZE").value < KEYS, "the target evicts", PATIENCE_S)
+
+
+def test_the_advised_limit_holds_every_key(context):
+    source, target = large_source(context), context.server({**CACHE, "shards": "2"})
+    write_randomly(source, context.random, 600)
+    run_all(source, [("RPUSH", "long", *range(6000)), ("ZADD", "wide", *range(6000)), ("SET", "text", "x" * 200000)])
+    with tempfile.TemporaryDirectory() as place:
+        back_up(context, source, place)
+        advised = int(re.search(r"raise maxmemory to (\d+)", restore(context, place, target)["error"])[1])
+        target.call("CONFIG", "SET", "maxmemory", advised)
+        report = restore(context, place, target)
+    assert report["ok"] and "warning" not in report, report
+    wait_for(lambda: field(target, "memory", "maxmemory_used") > 0.8 * advised, "the keys are measured", PATIENCE_S)
+    assert_same(dump(target), dump(source))
+    assert field(target, "stats", "evicted_keys") == 0
+
+
+def test_the_size_is_that_of_the_recovered_time(context):
+    context.require_capstan()
+    source, target = context.server({"shards": "2"}), context.server(CACHE)
+    with tempfile.TemporaryDirectory() as place, archive(context, source, place) as archiver:
+        wait_archived(context, archiver, place)
+        run_all(source, [("HSET", "hash:%d" % (n % 2), n, "%01000d" % n) for n in range(KEYS)])
+        wait_archived(context, archiver, place)
+        assert "--allow-eviction" in restore(context, place, target, "--until", "latest")["error"]
+        run_all(source, [("DEL", "hash:0"), ("HDEL", "hash:1", *range(100, KEYS))])
+        wait_archived(context, archiver, place)
+        assert restore(context, place, target, "--until", "latest")["ok"]
+    assert_same(dump(target), dump(source))
+
+
+def test_the_limit_of_every_node_counts(context):
+    source, cluster = large_source(context), context.cluster(2)
+    first, second = cluster.nodes
+    second.call("CONFIG", "SET", *(word for pair in CACHE.items() for word in pair))
+    with tempfile.TemporaryDirectory() as place:
+        back_up(context, source, place)
+        report = attempt(context, "restore", "--from", place, "--to", address(first, second), "--replace")
+    assert "--allow-eviction" in report["error"]
+
+
+def test_a_node_that_cannot_be_checked_is_named(context):
+    source, target = large_source(context), context.server()
+    down = "127.0.0.1:%d" % free_port()
+    with tempfile.TemporaryDirectory() as place:
+        back_up(context, source, place)
+        with Tool(context, "restore", "--from", place, "--to", address(target) + "," + down) as tool:
+            assert tool.report()["ok"] and "cannot check whether " + down in tool.log()
+
+
+def test_a_standby_must_be_able_to_keep_what_its_source_may_hold(context):
+    source, target = large_source(context), context.server(CACHE)
+    line = ("standby", "--from", address(source), "--to", address(target), "--load-percent", 100)
+    assert "no size limit" in attempt(context, *line)["error"]
+    source.call("CONFIG", "SET", "maxmemory", "1mb", "maxmemory-policy", "volatile-lru")
+    assert "no size limit" in attempt(context, *line)["error"]
+    source.call("CONFIG", "SET", "maxmemory", "9mb")
+    source.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+    assert "raise maxmemory to %d" % (9 << 20) in attempt(context, *line)["error"]
+    assert figure(target, "standby") == 0
+    with Tool(context, *line, "--allow-eviction") as tool:
+        catch_up(tool, source, target)
+        assert "Warning" in tool.log()
+        assert_same(dump(target), dump(source))
+    target.call("CONFIG", "SET", "maxmemory", "9mb")
+    with link(context, [source], [target]) as tool:
+        catch_up(tool, source, target)
+        promote(target)
+        assert tool.report()["promoted"] and "Warning" not in tool.log()
+    assert_same(dump(target), dump(source))

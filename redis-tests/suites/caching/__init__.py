@@ -1,0 +1,1 @@
+"""Eviction, expiry and client-side caching."""

@@ -1,0 +1,1 @@
+"""Client libraries, applications, and clients that misbehave."""

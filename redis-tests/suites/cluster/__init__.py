@@ -1,0 +1,1 @@
+"""Membership, placement, failover and networking."""

@@ -1,0 +1,1 @@
+"""Commands compared with Redis and Valkey."""

@@ -1,0 +1,1 @@
+"""The consistency levels, their options, and conflicts."""

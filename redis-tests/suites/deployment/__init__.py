@@ -1,0 +1,1 @@
+"""Building, installing, configuring, starting and stopping."""

@@ -1,0 +1,175 @@
+"""`cmake --install` and the Debian package. Only the tests of a clone compile; the others use the existing build."""
+
+import gzip
+import os
+import pathlib
+import platform
+import re
+import shutil
+
+from testbed.builds import build_from_head, needs_build
+from testbed.debian_roots import in_root, new_root
+from testbed.entry_tree import ROOT
+from testbed.harness import Skip, free_port
+from testbed.programs import DEPLOY, offline, output, require, scratch_folder
+from suites.start.manual_links import links, resolves
+
+SCRIPTS = pathlib.Path(ROOT, "redis-tests/installed")
+PROGRAMS = ["capstan-admin", "capstan-bench", "capstan-inspect", "capstan-server"]
+
+
+def existing_build(context):
+    build = pathlib.Path(context.program).parent.parent
+    if not (build / "CPackConfig.cmake").exists():
+        raise Skip("the server is not in a build folder")
+    return build
+
+
+def make_package(context, folder):
+    require("dpkg-shlibdeps", "file")
+    output("cpack", "--config", existing_build(context) / "CPackConfig.cmake", "-B", folder)
+    package, = folder.glob("capstan_*.deb")
+    return package
+
+
+def run_three_nodes(*shell):
+    ports = [free_port() for _ in range(6)]
+    assert "9 of 9 checks passed" in output(*shell, "-s", *ports, input=(SCRIPTS / "three_nodes.sh").read_text())
+
+
+def check_manual(prefix):
+    found = [(page, link) for page in (prefix / "share/doc/capstan").rglob("*.md") for link in links(page)]
+    broken = [f"{page.name}: {link}" for page, link in found if not resolves(page, link)]
+    assert found and not broken, broken
+
+
+def completions(prefix, line):
+    program, *words = line.split(" ")
+    script = 'source "$0"; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _capstan; echo "${COMPREPLY[@]}"'
+    file = prefix / "share/bash-completion/completions" / program
+    return output("bash", "-c", script, file, prefix / "bin" / program, *words).split()
+
+
+def check_command_lines(prefix):
+    assert len({re.findall(r"\d+\.\d+\.\d+", output(prefix / "bin" / each, "--version"))[0] for each in PROGRAMS}) == 1
+    for line, expected in (
+        *((program + " --vers", "--version") for program in PROGRAMS),
+        ("capstan-admin -p 1 res", "reshard restore"),
+        ("capstan-admin --json se", "self-test"),
+        ("capstan-admin backup --kee", "--keep --keep-days"),
+        ("capstan-admin status --kee", ""),
+        ("capstan-admin status --ho", "--host"),
+        ("capstan-admin verify ", ""),
+        ("capstan-admin --cacert ", ""),
+        ("capstan-inspect ", "files log status verify"),
+        ("capstan-bench --cac", "--cacert --cacertdir"),
+        ("capstan-server --cache-m", "--cache-memory"),
+        ("capstan-admin --user backup se", "self-test"),
+        ("capstan-admin --user = backup -a list --tls se", "self-test"),
+        ("capstan-admin -p ", ""),
+        ("capstan-server --requirep", "--requirepass --requirepass-file"),
+        ("capstan-server --cluster-secr", "--cluster-secret --cluster-secret-file"),
+        ("capstan-server --check", "--check-config"),
+    ):
+        assert completions(prefix, line) == expected.split(), line
+    hidden = {"--cluster", "--cluster-previous-secret-file", "--sentinel", "--user", "--tls-key-file-pass-file"}
+    assert hidden <= set(completions(prefix, "capstan-server --"))
+
+
+def check_installation(prefix):
+    check_command_lines(prefix)
+    check_manual(prefix)
+    assert sorted(os.listdir(prefix / "bin")) == PROGRAMS
+    for name, text in [*((program + ".1", "sage: capstan") for program in PROGRAMS), ("capstan.conf.5", "appendfsync")]:
+        assert text in gzip.decompress((prefix / f"share/man/man{name[-1]}/{name}.gz").read_bytes()).decode()
+    run_three_nodes("env", "-i", f"PATH={prefix}/bin:/usr/bin:/bin", "bash")
+
+
+def test_cmake_install(context):
+    with scratch_folder() as folder:
+        output("env", f"DESTDIR={folder}", "cmake", "--install", existing_build(context), "--prefix", "/a prefix")
+        assert os.listdir(folder) == ["a prefix"]
+        check_installation(folder / "a prefix")
+
+
+def test_debian_package(context):
+    with scratch_folder() as folder:
+        package, root = make_package(context, folder), folder / "root"
+        output("dpkg-deb", "--raw-extract", package, root)
+        control = dict(re.findall(r"(?m)^(\w+): (.*)", (root / "DEBIAN/control").read_text()))
+        server = root / "usr/bin/capstan-server"
+        assert control["Package"] == "capstan" and "liblmdb" in control["Depends"]
+        assert f"v={control['Version']} " in output(server, "--version")
+        in_etc = {f"/{file.relative_to(root)}" for file in root.glob("etc/*/*")}
+        assert in_etc == set((root / "DEBIAN/conffiles").read_text().split())
+        unit = (root / "usr/lib/systemd/system/capstan.service").read_text()
+        program, file, flags = re.findall(r"ExecStart=/(\S+) /(\S+) (.*)", unit)[0]
+        output(root / program, "--check-config", root / file, *flags.split())
+        units = {file.name for file in DEPLOY.glob("debian/*") if file.suffix in (".service", ".timer")}
+        assert set(os.listdir(root / "usr/lib/systemd/system")) == units
+        assert (root / "etc/default/capstan-admin").stat().st_mode & 0o777 == 0o600
+        check_manual(root / "usr")
+
+
+def boot(root, folder):
+    """Runs service.sh under systemd in an emulated machine without a network, and returns its console output."""
+    in_root(root, """
+        apt-get update && apt-get install --yes --no-install-recommends systemd logrotate && apt-get clean
+        apt-get download $(apt-cache depends linux-image-cloud-amd64 | sed -n 's/ *Depends: //p')
+        dpkg-deb --fsys-tarfile linux-image-*.deb | tar -x ./boot
+        echo 127.0.0.1 localhost >/etc/hosts""")
+    shutil.copy(SCRIPTS / "service.sh", root)
+    output("mkfs.ext4", "-d", root, folder / "disk", "3G")
+    options = "root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet panic=-1 init=/lib/systemd/systemd"
+    return output(
+        "qemu-system-x86_64", "-accel", "tcg", "-m", "1G", "-nographic", "-no-reboot", "-nic", "none",
+        "-drive", f"file={folder}/disk,format=raw,if=none,id=disk,cache=unsafe", "-device", "nvme,drive=disk,serial=1",
+        "-kernel", next(root.glob("boot/vmlinuz-*")), "-append", options + " systemd.run=/service.sh", timeout=1800)
+
+
+def test_package_in_a_minimal_debian(context):
+    context.require_deep()
+    release = platform.freedesktop_os_release()
+    if release["ID"] != "debian":
+        raise Skip("a package for Debian must be built on Debian")
+    with scratch_folder() as folder, offline(folder) as prefix:
+        root = folder / "root"
+        new_root(release["VERSION_CODENAME"], root)
+        make_package(context, root / "package")
+        in_root(root, "apt-get update && apt-get install --yes --no-install-recommends /package/capstan_*.deb")
+        assert in_root(root, "stat -c %U:%a /var/lib/capstan /etc/capstan").split() == ["capstan:750"] * 2
+        run_three_nodes(*prefix, "chroot", "--userspec=capstan:capstan", root, "bash")
+        in_root(root, "dpkg --purge capstan; userdel capstan; test ! -e /var/lib/capstan")
+        in_root(root, "apt-get install --yes --no-install-recommends /package/capstan_*.deb curl redis-tools")
+        if platform.machine() != "x86_64" or not shutil.which("qemu-system-x86_64"):
+            return context.note("the systemd unit was not run: that needs QEMU on x86-64")
+        console = boot(root, folder)
+        assert "the service works" in console, console
+
+
+def build_clone(name, *options):
+    def build(folder):
+        output("cmake", "-B", "build", "-G", "Ninja", *options, cwd=folder / "source")
+        jobs = os.environ.get("JOBS", os.cpu_count())
+        output("cmake", "--build", "build", "-j", jobs, "--", "-k0", cwd=folder / "source")
+
+    build_from_head(name, build)
+
+
+def install_from_clone(name):
+    """The clone is gone when the nodes run."""
+    folder = pathlib.Path(ROOT, "build", name)
+    with scratch_folder() as prefix:
+        output("cmake", "--install", "build", "--prefix", prefix, cwd=folder / "source")
+        shutil.rmtree(folder)
+        check_installation(prefix)
+
+
+def build_with_defaults(context):
+    context.require_deep()
+    build_clone("clone", "-DCAPSTAN_TESTS=OFF")
+
+
+@needs_build(build_with_defaults)
+def test_install_from_a_clone(context):
+    install_from_clone("clone")

@@ -1,0 +1,121 @@
+"""The build on other systems: the requirements that CMake checks, the newest compilers, and a fresh Debian 13."""
+
+import functools
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+
+from suites.deployment.packaging import build_clone, install_from_clone
+from testbed.builds import build_from_head, needs_build
+from testbed.debian_roots import CURRENT_DEBIAN, in_root, new_root
+from testbed.entry_tree import ROOT
+from testbed.harness import Skip
+from testbed.programs import offline, output, scratch_folder
+
+STRICT = os.environ.get("CAPSTAN_STRICT") == "yes"
+COMPILER_NAMES = {"gcc": r"g\+\+(-\d+)?|\w+-conda-linux-gnu-g\+\+", "clang": r"clang\+\+(-\d+)?"}
+
+
+def configure(folder, modules, *options):
+    """Returns CMake's errors. `modules` gives libraries other versions; None removes one."""
+    (folder / "modules").mkdir(exist_ok=True)
+    for name, version in modules.items():
+        needs = "" if version else "Requires: no-such-module\n"
+        (folder / f"modules/{name}.pc").write_text(f"Name: {name}\nDescription:\nVersion: {version or 1}\n{needs}")
+    search_path = f"{folder}/modules:{os.environ.get('PKG_CONFIG_PATH', '')}"
+    done = subprocess.run(["cmake", "-S", ROOT, "-B", folder / "build", "-G", "Ninja", *options], text=True,
+                          capture_output=True, env={**os.environ, "PKG_CONFIG_PATH": search_path})
+    assert (done.returncode != 0) == ("CMake Error" in done.stderr), done.stderr
+    return done.stderr if done.returncode else ""
+
+
+def test_cmake_lists_all_unmet_requirements(context):
+    with scratch_folder() as folder:
+        errors = configure(folder, {"lmdb": "1.0.0", "libxxhash": "0.7.4", "libcurl": None})
+        assert re.search(r"LMDB 0\.9\.24.*liblmdb-dev\): found 1\.0\.0\s.*another file format", errors), errors
+        assert "xxHash 0.8 or later (Debian: libxxhash-dev): found 0.7.4" in errors, errors
+        assert "libcurl 7.88 or later (Debian: libcurl4-openssl-dev): not found" in errors, errors
+        assert "found 0.9.90" in configure(folder, {"lmdb": "0.9.90"})
+        tools = dict.fromkeys(("libcurl", "libzstd", "pugixml", "hiredis"))
+        server_only = ["-DCAPSTAN_TOOLS=OFF", "-DCAPSTAN_TESTS=OFF"]
+        server_only += [f"-DCMAKE_DISABLE_FIND_PACKAGE_{name}=ON" for name in ("CLI11", "Boost")]
+        assert configure(folder, {"lmdb": "0.9.35", "libxxhash": "0.8.3", **tools}, *server_only) == ""
+
+
+def version_of(compiler):
+    return [int(number) for number in output(compiler, "-dumpversion").split(".")]
+
+
+def newest_compiler(family):
+    folders = [pathlib.Path(folder) for folder in os.get_exec_path() if os.path.isdir(folder)]
+    found = [path for folder in folders for path in folder.iterdir() if re.fullmatch(COMPILER_NAMES[family], path.name)]
+    if not found:
+        raise Skip(f"no {family} is on the PATH")
+    return max(found, key=version_of)
+
+
+def system_library_options(compiler):
+    """conda-forge's compilers bring their libstdc++, and need directions to the system's other libraries."""
+    if not (compiler.parent.parent / "conda-meta").is_dir():
+        return []
+    runtime = pathlib.Path(output(compiler, "-print-file-name=libstdc++.so").strip()).resolve().parent
+    multiarch = output("cc", "-print-multiarch").strip()
+    # Clang's configuration adds conda's iconv.h. It then uses the system's libstdc++, whose release 12 calls deprecated
+    # functions of its own.
+    own = "--no-default-config -Wno-error=deprecated-declarations" if "clang" in compiler.name else ""
+    return [f"-DCMAKE_CXX_FLAGS={own} --sysroot=/ -idirafter /usr/include/{multiarch} -B/usr/lib/{multiarch}",
+            f"-DCMAKE_EXE_LINKER_FLAGS=-Wl,-rpath,{runtime},-rpath-link,/usr/lib/{multiarch}"]
+
+
+def build_with_newest(family, context):
+    """Compiles every source, the tests too, without optimisation."""
+    context.require_deep()
+    compiler = newest_compiler(family)
+    if family == "gcc" and version_of(compiler)[0] <= version_of("g++")[0]:
+        raise Skip("no newer GCC than g++ is on the PATH")
+    build_clone("newest-" + family, f"-DCMAKE_CXX_COMPILER={compiler}", f"-DCAPSTAN_WERROR={STRICT}",
+                "-DCMAKE_BUILD_TYPE=None", *system_library_options(compiler))
+
+
+def runs_with_newest(family, context):
+    context.note(output(newest_compiler(family), "--version").splitlines()[0])
+    install_from_clone("newest-" + family)
+
+
+def tests(context):
+    for family in COMPILER_NAMES:
+        test = functools.partial(runs_with_newest, family)
+        yield "newest_" + family, needs_build(functools.partial(build_with_newest, family))(test)
+
+
+def as_user(root, script, prefix=()):
+    strict = "yes" if STRICT else "no"
+    return in_root(root, f"su - user -c 'set -e; export CAPSTAN_STRICT={strict}; cd source; {script}'", prefix)
+
+
+def first_start_on_current_debian(folder):
+    root = folder / "root"
+    new_root(CURRENT_DEBIAN, root)
+    in_root(root, """
+        apt-get update && apt-get install --yes --no-install-recommends sudo
+        useradd --create-home user
+        echo 'user ALL=NOPASSWD: ALL' >/etc/sudoers.d/user""")
+    shutil.move(folder / "source", root / "home/user")
+    in_root(root, "chown -R user: /home/user")
+    as_user(root, "./capstan up --single; ./capstan down; rm -r data; ./capstan build")
+
+
+def build_on_current_debian(context):
+    context.require_deep()
+    return build_from_head("current-debian", first_start_on_current_debian)
+
+
+@needs_build(build_on_current_debian)
+def test_current_debian_through_sudo(context):
+    folder = build_on_current_debian(context)
+    with offline(folder) as prefix:
+        said = as_user(folder / "root", "./capstan up; build/release/bin/capstan-admin -p 7001 self-test", prefix)
+    assert "9 of 9 checks passed" in said, said
+    shutil.rmtree(folder)

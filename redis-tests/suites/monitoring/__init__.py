@@ -1,0 +1,1 @@
+"""Metrics, health, diagnosis and tracing."""

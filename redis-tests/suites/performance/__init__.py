@@ -1,0 +1,1 @@
+"""Bounds on CPU time and memory."""

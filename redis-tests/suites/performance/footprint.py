@@ -1,0 +1,76 @@
+"""File format 4, and the memory of an idle node."""
+
+import json
+import pathlib
+import re
+
+from testbed.backup_tools import run_all
+from testbed.cluster import DEADLINE_S
+from testbed.data_files import data_file, incompressible, inspect, maintain
+from testbed.harness import wait_for
+from testbed.released_data import SCENARIOS, directives
+from suites.upgrading.released_data import unpack, wait_until_holds
+
+
+def test_compressed_values_are_read_changed_and_expired_from_disk(context):
+    context.require_capstan()
+    server = context.server()
+    texts = [json.dumps([{"order": number, "line": line} for line in range(90)]).encode() for number in range(500)]
+    whole = b"".join(texts)
+    run_all(server, [*(("SET", *pair) for pair in enumerate(texts)), ("SET", "long", whole), ("RPUSH", "list", *texts)])
+    server.restart()
+    assert data_file(server).stat().st_size < 3 * len(whole) / 2
+    run_all(server, [("APPEND", 0, "!"), ("SETRANGE", "long", 70000, "!"), ("LSET", "list", 0, "!")])
+    server.crash().call("PEXPIRE", 499, 1000)
+    server.restart()
+    assert server.call("MGET", *range(499)).plain() == [texts[0] + b"!", *texts[1:499]]
+    assert server.call("GET", "long").value == whole[:70000] + b"!" + whole[70001:]
+    assert server.call("LRANGE", "list", 0, -1).plain() == [b"!", *texts[1:]]
+    wait_for(lambda: server.call("DBSIZE").value == 501, "the key expires", DEADLINE_S)
+    assert inspect(server, "verify").returncode == 0
+
+
+def test_a_released_directory_gets_format_4(context):
+    context.require_capstan()
+    shards = SCENARIOS["one_node_clean"][1]
+    server = context.server(directives(shards), start=False)
+    expected = unpack("35fb935", "one_node_clean", [server])
+    assert inspect(server, "status").stdout.count("format 3") == shards
+    maintain(server.start(), "COMPACT")
+    assert inspect(server, "status").stdout.count("format 4") == shards
+    wait_until_holds([server.crash()], "STRONG", expected)
+    assert inspect(server, "verify").returncode == 0
+
+
+def test_a_run_without_writes_leaves_no_large_segment(context):
+    context.require_capstan()
+    server = context.server({"io-threads": 1, "journal-segment-size": "8mb"})
+    server.call("SET", "kept", 1)
+    server.terminate()
+    journal = pathlib.Path(server.directory, "journal/0")
+    (journal / "0000000000.spare").write_bytes(bytes(8 << 20))  # earlier releases left these
+    server.start().terminate()
+    assert sum(path.stat().st_size for path in journal.iterdir()) <= 1 << 20
+    assert server.start().call("INCR", "kept").value == 2 and server.crash().call("GET", "kept").value == b"2"
+
+
+def test_counters_with_a_ttl_fill_their_pages(context):
+    context.require_capstan()
+    server = context.server()
+    run_all(server, [("SET", "{a}%d" % number, 1, "EX", 3600 + number) for number in range(20000)])
+    server.terminate()
+    assert data_file(server).stat().st_size < 20000 * 110
+
+
+def test_an_idle_node_returns_the_memory_of_its_flush(context):
+    context.require_deep()
+    context.require_capstan()
+    server = context.server({"io-threads": 1})
+
+    def anonymous_kb():
+        return int(re.search(r"RssAnon:\s*(\d+)", pathlib.Path("/proc/%d/status" % server.pid).read_text())[1])
+
+    run_all(server, [("SET", number, incompressible(900, number)) for number in range(30000)])
+    loaded = anonymous_kb()
+    wait_for(lambda: data_file(server).stat().st_size > 25_000_000, "the idle shard is flushed", 60)
+    wait_for(lambda: anonymous_kb() < loaded + 5000, "the memory is returned", 60)

@@ -1,0 +1,171 @@
+"""A command costs what it touches. Costs are ratios of CPU time and of bytes read, which load hardly changes."""
+
+import contextlib
+import functools
+import os
+import pathlib
+import tempfile
+import time
+
+from testbed.backup_tools import moment, run_all, wait_archived
+from testbed.cluster import CALM, local
+from testbed.data_files import incompressible
+from testbed.harness import Skip, wait_for
+from testbed.populations import POPULATIONS, Site
+from testbed.resp import encode
+from suites.backup.backup import archive, restore
+
+SET_BITS = "for _, bit in ipairs(ARGV) do redis.call('SETBIT', KEYS[1], bit, 1) end"
+
+
+def cpu_s(servers, action, *arguments):
+    def now():
+        return sum(time.clock_gettime(~server.pid << 3 | 2) for server in servers)  # as clock_getcpuclockid(3)
+
+    before = now()
+    action(*arguments)
+    return now() - before
+
+
+def assert_flat(cost, small, large, what):
+    """Tries again, because a flush may run during any one measurement."""
+    wait_for(lambda: cost(large) < 4 * cost(small), "%s costs about the same at both sizes" % what, 120)
+
+
+def at_level(level, commands):
+    return [("CONSISTENCY", level, "TIMEOUT", 60000, *command) for command in commands]
+
+
+def tests(context):
+    for name, population in POPULATIONS.items():
+        yield "many_" + name.replace("-", "_"), functools.partial(stays_flat, population)
+
+
+def stays_flat(population, context):
+    context.require_capstan()
+    largest = population.size if context.deep else population.size // 2
+    sites = {}
+    with contextlib.ExitStack() as stack:
+        for size in largest // 100, largest:
+            server = context.server({"io-threads": "1", **population.directives})
+            sites[size] = server, stack.enter_context(contextlib.closing(Site(server.host, server.port)))
+            population.grow(sites[size][1], range(size))
+
+        def cost(size):
+            server, site = sites[size]
+            return cpu_s([server], site.run, case, size, 20)
+
+        for case in population.cases:
+            assert_flat(cost, *sites, case)
+
+
+def test_small_changes_of_a_long_string(context):
+    cluster = context.cluster(directives=CALM)
+    node, sizes = cluster.nodes[0], (12_000, 12_000_000)
+    run_all(node, at_level("STRONG", [("SETRANGE", size, size - 1, "x") for size in sizes]))
+    for each in cluster.nodes:
+        wait_for(lambda: each.call(*local("STRLEN", sizes[1])).value == sizes[1], "the string is replicated", 120)
+
+    def commands(size):
+        bit = context.random.randrange(size * 8 - 16)
+        yield from [("SETBIT", size, bit, 1), ("EVAL", SET_BITS, 1, size, bit // 9, bit + 1), ("STRLEN", size)]
+        yield from [("EXPIRE", size, 9000), ("BITPOS", size, 0), ("GETRANGE", size, bit // 8, bit // 8 + 1)]
+        if splices:
+            yield from [("APPEND", size, "x"), ("BITFIELD", size, "INCRBY", "u8", 0, 1, "INCRBY", "u8", bit, 1)]
+
+    def cost(size):
+        return cpu_s(cluster.nodes, run_all, node, at_level(level, [c for _ in range(10) for c in commands(size)]))
+
+    for level, splices in ("STRONG", True), ("LOCAL", False), ("STRONG", False):
+        assert_flat(cost, *sizes, level)
+
+
+def test_long_bitmaps_survive_crashes_and_backups(context):
+    cluster = context.cluster(directives=CALM)
+    first, expected = cluster.nodes[0], {key: bytearray(200_000) for key in ("plain", "patched", "weak")}
+
+    def set_bits(node, level, key):
+        bits = [1_599_999, *context.random.sample(range(1_600_000), 20)]
+        run_all(node, at_level(level, [("EVAL", SET_BITS, 1, key, *bits)]))
+        for bit in bits:
+            expected[key][bit // 8] |= 0x80 >> bit % 8
+
+    def check(*nodes):
+        for node in nodes:
+            wait_for(lambda: node.call(*local("MGET", *expected)).plain() == list(expected.values()), "all bits", 120)
+
+    with tempfile.TemporaryDirectory() as place:
+        with archive(context, first, place) as archiver:
+            wait_archived(context, archiver, place)
+            for node in cluster.nodes:
+                for level, key in ("STRONG", "plain"), ("STRONG", "patched"), ("LOCAL", "patched"), ("LOCAL", "weak"):
+                    set_bits(node, level, key)
+                node.call("SAVE")
+                check(*cluster.nodes)
+            end = moment()
+            wait_archived(context, archiver, place)
+        target = context.server()
+        assert restore(context, place, target, "--until", end)["ok"]
+    cluster.kill_all()
+    cluster.start()
+    check(target, *cluster.nodes)
+    for key in list(expected):
+        run_all(first, [("COPY", key, "copy of " + key, "REPLACE")])
+        expected["copy of " + key] = expected[key]
+    check(*cluster.nodes)
+
+
+def test_long_transactions_take_linear_time(context):
+    server = context.server()
+    cases = {
+        "SPOP": lambda n: [("SADD", "k", "a%d" % n, "b%d" % n), ("SPOP", "k")],
+        "SSCAN": lambda n: [("SADD", "k", "a%d" % n), ("SSCAN", "k", 0, "MATCH", "none")],
+        "SCAN": lambda n: [("SET", n, 1), ("SCAN", 0, "MATCH", "none", "COUNT", 1)],
+    }
+
+    def cost(count):
+        with server.connect(timeout=300) as client:
+            commands = [("FLUSHALL",), ("MULTI",), *(command for n in range(count) for command in case(n)), ("EXEC",)]
+            client.send("CLIENT", "REPLY", "OFF")
+            data = b"".join(encode(*command) for command in commands)
+            used = cpu_s([server], lambda: (client.send_raw(data), client.call("CLIENT", "REPLY", "ON")))
+            assert count in (client.call("DBSIZE").value, client.call("SCARD", "k").value)
+        return used / count
+
+    for name, case in cases.items():
+        assert_flat(cost, 1000, 50_000, name)
+
+
+def disk_reads(server):
+    """Bytes read by the process, and by its main thread, which is the worker."""
+    paths = "/proc/%d/io" % server.pid, "/proc/%d/task/%d/io" % (server.pid, server.pid)
+    if not os.path.exists(paths[1]):
+        raise Skip("the kernel has no I/O accounting")
+    return [int(pathlib.Path(path).read_text().split("read_bytes:")[1].split()[0]) for path in paths]
+
+
+def test_cold_ranges_are_read_by_the_pool(context):
+    context.require_capstan()
+    server = context.server({"io-threads": "1", "scrub-rate": "0"})
+    items = [incompressible(400, n) for n in range(9000)]
+    run_all(server, [
+        ("MSET", *[word for pair in enumerate(items) for word in pair]),
+        ("RPUSH", "list", *items),
+        ("ZADD", "zset", *[word for pair in enumerate(items) for word in pair]),
+    ])
+    for commands, is_right in (
+        ([("KEYS", "*")], lambda replies: len(set(replies[0])) == len(items) + 2),
+        ([("SCAN", n << 46) for n in range(127)], lambda replies: all(keys for _, keys in replies)),
+        ([("RANDOMKEY",)] * 500, lambda replies: all(replies) and len(set(replies)) > 250),
+        ([("LRANGE", "list", 0, -1), ("ZREVRANGE", "zset", 0, -1)], lambda replies: replies == [items, items[::-1]]),
+    ):
+        server.terminate()
+        with pathlib.Path(server.directory, "shards/0/data.mdb").open("rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        server.start()
+        before = disk_reads(server)
+        assert is_right(run_all(server, commands)), commands[0]
+        total, worker = (now - then for now, then in zip(disk_reads(server), before))
+        if total < 500_000:
+            raise Skip("the file system keeps the data in memory")
+        assert worker < total / 2, (commands[0], worker, total)

@@ -1,0 +1,1 @@
+"""Recovery from lost disks and operator mistakes."""

@@ -1,0 +1,1 @@
+"""Several shards, and their splits and merges."""

@@ -1,0 +1,41 @@
+"""Random commands on all types, sent alike to redis-server and to a server that splits and merges all the time."""
+
+import functools
+import random
+
+from testbed.cluster import CALM
+from testbed.resharding import resharding
+
+from suites.compatibility.cluster_differential import of, sorted_sets
+from suites.compatibility.differential import LIMITS, Strings, round_of
+from suites.compatibility.differential_collections import LargeHashes, Lists, Sets, SmallHashes
+
+DIRECTIVES = {**LIMITS, **CALM, "io-threads": 2, "cache-memory": "1mb", "dirty-memory": "256kb"}
+
+
+def tests(context):
+    pairs = {kind.__name__: of(kind) for kind in (Strings, SmallHashes, LargeHashes, Lists, Sets)}
+    for name, make_pair in {**pairs, "sorted_sets": sorted_sets}.items():
+        yield name + "_on_a_single_node", functools.partial(compare, make_pair, False)
+        yield name + "_in_a_cluster", functools.partial(compare, make_pair, True)
+
+
+def compare(make_pair, clustered, context):
+    context.require_deep()
+    context.require_capstan()
+    if clustered:
+        cluster = context.cluster(directives={**DIRECTIVES, "lease-duration": "200"})
+        server = cluster.others(cluster.settle())[0]
+        cluster.insist(server, "FLUSHALL")
+    else:
+        server = context.server(DIRECTIVES)
+    pair, generator = make_pair(context, server, context.reference_server(LIMITS), 2)
+    generator.watches = False  # a handover may make EXEC fail once
+    with resharding(server, random.Random(context.random.random())) as changes:
+        for _ in range(100):
+            round_of(pair, generator, context.random, 300)
+            pair.compare_state()
+            if len(changes) >= (4 if clustered else 20):
+                break
+    assert changes
+    context.note("%d replies compared during %d splits and merges" % (pair.compared, len(changes)))

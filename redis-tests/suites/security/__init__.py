@@ -1,0 +1,1 @@
+"""TLS, ACLs, secrets and the audit log."""

@@ -1,0 +1,112 @@
+"""The cluster secret changes in two rolling restarts, as docs/security.md describes."""
+
+import functools
+import pathlib
+
+from testbed.cluster import DEADLINE_S
+from testbed.elastic_cluster import SECRET, ElasticCluster, MixedLoad
+from testbed.harness import wait_for
+from testbed.released_server import SECOND, needs_release, released_server
+from suites.cluster.cluster_gossip import wait_until_linked
+from suites.cluster.cluster_relay import cut_link, wait_for_relay
+
+NEW = "secret brand-new"
+BOTH = f"{NEW} ; previous-{SECRET}"
+WARNING = "the previous secret is still valid"
+
+
+def tests(_context):
+    for name, tls in (("plain", False), ("tls", True)):
+        yield "under_load_" + name, functools.partial(rotate_under_load, tls)
+        yield "through_a_relay_" + name, functools.partial(connect_through_a_relay, tls)
+
+
+def transport(context, tls):
+    return context.authority("ours").directives("node") if tls else {}
+
+
+def restart_with(cluster, load, name, secrets):
+    node = cluster[name]
+    assert node.terminate() == 0
+    load.wait_for_more()
+    node.directives["cluster"] = [secrets if line.startswith("secret") else line for line in node.directives["cluster"]]
+    node.start()
+    cluster.insist(name, "CONSISTENCY", "STRONG", "W", "ALL", "SET", "restarted", name)
+
+
+def rotate_under_load(tls, context):
+    cluster = ElasticCluster(context, {"cluster-relay": "no", **transport(context, tls)}).found([""] * 3, shards=1)
+    with MixedLoad(cluster) as load:
+        restart_with(cluster, load, "n2", BOTH)  # it accepts one link and makes the other
+        cluster.members["n4"] = cluster.joiner("n4", "n1", BOTH).start()
+        cluster.settle()
+        for name in ("n1", "n3"):
+            restart_with(cluster, load, name, BOTH)
+        for name in ("n2", "n4", "n1", "n3"):
+            restart_with(cluster, load, name, NEW)
+    load.check()
+    for name, node in cluster.members.items():
+        log = node.log()
+        assert log.count(WARNING) == 1 and "does not know the cluster's secret" not in log, log
+        assert "brand-new" not in log and SECRET.split()[1] not in log
+        outsider = cluster.joiner("n5", name, SECRET)
+        outsider.spawn()
+        assert outsider.wait_exit() == 1 and "check the cluster secret" in outsider.log()
+    stale = cluster["n1"]
+    stale.directives["cluster"] = [SECRET if line == NEW else line for line in stale.directives["cluster"]]
+    stale.restart()
+    wait_for(lambda: "n1, but does not know the cluster's secret" in cluster["n2"].log(), "n1 is refused", DEADLINE_S)
+
+
+def connect_through_a_relay(tls, context):
+    cluster = context.cluster(directives=transport(context, tls), start=False)
+    for node, secrets in zip(cluster.nodes, (BOTH, BOTH, NEW)):
+        node.directives["cluster"] = secrets
+    wait_until_linked(cluster.start())
+    cut_link(cluster, cluster["n1"], cluster["n3"])
+    assert wait_for_relay(cluster["n1"], cluster["n3"]) == "n2"
+
+
+def roll(cluster, program, directives):
+    for node in (cluster["n2"], cluster["n1"], cluster["n3"]):
+        assert node.terminate() == 0
+        node.program = program
+        node.directives.update(directives)
+        node.start()
+        wait_until_linked(cluster)
+        cluster.wait_until_serves()
+
+
+def test_a_running_cluster_gets_its_first_secret(context):
+    cluster = context.cluster()
+    for secrets in (NEW + " ; previous-secret none", NEW):
+        roll(cluster, context.program, {"cluster": secrets})
+
+
+def padded_file(cluster):
+    path = pathlib.Path(cluster["n1"].root, "secret")
+    path.write_bytes(b" old \r\n")
+    return path
+
+
+def test_both_spellings_of_a_padded_file_are_valid(context):
+    cluster = context.cluster(2, start=False)
+    cluster["n1"].directives["cluster-secret-file"] = padded_file(cluster)
+    for spelling in ("old", " old "):
+        cluster["n2"].kill()
+        cluster["n2"].directives["cluster-secret"] = spelling
+        cluster.start().wait_until_serves()
+
+
+@needs_release(SECOND)
+def test_upgrade_with_a_padded_file(context):
+    for directive, more in (("cluster-secret-file", {}), ("cluster-previous-secret-file", {"cluster": NEW})):
+        cluster = context.cluster(directives={"journal-limit": "1gb"}, start=False)
+        path = padded_file(cluster)
+        for node in cluster.nodes:
+            node.program = released_server(SECOND)
+            node.directives["cluster-secret-file"] = path
+        cluster.start().wait_until_serves()
+        for node in cluster.nodes:
+            del node.directives["cluster-secret-file"]
+        roll(cluster, context.program, {directive: path, **more})

@@ -1,0 +1,99 @@
+"""Standby clusters whose link or servers are those of the last release."""
+
+import copy
+
+from testbed.backup_tools import PATIENCE_S, assert_same, dump, run_all, write_randomly
+from testbed.bulk_writes import in_progress, set_applying
+from testbed.cluster import error_word
+from testbed.harness import wait_for
+from testbed.released_server import SECOND, needs_release, released_admin, released_server
+from testbed.sample_data import assert_holds, contents
+
+from suites.standby.standby import catch_up, drop_changes, link, promote, refusal
+from suites.types.bulk import sliced_server
+from suites.types.bulk_streams import creation
+
+SMALL_SEGMENTS = False
+
+
+def with_released_link(context):
+    old = copy.copy(context)
+    old.program = released_admin(SECOND)
+    return old
+
+
+def deliver(node, key):
+    """A large change of a stream. Returns the number of entries."""
+    return len(node.call("XREADGROUP", "GROUP", "g", "new", "STREAMS", key, ">").plain()[0][1])
+
+
+def test_a_source_makes_no_bulk_write_that_a_released_standby_would_drop(context):
+    source = sliced_server(context)
+    subscribe = ("CHANGEFEED", "SUBSCRIBE", "", "standby 1")
+    run_all(source, [*creation("a"), *creation("b"), *creation("c")])
+    set_applying(False, source)
+    assert deliver(source, "a") == 50 and in_progress(source) == 1
+    assert error_word(source.call(*subscribe, 60000, 1 << 20, 0)) == "TRYAGAIN"
+    set_applying(True, source)
+    run_all(source, [(*subscribe, 60000, 1 << 20, 0), ("XLEN", "a")])
+    set_applying(False, source)
+    assert deliver(source, "b") == 50 and in_progress(source) == 0
+    run_all(source, [(*subscribe, 0, 0, 0)])
+    assert deliver(source, "c") == 50 and in_progress(source) == 1
+
+
+@needs_release(SECOND, "capstan-admin")
+def test_a_released_standby_takes_only_the_released_link(context):
+    source, target = sliced_server(context), context.server(program=released_server(SECOND))
+    assert "upgrade" in refusal(context, source, target)
+    with link(with_released_link(context), [source], [target]) as tool:
+        run_all(source, creation("s"))
+        catch_up(tool, source, target)
+        set_applying(False, source)
+        deliver(source, "s")
+        catch_up(tool, source, target)
+        promote(target)
+    set_applying(True, source)
+    assert_holds(target, contents(source))  # without `active-time`, which the release lacks
+
+
+@needs_release(SECOND, "capstan-admin")
+def test_the_links_take_over_from_each_other(context):
+    old = with_released_link(context)
+    source, target = context.server({"shards": "2"}), context.server({"shards": "3"})
+    for tools in (old, context, old, context):
+        write_randomly(source, context.random, 200)
+        with link(tools, [source], [target]) as tool:
+            catch_up(tool, source, target)
+        assert_same(dump(target), dump(source))
+    drop_changes(source, target)
+    with link(old, [source], [target]) as tool:
+        catch_up(tool, source, target)
+        promote(target)
+        assert tool.report()["promoted"]
+    assert_same(dump(target), dump(source))
+    target.call("FLUSHALL")
+    assert "promoted" in refusal(old, source, target.restart())
+    run_all(target, [("SET", "k", "v"), ("CAPSTAN", "DEMOTE")])
+    assert "holds data" in refusal(old, source, target)
+    assert target.call("GET", "k").plain() == b"v"
+
+
+@needs_release(SECOND, "capstan-admin")
+def test_a_promotion_during_a_rolling_upgrade(context):
+    old = with_released_link(context)
+    source = context.server()
+    for entry in (0, 2):
+        target = context.cluster(3, {"shards": "3"}, start=False)
+        target.nodes[0].program = released_server(SECOND)
+        target.start()
+        target.wait_until_serves()
+        target.insist(target.nodes[0], "FLUSHALL")
+        assert "upgrade" in refusal(context, source, target.nodes[2])
+        with link(old, [source], target.nodes) as tool:
+            catch_up(tool, source, target.nodes[entry])
+            assert b"protocol version 3" in target.nodes[2].call("CAPSTAN", "DEMOTE").value
+            promote(target.nodes[entry])
+            assert tool.report()["promoted"]
+        wait_for(lambda: not any(target.nodes[1].call("SET", n, 1).is_error for n in range(20)), "writes", PATIENCE_S)
+        target.kill_all()

@@ -1,0 +1,1 @@
+"""Durability, damaged files, full disks and repair."""

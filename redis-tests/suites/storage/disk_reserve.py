@@ -1,0 +1,219 @@
+"""A disk that the server's own writes have filled, and a disk that is slow."""
+
+import contextlib
+import os
+import re
+import shutil
+import tempfile
+
+from testbed.backup_tools import address, attempt, output, succeed
+from testbed.cluster import CALM, DEADLINE_S, error_word, local
+from testbed.data_files import incompressible
+from testbed.elastic_cluster import ElasticCluster
+from testbed.harness import wait_for
+from testbed.resharding import begin, held_in_copying, slots_by_shard, wait_for_phase, wait_for_transfer
+from suites.consistency.cluster_restarts import shard_field
+from suites.monitoring.health import expect_end, expect_problem, problems
+from suites.storage.faults import give_fault, server_with_fsync, touch
+from suites.storage.full_disks import small_disks
+from suites.transactions.shard_transactions import SHARDED, transact
+
+SMALL_SEGMENTS = False
+VALUE = incompressible(50000)
+
+
+@contextlib.contextmanager
+def small_server(context, directives=()):
+    context.require_capstan()
+    server = context.server(directives, start=False)
+    with small_disks(server):
+        yield server.start()
+
+
+def fill(server, name=str):
+    """Writes until even a flush makes no more room. Returns the number of writes."""
+    with server.connect() as client:
+        for count in range(5000):
+            if client.call("SET", name(count), VALUE).is_error:
+                client.call("SAVE")
+                if error_word(client.call("SET", name(count), VALUE)) == "MISCONF":
+                    return count
+    raise AssertionError("no write was refused")
+
+
+def expect_writes(server, count=100):
+    for number in range(count):
+        wait_for(lambda: not server.call("SET", "again:%d" % number, VALUE).is_error, "a write succeeds", DEADLINE_S)
+
+
+def test_deleting_frees_the_space(context):
+    for directives in ({"io-threads": 1}, SHARDED):
+        with small_server(context, directives) as server:
+            count = fill(server)
+            assert count * len(VALUE) > 32 << 20
+            assert server.crash().call("DBSIZE").value == count
+            assert server.call("DEL", *range(count // 2)).value == count // 2
+            expect_writes(server)
+            fill(server, "more:{}".format)
+            assert server.call("FLUSHALL").value == b"OK"
+            expect_writes(server, 500)
+            assert server.crash().call("DBSIZE").value == 500
+
+
+def test_scattered_deletions_fit_into_the_reserve(context):
+    """Each of them copies a page of the data file."""
+    value = incompressible(400)
+    for directives in ({"io-threads": 1}, SHARDED):
+        with small_server(context, directives) as server, server.connect() as client:
+            groups = [range(first, first + 500) for first in range(0, 200000, 500)]
+            count = next(number for number, keys in enumerate(groups)
+                         if client.call(*local("MSET", *(word for key in keys for word in (key, value)))).is_error)
+            for keys in groups[:count]:
+                assert client.call("DEL", *keys).value == len(keys)
+            expect_writes(server, 300)
+            assert "a flush failed" not in server.log()
+
+
+def test_a_copy_between_shards_that_would_not_fit(context):
+    with small_server(context, {"shards": 2}) as server:
+        for _ in range(400):
+            server.call("RPUSH", "a", VALUE)
+        assert error_word(server.call("RENAME", "a", "b")) == "MISCONF"
+        assert server.call("LLEN", "a").value == 400
+        expect_writes(server)
+
+
+def test_a_move_to_a_small_disk_can_be_taken_back(context):
+    cluster = context.cluster(2, {**CALM, "io-threads": 1}, start=False, replicas=1)
+    small, large = cluster.nodes
+    with small_disks(small, megabytes=48):
+        assert cluster.start().settle() is large
+        expect_writes(large, 1200)
+        begin(large, "MOVE", 0, large.name, small.name)
+        expect_problem(context, small, "disk-full", "except to delete")
+        begin(large, "REBALANCE")
+        wait_for(lambda: shutil.disk_usage(small.directory).free > 24 << 20, "the copy is deleted", DEADLINE_S)
+        assert small.call("GET", "again:1199").value == VALUE
+
+
+def test_no_path_adds_data(context):
+    with small_server(context, {**SHARDED, "disk-reserve": "1mb"}) as server, server.connect() as client:
+        client.call("MSET", "a", 1, "b", 1)
+        fill(server)
+        client.call("CONFIG", "SET", "disk-reserve", "64mb")
+        expect_problem(context, server, "disk-full", "data files")
+        script = "redis.call('del', 'a') redis.call('set', 'b', 2)"
+        for command in (local("INCR", "a"), ["MSET", "a", 2, "b", 2], ["EVAL", script, 0], ["RENAME", "a", "{a}2"],
+                        ["EVAL", script, 2, "a", "b"]):
+            assert error_word(client.call(*command)) == "MISCONF", command
+        for key in "ab":
+            assert error_word(transact(client, ["DEL", "a"], ["SET", key, 2])) == "MISCONF"
+        assert client.call("EVAL_RO", "return redis.call('mget', 'a', 'b')", 0).plain() == [b"1", b"1"]
+
+
+def test_a_cluster_whose_disks_all_fill(context):
+    fill_and_flush_cluster(context, "n1", "n2", "n3")
+
+
+def test_a_leader_whose_followers_fill(context):
+    fill_and_flush_cluster(context, "n1", "n3")
+
+
+def fill_and_flush_cluster(context, *small):
+    cluster = context.cluster(3, {**CALM, "io-threads": 1}, start=False)
+    with small_disks(*(cluster[name] for name in small)):
+        node = cluster.start().settle()
+        fill(node)
+        assert cluster.insist(node, "FLUSHALL").value == b"OK"
+        expect_writes(node, 300)
+        for each in cluster.nodes:
+            wait_for(lambda: each.call(*local("DBSIZE")).value == 300, "%s catches up" % each, DEADLINE_S)
+
+
+def test_a_replica_outside_voter_dcs_receives_the_deletions_that_free_it(context):
+    cluster = ElasticCluster(context, {**CALM, "io-threads": 1})
+    remote = context.server({**cluster.directives, "shards": 1, "disk-reserve": "1mb"}, start=False)
+    with small_disks(remote):
+        cluster.found(["west/a", "east/a"], "replicas east 1 west 1", "voter-dcs east", shards=1, first=remote)
+        for key in range(5000):
+            cluster.insist("n2", "CONSISTENCY", "STRONG", "W", "ALL", "SET", key, VALUE)
+            flushed = key % 20 == 0 and not remote.call("SAVE").is_error
+            if flushed and shutil.disk_usage(remote.directory).free < 6 << 20:
+                break
+        remote.call("CONFIG", "SET", "disk-reserve", "64mb")
+        expect_problem(context, remote, "disk-full", "except to delete")
+        cluster.insist("n2", "FLUSHALL")
+        wait_for(lambda: remote.call(*local("DBSIZE")).value == 0, "the deletion arrives", DEADLINE_S)
+        expect_end(remote, "disk-full")
+
+
+def test_a_forgotten_feed(context):
+    with small_server(context) as server:
+        changes = ("changes", "--from", address(server), "--name", "trial")
+        output(context, *changes)
+        fill(server, lambda count: "key")
+        wait_for(lambda: server.call("SET", "key", VALUE).is_error and "disk-full" in problems(server), "it stays full")
+        problem = problems(server)["disk-full"]
+        assert re.search(r'data files 0 .* change feed [45]\d \(kept for ".*trial"', problem["message"]), problem
+        assert "changes --stop" in problem["remedy"]
+        output(context, *changes, "--stop")
+        expect_writes(server)
+
+
+def test_a_split_without_space_can_be_cancelled(context):
+    with small_server(context) as server:
+        with held_in_copying(server):
+            begin(server, "SPLIT", 0, "AT", 100)
+            wait_for_phase(server, "copying")
+            count = fill(server)
+            assert server.call("CAPSTAN", "CANCEL").value == b"OK"
+        wait_for_transfer(server)
+        assert len(slots_by_shard(server)) == 1 and server.call("DBSIZE").value == count
+        expect_writes(server)
+
+
+def test_a_restore_that_does_not_fit_ends_and_a_smaller_one_works(context):
+    with small_server(context) as target, tempfile.TemporaryDirectory() as place:
+        source = context.server()
+        for count in (10, 1500):
+            expect_writes(source, count)
+            succeed(context, "backup", "--from", address(source), "--to", "%s/%d" % (place, count))
+        restore = ("restore", "--to", address(target), "--replace", "--from")
+        assert "MISCONF" in attempt(context, *restore, place + "/1500")["error"]
+        assert not target.call("CAPSTAN", "PROMOTE", "FORCE").is_error and not target.call("FLUSHALL").is_error
+        expect_writes(target, 5)
+        succeed(context, *restore, place + "/10")
+        assert "MISCONF" in attempt(context, *restore, place + "/1500")["error"]
+        assert not target.call("CAPSTAN", "PROMOTE", "FORCE").is_error
+        assert target.call("DBSIZE").value == 10
+        expect_writes(target)
+        assert "a restore is replacing all data" in target.log() and "the shard takes writes" in target.log()
+
+
+def test_a_hung_sync_of_a_data_file(context):
+    context.require_capstan()
+    server, trigger = server_with_fsync(context, "FSYNC_WAITS_WHILE", {"health-max-sync-time": 500})
+    server.call("SET", "k", 1)
+    touch(trigger)
+    server.call("BGSAVE")
+    expect_problem(context, server, "disk-slow", "for a sync")
+    assert float(re.search(rb"\nkvstore_slowest_sync_seconds (\S+)", server.call("CAPSTAN", "METRICS").value)[1]) > 0.5
+    os.remove(trigger)
+    if context.deep:
+        expect_end(server, "disk-slow")
+
+
+def test_a_leader_with_a_slow_disk_hands_over(context):
+    cluster = context.cluster(3, CALM, start=False)
+    triggers = {node: give_fault(context, node, "FSYNC_IS_SLOW_WHILE") for node in cluster.nodes}
+    slow = cluster.start().settle()
+    other = cluster.others(slow)[0]
+    touch(triggers[slow])
+    wait_for(lambda: other.serves() and slow.role() != "master", "it hands over", DEADLINE_S)
+    expect_problem(context, slow, "disk-slow", slow.name)
+    term = shard_field(other, b"term")
+    assert other.call("CAPSTAN", "TRANSFER", 0, slow.name).value == b"OK"
+    cluster.insist(other, "CONSISTENCY", "STRONG", "W", "ALL", "TIMEOUT", 20000, "SET", "k", 1)
+    assert shard_field(slow, b"term") == term
+    os.remove(triggers[slow])
+    wait_for(lambda: other.serves() and slow.role() == "master", "it leads again", 2 * DEADLINE_S, 0.1)

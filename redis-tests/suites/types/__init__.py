@@ -1,0 +1,1 @@
+"""Streams, JSON, Bloom filters, large collections, field TTLs and blocking commands."""

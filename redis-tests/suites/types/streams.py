@@ -1,0 +1,321 @@
+"""Streams on one node and in a cluster. The comparison of single replies is in compare/streams.cases."""
+
+import concurrent.futures
+import threading
+
+import redis
+
+from testbed.backup_tools import run_all
+from testbed.cluster import CALM, DEADLINE_S, local
+from compare.cases import all_cases, read_differences
+from compare.engine import Comparison
+from testbed.harness import durable, info, wait_for
+from testbed.sample_data import as_map
+from testbed.stream_generator import HOUR_MS, OlderStreamPair, StreamGenerator
+
+from suites.compatibility.differential import round_of
+from suites.recovery.cluster_rebuild import lose_disk
+from suites.start.manual import code_blocks
+from suites.types.cluster_blocking import block, expect
+
+LITTLE_MEMORY = {"cache-memory": "1mb", "dirty-memory": "256kb"}
+
+shared = {}
+
+
+def setup(context):
+    if not context.is_redis:
+        shared["cluster"] = context.cluster(directives={**CALM, **LITTLE_MEMORY})
+
+
+def leader_and_followers(context):
+    """The shared cluster, whole and empty, and its nodes."""
+    context.require_capstan()
+    cluster = shared["cluster"]
+    cluster.mend()
+    leader = cluster.settle()
+    cluster.wait_until_serves()
+    for node in cluster.nodes:
+        probe = local("XADD", "probe", "NOMKSTREAM", "*", "f", "v")
+        wait_for(lambda: not node.call(*probe).is_error, "%s takes weak writes to streams" % node, DEADLINE_S)
+    cluster.insist(leader, "FLUSHALL")
+    return cluster, leader, *cluster.others(leader)
+
+
+def hand_over(leader, follower):
+    def handed_over():
+        leader.ask("CAPSTAN", "TRANSFER", 0, follower.name)
+        return follower.role() == "master"
+
+    wait_for(handed_over, "the leadership moves", DEADLINE_S, 0.05)
+
+
+def ids_of(entries):
+    return [entry_id for entry_id, _ in entries]
+
+
+def compare_rounds(context, server, length, faults):
+    pair = OlderStreamPair(server, context.reference_server(), 2, {})
+    run_rounds(context, pair, StreamGenerator(context.random), length, faults)
+
+
+def run_rounds(context, pair, generator, length, faults):
+    """redis-server is never restarted: its append-only file does not keep all details of a group."""
+    for fault in faults * (10 if context.deep else 1):
+        for pair.protocol in (2, 3):
+            pair.reconnect()
+            round_of(pair, generator, context.random, length)
+        pair.reconnect()
+        fault()
+        pair.compare_state()
+    context.note("streams: %d replies compared" % pair.compared)
+
+
+# -- one node
+
+
+def test_random_sequences(context):
+    context.require_capstan()
+    server = context.server({**durable(context.program, "always"), **LITTLE_MEMORY})
+    compare_rounds(context, server, 1500, [server.restart, server.crash])
+
+
+def test_approximate_trimming_and_long_replies(context):
+    pair = OlderStreamPair(context.server(), context.reference_server(), 2, {})
+    pair.call([["XADD", "s", "MAXLEN", "~", 2500, "1-*", "f", number] for number in range(2750)])
+    pair.call([["XRANGE", "s", "-", "+"], ["XREVRANGE", "s", "+", "1-300"]])
+    for options in ("MAXLEN ~ 2451", "MAXLEN ~ 2450", "MAXLEN 2420", "MAXLEN ~ 0 LIMIT 69", "MAXLEN ~ 0 LIMIT 200",
+                    "MINID ~ 1-999", "MINID ~ 1-1000", "MAXLEN ~ 1 LIMIT 0", "MINID ~ 2"):
+        pair.call([["XTRIM", "s", *options.split()], ["XINFO", "STREAM", "s"]])
+
+
+def test_larger_than_memory(context):
+    context.require_capstan()
+    server = context.server(LITTLE_MEMORY)
+    entries = [[b"%d-0" % number, [b"f", b"%0900d" % number]] for number in range(1, 20_001)]
+    batches = [entries[first:first + 500] for first in range(0, len(entries), 500)]
+    with server.connect() as client:
+        client.pipeline([["XGROUP", "CREATE", "s", "g", 0, "MKSTREAM"], ["PEXPIREAT", "s", 4 * 10**12]])
+        for batch in batches:
+            client.pipeline([["XADD", "s", entry_id, *fields] for entry_id, fields in batch])
+    server.restart()
+    with server.connect() as client:
+        for batch in batches:
+            read = client.call("XREADGROUP", "GROUP", "g", "c", "COUNT", 500, "STREAMS", "s", ">")
+            assert read.plain() == [[b"s", batch]]
+            assert client.call("XACK", "s", "g", *ids_of(batch[1:])).value == 499
+        wait_for(lambda: int(info(client)["cache_memory_used"]) < 2 << 20, "the stream leaves memory", DEADLINE_S)
+        # Trimming nearly everything rewrites the key.
+        assert client.call("XADD", "s", "MAXLEN", 3, "30000-0", "g", "v").value == b"30000-0"
+    server.crash()
+    assert server.call("XRANGE", "s", "-", "+").plain() == entries[-2:] + [[b"30000-0", [b"g", b"v"]]]
+    assert server.call("XPENDING", "s", "g").plain() == [40, b"1-0", b"19501-0", [[b"c", b"40"]]]
+    assert server.call("XINFO", "GROUPS", "s").plain()[0][-4:] == [b"entries-read", 20_000, b"lag", 1]
+    assert server.call("PEXPIRETIME", "s").value == 4 * 10**12
+
+
+def test_keys_choose_the_shard(context):
+    context.require_capstan()
+    server = context.server({"shards": "4", "io-threads": "2"})
+    for key in (b"a", b"b", b"c"):
+        with server.connect() as reader, server.connect() as client:
+            reader.send("XREAD", "BLOCK", 0, "STREAMS", key, "$")
+            wait_for(lambda: info(client, "clients")["blocked_clients"] == "1", "the reader waits", DEADLINE_S)
+            client.call("XADD", key, 1, "f", "v")
+            expect(reader, [[key, [[b"1-0", [b"f", b"v"]]]]])
+            assert client.call("XREAD", "STREAMS", key, 0).plain() == [[key, [[b"1-0", [b"f", b"v"]]]]]
+    assert [name for name, _ in server.call("XREAD", "STREAMS", "a", "b", 0, 0).plain()] == [b"a", b"b"]
+
+
+# -- three nodes
+
+
+def test_cases_through_a_follower(context):
+    _, _, follower, _ = leader_and_followers(context)
+    comparison = Comparison(follower, read_differences())
+    for case in all_cases():
+        if case.file == "streams":
+            comparison.check(case)
+    assert comparison.compared > 300
+
+
+def test_example_of_the_manual(context):
+    _, _, follower, _ = leader_and_followers(context)
+    handled = []
+    client = redis.Redis(follower.host, follower.port)
+    exec(code_blocks("docs/streams.md", "python")[0], {"r": client, "handle": handled.append})
+    assert handled == [{b"item": b"book"}] and client.xpending("orders", "billing")["pending"] == 0
+
+
+def test_what_needs_strong(context):
+    _, leader, _, _ = leader_and_followers(context)
+    leader.call("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
+    leader.call("XADD", "s", 1, "f", "v")
+    before = leader.call("VERSION", "s")
+    for line in ("XADD s 5-1 f v", "XSETID s 9", "XGROUP DESTROY s g", "XREADGROUP GROUP g c STREAMS s >", "XACK s g 1",
+                 "XCLAIM s g c 0 1 FORCE", "XAUTOCLAIM s g c 0 0", "XREAD BLOCK 1 STREAMS s 0", "RENAME s t",
+                 "XACKDEL s g IDS 1 1", "XDELEX s DELREF IDS 1 1", "XDELEX s ACKED IDS 1 1", "XTRIM s MAXLEN 0 ACKED",
+                 "XADD s DELREF MAXLEN 0 * f v", "XADD s IDMP p m * f v", "XADD s IDMPAUTO p * f v",
+                 "XCFGSET s IDMP-MAXSIZE 5", "XIDMPRECORD s p m 1", "XNACK s g FAIL IDS 1 1 FORCE",
+                 "RENAMENX s t", "COPY s t", "MOVE s 1"):
+        reply = leader.call(*local(*line.split()))
+        assert reply.is_error and b"level STRONG" in reply.value, (line, reply)
+    assert leader.call("VERSION", "s") == before
+    for line in ("XREAD STREAMS s 0", "XRANGE s - +", "XPENDING s g", "XINFO GROUPS s", "XREAD STREAMS s +"):
+        assert leader.call(*local(*line.split())) == leader.call(*line.split())
+    assert leader.call(*local("XDELEX", "s", "KEEPREF", "IDS", 2, 1, 2)).plain() == [1, -1]
+
+
+def test_weak_appends_during_a_partition(context):
+    """All survive under distinct IDs, and reach a group that has already passed them."""
+    cluster, leader, near, apart = leader_and_followers(context)
+    leader.call("XGROUP", "CREATE", "p", "g", 0, "MKSTREAM")
+    for node in (near, apart):
+        wait_for(lambda: node.call(*local("EXISTS", "p")).value == 1, "the group spreads", DEADLINE_S)
+    cluster.isolate(apart)
+    leader.call("XADD", "mixed", 1, "f", "v")
+    apart.call(*local("SET", "mixed", "text"))
+    added = {
+        node: [node.call(*local("XADD", "p", "7-*", "from", node.name)).value for _ in range(20)]
+        for node in cluster.nodes
+    }
+    last = leader.call("XADD", "p", "*", "from", "strong").value
+    wait_for(lambda: leader.call("XLEN", "p").value == 41, "the majority's entries spread", DEADLINE_S)
+    read = ("XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", "p", ">")
+    assert set(ids_of(leader.call(*read).plain()[0][1])) == {*added[leader], *added[near], last}
+    (consumer,) = block([near], *read)
+    cluster.heal()
+    late = ids_of(consumer.read().plain()[0][1])
+    while len(late) < 20:
+        late += ids_of(consumer.call(*read).plain()[0][1])
+    assert late == added[apart]
+    assert [each[0] for each in leader.call("SIBLINGS", "mixed").plain()[1]] == [b"text", [b"stream", b"1-0"]]
+    entries = leader.call("XRANGE", "p", "-", 7).plain()
+    assert len(entries) == 60
+    assert dict(entries) == {each: [b"from", node.name.encode()] for node, ids in added.items() for each in ids}
+    for node in cluster.nodes:
+        wait_for(lambda: node.call(*local("XRANGE", "p", "-", 7)).plain() == entries, "replicas agree", DEADLINE_S)
+    assert leader.call("XINFO", "GROUPS", "p").plain()[0][-4:] == [b"entries-read", 61, b"lag", 0]
+
+
+def test_waiting_consumers_follow_a_handover(context):
+    cluster, leader, follower, _ = leader_and_followers(context)
+    leader.call("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
+    consumers = block(cluster.nodes, "XREADGROUP", "GROUP", "g", "c", "COUNT", 1, "BLOCK", 0, "STREAMS", "s", ">")
+    hand_over(leader, follower)
+    cluster.settle()
+    added = [leader.call("XADD", "s", number, "f", "v").value for number in (1, 2, 3)]
+    assert sorted(ids_of(consumer.read().plain()[0][1])[0] for consumer in consumers) == added
+
+
+def test_waiting_readers_miss_nothing_in_a_failover(context):
+    """The entry is added while there is no leader, so `$` must keep the meaning that it had at the old one."""
+    cluster, leader, *followers = leader_and_followers(context)
+    leader.call("XADD", "f", 1, "f", "old")
+    readers = block(followers, "XREAD", "BLOCK", 0, "STREAMS", "f", "$")
+    leader.pause()
+    added = followers[0].call(*local("XADD", "f", "*", "f", "new")).value
+    wait_for(lambda: added in followers[1].call(*local("XRANGE", "f", "-", "+")).raw, "the entry spreads", DEADLINE_S)
+    leader.kill()
+    for reader in readers:
+        expect(reader, [[b"f", [[added, [b"f", b"new"]]]]])
+
+
+def test_random_sequences_through_a_follower(context):
+    cluster, leader, follower, _ = leader_and_followers(context)
+
+    def fail_over():
+        leader.kill()
+        cluster.wait_for_leader()
+        cluster.mend()
+        cluster.settle()
+        cluster.wait_until_serves()
+
+    compare_rounds(context, follower, 400, [fail_over, fail_over])
+
+
+def test_a_waiting_claim_follows_a_handover(context):
+    cluster, leader, follower, other = leader_and_followers(context)
+    run_all(leader, [("XADD", "s", 1, "f", "v"), ("XGROUP", "CREATE", "s", "g", 0),
+                     ("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", ">")])
+    (claimer,) = block([other], "XREADGROUP", "GROUP", "g", "b", "CLAIM", HOUR_MS, "BLOCK", 0, "STREAMS", "s", ">")
+    hand_over(leader, follower)
+    cluster.settle()
+    cluster.insist(other, "XCLAIM", "s", "g", "a", 0, 1, "IDLE", HOUR_MS - 100, "JUSTID")
+    [[_, [[entry_id, _, idle_ms, deliveries]]]] = claimer.read().plain()
+    assert (entry_id, deliveries) == (b"1-0", 1) and idle_ms >= HOUR_MS
+
+
+def test_the_manuals_queue_repeats_refused_commands(context):
+    """The installed redis-py turns the replies into exceptions, whose classes and texts depend on its version."""
+    recipe = {}
+    exec(code_blocks("docs/streams.md", "python")[1], recipe)
+    parser = redis.connection.DefaultParser(1024)
+    errors = [parser.parse_error(code + " reason") for code in ("TRYAGAIN", "CLUSTERDOWN", "UNCERTAIN", "OVERLOADED")]
+
+    class Refusing:
+        def execute_command(self, *_):
+            if errors:
+                raise errors.pop()
+            return "done"
+
+    assert recipe["insist"](Refusing(), "PING") == "done"
+
+
+def test_exactly_once_queue_of_the_manual(context):
+    """Replies get lost, a worker dies with its orders, and the leader is killed under both producer and workers."""
+    cluster, leader, *followers = leader_and_followers(context)
+    recipe = {}
+    exec(code_blocks("docs/streams.md", "python")[1], recipe)
+    recipe["CLAIM_AFTER_MS"] = 1  # so workers also take orders from each other
+    orders = 150
+
+    class LosingReplies(redis.Redis):
+        def execute_command(self, *args, **options):
+            reply = super().execute_command(*args, **options)
+            if context.random.random() < 0.05:
+                raise redis.ConnectionError("the reply is lost")
+            return reply
+
+    def produce(client):
+        for number in range(orders):
+            if number == orders // 2:
+                wait_for(lambda: followers[0].call("GET", "revenue").value, "the workers have begun", DEADLINE_S)
+                threading.Thread(target=leader.kill).start()
+            recipe["submit"](client, "shop-1", "order-%d" % number, 1000 + number)
+
+    def work(client, name):
+        while not stop.is_set():
+            recipe["work"](client, name, block_ms=50)
+
+    stop = threading.Event()
+    clients = [LosingReplies(node.host, node.port) for node in followers]
+    recipe["create_queue"](clients[0])
+    recipe["submit"](clients[0], "shop-2", "order-0", 7)
+    assert leader.call("XREADGROUP", "GROUP", "billing", "dead", "STREAMS", "orders", ">").value
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        workers = [pool.submit(work, client, "worker-%d" % n) for n, client in enumerate(clients)]
+        try:
+            produce(clients[1])
+            wait_for(lambda: followers[0].call("XLEN", "orders").value == 0, "the queue is empty", DEADLINE_S)
+        finally:
+            stop.set()
+    assert [worker.result() for worker in workers] == [None, None] and not leader.is_up()
+    assert int(cluster.insist(followers[0], "GET", "revenue").value) == 7 + sum(range(1000, 1000 + orders))
+    stream = as_map(cluster.insist(followers[0], "XINFO", "STREAM", "orders").plain())
+    assert stream[b"entries-added"] == orders + 1 and stream[b"iids-duplicates"] > 0
+
+
+def test_a_lost_disk_is_refilled(context):
+    _, leader, follower, _ = leader_and_followers(context)
+    with leader.connect() as client:
+        client.pipeline([["XADD", "s", "*", "f", "%0800d" % number] for number in range(4000)])
+        client.call("XGROUP", "CREATE", "s", "g", 0)
+        client.call("XREADGROUP", "GROUP", "g", "c", "COUNT", 500, "STREAMS", "s", ">")
+        client.call("SAVE")
+    lose_disk(follower)
+    follower.start()
+    version = leader.call("VERSION", "s").raw
+    wait_for(lambda: follower.call(*local("VERSION", "s")).raw == version, "the stream is copied", 2 * DEADLINE_S)
+    whole = ("XINFO", "STREAM", "s", "FULL", "COUNT", 0)
+    assert follower.call(*local(*whole)).raw == leader.call(*whole).raw

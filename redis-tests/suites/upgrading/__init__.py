@@ -1,0 +1,1 @@
+"""Rolling restarts and upgrades, and the data of earlier releases."""

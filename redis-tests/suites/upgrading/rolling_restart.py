@@ -1,0 +1,77 @@
+"""capstan-admin safe-to-stop."""
+
+from testbed.backup_tools import Tool
+from testbed.cluster import CALM, local
+from testbed.cluster_load import Book
+from testbed.released_server import SECOND, needs_release, released_server
+from suites.cluster.admin_tool import report
+from suites.recovery.cluster_rebuild import lose_disk, votes
+
+
+def refusal(context, node, *arguments):
+    return report(context, node, "safe-to-stop", "--wait", "1", *arguments)["error"]
+
+
+def restart_all(context, cluster):
+    """Nothing but the tool waits for a node that starts."""
+    with Book(cluster.nodes, writers=3) as book:
+        for node in cluster.nodes:
+            assert report(context, node, "safe-to-stop") == {"ok": True, "node": node.name}
+            node.terminate()
+            book.wait_for_more(300)
+            node.program = context.program
+            node.spawn()
+        assert report(context, cluster.nodes[-1], "safe-to-stop", "n1")["ok"]
+    book.check(cluster)
+
+
+def test_under_load(context):
+    restart_all(context, context.cluster(4, {**CALM, "shards": 4}, replicas=3))
+
+
+@needs_release(SECOND)
+def test_during_an_upgrade(context):
+    cluster = context.cluster(3, {**CALM, "shards": 2}, start=False)
+    for node in cluster.nodes:
+        node.program = released_server(SECOND)
+    cluster.start().place_leaders()
+    assert [report(context, cluster.nodes[0], "status", *more)["ok"] for more in ([], ["--strict"])] == [True, False]
+    restart_all(context, cluster)
+
+
+def test_it_waits_until_a_new_disk_votes(context):
+    cluster = context.cluster(3, CALM)
+    leader = cluster.settle()
+    node, lost = cluster.others(leader)
+    cluster.insist(leader, "MSET", *range(100_000))
+    lose_disk(lost)
+    assert "%s is unreachable" % lost in refusal(context, node)
+    assert "unreachable" in refusal(context, node, "--majority")
+    with Tool(context, "-h", node.host, "-p", node.port, "safe-to-stop", leader.name) as tool:
+        lost.spawn()
+        assert tool.report()["ok"]
+    leader.kill()
+    assert lost.call(*local("DBSIZE")).value > 50_000
+    cluster.wait_until_serves(node)
+    assert votes(lost)
+
+
+def test_refusals(context):
+    cluster = context.cluster(5, CALM)
+    leader = cluster.settle()
+    node, isolated, *_ = cluster.others(leader)
+    assert "single node" in refusal(context, context.server()) and "no node n9" in refusal(context, node, "n9")
+    node.call("CONFIG", "SET", "min-replicas-to-write", 4)
+    assert "min-replicas-to-write" in report(context, node, "safe-to-stop")["error"]
+    node.call("CONFIG", "SET", "min-replicas-to-write", 0, "eventual-write-quorum", "ALL")
+    assert "eventual-write-quorum" in report(context, node, "safe-to-stop")["error"]
+    node.call("CONFIG", "SET", "eventual-write-quorum", 3)
+    with isolated.connect() as client:
+        client.call("CONFIG", "SET", "maxclients", 1)
+        assert "%s " % isolated in refusal(context, node)
+        client.call("CONFIG", "SET", "maxclients", 100)
+    cluster.isolate(isolated)
+    cluster.insist(leader, "SET", "k", "v")
+    assert "shard 0: %s is " % isolated in refusal(context, node)
+    assert report(context, node, "safe-to-stop", "--majority")["ok"]
+    assert report(context, node, "safe-to-stop", isolated.name)["ok"]
