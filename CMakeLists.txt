@@ -125,6 +125,19 @@ function(capstan_batch target folder)
   capstan_unity_group(${target} ${group} ${sources})
 endfunction()
 
+# capstan_mutable_sources(library source…): these sources of the library call is_mutant() (base/mutant.h). They become a
+# batch of their own, which the objects of library-mutants replace in a test executable. Call it after capstan_batch().
+function(capstan_mutable_sources library)
+  set_source_files_properties(${ARGN} PROPERTIES UNITY_GROUP protocols)
+  if(CAPSTAN_TESTS)
+    add_library(${library}-mutants OBJECT)
+    capstan_unity_group(${library}-mutants protocols ${ARGN})
+    target_compile_definitions(${library}-mutants PRIVATE CAPSTAN_TESTING)
+    target_compile_options(${library}-mutants PRIVATE $<$<CONFIG:Release>:-O1>)
+    target_link_libraries(${library}-mutants PRIVATE ${library})
+  endif()
+endfunction()
+
 if(CAPSTAN_TESTS)
   add_library(test-options INTERFACE)
   target_link_libraries(test-options INTERFACE Boost::unit_test_framework)

@@ -40,7 +40,7 @@ MAY_INCLUDE = {
 LAYERS = {
     "server": ["process", "stats", "rdb", "json", "eval", "table", "acl", "commands/data", "scripting", "config",
                "replication", "inspect", "backup", "shard", "execution", "client", "http", "node", "admin",
-               "commands/admin", "commands/session", "startup", "tools/connection", "tools/import", "tools/backup",
+               "admin/commands", "connection_commands", "startup", "tools/connection", "tools/import", "tools/backup",
                "tools", "testing"],
     "quorum": ["model", "quorums", "writers", "repair", "testing"],
     "cluster": ["map", "net", "membership"],

@@ -9,21 +9,60 @@ namespace capstan {
 
 using ProtocolVersion = uint32_t;
 
-inline constexpr ProtocolVersion kReleasedProtocol = 1;      // Raft, forwarding, LOCAL writes, full state transfer
-inline constexpr ProtocolVersion kQuorumProtocol = 2;        // quorums, hints, sibling resolution, Merkle repair
-inline constexpr ProtocolVersion kRelayProtocol = 3;         // relayed calls, subscriptions known to other nodes
-inline constexpr ProtocolVersion kTransactionProtocol = 3;   // transactions across shards
-inline constexpr ProtocolVersion kTransferProtocol = 3;      // splits and merges
-inline constexpr ProtocolVersion kNewCommandsProtocol = 3;   // the commands since Redis 7.2, and the data they store
-inline constexpr ProtocolVersion kFollowerReadProtocol = 3;  // read indexes for followers
-inline constexpr ProtocolVersion kCallBatchProtocol = 3;     // forwarded commands and Raft messages in binary batches
-inline constexpr ProtocolVersion kCompressionProtocol = 3;   // data files of format 4
-inline constexpr ProtocolVersion kSurveyProtocol = 3;        // health, history and diagnosis of other nodes
-inline constexpr ProtocolVersion kTimeWindowProtocol = 4;    // time windows of branches, and reruns of a transaction
-inline constexpr ProtocolVersion kPeekProtocol = 4;          // copies of keys that decide no siblings
-inline constexpr ProtocolVersion kRepetitionProtocol = 4;    // STRONG ID of scans on the redirect port, and of waits
-inline constexpr ProtocolVersion kCallerNameProtocol = 4;    // calls name an unrestricted user, and a tracking client
-inline constexpr ProtocolVersion kLowDiskProtocol = 4;       // followers report a nearly full disk
+inline constexpr ProtocolVersion kOldestProtocol = 1;  // Raft, forwarding, LOCAL writes, full state transfer
 inline constexpr ProtocolVersion kNewestProtocol = 4;
+
+// The value is the version that introduced the capability.
+enum class Capability : ProtocolVersion {
+  kBulkWrites = 2,
+  kChangeFeed = 2,
+  kChecksums = 2,  // in data files
+  kClusterMap = 2,
+  kFoldedWriters = 2,  // retired writers' contributions to a counter become one
+  kGossip = 2,
+  kJournalEntries = 2,  // for commit indexes, and for pieces of a relocated record
+  kMerkleRepair = 2,
+  kPolicyDigests = 2,  // nodes compare their conflict policies
+  kQuorums = 2,        // and hints
+  kReplyLimits = 2,    // the size limit of a forwarded call's reply, and flow control
+  kScripts = 2,
+  kSentinelRequests = 2,  // failovers and subscriber counts
+  kSharedReads = 2,       // followers report reads, for eviction
+  kSiblingResolution = 2,
+  kSpliceLists = 2,
+  kStepDownNotices = 2,
+  kStreams = 2,
+  kTracing = 2,
+  kTracking = 2,
+
+  kAbandonedWaits = 3,  // Unblock::kAbandoned
+  kAssignments = 3,     // the amendment `assign`
+  kBatches = 3,         // forwarded commands and Raft messages in binary batches
+  kCompression = 3,     // data files of format 4
+  kFollowerReads = 3,
+  kImportMarks = 3,
+  kLossSurveys = 3,
+  kNewCommands = 3,           // the commands since Redis 7.2, and the data they store
+  kRecordedPublications = 3,  // PUBLISH in MULTI is part of the record
+  kRelays = 3,                // links through a third node
+  kRememberedRefusals = 3,    // STRONG ID of a refused transaction
+  kRoleArbitration = 3,
+  kSharedSubscriptions = 3,  // nodes know each other's channels
+  kShutdownBarrier = 3,
+  kSlotTransfers = 3,   // splits and merges
+  kStandbyControl = 3,  // staged copies, promotion, and notices to nodes without a replica
+  kStreamIndexes = 3,   // of consumer groups, and bulk changes of streams
+  kSurveys = 3,         // health, history and diagnosis of other nodes
+  kTransactions = 3,    // across shards
+
+  kCallerNames = 4,     // calls name an unrestricted user, and a tracking client
+  kLowDiskReports = 4,  // followers report a nearly full disk
+  kPeekKeys = 4,        // copies of keys that decide no siblings
+  kRepeatedWaits = 4,   // STRONG ID of ended waits, and of scans on the redirect port
+  kTimeWindows = 4,     // of branches, and reruns of a transaction
+};
+
+constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }
+constexpr bool supports(ProtocolVersion version, Capability capability) { return version >= first_version(capability); }
 
 }  // namespace capstan

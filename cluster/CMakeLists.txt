@@ -2,6 +2,7 @@ add_library(capstan-cluster)
 capstan_batch(capstan-cluster map)
 capstan_batch(capstan-cluster net)
 capstan_batch(capstan-cluster membership)
+capstan_mutable_sources(capstan-cluster map/move_planner.cc)
 target_link_libraries(capstan-cluster PUBLIC capstan-consensus capstan-resp capstan-base absl::flat_hash_map
     PkgConfig::LIBEVENT Threads::Threads PRIVATE PkgConfig::OPENSSL)
 capstan_tests(cluster net/handshake_test.cc net/link_test.cc net/links_test.cc net/tls_context_test.cc

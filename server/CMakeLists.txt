@@ -33,13 +33,18 @@ endif()
 add_library(capstan-server)
 add_library(capstan-server-admin OBJECT)
 target_precompile_headers(capstan-server REUSE_FROM precompiled-for-server)
-# A batch that includes shard.h spends 10 to 15 s on the templates in its headers, so there are only five of them.
+# A batch that includes shard.h spends 10 to 15 s on the templates in its headers, so there are only six of them.
 capstan_batch(capstan-server shard shard/bulk shard/commands shard/eviction shard/quorums shard/replica
     shard/transactions shard/transfer)
 capstan_batch(capstan-server execution execution/transactions execution/transfer)
-capstan_batch(${clients_target} client client/pubsub client/tracking node/worker commands/session)
+capstan_batch(${clients_target} client client/pubsub client/tracking node/worker connection_commands)
 capstan_batch(capstan-server-admin node node/membership node/sentinel admin/health http startup)
-capstan_batch(capstan-server-admin admin commands/admin commands/admin/cluster commands/data/dump)
+capstan_batch(capstan-server-admin admin admin/commands admin/commands/cluster commands/data/dump)
+capstan_mutable_sources(capstan-server execution/follower_reads.cc execution/read_grants.cc
+    execution/transactions/command_planner.cc execution/transactions/coordinator.cc
+    execution/transactions/request_program.cc execution/transactions/transaction_attempt.cc
+    execution/transfer/transfer_driver.cc execution/transfer/transfer_reporter.cc
+    shard/transactions/branch_records.cc shard/transactions/branch_table.cc shard/transactions/participant.cc)
 capstan_batch(capstan-server eval)
 capstan_batch(capstan-server table acl stats)
 capstan_batch(${commands_target} scripting)
@@ -163,7 +168,7 @@ if(CAPSTAN_TESTS)
   capstan_batch(capstan-server-testing testing)
   target_compile_options(capstan-server-testing PRIVATE $<$<CONFIG:Release>:-O1>)
   target_link_libraries(capstan-server-testing PUBLIC capstan-server capstan-lmdb-store-testing capstan-quorum-oracle)
-  target_link_libraries(server-tests PRIVATE capstan-server-testing)
+  target_link_libraries(server-tests PRIVATE capstan-server-testing capstan-server-mutants capstan-cluster-mutants)
 
   add_library(capstan-fuzz)
   capstan_batch(capstan-fuzz testing/fuzz)

@@ -94,7 +94,7 @@ bool remove_drained_nodes(ClusterMap& map, const ProgressOf& progress_of) {
 }
 
 // `completed` is the revision that the node's report names. An attempt has three: copying, draining and settling.
-bool mutant_excuses(const ClusterMap& map, const MapNode& node, uint64_t completed) {
+bool is_excused(const ClusterMap& map, const MapNode& node, uint64_t completed) {
   const SlotTransfer& transfer = *map.layout.transfer;
   if (is_mutant(TransferMutant::kIgnoresNodesWithoutReplica))
     return transfer.closes_slots() && map.shards.at(transfer.source).find(node.name) == nullptr;
@@ -158,7 +158,7 @@ std::vector<std::string> nodes_behind_transfer(const ClusterMap& map, const Prog
   for (const MapNode& node : map.nodes) {
     const NodeProgress* const progress = progress_of(node.name);
     const uint64_t completed = progress != nullptr ? progress->transfer.completed() : 0;
-    if (completed != transfer.phase_revision && !mutant_excuses(map, node, completed)) behind.push_back(node.name);
+    if (completed != transfer.phase_revision && !is_excused(map, node, completed)) behind.push_back(node.name);
   }
   return behind;
 }

@@ -1,8 +1,10 @@
 // Deliberate violations of the rules for moving slots (docs/model.md, "Moving slots"). The simulator switches them on
-// one at a time, to show that its checks notice. Nothing else may set one.
+// one at a time, to show that its checks notice.
 #pragma once
 
 #include <cstdint>
+
+#include "base/mutant.h"
 
 namespace capstan::cluster {
 
@@ -13,8 +15,5 @@ enum class TransferMutant : uint8_t {
   kIgnoresNodesWithoutReplica,
   kCancelsOnlyInTheMap,
 };
-
-inline TransferMutant active_transfer_mutant = TransferMutant::kNone;
-inline bool is_mutant(TransferMutant mutant) { return active_transfer_mutant == mutant; }
 
 }  // namespace capstan::cluster

@@ -94,7 +94,7 @@ class Links : private Link::Owner {
   void set_announced(std::string_view name, std::optional<Endpoint> endpoint);
   // For connections from now on.
   void set_tls(std::shared_ptr<const TlsContext> tls) { options_.tls = std::move(tls); }
-  // Whether this node asks for relays and serves as one. All nodes must support kRelayProtocol.
+  // Whether this node asks for relays and serves as one. All nodes must support Capability::kRelays.
   void set_relaying(bool enabled) { relaying_ = enabled; }
   // The node that carries the link; empty if the link is direct or down.
   std::string_view relay_of(std::string_view node) const;

@@ -39,9 +39,9 @@ class Effects {
   // Whether may_amend() would accept this add or splice after an assign() of the element.
   bool may_assign(Database database, std::string_view key, const ElementEffect& amend) const;
   // Replaces the record's add or splices of the element by an assignment of their result: `value`, the anchor version's
-  // own value without contributions. Precondition: may_assign(), and all nodes support kRelayProtocol.
+  // own value without contributions. Precondition: may_assign(), and all nodes support Capability::kAssignments.
   void assign(Database database, std::string_view key, const ElementEffect& amend, std::string_view value);
-  // Lets splices with gaps between them become one list. All nodes must support kQuorumProtocol.
+  // Lets splices with gaps between them become one list. All nodes must support Capability::kSpliceLists.
   void allow_splice_lists(bool allowed) { splice_lists_ = allowed; }
   // What this record does to that element so far; nullptr if nothing. Valid until the next change.
   const ElementEffect* find(Database database, std::string_view key, ElementKind kind, std::string_view id) const;

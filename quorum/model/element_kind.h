@@ -33,7 +33,7 @@ struct KindTraits {
   std::string_view type;  // as TYPE replies it
   std::string_view element;
   uint8_t properties = 0;
-  ProtocolVersion since = kReleasedProtocol;  // from which records may have it
+  ProtocolVersion since = kOldestProtocol;  // from which records may have it
 };
 
 inline constexpr KindTraits kKindTraits[] = {
@@ -42,10 +42,11 @@ inline constexpr KindTraits kKindTraits[] = {
     {"set", "member", KindTraits::kHasId},
     {"zset", "score", KindTraits::kHasId | KindTraits::kNumbers},
     {"list", "list item", KindTraits::kHasId | KindTraits::kOrderedById},
-    {"stream", "stream entry", KindTraits::kHasId | KindTraits::kOrderedById, kQuorumProtocol},
+    {"stream", "stream entry", KindTraits::kHasId | KindTraits::kOrderedById, first_version(Capability::kStreams)},
     {"none", "expiry"},
-    {"ReJSON-RL", "JSON member", KindTraits::kHasId | KindTraits::kNumbers, kNewCommandsProtocol},
-    {"MBbloom--", "filter part", KindTraits::kHasId | KindTraits::kOrderedById, kNewCommandsProtocol},
+    {"ReJSON-RL", "JSON member", KindTraits::kHasId | KindTraits::kNumbers, first_version(Capability::kNewCommands)},
+    {"MBbloom--", "filter part", KindTraits::kHasId | KindTraits::kOrderedById,
+     first_version(Capability::kNewCommands)},
 };
 inline constexpr unsigned kElementKinds = std::size(kKindTraits);
 
@@ -53,7 +54,7 @@ inline constexpr unsigned kElementKinds = std::size(kKindTraits);
 constexpr const KindTraits& kind_traits(ElementKind kind) { return kKindTraits[static_cast<unsigned>(kind)]; }
 constexpr std::string_view kind_name(ElementKind kind) { return kind_traits(kind).type; }
 // No release with an earlier protocol version can read it.
-constexpr bool is_new_kind(ElementKind kind) { return kind_traits(kind).since >= kNewCommandsProtocol; }
+constexpr bool is_new_kind(ElementKind kind) { return supports(kind_traits(kind).since, Capability::kNewCommands); }
 
 // All of these are false for an unknown kind.
 constexpr bool has_property(ElementKind kind, KindTraits::Property property) {

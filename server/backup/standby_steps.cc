@@ -161,7 +161,8 @@ constexpr NamedStep kSteps[] = {
 
 Outcome feed_standby(Call& call, FeedControl& control) {
   Evaluation& evaluation = call.eval();
-  if (evaluation.protocol_version() < kRelayProtocol) return reply_error(call, kOldProtocolError);
+  if (!supports(evaluation.protocol_version(), Capability::kStandbyControl))
+    return reply_error(call, kOldProtocolError);
   const auto named = [&](const NamedStep& step) { return step.name == call.args[3]; };
   const NamedStep* const step = std::find_if(std::begin(kSteps), std::end(kSteps), named);
   const bool promotes = call.args[3] == "promote";

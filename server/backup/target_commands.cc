@@ -32,7 +32,7 @@ std::optional<Outcome> refuse_loader(Call& call, const FeedControl& control, Sta
 
 // Replies the reason if not.
 bool can_store(Call& call, std::string_view changes) {
-  const bool is_upgraded = call.eval().protocol_version() >= kNewCommandsProtocol;
+  const bool is_upgraded = supports(call.eval().protocol_version(), Capability::kNewCommands);
   return is_upgraded || !has_new_data(changes) ||
          require_new_data_support(call, "JSON documents, Bloom filters and TTLs of hash fields");
 }
@@ -143,7 +143,8 @@ Outcome feed_erase(Call& call, FeedControl& control) {
 }
 
 Outcome feed_stage(Call& call, FeedControl& control) {
-  if (call.eval().protocol_version() < kRelayProtocol) return reply_error(call, kOldProtocolError);
+  if (!supports(call.eval().protocol_version(), Capability::kStandbyControl))
+    return reply_error(call, kOldProtocolError);
   const auto next = from_bytes<TargetState>(call.args[3]);
   const auto batch = from_bytes<StagedBatch>(call.args[4]);
   if (!next || !batch) return reply_error(call, kMalformedArgument);

@@ -85,7 +85,7 @@ void Redirector::narrow(const CommandSpec& spec, std::vector<Part>& parts) const
 
 bool Redirector::scans_once(const CommandSpec& spec, const Consistency& consistency) const {
   return consistency.id && spec.is(kSpansKeyspace) && (spec.flags & kWrite) == 0 &&
-         host_.turn().protocol_version() >= kRepetitionProtocol;
+         supports(host_.turn().protocol_version(), Capability::kRepeatedWaits);
 }
 
 // A cluster client sends the same request to every master, so each node's reply is remembered separately.

@@ -21,11 +21,12 @@ void find_address(ClientHost& host, uint64_t client, unsigned workers_left, cons
             [=](ClientHost& next) { find_address(next, client, workers_left - 1, take); });
 }
 
-// Before kCallerNameProtocol, a forwarded script names only a restricted user.
+// Before Capability::kCallerNames, a forwarded script names only a restricted user.
 void audit_script_call(ClientHost& host, const Call& call, std::string_view reply) {
   constexpr unsigned kIdBits = ChangeNotices::kClientIdBits;
   const uint64_t origin = call.client >> kIdBits;  // the forwarding node's number plus 1
-  std::string user(origin == 0 || host.turn().protocol_version() >= kCallerNameProtocol ? acl::kDefaultUser : "");
+  std::string user(origin == 0 || supports(host.turn().protocol_version(), Capability::kCallerNames) ? acl::kDefaultUser
+                                                                                                     : "");
   if (call.caller != nullptr) user = call.caller->name;
   const TakeAddress write = [&log = host.shared().audit(), database = call.selected_database(), spec = call.spec, user,
                              outcome = AuditLog::outcome_of(reply),

@@ -57,7 +57,7 @@ void SpanningWaits::attempt(Wait& wait, bool tentative) {
   auto task = make_task(command, home, command.consistency, *command.spec, OwnedArguments(command.words()));
   task->spans = true;
   task->tentative = tentative;
-  if (!tentative && host_.turn().protocol_version() >= kRepetitionProtocol) task->unblock = wait.ending;
+  if (!tentative && supports(host_.turn().protocol_version(), Capability::kRepeatedWaits)) task->unblock = wait.ending;
   task->on_done = [](ClientHost& origin, Task& done, std::string_view reply) {
     origin.spanning_waits().on_attempted(done, reply);
   };

@@ -25,7 +25,7 @@ bool feeds_released_link(const lmdb_store::Keyspace& keyspace);
 enum class BulkAction : uint8_t {
   kReplace = 0,
   kRemove = 1,
-  kChange = 2,  // puts elements of a stream, and removes those with an empty value; needs kRelayProtocol
+  kChange = 2,  // puts elements of a stream, and removes those with an empty value; needs Capability::kStreamIndexes
 };
 
 // Marks a bulk write as committed.

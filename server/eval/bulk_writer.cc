@@ -18,7 +18,8 @@ constexpr size_t kUnstagedChunks = 4;
 bool BulkWriter::is_available(Evaluation& evaluation, BulkAction action) {
   const lmdb_store::Keyspace& keyspace = evaluation.keyspace();
   if (action == BulkAction::kChange && feeds_released_link(keyspace)) return false;
-  const ProtocolVersion needed = action == BulkAction::kChange ? kRelayProtocol : kQuorumProtocol;
+  const ProtocolVersion needed = action == BulkAction::kChange ? first_version(Capability::kStreamIndexes)
+                                                               : first_version(Capability::kBulkWrites);
   return evaluation.log().agreed() && evaluation.protocol_version() >= needed && !keyspace.damage().damaged();
 }
 

@@ -245,7 +245,7 @@ class History {
     const Record& record = replica.begin(stamp);
     const std::string replies = replica.run(script);
     BOOST_REQUIRE(script.size() > 1 || !replies.starts_with("-CONFLICT") || !record.has_effect());
-    BOOST_REQUIRE(version_ > kReleasedProtocol || uses_only_released_forms(record));
+    BOOST_REQUIRE(version_ > kOldestProtocol || uses_only_released_forms(record));
     if (record.has_effect()) {
       Encoder out(encoded_.emplace_back());
       encode_record(record, out);
@@ -259,7 +259,7 @@ class History {
   }
 
   Random random_;
-  const ProtocolVersion version_ = random_.chance(0.15) ? kReleasedProtocol : kNewestProtocol;
+  const ProtocolVersion version_ = random_.chance(0.15) ? kOldestProtocol : kNewestProtocol;
   ResolveRules rules_;
   std::deque<TestReplica> replicas_;
   TestReplica single_{kRaftLog, nullptr, kNewestProtocol};
@@ -351,7 +351,7 @@ BOOST_AUTO_TEST_CASE(transactions_merge_like_their_commands) {
 BOOST_AUTO_TEST_CASE(without_assignments_a_transaction_drops_concurrent_increments) {
   int differences = 0;
   for (uint64_t seed = 1; seed <= 300 && differences == 0; ++seed)
-    differences += compare_with_single_commands(seed, kQuorumProtocol).empty() ? 0 : 1;
+    differences += compare_with_single_commands(seed, first_version(Capability::kQuorums)).empty() ? 0 : 1;
   BOOST_TEST(differences > 0);
 }
 

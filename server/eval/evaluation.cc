@@ -7,7 +7,7 @@ namespace capstan {
 
 void Evaluation::set_protocol_version(ProtocolVersion version) {
   state_.writer.set_protocol_version(version);
-  effects().allow_splice_lists(version >= kQuorumProtocol);
+  effects().allow_splice_lists(supports(version, Capability::kSpliceLists));
 }
 
 void Evaluation::drop_caches() {
@@ -18,7 +18,7 @@ void Evaluation::drop_caches() {
 
 inline void Evaluation::start() {
   drop_caches();
-  state_.conflicts.begin_record(state_.writes.strong, protocol_version() >= kQuorumProtocol);
+  state_.conflicts.begin_record(state_.writes.strong, supports(protocol_version(), Capability::kSiblingResolution));
   state_.dependencies.begin();
   state_.rows.missing().clear();
   lookups().take_use();

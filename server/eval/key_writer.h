@@ -28,7 +28,9 @@ class KeyWriter {
   // The protocol version that all nodes support. Records use no newer forms.
   ProtocolVersion protocol_version() const { return protocol_version_; }
   void set_protocol_version(ProtocolVersion version) { protocol_version_ = version; }
-  bool marks_origins() const { return dependencies_.replicated() && protocol_version_ >= kQuorumProtocol; }
+  bool marks_origins() const {
+    return dependencies_.replicated() && supports(protocol_version_, Capability::kSiblingResolution);
+  }
   Origin origin(Origin wanted) const { return marks_origins() ? wanted : Origin::kUnmarked; }
 
   // --- before a put

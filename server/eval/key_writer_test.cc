@@ -44,7 +44,7 @@ BOOST_AUTO_TEST_CASE(origins_need_replicas_that_understand_them) {
     return record().keys[0].elements[0].origin;
   };
   BOOST_TEST((origin_of_set() == Origin::kSet));
-  evaluation().set_protocol_version(kReleasedProtocol);
+  evaluation().set_protocol_version(kOldestProtocol);
   BOOST_TEST((origin_of_set() == Origin::kUnmarked));
   evaluation().set_protocol_version(kNewestProtocol);
   evaluation().dependencies().attach(nullptr, nullptr);

@@ -27,7 +27,9 @@ bool uses_quorums(const BasicConsistency& consistency) {
   return consistency.level == Level::kEventual || consistency.write.is_set() || consistency.read.is_set();
 }
 
-bool has_quorums(Shard& shard) { return shard.quorums() != nullptr && shard.protocol_version() >= kQuorumProtocol; }
+bool has_quorums(Shard& shard) {
+  return shard.quorums() != nullptr && supports(shard.protocol_version(), Capability::kQuorums);
+}
 
 // Protocol version 1 has no quorum messages. Its release accepted a W or R up to a majority at STRONG.
 bool is_met_by_raft(const BasicConsistency& consistency, const ShardSet& shards) {

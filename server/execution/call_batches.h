@@ -1,5 +1,5 @@
-// The binary form of `call` and `answer` (forwarding.h) for small commands without options, from kCallBatchProtocol on.
-// A pipeline then takes one message each way. The notation is that of lmdb-store/FORMAT.md:
+// The binary form of `call` and `answer` (forwarding.h) for small commands without options, from Capability::kBatches
+// on. A pipeline then takes one message each way. The notation is that of lmdb-store/FORMAT.md:
 //
 //   calls 1 <shard> <head> <item>*
 //     head  u8 level, u8 RESP version, u8 database, u8 no-touch, varint timeout in ms, varint reply limit

@@ -34,7 +34,7 @@ class TurnContext {
   void set_protocol_version(ProtocolVersion version) { protocol_version_ = version; }
   // How a request at that level is routed.
   Router::Reach reach(Level level, bool confined) const {
-    if (confined || protocol_version_ < kTransactionProtocol) return Router::Reach::kOneShard;
+    if (confined || !supports(protocol_version_, Capability::kTransactions)) return Router::Reach::kOneShard;
     return level == Level::kStrong ? Router::Reach::kStrong : Router::Reach::kWeak;
   }
   ScriptEngine& scripts() const { return *scripts_; }

@@ -33,7 +33,8 @@ bool FollowerReads::offers_read(Shard& shard, const CommandSpec& spec, const Bas
       consistency.timeout_ms < kMinFollowerTimeoutMs) {
     return false;
   }
-  if (!host_.turn.settings().follower_reads || !can_follow(shard) || shard.protocol_version() < kFollowerReadProtocol)
+  if (!host_.turn.settings().follower_reads || !can_follow(shard) ||
+      !supports(shard.protocol_version(), Capability::kFollowerReads))
     return false;
   FollowedShard& followed = followed_[shard.id()];
   followed.used_ms = host_.turn.monotonic_now_ms();

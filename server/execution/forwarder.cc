@@ -30,7 +30,7 @@ int64_t call_patience_ms(const Task& task) {
 
 // Returns the lowest protocol version that has all the task's commands. An older node would not answer the call.
 ProtocolVersion needed_protocol(const Task& task) {
-  ProtocolVersion needed = kReleasedProtocol;
+  ProtocolVersion needed = kOldestProtocol;
   task.for_each_command([&](const CommandSpec& spec, Database, auto) { needed = std::max(needed, spec.protocol); });
   return needed;
 }
@@ -69,21 +69,22 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
         "ERR this command cannot be forwarded until all nodes are upgraded to protocol version ";
     return replies_.fail(std::move(task), std::string(error) + std::to_string(needed));
   }
-  if (version < kQuorumProtocol) task->max_reply_bytes = resp::Writer::kNoLimit;
-  if (version < kCallerNameProtocol && task->caller && !task->caller->user) task->caller.reset();
-  if (version < kCallerNameProtocol && task->spans) task->needs_leader = false;
-  task->no_touch &= version >= kNewCommandsProtocol;
-  task->confined |= version < kTransactionProtocol;
+  if (!supports(version, Capability::kReplyLimits)) task->max_reply_bytes = resp::Writer::kNoLimit;
+  if (!supports(version, Capability::kCallerNames) && task->caller && !task->caller->user) task->caller.reset();
+  if (!supports(version, Capability::kCallerNames) && task->spans) task->needs_leader = false;
+  task->no_touch &= supports(version, Capability::kNewCommands);
+  task->confined |= !supports(version, Capability::kTransactions);
   last_call_ = (last_call_ + 1) & ((uint64_t{1} << kCallNumberBits) - 1);
   const uint64_t id = uint64_t{host_.turn.worker()} << kCallNumberBits | last_call_;
   const int64_t now_ms = host_.turn.monotonic_now_ms();
   if (task->trace) [[unlikely]] {
     task->consistency.trace = task->trace->enter("forward", SpanKind::kClient).context();
-    task->consistency.trace.sampled = shards_[task->shard].protocol_version() >= kQuorumProtocol;
+    task->consistency.trace.sampled = supports(shards_[task->shard].protocol_version(), Capability::kTracing);
   }
   shards_[task->shard].share_reads();  // OBJECT IDLETIME has to count the client's earlier reads
   MessageBuffer& out = host_.peers.buffer_for(node);
-  if (version < kCallBatchProtocol || !batch_call(id, *task, out)) encode_call(id, *task, now_ms, out.messages());
+  if (!supports(version, Capability::kBatches) || !batch_call(id, *task, out))
+    encode_call(id, *task, now_ms, out.messages());
   host_.sink.count_forwarded();
   const int64_t deadline_ms = now_ms + call_patience_ms(*task);
   task->forwarded = true;
@@ -150,7 +151,8 @@ void Forwarder::on_blocked(const Answer& answer, unsigned node) {
 // All shards of a worker have the same protocol version.
 void Forwarder::send_unblock(unsigned node, uint64_t id, Unblock how) {
   const bool understood =
-      how != Unblock::kAbandoned || (!shards_.empty() && (*shards_.begin())->protocol_version() >= kRelayProtocol);
+      how != Unblock::kAbandoned ||
+      (!shards_.empty() && supports((*shards_.begin())->protocol_version(), Capability::kAbandonedWaits));
   encode_unblock({id, understood ? how : Unblock::kAsTimeout}, host_.peers.to_peer(node));
 }
 

@@ -26,11 +26,11 @@
 //   answer 1 <id> refused                                          does not lead or lacks the slots; not accepted
 //   answer 1 <id> blocked [<resume point>]                         waits for elements; another answer will follow
 //   unblock 1 <id> timeout|error|abandoned                         ends that, unless it has been served
-//                                                                  (abandoned: from kRelayProtocol on)
+//                                                                  (abandoned: from Capability::kAbandonedWaits on)
 //
 // The flags of `reach` are 1: it may use other shards; 2: Task::spans; 4: Task::tentative; 8: the client tracks keys.
-// All that is about transactions needs kTransactionProtocol, and `notouch` kNewCommandsProtocol. `user`, `covered` and
-// the flags 8 and 16 (its wait was unblocked with an error) need protocol version 4.
+// All that is about transactions needs Capability::kTransactions, and `notouch` Capability::kNewCommands. `user`,
+// `covered` and the flags 8 and 16 (its wait was unblocked with an error) need protocol version 4.
 //
 // The name is the command's own, whatever a node's rename-command makes of it; the words are the client's. `client`
 // tells the calling node's clients apart: what one of them sends takes effect in its order.

@@ -9,6 +9,7 @@
 #include <string_view>
 
 #include "base/ids.h"
+#include "base/mutant.h"
 #include "base/result.h"
 #include "consensus/types.h"
 #include "quorum/model/clock.h"
@@ -39,9 +40,7 @@ struct ReadIndexMessage {
   static Result<ReadIndexMessage> decode(std::span<const std::string_view> words);
 };
 
-// Deliberate violations of the rules, which tests switch on one at a time. Nothing else may set one.
+// Deliberate violations of the rules, which tests switch on one at a time.
 enum class FollowerReadMutant : uint8_t { kNone, kDoesNotWaitForIndex, kShowsUnsettledWrites, kIgnoresLocks };
-inline FollowerReadMutant active_follower_read_mutant = FollowerReadMutant::kNone;
-inline bool is_mutant(FollowerReadMutant mutant) { return active_follower_read_mutant == mutant; }
 
 }  // namespace capstan

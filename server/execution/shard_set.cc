@@ -31,7 +31,7 @@ void ShardSet::add(std::unique_ptr<Shard> shard) {
 }
 
 std::unique_ptr<Shard> ShardSet::remove(ShardId id) {
-  by_id_[id] = {};
+  by_id_[id] = Entry();
   activity_.remove(id);
   const auto found = std::ranges::find(shards_, id, &Shard::id);
   std::unique_ptr<Shard> removed = std::move(*found);
@@ -352,7 +352,8 @@ bool ShardSet::advance_group(Shard& shard, consensus::Time now, const Listener& 
     const consensus::Time silence = group.election_timeout_min() / 2;
     listener.new_leader(shard.id(), now - silence > before.heard_at);
   }
-  if (view.serves ? new_term || !before.serves : before.serves && shard.protocol_version() >= kQuorumProtocol) {
+  if (view.serves ? new_term || !before.serves
+                  : before.serves && supports(shard.protocol_version(), Capability::kStepDownNotices)) {
     for (unsigned node = 0; node < host_.nodes().all.size(); ++node) announce(shard.id(), node);
   }
   return view != before;

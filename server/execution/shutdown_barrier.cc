@@ -9,7 +9,7 @@ bool ShutdownBarrier::advance() {
     if (shards_.leads(id)) {
       led_.insert(id);
       leads = true;
-    } else if (led_.erase(id) != 0 && shard->protocol_version() >= kRelayProtocol) {
+    } else if (led_.erase(id) != 0 && supports(shard->protocol_version(), Capability::kShutdownBarrier)) {
       for (unsigned node = 0; node < host_.nodes().all.size(); ++node) {
         if (host_.nodes().all[node].name == host_.nodes().me) continue;
         asked_.emplace(node, id);

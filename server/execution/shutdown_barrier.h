@@ -1,5 +1,5 @@
 // Delays a leader's shutdown until the other nodes have the answers to all their calls. An unanswered write would end
-// as UNCERTAIN. After the handover, the old leader asks every node, from kRelayProtocol on:
+// as UNCERTAIN. After the handover, the old leader asks every node, from Capability::kShutdownBarrier on:
 //
 //   barrier 1 <shard> ask
 //   barrier 1 <shard> clear    the sender no longer takes the asker for the leader, and awaits no answer from it

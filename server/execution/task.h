@@ -199,8 +199,9 @@ struct Task : RequestOrigin {
 };
 
 // A request with an ID may span shards even on the redirect port. A split may separate its keys before a repetition.
+bool may_span_with_id(const CommandSpec& spec);
 inline bool lifts_confinement(const Consistency& consistency, const CommandSpec& spec) {
-  return consistency.id && spec.scope != Scope::kEveryShard;
+  return consistency.id && may_span_with_id(spec);
 }
 
 inline std::unique_ptr<Task> make_task(const RequestOrigin& origin, ShardId shard, Consistency consistency,

@@ -46,7 +46,9 @@ void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, u
   const unsigned node = task->reply_to.worker;
   MessageBuffer& out = host_.peers.buffer_for(node);
   if (!batch_answer(*task, reply, weight, shown, out)) encode_answer(*task, reply, weight, shown, out.messages());
-  if (reply.size() < ReplyWindow::kLargeReplyBytes || shards_[task->shard].protocol_version() < kQuorumProtocol) return;
+  if (reply.size() < ReplyWindow::kLargeReplyBytes ||
+      !supports(shards_[task->shard].protocol_version(), Capability::kReplyLimits))
+    return;
   send_window_message(node, task->shard, "sent", window_.sent({node, true}, task->reply_to.client, reply.size()));
 }
 

@@ -146,7 +146,9 @@ void TransactionRunner::run_checked(uint32_t flags, absl::FunctionRef<void()> ev
     evaluate();
   }
   // Earlier releases cannot read a remembered refusal.
-  if (request.id == nullptr || (transaction_.refused && shard_.protocol_version() < kRelayProtocol)) return;
+  if (request.id == nullptr ||
+      (transaction_.refused && !supports(shard_.protocol_version(), Capability::kRememberedRefusals)))
+    return;
   shard_transaction_.remember(
       request,
       {.aborted = transaction_.aborted, .reply_ends = transaction_.reply_ends, .reply = std::string(out_.view())});

@@ -72,8 +72,9 @@ bool AutoSplitter::may_split(int64_t now_ms) const {
   if (peers == nullptr) return true;
   const MapAgent& agent = peers->membership().agent();
   const auto is_up = [&agent](const cluster::MapNode& member) { return agent.progress_of(member.name) != nullptr; };
-  return peers->compatibility().version() >= kTransferProtocol && node_.worker(0).executor().shards().leads(0) &&
-         agent.map() && !agent.map()->has_work() && std::ranges::all_of(agent.map()->nodes, is_up);
+  return supports(peers->compatibility().version(), Capability::kSlotTransfers) &&
+         node_.worker(0).executor().shards().leads(0) && agent.map() && !agent.map()->has_work() &&
+         std::ranges::all_of(agent.map()->nodes, is_up);
 }
 
 std::optional<AutoSplitter::Candidate> AutoSplitter::largest_candidate(int64_t now_ms) const {

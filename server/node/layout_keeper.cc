@@ -94,7 +94,7 @@ const cluster::ShardLayout& LayoutKeeper::layout() const {
 
 void LayoutKeeper::change(const Edit& edit, int64_t timeout_ms, const Done& done) {
   if (Peers* const peers = node_.peers()) {
-    if (peers->compatibility().version() < kTransferProtocol)
+    if (!supports(peers->compatibility().version(), Capability::kSlotTransfers))
       return done(
           Error{ErrorCode::kInvalid, "ERR this needs protocol version 3: finish the upgrade of all nodes first"});
     MapAgent& agent = peers->membership().agent();

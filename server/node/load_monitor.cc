@@ -30,7 +30,8 @@ LoadSamples sample_replicas(Worker& worker) {
 
 // By node number.
 std::vector<bool> load_receivers(Node& node) {
-  const bool is_understood = node.peers() != nullptr && node.peers()->compatibility().version() >= kTransferProtocol;
+  const bool is_understood =
+      node.peers() != nullptr && supports(node.peers()->compatibility().version(), Capability::kSlotTransfers);
   return is_understood ? node.peer_states().connections() : std::vector<bool>();
 }
 

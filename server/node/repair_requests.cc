@@ -14,7 +14,7 @@ RepairRequests::RepairRequests(Worker& worker) : worker_(worker), ids_(static_ca
 void RepairRequests::start(ShardId shard, bool force, Done done) {
   constexpr size_t kMaxWaiting = 64;
   if (worker_.executor().shard(shard) == nullptr) return done({kClosedShard});
-  if (worker_.executor().shard(shard)->protocol_version() < kQuorumProtocol) {
+  if (!supports(worker_.executor().shard(shard)->protocol_version(), Capability::kMerkleRepair)) {
     return done({"repair is not available until every node is upgraded"});
   }
   if (requests_.size() >= kMaxWaiting) return done({"too many repairs are waiting"});

@@ -93,7 +93,7 @@ void StandbyJob::install_held_copy() {
 void StandbyJob::promote(PromoteOptions options) {
   options_ = options;
   skips_failures_ = options.force;
-  if (worker_.executor().shard(0)->protocol_version() < kRelayProtocol)
+  if (!supports(worker_.executor().shard(0)->protocol_version(), Capability::kStandbyControl))
     return run({step(kOldStatusStep, all_), stage(&StandbyJob::check_before_fence), step(kOldPromoteStep, all_)});
   checks_memory_ = !options.allow_eviction;
   run({step("inspect", all_), stage(&StandbyJob::check_before_fence), step("fence", first_), step("fence", others_),
@@ -176,7 +176,7 @@ void StandbyJob::refuse() {
 }
 
 void StandbyJob::demote() {
-  if (worker_.executor().shard(0)->protocol_version() < kRelayProtocol)
+  if (!supports(worker_.executor().shard(0)->protocol_version(), Capability::kStandbyControl))
     return fail(std::string(backup::kOldProtocolError));
   const auto begin = [this] {
     has_effect_ = true;

@@ -138,7 +138,7 @@ void UserStore::change(const acl::Author& author, const Edit& edit, const Done& 
       return Error{ErrorCode::kInvalid, "not applied, because this connection's own user has changed meanwhile"};
     const Result<std::string> text = edited_text(edit);
     if (!text) return text.error();
-    if (node_.peers()->compatibility().version() < kNewCommandsProtocol) {
+    if (!supports(node_.peers()->compatibility().version(), Capability::kNewCommands)) {
       if (Result<> readable = acl::check_for_older_nodes(*text); !readable) return readable;
     }
     map.settings[std::string(kUsersSetting)] = {*text, map.epoch};

@@ -69,7 +69,7 @@ void AntiEntropy::send(std::string_view node, const RepairMessage& message) {
 
 bool AntiEntropy::may_coordinate() const {
   return member_.serves() && member_.votes() && !services_.keyspace.damage().damaged() &&
-         member_.protocol_version() >= kQuorumProtocol;
+         supports(member_.protocol_version(), Capability::kMerkleRepair);
 }
 
 std::vector<std::string> AntiEntropy::voters() const {

@@ -75,9 +75,9 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    [this](Index, std::string_view record) { return holds_context_of(record); },
                    options.pinned_bytes,
                    [this](PeerId peer) { return ready_to_lead(peer); },
-                   [this] { return protocol_version_ >= kQuorumProtocol; },
+                   [this] { return supports(protocol_version_, Capability::kJournalEntries); },
                    services_.vote_file,
-                   [this] { return protocol_version_ >= kLowDiskProtocol; },
+                   [this] { return supports(protocol_version_, Capability::kLowDiskReports); },
                },
                std::move(recovered), first_unapplied, seed, now),
       rebuilds_(shard, stored.log, rebuild_services(), seed),
@@ -478,7 +478,7 @@ void GroupMember::retire_writers(Time now) {
   if (!serves() || group().configuration().joint()) return;
   const std::optional<Dot> end = writers_.find_end(now);
   if (!end) return;
-  if (protocol_version_ >= kQuorumProtocol && !retired_writers_.contains(kFoldedLog)) {
+  if (supports(protocol_version_, Capability::kFoldedWriters) && !retired_writers_.contains(kFoldedLog)) {
     Record enables_folding = blank_record(next_number());
     enables_folding.retires = Dot{kFoldedLog, 0};
     if (!propose(enables_folding, now)) return;

@@ -48,7 +48,7 @@ struct ScriptReach {
 
 // Precondition: the call's record has begun. A long weak script must not depend on a majority.
 inline ScriptReach script_reach(const Evaluation& evaluation, bool invokes_script, bool confined) {
-  const bool has_transactions = invokes_script && evaluation.protocol_version() >= kTransactionProtocol;
+  const bool has_transactions = invokes_script && supports(evaluation.protocol_version(), Capability::kTransactions);
   return {has_transactions && !confined, has_transactions && evaluation.log().agreed(), false, has_transactions};
 }
 

@@ -18,7 +18,7 @@ class ScriptStore {
   explicit ScriptStore(Evaluation& evaluation) : evaluation_(evaluation) {}
 
   // Older nodes do not know the databases. It is the precondition of all changes.
-  bool writable() const { return evaluation_.protocol_version() >= kQuorumProtocol; }
+  bool writable() const { return supports(evaluation_.protocol_version(), Capability::kScripts); }
   static constexpr std::string_view kNotWritable =
       "ERR scripts and functions cannot be stored until all nodes are upgraded to protocol version 2";
 

@@ -102,7 +102,7 @@ void StoreMaintenance::decide(LossDecisions::Kind kind, Done done) {
 void StoreMaintenance::advance(int64_t now_ms, ProtocolVersion version) {
   last_turn_ms_ = now_ms;
   if (environment_ == nullptr) return;
-  if (version >= kCompressionProtocol) environment_->allow_compressed_format();
+  if (supports(version, Capability::kCompression)) environment_->allow_compressed_format();
   now_ms = monotonic_ms();
   shard_.keyspace->salvager().end_recovery();
   if (std::optional<Result<>> result = rewrite_task_.take_result()) end_rewrite(std::move(*result), now_ms);
@@ -111,7 +111,7 @@ void StoreMaintenance::advance(int64_t now_ms, ProtocolVersion version) {
   measure_file();
   advance_scrub(now_ms);
   reclaim_after_clear(now_ms);
-  environment_->damaged() ? start_salvage(now_ms) : start_compaction(now_ms, version >= kQuorumProtocol);
+  environment_->damaged() ? start_salvage(now_ms) : start_compaction(now_ms, supports(version, Capability::kChecksums));
   awaited_ = !scrubs_.running.empty() || !scrubs_.waiting.empty() || !compactions_.running.empty();
 }
 

@@ -290,7 +290,7 @@ struct CommandSpec {
   std::span<const KeyOption> key_options = {};
   AllKeys all_keys = AllKeys::kNo;
   // Nodes with an older protocol version lack the command. The table sets this from the family and from `since`.
-  ProtocolVersion protocol = kReleasedProtocol;
+  ProtocolVersion protocol = kOldestProtocol;
   // The kind of collection that the command is about; kString: none in particular.
   ElementKind elements = ElementKind::kString;
   // With kBlindWrite: whether these arguments make the command depend on the stored value after all.

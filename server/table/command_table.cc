@@ -93,7 +93,8 @@ constexpr Family kQuorumProtocolFamilies[] = {
 };
 
 ProtocolVersion protocol_of(Family family) {
-  return std::ranges::count(kQuorumProtocolFamilies, family) > 0 ? kQuorumProtocol : kReleasedProtocol;
+  return std::ranges::count(kQuorumProtocolFamilies, family) > 0 ? first_version(Capability::kQuorums)
+                                                                 : kOldestProtocol;
 }
 
 bool is_newer_than_redis_7_0(const CommandSpec& row) { return row.since != "capstan" && row.since >= "7.2"; }
@@ -118,7 +119,7 @@ class CommandTable {
     for (CommandSpec& row : rows_) {
       if (row.arity > 0) row.flags |= kTrailingLevel;
       if (row.group == "server") row.traits |= kServerState;
-      if (is_newer_than_redis_7_0(row)) row.protocol = kNewCommandsProtocol;
+      if (is_newer_than_redis_7_0(row)) row.protocol = first_version(Capability::kNewCommands);
       own_functions_.push_back(row.run);
       if (is_new_kind(row.elements) && (row.flags & kWrite) != 0) row.run = run_if_kind_is_supported;
       const bool movable =

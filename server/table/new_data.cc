@@ -5,7 +5,7 @@
 namespace capstan {
 
 bool require_new_data_support(Call& call, std::string_view what) {
-  const bool is_upgraded = call.eval().protocol_version() >= kNewCommandsProtocol;
+  const bool is_upgraded = supports(call.eval().protocol_version(), Capability::kNewCommands);
   if (is_upgraded && !feeds_released_link(call.eval().keyspace())) return true;
   reply_error(call, "ERR " + std::string(what) + " are not available until " +
                         (is_upgraded ? "the standby and its link are upgraded"

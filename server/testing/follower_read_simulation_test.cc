@@ -1,6 +1,5 @@
 // STRONG reads at followers, in scripted situations of a simulated cluster. Each rule comes with the mutant that breaks
 // it. The random runs of the other simulations include such reads too.
-#include <absl/cleanup/cleanup.h>
 
 #include <boost/test/unit_test.hpp>
 #include <optional>
@@ -66,8 +65,7 @@ struct World : SimulationObserver {
 
 void expect_rule(bool (*holds)(), FollowerReadMutant mutant) {
   BOOST_TEST(holds());
-  active_follower_read_mutant = mutant;
-  const absl::Cleanup restore = [] { active_follower_read_mutant = FollowerReadMutant::kNone; };
+  const ActiveMutant switched_on(mutant);
   BOOST_TEST(!holds(), "the mutant is not caught");
 }
 

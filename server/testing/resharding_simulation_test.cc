@@ -77,9 +77,8 @@ bool covers_everything(const ReshardingStatistics& sum) {
 void expect_caught(TransferMutant mutant, const TransferFault& fault) {
   const auto run = [&fault](uint64_t seed, TransferMutant active) {
     ReshardingStatistics sum;
-    cluster::active_transfer_mutant = active;
+    const ActiveMutant switched_on(active);
     std::string violation = ReshardingSimulator(seed, {{{1, 5, 3}, {1, 5, 4}}, fault}, sum).run();
-    cluster::active_transfer_mutant = TransferMutant::kNone;
     return violation;
   };
   for (uint64_t seed = 1; seed <= kMostRuns; ++seed) {

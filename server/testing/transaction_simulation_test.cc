@@ -105,9 +105,8 @@ bool covers_everything(const TransactionStatistics& sum) {
 void expect_caught(TransactionMutant mutant, const FaultPlan& plan) {
   const auto run = [&plan](uint64_t seed, TransactionMutant active) {
     TransactionStatistics sum;
-    active_transaction_mutant = active;
+    const ActiveMutant switched_on(active);
     std::string violation = TransactionSimulator(seed, TransactionSimulator::options_of(seed), plan, sum).run(1000);
-    active_transaction_mutant = TransactionMutant::kNone;
     return violation;
   };
   for (uint64_t seed = 1; seed <= kMostRuns; ++seed) {

@@ -37,7 +37,7 @@ NodePoll::Protocol NodeMonitor::protocol() {
     if (question) answer(*question, [reply](const Rows& rows) { reply(encode_rows(rows)); });
     return question.has_value();
   };
-  return {kSurveyMessage, kSurveyProtocol, answer_peer,
+  return {kSurveyMessage, first_version(Capability::kSurveys), answer_peer,
           [](std::string_view bytes) { return decode_rows(bytes).has_value(); },
           [this](Worker& worker) { return worker.index() == 0 ? &poll_ : nullptr; }};
 }

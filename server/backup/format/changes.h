@@ -67,7 +67,7 @@ void encode_string_change(const Change& change, Hlc timestamp, std::string_view 
 
 // Whether the bytes are a sequence of changes with valid bodies.
 bool are_valid_changes(std::string_view changes);
-// Whether they need kNewCommandsProtocol: for the deadline of a hash field, or for a kind of element.
+// Whether they need Capability::kNewCommands: for the deadline of a hash field, or for a kind of element.
 bool has_new_data(std::string_view changes);
 
 // The changes of one record.

@@ -11,6 +11,7 @@
 #include "server/process/text.h"
 #include "server/shard/transactions/branch_commands.h"
 #include "server/shard/transactions/key_copy.h"
+#include "server/shard/transactions/transaction_mutant.h"
 #include "server/table/key_positions.h"
 #include "server/table/reply_limit.h"
 
@@ -414,7 +415,8 @@ bool CommandPlanner::fetch_guests(const PlannedCommand& command, const std::set<
   if (names.empty()) return true;
   std::vector<Source> sources;
   sources.reserve(names.size());
-  const CommandSpec& fetch = protocol_ >= kPeekProtocol ? kPeekKey : kCopyKey;
+  const bool peeks = supports(protocol_, Capability::kPeekKeys) && !is_mutant(TransactionMutant::kCopyDecidesSiblings);
+  const CommandSpec& fetch = peeks ? kPeekKey : kCopyKey;
   for (const std::string& name : names) sources.push_back({name, call(command, fetch, WordList{name})});
   if (!flush()) return false;
   take_copies(sources, guests, reply);

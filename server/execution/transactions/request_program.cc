@@ -5,6 +5,7 @@
 #include "server/shard/commands/min_replicas.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/transactions/branch_commands.h"
+#include "server/shard/transactions/transaction_mutant.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan {
@@ -19,6 +20,10 @@ void set_error(Remembered& result, std::string_view message) {
 }  // namespace
 
 bool is_nothing_found(std::string_view reply) { return reply == "*-1\r\n" || reply == "$-1\r\n" || reply == "_\r\n"; }
+
+bool may_span_with_id(const CommandSpec& spec) {
+  return spec.scope != Scope::kEveryShard && !is_mutant(TransactionMutant::kConfinesRetries);
+}
 
 bool RequestProgram::run(std::span<const std::unique_ptr<SpanningRequest>> requests) {
   uint32_t flags = 0;
@@ -76,7 +81,9 @@ std::optional<bool> RequestProgram::is_new(SpanningRequest& request, const Reque
   if (home == nullptr) return std::nullopt;
   host_.deny_oom((request.task->flags() & kDenyOom) != 0);
   RememberedReplies::Recall recall = RememberedReplies(home->evaluation()).recall(identity);
-  if (recall.is_claim() && (request.task->flags() & kBlocking) != 0) recall = {Kind::kNew};
+  if (recall.is_claim() && (request.task->flags() & kBlocking) != 0 &&
+      !is_mutant(TransactionMutant::kTakesClaimForReply))
+    recall = {Kind::kNew};
   for (const Coordinator::Ticket& claim : claims) {
     const std::string& reply = host_.result(claim).reply;
     if (reply.size() <= 1 || reply[0] != '+') continue;
@@ -88,7 +95,7 @@ std::optional<bool> RequestProgram::is_new(SpanningRequest& request, const Reque
   }
   if (recall.kind == Kind::kRepeated) request.result = std::move(recall.first);
   if (request.task->tentative && is_nothing_found(request.result.reply) &&
-      home_.protocol_version() >= kRepetitionProtocol)
+      supports(home_.protocol_version(), Capability::kRepeatedWaits))
     request.result.reply = kWaitHasEnded;
   if (recall.kind == Kind::kRefused) set_error(request.result, recall.error);
   return recall.kind == Kind::kNew;

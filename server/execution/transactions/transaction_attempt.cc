@@ -5,6 +5,7 @@
 #include "server/execution/forwarding.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/transactions/participant.h"
+#include "server/shard/transactions/transaction_mutant.h"
 
 namespace capstan {
 namespace {
@@ -41,7 +42,8 @@ void TransactionAttempt::run_program() {
     if (branch == nullptr) return retry();  // unless it has been aborted
     TimeWindow window = table.window_of(*branch);
     window.intersect(coordinator_.window());
-    if (!window.empty() || home_.protocol_version() < kTimeWindowProtocol)
+    if (is_mutant(TransactionMutant::kIgnoresTimeWindows)) window = {};
+    if (!window.empty() || !supports(home_.protocol_version(), Capability::kTimeWindows))
       return coordinator_.commit(branch->writes && has_writes(*branch->writes));
     if (!prepare_rerun(window)) return retry();
   }
@@ -190,6 +192,7 @@ std::optional<Clock> TransactionAttempt::earlier_writes(ShardId shard) const {
   for (const auto& request : requests_) {
     const ShardClocks* const clocks = request->task->earlier_writes.get();
     if (clocks == nullptr || !clocks->contains(shard)) continue;
+    if (is_mutant(TransactionMutant::kIgnoresSession) && request->task->consistency.session) continue;
     if (!all) all.emplace();
     all->merge(clocks->at(shard));
   }

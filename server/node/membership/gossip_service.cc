@@ -45,7 +45,8 @@ void GossipService::tick() {
 
 void GossipService::refresh() {
   follow_peers();
-  const bool was_enabled = std::exchange(enabled_, node_.peers()->compatibility().version() >= kQuorumProtocol);
+  const bool was_enabled =
+      std::exchange(enabled_, supports(node_.peers()->compatibility().version(), Capability::kGossip));
   const bool changed = swim_.set_metadata(own_announcement(node_.worker(0).settings()).encode());
   if (!changed && enabled_ == was_enabled) return;
   for (const cluster::Node& peer : links_.nodes().all) greet(peer.name);

@@ -58,7 +58,7 @@ Result<> MapAgent::set_layout(ClusterMap& map, const cluster::ShardLayout& layou
                              [this](std::string_view node) { return node == me_ ? disk_ : disk_of(node); });
 }
 
-bool MapAgent::enabled() const { return map_ && shards_[0].protocol_version() >= kQuorumProtocol; }
+bool MapAgent::enabled() const { return map_ && supports(shards_[0].protocol_version(), Capability::kClusterMap); }
 
 void MapAgent::tick() {
   if (newest_ != map_ && monotonic_ms() - adopted_ms_ >= kMapRetryMs) adopt_newest();

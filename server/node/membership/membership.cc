@@ -170,7 +170,7 @@ void Membership::set_progress(unsigned worker, cluster::NodeProgress progress) {
 std::vector<std::string> Membership::answer_guest(const cluster::Guest& guest,
                                                   std::span<const std::string_view> request) {
   if (request.size() < 4 || request[1] != kMapMessageVersion) return {};
-  if (!agent_.map() || node_.peers()->compatibility().version() < kQuorumProtocol)
+  if (!agent_.map() || !supports(node_.peers()->compatibility().version(), Capability::kClusterMap))
     return {"wait", "not all nodes of the cluster have connected with protocol version 2"};
   if (request[2] == "join") return admit(guest, request[3]);
   WordReader in(request.subspan(3));
@@ -213,7 +213,7 @@ void Membership::tick() {
     if (now_ms >= at_ms) links_.remove_peer(name);
   }
   std::erase_if(disconnect_at_ms_, [now_ms](const auto& entry) { return now_ms >= entry.second; });
-  if (!agent_.map() || node_.peers()->compatibility().version() >= kQuorumProtocol) ask_for_newer_map();
+  if (!agent_.map() || supports(node_.peers()->compatibility().version(), Capability::kClusterMap)) ask_for_newer_map();
   if (has_stored_map()) update_own_entry();
 }
 

@@ -82,7 +82,7 @@ Result<> LeaderWatch::fail_over_to(std::string_view node) {
   if (node == settings.cluster->me) {
     shards.keep_leadership(kSentinelShard, worker_.monotonic_now_ms() + settings.sentinel.failover_timeout_ms);
   } else if (resp::OutputBuffer* const out = shards.to_node(node);
-             out != nullptr && shards[kSentinelShard].protocol_version() >= kQuorumProtocol) {
+             out != nullptr && supports(shards[kSentinelShard].protocol_version(), Capability::kSentinelRequests)) {
     MessageWriter message(*out);
     message.word(kFailoverMessage);
     message.word("1");

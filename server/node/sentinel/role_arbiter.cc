@@ -28,7 +28,8 @@ auto oldest_of_host(Questions& questions, std::string_view host) {
 RoleArbiter::RoleArbiter(Worker& worker) : worker_(worker), last_id_(worker.host().random() / 2) {}
 
 void RoleArbiter::choose(const std::string& client_host, Done done) {
-  if (worker_.node().peers()->compatibility().version() < kRelayProtocol || requests_.size() >= kMaxRoleQuestions)
+  if (!supports(worker_.node().peers()->compatibility().version(), Capability::kRoleArbitration) ||
+      requests_.size() >= kMaxRoleQuestions)
     return done(ReportedRole::kOwn);
   const uint64_t id = ++last_id_;
   requests_.emplace(id, Request{worker_.monotonic_now_ms() + kRoleTimeoutMs, std::move(done)});

@@ -69,7 +69,7 @@ NodePoll::Protocol SubscriberCounts::protocol() {
     if (query) count_on_node(*query, [reply](const Counts& own) { reply(to_bytes(own)); });
     return query.has_value();
   };
-  return {kSubscribersMessage, kQuorumProtocol, answer,
+  return {kSubscribersMessage, first_version(Capability::kSentinelRequests), answer,
           [](std::string_view bytes) { return from_bytes<Counts>(bytes).has_value(); },
           [](Worker& worker) { return &worker.subscriber_counts().poll_; }};
 }

@@ -34,10 +34,10 @@ std::vector<unsigned> current_members(const cluster::Nodes& nodes) {
 Result<ProtocolVersion> PeerCompatibility::load_version(const std::string& directory) {
   const Result<std::optional<std::string>> text = read_file(directory, kProtocolFile);
   if (!text) return text.error();
-  if (!*text) return kReleasedProtocol;
+  if (!*text) return kOldestProtocol;
   const std::string path = directory + "/" + std::string(kProtocolFile);
   const std::optional<int64_t> version = resp::parse_integer((*text)->substr(0, (*text)->find('\n')));
-  if (!version || *version < kReleasedProtocol) return Error{ErrorCode::kCorrupt, path + " holds no version number"};
+  if (!version || *version < kOldestProtocol) return Error{ErrorCode::kCorrupt, path + " holds no version number"};
   if (*version > kNewestProtocol) {
     return Error{ErrorCode::kInvalid, path + ": the cluster uses protocol version " + std::to_string(*version) +
                                           ", which needs a newer capstan-server"};
@@ -72,7 +72,7 @@ std::string PeerCompatibility::announcement() const {
     message.number(kNewestProtocol);
     message.number(version());
   }
-  if (version() >= kQuorumProtocol) {
+  if (supports(version(), Capability::kPolicyDigests)) {
     MessageWriter message(out);
     message.word(kPoliciesMessage);
     message.word("1");
@@ -84,8 +84,8 @@ std::string PeerCompatibility::announcement() const {
 Result<> PeerCompatibility::receive_version(unsigned node, std::span<const std::string_view> words) {
   WordReader in(words);
   const bool stated = in.next() == cluster::kVersionMessage;
-  const ProtocolVersion supported = stated ? in.number<ProtocolVersion>() : kReleasedProtocol;
-  const ProtocolVersion active = stated ? in.number<ProtocolVersion>() : kReleasedProtocol;
+  const ProtocolVersion supported = stated ? in.number<ProtocolVersion>() : kOldestProtocol;
+  const ProtocolVersion active = stated ? in.number<ProtocolVersion>() : kOldestProtocol;
   if (!in.ok() || active > supported) return Error{ErrorCode::kInvalid, "a malformed version message"};
   if (negotiation_.receive(node, supported, active)) return {};
   const std::string& outdated = active > kNewestProtocol ? peers_.names()[self_] : peers_.names()[node];

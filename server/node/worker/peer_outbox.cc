@@ -11,7 +11,7 @@ void PeerOutbox::send_raft(std::string_view to, ShardId shard, const consensus::
   const std::optional<unsigned> node = peers_.find(to);
   if (!node) return;
   MessageBuffer& out = buffer(*node, lane);
-  if (version < kCallBatchProtocol || !cluster::fits_batch(message))
+  if (!supports(version, Capability::kBatches) || !cluster::fits_batch(message))
     return cluster::encode_message(shard, message, out.messages());
   cluster::encode_batch_item(shard, message, out.add_item(cluster::kRaftBatchMessage, 0, [](Encoder&) {}));
 }

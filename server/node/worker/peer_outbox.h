@@ -26,7 +26,7 @@ class PeerOutbox final : public PeerTransport {
   MessageBuffer& buffer_for(unsigned node) override { return buffer(node, Lane::kOrdered); }
 
   void send_raft(std::string_view to, ShardId shard, const consensus::Message& message,
-                 ProtocolVersion version = kReleasedProtocol);
+                 ProtocolVersion version = kOldestProtocol);
   // Asks the leader to hand the shard over to the node `to`. Returns false if the leader is not connected.
   bool request_transfer(std::string_view leader, ShardId shard, std::string_view to);
 

@@ -155,7 +155,7 @@ Result<> Peers::start() {
                          (*map && std::any_of((*map)->shards.begin(), (*map)->shards.end(), is_single));
   if (Result<> started = membership_->start(std::move(*map)); !started) return started;
   founds_ = !membership_->has_stored_map();
-  if (!founds_) compatibility_.require(kQuorumProtocol);
+  if (!founds_) compatibility_.require(first_version(Capability::kClusterMap));
   compatibility_.refresh(*node_.settings());
   for (unsigned i = 0; i < node_.workers(); ++i)
     node_.worker(i).lifecycle().set_protocol_version(compatibility_.version());
@@ -252,7 +252,7 @@ void Peers::look_at_backlogs() {
     const bool crowded = links_.crowded(states_.names()[node]);
     if (states_.crowded(node) == crowded) continue;
     states_.set_crowded(node, crowded);
-    if (!crowded || compatibility_.version() >= kRelayProtocol) continue;
+    if (!crowded || supports(compatibility_.version(), Capability::kSharedSubscriptions)) continue;
     log_warning("cluster: " + states_.names()[node] + " does not keep up: until it does, it is sent no publications");
   }
 }
@@ -263,7 +263,8 @@ void Peers::announce_to(const std::string& name) {
 }
 
 void Peers::refresh_compatibility() {
-  links_.set_relaying(node_.worker(0).settings().cluster_relay && compatibility_.version() >= kRelayProtocol);
+  links_.set_relaying(node_.worker(0).settings().cluster_relay &&
+                      supports(compatibility_.version(), Capability::kRelays));
   if (!compatibility_.refresh(node_.worker(0).settings())) return;
   for (const std::string& name : states_.names()) {
     if (name != nodes_.me) announce_to(name);
@@ -279,7 +280,7 @@ void Peers::refresh_compatibility() {
 void Peers::on_up(unsigned node) {
   version_known_[node] = false;
   announce_to(states_.names()[node]);
-  if (compatibility_.version() == kReleasedProtocol) accept_peer(node);
+  if (compatibility_.version() == kOldestProtocol) accept_peer(node);
 }
 
 Result<> Peers::take_version(unsigned node, std::span<const std::string_view> words) {
@@ -342,36 +343,46 @@ void Peers::reject_message(unsigned node, const Error& error) {
 // open here; its worker then ignores the message, or refuses the call.
 const Peers::MessageType* Peers::find_message_type(std::string_view name) {
   static constexpr MessageType kTypes[] = {
-      {cluster::kRaftBatchMessage, "1", kCallBatchProtocol, &Peers::take_raft_batch, OtherVersion::kResetLink},
-      {cluster::kRaftMessage, "1", kReleasedProtocol, &Peers::take_raft, OtherVersion::kResetLink},
-      {kCallsMessage, "1", kCallBatchProtocol, &Peers::take_batch, OtherVersion::kResetLink},
-      {kAnswersMessage, "1", kCallBatchProtocol, &Peers::take_batch, OtherVersion::kResetLink},
-      {kCallMessage, "1", kReleasedProtocol, &Peers::take_call, OtherVersion::kResetLink},
-      {kAnswerMessage, "1", kReleasedProtocol, &Peers::take_answer, OtherVersion::kResetLink},
-      {kUnblockMessage, "1", kReleasedProtocol, &Peers::take_unblock, OtherVersion::kResetLink},
-      {kWindowMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
-      {Founding::kFoundingMessage, "1", kReleasedProtocol, &Peers::take_founding, OtherVersion::kResetLink},
-      {kMapMessage, kMapMessageVersion, kQuorumProtocol, &Peers::take_map, OtherVersion::kIgnore},
-      {kWritersMessage, kWritersVersion, kReleasedProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
-      {kRebuildMessage, kRebuildVersion, kReleasedProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
-      {kPublishMessage, "1", kReleasedProtocol, &Peers::take_publication, OtherVersion::kIgnore},
-      {kPubSubMessage, "1", kRelayProtocol, &Peers::take_publication, OtherVersion::kIgnore},
-      {kSubscribersMessage, "1", kQuorumProtocol, &Peers::take_subscribers, OtherVersion::kIgnore},
-      {kSurveyMessage, "1", kSurveyProtocol, &Peers::take_survey, OtherVersion::kIgnore},
-      {kTrackingMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
-      {kReadsMessage, "1", kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
-      {kReadIndexMessage, "1", kFollowerReadProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
-      {kBarrierMessage, "1", kRelayProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
-      {kFailoverMessage, "1", kQuorumProtocol, &Peers::take_failover, OtherVersion::kIgnore},
-      {kRoleMessage, "1", kRelayProtocol, &Peers::take_role, OtherVersion::kIgnore},
-      {kTransferMessage, "1", kReleasedProtocol, &Peers::take_transfer, OtherVersion::kIgnore},
-      {kLeadsMessage, "1", kReleasedProtocol, &Peers::take_leads, OtherVersion::kIgnore},
-      {kQuorumMessage, kQuorumMessageVersion, kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
-      {kGossipMessage, "1", kQuorumProtocol, &Peers::take_gossip, OtherVersion::kIgnore},
-      {kRepairMessage, kRepairVersion, kQuorumProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
-      {kLossesMessage, kLossesVersion, kRelayProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
-      {kLoadMessage, "1", kTransferProtocol, &Peers::take_load, OtherVersion::kIgnore},
-      {kPoliciesMessage, "1", kQuorumProtocol, &Peers::take_policies, OtherVersion::kIgnore},
+      {cluster::kRaftBatchMessage, "1", first_version(Capability::kBatches), &Peers::take_raft_batch,
+       OtherVersion::kResetLink},
+      {cluster::kRaftMessage, "1", kOldestProtocol, &Peers::take_raft, OtherVersion::kResetLink},
+      {kCallsMessage, "1", first_version(Capability::kBatches), &Peers::take_batch, OtherVersion::kResetLink},
+      {kAnswersMessage, "1", first_version(Capability::kBatches), &Peers::take_batch, OtherVersion::kResetLink},
+      {kCallMessage, "1", kOldestProtocol, &Peers::take_call, OtherVersion::kResetLink},
+      {kAnswerMessage, "1", kOldestProtocol, &Peers::take_answer, OtherVersion::kResetLink},
+      {kUnblockMessage, "1", kOldestProtocol, &Peers::take_unblock, OtherVersion::kResetLink},
+      {kWindowMessage, "1", first_version(Capability::kReplyLimits), &Peers::take_for_replica, OtherVersion::kIgnore},
+      {Founding::kFoundingMessage, "1", kOldestProtocol, &Peers::take_founding, OtherVersion::kResetLink},
+      {kMapMessage, kMapMessageVersion, first_version(Capability::kClusterMap), &Peers::take_map,
+       OtherVersion::kIgnore},
+      {kWritersMessage, kWritersVersion, kOldestProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kRebuildMessage, kRebuildVersion, kOldestProtocol, &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kPublishMessage, "1", kOldestProtocol, &Peers::take_publication, OtherVersion::kIgnore},
+      {kPubSubMessage, "1", first_version(Capability::kSharedSubscriptions), &Peers::take_publication,
+       OtherVersion::kIgnore},
+      {kSubscribersMessage, "1", first_version(Capability::kSentinelRequests), &Peers::take_subscribers,
+       OtherVersion::kIgnore},
+      {kSurveyMessage, "1", first_version(Capability::kSurveys), &Peers::take_survey, OtherVersion::kIgnore},
+      {kTrackingMessage, "1", first_version(Capability::kTracking), &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kReadsMessage, "1", first_version(Capability::kSharedReads), &Peers::take_for_replica, OtherVersion::kIgnore},
+      {kReadIndexMessage, "1", first_version(Capability::kFollowerReads), &Peers::take_for_replica,
+       OtherVersion::kIgnore},
+      {kBarrierMessage, "1", first_version(Capability::kShutdownBarrier), &Peers::take_for_replica,
+       OtherVersion::kIgnore},
+      {kFailoverMessage, "1", first_version(Capability::kSentinelRequests), &Peers::take_failover,
+       OtherVersion::kIgnore},
+      {kRoleMessage, "1", first_version(Capability::kRoleArbitration), &Peers::take_role, OtherVersion::kIgnore},
+      {kTransferMessage, "1", kOldestProtocol, &Peers::take_transfer, OtherVersion::kIgnore},
+      {kLeadsMessage, "1", kOldestProtocol, &Peers::take_leads, OtherVersion::kIgnore},
+      {kQuorumMessage, kQuorumMessageVersion, first_version(Capability::kQuorums), &Peers::take_for_replica,
+       OtherVersion::kIgnore},
+      {kGossipMessage, "1", first_version(Capability::kGossip), &Peers::take_gossip, OtherVersion::kIgnore},
+      {kRepairMessage, kRepairVersion, first_version(Capability::kMerkleRepair), &Peers::take_for_replica,
+       OtherVersion::kIgnore},
+      {kLossesMessage, kLossesVersion, first_version(Capability::kLossSurveys), &Peers::take_for_replica,
+       OtherVersion::kIgnore},
+      {kLoadMessage, "1", first_version(Capability::kSlotTransfers), &Peers::take_load, OtherVersion::kIgnore},
+      {kPoliciesMessage, "1", first_version(Capability::kPolicyDigests), &Peers::take_policies, OtherVersion::kIgnore},
   };
   static_assert(std::all_of(std::begin(kTypes), std::end(kTypes),
                             [](const MessageType& type) { return type.since <= kNewestProtocol; }));

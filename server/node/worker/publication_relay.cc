@@ -197,7 +197,7 @@ void PublicationRelay::link_changed(unsigned node) {
 }
 
 void PublicationRelay::flush(ProtocolVersion version) {
-  enabled_ = version >= kRelayProtocol;
+  enabled_ = supports(version, Capability::kSharedSubscriptions);
   for (unsigned node = 0; enabled_ && node < nodes(); ++node) {
     if (!states_.connected(node)) continue;
     if (!peer(node).confirms) send_topics(node);

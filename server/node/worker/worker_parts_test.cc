@@ -108,7 +108,7 @@ struct TwoHosts {
 struct Relaying : TwoHosts {
   Relaying() {
     shared.set_remote_subscribers(relay);
-    relay.flush(kRelayProtocol);
+    relay.flush(first_version(Capability::kRelays));
     set_link(true);
   }
   void set_link(bool up) {
@@ -126,7 +126,7 @@ struct Relaying : TwoHosts {
     return first.pubsub().publish({&publication, 1}, PubSub::Reach::kCluster).pending;
   }
   std::string sent() {
-    relay.flush(kRelayProtocol);
+    relay.flush(first_version(Capability::kRelays));
     std::string all;
     outbox.flush([&all](unsigned, PeerOutbox::Lane, resp::OutputBuffer& messages) { all += messages.view(); });
     return all;
@@ -383,7 +383,7 @@ BOOST_FIXTURE_TEST_CASE(older_protocols_skip_disconnected_and_crowded_nodes, Two
   peers.set_connected(1, true);
   peers.set_connected(2, true);
   peers.set_crowded(2, true);
-  relay.flush(kQuorumProtocol);
+  relay.flush(first_version(Capability::kQuorums));
   BOOST_TEST(!relay.send({&publication, 1}));
   BOOST_TEST(outbox.to_peer(1).view() == bulk_array({"publish", "1", "0", "news", "hello"}));
   BOOST_TEST((outbox.to_peer(0).empty() && outbox.to_peer(2).empty()));

@@ -51,7 +51,7 @@ class Replica final : private consensus::Host {
     uint64_t pinned_bytes = UINT64_MAX;
     // Whether that peer, or this replica itself, could serve at once as the leader (consensus::Host).
     std::function<bool(consensus::PeerId)> ready_to_lead = [](consensus::PeerId) { return true; };
-    // Whether the commit index is journaled: kReleasedProtocol does not know the entry.
+    // Whether the commit index is journaled: kOldestProtocol does not know the entry.
     std::function<bool()> journals_commit = [] { return true; };
     // Used only if journals_commit(), for the same reason. Without it, votes wait until the journal has room.
     std::shared_ptr<VoteFile> vote_file = nullptr;

@@ -82,8 +82,9 @@ Result<> RebuildDriver::receive(std::string_view node, std::span<const std::stri
     const WriterLogs& writers = services_.writers;
     // An older node would take lost keys for absent ones.
     const lmdb_store::Keyspace& keyspace = services_.keyspace;
-    const bool readable = services_.protocol_version() >= kQuorumProtocol ? !keyspace.damage().needs_salvage()
-                                                                          : !keyspace.damage().damaged();
+    const bool readable = supports(services_.protocol_version(), Capability::kMerkleRepair)
+                              ? !keyspace.damage().needs_salvage()
+                              : !keyspace.damage().damaged();
     // Two damaged replicas must not wait for each other.
     const bool busy = repair_ && keyspace.damage().damaged() && words[3] == "ask-tree";
     return source_.answer(words, readable && !busy && services_.whole() && services_.replica.applied() > 0,
@@ -121,7 +122,8 @@ void RebuildDriver::start(Time now) {
     return;
   }
   rebuild_.emplace(shard_, log_, ++last_id_, std::string(source), services_.keyspace, failures_ > 0);
-  if (services_.protocol_version() >= kQuorumProtocol && !services_.keyspace.slots().merkle_leaves().empty()) {
+  if (supports(services_.protocol_version(), Capability::kMerkleRepair) &&
+      !services_.keyspace.slots().merkle_leaves().empty()) {
     rebuild_->keep_equal_buckets();
   }
 }

@@ -19,7 +19,7 @@ class RecordRelocator {
   RecordRelocator(ShardId shard, lmdb_store::Journal& journal, RecordLogs& logs, uint64_t pinned_bytes)
       : shard_(shard), journal_(journal), logs_(logs), pinned_bytes_(pinned_bytes) {}
 
-  // Without pieces a copy is a single entry, which kReleasedProtocol can read.
+  // Without pieces a copy is a single entry, which kOldestProtocol can read.
   void allow_pieces(bool allowed) { pieces_ = allowed; }
   // Begins a copy if a log pins too much. Call it a few times per second.
   void start_if_due(const Clock& settled);

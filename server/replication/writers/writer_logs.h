@@ -68,7 +68,9 @@ class WriterLogs final : private HeldRecords {
   WriterLogs(ShardId shard, Services services, Options options, WriterRecovery recovery, uint64_t seed);
   WriterLogs(const WriterLogs&) = delete;
 
-  void set_protocol_version(ProtocolVersion version) { relocator_.allow_pieces(version >= kQuorumProtocol); }
+  void set_protocol_version(ProtocolVersion version) {
+    relocator_.allow_pieces(supports(version, Capability::kJournalEntries));
+  }
 
   // --- what this node writes
   // write() refuses while the unsettled records of all writers take that many bytes of the journal.

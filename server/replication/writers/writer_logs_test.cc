@@ -111,7 +111,7 @@ struct Node {
   consensus::Time now = 0;
   uint64_t stamps = 0;
   uint64_t starts = 0;
-  ProtocolVersion version = kReleasedProtocol;
+  ProtocolVersion version = kOldestProtocol;
 };
 
 void add_record(RecordLogs& logs, const Dot& dot, std::string_view value) {
@@ -192,7 +192,7 @@ BOOST_AUTO_TEST_CASE(unsettled_records_can_always_be_read_back) {
   for (uint64_t seed = 1; seed <= 8; ++seed) {
     Random random(seed);
     Node node;
-    node.version = seed % 4 == 0 ? kReleasedProtocol : kQuorumProtocol;
+    node.version = seed % 4 == 0 ? kOldestProtocol : first_version(Capability::kQuorums);
     node.lose_power();
     std::map<Dot, std::string> unsettled;
     for (int round = 0; round < 400; ++round) {

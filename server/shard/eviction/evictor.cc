@@ -201,7 +201,8 @@ void Evictor::share_reads() {
 }
 
 void Evictor::send(std::string_view node, std::string_view entries) {
-  resp::OutputBuffer* const out = shard_.member->protocol_version() < kQuorumProtocol ? nullptr : to_node_(node);
+  resp::OutputBuffer* const out =
+      !supports(shard_.member->protocol_version(), Capability::kSharedReads) ? nullptr : to_node_(node);
   if (out == nullptr) return;
   MessageWriter message(*out);
   message.word(kReadsMessage);

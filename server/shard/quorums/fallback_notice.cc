@@ -8,7 +8,7 @@
 namespace capstan {
 
 std::optional<DatabaseMap> FallbackNotice::databases() const {
-  return !databases_ && shard_.protocol_version() < kNewCommandsProtocol ? DatabaseMap() : databases_;
+  return !databases_ && !supports(shard_.protocol_version(), Capability::kNewCommands) ? DatabaseMap() : databases_;
 }
 
 FallbackNotice::ReplicaVersion FallbackNotice::replica_version() const {
@@ -27,7 +27,7 @@ void FallbackNotice::follow_replica() {
 }
 
 void FallbackNotice::send(NodeIndex node) const {
-  if (shard_.protocol_version() < kRelayProtocol || followed_ != replica_version()) return;
+  if (!supports(shard_.protocol_version(), Capability::kStandbyControl) || followed_ != replica_version()) return;
   const std::string map = databases_ ? databases_->text() : "";
   links_.send(node, kMessageKind, shard_.keyspace().meta().applied().agreed(), read_only_, std::string_view(map));
 }

@@ -24,7 +24,7 @@ HomeReplica::HomeReplica(Shard& shard, GroupMember& member, lmdb_store::Journal&
       marker_(std::move(marker)),
       recovering_(marker_.is_set()) {
   member_.writers().set_retirement_check([this](LogId log) {
-    return member_.protocol_version() < kQuorumProtocol || retirement_.may_retire(log, now_ms_);
+    return !supports(member_.protocol_version(), Capability::kQuorums) || retirement_.may_retire(log, now_ms_);
   });
 }
 

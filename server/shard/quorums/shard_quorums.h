@@ -72,7 +72,7 @@ class ShardQuorums {
   QuorumReport report();
 
  private:
-  bool enabled() const { return shard_.protocol_version() >= kQuorumProtocol; }
+  bool enabled() const { return supports(shard_.protocol_version(), Capability::kQuorums); }
   void start_role();
   void read_links();
   uint32_t hint_copies();

@@ -101,7 +101,7 @@ struct BranchReply {
   Dot position;  // the record of log R that a later read must have applied
   std::string error;
   std::vector<CallResult> results;
-  std::optional<TimeWindow> window;  // of all calls so far, by the coordinator's clock; needs kTimeWindowProtocol
+  std::optional<TimeWindow> window;  // of all calls so far, by the coordinator's clock; needs Capability::kTimeWindows
 
   // It begins with '+', so that it differs from an error of the executor.
   std::string encode() const;

@@ -8,6 +8,7 @@
 #include "server/shard/transactions/branch_commands.h"
 #include "server/shard/transactions/key_copy.h"
 #include "server/shard/transactions/transaction_mutant.h"
+#include "server/table/router.h"
 #include "server/table/run_command.h"
 
 namespace capstan {
@@ -181,7 +182,8 @@ Participant::Step Participant::take_calls(BranchRequest& request, const Environm
   if (step.reply.status != BranchStatus::kOpen) return give_up(*branch, step.reply.error);
   ++branch->requests;
   step.reply.writes = has_writes(*branch->writes) && !parts_.records.read_only();
-  if (parts_.evaluation.protocol_version() >= kTimeWindowProtocol) step.reply.window = table_.window_of(*branch);
+  if (supports(parts_.evaluation.protocol_version(), Capability::kTimeWindows))
+    step.reply.window = table_.window_of(*branch);
   if (!request.then_prepare || !step.reply.writes) return step;
   Step prepared = records_.prepare(*branch, environment.call.now_ms);
   if (prepared.reply.status == BranchStatus::kPrepared) prepared.reply.results = std::move(step.reply.results);

@@ -1,8 +1,10 @@
 // Deliberate violations of the transaction protocol's rules (docs/model.md, "Transactions"). The simulator switches
-// them on one at a time, to show that its checks notice. Nothing else may set one.
+// them on one at a time, to show that its checks notice.
 #pragma once
 
 #include <cstdint>
+
+#include "base/mutant.h"
 
 namespace capstan {
 
@@ -15,9 +17,11 @@ enum class TransactionMutant : uint8_t {
   kPresumesRunningAborted,
   kForgetsDecisionEarly,
   kOverwritesWeakWrites,
+  kIgnoresTimeWindows,
+  kIgnoresSession,
+  kTakesClaimForReply,
+  kCopyDecidesSiblings,
+  kConfinesRetries,
 };
-
-inline TransactionMutant active_transaction_mutant = TransactionMutant::kNone;
-inline bool is_mutant(TransactionMutant mutant) { return active_transaction_mutant == mutant; }
 
 }  // namespace capstan

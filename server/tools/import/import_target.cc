@@ -32,7 +32,7 @@ bool is_unavailable(std::string_view error) {
 bool is_upgraded(ServerConnection& server) try {
   if (server.call({"COMMAND", "INFO", "hsetex"}).at(0).is_null()) return false;
   const std::string version = server.info("cluster")["cluster_protocol_version"];  // a single node has none
-  return version.empty() || std::stoul(version) >= kNewCommandsProtocol;
+  return version.empty() || supports(std::stoul(version), Capability::kNewCommands);
 } catch (const ReplyError& error) {
   if (!is_unavailable(error.what())) throw;
   return true;

@@ -27,8 +27,8 @@ class Findings {
 struct TargetLimits {
   uint64_t string_bytes = UINT64_MAX;
   uint64_t command_bytes = UINT64_MAX;
-  // All nodes have kNewCommandsProtocol. Otherwise the target cannot swap databases, nor store field TTLs, the state of
-  // XNACK and IDMP, or the active times of consumers.
+  // All nodes have Capability::kNewCommands. Otherwise the target cannot swap databases, nor store field TTLs, the
+  // state of XNACK and IDMP, or the active times of consumers.
   bool is_upgraded = true;
 
   bool admit(std::span<const std::string_view> command) const;

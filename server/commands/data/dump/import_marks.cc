@@ -200,7 +200,8 @@ void add_stopped_imports(Evaluation& eval, std::span<const std::string_view> sou
 
 Outcome change_import_mark(Call& call) {
   if (!call.eval().log().agreed()) return reply_error(call, "ERR this command needs the level STRONG");
-  if (call.eval().protocol_version() < kRelayProtocol) return reply_error(call, kImportUnavailableError);
+  if (!supports(call.eval().protocol_version(), Capability::kImportMarks))
+    return reply_error(call, kImportUnavailableError);
   const int64_t importer = resp::parse_integer(call.args[2]).value_or(0);
   if (importer <= 0) return reply_syntax_error(call);
   std::optional<ImportMarks> marks = read_marks(call.eval());
@@ -223,7 +224,8 @@ Outcome change_import_mark(Call& call) {
 }
 
 Outcome list_import_marks(Call& call) {
-  if (call.eval().protocol_version() < kRelayProtocol) return reply_error(call, kImportUnavailableError);
+  if (!supports(call.eval().protocol_version(), Capability::kImportMarks))
+    return reply_error(call, kImportUnavailableError);
   const std::optional<ImportMarks> marks = read_marks(call.eval());
   if (!marks) return Outcome::kFetch;
   resp::Writer& reply = call.reply();

@@ -105,11 +105,11 @@ constexpr CommandSpec stream_import_row(std::string_view name, CommandFunction r
 }
 
 constexpr CommandSpec kCommands[] = {
-    stream_import_row("rdb.consumer", on_stream<rdb_consumer>, kQuorumProtocol,
+    stream_import_row("rdb.consumer", on_stream<rdb_consumer>, first_version(Capability::kStreams),
                       "Internal to capstan-admin import: restores a consumer and its pending entries",
                       "<key:key> <group:string> <consumer:string> <seen-ms:integer> "
                       "[ACTIVE <active-ms:integer>|(<id:string> <delivered-ms:integer> <deliveries:integer>)…]"),
-    stream_import_row("rdb.stream", on_stream<rdb_stream>, kNewCommandsProtocol,
+    stream_import_row("rdb.stream", on_stream<rdb_stream>, first_version(Capability::kNewCommands),
                       "Internal to capstan-admin import: restores the state of XNACK and of XADD with IDMP",
                       "<key:key> (RELEASED <group:string> (<deliveries:integer> <id:string>)…|"
                       "PRODUCER <producer:string> (<message:string> <id:string>)…|"

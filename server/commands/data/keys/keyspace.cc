@@ -96,7 +96,7 @@ Outcome swapdb(Call& call) {
     if (database < 0 || database >= kUserDatabases) return reply_error(call, "ERR DB index is out of range");
   }
   if (*first != *second) {
-    if (call.eval().protocol_version() < kNewCommandsProtocol)
+    if (!supports(call.eval().protocol_version(), Capability::kNewCommands))
       return reply_error(call, "ERR SWAPDB is not available until all nodes are upgraded to protocol version 3");
     const bool reaches_all_shards = call.eval().foreign_keys() != nullptr;
     if (!reaches_all_shards) return reply_error(call, "ERR SWAPDB is not allowed in cluster mode");
@@ -204,7 +204,7 @@ constexpr CommandSpec kCommands[] = {
      .summary = "Exchanges the keys of two databases, atomically in all shards",
      .syntax = "<index1:integer> <index2:integer>",
      .join = Join::kOk,
-     .protocol = kNewCommandsProtocol},
+     .protocol = first_version(Capability::kNewCommands)},
 };
 
 }  // namespace

@@ -88,7 +88,9 @@ class ConsumerGroup {
   };
 
   // Whether kConsumerNames, kNextGroup and kPendingByTime may be written. Older nodes would not maintain them.
-  static bool writes_indexes(Evaluation& evaluation) { return evaluation.protocol_version() >= kRelayProtocol; }
+  static bool writes_indexes(Evaluation& evaluation) {
+    return supports(evaluation.protocol_version(), Capability::kStreamIndexes);
+  }
 
   static std::optional<ConsumerGroup> find(Stream& stream, std::string_view name);
   // In the order of their names.

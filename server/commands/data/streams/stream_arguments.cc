@@ -95,7 +95,7 @@ std::optional<References> parse_references(std::string_view word) {
 
 bool require_new_stream_state(Call& call, std::string_view what) {
   constexpr std::string_view kReason = " is not available until all nodes are upgraded to protocol version 3";
-  return call.eval().protocol_version() >= kNewCommandsProtocol ||
+  return supports(call.eval().protocol_version(), Capability::kNewCommands) ||
          reject_arguments(call, std::string("ERR ").append(what).append(kReason));
 }
 
@@ -105,7 +105,7 @@ bool require_level_for(Call& call, References references) {
 }
 
 bool require_stream_support(Call& call) {
-  return call.eval().protocol_version() >= kQuorumProtocol ||
+  return supports(call.eval().protocol_version(), Capability::kStreams) ||
          reject_arguments(call, "ERR streams are not available until all nodes are upgraded to protocol version 2");
 }
 

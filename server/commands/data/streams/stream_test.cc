@@ -134,11 +134,11 @@ class StreamHistory {
   }
 
   void check_old_protocol() {
-    replicas_[0].evaluation.set_protocol_version(kReleasedProtocol);
+    replicas_[0].evaluation.set_protocol_version(kOldestProtocol);
     const size_t records = records_.size();
     BOOST_TEST(run(replicas_[0], {"XADD", "t", "*", "f", "v"}).starts_with("-ERR streams are not available"));
     BOOST_TEST(run(replicas_[0], {"XGROUP", "CREATE", "t", "g", "0", "MKSTREAM"}).starts_with("-ERR streams"));
-    replicas_[0].evaluation.set_protocol_version(kQuorumProtocol);
+    replicas_[0].evaluation.set_protocol_version(first_version(Capability::kStreams));
     for (const std::vector<std::string_view>& command : std::vector<std::vector<std::string_view>>{
              {"XADD", "s", "IDMPAUTO", "p", "*", "f", "v"},
              {"XCFGSET", "s", "IDMP-MAXSIZE", "1"},

@@ -1,5 +1,5 @@
 // INFO: asks every worker for its figures, then writes the sections that were asked for.
-#include "server/commands/admin/info.h"
+#include "server/admin/commands/info.h"
 
 #include <algorithm>
 #include <memory>
@@ -7,10 +7,10 @@
 #include <string>
 #include <vector>
 
+#include "server/admin/commands/cluster/presentation.h"
+#include "server/admin/commands/cluster/topology_reply.h"
 #include "server/admin/info_sections.h"
 #include "server/admin/metrics.h"
-#include "server/commands/admin/cluster/presentation.h"
-#include "server/commands/admin/cluster/topology_reply.h"
 #include "server/node/node.h"
 #include "server/process/text.h"
 

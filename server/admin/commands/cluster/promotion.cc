@@ -1,4 +1,4 @@
-#include "server/commands/admin/cluster/promotion.h"
+#include "server/admin/commands/cluster/promotion.h"
 
 #include "server/backup/feed_call.h"
 #include "server/backup/standby_steps.h"

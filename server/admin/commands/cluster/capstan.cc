@@ -1,17 +1,17 @@
 // CAPSTAN: about the cluster in its own words, for people.
+#include "server/admin/commands/cluster/cluster_changes.h"
+#include "server/admin/commands/cluster/maintenance.h"
+#include "server/admin/commands/cluster/promotion.h"
+#include "server/admin/commands/cluster/repair.h"
+#include "server/admin/commands/cluster/replica_view.h"
+#include "server/admin/commands/cluster/resharding.h"
+#include "server/admin/commands/cluster/surveys.h"
+#include "server/admin/commands/cluster/topology_reply.h"
+#include "server/admin/commands/cluster/transaction_list.h"
+#include "server/admin/commands/info.h"
+#include "server/admin/commands/key_sizes.h"
 #include "server/backup/feed_commands.h"
 #include "server/client/session.h"
-#include "server/commands/admin/cluster/cluster_changes.h"
-#include "server/commands/admin/cluster/maintenance.h"
-#include "server/commands/admin/cluster/promotion.h"
-#include "server/commands/admin/cluster/repair.h"
-#include "server/commands/admin/cluster/replica_view.h"
-#include "server/commands/admin/cluster/resharding.h"
-#include "server/commands/admin/cluster/surveys.h"
-#include "server/commands/admin/cluster/topology_reply.h"
-#include "server/commands/admin/cluster/transaction_list.h"
-#include "server/commands/admin/info.h"
-#include "server/commands/admin/key_sizes.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"
@@ -184,7 +184,7 @@ constexpr CommandSpec kSubcommands[] = {
      .join = Join::kCursor,
      .tips = kTips,
      .all_keys = AllKeys::kReads,
-     .protocol = kSurveyProtocol},
+     .protocol = first_version(Capability::kSurveys)},
     {.name = "cancel",
      .arity = 2,
      .flags = kAdmin | kNoscript | kStale | kNoMulti,

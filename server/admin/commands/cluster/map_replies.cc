@@ -1,4 +1,4 @@
-#include "server/commands/admin/cluster/map_replies.h"
+#include "server/admin/commands/cluster/map_replies.h"
 
 #include <utility>
 

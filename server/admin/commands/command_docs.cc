@@ -1,4 +1,4 @@
-#include "server/commands/admin/command_docs.h"
+#include "server/admin/commands/command_docs.h"
 
 #include <algorithm>
 

@@ -1,4 +1,4 @@
-#include "server/commands/admin/cluster/repair.h"
+#include "server/admin/commands/cluster/repair.h"
 
 #include <memory>
 #include <utility>

@@ -6,8 +6,8 @@
 #include <deque>
 
 #include "cluster/net/address.h"
+#include "server/admin/commands/shard_job.h"
 #include "server/client/client_host.h"
-#include "server/commands/admin/shard_job.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/config/tls_contexts.h"
 #include "server/http/stream.h"

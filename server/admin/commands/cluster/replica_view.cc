@@ -1,4 +1,4 @@
-#include "server/commands/admin/cluster/replica_view.h"
+#include "server/admin/commands/cluster/replica_view.h"
 
 #include "resp/reply.h"
 #include "server/client/client_host.h"

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "resp/glob.h"
-#include "server/commands/admin/command_docs.h"
+#include "server/admin/commands/command_docs.h"
 #include "server/commands/data/common/help.h"
 #include "server/process/text.h"
 #include "server/table/command_info.h"

@@ -1,7 +1,7 @@
-#include "server/commands/admin/cluster/resharding.h"
+#include "server/admin/commands/cluster/resharding.h"
 
+#include "server/admin/commands/cluster/map_replies.h"
 #include "server/client/session.h"
-#include "server/commands/admin/cluster/map_replies.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/node.h"

@@ -5,10 +5,10 @@
 #include <memory>
 
 #include "resp/number.h"
+#include "server/admin/commands/client_filter.h"
+#include "server/admin/commands/tracking.h"
 #include "server/client/client_name.h"
 #include "server/client/connection.h"
-#include "server/commands/admin/client_filter.h"
-#include "server/commands/admin/tracking.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"
@@ -75,7 +75,8 @@ Outcome no_evict(Call& call) {
 Outcome no_touch(Call& call) {
   const bool on = same_word(call.args[2], "on");
   if (!on && !same_word(call.args[2], "off")) return reply_syntax_error(call);
-  if (on && call.node->peers() != nullptr && call.node->peers()->compatibility().version() < kNewCommandsProtocol)
+  if (on && call.node->peers() != nullptr &&
+      !supports(call.node->peers()->compatibility().version(), Capability::kNewCommands))
     return reply_error(call, "ERR CLIENT NO-TOUCH is not available until all nodes are upgraded to protocol version 3");
   call.session->no_touch = on;
   return reply_ok(call);

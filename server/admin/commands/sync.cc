@@ -8,8 +8,8 @@
 
 #include <cstdio>
 
+#include "server/admin/commands/shard_job.h"
 #include "server/client/client_host.h"
-#include "server/commands/admin/shard_job.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/dump/restored_value.h"
 #include "server/process/log.h"

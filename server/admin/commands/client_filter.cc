@@ -1,4 +1,4 @@
-#include "server/commands/admin/client_filter.h"
+#include "server/admin/commands/client_filter.h"
 
 #include <algorithm>
 #include <optional>

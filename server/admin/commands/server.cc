@@ -5,9 +5,9 @@
 #include <string>
 
 #include "base/clock.h"
+#include "server/admin/commands/cluster/presentation.h"
+#include "server/admin/commands/cluster/topology_reply.h"
 #include "server/client/connection.h"
-#include "server/commands/admin/cluster/presentation.h"
-#include "server/commands/admin/cluster/topology_reply.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"

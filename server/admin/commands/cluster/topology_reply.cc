@@ -1,4 +1,4 @@
-#include "server/commands/admin/cluster/topology_reply.h"
+#include "server/admin/commands/cluster/topology_reply.h"
 
 #include <memory>
 

@@ -3,9 +3,9 @@
 
 #include "resp/number.h"
 #include "server/acl/user.h"
+#include "server/admin/commands/cluster/presentation.h"
 #include "server/client/client_name.h"
 #include "server/client/tracking/client_tracking.h"
-#include "server/commands/admin/cluster/presentation.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"

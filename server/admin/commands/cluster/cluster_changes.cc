@@ -1,4 +1,4 @@
-#include "server/commands/admin/cluster/cluster_changes.h"
+#include "server/admin/commands/cluster/cluster_changes.h"
 
 #include <algorithm>
 #include <utility>
@@ -6,9 +6,9 @@
 #include "base/text_file.h"
 #include "cluster/map/placement_policy.h"
 #include "resp/glob.h"
+#include "server/admin/commands/cluster/map_replies.h"
+#include "server/admin/commands/cluster/resharding.h"
 #include "server/client/session.h"
-#include "server/commands/admin/cluster/map_replies.h"
-#include "server/commands/admin/cluster/resharding.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/config/config.h"
 #include "server/node/layout_keeper.h"

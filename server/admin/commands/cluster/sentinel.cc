@@ -1,7 +1,7 @@
 // SENTINEL: master discovery and manual failover for clients of Redis Sentinel.
+#include "server/admin/commands/cluster/topology_reply.h"
 #include "server/admin/node_report.h"
 #include "server/admin/sentinel_view.h"
-#include "server/commands/admin/cluster/topology_reply.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"
 

@@ -3,8 +3,8 @@
 #include <string>
 
 #include "resp/number.h"
+#include "server/admin/commands/key_sizes.h"
 #include "server/admin/node_report.h"
-#include "server/commands/admin/key_sizes.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"

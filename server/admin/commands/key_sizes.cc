@@ -1,8 +1,8 @@
-#include "server/commands/admin/key_sizes.h"
+#include "server/admin/commands/key_sizes.h"
 
 #include <algorithm>
 
-#include "server/commands/admin/cluster/map_replies.h"
+#include "server/admin/commands/cluster/map_replies.h"
 #include "server/commands/data/bloom/filter_summary.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/scan_options.h"

@@ -1,4 +1,4 @@
-#include "server/commands/admin/cluster/presentation.h"
+#include "server/admin/commands/cluster/presentation.h"
 
 #include <utility>
 

@@ -1,4 +1,4 @@
-#include "server/commands/admin/cluster/transaction_list.h"
+#include "server/admin/commands/cluster/transaction_list.h"
 
 #include <algorithm>
 

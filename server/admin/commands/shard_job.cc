@@ -1,4 +1,4 @@
-#include "server/commands/admin/shard_job.h"
+#include "server/admin/commands/shard_job.h"
 
 #include "resp/number.h"
 #include "server/client/client_host.h"

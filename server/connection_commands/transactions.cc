@@ -129,7 +129,7 @@ bool records_all_publications(const Session& session, const std::vector<Transact
 // notifications and script messages of later commands.
 size_t end_of_recorded_publications(const Session& session, const std::vector<TransactionCommand>& queue) {
   const Peers* const peers = worker_of(session).node().peers();
-  if (peers != nullptr && peers->compatibility().version() < kRelayProtocol) return 0;
+  if (peers != nullptr && !supports(peers->compatibility().version(), Capability::kRecordedPublications)) return 0;
   if (records_all_publications(session, queue)) return queue.size();
   const bool notifies = session.host.pubsub().wanted_event_classes() != 0;
   const auto last = std::find_if(queue.rbegin(), queue.rend(), [notifies](const TransactionCommand& command) {

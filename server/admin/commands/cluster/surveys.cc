@@ -1,8 +1,8 @@
-#include "server/commands/admin/cluster/surveys.h"
+#include "server/admin/commands/cluster/surveys.h"
 
+#include "server/admin/commands/cluster/map_replies.h"
 #include "server/admin/health/node_monitor.h"
 #include "server/client/client_host.h"
-#include "server/commands/admin/cluster/map_replies.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/node/node.h"
 
@@ -29,7 +29,8 @@ NodeMonitor::Done survey_sender(const SendReply& send, bool upgrading = false) {
 
 Outcome reply_survey(Call& call, health::Question question) {
   return on_first_worker(call, [question](Node& node, const SendReply& send) {
-    const bool upgrading = node.peers() != nullptr && node.peers()->compatibility().version() < kSurveyProtocol;
+    const bool upgrading =
+        node.peers() != nullptr && !supports(node.peers()->compatibility().version(), Capability::kSurveys);
     NodeMonitor::of(node).survey(question, survey_sender(send, upgrading));
   });
 }

@@ -1,7 +1,7 @@
 // CLUSTER, as far as it asks; what it changes in Redis follows here from the configuration and from elections.
 #include "base/slot.h"
-#include "server/commands/admin/cluster/presentation.h"
-#include "server/commands/admin/cluster/topology_reply.h"
+#include "server/admin/commands/cluster/presentation.h"
+#include "server/admin/commands/cluster/topology_reply.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/help.h"
 #include "server/commands/data/keys/slot_walk.h"

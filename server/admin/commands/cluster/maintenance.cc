@@ -1,4 +1,4 @@
-#include "server/commands/admin/cluster/maintenance.h"
+#include "server/admin/commands/cluster/maintenance.h"
 
 #include <memory>
 #include <utility>

@@ -1,4 +1,4 @@
-#include "server/commands/admin/tracking.h"
+#include "server/admin/commands/tracking.h"
 
 #include <memory>
 
@@ -125,7 +125,7 @@ Outcome client_tracking(Call& call) {
   if (const std::string error = check_tracking(*request, tracked_client(call)); !error.empty())
     return reply_error(call, error);
   if (call.session->connection.gateway() != nullptr) return reply_error(call, "ERR tracking needs a RESP connection");
-  if (call.node->peers() != nullptr && call.node->peers()->compatibility().version() < kQuorumProtocol)
+  if (call.node->peers() != nullptr && !supports(call.node->peers()->compatibility().version(), Capability::kTracking))
     return reply_error(call, "ERR CLIENT TRACKING is not available until all nodes are upgraded to protocol version 2");
   return enable_tracking(call, request);
 }
