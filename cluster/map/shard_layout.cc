@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <string>
 
+#include "base/check.h"
 #include "cluster/map/ring.h"
 
 namespace capstan::cluster {
@@ -144,12 +145,16 @@ Result<> ShardLayout::cancel_transfer() {
 // ---- the steps of a transfer
 
 void ShardLayout::begin_copying(Slot at) {
+  CHECK(transfer->phase == TransferPhase::kPlanning, "moving slots: a split creates one shard");
   transfer->slots = {at, shards.at(transfer->source).slots.end};
   shards[next_id++] = {.ring_slot = at};
   enter(TransferPhase::kCopying);
 }
 
 void ShardLayout::enter(TransferPhase phase) {
+  const bool has_moved = transfer->phase == TransferPhase::kAcquired || transfer->phase == TransferPhase::kErasing;
+  CHECK(has_moved == (phase == TransferPhase::kErasing),
+        "moving slots rule 4: erasing, and nothing else, follows the acquisition");
   transfer->phase = phase;
   transfer->phase_revision = ++revision;
   if (phase == TransferPhase::kDraining) ++transfer->attempt;
@@ -166,6 +171,7 @@ void ShardLayout::enter(TransferPhase phase) {
 }
 
 void ShardLayout::end_transfer() {
+  CHECK(!transfer->closes_slots(), "moving slots rule 4: the map alone cannot end a handover");
   if (transfer->phase == TransferPhase::kPlanning) ++next_id;
   if (transfer->phase == TransferPhase::kCancelling && !transfer->merges) shards.erase(transfer->target);
   transfer.reset();
@@ -173,6 +179,7 @@ void ShardLayout::end_transfer() {
 }
 
 void ShardLayout::remove_retired(ShardId id) {
+  CHECK(is_retired(id), "moving slots: only a shard without slots is deleted");
   shards.erase(id);
   ++revision;
 }

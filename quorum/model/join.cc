@@ -106,7 +106,7 @@ bool amend_value(Version* version, const ElementEffect& amend, const RecordHead&
   auto at = std::lower_bound(amendments.begin(), amendments.end(), head.dot.log, kAmendmentByLog);
   if (at == amendments.end() || at->log != head.dot.log) at = amendments.insert(at, Amendment{head.dot.log, 0, {}});
   if (head.dot.number <= at->last && !mutant(Mutant::kReplayAmendmentTwice)) {
-    CHECK(replay == Replay::kYes, "an amendment came twice");
+    CHECK(replay == Replay::kYes, "join step 4: only a replay repeats an amendment");
     return folded;
   }
   at->last = head.dot.number;
@@ -117,12 +117,12 @@ bool amend_value(Version* version, const ElementEffect& amend, const RecordHead&
   if (version->origin == Origin::kBitmap) return true;  // its value is a patch, which nothing changes in place
   const bool agreed = head.dot.log.agreed();
   if (amend.action == ElementEffect::Action::kAssign) {
-    CHECK(agreed, "an assignment in a writer's log");
+    CHECK(agreed, "join step 4: only the Raft log assigns");
     version->value.assign(amend.value);
     return true;
   }
   if (amend.splices()) {
-    CHECK(agreed, "a splice of a writer's log");
+    CHECK(agreed, "join step 4: only the Raft log splices");
     for_each_splice(amend, [&](uint64_t offset, std::string_view bytes) { splice(version->value, offset, bytes); });
     return true;
   }

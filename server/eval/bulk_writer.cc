@@ -79,6 +79,7 @@ void BulkWriter::append(const Element& element) {
 bool BulkWriter::is_full() const { return buffer_.size() >= kBulkBufferChunks || buffered_bytes_ >= kBulkBufferBytes; }
 
 void BulkWriter::stage(Evaluation& evaluation) {
+  CHECK(claim_ != nullptr, "bulk writes step 1: a command owns its staging key");
   wants_staging_ = false;
   Effects& effects = evaluation.effects();
   const std::string_view name = effects.keep(name_);
@@ -111,6 +112,7 @@ bool BulkWriter::prepare_commit(Evaluation& evaluation) {
 }
 
 void BulkWriter::commit(Evaluation& evaluation) {
+  CHECK(staged_ == 0 || buffer_.empty(), "bulk writes step 2: staging ends before the commit");
   const KeyRef key(key_.database, evaluation.keep(name_));
   std::vector<Element> first;
   if (const auto& held = longest_lived_)

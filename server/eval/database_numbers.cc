@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "base/check.h"
+
 namespace capstan {
 namespace {
 
@@ -49,6 +51,7 @@ std::optional<DatabaseMap> DatabaseNumbers::read(bool strong) try {
 }
 
 void DatabaseNumbers::swap(Database first, Database second) {
+  CHECK(writes_.strong, "database numbers rule 3: no weak write changes the map");
   DatabaseMap& map = writes_.databases.emplace(current());
   map.swap(first, second);
   Effects& effects = writes_.effects;

@@ -153,7 +153,7 @@ bool GroupMember::serves() const {
 }
 
 Result<> GroupMember::propose(const Record& record, Time now) {
-  CHECK(record.dot.number == next_number());
+  CHECK(record.dot.number == next_number(), "STRONG: a command has seen all pending records");
   if (replica_.applied() < inherited_) return Error{ErrorCode::kFull, "the leader serves only reads"};
   encoded_.clear();
   Encoder out(encoded_);
@@ -285,6 +285,11 @@ void GroupMember::consider_read_only(Time now) {
 
 // ---- reads at followers
 
+ReadPoint GroupMember::read_point(Time now) {
+  CHECK(serves(), "follower reads rule 1: the leader answers as for a read of its own");
+  return group().read(last_transaction_, now);
+}
+
 // A leader's own unsettled keys stay, until notice_leadership() drops them.
 void GroupMember::track_unsettled_keys(bool on) {
   if (group().leads() || led_term_ != 0 || std::exchange(tracks_unsettled_, on) == on) return;
@@ -329,7 +334,8 @@ void GroupMember::apply(Index index, const Entry& entry) {
   Decoder in(entry.record);
   CHECK(decode_record_into(log_, in, record_), "a record of log R can be read");
   lmdb_store::Keyspace& keyspace = services_.keyspace;
-  CHECK(record_.dot.number == index && keyspace.meta().applied()[log_] + 1 == index);
+  CHECK(record_.dot.number == index && keyspace.meta().applied()[log_] + 1 == index,
+        "join steps 1 and 5: a log has no gap");
   retired_writers_.complete(record_.context);
   if (keyspace.meta().has_newer_rows() && !keyspace.meta().newest().covers(record_.dot)) [[unlikely]] {
     writers_.join_context(keyspace.meta().newest());  // see WriterLogs::join()
@@ -339,7 +345,7 @@ void GroupMember::apply(Index index, const Entry& entry) {
     // It was held when the entry was taken, so it can be joined, now that all before the entry is.
     writers_.join_context(record_.context);
     rejoin_pending();
-    CHECK(keyspace.meta().applied().covers(record_.context), "a record's context is applied before it");
+    CHECK(keyspace.meta().applied().covers(record_.context), "join step 1: a record's context is applied first");
   }
   keyspace.applier().apply(record_, keyspace.meta().has_newer_rows() ? Replay::kYes : Replay::kNo);
   observe(record_.hlc);

@@ -155,7 +155,7 @@ class GroupMember {
 
   // --- reads at followers (docs/model.md)
   // On the leader: when a follower's read index may leave. Precondition: serves().
-  consensus::ReadPoint read_point(consensus::Time now) { return group().read(last_transaction_, now); }
+  consensus::ReadPoint read_point(consensus::Time now);
   // On a follower: whether unsettled() is kept up to date. Leadership and a state transfer end that.
   bool tracks_unsettled_keys() const { return tracks_unsettled_; }
   void track_unsettled_keys(bool on);

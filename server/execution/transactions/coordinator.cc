@@ -24,8 +24,15 @@ Coordinator::Coordinator(TransactionHeader header, bool has_write_quorum)
 }
 
 BranchRequest& Coordinator::send(ShardId shard, BranchRequest::Kind kind) {
-  if (kind != BranchRequest::Kind::kAbort) {
-    shards_[shard].awaited = true;
+  using enum BranchRequest::Kind;
+  ShardPart& part = shards_.at(shard);
+  CHECK(kind != kCalls || phase_ == Phase::kExecuting, "transactions rule 3: no lock is taken after readers confirm");
+  CHECK(kind != kDecide || awaited_ == 0, "transactions rule 3: readers confirm before the decision");
+  CHECK(kind != kPrepare || shard != header_.id.home || !part.writes, "transactions rule 5: the home never prepares");
+  CHECK(kind != kAbort || phase_ <= Phase::kPreparing, "transactions rule 5: no abort follows a possible decision");
+  if (kind != kAbort) {
+    CHECK(!part.awaited, "transactions rule 2: a branch gets one request at a time");
+    part.awaited = true;
     ++awaited_;
   }
   return messages_.emplace_back(Message{shard, {.kind = kind, .header = header_}}).request;
@@ -81,6 +88,8 @@ void Coordinator::commit(bool home_writes) {
     if (part.writes) decider_ = decider_ || part.state == ShardPart::State::kPrepared ? header_.id.home : shard;
   }
   for (auto& [shard, part] : shards_) {
+    CHECK(!part.writes || decider_ == shard || decider_ == header_.id.home,
+          "transactions rule 5: only the home decides for other writers");
     if (part.state != ShardPart::State::kOpen || shard == decider_) continue;
     const bool skips = !part.writes && is_mutant(TransactionMutant::kReadersDoNotConfirm);
     send(shard, skips ? BranchRequest::Kind::kAbort : BranchRequest::Kind::kPrepare);
@@ -119,6 +128,7 @@ void Coordinator::send_commits() {
 // ---- endings
 
 void Coordinator::end(Ending ending, std::string_view error) {
+  CHECK(ending != Ending::kCommitted, "transactions rule 7: only the last commit ends a transaction as committed");
   phase_ = Phase::kDone;
   ending_ = ending;
   error_ = error;
@@ -200,7 +210,9 @@ std::vector<ShardId> Coordinator::awaited() const {
 bool Coordinator::may_forget_decision() const {
   if (prepared_.empty()) return false;
   if (is_mutant(TransactionMutant::kForgetsDecisionEarly)) return phase_ >= Phase::kCommitting;
-  return phase_ == Phase::kDone && ending_ == Ending::kCommitted;
+  if (phase_ != Phase::kDone || ending_ != Ending::kCommitted) return false;
+  CHECK(awaited().empty(), "transactions rule 6: a decision is kept until every participant has answered");
+  return true;
 }
 
 std::vector<std::pair<ShardId, Dot>> Coordinator::positions() const {

@@ -1,5 +1,6 @@
 #include "server/execution/transactions/transaction_recovery.h"
 
+#include "base/check.h"
 #include "base/clock.h"
 #include "server/shard/transactions/participant.h"
 
@@ -80,6 +81,7 @@ void TransactionRecovery::repeat_commit(const TransactionId& id, const DecisionR
   };
   const auto progress = std::make_shared<Progress>(Progress{row.participants.size()});
   const auto on_reply = [this, id, progress](std::string_view bytes) {
+    CHECK(progress->awaited > 0, "transactions rule 6: each participant counts once");
     const std::optional<BranchReply> reply = BranchReply::decode(bytes);
     progress->all_applied &= reply && reply->status == BranchReply::Status::kCommitted;
     Shard* const home = shards_.find(id.home);

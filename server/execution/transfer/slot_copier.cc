@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/check.h"
 #include "base/clock.h"
 #include "server/backup/format/sibling_batches.h"
 
@@ -61,6 +62,10 @@ void SlotCopier::forget() {
 
 // A serial that is not the expected one means that another driver, or a repetition, has changed the copy.
 void SlotCopier::send(ShardId shard, const TransferRequest& request, OnDone on_done) {
+  CHECK(request.step != Step::kRelease || transfer().phase >= cluster::TransferPhase::kSettling,
+        "moving slots rule 1: the source releases only after draining");
+  CHECK(request.step != Step::kAcquire || (last_read_.is_final && batches_.empty()),
+        "moving slots rule 1: the target imports up to the release before it acquires");
   const bool to_source = shard == transfer().source;
   sender_.send(shard, request, [this, to_source, done = std::move(on_done)](TransferReply* reply) mutable {
     if (reply == nullptr || reply->state.id != transfer().id) return forget();

@@ -4,6 +4,7 @@
 #include <numeric>
 #include <utility>
 
+#include "base/check.h"
 #include "base/clock.h"
 #include "cluster/map/transfer_mutant.h"
 
@@ -111,6 +112,8 @@ void TransferDriver::measure() {
 
 // A release may be on its way, also from an earlier leader. The source's log decides which of the two comes first.
 void TransferDriver::cancel_attempt() {
+  CHECK(transfer().phase == TransferPhase::kSettling && !copier_->has_released(),
+        "moving slots rule 4: no cancel follows a known release");
   if (is_mutant(cluster::TransferMutant::kCancelsOnlyInTheMap)) {
     progress_.cancelled = true;
     return;
@@ -181,6 +184,9 @@ bool TransferDriver::end_phase(cluster::ShardLayout& next) {
     case TransferPhase::kDraining:
       return enter_if(is_overdue(), TransferPhase::kCopying) || enter_if(completed, TransferPhase::kSettling);
     case TransferPhase::kSettling:
+      CHECK(!progress_.cancelled || (progress_.ended.contains(transfer().source) && !copier_->has_released()) ||
+                is_mutant(cluster::TransferMutant::kCancelsOnlyInTheMap),
+            "moving slots rule 4: only the source's log cancels an attempt");
       return enter_if(progress_.cancelled, TransferPhase::kCopying) ||
              enter_if(copier_->has_acquired(), TransferPhase::kAcquired);
     case TransferPhase::kAcquired:

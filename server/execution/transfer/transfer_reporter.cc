@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/check.h"
 #include "cluster/map/transfer_mutant.h"
 #include "server/shard/quorums/shard_quorums.h"
 
@@ -92,6 +93,9 @@ bool TransferReporter::is_ready(Shard& shard) const {
 // The gate lets no further write to the slots through, while other slots may get some all the time. A hint is deleted
 // only once it has settled.
 bool TransferReporter::has_settled(Shard& shard) {
+  CHECK(gate_.hands_over(shard.id()), "moving slots rule 1: no write reaches the slots after the report");
+  CHECK(phase_revision_ == gate_.layout().transfer->phase_revision,
+        "moving slots rule 3: the writes that must settle are those of this phase");
   if (!shard.replica().exists()) return !should_hold_replica(shard) && !stores_hints(shard);
   const Clock& writes = must_settle_.try_emplace(shard.id(), shard.clocks().held_writes()).first->second;
   return shard.replica().is_complete() && shard.clocks().has_settled(writes) && !stores_hints(shard);

@@ -191,6 +191,7 @@ void Rebuild::join(const Clock& clock, const RetiredWriters& retired) {
 }
 
 bool Rebuild::install(std::string_view keys, std::string_view next) {
+  CHECK(begun_ && keyspace_.meta().applied() == records_.last(), "rebuild step 3: a piece's records are applied first");
   std::optional<Piece> piece = Piece::decode(keys);
   if (!piece) return false;
   if (buckets_) {
@@ -216,7 +217,7 @@ bool Rebuild::install(std::string_view keys, std::string_view next) {
 }
 
 Rebuild::Outcome Rebuild::finish() {
-  CHECK(state_ == State::kDone);
+  CHECK(state_ == State::kDone && (!buckets_ || buckets_->done()), "rebuild step 2: all differing buckets are copied");
   keyspace_.rebuilder().end(stamp_);
   return reached_;
 }

@@ -4,6 +4,7 @@
 #include <string>
 #include <utility>
 
+#include "base/check.h"
 #include "server/process/log.h"
 #include "server/replication/repair_wire.h"
 
@@ -129,6 +130,7 @@ void RebuildDriver::start(Time now) {
 }
 
 void RebuildDriver::advance(Time now) {
+  CHECK(!rebuild_->begun() || !services_.whole(), "rebuild step 1: the replica does not serve");
   const int64_t now_ms = now / consensus::kMillisecond;
   // A hung source keeps its connection. The leader gets more time: one command or one key may take seconds.
   const std::string_view leader = services_.leader();
@@ -167,6 +169,7 @@ void RebuildDriver::finish(Time now) {
   retry_at_ = now;
   failures_ = 0;
   group().rebuilt(finished_->base, {}, finished_->source_term, now);
+  CHECK(group().term() >= finished_->source_term, "rebuild step 5: the replica adopts the source's term");
   services_.replica.rebuilt(finished_->base.index);
   log_info("shard " + std::to_string(shard_) + ": rebuilt, " + std::to_string(rebuild_->keys()) + " keys");
   close();

@@ -85,7 +85,7 @@ Result<> WriterLogs::write(const Record& record) {
   if (Result<> done = journal(record.dot, encoded_); !done) return done;
   // It was evaluated on the applied state, so its causes are there, and it need not be decoded again.
   lmdb_store::Keyspace& keyspace = services_.keyspace;
-  CHECK(keyspace.meta().applied()[record.dot.log] + 1 == record.dot.number);
+  CHECK(keyspace.meta().applied()[record.dot.log] + 1 == record.dot.number, "join steps 1 and 5: a log has no gap");
   keyspace.applier().apply(record, keyspace.meta().has_newer_rows() ? Replay::kYes : Replay::kNo);
   services_.joined(record);
   return {};
@@ -207,6 +207,7 @@ bool WriterLogs::adopt(const RecordLogs& rebuilt) {
     for (uint64_t next = held()[id] + 1; next <= last; ++next) {
       if (!journal({id, next}, rebuilt.logs().at(id).at(next))) return false;
     }
+    CHECK(held()[id] >= last, "rebuild step 4: the replica holds the source's unsettled records");
   }
   if (!journal_of_all.write().ok() || !journal_of_all.sync().ok()) return false;
   adopting_.reset();

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/check.h"
 #include "server/process/log.h"
 
 namespace capstan {
@@ -76,6 +77,7 @@ void BulkApplier::build_record(const KeyRef& staging) {
 void BulkApplier::cancel(const KeyRef& target) { evaluation_.effects().remove(target.database, target.name); }
 
 void BulkApplier::move_chunks(const KeyRef& staging, const KeyRef& target, const BulkIntent& intent) {
+  CHECK(!shard_.member || shard_.member->serves(), "bulk writes step 3: only the leader applies chunks");
   // Each record rewrites a key that has a type conflict, so such a key gets few large ones.
   const size_t wanted_bytes = evaluation_.keys().is_decoded(target) ? size_t{8} << 20 : 1;
   uint64_t left = evaluation_.collections().find(staging, ElementKind::kField).size - 1;

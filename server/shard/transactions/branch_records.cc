@@ -1,5 +1,6 @@
 #include "server/shard/transactions/branch_records.h"
 
+#include "base/check.h"
 #include "base/clock.h"
 #include "server/shard/transactions/open_branch.h"
 #include "server/shard/transactions/transaction_mutant.h"
@@ -112,6 +113,8 @@ BranchRecords::Step BranchRecords::confirm_reader(Branch& branch, int64_t now_ms
 
 BranchRecords::Step BranchRecords::prepare(Branch& branch, int64_t now_ms) {
   if (!branch.writes || !has_writes(*branch.writes) || records_.read_only()) return confirm_reader(branch, now_ms);
+  CHECK(branch.id.home == shard_.id || branch.locked_effects == branch.writes->effects.record().keys.size(),
+        "transactions rule 1: a branch has locked every key that it writes");
   OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
   // The weak writes that the branch has seen settle with this record, so the next leader has them too.
   if (branch.writes->saw_unsettled) evaluation_.dependencies().add_all_keys();
@@ -130,6 +133,7 @@ BranchRecords::Step BranchRecords::prepare(Branch& branch, int64_t now_ms) {
 
 BranchRecords::Step BranchRecords::decide(Branch& branch, Hlc earliest, std::span<const ShardId> participants,
                                           int64_t now_ms) {
+  CHECK(branch.state == Branch::State::kOpen, "transactions rule 5: a prepared branch cannot decide");
   OpenRecord record = resume(branch, now_ms);
   const DecisionRow row{std::max(earliest, own_time_), {participants.begin(), participants.end()}};
   const bool has_row = !participants.empty();
@@ -152,6 +156,7 @@ BranchRecords::Step BranchRecords::decide(Branch& branch, Hlc earliest, std::spa
 // ---- prepared branches
 
 BranchRecords::Step BranchRecords::commit(Branch& branch, Hlc time, int64_t now_ms) {
+  CHECK(branch.state == Branch::State::kPrepared, "transactions rule 6: a repeated commit is applied once");
   if (!records_.has_room()) return failed_step(kDiskFullError);
   // The shard has become a standby or is being restored, so its keys are being replaced.
   if (records_.read_only()) branch.writes.reset();

@@ -1,5 +1,6 @@
 #include "server/shard/transactions/branch_table.h"
 
+#include "base/check.h"
 #include "base/clock.h"
 #include "server/shard/transactions/transaction_mutant.h"
 
@@ -17,6 +18,7 @@ LockTarget target_of(const PreparedRow::LockedRange& range) {
 }  // namespace
 
 void Branch::rerun_at(Hlc requested, Hlc own) {
+  CHECK(state == State::kOpen, "transactions rule 10: only an open branch runs again");
   requested_timestamp = requested;
   timestamp = own;
   last_change_ms = 0;
@@ -125,6 +127,7 @@ Branch* BranchTable::find(const TransactionId& id) {
 }
 
 Branch& BranchTable::open(const TransactionId& id, LockAge age, Hlc timestamp) {
+  CHECK(!branches_.contains(id), "transactions rule 2: a branch is opened once");
   if (branches_.empty()) changes_.reset(shard_.clock.last().ms());
   Branch& branch = branches_.try_emplace(id, id, age).first->second;
   branch.requested_timestamp = branch.timestamp = timestamp;
@@ -145,6 +148,7 @@ void BranchTable::erase_when_applied(Branch& branch, uint64_t index) {
 }
 
 TimeWindow BranchTable::window_of(Branch& branch) const {
+  CHECK(branch.dated_locks <= branch.locks.locks().size(), "transactions rule 10: a branch keeps its locks");
   for (const auto& lock : std::span(branch.locks.locks()).subspan(branch.dated_locks))
     branch.last_change_ms = std::max(branch.last_change_ms, changes_.last_change_ms(lock->target()));
   branch.dated_locks = branch.locks.locks().size();

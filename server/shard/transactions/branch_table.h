@@ -62,6 +62,7 @@ class BranchTable final : private LockLoader, private RecordObserver {
 
   // Follows a change of term. Call it before any other method. Throws lmdb_store::DamagedData if a row is unreadable.
   void load_locks() override;
+  bool is_loaded() const { return loaded_ != Loaded::kNo; }
   // Call it once per loop iteration.
   void turn();
 

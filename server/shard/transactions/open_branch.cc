@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/check.h"
 #include "server/shard/commands/command_parts.h"
 #include "server/shard/commands/command_runner.h"
 #include "server/shard/replica/replica_view.h"
@@ -68,6 +69,7 @@ OpenBranch::OpenBranch(CommandParts& parts, Branch& branch)
     evaluation_.begin(true, branch_.timestamp.ms(), {dot, branch_.timestamp, context});
   }
   evaluation_.rows().read_at_once(true);
+  CHECK(evaluation_.effects().record().hlc == branch_.timestamp, "transactions rule 9: all calls have one timestamp");
   parts_.bulk_guard.set_branch(this);
 }
 
@@ -89,6 +91,9 @@ bool OpenBranch::try_lock(Call call) {
 }
 
 Outcome OpenBranch::run(Call& call, std::span<const GuestKey> guests) {
+  const auto covers_everything = [](const std::unique_ptr<Lock>& lock) { return !lock->target().database; };
+  CHECK(!call.spec->is(kSwapsDatabases) || std::ranges::any_of(branch_.locks.locks(), covers_everything),
+        "database numbers rule 1: SWAPDB locks all databases");
   router_ = call.router;
   call.translate(evaluation_.numbers().current());
   const size_t first_event = evaluation_.events().size();

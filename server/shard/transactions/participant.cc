@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdlib>
 
+#include "base/check.h"
 #include "server/scripting/script_engine.h"
 #include "server/shard/commands/command_parts.h"
 #include "server/shard/transactions/branch_commands.h"
@@ -85,6 +86,8 @@ void Participant::turn(int64_t now_ms) {
 
 Result<> Participant::begin(TransactionHeader& header, int64_t now_ms) try {
   table_.load_locks();
+  CHECK(table_.is_loaded(), "transactions rule 4: a leader restores the prepared locks first");
+  CHECK(!table_.decisions().contains(header.id), "transactions rule 5: a transaction is decided once");
   header.timestamp = parts_.shard.clock.next(parts_.shard.clock.time(now_ms));
   table_.open(header.id, header.age, header.timestamp);
   return {};
@@ -139,6 +142,7 @@ Participant::Step Participant::dispatch(BranchRequest& request, const Environmen
 }
 
 Participant::Step Participant::give_up(const Branch& branch, std::string_view error) {
+  CHECK(branch.state == Branch::State::kOpen, "transactions rule 4: a prepared branch keeps its locks");
   table_.erase(branch);
   return {{.status = error.empty() ? BranchStatus::kAborted : BranchStatus::kFailed, .error = std::string(error)}};
 }
@@ -213,6 +217,8 @@ std::optional<Participant::Step> Participant::obstacle(Branch& branch, const Bra
 
 // Any status but kOpen means that the branch has to be given up.
 Participant::Step Participant::evaluate(Branch& branch, const BranchRequest& request, const Environment& environment) {
+  CHECK(branch.requests + 1 == request.number, "transactions rule 2: a branch misses no request");
+  CHECK(!branch.locks.disturbed(), "transactions rule 8: a branch takes no call after a weak write to its keys");
   const uint64_t max_bytes = std::min<uint64_t>(request.header.max_reply_bytes, kMaxPreparedBytes);
   Step step{{.status = BranchStatus::kOpen}};
   OpenBranch open(parts_, branch);

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/check.h"
 #include "server/backup/change_import.h"
 #include "server/commands/data/dump/import_marks.h"
 #include "server/shard/commands/command_parts.h"
@@ -170,6 +171,7 @@ class TransferEvaluation {
     if (!branches_.branches().empty() || (request_.merges && !branches_.decisions().empty()))
       return refuse(Status::kBusy, "a transaction is open");
     if (has_bulk_write()) return refuse(Status::kBusy, "a large write is being applied");
+    CHECK(state_.stage == Stage::kSending, "moving slots rule 4: the source releases once");
     state_.stage = Stage::kReleased;
     state_.target_start = request_.target_start;
     state_.is_handover = true;
@@ -182,6 +184,7 @@ class TransferEvaluation {
   }
 
   void cancel() {
+    CHECK(state_.stage == Stage::kSending, "moving slots rule 4: a release is never cancelled");
     state_.cancelled_attempt = std::max(state_.cancelled_attempt, request_.attempt);
     changed_ = true;
   }
@@ -189,6 +192,7 @@ class TransferEvaluation {
   // ---- the target
 
   void set_cursor(std::optional<backup::CopyCursor> cursor) {
+    CHECK(!has_pending_step_ && request_.serial == state_.serial, "moving slots rule 1: the target imports in order");
     state_.cursor = std::move(cursor);
     ++state_.serial;
     changed_ = true;
