@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "server/replication/anti_entropy.h"
+#include "server/shard/transactions/branch_messages.h"
 #include "server/table/command_info.h"
 #include "server/table/key_positions.h"
 
@@ -19,6 +20,14 @@ std::optional<Objection> refuse_with(std::string_view error) {
 std::optional<Objection> retry_if(bool condition, Outcome outcome) {
   if (!condition) return std::nullopt;
   return Objection{outcome};
+}
+
+// A key that a branch copies from another shard is stored at once, twice in the journal and up to twice in the data
+// file.
+bool lacks_space_for_copy(const ShardState& shard, const BranchRequest& request) {
+  const auto stores_copy = [](const auto& call) { return (call.spec->flags & kWrite) != 0 && !call.guests.empty(); };
+  return std::ranges::any_of(request.calls, stores_copy) &&
+         (shard.lacks_space() || request.bytes() > shard.journal->budget().journal_bytes / 2);
 }
 
 template <typename... Checks>
@@ -75,6 +84,7 @@ std::optional<Objection> Repetition::object(const Context& on, const CheckedRequ
 
 // RENAME copies its key. A restore's or standby's batches add data, but the feed's short commands may free space.
 std::optional<Objection> DiskReserve::object(const Context& on, const CheckedRequest& request) {
+  if (request.branch && lacks_space_for_copy(on.shard, *request.branch)) return refuse_with(kDiskReserveError);
   const auto is_batch = [](std::string_view word) { return word.size() > 4096; };
   const Call* const call = request.call;
   const bool copies = call != nullptr && (call->spec->is(kMovesKey) ||
@@ -83,12 +93,16 @@ std::optional<Objection> DiskReserve::object(const Context& on, const CheckedReq
 }
 
 std::optional<Objection> OutOfMemory::object(const Context&, const CheckedRequest& request) {
+  if (request.branch) return refuse_with(request.branch->denies_oom ? kOutOfMemoryError : "");
   if (!request.has(kDenyOom)) return std::nullopt;
   std::string error(request.call == nullptr ? kExecAbortPrefix : "");
   return Objection{.error = error.append(kOutOfMemoryError), .is_result = true};
 }
 
 std::optional<Objection> TooFewReplicas::object(const Context&, const CheckedRequest& request) {
+  const auto is_refused = [](const BranchCall& call) { return needs_min_replicas(*call.spec); };
+  if (request.branch)
+    return refuse_with(std::ranges::any_of(request.branch->calls, is_refused) ? kNoReplicasError : "");
   if (request.call == nullptr) return refuse_with(std::string(kExecAbortPrefix).append(kNoReplicasError));
   return refuse_with(needs_min_replicas(*request.call->spec) ? kNoReplicasError : "");
 }

@@ -1,5 +1,5 @@
-// The conditions under which a shard does not run a request as usual. Single commands and transactions go through the
-// same list, `CheckList` below. To add a condition, write a check and give it a place there.
+// The conditions under which a shard does not run a request as usual. Single commands, transactions and branches go
+// through the same list, `CheckList` below. To add a condition, write a check and give it a place there.
 // Belongs to the shard's worker.
 #pragma once
 
@@ -13,6 +13,8 @@
 
 namespace capstan {
 
+struct BranchRequest;
+
 // The points at which checks are made, in the order in which a request passes them. A transaction cannot pause once its
 // record has begun, so it waits for the locks of all its commands first.
 enum CheckPoint : unsigned {
@@ -25,6 +27,8 @@ enum CheckPoint : unsigned {
   kBeforeTransaction = 1u << 4,
   kAtTransaction = 1u << 5,
   kNestedCommand = 1u << 6,  // each command of a transaction or script, when it runs
+  // The calls of one BranchRequest, before they take their locks. Each then passes kNestedCommand.
+  kBranchCalls = 1u << 7,
 };
 
 struct CheckedRequest {
@@ -33,6 +37,7 @@ struct CheckedRequest {
   bool can_wait = true;  // for rows, for a long read or for another leader
   Call* call = nullptr;  // nullptr for a transaction as a whole
   RequestIdentity identity = {};
+  const BranchRequest* branch = nullptr;  // at kBranchCalls
 
   bool has(uint32_t flag) const { return (flags & flag) != 0; }
 };
@@ -64,7 +69,7 @@ struct Context {
 };
 
 struct FullDisk {
-  static constexpr unsigned kPoints = kBeforeCommand | kBeforeTransaction;
+  static constexpr unsigned kPoints = kBeforeCommand | kBeforeTransaction | kBranchCalls;
   static bool active(const Context& on, const CheckedRequest& request) {
     return request.has(kWrite) && !on.records.has_room();
   }
@@ -103,22 +108,22 @@ struct Repetition {
 };
 
 struct DiskReserve {
-  static constexpr unsigned kPoints = kAtCommand | kAtTransaction;
+  static constexpr unsigned kPoints = kAtCommand | kAtTransaction | kBranchCalls;
   static bool active(const Context& on, const CheckedRequest& request) {
-    return request.has(kWrite | kScripting) && on.shard.lacks_space();
+    return request.branch != nullptr || (request.has(kWrite | kScripting) && on.shard.lacks_space());
   }
   static std::optional<Objection> object(const Context& on, const CheckedRequest& request);
 };
 
 struct OutOfMemory {
-  static constexpr unsigned kPoints = kAtCommand | kAtTransaction;
+  static constexpr unsigned kPoints = kAtCommand | kAtTransaction | kBranchCalls;
   static bool active(const Context& on, const CheckedRequest&) { return on.usage.out_of_memory(); }
   static std::optional<Objection> object(const Context& on, const CheckedRequest& request);
 };
 
 // For a transaction as a whole, kWrite says that needs_min_replicas() holds for one of its commands.
 struct TooFewReplicas {
-  static constexpr unsigned kPoints = kAtCommand | kAtTransaction | kNestedCommand;
+  static constexpr unsigned kPoints = kAtCommand | kAtTransaction | kBranchCalls | kNestedCommand;
   static bool active(const Context& on, const CheckedRequest& request) {
     return request.has(kWrite) && on.min_replicas.refuses_writes();
   }

@@ -44,16 +44,6 @@ Hlc plausible_commit_time(const BranchRequest& request, const Participant::Envir
   return ahead ? Hlc() : request.commit_time;
 }
 
-// A copied key is stored at once, twice in the journal and up to twice in the data file.
-bool lacks_space_for(const BranchRequest& request, const CommandParts& parts) {
-  const auto stores_copy = [](const BranchCall& call) {
-    return (call.spec->flags & kWrite) != 0 && !call.guests.empty();
-  };
-  if (parts.records.reserve_refuses(request.flags())) return true;
-  return std::ranges::any_of(request.calls, stores_copy) &&
-         (parts.shard.lacks_space() || request.bytes() > parts.shard.journal->budget().journal_bytes / 2);
-}
-
 // SCRIPT LOAD and the like need the interpreter, but call no commands.
 Outcome run_in_branch(OpenBranch& open, Call& call, std::span<const GuestKey> guests, ShardId shard) {
   if ((call.spec->flags & kScripting) == 0) return open.run(call, guests);
@@ -175,12 +165,8 @@ Participant::Step Participant::take_calls(BranchRequest& request, const Environm
   if (!branch->writes) branch->locks.set_disturbed(false);  // it has not seen anything yet
   const bool is_misrouted = request.header.table_epoch != environment.call.router->table().epoch();
   if (branch->locks.disturbed() || is_misrouted || environment.hands_over_slots) return give_up(*branch);
-  if ((request.flags() & kWrite) != 0 && !parts_.records.has_room()) return give_up(*branch, kDiskFullError);
-  if (lacks_space_for(request, parts_)) return give_up(*branch, kDiskReserveError);
-  if (request.denies_oom && parts_.evaluation.out_of_memory()) return give_up(*branch, kOutOfMemoryError);
-  const auto needs_replicas = [](const BranchCall& call) { return needs_min_replicas(*call.spec); };
-  if (parts_.min_replicas.refuses_writes() && std::ranges::any_of(request.calls, needs_replicas))
-    return give_up(*branch, kNoReplicasError);
+  if (const auto objection = parts_.checks.check(kBranchCalls, {.flags = request.flags(), .branch = &request}))
+    return give_up(*branch, objection->error);
   if (std::optional<Step> waiting = obstacle(*branch, request, environment)) return std::move(*waiting);
   Step step = evaluate(*branch, request, environment);
   if (step.reply.status != BranchStatus::kOpen) return give_up(*branch, step.reply.error);
