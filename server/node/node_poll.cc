@@ -2,8 +2,8 @@
 
 #include <utility>
 
-#include "cluster/net/words.h"
 #include "server/node/node.h"
+#include "server/replication/peer_message.h"
 
 namespace capstan {
 
@@ -31,16 +31,7 @@ void NodePoll::ask(std::string_view question, int64_t timeout_ms, Done done) {
 // Returns false if the node is not connected.
 bool NodePoll::send(const std::string& node, std::string_view verb, unsigned worker, uint64_t id,
                     std::string_view body) {
-  resp::OutputBuffer* const out = worker_.executor().shards().to_node(node);
-  if (out == nullptr) return false;
-  MessageWriter message(*out);
-  message.word(protocol_.name);
-  message.word("1");
-  message.word(verb);
-  message.number(worker);
-  message.number(id);
-  message.word(body);
-  return true;
+  return send_fields(worker_.executor().shards().to_node(node), protocol_.name, "1", verb, worker, id, body);
 }
 
 Result<> NodePoll::receive(const std::string& node, std::span<const std::string_view> words) {

@@ -1,20 +1,12 @@
 #include "server/replication/loss_survey.h"
 
-#include "cluster/net/words.h"
+#include "server/replication/peer_message.h"
 
 namespace capstan {
 namespace {
 
 constexpr std::string_view kAskLosses = "ask";
 constexpr std::string_view kAnswerLosses = "answer";
-
-void begin_losses_message(MessageWriter& message, ShardId shard, std::string_view kind, uint64_t round) {
-  message.word(kLossesMessage);
-  message.word(kLossesVersion);
-  message.number(shard);
-  message.word(kind);
-  message.number(round);
-}
 
 Error malformed_losses_message() { return {ErrorCode::kInvalid, "a malformed losses message"}; }
 
@@ -58,12 +50,8 @@ void LossSurvey::ask(std::span<const std::string> nodes, int64_t now_ms) {
   asked_ = services_.keyspace.lost();
   answers_.clear();
   for (const std::string& node : nodes) {
-    resp::OutputBuffer* const out = services_.to_node(node);
-    if (out == nullptr) continue;
-    MessageWriter message(*out);
-    begin_losses_message(message, shard_, kAskLosses, round_);
-    message.value(services_.clock());
-    message.word(asked_.encode());
+    send_fields(services_.to_node(node), kLossesMessage, kLossesVersion, shard_, kAskLosses, round_, services_.clock(),
+                asked_.encode());
   }
 }
 
@@ -93,11 +81,8 @@ void LossSurvey::answer(std::string_view node, uint64_t round, const Clock& cloc
   const bool current = services_.includes(clock);
   const uint64_t copies = current ? count_unverified_copies(keyspace) : 0;
   for (const lmdb_store::SortKeyRange& range : keyspace.lost().ranges()) asked.remove(range);
-  MessageWriter message(*out);
-  begin_losses_message(message, shard_, kAnswerLosses, round);
-  message.number(current && !keyspace.damage().needs_salvage() ? 1 : 0);  // the counting may have met damage
-  message.number(asked.empty() ? 0 : 1);
-  message.number(copies);
+  const bool ready = current && !keyspace.damage().needs_salvage();  // the counting may have met damage
+  send_fields(out, kLossesMessage, kLossesVersion, shard_, kAnswerLosses, round, ready, !asked.empty(), copies);
 }
 
 }  // namespace capstan

@@ -6,8 +6,8 @@
 #include <string>
 #include <string_view>
 
-#include "cluster/net/words.h"
 #include "quorum/repair/repair_message.h"
+#include "server/replication/peer_message.h"
 
 namespace capstan {
 
@@ -15,11 +15,7 @@ inline constexpr std::string_view kRepairMessage = "repair";
 inline constexpr std::string_view kRepairVersion = "1";
 
 inline void write_repair_message(ShardId shard, const RepairMessage& message, resp::OutputBuffer& out) {
-  MessageWriter writer(out);
-  writer.word(kRepairMessage);
-  writer.word(kRepairVersion);
-  writer.number(shard);
-  writer.value(message);
+  send_fields(&out, kRepairMessage, kRepairVersion, shard, message);
 }
 
 // nullopt: malformed.

@@ -1,8 +1,8 @@
 #include "server/node/sentinel/leader_watch.h"
 
-#include "cluster/net/words.h"
 #include "server/node/node.h"
 #include "server/node/sentinel/node_id.h"
+#include "server/replication/peer_message.h"
 
 namespace capstan {
 namespace {
@@ -81,11 +81,8 @@ Result<> LeaderWatch::fail_over_to(std::string_view node) {
   const Settings& settings = worker_.settings();
   if (node == settings.cluster->me) {
     shards.keep_leadership(kSentinelShard, worker_.monotonic_now_ms() + settings.sentinel.failover_timeout_ms);
-  } else if (resp::OutputBuffer* const out = shards.to_node(node);
-             out != nullptr && supports(shards[kSentinelShard].protocol_version(), Capability::kSentinelRequests)) {
-    MessageWriter message(*out);
-    message.word(kFailoverMessage);
-    message.word("1");
+  } else if (supports(shards[kSentinelShard].protocol_version(), Capability::kSentinelRequests) &&
+             send_fields(shards.to_node(node), kFailoverMessage, "1")) {
     return {};
   }
   return worker_.transfer(kSentinelShard, node);

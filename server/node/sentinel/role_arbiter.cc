@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "cluster/net/words.h"
 #include "server/node/node.h"
+#include "server/replication/peer_message.h"
 
 namespace capstan {
 namespace {
@@ -123,14 +123,7 @@ int64_t RoleArbiter::window_ms() const {
 }
 
 bool RoleArbiter::send(std::string_view node, std::string_view verb, uint64_t id, std::string_view value) {
-  resp::OutputBuffer* const out = worker_.executor().shards().to_node(node);
-  if (out == nullptr) return false;
-  MessageWriter message(*out);
-  message.word(kRoleMessage);
-  message.word("1");
-  message.word(verb);
-  message.number(id);
-  message.word(value);
+  if (!send_fields(worker_.executor().shards().to_node(node), kRoleMessage, "1", verb, id, value)) return false;
   worker_.wake();  // this iteration may have sent its messages already
   return true;
 }

@@ -5,6 +5,7 @@
 
 #include "server/process/log.h"
 #include "server/replication/message_limits.h"
+#include "server/replication/peer_message.h"
 #include "server/replication/transfer/rebuild_buckets.h"
 
 namespace capstan {
@@ -78,9 +79,7 @@ Result<bool> RebuildSource::answer_tree(uint64_t rebuild, WordReader& in, const 
   if (!hashes) return malformed();
   MessageWriter message(out);
   begin(message, shard_, kTree, rebuild);
-  message.value(helped->tree_clock);
-  message.value(helped->has);
-  message.value(HashList{std::move(*hashes)});
+  write_fields(message, helped->tree_clock, helped->has, HashList{std::move(*hashes)});
   return true;
 }
 
@@ -156,19 +155,12 @@ bool RebuildSource::write_piece(Helped& helped, Walk walk, const Has& has, resp:
   MessageWriter message(out);
   begin(message, shard_, kPiece, helped.rebuild);
   message.word(walk.database < kDatabases ? walk.encode() : "");
-  message.value(sent);
-  message.number(has.entries.term_at(sent[log_]));
-  message.word(has.entries.configuration_at(sent[log_]).encode());
-  message.number(has.term);
-  message.number(keyspace_.meta().last_stamp().value);
-  message.value(has.retired);
-  message.word(keys);
-  message.value(helped.has);
+  write_fields(message, sent, has.entries.term_at(sent[log_]), has.entries.configuration_at(sent[log_]).encode());
+  write_fields(message, has.term, keyspace_.meta().last_stamp().value, has.retired, keys, helped.has);
   for (const Dot& end : sent) {
     const uint64_t from = helped.has[end.log];
     if (from == end.number) continue;
-    message.number(end.log.value);
-    message.number(end.number - from);
+    write_fields(message, end.log.value, end.number - from);
     for (uint64_t number = from + 1; number <= end.number; ++number) message.word(record_of({end.log, number}));
   }
   return true;

@@ -2,17 +2,14 @@
 
 #include "base/hash.h"
 #include "base/slot.h"
+#include "server/replication/peer_message.h"
 
 namespace capstan::rebuild_wire {
 
 Error malformed() { return {ErrorCode::kInvalid, "a malformed message of a rebuild"}; }
 
 void begin(MessageWriter& message, ShardId shard, std::string_view kind, uint64_t rebuild) {
-  message.word(kRebuildMessage);
-  message.word(kRebuildVersion);
-  message.number(shard);
-  message.word(kind);
-  message.number(rebuild);
+  write_fields(message, kRebuildMessage, kRebuildVersion, shard, kind, rebuild);
 }
 
 uint64_t sort_key_of(Database database, std::string_view key) {

@@ -1,5 +1,7 @@
 #include "server/replication/writers/writer_messages.h"
 
+#include "server/replication/peer_message.h"
+
 namespace capstan {
 
 namespace {
@@ -45,58 +47,32 @@ Result<WriterMessage> decode_writer_message(std::span<const std::string_view> wo
   return message;
 }
 
-void WriterMessageSender::write(std::string_view node, std::string_view kind,
-                                absl::FunctionRef<void(MessageWriter&)> body) const {
-  resp::OutputBuffer* const out = to_node_(node);
-  if (out == nullptr) return;
-  MessageWriter message(*out);
-  message.word(kWritersMessage);
-  message.word(kWritersVersion);
-  message.number(shard_);
-  message.word(kind);
-  body(message);
+void WriterMessageSender::write(std::string_view node, std::string_view kind, const auto&... fields) const {
+  send_fields(to_node_(node), kWritersMessage, kWritersVersion, shard_, kind, fields...);
 }
 
 void WriterMessageSender::send(std::string_view node, const RecordRange& records, Asked asked) {
-  write(node, kRecords, [&](MessageWriter& message) {
-    message.number(static_cast<unsigned>(asked));
-    message.number(records.log.value);
-    message.number(records.first);
-    const RecordLog& log = logs_.logs().at(records.log);
-    for (uint64_t number = records.first; number <= records.last; ++number) message.word(log.at(number));
-  });
+  resp::OutputBuffer* const out = to_node_(node);
+  if (out == nullptr) return;
+  MessageWriter message(*out);
+  write_fields(message, kWritersMessage, kWritersVersion, shard_, kRecords, static_cast<unsigned>(asked),
+               records.log.value, records.first);
+  const RecordLog& log = logs_.logs().at(records.log);
+  for (uint64_t number = records.first; number <= records.last; ++number) message.word(log.at(number));
 }
 
 void WriterMessageSender::send(std::string_view node, const Holdings& holdings) {
-  write(node, kHolds, [&](MessageWriter& message) {
-    message.number(holdings.writer.value);
-    message.number(holdings.got ? 1 : 0);
-    message.number(holdings.at_once ? 1 : 0);
-    message.value(holdings.clock);
-    message.number(holdings.known_retirement);
-  });
+  write(node, kHolds, holdings.writer.value, holdings.got, holdings.at_once, holdings.clock, holdings.known_retirement);
 }
 
 void WriterMessageSender::send(std::string_view node, const EndQuestion& question) {
-  write(node, kEnd, [&](MessageWriter& message) {
-    message.number(question.round);
-    message.number(question.before);
-    message.number(question.end.log.value);
-    message.number(question.end.number);
-  });
+  write(node, kEnd, question.round, question.before, question.end.log.value, question.end.number);
 }
 
 void WriterMessageSender::send(std::string_view node, const EndAnswer& answer) {
-  write(node, kEnds, [&](MessageWriter& message) {
-    message.number(answer.round);
-    message.number(answer.held.log.value);
-    message.number(answer.held.number);
-    message.number(answer.still ? 1 : 0);
-  });
+  write(node, kEnds, answer.round, answer.held.log.value, answer.held.number, answer.still);
 }
 
-void WriterMessageSender::send_cut(std::string_view node, const Clock& cut) {
-  write(node, kCut, [&](MessageWriter& message) { message.value(cut); });
-}
+void WriterMessageSender::send_cut(std::string_view node, const Clock& cut) { write(node, kCut, cut); }
 
 }  // namespace capstan

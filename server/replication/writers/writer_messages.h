@@ -59,7 +59,7 @@ class WriterMessageSender final : public WriterTransport {
   void send_cut(std::string_view node, const Clock& cut) override;
 
  private:
-  void write(std::string_view node, std::string_view kind, absl::FunctionRef<void(MessageWriter&)> body) const;
+  void write(std::string_view node, std::string_view kind, const auto&... fields) const;
 
   const ShardId shard_;
   const RecordLogs& logs_;

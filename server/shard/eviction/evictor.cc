@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <cstdlib>
 
-#include "cluster/net/words.h"
 #include "server/commands/data/dump/import_marks.h"
 #include "server/process/log.h"
+#include "server/replication/peer_message.h"
 #include "server/shard/old_data.h"
 #include "server/shard/replica/replica_view.h"
 
@@ -201,14 +201,8 @@ void Evictor::share_reads() {
 }
 
 void Evictor::send(std::string_view node, std::string_view entries) {
-  resp::OutputBuffer* const out =
-      !supports(shard_.member->protocol_version(), Capability::kSharedReads) ? nullptr : to_node_(node);
-  if (out == nullptr) return;
-  MessageWriter message(*out);
-  message.word(kReadsMessage);
-  message.word("1");
-  message.number(shard_.id);
-  message.word(entries);
+  if (supports(shard_.member->protocol_version(), Capability::kSharedReads))
+    send_fields(to_node_(node), kReadsMessage, "1", shard_.id, entries);
 }
 
 }  // namespace capstan

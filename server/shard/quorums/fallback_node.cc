@@ -73,13 +73,8 @@ void FallbackNode::deliver(NodeIndex node, const RecordRun& run) const {
   resp::OutputBuffer* const out = links_.to_node(links_.nodes.name(node));
   if (out == nullptr) return;
   MessageWriter message(*out);
-  message.word(kWritersMessage);
-  message.word(kWritersVersion);
-  message.number(links_.shard);
-  message.word("records");
-  message.number(0);
-  message.number(run.first.log.value);
-  message.number(run.first.number);
+  write_fields(message, kWritersMessage, kWritersVersion, links_.shard, "records", 0u, run.first.log.value,
+               run.first.number);
   for (const std::string& record : run.records) message.word(record);
 }
 

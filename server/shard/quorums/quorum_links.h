@@ -10,13 +10,12 @@
 //                    awaited <clock>           to the leader: sessions wait for these unknown logs
 #pragma once
 
-#include <concepts>
 #include <functional>
 #include <string_view>
 
 #include "base/ids.h"
-#include "cluster/net/words.h"
 #include "quorum/quorums/preference_list.h"
+#include "server/replication/peer_message.h"
 
 namespace capstan {
 
@@ -31,20 +30,8 @@ struct QuorumLinks {
 
   template <typename... Fields>
   void send(NodeIndex node, std::string_view kind, const Fields&... fields) const {
-    resp::OutputBuffer* const out = to_node(nodes.name(node));
-    if (out == nullptr) return;
-    MessageWriter message(*out);
-    message.word(kQuorumMessage);
-    message.word(kQuorumMessageVersion);
-    message.number(shard);
-    message.word(kind);
-    (write(message, fields), ...);
+    send_fields(to_node(nodes.name(node)), kQuorumMessage, kQuorumMessageVersion, shard, kind, fields...);
   }
-
- private:
-  static void write(MessageWriter& message, const std::integral auto& field) { message.number(field); }
-  static void write(MessageWriter& message, std::string_view field) { message.word(field); }
-  static void write(MessageWriter& message, const auto& field) { message.value(field); }
 };
 
 // The directives that quorums read, for one shard.
