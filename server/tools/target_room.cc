@@ -1,7 +1,6 @@
 #include "server/tools/target_room.h"
 
 #include <algorithm>
-#include <iostream>
 
 #include "server/tools/backup/interrupt.h"
 
@@ -43,30 +42,23 @@ bool check_room_for_restore(const EvictingCluster& target, const MemoryEstimate&
   uint64_t needed_bytes = 0;
   for (const auto& [node, shards] : target.shards_by_node)
     needed_bytes = std::max(needed_bytes, size.need(shards, target.table).all_bytes);
-  require_room(target.limit, needed_bytes, allow_eviction);
-  return needed_bytes <= target.limit.bytes;
+  return require_room(target.limit, needed_bytes, allow_eviction);
 }
 
 void check_room_for_link(const EvictingCluster& target, const std::optional<EvictingCluster>& source,
                          bool allow_eviction) {
+  const std::string loss = ", and after a promotion " + target.limit.policy +
+                           " would evict what exceeds the target's maxmemory of " + std::to_string(target.limit.bytes);
   // A volatile policy does not bound the keys without a TTL, which only a volatile target would keep too.
-  const auto keeps_persistent_keys = [](const EvictingCluster& of) { return of.limit.policy.starts_with("volatile"); };
-  const bool bounded = source && (!keeps_persistent_keys(*source) || keeps_persistent_keys(target));
-  const double ratio = bounded ? largest_share(target) / largest_share(*source) : 0;
-  const auto needed_bytes = bounded ? static_cast<uint64_t>(static_cast<double>(source->limit.bytes) * ratio) : 0;
-  if (bounded && needed_bytes <= target.limit.bytes) return;
-  const std::string problem =
-      (bounded ? "the source may grow to " + std::to_string(needed_bytes) + " bytes" : "the source has no size limit") +
-      ", and after a promotion " + target.limit.policy + " would evict what exceeds the target's maxmemory of " +
-      std::to_string(target.limit.bytes);
-  if (!allow_eviction) {
-    const std::string advice = bounded
-                                   ? room_advice(needed_bytes)
-                                   : "To hold all keys, set maxmemory-policy noeviction on every node of the target. " +
-                                         std::string(kPersistAdvice);
-    throw OverLimit(problem + ". " + advice + ". To accept the loss, add " + kAllowEvictionFlag);
+  if (!source || (source->limit.keeps_persistent_keys() && !target.limit.keeps_persistent_keys())) {
+    const std::string advice = "To hold all keys, set maxmemory-policy noeviction on every node of the target. ";
+    return refuse_eviction("the source has no size limit" + loss, advice + kPersistAdvice, allow_eviction);
   }
-  std::cerr << "Warning: " << problem << ".\n";
+  const double ratio = largest_share(target) / largest_share(*source);
+  const auto bytes = static_cast<uint64_t>(static_cast<double>(source->limit.bytes) * ratio);
+  if (bytes <= target.limit.bytes) return;
+  refuse_eviction("the source may grow to " + std::to_string(bytes) + " bytes" + loss, room_advice(bytes),
+                  allow_eviction);
 }
 
 }  // namespace capstan::tools

@@ -87,14 +87,18 @@ std::string room_advice(uint64_t needed_bytes) {
          kPersistAdvice;
 }
 
-void require_room(const EvictionLimit& limit, uint64_t needed_bytes, bool allow_eviction) {
-  if (needed_bytes <= limit.bytes) return;
+void refuse_eviction(const std::string& problem, const std::string& advice, bool allow_eviction) {
+  if (!allow_eviction) throw OverLimit(problem + ". " + advice + ". To accept the loss, add " + kAllowEvictionFlag);
+  std::cerr << "Warning: " << problem << ".\n";
+}
+
+bool require_room(const EvictionLimit& limit, uint64_t needed_bytes, bool allow_eviction) {
+  if (needed_bytes <= limit.bytes) return true;
   const std::string problem = "the keys need about " + std::to_string(needed_bytes) +
                               " bytes, which exceeds the target's maxmemory of " + std::to_string(limit.bytes) +
                               ", and " + limit.policy + " then evicts some";
-  if (!allow_eviction)
-    throw OverLimit(problem + ". " + room_advice(needed_bytes) + ". To accept the loss, add " + kAllowEvictionFlag);
-  std::cerr << "Warning: " << problem << ".\n";
+  refuse_eviction(problem, room_advice(needed_bytes), allow_eviction);
+  return false;
 }
 
 std::map<std::string, std::vector<uint32_t>> shards_by_node(ServerConnection& server,

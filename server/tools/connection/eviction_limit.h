@@ -17,6 +17,8 @@ inline constexpr const char* kPersistAdvice =
 struct EvictionLimit {
   uint64_t bytes = 0;
   std::string policy;
+
+  bool keeps_persistent_keys() const { return policy.starts_with("volatile"); }
 };
 
 // The keys do not fit the target's maxmemory.
@@ -48,8 +50,10 @@ class NodeLimits {
 
 // Tells the operator how to make the target keep so many bytes.
 std::string room_advice(uint64_t needed_bytes);
-// If the fullest node needs more than the limit, throws OverLimit, or with `allow_eviction` prints a warning.
-void require_room(const EvictionLimit& limit, uint64_t needed_bytes, bool allow_eviction);
+// Throws OverLimit with the problem and the advice. With `allow_eviction` it only prints a warning.
+void refuse_eviction(const std::string& problem, const std::string& advice, bool allow_eviction);
+// Returns whether the keys of the fullest node fit the limit, and calls refuse_eviction() if they do not.
+bool require_room(const EvictionLimit& limit, uint64_t needed_bytes, bool allow_eviction);
 // The shards of each node. Without a map, as on a single node, one node has them all.
 std::map<std::string, std::vector<uint32_t>> shards_by_node(ServerConnection& server, const std::vector<uint32_t>& all);
 

@@ -67,13 +67,13 @@ TargetMemory::Need TargetMemory::fullest_node(const Usage& usage) {
   return fullest_node(usage, [&](const std::vector<uint32_t>& shards) { return usage.of(shards); });
 }
 
-void TargetMemory::check_need(const EvictionLimit& limit, Need need) const {
-  if (limit.policy.starts_with("volatile") && need.pinned_bytes > limit.bytes) {
+bool TargetMemory::check_need(const EvictionLimit& limit, Need need) const {
+  if (limit.keeps_persistent_keys() && need.pinned_bytes > limit.bytes) {
     throw OverLimit("the keys need about " + std::to_string(need.pinned_bytes) + " bytes that " + limit.policy +
                     " cannot evict, which exceeds the target's maxmemory of " + std::to_string(limit.bytes) + ". " +
                     room_advice(need.all_bytes));
   }
-  require_room(limit, need.all_bytes, allow_eviction_);
+  return !require_room(limit, need.all_bytes, allow_eviction_);
 }
 
 void TargetMemory::check_estimate(const MemoryEstimate& estimate, Mode mode) {
@@ -90,10 +90,7 @@ void TargetMemory::check_estimate(const MemoryEstimate& estimate, Mode mode) {
 }
 
 bool TargetMemory::check_usage(const Usage& usage) {
-  if (!usage.limit) return false;
-  const Need used = fullest_node(usage);
-  check_need(*usage.limit, used);
-  return used.all_bytes > usage.limit->bytes;
+  return usage.limit && check_need(*usage.limit, fullest_node(usage));
 }
 
 // A silent node would delay every check, so the nodes are asked only whether a limit that seems exceeded was raised.

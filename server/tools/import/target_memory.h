@@ -44,8 +44,9 @@ class TargetMemory {
   bool read_shards(Usage& usage);
   Need fullest_node(const Usage& usage);
   Need fullest_node(const Usage& usage, const std::function<Need(const std::vector<uint32_t>&)>& need_of);
+  // Both return whether the target is going to evict keys.
   bool check_usage(const Usage& usage);
-  void check_need(const EvictionLimit& limit, Need need) const;
+  bool check_need(const EvictionLimit& limit, Need need) const;
 
   ImportTarget& target_;
   NodeLimits nodes_;
