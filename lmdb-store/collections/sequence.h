@@ -89,11 +89,6 @@ class Sequence {
   bool put(const ElementView& element);
   // False: there is none.
   bool erase(const Place& place);
-  // `count` elements from next(), ascending, all behind those that are there. Pages are filled to the brim.
-  template <typename Next>
-  void build(uint64_t count, Next next) {
-    for (; count > 0; --count) put(next());
-  }
 
   // --- memory
   // Frees clean pages that were not used since it last came by, from a hand on that goes round (CLOCK). Looks at so

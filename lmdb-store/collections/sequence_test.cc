@@ -152,8 +152,7 @@ BOOST_AUTO_TEST_CASE(large_elements_stand_alone_among_others) {
 }
 
 BOOST_AUTO_TEST_CASE(built_sequences_are_full) {
-  uint64_t word = 0;
-  sequence.build(10'000, [&] { return element_at(++word, "id"); });
+  for (uint64_t word = 1; word <= 10'000; ++word) sequence.put(element_at(word, "id"));
   BOOST_TEST(sequence.count() == 10'000u);
   BOOST_TEST(fill() > 0.97);
 }

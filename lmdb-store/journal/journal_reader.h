@@ -59,7 +59,6 @@ class JournalReader {
   Result<> open(size_t segment);
   // True: the journal goes on in the next segment; false: end_ says where and why it ends.
   Result<bool> read_segment();
-  Result<bool> read_frame(std::string_view frame, uint64_t offset);
   bool entries_are_well_formed(std::string_view entries) const;
   Result<> deliver(std::string_view entries, Position position);
   Result<> deliver_part(const EntryHeader& header, std::string_view payload, Position position);

@@ -151,12 +151,8 @@ void measure_list(uint64_t count) {
     sequence.at(sequence.count() - 1, cursor, kAtOnce);
     sequence.erase(cursor.element().place);
   });
-  uint64_t built = 0;
   measure("build", 1, [&](uint64_t) {
-    sequence.build(count, [&] {
-      ++built;
-      return view_of({built, {}}, built, "abc");
-    });
+    for (uint64_t word = 1; word <= count; ++word) sequence.put(view_of({word, {}}, word, "abc"));
   });
   measure("drop", 1, [&](uint64_t) { sequence.drop(SIZE_MAX); });
 }

@@ -262,10 +262,6 @@ Replication replication_of(const Topology& topology, ReportedRole role) {
   return replication;
 }
 
-void write_role(const Topology& topology, resp::Writer& writer) {
-  write_reported_role(topology, ReportedRole::kOwn, writer);
-}
-
 void write_reported_role(const Topology& topology, ReportedRole role, resp::Writer& writer) {
   const Replication replication = replication_of(topology, role);
   if (replication.leads) {

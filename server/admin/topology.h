@@ -44,7 +44,6 @@ class Topology {
     const Member* master = nullptr;
     consensus::Term epoch = 0;
     bool failing = false;
-    bool holds_nothing() const { return leads.empty() && follows.empty(); }
     bool replicates() const { return leads.empty() && !follows.empty(); }
   };
   // Who holds a shard, as this node knows it.
@@ -118,7 +117,6 @@ struct Replication {
 Replication replication_of(const Topology& topology, ReportedRole role = ReportedRole::kOwn);
 
 // ROLE.
-void write_role(const Topology& topology, resp::Writer& writer);
 void write_reported_role(const Topology& topology, ReportedRole role, resp::Writer& writer);
 
 // CLUSTER INFO, NODES, SLOTS, SHARDS. Precondition: clustered().

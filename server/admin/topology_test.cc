@@ -34,6 +34,10 @@ struct View {
   }
 };
 
+void write_role(const Topology& topology, resp::Writer& writer) {
+  write_reported_role(topology, ReportedRole::kOwn, writer);
+}
+
 bool contains(const std::string& text, const std::string& part) { return text.find(part) != std::string::npos; }
 
 std::string bulk(const std::string& text) { return "$" + std::to_string(text.size()) + " " + text + " "; }

@@ -113,6 +113,12 @@ void GroupMember::receive(std::string_view node, const Message& message, Time no
   replica_.receive(message, now);
 }
 
+Result<> GroupMember::receive(std::string_view node, std::span<const std::string_view> words, Time now) {
+  if (words[0] == kWritersMessage) return receive_writers(node, words, now);
+  if (words[0] == kLossesMessage) return anti_entropy_->self_repair().survey().receive(node, words);
+  return words[0] == kRepairMessage ? anti_entropy_->receive(node, words, now) : rebuilds_.receive(node, words, now);
+}
+
 bool GroupMember::has_heard(PeerId peer, Time since) const {
   const auto heard = heard_at_.find(peer);
   return heard != heard_at_.end() && heard->second >= since;
@@ -506,11 +512,6 @@ RebuildDriver::Services GroupMember::rebuild_services() {
           .whole = [this] { return whole(); },
           .store = [this] { return services_.store(rebuilt_state()); },
           .protocol_version = [this] { return protocol_version(); }};
-}
-
-Result<> GroupMember::receive_rebuild(std::string_view node, std::span<const std::string_view> words, Time now) {
-  if (words[0] == kLossesMessage) return anti_entropy_->self_repair().survey().receive(node, words);
-  return words[0] == kRepairMessage ? anti_entropy_->receive(node, words, now) : rebuilds_.receive(node, words, now);
 }
 
 Time GroupMember::next_deadline() const {

@@ -165,10 +165,8 @@ class GroupMember {
   Hlc newest_applied_timestamp() const { return newest_applied_; }
 
   // --- writers' logs
-  // The dot of the record that write() takes next; its context is all that is applied.
-  Dot next_write() { return writers_.next(); }
-  // Of a command at another level than STRONG: journaled and joined at once. Precondition: whole(). Errors:
-  // WriterLogs::write().
+  // Journals and applies a weak write. Its dot is writers().next(), and its context is the applied clock.
+  // Precondition: whole(). Errors: WriterLogs::write().
   Result<> write(const Record& record);
   const WriterLogs& writers() const { return writers_; }
   WriterLogs& writers() { return writers_; }
@@ -180,8 +178,6 @@ class GroupMember {
   }
   // Sends the node's replica committed Raft entries that follow `index`. This needs no leader.
   void send_committed(std::string_view node, consensus::Index index);
-  // kInvalid: malformed.
-  Result<> receive_writers(std::string_view node, std::span<const std::string_view> words, consensus::Time now);
   // Writers that are gone for good, by what is applied: what their logs have no more, nobody waits for.
   const RetiredWriters& retired_writers() const { return retired_writers_; }
 
@@ -202,8 +198,8 @@ class GroupMember {
 
   // --- what other nodes send
   void receive(std::string_view node, const consensus::Message& message, consensus::Time now);
-  // A `rebuild` or `repair` message. kInvalid: malformed.
-  Result<> receive_rebuild(std::string_view node, std::span<const std::string_view> words, consensus::Time now);
+  // A message about writer logs, a state transfer, a repair or lost keys. kInvalid: malformed.
+  Result<> receive(std::string_view node, std::span<const std::string_view> words, consensus::Time now);
   AntiEntropy& anti_entropy() { return *anti_entropy_; }
   bool rebuilding() const { return group().rebuilding(); }
   // The link to a node was made, or lost with what was on its way.
@@ -240,6 +236,7 @@ class GroupMember {
   Record blank_record(consensus::Index index);
   std::string empty_record(consensus::Index index);
   bool holds_context_of(std::string_view record);
+  Result<> receive_writers(std::string_view node, std::span<const std::string_view> words, consensus::Time now);
   void join_writers();
   void rejoin_pending();
   void note_joined(const Record& record);

@@ -85,7 +85,7 @@ class OwnWriterLog final : public ReplicationLog {
                const bool& tail_may_be_lost)
       : member_(member), journal_(journal), keyspace_(keyspace), tail_may_be_lost_(tail_may_be_lost) {}
 
-  Dot next_dot(bool writes) override { return writes ? member_.next_write() : Dot{}; }
+  Dot next_dot(bool writes) override { return writes ? member_.writers().next() : Dot{}; }
   const Clock& next_context() override { return keyspace_.meta().applied(); }
   Result<> commit(const Record& record) override { return member_.write(record); }
   Completion completion(bool wrote, GroupMember::Saw saw) override;

@@ -5,9 +5,7 @@
 namespace capstan {
 
 Result<> ReplicaDriver::receive(std::string_view node, std::span<const std::string_view> words, Time now) {
-  if (member_ == nullptr) return {};
-  return words[0] == kWritersMessage ? member_->receive_writers(node, words, now)
-                                     : member_->receive_rebuild(node, words, now);
+  return member_ != nullptr ? member_->receive(node, words, now) : Result<>();
 }
 
 void ReplicaDriver::set_connected(std::string_view node, bool connected, Time now) {
