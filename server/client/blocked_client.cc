@@ -26,7 +26,7 @@ class WaitingAtShard : public BlockedCommand {
   // A request to end it may have missed the task on its way.
   void follow(Task& task) {
     shard_ = task.shard;
-    task.unblock = std::max(task.unblock, how_);
+    task.blocking.edit().unblock = std::max(task.blocking->unblock, how_);
   }
 
   void answered(std::string_view reply) { tell(is_timeout_reply(reply) || reply.starts_with(kUnblockedReply)); }
@@ -71,7 +71,7 @@ void answer_blocking(ClientHost& host, Task& task, std::string_view reply) {
   // The connection takes no other command meanwhile, so this is what it waits in, if it does.
   const std::unique_ptr<BlockedCommand> blocked = std::move(connection->session.blocked);
   // It may have been ended before the connection heard that it waits.
-  if (task.client_departed && (task.blocked_since_ms != 0 || is_timeout_reply(reply))) connection->close_after_output();
+  if (task.client_departed && (task.has_blocked() || is_timeout_reply(reply))) connection->close_after_output();
   // As in Redis, a client that has stopped sending gets no timeout. An element that was already taken is still sent.
   const bool abandoned = connection->session.has(kClosing) && is_timeout_reply(reply);
   host.deliver(task.reply_to, abandoned ? std::string_view() : reply, 0);

@@ -123,7 +123,7 @@ void ClientHost::send_to_worker(const ReplyAddress& to, std::string_view reply, 
 
 void ClientHost::finish_task(std::unique_ptr<Task> task, std::string_view reply) {
   // These belong to the shard's worker.
-  task->read_ticket = {};
+  task->freshness.read_ticket = {};
   task->state.reset();
   task->reservations.reset();
   const uint32_t to = task->reply_to.worker;
@@ -135,13 +135,13 @@ void ClientHost::finish_task(std::unique_ptr<Task> task, std::string_view reply)
 
 // These messages reach the shards' workers before the client's next command.
 void ClientHost::note_positions(const Task& task) {
-  if (task.positions.empty() || clients_.find(task.reply_to.client) == nullptr) return;
+  if (task.spanning->positions.empty() || clients_.find(task.reply_to.client) == nullptr) return;
   bool may_swap = false;
-  if (task.positions.size() >= slot_table().size()) {
+  if (task.spanning->positions.size() >= slot_table().size()) {
     task.for_each_command(
         [&](const CommandSpec& spec, Database, auto) { may_swap |= spec.is(kSwapsDatabases | kInvokesScript); });
   }
-  for (const auto& [shard, position] : task.positions) {
+  for (const auto& [shard, position] : task.spanning->positions) {
     auto note = [key = ClientShard(task.reply_to.client, shard), at = position, may_swap](ClientHost& worker) {
       worker.executor_.sessions().transaction_ended(key, at, may_swap);
     };
@@ -189,11 +189,10 @@ void ClientHost::collect_unsettled_writes(uint64_t client, bool session, absl::A
 void ClientHost::count_weak_transaction() { ++executor_.transactions().statistics().weak_requests; }
 
 void ClientHost::task_blocked(const Task& task) {
-  if (task.probe_waited_ms && task.spec->keys.streams != 0) {
-    post(task.reply_to.worker, [client = task.reply_to.client, words = OwnedArguments(task.words()),
-                                point = static_cast<const Awaited&>(*task.state).resume_point](ClientHost& origin) {
-      origin.spanning_waits().fix_stream_starts(client, words.words(), point);
-    });
+  if (task.blocking->probe_waited_ms && task.spec->keys.streams != 0) {
+    post(task.reply_to.worker,
+         [client = task.reply_to.client, words = OwnedArguments(task.words()), point = task.awaited().resume_point](
+             ClientHost& origin) { origin.spanning_waits().fix_stream_starts(client, words.words(), point); });
   }
   post(task.reply_to.worker,
        [key = ClientShard(task)](ClientHost& origin) { client_blocks(origin, key.client, key.shard); });

@@ -374,7 +374,7 @@ template <typename Run>
         begin_task(connection, request, shard.id(), words, session.origin(open_place(connection, spec, words)));
     task->state = std::move(state);
     if (result.outcome == Outcome::kFetch && !shard.serves(consistency.level))
-      task->read_index_ticket = session.read_index.ticket;
+      task->freshness.read_index_ticket = session.read_index.ticket;
     return host_.executor().proceed(std::move(task), std::move(result), {});
   }
   const std::string_view reply = out.view().substr(before);

@@ -93,9 +93,9 @@ void Redirector::narrow(Task& task) const {
   if (!scans_once(*task.spec, task.consistency)) return;
   task.confined = false;
   if (const auto& cluster = host_.settings().cluster) task.consistency.id->client += '\0' + cluster->me;
-  task.covered_slots = std::make_unique<std::vector<SlotRange>>();
+  task.spanning.edit().covered_slots = std::make_unique<std::vector<SlotRange>>();
   for (const ShardId shard : host_.slot_table().ids()) {
-    if (covers(shard)) task.covered_slots->push_back(host_.slot_table().slots_of(shard));
+    if (covers(shard)) task.spanning->covered_slots->push_back(host_.slot_table().slots_of(shard));
   }
 }
 

@@ -8,7 +8,7 @@
 namespace capstan {
 
 void route_again(ClientHost& host, std::unique_ptr<Task> task) {
-  if (task->probe_waited_ms) return host.spanning_waits().on_probe_misrouted(*task);
+  if (task->blocking->probe_waited_ms) return host.spanning_waits().on_probe_misrouted(*task);
   const Result<Router::Route> route = route_of(*task, host.router());
   if (!route) {
     resp::OutputBuffer error;

@@ -15,12 +15,12 @@ void SpanningWaits::begin(std::unique_ptr<Task> task) {
   Wait& wait = waits_[task->reply_to.client];
   wait.command = std::move(task);
   const Task& command = *wait.command;
-  wait.since_ms = command.blocked_since_ms != 0 ? command.blocked_since_ms : host_.turn().monotonic_now_ms();
-  wait.ending = command.client_departed ? Unblock::kAbandoned : command.unblock;
+  wait.since_ms = command.has_blocked() ? command.blocking->since_ms : host_.turn().monotonic_now_ms();
+  wait.ending = command.client_departed ? Unblock::kAbandoned : command.blocking->unblock;
   if (command.state && command.spec->keys.streams != 0)
-    fix_stream_starts(command.reply_to.client, command.words(), static_cast<Awaited&>(*command.state).resume_point);
+    fix_stream_starts(command.reply_to.client, command.words(), command.awaited().resume_point);
   if (wait.ending != Unblock::kNo) return end_without_element(wait);
-  command.blocked_since_ms != 0 ? look_again(wait) : attempt(wait, true);
+  command.has_blocked() ? look_again(wait) : attempt(wait, true);
 }
 
 // A read needs no transaction once it has waited, and that would report its missing keys again.
@@ -56,8 +56,9 @@ void SpanningWaits::attempt(Wait& wait, bool tentative) {
   const ShardId home = route_of(command, host_.router()).value().shard;  // slots may have moved while it waited
   auto task = make_task(command, home, command.consistency, *command.spec, OwnedArguments(command.words()));
   task->spans = true;
-  task->tentative = tentative;
-  if (!tentative && supports(host_.turn().protocol_version(), Capability::kRepeatedWaits)) task->unblock = wait.ending;
+  task->spanning.edit().tentative = tentative;
+  if (!tentative && supports(host_.turn().protocol_version(), Capability::kRepeatedWaits))
+    task->blocking.edit().unblock = wait.ending;
   task->on_done = [](ClientHost& origin, Task& done, std::string_view reply) {
     origin.spanning_waits().on_attempted(done, reply);
   };
@@ -69,7 +70,7 @@ void SpanningWaits::on_attempted(const Task& attempt, std::string_view reply) {
   const bool has_ended = reply == kWaitHasEnded;
   if (!has_ended && !is_nothing_found(reply)) return finish(wait, reply);
   if (has_ended) wait.ending = std::max(wait.ending, Unblock::kAsTimeout);
-  if (has_ended || !attempt.tentative) wait.command->consistency.id.reset();  // the end is remembered
+  if (has_ended || !attempt.spanning->tentative) wait.command->consistency.id.reset();  // the end is remembered
   wait.ending == Unblock::kNo ? send_probes(wait) : end_without_element(wait);
 }
 
@@ -106,7 +107,7 @@ void SpanningWaits::send_probes(Wait& wait) {
     Consistency consistency = strong_within(command.consistency.timeout_ms);
     auto probe =
         make_task(command, shard, consistency, spec, OwnedArguments(with_keys(spec, command.words(), positions)));
-    probe->probe_waited_ms = host_.turn().monotonic_now_ms() - wait.since_ms;
+    probe->blocking.edit().probe_waited_ms = host_.turn().monotonic_now_ms() - wait.since_ms;
     probe->on_done = [](ClientHost& origin, Task& done, std::string_view reply) {
       origin.spanning_waits().on_probe_answered(done, reply);
     };

@@ -304,8 +304,8 @@ class WaitForSettling : public Waiting {
     };
     worker_.post(worker_.host().owner(shard), [task = std::move(task)](Worker& owner) mutable {
       if (owner.executor().shard(task->shard) != nullptr)
-        task->seen = owner.executor().sessions().unsettled_writes(ClientShard(*task));
-      if (!task->seen) return owner.host().finish_task(std::move(task), {});
+        task->freshness.seen = owner.executor().sessions().unsettled_writes(ClientShard(*task));
+      if (!task->freshness.seen) return owner.host().finish_task(std::move(task), {});
       owner.executor().submit(std::move(task));
     });
   }

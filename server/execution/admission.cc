@@ -66,8 +66,8 @@ bool has_applied_token(const Task& task, const Shard& shard) {
 // WAITSETTLED asks for the digests of no keys. Other commands go on without writes that are lost for good.
 bool settles_lost_writes(const Task& task, Shard& shard) {
   const DigestRequest* const request = task.as<DigestRequest>();
-  return request != nullptr && request->keys.empty() && task.seen &&
-         !shard.keyspace().meta().applied().covers(*task.seen);
+  return request != nullptr && request->keys.empty() && task.freshness.seen &&
+         !shard.keyspace().meta().applied().covers(*task.freshness.seen);
 }
 
 // The context of a RESOLVE may come from a replica that is ahead of this one.
@@ -86,7 +86,7 @@ bool is_young_enough(Task& task, Shard& shard) {
   constexpr consensus::Time kSettlingTime = 1000 * consensus::kMillisecond;
   if (task.consistency.max_age_ms < 0) return true;
   const consensus::Time now = boot_ns();
-  consensus::Time& since = task.current_since_ns;
+  consensus::Time& since = task.freshness.current_since_ns;
   if (since < 0) since = std::max<int64_t>(now - task.consistency.max_age_ms * consensus::kMillisecond, 0);
   const ReplicaView replica = shard.replica();
   if (!replica.current_since(since)) return false;
@@ -131,13 +131,13 @@ Admission::Verdict Admission::check(Task& task) {
   begin_read(task);
   if (!recent_enough(task, shard)) return {VerdictKind::kWait};
   if (settles_lost_writes(task, shard)) return refused(kLostWritesError);
-  return task.read_ticket ? check_read_quorum(task, shard) : Verdict{};
+  return task.freshness.read_ticket ? check_read_quorum(task, shard) : Verdict{};
 }
 
 Admission::Verdict Admission::check_without_replica(Task& task, Shard& shard) const {
   // Another leader or a state transfer may replace what a long read has collected.
-  if (task.blocked_since_ms == 0) task.state.reset();
-  task.read_ticket = {};
+  task.restart_long_read();
+  task.freshness.read_ticket = {};
   if (task.level() == Level::kStrong || task.remote) return {VerdictKind::kWait};
   const bool eventual = task.level() == Level::kEventual;
   if (shard.coordinates()) {
@@ -157,14 +157,14 @@ bool Admission::recent_enough(Task& task, Shard& shard) const {
   if (!task.remote && !sessions_.may_run_here(shard, task.reply_to.client, task.level(), task.flags())) return false;
   if (!has_applied_token(task, shard) || !has_applied_contexts(task, shard, host_.turn.router())) return false;
   if (!is_young_enough(task, shard) || !sessions_.fix_session(task)) return false;
-  return !task.seen || SessionTracker::has_caught_up(shard, *task.seen);
+  return !task.freshness.seen || SessionTracker::has_caught_up(shard, *task.freshness.seen);
 }
 
 void Admission::begin_read(Task& task) {
   Shard& shard = shards_[task.shard];
   if (!task.consistency.read.is_set() || !has_quorums(shard) || !shard.serves(task.level())) return;
   const DatabaseMap map = shard.database_map(task.level());
-  if (std::exchange(task.probed_databases, map) == map && task.read_ticket) return;
+  if (std::exchange(task.freshness.probed_databases, map) == map && task.freshness.read_ticket) return;
   keys_.clear();
   bool names_all_keys = true;
   task.for_each_command([&](const CommandSpec& spec, Database database, std::span<const std::string_view> words) {
@@ -175,13 +175,14 @@ void Admission::begin_read(Task& task) {
   });
   if (task.as<Transaction>() && !task.as<Transaction>()->watched.empty()) names_all_keys = false;
   if (!names_all_keys) keys_.clear();
-  task.read_ticket = shard.quorums()->begin_read(keys_);
+  task.freshness.read_ticket = shard.quorums()->begin_read(keys_);
 }
 
 Admission::Verdict Admission::check_read_quorum(Task& task, Shard& shard) {
-  const QuorumStatus status = shard.quorums()->coordinator().check_read(task.read_ticket, task.consistency.read);
+  const QuorumStatus status =
+      shard.quorums()->coordinator().check_read(task.freshness.read_ticket, task.consistency.read);
   if (status.state == QuorumStatus::State::kMet) return {};
-  if (task.blocked_since_ms == 0) task.state.reset();  // a long read must not keep its key locked while it waits
+  task.restart_long_read();  // a long read must not keep its key locked while it waits
   if (status.state == QuorumStatus::State::kWaiting) return {VerdictKind::kWait};
   shard.quorums()->count_failure();
   return refused(read_quorum_error(status.tally) + "; the others are down or still catching up after a crash");
@@ -197,8 +198,9 @@ bool Admission::lacks_replica(const Task& task) const {
 
 std::string Admission::timeout_error(Task& task) const {
   Shard& shard = shards_[task.shard];
-  if (task.read_ticket) {
-    const QuorumStatus status = shard.quorums()->coordinator().check_read(task.read_ticket, task.consistency.read);
+  if (task.freshness.read_ticket) {
+    const QuorumStatus status =
+        shard.quorums()->coordinator().check_read(task.freshness.read_ticket, task.consistency.read);
     if (status.state != QuorumStatus::State::kMet) {
       shard.quorums()->count_failure();
       return status.tally.met() ? "STALE this replica has not applied the latest STRONG writes yet"

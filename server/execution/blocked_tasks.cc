@@ -10,8 +10,6 @@
 namespace capstan {
 namespace {
 
-const Awaited& awaited(const Task& task) { return static_cast<const Awaited&>(*task.state); }
-
 bool wakes_waiters(const KeyEffect& effect, ElementKind kind) {
   if (kind == ElementKind::kEntry && effect.remove) return true;
   return std::any_of(effect.elements.begin(), effect.elements.end(), [kind](const ElementEffect& element) {
@@ -34,22 +32,22 @@ bool puts_pending_entry(const KeyEffect& effect) {
 }  // namespace
 
 BlockedTasks::Caller BlockedTasks::caller(const Task& task) {
-  if (task.remote) return {task.reply_to.worker + 1, task.reply_to.place, 0};
+  if (task.remote) return {task.remote->node + 1, task.reply_to.place, 0};
   return {0, task.reply_to.client, task.shard};
 }
 
 std::vector<BlockedTasks::Key> BlockedTasks::keys(const Task& task) {
   std::vector<Key> keys;
-  for (const std::string_view name : task.words().subspan(awaited(task).first_key, awaited(task).keys)) {
+  for (const std::string_view name : task.words().subspan(task.awaited().first_key, task.awaited().keys)) {
     keys.push_back({task.database, std::string(name), task.spec->elements});
   }
   return keys;
 }
 
 int64_t BlockedTasks::deadline_ms(const Task& task) {
-  const int64_t timeout_ms = awaited(task).timeout_ms;
-  return timeout_ms == 0 || timeout_ms > INT64_MAX - task.blocked_since_ms ? INT64_MAX
-                                                                           : task.blocked_since_ms + timeout_ms;
+  const int64_t timeout_ms = task.awaited().timeout_ms;
+  return timeout_ms == 0 || timeout_ms > INT64_MAX - task.blocking->since_ms ? INT64_MAX
+                                                                             : task.blocking->since_ms + timeout_ms;
 }
 
 void BlockedTasks::add(std::unique_ptr<Task> task, DatabaseMap databases, int64_t now_ms) {
@@ -58,8 +56,8 @@ void BlockedTasks::add(std::unique_ptr<Task> task, DatabaseMap databases, int64_
   swapped_ = (swapped_ && !empty()) || !databases.is_identity();
   // A split or merge can move the task to another worker, so all workers share the counter.
   static std::atomic<uint64_t> last_number = 0;
-  if (task->blocked_number == 0) task->blocked_number = ++last_number;
-  const Turn turn{task->blocked_since_ms, task->blocked_number};
+  if (task->blocking->number == 0) task->blocking.edit().number = ++last_number;
+  const Turn turn{task->blocking->since_ms, task->blocking->number};
   for (const Key& key : keys(*task)) {
     Queue& queue = queues_[key];
     if (!queue.turns.insert(turn).second || awaited_claim(*task) == nullptr) continue;

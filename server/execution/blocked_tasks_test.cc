@@ -10,7 +10,7 @@ std::unique_ptr<Task> task(uint64_t client, std::vector<std::string_view> keys, 
   auto made = std::make_unique<Task>();
   made->spec = find_by_full_name(command);
   made->reply_to.client = client;
-  made->blocked_since_ms = since_ms;
+  made->blocking.edit().since_ms = since_ms;
   auto awaited = std::make_unique<Awaited>();
   awaited->first_key = 1;
   awaited->keys = keys.size();
@@ -129,14 +129,13 @@ BOOST_AUTO_TEST_CASE(calls_of_other_nodes_are_no_clients) {
   BlockedTasks blocked;
   for (const uint32_t node : {0u, 1u}) {
     std::unique_ptr<Task> call = task(7, {"a"});
-    call->remote = true;
-    call->reply_to.worker = node;
+    call->remote.emplace().node = node;
     call->reply_to.place = 5;
     blocked.add(std::move(call));
   }
   BOOST_TEST(blocked.take_of_client({7, 0}) == nullptr);
-  BOOST_TEST(blocked.take_of_call(1, 5)->reply_to.worker == 1u);
-  BOOST_TEST(blocked.take_if([](const Task& each) { return each.reply_to.worker == 0; }).size() == 1u);
+  BOOST_TEST(blocked.take_of_call(1, 5)->remote->node == 1u);
+  BOOST_TEST(blocked.take_if([](const Task& each) { return each.remote->node == 0; }).size() == 1u);
   BOOST_TEST(blocked.empty());
 }
 

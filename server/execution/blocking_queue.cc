@@ -9,19 +9,19 @@
 namespace capstan {
 
 void BlockingQueue::block(std::unique_ptr<Task> task, const CommandResult& result) {
-  if (task->remote && !host_.peers.connected(task->reply_to.worker)) return;
+  if (task->remote && !host_.peers.connected(task->remote->node)) return;
   // A read-only leader may have inherited a push, which wakes nobody when it commits.
   Shard& shard = shards_[task->shard];
   if (shard.replica().exists() && !shard.replica().can_propose() && result.saw_unsettled)
     return replies_.fail(std::move(task), "TRYAGAIN an earlier write to the key has not committed yet");
-  if (task->blocked_since_ms == 0)
-    task->blocked_since_ms = host_.turn.monotonic_now_ms() - task->probe_waited_ms.value_or(0);
+  if (!task->has_blocked())
+    task->blocking.edit().since_ms = host_.turn.monotonic_now_ms() - task->blocking->probe_waited_ms.value_or(0);
   if (task->client_departed) return end(std::move(task), Unblock::kAbandoned);
-  if (const Unblock how = task->unblock; how != Unblock::kNo) return end(std::move(task), how);
-  task->read_ticket = {};
+  if (const Unblock how = task->blocking->unblock; how != Unblock::kNo) return end(std::move(task), how);
+  task->freshness.read_ticket = {};
   fail_abandoned_requests(*task);
   if (task->remote) {
-    encode_blocked(*task, host_.peers.to_peer(task->reply_to.worker));
+    encode_blocked(*task, host_.peers.to_peer(task->remote->node));
   } else {
     host_.sink.task_blocked(*task);
   }
@@ -66,7 +66,7 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
       shard.bulk_guard().expect_later_retry(host_.turn.now_ms());
       continue;
     }
-    Awaited& state = static_cast<Awaited&>(*task->state);
+    Awaited& state = task->awaited();
     state.woken_by = key.name;
     reply_.clear();
     CommandResult result = runner_.run(*task, shard, reply_);
@@ -75,7 +75,7 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
     if (result.outcome == Outcome::kBlock) blocked_.schedule_claim(*task, key, host_.turn.monotonic_now_ms());
     if (result.outcome == Outcome::kBlock || result.outcome == Outcome::kWait) continue;
     std::unique_ptr<Task> served = blocked_.take(turn);
-    woke_probe |= competes && served->probe_waited_ms && !reply_.view().starts_with('-');
+    woke_probe |= competes && served->blocking->probe_waited_ms && !reply_.view().starts_with('-');
     rerun_copies(*served);
     reply(std::move(served), std::move(result));
   }
@@ -91,14 +91,14 @@ void BlockingQueue::time_out() {
 // `how` is kNo for a timeout. If the leader has changed, the task then looks for an element once more.
 void BlockingQueue::end(std::unique_ptr<Task> task, Unblock how) {
   Shard& shard = shards_[task->shard];
-  task->unblock = how;
+  task->blocking.edit().unblock = how;
   if (!shard.serves(Level::kStrong)) return queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
-  if (how == Unblock::kNo) task->unblock = Unblock::kAsTimeout;
+  if (how == Unblock::kNo) task->blocking.edit().unblock = Unblock::kAsTimeout;
   reply_.clear();
   CommandResult result = runner_.end_unblocked(*task, shard, reply_);
   host_.account(*task, {.spec = task->spec, .args = task->words()}, task->elapsed_ns, reply_.view());
   if (task->remembers_unblock()) rerun_copies(*task);
-  task->unblock = how;
+  task->blocking.edit().unblock = how;
   reply(std::move(task), std::move(result));
 }
 
@@ -112,21 +112,21 @@ void BlockingQueue::unblock(const ClientShard& key, Unblock how) {
   if (std::unique_ptr<Task> task = blocked_.take_of_client(key)) return end(std::move(task), how);
   // It may be waiting for the next leader. Its client sends no command after it.
   Task* const last = queues_.back(key);
-  if (last != nullptr && last->blocked_since_ms != 0) unblock_queued(last, how);
+  if (last != nullptr && last->has_blocked()) unblock_queued(last, how);
 }
 
 void BlockingQueue::unblock_call(unsigned node, uint64_t call, Unblock how) {
   if (std::unique_ptr<Task> task = blocked_.take_of_call(node, call)) return end(std::move(task), how);
   // It may be waiting while this node hands over. If it is on its way back, the caller ends it.
   unblock_queued(queues_.find_if([&](const Task& task) {
-    return task.remote && task.reply_to.worker == node && task.reply_to.place == call;
+    return task.remote && task.remote->node == node && task.reply_to.place == call;
   }),
                  how);
 }
 
 void BlockingQueue::unblock_queued(Task* task, Unblock how) {
   if (task == nullptr) return;
-  task->unblock = how;
+  task->blocking.edit().unblock = how;
   queues_.retry_soon(ClientShard(*task));
 }
 
@@ -136,7 +136,7 @@ void BlockingQueue::leave(ShardId shard) {
 
 // That node answers its clients itself.
 void BlockingQueue::on_peer_lost(unsigned node) {
-  blocked_.take_if([node](const Task& task) { return task.remote && task.reply_to.worker == node; });
+  blocked_.take_if([node](const Task& task) { return task.remote && task.remote->node == node; });
 }
 
 void BlockingQueue::put_back(std::vector<std::unique_ptr<Task>> tasks) {

@@ -12,8 +12,9 @@ constexpr size_t kMaxItemArguments = 256;
 // Whether encode_call() would write an option that the head of a batch lacks.
 bool has_call_options(const Task& task) {
   const Consistency& level = task.consistency;
-  return level.needs_task() || level.write.is_set() || level.read.is_set() || task.seen || task.caller || task.spans ||
-         task.blocked_since_ms != 0 || task.probe_waited_ms || task.earlier_writes || task.invokes_script();
+  return level.needs_task() || level.write.is_set() || level.read.is_set() || task.freshness.seen || task.caller ||
+         task.spans || task.has_blocked() || task.blocking->probe_waited_ms || task.spanning->earlier_writes ||
+         task.invokes_script();
 }
 
 }  // namespace
@@ -80,12 +81,12 @@ std::unique_ptr<Task> CallBatchReader::next() {
   task->shard = shard_;
   task->spec = spec_;
   task->payload = OwnedArguments(arguments_);
-  task->remote = task->batched = true;
+  task->remote.emplace().batched = true;
   return task;
 }
 
 bool batch_answer(const Task& task, std::string_view reply, uint64_t weight, const Clock& seen, MessageBuffer& out) {
-  if (!task.batched || !task.positions.empty() || reply.size() > kMaxItemBytes) return false;
+  if (!task.remote->batched || !task.spanning->positions.empty() || reply.size() > kMaxItemBytes) return false;
   const uint64_t id = task.reply_to.place;
   Encoder item = out.add_item(kAnswersMessage, calling_worker(id), [&seen](Encoder& head) { seen.encode(head); });
   item.u64(id);

@@ -18,7 +18,7 @@ void ClientQueues::push(std::unique_ptr<Task> task, int64_t now_ms) {
 void ClientQueues::put_back(std::unique_ptr<Task> task, int64_t now_ms) {
   const ClientShard key(*task);
   // Time spent waiting for elements does not count towards the timeout.
-  if (task->blocked_since_ms != 0) task->parked_since_ms = now_ms;
+  if (task->has_blocked()) task->parked_since_ms = now_ms;
   ++tasks_;
   bytes_ += task->argument_bytes;
   auto& waiting = queues_[key].tasks;

@@ -23,12 +23,6 @@ constexpr size_t kMaxWaitingBytes = 256 << 20;
 // A client that sends a command and closes at once loses nothing to a leadership transfer shorter than this.
 constexpr int64_t kDepartedGraceMs = 100;
 
-// Another node's call is refused shortly before that node would give up and answer UNCERTAIN.
-bool is_overdue(const Task& task, int64_t waited_ms) {
-  const int64_t timeout_ms = task.consistency.timeout_ms;
-  return waited_ms > (task.remote ? timeout_ms - timeout_ms / 5 : timeout_ms);
-}
-
 }  // namespace
 
 Executor::Executor(const ExecutorHost& host, uint64_t seed)
@@ -80,7 +74,7 @@ void Executor::refuse_for_closed_shard(std::unique_ptr<Task> task) {
   } else {
     refuse_task(*task, error, closed_shard_error(task->shard));
   }
-  task->shown.emplace();
+  if (task->remote) task->remote->shown.emplace();
   replies_.complete(std::move(task), error.view(), 0);
 }
 
@@ -144,11 +138,11 @@ void Executor::submit_to(std::string_view node, std::unique_ptr<Task> task) {
 
 CommandResult Executor::try_now(Task& task, resp::OutputBuffer& out) {
   if (task.consistency.trace.sampled) [[unlikely]]
-    task.trace = std::make_unique<TaskTrace>(task.consistency.trace, task.shard, task.remote);
+    task.trace = std::make_unique<TaskTrace>(task.consistency.trace, task.shard, task.remote.has_value());
   const bool is_plain_command = task.as<OwnedArguments>() && !task.remote && !task.spans && !task.needs_leader;
   const bool is_offered = is_plain_command && !task.consistency.needs_task() &&
                           follower_reads_.offers(shards_[task.shard], *task.spec, task.consistency);
-  task.read_index_ticket = is_offered ? follower_reads_.ticket() : 0;
+  task.freshness.read_index_ticket = is_offered ? follower_reads_.ticket() : 0;
   return queues_.contains(ClientShard(task)) ? Outcome::kAgain : attempt(task, out);
 }
 
@@ -157,15 +151,15 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   std::unique_ptr<LockOwner> reservations = std::move(task.reservations);
   if (lacks_earlier_writes(task)) [[unlikely]]
     return Outcome::kFetch;
-  if (task.unblock != Unblock::kNo && !task.remembers_unblock()) [[unlikely]] {
-    write_unblocked(task.unblock, task.protocol, out);
+  if (task.blocking->unblock != Unblock::kNo && !task.remembers_unblock()) [[unlikely]] {
+    write_unblocked(task.blocking->unblock, task.protocol, out);
     return Outcome::kDone;
   }
   if (task.client_departed && waited_ms(task) >= kDepartedGraceMs && admission_.lacks_replica(task)) [[unlikely]]
     return refuse_task(task, out, "CLUSTERDOWN the client closed its connection while the shard was unavailable");
   if (task.pinned) return refuse_task(task, out, "CLUSTERDOWN the replica is unreachable or still catching up");
   if (const std::optional<Outcome> held = pass_gate(task, out)) return *held;
-  if (task.read_index_ticket != 0) {
+  if (task.freshness.read_index_ticket != 0) {
     if (const std::optional<Outcome> outcome = read_at_follower(task, shard, out)) return *outcome;
   }
   const Admission::Verdict verdict = admission_.check(task);
@@ -174,7 +168,7 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   if (verdict.kind == Admission::Verdict::Kind::kWriteBlindly) return runner_.write_blindly(task, shard, out);
   if (verdict.kind == Admission::Verdict::Kind::kWait) {
     return waited_ms(task) > task.consistency.timeout_ms ? refuse_task(task, out, admission_.timeout_error(task))
-                                                         : Outcome::kWait;
+                                                         : forwarder_.forward_or_wait(task);
   }
   if (const std::optional<Outcome> outcome = admit(task, shard, out)) return *outcome;
   blocking_.serve();
@@ -191,23 +185,24 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   const SlotGate::Verdict verdict = gate_.check(task);
   if (verdict == SlotGate::Verdict::kRun) [[likely]]
     return std::nullopt;
-  if (task.blocked_since_ms == 0) task.state.reset();  // a long read gives its lock up
-  task.read_index_ticket = 0;
+  task.restart_long_read();
+  task.freshness.read_index_ticket = 0;
   if (verdict == SlotGate::Verdict::kReroute) return Outcome::kMoved;
-  return is_overdue(task, waited_ms(task)) ? refuse_task(task, out, kSlotsMovingError) : Outcome::kWait;
+  return is_overdue(task) ? refuse_task(task, out, kSlotsMovingError) : forwarder_.forward_or_wait(task);
 }
 
 // Returns nullopt if the task has to go to the leader after all.
 std::optional<Outcome> Executor::read_at_follower(Task& task, Shard& shard, resp::OutputBuffer& out) {
   using Kind = FollowerReads::Verdict::Kind;
-  const FollowerReads::Verdict verdict = follower_reads_.check(shard, task.read_index_ticket, task.reply_to.client);
+  const FollowerReads::Verdict verdict =
+      follower_reads_.check(shard, task.freshness.read_index_ticket, task.reply_to.client);
   if (verdict.kind == Kind::kWait) return Outcome::kWait;
   if (verdict.kind == Kind::kRun) {
     if (!reply_window().admits(task)) return throttle(task, out);
     const Outcome outcome = runner_.read_at_follower(task, shard, verdict.now_ms, out);
-    if (outcome != Outcome::kWait) return outcome;
+    if (outcome != Outcome::kForward) return outcome;
   }
-  task.read_index_ticket = 0;
+  task.freshness.read_index_ticket = 0;
   return std::nullopt;
 }
 
@@ -217,9 +212,9 @@ void Executor::wake_follower_reads() {
 
 // What the task has learnt of its old shard means nothing in the new one, which has all earlier writes to the slots.
 void Executor::reroute(std::unique_ptr<Task> task) {
-  if (task->remote) return encode_refusal(*task, host_.peers.to_peer(task->reply_to.worker));
-  task->seen.reset();
-  task->read_ticket = {};
+  if (task->remote) return encode_refusal(*task, host_.peers.to_peer(task->remote->node));
+  task->freshness.seen.reset();
+  task->freshness.read_ticket = {};
   task->reservations.reset();
   task->forwarded = false;
   host_.sink.reroute(std::move(task));
@@ -229,9 +224,8 @@ void Executor::reroute(std::unique_ptr<Task> task) {
 [[gnu::always_inline]] inline std::optional<Outcome> Executor::admit(Task& task, Shard& shard,
                                                                      resp::OutputBuffer& out) {
   if (shard.bulk_guard().blocks_all() && (task.flags() & kChangeFeed) == 0) [[unlikely]] {
-    if (task.blocked_since_ms == 0) task.state.reset();  // a long read starts again on the new data
-    return is_overdue(task, waited_ms(task)) ? refuse_task(task, out, "LOADING the standby is installing a new copy")
-                                             : Outcome::kWait;
+    task.restart_long_read();
+    return is_overdue(task) ? refuse_task(task, out, "LOADING the standby is installing a new copy") : Outcome::kWait;
   }
   if (writes_parked_ && task.writes()) {
     const bool overdue =
@@ -257,7 +251,7 @@ Outcome Executor::await_lock(Task& task, std::unique_ptr<LockOwner> reservations
   const bool by_branch = shard.bulk_guard().take_branch_conflict(reservations.get());
   if (!by_branch && !task.remote && shard.bulk_applier().makes_progress())
     task.parked_since_ms = host_.turn.monotonic_now_ms();
-  if (is_overdue(task, waited_ms(task))) {
+  if (is_overdue(task)) {
     return refuse_task(task, out,
                        by_branch ? "TRYAGAIN a transaction or a long script has locked the key"
                                  : "TRYAGAIN a large write to the key is still being applied");
@@ -284,8 +278,9 @@ void Executor::retry_locked_out() {
 // A STRONG request sees its client's earlier weak writes, and with SESSION those that it has read. Other workers know
 // about the other shards.
 bool Executor::lacks_earlier_writes(const Task& task) const {
-  return (task.wrote_weakly || task.consistency.session) && !task.earlier_writes && task.level() == Level::kStrong &&
-         host_.turn.settings().cluster && host_.turn.reach(Level::kStrong, task.confined) != Router::Reach::kOneShard &&
+  return (task.wrote_weakly || task.consistency.session) && !task.spanning->earlier_writes &&
+         task.level() == Level::kStrong && host_.turn.settings().cluster &&
+         host_.turn.reach(Level::kStrong, task.confined) != Router::Reach::kOneShard &&
          host_.turn.router().table().size() > 1 && (task.spans || task.invokes_script());
 }
 
@@ -293,17 +288,17 @@ bool Executor::lacks_earlier_writes(const Task& task) const {
 void Executor::span(std::unique_ptr<Task> task) {
   if (task->spans) return transactions_->submit(std::move(task));
   if (task->remote && task->level() != Level::kStrong)
-    return encode_spans(*task, host_.peers.to_peer(task->reply_to.worker));
+    return encode_spans(*task, host_.peers.to_peer(task->remote->node));
   const ClientShard key(*task);
   make_spanning(*task, host_.sink);
-  ++task->conversions;
+  ++task->spanning.edit().conversions;
   if (task->parked_since_ms == 0) task->parked_since_ms = host_.turn.monotonic_now_ms();
   task->elapsed_ns = 0;
   queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
   queues_.retry_soon(key);
 }
 
-// A calling node gives up after the timeout. The shard serves the task's level, so kWait does not forward it.
+// A calling node gives up after the timeout.
 Outcome Executor::throttle(Task& task, resp::OutputBuffer& out) {
   if (task.remote && waited_ms(task) > task.consistency.timeout_ms)
     return refuse_task(task, out, "OVERLOADED earlier replies are still on their way to the client's node");
@@ -330,7 +325,7 @@ void Executor::proceed(std::unique_ptr<Task> task, CommandResult&& result, std::
   if (outcome == Outcome::kBlock) return blocking_.block(std::move(task), result);
   if (outcome == Outcome::kSpan) return span(std::move(task));
   if (outcome == Outcome::kMoved) return reroute(std::move(task));
-  const std::optional<unsigned> node = outcome == Outcome::kWait ? forwarder_.destination(*task) : std::nullopt;
+  const std::optional<unsigned> node = outcome == Outcome::kForward ? forwarder_.destination(*task) : std::nullopt;
   if (node) return forwarder_.send(std::move(task), *node);
   enqueue(std::move(task), outcome);
 }
@@ -345,7 +340,7 @@ void Executor::enqueue(std::unique_ptr<Task> task, Outcome why) {
 }
 
 void Executor::wait(const ClientShard& key, Outcome why) {
-  if (why == Outcome::kWait) {
+  if (why == Outcome::kWait || why == Outcome::kForward) {
     // A single node has no timer that wakes queues, and the reply window resumes its own.
     BulkGuard& guard = shards_[key.shard].bulk_guard();
     if (shards_[key.shard].clustered() || guard.active() || guard.blocks_all() || follows_transfer_) queues_.sleep(key);
@@ -356,7 +351,7 @@ void Executor::wait(const ClientShard& key, Outcome why) {
   queues_.begin_fetch(key);
   if (!lacks_earlier_writes(task)) return shards_[key.shard].fetch([this, key] { queues_.end_fetch(key); });
   host_.sink.collect_unsettled_writes(key.client, task.consistency.session, [this, key, &task](ShardClocks writes) {
-    task.earlier_writes = std::make_unique<ShardClocks>(std::move(writes));
+    task.spanning.edit().earlier_writes = std::make_unique<ShardClocks>(std::move(writes));
     queues_.end_fetch(key);
   });
 }
@@ -375,10 +370,11 @@ void Executor::run_queue(const ClientShard& key) {
     scratch_.clear();
     CommandResult result = attempt(*task, scratch_);
     const Outcome outcome = result.outcome;
-    const std::optional<unsigned> node = outcome == Outcome::kWait ? forwarder_.destination(*task) : std::nullopt;
+    const std::optional<unsigned> node = outcome == Outcome::kForward ? forwarder_.destination(*task) : std::nullopt;
     if (node) {
       forwarder_.send(queues_.pop(key), *node);
-    } else if (outcome == Outcome::kWait || outcome == Outcome::kFetch || outcome == Outcome::kAgain) {
+    } else if (outcome == Outcome::kWait || outcome == Outcome::kForward || outcome == Outcome::kFetch ||
+               outcome == Outcome::kAgain) {
       return wait(key, outcome);
     } else {
       proceed(queues_.pop(key), std::move(result), scratch_.view());
@@ -405,7 +401,7 @@ void Executor::on_call(unsigned node, std::unique_ptr<Task> task) {
   constexpr unsigned kClientBits = ChangeNotices::kClientIdBits;
   ReplyAddress& caller = task->reply_to;
   caller.client = (caller.client & ((uint64_t{1} << kClientBits) - 1)) | uint64_t{node + 1} << kClientBits;
-  caller.worker = node;
+  task->remote->node = node;
   submit(std::move(task));
 }
 

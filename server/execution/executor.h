@@ -177,6 +177,7 @@ class Executor {
   void prefetch(Task& task);
   void run_queue(const ClientShard& key);
   int64_t waited_ms(const Task& task) const;
+  bool is_overdue(const Task& task) const { return waited_ms(task) > task.patience_ms(); }
 
   const ExecutorHost host_;
   ShardSet shards_;

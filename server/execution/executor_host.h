@@ -92,8 +92,8 @@ class ReplySink {
  public:
   // `weight`: for Join::kPick.
   virtual void deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) = 0;
-  // On the client's worker, and not before this returns: notes task->positions, and calls task->on_done or delivers the
-  // reply.
+  // On the client's worker, and not before this returns: notes a transaction's log positions, and calls task->on_done
+  // or delivers the reply.
   virtual void finish_task(std::unique_ptr<Task> task, std::string_view reply) = 0;
   // Passes the task to Executor::submit() on the worker of its shard.
   virtual void submit_to_owner(std::unique_ptr<Task> task) = 0;
@@ -129,7 +129,7 @@ class ReplySink {
 inline void make_spanning(Task& task, ReplySink& sink) {
   if (std::exchange(task.consistency.level, Level::kStrong) != Level::kStrong) {
     sink.count_weak_transaction();
-    task.seen.reset();
+    task.freshness.seen.reset();
   }
   task.spans = true;
 }

@@ -37,12 +37,16 @@ ProtocolVersion needed_protocol(const Task& task) {
 
 }  // namespace
 
+// A leader that does not serve yet keeps its tasks, so that later ones cannot overtake them.
+Outcome Forwarder::forward_or_wait(const Task& task) const {
+  const Shard& shard = shards_[task.shard];
+  const bool stays = task.level() == Level::kStrong ? shards_.leads(task.shard) : shard.serves(task.level());
+  return stays || !shard.clustered() ? Outcome::kWait : Outcome::kForward;
+}
+
 std::optional<unsigned> Forwarder::destination(Task& task) const {
-  if (!shards_[task.shard].clustered() || task.read_index_ticket != 0) return std::nullopt;
+  if (task.remote) return task.remote->node;
   const bool strong = task.level() == Level::kStrong;
-  // A leader that does not serve yet keeps its tasks, so that later ones cannot overtake them.
-  if (strong ? shards_.leads(task.shard) : shards_[task.shard].serves(task.level())) return std::nullopt;
-  if (task.remote) return task.reply_to.worker;
   // Calls to the previous leader come first; on_new_leader() decides on them at the end of the loop iteration.
   if (shards_.placement() == nullptr || (strong && shards_.leader_is_new(task.shard))) return std::nullopt;
   const std::optional<unsigned> node = strong ? shards_.leader_elsewhere(task.shard) : nearest_replica(task.shard);
@@ -89,7 +93,7 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
   const int64_t deadline_ms = now_ms + call_patience_ms(*task);
   task->forwarded = true;
   if (task->parked_since_ms == 0) task->parked_since_ms = now_ms;
-  if (task->blocked_since_ms != 0) blocked_calls_[ClientShard(*task)] = id;
+  if (task->has_blocked()) blocked_calls_[ClientShard(*task)] = id;
   sessions_.call_sent(*task);
   calls_.emplace(id, SentTask{std::move(task), node, deadline_ms});
 }
@@ -122,7 +126,7 @@ void Forwarder::on_answer(unsigned node, const Answer& answer) {
 std::unique_ptr<Task> Forwarder::take_call(uint64_t id) {
   const auto sent = calls_.find(id);
   std::unique_ptr<Task> task = std::move(sent->second.task);
-  if (task->blocked_since_ms != 0) blocked_calls_.erase(ClientShard(*task));
+  if (task->has_blocked()) blocked_calls_.erase(ClientShard(*task));
   sessions_.call_ended(*task);
   if (sent->second.handed_over) queues_.answer_came(ClientShard(*task));
   calls_.erase(sent);
@@ -136,16 +140,16 @@ void Forwarder::on_blocked(const Answer& answer, unsigned node) {
   if (found == calls_.end() || found->second.node != node) return send_unblock(node, id, Unblock::kAbandoned);
   SentTask& sent = found->second;
   Task& task = *sent.task;
-  if (task.blocked_since_ms == 0) {
-    task.blocked_since_ms = host_.turn.monotonic_now_ms();
+  if (!task.has_blocked()) {
+    task.blocking.edit().since_ms = host_.turn.monotonic_now_ms();
     task.state = std::make_unique<Awaited>();
   }
-  if (!answer.more.empty()) static_cast<Awaited&>(*task.state).resume_point = answer.more[0];
+  if (!answer.more.empty()) task.awaited().resume_point = answer.more[0];
   sent.blocked = true;
   sent.deadline_ms = INT64_MAX;
   blocked_calls_[ClientShard(task)] = id;
   host_.sink.task_blocked(task);
-  if (task.unblock != Unblock::kNo) send_unblock(node, id, task.unblock);
+  if (task.blocking->unblock != Unblock::kNo) send_unblock(node, id, task.blocking->unblock);
 }
 
 // All shards of a worker have the same protocol version.
@@ -160,7 +164,7 @@ bool Forwarder::unblock(const ClientShard& key, Unblock how) {
   const auto call = blocked_calls_.find(key);
   if (call == blocked_calls_.end()) return false;
   const SentTask& sent = calls_.find(call->second)->second;
-  sent.task->unblock = how;  // in case it is sent back, or does not wait there yet
+  sent.task->blocking.edit().unblock = how;  // in case it is sent back, or does not wait there yet
   send_unblock(sent.node, call->second, how);
   return true;
 }

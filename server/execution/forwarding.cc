@@ -48,7 +48,7 @@ constexpr std::string_view kSpans = "spans";
 
 enum ReachFlag : unsigned { kOtherShards = 1, kSpansShards = 2, kTentative = 4, kTracksKeys = 8, kEndsWithError = 16 };
 
-// Task::positions as one word.
+// SpanningPart::positions as one word.
 struct Positions {
   std::vector<std::pair<ShardId, Dot>> all;
 
@@ -73,7 +73,7 @@ Error malformed(std::string_view what) { return {ErrorCode::kInvalid, "malformed
 
 // Precondition: the task has blocked.
 std::string_view resume_point(const Task& task) {
-  return task.state ? static_cast<const Awaited&>(*task.state).resume_point : std::string_view();
+  return task.state ? task.awaited().resume_point : std::string_view();
 }
 
 void write_transaction(MessageWriter& message, const Transaction& transaction) {
@@ -144,13 +144,13 @@ void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
     message.word(kTraceOption);
     message.word(task.consistency.trace.traceparent());
   }
-  if (task.seen) {
+  if (task.freshness.seen) {
     message.word(kSeen);
-    message.value(*task.seen);
+    message.value(*task.freshness.seen);
   }
-  if (task.blocked_since_ms != 0) {
+  if (task.has_blocked()) {
     message.word(kBlocked);
-    message.number(static_cast<uint64_t>(std::max<int64_t>(now_ms - task.blocked_since_ms, 0)));
+    message.number(static_cast<uint64_t>(std::max<int64_t>(now_ms - task.blocking->since_ms, 0)));
     if (!resume_point(task).empty()) {
       message.word(kResume);
       message.word(resume_point(task));
@@ -162,24 +162,24 @@ void write_spanning_options(MessageWriter& message, const Task& task) {
   if (task.spans || (!task.confined && task.invokes_script())) {
     message.word(kReach);
     message.number((task.confined ? 0U : kOtherShards) | (task.spans ? kSpansShards : 0U) |
-                   (task.tentative ? kTentative : 0U) |
-                   (task.spans && task.unblock == Unblock::kWithError ? kEndsWithError : 0U) |
+                   (task.spanning->tentative ? kTentative : 0U) |
+                   (task.spans && task.blocking->unblock == Unblock::kWithError ? kEndsWithError : 0U) |
                    (task.spans && task.needs_leader ? kTracksKeys : 0U));
   }
-  if (task.probe_waited_ms) {
+  if (task.blocking->probe_waited_ms) {
     message.word(kProbe);
-    message.number(static_cast<uint64_t>(*task.probe_waited_ms));
+    message.number(static_cast<uint64_t>(*task.blocking->probe_waited_ms));
   }
-  if (task.covered_slots) {
+  if (task.spanning->covered_slots) {
     message.word(kCovered);
-    message.number(task.covered_slots->size());
-    for (const SlotRange& range : *task.covered_slots) {
+    message.number(task.spanning->covered_slots->size());
+    for (const SlotRange& range : *task.spanning->covered_slots) {
       message.number(range.first);
       message.number(range.end);
     }
   }
-  if (!task.earlier_writes) return;
-  for (const auto& [shard, clock] : *task.earlier_writes) {
+  if (!task.spanning->earlier_writes) return;
+  for (const auto& [shard, clock] : *task.spanning->earlier_writes) {
     message.word(kEarlier);
     message.number(shard);
     message.value(clock);
@@ -191,19 +191,20 @@ bool read_spanning_option(WordReader& words, std::string_view kind, Task& task) 
     const auto flags = words.number<unsigned>();
     task.confined = (flags & kOtherShards) == 0;
     task.spans = (flags & kSpansShards) != 0;
-    task.tentative = (flags & kTentative) != 0;
-    if ((flags & kEndsWithError) != 0) task.unblock = Unblock::kWithError;
+    if ((flags & kTentative) != 0) task.spanning.edit().tentative = true;
+    if ((flags & kEndsWithError) != 0) task.blocking.edit().unblock = Unblock::kWithError;
     task.needs_leader = (flags & kTracksKeys) != 0;
   } else if (kind == kProbe) {
-    task.probe_waited_ms = static_cast<int64_t>(std::min<uint64_t>(words.number<uint64_t>(), uint64_t{1} << 39));
+    task.blocking.edit().probe_waited_ms =
+        static_cast<int64_t>(std::min<uint64_t>(words.number<uint64_t>(), uint64_t{1} << 39));
   } else if (kind == kCovered) {
-    task.covered_slots = std::make_unique<std::vector<SlotRange>>();
+    task.spanning.edit().covered_slots = std::make_unique<std::vector<SlotRange>>();
     for (auto left = words.number<uint32_t>(); left > 0 && words.ok(); --left)
-      task.covered_slots->push_back({words.number<Slot>(), words.number<Slot>()});
+      task.spanning->covered_slots->push_back({words.number<Slot>(), words.number<Slot>()});
   } else if (kind == kEarlier) {
-    if (!task.earlier_writes) task.earlier_writes = std::make_unique<ShardClocks>();
+    if (!task.spanning->earlier_writes) task.spanning.edit().earlier_writes = std::make_unique<ShardClocks>();
     const auto shard = words.number<ShardId>();
-    (*task.earlier_writes)[shard] = words.value<Clock>();
+    (*task.spanning->earlier_writes)[shard] = words.value<Clock>();
   } else {
     return false;
   }
@@ -227,7 +228,7 @@ bool read_transfer_step(WordReader& words, Task& task) {
 // Only commands and transactions span shards, at STRONG, and only a blocking command is a probe.
 bool has_fitting_options(const Task& task) {
   const bool is_command = task.as<OwnedArguments>() != nullptr;
-  if (task.probe_waited_ms && !(is_command && (task.spec->flags & kBlocking) != 0)) return false;
+  if (task.blocking->probe_waited_ms && !(is_command && (task.spec->flags & kBlocking) != 0)) return false;
   return !task.spans || (task.level() == Level::kStrong && (is_command || task.as<Transaction>() != nullptr));
 }
 
@@ -307,12 +308,12 @@ bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task&
   } else if (kind == kTraceOption) {
     task.consistency.trace = TraceContext::parse(words.next()).value_or(TraceContext());
   } else if (kind == kSeen) {
-    task.seen = words.value<Clock>();
+    task.freshness.seen = words.value<Clock>();
   } else if (kind == kBlocked) {
-    task.blocked_since_ms = now_ms - std::max<int64_t>(words.number<int64_t>(), 0);
+    task.blocking.edit().since_ms = now_ms - std::max<int64_t>(words.number<int64_t>(), 0);
     task.state = std::make_unique<Awaited>();
   } else if (kind == kResume && task.state) {
-    static_cast<Awaited&>(*task.state).resume_point = words.next();
+    task.awaited().resume_point = words.next();
   } else {
     return read_spanning_option(words, kind, task);
   }
@@ -401,7 +402,8 @@ Result<std::unique_ptr<Task>> decode_call(std::span<const std::string_view> give
   WordReader words(given);
   if (words.next() != kCallMessage || words.next() != kVersion) return malformed("call: its version is not 1");
   auto task = std::make_unique<Task>();
-  task->remote = task->confined = true;
+  task->remote.emplace();
+  task->confined = true;
   task->reply_to.place = words.number<uint64_t>();
   task->reply_to.client = words.number<uint64_t>();
   task->shard = words.number<ShardId>();
@@ -432,8 +434,8 @@ void encode_answer(const Task& task, std::string_view reply, uint64_t weight, co
   message.word(kAnswerMessage);
   message.word(kVersion);
   message.number(task.reply_to.place);
-  message.word(task.positions.empty() ? kDone : kSpanned);
-  if (!task.positions.empty()) message.value(Positions{task.positions});
+  message.word(task.spanning->positions.empty() ? kDone : kSpanned);
+  if (!task.spanning->positions.empty()) message.value(Positions{task.spanning->positions});
   message.number(weight);
   message.value(seen);
   message.word(reply);
@@ -540,7 +542,7 @@ Result<Answer> decode_answer(std::span<const std::string_view> given) {
 }
 
 bool take_answer(const Answer& answer, Task& task) {
-  if (!answer.positions.empty()) task.positions = answer.positions;
+  if (!answer.positions.empty()) task.spanning.edit().positions = answer.positions;
   const bool refused = answer.more.size() == 1 && answer.more[0] == kRefused;
   if (refused && !task.as<Transaction>()) return true;
   WordReader words(answer.more);

@@ -28,7 +28,7 @@
 //   unblock 1 <id> timeout|error|abandoned                         ends that, unless it has been served
 //                                                                  (abandoned: from Capability::kAbandonedWaits on)
 //
-// The flags of `reach` are 1: it may use other shards; 2: Task::spans; 4: Task::tentative; 8: the client tracks keys.
+// The flags of `reach` are 1: it may use other shards; 2: Task::spans; 4: it is tentative; 8: the client tracks keys.
 // All that is about transactions needs Capability::kTransactions, and `notouch` Capability::kNewCommands. `user`,
 // `covered` and the flags 8 and 16 (its wait was unblocked with an error) need protocol version 4.
 //

@@ -59,7 +59,7 @@ std::vector<std::string> strings(const OwnedArguments& arguments) {
 BOOST_AUTO_TEST_CASE(a_command_arrives_as_it_was_sent) {
   const std::string binary("\r\n\0x", 4);
   const auto task = decoded(41, command({"set", "key", binary}));
-  BOOST_TEST(task->remote);
+  BOOST_TEST(task->remote.has_value());
   BOOST_TEST(task->reply_to.place == 41u);
   BOOST_TEST(task->reply_to.client == 77u);
   BOOST_TEST(task->shard == 5u);
@@ -77,14 +77,14 @@ BOOST_AUTO_TEST_CASE(what_its_level_asks_for_goes_along) {
   task.consistency.id = RequestId{"me", 12};
   task.consistency.after = "c0ffee";
   task.consistency.max_age_ms = 250;
-  task.seen = Clock{{LogId{5}, 17}};
+  task.freshness.seen = Clock{{LogId{5}, 17}};
   const auto read = decoded(1, task);
   BOOST_REQUIRE(read->consistency.id);
   BOOST_TEST(read->consistency.id->client == "me");
   BOOST_TEST(read->consistency.id->serial == 12u);
   BOOST_TEST(read->consistency.after == "c0ffee");
   BOOST_TEST(read->consistency.max_age_ms == 250);
-  BOOST_TEST((read->seen == task.seen));
+  BOOST_TEST((read->freshness.seen == task.freshness.seen));
   BOOST_TEST(strings(*read->as<OwnedArguments>()) == (std::vector<std::string>{"incr", "key"}),
              boost::test_tools::per_element());
   BOOST_TEST(!decoded(1, command({"incr", "key"}))->consistency.id);
@@ -202,10 +202,10 @@ BOOST_AUTO_TEST_CASE(a_refusal_says_that_the_task_was_not_accepted) {
 
 BOOST_AUTO_TEST_CASE(a_command_that_waits_is_known_to_and_keeps_its_time) {
   Task task = command({"blpop", "l", "0"});
-  BOOST_TEST(decoded(1, task)->blocked_since_ms == 0);
-  task.blocked_since_ms = 4700;
+  BOOST_TEST(decoded(1, task)->blocking->since_ms == 0);
+  task.blocking.edit().since_ms = 4700;
   const auto read = decoded(7, task);
-  BOOST_TEST(read->blocked_since_ms == 8700);  // by the other node's clock
+  BOOST_TEST(read->blocking->since_ms == 8700);  // by the other node's clock
   BOOST_TEST(read->state != nullptr);
   resp::OutputBuffer out;
   encode_blocked(*read, out);
@@ -220,10 +220,10 @@ BOOST_AUTO_TEST_CASE(a_client_may_have_waited_for_longer_than_this_machine_runs)
   constexpr int64_t kYearMs = int64_t{365} * 24 * 3600 * 1000;
   Task task = command({"blpop", "key", "0"});
   const int64_t now_ms = monotonic_ms();
-  task.blocked_since_ms = now_ms - kYearMs;
+  task.blocking.edit().since_ms = now_ms - kYearMs;
   resp::OutputBuffer out;
   encode_call(1, task, now_ms, out);
-  BOOST_TEST(decode_call(Message(out).view(), now_ms).value()->blocked_since_ms > 0);
+  BOOST_TEST(decode_call(Message(out).view(), now_ms).value()->blocking->since_ms > 0);
 }
 
 BOOST_AUTO_TEST_CASE(waiting_is_ended_as_it_was_asked) {
@@ -323,10 +323,10 @@ BOOST_AUTO_TEST_CASE(a_call_with_an_option_is_not_batched) {
                                                 [](Task& task) { task.consistency.write.kind = Quorum::Kind::kAll; },
                                                 [](Task& task) { task.consistency.read.kind = Quorum::Kind::kAll; },
                                                 [](Task& task) { task.consistency.trace.sampled = true; },
-                                                [](Task& task) { task.seen.emplace(); },
+                                                [](Task& task) { task.freshness.seen.emplace(); },
                                                 [](Task& task) { task.spans = true; },
-                                                [](Task& task) { task.blocked_since_ms = 1; },
-                                                [](Task& task) { task.probe_waited_ms = 0; },
+                                                [](Task& task) { task.blocking.edit().since_ms = 1; },
+                                                [](Task& task) { task.blocking.edit().probe_waited_ms = 0; },
                                                 [](Task& task) { task.spec = find_by_full_name("eval"); },
                                                 [](Task& task) { task.payload = Transaction(); }};
   MessageBuffer out;

@@ -39,7 +39,7 @@ void PendingReplies::hold(std::unique_ptr<Task> task, std::string_view reply, Co
   BasicConsistency wanted = task->consistency;
   const Transaction* const transaction = task->as<Transaction>();
   if (transaction != nullptr ? transaction->aborted || transaction->refused : reply.starts_with('-')) wanted.write = {};
-  if (task->remote && task->level() != Level::kStrong) task->shown = shard.clocks().visible_at(task->level());
+  if (task->remote && task->level() != Level::kStrong) task->remote->shown = shard.clocks().visible_at(task->level());
   Reply& held = add(shard, *task, wanted, reply, std::move(result));
   held.task = std::move(task);
 }
@@ -192,7 +192,7 @@ void PendingReplies::give_up(Shard& shard, Reply& reply, std::string_view messag
   if (!reply.task) return host_.sink.deliver(reply.origin.reply_to, error_reply(reply.origin.protocol, message), 0);
   // A blocking command that found nothing goes on at the next leader.
   const ReplyGate& gate = reply.completion.gate;
-  if (reply.task->blocked_since_ms != 0 && !gate.wrote && !shard.replica().leads_in(gate.term)) {
+  if (reply.task->has_blocked() && !gate.wrote && !shard.replica().leads_in(gate.term)) {
     return queues_.put_back(std::move(reply.task), host_.turn.monotonic_now_ms());
   }
   replies_.fail(std::move(reply.task), message);

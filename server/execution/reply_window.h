@@ -59,7 +59,10 @@ class ReplyWindow {
 
  private:
   struct Waiter {
-    explicit Waiter(const Task& task) : key(task), level(task.level()), to{task.reply_to.worker, task.remote} {}
+    explicit Waiter(const Task& task)
+        : key(task),
+          level(task.level()),
+          to{task.remote ? task.remote->node : task.reply_to.worker, task.remote.has_value()} {}
     ClientShard key;
     Level level;
     Destination to;

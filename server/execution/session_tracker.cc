@@ -47,11 +47,11 @@ Clock SessionTracker::predecessors(const Client& client, LogId raft_log) const {
 }
 
 bool SessionTracker::fix_session(Task& task) const {
-  if (!task.consistency.session || task.seen) return true;
+  if (!task.consistency.session || task.freshness.seen) return true;
   const ClientShard key(task);
   if (task.level() != Level::kStrong && has_unanswered_commands(key)) return false;
   // The clock is fixed now, or the wait might never end while others write.
-  task.seen = seen_elsewhere(task.shard);
+  task.freshness.seen = seen_elsewhere(task.shard);
   return true;
 }
 
@@ -63,15 +63,15 @@ bool SessionTracker::prepare_forwarding(Task& task) const {
   if (task.level() == Level::kStrong) {
     // Weak commands went to another node, where even a read could be overtaken.
     if (client.calls > client.strong_calls) return false;
-    task.seen = unsettled_writes(key, task.consistency.session);
+    task.freshness.seen = unsettled_writes(key, task.consistency.session);
     return true;
   }
   if (task.consistency.session) return fix_session(task);
   if (!follows_strong(task.level(), task.flags())) return true;
   if ((task.writes() ? client.calls : client.strong_calls + client.weak_writes) > 0) return false;
   if (pending_.has_strong_command(key)) return false;
-  task.seen = predecessors(client, shards_[task.shard].log());
-  task.seen->merge(shards_.last_served(task.shard));
+  task.freshness.seen = predecessors(client, shards_[task.shard].log());
+  task.freshness.seen->merge(shards_.last_served(task.shard));
   return true;
 }
 

@@ -29,9 +29,9 @@ class SessionTracker {
   bool has_applied_answered_commands(Shard& shard, uint64_t client) const;
   // Whether the replica has applied the records that a session has seen. If not, it finds out whether they are lost.
   static bool has_caught_up(Shard& shard, const Clock& seen);
-  // Sets task.seen for SESSION. Returns false while earlier commands of the client are unanswered.
+  // Sets task.freshness.seen for SESSION. Returns false while earlier commands of the client are unanswered.
   bool fix_session(Task& task) const;
-  // Sets task.seen to what another node must have applied. Returns false if that is not known yet.
+  // Sets task.freshness.seen to what another node must have applied. Returns false if that is not known yet.
   bool prepare_forwarding(Task& task) const;
   // Covers the client's weak writes that may be unsettled; nullopt if there are none. With `session`, it covers
   // seen_by_clients() too.

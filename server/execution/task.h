@@ -15,6 +15,7 @@
 #include "quorum/model/clock.h"
 #include "quorum/quorums/coordinator.h"
 #include "resp/writer.h"
+#include "server/execution/lazy_part.h"
 #include "server/shard/transactions/branch_messages.h"
 #include "server/stats/task_trace.h"
 #include "server/table/command.h"
@@ -95,6 +96,45 @@ enum class Unblock : uint8_t { kNo, kAsTimeout, kWithError, kAbandoned };
 
 using ShardClocks = std::map<ShardId, Clock>;
 
+// The part of a task that waits for elements (Outcome::kBlock).
+struct BlockingPart {
+  int64_t since_ms = 0;  // when the task first blocked, on any node; 0: it has not
+  uint64_t number = 0;   // orders the tasks that blocked on this node in the same millisecond
+  Unblock unblock = Unblock::kNo;
+  // Set for a probe (client/spanning_waits.h): how long its command had waited before.
+  std::optional<int64_t> probe_waited_ms;
+};
+
+// The part of a task that runs, or may have to run, as a transaction with locks.
+struct SpanningPart {
+  bool tentative = false;   // STRONG ID does not remember that this blocking command found nothing
+  uint8_t conversions = 0;  // how often the script has started in one shard, and turned out to need a transaction
+  // The client's unsettled weak writes, which the transaction has to see. nullptr: not collected.
+  std::unique_ptr<ShardClocks> earlier_writes;
+  // For DBSIZE or the like with an ID on the redirect port: the slots that the client's node leads. nullptr: all.
+  std::unique_ptr<std::vector<SlotRange>> covered_slots;
+  // The log positions of the transaction's records, which the client's later commands have to see.
+  std::vector<std::pair<ShardId, Dot>> positions;
+};
+
+// How recent a replica must be to run a task. Plain reads and writes use this part, so it is not allocated separately.
+struct FreshnessPart {
+  // The clock that the replica must have applied: the client's earlier writes and, with SESSION, its earlier reads.
+  // nullopt: there is none, or it is not known yet.
+  std::optional<Clock> seen;
+  int64_t current_since_ns = -1;   // MAXAGE as a time, fixed at the first attempt; -1: not yet
+  uint64_t read_index_ticket = 0;  // for a STRONG read that this follower hopes to evaluate; 0: none
+  ReadTicket read_ticket;          // for a quorum read
+  DatabaseMap probed_databases;    // by which read_ticket names its keys
+};
+
+// The part of a task that another node has sent (forwarding.h). The reply goes to that node instead of a worker.
+struct RemotePart {
+  unsigned node = 0;
+  bool batched = false;        // the call came in a batch, so its node can read the answer in one (call_batches.h)
+  std::optional<Clock> shown;  // the applied clock right after a weak write was evaluated
+};
+
 struct Task : RequestOrigin {
   using Payload = std::variant<OwnedArguments, Transaction, DigestRequest, HoldersRequest,
                                std::unique_ptr<BranchRequest>, TransferStep>;
@@ -106,49 +146,35 @@ struct Task : RequestOrigin {
   std::shared_ptr<const acl::ScriptCaller> caller;  // if it has scripts of a restricted user
   // What to do with the outcome, on the worker of reply_to, instead of delivering the reply there.
   absl::AnyInvocable<void(ClientHost&, Task&, std::string_view reply)> on_done;
-
-  // Of another node's client: it is not sent on, and answered to that node (forwarding.h). reply_to.worker is then the
-  // node's number, reply_to.part that of the connection to it.
-  bool remote = false;
-  bool batched = false;  // it came in a batch, so its node can read the answer in one (call_batches.h)
-  // It was meant for one node, and fails instead of running anywhere else.
-  bool pinned = false;
   std::unique_ptr<TaskTrace> trace;  // if it is sampled
 
-  // --- across shards
-  bool spans = false;       // it runs as a transaction with locks, and `shard` is its home
-  bool tentative = false;   // of a blocking command that spans: STRONG ID does not remember that it found nothing
-  uint8_t conversions = 0;  // how often its script has started in one shard, and turned out to need a transaction
-  // Set for a probe (client/spanning_waits.h): how long its command had waited before.
-  std::optional<int64_t> probe_waited_ms;
-  // The client's unsettled weak writes, which the transaction has to see. nullptr: not collected.
-  std::unique_ptr<ShardClocks> earlier_writes;
-  // Of DBSIZE or the like with an ID on the redirect port: the slots that the client's node leads. nullptr: all.
-  std::unique_ptr<std::vector<SlotRange>> covered_slots;
-  // Of the transaction's records, which the client's later commands have to see.
-  std::vector<std::pair<ShardId, Dot>> positions;
+  bool spans = false;            // it runs as a transaction with locks, and `shard` is its home
+  bool pinned = false;           // it was meant for one node, and fails instead of running anywhere else
+  bool forwarded = false;        // it was sent to another node before
+  bool client_departed = false;  // the connection has closed, at least for sending
+
+  LazyPart<BlockingPart> blocking;
+  LazyPart<SpanningPart> spanning;
+  std::optional<RemotePart> remote;
+  FreshnessPart freshness;
 
   // While it waits.
   std::unique_ptr<LockOwner> reservations;
   std::unique_ptr<CommandState> state;
-  // What has to be applied where it runs: of a session what its own earlier commands saw; of a command that is sent to
-  // another node, what this one's clients wrote at other levels. nullopt: not known yet, or nothing.
-  std::optional<Clock> seen;
   int64_t parked_since_ms = 0;
-  int64_t blocked_since_ms = 0;  // for elements (Outcome::kBlock), here or on other nodes; 0: it has not
-  uint64_t blocked_number = 0;   // orders the tasks that blocked on this node in the same millisecond
-  Unblock unblock = Unblock::kNo;
-  bool client_departed = false;  // the connection has closed, at least for sending
   size_t argument_bytes = 0;
   int64_t elapsed_ns = 0;
-  int64_t current_since_ns = -1;   // MAXAGE as a time, fixed at the first attempt; -1: not yet
-  uint64_t read_index_ticket = 0;  // of a STRONG read that this follower hopes to evaluate; 0: none
-  ReadTicket read_ticket;
-  DatabaseMap probed_databases;  // by which read_ticket names its keys
-  bool forwarded = false;        // it was sent to another node before
-  std::optional<Clock> shown;    // of another node's weak write: the applied clock right after its evaluation
 
   Level level() const { return consistency.level; }
+  // How long the task may wait. Another node's call ends shortly before that node would give up and answer UNCERTAIN.
+  int64_t patience_ms() const { return consistency.timeout_ms - (remote ? consistency.timeout_ms / 5 : 0); }
+  bool has_blocked() const { return blocking->since_ms != 0; }
+  // Precondition: the command has returned Outcome::kBlock, here or on another node.
+  Awaited& awaited() const { return static_cast<Awaited&>(*state); }
+  // Drops the progress and the lock of a long read. A blocking command keeps its state.
+  void restart_long_read() {
+    if (!has_blocked()) state.reset();
+  }
   // Returns nullptr if the payload is of another kind.
   template <typename Kind>
   Kind* as() {
@@ -179,13 +205,15 @@ struct Task : RequestOrigin {
   uint32_t flags() const {
     if (const BranchRequest* const request = branch_request()) return request->flags();
     if (const TransferStep* const step = as<TransferStep>()) return step->imports ? uint32_t{kWrite} : 0;
-    if (probe_waited_ms) return (spec->flags & ~kWrite) | kReadonly;
+    if (blocking->probe_waited_ms) return (spec->flags & ~kWrite) | kReadonly;
     uint32_t all = as<DigestRequest>() ? uint32_t{kReadonly} : 0;
     for_each_command([&all](const CommandSpec& command, Database, auto) { all |= command.flags; });
     return as<Transaction>() ? all & ~kBlocking : all;
   }
   // The command ends without an element, and its leader must remember that.
-  bool remembers_unblock() const { return consistency.id && unblock != Unblock::kNo && unblock != Unblock::kAbandoned; }
+  bool remembers_unblock() const {
+    return consistency.id && blocking->unblock != Unblock::kNo && blocking->unblock != Unblock::kAbandoned;
+  }
   bool writes() const { return (flags() & kWrite) != 0; }
   // Whether it may be sent again when its outcome is unknown.
   bool is_repeatable() const {

@@ -33,7 +33,7 @@ void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply) {
 
 void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, uint64_t weight) {
   if (!task->remote) {
-    if (task->on_done || !task->positions.empty()) return host_.sink.finish_task(std::move(task), reply);
+    if (task->on_done || !task->spanning->positions.empty()) return host_.sink.finish_task(std::move(task), reply);
     if (task->is_internal()) return host_.sink.finish_branch_request(std::move(task), reply);
     return host_.sink.deliver(task->reply_to, reply, weight);
   }
@@ -42,8 +42,9 @@ void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, u
     refuse_task(*task, error, "ERR the command was executed, but its reply is too large to be forwarded");
     reply = error.view();
   }
-  const Clock shown = task->shown ? *task->shown : shards_[task->shard].clocks().visible_at(task->level());
-  const unsigned node = task->reply_to.worker;
+  const Clock shown =
+      task->remote->shown ? *task->remote->shown : shards_[task->shard].clocks().visible_at(task->level());
+  const unsigned node = task->remote->node;
   MessageBuffer& out = host_.peers.buffer_for(node);
   if (!batch_answer(*task, reply, weight, shown, out)) encode_answer(*task, reply, weight, shown, out.messages());
   if (reply.size() < ReplyWindow::kLargeReplyBytes ||

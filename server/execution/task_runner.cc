@@ -64,7 +64,7 @@ CommandResult TaskRunner::run(Task& task, Shard& shard, resp::OutputBuffer& out)
 
 CommandResult TaskRunner::run_payload(Task& task, Shard& shard, resp::OutputBuffer& out) {
   if (task.as<OwnedArguments>())
-    return task.probe_waited_ms ? run_probe(task, shard, out) : run_command(task, shard, out);
+    return task.blocking->probe_waited_ms ? run_probe(task, shard, out) : run_command(task, shard, out);
   if (task.branch_request() != nullptr) return run_branch_request(task, shard, out);
   if (task.as<Transaction>()) return run_transaction(task, shard, out);
   if (task.as<DigestRequest>()) return read_digests(task, shard);
@@ -90,7 +90,7 @@ CommandResult TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuff
   Stopwatch watch;
   const size_t before = out.size();
   // No other command may take the element first, so a woken command cannot wait for rows.
-  const bool woken = task.blocked_since_ms != 0 && static_cast<Awaited&>(*task.state).woken_by;
+  const bool woken = task.has_blocked() && task.awaited().woken_by;
   CommandResult result = run_and_notify(shard, call, task.consistency, woken);
   task.elapsed_ns += watch.lap_ns();
   if (result.outcome == Outcome::kHeld && task.state && task.state->holds_locks()) task.state.reset();
@@ -157,11 +157,11 @@ void TaskRunner::set_tracking_client(const TransactionHeader& header, Shard& sha
 
 CommandResult TaskRunner::end_unblocked(Task& task, Shard& shard, resp::OutputBuffer& out) {
   if (!task.remembers_unblock()) {
-    write_unblocked(task.unblock, task.protocol, out);
+    write_unblocked(task.blocking->unblock, task.protocol, out);
     return shard.records().confirm(task.level());
   }
   resp::Writer writer = task.reply_writer(out);
-  const CommandSpec& ending = task.unblock == Unblock::kWithError ? kEndWithError : kEndAsTimeout;
+  const CommandSpec& ending = task.blocking->unblock == Unblock::kWithError ? kEndWithError : kEndAsTimeout;
   Call call = host_.turn.make_call(ending, task.words(), task.database, writer, nullptr);
   call.once = &*task.consistency.id;
   return run_and_notify(shard, call, task.consistency, true);

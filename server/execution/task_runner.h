@@ -23,7 +23,7 @@ class TaskRunner {
     return run_and_notify(shard, call, consistency, false);
   }
   CommandResult run(Task& task, Shard& shard, resp::OutputBuffer& out);
-  // Replies to a blocking command as task.unblock says, and has STRONG ID remember the reply if it must.
+  // Replies to a blocking command as task.blocking->unblock says, and has STRONG ID remember the reply if it must.
   // Precondition: the shard serves STRONG. Returns kDone or kHeld.
   CommandResult end_unblocked(Task& task, Shard& shard, resp::OutputBuffer& out);
   // See CommandRunner::read_at_follower().

@@ -3,9 +3,9 @@
 namespace capstan {
 
 void trace_admission(Task& task, bool waits) {
-  if (task.read_ticket) {
+  if (task.freshness.read_ticket) {
     task.trace->enter("quorum.read");
-    if (task.read_ticket.repaired()) task.trace->add_detail("read_repair");
+    if (task.freshness.read_ticket.repaired()) task.trace->add_detail("read_repair");
   } else if (waits) {
     task.trace->enter("route");
   }

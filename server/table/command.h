@@ -171,12 +171,13 @@ struct KeyOption {
 enum class AllKeys : uint8_t { kNo, kReads, kWrites };
 
 enum class Outcome : uint8_t {
-  kDone,   // replied (exactly one reply was written)
-  kFetch,  // nothing replied, no effect: rows are missing (RowReader::missing); run again when they are in memory
-  kAgain,  // nothing replied yet: more work, in the next turn (Call::state keeps what is needed)
-  kLater,  // nothing replied: somebody else will (LaterReply)
-  kHeld,   // of a shard, not of commands: replied, but the reply may not leave yet (CommandResult)
-  kWait,   // not of commands: nothing replied; run again when the shard has a leader, or a bulk write has ended
+  kDone,     // replied (exactly one reply was written)
+  kFetch,    // nothing replied, no effect: rows are missing (RowReader::missing); run again when they are in memory
+  kAgain,    // nothing replied yet: more work, in the next turn (Call::state keeps what is needed)
+  kLater,    // nothing replied: somebody else will (LaterReply)
+  kHeld,     // of a shard, not of commands: replied, but the reply may not leave yet (CommandResult)
+  kWait,     // not of commands: nothing replied; run again here when the replica has caught up, or a lock is released
+  kForward,  // not of commands: nothing replied; another node has to run it
   kBlock,  // nothing replied, no effect: it waits for its keys (Call::state is an Awaited) and is run again when one of
            // them gets elements
   kSpan,   // of a script: nothing replied, no effect; it has to run as a transaction with locks

@@ -229,7 +229,7 @@ void SimulatedProcess::deliver(const ReplyAddress& to, std::string_view reply, u
 }
 
 void SimulatedProcess::finish_task(std::unique_ptr<Task> task, std::string_view reply) {
-  for (const auto& [id, position] : task->positions)
+  for (const auto& [id, position] : task->spanning->positions)
     executor_.sessions().transaction_ended({task->reply_to.client, id}, position);
   if (const DigestRequest* const digests = task->as<DigestRequest>(); digests != nullptr && reply.empty())
     return deliver(task->reply_to, '+' + std::to_string(digests->keys[0].digest) + "\r\n", 0);

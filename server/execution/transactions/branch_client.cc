@@ -26,7 +26,7 @@ void BranchClient::submit(ShardId shard, Task::Payload payload, Consistency cons
   const uint64_t client = kFirstClient | uint64_t{worker} << kCounterBits | place % (uint64_t{1} << kCounterBits);
   std::unique_ptr<Task> task =
       make_task({{worker, 0, client, place}}, shard, std::move(consistency), exec, std::move(payload));
-  task->seen = std::move(seen);
+  task->freshness.seen = std::move(seen);
   if (on_reply) callbacks_.emplace(place, std::move(on_reply));
   host_.sink.submit_to_owner(std::move(task));
 }

@@ -35,7 +35,7 @@ struct PlannedCommand {
   Database database = 0;
   resp::Protocol protocol = resp::Protocol::kResp2;
   bool from_script = false;
-  const std::vector<SlotRange>* covered_slots = nullptr;  // Task::covered_slots
+  const std::vector<SlotRange>* covered_slots = nullptr;  // SpanningPart::covered_slots
 };
 
 class CommandPlanner {

@@ -44,7 +44,7 @@ bool RequestProgram::run(std::span<const std::unique_ptr<SpanningRequest>> reque
 bool RequestProgram::run_alone(SpanningRequest& request) {
   const Task& task = *request.task;
   const RequestIdentity identity = request_identity(task);
-  if (task.conversions == 1) converted_ = &request;
+  if (task.spanning->conversions == 1) converted_ = &request;
   if (identity.id != nullptr) {
     const std::optional<bool> fresh = is_new(request, identity);
     if (!fresh || !*fresh) return fresh.has_value();
@@ -59,10 +59,10 @@ bool RequestProgram::run_alone(SpanningRequest& request) {
     if (!start_commands(task) || !planner_.flush(true)) return false;
     take_replies(request);
   }
-  if (identity.id == nullptr || (task.tentative && is_nothing_found(request.result.reply))) return true;
+  if (identity.id == nullptr || (task.spanning->tentative && is_nothing_found(request.result.reply))) return true;
   if ((task.flags() & kBlocking) != 0 && is_nothing_found(request.result.reply)) {
     resp::OutputBuffer ending;
-    write_unblocked(task.unblock, task.protocol, ending);
+    write_unblocked(task.blocking->unblock, task.protocol, ending);
     request.result.reply = ending.view();
   }
   OpenBranch* const home = host_.enter_home();
@@ -94,7 +94,7 @@ std::optional<bool> RequestProgram::is_new(SpanningRequest& request, const Reque
     if (recall.kind == Kind::kNew) recall = {Kind::kRefused, reply.substr(1)};
   }
   if (recall.kind == Kind::kRepeated) request.result = std::move(recall.first);
-  if (request.task->tentative && is_nothing_found(request.result.reply) &&
+  if (request.task->spanning->tentative && is_nothing_found(request.result.reply) &&
       supports(home_.protocol_version(), Capability::kRepeatedWaits))
     request.result.reply = kWaitHasEnded;
   if (recall.kind == Kind::kRefused) set_error(request.result, recall.error);
@@ -140,7 +140,7 @@ std::optional<bool> RequestProgram::watched_keys_unchanged(const Task& task) {
 bool RequestProgram::start_commands(const Task& task) {
   bool running = true;
   task.for_each_command([&](const CommandSpec& spec, Database database, Router::Words words) {
-    const PlannedCommand command{&spec, words, database, task.protocol, false, task.covered_slots.get()};
+    const PlannedCommand command{&spec, words, database, task.protocol, false, task.spanning->covered_slots.get()};
     std::string& reply = replies_.emplace_back();
     running = running && (spec.is(kInvokesScript) ? run_script(task, command, reply)
                                                   : may_run(spec) && planner_.start(command, reply));

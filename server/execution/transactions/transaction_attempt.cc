@@ -128,7 +128,7 @@ void TransactionAttempt::extend_deadline() {
   request.extended_at_ms = now_ms;
   request.extension_ms += more_ms;
   request.deadline_ms += more_ms;
-  if (request.task->remote) encode_running(*request.task, more_ms, host.peers.to_peer(request.task->reply_to.worker));
+  if (request.task->remote) encode_running(*request.task, more_ms, host.peers.to_peer(request.task->remote->node));
 }
 
 // ---- outside the fiber
@@ -190,7 +190,7 @@ Consistency TransactionAttempt::consistency_for(const BranchRequest& request, in
 std::optional<Clock> TransactionAttempt::earlier_writes(ShardId shard) const {
   std::optional<Clock> all;
   for (const auto& request : requests_) {
-    const ShardClocks* const clocks = request->task->earlier_writes.get();
+    const ShardClocks* const clocks = request->task->spanning->earlier_writes.get();
     if (clocks == nullptr || !clocks->contains(shard)) continue;
     if (is_mutant(TransactionMutant::kIgnoresSession) && request->task->consistency.session) continue;
     if (!all) all.emplace();

@@ -39,18 +39,16 @@ TransactionManager::TransactionManager(const ExecutorHost& host, const ShardSet&
         return [this, id, shard](std::string_view reply) { on_reply(id, shard, reply); };
       }) {}
 
-// Another node gives up after the timeout, so its request ends a little earlier.
 void TransactionManager::submit(std::unique_ptr<Task> task) {
   const int64_t now_ms = host_.turn.monotonic_now_ms();
-  const int64_t timeout_ms = task->consistency.timeout_ms;
   queues_.expect_answer(ClientShard(*task));
   if (task->parked_since_ms == 0) task->parked_since_ms = now_ms;
   task->argument_bytes = forwarded_bytes(*task);
-  task->read_ticket = {};
+  task->freshness.read_ticket = {};
   auto request = std::make_unique<SpanningRequest>();
   request->age = {host_.turn.now_ms() * 1000, ++arrivals_ << 16 | process_ % (1 << 16)};
   request->arrived_ms = now_ms;
-  request->deadline_ms = task->parked_since_ms + (task->remote ? timeout_ms - timeout_ms / 5 : timeout_ms);
+  request->deadline_ms = task->parked_since_ms + task->patience_ms();
   request->table_epoch = host_.turn.router().table().epoch();
   request->task = std::move(task);
   describe_for_scheduling(*request, host_.turn.router());
@@ -106,7 +104,7 @@ TransactionHeader TransactionManager::header_for(const TransactionQueue::Batch& 
   header.no_touch = task.no_touch;
   header.client = task.reply_to.client % (uint64_t{1} << ChangeNotices::kClientIdBits);
   if (host_.turn.settings().cluster)
-    header.client_node = task.remote ? host_.nodes().all[task.reply_to.worker].name : host_.nodes().me;
+    header.client_node = task.remote ? host_.nodes().all[task.remote->node].name : host_.nodes().me;
   return header;
 }
 
@@ -222,7 +220,7 @@ void TransactionManager::reply(std::unique_ptr<SpanningRequest> request, const C
     if (!missed_quorum.empty()) transaction->instead = missed_quorum.view();
     bytes = request->result.reply;
   }
-  if (host_.turn.settings().cluster) task.positions = coordinator.positions();
+  if (host_.turn.settings().cluster) task.spanning.edit().positions = coordinator.positions();
   ++statistics_.commits;
   const ClientShard key(task);
   replies_.complete(std::move(request->task), bytes);

@@ -98,7 +98,7 @@ Outcome CommandRunner::read_at_follower(Call& call) {
   if (evaluation.notifier().wants(EventClass::kKeyMiss) || container_of(spec) != nullptr ||
       !enter_database(call, Level::kStrong) ||
       parts_.checks.any_active<kBeforeCommand | kAtCommand>({spec.flags, Level::kStrong, true, &call})) {
-    return Outcome::kWait;
+    return Outcome::kForward;
   }
   parts_.missing_rows.clear();
   parts_.missing_rows.add_keys_of(call, Level::kStrong);
@@ -122,7 +122,7 @@ Outcome CommandRunner::read_at_follower(Call& call) {
   // Work in slices relies on locks that only the leader can hold against writes.
   const bool is_sliced = *call.state != nullptr;
   call.state->reset();
-  if (outcome != Outcome::kFetch || is_sliced || needs_leader) return Outcome::kWait;
+  if (outcome != Outcome::kFetch || is_sliced || needs_leader) return Outcome::kForward;
   parts_.missing_rows.assign(std::move(evaluation.rows().missing()));
   return Outcome::kFetch;
 }
